@@ -124,6 +124,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	backupExt := backup.New(backup.Config{
 		Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client,
 	})
+	releasesExt := releases.Extension(deliveryExt)
 	c.signIn = signin.New()
 	c.endpoints = endpoints.New(endpoints.Config{Broker: config.ownBroker(), Admin: config.Admin, ReaddressBuilder: buildsExt.Readdress})
 	c.streams = streams.New(streams.Config{
@@ -138,11 +139,11 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		certificatesExtension(config), c.endpoints.Extension(), inventory.NetworkExtension(),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval}).Extension(),
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), c.streams.Extension(), jobs.Extension(),
-		routing.Extension(config.Mesh), releases.Extension(deliveryExt), history.Extension(history.Default), state.Extension(),
+		routing.Extension(config.Mesh), releasesExt, history.Extension(history.Default), state.Extension(),
 		backupExt.Extension(),
 		appbackup.Extension(appbackup.Config{
 			Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate),
-			MeshBackup: backupExt.Prepare, MoveReplica: capacityExt.MoveReplica,
+			MeshBackup: backupExt.Prepare, Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
 		}),
 		controlplane.Extension(controlplane.Config{
 			Secrets: secretStore, Installation: backupExt.Installation, ReplaceInstallation: backupExt.ReplaceInstallation, SetEndpoints: c.endpoints.Set,

@@ -108,6 +108,9 @@ func (a *app) confirmAndChangeData(
 		for i, step := range plan.Steps {
 			fmt.Fprintf(a.stdout, "  %d. %s\n", i+1, step.Description)
 		}
+		if plan.Message != "" {
+			fmt.Fprintln(a.stdout, "  warning: "+plan.Message)
+		}
 	}
 	if dryRun {
 		return a.printResult(plan, printPlan)

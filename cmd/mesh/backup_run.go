@@ -35,8 +35,12 @@ func (a *app) withBackups(cmd *cobra.Command, fn func(ctx context.Context, clien
 
 // awaitBackupRun prints a run's progress until it has ended, and returns an error if it has failed as a whole.
 func (a *app) awaitBackupRun(ctx context.Context, client *apiclient.Client, run api.BackupRun) (api.BackupRun, error) {
-	printed := map[int]time.Time{}
+	printed, waiting := map[int]time.Time{}, ""
 	for {
+		if run.State == api.RunRunning && run.Message != "" && run.Message != waiting {
+			waiting = run.Message
+			fmt.Fprintf(a.stderr, "  %s  %s: %s\n", time.Now().Format(time.TimeOnly), run.Module, waiting)
+		}
 		for i, step := range run.Steps {
 			first, started := printed[i].IsZero(), step.State != api.StepPending && step.State != api.StepSkipped
 			if started && (first || (step.State == api.StepRunning && time.Since(printed[i]) > stillRunningInterval)) {
@@ -132,8 +136,10 @@ func (a *app) runBackups(ctx context.Context, client *apiclient.Client, in api.B
 
 func (a *app) backupCancelCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:     "cancel MODULE",
-		Short:   "Cancel a module's backup, restore or move, and undo its changes",
+		Use:   "cancel MODULE",
+		Short: "Cancel a module's backup, restore or move",
+		Long: "Cancel a module's backup, restore or move, and undo its changes. Once the module is being started on the\n" +
+			"new data, it is too late: the command then waits for the result.",
 		Example: "  mesh backup cancel shop",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

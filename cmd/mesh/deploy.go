@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -166,9 +167,11 @@ func (a *app) cancelReleases(ctx context.Context, client *apiclient.Client, modu
 		return err
 	}
 	for _, release := range active.Releases { // newest first, so that no queued release starts meanwhile
-		if _, err := api.ReleaseCancel.Do(ctx, client, api.ReleaseRef{ID: release.ID}); err != nil {
-			return err
-		}
+		_, cancelErr := api.ReleaseCancel.Do(ctx, client, api.ReleaseRef{ID: release.ID})
+		err = cmp.Or(err, cancelErr) // a step of a restore or move is refused, but the releases that wait for it are not
+	}
+	if err != nil {
+		return err
 	}
 	if !detach {
 		if err := a.awaitActiveReleases(ctx, client, module); err != nil {

@@ -134,8 +134,9 @@ func (a *app) followRelease(ctx context.Context, client *apiclient.Client, relea
 		if release.Done() {
 			return release, nil
 		}
-		if time.Since(lastOutput) > stillRunningInterval {
-			lastOutput = time.Now()
+		queuedBehindAnother := release.State == api.ReleaseQueued && release.Message != printed[-1]
+		if queuedBehindAnother || time.Since(lastOutput) > stillRunningInterval {
+			printed[-1], lastOutput = release.Message, time.Now()
 			fmt.Fprintf(a.stderr, "  %s  %s\n", lastOutput.Format(time.TimeOnly), describeRelease(release))
 		}
 		err := a.retryWhileUnavailable(ctx, func() error {

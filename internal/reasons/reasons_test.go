@@ -32,6 +32,7 @@ var declared = []struct {
 	{HeldBack, []struct{ file, name string }{
 		{"reconcile/compose/reasons.go", "NotBuilt"}, {"reconcile/compose/routes.go", "HostNameTaken"},
 		{"reconcile/delivery/rejected.go", "RolledBack"}, {"reconcile/internal/releases/check.go", "nodeNotReady"},
+		{"reconcile/delivery/holds.go", "dataBusy"},
 	}},
 	{Nodes, []struct{ file, name string }{{"reconcile/delivery/state.go", "NeverPushed"}}},
 	{State, []struct{ file, name string }{{"reconcile/state/apply.go", "NodeNotJoined"}}},

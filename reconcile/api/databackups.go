@@ -27,7 +27,7 @@ var (
 	BackupMove = Call[MoveIn, BackupRun]{"backups", "move", "mesh:backups:restore", Mutation}
 	// BackupRunShow returns the progress of a run.
 	BackupRunShow = Call[BackupRunRef, BackupRun]{"backups", "run", "mesh:backups:read", Query}
-	// BackupCancel makes a module's run fail at its next copying step, and undo its changes.
+	// BackupCancel makes a module's run fail and undo its changes, unless the module is already being started on the new data.
 	BackupCancel = Call[BackupModuleIn, BackupRun]{"backups", "cancel", "mesh:backups:restore", Mutation}
 	// BackupDownload streams the mesh's own backup to the host that stores it. It takes a ticket instead of a token,
 	// and is a query so that callers without either cannot fill the audit log.

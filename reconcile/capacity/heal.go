@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 )
@@ -86,6 +87,10 @@ UPDATE mesh.reservations SET reason = '' WHERE heal AND ended_at IS NULL AND sta
 func (c *Capacity) healReplica(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	if !r.heal || r.State != api.ReservationBound || len(r.Allocations) == 0 {
 		return nil
+	}
+	holds, err := moduledata.Holds(ctx, tx)
+	if _, held := holds[r.Module]; err != nil || held { // a later run replaces it
+		return err
 	}
 	node := r.Allocations[0].Node
 	lost, err := nodes.Lost(ctx, tx) // the node may have reported while this transaction waited for the lock

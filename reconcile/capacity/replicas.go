@@ -15,6 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 )
@@ -198,6 +199,9 @@ func (in replicaSpec) forReplica(r *reservation) replicaSpec {
 // the assignments lock.
 func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext, spec replicaSpec) (api.PlaceOut, error) {
 	out := api.PlaceOut{Reservations: []api.Reservation{}}
+	if err := moduledata.CheckNotHeld(ctx, m.Tx, spec.Module); err != nil {
+		return out, err
+	}
 	if spec.At != "" {
 		manifest, err := inventory.FindManifest(ctx, m.Tx, spec.Module, spec.At)
 		if err != nil {

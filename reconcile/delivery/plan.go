@@ -75,7 +75,11 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 	if now == nil || !exists {
 		return nil, nil
 	}
-	next, held, err := in.rejections.HoldBack(last, now.state())
+	wanted, busy, err := withoutHeldModules(in.holds, last.State, now.state())
+	if err != nil {
+		return nil, err
+	}
+	next, held, err := in.rejections.HoldBack(last, wanted)
 	if err != nil {
 		return nil, err
 	}
@@ -84,9 +88,9 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 		plan.RolledBack = append(plan.RolledBack, blocked.Module)
 	}
 	if p.retry {
-		next, held = now.state(), nil
+		next, held = wanted, nil
 	}
-	plan.Blocked = slices.Concat(now.blocked, held)
+	plan.Blocked = slices.Concat(now.blocked, busy, held)
 	f.Hash = next.Hash // a change that is held back needs no push
 	plan.Behind = len(f.behindReasons()) > 0
 	if err := p.describeChanges(ctx, f, plan, last.declaration(), &next.Declaration); err != nil {

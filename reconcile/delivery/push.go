@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
@@ -149,6 +150,7 @@ type pushInputs struct {
 	composed   map[string]*composedState
 	last       map[string]Pushed
 	rejections Rejections
+	holds      map[string]moduledata.Hold
 }
 
 func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lock bool) (in pushInputs, err error) {
@@ -156,6 +158,9 @@ func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lo
 		return in, err
 	}
 	if in.last, err = ReadPushedToAll(ctx, q, nodes); err != nil {
+		return in, err
+	}
+	if in.holds, err = moduledata.Holds(ctx, q); err != nil {
 		return in, err
 	}
 	in.rejections, err = ReadRejections(ctx, q)
@@ -181,6 +186,11 @@ func (in pushInputs) preparePush(node, hash string, retry bool) (*nodePush, erro
 			p.next = p.next.WithAssignment(last.State, blocked.Module)
 		}
 	}
+	next, busy, err := withoutHeldModules(in.holds, last.State, p.next)
+	if err != nil {
+		return nil, err
+	}
+	p.next, p.result.Blocked = next, append(p.result.Blocked, busy...)
 	allowed, held, err := in.rejections.HoldBack(last, p.next)
 	if err != nil || !retry {
 		p.next, p.result.Blocked = allowed, append(p.result.Blocked, held...)

@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -81,6 +82,11 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 	}
 	if err := LockAssignments(ctx, tx); err != nil {
 		return out, err
+	}
+	if origin != OriginPlacer { // the scheduler's requests have been checked, and its repairs cannot be refused
+		if err := moduledata.CheckNotHeld(ctx, tx, in.Module); err != nil {
+			return out, err
+		}
 	}
 	mesh, err := MeshOf(ctx, tx, in.Node)
 	if err != nil {
@@ -318,7 +324,7 @@ func validateProviderBinding(mesh compose.Mesh, consumer schema.Manifest, provis
 // unassignModule removes a module from a node at an operator's request. It fails if the scheduler placed the
 // module, because the scheduler would assign it again.
 func unassignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.UnassignIn) (api.UnassignOut, error) {
-	if err := LockAssignments(ctx, tx); err != nil {
+	if err := lockModules(ctx, tx, in.Module); err != nil {
 		return api.UnassignOut{}, err
 	}
 	placed, err := queryAssignments(ctx, tx, `module = $1 AND node = $2 AND origin = 'placer'`, in.Module, in.Node)

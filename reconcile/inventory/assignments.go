@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -124,6 +125,14 @@ WHERE $8`, a.Module, a.Node, a.Settings, a.Bindings, a.Origin, a.At, a.RolledBac
 func LockAssignments(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.assignments'))`)
 	return err
+}
+
+// lockModules locks the assignments for a change to some modules, and refuses if one is being restored or moved.
+func lockModules(ctx context.Context, tx pgx.Tx, modules ...string) error {
+	if err := LockAssignments(ctx, tx); err != nil {
+		return err
+	}
+	return moduledata.CheckNotHeld(ctx, tx, modules...)
 }
 
 // AddDependencies assigns the provider modules that a node's modules require but do not have yet. It returns

@@ -32,7 +32,14 @@ func ChangeAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, ups
 func storeAssignmentChanges(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, upserts []api.Assignment, removals []api.UnassignIn,
 ) ([]string, error) {
-	if err := LockAssignments(ctx, tx); err != nil {
+	var modules []string
+	for _, a := range upserts {
+		modules = append(modules, a.Module)
+	}
+	for _, a := range removals {
+		modules = append(modules, a.Module)
+	}
+	if err := lockModules(ctx, tx, modules...); err != nil {
 		return nil, err
 	}
 	for _, a := range removals {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 )
 
 // cordonNode blocks new assignments to a node. If the node is already cordoned, a non-empty reason replaces
@@ -117,6 +118,9 @@ func drainNode(ctx context.Context, c *extension.Context, tx pgx.Tx, caller stri
 			Message: fmt.Sprintf("the modules of %s have changed since the plan: the drain would remove %v instead of %v", in.Node, removable, wanted),
 			Remedy:  "mesh node drain " + in.Node,
 		}
+	}
+	if err := moduledata.CheckNotHeld(ctx, tx, removable...); err != nil {
+		return plan, err
 	}
 	if err := cordonNode(ctx, tx, caller, api.NodeCordonIn{Node: in.Node, Reason: in.Reason}); err != nil {
 		return plan, err

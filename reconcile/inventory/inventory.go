@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -55,7 +58,11 @@ func New(config Config) *Inventory {
 
 // Migrations returns the extension's migrations. The installer applies them before the first controller
 // starts.
-func Migrations() []store.Migration { return store.Embedded(migrationFiles, "inventory") }
+func Migrations() []store.Migration {
+	all := append(store.Embedded(migrationFiles, "inventory"), moduledata.Migrations()...)
+	slices.SortFunc(all, func(a, b store.Migration) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
 
 // Extension returns the extension for the controller to register.
 func (i *Inventory) Extension() extension.Extension {

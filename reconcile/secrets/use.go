@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -18,6 +19,9 @@ import (
 // useDatabase records an operator's choice of a module's database. Replicas switch at their next push.
 func useDatabase(ctx context.Context, c *extension.MethodContext, in api.DatabaseUseIn) (out api.DatabaseUseOut, err error) {
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
+		return out, err
+	}
+	if err := moduledata.CheckNotHeld(ctx, c.Tx, in.Module); err != nil {
 		return out, err
 	}
 	mesh, err := inventory.Mesh(ctx, c.Tx)

@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -24,7 +24,7 @@ type runner struct {
 	target api.BackupTargetIn
 }
 
-// advance takes a module's run as far as it can go. A finished command wakes it; a release is polled.
+// advance takes a module's run as far as it can go. A finished command wakes it; everything else is polled.
 func (s *service) advance(ctx context.Context, work *extension.Run, module string) (string, error) {
 	seen, err := activeRun(ctx, work.Store, module, "")
 	if seen == nil {
@@ -42,10 +42,10 @@ func (s *service) advance(ctx context.Context, work *extension.Run, module strin
 		if r.run, err = activeRun(ctx, tx, module, "FOR UPDATE"); r.run == nil {
 			return err
 		}
-		if err := r.advanceSteps(ctx, tx); err != nil {
+		if err := r.advanceSteps(moduledata.AsHolder(ctx, r.ID), tx); err != nil {
 			return fmt.Errorf("advance the %s of %s: %w", r.Kind, module, err)
 		}
-		if i := r.currentStep(); i >= 0 && len(r.Plan[i].Releases) > 0 {
+		if i := r.currentStep(); i >= 0 && (r.Request != nil || len(r.Plan[i].Releases) > 0) {
 			outcome = extension.SyncAgain
 		}
 		return r.save(ctx, tx)
@@ -54,13 +54,19 @@ func (s *service) advance(ctx context.Context, work *extension.Run, module strin
 }
 
 func (r runner) advanceSteps(ctx context.Context, tx pgx.Tx) error {
+	if r.Request != nil {
+		if waiting, err := r.awaitTurn(ctx, tx); err != nil || waiting {
+			return err
+		}
+	}
 	for i := r.currentStep(); i >= 0; i = r.currentStep() {
 		s := r.Plan[i] // a copy, so that a refusal leaves no trace of a rolled-back start
 		err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return r.advanceStep(ctx, tx, &s) })
 		var refusal *api.Error
 		switch {
 		case errors.As(err, &refusal): // trying again would not help
-			r.fail(i, strings.TrimSuffix(refusal.Message+"; "+refusal.Remedy, "; "))
+			r.Plan[i].Optional = s.Optional
+			r.fail(i, describeRefusal(refusal))
 		case err != nil:
 			return err
 		default:
@@ -69,10 +75,8 @@ func (r runner) advanceSteps(ctx context.Context, tx pgx.Tx) error {
 			}
 			continue
 		}
-		if s.Command != "" {
-			if err := r.c.Commands.Cancel(ctx, tx, s.Command); err != nil {
-				return err
-			}
+		if err := r.interrupt(ctx, tx, r.Plan[i]); err != nil {
+			return err
 		}
 	}
 	return r.finish(ctx, tx)
@@ -80,73 +84,37 @@ func (r runner) advanceSteps(ctx context.Context, tx pgx.Tx) error {
 
 // advanceStep starts a step or checks it. An [api.Error] fails the step.
 func (r runner) advanceStep(ctx context.Context, tx pgx.Tx, s *step) error {
+	starting := s.Action == actionStart && len(s.Releases) > 0 // a replica may already be serving the new data
 	switch {
+	case r.CancelledBy != "" && r.Failure == "" && !s.Optional && !starting:
+		return failure("cancelled by " + r.CancelledBy)
 	case len(s.Releases) > 0:
-		return checkReleases(ctx, tx, s)
+		return r.checkReleases(ctx, tx, s)
 	case s.Node == "":
 		return r.startReleases(ctx, tx, s)
-	case r.CancelledBy != "" && r.Failure == "" && !s.Optional:
-		return failure("cancelled by " + r.CancelledBy)
 	case s.Command == "":
 		return r.sendCommand(ctx, tx, s)
 	}
 	return r.checkCommand(ctx, tx, s)
 }
 
-func failure(message string) error { return &api.Error{Code: api.CodeConflict, Message: message} }
-
-func (r runner) startReleases(ctx context.Context, tx pgx.Tx, s *step) error {
-	if s.Action == actionRelocate {
-		if err := r.relocate(ctx, r.c, tx, s.Move); err != nil {
+// interrupt ends what a failed step has started.
+func (r runner) interrupt(ctx context.Context, tx pgx.Tx, s step) error {
+	for _, id := range s.Releases {
+		if err := r.Releases.Abort(ctx, tx, id); err != nil {
 			return err
 		}
 	}
-	for _, module := range s.Modules {
-		if err := inventory.SetStopped(ctx, r.c, tx, module, s.Action != actionStart); err != nil {
-			return err
-		}
-		id, err := r.c.Workflows.Start(ctx, tx, api.WorkflowRelease, api.ReleaseWorkflow{
-			Module: module, Kind: api.ReleaseScale, By: r.By, Reason: s.Action + " for the " + r.Kind + " of " + r.Module, WithData: true,
-		})
-		if err != nil {
-			return err
-		}
-		s.Releases = append(s.Releases, id)
+	if s.Command == "" {
+		return nil
 	}
-	s.State = api.StepRunning
-	return nil
+	return r.c.Commands.Cancel(ctx, tx, s.Command)
 }
 
-// checkReleases completes a step when its releases have succeeded, and no job of a stopped module can write any more.
-func checkReleases(ctx context.Context, tx pgx.Tx, s *step) error {
-	var failed error
-	for _, id := range s.Releases {
-		var release api.Release
-		switch err := tx.QueryRow(ctx, `SELECT status FROM mesh.releases WHERE id = $1::text::bigint`, id).Scan(&release); {
-		case err != nil:
-			return fmt.Errorf("read release %s: %w", id, err)
-		case !release.Done():
-			return nil
-		case release.State != api.ReleaseSucceeded:
-			failed = failure(release.Message)
-		}
-	}
-	if failed != nil {
-		return failed
-	}
-	active, err := jobs.ActiveModules(ctx, tx)
-	if err != nil {
-		return err
-	}
-	for node, modules := range active {
-		relocatesFromOtherNode := s.Action == actionRelocate && node != s.Move.From
-		waitsForJob := s.Action == actionStop || relocatesFromOtherNode
-		if waitsForJob && slices.ContainsFunc(modules, func(module string) bool { return slices.Contains(s.Modules, module) }) {
-			return nil
-		}
-	}
-	s.State = api.StepDone
-	return nil
+func failure(message string) error { return &api.Error{Code: api.CodeConflict, Message: message} }
+
+func describeRefusal(refusal *api.Error) string {
+	return strings.TrimSuffix(refusal.Message+"; "+refusal.Remedy, "; ")
 }
 
 func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
@@ -175,8 +143,13 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		if err != nil {
 			return err
 		}
+		advice := r.Notes
 		if slices.Contains(stopped, r.Module) {
-			r.Message = strings.TrimPrefix(r.Message+"; "+r.stoppedAdvice(), "; ")
+			advice = append(slices.Clip(advice), r.stoppedAdvice())
+		}
+		r.Message = strings.Trim(r.Message+"; "+store.SanitizeText(strings.Join(advice, "; ")), "; ")
+		if err := moduledata.Release(ctx, tx, r.ID); err != nil {
+			return err
 		}
 	}
 	return r.c.Events.Publish(ctx, tx, r.outcomeEvent())

@@ -30,6 +30,8 @@ type Config struct {
 	Address, Fingerprint string
 	// MeshBackup returns that backup.
 	MeshBackup func(ctx context.Context, c *extension.Context, by string) (api.File, error)
+	// Releases starts and aborts the built-in releases.
+	Releases extension.Workflows
 	// MoveReplica moves a replica that the scheduler has placed.
 	MoveReplica func(ctx context.Context, tx pgx.Tx, module, from, to string) error
 }
@@ -81,5 +83,5 @@ UPDATE mesh.backup_runs SET state = $2, message = $3, ended_at = mesh.mesh_now()
 	if err := errors.Join(pauseErr, err); err != nil {
 		return fmt.Errorf("end backup runs after the restore: %w", err)
 	}
-	return nil
+	return releaseAbandonedHolds(ctx, tx)
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -34,6 +35,14 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	in := command.BackupIn{Run: r.ID, Module: r.Module, Time: r.Started.UTC()}
 	if in.Parts, err = r.resolveParts(ctx, tx, *s); err != nil {
 		return err
+	}
+	if s.Action == command.RestoreRevert.Name && r.Exposed {
+		if in.KeepNew, err = hasCapability(ctx, tx, s.Node, command.CapabilityKeepNew); err != nil {
+			return err
+		}
+		if !in.KeepNew {
+			r.Notes = append(r.Notes, "anything that was written to the new data on "+s.Node+" is discarded, because its host is too old to keep it")
+		}
 	}
 	if s.KeepAll {
 		in.Keep = api.BackupRetention{Last: math.MaxInt32}
@@ -135,6 +144,13 @@ func (r runner) seal(ctx context.Context, tx pgx.Tx, s step, access command.Back
 	return pki.Seal(key, pki.SealInfo(r.Mesh, s.Node, pki.KeyFingerprint(key), r.Module, s.Action, "1"), encoded)
 }
 
+func hasCapability(ctx context.Context, q extension.Queryer, node, capability string) (has bool, err error) {
+	if err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.nodes WHERE name = $1 AND $2 = ANY(capabilities))`, node, capability).Scan(&has); err != nil {
+		return false, fmt.Errorf("read the capabilities of node %s: %w", node, err)
+	}
+	return has, nil
+}
+
 func hostTooOldError(node string) error {
 	return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old for backups", Remedy: "upgrade it: " + compose.UpgradeHost(node)}
 }
@@ -192,6 +208,10 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 			return err
 		}
 		return storeBackups(ctx, tx, r.Module, slices.Insert(earlier, 0, api.DataBackup{ID: r.ID, Time: r.Started, Parts: r.Saved}))
+	case command.RestoreRevert.Name:
+		if len(out.Kept) > 0 {
+			r.Notes = append(r.Notes, fmt.Sprintf("anything that was written to the new data is in %s on %s", strings.Join(out.Kept, ", "), s.Node))
+		}
 	case command.BackupExpire.Name, command.BackupScan.Name:
 		return storeBackups(ctx, tx, r.Module, out.Backups)
 	}

@@ -2,6 +2,7 @@ package appbackup
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -24,11 +25,13 @@ var systemModules = []string{"broker", "builder", "catalogue", "controller", "re
 
 // planner plans runs from one reading of the mesh.
 type planner struct {
-	q           extension.Queryer
-	settings    settings
-	mesh        compose.Mesh
-	volumes     map[string][]api.Volume // as reported, by module
-	assigned    map[string][]string     // nodes by module
+	q        extension.Queryer
+	settings settings
+	mesh     compose.Mesh
+	volumes  map[string][]api.Volume // as reported, by module
+	assigned map[string][]string     // nodes by module
+	// deployed holds the manifests that were last pushed, by module and node.
+	deployed    map[string]map[string]schema.Manifest
 	unreachable []string
 }
 
@@ -47,8 +50,46 @@ func newPlanner(ctx context.Context, q extension.Queryer, s settings) (p *planne
 	for _, v := range volumes {
 		p.volumes[v.Module] = append(p.volumes[v.Module], v)
 	}
+	if p.deployed, err = readDeployed(ctx, q); err != nil {
+		return nil, err
+	}
 	p.unreachable, err = nodes.Unreachable(ctx, q)
 	return p, err
+}
+
+func readDeployed(ctx context.Context, q extension.Queryer) (map[string]map[string]schema.Manifest, error) {
+	var byNode map[string]map[string]string
+	err := q.QueryRow(ctx, `
+SELECT coalesce(jsonb_object_agg(name, body->'modules'), '{}') FROM mesh.nodes,
+  LATERAL (SELECT body FROM mesh.declarations WHERE node = name ORDER BY epoch DESC, generation DESC LIMIT 1) d`).Scan(&byNode)
+	if err != nil {
+		return nil, fmt.Errorf("list the deployed modules: %w", err)
+	}
+	digests := map[string]bool{}
+	for _, modules := range byNode {
+		for _, digest := range modules {
+			digests[digest] = true
+		}
+	}
+	documents, err := inventory.Documents(ctx, q, slices.Collect(maps.Keys(digests)))
+	deployed := map[string]map[string]schema.Manifest{}
+	for node, modules := range byNode {
+		for module, digest := range modules {
+			if deployed[module] == nil {
+				deployed[module] = map[string]schema.Manifest{}
+			}
+			deployed[module][node] = documents[digest]
+		}
+	}
+	return deployed, err
+}
+
+// manifestOn returns the version of a module that is deployed on a node, or else its newest build.
+func (p *planner) manifestOn(module, node string) schema.Manifest {
+	if manifest, deployed := p.deployed[module][node]; deployed {
+		return manifest
+	}
+	return p.mesh.Manifests[module].Document
 }
 
 // checkNodes returns an error unless all the nodes can run a step now.
@@ -91,7 +132,7 @@ func servesPostgres(manifest schema.Manifest) bool {
 // databases returns a module's own PostgreSQL databases.
 func (p *planner) databases(module string) (parts []api.BackupPart) {
 	for _, d := range p.mesh.Databases[module] {
-		if d.Provision == postgresProvision && servesPostgres(p.mesh.Manifests[d.Provider].Document) {
+		if d.Provision == postgresProvision && servesPostgres(p.manifestOn(d.Provider, d.Node)) {
 			parts = append(parts, api.BackupPart{Kind: api.PartDatabase, Name: d.Name, Node: d.Node, Provider: d.Provider})
 		}
 	}
@@ -129,15 +170,12 @@ func usesImageVolume(manifest schema.Manifest, v schema.Volume) bool {
 	})
 }
 
-// modulesWithData returns the sorted names of the assigned modules that have files or a database.
+// modulesWithData returns the sorted names of the deployed modules that have files or a database.
 func (p *planner) modulesWithData() []string {
 	found := map[string]bool{}
-	for _, a := range p.mesh.Assignments {
-		if !found[a.Module] {
-			manifest, _ := p.mesh.Manifest(a)
-			found[a.Module] = len(p.databases(a.Module))+len(p.files(a.Module, a.Node, manifest.Document)) > 0
-		}
-		for _, owner := range p.mesh.Shares[a.Module] {
+	for module := range p.deployed {
+		found[module] = found[module] || len(p.deployedData(module)) > 0
+		for _, owner := range p.mesh.Shares[module] {
 			found[owner] = found[owner] || len(p.databases(owner)) > 0
 		}
 	}
@@ -147,16 +185,29 @@ func (p *planner) modulesWithData() []string {
 
 // deployedData returns all parts of a module. The databases come first, so that the files that their rows refer to are
 // in the backup too.
-func (p *planner) deployedData(ctx context.Context, module string) ([]api.BackupPart, error) {
+func (p *planner) deployedData(module string) []api.BackupPart {
 	parts := p.databases(module)
-	for _, node := range p.assigned[module] {
-		manifest, _, err := deployedVersion(ctx, p.q, module, node)
-		if err != nil {
-			return nil, err
-		}
-		parts = append(parts, p.files(module, node, manifest)...)
+	for _, node := range slices.Sorted(maps.Keys(p.deployed[module])) {
+		parts = append(parts, p.files(module, node, p.deployed[module][node])...)
 	}
-	return parts, nil
+	return parts
+}
+
+// uncoveredData returns the parts of a deployed module's last backup that still exist, but that a backup would now omit.
+func (p *planner) uncoveredData(module string, last api.DataBackup) []api.BackupPart {
+	covered := p.deployedData(module)
+	return slices.DeleteFunc(slices.Clone(last.Parts), func(part api.BackupPart) bool {
+		_, deployedThere := p.deployed[module][part.Node]
+		isVolume := func(v api.Volume) bool {
+			return part.Kind == api.PartVolume && v.Name == part.Name && v.Node == part.Node
+		}
+		isDatabase := func(d compose.Database) bool {
+			return part.Kind == api.PartDatabase && d.Name == part.Name && d.Node == part.Node
+		}
+		hasVolume := deployedThere && slices.ContainsFunc(p.volumes[module], isVolume)
+		exists := hasVolume || slices.ContainsFunc(p.mesh.Databases[module], isDatabase)
+		return !exists || indexOfPart(covered, part) >= 0
+	})
 }
 
 // deployedVersion returns the manifest and settings that were last pushed to a node. They are empty if it lacks the module.

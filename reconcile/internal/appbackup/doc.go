@@ -9,11 +9,14 @@
 //
 //   - A run needs no client. Each step names the steps that undo it, and after a failure they are appended in reverse
 //     order.
-//   - Once the release that starts the module has succeeded, nothing is undone, because the module may have accepted
-//     writes. If that release fails or is cancelled, the run is undone, even if one of several replicas has already
-//     served requests on the new data. Those writes are lost.
-//   - A cancellation fails the current or next host command, unless the module has started again. It does not end a
-//     step that waits for a release or a running job, so the module stays stopped until that wait is over.
+//   - A restore or move holds its modules; see package moduledata. Before its first step it waits for their earlier
+//     releases and their running jobs, and is then planned again.
+//   - A move dumps the data only when every replica has confirmed its stop. A restore can do without an unreachable
+//     replica. If the database changes place, that replica's login for the old one is revoked.
+//   - The commit point is the first replica that is healthy on the new data, or whose outcome is unknown. After it,
+//     nothing is undone. Before it, a replica may already have written, so undoing renames the new data and reports where
+//     it is.
+//   - A cancellation fails the current step, unless the module is already being started.
 //   - Stopping is `mesh stop`. The host would restart a container that was stopped in any other way, and so would a
 //     reboot.
 //   - Relocating stops the module in the same release, because a lost node cannot confirm a separate stop.

@@ -12,6 +12,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 var (
@@ -98,7 +100,7 @@ func startBackups(ctx context.Context, c *extension.MethodContext, in api.Backup
 		return out, err
 	}
 	r := newRun(c.Context, in.Module, api.RunBackup, c.Caller.Name)
-	if r.Plan, err = p.planBackup(ctx, in.Module); err != nil {
+	if r.Plan, err = p.planBackup(in.Module); err != nil {
 		return out, err
 	}
 	for _, s := range r.Plan {
@@ -132,8 +134,7 @@ func listBackups(ctx context.Context, c *extension.MethodContext, in api.BackupM
 }
 
 func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, in api.RestoreIn) (api.BackupRun, error) {
-	p, err := lockAndPlan(ctx, c)
-	if err != nil {
+	if _, err := readSettings(ctx, c.Tx); err != nil {
 		return api.BackupRun{}, err
 	}
 	backups, err := readBackups(ctx, c.Tx, in.Module)
@@ -148,30 +149,42 @@ func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, 
 		}
 	}
 	r := newRun(c.Context, in.Module, api.RunRestore, c.Caller.Name)
-	r.Backup = backups[i].ID
-	if r.Plan, err = p.planRestore(ctx, in, backups[i]); err != nil {
-		return api.BackupRun{}, err
-	}
-	return s.startChange(ctx, c, r, in.DryRun)
+	r.Backup, r.Request = backups[i].ID, &request{RestoreIn: in, Source: &backups[i]}
+	return s.startChange(ctx, c, r)
 }
 
 func (s *service) startMove(ctx context.Context, c *extension.MethodContext, in api.MoveIn) (api.BackupRun, error) {
+	r := newRun(c.Context, in.Module, api.RunMove, c.Caller.Name)
+	r.Request = &request{RestoreIn: api.RestoreIn{MoveIn: in}}
+	return s.startChange(ctx, c, r)
+}
+
+// startChange plans a restore or move. Unless that is a dry run, it stores the run and holds its modules.
+func (s *service) startChange(ctx context.Context, c *extension.MethodContext, r *run) (api.BackupRun, error) {
+	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
+		return api.BackupRun{}, err
+	}
 	p, err := lockAndPlan(ctx, c)
+	if err == nil {
+		err = moduledata.CheckNotHeld(ctx, c.Tx, r.Module)
+	}
+	if err == nil {
+		err = p.planRequest(ctx, r, *r.Request)
+	}
+	if err == nil {
+		err = s.rehearseRelocation(ctx, c.Context, c.Tx, r.Plan)
+	}
 	if err != nil {
 		return api.BackupRun{}, err
 	}
-	r := newRun(c.Context, in.Module, api.RunMove, c.Caller.Name)
-	if r.Plan, err = p.planMove(ctx, in); err != nil {
+	if r.Request.DryRun {
+		r.Message = strings.Join(r.Notes, "; ")
+		return r.status(), nil
+	}
+	if err := r.insert(ctx, c.Context, c.Tx); err != nil {
 		return api.BackupRun{}, err
 	}
-	return s.startChange(ctx, c, r, in.DryRun)
-}
-
-func (s *service) startChange(ctx context.Context, c *extension.MethodContext, r *run, dryRun bool) (api.BackupRun, error) {
-	if err := s.rehearseRelocation(ctx, c.Context, c.Tx, r.Plan); err != nil || dryRun {
-		return r.status(), err
-	}
-	return r.status(), r.insert(ctx, c.Context, c.Tx)
+	return r.status(), r.takeHold(ctx, c.Tx)
 }
 
 func showRun(ctx context.Context, c *extension.MethodContext, in api.BackupRunRef) (api.BackupRun, error) {

@@ -47,8 +47,8 @@ func backupSteps(parts []api.BackupPart, keepAll bool) (steps []step, expire ste
 	return append(steps, step{Action: command.BackupRecord.Name, Node: parts[0].Node}), expire
 }
 
-func (p *planner) planBackup(ctx context.Context, module string) ([]step, error) {
-	parts, err := p.dataToSave(ctx, module)
+func (p *planner) planBackup(module string) ([]step, error) {
+	parts, err := p.dataToSave(module)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (p *planner) planBackup(ctx context.Context, module string) ([]step, error)
 }
 
 // dataToSave returns at least one part.
-func (p *planner) dataToSave(ctx context.Context, module string) ([]api.BackupPart, error) {
+func (p *planner) dataToSave(module string) ([]api.BackupPart, error) {
 	if module == api.MeshBackups {
 		node, err := p.anyNode(module)
 		if err != nil { // the step waits for the node, and reports the problem
@@ -71,11 +71,11 @@ func (p *planner) dataToSave(ctx context.Context, module string) ([]api.BackupPa
 			Remedy: "mesh database ls lists those; mesh move MODULE --provider " + module + "@NODE moves one",
 		}
 	}
-	parts, err := p.deployedData(ctx, module)
-	if err == nil && len(parts) == 0 {
-		err = &api.Error{Code: api.CodeNotFound, Message: module + " has no deployed volume, data directory or database", Remedy: "mesh backup status"}
+	parts := p.deployedData(module)
+	if len(parts) == 0 {
+		return nil, &api.Error{Code: api.CodeNotFound, Message: module + " has no deployed volume, data directory or database", Remedy: "mesh backup status"}
 	}
-	return parts, err
+	return parts, nil
 }
 
 // change describes a restore or move to plan.
@@ -87,7 +87,7 @@ type change struct {
 }
 
 func (p *planner) planMove(ctx context.Context, in api.MoveIn) ([]step, error) {
-	parts, err := p.dataToSave(ctx, in.Module)
+	parts, err := p.dataToSave(in.Module)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,25 @@ func (p *planner) planMove(ctx context.Context, in api.MoveIn) ([]step, error) {
 			c.transfers = append(c.transfers, t)
 		}
 	}
+	if err := p.checkReplicasReachable(p.affectedModules(c)); err != nil {
+		return nil, err
+	}
 	return p.planChange(ctx, c)
+}
+
+// checkReplicasReachable refuses a move while a replica cannot be stopped.
+func (p *planner) checkReplicasReachable(modules []string) error {
+	for _, module := range modules {
+		for _, node := range p.assigned[module] {
+			if slices.Contains(p.unreachable, node) {
+				return &api.Error{
+					Code: api.CodeBlocked, Message: fmt.Sprintf("%s is unreachable, so its replica of %s cannot be stopped and may still write", node, module),
+					Remedy: "wait for the node; if it is lost, first run mesh node drain " + node,
+				}
+			}
+		}
+	}
+	return nil
 }
 
 func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.DataBackup) (_ []step, err error) {
@@ -129,8 +147,11 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 		}
 	}
 	switch {
-	case len(files)+len(databases) == 0, len(files) == 0 && in.From != "":
-		return nil, invalid("backup %s has nothing that matches; it contains %s", backup.ID, api.DescribeParts(backup.Parts))
+	case len(files)+len(databases) == 0, len(files) == 0 && in.From != "" && (in.To == "" || slices.ContainsFunc(backup.Parts, isFile)):
+		return nil, &api.Error{
+			Code: api.CodeInvalidInput, Message: fmt.Sprintf("backup %s has nothing that matches; it contains %s", backup.ID, describeWithNodes(backup.Parts)),
+			Remedy: "change --from or --only, or choose another backup from mesh backup ls " + in.Module,
+		}
 	case len(origins) > 1 && in.To != "":
 		return nil, invalid("backup %s has files from %s; choose one replica with --from", backup.ID, strings.Join(origins, " and "))
 	case len(databases) == 0 && in.Provider != "":
@@ -142,11 +163,7 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 		}
 	}
 	c := change{module: in.Module}
-	origin := in.From
-	if in.From = ""; len(origins) == 1 {
-		origin = origins[0]
-	}
-	if c.move, err = p.planRelocation(in.MoveIn, origin); err != nil {
+	if c.move, err = p.planRestoredReplica(in.MoveIn, origins); err != nil {
 		return nil, err
 	}
 	for _, part := range databases {
@@ -172,6 +189,35 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 	return p.planChange(ctx, c)
 }
 
+// planRestoredReplica chooses the replica that a restore relocates. origins are the nodes that its files come from. Without
+// files, it is the replica that the request names, or else the only one that is lost.
+func (p *planner) planRestoredReplica(in api.MoveIn, origins []string) (relocation, error) {
+	assigned := p.assigned[in.Module]
+	lost := slices.DeleteFunc(slices.Clone(assigned), func(node string) bool { return !p.isLost(node) })
+	origin := in.From
+	switch {
+	case len(origins) == 1:
+		origin = origins[0]
+	case origin != "":
+	case len(lost) == 1:
+		origin = lost[0]
+	case len(lost) == 0 && len(assigned) > 1 && in.Provider != "":
+		in.To = "" // only the database needs a new node
+	}
+	in.From = ""
+	return p.planRelocation(in, origin)
+}
+
+func isFile(part api.BackupPart) bool { return part.Kind != api.PartDatabase }
+
+func describeWithNodes(parts []api.BackupPart) string {
+	described := make([]string, len(parts))
+	for i, part := range parts {
+		described[i] = part.String() + " of " + part.Node
+	}
+	return strings.Join(described, ", ")
+}
+
 // databaseDestination chooses the database that a dump replaces. count is the number of dumps in the backup.
 func (p *planner) databaseDestination(module string, part api.BackupPart, count int, move relocation) (transfer, error) {
 	t, current := transfer{BackupPart: part}, p.databases(module)
@@ -190,7 +236,7 @@ func (p *planner) databaseDestination(module string, part api.BackupPart, count 
 }
 
 // planChange returns the steps of a restore or move. In place, the download comes first, so that it can fail without
-// downtime. Once the module has started on the new data, nothing is undone, because it may have accepted writes.
+// downtime. The start of the module is the commit point; see checkStart.
 func (p *planner) planChange(ctx context.Context, c change) (steps []step, err error) {
 	for _, t := range c.transfers {
 		if slices.Contains(p.unreachable, t.node) {

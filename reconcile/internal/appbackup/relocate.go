@@ -3,6 +3,7 @@ package appbackup
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -81,6 +82,24 @@ func (p *planner) planRelocation(in api.MoveIn, origin string) (m relocation, er
 
 func (p *planner) isLost(node string) bool {
 	return slices.Contains(p.unreachable, node) || !slices.ContainsFunc(p.mesh.Nodes, func(n compose.Node) bool { return n.Name == node })
+}
+
+// warnAboutLostNodes names the unreachable nodes that a plan moves data away from.
+func (p *planner) warnAboutLostNodes(plan []step) (warnings []string) {
+	for _, s := range plan {
+		left := []string{s.Move.From}
+		if s.Move.OldProvider != s.Move.Provider {
+			_, node, _ := strings.Cut(s.Move.OldProvider, "@")
+			left = append(left, node)
+		}
+		for _, node := range slices.Compact(left) {
+			if slices.Contains(p.unreachable, node) {
+				warnings = append(warnings, fmt.Sprintf(
+					"%s may serve the old data until it reaches the broker again; keep it off or out of DNS, and retire it with mesh node forget %[1]s", node))
+			}
+		}
+	}
+	return warnings
 }
 
 // relocationStep returns the step for a relocation. It is undone, followed by then, only if there is a place to return

@@ -27,6 +27,12 @@ type progress struct {
 	Failure     string           `json:"failure,omitempty"`
 	Warnings    []string         `json:"warnings,omitempty"` // failures after a restore or move has taken effect
 	CancelledBy string           `json:"cancelledBy,omitempty"`
+	// Request is set until a restore or move has its turn, and is then planned again.
+	Request *request `json:"request,omitempty"`
+	// Exposed is set once a replica may have written to the new data, so that undoing the run must not delete it.
+	Exposed bool `json:"exposed,omitempty"`
+	// Notes tell the operator about data that may hold writes which the module no longer has.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // The actions of steps, in addition to the names of [command.BackupKinds].
@@ -183,6 +189,7 @@ func (r *run) replacedData() string {
 
 // stoppedAdvice tells the operator how to continue with a module that the run has left stopped.
 func (r *run) stoppedAdvice() string {
+	notReturned := func(s step) bool { return s.Move.Back && s.State != api.StepDone }
 	notReverted := func(s step) bool {
 		return s.Action == command.RestoreRevert.Name && !s.Optional && s.State != api.StepDone
 	}
@@ -193,7 +200,7 @@ func (r *run) stoppedAdvice() string {
 	case slices.ContainsFunc(r.Plan, notReverted):
 		return fmt.Sprintf("%s is stopped with partly restored data, and its previous data is in %s; repeat the restore before mesh start %[1]s",
 			r.Module, r.replacedData())
-	case r.Failure != "" && slices.ContainsFunc(r.Plan, leftLostNode):
+	case r.Kind == api.RunRestore && r.Failure != "" && (slices.ContainsFunc(r.Plan, leftLostNode) || slices.ContainsFunc(r.Plan, notReturned)):
 		return fmt.Sprintf("%s is stopped without its data; repeat the restore before mesh start %[1]s", r.Module)
 	}
 	return fmt.Sprintf("%s is stopped, and mesh start %[1]s starts it", r.Module)

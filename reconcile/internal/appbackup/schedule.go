@@ -18,18 +18,18 @@ const scheduleCaller = "the schedule"
 // sweep has the active runs checked for unreachable nodes, and starts the backups that are due.
 func sweep(ctx context.Context, work *extension.Run, _ string) (string, error) {
 	var active []string
-	var due bool
+	var due, abandoned bool
 	err := work.Store.QueryRow(ctx, `
 SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
-  EXISTS (SELECT FROM mesh.backup_settings WHERE next_at <= mesh.mesh_now())`).Scan(&active, &due)
+  EXISTS (SELECT FROM mesh.backup_settings WHERE next_at <= mesh.mesh_now()), EXISTS (`+abandonedHoldsSQL+`)`).Scan(&active, &due, &abandoned)
 	if err != nil {
 		return "", fmt.Errorf("check for active and due backups: %w", err)
 	}
-	if len(active) == 0 && !due {
+	if len(active) == 0 && !due && !abandoned {
 		return extension.Done, nil
 	}
 	return extension.Done, work.Tx(ctx, func(tx pgx.Tx) error {
-		if err := work.Work.EnqueueMany(ctx, tx, workAdvance, active); err != nil || !due {
+		if err := errors.Join(releaseAbandonedHolds(ctx, tx), work.Work.EnqueueMany(ctx, tx, workAdvance, active)); err != nil || !due {
 			return err
 		}
 		return startIfDue(ctx, work.Context, tx)
@@ -75,7 +75,7 @@ func (p *planner) scheduledModules() []string {
 func startScheduled(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, by string) (runs []api.BackupRun, err error) {
 	for _, module := range p.scheduledModules() {
 		r := newRun(c, module, api.RunBackup, by)
-		if r.Plan, err = p.planBackup(ctx, module); err == nil {
+		if r.Plan, err = p.planBackup(module); err == nil {
 			err = r.insert(ctx, c, tx)
 		}
 		var refusal *api.Error

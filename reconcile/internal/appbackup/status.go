@@ -33,21 +33,21 @@ func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	if out.Location, out.Policy = current.Location, current.Policy; current.Next != nil {
 		out.Next = *current.Next
 	}
-	out.Modules, err = summarise(ctx, c.Tx, current, api.RunBackup, api.RunRestore, api.RunMove)
+	p, err := newPlanner(ctx, c.Tx, current)
+	if err != nil {
+		return out, err
+	}
+	out.Modules, err = p.summarise(ctx, api.RunBackup, api.RunRestore, api.RunMove)
 	return out, err
 }
 
 // summarise returns the modules that have data or backups, sorted, each with its last run of the given kinds.
-func summarise(ctx context.Context, q extension.Queryer, current settings, kinds ...string) ([]api.ModuleBackups, error) {
-	p, err := newPlanner(ctx, q, current)
-	if err != nil {
-		return nil, err
-	}
+func (p *planner) summarise(ctx context.Context, kinds ...string) ([]api.ModuleBackups, error) {
 	byModule := map[string]api.ModuleBackups{}
 	for _, module := range append(p.modulesWithData(), api.MeshBackups) {
-		byModule[module] = api.ModuleBackups{Module: module, Scheduled: module == api.MeshBackups || !current.excludes(module)}
+		byModule[module] = api.ModuleBackups{Module: module, Scheduled: module == api.MeshBackups || !p.settings.excludes(module)}
 	}
-	rows, err := q.Query(ctx, `
+	rows, err := p.q.Query(ctx, `
 SELECT module, jsonb_array_length(backups), (backups->0->>'time')::timestamptz FROM mesh.backup_lists WHERE backups <> '[]'`)
 	if err != nil {
 		return nil, fmt.Errorf("count the backups: %w", err)
@@ -61,7 +61,7 @@ SELECT module, jsonb_array_length(backups), (backups->0->>'time')::timestamptz F
 	if err != nil {
 		return nil, fmt.Errorf("count the backups: %w", err)
 	}
-	last, err := queryRuns(ctx, q, `WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = ANY($1) GROUP BY module)`, kinds)
+	last, err := queryRuns(ctx, p.q, `WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = ANY($1) GROUP BY module)`, kinds)
 	for _, r := range last {
 		if m, ok := byModule[r.Module]; ok {
 			m.LastRun = new(r.status())
@@ -97,9 +97,18 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	}
 	if current.Next == nil && current.Policy.Schedule != "" {
 		warn("backup.paused", "scheduled backups are paused since the mesh was restored",
-			fmt.Sprintf("restore the modules' data, then run mesh backup schedule '%s'", current.Policy.Schedule))
+			fmt.Sprintf("restore only the data of nodes that were lost, then run mesh backup schedule '%s'", current.Policy.Schedule))
 	}
-	modules, err := summarise(ctx, c.Store, current, api.RunBackup)
+	p, err := newPlanner(ctx, c.Store, current)
+	if err != nil {
+		return nil, err
+	}
+	uncovered, err := p.checkCoverage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	findings = append(findings, uncovered...)
+	modules, err := p.summarise(ctx, api.RunBackup)
 	for _, m := range modules {
 		switch due := missedTime(current, m, c.Clock.Now()); {
 		case !m.Scheduled:
@@ -111,6 +120,25 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 		}
 	}
 	return findings, err
+}
+
+// checkCoverage reports data that is still there, but that its module's backups no longer include.
+func (p *planner) checkCoverage(ctx context.Context) (findings []api.Finding, err error) {
+	var newest map[string]api.DataBackup
+	err = p.q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(module, backups->0), '{}') FROM mesh.backup_lists WHERE backups <> '[]'`).Scan(&newest)
+	if err != nil {
+		return nil, fmt.Errorf("read each module's newest backup: %w", err)
+	}
+	for _, module := range slices.Sorted(maps.Keys(newest)) {
+		if uncovered := p.uncoveredData(module, newest[module]); len(uncovered) > 0 && len(p.deployed[module]) > 0 && !p.settings.excludes(module) {
+			findings = append(findings, api.Finding{
+				Check: "backup.uncovered", Severity: extension.SeverityWarning,
+				Message: fmt.Sprintf("the backups of %s no longer include %s", module, describeWithNodes(uncovered)),
+				Fix:     "see what changed with mesh history " + module + "; delete a volume that is not needed with mesh volume rm",
+			})
+		}
+	}
+	return findings, nil
 }
 
 // missedTime returns the first scheduled time for which a module has no backup in time, or nil.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -91,6 +92,9 @@ WHERE $1::text IN ('', module) AND $2::text IN ('', job) AND ($4::text[] IS NULL
 }
 
 func startManualRun(ctx context.Context, c *extension.MethodContext, in api.JobStartIn) (api.JobRun, error) {
+	if err := moduledata.CheckNotHeld(ctx, c.Tx, in.Module); err != nil {
+		return api.JobRun{}, err
+	}
 	job, err := findDeployed(ctx, c.Tx, in)
 	if err != nil {
 		return api.JobRun{}, err

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -39,6 +41,12 @@ func startDueJobs(ctx context.Context, run *extension.Run, _ string) (string, er
 func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx, job deployedJob) error {
 	schedule, err := schema.ParseSchedule(job.Schedule, job.TimeZone)
 	if err != nil {
+		return err
+	}
+	if err := moduledata.CheckNotHeld(ctx, tx, schema.ModuleOf(job.ID)); err != nil {
+		if refusal := (*api.Error)(nil); errors.As(err, &refusal) {
+			return nil // the job stays due until the restore or move has ended
+		}
 		return err
 	}
 	active, err := lockActiveRuns(ctx, tx, job.ID)

@@ -99,25 +99,38 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 				Remedy: "run the command again to see the current plan",
 			}
 		}
-		ahead, err := releasesAhead(ctx, tx, d.release)
-		switch {
-		case err != nil:
+		if err := prepareToWait(ctx, tx, d.release, in.To); err != nil {
 			return err
-		case len(ahead) == 0:
-		case d.Kind == api.ReleaseScale:
-			d.Targets = nil // the deployed version is not known until those releases end
-		case d.Kind == api.ReleaseRollback && in.To == 0:
-			return &api.Error{
-				Code: api.CodeConflict, Message: fmt.Sprintf("release %d of %s is still in progress", ahead[0], in.Module),
-				Remedy: "mesh deploy " + in.Module + " --cancel rolls it back",
-			}
 		}
-		err = s.insert(ctx, tx, d.release)
+		err := s.insert(ctx, tx, d.release)
 		status = d.status()
 		limitRelease(c.Scope, &status)
 		return err
 	})
 	return status, err
+}
+
+// prepareToWait discards a draft that the operations ahead of the release would outdate.
+func prepareToWait(ctx context.Context, q extension.Queryer, r *release, rollbackTo int64) error {
+	hold, holdErr := holdOn(ctx, q, r)
+	ahead, err := releasesAhead(ctx, q, r)
+	waits := hold != nil || len(ahead) > 0
+	switch {
+	case holdErr != nil || err != nil || !waits:
+		return cmp.Or(holdErr, err)
+	case r.Kind == api.ReleaseScale:
+		r.Targets = nil // the deployed version is not known yet
+	case r.Kind == api.ReleaseRollback && hold != nil:
+		return hold.Refusal(r.Module) // it changes the assignments at once
+	case r.Kind == api.ReleaseRollback && rollbackTo == 0:
+		return &api.Error{
+			Code: api.CodeConflict, Message: fmt.Sprintf("release %d of %s is still in progress", ahead[0], r.Module),
+			Remedy: "mesh deploy " + r.Module + " --cancel rolls it back",
+		}
+	case hold != nil:
+		r.Targets, r.Requested = nil, r.Manifest // the nodes and the database are not known yet
+	}
+	return nil
 }
 
 // drafted is a requested release that has been planned but not stored.
@@ -203,6 +216,9 @@ func (s *service) cancelByOperator(ctx context.Context, c *extension.MethodConte
 		return status, err
 	}
 	err = c.Transact(ctx, func(tx pgx.Tx) (err error) {
+		if err := checkCancellable(ctx, tx, in.ID); err != nil {
+			return err
+		}
 		status, err = s.cancel(ctx, tx, in.ID, c.Caller.Name)
 		return err
 	})

@@ -47,6 +47,13 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		plan.Steps = append(plan.Steps, s.ReleaseStep)
 	}
 	plan.Warnings = distinct(append(plan.Warnings, p.warnings()...))
+	hold, err := holdOn(ctx, q, p.release)
+	if hold != nil {
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: "the release waits for " + hold.String() + ", and is then planned again"})
+	}
+	if err != nil || hold != nil {
+		return plan, err
+	}
 	stopped, err := inventory.Stopped(ctx, q)
 	if slices.Contains(stopped, p.Module) {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: p.Module + " stays stopped until mesh start " + p.Module})

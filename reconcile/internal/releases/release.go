@@ -29,6 +29,8 @@ type progress struct {
 	WithData      bool `json:"withData,omitempty"` // see [api.ReleaseWorkflow.WithData]
 	// Settings names the settings that the request changed. A failure restores them.
 	Settings []string `json:"settings,omitempty"`
+	// Requested is the manifest that the request was for, if the release must be drafted again when its turn comes.
+	Requested string `json:"requested,omitempty"`
 	// Targets holds the affected nodes. It is nil until the release has been drafted.
 	Targets map[string]target `json:"targets"`
 	Plan    []step            `json:"plan"`

@@ -5,6 +5,8 @@
 // turn comes, planning compares them with the nodes' last pushed states and lists the steps. Each step then copies
 // one module or its grants from a target into the node's last pushed state, and waits for the node's report.
 //
+// A release that is requested during a restore or move waits for it, and is then drafted again; see package moduledata.
+//
 // A step is recorded in the transaction that sends its declaration or starts its job, so a controller that takes
 // over neither loses nor repeats it. Every such transaction first takes [inventory.LockAssignments], as a push does.
 package releases

@@ -125,14 +125,14 @@ func (r *runner) advance(ctx context.Context, sections map[string]extension.Sect
 	}
 }
 
-// begin plans a queued release once the earlier releases of its modules have ended.
+// begin plans a queued release once the earlier releases, restores and moves of its modules have ended.
 func (r *runner) begin(ctx context.Context, sections map[string]extension.Section) error {
-	ahead, err := releasesAhead(ctx, r.tx, r.release)
+	obstacle, err := r.obstacle(ctx)
 	if err != nil {
 		return err
 	}
-	if len(ahead) > 0 {
-		r.Message = fmt.Sprintf("waiting for release %d", ahead[0])
+	if obstacle != "" {
+		r.Message = "waiting for " + obstacle
 		return nil
 	}
 	r.State = api.ReleaseRunning
@@ -162,6 +162,9 @@ func (r *runner) plan(ctx context.Context, tx pgx.Tx, sections map[string]extens
 		p.plan()
 	} else if blocked, err := p.planModule(ctx, tx); err != nil || len(blocked) > 0 {
 		return cmp.Or(err, blockedError(blocked))
+	}
+	if r.Requested != "" && r.Requested != r.Manifest {
+		return &api.Error{Code: api.CodeConflict, Message: r.Module + " changed while the release was waiting", Remedy: "mesh deploy " + r.Module}
 	}
 	r.Plan = p.steps
 	return nil

@@ -23,7 +23,7 @@ func (s *service) insert(ctx context.Context, tx pgx.Tx, r *release) error {
 	if err != nil {
 		return err
 	}
-	if len(ahead) >= maxUnfinished && r.Kind != api.ReleasePush {
+	if len(ahead) >= maxUnfinished && r.Kind != api.ReleasePush && !r.WithData {
 		return &api.Error{
 			Code: api.CodeConflict, Message: fmt.Sprintf("%s already has %d unfinished releases", r.Module, len(ahead)),
 			Remedy: "wait for them, or run mesh deploy " + r.Module + " --cancel",

@@ -1,0 +1,110 @@
+package appbackup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// startReleases begins a step that stops, starts or relocates modules.
+func (r runner) startReleases(ctx context.Context, tx pgx.Tx, s *step) error {
+	if s.Action == actionRelocate {
+		if err := r.relocate(ctx, r.c, tx, s.Move); err != nil {
+			return err
+		}
+	}
+	for _, module := range s.Modules {
+		if err := inventory.SetStopped(ctx, r.c, tx, module, s.Action != actionStart); err != nil {
+			return err
+		}
+		id, err := r.Releases.Start(ctx, tx, api.WorkflowRelease, api.ReleaseWorkflow{
+			Module: module, Kind: api.ReleaseScale, By: r.By, Reason: s.Action + " for the " + r.Kind + " of " + r.Module, WithData: true,
+		})
+		if err != nil {
+			return err
+		}
+		s.Releases = append(s.Releases, id)
+	}
+	s.State = api.StepRunning
+	return nil
+}
+
+// checkReleases ends a step once its releases have ended.
+func (r runner) checkReleases(ctx context.Context, tx pgx.Tx, s *step) (err error) {
+	var steps []api.ReleaseStep
+	var failed error
+	for _, id := range s.Releases {
+		var release api.Release
+		switch err := tx.QueryRow(ctx, `SELECT status FROM mesh.releases WHERE id = $1::text::bigint`, id).Scan(&release); {
+		case err != nil:
+			return fmt.Errorf("read release %s: %w", id, err)
+		case !release.Done():
+			return nil
+		case release.State != api.ReleaseSucceeded:
+			failed = failure(release.Message)
+		}
+		steps = append(steps, release.Steps...)
+	}
+	switch {
+	case s.Action == actionStart:
+		err = r.checkStart(ctx, tx, s, steps, failed)
+	case failed != nil:
+		err = failed
+	default:
+		err = r.checkStop(*s, steps)
+	}
+	if err == nil {
+		s.State = api.StepDone
+	}
+	return err
+}
+
+// checkStop fails a step unless the replicas that could disturb the run are known to have stopped. A move needs all of
+// them, and their old logins revoked, because it must carry every write. A restore needs those whose files it replaces.
+func (r runner) checkStop(s step, steps []api.ReleaseStep) error {
+	for _, deferred := range steps {
+		mayWrite := deferred.Kind == api.StepReplica || deferred.Kind == api.StepRevoke
+		switch {
+		case deferred.State != api.StepDeferred || !mayWrite:
+		case r.Kind == api.RunMove && r.Failure == "", deferred.Kind == api.StepReplica && r.replacesFilesOn(deferred.Node) && !s.Move.Back:
+			return unreachableError(deferred.Node)
+		case deferred.Kind == api.StepReplica:
+			r.Exposed = true
+		}
+	}
+	return nil
+}
+
+func (r *run) replacesFilesOn(node string) bool {
+	return slices.ContainsFunc(r.Plan, func(s step) bool {
+		return s.Action == command.RestoreSwap.Name && s.Node == node && slices.ContainsFunc(s.Parts, isFile)
+	})
+}
+
+// checkStart is the run's commit point. If the start has failed, the run is undone only if every replica that was told to
+// start has reported its failure. Any other may be serving the new data, so the step becomes optional.
+func (r runner) checkStart(ctx context.Context, tx pgx.Tx, s *step, steps []api.ReleaseStep, failed error) error {
+	for _, replica := range steps {
+		if replica.Kind != api.StepReplica || replica.Generation == 0 {
+			continue
+		}
+		r.Exposed = true
+		if replica.State == api.StepDeferred && failed == nil {
+			failed = unreachableError(replica.Node)
+		}
+		last, err := delivery.ReadPushedToAll(ctx, tx, []string{replica.Node})
+		if err != nil {
+			return err
+		}
+		outcome, _ := last[replica.Node].Report.ModuleOutcome(replica.Module, replica.Generation)
+		s.Optional = s.Optional || replica.State != api.StepFailed || !api.ApplyFailed(outcome)
+	}
+	return failed
+}

@@ -1,0 +1,154 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// request is a restore or move as the operator asked for it.
+type request struct {
+	api.RestoreIn
+	Source *api.DataBackup `json:"source,omitempty"` // nil for a move
+}
+
+func (p *planner) planRequest(ctx context.Context, r *run, in request) (err error) {
+	if in.Source == nil {
+		r.Plan, err = p.planMove(ctx, in.MoveIn)
+	} else {
+		r.Plan, err = p.planRestore(ctx, in.RestoreIn, *in.Source)
+	}
+	r.Notes = p.warnAboutLostNodes(r.Plan)
+	return err
+}
+
+// modules returns the modules that the run stops, or whose data it replaces.
+func (r *run) modules() []string {
+	modules := []string{r.Module}
+	for _, s := range r.Plan {
+		modules = append(modules, s.Modules...)
+	}
+	slices.Sort(modules)
+	return slices.Compact(modules)
+}
+
+// takeHold reserves the run's modules. The caller has locked the assignments, so no release is being requested.
+func (r *run) takeHold(ctx context.Context, tx pgx.Tx) error {
+	hold := moduledata.Hold{Run: r.ID, Kind: r.Kind, Owner: r.Module}
+	if err := tx.QueryRow(ctx, `SELECT coalesce(max(id), 0) FROM mesh.releases`).Scan(&hold.AfterRelease); err != nil {
+		return fmt.Errorf("read the number of the last release: %w", err)
+	}
+	return hold.Take(ctx, tx, r.modules())
+}
+
+// releaseAbandonedHolds ends the holds whose run has ended. A controller that was rolled back leaves them behind.
+func releaseAbandonedHolds(ctx context.Context, tx pgx.Tx) error {
+	var ended []string
+	err := tx.QueryRow(ctx, `SELECT ARRAY(`+abandonedHoldsSQL+`)`).Scan(&ended)
+	if err != nil {
+		return fmt.Errorf("list the holds of runs that have ended: %w", err)
+	}
+	return moduledata.Release(ctx, tx, ended...)
+}
+
+const abandonedHoldsSQL = `SELECT run FROM mesh.module_holds EXCEPT SELECT id FROM mesh.backup_runs WHERE ended_at IS NULL`
+
+// awaitTurn reports whether a restore or move must still wait before it changes anything. Once it need not, it is planned
+// again, because a deploy may have changed the module's data, or a node may have turned out to be lost.
+func (r runner) awaitTurn(ctx context.Context, tx pgx.Tx) (waiting bool, err error) {
+	if r.CancelledBy != "" {
+		r.abandon("cancelled by " + r.CancelledBy)
+		return false, nil
+	}
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return false, err
+	}
+	current, err := readSettings(ctx, tx)
+	if err != nil {
+		return false, err
+	}
+	p, err := newPlanner(ctx, tx, current)
+	if err != nil {
+		return false, err
+	}
+	obstacle, err := r.obstacle(ctx, p)
+	if err != nil || obstacle != "" {
+		r.Message = "waiting for " + obstacle
+		return true, err
+	}
+	if err = p.planRequest(ctx, r.run, *r.Request); err == nil {
+		err = r.rehearseRelocation(ctx, r.c, tx, r.Plan)
+	}
+	if refusal := (*api.Error)(nil); errors.As(err, &refusal) {
+		r.abandon(describeRefusal(refusal))
+		return false, nil
+	}
+	r.Request, r.Message = nil, ""
+	return false, err
+}
+
+// abandon fails a run that has not changed anything.
+func (r *run) abandon(cause string) {
+	r.Request, r.Notes, r.Failure = nil, nil, cause
+	for i := range r.Plan {
+		r.Plan[i].State = api.StepSkipped
+	}
+}
+
+// obstacle names what the run is waiting for, or returns "".
+func (r runner) obstacle(ctx context.Context, p *planner) (string, error) {
+	var release *int64
+	var unheard []string
+	err := p.q.QueryRow(ctx, `
+SELECT (SELECT min(id) FROM mesh.releases r JOIN mesh.module_holds h ON h.module = ANY(r.locks)
+    WHERE h.run = $1 AND r.finished_at IS NULL AND r.id <= h.after_release),
+  ARRAY(SELECT node FROM mesh.node_health WHERE node = ANY($2) AND heard < $3 ORDER BY node)`,
+		r.ID, r.nodesToHear(p), r.Started).Scan(&release, &unheard)
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("check for earlier releases and silent nodes: %w", err)
+	case release != nil:
+		return fmt.Sprintf("release %d", *release), nil
+	case len(unheard) > 0:
+		return "a report from " + unheard[0], nil
+	}
+	return r.runningJob(ctx, p.q, p.unreachable)
+}
+
+// nodesToHear returns the nodes that must report before a restore to another place begins. Such a restore usually follows
+// the loss of a node, which still counts as reachable for a while.
+func (r *run) nodesToHear(p *planner) []string {
+	if r.Kind != api.RunRestore || r.Request.To+r.Request.Provider == "" {
+		return nil
+	}
+	involved := slices.Clone(p.assigned[r.Module])
+	for _, database := range p.databases(r.Module) {
+		involved = append(involved, database.Node)
+	}
+	for _, s := range r.Plan {
+		involved = append(involved, s.Node)
+	}
+	return slices.DeleteFunc(involved, p.isLost)
+}
+
+// runningJob names a job that may still write to the data, or returns "". A restore does not wait for those on unreachable
+// nodes, because it is meant to replace their writes.
+func (r *run) runningJob(ctx context.Context, q extension.Queryer, unreachable []string) (string, error) {
+	active, err := jobs.Active(ctx, q, r.modules())
+	for _, job := range slices.Sorted(maps.Keys(active)) {
+		if r.Kind == api.RunMove || !slices.Contains(unreachable, active[job]) {
+			return fmt.Sprintf("the job %s on %s; mesh job cancel %[1]s stops it", job, active[job]), nil
+		}
+	}
+	return "", err
+}

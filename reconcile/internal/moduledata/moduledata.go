@@ -1,0 +1,22 @@
+// Package moduledata stores the facts that keep a module's data safe while it changes place. It depends on no other
+// extension, so that all of them can consult it.
+//
+// # Holds
+//
+// A restore or move holds its modules from its first step to its last. Releases that were requested earlier run first,
+// and later ones wait. A push leaves a held module as it is. Every request that takes effect at once, such as a start, a
+// job or a change of assignment, calls [CheckNotHeld] and is refused. Anything else that changes where data lives must
+// take a hold too.
+package moduledata
+
+import (
+	"embed"
+
+	"github.com/mesh-control/mesh/internal/store"
+)
+
+//go:embed migrations/*.sql
+var migrationFiles embed.FS
+
+// Migrations creates the package's tables. They belong to the inventory extension, which all their readers require.
+func Migrations() []store.Migration { return store.Embedded(migrationFiles, "inventory") }
