@@ -32,7 +32,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/capacity", "assignments cordoned_nodes manifest_documents manifests mesh_tenant_states node_health nodes reports"},
 	{"reconcile/builds", `assignments nodes refused_messages catalogue.commits catalogue.hooks catalogue.instances catalogue.mesh_files
 		catalogue.git_servers catalogue.recipients catalogue.repositories catalogue.sealed catalogue.secrets catalogue.sources`},
-	{"reconcile/delivery", "assignments cordoned_nodes manifests nodes placed_manifests reports"},
+	{"reconcile/delivery", "assignments cordoned_nodes manifests nodes placed_manifests reports restores"},
 	{"reconcile/dispatch", "declarations nodes reports"},
 	{"reconcile/internal/streams", "nodes"},
 	{"reconcile/internal/routing", "assignments declarations nodes reports routes"},

@@ -31,6 +31,9 @@ func (a *app) databaseListCommand() *cobra.Command {
 				for _, d := range out.Databases {
 					rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, cmp.Or(strings.Join(d.Users, ","), "-")})
 				}
+				for _, d := range out.Superseded {
+					rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, "superseded " + timeAgo(d.Superseded)})
+				}
 				printTable(a.stdout, "no databases", []string{"MODULE", "DATABASE", "PROVISION", "PROVIDER", "USED BY"}, rows)
 			})
 		},
@@ -67,34 +70,40 @@ func (a *app) databaseUseCommand() *cobra.Command {
 }
 
 func (a *app) databaseDropCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "drop MODULE",
-		Short: "Delete an unassigned module's databases permanently",
-		Long: "Delete an unassigned module's databases permanently.\n\n" +
+	var in api.DatabaseDropIn
+	command := &cobra.Command{
+		Use:   "drop MODULE [--superseded]",
+		Short: "Delete an unassigned module's databases, or those that a module has left, permanently",
+		Long: "Delete an unassigned module's databases permanently. With --superseded, delete instead the databases that\n" +
+			"a move, a restore or 'mesh database use' has left behind; the module keeps running.\n\n" +
 			"Their roles are deleted too. The command is refused while any replica, even a stopped one, has a\n" +
 			"login, so run 'mesh deploy MODULE --replicas 0' first. The provider must be running: if the module\n" +
-			"was its only consumer, assign it with 'mesh assign postgres --node NODE'. The original that 'mesh\n" +
-			"move' leaves on the old server is not deleted.",
-		Example: "  mesh database drop shop",
+			"was its only consumer, assign it with 'mesh assign postgres --node NODE'.",
+		Example: "  mesh database drop shop\n  mesh database drop shop --superseded",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				return a.dropDatabases(ctx, client, args[0])
-			})
+			in.Module = args[0]
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.dropDatabases(ctx, client, in) })
 		},
 	}
+	command.Flags().BoolVar(&in.Superseded, "superseded", false, "delete only the databases that 'mesh database ls' lists as superseded")
+	return command
 }
 
-func (a *app) dropDatabases(ctx context.Context, client *apiclient.Client, module string) error {
-	if err := a.confirm(ctx, "permanently delete the databases of "+module+"?"); err != nil {
+func (a *app) dropDatabases(ctx context.Context, client *apiclient.Client, in api.DatabaseDropIn) error {
+	kind := "database"
+	if in.Superseded {
+		kind = "superseded database"
+	}
+	if err := a.confirm(ctx, "permanently delete the "+kind+"s of "+in.Module+"?"); err != nil {
 		return err
 	}
-	out, err := api.DatabaseDrop.Do(ctx, client, api.DatabaseDropIn{Module: module})
+	out, err := api.DatabaseDrop.Do(ctx, client, in)
 	if err != nil {
 		return err
 	}
 	if len(out.Dropped)+len(out.Skipped) == 0 {
-		return &api.Error{Code: api.CodeNotFound, Message: module + " has no database of its own", Remedy: "mesh database ls"}
+		return &api.Error{Code: api.CodeNotFound, Message: in.Module + " has no " + kind + " of its own", Remedy: "mesh database ls"}
 	}
 	err = a.printResult(out, func() {
 		for _, d := range out.Dropped {

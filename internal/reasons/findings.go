@@ -21,6 +21,8 @@ var Findings = Group{
 		{"backup.key", "the recovery key was replaced, and the target still needs the old one", "choose an empty target"},
 		{"backup.paused", "the mesh was restored; the schedule waits, so that backups of empty modules do not displace good ones",
 			"restore the data that was lost, then mesh backup schedule CRON"},
+		{"backup.ahead", "error: a module's data moved after the backup that the mesh was restored from", "mesh backup adopt MODULE"},
+		{"databases.superseded", "a database that a module has left still exists", "mesh database drop MODULE --superseded"},
 		{"certificate.acme", "an ACME order failed; an error without a valid ACME certificate", "mesh cert ls"},
 		{"certificate.ends", "a certificate was not renewed; an error once it has expired", "renew or replace it as the finding describes"},
 		{"jobs.failed", "a scheduled job did not succeed", "mesh job logs MODULE/JOB"},

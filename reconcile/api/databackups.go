@@ -25,6 +25,8 @@ var (
 	BackupRestore = Call[RestoreIn, BackupRun]{"backups", "restore", "mesh:backups:restore", Mutation}
 	// BackupMove starts a run that moves a module's data to another node, by way of the target.
 	BackupMove = Call[MoveIn, BackupRun]{"backups", "move", "mesh:backups:restore", Mutation}
+	// BackupAdopt chooses between two copies of a module's data, after a restore of the mesh has forgotten a move.
+	BackupAdopt = Call[AdoptIn, AdoptOut]{"backups", "adopt", "mesh:backups:restore", Mutation}
 	// BackupRunShow returns the progress of a run.
 	BackupRunShow = Call[BackupRunRef, BackupRun]{"backups", "run", "mesh:backups:read", Query}
 	// BackupCancel makes a module's run fail and undo its changes, unless the module is already being started on the new data.
@@ -161,6 +163,20 @@ type RestoreIn struct {
 	MoveIn
 	Backup string `json:"backup,omitempty"` // ID of the backup; the default is the newest
 	Only   string `json:"only,omitempty"`   // "files" or "database"; empty restores both
+}
+
+// AdoptIn chooses the copy of its data that a module is to use. No data is copied or deleted.
+type AdoptIn struct {
+	Module string `json:"module"`
+	Older  bool   `json:"older,omitempty"`  // return to the copy in the mesh's backup, instead of keeping the one that runs
+	DryRun bool   `json:"dryRun,omitempty"` // only describe the two copies
+}
+
+// AdoptOut describes the result of [BackupAdopt], which takes effect with the next push.
+type AdoptOut struct {
+	Kept    string    `json:"kept"`    // the place of the chosen copy, for display
+	Left    string    `json:"left"`    // the place of the other one
+	Diverge time.Time `json:"diverge,omitzero"` // when the data moved; later writes are only in the newer copy
 }
 
 // The kinds of [BackupRun].

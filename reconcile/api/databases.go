@@ -1,5 +1,7 @@
 package api
 
+import "time"
+
 // Methods for the databases that providers store for modules.
 var (
 	// DatabaseList lists the databases that providers hold for modules.
@@ -17,11 +19,15 @@ type Database struct {
 	Provider  string   `json:"provider"`        // module@node
 	Name      string   `json:"name"`            // the database's name on its provider
 	Users     []string `json:"users,omitempty"` // replicas that have a login for it, as module@node; set only by [DatabaseList]
+	// Superseded is when the module left this database, in a restore, a move or [DatabaseUse]. It is zero for one in use.
+	Superseded time.Time `json:"superseded,omitzero"`
 }
 
 // DatabaseListOut lists databases by module.
 type DatabaseListOut struct {
 	Databases []Database `json:"databases"`
+	// Superseded lists the databases that modules have left, and that have not been deleted.
+	Superseded []Database `json:"superseded,omitempty"`
 }
 
 // DatabaseUseIn chooses the database for all replicas of a module. No data is copied or deleted.
@@ -38,12 +44,14 @@ type DatabaseUseIn struct {
 // DatabaseUseOut describes the result of [DatabaseUse].
 type DatabaseUseOut struct {
 	Database Database   `json:"database"`
-	Unused   []Database `json:"unused,omitempty"` // no longer tracked, but still on their providers
+	Unused   []Database `json:"unused,omitempty"` // superseded, but still on their providers
 }
 
-// DatabaseDropIn names an unassigned module whose own databases are to be deleted.
+// DatabaseDropIn names a module whose own databases are to be deleted.
 type DatabaseDropIn struct {
 	Module string `json:"module"` // a module whose databases no assigned module uses
+	// Superseded selects the databases that the module has left instead. The module may then be assigned.
+	Superseded bool `json:"superseded,omitempty"`
 }
 
 // DatabaseDropOut describes the result of [DatabaseDrop].

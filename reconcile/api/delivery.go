@@ -108,7 +108,7 @@ type NodePush struct {
 // States of a [NodePush], in addition to those of a [Node].
 const (
 	PushWaiting    = "waiting"    // the node has not reported a result yet
-	PushConflict   = "conflict"   // the desired state changed after the plan was made
+	PushConflict   = "conflict"   // the desired state changed after the plan was made, or the node's data may be newer than it
 	PushLeft       = "not-pushed" // the push was sent in waves and stopped before reaching this node
 	PushSuperseded = "superseded" // a newer generation replaced it before the node reported a result
 )

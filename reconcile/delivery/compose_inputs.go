@@ -6,6 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/datageneration"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -15,6 +17,7 @@ type composeInputs struct {
 	inventory.Snapshot
 	labels      map[string]map[string]string // has an entry for each of the nodes that exists
 	foundations map[string][]schema.Resource
+	generations map[string]datageneration.Record
 }
 
 func readComposeInputs(ctx context.Context, q inventory.Queryer, nodes []string) (in composeInputs, err error) {
@@ -22,6 +25,9 @@ func readComposeInputs(ctx context.Context, q inventory.Queryer, nodes []string)
 		return in, err
 	}
 	if in.foundations, err = inventory.Foundations(ctx, q); err != nil {
+		return in, err
+	}
+	if in.generations, err = moduledata.Records(ctx, q); err != nil {
 		return in, err
 	}
 	in.labels, err = readLabels(ctx, q, nodes)

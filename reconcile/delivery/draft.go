@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -79,8 +80,15 @@ func (d *Delivery) ComposeDraft(
 	if err != nil {
 		return draft, err
 	}
+	generations, err := moduledata.Records(ctx, tx)
+	if err != nil {
+		return draft, err
+	}
 	pinned := slices.Collect(maps.Keys(versions))
 	out, stale, err := composeDeclaration(ctx, tx, d.config.Secrets, c.Devices, sections, mesh.WithAssignments(assignments), foundation, node, pinned...)
+	if err == nil {
+		err = declareGenerations(&out, mesh, generations)
+	}
 	draft.Declaration, draft.Resolution, draft.Blocked = out.Declaration, out.Resolution, out.Blocked
 	draft.Stale = slices.Concat(affected, stale)
 	return draft, err

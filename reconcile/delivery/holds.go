@@ -8,7 +8,8 @@ import (
 
 // Reason codes for a module whose data is changing place.
 const (
-	dataBusy = "DataBusy"
+	dataBusy  = "DataBusy"
+	dataAhead = "DataAhead"
 )
 
 // withoutHeldModules returns next without its changes to modules that are being restored or moved, and the reasons.

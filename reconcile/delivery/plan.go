@@ -90,10 +90,10 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 	if p.retry {
 		next, held = wanted, nil
 	}
-	plan.Blocked = slices.Concat(now.blocked, busy, held)
+	plan.Blocked = slices.Concat(describeConflicts(in.conflicts.On(f.Name)), now.blocked, busy, held)
 	f.Hash = next.Hash // a change that is held back needs no push
 	plan.Behind = len(f.behindReasons()) > 0
-	if err := p.describeChanges(ctx, f, plan, last.declaration(), &next.Declaration); err != nil {
+	if err := p.describeChanges(ctx, f, plan, last, &next.Declaration); err != nil {
 		return nil, err
 	}
 	for _, blocked := range held {
@@ -108,15 +108,27 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 	return plan, nil
 }
 
-// describeChanges adds to plan the effects of going from pushed, which may be nil, to after.
-func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *api.NodePlan, pushed, after *schema.Declaration) error {
+// describeChanges adds to plan the effects of going from the last push to after.
+func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *api.NodePlan, last Pushed, after *schema.Declaration) error {
+	pushed := last.declaration()
 	before, err := p.baselineDeclaration(ctx, f, pushed)
 	if err != nil {
 		return err
 	}
+	ahead := last.aheadOfBackup()
+	if ahead {
+		before = runningAfterRestore(pushed, last.Report)
+	}
 	plan.Changes = append([]api.Change{}, compose.Diff(before, after)...)
 	plan.Warnings = append(compose.UnseenFileChanges(before, after), compose.StopFirstWarnings(before, after)...)
-	if pushed != nil {
+	switch {
+	case inventory.PredatesRestore(last.Report):
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{Message: unheardSinceRestore, Remedy: "it is not pushed until it has reported"})
+	case ahead:
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{Message: fmt.Sprintf(
+			"the node is ahead of the mesh's backup, at generation %d instead of %d; the push also undoes updates that this plan cannot list",
+			last.Report.Seen, last.Generation)})
+	case pushed != nil:
 		f.addRetriesToPlan(plan, pushed, after)
 	}
 	if ignored := describeIgnoredSections(*after); ignored != "" {
@@ -136,7 +148,7 @@ func DescribeUpdate(ctx context.Context, q inventory.Queryer, last Pushed, next 
 	plan := api.NodePlan{Node: last.Node}
 	all, err := readNodeStatuses(ctx, q, []string{last.Node})
 	if err == nil && len(all) > 0 {
-		err = (&pushPlanner{q: q}).describeChanges(ctx, all[0], &plan, last.declaration(), &next.Declaration)
+		err = (&pushPlanner{q: q}).describeChanges(ctx, all[0], &plan, last, &next.Declaration)
 	}
 	return plan, err
 }

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -151,6 +152,8 @@ type pushInputs struct {
 	last       map[string]Pushed
 	rejections Rejections
 	holds      map[string]moduledata.Hold
+	conflicts  moduledata.Conflicts
+	unheard    []string // the nodes that have not reported since the mesh was restored; read only if it matters
 }
 
 func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lock bool) (in pushInputs, err error) {
@@ -163,6 +166,14 @@ func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lo
 	if in.holds, err = moduledata.Holds(ctx, q); err != nil {
 		return in, err
 	}
+	if in.conflicts, err = moduledata.ReadConflicts(ctx, q); err != nil {
+		return in, err
+	}
+	if slices.ContainsFunc(nodes, func(node string) bool { return in.last[node].aheadOfBackup() }) {
+		if in.unheard, err = inventory.UnheardSinceRestore(ctx, q); err != nil {
+			return in, err
+		}
+	}
 	in.rejections, err = ReadRejections(ctx, q)
 	return in, err
 }
@@ -171,7 +182,7 @@ func (in pushInputs) preparePush(node, hash string, retry bool) (*nodePush, erro
 	refuse := func(state, message string) (*nodePush, error) {
 		return &nodePush{result: api.NodePush{Node: node, State: state, Message: message}}, nil
 	}
-	current, last := in.composed[node], in.last[node]
+	current, last, conflicts := in.composed[node], in.last[node], in.conflicts.On(node)
 	switch {
 	case current == nil:
 		return refuse(api.PushConflict, "there is no plan for this node")
@@ -179,6 +190,14 @@ func (in pushInputs) preparePush(node, hash string, retry bool) (*nodePush, erro
 		return refuse(api.PushConflict, "the node's desired state changed after the plan was shown")
 	case last.Suspended != "":
 		return refuse(api.NodeSuspended, last.Suspended+"; mesh node resume "+node)
+	case len(conflicts) > 0:
+		return refuse(api.PushConflict, conflicts[0].String()+"; "+conflicts[0].Remedy())
+	case inventory.PredatesRestore(last.Report):
+		return refuse(api.PushConflict, unheardSinceRestore+"; push again when it has, or if it is lost, run mesh node forget "+node)
+	}
+	if module := last.moduleThatLeft(); module != "" && len(in.unheard) > 0 {
+		return refuse(api.PushConflict, fmt.Sprintf("%s may have moved from here to %s, which has not reported since the mesh was restored; "+
+			"push again when it has, or if it is lost, run mesh node forget %[2]s", module, in.unheard[0]))
 	}
 	p := &nodePush{result: api.NodePush{Node: node, State: api.NodePushed, Blocked: current.blocked}, last: last, next: current.state()}
 	for _, blocked := range current.blocked {

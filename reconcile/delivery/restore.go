@@ -3,11 +3,67 @@ package delivery
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
+
+// unheardSinceRestore explains why a node is not pushed.
+const unheardSinceRestore = "the node has not reported since the mesh was restored, and may have newer data"
+
+// aheadOfBackup reports whether the node has received pushes that the restored mesh has forgotten.
+func (p Pushed) aheadOfBackup() bool { return p.Restored && p.Report.Seen > p.Generation }
+
+// moduleThatLeft names a module or a database that those pushes have removed from the node, or "".
+func (p Pushed) moduleThatLeft() string {
+	if !p.aheadOfBackup() {
+		return ""
+	}
+	reported := map[string]bool{}
+	for _, status := range p.Report.Resources {
+		reported[describeOwner(status.ID)] = true
+	}
+	for _, resource := range p.Resources {
+		if module := describeOwner(resource.ID); !reported[module] && resource.Type != schema.TypeJob {
+			return module
+		}
+	}
+	return ""
+}
+
+func describeOwner(resourceID string) string {
+	if grant, isGrant := schema.ParseGrantID(resourceID); isGrant {
+		return "the database of " + grant.Consumer
+	}
+	return schema.ModuleOf(resourceID)
+}
+
+// runningAfterRestore returns a node's last pushed declaration as far as its report confirms it. The node may have applied
+// later ones, which the backup lacks. Of the resources that they added, only the IDs and types are known.
+func runningAfterRestore(pushed *schema.Declaration, report schema.Report) *schema.Declaration {
+	running := compose.Empty(report.Node)
+	if pushed != nil {
+		running = *pushed
+	}
+	reported := map[string]schema.Resource{}
+	for _, status := range report.Resources {
+		reported[status.ID] = schema.Resource{ID: status.ID, Type: status.Type}
+	}
+	running.Resources = slices.DeleteFunc(slices.Clone(running.Resources), func(r schema.Resource) bool {
+		_, runs := reported[r.ID]
+		delete(reported, r.ID)
+		return !runs && r.Type != schema.TypeJob // hosts do not report jobs
+	})
+	for _, id := range slices.Sorted(maps.Keys(reported)) {
+		running.Resources = append(running.Resources, reported[id])
+	}
+	return &running
+}
 
 // markNodesBehind runs after a restore and marks nodes as needing a push. Each node must learn the new epoch,
 // and may be running a declaration that is newer than the backup. Nodes that have never received a push are

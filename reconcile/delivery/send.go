@@ -19,7 +19,7 @@ type Pushed struct {
 	splice.State               // empty if nothing was ever pushed
 	Report       schema.Report // zero if the node has never reported
 	Suspended    string        // who suspended pushes, when and why
-	// Restored is set if the mesh was restored from a backup since the push. The node may run something newer.
+	// Restored is set if the mesh was restored from a backup since the node's last push. The node may run something newer.
 	Restored bool
 }
 

@@ -93,7 +93,8 @@ func (s moduleStorageChange) collectWarnings() []api.PlanWarning {
 		messages = append(messages, s.orphanedImageVolumeWarning(container))
 		messages = append(messages, s.removedVolumeWarnings(container)...)
 	}
-	if len(s.pastNodes) > 0 && !slices.Contains(s.pastNodes, s.after.Node) {
+	runsHere := slices.ContainsFunc(s.before, func(r schema.Resource) bool { return schema.ModuleOf(r.ID) == s.module })
+	if len(s.pastNodes) > 0 && !slices.Contains(s.pastNodes, s.after.Node) && !runsHere {
 		messages = append(messages, fmt.Sprintf("%s starts without its data in %s; the existing data stays on %s",
 			s.module, strings.Join(s.dataDirectories(), ", "), s.pastNodes[0]))
 	}

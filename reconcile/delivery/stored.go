@@ -101,7 +101,8 @@ func ReadPushed(ctx context.Context, q inventory.Queryer, node string) (Pushed, 
 // ReadPushedToAll is like [ReadPushed] for several nodes, with one query. It omits unknown nodes.
 func ReadPushedToAll(ctx context.Context, q inventory.Queryer, nodes []string) (map[string]Pushed, error) {
 	all, err := readByNode(ctx, q, `
-SELECT n.name, d.body, coalesce(d.assignments, '[]'), r.body, coalesce(s.pushed > 0 AND s.pushed_hash = '', false),
+SELECT n.name, d.body, coalesce(d.assignments, '[]'), r.body,
+  coalesce(CASE WHEN s.pushed > 0 THEN s.pushed_hash = '' ELSE r.seen > 0 AND r.epoch < (SELECT max(epoch) FROM mesh.restores) END, false),
   coalesce(x.suspended_by, ''), x.suspended_at, coalesce(x.reason, '')
 FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
 LEFT JOIN LATERAL (SELECT body, assignments FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d ON true

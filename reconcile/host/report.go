@@ -306,6 +306,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 		setInventory(&r, schema.InventoryRepairs, h.state.Repairs)
 	}
 	h.reportIngress(&r)
+	h.reportDataGenerations(&r)
 	if images != nil {
 		setInventory(&r, schema.InventoryImages, images)
 	}

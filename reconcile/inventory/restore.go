@@ -7,7 +7,24 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
+
+// restoredReportKey marks, in its inventory, a report that was loaded from a backup. The node's next report replaces it.
+const restoredReportKey = "restored"
+
+// PredatesRestore reports whether a node's last report comes from the backup that the mesh was restored from. The node's
+// state is then unknown.
+func PredatesRestore(report schema.Report) bool { return report.Inventory[restoredReportKey] != nil }
+
+// UnheardSinceRestore returns the sorted names of the nodes whose last report [PredatesRestore].
+func UnheardSinceRestore(ctx context.Context, q Queryer) (nodes []string, err error) {
+	err = q.QueryRow(ctx, `SELECT ARRAY(SELECT node FROM mesh.reports WHERE body->'inventory' ? $1 ORDER BY node)`, restoredReportKey).Scan(&nodes)
+	if err != nil {
+		return nil, fmt.Errorf("list the nodes that have not reported since the restore: %w", err)
+	}
+	return nodes, nil
+}
 
 // resetAfterRestore removes state that a restore makes invalid.
 //
@@ -17,6 +34,7 @@ import (
 func resetAfterRestore(ctx context.Context, _ *extension.Context, tx pgx.Tx, restore extension.Restore) error {
 	for _, sql := range []string{
 		`DELETE FROM mesh.reports WHERE node = $1`,
+		`UPDATE mesh.reports SET body = jsonb_set(body, '{inventory}', coalesce(body->'inventory', '{}') || '{"` + restoredReportKey + `": true}') WHERE node <> $1`,
 		`DELETE FROM mesh.speakers WHERE node = $1`,
 		`UPDATE mesh.accounts SET password_hash = NULL WHERE node = $1 AND name = 'node.' || $1`,
 	} {

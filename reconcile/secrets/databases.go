@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -27,14 +29,18 @@ FROM mesh.databases d ORDER BY 1, 2, 3, 4`)
 	if err != nil {
 		return api.DatabaseListOut{}, fmt.Errorf("list databases: %w", err)
 	}
-	databases, err := pgx.CollectRows(rows, pgx.RowToStructByPos[api.Database])
+	databases, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (d api.Database, err error) {
+		err = row.Scan(&d.Module, &d.Provision, &d.Provider, &d.Name, &d.Users)
+		return d, err
+	})
 	if err != nil {
 		return api.DatabaseListOut{}, fmt.Errorf("list databases: %w", err)
 	}
-	return api.DatabaseListOut{Databases: databases}, nil
+	superseded, err := moduledata.Superseded(ctx, c.Tx)
+	return api.DatabaseListOut{Databases: databases, Superseded: superseded}, err
 }
 
-// checkDatabases reports the modules that have several databases on one provider.
+// checkDatabases reports the modules that have several databases on one provider, and the databases that modules have left.
 func checkDatabases(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
 	mesh, err := inventory.Mesh(ctx, c.Store)
 	if err != nil {
@@ -64,5 +70,13 @@ func checkDatabases(ctx context.Context, c *extension.Context) ([]api.Finding, e
 			Check: "databases.several", Severity: extension.SeverityWarning, Message: compose.DescribeDatabases(groups[key]), Fix: fix,
 		})
 	}
-	return findings, nil
+	superseded, err := moduledata.Superseded(ctx, c.Store)
+	for _, d := range superseded {
+		findings = append(findings, api.Finding{
+			Check: "databases.superseded", Severity: extension.SeverityWarning,
+			Message: fmt.Sprintf("%s left the database %s on %s at %s, and it still exists", d.Module, d.Name, d.Provider, d.Superseded.UTC().Format(time.RFC3339)),
+			Fix:     "once you no longer need it: mesh database drop " + d.Module + " --superseded",
+		})
+	}
+	return findings, err
 }

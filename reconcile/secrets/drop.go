@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -13,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -20,37 +22,74 @@ import (
 // dropTimeout limits the wait for a provider to delete one database.
 const dropTimeout = 20 * time.Second
 
-// dropDatabases deletes an unassigned module's own databases. The provider also refuses while it has a grant
-// for the database, which protects replicas whose removal has not been pushed.
+// dropDatabases deletes an unassigned module's own databases, or those that a module has left. The provider also refuses
+// while it has a grant for the database, which protects replicas whose removal or switch has not been pushed.
 func dropDatabases(ctx context.Context, c *extension.MethodContext, in api.DatabaseDropIn) (out api.DatabaseDropOut, err error) {
+	if err := c.Transact(ctx, func(tx pgx.Tx) error { return moduledata.CheckNotHeld(ctx, tx, in.Module) }); err != nil {
+		return out, err
+	}
 	mesh, err := inventory.Mesh(ctx, c.Store)
 	if err != nil {
 		return out, err
 	}
-	if err := checkDroppable(mesh, in.Module); err != nil {
+	databases := mesh.Databases[in.Module]
+	if in.Superseded {
+		databases, err = supersededDatabases(ctx, c.Store, in.Module)
+	} else {
+		err = checkDroppable(mesh, in.Module)
+	}
+	if err != nil {
 		return out, err
 	}
-	for _, d := range mesh.Databases[in.Module] {
-		grants := mesh.SharedGrants(d.Provider, d.Node, d.Provision)
-		node := slices.IndexFunc(mesh.Nodes, func(n compose.Node) bool { return n.Name == d.Node })
-		switch {
-		case node < 0 || grants == "":
+	for _, d := range databases {
+		deleted, err := dropDatabase(ctx, c, mesh, d)
+		if err != nil {
+			return out, err
+		}
+		if deleted {
+			out.Dropped = append(out.Dropped, describeDatabase(d))
+		} else {
 			out.Skipped = append(out.Skipped, describeDatabase(d))
-			continue
-		case !slices.Contains(mesh.Nodes[node].Capabilities, schema.CapabilityReleases):
-			return out, &api.Error{
-				Code: api.CodeUnsupported, Message: "mesh-host on " + d.Node + " is too old to drop databases", Remedy: compose.UpgradeHost(d.Node),
+		}
+		err = c.Transact(ctx, func(tx pgx.Tx) error {
+			if in.Superseded { // also if it was skipped, because Mesh will never be able to delete it
+				return moduledata.ForgetSuperseded(ctx, tx, describeDatabase(d))
 			}
-		}
-		if err := sendDrop(ctx, c, d, grants); err != nil {
+			if !deleted {
+				return nil
+			}
+			return inventory.ForgetDatabase(ctx, tx, d)
+		})
+		if err != nil {
 			return out, err
 		}
-		if err := c.Transact(ctx, func(tx pgx.Tx) error { return inventory.ForgetDatabase(ctx, tx, d) }); err != nil {
-			return out, err
-		}
-		out.Dropped = append(out.Dropped, describeDatabase(d))
 	}
 	return out, nil
+}
+
+// dropDatabase does nothing if the database's node has left the mesh, or its provider cannot delete databases.
+func dropDatabase(ctx context.Context, c *extension.MethodContext, mesh compose.Mesh, d compose.Database) (deleted bool, err error) {
+	grants := mesh.SharedGrants(d.Provider, d.Node, d.Provision)
+	node := slices.IndexFunc(mesh.Nodes, func(n compose.Node) bool { return n.Name == d.Node })
+	switch {
+	case node < 0 || grants == "":
+		return false, nil
+	case !slices.Contains(mesh.Nodes[node].Capabilities, schema.CapabilityReleases):
+		return false, &api.Error{
+			Code: api.CodeUnsupported, Message: "mesh-host on " + d.Node + " is too old to drop databases", Remedy: compose.UpgradeHost(d.Node),
+		}
+	}
+	return true, sendDrop(ctx, c, d, grants)
+}
+
+func supersededDatabases(ctx context.Context, q extension.Queryer, module string) (databases []compose.Database, err error) {
+	all, err := moduledata.Superseded(ctx, q)
+	for _, d := range all {
+		if provider, node, _ := strings.Cut(d.Provider, "@"); d.Module == module {
+			databases = append(databases, compose.Database{Module: module, Provision: d.Provision, Provider: provider, Node: node, Name: d.Name})
+		}
+	}
+	return databases, err
 }
 
 func checkDroppable(mesh compose.Mesh, module string) error {
@@ -83,7 +122,7 @@ func sendDrop(ctx context.Context, c *extension.MethodContext, d compose.Databas
 	}
 	failure := &api.Error{
 		Code: api.CodeUnavailable, Message: fmt.Sprintf("drop database %s on %s: ", d.Name, d.Location()),
-		Remedy: fmt.Sprintf("check that %s is assigned to %s, run mesh push %[2]s, and try again", d.Provider, d.Node),
+		Remedy: fmt.Sprintf("run mesh assign %s --node %s and mesh push %[2]s, and try again", d.Provider, d.Node),
 	}
 	ctx, cancel := c.Linger(ctx, dropTimeout)
 	defer cancel()

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/datageneration"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -50,6 +51,9 @@ func useDatabase(ctx context.Context, c *extension.MethodContext, in api.Databas
 	if err := inventory.RecordDatabase(ctx, c.Tx, chosen); err != nil {
 		return out, err
 	}
+	if err := recordChoice(ctx, c, mesh.DatabasesOf(in.Module, chosen.Provision), out); err != nil {
+		return out, err
+	}
 	if in.Empty { // the present grants may forbid creating the database, so have Ensure replace them
 		_, err := c.Tx.Exec(ctx, `
 UPDATE mesh.credentials SET variant = '' WHERE request IN (SELECT request FROM mesh.logins WHERE owner = $1 AND database = $2 AND provider_node = $3)`,
@@ -59,6 +63,35 @@ UPDATE mesh.credentials SET variant = '' WHERE request IN (SELECT request FROM m
 		}
 	}
 	return out, inventory.InvalidateDatabaseUsers(ctx, c.Context, c.Tx, in.Module)
+}
+
+// recordChoice raises the generation of the module's data, if the choice changes its databases.
+func recordChoice(ctx context.Context, c *extension.MethodContext, before []compose.Database, choice api.DatabaseUseOut) error {
+	chosen, superseded := choice.Database, choice.Unused
+	conflicts, err := moduledata.ReadConflicts(ctx, c.Tx)
+	if err != nil {
+		return err
+	}
+	conflict := conflicts.Of(chosen.Module)
+	switch {
+	case conflict != nil:
+		return conflict.Refusal() // the module's files may have moved too
+	case len(superseded) == 0 && slices.ContainsFunc(before, func(d compose.Database) bool { return d.Location() == chosen.Provider }):
+		return nil
+	}
+	for _, d := range superseded {
+		if err := moduledata.Supersede(ctx, c.Tx, d); err != nil {
+			return err
+		}
+	}
+	if err := moduledata.ForgetSuperseded(ctx, c.Tx, chosen); err != nil {
+		return err
+	}
+	return moduledata.Raise(ctx, c.Tx, chosen.Module, c.Clock.Now(), func(record *datageneration.Record) {
+		replaced := func(d datageneration.Database) bool { return d.Provision == chosen.Provision }
+		record.Databases = append(slices.DeleteFunc(record.Databases, replaced),
+			datageneration.Database{Provision: chosen.Provision, Provider: chosen.Provider, Name: chosen.Name})
+	})
 }
 
 // resolveChoice validates a request and fills in its defaults.

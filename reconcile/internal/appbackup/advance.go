@@ -139,20 +139,31 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		}
 		return r.c.Secrets.Delete(ctx, tx, pendingTarget)
 	case api.RunRestore, api.RunMove:
-		stopped, err := inventory.Stopped(ctx, tx)
-		if err != nil {
-			return err
-		}
-		advice := r.Notes
-		if slices.Contains(stopped, r.Module) {
-			advice = append(slices.Clip(advice), r.stoppedAdvice())
-		}
-		r.Message = strings.Trim(r.Message+"; "+store.SanitizeText(strings.Join(advice, "; ")), "; ")
-		if err := moduledata.Release(ctx, tx, r.ID); err != nil {
+		if err := r.finishChange(ctx, tx); err != nil {
 			return err
 		}
 	}
 	return r.c.Events.Publish(ctx, tx, r.outcomeEvent())
+}
+
+// finishChange ends the hold of a restore or move, and adds to its message what the operator must know or do.
+func (r runner) finishChange(ctx context.Context, tx pgx.Tx) error {
+	if r.revertFailed() || r.leftWithoutData() {
+		if _, err := moduledata.SetIncomplete(ctx, tx, r.Module, true); err != nil {
+			return err
+		}
+	}
+	stopped, stoppedErr := inventory.Stopped(ctx, tx)
+	incomplete, err := moduledata.ReadIncomplete(ctx, tx)
+	if err := errors.Join(stoppedErr, err); err != nil {
+		return err
+	}
+	advice := slices.Clip(r.Notes)
+	if slices.Contains(stopped, r.Module) {
+		advice = append(advice, r.stoppedAdvice(slices.Contains(incomplete, r.Module)))
+	}
+	r.Message = strings.Trim(r.Message+"; "+store.SanitizeText(strings.Join(advice, "; ")), "; ")
+	return moduledata.Release(ctx, tx, r.ID)
 }
 
 func (r *run) outcomeEvent() extension.Event {

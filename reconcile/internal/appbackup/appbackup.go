@@ -52,7 +52,8 @@ func Extension(config Config) extension.Extension {
 			{Name: workAdvance, ShardBy: extension.ShardNone, Run: s.advance},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: sweep, Periodic: []extension.Periodic{{Key: "all", Every: 20 * time.Second}}},
 		},
-		SelfCheck: checkBackups, AfterRestore: abandonRuns, Prune: pruneRuns,
+		StatusHandlers: []extension.StatusHandler{detectConflicts},
+		SelfCheck:      selfCheck, AfterRestore: abandonRuns, Prune: pruneRuns,
 	}
 }
 

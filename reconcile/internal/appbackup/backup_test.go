@@ -15,6 +15,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/simulator"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // finishAll finishes the last runs, and returns how many backups each module has, such as "shop=2".
@@ -38,8 +40,8 @@ func TestScheduleCoversModulesWithDataAndTheMesh(t *testing.T) {
 		after time.Duration
 		want  string
 	}{
-		{3 * time.Hour, "_mesh=0 shop=0"},
-		{18 * time.Minute, "_mesh=1 shop=1"},
+		{2 * time.Hour, "_mesh=0 shop=0"},
+		{78 * time.Minute, "_mesh=1 shop=1"},
 		{time.Hour, "_mesh=1 shop=1"},
 		{5 * 24 * time.Hour, "_mesh=2 shop=2"}, // an outage
 	} {
@@ -68,11 +70,13 @@ func TestDoctorReportsFailedAndMissedBackups(t *testing.T) {
 	m.backUp()
 	m.wantFindings()
 
-	m.skip(4 * time.Hour) // the hosts never finish these backups
+	m.setFault("n1", frozen) // so it never finishes these backups
+	m.skip(simulator.Start.Add(4 * time.Hour).Sub(m.Now()))
 	m.wantFindings()
 	m.skip(7 * time.Hour)
 	m.wantFindings("backup.missed: the mesh has missed the backup that was due at 2030-01-01T04:00:00Z",
 		"backup.missed: shop has missed the backup that was due at 2030-01-01T04:00:00Z")
+	m.setFault("n1", "")
 	m.finishAll()
 	m.wantFindings()
 
@@ -85,8 +89,8 @@ func TestDoctorReportsFailedAndMissedBackups(t *testing.T) {
 func TestBackupFailsWhenItsNodeStaysUnreachable(t *testing.T) {
 	m := newMesh(t)
 	run := do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0]
-	m.down = "n1"
-	m.respond()
+	m.setFault("n1", poweredOff)
+	m.tick()
 	m.skip(time.Minute)
 	wantError(m, api.BackupTargetRemove, api.None{}, "a backup of shop is in progress")
 	m.skip(unreachableTimeout)
@@ -128,10 +132,10 @@ SELECT string_agg(query_to_xml(format('SELECT t::text FROM mesh.%I t', tablename
 func TestTicketIsValidOnlyDuringItsStep(t *testing.T) {
 	m := newMesh(t)
 	do(m, api.BackupStart, api.BackupModuleIn{Module: api.MeshBackups})
-	m.Settle()
+	m.runController()
 	var in command.BackupIn
 	m.check(m.Store.QueryRow(t.Context(), `SELECT payload FROM mesh.commands WHERE ended_at IS NULL`).Scan(&in))
-	m.runCommand(command.BackupSave.Name, in)
+	m.hosts["n1"].open(in.Access, &m.access)
 	download := func(ticket string) error {
 		body, _ := json.Marshal(api.BackupTicket{Ticket: ticket})
 		_, err := m.Hosts[0].Invoke(t.Context(), extension.Caller{}, "backups/download", body)
@@ -140,7 +144,8 @@ func TestTicketIsValidOnlyDuringItsStep(t *testing.T) {
 	ticket := m.access.Ticket
 	m.check(download(ticket))
 	wrong, empty := download("wrong"), download("")
-	m.respond()
+	m.tick()
+	m.runController()
 	if late := download(ticket); wrong == nil || empty == nil || late == nil {
 		t.Errorf("errors for a wrong, an empty and a late ticket = %v, %v, %v", wrong, empty, late)
 	}
@@ -178,4 +183,26 @@ func TestInvalidRequestsAreRefused(t *testing.T) {
 	m.exec(`UPDATE mesh.nodes SET capabilities = '{}' WHERE name = 'n1'`)
 	wantError(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}, "mesh-host on n1 is too old")
 	m.wantLayout(original)
+}
+
+func TestBackupsFollowTheDeployedVersions(t *testing.T) {
+	m := newMesh(t)
+	m.record(application("shop", "2")) // without the volume
+	m.record(schema.Manifest{
+		Module: "postgres", Provides: []schema.Provision{{Name: postgresProvision, Scope: "mesh", Port: 5432, Grants: "/pg/grants"}},
+		Resources: []schema.Resource{
+			{ID: "db", Type: schema.TypeContainer, Image: "postgres"}, {ID: "receipts", Type: schema.TypeDirectory, Path: "/pg/grants/receipts"},
+		},
+	})
+	if m.skip(4 * time.Hour); m.finishAll() != "_mesh=1 shop=1" {
+		t.Fatalf("backups = %s, want one of each", m.finishAll())
+	}
+	if got, want := api.DescribeParts(m.stored["shop"][0].Parts), "database shop, volume files"; got != want {
+		t.Errorf("parts = %s, want %s", got, want)
+	}
+	m.wantFindings()
+
+	m.release(api.ReleaseIn{Module: "shop"})
+	m.release(api.ReleaseIn{Module: "postgres"})
+	m.wantFindings("backup.uncovered: the backups of shop no longer include database shop of n2, volume files of n1")
 }

@@ -208,9 +208,13 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 			return err
 		}
 		return storeBackups(ctx, tx, r.Module, slices.Insert(earlier, 0, api.DataBackup{ID: r.ID, Time: r.Started, Parts: r.Saved}))
+	case command.RestoreSwap.Name:
+		if !slices.ContainsFunc(r.Plan, func(next step) bool { return next.Action == s.Action && next.State == "" }) {
+			return markComplete(ctx, r.c, tx, r.Module)
+		}
 	case command.RestoreRevert.Name:
 		if len(out.Kept) > 0 {
-			r.Notes = append(r.Notes, fmt.Sprintf("anything that was written to the new data is in %s on %s", strings.Join(out.Kept, ", "), s.Node))
+			r.Notes = append(r.Notes, fmt.Sprintf("writes to the new data are kept in %s on %s", strings.Join(out.Kept, ", "), s.Node))
 		}
 	case command.BackupExpire.Name, command.BackupScan.Name:
 		return storeBackups(ctx, tx, r.Module, out.Backups)

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/schema"
@@ -33,6 +34,8 @@ type planner struct {
 	// deployed holds the manifests that were last pushed, by module and node.
 	deployed    map[string]map[string]schema.Manifest
 	unreachable []string
+	conflicts   moduledata.Conflicts
+	incomplete  moduledata.Incomplete
 }
 
 func newPlanner(ctx context.Context, q extension.Queryer, s settings) (p *planner, err error) {
@@ -51,6 +54,12 @@ func newPlanner(ctx context.Context, q extension.Queryer, s settings) (p *planne
 		p.volumes[v.Module] = append(p.volumes[v.Module], v)
 	}
 	if p.deployed, err = readDeployed(ctx, q); err != nil {
+		return nil, err
+	}
+	if p.incomplete, err = moduledata.ReadIncomplete(ctx, q); err != nil {
+		return nil, err
+	}
+	if p.conflicts, err = moduledata.ReadConflicts(ctx, q); err != nil {
 		return nil, err
 	}
 	p.unreachable, err = nodes.Unreachable(ctx, q)
@@ -191,6 +200,10 @@ func (p *planner) deployedData(module string) []api.BackupPart {
 		parts = append(parts, p.files(module, node, p.deployed[module][node])...)
 	}
 	return parts
+}
+
+func (p *planner) hasFiles(module string) bool {
+	return slices.ContainsFunc(p.deployedData(module), isFile)
 }
 
 // uncoveredData returns the parts of a deployed module's last backup that still exist, but that a backup would now omit.

@@ -2,9 +2,9 @@ package appbackup
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
+	"crypto/ed25519"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -12,16 +12,16 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/dispatch"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
+	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/reconcile/secrets"
@@ -38,116 +38,265 @@ var target = api.BackupTargetIn{
 	Recipient: "age1recovery",
 }
 
-// mesh is a simulated control plane with the nodes n1 to n3. The module shop has a volume on n1 and a database on n2,
-// which worker shares. The test plays the hosts and the releases.
+var nodeNames = []string{"n1", "n2", "n3", "n4"}
+
+// mesh is a controller with its real scheduler, releases and jobs, on a simulated clock. The test plays the hosts.
 type mesh struct {
 	*simulator.Simulation
-	t          *testing.T
-	sealingKey []byte
-	stored     map[string][]api.DataBackup // at the target, by module
-	log        []string                    // what was done, such as "n1 backup.save" or "stop shop"
-	broken     string                      // the log entry that fails, once
-	missing    string                      // the name of the part that does not exist
-	down       string                      // the node that neither reports nor responds
-	access     command.BackupAccess        // of the last command
-	keep       api.BackupRetention         // of the last expiry
+	t     *testing.T
+	epoch int64
+
+	hosts     map[string]*host
+	stored    map[string][]api.DataBackup // at the target, by module
+	snapshots map[string][]int            // the writes in each
+	writes    []write                     // that were acknowledged, by number
+	serving   bool                        // each replica attempts a write in each tick
+	holdJobs  bool                        // jobs keep running
+	log       []string                    // what the hosts did, such as "n1 backup.save" or "n1 stop shop"
+	broken    string                      // the log entry that fails, once
+	missing   string                      // the name of the part that does not exist
+	access    command.BackupAccess        // of the last command
+	keep      api.BackupRetention         // of the last expiry
+	applied   map[string]bool             // the manifests that some host has applied
+	swaps     map[string]int              // by run: the number of writes before its last swap
 }
 
-func newMesh(t *testing.T) *mesh {
+func newEmptyMesh(t *testing.T) *mesh {
 	t.Parallel()
-	m := &mesh{t: t, stored: map[string][]api.DataBackup{}}
-	capacityExt, err := capacity.New(capacity.Config{})
-	m.check(err)
-	commands := dispatch.New(dispatch.Config{}).Extension()
-	commands.Requires, commands.Reconcilers = nil, commands.Reconcilers[:1]
-	commands.Reconcilers[0].Run = func(context.Context, *extension.Run, string) (string, error) { return extension.Done, nil }
-	inventoryExt := inventory.New(inventory.Config{}).Extension()
-	inventoryExt.Start, inventoryExt.Stop, inventoryExt.Reconcilers = nil, nil, nil // these need a broker
-	others := []extension.Extension{
-		{Name: "others", Catalog: extension.Catalog{Actions: []string{api.NodeList.Action, api.BackupShow.Action, api.BackupWrite.Action}, ResourceTypes: []string{"module"}}},
-		nodes.Extension(), inventoryExt, capacityExt.Extension(), tenancy.Extension(), secrets.New(secrets.Config{Key: make([]byte, 32)}).Extension(),
-		{Name: "delivery", Migrations: delivery.Migrations()}, commands, jobs.Extension(), {Name: "backup", Migrations: backup.Migrations()},
-		{Name: "releases", Gives: extension.Ports{Workflows: releases{m}}, Migrations: []extension.Migration{
-			{Name: "releases/0001_releases", SQL: `CREATE TABLE releases (id bigint GENERATED ALWAYS AS IDENTITY, status jsonb)`},
-		}},
+	return newSerialMesh(t)
+}
+
+// newSerialMesh returns a mesh with a backup target, and postgres assigned to n2.
+func newSerialMesh(t *testing.T) *mesh {
+	m := &mesh{
+		t: t, epoch: 1, hosts: map[string]*host{},
+		stored: map[string][]api.DataBackup{}, snapshots: map[string][]int{}, applied: map[string]bool{}, swaps: map[string]int{},
 	}
-	for i := range others { // periodic work would slow down each simulated day
-		others[i].Reconcilers = slices.DeleteFunc(others[i].Reconcilers, func(r extension.Reconciler) bool { return len(r.Periodic) > 0 })
+	m.Simulation = simulator.New(t, extension.Config{Extensions: m.extensions()})
+	for _, node := range nodeNames {
+		m.addHost(node)
 	}
-	m.Simulation = simulator.New(t, extension.Config{Extensions: append(others, Extension(Config{
-		MoveReplica: capacityExt.MoveReplica,
-		MeshBackup:  func(context.Context, *extension.Context, string) (api.File, error) { return nil, nil },
-	}))})
-	m.addNodes()
-	m.addModules()
+	m.record(schema.Manifest{
+		Module: "postgres", Provides: []schema.Provision{{Name: postgresProvision, Scope: "mesh", Port: 5432, Grants: "/pg/grants"}},
+		Resources: []schema.Resource{
+			{ID: "server", Type: schema.TypeContainer, Image: "postgres", Mounts: []schema.Mount{{Source: "/pg/data", Target: "/data"}}},
+			{ID: "receipts", Type: schema.TypeDirectory, Path: "/pg/grants/receipts"},
+		},
+	})
+	do(m, api.AssignmentAdd, api.AssignIn{Module: "postgres", Node: "n2"})
 	m.exec(`INSERT INTO mesh.recovery_key (recipient, made_by) VALUES ($1, '')`, target.Recipient)
 	m.finish(do(m, api.BackupTargetSet, target))
-	m.log = nil
 	return m
 }
 
-func (m *mesh) addNodes() {
-	private, public, err := pki.NewSealingKey()
-	m.check(err)
-	m.sealingKey = private
-	m.exec(`
-INSERT INTO mesh.nodes (name, address, identity, sealing_key, fingerprint, capabilities) SELECT unnest('{n1,n2,n3}'::text[]), '', '', $1, '', $2`,
-		public, []string{command.CapabilityBackups, schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases})
-	m.exec(`INSERT INTO mesh.node_health (node, healthy) SELECT name, true FROM mesh.nodes`)
+// newMesh returns a mesh in which shop has a volume on n1 and a database on n2, which worker on n3 shares.
+func newMesh(t *testing.T) *mesh {
+	m := newEmptyMesh(t)
+	m.record(application("shop", "1", withVolume))
+	m.record(application("worker", "1"))
+	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1")
+	m.assignAndDeploy(api.AssignIn{Module: "worker", Shares: map[string]string{postgresProvision: "shop"}}, "n3")
+	return m
 }
 
-func (m *mesh) addModules() {
-	server := schema.Resource{ID: "server", Type: schema.TypeContainer}
-	client := server
-	client.Env = map[string]string{"URL": "${provision.postgresql.url}"}
-	shop := client
-	shop.Mounts = []schema.Mount{{Volume: "files", Target: "/data"}, {Volume: "cache", Target: "/cache", Disposable: true}}
-	server.Mounts = []schema.Mount{{Source: "/pg/data", Target: "/data"}}
-	requires := []schema.Requirement{{Name: postgresProvision}}
-	m.inTx(func(ctx context.Context, tx pgx.Tx) (err error) {
-		for node, manifest := range map[string]schema.Manifest{
-			"n1": {Module: "shop", Requires: requires, Resources: []schema.Resource{shop}},
-			"n3": {Module: "worker", Requires: requires, Resources: []schema.Resource{client}},
-			"n2": {
-				Module: "postgres", Provides: []schema.Provision{{Name: postgresProvision, Scope: "mesh", Port: 5432, Grants: "/pg/grants"}},
-				Resources: []schema.Resource{server, {ID: "receipts", Type: schema.TypeDirectory, Path: "/pg/grants/receipts"}},
-			},
-		} {
-			digest := schema.Digest([]byte(manifest.Module))
-			err = errors.Join(err, inventory.RecordManifest(ctx, tx, digest, manifest, ""),
-				inventory.PutAssignment(ctx, tx, api.Assignment{Module: manifest.Module, Node: node, Origin: inventory.OriginHand}))
-			_, pushErr := tx.Exec(ctx, `
-INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by, pushed_at) VALUES ($1, 1, 1, '', $2, '', mesh.mesh_now())`,
-				node, schema.Declaration{Modules: map[string]string{manifest.Module: digest}})
-			err = errors.Join(err, pushErr)
+// newReplicatedMesh returns a mesh in which shop has jobs, replicas on n1 and n3, and only a database, on n2.
+func newReplicatedMesh(t *testing.T) *mesh {
+	m := newEmptyMesh(t)
+	m.record(application("shop", "1", withJobs))
+	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1", "n3")
+	m.serving = true
+	m.tick()
+	return m
+}
+
+func application(module, version string, options ...func(*schema.Manifest)) schema.Manifest {
+	manifest := schema.Manifest{
+		Module: module, Requires: []schema.Requirement{{Name: postgresProvision}}, Secrets: map[string]string{postgresProvision: "/etc/" + module},
+		Resources: []schema.Resource{{ID: "server", Type: schema.TypeContainer, Image: module, Env: map[string]string{"VERSION": version}}},
+	}
+	for _, apply := range options {
+		apply(&manifest)
+	}
+	return manifest
+}
+
+func withVolume(m *schema.Manifest) {
+	m.Resources[0].Mounts = []schema.Mount{{Volume: "files", Target: "/data"}, {Volume: "cache", Target: "/cache", Disposable: true}}
+}
+
+func withJobs(m *schema.Manifest) {
+	job := schema.Resource{ID: "import", Type: schema.TypeJob, Image: m.Module, Env: m.Resources[0].Env}
+	migrate := job
+	migrate.ID, migrate.When = "migrate", schema.WhenRelease
+	m.Resources = append(m.Resources, job, migrate)
+}
+
+// extensions returns the controller's extensions, without the parts that need a broker.
+func (m *mesh) extensions() []extension.Extension {
+	capacityExt, err := capacity.New(capacity.Config{})
+	m.check(err)
+	secretStore := secrets.New(secrets.Config{Mesh: "lab", Key: make([]byte, 32)})
+	deliveryExt := delivery.New(delivery.Config{Secrets: secretStore, Key: ed25519.NewKeyFromSeed(make([]byte, 32)), Epoch: m.epoch})
+	releasesExt := releases.Extension(deliveryExt)
+	advanceRelease := releasesExt.Reconcilers[0].Run
+	releasesExt.Reconcilers[0].Run = func(ctx context.Context, run *extension.Run, key string) (string, error) {
+		m.compose() // the release would wait for a worker to do so
+		return advanceRelease(ctx, run, key)
+	}
+	inventoryExt := inventory.New(inventory.Config{}).Extension()
+	inventoryExt.SelfCheck = nil
+	others := []extension.Extension{
+		nodes.Extension(), withoutBroker(inventoryExt), capacityExt.Extension(), tenancy.Extension(), secretStore.Extension(),
+		{Name: "builds", Catalog: extension.Catalog{Actions: []string{api.BackupShow.Action, api.BackupWrite.Action}, ResourceTypes: []string{"module"}}},
+		withoutBroker(deliveryExt.Extension()), {Name: "quorum"}, withoutBroker(dispatch.New(dispatch.Config{}).Extension()), jobs.Extension(),
+		routing.Extension("lab"), releasesExt, {Name: "backup", Migrations: backup.Migrations()},
+	}
+	for _, e := range others {
+		for i := range e.Reconcilers {
+			e.Reconcilers[i].Periodic = nil // the clock would stop at each of their times
 		}
-		database := compose.Database{Module: "shop", Provision: postgresProvision, Provider: "postgres", Node: "n2", Name: "shop", Shared: true, Exists: true}
-		return errors.Join(err, inventory.RecordDatabase(ctx, tx, database),
-			inventory.SetShares(ctx, m.Context(), tx, "worker", map[string]string{postgresProvision: "shop"}))
+	}
+	return append(others, Extension(Config{
+		Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
+		MeshBackup: func(context.Context, *extension.Context, string) (api.File, error) { return nil, nil },
+	}))
+}
+
+// withoutBroker relies on runDue, which leaves out the work that would publish messages.
+func withoutBroker(e extension.Extension) extension.Extension {
+	e.Start, e.Stop = nil, nil
+	return e
+}
+
+// compose runs the placements and compositions that are due.
+func (m *mesh) compose() { m.runDue(extension.PlaceKind, extension.ComposeKind) }
+
+// runDue runs work of the given kinds until none is due. Unlike Settle, it spends no time on the other kinds.
+func (m *mesh) runDue(kinds ...string) {
+	for {
+		var due []string
+		m.check(m.Store.QueryRow(m.t.Context(),
+			`SELECT ARRAY(SELECT DISTINCT kind FROM mesh.work WHERE kind = ANY($1) AND due <= mesh.mesh_now() ORDER BY 1)`, kinds).Scan(&due))
+		ran := 0
+		for _, kind := range due {
+			n, err := m.Hosts[0].Tick(m.t.Context(), kind)
+			m.check(err)
+			ran += n
+		}
+		if ran == 0 {
+			return
+		}
+	}
+}
+
+// restartController replaces the controller with one that remembers nothing.
+func (m *mesh) restartController() {
+	m.check(m.Hosts[0].Stop(m.t.Context()))
+	controller, err := extension.New(extension.Config{
+		Store: m.Store, Manual: true, Clock: m.Simulation, ID: "controller-1", Extensions: m.extensions(),
+		Log: slog.New(slog.NewTextHandler(m.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
+	})
+	m.check(err)
+	m.check(controller.Initialize(m.t.Context()))
+	m.check(controller.Beat(m.t.Context()))
+	m.Hosts[0] = controller
+}
+
+// backUpMesh copies the controller's tables, and returns a function that restores the mesh from that copy.
+func (m *mesh) backUpMesh() (restore func()) {
+	const tablesSQL = `
+SELECT ARRAY(SELECT tablename::text FROM pg_tables WHERE schemaname = 'mesh'
+  AND tablename NOT IN ('simulated_clock', 'restores', 'restore_hooks', 'mesh_migrations', 'outbox', 'audit_records'))`
+	var tables []string
+	m.check(m.Store.QueryRow(m.t.Context(), tablesSQL).Scan(&tables))
+	var queries []string
+	for _, table := range tables {
+		queries = append(queries, fmt.Sprintf(`(SELECT coalesce(json_agg(t), '[]')::text FROM mesh.%s t)`, table))
+	}
+	var rows []string
+	m.check(m.Store.QueryRow(m.t.Context(), `SELECT ARRAY[`+strings.Join(queries, ", ")+`]`).Scan(&rows))
+	return func() {
+		m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+			var batch pgx.Batch
+			batch.Queue(`SET LOCAL session_replication_role = replica`) // skips the foreign keys
+			for i, table := range tables {
+				if batch.Queue(`DELETE FROM mesh.` + table); rows[i] != "[]" {
+					batch.Queue(fmt.Sprintf(`INSERT INTO mesh.%s OVERRIDING SYSTEM VALUE SELECT * FROM json_populate_recordset(NULL::mesh.%[1]s, $1::text::json)`, table), rows[i])
+				}
+			}
+			return tx.SendBatch(ctx, &batch).Close()
+		})
+		m.epoch++
+		m.restartController()
+		m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+			return m.Hosts[0].RecordRestore(ctx, tx, extension.Restore{Epoch: m.epoch})
+		})
+		m.exec(`UPDATE mesh.manifests SET lost = false`) // as after mesh build --behind
+		for _, h := range m.hosts {
+			h.changed = true // it reconnects
+		}
+	}
+}
+
+// record stores a build.
+func (m *mesh) record(manifest schema.Manifest) {
+	text, err := schema.Canonical(manifest)
+	m.check(err)
+	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		if err := inventory.RecordManifest(ctx, tx, schema.Digest(text), manifest, ""); err != nil {
+			return err
+		}
+		return inventory.InvalidateUsers(ctx, m.Context(), tx, manifest.Module)
 	})
 }
 
-// releases ends each release at once.
-type releases struct{ *mesh }
-
-func (r releases) Abort(context.Context, pgx.Tx, string) error { return errors.ErrUnsupported }
-
-func (r releases) Start(ctx context.Context, tx pgx.Tx, _ string, input any) (id string, err error) {
-	in := input.(api.ReleaseWorkflow)
-	status := api.Release{State: api.ReleaseSucceeded}
-	if action, _, _ := strings.Cut(in.Reason, " "); !r.record(action + " " + in.Module) {
-		status = api.Release{State: api.ReleaseRolledBack, Message: "it is broken"}
+func (m *mesh) assignAndDeploy(in api.AssignIn, nodes ...string) {
+	m.t.Helper()
+	for _, in.Node = range nodes {
+		do(m, api.AssignmentAdd, in)
 	}
-	err = tx.QueryRow(ctx, `INSERT INTO mesh.releases (status) VALUES ($1) RETURNING id::text`, status).Scan(&id)
-	return id, err
+	m.release(api.ReleaseIn{Module: in.Module})
+	m.log = nil
 }
 
-func (m *mesh) record(entry string) (ok bool) {
-	if m.log = append(m.log, entry); entry != m.broken {
-		return true
+// release runs a release, which must succeed.
+func (m *mesh) release(in api.ReleaseIn) {
+	m.t.Helper()
+	if r := m.finishRelease(do(m, api.ReleaseStart, in)); r.State != api.ReleaseSucceeded {
+		m.t.Fatalf("release = %+v, want a success", r)
 	}
-	m.broken = ""
-	return false
+}
+
+func (m *mesh) finishRelease(r api.Release) api.Release {
+	m.t.Helper()
+	m.until("the release has ended", func() bool {
+		r = m.showRelease(r.ID)
+		return r.Done()
+	})
+	return r
+}
+
+func (m *mesh) showRelease(id int64) (r api.Release) {
+	m.check(m.Store.QueryRow(m.t.Context(), `SELECT status FROM mesh.releases WHERE id = $1`, id).Scan(&r))
+	return r
+}
+
+// pushBehind pushes every node that is behind, and returns the results.
+func (m *mesh) pushBehind() []api.NodePush {
+	plans := map[string]string{}
+	for _, plan := range do(m, api.DeliveryPlan, api.PlanIn{Behind: true}).Nodes {
+		plans[plan.Node] = plan.Hash
+	}
+	if len(plans) == 0 {
+		return nil
+	}
+	return do(m, api.DeliveryPush, api.PushIn{Plans: plans}).Nodes
+}
+
+// Post calls the API once the declarations have been composed, for which some methods would wait.
+func (m *mesh) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
+	m.compose()
+	return m.Simulation.Post(ctx, path, body)
 }
 
 func (m *mesh) check(err error) {
@@ -182,77 +331,71 @@ func wantError[In, Out any](m *mesh, call api.Call[In, Out], in In, want string)
 	}
 }
 
-// skip lets time pass without a controller, and then starts one.
+// tickLength is shorter than the time after which a node counts as unreachable.
+const tickLength = 5 * time.Second
+
+// tick lets the controller and then each host do what is due.
+func (m *mesh) tick() { m.skip(tickLength) }
+
+// skip is like tick, after a time in which the hosts only send their heartbeats.
 func (m *mesh) skip(d time.Duration) {
+	m.t.Helper()
+	controllers := m.Hosts
 	m.Hosts = nil
 	m.Advance(d)
-	m.exec(`UPDATE mesh.node_health SET heard = mesh.mesh_now() WHERE node <> $1`, m.down)
-	m.AddController()
-	m.Settle()
+	m.Hosts = controllers
+	connected := slices.DeleteFunc(slices.Clone(nodeNames), func(node string) bool { return !m.hosts[node].connected() })
+	m.exec(`
+WITH health AS (UPDATE mesh.node_health SET heard = mesh.mesh_now(), resumed_at = NULL WHERE node = ANY($1))
+UPDATE mesh.reports SET received_at = mesh.mesh_now() WHERE node = ANY($1)`, connected)
+	m.runController()
+	m.playHosts()
 }
 
-// respond runs the pending commands, and lets the controller continue.
-func (m *mesh) respond() {
+func (m *mesh) runController() {
+	m.runDue(extension.PlaceKind, extension.ComposeKind, "capacity.heal", "release", "jobs.advance", workAdvance, workSweep)
+}
+
+// until ticks until a condition holds.
+func (m *mesh) until(description string, done func() bool) {
 	m.t.Helper()
-	m.Settle()
-	rows, err := m.Store.Query(m.t.Context(), `SELECT id, node, kind, payload FROM mesh.commands WHERE ended_at IS NULL AND node <> $1 ORDER BY key`, m.down)
-	m.check(err)
-	pending, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct {
-		ID, Node, Kind string
-		In             command.BackupIn
-	}])
-	m.check(err)
-	for _, c := range pending {
-		state, result := command.StateFailed, []byte(nil)
-		if m.record(c.Node + " " + c.Kind) {
-			state = command.StateSucceeded
-			result, err = json.Marshal(m.runCommand(c.Kind, c.In))
-			m.check(err)
+	for range 400 {
+		if done() {
+			return
 		}
-		m.exec(`UPDATE mesh.commands SET state = $2, result = $3, message = 'it is broken', ended_at = mesh.mesh_now() WHERE id = $1`, c.ID, state, result)
+		m.tick()
 	}
-	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
-		return m.Context().Work.EnqueueMany(ctx, tx, workAdvance, []string{"shop", api.MeshBackups})
+	m.t.Fatalf("timed out waiting until %s; the hosts did: %s", description, strings.Join(m.log, ", "))
+}
+
+// settle ticks until all runs, releases and jobs have ended.
+func (m *mesh) settle() {
+	m.t.Helper()
+	m.tick()
+	m.until("everything has ended", func() (ended bool) {
+		m.check(m.Store.QueryRow(m.t.Context(), `
+SELECT NOT EXISTS (SELECT FROM mesh.backup_runs WHERE ended_at IS NULL UNION ALL SELECT FROM mesh.releases WHERE finished_at IS NULL
+  UNION ALL SELECT FROM mesh.job_runs WHERE ended_at IS NULL)`).Scan(&ended))
+		return ended
 	})
-	m.Settle()
 }
 
-func (m *mesh) runCommand(kind string, in command.BackupIn) (out command.BackupOut) {
-	access, err := pki.Open(m.sealingKey, in.Access)
-	m.check(errors.Join(err, json.Unmarshal(access, &m.access)))
-	for _, part := range in.Parts {
-		if kind == command.BackupSave.Name {
-			if part.Name == m.missing {
-				continue
-			}
-			part.Snapshot = "snapshot"
-		}
-		if part.Snapshot == "" {
-			m.t.Errorf("%s of %s names no snapshot", kind, part)
-		}
-		out.Parts = append(out.Parts, part.BackupPart)
-	}
-	if kind == command.BackupRecord.Name {
-		m.stored[in.Module] = slices.Insert(m.stored[in.Module], 0, api.DataBackup{ID: in.Run, Time: in.Time, Parts: out.Parts})
-	}
-	if kind == command.BackupExpire.Name {
-		m.keep = in.Keep
-	}
-	out.Backups = m.stored[in.Module]
-	return out
+func (m *mesh) untilLogged(entry string) {
+	m.t.Helper()
+	m.until(entry, func() bool { return slices.Contains(m.log, entry) })
 }
 
-// finish responds to commands until a run has ended.
+func (m *mesh) show(run api.BackupRun) api.BackupRun {
+	runs, err := queryRuns(m.t.Context(), m.Store, `WHERE id = $1`, run.ID)
+	m.check(err)
+	return runs[0].status()
+}
+
+// finish ticks until a run has ended.
 func (m *mesh) finish(run api.BackupRun) api.BackupRun {
 	m.t.Helper()
-	for range 50 {
-		m.respond()
-		if run = do(m, api.BackupRunShow, api.BackupRunRef{Module: run.Module, ID: run.ID}); run.State != api.RunRunning {
-			return run
-		}
-	}
-	m.t.Fatalf("the run has not ended: %+v", run)
-	return run
+	m.until("the "+run.Kind+" has ended", func() bool { return m.show(run).State != api.RunRunning })
+	return do(m, api.BackupRunShow, api.BackupRunRef{Module: run.Module, ID: run.ID})
 }
 
 func (m *mesh) backUp() {
@@ -286,7 +429,7 @@ SELECT concat_ws(' ', (SELECT string_agg(module || '@' || node, ' ' ORDER BY mod
 
 func (m *mesh) wantFindings(want ...string) {
 	m.t.Helper()
-	findings, err := checkBackups(m.t.Context(), m.Context())
+	findings, err := selfCheck(m.t.Context(), m.Context())
 	m.check(err)
 	var got []string
 	for _, f := range findings {

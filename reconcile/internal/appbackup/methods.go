@@ -37,6 +37,7 @@ func (s *service) apiMethods(*extension.Context) []extension.Method {
 		extension.Handle(api.BackupList, onModule, listBackups),
 		extension.Handle(api.BackupRestore, extension.Options{Validate: extension.Valid(validateRestore)}, s.startRestore),
 		extension.Handle(api.BackupMove, extension.Options{Validate: extension.Valid(validateMove)}, s.startMove),
+		extension.Handle(api.BackupAdopt, extension.Options{}, s.adopt),
 		extension.Handle(api.BackupRunShow, extension.Options{Resources: extension.On("module", func(in api.BackupRunRef) string { return in.Module })}, showRun),
 		extension.Handle(api.BackupCancel, extension.Options{Validate: onModule.Validate}, cancelRun),
 		extension.Handle(api.BackupDownload, extension.Options{Open: true, LongPoll: true}, s.download),

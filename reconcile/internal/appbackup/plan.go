@@ -71,6 +71,12 @@ func (p *planner) dataToSave(module string) ([]api.BackupPart, error) {
 			Remedy: "mesh database ls lists those; mesh move MODULE --provider " + module + "@NODE moves one",
 		}
 	}
+	if conflict := p.conflicts.Of(module); conflict != nil { // the older copy would become the newest backup
+		return nil, conflict.Refusal()
+	}
+	if err := p.incomplete.Check(module); err != nil { // so would the incomplete one
+		return nil, err
+	}
 	parts := p.deployedData(module)
 	if len(parts) == 0 {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: module + " has no deployed volume, data directory or database", Remedy: "mesh backup status"}

@@ -3,7 +3,6 @@ package appbackup
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
@@ -26,6 +26,7 @@ type relocation struct {
 	OldProvider string `json:"oldProvider,omitempty"` // module@node
 	Provider    string `json:"provider,omitempty"`    // empty if the database stays
 	Back        bool   `json:"back,omitempty"`        // it undoes another, so the database exists
+	Incomplete  bool   `json:"incomplete,omitempty"`  // it goes back to data that an earlier run has left incomplete
 }
 
 // String describes the relocation for display.
@@ -94,12 +95,15 @@ func (p *planner) warnAboutLostNodes(plan []step) (warnings []string) {
 		}
 		for _, node := range slices.Compact(left) {
 			if slices.Contains(p.unreachable, node) {
-				warnings = append(warnings, fmt.Sprintf(
-					"%s may serve the old data until it reaches the broker again; keep it off or out of DNS, and retire it with mesh node forget %[1]s", node))
+				warnings = append(warnings, describeLostNode(node))
 			}
 		}
 	}
 	return warnings
+}
+
+func describeLostNode(node string) string {
+	return node + " may serve the old data until it reaches the broker again; keep it off or out of DNS, and retire it with mesh node forget " + node
 }
 
 // relocationStep returns the step for a relocation. It is undone, followed by then, only if there is a place to return
@@ -111,6 +115,7 @@ func (p *planner) relocationStep(m relocation, modules []string, then ...step) [
 	oldProviderRemains := func() bool { return m.Provider != m.OldProvider && !p.isLost(providerNode) }
 	if replicaCanReturn && (m.Provider == "" || oldProviderRemains()) {
 		back := relocation{Module: m.Module, From: m.To, To: m.From, Database: m.Database, Provider: m.OldProvider, Back: true}
+		back.Incomplete = slices.Contains(p.incomplete, m.Module)
 		s.Undo = append([]step{{Action: actionRelocate, Modules: modules, Move: back}}, then...)
 	}
 	return []step{s}
@@ -118,6 +123,9 @@ func (p *planner) relocationStep(m relocation, modules []string, then ...step) [
 
 func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx, m relocation) error {
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return err
+	}
+	if _, err := moduledata.SetIncomplete(ctx, tx, m.Module, true); err != nil {
 		return err
 	}
 	if m.Provider != "" {
@@ -138,8 +146,10 @@ func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx,
 	if len(assignments) == 0 {
 		return invalid("%s is not assigned to any node; choose one with --to", m.Module)
 	}
-	_, _, err = inventory.AddDependencies(ctx, tx, assignments[0].Node) // assigns the database's new provider
-	return err
+	if _, _, err := inventory.AddDependencies(ctx, tx, assignments[0].Node); err != nil || !m.Back || m.Incomplete { // assigns the new provider
+		return err
+	}
+	return markComplete(ctx, c, tx, m.Module)
 }
 
 // moveReplica moves an assignment with its settings, bindings and pin.

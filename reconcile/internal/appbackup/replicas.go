@@ -69,14 +69,18 @@ func (r runner) checkReleases(ctx context.Context, tx pgx.Tx, s *step) (err erro
 // checkStop fails a step unless the replicas that could disturb the run are known to have stopped. A move needs all of
 // them, and their old logins revoked, because it must carry every write. A restore needs those whose files it replaces.
 func (r runner) checkStop(s step, steps []api.ReleaseStep) error {
+	precedesDump := r.Kind == api.RunMove && s.Action == actionStop && r.Failure == ""
 	for _, deferred := range steps {
-		mayWrite := deferred.Kind == api.StepReplica || deferred.Kind == api.StepRevoke
+		isReplica := deferred.Kind == api.StepReplica
 		switch {
-		case deferred.State != api.StepDeferred || !mayWrite:
-		case r.Kind == api.RunMove && r.Failure == "", deferred.Kind == api.StepReplica && r.replacesFilesOn(deferred.Node) && !s.Move.Back:
+		case deferred.State != api.StepDeferred, s.Move.Back:
+		case precedesDump && deferred.Kind != api.StepRemove, isReplica && r.replacesFilesOn(deferred.Node):
 			return unreachableError(deferred.Node)
-		case deferred.Kind == api.StepReplica:
+		case r.Kind != api.RunRestore:
+		case isReplica:
 			r.Exposed = true
+		case s.Action == actionRelocate && !slices.Contains(r.Notes, describeLostNode(deferred.Node)):
+			r.Notes = append(r.Notes, describeLostNode(deferred.Node))
 		}
 	}
 	return nil

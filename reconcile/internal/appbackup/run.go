@@ -187,20 +187,34 @@ func (r *run) replacedData() string {
 	return fmt.Sprintf("directories .mesh-restore-%s_* or databases mesh_replaced_%[1]s_*", r.ID)
 }
 
-// stoppedAdvice tells the operator how to continue with a module that the run has left stopped.
-func (r *run) stoppedAdvice() string {
-	notReturned := func(s step) bool { return s.Move.Back && s.State != api.StepDone }
-	notReverted := func(s step) bool {
+// revertFailed reports whether the run has left a mixture of the restored and the previous data.
+func (r *run) revertFailed() bool {
+	return slices.ContainsFunc(r.Plan, func(s step) bool {
 		return s.Action == command.RestoreRevert.Name && !s.Optional && s.State != api.StepDone
+	})
+}
+
+// leftWithoutData reports whether the run has failed after relocating the module, and has not returned it.
+func (r *run) leftWithoutData() bool {
+	var relocated bool
+	for _, s := range r.Plan {
+		if s.Action == actionRelocate && len(s.Releases) > 0 {
+			relocated = !s.Move.Back
+		}
 	}
-	leftLostNode := func(s step) bool {
-		return s.Action == actionRelocate && s.State == api.StepDone && len(s.Undo) == 0 && !s.Move.Back
-	}
+	return relocated && r.Failure != ""
+}
+
+// stoppedAdvice tells the operator how to continue with a module that the run has left stopped.
+func (r *run) stoppedAdvice(incomplete bool) string {
+	returnFailed := slices.ContainsFunc(r.Plan, func(s step) bool { return s.Move.Back && s.State == api.StepFailed })
 	switch {
-	case slices.ContainsFunc(r.Plan, notReverted):
+	case r.revertFailed():
 		return fmt.Sprintf("%s is stopped with partly restored data, and its previous data is in %s; repeat the restore before mesh start %[1]s",
 			r.Module, r.replacedData())
-	case r.Kind == api.RunRestore && r.Failure != "" && (slices.ContainsFunc(r.Plan, leftLostNode) || slices.ContainsFunc(r.Plan, notReturned)):
+	case incomplete && r.Kind == api.RunMove:
+		return fmt.Sprintf("%s is stopped without its data; run mesh backup restore %[1]s %s before mesh start %[1]s", r.Module, r.Backup)
+	case incomplete, returnFailed && r.Kind == api.RunRestore:
 		return fmt.Sprintf("%s is stopped without its data; repeat the restore before mesh start %[1]s", r.Module)
 	}
 	return fmt.Sprintf("%s is stopped, and mesh start %[1]s starts it", r.Module)

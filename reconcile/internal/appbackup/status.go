@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 )
 
 // Delays after its scheduled time at which a backup counts as missed.
@@ -73,6 +74,18 @@ SELECT module, jsonb_array_length(backups), (backups->0->>'time')::timestamptz F
 		sorted = append(sorted, byModule[module])
 	}
 	return sorted, err
+}
+
+func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
+	findings, err := checkBackups(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	conflicts, err := moduledata.ReadConflicts(ctx, c.Store)
+	for _, conflict := range conflicts {
+		findings = append(findings, api.Finding{Check: "backup.ahead", Severity: extension.SeverityError, Message: conflict.String(), Fix: conflict.Remedy()})
+	}
+	return findings, err
 }
 
 // checkBackups reports failed and missed backups, and a target that the present recovery key cannot open.

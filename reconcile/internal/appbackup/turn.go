@@ -23,6 +23,9 @@ type request struct {
 }
 
 func (p *planner) planRequest(ctx context.Context, r *run, in request) (err error) {
+	if conflict := p.conflicts.Of(r.Module); conflict != nil {
+		return conflict.Refusal()
+	}
 	if in.Source == nil {
 		r.Plan, err = p.planMove(ctx, in.MoveIn)
 	} else {

@@ -7,6 +7,16 @@
 // and later ones wait. A push leaves a held module as it is. Every request that takes effect at once, such as a start, a
 // job or a change of assignment, calls [CheckNotHeld] and is refused. Anything else that changes where data lives must
 // take a hold too.
+//
+// # Generations
+//
+// Each change of place raises the module's generation, which nodes report back; see package datageneration. After the mesh
+// has been restored from an older backup, a node may report a higher one for another place. That is a [Conflict]: no node
+// that it involves is pushed until an operator has chosen a copy, which raises the generation again.
+//
+// From the change of place until the data has arrived, the module is [Incomplete], and cannot be started or backed up.
+//
+// The copy that a change leaves behind is recorded as [Superseded] until an operator deletes it.
 package moduledata
 
 import (

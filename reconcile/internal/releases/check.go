@@ -7,13 +7,14 @@ import (
 	"path"
 	"slices"
 
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -28,19 +29,30 @@ const (
 // planModule plans a drafted release of one module, and returns the reasons why it cannot start.
 func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
 	p.plan()
+	p.skipUnheardNodes()
 	if err := p.recordVersions(ctx, q); err != nil {
 		return nil, err
 	}
 	if err := p.warnAboutOtherDatabases(ctx, q); err != nil {
 		return nil, err
 	}
+	conflicts, err := moduledata.ReadConflicts(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	var blocked []api.Blocked
 	for _, node := range sortedKeys(p.Targets) {
+		for _, c := range conflicts.On(node) {
+			blocked = append(blocked, api.Blocked{Module: p.Module, Reason: nodeNotReady, Message: c.String(), Remedy: c.Remedy()})
+		}
 		if t := p.Targets[node]; t.changes(p.Module) {
 			blocked = slices.Concat(blocked, t.blockedReasons(p.Module), p.checkProviders(node))
 		}
 	}
 	for _, s := range p.steps {
+		if !s.open() {
+			continue
+		}
 		blocked = append(blocked, p.checkStep(s)...)
 		if s.Kind != api.StepReplica {
 			continue
@@ -57,6 +69,17 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 		return distinct(blocked), nil
 	}
 	return p.checkAnyReplicaReachable(ctx, q)
+}
+
+// skipUnheardNodes defers the optional steps on nodes that have not reported since the mesh was restored. Such a node may be
+// lost, so the release does not wait for it, and it may have newer data, so it is sent nothing.
+func (p *planner) skipUnheardNodes() {
+	for i, s := range p.steps {
+		if s.Optional && inventory.PredatesRestore(p.last[s.Node].Report) {
+			p.steps[i].State = api.StepDeferred
+			p.steps[i].Message = "the node has not reported since the mesh was restored; when it has, run mesh push " + s.Node
+		}
+	}
 }
 
 // checkAnyReplicaReachable keeps a deploy or start that has nothing to change from succeeding while no replica can run.

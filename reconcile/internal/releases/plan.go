@@ -26,6 +26,7 @@ type planner struct {
 	runningJobs map[string][]string // by node: the modules with an unfinished job run
 
 	steps    []step
+	lateJobs []step // release jobs that follow the pushes; see lacksLoginUntilPushed
 	prepared map[replica]bool // replicas whose providers have been planned
 	migrated map[string]bool  // modules whose release jobs have been planned
 }
@@ -105,6 +106,7 @@ func (p *planner) plan() {
 	}
 	if p.isPush() {
 		p.planPushes()
+		p.steps = append(p.steps, p.lateJobs...)
 	} else {
 		p.planReplicas()
 	}
@@ -145,6 +147,9 @@ func (p *planner) outdated(module string, replicas []string) []string {
 // is set, the module is sent together with the providers on its own node, which the host applies first.
 func (p *planner) prepare(module string, replicas []string, alone bool) {
 	due := p.dueJobs(module, p.outdated(module, replicas))
+	if len(due) > 0 && p.isPush() && p.lacksLoginUntilPushed(module, due[0].Node) {
+		p.lateJobs, due = append(p.lateJobs, due...), nil
+	}
 	consumers := map[string]map[string][]string{} // by the provider's module and node
 	for _, node := range replicas {
 		for _, used := range p.Targets[node].Providers[module] {
@@ -160,6 +165,16 @@ func (p *planner) prepare(module string, replicas []string, alone bool) {
 		p.planProvider(name, module, consumers[name], !p.isPush() || len(due) > 0)
 	}
 	p.steps = append(p.steps, due...)
+}
+
+// lacksLoginUntilPushed reports whether a module's job on a node needs a provider that may lack its login, and that cannot
+// be given it alone: the controller no longer knows what the provider's node runs, because the mesh was restored.
+func (p *planner) lacksLoginUntilPushed(module, node string) bool {
+	return slices.ContainsFunc(p.Targets[node].Providers[module], func(used provider) bool {
+		last := p.last[used.Node]
+		mayDiffer := last.Report.Seen > last.Generation || len(p.newGrants(used.Node, used.Module, module, []string{node})) > 0
+		return last.Restored && used.Grants && mayDiffer
+	})
 }
 
 // pushSkipsProvider reports whether a push leaves a provider on one of its nodes as it is.

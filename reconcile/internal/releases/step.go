@@ -157,13 +157,13 @@ func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
 	return nil
 }
 
-// awaitedModules returns the modules that the node must apply to complete a step. A push is awaited only if grants
-// must be revoked after it, so that a corrected push can interrupt a health wait.
+// awaitedModules returns the modules that the node must apply to complete a step. A push is awaited only if a job or
+// a revocation follows it, so that a corrected push can interrupt a health wait.
 func (r *release) awaitedModules(s step) []string {
 	switch {
 	case s.Kind != api.StepPush:
 		return []string{s.Module}
-	case slices.ContainsFunc(r.Plan, step.cleansUp):
+	case slices.ContainsFunc(r.Plan, step.cleansUp), r.findStep(api.StepJob, api.StepPending) != nil:
 		return r.Targets[s.Node].Modules
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/datageneration"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/schema"
@@ -84,6 +85,7 @@ func (s State) WithModule(from State, module string) State {
 	}
 	s.Modules = withEntry(s.Modules, from.Modules, module)
 	s.Resources = replace(s.Resources, from.Resources, match)
+	s.Host.Config = withEntry(s.Host.Config, from.Host.Config, datageneration.ConfigKey(module))
 	s.Devices.Assignments = replace(s.Devices.Assignments, from.Devices.Assignments,
 		func(text json.RawMessage) bool { return deviceOwner(text) == module })
 	return s.WithAssignment(from, module)

@@ -1,0 +1,16 @@
+package host
+
+import (
+	"github.com/mesh-control/mesh/internal/protocol/datageneration"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// reportDataGenerations tells the controller which copies of their data the declared modules use. The caller holds h.mu.
+func (h *Host) reportDataGenerations(r *schema.Report) {
+	if h.declaration == nil {
+		return
+	}
+	if records := datageneration.Declared(h.declaration.Host.Config); len(records) > 0 {
+		setInventory(r, datageneration.InventoryKey, records)
+	}
+}

@@ -1,0 +1,18 @@
+-- Where each module's data has moved.
+CREATE TABLE data_generations (
+  module text PRIMARY KEY,
+  record jsonb,   -- NULL if the controller knows of no change
+  incomplete boolean NOT NULL DEFAULT false, -- a restore or move has changed the place, and not put all of the data there
+  reported jsonb, -- the newest record from a node that is ahead of it
+  blocks text[] NOT NULL DEFAULT '{}' -- the nodes that must not be pushed, if that record names another place
+);
+
+-- The databases that modules have left, and that still exist.
+CREATE TABLE superseded_databases (
+  module text NOT NULL,
+  provision text NOT NULL,
+  provider text NOT NULL, -- module@node
+  name text NOT NULL,
+  superseded_at timestamptz NOT NULL DEFAULT mesh_now(),
+  PRIMARY KEY (module, provision, provider, name)
+);

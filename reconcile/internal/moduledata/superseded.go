@@ -1,0 +1,44 @@
+package moduledata
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// Supersede records that a module has left a database, which still exists.
+func Supersede(ctx context.Context, tx pgx.Tx, d api.Database) error {
+	_, err := tx.Exec(ctx, `
+INSERT INTO mesh.superseded_databases (module, provision, provider, name) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
+		d.Module, d.Provision, d.Provider, d.Name)
+	if err != nil {
+		return fmt.Errorf("record that database %s on %s is superseded: %w", d.Name, d.Provider, err)
+	}
+	return nil
+}
+
+// ForgetSuperseded undoes [Supersede], for a database that has been deleted or is in use again.
+func ForgetSuperseded(ctx context.Context, tx pgx.Tx, d api.Database) error {
+	_, err := tx.Exec(ctx, `DELETE FROM mesh.superseded_databases WHERE (module, provision, provider, name) = ($1, $2, $3, $4)`,
+		d.Module, d.Provision, d.Provider, d.Name)
+	if err != nil {
+		return fmt.Errorf("forget the superseded database %s on %s: %w", d.Name, d.Provider, err)
+	}
+	return nil
+}
+
+// Superseded returns the databases that modules have left, sorted by module.
+func Superseded(ctx context.Context, q extension.Queryer) ([]api.Database, error) {
+	rows, err := q.Query(ctx, `SELECT module, provision, provider, name, superseded_at FROM mesh.superseded_databases ORDER BY 1, 2, 3, 4`)
+	if err != nil {
+		return nil, fmt.Errorf("list superseded databases: %w", err)
+	}
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (d api.Database, err error) {
+		err = row.Scan(&d.Module, &d.Provision, &d.Provider, &d.Name, &d.Superseded)
+		return d, err
+	})
+}
