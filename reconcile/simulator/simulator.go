@@ -62,19 +62,20 @@ CREATE OR REPLACE FUNCTION mesh.mesh_now() RETURNS timestamptz LANGUAGE sql STAB
 // New starts a control plane on an empty database. It overrides config.Store, config.Clock and config.Manual.
 func New(t testing.TB, config extension.Config) *Simulation {
 	t.Helper()
-	pool, err := store.Open(t.Context(), testenv.Database(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(pool.Close)
-	s := &Simulation{Store: pool, t: t, now: Start}
-	config.Store, config.Manual, config.Clock = pool, true, s
+	s := &Simulation{t: t, now: Start}
+	config.Manual, config.Clock = true, s
 	config.Extensions = append([]extension.Extension{{
 		Name: "simulated-clock", Migrations: []extension.Migration{{Name: "simulated-clock/0001_clock", SQL: clockSQL}},
 	}}, config.Extensions...)
 	if config.Log == nil {
 		config.Log = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	}
+	pool, err := store.Open(t.Context(), migratedDatabase(t, config))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(pool.Close)
+	s.Store, config.Store = pool, pool
 	s.config = config
 	seed := mathrand.Uint64()
 	if given := os.Getenv("MESH_SEED"); given != "" {

@@ -1,0 +1,35 @@
+package simulator
+
+import (
+	"context"
+	"sync"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// templates holds a migrated database for each list of migrations, because migrating takes longer than many tests.
+var templates sync.Map
+
+// migratedDatabase returns the URL of a new database for a configuration. It is empty if a migration is a function, whose
+// effect may differ between tests.
+func migratedDatabase(t testing.TB, config extension.Config) string {
+	t.Helper()
+	host, err := extension.New(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var key string
+	for _, migration := range host.Migrations() {
+		if migration.Func != nil {
+			return testenv.Database(t)
+		}
+		key += migration.Checksum()
+	}
+	template, _ := templates.LoadOrStore(key, testenv.Migrated(func(ctx context.Context, pool *store.Pool) error {
+		return store.Migrate(ctx, pool, extension.Schema, host.Migrations())
+	}))
+	return template.(*testenv.Template).Database(t)
+}
