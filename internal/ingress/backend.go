@@ -25,7 +25,7 @@ type backend struct {
 
 func newBackend(spec control.Backend, t timeouts) *backend {
 	b := &backend{Backend: spec}
-	b.http1 = sync.OnceValue(func() *http.Transport { return newTransport(b.dial, false, t) })
+	b.http1 = sync.OnceValue(func() *http.Transport { return newTransport(b.dialHTTP1, false, t) })
 	b.http2 = sync.OnceValue(func() *http.Transport { return newTransport(b.dial, true, t) })
 	return b
 }

@@ -15,8 +15,9 @@ type exchange struct {
 	start    time.Time
 	origin   origin
 	snapshot *snapshot
-	route    *route  // nil if none matches
-	upload   *upload // nil without a request body
+	route    *route        // nil if none matches
+	upload   *upload       // nil without a request body
+	download *flushingBody // nil unless the response has a body of known length
 
 	backend  *backend // acquired, and released when the response ends
 	upstream string   // the address or node that was tried last
@@ -75,6 +76,7 @@ func (x *exchange) release() {
 func (x *exchange) finish() {
 	elapsed := time.Since(x.start)
 	x.upload.finish()
+	x.download.release()
 	x.server.metrics.observe(x.module(), x.status, elapsed)
 	if x.server.accessLog != nil {
 		x.server.accessLog.record(x, elapsed)

@@ -30,6 +30,7 @@ func (s *Server) handleRequest(w http.ResponseWriter, r *http.Request) {
 		origin: originOf(r, s.config.TrustedProxies), upload: newUpload(w, r, s.config.timeouts.stall),
 	}
 	defer x.finish()
+	r.URL.RawPath = completeEscaping(r.URL.RawPath)
 	host := hostName(r.Host)
 	x.route = x.snapshot.routes.match(host, r.URL.Path)
 	switch {
@@ -42,7 +43,7 @@ func (s *Server) handleRequest(w http.ResponseWriter, r *http.Request) {
 	case r.URL.Opaque != "" || x.snapshot.routes.ambiguous(host, r.URL.Path):
 		http.Error(x, `The path must start with "/" and have no ".." segment.`, http.StatusBadRequest)
 	case x.route.Redirect != "":
-		x.redirect(strings.TrimSuffix(x.route.Redirect, "/"), x.route.StripPath)
+		x.redirect(x.route.Redirect, x.route.StripPath)
 	case !x.origin.secure && !s.config.AllowHTTP:
 		x.redirect(x.httpsBase(), false)
 	default:
@@ -70,7 +71,13 @@ func (x *exchange) redirect(base string, stripPath bool) {
 	if stripPath {
 		stripPrefix(&target, x.route.prefix)
 	}
-	x.Header().Set("Location", base+target.RequestURI())
+	rest := target.RequestURI()
+	if target.Path == "" {
+		rest = rest[1:] // RequestURI turns an empty path into "/"
+	} else {
+		base = strings.TrimSuffix(base, "/")
+	}
+	x.Header().Set("Location", base+rest)
 	x.WriteHeader(http.StatusPermanentRedirect)
 }
 
@@ -109,11 +116,12 @@ func (x *exchange) fail(err error) {
 
 func (s *Server) newReverseProxy() *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
-		Rewrite:      func(r *httputil.ProxyRequest) { rewriteHeaders(r.Out.Header, r.In, exchangeOf(r.In).origin) },
-		Transport:    failover{},
-		BufferPool:   &copyBuffers,
-		ErrorHandler: func(_ http.ResponseWriter, r *http.Request, err error) { exchangeOf(r).fail(err) },
-		ErrorLog:     slog.NewLogLogger(s.config.Log.Handler(), slog.LevelDebug),
+		Rewrite:        func(r *httputil.ProxyRequest) { rewriteHeaders(r.Out.Header, r.In, exchangeOf(r.In).origin) },
+		Transport:      failover{},
+		ModifyResponse: flushWhenSlow,
+		BufferPool:     &copyBuffers,
+		ErrorHandler:   func(_ http.ResponseWriter, r *http.Request, err error) { exchangeOf(r).fail(err) },
+		ErrorLog:       slog.NewLogLogger(s.config.Log.Handler(), slog.LevelDebug),
 	}
 }
 

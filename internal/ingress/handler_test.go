@@ -23,6 +23,7 @@ func TestRouting(t *testing.T) {
 		routes := []control.Route{
 			{Host: shop}, {Host: shop, Path: "/api/", StripPath: true}, {Host: shop, Path: "/api/v2"},
 			{Host: "www.test", Redirect: shopURL + "/"}, {Host: shop, Path: "/old", StripPath: true, Redirect: shopURL + "/new"},
+			{Host: shop, Path: "/manual", StripPath: true, Redirect: shopURL + "/docs/"},
 		}
 		back.deploy(func(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprintln(w, r.RequestURI, r.Header.Get("X-Forwarded-Prefix"))
@@ -37,11 +38,21 @@ func TestRouting(t *testing.T) {
 			{"GET /", "SHOP.test.:8443", "200 /"},
 			{"GET /api?q", shop, "200 /?q /api"},
 			{"GET /%61pi/a%2Fb", shop, "200 /a%2Fb /api"},
+			{"GET /files/a%2Fb|c%2B%3b", shop, "200 /files/a%2Fb%7Cc%2B%3b"},
+			{"GET /api/x^1/{é}/a%2Fb", shop, "200 /x%5E1/%7B%C3%A9%7D/a%2Fb /api"},
+			{"GET /api%2fa%2Fb", shop, "200 /a%2Fb /api"},
+			{"GET //static//x", shop, "200 //static//x"},
 			{"GET /apiary", shop, "200 /apiary"},
 			{"GET /api/v2/x", shop, "200 /api/v2/x"},
 			{"GET /api/%2e%2e/x", shop, `400 The path must start with "/" and have no ".." segment.`},
 			{"POST /a%20b?c", "www.test", "308 https://shop.test/a%20b?c"},
 			{"GET /old/page", shop, "308 https://shop.test/new/page"},
+			{"GET /old/a%2Fb|c", shop, "308 https://shop.test/new/a%2Fb%7Cc"},
+			{"GET /old", shop, "308 https://shop.test/new"},
+			{"GET /old?v=2", shop, "308 https://shop.test/new?v=2"},
+			{"GET /old/", shop, "308 https://shop.test/new/"},
+			{"GET /manual", shop, "308 https://shop.test/docs/"},
+			{"GET /manual/a", shop, "308 https://shop.test/docs/a"},
 			{"GET /", "other.test", "404 No route matches this host name and path."},
 			{"CONNECT shop.test:443", shop, "405 The ingress does not support CONNECT."},
 		} {
@@ -52,6 +63,16 @@ func TestRouting(t *testing.T) {
 		expect(t, "challenge", send(plain, "GET /.well-known/acme-challenge/a-B_1", "new.test"), "200 a-B_1.thumbprint")
 		expect(t, "invalid challenge", send(plain, "GET /.well-known/acme-challenge/<b>", "new.test")[:3], "404")
 	})
+}
+
+func TestCompleteEscapingKeepsEscapesBesideAnyByte(t *testing.T) {
+	for c := range 256 {
+		target := "/a%2Fb/" + string([]byte{byte(c)})
+		if u, err := url.ParseRequestURI(target); err == nil {
+			u.RawPath = completeEscaping(u.RawPath)
+			expect(t, fmt.Sprintf("start of %q", target), u.EscapedPath()[:7], "/a%2Fb/")
+		}
+	}
 }
 
 func FuzzStripPrefix(f *testing.F) {

@@ -25,7 +25,8 @@ const (
 	peerPingTimeout    = 5 * time.Second
 	peerPenalty        = 10 * time.Second // how long an unreachable peer is tried last
 	retryInterval      = 100 * time.Millisecond
-	minRounds          = 3 // attempts on every replica before a 503
+	flushDelay         = 50 * time.Millisecond // how long part of a response may stay buffered
+	minRounds          = 3                     // attempts on every replica before a 503
 )
 
 // timeouts holds the durations that tests shorten.

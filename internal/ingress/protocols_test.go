@@ -1,6 +1,8 @@
 package ingress
 
 import (
+	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -117,6 +119,55 @@ func TestApplicationCanRejectAnUnfinishedUpload(t *testing.T) {
 		})
 		conn := front.dial(true)
 		expect(t, "response", send(conn, "POST /", shop, "Content-Length: 100000000"), "413 too large")
+	})
+}
+
+// Closing with unread data resets the connection, so the response races with the failure of the ingress's next write.
+func TestRefusalOfAnUploadSurvivesAReset(t *testing.T) {
+	eachPath(t, func(t *testing.T, front, back *node) {
+		back.deploy(func(w http.ResponseWriter, r *http.Request) {
+			io.CopyN(io.Discard, r.Body, 100_000)
+			conn, _, _ := http.NewResponseController(w).Hijack()
+			io.WriteString(conn, "HTTP/1.1 413 Too Large\r\nConnection: close\r\nContent-Length: 9\r\n\r\ntoo large")
+			conn.Close()
+		})
+		body, http2 := strings.Repeat("x", 20<<20), front.client(true)
+		for range 30 {
+			expect(t, "HTTP/2 response", post(http2, body), "413 too large")
+			// Go's HTTP/1 client has the same race, so it is not used here.
+			conn := front.dial(true)
+			fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\n", shop, len(body))
+			go io.Copy(conn, struct{ io.Reader }{strings.NewReader(body)})
+			expect(t, "HTTP/1.1 response", summary(http.ReadResponse(bufio.NewReader(conn), nil)), "413 too large")
+			conn.Close()
+		}
+	})
+}
+
+// The application sends each part only after the client has received the previous one.
+func TestSlowResponseOfKnownLengthIsStreamed(t *testing.T) {
+	eachPath(t, func(t *testing.T, front, back *node) {
+		lines := make(chan string)
+		defer close(lines)
+		back.deploy(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Length", "6")
+			io.WriteString(flushWriter{w}, "")
+			for range 3 {
+				io.WriteString(flushWriter{w}, <-lines)
+			}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for _, http2 := range []bool{false, true} {
+			response, err := front.client(http2).RoundTrip(must(http.NewRequestWithContext(ctx, http.MethodGet, shopURL, nil)))
+			check(t, err)
+			expect(t, "length", response.ContentLength, 6)
+			for _, line := range []string{"1\n", "2\n", "3\n"} {
+				lines <- line
+				expect(t, "line", readAll(io.LimitReader(response.Body, 2)), line)
+			}
+			response.Body.Close()
+		}
 	})
 }
 

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"fmt"
 	"net"
 	"net/url"
 	"path"
@@ -109,8 +110,25 @@ func stripPrefix(u *url.URL, prefix string) {
 		}
 		escaped = escaped[1:]
 	}
-	u.Path, u.RawPath = u.Path[len(prefix):], ""
-	if strings.HasPrefix(escaped, "/") {
-		u.RawPath = escaped
+	if strings.HasPrefix(escaped, "%") { // the slash after the prefix was escaped
+		escaped = "/" + escaped[len("%2F"):]
 	}
+	u.Path, u.RawPath = u.Path[len(prefix):], escaped
+}
+
+// completeEscaping escapes the bytes that clients send raw although a URL may not contain them. Given one of those,
+// [url.URL.EscapedPath] would escape the decoded path instead, and so turn %2F into a separator.
+func completeEscaping(rawPath string) string {
+	var escaped []byte
+	copied := 0
+	for i := range len(rawPath) {
+		if c := rawPath[i]; c <= ' ' || c > '~' || strings.IndexByte("\"#<>\\^`{|}", c) >= 0 {
+			escaped = fmt.Appendf(append(escaped, rawPath[copied:i]...), "%%%02X", c)
+			copied = i + 1
+		}
+	}
+	if escaped == nil {
+		return rawPath
+	}
+	return string(escaped) + rawPath[copied:]
 }
