@@ -5,9 +5,11 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/netip"
 	"os"
 	"os/signal"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strconv"
@@ -33,6 +35,7 @@ func main() {
 type options struct {
 	ingress.Config
 	trustedProxies     string
+	trustedHeaders     string
 	metricsAuth        listen.MetricsAuth
 	accessLog, verbose bool
 }
@@ -57,7 +60,8 @@ func rootCommand() *cobra.Command {
 	flags.StringVar(&o.HTTPS, "https", ":443", "host:port for HTTPS and for other nodes")
 	flags.StringVar(&o.Metrics, "metrics", "", "host:port for /metrics, /healthz and /readyz")
 	o.metricsAuth.AddFlags(flags)
-	flags.StringVar(&o.trustedProxies, "trusted-proxies", "", "comma-separated addresses or networks whose X-Forwarded headers are kept")
+	flags.StringVar(&o.trustedProxies, "trusted-proxies", "", "comma-separated addresses or networks whose X-Forwarded-For, -Proto and -Port are accepted")
+	flags.StringVar(&o.trustedHeaders, "trusted-headers", "", "comma-separated further X-Forwarded headers that the trusted proxies always set")
 	flags.BoolVar(&o.AllowHTTP, "allow-http", false, "serve routes over HTTP instead of redirecting to HTTPS")
 	flags.BoolVar(&o.accessLog, "access-log", true, "print a JSON line for each request")
 	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log at debug level, which includes failed TLS handshakes")
@@ -77,6 +81,9 @@ func rootCommand() *cobra.Command {
 func run(ctx context.Context, o options) (err error) {
 	if o.TrustedProxies, err = parseNetworks(o.trustedProxies); err != nil {
 		return fmt.Errorf("--trusted-proxies: %w", err)
+	}
+	if o.TrustedHeaders, err = parseForwardedHeaders(o.trustedHeaders); err != nil {
+		return fmt.Errorf("--trusted-headers: %w", err)
 	}
 	if o.MetricsToken, err = o.metricsAuth.Token(); err != nil {
 		return err
@@ -119,4 +126,17 @@ func parseNetworks(list string) ([]netip.Prefix, error) {
 		}
 	}
 	return networks, nil
+}
+
+var forwardedHeader = regexp.MustCompile(`(?i)^x-forwarded-[a-z0-9-]+$`)
+
+func parseForwardedHeaders(list string) ([]string, error) {
+	var names []string
+	for name := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
+		if !forwardedHeader.MatchString(name) {
+			return nil, fmt.Errorf("%q is not the full name of an X-Forwarded header, such as X-Forwarded-Host", name)
+		}
+		names = append(names, http.CanonicalHeaderKey(name))
+	}
+	return names, nil
 }

@@ -67,3 +67,15 @@ func TestParseNetworks(t *testing.T) {
 		t.Errorf("error = %v, want one that names the bad entry", err)
 	}
 }
+
+func TestParseForwardedHeaders(t *testing.T) {
+	names, err := parseForwardedHeaders("x-forwarded-host, X-Forwarded-Prefix")
+	if got, want := fmt.Sprint(names), "[X-Forwarded-Host X-Forwarded-Prefix]"; err != nil || got != want {
+		t.Errorf("names = %s, %v, want %s", got, err, want)
+	}
+	for _, name := range []string{"Host", "X-Forwarded-*", "X_Forwarded_Host"} {
+		if _, err := parseForwardedHeaders(name); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("error = %v, want one that names %s", err, name)
+		}
+	}
+}

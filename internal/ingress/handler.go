@@ -116,7 +116,9 @@ func (x *exchange) fail(err error) {
 
 func (s *Server) newReverseProxy() *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
-		Rewrite:        func(r *httputil.ProxyRequest) { rewriteHeaders(r.Out.Header, r.In, exchangeOf(r.In).origin) },
+		Rewrite: func(r *httputil.ProxyRequest) {
+			rewriteHeaders(r.Out.Header, r.In, exchangeOf(r.In).origin, s.config.TrustedHeaders)
+		},
 		Transport:      failover{},
 		ModifyResponse: flushWhenSlow,
 		BufferPool:     &copyBuffers,

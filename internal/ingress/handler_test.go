@@ -97,19 +97,29 @@ func TestForwardedHeaders(t *testing.T) {
 		eachPath(t, func(t *testing.T, front, back *node) {
 			back.deploy(func(w http.ResponseWriter, r *http.Request) {
 				fmt.Fprint(w, r.Host, "|", r.Header.Get("X-Real-IP"), r.Header.Get("X_Real_IP"), r.Header.Get("Upgrade"))
-				for _, name := range []string{"For", "Proto", "Host", "Port", "User"} {
+				for _, name := range []string{"For", "Proto", "Host", "Port", "User", "Prefix"} {
 					fmt.Fprint(w, "|", r.Header.Get("X-Forwarded-"+name))
 				}
 			})
 			expect(t, "headers", send(front.dial(secure), "GET /", shop, "X-Forwarded-For: 192.0.2.1, 192.0.2.2, 127.0.0.9",
-				"X-Forwarded-Proto: https", "X-Forwarded-Host: outer.test:444", "X-Forwarded-User: root",
+				"X-Forwarded-Proto: https", "X-Forwarded-Host: outer.test:444", "X-Forwarded-User: root", "X-Forwarded-Prefix: /outer",
 				"X-Real-IP: 192.0.2.3", "X_Real_IP: 192.0.2.4", "Connection: Upgrade", "Upgrade: h2c"), "200 shop.test|"+want)
 		}, option)
 	}
-	run(true, "127.0.0.1|127.0.0.1|https|shop.test|443|", func(*Config) {})
-	run(false, "127.0.0.1|127.0.0.1|http|shop.test|80|", func(c *Config) { c.AllowHTTP = true })
-	run(false, "192.0.2.2|192.0.2.1, 192.0.2.2, 127.0.0.9, 127.0.0.1|https|outer.test:444|444|root",
-		func(c *Config) { c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")} })
+	proxies, headers := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, []string{"X-Forwarded-Host", "X-Forwarded-User"}
+	const chain = "192.0.2.2|192.0.2.1, 192.0.2.2, 127.0.0.9, 127.0.0.1"
+	run(true, "127.0.0.1|127.0.0.1|https|shop.test|443||", func(c *Config) { c.TrustedHeaders = headers })
+	run(false, "127.0.0.1|127.0.0.1|http|shop.test|80||", func(c *Config) { c.AllowHTTP = true })
+	run(false, chain+"|https|shop.test|443||", func(c *Config) { c.TrustedProxies = proxies })
+	run(false, chain+"|https|outer.test:444|444|root|", func(c *Config) { c.TrustedProxies, c.TrustedHeaders = proxies, headers })
+}
+
+func TestForwardedPortIsAcceptedOnlyFromATrustedProxy(t *testing.T) {
+	for network, want := range map[string]string{"127.0.0.0/8": "200 8443", "192.0.2.0/24": "200 443"} {
+		n := startMesh(t, 1, func(c *Config) { c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix(network)} })[0]
+		n.deploy(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header.Get("X-Forwarded-Port")) })
+		expect(t, "port with trust in "+network, send(n.dial(true), "GET /", shop, "X-Forwarded-Port: 8443"), want)
+	}
 }
 
 func TestCertificateSelection(t *testing.T) {

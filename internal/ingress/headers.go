@@ -43,12 +43,16 @@ func containsAddress(networks []netip.Prefix, text string) bool {
 }
 
 // rewriteHeaders prepares the headers for the backend. ReverseProxy has already removed the hop-by-hop ones.
-func rewriteHeaders(out http.Header, in *http.Request, o origin) {
+func rewriteHeaders(out http.Header, in *http.Request, o origin, trustedHeaders []string) {
 	for name := range out {
-		// CGI-style servers do not distinguish underscores from dashes, and a trusted proxy may have overlooked those.
-		dashed := strings.ReplaceAll(name, "_", "-")
-		if (!o.proxied || dashed != name) && isForwardedHeader(http.CanonicalHeaderKey(dashed)) {
+		// CGI-style servers do not distinguish underscores from dashes.
+		if isForwardedHeader(http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))) {
 			delete(out, name)
+		}
+	}
+	for _, name := range trustedHeaders {
+		if values := in.Header[name]; o.proxied && values != nil {
+			out[name] = values
 		}
 	}
 	delete(out, "Expect") // net/http answers it when the body is first read
@@ -65,18 +69,19 @@ func isForwardedHeader(name string) bool {
 }
 
 func setForwardedHeaders(out http.Header, in *http.Request, o origin) {
-	chain, host, proto, port := o.remote, in.Host, "http", "80"
+	chain, host, proto, port := o.remote, cmp.Or(out.Get("X-Forwarded-Host"), in.Host), "http", "80"
 	if o.secure {
 		proto, port = "https", "443"
 	}
+	_, hostPort, _ := strings.Cut(host, ":")
+	port = cmp.Or(hostPort, port)
 	if o.proxied {
 		chain = strings.Join(append(slices.Clone(in.Header["X-Forwarded-For"]), o.remote), ", ")
-		host = cmp.Or(in.Header.Get("X-Forwarded-Host"), host)
+		port = cmp.Or(in.Header.Get("X-Forwarded-Port"), port)
 	}
-	_, hostPort, _ := strings.Cut(host, ":")
 	out["X-Forwarded-For"] = []string{chain}
 	out["X-Forwarded-Host"] = []string{host}
 	out["X-Forwarded-Proto"] = []string{proto}
-	out["X-Forwarded-Port"] = []string{cmp.Or(out.Get("X-Forwarded-Port"), hostPort, port)}
+	out["X-Forwarded-Port"] = []string{port}
 	out["X-Real-Ip"] = []string{o.client}
 }

@@ -27,8 +27,11 @@ type Config struct {
 	HTTP, HTTPS, Metrics string
 	// MetricsToken, if not empty, is required for /metrics.
 	MetricsToken string
-	// TrustedProxies lists the clients whose forwarded headers are kept.
+	// TrustedProxies lists the clients whose X-Forwarded-For, X-Forwarded-Proto and X-Forwarded-Port are accepted.
 	TrustedProxies []netip.Prefix
+	// TrustedHeaders lists the other X-Forwarded headers that those clients set, in canonical form. A load balancer
+	// passes on a visitor's own value of any header that it does not set.
+	TrustedHeaders []string
 	// AllowHTTP serves routes over plain HTTP instead of redirecting to HTTPS.
 	AllowHTTP bool
 	// AccessLog, if not nil, receives a JSON line per request.
