@@ -41,11 +41,27 @@ func (c claims) lookup(name string) any {
 	return nil
 }
 
+// verification returns the claim that confirms the named one, or "" if it needs none. Users can enter any address or
+// number in their profile.
+func verification(claim string) string {
+	if claim == "email" || claim == "phone_number" {
+		return claim + "_verified"
+	}
+	return ""
+}
+
+// lacks reports whether the named claim or its verification is absent.
+func (c claims) lacks(name string) bool {
+	verified := verification(name)
+	return c.lookup(name) == nil || (verified != "" && c[verified] == nil)
+}
+
 // identity is a user as the provider describes it. Only the issuer and the subject identify the user.
 type identity struct {
 	issuer, subject string
 	label           string // a name that people recognise
 	groups          []string
+	unverified      bool // the groups claim was ignored, because the provider has not verified it
 }
 
 func newIdentity(config api.OIDCProvider, subject string, all claims) (identity, error) {
@@ -64,6 +80,10 @@ func newIdentity(config api.OIDCProvider, subject string, all claims) (identity,
 		}
 	}
 	claim := all.lookup(config.GroupsClaim)
+	if name := verification(config.GroupsClaim); claim != nil && name != "" && all[name] != true && all[name] != "true" {
+		user.unverified = true
+		return user, nil
+	}
 	groups, isList := claim.([]any)
 	if !isList {
 		groups = []any{claim} // some providers send a single group as a string
@@ -127,6 +147,12 @@ func (u identity) recordRefusal(ctx context.Context, tx pgx.Tx) error {
 }
 
 func (u identity) noRoleError(claim string) error {
+	if u.unverified {
+		return &api.Error{
+			Code: api.CodeForbidden, Message: fmt.Sprintf("%s has no role in this mesh: the identity provider has not verified the claim %q", u.label, claim),
+			Remedy: "verify it at the provider; if that never sends " + verification(claim) + ", ask an administrator to choose another groups claim",
+		}
+	}
 	if len(u.groups) == 0 {
 		return &api.Error{
 			Code: api.CodeForbidden, Message: fmt.Sprintf("%s has no role in this mesh: the identity provider sent no groups in the claim %q", u.label, claim),

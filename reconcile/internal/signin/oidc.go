@@ -118,7 +118,7 @@ func (p *relyingParty) exchangeCode(ctx context.Context, code string, a attempt)
 		return identity{}, fmt.Errorf("the ID token was issued to client %v", client)
 	}
 	// Some providers leave the groups and the profile out of the ID token.
-	if all.lookup(p.config.GroupsClaim) == nil && p.UserInfoEndpoint() != "" {
+	if all.lacks(p.config.GroupsClaim) && p.UserInfoEndpoint() != "" {
 		info, err := p.UserInfo(ctx, oauth2.StaticTokenSource(tokens))
 		if err != nil {
 			return identity{}, fmt.Errorf("read the user info: %w", err)

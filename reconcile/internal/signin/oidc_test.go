@@ -172,6 +172,26 @@ func TestOIDCReadsGroupsFromNestedClaimsAndUserInfo(t *testing.T) {
 	m.signInByOIDC(testidp.Claims{"sub": "c", "realm_access": map[string]any{"roles": []any{7, "\x00", "staff"}}}).wantOperator("oidc:c")
 }
 
+func TestOIDCGrantsRolesOnlyToVerifiedAddresses(t *testing.T) {
+	m := newOIDCMesh(t)
+	for claim, value := range map[string]string{"email": "ops@example.com", "phone_number": "+15555550100"} {
+		settings := providerSettings(m.idp)
+		settings.GroupsClaim, m.idp.UserInfo = claim, nil
+		must(m, api.OIDCSet, settings)
+		must(m, api.GroupGrant, mapping(value, "deployer", ""))
+		for _, verified := range []any{true, "true"} {
+			m.signInByOIDC(testidp.Claims{"sub": "owner", claim: value, claim + "_verified": verified}).wantMayDeploy("shop", true)
+		}
+		for _, verified := range []any{false, "false", nil} {
+			b, err := m.tryOIDC(testidp.Claims{"sub": "other", claim: value, claim + "_verified": verified})
+			wantError(t, err, api.CodeForbidden, "has not verified")
+			b.wantOperator("")
+		}
+		m.idp.UserInfo = testidp.Claims{claim: value, claim + "_verified": true}
+		m.signInByOIDC(testidp.Claims{"sub": "owner", claim: value}).wantMayDeploy("shop", true)
+	}
+}
+
 func TestOIDCRefusesUsersWithoutAMappedGroup(t *testing.T) {
 	m := newOIDCMesh(t)
 	_, err := m.tryOIDC(alice())
