@@ -136,22 +136,27 @@ func (a *app) oidcShowCommand() *cobra.Command {
 	}
 }
 
-// groupMappingCommand returns the command for call. doneFormat receives the group and the grant.
+// groupMappingCommand returns the command for call. doneFormat receives the group and the grants.
 func (a *app) groupMappingCommand(call api.Call[api.GroupMapping, api.None], short, doneFormat string) *cobra.Command {
-	var scope string
+	var on scopeList
 	command := &cobra.Command{
-		Use:     call.Method + " GROUP ROLE [--on SCOPE]",
+		Use:     call.Method + " GROUP ROLE [--on SCOPE,…]",
 		Short:   short,
 		Example: "  mesh oidc " + call.Method + " shop-team deployer --on module/shop",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in := api.GroupMapping{Group: args[0], Grant: api.Grant{Role: args[1], Scope: scope}}
-			return a.applyChangeIfConfirmed(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
-				_, err := call.Do(ctx, signInClient{client}, in)
-				return err
-			}, doneFormat, in.Group, in.Grant)
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				grants, err := a.changeGrants(ctx, client, args[1], on, call == api.GroupRevoke, func(g api.Grant) error {
+					_, err := call.Do(ctx, signInClient{client}, api.GroupMapping{Group: args[0], Grant: g})
+					return err
+				})
+				if err != nil {
+					return err
+				}
+				return a.printDone(doneFormat, args[0], grants)
+			})
 		},
 	}
-	command.Flags().StringVar(&scope, "on", "", "scope that the role applies to, such as module/shop or environment/staging (default: the whole mesh)")
+	command.Flags().Var(&on, "on", "scopes that the role applies to, such as module/shop or environment/staging (default: the whole mesh)")
 	return command
 }

@@ -78,7 +78,7 @@ func (a *app) operatorAddCommand() *cobra.Command {
 	in := api.OperatorAddIn{}
 	var file string
 	var roles []string
-	var scopes []string
+	var on scopeList
 	cmd := &cobra.Command{
 		Use:   "add NAME --role ROLE [--on SCOPE,…] [--days N] --out FILE",
 		Short: "Create an operator (a user or service account) and write the context file that it logs in with",
@@ -90,21 +90,23 @@ func (a *app) operatorAddCommand() *cobra.Command {
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Name = args[0]
-			if len(scopes) == 0 {
-				scopes = []string{""}
-			}
+			scopes := splitScopes(on.values()...)
 			for _, role := range roles {
 				for _, scope := range scopes {
 					in.Grants = append(in.Grants, api.Grant{Role: role, Scope: scope})
 				}
 			}
 			return a.issueContextFile(cmd, file, func(ctx context.Context, client *apiclient.Client) (api.OperatorToken, error) {
-				return api.OperatorAdd.Do(ctx, client, in)
+				token, err := api.OperatorAdd.Do(ctx, client, in)
+				if err == nil {
+					a.warnAboutUnknownScopes(ctx, client, scopes)
+				}
+				return token, err
 			})
 		},
 	}
 	cmd.Flags().StringSliceVar(&roles, "role", nil, "comma-separated roles to grant to the operator (see 'mesh role ls')")
-	cmd.Flags().StringSliceVar(&scopes, "on", nil, "limit the roles to these scopes, such as module/shop or node/n1 (default: the whole mesh)")
+	cmd.Flags().Var(&on, "on", "limit the roles to these scopes, such as module/shop or node/n1 (default: the whole mesh)")
 	cmd.Flags().IntVar(&in.Days, "days", 0, "number of days until the token expires (default: never expires)")
 	addContextOutFlag(cmd, &file)
 	return cmd
@@ -175,25 +177,30 @@ func (a *app) issueContextFile(cmd *cobra.Command, path string, issue func(conte
 }
 
 func (a *app) operatorGrantOrRevokeCommand(grant bool) *cobra.Command {
-	var scope string
+	var on scopeList
 	call, verb, short := api.OperatorGrant, "grant", "Grant a role to an operator"
 	if !grant {
 		call, verb, short = api.OperatorRevoke, "revoke", "Revoke a role from an operator"
 	}
 	cmd := &cobra.Command{
-		Use:     verb + " NAME ROLE [--on SCOPE]",
+		Use:     verb + " NAME ROLE [--on SCOPE,…]",
 		Short:   short,
 		Example: "  mesh operator " + verb + " oncall deployer --on module/shop",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in := api.OperatorGrantIn{Name: args[0], Grant: api.Grant{Role: args[1], Scope: scope}}
-			return a.applyChangeIfConfirmed(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
-				_, err := call.Do(ctx, client, in)
-				return err
-			}, "%s %s %s", in.Name, map[bool]string{true: "is", false: "is no longer"}[grant], in.Grant)
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				grants, err := a.changeGrants(ctx, client, args[1], on, !grant, func(g api.Grant) error {
+					_, err := call.Do(ctx, client, api.OperatorGrantIn{Name: args[0], Grant: g})
+					return err
+				})
+				if err != nil {
+					return err
+				}
+				return a.printDone("%s %s %s", args[0], map[bool]string{true: "is", false: "is no longer"}[grant], grants)
+			})
 		},
 	}
-	cmd.Flags().StringVar(&scope, "on", "", "scope that the role applies to, such as module/shop or node/n1 (default: the whole mesh)")
+	cmd.Flags().Var(&on, "on", "scopes that the role applies to, such as module/shop or node/n1 (default: the whole mesh)")
 	return cmd
 }
 

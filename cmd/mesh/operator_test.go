@@ -116,3 +116,38 @@ func (m *mesh) waitForOutput(command string, words ...string) {
 		return true
 	})
 }
+
+func TestGrantAndRevokeSeveralScopes(t *testing.T) {
+	m := newMesh(t)
+	m.Hold(builtResult("site", "1", nil), builtResult("cache", "1", nil), builtResult("motd", "1", nil))
+	qa := m.addOperator("qa", "--role", "viewer", "--on", "module/motd")
+	run := func(line string) result { t.Helper(); return m.run(strings.Fields(line)...) }
+	const both = "deployer on module/site, deployer on module/cache"
+
+	run("operator grant qa deployer --on module/site,module/cache").wantExit(exitDone).wantStdout(both)
+	qa.run("status", "site").wantExit(exitDone)
+	qa.run("status", "cache").wantExit(exitDone)
+	run("operator revoke qa deployer --on module/site --on module/cache").wantExit(exitDone).wantStdout(both)
+	qa.run("status", "site").wantExit(exitFailed)
+	run("oidc grant team deployer --on module/site --on module/cache").wantExit(exitDone).wantStdout(both)
+	run("oidc revoke team deployer --on module/site,module/cache").wantExit(exitDone).wantStdout(both)
+
+	for _, scope := range []string{"module/s*", "module/site,cache", "module/site,", "module/Site", "label/zone=*", "environment/a,b"} {
+		run("operator grant qa deployer --on " + scope).wantExit(exitFailed).wantStderr("invalid scope")
+	}
+	_, err := api.OperatorGrant.Do(t.Context(), m, api.OperatorGrantIn{Name: "qa", Grant: api.Grant{Role: "viewer", Scope: "label/a=1,label/b=2"}})
+	if !hasErrorCode(err, api.CodeInvalidInput) {
+		t.Errorf("grant of a list through the API = %v, want INVALID_INPUT", err)
+	}
+	run("operator add eve --role admin --on ,module/site --out -").wantExit(exitUsage).wantStderr("whole mesh")
+	run("operator grant qa viewer --on label/zones=a,b,planet/mars").wantExit(exitFailed).wantStderr("changed: viewer on label/zones=a,b\n")
+	run("operator grant qa deployer --on module/stie").wantExit(exitDone).wantStderr("there is no module stie")
+
+	if _, err := m.Pool.Exec(t.Context(), `UPDATE mesh.grants SET scope = 'module/a,module/b' WHERE scope = 'module/stie'`); err != nil {
+		t.Fatal(err)
+	}
+	run("operator revoke qa deployer --on module/a,module/b").wantExit(exitDone)
+	if out := run("operator ls").wantExit(exitDone).stdout; strings.Contains(out, "deployer") {
+		t.Errorf("operators =\n%s\nwant no deployer", out)
+	}
+}

@@ -217,7 +217,22 @@ func validateGrantScope(types []string, scope string) error {
 	if kind == "label" && !strings.Contains(strings.Trim(id, "="), "=") {
 		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("the scope %q has no value", scope), Remedy: "use label/NAME=VALUE"}
 	}
+	isList := slices.ContainsFunc(types, func(next string) bool { return strings.Contains(id, ","+next+"/") })
+	if pattern := scopeNames[kind]; isList || strings.Contains(id, "*") || (pattern != nil && !pattern.MatchString(id)) {
+		return &api.Error{
+			Code: api.CodeInvalidInput, Message: fmt.Sprintf("invalid scope %q: it can match no %s", scope, kind),
+			Remedy: "write each scope as TYPE/NAME with an exact name, as in --on module/shop,module/blog",
+		}
+	}
 	return nil
+}
+
+var resourceName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
+
+// scopeNames holds the possible names for the types of scope that restrict them.
+var scopeNames = map[string]*regexp.Regexp{
+	"module": resourceName, "node": resourceName, "pool": resourceName,
+	"tenant": regexp.MustCompile(`^[^,\s]+$`), "environment": regexp.MustCompile(`^[^,\s@]+(@\S+)?$`),
 }
 
 func (i *iam) revokeRole(ctx context.Context, c *extension.MethodContext, in api.OperatorGrantIn) (api.None, error) {
