@@ -23,7 +23,7 @@ type AuditRecord struct {
 	Caller    string    `json:"caller"`    // name of the operator
 	Method    string    `json:"method"`    // route, such as nodes/cordon
 	Resources []string  `json:"resources"` // objects that the call named, such as module/shop
-	Outcome   string    `json:"outcome"`   // DONE, BEGUN or FORBIDDEN
+	Outcome   string    `json:"outcome"`   // DONE or FORBIDDEN; a long call has BEGUN, then a record with one of those or FAILED
 }
 
 // AuditVerifyIn requests verification of one page of the audit log.

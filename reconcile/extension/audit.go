@@ -22,7 +22,7 @@ type AuditRecord struct {
 	Method    string    `json:"method"`
 	Action    string    `json:"action"`
 	Resources []string  `json:"resources"`
-	// Outcome is [AuditDone], [AuditBegun], or FORBIDDEN if the caller lacked permission.
+	// Outcome is [AuditDone], [AuditBegun], [AuditFailed], or FORBIDDEN if the caller lacked permission.
 	Outcome string `json:"outcome"`
 	Request []byte `json:"request"`
 	Digest  []byte `json:"-"` // digest stored with the record; differs from Sum() if the record was altered
@@ -31,8 +31,9 @@ type AuditRecord struct {
 
 // Outcomes of an [AuditRecord] for permitted API calls. A denied call has the outcome "FORBIDDEN".
 const (
-	AuditDone  = "DONE"
-	AuditBegun = "BEGUN" // the API call started, but its outcome is not recorded; used for methods that manage their own transactions
+	AuditDone   = "DONE"
+	AuditBegun  = "BEGUN"  // a method that manages its own transactions has started; a second record has its outcome
+	AuditFailed = "FAILED" // such a method returned an error
 )
 
 // Sum computes the record's expected digest. The list of hashed fields is fixed, so that old records still
@@ -96,11 +97,27 @@ INSERT INTO mesh.audit_records (number, at, caller, method, action, resources, o
 		record.Number, record.At, record.Caller, record.Method, record.Action, record.Resources, record.Outcome, record.Request, record.Sum())
 }
 
-// auditForbidden records a call that was denied. A failure to record it is only logged, and the call stays
-// denied.
-func (h *Host) auditForbidden(ctx context.Context, c *apiCall) {
-	if err := h.auditInNewTx(ctx, c, api.CodeForbidden); err != nil {
-		h.config.Log.Error("failed to audit a forbidden call", "method", c.method.path, "caller", c.caller.Name, "error", err)
+// auditTimeout limits the wait for a record that is written after its call has ended.
+const auditTimeout = 10 * time.Second
+
+// auditOutcome records how a call ended, if it was forbidden or has an [AuditBegun] record. A failure to record it is
+// only logged, because the call is over.
+func (h *Host) auditOutcome(ctx context.Context, c *apiCall, result error) {
+	var outcome string
+	switch {
+	case isForbidden(result) && !c.method.Options.Open: // anyone could fill the log through an open method
+		outcome = api.CodeForbidden
+	case !c.auditBegun:
+		return
+	case result != nil:
+		outcome = AuditFailed
+	default:
+		outcome = AuditDone
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditTimeout) // the caller may have disconnected
+	defer cancel()
+	if err := h.auditInNewTx(ctx, c, outcome); err != nil {
+		h.config.Log.Error("failed to audit the outcome of a call", "method", c.method.path, "caller", c.caller.Name, "outcome", outcome, "error", err)
 	}
 }
 

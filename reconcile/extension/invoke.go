@@ -67,9 +67,11 @@ type apiCall struct {
 	awaitAuditNumber func() error // waits until auditNumber and auditTime are set
 	auditNumber      int64
 	auditTime        time.Time
+	auditBegun       bool // the call has a record with the outcome [AuditBegun]
 }
 
-func (h *Host) executeAPICall(ctx context.Context, c *apiCall) (any, error) {
+func (h *Host) executeAPICall(ctx context.Context, c *apiCall) (out any, err error) {
+	defer func() { h.auditOutcome(ctx, c, err) }()
 	if err := c.decodeAndCheckRequest(ctx); err != nil {
 		return nil, err
 	}
@@ -80,6 +82,7 @@ func (h *Host) executeAPICall(ctx context.Context, c *apiCall) (any, error) {
 			if err := h.auditInNewTx(ctx, c, AuditBegun); err != nil {
 				return nil, err
 			}
+			c.auditBegun = true
 		}
 		callContext.Transact = callContext.forbidAPICallsInTransactions(callContext.Transact)
 		return c.method.callHandler(ctx, m, c.in)
@@ -91,8 +94,7 @@ func (h *Host) executeAPICall(ctx context.Context, c *apiCall) (any, error) {
 		}
 	}
 	transact = callContext.forbidAPICallsInTransactions(transact)
-	var out any
-	err := store.RetryTx(maxAttempts, func() error {
+	err = store.RetryTx(maxAttempts, func() error {
 		out = nil
 		return transact(ctx, func(tx pgx.Tx) (err error) {
 			m.Tx = tx
@@ -115,9 +117,6 @@ func (c *apiCall) decodeAndCheckRequest(ctx context.Context) (err error) {
 		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("%s name must be at most %d bytes", c.resources[i].Type, maxResourceID)}
 	}
 	if err := c.authorize(ctx); err != nil {
-		if isForbidden(err) {
-			c.host.auditForbidden(ctx, c)
-		}
 		return err
 	}
 	if c.method.Options.Validate != nil {
