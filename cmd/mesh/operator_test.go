@@ -133,14 +133,14 @@ func TestGrantAndRevokeSeveralScopes(t *testing.T) {
 	run("oidc revoke team deployer --on module/site,module/cache").wantExit(exitDone).wantStdout(both)
 
 	for _, scope := range []string{"module/s*", "module/site,cache", "module/site,", "module/Site", "label/zone=*", "environment/a,b"} {
-		run("operator grant qa deployer --on " + scope).wantExit(exitFailed).wantStderr("invalid scope")
+		run("operator grant qa deployer --on " + scope).wantExit(exitUsage).wantStderr("invalid scope")
 	}
 	_, err := api.OperatorGrant.Do(t.Context(), m, api.OperatorGrantIn{Name: "qa", Grant: api.Grant{Role: "viewer", Scope: "label/a=1,label/b=2"}})
 	if !hasErrorCode(err, api.CodeInvalidInput) {
 		t.Errorf("grant of a list through the API = %v, want INVALID_INPUT", err)
 	}
 	run("operator add eve --role admin --on ,module/site --out -").wantExit(exitUsage).wantStderr("whole mesh")
-	run("operator grant qa viewer --on label/zones=a,b,planet/mars").wantExit(exitFailed).wantStderr("changed: viewer on label/zones=a,b\n")
+	run("operator grant qa viewer --on label/zones=a,b,planet/mars").wantExit(exitUsage).wantStderr("changed: viewer on label/zones=a,b\n")
 	run("operator grant qa deployer --on module/stie").wantExit(exitDone).wantStderr("there is no module stie")
 
 	if _, err := m.Pool.Exec(t.Context(), `UPDATE mesh.grants SET scope = 'module/a,module/b' WHERE scope = 'module/stie'`); err != nil {

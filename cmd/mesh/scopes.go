@@ -91,7 +91,7 @@ func (a *app) warnAboutUnknownScopes(ctx context.Context, client api.Caller, sco
 		if kind != "module" && kind != "node" {
 			continue
 		}
-		if known := completeScopes(ctx, client, kind+"/"); len(known) > 0 && !slices.Contains(known, scope) {
+		if !slices.Contains(completeScopes(ctx, client, scope), scope) && len(completeScopes(ctx, client, kind+"/")) > 0 {
 			fmt.Fprintf(a.stderr, "warning: there is no %s %s; the role applies once it exists\n", kind, name)
 		}
 	}
