@@ -9,7 +9,7 @@ import (
 
 func TestAuditLogRecordsHowACallEnded(t *testing.T) {
 	m := newShopMesh(t)
-	m.change("deploy shop", "n1=1")
+	m.run("deploy", "shop", "-y").wantExit(exitDone)
 	m.run("role", "put", "granter", "mesh:iam:*").wantExit(exitDone)
 	qa := m.addOperator("qa", "--role", "deployer", "--on", "module/shop")
 	qa.run("call", "releases/start", `{"module":"shop","place":{"module":"shop","settings":{"mode":"x"}}}`).wantExit(exitFailed)
