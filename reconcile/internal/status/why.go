@@ -163,7 +163,7 @@ func (d moduleDetails) sourceRemedy() string {
 	case len(m.Nodes) == 0:
 		return "" // removed and unassigned: nothing to fix
 	}
-	return "mesh unassign " + m.Module + " --node " + m.Nodes[0] + ", or commit its folder again"
+	return "mesh stop " + m.Module + ", or commit its folder again" // unassign refuses a module that the scheduler placed
 }
 
 // explainBuild adds to e the outcome of the module's last build and its current manifest.

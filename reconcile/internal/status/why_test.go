@@ -39,7 +39,7 @@ func TestWhyReasonsAndNextStep(t *testing.T) {
 		},
 		"removed but running": {
 			func(k *moduleDetails) { k.module.State, k.module.Error = catalogue.StateRemoved, "not there" },
-			[]string{"removed"}, "mesh unassign web --node n1",
+			[]string{"removed"}, "mesh stop web",
 		},
 		"repository removed": {
 			func(k *moduleDetails) {
