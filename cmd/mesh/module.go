@@ -34,7 +34,7 @@ func (a *app) moduleCommand() *cobra.Command {
 		RunE:    func(_ *cobra.Command, args []string) error { return a.checkModules(args) },
 	}
 	command.AddCommand(a.moduleListCommand(), a.moduleShowCommand(),
-		check, a.moduleInitCommand(), a.moduleImportCommand(), a.moduleSuspendCommand(true), a.moduleSuspendCommand(false))
+		check, a.moduleInitCommand(), a.moduleImportCommand(), a.moduleSuspendCommand(true), a.moduleSuspendCommand(false), a.moduleAcceptCommand())
 	return command
 }
 

@@ -34,7 +34,7 @@ var Sources = Group{
 		{"invalid", "module.json is invalid; the message gives the file, line and column", "correct it and commit; mesh module check finds the same errors locally"},
 		{"conflict", "two modules have the same name; the first one is used", "rename one of the modules and commit"},
 		{"removed", "module.json was deleted or its repository is no longer watched; deployed instances keep running",
-			"mesh unassign MODULE --node NODE, or commit its folder again"},
+			"mesh stop MODULE, or commit its folder again"},
 	},
 }
 
@@ -136,9 +136,10 @@ var HeldBack = Group{
 		{"Unresolved", "a requirement has no provider", "build and assign a provider; mesh graph MODULE"},
 		{"Ambiguous", "a requirement has several providers", "mesh assign MODULE --node NODE --bind PROVISION=MODULE@NODE"},
 		{
-			"DataElsewhere", "the module's database is on another provider, so it would get an empty one",
-			"restore that provider, or mesh database use MODULE --provider MODULE@NODE --empty",
+			"DataElsewhere", "the module would start empty, because its database is on another provider or it was renamed",
+			"restore that provider, or mesh database use MODULE --provider MODULE@NODE --empty; after a rename, mesh module accept MODULE",
 		},
+		{"RepositoryChanged", "the module would get the data and secrets of another repository's module", "mesh module accept MODULE, or rename it"},
 		{"DatabaseAmbiguous", "the module has several databases, and none belongs to this replica", "mesh database use MODULE NAME"},
 		{"SharingUnsupported", "the module's database is shared, but its provider accepts only per-node grants", "upgrade the provider"},
 		{"CapabilityMissing", "the node does not report a required capability", "mesh node show NODE"},

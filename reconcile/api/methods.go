@@ -45,6 +45,9 @@ var (
 	ModuleBehind = Call[None, BehindOut]{"modules", "behind", "mesh:modules:read", Query}
 	// ModuleSuspend suspends or resumes a module.
 	ModuleSuspend = Call[ModuleSuspendIn, None]{"modules", "suspend", "mesh:modules:suspend", Mutation}
+	// ModuleAccept lets a renamed module start without the data of its old name, or a module from another repository
+	// inherit the data and secrets of its name.
+	ModuleAccept = Call[ModuleAcceptIn, None]{"modules", "accept", "mesh:modules:accept", Mutation}
 	// ModuleWhy explains the state of a module, on all of its nodes or on one.
 	ModuleWhy = Call[WhyIn, WhyOut]{"modules", "why", "mesh:modules:read", Query}
 	// ModuleTrace follows a commit, digest, build, module or node through builds to the nodes.

@@ -35,6 +35,12 @@ type ModuleListOut struct {
 	Modules []ModuleStatus `json:"modules"`
 }
 
+// ModuleAcceptIn names a module that is held back after a rename or a change of repository.
+type ModuleAcceptIn struct {
+	Module string            `json:"module"`           // the module's current name
+	Shares map[string]string `json:"shares,omitempty"` // the modules whose databases it keeps using, by provision
+}
+
 // ModuleSuspendIn suspends or resumes a module. `mesh build --behind` skips suspended modules.
 type ModuleSuspendIn struct {
 	Module    string `json:"module"`

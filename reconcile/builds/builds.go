@@ -104,6 +104,7 @@ var actions = []string{
 	api.RepositoryAdd.Action, api.RepositoryList.Action, api.RepositoryRemove.Action, api.RepositoryRefresh.Action,
 	api.RepositorySuspend.Action, api.RepositoryState.Action, api.ModuleSuspend.Action, api.RepositoryCredential.Action, api.RepositoryHook.Action,
 	api.BuilderIssue.Action, api.BuilderList.Action, api.RegistryLogin.Action, api.RegistryMirror.Action, api.BuildSecretSet.Action,
+	api.ModuleAccept.Action,
 }
 
 func (b *Builds) apiMethods() []extension.Method {
@@ -163,6 +164,11 @@ func (b *Builds) apiMethods() []extension.Method {
 		}, func(ctx context.Context, c *mc, in api.ModuleSuspendIn) (api.None, error) {
 			return api.None{}, b.suspendOrResumeModule(ctx, c.Tx, c.Caller.Name, in)
 		}),
+		extension.Handle(api.ModuleAccept, extension.Options{
+			Resources: extension.OnAll(func(in api.ModuleAcceptIn) []extension.Resource {
+				return append([]extension.Resource{{Type: "module", ID: in.Module}}, inventory.ShareResources(in.Shares)...)
+			}, "module"),
+		}, acceptModule),
 		extension.Handle(api.BuilderIssue, extension.Options{Resources: extension.On("node", func(in api.NodeRef) string { return in.Node })},
 			func(ctx context.Context, c *mc, in api.NodeRef) (api.BuilderIssueOut, error) {
 				return b.issueBuilderCredentials(ctx, c.Context, c.Tx, in.Node)

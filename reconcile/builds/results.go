@@ -224,6 +224,11 @@ func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, 
 	if err != nil || !ownsName {
 		return err
 	}
+	if !exists || existing.Document.Source.Repository != result.Repository {
+		if err := recordHandovers(ctx, tx, *result.Manifest, exists); err != nil {
+			return err
+		}
+	}
 	if err := inventory.RecordManifest(ctx, tx, result.Digest, *result.Manifest, result.ID); err != nil {
 		return err
 	}

@@ -47,6 +47,9 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 		}}
 	}
 	blocked := slices.Clone(placed.Blocked)
+	if placed.IsForeign() {
+		return nil, blocked // its secrets are not generated yet, which would only add reasons
+	}
 	blocked = append(blocked, c.checkCompatibility(name, manifest.Document)...)
 	settings, err := c.input.Mesh.Settings(placed.Assignment)
 	if err != nil {

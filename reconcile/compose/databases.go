@@ -37,7 +37,7 @@ type Access struct {
 // AwaitsDatabase reports whether the module is held back to keep it from getting the wrong database.
 func (p Placed) AwaitsDatabase() bool {
 	return slices.ContainsFunc(p.Blocked, func(b api.Blocked) bool {
-		return b.Reason == DataElsewhere || b.Reason == DatabaseAmbiguous || b.Reason == SharingUnsupported
+		return b.Reason == DataElsewhere || b.Reason == DatabaseAmbiguous || b.Reason == SharingUnsupported || b.Reason == RepositoryChanged
 	})
 }
 

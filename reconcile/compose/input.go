@@ -58,6 +58,7 @@ type Mesh struct {
 	Broker      schema.Broker                // empty unless hosts must use another broker than they joined with
 	Databases   map[string][]Database        // keyed by the module that owns them
 	Shares      map[string]map[string]string // the module whose database a consumer uses, keyed by consumer and provision
+	Handovers   map[string][]Handover        // keyed by the module that they hold back
 	Stopped     []string                     // modules that stay assigned but run nothing
 	HostNames   map[string]HostName          // the host names that are routed or shared
 	// Environments holds the environment of each module that belongs to one.

@@ -21,7 +21,8 @@ const (
 	NotAllowed        = "NotAllowed"        // the module's environment lacks a permission, or was removed
 	DependencyCycle   = "DependencyCycle"   // the module's resources depend on each other in a cycle
 
-	DataElsewhere      = "DataElsewhere"      // the module would get an empty database, although it has one on another provider
+	DataElsewhere      = "DataElsewhere"      // the module would start empty, although it has data on another provider or under its old name
+	RepositoryChanged  = "RepositoryChanged"  // the module would get the data and secrets of another repository's module
 	DatabaseAmbiguous  = "DatabaseAmbiguous"  // the module has several databases, and none is this replica's
 	SharingUnsupported = "SharingUnsupported" // the module's database is shared, but the provider accepts only per-node grants
 )

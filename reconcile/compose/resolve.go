@@ -69,9 +69,14 @@ func Resolve(mesh Mesh, node string) Resolution {
 	out := Resolution{Modules: slices.Grow([]Placed(nil), len(r.assignments))}
 	for _, name := range slices.Sorted(maps.Keys(r.assignments)) {
 		placed := Placed{Assignment: r.assignments[name], Brought: r.dependencies[name], Bindings: map[string]Binding{}}
+		placed.Blocked = r.mesh.checkHandovers(placed.Assignment)
+		awaitsHandover := len(placed.Blocked) > 0
 		for _, requirement := range r.requirementsOf(placed.Assignment) {
 			binding, blocked := r.bindRequirement(placed.Assignment, requirement.Name)
 			if binding != nil {
+				if awaitsHandover {
+					binding.Access = Access{} // a login would create the empty database
+				}
 				binding.TLS = r.mesh.servesTLS(*binding)
 				placed.Bindings[requirement.Name] = *binding
 			}

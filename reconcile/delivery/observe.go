@@ -125,7 +125,8 @@ var anonymousMessages = map[string]string{
 	compose.PathConflict:       "a path that it needs is in use",
 	compose.HostNameTaken:      "the host name of one of its routes is taken",
 	compose.DependencyCycle:    "it is part of a dependency cycle",
-	compose.DataElsewhere:      "its database is with another provider",
+	compose.DataElsewhere:      "its data is with another provider, or under its old name",
+	compose.RepositoryChanged:  "its data belongs to another repository",
 	compose.DatabaseAmbiguous:  "it has several databases, and none was chosen",
 	compose.SharingUnsupported: "its provider cannot share a database",
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -54,6 +55,28 @@ func TestEmptyDatabaseNeedsAnExplicitChoice(t *testing.T) {
 	call(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Provider: "postgres@n2"})
 	m.wantLogin("web", "n3", "web_n3_1@10.0.0.2/web")
 	m.wantGrants("n2", "web_n1_2:always", "web_n3_1:never")
+}
+
+func TestHandoverWithholdsTheDatabase(t *testing.T) {
+	m := newMesh(t)
+	m.assign("web", "n1")
+	m.deployAll()
+	record := func(h compose.Handover) {
+		m.inTx(func(tx pgx.Tx) error { return inventory.RecordHandover(t.Context(), tx, h) })
+	}
+	record(compose.Handover{Module: "worker", Previous: "web"})
+	m.assign("worker", "n2")
+	m.deployAll()
+	m.wantLogin("worker", "n2", compose.DataElsewhere)
+	m.wantGrants("n1", "web_n1_1:first")
+	call(m, api.AssignmentAdd, api.AssignIn{Module: "worker", Node: "n2", Shares: map[string]string{"postgresql": "web"}})
+	m.wantLogin("worker", "n2", "worker_n2_1@10.0.0.1/web")
+
+	record(compose.Handover{Module: "web", Previous: "web", Repository: "https://other.example/web.git", Data: []string{"database web"}})
+	m.assign("web", "n3")
+	m.wantLogin("web", "n3", compose.RepositoryChanged)
+	m.wantLogin("web", "n1", compose.RepositoryChanged)
+	m.wantGrants("n1", "web_n1_1:first", "worker_n2_1:never")
 }
 
 func TestLostProviderIsNotReplaced(t *testing.T) {

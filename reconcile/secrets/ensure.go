@@ -65,8 +65,12 @@ func (s *Secrets) EnsureAsPushed(ctx context.Context, tx pgx.Tx, mesh compose.Me
 	}
 	for _, placed := range compose.Resolve(mesh, node).Modules {
 		manifest, _ := mesh.Manifest(placed.Assignment)
-		for _, name := range slices.Sorted(maps.Keys(manifest.Document.OwnSecrets)) {
-			if err := n.ensureOwnSecret(ctx, placed.Assignment.Module, name, manifest.Document.OwnSecrets[name]); err != nil {
+		own := manifest.Document.OwnSecrets
+		if placed.IsForeign() {
+			own = nil // generating them could replace the other repository's values
+		}
+		for _, name := range slices.Sorted(maps.Keys(own)) {
+			if err := n.ensureOwnSecret(ctx, placed.Assignment.Module, name, own[name]); err != nil {
 				return result, err
 			}
 		}

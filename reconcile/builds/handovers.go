@@ -1,0 +1,189 @@
+package builds
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// recordHandovers holds a module back if its first manifest from a repository would inherit data or leave it behind.
+// The caller must not have recorded the manifest yet. Without the catalogue, a name cannot change its repository.
+func recordHandovers(ctx context.Context, tx pgx.Tx, next schema.Manifest, builtBefore bool) error {
+	if ready, err := hasTable(ctx, tx, sourcesTable); err != nil || !ready {
+		return err
+	}
+	replaced, err := listReplacedModules(ctx, tx, next.Module)
+	if isNew := !builtBefore && len(replaced) == 0; err != nil || isNew {
+		return err
+	}
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return err
+	}
+	mesh, err := inventory.Mesh(ctx, tx)
+	if err != nil {
+		return err
+	}
+	if builtBefore {
+		same, err := isSameRepository(ctx, tx, mesh.DataRepository(next.Module), next.Source.Repository)
+		if err != nil || same {
+			return err
+		}
+		if err := recordRepositoryChange(ctx, tx, mesh, next); err != nil {
+			return err
+		}
+	}
+	for _, previous := range replaced {
+		if err := recordRename(ctx, tx, mesh, previous, next); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func recordRepositoryChange(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, next schema.Manifest) error {
+	module := next.Module
+	data, err := describeVolumesAndSecrets(ctx, tx, module)
+	if err != nil {
+		return err
+	}
+	var databases []string
+	for _, provision := range storedProvisions(mesh, module) {
+		for _, d := range mesh.UsedDatabases(module, provision) {
+			databases = append(databases, d.Describe())
+		}
+	}
+	inherited, _ := compareDataPaths(mesh.Manifests[module].Document, next)
+	if data = slices.Concat(databases, inherited, data); len(data) == 0 {
+		return nil
+	}
+	return inventory.RecordHandover(ctx, tx, compose.Handover{Module: module, Previous: module, Repository: mesh.DataRepository(module), Data: data})
+}
+
+func recordRename(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, previous string, next schema.Manifest) error {
+	old, built := mesh.Manifests[previous]
+	if !built || mesh.Environments[previous].Preview { // a preview's data is disposable
+		return nil
+	}
+	if same, err := isSameRepository(ctx, tx, mesh.DataRepository(previous), next.Source.Repository); err != nil || !same {
+		return err
+	}
+	data, err := describeVolumesAndSecrets(ctx, tx, previous)
+	if err != nil {
+		return err
+	}
+	_, left := compareDataPaths(old.Document, next)
+	if data = append(left, data...); len(data)+len(storedProvisions(mesh, previous)) == 0 {
+		return nil
+	}
+	return inventory.RecordHandover(ctx, tx, compose.Handover{Module: next.Module, Previous: previous, Repository: next.Source.Repository, Data: data})
+}
+
+// listReplacedModules returns the removed modules of a module's repository or environment that had its directory, or
+// that were removed by the commit that last changed it.
+func listReplacedModules(ctx context.Context, tx pgx.Tx, module string) (names []string, err error) {
+	err = tx.QueryRow(ctx, `
+SELECT ARRAY(SELECT gone.module FROM catalogue.sources s JOIN catalogue.sources gone USING (repository_id)
+  WHERE s.module = $1 AND s.holder AND gone.module <> $1 AND gone.state = 'removed' AND (gone.path = s.path OR gone.commit = s.commit))`,
+		module).Scan(&names)
+	if err != nil {
+		return nil, fmt.Errorf("list the modules that %s replaces: %w", module, err)
+	}
+	return names, nil
+}
+
+// isSameRepository reports whether two URLs name one repository. The installer rewrites the URLs of the built-in git
+// server when it restores a mesh at another address, and that of mesh.git when it moves the control plane. The
+// catalogue then has no row for the old URL, whereas it retains that of a repository that was removed.
+func isSameRepository(ctx context.Context, tx pgx.Tx, before, after string) (same bool, err error) {
+	if before == after {
+		return true, nil
+	}
+	if name := path.Base(before); !hasAddressAndPort(before) || (name != path.Base(after) && name != "mesh.git") {
+		return false, nil
+	}
+	if err := tx.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM catalogue.repositories WHERE url = $1)`, before).Scan(&same); err != nil {
+		return false, fmt.Errorf("look up repository %s: %w", before, err)
+	}
+	return same, nil
+}
+
+func hasAddressAndPort(repository string) bool {
+	u, err := url.Parse(repository)
+	if err == nil {
+		_, err = netip.ParseAddrPort(u.Host)
+	}
+	return err == nil
+}
+
+// storedProvisions returns the provisions for which a module owns or shares a database.
+func storedProvisions(mesh compose.Mesh, module string) []string {
+	provisions := slices.Collect(maps.Keys(mesh.Shares[module]))
+	for _, d := range mesh.Databases[module] {
+		provisions = append(provisions, d.Provision)
+	}
+	slices.Sort(provisions)
+	return slices.Compact(provisions)
+}
+
+func describeVolumesAndSecrets(ctx context.Context, tx pgx.Tx, module string) (data []string, err error) {
+	volumes, err := inventory.Volumes(ctx, tx, api.VolumeListIn{Module: module})
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range volumes {
+		data = append(data, "volume "+v.Name+" on "+v.Node)
+	}
+	names, err := secrets.OwnSecretNames(ctx, tx, module)
+	for _, name := range names {
+		data = append(data, "secret "+name)
+	}
+	return data, err
+}
+
+// compareDataPaths describes the paths in which old stores data, divided by whether next uses them too.
+func compareDataPaths(old, next schema.Manifest) (kept, dropped []string) {
+	for _, name := range compose.LocalData(old) {
+		switch {
+		case strings.HasPrefix(name, "volume "):
+		case slices.Contains(compose.LocalData(next), name):
+			kept = append(kept, "path "+name)
+		default:
+			dropped = append(dropped, "path "+name)
+		}
+	}
+	return kept, dropped
+}
+
+// acceptModule ends the hold of [recordHandovers].
+func acceptModule(ctx context.Context, c *extension.MethodContext, in api.ModuleAcceptIn) (none api.None, _ error) {
+	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
+		return none, err
+	}
+	held, err := inventory.DeleteHandovers(ctx, c.Tx, in.Module)
+	if err != nil {
+		return none, err
+	}
+	if !held {
+		return none, &api.Error{
+			Code: api.CodeConflict, Message: in.Module + " has no rename or change of repository to accept", Remedy: "mesh why " + in.Module,
+		}
+	}
+	if err := inventory.SetShares(ctx, c.Context, c.Tx, in.Module, in.Shares); err != nil {
+		return none, err
+	}
+	return none, inventory.InvalidateUsers(ctx, c.Context, c.Tx, in.Module)
+}
