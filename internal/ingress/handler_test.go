@@ -23,6 +23,7 @@ func TestRouting(t *testing.T) {
 		routes := []control.Route{
 			{Host: shop}, {Host: shop, Path: "/api/", StripPath: true}, {Host: shop, Path: "/api/v2"},
 			{Host: "www.test", Redirect: shopURL + "/"}, {Host: shop, Path: "/old", StripPath: true, Redirect: shopURL + "/new"},
+			{Host: shop, Path: "/manual", StripPath: true, Redirect: shopURL + "/docs/"},
 		}
 		back.deploy(func(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprintln(w, r.RequestURI, r.Header.Get("X-Forwarded-Prefix"))
@@ -37,11 +38,21 @@ func TestRouting(t *testing.T) {
 			{"GET /", "SHOP.test.:8443", "200 /"},
 			{"GET /api?q", shop, "200 /?q /api"},
 			{"GET /%61pi/a%2Fb", shop, "200 /a%2Fb /api"},
+			{"GET /files/a%2Fb|c%2B%3b", shop, "200 /files/a%2Fb%7Cc%2B%3b"},
+			{"GET /api/x^1/{é}/a%2Fb", shop, "200 /x%5E1/%7B%C3%A9%7D/a%2Fb /api"},
+			{"GET /api%2fa%2Fb", shop, "200 /a%2Fb /api"},
+			{"GET //static//x", shop, "200 //static//x"},
 			{"GET /apiary", shop, "200 /apiary"},
 			{"GET /api/v2/x", shop, "200 /api/v2/x"},
 			{"GET /api/%2e%2e/x", shop, `400 The path must start with "/" and have no ".." segment.`},
 			{"POST /a%20b?c", "www.test", "308 https://shop.test/a%20b?c"},
 			{"GET /old/page", shop, "308 https://shop.test/new/page"},
+			{"GET /old/a%2Fb|c", shop, "308 https://shop.test/new/a%2Fb%7Cc"},
+			{"GET /old", shop, "308 https://shop.test/new"},
+			{"GET /old?v=2", shop, "308 https://shop.test/new?v=2"},
+			{"GET /old/", shop, "308 https://shop.test/new/"},
+			{"GET /manual", shop, "308 https://shop.test/docs/"},
+			{"GET /manual/a", shop, "308 https://shop.test/docs/a"},
 			{"GET /", "other.test", "404 No route matches this host name and path."},
 			{"CONNECT shop.test:443", shop, "405 The ingress does not support CONNECT."},
 		} {
@@ -52,6 +63,16 @@ func TestRouting(t *testing.T) {
 		expect(t, "challenge", send(plain, "GET /.well-known/acme-challenge/a-B_1", "new.test"), "200 a-B_1.thumbprint")
 		expect(t, "invalid challenge", send(plain, "GET /.well-known/acme-challenge/<b>", "new.test")[:3], "404")
 	})
+}
+
+func TestCompleteEscapingKeepsEscapesBesideAnyByte(t *testing.T) {
+	for c := range 256 {
+		target := "/a%2Fb/" + string([]byte{byte(c)})
+		if u, err := url.ParseRequestURI(target); err == nil {
+			u.RawPath = completeEscaping(u.RawPath)
+			expect(t, fmt.Sprintf("start of %q", target), u.EscapedPath()[:7], "/a%2Fb/")
+		}
+	}
 }
 
 func FuzzStripPrefix(f *testing.F) {
@@ -76,19 +97,29 @@ func TestForwardedHeaders(t *testing.T) {
 		eachPath(t, func(t *testing.T, front, back *node) {
 			back.deploy(func(w http.ResponseWriter, r *http.Request) {
 				fmt.Fprint(w, r.Host, "|", r.Header.Get("X-Real-IP"), r.Header.Get("X_Real_IP"), r.Header.Get("Upgrade"))
-				for _, name := range []string{"For", "Proto", "Host", "Port", "User"} {
+				for _, name := range []string{"For", "Proto", "Host", "Port", "User", "Prefix"} {
 					fmt.Fprint(w, "|", r.Header.Get("X-Forwarded-"+name))
 				}
 			})
 			expect(t, "headers", send(front.dial(secure), "GET /", shop, "X-Forwarded-For: 192.0.2.1, 192.0.2.2, 127.0.0.9",
-				"X-Forwarded-Proto: https", "X-Forwarded-Host: outer.test:444", "X-Forwarded-User: root",
+				"X-Forwarded-Proto: https", "X-Forwarded-Host: outer.test:444", "X-Forwarded-User: root", "X-Forwarded-Prefix: /outer",
 				"X-Real-IP: 192.0.2.3", "X_Real_IP: 192.0.2.4", "Connection: Upgrade", "Upgrade: h2c"), "200 shop.test|"+want)
 		}, option)
 	}
-	run(true, "127.0.0.1|127.0.0.1|https|shop.test|443|", func(*Config) {})
-	run(false, "127.0.0.1|127.0.0.1|http|shop.test|80|", func(c *Config) { c.AllowHTTP = true })
-	run(false, "192.0.2.2|192.0.2.1, 192.0.2.2, 127.0.0.9, 127.0.0.1|https|outer.test:444|444|root",
-		func(c *Config) { c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")} })
+	proxies, headers := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, []string{"X-Forwarded-Host", "X-Forwarded-User"}
+	const chain = "192.0.2.2|192.0.2.1, 192.0.2.2, 127.0.0.9, 127.0.0.1"
+	run(true, "127.0.0.1|127.0.0.1|https|shop.test|443||", func(c *Config) { c.TrustedHeaders = headers })
+	run(false, "127.0.0.1|127.0.0.1|http|shop.test|80||", func(c *Config) { c.AllowHTTP = true })
+	run(false, chain+"|https|shop.test|443||", func(c *Config) { c.TrustedProxies = proxies })
+	run(false, chain+"|https|outer.test:444|444|root|", func(c *Config) { c.TrustedProxies, c.TrustedHeaders = proxies, headers })
+}
+
+func TestForwardedPortIsAcceptedOnlyFromATrustedProxy(t *testing.T) {
+	for network, want := range map[string]string{"127.0.0.0/8": "200 8443", "192.0.2.0/24": "200 443"} {
+		n := startMesh(t, 1, func(c *Config) { c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix(network)} })[0]
+		n.deploy(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header.Get("X-Forwarded-Port")) })
+		expect(t, "port with trust in "+network, send(n.dial(true), "GET /", shop, "X-Forwarded-Port: 8443"), want)
+	}
 }
 
 func TestCertificateSelection(t *testing.T) {
