@@ -23,7 +23,7 @@ const actionsPerHistory = 14
 
 func TestHistory(t *testing.T) { checkHistories(t, 1, 20) }
 
-func TestSoakHistory(t *testing.T) { checkHistories(t, 21, testenv.Scale(10, 1980)) }
+func TestSoakHistory(t *testing.T) { checkHistories(t, testenv.Scale(21, 1), testenv.Scale(10, 2000)) }
 
 // checkHistories runs the histories of count seeds, or those that MESH_HISTORY selects, as FIRST or FIRST-LAST.
 func checkHistories(t *testing.T, first, count int) {
@@ -43,7 +43,7 @@ func checkHistories(t *testing.T, first, count int) {
 			if len(problems) == 0 {
 				return
 			}
-			for i := len(actions) - 1; i >= 0 && os.Getenv("MESH_HISTORY_SHORTEN") != "no"; i-- {
+			for i := len(actions) - 1; i >= 0 && os.Getenv("MESH_HISTORY_SHORTEN") != "no"; i-- { // each attempt takes as long as the history
 				fewer := slices.Delete(slices.Clone(actions), i, i+1)
 				if remaining, shorter := playHistory(t, fewer); len(remaining) > 0 {
 					actions, problems, transcript = fewer, remaining, shorter
