@@ -2,57 +2,106 @@ package composefile
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"regexp"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/mesh-control/mesh/internal/shortlist"
 )
 
-func readEnvFile(file string, lookup dotenv.LookupFn) (map[string]string, error) {
+// maxEnvSize limits the total size of an env file's values after their variables are expanded.
+const maxEnvSize = 1 << 20
+
+// envFile is a parsed file of variables, such as .env.
+type envFile struct {
+	path   string
+	text   []byte
+	values map[string]string
+	// A reference is looked up in outer, then in the file's earlier lines, and then in fallback.
+	outer, fallback dotenv.LookupFn
+}
+
+func noVariables(string) (string, bool) { return "", false }
+
+func readEnvFile(file string, outer, fallback dotenv.LookupFn) (envFile, error) {
 	text, err := readFileWithSizeLimit(file)
 	if err != nil {
-		return nil, err
+		return envFile{}, err
 	}
 	if bytes.IndexByte(text, 0) >= 0 {
-		return nil, fmt.Errorf("env file %s is UTF-16 or binary; save the file as UTF-8", file)
+		return envFile{}, fmt.Errorf("env file %s is UTF-16 or binary; save the file as UTF-8", file)
 	}
-	values, err := dotenv.ParseWithLookup(bytes.NewReader(text), lookup)
+	f := envFile{path: file, text: text, outer: outer, fallback: fallback}
+	f.values, err = f.parse()
+	return f, err
+}
+
+// parse returns the values in f.text. It stops expanding variables at the size limit, because each line can double
+// the size.
+func (f envFile) parse() (map[string]string, error) {
+	values, expanded, culprit := map[string]string{}, 0, ""
+	err := dotenv.ParseWithFormat(bytes.NewReader(f.text), f.path, values, func(name string) (value string, set bool) {
+		for _, lookup := range []dotenv.LookupFn{f.outer, types.Mapping(values).Resolve, f.fallback} {
+			if value, set = lookup(name); set {
+				break
+			}
+		}
+		if expanded += len(value); expanded > maxEnvSize {
+			culprit = cmp.Or(culprit, name)
+			return "", true
+		}
+		return value, set
+	}, "")
+	size := 0
+	for name, value := range sortedByKey(values) {
+		if size += len(value); size > maxEnvSize {
+			culprit = cmp.Or(culprit, name)
+		}
+	}
+	if culprit != "" {
+		return nil, fmt.Errorf("env file %s: with %s, its values expand to more than %d MiB; shorten them, or put a value with a literal $ in single quotes",
+			displayPath(f.path), culprit, maxEnvSize>>20)
+	}
 	if err != nil {
-		return nil, fmt.Errorf("parse env file %s: %w", file, err)
+		return nil, fmt.Errorf("parse env file %s: %w", f.path, err)
 	}
 	return values, nil
+}
+
+// mappingSize returns the number of bytes in the names and values of variables.
+func mappingSize(values map[string]string) (size int) {
+	for name, value := range values {
+		size += len(name) + len(value)
+	}
+	return size
 }
 
 // optionalReference matches the start of a reference that allows for an unset variable, such as ${NAME:-default}.
 var optionalReference = regexp.MustCompile(`\$\{(\w+):?[-+]`)
 
 // warnOfAlteredDotEnvValues warns of the values in .env that lose text when they are parsed. It names only their
-// keys: the usual cause is a password with a dollar sign. Call it before .env is added to p.variables.values.
-func (p *project) warnOfAlteredDotEnvValues(file string) error {
-	text, err := readFileWithSizeLimit(file)
-	if err != nil {
-		return err
-	}
+// keys: the usual cause is a password with a dollar sign.
+func (p *project) warnOfAlteredDotEnvValues(f envFile) error {
 	optional := map[string]bool{}
-	for _, match := range optionalReference.FindAllSubmatch(text, -1) {
+	for _, match := range optionalReference.FindAllSubmatch(f.text, -1) {
 		optional[string(match[1])] = true
 	}
 	// Parse the file again, and expand each unset variable to a NUL byte, which readEnvFile has ruled out.
-	marked := map[string]string{}
-	err = dotenv.ParseWithFormat(bytes.NewReader(text), file, marked, func(name string) (string, bool) {
-		value, set := p.variables.values[name]
-		if _, earlier := marked[name]; set || earlier || optional[name] {
-			return value, set
+	f.fallback = func(name string) (string, bool) {
+		if optional[name] {
+			return "", false
 		}
 		return "\x00", true
-	}, "")
+	}
+	marked, err := f.parse()
 	var unset, invalid []string
-	isUTF8 := utf8.Valid(text)
-	for name, value := range sortedByKey(p.variables.dotEnv) {
+	isUTF8 := utf8.Valid(f.text)
+	for name, value := range sortedByKey(f.values) {
 		if strings.Contains(marked[name], "\x00") {
 			unset = append(unset, name)
 		}

@@ -99,8 +99,8 @@ func (c *containerConverter) checkEnvFile(file string) {
 		if _, fromDotEnv := c.variables.dotEnv[name]; fromDotEnv && c.service.EnvFiles[0].Path != dotEnv {
 			c.addWarning(c.keyPath("env_file"), "%s takes %s from .env, which the node does not have; define it in the file that you give", displayPath(file), name)
 		}
-		return name, true
-	})
+		return "", false
+	}, func(name string) (string, bool) { return name, true }) // the node may define the others
 	if err != nil {
 		c.addError(c.keyPath("env_file"), "%v", err)
 	}

@@ -2,6 +2,7 @@ package composefile
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -46,7 +47,7 @@ func Import(ctx context.Context, options Options) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &converter{project: p, generated: map[string]string{}, module: &schema.Module{
+	c := &converter{project: p, generated: map[string]string{}, mounts: map[[2]string][]mount{}, module: &schema.Module{
 		Name: options.Name, Description: "From " + filepath.Base(options.Files[0]),
 		Artifacts: map[string]schema.Artifact{}, OwnSecrets: map[string]schema.OwnSecret{},
 	}}
@@ -72,8 +73,10 @@ type converter struct {
 	services   []types.ServiceConfig // the services that `docker compose up` starts, sorted by name
 	root       string                // the module's directory
 	module     *schema.Module
-	generated  map[string]string // content of the inline Dockerfiles, by file name
-	persistent []string          // mounted project directories that become persistent directories on the node
+	generated  map[string]string     // content of the inline Dockerfiles, by file name
+	persistent []string              // mounted project directories that become persistent directories on the node
+	mounts     map[[2]string][]mount // results of serviceMounts, by service name and container ID
+	size       int                   // of the resources, as JSON
 
 	ids, secretNames, volumeNames, networkNames nameAllocator
 }
@@ -119,6 +122,7 @@ func (c *converter) collectEnabledServices() {
 // addResource adds a resource unless the module already has its id.
 func (c *converter) addResource(r schema.Resource) {
 	if !slices.ContainsFunc(c.module.Resources, func(other schema.Resource) bool { return other.ID == r.ID }) {
-		c.module.Resources = append(c.module.Resources, r)
+		text, _ := json.Marshal(r)
+		c.module.Resources, c.size = append(c.module.Resources, r), c.size+len(text)
 	}
 }

@@ -17,7 +17,7 @@ func (c *containerConverter) importDependsOn() {
 		if !enabled { // skip an optional dependency whose Compose profile is disabled; a warning was already added
 			continue
 		}
-		c.resource.After = appendUnique(c.resource.After, c.containerIDs(other)...)
+		c.resource.After = append(c.resource.After, c.containerIDs(other)...)
 		if dependency.Restart {
 			c.addWarning(c.keyPath("depends_on."+name+".restart"), "not imported: an update of %s does not restart %s", name, c.service.Name)
 		}

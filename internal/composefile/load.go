@@ -13,6 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
+	"go.yaml.in/yaml/v4"
 )
 
 // project is a loaded Compose project. Its paths are absolute.
@@ -22,7 +23,10 @@ type project struct {
 	dir        string // directory of the first Compose file, with symbolic links resolved
 	repository repository
 	variables  variables
-	scanned    map[string]bool
+	budget     sizeBudget
+	documents  map[string][]*yaml.Node // the Compose files that were read, by real path
+	sizes      map[*yaml.Node]int      // results of expandedSize
+	included   map[string]bool         // the included projects that were checked
 	// parentPaths lists the paths that were written as "../x" in the Compose files. The import must tell them
 	// apart from absolute paths, which refer to files on the node. The loaded project no longer shows the
 	// difference, because the loader makes every path absolute.
@@ -38,7 +42,7 @@ func loadProject(ctx context.Context, options Options) (*project, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &project{dir: realPath(dir), scanned: map[string]bool{}}
+	p := &project{dir: realPath(dir), documents: map[string][]*yaml.Node{}, sizes: map[*yaml.Node]int{}, included: map[string]bool{}}
 	p.repository = findGitWorkTreeRoot(ctx, p.dir)
 	if err := p.loadInterpolationVariables(ctx, options.Name); err != nil {
 		return nil, err
@@ -119,13 +123,13 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 	}
 	model, err := loader.LoadModelWithContext(ctx, details, configure)
 	if err != nil {
-		return err
+		return cmp.Or(p.budget.err, err) // compose-go repeats the budget's error for every later value
 	}
 	// Sort the warnings about variables, because compose-go interpolates in random map order.
 	slices.SortFunc(p.notes, func(a, b Note) int { return strings.Compare(a.Where+a.Message, b.Where+b.Message) })
 	p.warnOfUnsupportedKeys(model, "", "")
 	p.warnOfTruncatedCommands(model)
-	p.Project, err = loader.ModelToProject(model, loader.ToOptions(&details, []func(*loader.Options){configure}), details)
+	p.Project, err = modelToProject(model, loader.ToOptions(&details, []func(*loader.Options){configure}), details)
 	if err != nil {
 		return err
 	}

@@ -2,15 +2,11 @@ package composefile
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/compose-spec/compose-go/v2/template"
-	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v4"
 
 	"github.com/mesh-control/mesh/internal/input"
@@ -39,10 +35,25 @@ func readFileWithSizeLimit(name string) ([]byte, error) {
 	return input.ReadFile(name, maxFileSize)
 }
 
+// readDocuments reads a Compose file, and checks its expanded size before anything follows its aliases.
+func (p *project) readDocuments(file string) ([]byte, []*yaml.Node, error) {
+	text, documents, err := readYAML(file)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, document := range documents {
+		if err := p.budget.spend(p.expandedSize(document), "an alias or port range in "+displayPath(file)); err != nil {
+			return nil, nil, err
+		}
+	}
+	p.documents[realPath(file)] = documents
+	return text, documents, nil
+}
+
 // readCompose reads and checks a top-level Compose file. It quotes YAML dates in the result, so that
 // compose-go does not reformat them.
 func (p *project) readCompose(file string) ([]byte, error) {
-	text, documents, err := readYAML(file)
+	text, documents, err := p.readDocuments(file)
 	if err != nil {
 		return nil, err
 	}
@@ -52,78 +63,15 @@ func (p *project) readCompose(file string) ([]byte, error) {
 			return nil, fmt.Errorf(`%s has the obsolete version 1 format; indent its services under a "services:" line`, displayPath(file))
 		}
 		changed = quoteDates(document) || changed
-		if err := p.checkDocumentAndIncludes(document, file, p.dir); err != nil {
-			return nil, err
-		}
+		p.scanKeyValueSections(document, file)
+	}
+	if err := p.checkReferencedFiles(file, documents, scope{dir: p.dir, workingDir: p.dir, values: p.variables.values}); err != nil {
+		return nil, err
 	}
 	if changed {
 		return encodeYAML(documents)
 	}
 	return text, nil
-}
-
-// checkDocumentAndIncludes checks a Compose YAML document and the files that it includes or extends. Relative
-// paths are resolved against dir.
-//
-// The check runs before the compose-go library loads the files, because compose-go has no size limit and its
-// errors are less helpful.
-func (p *project) checkDocumentAndIncludes(document *yaml.Node, file, dir string) error {
-	p.scanKeyValueSections(document, file)
-	var referenced, envFiles []string
-	for key, value := range mappingEntries(document) {
-		switch {
-		case key.Value == "extends":
-			referenced = append(referenced, p.absolutePaths(mappingValue(value, "file"), dir)...)
-		case value == mappingValue(document, "include"):
-			for _, item := range value.Content {
-				included := p.absolutePaths(cmp.Or(mappingValue(item, "path"), item), dir)
-				referenced = append(referenced, included...)
-				envFiles = append(envFiles, p.absolutePaths(mappingValue(item, "env_file"), dir)...)
-				for _, home := range append(mapStrings(included, filepath.Dir), p.absolutePaths(mappingValue(item, "project_directory"), dir)...) {
-					envFiles = append(envFiles, filepath.Join(home, ".env"))
-				}
-			}
-		}
-	}
-	for _, name := range envFiles {
-		if err := checkFileTypeAndSize(name); err != nil && pathExists(name) && !isDirectory(name) && name != os.DevNull {
-			return err
-		}
-	}
-	for _, name := range referenced {
-		if err := p.checkIncludedFile(name); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (p *project) checkIncludedFile(file string) error {
-	if p.scanned[realPath(file)] || !pathExists(file) { // skip include cycles and missing files; compose-go reports both later
-		return nil
-	}
-	p.scanned[realPath(file)] = true
-	_, documents, err := readYAML(file)
-	for _, document := range documents {
-		err = errors.Join(err, p.checkDocumentAndIncludes(document, file, filepath.Dir(file)))
-	}
-	return err
-}
-
-// absolutePaths returns the paths in n, a YAML string or list of strings, interpolated and resolved against
-// dir.
-func (p *project) absolutePaths(n *yaml.Node, dir string) []string {
-	if n == nil {
-		return nil
-	}
-	var list []string
-	for _, item := range append([]*yaml.Node{n}, n.Content...) {
-		name, err := template.Substitute(cmp.Or(item.Alias, item).Value, types.Mapping(p.variables.values).Resolve)
-		if err == nil && name != "" {
-			list = append(list, absolutePath(dir, name))
-		}
-	}
-	return list
 }
 
 // scanKeyValueSections inspects the environment, args and labels sections for facts that loading discards.

@@ -17,6 +17,9 @@ import (
 // maxReplicas is the maximum number of replicas of an imported Compose service.
 const maxReplicas = 100
 
+// maxPorts is the maximum length of a list in module.json.
+const maxPorts = 4096
+
 // containerConverter converts one replica of a Compose service into a container resource.
 type containerConverter struct {
 	*converter
@@ -40,8 +43,16 @@ func (c *converter) convertServiceToContainers(ctx context.Context, s types.Serv
 		c.addError("services."+s.Name, "has more than %d replicas; lower the number and assign the module to several nodes", maxReplicas)
 		return
 	}
+	if len(s.Ports) > maxPorts {
+		c.addError("services."+s.Name+".ports", "has more than %d ports; use network_mode: host", maxPorts)
+		return
+	}
 	artifact := c.importImage(s)
 	for replica, id := range c.containerIDs(s) {
+		if c.size > schema.MaxModuleBytes {
+			c.addError("services", "the containers exceed the %d KiB that a module.json can have; split the project", schema.MaxModuleBytes>>10)
+			return
+		}
 		container := &containerConverter{c, s, replica, schema.Resource{ID: id, Type: schema.TypeContainer, Artifact: artifact}}
 		container.importProcessOptions()
 		container.convertSecurityAndDeviceSettings()
@@ -133,11 +144,12 @@ func (c *containerConverter) importLabels() {
 			c.addWarning(c.keyPath("label_file"), "not imported: %s is outside the module's directory", displayPath(file))
 			continue
 		}
-		values, err := readEnvFile(file, labels.Resolve)
-		if err != nil {
+		env, err := readEnvFile(file, labels.Resolve, noVariables)
+		if err = cmp.Or(err, c.budget.spend(mappingSize(env.values), displayPath(file))); err != nil {
 			c.addError(c.keyPath("label_file"), "%v", err)
+			return
 		}
-		maps.Copy(labels, values)
+		maps.Copy(labels, env.values)
 	}
 	maps.Copy(labels, c.service.Labels)
 	for name, value := range labels {

@@ -51,13 +51,14 @@ func (p *project) loadInterpolationVariables(ctx context.Context, module string)
 	if !pathExists(file) || isDirectory(file) { // a Python virtual environment is often called .env
 		return nil
 	}
-	var err error
-	if v.dotEnv, err = readEnvFile(file, types.Mapping(v.values).Resolve); err != nil {
+	env, err := readEnvFile(file, types.Mapping(v.values).Clone().Resolve, noVariables)
+	if err != nil {
 		return err
 	}
-	if err := p.warnOfAlteredDotEnvValues(file); err != nil {
+	if err := p.warnOfAlteredDotEnvValues(env); err != nil {
 		return err
 	}
+	v.dotEnv = env.values
 	ignored := !p.repository.hasCommittableContent(ctx, file)
 	for name, value := range v.dotEnv {
 		v.values[name], v.private[name] = value, ignored && variableLooksSecret(name, value)
@@ -68,7 +69,12 @@ func (p *project) loadInterpolationVariables(ctx context.Context, module string)
 // interpolateVariables expands the variables in one string of a Compose file, and warns that their values are
 // fixed at import time.
 func (p *project) interpolateVariables(text string, lookup template.Mapping) (string, error) {
-	result, err := template.Substitute(text, func(name string) (string, bool) {
+	if value, passedThrough := lookup(text); passedThrough { // compose-go copies the value if text is an entry of "environment"
+		if err := p.budget.spend(len(value), text); err != nil {
+			return "", err
+		}
+	}
+	result, err := p.budget.substitute(text, func(name string) (string, bool) {
 		value, set := lookup(name)
 		if !p.variables.private[name] {
 			p.warnOfInterpolatedVariable(text, name, set)

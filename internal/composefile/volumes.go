@@ -23,7 +23,12 @@ type mount struct {
 // serviceMounts returns a service's mounts, including those inherited through volumes_from. A named volume
 // with the driver option o=bind is returned as a bind mount.
 func (c *converter) serviceMounts(s types.ServiceConfig, containerID string) []mount {
-	var mounts []mount
+	key := [2]string{s.Name, containerID}
+	mounts, known := c.mounts[key]
+	if known { // volumes_from can reach a service by exponentially many paths
+		return mounts
+	}
+	c.mounts[key] = nil // a service named "container" reaches itself through "container:NAME"
 	add := func(m mount) {
 		mounts = append(slices.DeleteFunc(mounts, func(earlier mount) bool { return earlier.Target == m.Target }), m)
 	}
@@ -47,6 +52,7 @@ func (c *converter) serviceMounts(s types.ServiceConfig, containerID string) []m
 		}
 		add(mount{v, containerID})
 	}
+	c.mounts[key] = mounts
 	return mounts
 }
 

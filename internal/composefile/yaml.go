@@ -166,12 +166,32 @@ func entriesThroughAliases(n *yaml.Node, seen map[*yaml.Node]bool) iter.Seq2[*ya
 	}
 }
 
-// mappingValue returns the value of a key in a mapping, or nil.
+// mergedEntries iterates over a mapping's own entries, and then over those that it merges with "<<". An alias is
+// replaced by its target. The caller must have checked the expanded size of n, which may be nil.
+func mergedEntries(n *yaml.Node) iter.Seq2[string, *yaml.Node] {
+	return func(yield func(string, *yaml.Node) bool) {
+		for queue := []*yaml.Node{n}; n != nil && len(queue) > 0; queue = queue[1:] {
+			next := cmp.Or(queue[0].Alias, queue[0])
+			for i := 1; next.Kind == yaml.MappingNode && i < len(next.Content); i += 2 {
+				key, value := cmp.Or(next.Content[i-1].Alias, next.Content[i-1]), cmp.Or(next.Content[i].Alias, next.Content[i])
+				switch {
+				case key.Value == "<<" && value.Kind == yaml.SequenceNode:
+					queue = append(queue, value.Content...)
+				case key.Value == "<<":
+					queue = append(queue, value)
+				case !yield(key.Value, value):
+					return
+				}
+			}
+		}
+	}
+}
+
+// mappingValue returns the value of a key among the [mergedEntries] of n, or nil.
 func mappingValue(n *yaml.Node, key string) *yaml.Node {
-	n = cmp.Or(n.Alias, n)
-	for i := 1; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
-		if n.Content[i-1].Value == key {
-			return n.Content[i]
+	for name, value := range mergedEntries(n) {
+		if name == key {
+			return value
 		}
 	}
 	return nil

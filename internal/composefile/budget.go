@@ -1,0 +1,80 @@
+package composefile
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strconv"
+
+	"github.com/compose-spec/compose-go/v2/template"
+	"go.yaml.in/yaml/v4"
+)
+
+// maxProjectSize limits a project's size after aliases, extends, includes, port ranges and variables are expanded.
+// compose-go has no such limit, and each of them can multiply a small file. A module.json is far smaller.
+const maxProjectSize = 8 << 20
+
+// Costs in bytes, in addition to the text.
+const (
+	nodeCost    = 64
+	portCost    = 4 * nodeCost
+	includeCost = 16 << 10 // compose-go validates each included project, which is slow
+)
+
+// sizeBudget tracks a project's expanded size.
+type sizeBudget struct {
+	used int
+	err  error // the first refusal
+}
+
+// spend adds size bytes. If the project is too large, it returns an error that names the cause.
+func (b *sizeBudget) spend(size int, cause string) error {
+	if b.used = min(b.used+size, maxProjectSize+1); b.used > maxProjectSize && b.err == nil {
+		b.err = fmt.Errorf("%s expands the project to more than %d MiB; remove the repetition, or split the project", cause, maxProjectSize>>20)
+	}
+	return b.err
+}
+
+// substitute expands the variables in text, and charges their values to the budget.
+func (b *sizeBudget) substitute(text string, lookup template.Mapping) (string, error) {
+	result, err := template.Substitute(text, func(name string) (string, bool) {
+		value, set := lookup(name)
+		if b.spend(len(value), "${"+name+"}") != nil {
+			return "", true
+		}
+		return value, set
+	})
+	return result, cmp.Or(b.err, err)
+}
+
+// expandedSize returns the cost of a YAML tree with its aliases and port ranges expanded, up to just over the limit.
+func (p *project) expandedSize(n *yaml.Node) int {
+	n = cmp.Or(n.Alias, n)
+	if size, known := p.sizes[n]; known {
+		return size
+	}
+	p.sizes[n] = maxProjectSize + 1 // the result for a node that contains an alias of itself
+	size := nodeCost + len(n.Value)
+	for i, child := range n.Content {
+		size += p.expandedSize(child)
+		if n.Kind == yaml.MappingNode && i%2 == 1 && n.Content[i-1].Value == "ports" {
+			size += p.portRangesSize(child)
+		}
+		size = min(size, maxProjectSize+1)
+	}
+	p.sizes[n] = size
+	return size
+}
+
+var containerPortRange = regexp.MustCompile(`(\d{1,5})-(\d{1,5})(/\w+)?$`)
+
+func (p *project) portRangesSize(ports *yaml.Node) (size int) {
+	for _, entry := range p.interpolatedStrings(ports, p.variables.values) {
+		if match := containerPortRange.FindStringSubmatch(entry); match != nil {
+			first, _ := strconv.Atoi(match[1])
+			last, _ := strconv.Atoi(match[2])
+			size = min(size+max(0, last-first)*portCost, maxProjectSize+1)
+		}
+	}
+	return size
+}
