@@ -28,6 +28,7 @@ type importOptions struct {
 	files      []string
 	name       string
 	profiles   []string
+	plain      []string
 	noOverride bool
 	printOnly  bool
 }
@@ -57,6 +58,7 @@ func (a *app) moduleImportCommand() *cobra.Command {
 	flags.StringVar(&options.name, "name", "", "name of the new module (default: the name of the Compose file's directory)")
 	flags.BoolVar(&options.printOnly, "print", false, "print the module.json instead of writing it")
 	flags.StringSliceVar(&options.profiles, "profile", nil, "also import the services in this Docker Compose profile; '*' selects all profiles")
+	flags.StringSliceVar(&options.plain, "plain", nil, "write the value of this .env variable to module.json instead of treating it as a secret")
 	flags.BoolVar(&options.noOverride, "no-override", false, "do not merge compose.override.yaml or the files listed in COMPOSE_FILE")
 	return command
 }
@@ -69,7 +71,9 @@ func (a *app) importDockerCompose(ctx context.Context, options importOptions) er
 		return err
 	}
 	result, err := readWithTimeout(ctx, a, "the files that "+first+" names", func() (*composefile.Result, error) {
-		return composefile.Import(ctx, composefile.Options{Name: name, Files: options.files, Profiles: options.profiles, NoOverride: options.noOverride})
+		return composefile.Import(ctx, composefile.Options{
+			Name: name, Files: options.files, Profiles: options.profiles, NoOverride: options.noOverride, Plain: options.plain,
+		})
 	})
 	if err != nil {
 		return err

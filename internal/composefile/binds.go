@@ -74,7 +74,7 @@ func (c *containerConverter) importMountedFile(ctx context.Context, source strin
 			"if writes must persist, mount its directory instead", relative)
 	}
 	file.Mode = cmp.Or(file.Mode, fmt.Sprintf("%04o", mode))
-	if c.repository.hasCommittableContent(ctx, source) {
+	if c.repository.hasCommittableContent(ctx, source) && !c.placeholders.hasSecretFrom(source) {
 		file.Source = relative
 	} else {
 		file.Content = c.declareSecretAndReturnPlaceholder(c.keyPath("volumes"), relative, types.FileObjectConfig{File: source})

@@ -7,5 +7,5 @@
 //
 // The resulting module.json is committed to Git, so it must contain no secret values. The caller's
 // environment is therefore never read. Compose secrets and env files become Mesh secrets, whose values an
-// operator supplies.
+// operator supplies. So does each uncommitted value in .env, unless it is clearly public; see classify.go.
 package composefile

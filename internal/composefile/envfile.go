@@ -3,12 +3,14 @@ package composefile
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/mesh-control/mesh/internal/shortlist"
@@ -68,9 +70,23 @@ func (f envFile) parse() (map[string]string, error) {
 			displayPath(f.path), culprit, maxEnvSize>>20)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("parse env file %s: %w", f.path, err)
+		return nil, fmt.Errorf("parse env file %s: %s", displayPath(f.path), describeEnvError(err))
 	}
 	return values, nil
+}
+
+// envSyntaxError matches the part of a parser error that quotes nothing from the file.
+var envSyntaxError = regexp.MustCompile(`line \d+: (unexpected character|unterminated quoted value|key cannot contain a space)`)
+
+// describeEnvError describes a parser error without the text that it quotes, which may be a secret.
+func describeEnvError(err error) string {
+	if missing, ok := errors.AsType[*template.MissingRequiredError](err); ok {
+		return "required variable " + missing.Variable + " has no value; define it on an earlier line"
+	}
+	if _, ok := errors.AsType[*template.InvalidTemplateError](err); ok {
+		return `a value has an invalid "${"; put a value with a literal $ in single quotes`
+	}
+	return cmp.Or(envSyntaxError.FindString(err.Error()), "invalid syntax") + "; write NAME=value or NAME='value'"
 }
 
 // mappingSize returns the number of bytes in the names and values of variables.

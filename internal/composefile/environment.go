@@ -1,9 +1,6 @@
 package composefile
 
 import (
-	"bytes"
-	"cmp"
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,12 +16,11 @@ func (c *containerConverter) importEnvironment() {
 			fromShell = append(fromShell, name)
 			continue
 		}
-		if v := c.variables; v.passedThrough[name] && v.dotEnv[name] == *value && *value != "" && !v.private[name] {
+		if v := c.variables; v.passedThrough[name] && v.dotEnv[name] == *value && *value != "" {
 			c.warnOfInterpolatedVariable("", name, true)
 		}
-		marked := c.variables.mark.Replace(*cmp.Or(c.variables.tagged.Services[c.service.Name].Environment[name], value))
-		c.resource.Env[name] = c.replaceMarkersWithSecretReferences(marked)
-		if marked == *value && variableLooksSecret(name, *value) {
+		c.resource.Env[name] = c.referToSecrets(*value)
+		if !c.placeholders.pattern.MatchString(*value) && variableLooksSecret(name, *value) {
 			c.addWarning(c.keyPath("environment."+name), "the value is readable in module.json; consider an own secret and ${secret.NAME}")
 		}
 	}
@@ -34,35 +30,16 @@ func (c *containerConverter) importEnvironment() {
 	}
 }
 
-// replaceMarkersWithSecretReferences replaces each marker (a variable name between two NUL bytes) with
-// ${secret.NAME}. It also declares NAME in the module as a secret that the operator must supply.
-func (c *converter) replaceMarkersWithSecretReferences(marked string) string {
-	parts := escapeReferences(strings.Split(marked, "\x00"))
-	for i := 1; i < len(parts); i += 2 {
-		name := c.declareGivenSecret("${"+parts[i]+"}", parts[i], secretSource{variable: parts[i]})
-		parts[i] = "${secret." + name + "}"
-	}
-	return strings.Join(parts, "")
-}
-
-// minExposedPrefix is the shortest part of a secret to search for. Shorter text would match by chance.
-const minExposedPrefix = 6
-
-// warnOfExposedSecrets warns if the generated module contains a plain-text password or token from a
-// git-ignored .env file. This happens when the value is used in a field that does not support ${secret.NAME}
-// references.
-func (c *converter) warnOfExposedSecrets() {
-	text, _ := json.Marshal([]any{c.module, c.generated})
-	for name, private := range sortedByKey(c.variables.private) {
-		secret := c.variables.values[name]
-		if end := strings.IndexAny(secret, " ;&|<>"); end >= minExposedPrefix { // a command is split or cut there
-			secret = secret[:end]
+// referToSecrets escapes text, and replaces each placeholder in it with ${secret.NAME}. It also declares NAME in the
+// module as a secret that the operator must supply.
+func (c *converter) referToSecrets(text string) string {
+	return c.placeholders.replace(schema.Escape(text), func(secret secretVariable) string {
+		where, from := "${"+secret.name+"}", secretSource{variable: secret.name}
+		if secret.file != filepath.Join(c.dir, ".env") {
+			where, from.definedIn = where+" in "+displayPath(secret.file), secret.file
 		}
-		value, _ := json.Marshal(secret)
-		if private && bytes.Contains(text, value[1:len(value)-1]) {
-			c.addWarning("${"+name+"}", "its value from the ignored .env appears in the module; check that before you commit")
-		}
-	}
+		return "${secret." + c.declareGivenSecret(where, secret.name, from) + "}"
+	})
 }
 
 // importEnvFiles converts each env_file to a secret whose value the operator supplies, because the file may

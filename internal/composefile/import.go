@@ -19,6 +19,7 @@ type Options struct {
 	Files      []string // Compose files, merged in order; their relative paths resolve against the first file's directory
 	Profiles   []string // Compose profiles to enable; the default is COMPOSE_PROFILES in .env
 	NoOverride bool     // ignore compose.override.yaml and COMPOSE_FILE, which otherwise add files if Files has one entry
+	Plain      []string // variables whose values are not secret, and so are written to the module
 }
 
 // Result is a Compose project converted to a module. The caller writes it to disk.
@@ -43,7 +44,22 @@ type Note struct {
 
 // Import converts a Compose project into a module.
 func Import(ctx context.Context, options Options) (*Result, error) {
-	p, err := loadProject(ctx, options)
+	placeholders := newSecretPlaceholders()
+	result, err := convertProject(ctx, options, placeholders)
+	if ctx.Err() != nil { // an interrupted git command looks like a file that git does not know
+		return nil, ctx.Err()
+	}
+	if err != nil {
+		return nil, placeholders.explain(err, options)
+	}
+	for i, note := range result.Notes {
+		result.Notes[i] = Note{placeholders.showNames(note.Where), placeholders.showNames(note.Message)}
+	}
+	return result, nil
+}
+
+func convertProject(ctx context.Context, options Options, placeholders *secretPlaceholders) (*Result, error) {
+	p, err := loadProject(ctx, options, placeholders)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +75,7 @@ func Import(ctx context.Context, options Options) (*Result, error) {
 	}
 	c.warnOfMissingRestartPolicies()
 	c.warnOfMissingHealthChecks()
-	c.warnOfExposedSecrets()
+	c.refuseRemainingPlaceholders()
 	if len(c.failures) > 0 {
 		return nil, fmt.Errorf("cannot import Compose file %s:\n%s", options.Files[0], strings.Join(c.failures, "\n"))
 	}

@@ -33,13 +33,11 @@ func TestImport(t *testing.T) {
 			[]string{"V: Compose reads 1.10 as 1.1", "MASK: Compose reads 022 as 18", "N: Compose reads 2.50 as 2.5"}},
 		"shell operator in a command": {composeFileWithService(`command: migrate && serve, entrypoint: "sh -c 'a; b'"`), nil,
 			[]string{`"command":["migrate"]`, "services.app.command: as in Compose, the text is cut", "!services.app.entrypoint"}},
-		"unset variable in .env": {composeFileWithService("environment: [A, B, C, D]"),
-			tree{".env": "A=pa$word\nB='x$word'\nC=${UNSET:-c} # $word\nD=${C}$PWD$$word\nE=${LATER}\nLATER=1\nF=${UNSET:-}\nBARE\n"},
-			[]string{`"A":"pa","B":"x$word","C":"c"`, "unset variable is dropped from A, E;"}},
+		"unset variable in .env": {composeFileWithService("environment: [A_NAME, B, C_NAME, D]"),
+			tree{".env": "A_NAME=pa$word\nB='x$word'\nC_NAME=${UNSET:-c} # $word\nD=${C_NAME}$PWD$$word\nE=${LATER}\nLATER=1\nF=${UNSET:-}\nBARE\n"},
+			[]string{`"A_NAME":"pa"`, `"C_NAME":"c"`, "unset variable is dropped from A_NAME, E;"}},
 		"literal equal to .env": {composeFileWithService("environment: {MODE: live, REGION: }"), tree{".env": "MODE=live\nREGION=eu"},
 			[]string{"!${MODE}", "${REGION}: its value in .env"}},
-		"password cut in a command": {composeFileWithService(`command: "run ${TOKEN}"`), tree{".gitignore": ".env", ".env": "TOKEN='canary&x'"},
-			[]string{"${TOKEN}: its value from the ignored .env appears in the module"}},
 		"override without services": {composeFileWithService(""), tree{"compose.override.yaml": "x-a: {image: a}\nvolumes: {build: {}}\nmodels: {image: {model: a}}"},
 			[]string{`"id":"app"`}},
 		"COMPOSE_PATH_SEPARATOR": {composeFileWithService(""),
@@ -75,8 +73,6 @@ func TestImport(t *testing.T) {
 				`configs: {c: {content: "db ${A_PASSWORD}"}}`,
 			tree{".gitignore": ".env", ".env": "A_PASSWORD=db\nB_PASSWORD=db\nSSH_PRIVATE_KEY=/srv/key"},
 			[]string{`{"A":"${secret.a-password}","B":"${secret.b-password}","HOST":"db"}`, `"content":"db ${secret.a-password}"`, `"source":"/srv/key"`}},
-		"password in a command": {composeFileWithService(`command: "run ${TOKEN}"`), tree{".gitignore": ".env", ".env": "TOKEN=canary"},
-			[]string{"${TOKEN}: its value from the ignored .env appears in the module"}},
 		"env files": {composeFileWithService("env_file: [a b.env, {path: absent, required: false}]"), tree{"a b.env": "A=${B}canary", ".env": "B=1"},
 			[]string{"a b.env'", "takes B from .env", "absent is not imported", "!canary"}},
 		"node paths": {composeFileWithService("volumes: [/srv/absent/:/a, /run/absent.sock:/b, vol:/c]") +
@@ -109,12 +105,7 @@ func TestImport(t *testing.T) {
 			t.Parallel()
 			result, err := importComposeText(t, c.file, c.beside)
 			must(t, err)
-			got := string(mustMarshalJSON(t, result.Module)) + "\n" + notesText(result.Notes)
-			for _, want := range c.want {
-				if part, absent := strings.CutPrefix(want, "!"); strings.Contains(got, part) == absent {
-					t.Errorf("want %s in:\n%s", want, got)
-				}
-			}
+			assertContains(t, string(mustMarshalJSON(t, result.Module))+"\n"+notesText(result.Notes), c.want...)
 		})
 	}
 }

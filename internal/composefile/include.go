@@ -102,6 +102,7 @@ func (p *project) includedScope(item *yaml.Node, firstFile string, parent scope)
 			return in, err
 		}
 		maps.Copy(own, env.values)
+		p.variables.files = append(p.variables.files, env)
 	}
 	if in.values = parent.values.Clone().Merge(own); len(in.values) > len(parent.values) {
 		in.envFiles += fmt.Sprintf("%q", files)

@@ -20,20 +20,21 @@ import (
 type project struct {
 	*types.Project
 	diagnostics
-	dir        string // directory of the first Compose file, with symbolic links resolved
-	repository repository
-	variables  variables
-	budget     sizeBudget
-	documents  map[string][]*yaml.Node // the Compose files that were read, by real path
-	sizes      map[*yaml.Node]int      // results of expandedSize
-	included   map[string]bool         // the included projects that were checked
+	dir          string // directory of the first Compose file, with symbolic links resolved
+	repository   repository
+	variables    variables
+	placeholders *secretPlaceholders
+	budget       sizeBudget
+	documents    map[string][]*yaml.Node // the Compose files that were read, by real path
+	sizes        map[*yaml.Node]int      // results of expandedSize
+	included     map[string]bool         // the included projects that were checked
 	// parentPaths lists the paths that were written as "../x" in the Compose files. The import must tell them
 	// apart from absolute paths, which refer to files on the node. The loaded project no longer shows the
 	// difference, because the loader makes every path absolute.
 	parentPaths []string
 }
 
-func loadProject(ctx context.Context, options Options) (*project, error) {
+func loadProject(ctx context.Context, options Options, placeholders *secretPlaceholders) (*project, error) {
 	logrus.SetOutput(io.Discard) // silence compose-go's log of unset variables; the import returns its own warnings for them
 	if err := checkFileTypeAndSize(options.Files[0]); err != nil {
 		return nil, err
@@ -42,9 +43,12 @@ func loadProject(ctx context.Context, options Options) (*project, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &project{dir: realPath(dir), documents: map[string][]*yaml.Node{}, sizes: map[*yaml.Node]int{}, included: map[string]bool{}}
+	p := &project{
+		dir: realPath(dir), placeholders: placeholders,
+		documents: map[string][]*yaml.Node{}, sizes: map[*yaml.Node]int{}, included: map[string]bool{},
+	}
 	p.repository = findGitWorkTreeRoot(ctx, p.dir)
-	if err := p.loadInterpolationVariables(ctx, options.Name); err != nil {
+	if err := p.loadInterpolationVariables(options.Name); err != nil {
 		return nil, err
 	}
 	details := types.ConfigDetails{WorkingDir: p.dir, Environment: p.variables.values}
@@ -58,6 +62,9 @@ func loadProject(ctx context.Context, options Options) (*project, error) {
 			return nil, err
 		}
 		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: file, Content: content})
+	}
+	if err := p.assignPlaceholders(ctx, options.Plain); err != nil {
+		return nil, err
 	}
 	if err := p.parseComposeFiles(ctx, details, options); err != nil {
 		message := strings.Replace(err.Error(), " false schema", " is not a Compose key", 1)
@@ -138,5 +145,11 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 			return fmt.Errorf("no service has the profile %q", profile)
 		}
 	}
-	return p.reloadWithTaggedSecrets(ctx, details, configure)
+	for _, s := range p.AllServices() {
+		p.placeholders.maskAll(s.Environment)
+		if s.Build != nil {
+			p.placeholders.maskAll(s.Build.Args)
+		}
+	}
+	return nil
 }

@@ -45,6 +45,7 @@ func (p *project) readDocuments(file string) ([]byte, []*yaml.Node, error) {
 		if err := p.budget.spend(p.expandedSize(document), "an alias or port range in "+displayPath(file)); err != nil {
 			return nil, nil, err
 		}
+		p.variables.findStructuralVariables(document, 0)
 	}
 	p.documents[realPath(file)] = documents
 	return text, documents, nil

@@ -20,8 +20,8 @@ func findGitWorkTreeRoot(ctx context.Context, dir string) repository {
 	return ""
 }
 
-// placeholders are the names of files that exist only to make git track an otherwise empty directory.
-var placeholders = []string{".gitkeep", ".keep", ".gitignore"}
+// keepFiles are the names of files that exist only to make git track an otherwise empty directory.
+var keepFiles = []string{".gitkeep", ".keep", ".gitignore"}
 
 // hasCommittableContent reports whether path is, or contains, a file that git does not ignore.
 func (r repository) hasCommittableContent(ctx context.Context, path string) bool {
@@ -44,7 +44,7 @@ func (r repository) hasCommittableContent(ctx context.Context, path string) bool
 		}
 	}
 	return slices.ContainsFunc(content, func(file string) bool {
-		return file == pathspec || (file != "" && !slices.Contains(placeholders, file))
+		return file == pathspec || (file != "" && !slices.Contains(keepFiles, file))
 	})
 }
 
@@ -58,9 +58,21 @@ func (r repository) firstIgnoredPath(ctx context.Context, dir string) string {
 	return first
 }
 
+// committedContent returns a file's content in the last commit, or nil if it has none.
+func committedContent(ctx context.Context, file string) []byte {
+	dir, name := filepath.Split(realPath(file))
+	text, err := runGit(ctx, dir, "cat-file", "blob", "HEAD:./"+name)
+	if err != nil {
+		return nil
+	}
+	return []byte(text)
+}
+
 func runGit(ctx context.Context, dir string, args ...string) (string, error) {
 	// The two -c options stop git from running programs named in an untrusted repository's configuration.
 	options := []string{"-C", dir, "--literal-pathspecs", "-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit"}
-	out, err := exec.CommandContext(ctx, "git", append(options, args...)...).Output()
+	git := exec.CommandContext(ctx, "git", append(options, args...)...)
+	git.Env = append(git.Environ(), "GIT_ALLOW_PROTOCOL=none") // a partial clone would fetch missing objects
+	out, err := git.Output()
 	return string(out), err
 }

@@ -13,10 +13,11 @@ import (
 // secretSource is where Docker Compose reads a secret's value. Compose secrets with the same source are
 // imported as a single Mesh secret.
 type secretSource struct {
-	file     string
-	variable string
-	external string
-	env      bool // true if the secret comes from a Compose env_file, and so must be written to a file on the node
+	file      string
+	variable  string
+	definedIn string // the included project's env file that defines variable
+	external  string
+	env       bool // true if the secret comes from a Compose env_file, and so must be written to a file on the node
 }
 
 // declareGivenSecret declares a secret whose value the operator must supply, and returns its name. It also
@@ -84,7 +85,7 @@ func (c *containerConverter) importConfigs(ctx context.Context) {
 		case config.File != "", config.Environment != "", bool(config.External):
 			file.Content = c.declareSecretAndReturnPlaceholder("configs."+ref.Source, ref.Source, types.FileObjectConfig(config))
 		default:
-			file.Content = new(c.replaceMarkersWithSecretReferences(c.variables.mark.Replace(c.variables.tagged.Configs[ref.Source].Content)))
+			file.Content = new(c.referToSecrets(config.Content))
 		}
 		c.resource.Files = append(c.resource.Files, file)
 	}

@@ -149,7 +149,9 @@ func (c *containerConverter) importLabels() {
 			c.addError(c.keyPath("label_file"), "%v", err)
 			return
 		}
-		maps.Copy(labels, env.values)
+		for name, value := range env.values {
+			labels[name] = c.placeholders.mask(name, value) // the file may be .env
+		}
 	}
 	maps.Copy(labels, c.service.Labels)
 	for name, value := range labels {
