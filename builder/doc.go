@@ -21,9 +21,9 @@
 // The output depends only on the git tree at the module's path, the module's inputs and the recipe (see
 // package recipe). Files are read from git objects instead of a checkout, archives and layers are packed
 // deterministically (see package archive), compilers run with a fixed environment and no network, and image
-// layers get fixed timestamps. The same commit therefore produces the same digests on any builder, unless a
-// step had network access, which the provenance records. The builder's name, times and paths appear in the
-// result, never in the manifest.
+// layers get their times from the git history. The same commit therefore produces the same digests on any
+// builder, unless a step had network access, which the provenance records. The builder's name, times and paths
+// appear in the result, never in the manifest.
 //
 // # Failures
 //

@@ -2,8 +2,12 @@ package builder
 
 import (
 	"context"
+	"io"
 	"os"
+	"path"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
@@ -34,16 +38,21 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 	out := buildkit.Output{
 		Layout: layout, LayerIndex: filepath.Join(r.builder.Work, Caches, "layers-"+recipe.ImageFormat), MaxSize: r.maxArtifactSize(),
 		Published: func(ctx context.Context, digest string) bool { return r.canSkipLayerExport(ctx, s, digest) },
+		OpenPublished: func(ctx context.Context, digest string) (io.ReadCloser, error) {
+			blob, _, err := r.builder.Registry.Blob(ctx, registry.ImageRepository(r.module.Name, s.Name), digest)
+			return blob, err
+		},
 	}
 	spec := buildkit.Spec{
 		Dockerfile: source.Dockerfile, Context: source.Context, Args: s.Artifact.Args, Target: s.Artifact.Target, Platforms: s.Artifact.Platforms,
 	}
 	var image buildkit.Image
 	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
-		// Resetting file modification times makes an image reproducible, but breaks web servers that derive
-		// ETags from those times. A build that uses the network may not be reproducible anyway, so it keeps
-		// its times. A reproducibility check (Verify) always resets them, so that its two builds can match.
-		out.KeepTimes = build.UsesNetwork() && !r.job.Verify
+		// A build that uses the network may not be reproducible anyway, so it keeps its file times. A
+		// reproducibility check (Verify) always takes them from the history, so that its two builds can match.
+		if !build.UsesNetwork() || r.job.Verify {
+			out.ChangedAt = func(patterns []string) (time.Time, error) { return r.imageChangedAt(s, source, patterns) }
+		}
 		image, err = build.Image(ctx, daemon, out)
 		return err
 	})
@@ -58,6 +67,27 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 		artifact.baseLayers = append(artifact.baseLayers, bases.layers[digest])
 	}
 	return artifact, nil
+}
+
+// imageChangedAt implements [buildkit.Output.ChangedAt].
+func (r *buildRun) imageChangedAt(s plan.Step, source *plan.Image, patterns []string) (latest time.Time, err error) {
+	paths := slices.Clone(source.SharedInputs)
+	if len(s.Artifact.Args) > 0 || s.Artifact.Target != "" {
+		paths = append(paths, path.Join(r.path, moduleFile))
+	}
+	for _, pattern := range patterns {
+		paths = append(paths, path.Join(s.Context, path.Join("/", pattern)))
+	}
+	for _, name := range paths {
+		changed, err := r.clone.ChangedAt(name)
+		if err != nil {
+			return latest, err
+		}
+		if changed.After(latest) {
+			latest = changed
+		}
+	}
+	return latest, nil
 }
 
 // canSkipLayerExport reports whether the registry already has a layer, so that BuildKit need not export it.

@@ -118,10 +118,10 @@ func TestBuildWithNetworkKeepsFileTimes(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
 	job := newImageBuildJob(t, "", fromBusybox+"RUN touch -d 2020-06-01 /index.html")
-	for network, want := range map[bool]int{true: 2020, false: 1980} {
+	for _, network := range []bool{true, false} {
 		r.Network.Enabled = network
-		if got := r.pullImage(r.mustBuild(job)).headers["index.html"].ModTime.Year(); got != want {
-			t.Errorf("network %t: the file is dated %d, want %d", network, got, want)
+		if got := r.pullImage(r.mustBuild(job)).headers["index.html"].ModTime.Year(); (got == 2020) != network {
+			t.Errorf("network %t: the file is dated %d, want 2020 only with a network", network, got)
 		}
 	}
 }

@@ -2,7 +2,8 @@
 //
 // [Get] makes a shallow, size-limited fetch of one ref into memory or, for a large repository, into the build
 // directory. Files are read directly from blobs and never checked out, so the machine's git configuration,
-// hooks, filters, line-ending conversion, credential helpers and umask cannot affect the build.
+// hooks, filters, line-ending conversion, credential helpers and umask cannot affect the build. Only
+// [Clone.ChangedAt] fetches earlier commits.
 //
 // A submodule is fetched at its recorded commit when a path in it is first accessed, and counts against the
 // same size limit. Its URL must use a supported scheme, and a remote repository may not refer to a local

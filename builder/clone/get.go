@@ -50,6 +50,7 @@ type Clone struct {
 	top        *repository
 	submodules map[string]*repository // fetched submodules, by path
 	topServers sync.Map               // the host:port pairs that the fetch of top dialled
+	history    *history               // nil until ChangedAt needs it
 }
 
 // Get fetches the commit that the ref currently points to. Submodules are fetched on demand using ctx.
@@ -66,7 +67,7 @@ func Get(ctx context.Context, req Request) (*Clone, error) {
 			"repository %s is a local path, but this builder cannot access its node's files", from)
 	}
 	c := &Clone{ctx: ctx, request: req, submodules: map[string]*repository{}}
-	commit, err := c.fetchWithinLimit(c.recordTopServer, func(client *git.Client) (*git.Commit, error) {
+	commit, err := c.fetchWithinLimit(c.recordTopServer, 0, func(client *git.Client) (*git.Commit, error) {
 		return client.Fetch(ctx, from, req.Ref, req.Credential)
 	})
 	if err != nil {
@@ -84,11 +85,11 @@ func Get(ctx context.Context, req Request) (*Clone, error) {
 const memoryLimit = 96 << 20
 
 // fetchWithinLimit calls fetch with a git client whose download size is limited. All fetches for this clone
-// share one budget of [Request.Limit] bytes.
-func (c *Clone) fetchWithinLimit(check connectionCheck, fetch func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
+// share one budget of [Request.Limit] bytes. history is [git.Config.History].
+func (c *Clone) fetchWithinLimit(check connectionCheck, history int, fetch func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
 	client, err := git.New(git.Config{
 		Dir: c.request.Directory, SkipCleanup: true, MaxBytes: max(c.request.Limit-c.fetched, 1), MemoryBytes: memoryLimit,
-		OnReceive: func(n int) { c.fetched += int64(n) }, CheckConnection: check,
+		OnReceive: func(n int) { c.fetched += int64(n) }, CheckConnection: check, History: history,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("create git client: %w", err)
@@ -106,7 +107,7 @@ func isLocalRepository(repository string) bool {
 
 // Close releases the fetched objects and removes their directories.
 func (c *Clone) Close() error {
-	err := errors.Join(c.top.commit.Close(), os.RemoveAll(c.lfsDir()))
+	err := errors.Join(c.closeHistory(c.history), c.top.commit.Close(), os.RemoveAll(c.lfsDir()))
 	for _, submodule := range c.submodules {
 		if closeErr := submodule.commit.Close(); err == nil {
 			err = closeErr

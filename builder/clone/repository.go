@@ -133,7 +133,7 @@ func (c *Clone) fetchSubmodule(parent *repository, dir string, link object.TreeE
 	if err != nil {
 		return nil, err
 	}
-	commit, err := c.fetchWithinLimit(c.checkConnection, func(client *git.Client) (*git.Commit, error) {
+	commit, err := c.fetchWithinLimit(c.checkConnection, 0, func(client *git.Client) (*git.Commit, error) {
 		return client.FetchCommit(c.ctx, address, link.Hash.String(), credential)
 	})
 	if err != nil {

@@ -22,6 +22,9 @@ import (
 type Image struct {
 	Dockerfile []byte
 	Context    []archive.Entry // the build context, without the files that .dockerignore excludes
+	// SharedInputs lists the repository paths whose change can affect any step: the Dockerfile, its ignore files, and
+	// the targets of symbolic links.
+	SharedInputs []string
 
 	parsed []*Dockerfile // the Dockerfile as evaluated for each target platform
 }
@@ -62,8 +65,14 @@ func (m Module) Image(s Step) (*Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	if image.Context, err = m.listUnignoredEntries(s.Context, ignore); err != nil {
+	if image.Context, image.SharedInputs, err = m.listUnignoredEntries(s.Context, ignore); err != nil {
 		return nil, err
+	}
+	for _, name := range append(dockerignorePaths(s), s.Dockerfile) {
+		if m.isVisibleToBuild(name) && m.Files.Exists(name) {
+			target, _ := m.followLink(name) // an ignore file that is not used may be a broken link
+			image.SharedInputs = append(image.SharedInputs, name, cmp.Or(target, name))
+		}
 	}
 	return image, archive.CheckContext(image.Context)
 }
@@ -82,10 +91,14 @@ func (d *Dockerfile) checkNetworkAndSecretsAllowed(a schema.Artifact) error {
 	return nil
 }
 
+func dockerignorePaths(s Step) []string {
+	return []string{s.Dockerfile + ".dockerignore", path.Join(s.Context, ".dockerignore")}
+}
+
 // readDockerignore reads <Dockerfile>.dockerignore, or else the build context's .dockerignore. It returns nil
 // if neither exists.
 func (m Module) readDockerignore(s Step) (*patternmatcher.PatternMatcher, error) {
-	names := []string{s.Dockerfile + ".dockerignore", path.Join(s.Context, ".dockerignore")}
+	names := dockerignorePaths(s)
 	found := slices.IndexFunc(names, func(name string) bool { return m.isVisibleToBuild(name) && m.Files.Exists(name) })
 	if found < 0 {
 		return nil, nil

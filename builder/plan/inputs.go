@@ -91,15 +91,20 @@ func (m Module) Checkout() ([]archive.Entry, error) { return m.Entries("") }
 // module's directory and the paths in the module's "inputs".
 //
 // A symbolic link to a readable path outside dir is replaced by its target.
-func (m Module) Entries(dir string) ([]archive.Entry, error) { return m.listUnignoredEntries(dir, nil) }
+func (m Module) Entries(dir string) ([]archive.Entry, error) {
+	entries, _, err := m.listUnignoredEntries(dir, nil)
+	return entries, err
+}
 
-func (m Module) listUnignoredEntries(dir string, ignore *patternmatcher.PatternMatcher) ([]archive.Entry, error) {
+// listUnignoredEntries also returns the repository paths that the symbolic links among the files point to.
+func (m Module) listUnignoredEntries(dir string, ignore *patternmatcher.PatternMatcher) (entries []archive.Entry, linked []string, err error) {
 	if _, isFile, _ := m.lookUpFile(dir); isFile {
-		return m.Files.Entries(dir) // dir is a file, so this call returns the appropriate error
+		entries, err = m.Files.Entries(dir) // dir is a file, so this call returns the appropriate error
+		return entries, nil, err
 	}
 	l := &fileLister{Module: m, ignore: ignore}
-	err := l.addPathAs(dir, "", 0)
-	return l.found, err
+	err = l.addPathAs(dir, "", 0)
+	return l.found, l.linked, err
 }
 
 // lookUpFile returns the file or link at a path; isFile is false for a directory.
@@ -187,6 +192,7 @@ type fileLister struct {
 	ignore *patternmatcher.PatternMatcher
 	budget archive.Budget
 	found  []archive.Entry
+	linked []string
 }
 
 // addPathAs adds the file or directory at repoPath to the listing, as entryName.
@@ -216,6 +222,8 @@ func (l *fileLister) addPathAs(repoPath, entryName string, depth int) error {
 			if err := l.addSymlinkTargetToList(full, entry.Name, depth); err != nil {
 				return err
 			}
+		case entry.Kind == archive.Link && !path.IsAbs(entry.Target):
+			l.found, l.linked = append(l.found, entry), append(l.linked, joinRepoPath(path.Dir(full), entry.Target))
 		default:
 			l.found = append(l.found, entry)
 		}
@@ -235,6 +243,7 @@ func (l *fileLister) addSymlinkTargetToList(link, name string, depth int) error 
 	if err != nil {
 		return err
 	}
+	l.linked = append(l.linked, target)
 	return l.addPathAs(target, name, depth+1)
 }
 

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
+	"fmt"
 	"maps"
 	"os"
 	"os/exec"
@@ -29,7 +31,12 @@ var golden = map[string]string{
 func TestSoakIndependentBuildersProduceEqualDigests(t *testing.T) {
 	first, second := newBuilderFixture(t), newBuilderFixture(t)
 	writeModuleWithAllArtifactKinds(first)
-	commit := first.repo.Commit("all kinds")
+	first.repo.Run("add", "--all")
+	tree := first.repo.Run("write-tree")
+	first.repo.Import(func(stream *bufio.Writer) { // the image's digest depends on the commit's time
+		fmt.Fprintf(stream, "commit refs/heads/main\ncommitter a <a@example.org> 315619200 +0000\ndata 0\nM 040000 %s \"\"\n", tree)
+	})
+	commit := first.repo.Run("rev-parse", "HEAD")
 	daemons := []string{testenv.BuildKit(t), testenv.StartBuildKit(t, testenv.BuildKitOptions{}).Address}
 
 	var results []schema.Result

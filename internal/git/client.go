@@ -36,6 +36,9 @@ type Config struct {
 	MemoryBytes int64
 	// MaxBytes is the maximum pack size. The default is 4 GiB.
 	MaxBytes int64
+	// History is the number of generations of commits to fetch, for a caller that compares their trees. If it is not 0,
+	// the server may omit the content of files.
+	History int
 	// IdleTimeout is how long a fetch may receive no data before it fails. The default is 2 minutes.
 	IdleTimeout time.Duration
 	// OnReceive, if not nil, is called with the size of each chunk of pack data.

@@ -114,7 +114,7 @@ func (c *Client) fetchRemote(ctx context.Context, timer *idleTimer, req fetchReq
 	if req.byHash && wanted.want.IsZero() {
 		wanted.want = plumbing.NewHash(wanted.Commit)
 	}
-	request, err := newUploadPackRequest(advertised, wanted)
+	request, err := newUploadPackRequest(advertised, wanted, c.config.History)
 	if err != nil {
 		return nil, err
 	}
@@ -138,9 +138,15 @@ func (c *Client) fetchRemote(ctx context.Context, timer *idleTimer, req fetchReq
 }
 
 // newUploadPackRequest builds a git fetch request for the wanted commit. If the server cannot be asked for
-// that commit directly, the request is for all branches and tags.
-func newUploadPackRequest(advertised *packp.AdvRefs, wanted resolvedRef) (*packp.UploadPackRequest, error) {
+// that commit directly, the request is for all branches and tags. history is [Config.History].
+func newUploadPackRequest(advertised *packp.AdvRefs, wanted resolvedRef, history int) (*packp.UploadPackRequest, error) {
 	request := packp.NewUploadPackRequestFromCapabilities(advertised.Capabilities)
+	if history > 0 && advertised.Capabilities.Supports(capability.Filter) {
+		request.Filter = packp.FilterBlobNone()
+		if err := request.Capabilities.Set(capability.Filter); err != nil {
+			return nil, err
+		}
+	}
 	if wanted.want.IsZero() {
 		for name, tip := range advertised.References {
 			if isBranchOrTag(name) && !slices.Contains(request.Wants, tip) {
@@ -153,7 +159,7 @@ func newUploadPackRequest(advertised *packp.AdvRefs, wanted resolvedRef) (*packp
 	if !advertised.Capabilities.Supports(capability.Shallow) {
 		return request, nil
 	}
-	request.Depth = packp.DepthCommits(1)
+	request.Depth = packp.DepthCommits(max(history, 1))
 	return request, request.Capabilities.Set(capability.Shallow)
 }
 

@@ -33,8 +33,8 @@ const Go = "go"
 // version.
 const Images = "dockerfile"
 
-// ImageFormat is the version of Mesh's Dockerfile build process. Change it when the same Dockerfile would
-// produce a different image.
+// ImageFormat is the version of Mesh's Dockerfile build process. Change it when existing images must be
+// rebuilt, which restarts their containers.
 //
 // Module manifests record this value as the toolchain version of BuildKit images. Images from Docker's
 // classic builder have none. Unlike other toolchain versions, it is not hashed by [For], so that old and new

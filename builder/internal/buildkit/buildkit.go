@@ -8,8 +8,8 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 )
 
-// epoch replaces timestamps in images. It is in 1980 because ZIP files, and so Python wheels
-// and Java archives, cannot store an earlier date.
+// epoch is the fixed time of the build context and of an image's history, and the earliest time in a layer. It is in
+// 1980 because ZIP files, and so Python wheels and Java archives, cannot store an earlier date.
 var epoch = time.Date(1980, time.January, 2, 0, 0, 0, 0, time.UTC)
 
 // Spec describes one build.

@@ -21,10 +21,14 @@
 // instead exports uncompressed layers, resets their times and compresses them in one pass, and skips layers that the
 // registry has. This costs cache space.
 //
-// The timestamp is a constant, because the commit's time would change every layer. A build with a network keeps its
-// file times: it is not reproducible anyway, and web servers derive cache validators from them. With a network or a
-// cache mount, steps see the context with the current time, or cargo and make would consider changed sources older
-// than their cached output.
+// Web servers derive cache validators from file times, so a changed file needs a later one. Each layer gets the time of
+// the last commit that changed what its step, or an earlier one, reads from the build context. The commit's own time
+// would change every layer, and restart containers whose image did not change. A build with a network keeps its file
+// times, because it is not reproducible anyway.
+//
+// Steps see the context with a constant time, which keeps it out of their results and cache keys. With a network or a
+// cache mount they see the current time, or cargo and make would consider changed sources older than their cached
+// output.
 //
 // # Image format
 //

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/plugins/content/local"
@@ -34,8 +36,11 @@ type Output struct {
 	LayerIndex string
 	// Published reports whether the destination registry already has the blob with this digest.
 	Published func(ctx context.Context, digest string) bool
-	// KeepTimes leaves the modification times of files as they are, so the image is not reproducible.
-	KeepTimes bool
+	// OpenPublished streams a blob for which Published returned true.
+	OpenPublished func(ctx context.Context, digest string) (io.ReadCloser, error)
+	// ChangedAt returns when the Dockerfile, or a path in the build context that matches one of the patterns, last
+	// changed. If it is nil, files keep their modification times, so the image is not reproducible.
+	ChangedAt func(patterns []string) (time.Time, error)
 	MaxSize   int64 // size limit in uncompressed bytes, not counting base image layers
 }
 
@@ -54,6 +59,12 @@ func (b *Build) Image(ctx context.Context, d *Daemon, out Output) (Image, error)
 		return Image{}, err
 	}
 	e := &imageExporter{Store: store, out: out, bases: b.bases, log: b.spec.Log, layers: map[digest.Digest]layer{}}
+	e.times = make([][]time.Time, len(b.targets))
+	for i := 0; out.ChangedAt != nil && i < len(b.targets); i++ {
+		if e.times[i], err = layerTimes(b.targets[i].graph, out.ChangedAt); err != nil {
+			return Image{}, err
+		}
+	}
 	response, err := b.runBuildOnDaemon(ctx, d, client.ExportEntry{Type: client.ExporterOCI, OutputStore: e, Attrs: map[string]string{
 		"tar": "false", "compression": "uncompressed", "source-date-epoch": strconv.FormatInt(epoch.Unix(), 10),
 	}})
@@ -88,6 +99,7 @@ type imageExporter struct {
 	log        func(string)
 	size       atomic.Int64
 	baseLayers []string
+	times      [][]time.Time // results of layerTimes for each platform, in the order of the image index
 
 	mu     sync.Mutex              // guards layers while the daemon sends blobs
 	layers map[digest.Digest]layer // converted layers, by the digest under which the daemon exported them
@@ -125,11 +137,12 @@ func (e *imageExporter) writeOCILayout(ctx context.Context, root ocispec.Descrip
 	if err := os.MkdirAll(e.blobDir(), 0o700); err != nil {
 		return root, err
 	}
-	convert := e.copyImageToOCILayout
+	var err error
 	if root.MediaType == ocispec.MediaTypeImageIndex {
-		convert = e.copyIndexToOCILayout
+		root, err = e.copyIndexToOCILayout(ctx, root)
+	} else {
+		root, err = e.copyImageToOCILayout(ctx, root, e.times[0])
 	}
-	root, err := convert(ctx, root)
 	if err != nil {
 		return root, err
 	}
@@ -146,8 +159,11 @@ func (e *imageExporter) copyIndexToOCILayout(ctx context.Context, desc ocispec.D
 	if err := e.readJSONBlob(ctx, desc, &index); err != nil {
 		return desc, err
 	}
+	if len(index.Manifests) != len(e.times) {
+		return desc, fmt.Errorf("the image index has %d images for %d platforms", len(index.Manifests), len(e.times))
+	}
 	for i, child := range index.Manifests {
-		converted, err := e.copyImageToOCILayout(ctx, child)
+		converted, err := e.copyImageToOCILayout(ctx, child, e.times[i])
 		if err != nil {
 			return desc, err
 		}
@@ -157,7 +173,7 @@ func (e *imageExporter) copyIndexToOCILayout(ctx context.Context, desc ocispec.D
 	return e.writeJSONBlob(desc.MediaType, index)
 }
 
-func (e *imageExporter) copyImageToOCILayout(ctx context.Context, desc ocispec.Descriptor) (_ ocispec.Descriptor, err error) {
+func (e *imageExporter) copyImageToOCILayout(ctx context.Context, desc ocispec.Descriptor, times []time.Time) (_ ocispec.Descriptor, err error) {
 	var manifest ocispec.Manifest
 	var config dockerspec.DockerOCIImage
 	if err := e.readJSONBlob(ctx, desc, &manifest); err != nil {
@@ -168,7 +184,11 @@ func (e *imageExporter) copyImageToOCILayout(ctx context.Context, desc ocispec.D
 	}
 	blobs, diffIDs := []ocispec.Descriptor{}, []digest.Digest{}
 	for i, exported := range manifest.Layers {
-		converted, err := e.normaliseAndCompressLayer(ctx, layer{Blob: exported, DiffID: config.RootFS.DiffIDs[i]})
+		wanted := layer{Blob: exported, DiffID: config.RootFS.DiffIDs[i]}
+		if len(times) > 0 { // the new layers are the last ones
+			wanted.Time = times[max(0, i+len(times)-len(manifest.Layers))].Unix()
+		}
+		converted, err := e.normaliseAndCompressLayer(ctx, wanted)
 		if err != nil {
 			return desc, fmt.Errorf("convert image layer %d: %w", i+1, err)
 		}

@@ -26,6 +26,7 @@ const bufferSize = 256 << 10
 type layer struct {
 	Blob   ocispec.Descriptor `json:"blob"`
 	DiffID digest.Digest      `json:"diffID"`
+	Time   int64              `json:"time,omitempty"` // modification time of all its files, in Unix seconds; 0 if they keep their own
 }
 
 // normaliseAndCompressLayer normalises the tar headers of a newly built layer and compresses it. Base image layers stay
@@ -37,24 +38,49 @@ func (e *imageExporter) normaliseAndCompressLayer(ctx context.Context, exported 
 		return layer{Blob: blob, DiffID: exported.DiffID}, nil
 	}
 	id := exported.Blob.Digest
-	if known, ok := e.layers[id]; ok {
+	known, seen := e.layers[id]
+	if seen && known.Time == exported.Time {
 		return known, nil
 	}
 	e.log("compressing a new layer of " + units.HumanSize(float64(exported.Blob.Size)))
-	blob, err := e.ReaderAt(ctx, exported.Blob)
+	blob, err := e.openLayer(ctx, exported.Blob)
 	if err != nil {
 		return layer{}, err
 	}
 	defer blob.Close()
-	converted, err := e.writeCompressedLayer(contextReader{ctx, content.NewReader(blob)})
+	converted, err := e.writeCompressedLayer(contextReader{ctx, blob}, exported.Time)
 	if err != nil {
 		return layer{}, err
 	}
+	if !seen {
+		err = e.Delete(ctx, id)
+	}
 	e.layers[id] = converted
-	return converted, errors.Join(e.Delete(ctx, id), e.cacheLayerMetadata(id, converted))
+	return converted, errors.Join(err, e.cacheLayerMetadata(id, converted))
 }
 
-func (e *imageExporter) writeCompressedLayer(blob io.Reader) (layer, error) {
+// openLayer streams an exported layer. If the layer was already converted with another time, it streams that result,
+// because the original was then deleted or never transferred.
+func (e *imageExporter) openLayer(ctx context.Context, exported ocispec.Descriptor) (io.ReadCloser, error) {
+	known, seen := e.layers[exported.Digest]
+	if !seen {
+		blob, err := e.ReaderAt(ctx, exported)
+		if err != nil {
+			return nil, err
+		}
+		return struct {
+			io.Reader
+			io.Closer
+		}{content.NewReader(blob), blob}, nil
+	}
+	file, err := os.Open(filepath.Join(e.blobDir(), known.Blob.Digest.Encoded()))
+	if errors.Is(err, os.ErrNotExist) {
+		return e.out.OpenPublished(ctx, known.Blob.Digest.String())
+	}
+	return file, err
+}
+
+func (e *imageExporter) writeCompressedLayer(blob io.Reader, modified int64) (layer, error) {
 	source, err := compression.DecompressStream(blob)
 	if err != nil {
 		return layer{}, err
@@ -68,17 +94,16 @@ func (e *imageExporter) writeCompressedLayer(blob io.Reader) (layer, error) {
 	blobID, diffID := digest.SHA256.Digester(), digest.SHA256.Digester()
 	buffered := bufio.NewWriterSize(io.MultiWriter(file, blobID.Hash()), bufferSize)
 	compressed := gzip.NewWriter(buffered)
-	if err := cmp.Or(e.copyNormalisedTar(io.MultiWriter(compressed, diffID.Hash()), source), compressed.Close(), buffered.Flush()); err != nil {
+	if err := cmp.Or(copyNormalisedTar(io.MultiWriter(compressed, diffID.Hash()), source, modified), compressed.Close(), buffered.Flush()); err != nil {
 		return layer{}, err
 	}
 	size, err := file.Seek(0, io.SeekCurrent)
-	written := layer{Blob: ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayerGzip, Digest: blobID.Digest(), Size: size}, DiffID: diffID.Digest()}
+	written := layer{Blob: ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayerGzip, Digest: blobID.Digest(), Size: size}, DiffID: diffID.Digest(), Time: modified}
 	return written, cmp.Or(err, file.Close(), os.Rename(file.Name(), filepath.Join(e.blobDir(), blobID.Digest().Encoded())))
 }
 
-// copyNormalisedTar copies a tar stream without owner names. It also resets modification times, unless
-// [Output.KeepTimes] is set.
-func (e *imageExporter) copyNormalisedTar(w io.Writer, r io.Reader) error {
+// copyNormalisedTar copies a tar stream without owner names. It also sets the modification times, unless modified is 0.
+func copyNormalisedTar(w io.Writer, r io.Reader, modified int64) error {
 	in, out, buffer := tar.NewReader(r), tar.NewWriter(w), make([]byte, bufferSize)
 	for {
 		header, err := in.Next()
@@ -88,8 +113,8 @@ func (e *imageExporter) copyNormalisedTar(w io.Writer, r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		if !e.out.KeepTimes {
-			header.ModTime = epoch
+		if modified != 0 {
+			header.ModTime = time.Unix(modified, 0)
 		}
 		header.AccessTime, header.ChangeTime = time.Time{}, time.Time{}
 		header.Uname, header.Gname, header.Format = "", "", tar.FormatPAX
@@ -119,7 +144,7 @@ func (e *imageExporter) cacheLayerMetadata(id digest.Digest, converted layer) er
 
 func (e *imageExporter) layerCachePath(id digest.Digest) string {
 	name := id.Encoded()
-	if e.out.KeepTimes {
+	if e.out.ChangedAt == nil {
 		name += "-times"
 	}
 	return filepath.Join(e.out.LayerIndex, name)

@@ -159,8 +159,7 @@ func secretMount(destination string, secret *pb.SecretOpt) *pb.Mount {
 // caches COPY by content alone, so it could otherwise reuse the timestamps of an earlier build.
 func setFixedCopyTimestamps(n *graphOp) error {
 	for _, action := range n.op.GetFile().GetActions() {
-		copied, from := action.GetCopy(), int(action.SecondaryInput)
-		if copied != nil && from >= 0 && from < len(n.inputs) && strings.HasPrefix(n.inputs[from].op.GetSource().GetIdentifier(), "local://") {
+		if copied := action.GetCopy(); copied != nil && n.input(action.SecondaryInput).isContext() {
 			copied.Timestamp = epoch.UnixNano()
 		}
 	}

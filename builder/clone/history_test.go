@@ -1,0 +1,69 @@
+package clone_test
+
+import (
+	"bufio"
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/builder/clone"
+	"github.com/mesh-control/mesh/internal/test/testenv"
+)
+
+// commitAt commits a file with the given Unix time. Empty content deletes the file.
+func commitAt(stream *bufio.Writer, at int, name, content string) {
+	fmt.Fprintf(stream, "commit refs/heads/main\ncommitter a <a@example.org> %d +0000\ndata 0\n", at)
+	if content == "" {
+		fmt.Fprintf(stream, "D %s\n", name)
+	} else {
+		fmt.Fprintf(stream, "M 100644 inline %s\ndata %d\n%s\n", name, len(content), content)
+	}
+}
+
+func assertChangedAt(t *testing.T, label string, c *clone.Clone, want map[string]int64) {
+	t.Helper()
+	for pattern, at := range want {
+		if got, err := c.ChangedAt(pattern); err != nil || got.Unix() != at {
+			t.Errorf("%s: ChangedAt(%q) = %d, %v; want %d", label, pattern, got.Unix(), err, at)
+		}
+	}
+}
+
+func TestChangedAt(t *testing.T) {
+	t.Parallel()
+	repo := testenv.Git(t)
+	repo.Import(func(stream *bufio.Writer) {
+		commitAt(stream, 100, "package.json", "1")
+		commitAt(stream, 200, "package-lock.json", "1")
+		commitAt(stream, 300, "site/[id]/a", "1")
+		commitAt(stream, 400, "package-lock.json", "")
+		commitAt(stream, 400, "site/same-second", "1")
+		commitAt(stream, 50, "wrong-clock", "1")
+	})
+	for name, request := range requestsByTransport(repo) {
+		assertChangedAt(t, name, mustClone(t, request), map[string]int64{
+			"package.json": 100, "site/[id]": 300, "*/*/a": 300, "package*.json": 400, "site": 401, "wrong-clock": 402, ".": 402,
+		})
+	}
+}
+
+func TestChangedAtLimitsTheHistory(t *testing.T) {
+	t.Parallel()
+	repo := testenv.Git(t)
+	var large strings.Builder
+	for large.Len() < 2<<20 {
+		large.WriteString(rand.Text())
+	}
+	repo.Import(func(stream *bufio.Writer) {
+		commitAt(stream, 1, "old", "1")
+		for at := 2; at < 1100; at++ {
+			commitAt(stream, at, "counter", fmt.Sprint(at))
+		}
+		commitAt(stream, 1100, "large", large.String())
+		commitAt(stream, 1101, "large", "")
+	})
+	// The large file would exceed this limit, so its content must not be fetched.
+	assertChangedAt(t, "long history", mustClone(t, clone.Request{Repository: repo.URL(), Limit: 1 << 20}), map[string]int64{"old": 102, "counter": 1099})
+	assertChangedAt(t, "history over the limit", mustClone(t, clone.Request{Repository: repo.URL(), Limit: 4 << 10}), map[string]int64{"old": 1101})
+}
