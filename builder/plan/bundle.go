@@ -127,6 +127,14 @@ func (m Module) NeedsEntrypoint(s Step) bool {
 
 func (m Module) checkBundle(s Step) error {
 	b, err := m.Bundle(s)
+	// The error does not say which path is missing, and a local dependency can be anywhere in the module.
+	if absent := m.absentSubmoduleError(""); err != nil && absent != nil && !errors.Is(err, errAbsentSubmodule) {
+		failure, remedy := classifyError(err), remedySubmodule
+		if failure.Remedy != "" {
+			remedy += "; if that does not help, " + failure.Remedy
+		}
+		return fault.Failed(failure.Reason, remedy, "%w; also, %w", err, absent)
+	}
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,8 @@ package plan
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,57 +22,79 @@ import (
 type directory struct {
 	root  string
 	names map[string]bool // every known path; the value is true for a file or symlink and false for a directory
+	// absentSubmodules lists the submodules that are not checked out.
+	absentSubmodules []string
 }
 
-// Directory returns the files under root that git would commit, omitting ignored files and empty directories.
+// Directory is like [DirectoryContext], but cannot be cancelled.
+func Directory(root string) (Files, error) { return DirectoryContext(context.Background(), root) }
+
+// DirectoryContext returns the files under root that git would commit, omitting ignored files and empty directories.
 // If root is outside a repository or is itself ignored, it returns all files.
-func Directory(root string) (Files, error) {
+func DirectoryContext(ctx context.Context, root string) (Files, error) {
 	d := &directory{root: root, names: map[string]bool{}}
 	if info, err := os.Stat(root); err != nil {
 		return nil, err
 	} else if !info.IsDir() {
 		return nil, fmt.Errorf("%s is not a directory", root)
 	}
-	return d, d.addFilesRespectingGitignore("")
+	err := d.addFilesRespectingGitignore(ctx, "")
+	if slices.Contains(d.absentSubmodules, "") {
+		err = fmt.Errorf("submodule %s is not checked out; run %s", root, remedySubmodule)
+	}
+	return d, err
 }
 
-func (d *directory) addFilesRespectingGitignore(dir string) error {
-	names := d.gitListFiles(dir)
-	if len(names) == 0 {
-		return d.addAllFiles(dir)
+func (d *directory) addFilesRespectingGitignore(ctx context.Context, dir string) error {
+	names, err := d.gitListFiles(ctx, dir)
+	switch {
+	case err != nil:
+		return err
+	case len(names) == 0:
+		return d.addAllFiles(ctx, dir)
+	case slices.Contains(names, absentSubmodule):
+		d.absentSubmodules = append(d.absentSubmodules, dir)
+		return nil
 	}
 	for _, name := range names {
-		if err := d.addPath(name); err != nil {
+		if err := cmp.Or(ctx.Err(), d.addPath(ctx, path.Join(dir, name))); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// gitListFiles lists the tracked and unignored files under dir. It returns nil if git
-// fails.
-func (d *directory) gitListFiles(dir string) []string {
-	// The two -c options stop git from running programs named in an untrusted repository's configuration.
-	list := exec.Command("git", "-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit",
-		"ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", ".")
-	list.Dir = filepath.Join(d.root, dir)
-	out, err := list.Output()
-	if err != nil {
-		return nil
-	}
-	var names []string
-	for name := range bytes.SplitSeq(out, []byte{0}) {
-		if len(name) > 0 {
-			names = append(names, path.Join(dir, string(name)))
+// absentSubmodule is what git ls-files prints in a submodule that is not checked out: the parent's entry for it.
+const absentSubmodule = "./"
+
+// gitListFiles lists the tracked and unignored files under dir, relative to it. It returns none if dir is outside a
+// repository, or git is not installed.
+func (d *directory) gitListFiles(ctx context.Context, dir string) ([]string, error) {
+	out, err := d.runGit(ctx, dir, "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", ".")
+	failure, ran := errors.AsType[*exec.ExitError](err)
+	if ran && failure.Exited() {
+		if inside, _ := d.runGit(ctx, dir, "rev-parse", "--is-inside-work-tree"); inside != "true\n" {
+			return nil, ctx.Err()
 		}
 	}
-	return names
+	if ran && ctx.Err() == nil {
+		return nil, fmt.Errorf("git ls-files in %s: %w: %s", filepath.Join(d.root, dir), err, bytes.TrimSpace(failure.Stderr))
+	}
+	return strings.FieldsFunc(out, func(r rune) bool { return r == 0 }), ctx.Err()
+}
+
+func (d *directory) runGit(ctx context.Context, dir string, args ...string) (string, error) {
+	// The two -c options stop git from running programs named in an untrusted repository's configuration.
+	git := exec.CommandContext(ctx, "git", append([]string{"-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit"}, args...)...)
+	git.Dir = filepath.Join(d.root, dir)
+	out, err := git.Output()
+	return string(out), err
 }
 
 // addPath records a path printed by git ls-files. If the path is a directory, it is a nested repository, and
 // its files are added recursively. If the file has been deleted from disk, it is skipped, because the next
 // commit will not contain it.
-func (d *directory) addPath(name string) error {
+func (d *directory) addPath(ctx context.Context, name string) error {
 	info, err := os.Lstat(filepath.Join(d.root, name))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -78,15 +102,27 @@ func (d *directory) addPath(name string) error {
 	case err != nil:
 		return err
 	case info.IsDir():
-		return d.addFilesRespectingGitignore(name)
+		return d.addFilesRespectingGitignore(ctx, name)
 	}
 	d.addFile(name)
 	return nil
 }
 
-func (d *directory) addAllFiles(dir string) error {
+// findAbsentSubmoduleAbove records the submodule that contains a missing path, if it is not checked out.
+func (d *directory) findAbsentSubmoduleAbove(ctx context.Context, name string) error {
+	for dir := path.Dir(name); dir != "." && dir != "/"; dir = path.Dir(dir) {
+		if names, err := d.gitListFiles(ctx, dir); err != nil {
+			return err
+		} else if slices.Contains(names, absentSubmodule) {
+			d.absentSubmodules = append(d.absentSubmodules, dir)
+		}
+	}
+	return nil
+}
+
+func (d *directory) addAllFiles(ctx context.Context, dir string) error {
 	return filepath.WalkDir(filepath.Join(d.root, dir), func(at string, entry fs.DirEntry, err error) error {
-		switch {
+		switch err = cmp.Or(ctx.Err(), err); {
 		case err != nil:
 			return err
 		case entry.IsDir() && entry.Name() == ".git":

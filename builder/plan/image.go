@@ -3,6 +3,7 @@ package plan
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"path"
 	"runtime"
@@ -40,6 +41,9 @@ func (m Module) planImage(s *Step) (err error) {
 // Image reads and validates an image step's Dockerfile and build context.
 func (m Module) Image(s Step) (*Image, error) {
 	text, err := m.readFileFollowingSymlinks(s.Dockerfile)
+	if errors.Is(err, errAbsentSubmodule) {
+		return nil, err
+	}
 	if err != nil {
 		return nil, fault.Failed(ReasonDockerfile, `set "dockerfile" to a committed file`, "%w", err)
 	}
@@ -125,9 +129,14 @@ func (m Module) checkImage(s Step) error {
 	var missing []string
 	for _, parsed := range image.parsed {
 		for _, source := range parsed.sources {
-			if problem := fmt.Sprintf("Dockerfile line %d: %s", source.line, source.name); !image.copySourceMayExist(source.name) && !slices.Contains(missing, problem) {
-				missing = append(missing, problem)
+			problem := fmt.Sprintf("Dockerfile line %d: %s", source.line, source.name)
+			if image.copySourceMayExist(source.name) || slices.Contains(missing, problem) {
+				continue
 			}
+			if err := m.absentSubmoduleError(joinRepoPath(s.Context, path.Join("/", source.name)[1:])); err != nil {
+				return fmt.Errorf("%s: %w", problem, err)
+			}
+			missing = append(missing, problem)
 		}
 	}
 	if len(missing) == 0 {

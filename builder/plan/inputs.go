@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -67,6 +68,9 @@ func (m Module) resolveToRepoPath(errorPrefix, field, name string) (string, erro
 		return "", fault.Failed(ReasonPathOutside, remedyInputs, "%s: %s %q leads out of the module's path", errorPrefix, field, name)
 	}
 	if full != "" && !m.Files.Exists(full) {
+		if err := m.absentSubmoduleError(full); err != nil {
+			return "", fmt.Errorf("%s: %s %q: %w", errorPrefix, field, name, err)
+		}
 		return "", fault.Failed(ReasonInvalidModule, "commit it, or correct the "+field, "%s: %s %q does not exist", errorPrefix, field, name)
 	}
 	return full, nil
@@ -76,6 +80,9 @@ func (m Module) resolveToRepoPath(errorPrefix, field, name string) (string, erro
 func (m Module) CheckInputs() error {
 	for _, name := range m.Inputs {
 		if joinRepoPath(name) != "" && !m.Files.Exists(joinRepoPath(name)) {
+			if err := m.absentSubmoduleError(joinRepoPath(name)); err != nil {
+				return fmt.Errorf("input %q: %w", name, err)
+			}
 			return fault.Failed(ReasonInvalidModule, "commit it, or correct the path: inputs are relative to the repository's root",
 				"input %q does not exist", name)
 		}
@@ -131,6 +138,9 @@ func (m Module) followLink(name string) (string, error) {
 			return "", fault.Failed(ReasonArchive, remedyInputs, "%q: is a link to %q, which leads outside the module", name, entry.Target)
 		}
 		if target != "" && !m.Files.Exists(target) {
+			if err := m.absentSubmoduleError(target); err != nil {
+				return "", fmt.Errorf("%q: is a link to %q: %w", name, entry.Target, err)
+			}
 			return "", fault.Failed(ReasonArchive, "commit its target, or remove the link", "%q: is a link to %q, which does not exist", name, entry.Target)
 		}
 		name = target

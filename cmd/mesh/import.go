@@ -70,7 +70,9 @@ func (a *app) importDockerCompose(ctx context.Context, options importOptions) er
 	if err != nil {
 		return err
 	}
-	result, err := readWithTimeout(ctx, a, "the files that "+first+" names", func() (*composefile.Result, error) {
+	ctx, cancel := context.WithCancel(ctx) // stops git after a timeout
+	defer cancel()
+	result, err := readWithTimeout(ctx, a, "the import of "+first, func() (*composefile.Result, error) {
 		return composefile.Import(ctx, composefile.Options{
 			Name: name, Files: options.files, Profiles: options.profiles, NoOverride: options.noOverride, Plain: options.plain,
 		})

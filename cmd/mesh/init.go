@@ -41,7 +41,7 @@ func (a *app) moduleInitCommand() *cobra.Command {
 			if len(args) == 1 {
 				dir = args[0]
 			}
-			return a.generateModuleFile(command.Context(), dir, name)
+			return a.withLocalTimeout(command.Context(), func(ctx context.Context) error { return a.generateModuleFile(ctx, dir, name) })
 		},
 	}
 	command.Flags().StringVar(&name, "name", "", "name of the new module (default: the name of the directory)")
@@ -56,7 +56,10 @@ func (a *app) generateModuleFile(ctx context.Context, dir, name string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	draft, err := localproject.Draft(dir, name)
+	draft, err := localproject.Draft(ctx, dir, name)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
 	if compose := composefile.Find(dir); compose != "" {
 		// Import the Compose file if it builds an image, or if project detection failed. Otherwise use the
 		// detected project: a Compose file that builds nothing usually runs only the project's databases.
@@ -74,7 +77,7 @@ func (a *app) generateModuleFile(ctx context.Context, dir, name string) error {
 	case err != nil:
 		return err
 	}
-	return a.writeAndCheckDraftModule(dir, draft)
+	return a.writeAndCheckDraftModule(ctx, dir, draft)
 }
 
 var composeBuildKey = regexp.MustCompile(`(?m)^[^#\n]*\b(build|include|extends)"?\s*:`)
@@ -86,7 +89,7 @@ func composeFileMayHaveBuildSection(file string) bool {
 
 // writeAndCheckDraftModule writes a generated module.json and validates it. An invalid file is kept for the
 // user to complete.
-func (a *app) writeAndCheckDraftModule(dir string, draft *scaffold.Draft) error {
+func (a *app) writeAndCheckDraftModule(ctx context.Context, dir string, draft *scaffold.Draft) error {
 	path, err := writeModuleFile(dir, draft.Module)
 	if err != nil {
 		return err
@@ -94,7 +97,11 @@ func (a *app) writeAndCheckDraftModule(dir string, draft *scaffold.Draft) error 
 	for _, note := range draft.Notes {
 		fmt.Fprintln(a.stderr, "note: "+note)
 	}
-	if checked := checkModule(path); checked.Error != "" {
+	checked := checkModule(ctx, path)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if checked.Error != "" {
 		return &exitError{
 			code: exitFailed, message: "wrote " + path + ", but the module does not build yet:\n" + checked.Error,
 			hints: []string{strings.TrimPrefix(checked.hints[0]+"; then run mesh module check "+dir, "; then ")},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -31,7 +32,9 @@ func (a *app) moduleCommand() *cobra.Command {
 			"links that leave the module. It warns about steps that probably need a network, and does not read\n" +
 			"base images.",
 		Example: "  mesh module check apps/shop",
-		RunE:    func(_ *cobra.Command, args []string) error { return a.checkModules(args) },
+		RunE: func(command *cobra.Command, args []string) error {
+			return a.withLocalTimeout(command.Context(), func(ctx context.Context) error { return a.checkModules(ctx, args) })
+		},
 	}
 	command.AddCommand(a.moduleListCommand(), a.moduleShowCommand(),
 		check, a.moduleInitCommand(), a.moduleImportCommand(), a.moduleSuspendCommand(true), a.moduleSuspendCommand(false))
@@ -48,14 +51,28 @@ type moduleCheckResult struct {
 	hints    []string
 }
 
-func (a *app) checkModules(args []string) error {
+// withLocalTimeout limits a command that only reads a project on this machine to --timeout.
+func (a *app) withLocalTimeout(ctx context.Context, run func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	err := run(ctx)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return &exitError{code: exitTimeout, message: "timed out reading the project's files", hints: []string{"check that git status works there, or raise --timeout"}}
+	}
+	return err
+}
+
+func (a *app) checkModules(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		args = []string{defaultModuleDir()}
 	}
 	bad := 0
 	checked := make([]moduleCheckResult, 0, len(args))
 	for _, path := range args {
-		result := checkModule(path)
+		result := checkModule(ctx, path)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		checked = append(checked, result)
 		if result.Error != "" {
 			bad++
@@ -108,7 +125,7 @@ func defaultModuleDir() string {
 
 // checkModule validates a module.json and the files that it references, using the same checks as the
 // catalogue and the builder. path is the module.json file or its directory.
-func checkModule(path string) moduleCheckResult {
+func checkModule(ctx context.Context, path string) moduleCheckResult {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		path = filepath.Join(path, moduleFile)
 	}
@@ -137,7 +154,7 @@ func checkModule(path string) moduleCheckResult {
 		return checked
 	}
 	checked.Module = module.Name
-	planned, err := plan.Local(filepath.Dir(path), module)
+	planned, err := plan.LocalContext(ctx, filepath.Dir(path), module)
 	if err != nil {
 		problem(plan.ReasonInvalidModule, err.Error(), "")
 		return checked

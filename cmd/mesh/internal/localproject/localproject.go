@@ -2,6 +2,7 @@
 package localproject
 
 import (
+	"context"
 	"errors"
 
 	"github.com/mesh-control/mesh/builder/archive"
@@ -12,8 +13,8 @@ import (
 )
 
 // Draft drafts a module that builds and runs the project in dir. See [scaffold.New].
-func Draft(dir, name string) (*scaffold.Draft, error) {
-	files, err := plan.Directory(dir)
+func Draft(ctx context.Context, dir, name string) (*scaffold.Draft, error) {
+	files, err := plan.DirectoryContext(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -21,11 +22,12 @@ func Draft(dir, name string) (*scaffold.Draft, error) {
 	if err != nil {
 		return nil, err
 	}
-	return scaffold.New(dir, name, project{dir, entries})
+	return scaffold.New(dir, name, project{ctx, dir, entries})
 }
 
 // project implements [scaffold.Builder].
 type project struct {
+	ctx     context.Context // lives for one call of Draft
 	dir     string
 	entries []archive.Entry
 }
@@ -44,7 +46,7 @@ func (project) ExposedPorts(dockerfile []byte) ([]string, error) {
 }
 
 func (p project) Check(module *schema.Module) (scaffold.Problem, error) {
-	m, err := plan.Local(p.dir, module)
+	m, err := plan.LocalContext(p.ctx, p.dir, module)
 	if err != nil {
 		return scaffold.Problem{}, err
 	}

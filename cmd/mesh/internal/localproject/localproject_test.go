@@ -79,7 +79,7 @@ func TestDraftPassesTheCheck(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := writeProject(t, c.files)
-			draft, err := localproject.Draft(dir, "shop")
+			draft, err := localproject.Draft(t.Context(), dir, "shop")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -105,7 +105,7 @@ func TestOtherLanguagesNeedADockerfile(t *testing.T) {
 	t.Parallel()
 	for want, all := range map[string]files{"Ruby": {"Gemfile": "", "package.json": "{}"}, "PHP": {"index.php": ""}, "C": {"src/main.c": ""}} {
 		var unsupported *scaffold.UnsupportedError
-		if _, err := localproject.Draft(writeProject(t, all), "shop"); !errors.As(err, &unsupported) || unsupported.Language != want {
+		if _, err := localproject.Draft(t.Context(), writeProject(t, all), "shop"); !errors.As(err, &unsupported) || unsupported.Language != want {
 			t.Errorf("error = %v, want one for %s", err, want)
 		}
 	}
@@ -113,7 +113,7 @@ func TestOtherLanguagesNeedADockerfile(t *testing.T) {
 
 func TestDraftNotesNestedDockerfiles(t *testing.T) {
 	t.Parallel()
-	draft, err := localproject.Draft(writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
+	draft, err := localproject.Draft(t.Context(), writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
 		"packaging/alpine/Dockerfile": "", ".devcontainer/Dockerfile": ""}), "shop")
 	if err != nil {
 		t.Fatal(err)
@@ -125,7 +125,7 @@ func TestDraftNotesNestedDockerfiles(t *testing.T) {
 
 func TestDraftSuggestsTheDockerfileThatExposesAPort(t *testing.T) {
 	t.Parallel()
-	draft, err := localproject.Draft(writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
+	draft, err := localproject.Draft(t.Context(), writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
 		"packaging/debian/Dockerfile": "FROM a\n", "packaging/server/Dockerfile": "FROM a\nEXPOSE 8080\n"}), "shop")
 	if err != nil {
 		t.Fatal(err)
@@ -137,7 +137,7 @@ func TestDraftSuggestsTheDockerfileThatExposesAPort(t *testing.T) {
 
 func TestDraftNotesIndirectSQLite(t *testing.T) {
 	t.Parallel()
-	draft, err := localproject.Draft(writeProject(t, files{"go.mod": "module a\nrequire github.com/mattn/go-sqlite3 v1.14.15 // indirect\n",
+	draft, err := localproject.Draft(t.Context(), writeProject(t, files{"go.mod": "module a\nrequire github.com/mattn/go-sqlite3 v1.14.15 // indirect\n",
 		"a.go": "package main\n"}), "shop")
 	if err != nil {
 		t.Fatal(err)
