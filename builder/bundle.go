@@ -181,8 +181,15 @@ func (r *buildRun) moduleWithClonedFiles() plan.Module {
 	return plan.Module{Module: r.module, Files: r.clone, Path: r.path}
 }
 
-// planArtifacts determines and logs the inputs of each artifact.
+// planArtifacts determines and logs the inputs of each artifact. Mistakes in module.json are reported only now, so
+// that a module that is already built stays unchanged.
 func (r *buildRun) planArtifacts(context.Context) (err error) {
+	for _, warning := range r.mistakes.Warnings {
+		r.logf("", "warning: %s", warning)
+	}
+	if len(r.mistakes.Errors) > 0 {
+		return fault.Failed(ReasonInvalidModule, remedyCheck, "%w", r.mistakes.Errors)
+	}
 	r.plan, err = r.moduleWithClonedFiles().Steps()
 	for _, s := range r.plan {
 		r.logf(s.Name, "%s: %s", s.Artifact.Kind, s)

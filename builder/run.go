@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/git"
+	"github.com/mesh-control/mesh/internal/modulecheck"
 	"github.com/mesh-control/mesh/internal/recipe"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
@@ -24,6 +25,8 @@ import (
 
 // moduleFile is the file that defines a module.
 const moduleFile = "module.json"
+
+const remedyCheck = "run mesh module check to find such errors before committing"
 
 // buildRun holds the state of one build.
 type buildRun struct {
@@ -37,6 +40,7 @@ type buildRun struct {
 	clone     *clone.Clone
 	path      string // module directory in the repository; "" is the root
 	module    *schema.Module
+	mistakes  modulecheck.Findings
 	versions  map[string]string // versions of the toolchains in use, by language
 	recipe    string
 	engine    string // BuildKit's name and version; empty until the build uses it
@@ -192,8 +196,9 @@ func (r *buildRun) readModule(ctx context.Context) error {
 		return err
 	}
 	if r.module, err = schema.ParseModule(file, data); err != nil {
-		return fault.Failed(ReasonInvalidModule, "run mesh module check to find such errors before committing", "%w", err)
+		return fault.Failed(ReasonInvalidModule, remedyCheck, "%w", err)
 	}
+	r.mistakes = modulecheck.Check(file, data, r.module)
 	if err := r.nameModule(); err != nil {
 		return err
 	}

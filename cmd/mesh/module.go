@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/input"
+	"github.com/mesh-control/mesh/internal/modulecheck"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -154,12 +156,19 @@ func checkModule(ctx context.Context, path string) moduleCheckResult {
 		return checked
 	}
 	checked.Module = module.Name
+	found := modulecheck.Check(path, text, module)
+	for _, mistake := range found.Errors {
+		problem(plan.ReasonInvalidModule, mistake.Error(), "")
+	}
+	for _, w := range found.Warnings {
+		checked.Warnings = append(checked.Warnings, fmt.Sprintf("line %d, column %d: %s: %s", w.Line, w.Column, w.Path, w.Message))
+	}
 	planned, err := plan.LocalContext(ctx, filepath.Dir(path), module)
 	if err != nil {
 		problem(plan.ReasonInvalidModule, err.Error(), "")
 		return checked
 	}
-	checked.Warnings = append(planned.Warnings(), healthPortWarnings(module.Resources)...)
+	checked.Warnings = slices.Concat(checked.Warnings, planned.Warnings(), healthPortWarnings(module.Resources))
 	for _, fault := range planned.Check() {
 		problem(fault.Reason, path+": "+fault.Error(), fault.Remedy)
 	}
