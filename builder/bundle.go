@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
@@ -184,7 +185,7 @@ func (r *buildRun) moduleWithClonedFiles() plan.Module {
 // planArtifacts determines and logs the inputs of each artifact. Mistakes in module.json are reported only now, so
 // that a module that is already built stays unchanged.
 func (r *buildRun) planArtifacts(context.Context) (err error) {
-	for _, warning := range r.mistakes.Warnings {
+	for _, warning := range slices.Concat(r.mistakes.Warnings, r.mistakes.UnknownArgs) {
 		r.logf("", "warning: %s", warning)
 	}
 	if len(r.mistakes.Errors) > 0 {

@@ -7,6 +7,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/builder/archive"
@@ -74,6 +75,11 @@ func (r *buildRun) imageChangedAt(s plan.Step, source *plan.Image, patterns []st
 	paths := slices.Clone(source.SharedInputs)
 	if len(s.Artifact.Args) > 0 || s.Artifact.Target != "" {
 		paths = append(paths, path.Join(r.path, moduleFile))
+	}
+	for _, value := range s.Artifact.Args {
+		if strings.Contains(value, r.clone.Commit) { // from ${module.commit}
+			paths = append(paths, ".")
+		}
 	}
 	for _, pattern := range patterns {
 		paths = append(paths, path.Join(s.Context, path.Join("/", pattern)))

@@ -23,3 +23,14 @@ func TestBuildFailsOnlyForMistakesThatCannotWork(t *testing.T) {
 	assertContains(t, "message", failed.Error.Message, "module.json:3:16: resources[0].stop-signal: ")
 	assertContains(t, "log", r.mustBuild(commit(`"shm-size": 256`)).Log, "warning: module.json:3:13: resources[0].shm-size: ")
 }
+
+func TestBuildArgsGetTheCommit(t *testing.T) {
+	t.Parallel()
+	r := newImageRig(t)
+	result := r.mustBuild(newImageBuildJob(t, `"args": {"COMMIT": "${module.commit}", "NODE": "${node.name}"}`,
+		"FROM scratch\nARG COMMIT NODE\nLABEL version=$COMMIT/$NODE\n"))
+	if got, want := r.pullImage(result).config.Config.Labels["version"], result.Commit+"/${node.name}"; got != want {
+		t.Errorf("label = %q, want %q", got, want)
+	}
+	assertContains(t, "log", result.Log, "artifacts.i.args.NODE: ${node.name} is not available during a build")
+}

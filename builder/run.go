@@ -199,6 +199,7 @@ func (r *buildRun) readModule(ctx context.Context) error {
 		return fault.Failed(ReasonInvalidModule, remedyCheck, "%w", err)
 	}
 	r.mistakes = modulecheck.Check(file, data, r.module)
+	modulecheck.ExpandBuildArgs(r.module, r.clone.Commit)
 	if err := r.nameModule(); err != nil {
 		return err
 	}

@@ -157,12 +157,13 @@ func checkModule(ctx context.Context, path string) moduleCheckResult {
 	}
 	checked.Module = module.Name
 	found := modulecheck.Check(path, text, module)
-	for _, mistake := range found.Errors {
+	for _, mistake := range slices.Concat(found.Errors, found.UnknownArgs) {
 		problem(plan.ReasonInvalidModule, mistake.Error(), "")
 	}
 	for _, w := range found.Warnings {
 		checked.Warnings = append(checked.Warnings, fmt.Sprintf("line %d, column %d: %s: %s", w.Line, w.Column, w.Path, w.Message))
 	}
+	modulecheck.ExpandBuildArgs(module, strings.Repeat("0", 40)) // the commit does not exist yet
 	planned, err := plan.LocalContext(ctx, filepath.Dir(path), module)
 	if err != nil {
 		problem(plan.ReasonInvalidModule, err.Error(), "")

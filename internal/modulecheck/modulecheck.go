@@ -23,6 +23,9 @@ import (
 type Findings struct {
 	Errors   schema.Errors
 	Warnings schema.Errors
+	// UnknownArgs lists the references in build arguments that a build cannot replace. They fail `mesh module check`.
+	// A build only warns and passes them as text, because a module that does not depend on them works.
+	UnknownArgs schema.Errors
 }
 
 // Check returns the mistakes in module, which was parsed from text. file is used only in messages.
@@ -32,7 +35,8 @@ func Check(file string, text []byte, module *schema.Module) Findings {
 		c.checkResource(location{}.child("resources", i), r)
 	}
 	c.checkRedirects(module.Resources)
-	for _, list := range []schema.Errors{c.Errors, c.Warnings} {
+	c.checkBuildArgs(module)
+	for _, list := range []schema.Errors{c.Errors, c.Warnings, c.UnknownArgs} {
 		slices.SortStableFunc(list, func(a, b *schema.Error) int { return cmp.Or(a.Line-b.Line, a.Column-b.Column) })
 	}
 	return c.Findings
