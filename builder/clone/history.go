@@ -131,10 +131,13 @@ func (m treeMatcher) hashMatches(at treeMatch) (string, error) {
 			continue
 		}
 		content := entry.Hash.String()
-		if entry.Mode == filemode.Dir {
+		switch {
+		case entry.Mode == filemode.Dir:
 			if content, err = m.hashMatches(treeMatch{entry.Hash, at.depth + 1}); err != nil {
 				return "", err
 			}
+		case at.depth+1 < len(m.segments) && entry.Mode != filemode.Symlink && entry.Mode != filemode.Submodule:
+			continue // no path leads through a file
 		}
 		if content != "" {
 			listing = fmt.Appendf(listing, "%s %s %s\x00", entry.Mode, content, entry.Name)
