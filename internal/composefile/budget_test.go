@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/types"
 )
 
 // numbered joins n copies of a format, in which %[1]d counts from 1 and %[2]d is the number before.
@@ -48,6 +51,21 @@ func TestImportOfLayeredProjects(t *testing.T) {
 	}
 }
 
+func TestHooksDoNotCopyTheirService(t *testing.T) {
+	t.Parallel()
+	file := composeFileWithService("environment: {A: b}, pre_start: [{command: a}]")
+	model, err := loader.LoadModelWithContext(t.Context(), types.ConfigDetails{ConfigFiles: []types.ConfigFile{{Content: []byte(file)}}}, func(o *loader.Options) {
+		o.SetProjectName("shop", true)
+		o.SkipNormalization = true
+	})
+	must(t, err)
+	model, err = normalise(model, "shop", nil)
+	must(t, err)
+	if text := string(mustMarshalJSON(t, model)); strings.Count(text, `"environment"`) != 1 {
+		t.Errorf("want the environment once in %s", text)
+	}
+}
+
 func TestImportChecksDependencies(t *testing.T) {
 	t.Parallel()
 	for services, want := range map[string]string{
@@ -89,7 +107,7 @@ func TestImportLimitsExpansion(t *testing.T) {
 		"env_file":   {composeFileWithService("env_file: e"), tree{"e": doubling}, "/e" + tooLarge},
 		"label_file": {composeFileWithService("label_file: e"), tree{"e": doubling}, "/e" + tooLarge},
 
-		"repeated variable":       {"x-a: " + strings.Repeat("$LARGE", 10_000) + "\n" + app, tree{".env": large}, "${LARGE} expands the project"},
+		"repeated variable":       {composeFileWithService("user: " + strings.Repeat("$LARGE", 10_000)), tree{".env": large}, "${LARGE} expands the project"},
 		"variable passed through": {"services:\n" + numbered(100, "  s%[1]d: {image: a:1, environment: [LARGE]}\n"), tree{".env": large}, "LARGE expands the project"},
 		"aliases":                 {"x-0: &a0 [x]\n" + numbered(60, "x-%[1]d: &a%[1]d [*a%[2]d, *a%[2]d]\n") + app, nil, "an alias or port range in "},
 		"merges":                  {"x-0: &a0 {a: b}\n" + numbered(60, "x-%[1]d: &a%[1]d {a: {<<: *a%[2]d}, b: {<<: *a%[2]d}}\n") + app, nil, "an alias or port range in "},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -63,7 +64,7 @@ func convertProject(ctx context.Context, options Options, placeholders *secretPl
 	if err != nil {
 		return nil, err
 	}
-	c := &converter{project: p, generated: map[string]string{}, mounts: map[[2]string][]mount{}, module: &schema.Module{
+	c := &converter{project: p, generated: map[string]string{}, mounts: map[[2]string][]mount{}, usedPorts: map[int]bool{}, module: &schema.Module{
 		Name: options.Name, Description: "From " + filepath.Base(options.Files[0]),
 		Artifacts: map[string]schema.Artifact{}, OwnSecrets: map[string]schema.OwnSecret{},
 	}}
@@ -92,6 +93,7 @@ type converter struct {
 	generated  map[string]string     // content of the inline Dockerfiles, by file name
 	persistent []string              // mounted project directories that become persistent directories on the node
 	mounts     map[[2]string][]mount // results of serviceMounts, by service name and container ID
+	usedPorts  map[int]bool          // ports of the node that the project publishes, or that the import chose
 	size       int                   // of the resources, as JSON
 
 	ids, secretNames, volumeNames, networkNames nameAllocator
@@ -123,6 +125,11 @@ func (c *converter) collectEnabledServices() {
 			continue
 		}
 		c.services = append(c.services, s)
+		for _, port := range s.Ports {
+			if published, err := strconv.Atoi(port.Published); err == nil && published != 0 {
+				c.usedPorts[published] = true
+			}
+		}
 		if slugify(name) == name { // already a valid resource ID; claim it before another service can, to preserve the DNS name
 			c.serviceResourceID(name)
 		}

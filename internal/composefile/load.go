@@ -122,7 +122,7 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 	}()
 	configure := func(o *loader.Options) {
 		o.SetProjectName(options.Name, true)
-		o.SkipResolveEnvironment, o.SkipResolveLabels = true, true
+		o.SkipResolveEnvironment, o.SkipResolveLabels, o.SkipNormalization = true, true, true
 		o.Interpolate.Substitute = p.interpolateVariables
 		if o.Profiles = options.Profiles; len(o.Profiles) == 0 {
 			o.Profiles = mapStrings(strings.Split(p.variables.values["COMPOSE_PROFILES"], ","), strings.TrimSpace)
@@ -131,6 +131,9 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 	model, err := loader.LoadModelWithContext(ctx, details, configure)
 	if err != nil {
 		return cmp.Or(p.budget.err, err) // compose-go repeats the budget's error for every later value
+	}
+	if model, err = normalise(model, options.Name, details.Environment); err != nil {
+		return err
 	}
 	// Sort the warnings about variables, because compose-go interpolates in random map order.
 	slices.SortFunc(p.notes, func(a, b Note) int { return strings.Compare(a.Where+a.Message, b.Where+b.Message) })
@@ -152,4 +155,19 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 		}
 	}
 	return nil
+}
+
+// normalise adds a model's implicit values, as loading normally does. It first empties the pre_start hooks, which are not
+// imported, because compose-go would copy the whole service into each.
+func normalise(model map[string]any, name string, variables types.Mapping) (map[string]any, error) {
+	for _, section := range []string{"services", "jobs"} {
+		services, _ := model[section].(map[string]any)
+		for _, value := range services {
+			if service, _ := value.(map[string]any); service["pre_start"] != nil {
+				service["pre_start"] = []any{}
+			}
+		}
+	}
+	model["name"] = name
+	return loader.Normalize(model, variables)
 }

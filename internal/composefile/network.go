@@ -100,22 +100,17 @@ func (c *containerConverter) importPorts() {
 		}
 		c.resource.Ports = append(c.resource.Ports, port)
 		c.module.Claims = appendUnique(c.module.Claims, schema.Claim{Port: host})
+		c.usedPorts[host] = true
 	}
 }
 
 // chooseHostPort picks a port on the node that the Compose project does not already use. It searches upwards
 // from the start of p's published port range, or from the container port if p has no range.
 func (c *converter) chooseHostPort(p types.ServicePortConfig) int {
-	used := map[string]bool{}
-	for _, s := range c.services {
-		for _, other := range s.Ports {
-			used[other.Published] = true
-		}
-	}
 	first, _, _ := strings.Cut(p.Published, "-")
 	port, _ := strconv.Atoi(first)
 	port = cmp.Or(port, int(p.Target))
-	for used[strconv.Itoa(port)] || slices.Contains(c.module.Claims, schema.Claim{Port: port}) {
+	for c.usedPorts[port] {
 		port++
 	}
 	return port
