@@ -32,7 +32,8 @@ func (a *app) moduleCommand() *cobra.Command {
 			"registry can detect are not reported until the module is built.\n\n" +
 			"In a Dockerfile, it finds syntax errors, refused flags, an unknown target, missing COPY sources and\n" +
 			"links that leave the module. It warns about steps that probably need a network, and does not read\n" +
-			"base images.",
+			"base images.\n\n" +
+			"Container options that cannot work, such as an unknown signal or a redirect loop, also fail a build.",
 		Example: "  mesh module check apps/shop",
 		RunE: func(command *cobra.Command, args []string) error {
 			return a.withLocalTimeout(command.Context(), func(ctx context.Context) error { return a.checkModules(ctx, args) })
