@@ -3,6 +3,7 @@ package plan
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"path"
 	"runtime"
@@ -22,6 +23,9 @@ import (
 type Image struct {
 	Dockerfile []byte
 	Context    []archive.Entry // the build context, without the files that .dockerignore excludes
+	// SharedInputs lists the repository paths whose change can affect any step: the Dockerfile, its ignore files, and
+	// the targets of symbolic links.
+	SharedInputs []string
 
 	parsed []*Dockerfile // the Dockerfile as evaluated for each target platform
 }
@@ -37,6 +41,9 @@ func (m Module) planImage(s *Step) (err error) {
 // Image reads and validates an image step's Dockerfile and build context.
 func (m Module) Image(s Step) (*Image, error) {
 	text, err := m.readFileFollowingSymlinks(s.Dockerfile)
+	if errors.Is(err, errAbsentSubmodule) {
+		return nil, err
+	}
 	if err != nil {
 		return nil, fault.Failed(ReasonDockerfile, `set "dockerfile" to a committed file`, "%w", err)
 	}
@@ -62,8 +69,14 @@ func (m Module) Image(s Step) (*Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	if image.Context, err = m.listUnignoredEntries(s.Context, ignore); err != nil {
+	if image.Context, image.SharedInputs, err = m.listUnignoredEntries(s.Context, ignore); err != nil {
 		return nil, err
+	}
+	for _, name := range append(dockerignorePaths(s), s.Dockerfile) {
+		if m.isVisibleToBuild(name) && m.Files.Exists(name) {
+			target, _ := m.followLink(name) // an ignore file that is not used may be a broken link
+			image.SharedInputs = append(image.SharedInputs, name, cmp.Or(target, name))
+		}
 	}
 	return image, archive.CheckContext(image.Context)
 }
@@ -82,10 +95,14 @@ func (d *Dockerfile) checkNetworkAndSecretsAllowed(a schema.Artifact) error {
 	return nil
 }
 
+func dockerignorePaths(s Step) []string {
+	return []string{s.Dockerfile + ".dockerignore", path.Join(s.Context, ".dockerignore")}
+}
+
 // readDockerignore reads <Dockerfile>.dockerignore, or else the build context's .dockerignore. It returns nil
 // if neither exists.
 func (m Module) readDockerignore(s Step) (*patternmatcher.PatternMatcher, error) {
-	names := []string{s.Dockerfile + ".dockerignore", path.Join(s.Context, ".dockerignore")}
+	names := dockerignorePaths(s)
 	found := slices.IndexFunc(names, func(name string) bool { return m.isVisibleToBuild(name) && m.Files.Exists(name) })
 	if found < 0 {
 		return nil, nil
@@ -112,9 +129,14 @@ func (m Module) checkImage(s Step) error {
 	var missing []string
 	for _, parsed := range image.parsed {
 		for _, source := range parsed.sources {
-			if problem := fmt.Sprintf("Dockerfile line %d: %s", source.line, source.name); !image.copySourceMayExist(source.name) && !slices.Contains(missing, problem) {
-				missing = append(missing, problem)
+			problem := fmt.Sprintf("Dockerfile line %d: %s", source.line, source.name)
+			if image.copySourceMayExist(source.name) || slices.Contains(missing, problem) {
+				continue
 			}
+			if err := m.absentSubmoduleError(joinRepoPath(s.Context, path.Join("/", source.name)[1:])); err != nil {
+				return fmt.Errorf("%s: %w", problem, err)
+			}
+			missing = append(missing, problem)
 		}
 	}
 	if len(missing) == 0 {

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -67,6 +68,9 @@ func (m Module) resolveToRepoPath(errorPrefix, field, name string) (string, erro
 		return "", fault.Failed(ReasonPathOutside, remedyInputs, "%s: %s %q leads out of the module's path", errorPrefix, field, name)
 	}
 	if full != "" && !m.Files.Exists(full) {
+		if err := m.absentSubmoduleError(full); err != nil {
+			return "", fmt.Errorf("%s: %s %q: %w", errorPrefix, field, name, err)
+		}
 		return "", fault.Failed(ReasonInvalidModule, "commit it, or correct the "+field, "%s: %s %q does not exist", errorPrefix, field, name)
 	}
 	return full, nil
@@ -76,6 +80,9 @@ func (m Module) resolveToRepoPath(errorPrefix, field, name string) (string, erro
 func (m Module) CheckInputs() error {
 	for _, name := range m.Inputs {
 		if joinRepoPath(name) != "" && !m.Files.Exists(joinRepoPath(name)) {
+			if err := m.absentSubmoduleError(joinRepoPath(name)); err != nil {
+				return fmt.Errorf("input %q: %w", name, err)
+			}
 			return fault.Failed(ReasonInvalidModule, "commit it, or correct the path: inputs are relative to the repository's root",
 				"input %q does not exist", name)
 		}
@@ -91,15 +98,20 @@ func (m Module) Checkout() ([]archive.Entry, error) { return m.Entries("") }
 // module's directory and the paths in the module's "inputs".
 //
 // A symbolic link to a readable path outside dir is replaced by its target.
-func (m Module) Entries(dir string) ([]archive.Entry, error) { return m.listUnignoredEntries(dir, nil) }
+func (m Module) Entries(dir string) ([]archive.Entry, error) {
+	entries, _, err := m.listUnignoredEntries(dir, nil)
+	return entries, err
+}
 
-func (m Module) listUnignoredEntries(dir string, ignore *patternmatcher.PatternMatcher) ([]archive.Entry, error) {
+// listUnignoredEntries also returns the repository paths that the symbolic links among the files point to.
+func (m Module) listUnignoredEntries(dir string, ignore *patternmatcher.PatternMatcher) (entries []archive.Entry, linked []string, err error) {
 	if _, isFile, _ := m.lookUpFile(dir); isFile {
-		return m.Files.Entries(dir) // dir is a file, so this call returns the appropriate error
+		entries, err = m.Files.Entries(dir) // dir is a file, so this call returns the appropriate error
+		return entries, nil, err
 	}
 	l := &fileLister{Module: m, ignore: ignore}
-	err := l.addPathAs(dir, "", 0)
-	return l.found, err
+	err = l.addPathAs(dir, "", 0)
+	return l.found, l.linked, err
 }
 
 // lookUpFile returns the file or link at a path; isFile is false for a directory.
@@ -126,6 +138,9 @@ func (m Module) followLink(name string) (string, error) {
 			return "", fault.Failed(ReasonArchive, remedyInputs, "%q: is a link to %q, which leads outside the module", name, entry.Target)
 		}
 		if target != "" && !m.Files.Exists(target) {
+			if err := m.absentSubmoduleError(target); err != nil {
+				return "", fmt.Errorf("%q: is a link to %q: %w", name, entry.Target, err)
+			}
 			return "", fault.Failed(ReasonArchive, "commit its target, or remove the link", "%q: is a link to %q, which does not exist", name, entry.Target)
 		}
 		name = target
@@ -187,6 +202,7 @@ type fileLister struct {
 	ignore *patternmatcher.PatternMatcher
 	budget archive.Budget
 	found  []archive.Entry
+	linked []string
 }
 
 // addPathAs adds the file or directory at repoPath to the listing, as entryName.
@@ -216,6 +232,8 @@ func (l *fileLister) addPathAs(repoPath, entryName string, depth int) error {
 			if err := l.addSymlinkTargetToList(full, entry.Name, depth); err != nil {
 				return err
 			}
+		case entry.Kind == archive.Link && !path.IsAbs(entry.Target):
+			l.found, l.linked = append(l.found, entry), append(l.linked, joinRepoPath(path.Dir(full), entry.Target))
 		default:
 			l.found = append(l.found, entry)
 		}
@@ -235,6 +253,7 @@ func (l *fileLister) addSymlinkTargetToList(link, name string, depth int) error 
 	if err != nil {
 		return err
 	}
+	l.linked = append(l.linked, target)
 	return l.addPathAs(target, name, depth+1)
 }
 

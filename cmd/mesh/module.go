@@ -1,11 +1,13 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/input"
+	"github.com/mesh-control/mesh/internal/modulecheck"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -29,9 +32,12 @@ func (a *app) moduleCommand() *cobra.Command {
 			"registry can detect are not reported until the module is built.\n\n" +
 			"In a Dockerfile, it finds syntax errors, refused flags, an unknown target, missing COPY sources and\n" +
 			"links that leave the module. It warns about steps that probably need a network, and does not read\n" +
-			"base images.",
+			"base images.\n\n" +
+			"Container options that cannot work, such as an unknown signal or a redirect loop, also fail a build.",
 		Example: "  mesh module check apps/shop",
-		RunE:    func(_ *cobra.Command, args []string) error { return a.checkModules(args) },
+		RunE: func(command *cobra.Command, args []string) error {
+			return a.withLocalTimeout(command.Context(), func(ctx context.Context) error { return a.checkModules(ctx, args) })
+		},
 	}
 	command.AddCommand(a.moduleListCommand(), a.moduleShowCommand(),
 		check, a.moduleInitCommand(), a.moduleImportCommand(), a.moduleSuspendCommand(true), a.moduleSuspendCommand(false), a.moduleAcceptCommand())
@@ -48,14 +54,28 @@ type moduleCheckResult struct {
 	hints    []string
 }
 
-func (a *app) checkModules(args []string) error {
+// withLocalTimeout limits a command that only reads a project on this machine to --timeout.
+func (a *app) withLocalTimeout(ctx context.Context, run func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	err := run(ctx)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return &exitError{code: exitTimeout, message: "timed out reading the project's files", hints: []string{"check that git status works there, or raise --timeout"}}
+	}
+	return err
+}
+
+func (a *app) checkModules(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		args = []string{defaultModuleDir()}
 	}
 	bad := 0
 	checked := make([]moduleCheckResult, 0, len(args))
 	for _, path := range args {
-		result := checkModule(path)
+		result := checkModule(ctx, path)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		checked = append(checked, result)
 		if result.Error != "" {
 			bad++
@@ -108,7 +128,7 @@ func defaultModuleDir() string {
 
 // checkModule validates a module.json and the files that it references, using the same checks as the
 // catalogue and the builder. path is the module.json file or its directory.
-func checkModule(path string) moduleCheckResult {
+func checkModule(ctx context.Context, path string) moduleCheckResult {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		path = filepath.Join(path, moduleFile)
 	}
@@ -137,12 +157,20 @@ func checkModule(path string) moduleCheckResult {
 		return checked
 	}
 	checked.Module = module.Name
-	planned, err := plan.Local(filepath.Dir(path), module)
+	found := modulecheck.Check(path, text, module)
+	for _, mistake := range slices.Concat(found.Errors, found.UnknownArgs) {
+		problem(plan.ReasonInvalidModule, mistake.Error(), "")
+	}
+	for _, w := range found.Warnings {
+		checked.Warnings = append(checked.Warnings, fmt.Sprintf("line %d, column %d: %s: %s", w.Line, w.Column, w.Path, w.Message))
+	}
+	modulecheck.ExpandBuildArgs(module, strings.Repeat("0", 40)) // the commit does not exist yet
+	planned, err := plan.LocalContext(ctx, filepath.Dir(path), module)
 	if err != nil {
 		problem(plan.ReasonInvalidModule, err.Error(), "")
 		return checked
 	}
-	checked.Warnings = append(planned.Warnings(), healthPortWarnings(module.Resources)...)
+	checked.Warnings = slices.Concat(checked.Warnings, planned.Warnings(), healthPortWarnings(module.Resources))
 	for _, fault := range planned.Check() {
 		problem(fault.Reason, path+": "+fault.Error(), fault.Remedy)
 	}

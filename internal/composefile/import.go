@@ -2,9 +2,11 @@ package composefile
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -18,6 +20,7 @@ type Options struct {
 	Files      []string // Compose files, merged in order; their relative paths resolve against the first file's directory
 	Profiles   []string // Compose profiles to enable; the default is COMPOSE_PROFILES in .env
 	NoOverride bool     // ignore compose.override.yaml and COMPOSE_FILE, which otherwise add files if Files has one entry
+	Plain      []string // variables whose values are not secret, and so are written to the module
 }
 
 // Result is a Compose project converted to a module. The caller writes it to disk.
@@ -42,11 +45,26 @@ type Note struct {
 
 // Import converts a Compose project into a module.
 func Import(ctx context.Context, options Options) (*Result, error) {
-	p, err := loadProject(ctx, options)
+	placeholders := newSecretPlaceholders()
+	result, err := convertProject(ctx, options, placeholders)
+	if ctx.Err() != nil { // an interrupted git command looks like a file that git does not know
+		return nil, ctx.Err()
+	}
+	if err != nil {
+		return nil, placeholders.explain(err, options)
+	}
+	for i, note := range result.Notes {
+		result.Notes[i] = Note{placeholders.showNames(note.Where), placeholders.showNames(note.Message)}
+	}
+	return result, nil
+}
+
+func convertProject(ctx context.Context, options Options, placeholders *secretPlaceholders) (*Result, error) {
+	p, err := loadProject(ctx, options, placeholders)
 	if err != nil {
 		return nil, err
 	}
-	c := &converter{project: p, generated: map[string]string{}, module: &schema.Module{
+	c := &converter{project: p, generated: map[string]string{}, mounts: map[[2]string][]mount{}, usedPorts: map[int]bool{}, module: &schema.Module{
 		Name: options.Name, Description: "From " + filepath.Base(options.Files[0]),
 		Artifacts: map[string]schema.Artifact{}, OwnSecrets: map[string]schema.OwnSecret{},
 	}}
@@ -58,7 +76,7 @@ func Import(ctx context.Context, options Options) (*Result, error) {
 	}
 	c.warnOfMissingRestartPolicies()
 	c.warnOfMissingHealthChecks()
-	c.warnOfExposedSecrets()
+	c.refuseRemainingPlaceholders()
 	if len(c.failures) > 0 {
 		return nil, fmt.Errorf("cannot import Compose file %s:\n%s", options.Files[0], strings.Join(c.failures, "\n"))
 	}
@@ -72,8 +90,11 @@ type converter struct {
 	services   []types.ServiceConfig // the services that `docker compose up` starts, sorted by name
 	root       string                // the module's directory
 	module     *schema.Module
-	generated  map[string]string // content of the inline Dockerfiles, by file name
-	persistent []string          // mounted project directories that become persistent directories on the node
+	generated  map[string]string     // content of the inline Dockerfiles, by file name
+	persistent []string              // mounted project directories that become persistent directories on the node
+	mounts     map[[2]string][]mount // results of serviceMounts, by service name and container ID
+	usedPorts  map[int]bool          // ports of the node that the project publishes, or that the import chose
+	size       int                   // of the resources, as JSON
 
 	ids, secretNames, volumeNames, networkNames nameAllocator
 }
@@ -104,6 +125,11 @@ func (c *converter) collectEnabledServices() {
 			continue
 		}
 		c.services = append(c.services, s)
+		for _, port := range s.Ports {
+			if published, err := strconv.Atoi(port.Published); err == nil && published != 0 {
+				c.usedPorts[published] = true
+			}
+		}
 		if slugify(name) == name { // already a valid resource ID; claim it before another service can, to preserve the DNS name
 			c.serviceResourceID(name)
 		}
@@ -119,6 +145,7 @@ func (c *converter) collectEnabledServices() {
 // addResource adds a resource unless the module already has its id.
 func (c *converter) addResource(r schema.Resource) {
 	if !slices.ContainsFunc(c.module.Resources, func(other schema.Resource) bool { return other.ID == r.ID }) {
-		c.module.Resources = append(c.module.Resources, r)
+		text, _ := json.Marshal(r)
+		c.module.Resources, c.size = append(c.module.Resources, r), c.size+len(text)
 	}
 }

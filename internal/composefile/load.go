@@ -13,23 +13,28 @@ import (
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
+	"go.yaml.in/yaml/v4"
 )
 
 // project is a loaded Compose project. Its paths are absolute.
 type project struct {
 	*types.Project
 	diagnostics
-	dir        string // directory of the first Compose file, with symbolic links resolved
-	repository repository
-	variables  variables
-	scanned    map[string]bool
+	dir          string // directory of the first Compose file, with symbolic links resolved
+	repository   repository
+	variables    variables
+	placeholders *secretPlaceholders
+	budget       sizeBudget
+	documents    map[string][]*yaml.Node // the Compose files that were read, by real path
+	sizes        map[*yaml.Node]int      // results of expandedSize
+	included     map[string]bool         // the included projects that were checked
 	// parentPaths lists the paths that were written as "../x" in the Compose files. The import must tell them
 	// apart from absolute paths, which refer to files on the node. The loaded project no longer shows the
 	// difference, because the loader makes every path absolute.
 	parentPaths []string
 }
 
-func loadProject(ctx context.Context, options Options) (*project, error) {
+func loadProject(ctx context.Context, options Options, placeholders *secretPlaceholders) (*project, error) {
 	logrus.SetOutput(io.Discard) // silence compose-go's log of unset variables; the import returns its own warnings for them
 	if err := checkFileTypeAndSize(options.Files[0]); err != nil {
 		return nil, err
@@ -38,9 +43,12 @@ func loadProject(ctx context.Context, options Options) (*project, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &project{dir: realPath(dir), scanned: map[string]bool{}}
+	p := &project{
+		dir: realPath(dir), placeholders: placeholders,
+		documents: map[string][]*yaml.Node{}, sizes: map[*yaml.Node]int{}, included: map[string]bool{},
+	}
 	p.repository = findGitWorkTreeRoot(ctx, p.dir)
-	if err := p.loadInterpolationVariables(ctx, options.Name); err != nil {
+	if err := p.loadInterpolationVariables(options.Name); err != nil {
 		return nil, err
 	}
 	details := types.ConfigDetails{WorkingDir: p.dir, Environment: p.variables.values}
@@ -54,6 +62,9 @@ func loadProject(ctx context.Context, options Options) (*project, error) {
 			return nil, err
 		}
 		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: file, Content: content})
+	}
+	if err := p.assignPlaceholders(ctx, options.Plain); err != nil {
+		return nil, err
 	}
 	if err := p.parseComposeFiles(ctx, details, options); err != nil {
 		message := strings.Replace(err.Error(), " false schema", " is not a Compose key", 1)
@@ -111,7 +122,7 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 	}()
 	configure := func(o *loader.Options) {
 		o.SetProjectName(options.Name, true)
-		o.SkipResolveEnvironment, o.SkipResolveLabels = true, true
+		o.SkipResolveEnvironment, o.SkipResolveLabels, o.SkipNormalization = true, true, true
 		o.Interpolate.Substitute = p.interpolateVariables
 		if o.Profiles = options.Profiles; len(o.Profiles) == 0 {
 			o.Profiles = mapStrings(strings.Split(p.variables.values["COMPOSE_PROFILES"], ","), strings.TrimSpace)
@@ -119,13 +130,16 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 	}
 	model, err := loader.LoadModelWithContext(ctx, details, configure)
 	if err != nil {
+		return cmp.Or(p.budget.err, err) // compose-go repeats the budget's error for every later value
+	}
+	if model, err = normalise(model, options.Name, details.Environment); err != nil {
 		return err
 	}
 	// Sort the warnings about variables, because compose-go interpolates in random map order.
 	slices.SortFunc(p.notes, func(a, b Note) int { return strings.Compare(a.Where+a.Message, b.Where+b.Message) })
 	p.warnOfUnsupportedKeys(model, "", "")
 	p.warnOfTruncatedCommands(model)
-	p.Project, err = loader.ModelToProject(model, loader.ToOptions(&details, []func(*loader.Options){configure}), details)
+	p.Project, err = modelToProject(model, loader.ToOptions(&details, []func(*loader.Options){configure}), details)
 	if err != nil {
 		return err
 	}
@@ -134,5 +148,26 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 			return fmt.Errorf("no service has the profile %q", profile)
 		}
 	}
-	return p.reloadWithTaggedSecrets(ctx, details, configure)
+	for _, s := range p.AllServices() {
+		p.placeholders.maskAll(s.Environment)
+		if s.Build != nil {
+			p.placeholders.maskAll(s.Build.Args)
+		}
+	}
+	return nil
+}
+
+// normalise adds a model's implicit values, as loading normally does. It first empties the pre_start hooks, which are not
+// imported, because compose-go would copy the whole service into each.
+func normalise(model map[string]any, name string, variables types.Mapping) (map[string]any, error) {
+	for _, section := range []string{"services", "jobs"} {
+		services, _ := model[section].(map[string]any)
+		for _, value := range services {
+			if service, _ := value.(map[string]any); service["pre_start"] != nil {
+				service["pre_start"] = []any{}
+			}
+		}
+	}
+	model["name"] = name
+	return loader.Normalize(model, variables)
 }
