@@ -38,7 +38,7 @@ func startHangingGitServer(t *testing.T) (url string, requested chan struct{}) {
 	return server.URL + "/x.git", requested
 }
 
-func TestWorkerCancelsRunningBuildAndContinues(t *testing.T) {
+func TestLongWorkerCancelsRunningBuildAndContinues(t *testing.T) {
 	mesh := buildertest.New(t)
 	r := newTestRig(t, "one", registrytest.Start(t))
 	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))

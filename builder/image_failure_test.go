@@ -58,7 +58,7 @@ func TestLongKilledDaemonFailsOneBuild(t *testing.T) {
 	assertNextBuildWorks(t, r)
 }
 
-func TestDeadlineEndsANoisyStep(t *testing.T) {
+func TestLongDeadlineEndsANoisyStep(t *testing.T) {
 	t.Parallel()
 	r, marker := newImageRig(t), rand.Text()
 	job := newImageBuildJob(t, "", fromBusybox+"RUN seq 1000000; sleep 600; echo "+marker)

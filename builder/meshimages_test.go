@@ -81,7 +81,7 @@ func TestImageFollowsMeshBuiltBase(t *testing.T) {
 	}
 }
 
-func TestBuildRefusesImageCycles(t *testing.T) {
+func TestLongBuildRefusesImageCycles(t *testing.T) {
 	t.Parallel()
 	r := newTestRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t)).withBuildKit()
 	public := r.importFakeNodeJSImage()

@@ -64,7 +64,7 @@ func TestRegistryAddressIsNotHardCoded(t *testing.T) {
 // The test switches the mesh from the installer's registry to the registry module, suspends the installer's
 // registry, and restarts the control plane. On a machine without internet access, this also shows that the
 // mesh needs no public registry.
-func TestMeshNeedsOnlyItsRegistryModule(t *testing.T) {
+func TestLongMeshNeedsOnlyItsRegistryModule(t *testing.T) {
 	l := sharedMesh(t)
 	script := func(name string) {
 		if !t.Run(name, func(t *testing.T) { testMesh{t}.runScript(name) }) { // the script runs as a parallel subtest, so wrap it in t.Run to wait for it

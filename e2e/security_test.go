@@ -325,7 +325,7 @@ func TestNodeBuildsOnlyWhileBuilderIsAssigned(t *testing.T) {
 }
 
 // The test changes the builder's password in the broker, as restoring an old broker backup would.
-func TestBuilderWithStalePasswordFailsUntilReissued(t *testing.T) {
+func TestLongBuilderWithStalePasswordFailsUntilReissued(t *testing.T) {
 	l := sharedMesh(t)
 	var admin schema.Credential
 	for path, text := range l.mountedSecrets(l.onlyContainer("controller")) {

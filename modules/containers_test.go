@@ -181,7 +181,7 @@ func (n *node) writeFile(declared string, text []byte) {
 
 // The PostgreSQL server, its provisioner and the web example run in separate containers on the bridge
 // network. They connect through the node's address, as their module.json files specify.
-func TestWebExampleUsesProvisionedDatabase(t *testing.T) {
+func TestLongWebExampleUsesProvisionedDatabase(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	modules := parseModules(t, ".", "../examples")

@@ -180,7 +180,7 @@ func (o *upstreamRegistry) binaryLayerDigest(t *testing.T) string {
 
 // If the registry module names a public image, only its first build may contact the upstream registry, to
 // download that image. The test then runs the module on two nodes, copies the mesh's artifacts into it and rebuilds it.
-func TestRegistryImageIsFetchedFromUpstreamOnce(t *testing.T) {
+func TestLongRegistryImageIsFetchedFromUpstreamOnce(t *testing.T) {
 	t.Parallel()
 	public, store := newUpstreamRegistry(t), registrytest.Start(t)
 	module := buildRegistryModuleWithImage(t, public.newMirroringClient(t, store.Config()), publicRegistryImage)

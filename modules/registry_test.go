@@ -90,7 +90,7 @@ func buildRegistryFrom(t *testing.T, client *registry.Client, repository string,
 	return compose.Manifest{Digest: result.Digest, Document: *result.Manifest}
 }
 
-func TestRegistryImageIsOrdinaryUpstreamArtifact(t *testing.T) {
+func TestLongRegistryImageIsOrdinaryUpstreamArtifact(t *testing.T) {
 	t.Parallel()
 	module := parseModules(t, ".")[registryModule]
 	if module == nil || len(module.Artifacts) != 1 || module.Artifacts["server"].Kind != schema.KindUpstream {
@@ -313,7 +313,7 @@ func TestRegistryModuleServesOnItsNode(t *testing.T) {
 	}
 }
 
-func TestUnresponsiveRegistryIsReportedFailing(t *testing.T) {
+func TestLongUnresponsiveRegistryIsReportedFailing(t *testing.T) {
 	t.Parallel()
 	n := startRegistry(t)
 	pid, err := strconv.Atoi(n.inspectContainer("{{.State.Pid}}"))

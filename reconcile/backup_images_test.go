@@ -20,7 +20,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestRestoreWithAndWithoutImages(t *testing.T) {
+func TestLongRestoreWithAndWithoutImages(t *testing.T) {
 	for route, images := range map[string]bool{"backups/write": false, "backups/writeImages": true} {
 		t.Run(fmt.Sprint("images=", images), func(t *testing.T) {
 			check := func(err error) {

@@ -172,7 +172,7 @@ RETURNING number`).Scan(&number); err != nil || number != 3 {
 
 // Backups are taken while pushes are running. Each must be a consistent snapshot: a node's recorded last push
 // must match its newest stored declaration.
-func TestBackupIsConsistentDuringPushes(t *testing.T) {
+func TestLongBackupIsConsistentDuringPushes(t *testing.T) {
 	m := newMesh(t)
 	key := m.enableBackups()
 	m.recordBuilds(newManifest("web", "1", func(s *schema.Manifest) {

@@ -222,7 +222,7 @@ func TestEnqueueRejectsInvalidPayload(t *testing.T) {
 	}
 }
 
-func TestAcceptedCommandTimesOut(t *testing.T) {
+func TestLongAcceptedCommandTimesOut(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
 	conn := m.Dial("n1", bus.NodeAccount)

@@ -136,7 +136,7 @@ func TestPushRejectsStalePlan(t *testing.T) {
 	}
 }
 
-func TestReconnectedHostGetsOnlyNewestDeclaration(t *testing.T) {
+func TestLongReconnectedHostGetsOnlyNewestDeclaration(t *testing.T) {
 	m := newMesh(t)
 	n := m.addNode("n1")
 	m.recordBuilds(newManifest("web", "1", nil))

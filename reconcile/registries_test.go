@@ -209,7 +209,7 @@ func (m *registryMesh) runFakeBuild(node string, r schema.Result) {
 	})
 }
 
-func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
+func TestLongRegistryMoveTakesEffectOnPush(t *testing.T) {
 	m := newRegistryMesh(t)
 	n1, n2 := m.addLoopbackNode("n1"), m.addLoopbackNode("n2")
 	m.assign("builder", "n2")
@@ -272,7 +272,7 @@ func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
 	expectAPIError(m.mesh, api.NodeForget, api.NodeRef{Node: "n1"}, api.CodeConflict, "registry@n1")
 }
 
-func TestRegistryFailsOverToCopy(t *testing.T) {
+func TestLongRegistryFailsOverToCopy(t *testing.T) {
 	m := newRegistryMesh(t)
 	n1, n2, n3 := m.addLoopbackNode("n1"), m.addLoopbackNode("n2"), m.addLoopbackNode("n3")
 	web := m.publishArchive(m.first.Client(t), "web", "1")
@@ -314,7 +314,7 @@ func TestRegistryFailsOverToCopy(t *testing.T) {
 
 // This simulates a controller crash after the new registry became active but before the remaining content was
 // copied from the old one.
-func TestRegistryMoveResumesAfterSwitch(t *testing.T) {
+func TestLongRegistryMoveResumesAfterSwitch(t *testing.T) {
 	m := newRegistryMesh(t)
 	n1 := m.addLoopbackNode("n1")
 	m.startRegistry(n1, m.deployRegistry(n1), t.TempDir())

@@ -265,7 +265,7 @@ func TestRegistryMoveRequiresCompleteContent(t *testing.T) {
 // A build that finishes during a registry move must be copied before the mesh switches registries. The test
 // builds a module while the new registry is being verified, and makes the old registry fail right after the
 // switch.
-func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
+func TestLongRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
 	web := m.publishModuleVersion("web", "1")

@@ -286,7 +286,7 @@ func TestCollectAbortsOnUnreadableManifest(t *testing.T) {
 
 // Garbage collection may be interrupted at any point. Content that is in use must stay intact, the next run
 // must finish the cleanup, and it must be possible to publish the deleted content again.
-func TestCollectSurvivesInterruption(t *testing.T) {
+func TestLongCollectSurvivesInterruption(t *testing.T) {
 	t.Parallel()
 	original := t.TempDir()
 	retained, deleted := newBuiltModule(t), newBuiltModule(t)

@@ -44,7 +44,7 @@ func BenchmarkFirstParse(b *testing.B) {
 
 // This test checks only memory use. Parse time varies more between machines than between versions, so
 // BenchmarkParse measures it instead.
-func TestMemoryIsFlatOverManyManifests(t *testing.T) {
+func TestLongMemoryIsFlatOverManyManifests(t *testing.T) {
 	text := loadValidDocuments(t)["manifest"]["testdata/accepted/manifest-web.json"]
 	parse := func(from, to int) {
 		for i := from; i < to; i++ {

@@ -56,7 +56,7 @@ func wantUnreachable(t *testing.T, d *testenv.BuildKitDaemon, url string) {
 	wantBuildFailure(t, d, "ADD "+url+" /added", "failed to load cache key")
 }
 
-func TestBuildsReachOtherMachinesButNotTheBuilders(t *testing.T) {
+func TestLongBuildsReachOtherMachinesButNotTheBuilders(t *testing.T) {
 	t.Parallel()
 	d := testenv.StartBuildKit(t, testenv.BuildKitOptions{})
 	outside := testenv.ServeOutside(t, &countingHandler{})
@@ -74,7 +74,7 @@ func TestBuildsReachOtherMachinesButNotTheBuilders(t *testing.T) {
 	wantBuildSuccess(t, d, "RUN echo hello >/file && httpd -p 8080 -h / && wget -O- http://127.0.0.1:8080/file")
 }
 
-func TestBuildsDoNotReachTheMeshsMachines(t *testing.T) {
+func TestLongBuildsDoNotReachTheMeshsMachines(t *testing.T) {
 	t.Parallel()
 	node, registry, denied := testenv.ServeOutside(t, &countingHandler{}), testenv.ServeOutside(t, &countingHandler{}), testenv.ServeOutside(t, &countingHandler{})
 	nodes, credential := filepath.Join(t.TempDir(), "nodes"), filepath.Join(t.TempDir(), "registry.json")
@@ -87,7 +87,7 @@ func TestBuildsDoNotReachTheMeshsMachines(t *testing.T) {
 	}
 }
 
-func TestConfiguredServersOnTheBuildersMachineAreReachable(t *testing.T) {
+func TestLongConfiguredServersOnTheBuildersMachineAreReachable(t *testing.T) {
 	t.Parallel()
 	here := testenv.StartNeighbour(t).LocalAddress
 	allowed := startLocalHTTPServer(t, here, &countingHandler{})

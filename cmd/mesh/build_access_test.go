@@ -69,7 +69,7 @@ func (m *mesh) connectUpToDateBuilder(node string) func(api.BuildRequestIn) (sch
 	}
 }
 
-func TestLoginsAndBuildSecretsReachABuilderAddedLater(t *testing.T) {
+func TestLongLoginsAndBuildSecretsReachABuilderAddedLater(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
 	m.Hold(builtResult("web", "1", nil))
@@ -121,7 +121,7 @@ WHERE CASE WHEN schemaname = 'mesh'
 	}
 }
 
-func TestOutdatedBuilderHoldsBackOnlyBuildsThatNeedNewFields(t *testing.T) {
+func TestLongOutdatedBuilderHoldsBackOnlyBuildsThatNeedNewFields(t *testing.T) {
 	m := newMesh(t)
 	m.Source("plain", "1")
 	m.Source("web", "1")

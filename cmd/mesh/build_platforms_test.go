@@ -127,7 +127,7 @@ func TestModuleIsBuiltForThePlatformsOfItsNodes(t *testing.T) {
 	}
 }
 
-func TestDeclinedBuildGoesToAnotherBuilder(t *testing.T) {
+func TestLongDeclinedBuildGoesToAnotherBuilder(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
 	m.Hold(builtFor(amd64))

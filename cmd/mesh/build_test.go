@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestBuildContinuesPastOneFailure(t *testing.T) {
+func TestLongBuildContinuesPastOneFailure(t *testing.T) {
 	m := newMesh(t)
 	for i := range 10 {
 		m.Source(fmt.Sprintf("m%d", i), "1")

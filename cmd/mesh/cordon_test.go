@@ -31,7 +31,7 @@ func TestCordonBlocksNewAssignments(t *testing.T) {
 	}
 }
 
-func TestDrainAndUncordonRestoreAssignments(t *testing.T) {
+func TestLongDrainAndUncordonRestoreAssignments(t *testing.T) {
 	m := newMesh(t)
 	m.Hold(
 		builtResult("web", "1", func(m *schema.Manifest) {

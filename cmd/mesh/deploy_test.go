@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestDeployScaleStopAndRollBackOneModule(t *testing.T) {
+func TestLongDeployScaleStopAndRollBackOneModule(t *testing.T) {
 	m := newShopMesh(t)
 	m.run("assign", "other", "--node", "n2").wantExit(exitDone)
 	m.run("deploy", "shopp", "-y").wantExit(exitFailed).wantStderr("there is no module shopp")
@@ -57,7 +57,7 @@ func TestDeployScaleStopAndRollBackOneModule(t *testing.T) {
 	m.run("status", "shop").wantExit(exitDone).wantStdout("degraded, 3/4 ready")
 }
 
-func TestDrainStartsReplacementBeforeRemovingReplica(t *testing.T) {
+func TestLongDrainStartsReplacementBeforeRemovingReplica(t *testing.T) {
 	m := newShopMesh(t)
 	m.change("deploy shop --exclude n1,n3", "n2=1")
 	m.run("place", "shop", "--exclude", "n1").wantExit(exitDone)
@@ -84,7 +84,7 @@ func TestDrainStartsReplacementBeforeRemovingReplica(t *testing.T) {
 	m.change("node uncordon n2", "n2=1")
 }
 
-func TestHealDeploysRunningVersionAndCleansUpReturningNode(t *testing.T) {
+func TestLongHealDeploysRunningVersionAndCleansUpReturningNode(t *testing.T) {
 	m := newShopMesh(t)
 	m.change("deploy shop --exclude n1,n3 --heal", "n2=1")
 	m.run("place", "shop", "--exclude", "n1").wantExit(exitDone)

@@ -174,7 +174,7 @@ func (f *environmentFixture) removePreview() {
 	}
 }
 
-func TestExistingPreviewIsDeployedOnceProductionIsAssigned(t *testing.T) {
+func TestLongExistingPreviewIsDeployedOnceProductionIsAssigned(t *testing.T) {
 	p := newPipelineFixture(t)
 	p.startCatalogue(t.TempDir())
 	p.startBuilder("n1")

@@ -48,7 +48,7 @@ func TestChangeWithALostResponseIsAppliedOnce(t *testing.T) {
 	o.run("operator", "add", "ben", "--role", "viewer", "--out", filepath.Join(t.TempDir(), "ben.json")).wantExit(exitDone) // accepts no idempotency key
 }
 
-func TestJoinedHostFollowsChangedAddresses(t *testing.T) {
+func TestLongJoinedHostFollowsChangedAddresses(t *testing.T) {
 	j := newJoinableMesh(t, "127.0.0.1")
 	controllers := []string{j.Config.Address}
 	reconciletest.Do(j.Mesh, api.EndpointsSet, api.EndpointsSetIn{Controllers: &controllers})

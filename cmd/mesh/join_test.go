@@ -271,7 +271,7 @@ func (j *joinableMesh) dropJoinResponses(handler http.Handler) http.Handler {
 	})
 }
 
-func TestJoinResumesAfterKill(t *testing.T) {
+func TestLongJoinResumesAfterKill(t *testing.T) {
 	j := newJoinableMesh(t, "127.0.0.1")
 	finishJoin := func(machine *hostMachine, line []string, node string) {
 		t.Helper()

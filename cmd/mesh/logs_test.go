@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestLogsReadAndFollow(t *testing.T) {
+func TestLongLogsReadAndFollow(t *testing.T) {
 	c := newHostFixture(t)
 	more := filepath.Join(t.TempDir(), "more")
 	c.deployApp("1", `for i in 1 2 3; do echo said $i; done; while [ ! -e `+more+` ]; do sleep 0.05; done; echo afterwards; exec sleep 1000`)

@@ -35,7 +35,7 @@ func newMeasuredMesh(t *testing.T) *mesh {
 	return &mesh{m, o}
 }
 
-func TestMonitoringInitWritesSetupThatPrometheusRuns(t *testing.T) {
+func TestLongMonitoringInitWritesSetupThatPrometheusRuns(t *testing.T) {
 	t.Parallel()
 	m, dir := newMeasuredMesh(t), filepath.Join(t.TempDir(), "new")
 	m.run("monitoring", "init", dir).wantExit(exitDone).wantStdout("created operator prometheus", "--config.file "+dir)

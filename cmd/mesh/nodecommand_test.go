@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestNodePruneRemovesOldImages(t *testing.T) {
+func TestLongNodePruneRemovesOldImages(t *testing.T) {
 	c := newHostFixture(t)
 	images := []string{c.image, c.pushAppImage("two"), c.pushAppImage("three")}
 	withImage := func(image string) func(*schema.Manifest) {

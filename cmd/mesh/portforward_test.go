@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestPortForwardReachesOnlyTheModulesOwnPorts(t *testing.T) {
+func TestLongPortForwardReachesOnlyTheModulesOwnPorts(t *testing.T) {
 	c := newHostFixture(t)
 	shared, service := strconv.Itoa(testenv.FreePort(t)), strconv.Itoa(testenv.FreePort(t))
 	c.deployApp("1", testenv.Program(t, "../../reconcile/host/testdata/app")+" echo 127.0.0.1:"+service+" & wait", func(m *schema.Manifest) {

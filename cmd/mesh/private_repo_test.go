@@ -286,7 +286,7 @@ func newGitServer(t *testing.T, repo *testenv.Repo, token string) *gitServer {
 	return f
 }
 
-func TestBuildFromPrivateHTTPRepository(t *testing.T) {
+func TestLongBuildFromPrivateHTTPRepository(t *testing.T) {
 	const first, second = "canary-token-3141592653/+first", "canary-token-2718281828/+second"
 	p := newPipelineFixture(t)
 	f := newGitServer(t, p.repo, first)

@@ -7,7 +7,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestRestartStopsAtFirstFailure(t *testing.T) {
+func TestLongRestartStopsAtFirstFailure(t *testing.T) {
 	c := newHostFixture(t)
 	// The test service fails on any start after the first, and the container depends on it.
 	once := t.TempDir()

@@ -119,7 +119,7 @@ func TestKilledHostRetriesOnlySafeCommands(t *testing.T) {
 	s.waitForState(retryable, command.StateSucceeded)
 }
 
-func TestHostUpgradeKeepsServicesRunning(t *testing.T) {
+func TestLongHostUpgradeKeepsServicesRunning(t *testing.T) {
 	s := newUpgradeFixture(t)
 	first, service := s.recordedPID("state/host.pid"), s.recordedPID(daemonRecord)
 	install := func(program string) {

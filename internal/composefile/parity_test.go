@@ -21,7 +21,7 @@ import (
 // Compose and on a Mesh host, and compares the containers. In an archive, update/ holds the project's second
 // version and logs/SERVICE holds a service's expected output. The placeholder BASE stands for a BusyBox
 // image, and UNIQUE for an unused name.
-func TestContainersMatchDockerCompose(t *testing.T) {
+func TestLongContainersMatchDockerCompose(t *testing.T) {
 	t.Parallel()
 	projects, err := filepath.Glob("testdata/projects/*.txtar")
 	must(t, err)

@@ -278,7 +278,7 @@ func TestFetchReportsFullDisk(t *testing.T) {
 }
 
 // Only a few delta results are held in memory at once, even if the delta chain branches.
-func TestDeltaChainsUseBoundedMemory(t *testing.T) {
+func TestLongDeltaChainsUseBoundedMemory(t *testing.T) {
 	t.Parallel()
 	const size, depth, limit = 16 << 20, 40, 256 << 20
 	var f packBuilder

@@ -361,7 +361,7 @@ func TestReplicasAreAdmittedTogether(t *testing.T) {
 
 // With two scheduler processes, each queued reservation is placed exactly once. Even when no scheduler
 // process runs, reservations must still expire and be moved off failed nodes.
-func TestPoolLeasePlacesEachReservationOnce(t *testing.T) {
+func TestLongPoolLeasePlacesEachReservationOnce(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, func(s *setup) { s.capacity.Placer = capacity.PlacerPoolLease })
 	for n := range 3 {

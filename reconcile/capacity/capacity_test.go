@@ -121,7 +121,7 @@ func TestDisjointPeriodsShareDevice(t *testing.T) {
 	expectEqual(t, "reason after the end time", m.getReservation(first.ID).Reason, "reservation expired")
 }
 
-func TestModuleIsAssignedOnlyDuringReservation(t *testing.T) {
+func TestLongModuleIsAssignedOnlyDuringReservation(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
 	m.addNode("n1", 0, nil)
@@ -136,7 +136,7 @@ func TestModuleIsAssignedOnlyDuringReservation(t *testing.T) {
 	expectEqual(t, "after the end", m.getReservation(r.ID).State+fmt.Sprint(m.assignedNodes("night")), "ended[]")
 }
 
-func TestRetriesDoNotRewriteUnchangedReason(t *testing.T) {
+func TestLongRetriesDoNotRewriteUnchangedReason(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
 	for i := range 5 {

@@ -135,7 +135,7 @@ func (m *mesh) addWebhook(r *receiver, types ...string) string {
 	return out.Webhook.ID
 }
 
-func TestWebhookDeliversAllEventsAfterOutage(t *testing.T) {
+func TestLongWebhookDeliversAllEventsAfterOutage(t *testing.T) {
 	var m *mesh
 	r := startWebhookReceiver(t, func() time.Time { return m.Now() })
 	m = newMesh(t, events.Config{})
@@ -171,7 +171,7 @@ func TestWebhookDeliversAllEventsAfterOutage(t *testing.T) {
 	}
 }
 
-func TestRejectedEventsBecomeReplayableDeadLetters(t *testing.T) {
+func TestLongRejectedEventsBecomeReplayableDeadLetters(t *testing.T) {
 	var m *mesh
 	r := startWebhookReceiver(t, func() time.Time { return m.Now() })
 	m = newMesh(t, events.Config{GiveUp: 10 * time.Minute})

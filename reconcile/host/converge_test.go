@@ -147,7 +147,7 @@ func TestFailureIsNotAttributedToNewerDeclaration(t *testing.T) {
 
 // When a container fails to start, the host recreates it, which makes the container engine emit events. Those
 // events must not trigger another attempt before the backoff delay has passed.
-func TestFailedStartIsRetriedWithBackoff(t *testing.T) {
+func TestLongFailedStartIsRetriedWithBackoff(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -245,7 +245,7 @@ func TestKilledContainerIsStartedAgain(t *testing.T) {
 	}
 }
 
-func TestRestartLoopIsAFailure(t *testing.T) {
+func TestLongRestartLoopIsAFailure(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	outcome, cause := n.apply(
@@ -311,7 +311,7 @@ func TestFileDriftIsReportedAndRepairedOnPush(t *testing.T) {
 }
 
 // Other tools can prune an image after the host has pulled it and before the container is created.
-func TestImagePrunedAfterStagingIsPulledAgain(t *testing.T) {
+func TestLongImagePrunedAfterStagingIsPulledAgain(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	pruned := n.pushAppImage("modules/app/pruned")

@@ -16,7 +16,7 @@ import (
 )
 
 // A program that repeatedly passes its check and then exits must never count as healthy.
-func TestFlappingProgramIsNeverHealthy(t *testing.T) {
+func TestLongFlappingProgramIsNeverHealthy(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	one, two := n.twoModuleVersions("")
@@ -54,7 +54,7 @@ func TestFlappingProgramIsNeverHealthy(t *testing.T) {
 	}
 }
 
-func TestRevertDuringUpdateLeavesNoDuplicates(t *testing.T) {
+func TestLongRevertDuringUpdateLeavesNoDuplicates(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	version := func(v string) []byte {

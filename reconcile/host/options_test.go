@@ -90,7 +90,7 @@ func TestModuleAliasYieldsToAHostname(t *testing.T) {
 	assertEqual(t, "db has the hostname of web", slices.Contains(aliases, "m"), false)
 }
 
-func TestImageHealthcheckRollsBackAMountedArchive(t *testing.T) {
+func TestLongImageHealthcheckRollsBackAMountedArchive(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.useImage(jsonObject{"Healthcheck": jsonObject{"Test": []string{"CMD", "/app", "test", "/www/index.html"}}})

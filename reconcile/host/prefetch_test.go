@@ -103,7 +103,7 @@ func (c *fakeController) reportedImages() (ready []string) {
 	return ready
 }
 
-func TestPrefetchIsReportedAndDoesNotBlockApply(t *testing.T) {
+func TestLongPrefetchIsReportedAndDoesNotBlockApply(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	cached, registry := n.pushUniqueImage("modules/app/cached"), &repositoryGate{repository: "modules/app/cached"}
@@ -130,7 +130,7 @@ func TestPrefetchIsReportedAndDoesNotBlockApply(t *testing.T) {
 	})
 }
 
-func TestContainerPullPreemptsPrefetch(t *testing.T) {
+func TestLongContainerPullPreemptsPrefetch(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	cached, late := &repositoryGate{repository: "modules/app/cached"}, &repositoryGate{repository: "modules/app/late"}

@@ -32,7 +32,7 @@ func TestSoakReleasesAndRotationsDropNoRequest(t *testing.T) {
 	s.assertSettled("renamed")
 }
 
-func TestBadReleasesGetNoRequest(t *testing.T) {
+func TestLongBadReleasesGetNoRequest(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.mustApply(s.with(s.server("1", "healthy"))...)
@@ -96,7 +96,7 @@ func TestLongKilledHostDropsNoRequest(t *testing.T) {
 	}
 }
 
-func TestSupersededReleaseSwitchesBack(t *testing.T) {
+func TestLongSupersededReleaseSwitchesBack(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.mustApply(s.with(s.server("1", "healthy"))...)
@@ -107,7 +107,7 @@ func TestSupersededReleaseSwitchesBack(t *testing.T) {
 	s.assertSettled("1")
 }
 
-func TestIngressUpgradeDropsNoRequest(t *testing.T) {
+func TestLongIngressUpgradeDropsNoRequest(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	server := s.server("1", "healthy")
@@ -129,7 +129,7 @@ func TestIngressUpgradeDropsNoRequest(t *testing.T) {
 	s.assertSettled("1")
 }
 
-func TestBackendFollowsItsContainer(t *testing.T) {
+func TestLongBackendFollowsItsContainer(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	server := s.server("1", "healthy")

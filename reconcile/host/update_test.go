@@ -29,7 +29,7 @@ func failingService(id string) schema.Resource {
 	return expectExit(schema.Resource{ID: id, Type: schema.TypeService, Exec: "/bin/false"})
 }
 
-func TestArchiveThatFailsTheHealthPathIsRolledBack(t *testing.T) {
+func TestLongArchiveThatFailsTheHealthPathIsRolledBack(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.useImage(jsonObject{"ExposedPorts": jsonObject{"8080/tcp": jsonObject{}}})
@@ -230,7 +230,7 @@ func TestReportNeverCarriesAnOlderGenerationsOutcome(t *testing.T) {
 	assertEqual(t, "outcome of a failed removal", outcome, host.OutcomeFailed)
 }
 
-func TestCrashesAreRetriedUntilANewLoginExists(t *testing.T) {
+func TestLongCrashesAreRetriedUntilANewLoginExists(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.waits.FirstRunOnceRetry, n.waits.MaxRunOnceRetry = 500*time.Millisecond, time.Second

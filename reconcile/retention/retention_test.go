@@ -228,7 +228,7 @@ func (l *retentionFixture) interceptDeletes(fault func(deletion int64, w http.Re
 
 // The test simulates a controller crash after the first registry deletion, then after the second, and so on.
 // Each time, the content that is to be kept must be intact, and a new controller must finish the cleanup.
-func TestRetentionResumesAfterCrash(t *testing.T) {
+func TestLongRetentionResumesAfterCrash(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		l := newRetentionFixture(t, store)
@@ -448,7 +448,7 @@ func TestRetentionReportsRefusedDeletions(t *testing.T) {
 }
 
 // Two controllers run retention while a builder rebuilds a module version that is about to be deleted.
-func TestConcurrentRetentionAndBuilds(t *testing.T) {
+func TestLongConcurrentRetentionAndBuilds(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		l := newRetentionFixture(t, store)

@@ -384,7 +384,7 @@ func TestTickDrainsQueueWithoutTimers(t *testing.T) {
 
 // This test must not run in parallel with those in fence_test.go. They keep a transaction open, which stops
 // PostgreSQL from removing dead rows in any database on the server.
-func TestRepeatedEnqueuesDoNotBloatTable(t *testing.T) {
+func TestLongRepeatedEnqueuesDoNotBloatTable(t *testing.T) {
 	b := newFixture(t)
 	keys := make([]string, 1000)
 	for i := range keys {

@@ -205,7 +205,7 @@ func checkPrecompiledStdlib(t *testing.T, reference string) {
 	}
 }
 
-func TestPostgresSupportsOfficialImageVariables(t *testing.T) {
+func TestLongPostgresSupportsOfficialImageVariables(t *testing.T) {
 	t.Parallel()
 	image, err := carried.Postgres(t.Context(), t.TempDir())
 	if err != nil {

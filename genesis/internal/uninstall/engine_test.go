@@ -150,7 +150,7 @@ func startSlowEngineProxy(t *testing.T, address string) string {
 	return "tcp://" + server.Listener.Addr().String()
 }
 
-func TestClearEngineRetriesAfterTimeout(t *testing.T) {
+func TestLongClearEngineRetriesAfterTimeout(t *testing.T) {
 	t.Parallel()
 	address := testenv.Engine(t)
 	api, err := client.New(client.WithHost(address))

@@ -59,11 +59,24 @@ var longGroups = []longGroup{
 		[]string{"internal/bus/", "internal/git/", "reconcile/work/", "registry/"}},
 	{"builds", isBuilder, []string{"-run=" + slowTests},
 		[]string{"builder/", "internal/buildkitd/", "internal/carried/"}},
-	{"slow", func(dir string) bool { return isIntegration(dir) && !isBuilder(dir) }, []string{"-run=" + slowTests},
-		[]string{"internal/bus/", "reconcile/host/", "reconcile/inventory/", "reconcile/registries/", "packages/", "examples/plugin"}},
+	{"containers", isContainers, []string{"-run=" + slowTests},
+		[]string{"reconcile/host/", "modules/", "internal/composefile/", "internal/ingress/"}},
+	{"cli", in("./cmd/mesh"), []string{"-run=" + slowTests}, []string{"cmd/mesh/"}},
+	{"slow", isOtherIntegration, []string{"-run=" + slowTests},
+		[]string{"internal/bus/", "reconcile/inventory/", "reconcile/internal/", "reconcile/registries/", "reconcile/retention/", "packages/", "examples/plugin"}},
 }
 
-func isBuilder(dir string) bool { return strings.Contains(dir, "builder") }
+func isBuilder(dir string) bool {
+	return strings.Contains(dir, "builder") || dir == "./cmd/mesh-buildkit"
+}
+
+func isContainers(dir string) bool {
+	return strings.HasPrefix(dir, "./reconcile/host") || dir == "./modules" || dir == "./internal/composefile"
+}
+
+func isOtherIntegration(dir string) bool {
+	return isIntegration(dir) && !isBuilder(dir) && !isContainers(dir) && dir != "./cmd/mesh"
+}
 
 func in(dir string) func(string) bool { return func(other string) bool { return other == dir } }
 

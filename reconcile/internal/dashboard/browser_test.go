@@ -65,7 +65,7 @@ FROM generate_series(1, 59) AS i, date_trunc('minute', now() - i * interval '1 m
 	addJobRuns(m.Mesh)
 }
 
-func TestBrowserBuildsDeploysAndRollsBack(t *testing.T) {
+func TestLongBrowserBuildsDeploysAndRollsBack(t *testing.T) {
 	m := newRunningMesh(t)
 	m.populate()
 	results := make(chan schema.Result)

@@ -106,7 +106,7 @@ UPDATE mesh.ingress_certificates SET renew_at = mesh.mesh_now() WHERE source = '
 UPDATE mesh.work SET due = mesh.mesh_now(), generation = generation + 1 WHERE kind = 'ingress.sync'`))
 }
 
-func TestACMEOrdersOnceRenewsAndSurvivesFailure(t *testing.T) {
+func TestLongACMEOrdersOnceRenewsAndSurvivesFailure(t *testing.T) {
 	m := newMesh(t)
 	p := startPebble(t, m.nodes)
 	wantOrders := func(want int32) {
