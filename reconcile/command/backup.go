@@ -10,6 +10,9 @@ import (
 // CapabilityBackups is reported by a host that supports the [BackupKinds].
 const CapabilityBackups = "backups"
 
+// CapabilityKeepNew is reported by a host that supports [BackupIn.KeepNew]. Other hosts refuse a command that sets it.
+const CapabilityKeepNew = "backups-keep-new"
+
 // The steps of backups and restores. Each can be repeated.
 var (
 	BackupPrepare = backupKind("backup.prepare") // create the repository, or check its password
@@ -38,6 +41,10 @@ type BackupIn struct {
 	Parts  []BackupPart        `json:"parts,omitempty"`
 	Time   time.Time           `json:"time"` // start of the run
 	Keep   api.BackupRetention `json:"keep"`
+
+	// KeepNew means that the module has been started on the new data, and may have written to it. [RestoreRevert] then
+	// renames that data instead of deleting it. It requires [CapabilityKeepNew].
+	KeepNew bool `json:"keepNew,omitzero"`
 }
 
 // BackupPart is a part of a module's data, and its place on the node that receives the command.
@@ -61,4 +68,7 @@ type BackupAccess struct {
 type BackupOut struct {
 	Parts   []api.BackupPart `json:"parts,omitempty"`   // from [BackupSave]
 	Backups []api.DataBackup `json:"backups,omitempty"` // from [BackupExpire] and [BackupScan], newest first
+
+	// Kept names the data that [RestoreRevert] renamed because of [BackupIn.KeepNew], such as "directory /path".
+	Kept []string `json:"kept,omitempty"`
 }

@@ -30,7 +30,7 @@ func setInventory(r *schema.Report, section string, v any) {
 func (h *Host) detectCapabilities(ctx context.Context) []string {
 	found := []string{
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
-		command.CapabilityStreams, command.CapabilityBackups,
+		command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew,
 	}
 	if h.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, h.waits.ProbeTimeout)

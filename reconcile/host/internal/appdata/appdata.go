@@ -62,7 +62,8 @@ type copier interface {
 	stage(ctx context.Context) error
 	swap(ctx context.Context) error
 	commit(ctx context.Context) error
-	revert(ctx context.Context) error
+	// revert returns a description of the new data if it has been retained, also by an earlier call.
+	revert(ctx context.Context) (kept string, err error)
 }
 
 // namePattern matches the module names and run IDs that are safe in paths.
@@ -117,7 +118,8 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 	case command.RestoreCommit.Name:
 		return out, t.forEachPart(ctx, copier.commit)
 	case command.RestoreRevert.Name:
-		return out, t.forEachPart(ctx, copier.revert)
+		out.Kept, err = t.revertParts(ctx)
+		return out, err
 	}
 	if err := backupstore.CheckMounted(backupstore.Target(t.access.Target), kind != command.BackupPrepare.Name); err != nil {
 		return out, err
@@ -155,6 +157,17 @@ func (t *task) saveParts(ctx context.Context) (saved []api.BackupPart, err error
 		return err
 	})
 	return saved, err
+}
+
+func (t *task) revertParts(ctx context.Context) (kept []string, err error) {
+	err = t.forEachPart(ctx, func(c copier, ctx context.Context) error { //nolint:revive // has the signature of copier's methods
+		name, err := c.revert(ctx)
+		if name != "" {
+			kept = append(kept, name)
+		}
+		return err
+	})
+	return kept, err
 }
 
 func (t *task) forEachPart(ctx context.Context, do func(copier, context.Context) error) error {

@@ -33,6 +33,7 @@ type node struct {
 	others  map[string][]string // the paths of other modules, which are running
 	runner  *Runner
 	in      command.BackupIn
+	kept    []string // from the last command
 }
 
 func newNode(t *testing.T, target string, parts ...command.BackupPart) *node {
@@ -108,8 +109,10 @@ func (n *node) try(kind command.Kind) error {
 	payload, err := json.Marshal(n.in)
 	n.must(err)
 	out, err := n.runner.Handle(n.Context(), command.Order{Kind: kind.Name, Payload: payload})
+	result, _ := out.(command.BackupOut)
+	n.kept = result.Kept
 	if err == nil && kind.Name == command.BackupSave.Name {
-		saved := out.(command.BackupOut).Parts
+		saved := result.Parts
 		n.in.Parts = n.in.Parts[:len(saved)]
 		for i := range saved {
 			n.in.Parts[i].BackupPart = saved[i]
@@ -148,6 +151,20 @@ func (n *node) assertRestoreCycle(read func() string, saved, present string) {
 	} {
 		if n.do(step.kinds...); read() != step.want {
 			n.Fatalf("data after %s = %q, want %q", step.kinds[len(step.kinds)-1].Name, read(), step.want)
+		}
+		if len(n.kept) > 0 {
+			n.Errorf("kept = %q, want nothing without KeepNew", n.kept)
+		}
+	}
+}
+
+// assertRevertKeeps reverts twice with KeepNew, and expects the same names both times.
+func (n *node) assertRevertKeeps(want ...string) {
+	n.Helper()
+	n.in.KeepNew = true
+	for attempt := range 2 {
+		if n.do(command.RestoreRevert); !slices.Equal(n.kept, want) {
+			n.Errorf("revert %d: kept = %q, want %q", attempt+1, n.kept, want)
 		}
 	}
 }
@@ -200,6 +217,15 @@ func testVolume(t *testing.T, target string) {
 	if got := n.list("/volumes"); !strings.HasSuffix(got, " -files") || strings.Contains(got, "restore") {
 		t.Errorf("volumes = %q, want no leftovers", got)
 	}
+
+	n.write("/volumes/-files/present", "")
+	n.do(command.RestoreStage, command.RestoreSwap)
+	n.write("/volumes/-files/written", "")
+	const kept = "/volumes/.mesh-reverted-run_0"
+	n.assertRevertKeeps("directory " + n.Path(kept))
+	if got, want := n.list("/volumes/-files")+", "+n.list(kept), "710 present saved, 710 saved written"; got != want {
+		t.Errorf("live and kept data = %q, want %q", got, want)
+	}
 }
 
 func testPath(t *testing.T, target string) {
@@ -224,9 +250,18 @@ func testPath(t *testing.T, target string) {
 	}
 	n.do(command.RestoreRevert)
 
+	// The host stops between the two renames of a revert that keeps the new data.
+	n.do(command.RestoreStage, command.RestoreSwap)
+	const kept = "/srv/.mesh-reverted-run_0"
+	n.must(errors.Join(os.Rename(n.Path("/srv/new"), n.Path(kept)), os.Mkdir(n.Path("/srv/new"), 0o755)))
+	if n.assertRevertKeeps("directory " + n.Path(kept)); n.list(kept) != n.list("/srv/old") {
+		t.Errorf("kept data = %q, want %q", n.list(kept), n.list("/srv/old"))
+	}
+	n.must(os.RemoveAll(n.Path(kept)))
+
 	n.in.Parts[0].Snapshot = "0123abcd"
 	n.assertFails(command.RestoreStage, "0123abcd")
-	if n.do(command.RestoreRevert); n.list("/srv/new") != before {
+	if n.assertRevertKeeps(); n.list("/srv/new") != before { // a download that was never live is not kept
 		t.Errorf("data after the reverts = %q, want %q", n.list("/srv/new"), before)
 	}
 }
@@ -256,5 +291,29 @@ SELECT datname FROM pg_database WHERE datname LIKE 'mesh_re%' UNION SELECT rolna
 UNION SELECT 'public access' WHERE has_database_privilege('public', 'my-shop', 'CONNECT')`)
 	if got != "" {
 		t.Errorf("the restore left behind: %s", got)
+	}
+
+	const kept = "mesh_reverted_run_my-shop"
+	defer n.sql("postgres", `DROP DATABASE IF EXISTS "`+kept+`"`)
+	n.sql("my-shop", `UPDATE orders SET item = 'present'`)
+	n.do(command.RestoreStage, command.RestoreSwap)
+	n.sql("my-shop", `UPDATE orders SET item = 'written'`)
+	n.assertRevertKeeps("database " + kept)
+	if got, want := n.sql("my-shop", `SELECT item FROM orders`)+", "+n.sql(kept, `SELECT item FROM orders`), "present, written"; got != want {
+		t.Errorf("live and kept rows = %q, want %q", got, want)
+	}
+}
+
+func TestKeptNameIsNeverTruncated(t *testing.T) {
+	d := databaseCopier{&task{BackupIn: command.BackupIn{Run: "run"}}, api.BackupPart{Name: strings.Repeat("x", 60)}, "run_2"}
+	if got, want := d.keptName(), "mesh_reverted_run_2"; got != want {
+		t.Errorf("name = %q, want %q", got, want)
+	}
+}
+
+// The second release's hosts refuse a payload with an unknown field.
+func TestKeepNewIsOmittedUnlessSet(t *testing.T) {
+	if payload, err := json.Marshal(command.BackupIn{}); err != nil || bytes.Contains(payload, []byte("keepNew")) {
+		t.Errorf("payload = %s, %v; want no keepNew", payload, err)
 	}
 }

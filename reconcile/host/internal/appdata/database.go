@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
@@ -22,8 +23,19 @@ type databaseCopier struct {
 
 func (d databaseCopier) restoredName() string { return "mesh_restored_" + d.id }
 
-// The scripts for psql. The variables live, restored and replaced are database names, and restored also names the
-// login that loads the dump.
+// maxNameLength is the length at which PostgreSQL truncates a name.
+const maxNameLength = 63
+
+// keptName returns the name under which a revert retains the new database.
+func (d databaseCopier) keptName() string {
+	if name := "mesh_reverted_" + d.Run + "_" + d.part.Name; len(name) <= maxNameLength {
+		return name
+	}
+	return "mesh_reverted_" + d.id
+}
+
+// The scripts for psql. The variables live, restored, replaced and kept are database names, and restored also names
+// the login that loads the dump.
 const (
 	readStateSQL = `
 SELECT count(*) FILTER (WHERE datname = :'live') > 0 AS has_live, count(*) FILTER (WHERE datname = :'restored') > 0 AS has_restored,
@@ -43,7 +55,7 @@ CREATE ROLE :"restored" LOGIN IN ROLE :"owner";
 \echo :owner
 \endif`
 	disconnectSQL = `
-SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname IN (:'live', :'restored', :'replaced');`
+SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname IN (:'live', :'restored', :'replaced') \gset`
 	swapSQL = readStateSQL + `
 \if :has_replaced
 \else` + disconnectSQL + `
@@ -55,10 +67,15 @@ COMMIT;
 	revertSQL = readStateSQL + `
 \if :has_replaced` + disconnectSQL + `
 BEGIN;
+\if :keep_new
+ALTER DATABASE :"live" RENAME TO :"kept";
+\else
 ALTER DATABASE :"live" RENAME TO :"restored";
+\endif
 ALTER DATABASE :"replaced" RENAME TO :"live";
 COMMIT;
-\endif` + dropRestoredSQL
+\endif` + dropRestoredSQL + `
+SELECT 'database ' || datname FROM pg_database WHERE datname = :'kept';`
 	commitSQL = `DROP DATABASE IF EXISTS :"replaced" WITH (FORCE);`
 )
 
@@ -143,7 +160,10 @@ func (d databaseCopier) load(ctx context.Context, program []string) error {
 
 func (d databaseCopier) swap(ctx context.Context) error   { return d.administer(ctx, swapSQL) }
 func (d databaseCopier) commit(ctx context.Context) error { return d.administer(ctx, commitSQL) }
-func (d databaseCopier) revert(ctx context.Context) error { return d.administer(ctx, revertSQL) }
+
+func (d databaseCopier) revert(ctx context.Context) (string, error) {
+	return d.psql(ctx, "postgres", revertSQL, "kept="+d.keptName(), "keep_new="+strconv.FormatBool(d.KeepNew))
+}
 
 func (d databaseCopier) administer(ctx context.Context, script string) error {
 	_, err := d.psql(ctx, "postgres", script)

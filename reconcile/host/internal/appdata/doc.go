@@ -1,7 +1,8 @@
 // Package appdata runs the commands that back up and restore modules' volumes, paths and databases on a node.
 //
 // A restore has three steps, each of which can be repeated. Staging downloads a part next to the present data. The swap
-// renames both. The commit deletes the replaced data; until then, a revert returns to it.
+// renames both. The commit deletes the replaced data; until then, a revert returns to it. If the module has been started
+// on the new data, the revert renames that data, and only an operator deletes it.
 //
 // The host keeps no record: the names of the directories and databases show how far a swap has come. A new command
 // interrupts the module's previous one on that host, which is how a cancellation reaches restic.

@@ -66,7 +66,7 @@ func (f fileCopier) save(ctx context.Context) (api.BackupPart, error) {
 }
 
 // staging holds the paths of a restore. All are on one file system, so that they can be renamed.
-type staging struct{ live, dir, restored, replaced string }
+type staging struct{ live, dir, restored, replaced, kept string }
 
 func (f fileCopier) withStaging(ctx context.Context, create bool, do func(staging) error) error {
 	live, err := f.locate(ctx, create)
@@ -74,7 +74,8 @@ func (f fileCopier) withStaging(ctx context.Context, create bool, do func(stagin
 		return err
 	}
 	dir := filepath.Join(filepath.Dir(live), ".mesh-restore-"+f.id)
-	return do(staging{live, dir, filepath.Join(dir, "restored"), filepath.Join(dir, "replaced")})
+	kept := filepath.Join(filepath.Dir(live), ".mesh-reverted-"+f.id)
+	return do(staging{live, dir, filepath.Join(dir, "restored"), filepath.Join(dir, "replaced"), kept})
 }
 
 func (f fileCopier) stage(ctx context.Context) error {
@@ -144,24 +145,35 @@ func (f fileCopier) commit(ctx context.Context) error {
 	return f.withStaging(ctx, false, staging.remove)
 }
 
-func (f fileCopier) revert(ctx context.Context) error {
-	return f.withStaging(ctx, false, func(s staging) error {
-		if !exists(s.replaced) {
-			return s.remove()
-		}
-		err := f.whileUnused(ctx, func() error {
-			if exists(s.live) && !exists(s.restored) {
-				if err := rename(s.live, s.restored); err != nil {
-					return err
-				}
+func (f fileCopier) revert(ctx context.Context) (kept string, err error) {
+	err = f.withStaging(ctx, false, func(s staging) error {
+		if exists(s.replaced) {
+			if err := f.whileUnused(ctx, func() error { return s.swapBack(f.KeepNew) }); err != nil {
+				return fmt.Errorf("%w; the replaced data is in %s", err, s.replaced)
 			}
-			return rename(s.replaced, s.live)
-		})
-		if err != nil {
-			return fmt.Errorf("%w; the replaced data is in %s", err, s.replaced)
+		}
+		if info, err := os.Lstat(s.kept); err == nil && info.IsDir() {
+			kept = "directory " + s.kept
+		} else if err == nil {
+			kept = "file " + s.kept
 		}
 		return s.remove()
 	})
+	return kept, err
+}
+
+// swapBack returns the replaced data to its place. The new data goes to s.kept, or else back into s.dir.
+func (s staging) swapBack(keepNew bool) error {
+	aside := s.restored
+	if keepNew {
+		aside = s.kept
+	}
+	if newIsLive := exists(s.live) && !exists(s.restored) && !exists(s.kept); newIsLive {
+		if err := rename(s.live, aside); err != nil {
+			return err
+		}
+	}
+	return rename(s.replaced, s.live)
 }
 
 func (f fileCopier) whileUnused(ctx context.Context, change func() error) error {

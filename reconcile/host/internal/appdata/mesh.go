@@ -67,4 +67,5 @@ func (m meshCopier) download(ctx context.Context, w io.Writer) error {
 func (meshCopier) stage(context.Context) error  { return errRestoreMesh }
 func (meshCopier) swap(context.Context) error   { return errRestoreMesh }
 func (meshCopier) commit(context.Context) error { return errRestoreMesh }
-func (meshCopier) revert(context.Context) error { return errRestoreMesh }
+
+func (meshCopier) revert(context.Context) (string, error) { return "", errRestoreMesh }
