@@ -163,6 +163,16 @@ func TestSharedDatabaseIsDroppedOnlyWhenUnused(t *testing.T) {
 	drop("preview", "")
 	drop("preview", "")
 	p.grantAndRun(l, "CREATE TABLE a ()")
+
+	var superuser login
+	superuser.User, superuser.Database = p.server.User.Username(), "postgres"
+	superuser.Password, _ = p.server.User.Password()
+	p.check(p.run(superuser, "CREATE DATABASE mesh_reverted_run_preview OWNER preview"))
+	p.revoke(l)
+	drop("preview", "")
+	p.check(p.run(superuser, "DROP DATABASE mesh_reverted_run_preview"))
+	drop("preview", "")
+	p.check(p.run(superuser, "CREATE ROLE preview", "DROP ROLE preview"))
 }
 
 func TestSharedGrantDoesNotRecreateLostDatabase(t *testing.T) {

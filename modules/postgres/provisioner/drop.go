@@ -52,9 +52,15 @@ func (s *server) dropDatabase(ctx context.Context, request dropRequest, grants [
 	if err := s.exec(ctx, "DROP DATABASE IF EXISTS "+quoteName(name)); err != nil {
 		return fmt.Errorf("drop database %s: %w", name, err)
 	}
+	ownsAnother := map[string]bool{} // such as one that a reverted restore has kept; PostgreSQL cannot drop its owner
+	for other, d := range s.databases {
+		if other != name {
+			ownsAnother[d.owner] = true
+		}
+	}
 	var statements []string
 	for roleName, r := range s.roles {
-		if r.database == name {
+		if r.database == name && !ownsAnother[roleName] {
 			statements = append(statements, "DROP ROLE "+quoteName(roleName))
 		}
 	}
