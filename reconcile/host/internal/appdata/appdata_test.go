@@ -81,16 +81,21 @@ func (n *node) LockUnused(context.Context, string) (func(), error) {
 
 func (n *node) Exec(ctx context.Context, _ string, program []string, stdin io.Reader, stdout io.Writer) error {
 	password, _ := n.server.User.Password()
-	if program[0] == "pg_restore" { // unlike the container's socket, this server asks for a password
-		n.sql("postgres", fmt.Sprintf("ALTER ROLE mesh_restored_run_0 PASSWORD '%s'", password))
+	login := "mesh_restored_" + n.in.Run + "_0"
+	if program[0] == "pg_restore" && slices.Contains(program, "--username="+login) { // unlike the container's socket, this server asks for a password
+		n.sql("postgres", fmt.Sprintf("ALTER ROLE %s PASSWORD '%s'", login, password))
 	}
 	bin, err := foundation.PostgresBin()
 	if err != nil {
 		return err
 	}
+	name := program[0]
+	if exists(filepath.Join(bin, name)) {
+		name = filepath.Join(bin, name)
+	}
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, filepath.Join(bin, program[0]), program[1:]...)
-	cmd.Env = []string{"PGHOST=" + n.server.Hostname(), "PGPORT=" + n.server.Port(), "PGPASSWORD=" + password}
+	cmd := exec.CommandContext(ctx, name, program[1:]...)
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "PGHOST=" + n.server.Hostname(), "PGPORT=" + n.server.Port(), "PGPASSWORD=" + password}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, &stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%w: %s", err, &stderr)
@@ -173,7 +178,9 @@ func TestRestore(t *testing.T) {
 	target := t.TempDir()
 	newNode(t, target).assertFails(command.BackupSave, "is not the mesh's backup target")
 	newNode(t, target).do(command.BackupPrepare)
-	for name, test := range map[string]func(*testing.T, string){"volume": testVolume, "path": testPath, "database": testDatabase} {
+	for name, test := range map[string]func(*testing.T, string){
+		"volume": testVolume, "path": testPath, "database": testDatabase, "extensions": testExtensions,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, target)
@@ -275,19 +282,15 @@ func testDatabase(t *testing.T, target string) {
 	n.sql("postgres", `CREATE ROLE "my-shop"; CREATE DATABASE "my-shop" OWNER "my-shop"`)
 	defer n.sql("postgres", `DROP DATABASE "my-shop" WITH (FORCE); DROP ROLE "my-shop"`) // the server is shared
 	n.sql("my-shop", `
-CREATE EXTENSION pg_buffercache;
 SET ROLE "my-shop";
 CREATE EXTENSION citext;
 CREATE TABLE orders (item citext);
 INSERT INTO orders VALUES ('saved')`)
 	n.do(command.BackupSave)
-	if got, want := n.in.Parts[0].Extensions, []string{"pg_buffercache"}; !slices.Equal(got, want) {
-		t.Errorf("extensions = %q, want %q", got, want)
-	}
 	n.sql("my-shop", `UPDATE orders SET item = 'present'`)
 	n.assertRestoreCycle(func() string { return n.sql("my-shop", `SET ROLE "my-shop"; SELECT item FROM orders`) }, "saved", "present")
 	got := n.sql("postgres", `
-SELECT datname FROM pg_database WHERE datname LIKE 'mesh_re%' UNION SELECT rolname FROM pg_roles WHERE rolname LIKE 'mesh_re%'
+SELECT datname FROM pg_database WHERE datname LIKE 'mesh_re%_run_%' UNION SELECT rolname FROM pg_roles WHERE rolname LIKE 'mesh_re%_run_%'
 UNION SELECT 'public access' WHERE has_database_privilege('public', 'my-shop', 'CONNECT')`)
 	if got != "" {
 		t.Errorf("the restore left behind: %s", got)

@@ -117,45 +117,47 @@ func (d databaseCopier) stage(ctx context.Context) error {
 	if owner == "" {
 		return fmt.Errorf("it does not exist on this server; to create it, pass --provider %s@%s", d.part.Provider, d.Node)
 	}
-	program := []string{
-		"pg_restore", "--exit-on-error", "--no-owner", "--no-privileges", "--username=" + d.restoredName(), "--role=" + owner, "--dbname=" + d.restoredName(),
-	}
-	for _, extension := range d.part.Extensions {
-		if _, err := d.psql(ctx, d.restoredName(), `SET search_path = public; CREATE EXTENSION :"extension";`, "extension="+extension); err != nil {
-			return err
-		}
-	}
 	if len(d.part.Extensions) > 0 {
-		program = append(program, "--no-comments") // only an extension's owner may comment on it
+		err = d.loadWithExtensions(ctx, owner)
+	} else {
+		err = d.load(ctx, owner)
 	}
-	if err := d.load(ctx, program); err != nil {
+	if err != nil {
 		return err
 	}
 	_, err = d.psql(ctx, "postgres", `DROP ROLE :"restored";`)
 	return err
 }
 
-// load pipes the dump to a program, and then gathers the statistics that a dump lacks.
-func (d databaseCopier) load(ctx context.Context, program []string) error {
+// load restores the dump as owner, and then gathers the statistics that a dump lacks.
+func (d databaseCopier) load(ctx context.Context, owner string, options ...string) error {
+	user, database := "--username="+d.restoredName(), "--dbname="+d.restoredName()
+	if err := d.pgRestore(ctx, true, append(options, "--exit-on-error", user, "--role="+owner, database)...); err != nil {
+		return err
+	}
+	return d.exec(ctx, nil, io.Discard, "psql", "--no-psqlrc", user, database, "--command=ANALYZE")
+}
+
+// pgRestore pipes the dump to pg_restore. Unless readAll is set, the download stops when pg_restore exits.
+func (d databaseCopier) pgRestore(ctx context.Context, readAll bool, options ...string) error {
 	reader, writer := io.Pipe()
+	download, stop := context.WithCancel(ctx)
 	dumped := make(chan error, 1)
 	go func() {
-		err := d.store.Dump(ctx, d.part.Snapshot, backupstore.StreamName(d.part.Kind), writer)
+		err := d.store.Dump(download, d.part.Snapshot, backupstore.StreamName(d.part.Kind), writer)
 		writer.CloseWithError(err)
 		dumped <- err
 	}()
-	err := d.exec(ctx, reader, io.Discard, program...)
-	if err == nil {
+	err := d.exec(ctx, reader, io.Discard, append([]string{"pg_restore", "--no-owner", "--no-privileges"}, options...)...)
+	if err == nil && readAll {
 		_, err = io.Copy(io.Discard, reader) // returns restic's error, if any
 	}
 	reader.Close()
+	stop()
 	if dumpErr := <-dumped; dumpErr != nil && errors.Is(err, dumpErr) {
 		return dumpErr
 	}
-	if err != nil {
-		return err
-	}
-	return d.exec(ctx, nil, io.Discard, "psql", "--no-psqlrc", "--username="+d.restoredName(), "--dbname="+d.restoredName(), "--command=ANALYZE")
+	return err
 }
 
 func (d databaseCopier) swap(ctx context.Context) error   { return d.administer(ctx, swapSQL) }

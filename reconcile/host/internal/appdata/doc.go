@@ -13,6 +13,8 @@
 //   - A dump is loaded into a new database, by a temporary login with the owner's permissions. It contains the
 //     application's functions, which a superuser's session would run with its own. One transaction then renames both
 //     databases, so grants and logins are unaffected.
+//   - A backup names the extensions that a superuser installed. If there are any, the host creates all schemas and
+//     extensions before the load, each as its former owner. Their order and schemas come from the dump.
 //   - ALTER DATABASE … SET is not restored. pg_restore applies it only with --create, to a database of the original
 //     name, which is still in use. Some settings also need a superuser, and could make the server load a library.
 package appdata
