@@ -12,7 +12,6 @@ import (
 	"os"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
@@ -195,7 +194,7 @@ func (e *Engine) awaitExit(ctx context.Context, exec string) (int, error) {
 	}
 }
 
-// killExec kills a process that [Engine.RunProcess] started, and reports whether it succeeded. It sends SIGKILL
+// killExec kills a process that [Engine.RunProcess] started, and reports whether it succeeded. It sends signals
 // directly, because container engines have no API for this.
 func (e *Engine) killExec(exec, container string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -207,11 +206,7 @@ func (e *Engine) killExec(exec, container string) bool {
 	if err != nil || !found.Running {
 		return err == nil
 	}
-	if !InContainer(found.PID, container) {
-		return false
-	}
-	group := syscall.Kill(-found.PID, syscall.SIGKILL)
-	return syscall.Kill(found.PID, syscall.SIGKILL) == nil || group == nil
+	return InContainer(found.PID, container) && killTree(ctx, found.PID)
 }
 
 // InContainer reports whether a process is in the cgroup of the container with the given ID. The engine may run in

@@ -7,7 +7,7 @@
 // # Container engines
 //
 //   - Engines cannot kill an exec. The host signals the process itself, after checking that the PID is in the
-//     container's cgroup.
+//     container's cgroup. Each parent reaps its killed children first, so that the application does not receive them.
 //   - Docker drops output that is unread two seconds after the program exits, and reports success. While a reader is
 //     stalled, the host therefore polls for the exit, and then buffers up to 4 MiB. A host that is itself paused for
 //     those two seconds can still lose the end of the output.
