@@ -32,6 +32,7 @@ type prober struct {
 	waits      *timing.Waits
 	httpClient *http.Client
 	h2c        *http.Transport // for containers that speak HTTP/2 without TLS
+	commands   checkCommands
 }
 
 // newProber returns a prober. It skips certificate verification, because probes send nothing confidential.
@@ -46,7 +47,8 @@ func newProber(e *engine.Engine) *prober {
 
 // runCheck runs a health check once. container is the container's id, or "" for a service.
 func (p *prober) runCheck(ctx context.Context, health *healthCheck, container string) error {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(seconds(health.Timeout), p.waits.ProbeTimeout))
+	timeout, caller := cmp.Or(seconds(health.Timeout), p.waits.ProbeTimeout), ctx
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := p.probeRoutePorts(ctx, health, container); err != nil {
 		return err
@@ -58,19 +60,28 @@ func (p *prober) runCheck(ctx context.Context, health *healthCheck, container st
 		return p.probeContainerHTTPPath(ctx, health, container)
 	case health.TCP != "":
 		return probeTCP(ctx, health.TCP, container != "")
-	case len(health.Exec) > 0 && container != "":
-		code, err := p.engine.Exec(ctx, container, health.Exec)
+	case len(health.Exec) > 0:
+		return p.probeCommand(caller, health.Exec, container, health.mainPID, timeout)
+	}
+	return nil
+}
+
+// probeCommand runs a check's command in the container, or on the machine for a service.
+func (p *prober) probeCommand(ctx context.Context, args []string, container string, mainPID int, timeout time.Duration) error {
+	key := fmt.Sprintf("%s %d %s %q", container, mainPID, timeout, args)
+	return p.commands.run(ctx, key, timeout, func(ctx context.Context) error {
+		if container == "" {
+			return runHealthCheckCommand(ctx, args, mainPID)
+		}
+		code, err := p.engine.Exec(ctx, container, args)
 		if err != nil {
 			return fmt.Errorf("health check: %w", err)
 		}
 		if code != 0 {
-			return fmt.Errorf("health check: %s exited with code %d", health.Exec[0], code)
+			return fmt.Errorf("health check: %s exited with code %d", args[0], code)
 		}
 		return nil
-	case len(health.Exec) > 0:
-		return runHealthCheckCommand(ctx, health.Exec, health.mainPID)
-	}
-	return nil
+	})
 }
 
 // probeRoutePorts checks that the ingress can connect to the container. It skips the port that "path" checks anyway.

@@ -17,12 +17,14 @@ import (
 // failuresToWithdraw is how many checks in a row must fail before a container gets no more requests.
 const failuresToWithdraw = 3
 
-// monitorContainers runs a containerMonitor for each resource that needs one, until ctx is done.
+// monitorContainers runs a containerMonitor for each resource that needs one, until ctx is done. It then ends all
+// health checks that are in progress.
 func (h *Host) monitorContainers(ctx context.Context) {
+	defer h.prober.commands.stop()
 	var running sync.WaitGroup
 	defer running.Wait()
 	wakeUps := map[string]chan struct{}{}
-	for h.engine != nil && ctx.Err() == nil {
+	for ctx.Err() == nil {
 		wanted := h.monitoredResources()
 		for id, wake := range wakeUps {
 			if wanted[id] {
@@ -47,6 +49,9 @@ func (h *Host) monitorContainers(ctx context.Context) {
 }
 
 func (h *Host) monitoredResources() map[string]bool {
+	if h.engine == nil {
+		return nil
+	}
 	ids := map[string]bool{}
 	for id := range h.backends() {
 		ids[id] = true
