@@ -34,8 +34,8 @@ type Config struct {
 	ProxyPort int `json:"proxyPort,omitempty"`
 	// ReportSeconds is the interval between reports when nothing changes. The default is 15.
 	ReportSeconds int `json:"reportSeconds,omitempty"`
-	// PruneSeconds is how long the host waits after applying a declaration before it removes images and
-	// archives that are no longer needed. The default is 600; a negative value disables automatic pruning.
+	// PruneSeconds is the interval at which the host removes the images and archives that it has not needed for
+	// that long. The default is 600; a negative value disables automatic pruning.
 	PruneSeconds int `json:"pruneSeconds,omitempty"`
 	// Refuse lists command kinds, such as "resource.exec", that this host rejects from any sender.
 	Refuse []string `json:"refuse,omitempty"`

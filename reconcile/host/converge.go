@@ -43,6 +43,7 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 	stopRefreshing := h.refreshStatusesPeriodically(current)
 	p, err := h.runReconcilePass(ctx, current, *d)
 	stopRefreshing()
+	p.removeUnusedNetworks(ctx)
 	done()
 	switch {
 	case ctx.Err() != nil:

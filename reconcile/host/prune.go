@@ -1,9 +1,11 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,6 +26,40 @@ const defaultPruneAfter = 10 * time.Minute
 // An archive or image is still needed if it appears in one of the last two declarations or in a module's last
 // working version.
 func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
+	return h.pruneExcept(ctx, newNeededArtifacts())
+}
+
+// neededArtifacts is the set of things that pruning must not remove.
+type neededArtifacts struct {
+	images    map[string]bool     // by the engine's reference
+	versions  map[string][]string // the names of version directories, by the archive's path
+	resources map[string]bool     // by ID, for their retained logs
+}
+
+func newNeededArtifacts() neededArtifacts {
+	return neededArtifacts{map[string]bool{}, map[string][]string{}, map[string]bool{}}
+}
+
+// add adds the artifacts of d, and those that a rollback would need.
+func (n neededArtifacts) add(h *Host, d schema.Declaration) {
+	d.Resources = slices.Concat(d.Resources, h.releases.allResources())
+	for _, image := range declaredImages(d) {
+		n.images[h.store.engineImageName(image)] = true
+	}
+	for _, r := range d.Resources {
+		n.resources[r.ID] = true
+		if r.Type != schema.TypeArchive {
+			continue
+		}
+		path := h.layout.Path(r.Path)
+		if version := archiveVersionDirName(path, r); !slices.Contains(n.versions[path], version) {
+			n.versions[path] = append(n.versions[path], version)
+		}
+	}
+}
+
+// pruneExcept is like [Host.Prune], but also retains the given artifacts.
+func (h *Host) pruneExcept(ctx context.Context, needed neededArtifacts) (command.PruneOut, error) {
 	out := command.PruneOut{Images: []string{}, Versions: []string{}}
 	done, err := h.lockMachine(ctx)
 	if err != nil {
@@ -34,28 +70,21 @@ func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	if current == nil || err != nil {
 		return out, err // prune nothing: without the declarations, the host cannot tell which artifacts are still needed
 	}
-	previous.Resources = append(previous.Resources, h.releases.allResources()...) // keep the artifacts that a rollback would need
-	images, versions := map[string]bool{}, map[string][]string{}
-	for _, image := range slices.Concat(declaredImages(*current), declaredImages(previous)) {
-		images[h.store.engineImageName(image)] = true
-	}
-	for _, r := range slices.Concat(current.Resources, previous.Resources) {
-		if r.Type == schema.TypeArchive {
-			name := h.layout.Path(r.Path)
-			versions[name] = append(versions[name], archiveVersionDirName(name, r))
-		}
-	}
-	problems := []error{h.pruneRetainedLogs(slices.Concat(current.Resources, previous.Resources))}
+	needed.add(h, *current)
+	needed.add(h, previous)
+	problems := []error{h.commandMachine().PruneRetainedLogs(slices.Collect(maps.Keys(needed.resources)))}
 	for _, o := range h.owned.all() {
 		if o.Type == schema.TypeArchive {
-			problems = append(problems, pruneArchiveVersions(o.Path, versions[o.Path], &out))
+			problems = append(problems, pruneArchiveVersions(o.Path, needed.versions[o.Path], &out))
 		}
 	}
 	slices.Sort(out.Versions)
 	if h.engine != nil {
-		removed, freed, err := h.engine.PruneImages(ctx, h.cfg.ProxyAddress(), images)
+		removed, freed, err := h.engine.PruneImages(ctx, h.cfg.ProxyAddress(), needed.images)
 		out.Images, out.Freed = append(out.Images, removed...), out.Freed+freed
-		problems = append(problems, err, h.pruneNetworks(ctx, *current, &out))
+		problems = append(problems, err)
+		out.Networks, err = h.pruneNetworks(ctx, *current)
+		problems = append(problems, err)
 	}
 	return out, errors.Join(problems...)
 }
@@ -74,24 +103,26 @@ func (h *Host) lastTwoDeclarations() (current *schema.Declaration, previous sche
 
 // pruneNetworks removes this host's networks that no declared or existing container uses. They are recreated
 // on demand.
-func (h *Host) pruneNetworks(ctx context.Context, d schema.Declaration, out *command.PruneOut) error {
-	containers, err := h.engine.List(ctx, h.ownerLabels())
-	if err != nil {
-		return err
-	}
+func (h *Host) pruneNetworks(ctx context.Context, d schema.Declaration) (removed []string, err error) {
 	keep := map[string]bool{}
-	for _, c := range containers {
-		for _, name := range c.Networks {
-			keep[name] = true
-		}
-	}
 	for _, r := range d.Resources {
 		for _, declared := range r.Networks {
 			keep[h.engineNetworkName(declared)] = true
 		}
 	}
-	out.Networks, err = h.engine.RemoveNetworks(ctx, h.ownerLabels(), keep)
-	return err
+	return h.engine.PruneNetworks(ctx, h.ownerLabels(), keep)
+}
+
+// removeUnusedNetworks removes the networks whose last container the pass has removed. They cannot wait for pruning,
+// because an engine has addresses for only about 30.
+func (p *reconcilePass) removeUnusedNetworks(ctx context.Context) {
+	mayHaveRemoved := len(p.steps)+len(p.snapshot.previous)+len(p.snapshot.leftovers) > 0
+	if p.engine == nil || p.snapshot.engineErr != nil || !mayHaveRemoved {
+		return
+	}
+	if _, err := p.pruneNetworks(ctx, p.declaration); err != nil && ctx.Err() == nil {
+		p.log.Warn("failed to remove unused networks", "error", err)
+	}
 }
 
 func pruneArchiveVersions(name string, keep []string, out *command.PruneOut) error {
@@ -127,28 +158,27 @@ func directorySize(dir string) int64 {
 	return size
 }
 
-// autoPruner removes unused images and archives. It runs once after each applied declaration, with a delay of
-// Config.PruneSeconds.
+// autoPruner prunes every Config.PruneSeconds, and retains what the node has needed since the previous time.
 type autoPruner struct {
-	epoch, generation int64
-	since             time.Time
-	done              bool
+	since  time.Time
+	needed neededArtifacts
 }
 
-func (t *autoPruner) pruneIfDue(ctx context.Context, h *Host, outcome string) {
-	wait := time.Duration(h.cfg.PruneSeconds) * time.Second
-	if wait == 0 {
-		wait = defaultPruneAfter
-	}
-	s := h.snapshotState()
-	if outcome != OutcomeApplied || s.Applied != s.Seen || s.Epoch != t.epoch || s.Applied != t.generation {
-		*t = autoPruner{epoch: s.Epoch, generation: s.Applied, since: time.Now()}
-	}
-	if t.done || wait < 0 || outcome != OutcomeApplied || time.Since(t.since) < wait {
+// pruneIfDue must be called after each reconcile pass. The outcome does not matter, because a failing module must not
+// fill the disk of the others.
+func (t *autoPruner) pruneIfDue(ctx context.Context, h *Host, _ string) {
+	interval, d := cmp.Or(seconds(h.cfg.PruneSeconds), defaultPruneAfter), h.currentDeclaration()
+	if interval < 0 || d == nil || ctx.Err() != nil {
 		return
 	}
-	t.done = true
-	out, err := h.Prune(ctx)
+	if t.since.IsZero() {
+		t.startInterval(h, *d)
+	}
+	if t.needed.add(h, *d); time.Since(t.since) < interval {
+		return
+	}
+	out, err := h.pruneExcept(ctx, t.needed)
+	t.startInterval(h, *d)
 	if err != nil {
 		h.log.Warn("failed to prune some unused artifacts", "error", err)
 	}
@@ -156,4 +186,9 @@ func (t *autoPruner) pruneIfDue(ctx context.Context, h *Host, outcome string) {
 		h.log.Info("pruned unused artifacts",
 			"images", strings.Join(out.Images, " "), "versions", len(out.Versions), "networks", len(out.Networks), "bytes", out.Freed)
 	}
+}
+
+func (t *autoPruner) startInterval(h *Host, d schema.Declaration) {
+	t.since, t.needed = time.Now(), newNeededArtifacts()
+	t.needed.add(h, d)
 }

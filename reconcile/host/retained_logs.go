@@ -5,7 +5,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/host/commands"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // commandMachine returns the command handlers' view of this host.
@@ -23,13 +22,4 @@ func (h *Host) retainLogAndRemove(ctx context.Context, c engine.Container) error
 		h.log.Warn("failed to retain the log of a container", "resource", c.Resource(), "error", err)
 	}
 	return h.engine.Remove(ctx, c.ID)
-}
-
-// pruneRetainedLogs deletes the retained logs of all containers except the declared ones.
-func (h *Host) pruneRetainedLogs(declared []schema.Resource) error {
-	ids := make([]string, len(declared))
-	for i, r := range declared {
-		ids[i] = r.ID
-	}
-	return h.commandMachine().PruneRetainedLogs(ids)
 }

@@ -49,6 +49,8 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 	if selinuxEnabled() {
 		adaptToSELinux(host, d.OwnedSources)
 	}
+	e.attaching.RLock()
+	defer e.attaching.RUnlock()
 	first, rest, err := e.ensureNetworks(ctx, d)
 	if err != nil {
 		return "", err
@@ -264,18 +266,47 @@ func (e *Engine) removeDuplicateNetworks(ctx context.Context, name string, owner
 // RemoveNetworks removes the networks that have all of the given labels, except those in keepNames. It
 // returns the removed networks' names.
 func (e *Engine) RemoveNetworks(ctx context.Context, labels map[string]string, keepNames map[string]bool) (removed []string, err error) {
+	networks, err := e.listNetworksExcept(ctx, labels, keepNames)
+	if err != nil {
+		return nil, err
+	}
+	return e.removeNetworks(ctx, networks)
+}
+
+// PruneNetworks is like [Engine.RemoveNetworks], but also retains the networks of the containers that have the labels.
+// Docker itself protects only those of running containers.
+func (e *Engine) PruneNetworks(ctx context.Context, labels map[string]string, keepNames map[string]bool) (removed []string, err error) {
+	networks, err := e.listNetworksExcept(ctx, labels, keepNames)
+	if len(networks) == 0 {
+		return nil, err
+	}
+	e.attaching.Lock()
+	defer e.attaching.Unlock()
+	containers, err := e.List(ctx, labels)
+	if err != nil {
+		return nil, err
+	}
+	return e.removeNetworks(ctx, slices.DeleteFunc(networks, func(n network.Summary) bool {
+		return slices.ContainsFunc(containers, func(c Container) bool { return slices.Contains(c.Networks, n.Name) })
+	}))
+}
+
+func (e *Engine) listNetworksExcept(ctx context.Context, labels map[string]string, names map[string]bool) ([]network.Summary, error) {
 	found, err := engineread.List(ctx, e.cli.NetworkList, client.NetworkListOptions{Filters: labelFilters(labels)})
 	if err != nil {
 		return nil, fmt.Errorf("list networks: %w", err)
 	}
-	for _, item := range found.Items {
-		if keepNames[item.Name] || !matchesLabels(item.Labels, labels) {
-			continue
+	return slices.DeleteFunc(found.Items, func(n network.Summary) bool { return names[n.Name] || !matchesLabels(n.Labels, labels) }), nil
+}
+
+// removeNetworks continues after a failure, because a container of another program may be using one of the networks.
+func (e *Engine) removeNetworks(ctx context.Context, networks []network.Summary) (removed []string, err error) {
+	for _, n := range networks {
+		if _, failure := e.cli.NetworkRemove(ctx, n.ID, client.NetworkRemoveOptions{}); failure != nil {
+			err = errors.Join(err, wrapEngineError("remove network", n.Name, failure))
+		} else {
+			removed = append(removed, n.Name)
 		}
-		if _, err := e.cli.NetworkRemove(ctx, item.ID, client.NetworkRemoveOptions{}); err != nil {
-			return removed, wrapEngineError("remove network", item.Name, err)
-		}
-		removed = append(removed, item.Name)
 	}
-	return removed, nil
+	return removed, err
 }

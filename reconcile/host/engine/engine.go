@@ -69,7 +69,9 @@ type Engine struct {
 	// networking serialises network creation, because concurrent requests could make Docker create two
 	// networks with the same name.
 	networking sync.Mutex
-	podman     atomic.Pointer[bool] // caches whether the engine is Podman; nil until the engine has responded
+	// attaching is held for reading while a container is created, so that its networks are not pruned meanwhile.
+	attaching sync.RWMutex
+	podman    atomic.Pointer[bool] // caches whether the engine is Podman; nil until the engine has responded
 }
 
 // Container is the result of inspecting a container.
