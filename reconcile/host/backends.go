@@ -48,6 +48,14 @@ func newBackend(r schema.Resource, container string) control.Backend {
 	return b
 }
 
+func backendPorts(b control.Backend) []int {
+	routes := make([]schema.Route, len(b.Routes))
+	for i, route := range b.Routes {
+		routes[i] = schema.Route(route)
+	}
+	return routePorts(routes)
+}
+
 // routeTo sends new requests for r's routes, if it has any, to a healthy container.
 func (h *Host) routeTo(ctx context.Context, r schema.Resource, container string) error {
 	if len(r.Routes) == 0 {
@@ -61,7 +69,7 @@ func (h *Host) routeTo(ctx context.Context, r schema.Resource, container string)
 		return fmt.Errorf("exited with code %d before it could serve its routes", c.ExitCode)
 	}
 	b := newBackend(r, container)
-	b.Address, b.PID = c.Address, c.PID
+	b.Address, b.PID = h.prober.findListeningAddress(ctx, c, routePorts(r.Routes), ""), c.PID
 	defer trySignal(h.monitorDue)
 	return h.ingressClient().Switch(ctx, b)
 }

@@ -97,12 +97,44 @@ func (p *prober) probeRoutePorts(ctx context.Context, health *healthCheck, conta
 	if c.Address == "" {
 		return errors.New(`the container has routes but no network address; check its "networks"`)
 	}
+	address := p.findListeningAddress(ctx, c, routePorts(health.routes), "")
 	for _, port := range ports {
-		if err := probeTCP(ctx, net.JoinHostPort(c.Address, strconv.Itoa(port)), false); err != nil {
+		if err := probeTCP(ctx, net.JoinHostPort(address, strconv.Itoa(port)), false); err != nil {
 			return fmt.Errorf(`%w; the application must listen on 0.0.0.0:%d, the "port" of its route`, err, port)
 		}
 	}
 	return nil
+}
+
+// findListeningAddress returns the address of c at which most of the ports accept connections. A server that listens
+// on its host name, as Next.js does, is on only one of its networks, and that can change at each start. In a tie, the
+// current address wins, if c still has it.
+func (p *prober) findListeningAddress(ctx context.Context, c engine.Container, ports []int, current string) string {
+	ctx, cancel := context.WithTimeout(ctx, p.waits.ProbeTimeout)
+	defer cancel()
+	addresses := p.engine.Addresses(ctx, c)
+	if len(addresses) < 2 {
+		return c.Address
+	}
+	if i := slices.Index(addresses, current); i > 0 {
+		addresses[0], addresses[i] = addresses[i], addresses[0]
+	}
+	best, most := addresses[0], 0
+	for _, address := range addresses {
+		open := 0
+		for _, port := range ports {
+			if probeTCP(ctx, net.JoinHostPort(address, strconv.Itoa(port)), false) == nil {
+				open++
+			}
+		}
+		if open > most {
+			best, most = address, open
+		}
+		if most == len(ports) {
+			break
+		}
+	}
+	return best
 }
 
 // proxyCloseWait is how long an engine's port proxy may take to close a connection that it cannot forward.
@@ -196,7 +228,7 @@ func (p *prober) probeContainerHTTPPath(ctx context.Context, health *healthCheck
 	case c.Address == "":
 		return errors.New(`health check: the container has no network address; use "exec" instead of "path"`)
 	}
-	return p.probePath(ctx, health, c.Address)
+	return p.probePath(ctx, health, p.findListeningAddress(ctx, c, []int{health.Port}, ""))
 }
 
 // probePath sends an HTTP GET for health.Path. It does not follow redirects, because they usually point to the

@@ -194,7 +194,8 @@ func (m *containerMonitor) updateBackend(ctx context.Context, stored control.Bac
 	}
 	b := control.Backend{ID: stored.ID, Container: stored.Container, Routes: stored.Routes}
 	if m.process.available(check) {
-		b.Address, b.PID, m.downSince = c.Address, c.PID, time.Time{}
+		b.Address = m.prober.findListeningAddress(ctx, c, backendPorts(stored), stored.Address)
+		b.PID, m.downSince = c.PID, time.Time{}
 	} else {
 		m.downSince = cmp.Or(m.downSince, time.Now())
 		b.Held = m.process.worthWaitingFor() && time.Since(m.downSince) < check.startupTimeout()

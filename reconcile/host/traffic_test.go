@@ -2,6 +2,7 @@ package host_test
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -176,4 +177,26 @@ func TestBackendFollowsItsContainer(t *testing.T) {
 
 	controller.push(s.nextDeclaration(s.with()...))
 	awaitResponse("404")
+}
+
+func TestLongServerOnOneOfTwoNetworksIsReachableAfterEachStart(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	for _, version := range []string{"1", "22"} { // each listens on another network
+		server := s.server(version, "one-network")
+		server.Networks = []string{"frontend", "backend"}
+		if version == "22" {
+			server.Health = nil // only the route's port is checked
+		}
+		s.mustApply(s.with(server)...)
+		s.assertSettled(version)
+	}
+	s.closeHost()
+	defer s.runHost()()
+	for restarts := 1; restarts <= 2; restarts++ {
+		_, err := s.post(&http.Transport{DisableKeepAlives: true}, "/crash")
+		check(t, err)
+		eventually(t, "the engine restarts the container", func() bool { return s.inspectContainer(siteServer).Restarts == restarts })
+		eventually(t, "the site responds", func() bool { return s.response() == "22" })
+	}
 }

@@ -89,20 +89,3 @@ func exposedPorts(in container.InspectResponse) []int {
 	slices.Sort(numbers)
 	return slices.Compact(numbers)
 }
-
-const loopback = "127.0.0.1"
-
-func containerIPAddress(in container.InspectResponse) string {
-	if in.HostConfig != nil && in.HostConfig.NetworkMode == "host" {
-		return loopback
-	}
-	if in.NetworkSettings == nil {
-		return ""
-	}
-	for _, name := range slices.Sorted(maps.Keys(in.NetworkSettings.Networks)) {
-		if endpoint := in.NetworkSettings.Networks[name]; endpoint != nil && endpoint.IPAddress.IsValid() {
-			return endpoint.IPAddress.String()
-		}
-	}
-	return ""
-}

@@ -25,21 +25,27 @@ var (
 	loopback6 = netip.IPv6Loopback()
 )
 
-type containerPorts struct{ engine.Container }
+type containerPorts struct {
+	engine.Container
+	addresses []string // one for each network that the node can reach
+}
 
 func (c containerPorts) dial(ctx context.Context, port uint16) (*net.TCPConn, error) {
-	address, _ := netip.ParseAddr(c.Address) // invalid if the container has no address that the node can reach
-	if address.IsLoopback() {
+	addresses := make([]netip.Addr, len(c.addresses))
+	for i, address := range c.addresses {
+		addresses[i], _ = netip.ParseAddr(address) // the engine client has formatted it
+	}
+	if slices.ContainsFunc(addresses, netip.Addr.IsLoopback) {
 		return dialSharedNetwork(ctx, c.Resource(), port, func(pid int) bool { return engine.InContainer(pid, c.ID) })
 	}
 	// Prefer the container's own network namespace, which includes the ports that listen only on its loopback address.
-	if conn, entered, err := c.dialInside(ctx, port, loopback4, loopback6, address); entered {
+	if conn, entered, err := c.dialInside(ctx, port, append([]netip.Addr{loopback4, loopback6}, addresses...)...); entered {
 		return conn, err
 	}
-	if !address.IsValid() {
+	if len(addresses) == 0 {
 		return nil, fmt.Errorf("cannot connect to %s: it has no address, and the host cannot enter its network without root", c.Resource())
 	}
-	return dialFirst(ctx, c.Resource(), port, address)
+	return dialFirst(ctx, c.Resource(), port, addresses...)
 }
 
 // dialInside connects from the container's network namespace. entered is false if the host cannot enter it.
@@ -122,14 +128,11 @@ func ownedAddresses(listeners []listener, owned map[string]bool) (addresses []ne
 	return addresses
 }
 
-// dialFirst tries each valid address in turn, and returns the first error if all fail. The sockets are created on the
+// dialFirst tries each address in turn, and returns the first error if all fail. The sockets are created on the
 // calling goroutine's thread.
 func dialFirst(ctx context.Context, resource string, port uint16, addresses ...netip.Addr) (*net.TCPConn, error) {
 	var first error
 	for _, address := range addresses {
-		if !address.IsValid() {
-			continue
-		}
 		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialTCP(ctx, "tcp", netip.AddrPort{}, netip.AddrPortFrom(address, port))
 		if err == nil {
 			return conn, nil

@@ -120,7 +120,10 @@ func streamError(err error) error {
 func (s *Server) findOwner(ctx context.Context, grant command.TunnelGrant) (portOwner, error) {
 	if !grant.Service {
 		container, err := s.config.RunningContainer(ctx, grant.Resource)
-		return containerPorts{container}, err
+		if err != nil {
+			return nil, err
+		}
+		return containerPorts{container, s.config.Engine.Addresses(ctx, container)}, nil
 	}
 	pid := s.config.ServicePID(grant.Resource)
 	if pid == 0 {
