@@ -266,6 +266,21 @@ func TestWebExampleUsesProvisionedDatabase(t *testing.T) {
 	if superuser("superusers-secret")() == nil {
 		t.Error("the old password still works")
 	}
+
+	// The statistics make a parallel join allocate a shared hash table that exceeds the engine's 64 MB of /dev/shm.
+	conn, err := pgx.Connect(t.Context(), fmt.Sprintf("postgres://postgres:another-secret@%s:%d/postgres", n.address, database))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	if _, err := conn.Exec(t.Context(), `
+CREATE TABLE orders WITH (parallel_workers = 2, autovacuum_enabled = false) AS SELECT generate_series(1, 1000) id;
+ANALYZE orders;
+UPDATE pg_class SET reltuples = 1e7 WHERE relname = 'orders';
+SET work_mem = '1GB';
+SELECT count(*) FROM orders a JOIN orders b USING (id)`); err != nil {
+		t.Errorf("parallel join: %v", err)
+	}
 }
 
 // replaceFile replaces a file by rename, as the host does.
