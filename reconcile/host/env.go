@@ -62,13 +62,30 @@ func envFileLinesWithoutComments(text []byte) []string {
 
 var lineNumber = regexp.MustCompile(`line \d+: `)
 
+// maxEnvExpansion limits the total size of the values that replace an env-file's references. Each line can double it.
+const maxEnvExpansion = 1 << 20
+
 // parseComposeEnv parses an env-file in Docker Compose format and adds its variables to parsedEnv. A ${NAME}
 // reference is looked up in declaredEnv first, then in parsedEnv.
 func parseComposeEnv(text []byte, declaredEnv, parsedEnv map[string]string) error {
+	var expanded int
+	var tooLarge error
 	err := dotenv.ParseWithFormat(bytes.NewReader(text), "", parsedEnv, func(name string) (string, bool) {
 		value, ok := declaredEnv[name]
+		if !ok {
+			value, ok = parsedEnv[name]
+		}
+		if expanded += len(value); expanded > maxEnvExpansion && tooLarge == nil {
+			tooLarge = fmt.Errorf(`references expand to more than %d MiB at ${%s}; pass large values in "files" instead`, maxEnvExpansion>>20, name)
+		}
+		if tooLarge != nil {
+			return "", true // the parser cannot be stopped, and would look up a missing variable itself
+		}
 		return value, ok
 	}, dotenv.DotEnv)
+	if tooLarge != nil {
+		return tooLarge
+	}
 	if err != nil { // keep only the line number, because the parser's error quotes the file, which often contains secrets
 		return errors.New(lineNumber.FindString(err.Error()) + "not valid in Compose's format; check the names, quotes and ${…} references")
 	}

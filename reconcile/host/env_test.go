@@ -1,6 +1,7 @@
 package host
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,6 +34,23 @@ func TestEnvFileFormats(t *testing.T) {
 	}
 	if _, err = env(schema.EnvFileCompose, "A=1\nB=\"canary"); err == nil || !strings.Contains(err.Error(), "line 2") || strings.Contains(err.Error(), "canary") {
 		t.Errorf("error = %v, want the line number without its text", err)
+	}
+
+	doubling := func(lines int) string {
+		text := "V0=x\n"
+		for i := range lines {
+			text += fmt.Sprintf("V%d=${V%d}${V%[2]d}\n", i+1, i)
+		}
+		return text
+	}
+	if _, err = env(schema.EnvFileCompose, doubling(19)); err != nil {
+		t.Errorf("expansion to just under the limit: %v", err)
+	}
+	const want = "/env: references expand to more than 1 MiB at ${V19}"
+	for _, files := range [][]string{{doubling(60)}, {doubling(19), "WIDE=" + strings.Repeat("${V19}", 10000)}} {
+		if _, err = env(schema.EnvFileCompose, files...); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("error = %v, want %q", err, want)
+		}
 	}
 }
 
