@@ -32,6 +32,7 @@ type prober struct {
 	waits      *timing.Waits
 	httpClient *http.Client
 	h2c        *http.Transport // for containers that speak HTTP/2 without TLS
+	commands   checkCommands
 }
 
 // newProber returns a prober. It skips certificate verification, because probes send nothing confidential.
@@ -46,7 +47,8 @@ func newProber(e *engine.Engine) *prober {
 
 // runCheck runs a health check once. container is the container's id, or "" for a service.
 func (p *prober) runCheck(ctx context.Context, health *healthCheck, container string) error {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(seconds(health.Timeout), p.waits.ProbeTimeout))
+	timeout, caller := cmp.Or(seconds(health.Timeout), p.waits.ProbeTimeout), ctx
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := p.probeRoutePorts(ctx, health, container); err != nil {
 		return err
@@ -58,19 +60,28 @@ func (p *prober) runCheck(ctx context.Context, health *healthCheck, container st
 		return p.probeContainerHTTPPath(ctx, health, container)
 	case health.TCP != "":
 		return probeTCP(ctx, health.TCP, container != "")
-	case len(health.Exec) > 0 && container != "":
-		code, err := p.engine.Exec(ctx, container, health.Exec)
+	case len(health.Exec) > 0:
+		return p.probeCommand(caller, health.Exec, container, health.mainPID, timeout)
+	}
+	return nil
+}
+
+// probeCommand runs a check's command in the container, or on the machine for a service.
+func (p *prober) probeCommand(ctx context.Context, args []string, container string, mainPID int, timeout time.Duration) error {
+	key := fmt.Sprintf("%s %d %s %q", container, mainPID, timeout, args)
+	return p.commands.run(ctx, key, timeout, func(ctx context.Context) error {
+		if container == "" {
+			return runHealthCheckCommand(ctx, args, mainPID)
+		}
+		code, err := p.engine.Exec(ctx, container, args)
 		if err != nil {
 			return fmt.Errorf("health check: %w", err)
 		}
 		if code != 0 {
-			return fmt.Errorf("health check: %s exited with code %d", health.Exec[0], code)
+			return fmt.Errorf("health check: %s exited with code %d", args[0], code)
 		}
 		return nil
-	case len(health.Exec) > 0:
-		return runHealthCheckCommand(ctx, health.Exec, health.mainPID)
-	}
-	return nil
+	})
 }
 
 // probeRoutePorts checks that the ingress can connect to the container. It skips the port that "path" checks anyway.
@@ -86,12 +97,44 @@ func (p *prober) probeRoutePorts(ctx context.Context, health *healthCheck, conta
 	if c.Address == "" {
 		return errors.New(`the container has routes but no network address; check its "networks"`)
 	}
+	address := p.findListeningAddress(ctx, c, routePorts(health.routes), "")
 	for _, port := range ports {
-		if err := probeTCP(ctx, net.JoinHostPort(c.Address, strconv.Itoa(port)), false); err != nil {
+		if err := probeTCP(ctx, net.JoinHostPort(address, strconv.Itoa(port)), false); err != nil {
 			return fmt.Errorf(`%w; the application must listen on 0.0.0.0:%d, the "port" of its route`, err, port)
 		}
 	}
 	return nil
+}
+
+// findListeningAddress returns the address of c at which most of the ports accept connections. A server that listens
+// on its host name, as Next.js does, is on only one of its networks, and that can change at each start. In a tie, the
+// current address wins, if c still has it.
+func (p *prober) findListeningAddress(ctx context.Context, c engine.Container, ports []int, current string) string {
+	ctx, cancel := context.WithTimeout(ctx, p.waits.ProbeTimeout)
+	defer cancel()
+	addresses := p.engine.Addresses(ctx, c)
+	if len(addresses) < 2 {
+		return c.Address
+	}
+	if i := slices.Index(addresses, current); i > 0 {
+		addresses[0], addresses[i] = addresses[i], addresses[0]
+	}
+	best, most := addresses[0], 0
+	for _, address := range addresses {
+		open := 0
+		for _, port := range ports {
+			if probeTCP(ctx, net.JoinHostPort(address, strconv.Itoa(port)), false) == nil {
+				open++
+			}
+		}
+		if open > most {
+			best, most = address, open
+		}
+		if most == len(ports) {
+			break
+		}
+	}
+	return best
 }
 
 // proxyCloseWait is how long an engine's port proxy may take to close a connection that it cannot forward.
@@ -185,7 +228,7 @@ func (p *prober) probeContainerHTTPPath(ctx context.Context, health *healthCheck
 	case c.Address == "":
 		return errors.New(`health check: the container has no network address; use "exec" instead of "path"`)
 	}
-	return p.probePath(ctx, health, c.Address)
+	return p.probePath(ctx, health, p.findListeningAddress(ctx, c, []int{health.Port}, ""))
 }
 
 // probePath sends an HTTP GET for health.Path. It does not follow redirects, because they usually point to the

@@ -17,12 +17,14 @@ import (
 // failuresToWithdraw is how many checks in a row must fail before a container gets no more requests.
 const failuresToWithdraw = 3
 
-// monitorContainers runs a containerMonitor for each resource that needs one, until ctx is done.
+// monitorContainers runs a containerMonitor for each resource that needs one, until ctx is done. It then ends all
+// health checks that are in progress.
 func (h *Host) monitorContainers(ctx context.Context) {
+	defer h.prober.commands.stop()
 	var running sync.WaitGroup
 	defer running.Wait()
 	wakeUps := map[string]chan struct{}{}
-	for h.engine != nil && ctx.Err() == nil {
+	for ctx.Err() == nil {
 		wanted := h.monitoredResources()
 		for id, wake := range wakeUps {
 			if wanted[id] {
@@ -47,6 +49,9 @@ func (h *Host) monitorContainers(ctx context.Context) {
 }
 
 func (h *Host) monitoredResources() map[string]bool {
+	if h.engine == nil {
+		return nil
+	}
 	ids := map[string]bool{}
 	for id := range h.backends() {
 		ids[id] = true
@@ -189,7 +194,8 @@ func (m *containerMonitor) updateBackend(ctx context.Context, stored control.Bac
 	}
 	b := control.Backend{ID: stored.ID, Container: stored.Container, Routes: stored.Routes}
 	if m.process.available(check) {
-		b.Address, b.PID, m.downSince = c.Address, c.PID, time.Time{}
+		b.Address = m.prober.findListeningAddress(ctx, c, backendPorts(stored), stored.Address)
+		b.PID, m.downSince = c.PID, time.Time{}
 	} else {
 		m.downSince = cmp.Or(m.downSince, time.Now())
 		b.Held = m.process.worthWaitingFor() && time.Since(m.downSince) < check.startupTimeout()
