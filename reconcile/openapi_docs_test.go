@@ -36,6 +36,7 @@ var enums = map[string][]string{
 	"api.Job.trigger":                   {"api.TriggerManual"},
 	"api.JobRun.state":                  {"api.JobPending"},
 	"api.JobRun.trigger":                {"api.TriggerManual"},
+	"api.ModuleHealth.health":           {"api.HealthLive"},
 	"api.ModuleOverviewIn.health":       {"api.HealthLive"},
 	"api.ModuleSummary.health":          {"api.HealthLive"},
 	"api.Node.state":                    {"api.NodeApplied", ""}, // nodes/label returns no state
@@ -62,6 +63,7 @@ var enums = map[string][]string{
 	"api.StateChange.action":            {"api.StateAdd"},
 	"api.Tenant.state":                  {"api.TenantActive"},
 	"api.UsageHistoryIn.range":          {"api.RangeHour"},
+	"schema.Fault.reason":               {"schema.FaultOther"},
 }
 
 // apiSource holds the comments and constants in the source of the API's types.

@@ -283,7 +283,7 @@ type ResourceStatus struct {
 	Restarts int       `json:"restarts,omitempty"`
 	Since    time.Time `json:"since,omitzero"`
 	LastExit *int      `json:"lastExit,omitempty"`
-	Message  string    `json:"message,omitempty"` // last lines of output, on failure
+	Message  string    `json:"message,omitempty"` // why it fails or has been crashing
 	Drift    string    `json:"drift,omitempty"`
 }
 

@@ -25,6 +25,20 @@ func (f Failures) Module() string { return ModuleOf(f.Resource) }
 // IsRolledBack reports whether the update of a resource was rolled back.
 func (f Failures) IsRolledBack(id string) bool { return slices.Contains(f.RolledBack, id) }
 
+// Blame returns the resource whose message best explains a module's failure, or the zero value if none has a message.
+func (f Failures) Blame(resources []ResourceStatus, module string) (blamed ResourceStatus) {
+	for _, status := range resources {
+		switch {
+		case status.Message == "" || ModuleOf(status.ID) != module:
+		case status.ID == f.Resource: // the module's other resources were only rolled back
+			return status
+		case blamed.ID == "", status.Failing() && !blamed.Failing():
+			blamed = status
+		}
+	}
+	return blamed
+}
+
 // Failures returns the report's section on failures, or infers it if an older host sent the report.
 func (r Report) Failures() Failures {
 	var f Failures

@@ -15,6 +15,7 @@ type ModuleStatus struct {
 	// until the module's update has ended.
 	Outcome string `json:"outcome,omitempty"`
 	Cause   string `json:"cause,omitempty"`
+	Fault   Fault  `json:"fault,omitzero"` // the fault behind Cause
 	// Ready is true while a version of the module, not necessarily the declared one, runs and is healthy.
 	Ready bool `json:"ready,omitempty"`
 	// RefusedGrants holds, by consumer, why this provider refused a login. Refusals do not affect Outcome.
@@ -35,15 +36,24 @@ func (r Report) moduleStatus(module string) (ModuleStatus, bool) {
 // "applied", "rolled-back", "failed", "refused", or "" if there is none yet. The failures of other modules do
 // not count. The caller must check the report's epoch.
 //
-// The host keeps retrying a module that "failed", such as one whose image it could not pull.
+// The host keeps retrying a module that "failed", such as one whose image it could not pull, or whose declaration it
+// could not save.
 func (r Report) ModuleOutcome(module string, generation int64) (outcome, cause string) {
 	return r.ModuleOutcomes(generation)(module)
 }
 
 // ModuleOutcomes returns [Report.ModuleOutcome] as a function of the module. It decodes the report's inventory once.
 func (r Report) ModuleOutcomes(generation int64) func(module string) (outcome, cause string) {
-	statuses := r.moduleStatuses()
-	return func(module string) (outcome, cause string) { return r.moduleOutcome(statuses, module, generation) }
+	statuses, unsaved := r.moduleStatuses(), r.Unsaved()
+	return func(module string) (outcome, cause string) {
+		switch {
+		case r.Seen >= generation || unsaved.Generation < generation:
+			return r.moduleOutcome(statuses, module, generation)
+		case unsaved.Changes(module) || r.Seen == 0:
+			return "failed", unsaved.Cause
+		}
+		return r.moduleOutcome(statuses, module, r.Seen) // the node already has this version of the module
+	}
 }
 
 func (r Report) moduleOutcome(statuses map[string]ModuleStatus, module string, generation int64) (outcome, cause string) {
@@ -108,7 +118,7 @@ func (r Report) ReadyModules() map[string]bool {
 	return ready
 }
 
-// Ready reports whether the resource is in place, runs and is healthy, or has exited successfully.
+// Ready reports whether the resource is in place, runs and is healthy, or has exited successfully and need not serve.
 func (s ResourceStatus) Ready() bool {
 	return s.Phase == "applied" || s.Phase == "running" || s.Phase == "stopped"
 }

@@ -1,6 +1,9 @@
 package schema
 
-import "testing"
+import (
+	"encoding/json"
+	"testing"
+)
 
 func TestModuleOutcomeOfAnOlderHost(t *testing.T) {
 	resources := []ResourceStatus{{ID: "web/c", Phase: "running"}, {ID: "db/c", Phase: "failed", Message: "exited"}}
@@ -24,6 +27,25 @@ func TestModuleOutcomeOfAnOlderHost(t *testing.T) {
 	for module, want := range map[string]bool{"web": true, "db": false, "absent": false} {
 		if got := (Report{Resources: resources}).ReadyModules()[module]; got != want {
 			t.Errorf("ReadyModules()[%s] = %t, want %t", module, got, want)
+		}
+	}
+}
+
+func TestUnsavedDeclarationFailsOnlyTheModulesThatItChanges(t *testing.T) {
+	t.Parallel()
+	report := Report{Seen: 2, Applied: 2, Outcome: "applied", Inventory: map[string]json.RawMessage{
+		InventoryUnsaved: []byte(`{"generation": 4, "modules": ["web"], "cause": "no space left on device"}`),
+	}}
+	for _, c := range []struct {
+		module     string
+		generation int64
+		want       string
+	}{
+		{"web", 2, "applied "}, {"web", 3, "failed no space left on device"}, {"web", 4, "failed no space left on device"},
+		{"web", 5, " "}, {"db", 4, "applied "},
+	} {
+		if outcome, cause := report.ModuleOutcome(c.module, c.generation); outcome+" "+cause != c.want {
+			t.Errorf("ModuleOutcome(%s, %d) = %q, %q; want %q", c.module, c.generation, outcome, cause, c.want)
 		}
 	}
 }

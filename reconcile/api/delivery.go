@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/mesh-control/mesh/schema"
 )
 
 // PlanIn requests a preview of a push. Set exactly one of Nodes and Behind.
@@ -103,6 +105,8 @@ type NodePush struct {
 	// Release is set if the push waits for providers, release jobs or another release. Generation is then
 	// provisional: watching it returns the generation that was eventually sent.
 	Release int64 `json:"release,omitempty"`
+	// Fault is the cause behind Message, if the push failed on the node.
+	Fault schema.Fault `json:"fault,omitzero"`
 }
 
 // States of a [NodePush], in addition to those of a [Node].

@@ -1,12 +1,17 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"github.com/mesh-control/mesh/schema"
+)
 
 // Reason codes that appear only in a [Fact].
 const (
 	NotAssigned = "NotAssigned" // the module is not assigned to any node, or not to the requested one
 	NoBuilder   = "NoBuilder"   // a build is queued but no builder is connected
 	Failing     = "Failing"     // the module keeps crashing or is unhealthy
+	Stopped     = "Stopped"     // an operator stopped the module
 
 	ReasonCatalogueSilent = "CatalogueSilent"
 	ReasonCatalogueAbsent = "CatalogueAbsent"
@@ -20,17 +25,20 @@ type WhyIn struct {
 
 // WhyOut is the response for `mesh why`.
 type WhyOut struct {
-	Facts []Fact `json:"facts"`          // what happened to the module on its way to deployment, oldest first
-	Next  string `json:"next,omitempty"` // the suggested command
+	Module string        `json:"module,omitempty"`
+	Health *ModuleHealth `json:"health,omitempty"` // the verdict on the module; older controllers omit it
+	Facts  []Fact        `json:"facts"`            // what happened to the module on its way to deployment, oldest first
+	Next   string        `json:"next,omitempty"`   // the suggested command
 }
 
 // Fact is one recorded step of a module's deployment.
 type Fact struct {
-	Fact    string    `json:"fact"`             // the deployment step: seen, built, published, behind, declared, pushed or applied
-	Reason  string    `json:"reason,omitempty"` // if OK is false, a code from docs/reference/reasons.md
-	Message string    `json:"message"`
-	At      time.Time `json:"at,omitzero"` // when the step happened
-	OK      bool      `json:"ok"`          // the step is not a problem
+	Fact    string       `json:"fact"`             // the deployment step: seen, built, published, behind, declared, pushed or applied
+	Reason  string       `json:"reason,omitempty"` // if OK is false, a code from docs/reference/reasons.md
+	Message string       `json:"message"`
+	At      time.Time    `json:"at,omitzero"`    // when the step happened
+	OK      bool         `json:"ok"`             // the step is not a problem
+	Fault   schema.Fault `json:"fault,omitzero"` // the cause of a failure on a node
 }
 
 // TraceIn names the subject to trace.

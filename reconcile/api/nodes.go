@@ -128,6 +128,7 @@ type NodeShowOut struct {
 	Node      Node                    `json:"node"`
 	Resources []schema.ResourceStatus `json:"resources"`
 	Agent     schema.Agent            `json:"agent"`
+	Faults    []ResourceFault         `json:"faults,omitempty"` // the causes behind the resources' messages
 }
 
 // NodeLabelIn changes a node's labels.

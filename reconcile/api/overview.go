@@ -76,8 +76,11 @@ type ModuleSummary struct {
 	Repository  string `json:"repository"`
 	Path        string `json:"path,omitempty"`
 	Health      string `json:"health"`
-	Summary     string `json:"summary"`        // one line that explains Health, such as "built, not deployed"
-	Next        string `json:"next,omitempty"` // the suggested command
+	// State is the word that `mesh status` prints: ok, failing, degraded, unknown, blocked, pending, stopped or idle; the
+	// outcome of a failed release or push; or a [ModuleStatus.State] other than ok.
+	State   string `json:"state"`
+	Summary string `json:"summary"`        // one line that explains Health, such as "built, not deployed"
+	Next    string `json:"next,omitempty"` // the suggested command
 
 	Commit *Commit `json:"commit,omitempty"` // the newest commit that changed the module
 	// Build is the most recently requested build, without its phases. It may be of an older commit.
@@ -93,7 +96,8 @@ type ModuleSummary struct {
 	Current  bool           `json:"current"`
 	Replicas ModuleReplicas `json:"replicas"`
 	Routes   []Route        `json:"routes,omitempty"`
-	Problem  *Problem       `json:"problem,omitempty"`
+	// Problem is set if Health is problem, and if replicas fail while a release is in progress.
+	Problem *Problem `json:"problem,omitempty"`
 }
 
 // Commit describes a git commit. Only Hash is set if the catalogue did not record the rest.
@@ -116,13 +120,16 @@ const (
 	StageBuild    = "build"
 	StageRelease  = "release"
 	StageReplicas = "replicas"
+	StageJob      = "job"
 )
 
 // Problem is a module's most urgent fault.
 type Problem struct {
-	Stage   string `json:"stage"`
-	Message string `json:"message"`         // one line, such as "release 12 was rolled back"
-	Cause   string `json:"cause,omitempty"` // the underlying error, which can span several lines
+	Stage   string       `json:"stage"`
+	Message string       `json:"message"`         // one line, such as "release 12 was rolled back"
+	Cause   string       `json:"cause,omitempty"` // the underlying error, which can span several lines
+	Node    string       `json:"node,omitempty"`  // the node that has the problem, if it is one node's
+	Fault   schema.Fault `json:"fault"`           // the kind of failure, and the application's output
 }
 
 // ModuleDetail describes one module.
@@ -182,6 +189,7 @@ type ResourceListIn struct {
 // ResourceListOut lists resources, sorted by module, node and ID.
 type ResourceListOut struct {
 	Resources []DeployedResource `json:"resources"`
+	Stopped   bool               `json:"stopped,omitempty"` // an operator stopped the requested module
 }
 
 // DeployedResource is a resource as its node last reported it.
@@ -193,6 +201,8 @@ type DeployedResource struct {
 	Commit   string `json:"commit,omitempty"`   // the commit that Manifest was built from
 	// Unreachable reports that the status may be outdated, because the node has stopped reporting.
 	Unreachable bool `json:"unreachable,omitempty"`
+	// Fault is the cause behind Message, or else of the last exit.
+	Fault schema.Fault `json:"fault,omitzero"`
 }
 
 // AccessIn asks what the caller may do.

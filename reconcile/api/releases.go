@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/mesh-control/mesh/schema"
 )
 
 // The methods that release one module at a time.
@@ -111,6 +113,8 @@ type ReleaseStep struct {
 	Message    string   `json:"message,omitempty"`
 	Generation int64    `json:"generation,omitempty"`
 	Run        string   `json:"run,omitempty"` // ID of the job's run, for [JobLog]
+	// Fault is the cause behind Message, if the node reported that the step failed.
+	Fault schema.Fault `json:"fault,omitzero"`
 }
 
 // String describes the step for display.

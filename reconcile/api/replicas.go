@@ -1,6 +1,10 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"github.com/mesh-control/mesh/schema"
+)
 
 // UnreachableAfter is how old a node's last report may be before its replicas stop counting as ready. It allows
 // for two missed reports.
@@ -19,10 +23,12 @@ type ModuleReplicas struct {
 // Replica is the state of a module on one node.
 type Replica struct {
 	Node     string `json:"node,omitempty"`     // empty while the replica is waiting for a node
-	State    string `json:"state"`              // ready, starting, failing, pending, unreachable, unplaced or stopped
+	State    string `json:"state"`              // ready, starting, failing, pending, unreachable, unplaced, delayed or stopped
 	Manifest string `json:"manifest,omitempty"` // digest of the manifest that the node runs
 	Restarts int    `json:"restarts,omitempty"`
 	Message  string `json:"message,omitempty"`
+	// Fault is why the replica is not ready. A ready replica has one while it keeps crashing.
+	Fault schema.Fault `json:"fault,omitzero"`
 }
 
 // The states of a [Replica].
@@ -33,5 +39,6 @@ const (
 	ReplicaPending     = "pending" // assigned, but not deployed
 	ReplicaUnreachable = "unreachable"
 	ReplicaUnplaced    = "unplaced"
+	ReplicaDelayed     = "delayed" // its start time has not come; not counted as wanted
 	ReplicaStopped     = "stopped"
 )

@@ -14,6 +14,8 @@ type Status struct {
 	State        *StateWatched  `json:"state,omitempty"` // set if a repository's mesh.json is selected
 	// Replicas holds the ready and wanted replicas of each assigned or placed module, sorted by module.
 	Replicas []ModuleReplicas `json:"replicas,omitempty"`
+	// Health holds the verdict on each module, in the order of Modules. Older controllers omit it.
+	Health []ModuleHealth `json:"health,omitempty"`
 	// Limited is set if the caller's role covers only part of the mesh. The lists omit the rest, and all builders.
 	Limited bool `json:"limited,omitempty"`
 }
