@@ -27,7 +27,7 @@ func (h *Host) runBrokerClient(ctx context.Context) {
 	wg.Go(func() { h.consumeCommands(ctx, conn) })
 	queue := bus.DeclareQueue(h.cfg.Node)
 	err := conn.Consume(ctx, queue, 1, func(_ context.Context, d bus.Delivery) error {
-		return h.handleDeclaration(d)
+		return h.acceptFromBroker(d.Body) // an error requeues the message
 	})
 	if err != nil && ctx.Err() == nil {
 		h.log.Error("stopped consuming declarations", "error", err)
@@ -61,18 +61,17 @@ func (h *Host) brokerStatus(s bus.State) schema.BrokerStatus {
 	return schema.BrokerStatus{Problem: "the broker is unreachable, retrying automatically: " + s.LastError}
 }
 
-// handleDeclaration processes a declaration from the broker. The message is requeued only if the declaration
-// could not be saved to disk. Outdated and refused declarations are acknowledged, because a redelivery would
-// not help.
-func (h *Host) handleDeclaration(d bus.Delivery) error {
-	err := h.Accept("declaration", d.Body)
-	if err == nil {
-		err = h.followDeclaredBroker(h.currentDeclaration())
-	}
-	if err == nil || errors.Is(err, ErrOld) || errors.Is(err, ErrRefused) {
+// acceptFromBroker processes a declaration from the broker. It returns an error only if a redelivery may help. That
+// excludes a declaration that cannot be saved: the host retries it itself, so that newer ones do not queue behind it.
+func (h *Host) acceptFromBroker(data []byte) error {
+	err := h.Accept("declaration", data)
+	switch {
+	case err == nil:
+		return h.followDeclaredBroker(h.currentDeclaration())
+	case errors.Is(err, ErrOld), errors.Is(err, ErrRefused), errors.Is(err, errUnsaved):
 		return nil
 	}
-	return bus.Requeue(err)
+	return err
 }
 
 // minReportInterval is the minimum time between two reports.

@@ -151,7 +151,7 @@ func TestHostAppliesOnlyNewestDeclarationAfterDowntime(t *testing.T) {
 	}
 	last := c.reports[len(c.reports)-1]
 	parts := []string{
-		schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryFailures, schema.InventoryImages,
+		schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryFailures, schema.InventoryFaults, schema.InventoryImages,
 		schema.InventoryMachine, schema.InventoryModules, schema.InventoryNetworks, schema.InventoryReleases,
 		schema.InventoryUsage, schema.InventoryVolumes,
 	}

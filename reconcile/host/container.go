@@ -250,10 +250,9 @@ func (h *Host) inspectContainerState(ctx context.Context, id string) (runState, 
 }
 
 func containerRunState(c engine.Container) runState {
-	v := runState{running: c.Running(), ended: hasFinished(c), restarts: c.Restarts, startError: c.Error}
-	if c.Status == "exited" || c.Status == "restarting" {
-		code := c.ExitCode
-		v.exitCode = &code
+	v := runState{running: c.Running(), ended: hasFinished(c), restarts: c.Restarts, startError: c.Error, memoryLimit: c.MemoryLimit}
+	if exit := c.LastExit; exit != nil {
+		v.exitCode, v.outOfMemory = new(exit.Code), exit.OutOfMemory
 	}
 	if policy := c.Labels[engine.LabelRestart]; c.Status == "exited" && policy == "no" {
 		v.ended = true

@@ -65,8 +65,8 @@ func TestArchiveOnFullDiskIsCleanedUpAndRetried(t *testing.T) {
 	}
 }
 
-// The host saves a declaration to disk before applying it. If saving fails, the host must let the broker
-// redeliver the declaration instead of refusing it.
+// The host saves a declaration to disk before applying it. If saving fails, the host must not refuse it, so that it can
+// be accepted later.
 func TestUnwritableStateChangesNothing(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)

@@ -4,7 +4,7 @@
 // # Applying a declaration
 //
 //	accept   verify signature, node, epoch and generation, and save the declaration before
-//	         acknowledging it ([Host.Accept], [Verifier])
+//	         reporting it as seen; report a failure to save, and retry ([Host.Accept], [Verifier])
 //	plan     compare declared and observed state, without side effects ([Plan])
 //	stage    pull images by digest, download and unpack archives, unseal secrets in memory
 //	switch   activate resources in dependency order: rename a file or an archive's symlink into

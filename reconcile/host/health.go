@@ -136,7 +136,7 @@ func runHealthCheckCommand(ctx context.Context, args []string, mainPID int) erro
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	}
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-		return fmt.Errorf("health check: %s: %w: %s", args[0], err, strings.TrimSpace(out.text.String()))
+		return withLogTail(fmt.Errorf("health check: %s: %w", args[0], err), out.text.String())
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,10 +29,13 @@ func startupPollInterval(age time.Duration) time.Duration {
 type runState struct {
 	running    bool
 	ended      bool // exited, and its restart policy does not restart it
-	exitCode   *int
+	exitCode   *int // of the last exit, if known
 	restarts   int
 	startError string
 	pid        int // set only for a service
+
+	outOfMemory bool // the last exit was a kill for lack of memory
+	memoryLimit int64
 }
 
 // healthWait describes the wait for a newly started container or service.
@@ -47,6 +49,7 @@ type healthWait struct {
 	// mustStayUp counts the required uptime from the passed check, and tolerates no crash after it. It is for a
 	// process that takes over from one that still works.
 	mustStayUp bool
+	mustServe  bool // even an exit with code 0 is a failure
 	// onHealthy, if set, is called as soon as the check passes. The wait can still fail afterwards.
 	onHealthy func()
 }
@@ -61,7 +64,7 @@ func (p *reconcilePass) newHealthWait(w DesiredResource, c engine.Container) hea
 	}
 	return healthWait{
 		check: p.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect,
-		since: time.Now(), uptime: p.waits.Uptime(w.Resource), mustStayUp: w.Handover,
+		since: time.Now(), uptime: p.waits.Uptime(w.Resource), mustStayUp: w.Handover, mustServe: mustServe(w.Resource),
 	}
 }
 
@@ -85,13 +88,16 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 	for now := first; err == nil; now, err = wait.inspect(ctx) {
 		if up.samples++; !now.running || now.restarts != up.restarts {
 			if up.healthy && wait.mustStayUp {
-				return fmt.Errorf("process exited after passing its health check%s", exitCodeSuffix(now.exitCode))
+				return now.crashError("process exited after passing its health check")
 			}
 			up = uptime{since: time.Now(), restarts: now.restarts}
 		}
 		inGrace := time.Since(wait.since) < wait.grace
 		if inGrace {
 			first.restarts = now.restarts
+		}
+		if now.ended && wait.mustServe {
+			return now.exitError()
 		}
 		if done, err := checkProcessExitAndRestarts(now, first, wait.check != nil || inGrace); done || err != nil {
 			return err
@@ -102,7 +108,7 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 		pause := min(sampleInterval, wait.uptime/(requiredSamples-1))
 		if wait.check != nil && !up.healthy {
 			if limit := max(wait.check.startupTimeout(), wait.grace); time.Since(wait.since) > limit {
-				return fmt.Errorf("not healthy within %s: %w", limit, cmp.Or(probeErr, errors.New("process does not stay up")))
+				return notHealthyError(now, limit, probeErr)
 			}
 			pause = startupPollInterval(time.Since(wait.since))
 		} else if up.stable(wait.uptime) {
@@ -113,6 +119,14 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 		}
 	}
 	return err
+}
+
+// notHealthyError explains why a process has not passed its health check in time. probeErr is nil if it was never checked.
+func notHealthyError(v runState, limit time.Duration, probeErr error) error {
+	if probeErr == nil || v.outOfMemory {
+		return v.crashError(fmt.Sprintf("not healthy within %s: process does not stay up", limit))
+	}
+	return faultError{fmt.Errorf("not healthy within %s: %w", limit, probeErr), schema.Fault{Reason: schema.FaultCheckFailed}}
 }
 
 // probeStartingProcess runs the health check once, and records a success in up.
@@ -140,20 +154,13 @@ func checkProcessExitAndRestarts(now, first runState, allowRestarts bool) (done 
 	case now.startError != "":
 		return false, errors.New(now.startError)
 	case now.ended && now.exitCode != nil && *now.exitCode != 0:
-		return false, fmt.Errorf("exited with code %d", *now.exitCode)
+		return false, now.exitError()
 	case now.ended:
 		return true, nil
 	case restarts >= services.LoopRestarts, restarts > 0 && !allowRestarts:
-		return false, fmt.Errorf("process keeps restarting%s", exitCodeSuffix(now.exitCode))
+		return false, now.crashError("process keeps restarting")
 	case !now.running && !allowRestarts:
-		return false, fmt.Errorf("process does not stay up%s", exitCodeSuffix(now.exitCode))
+		return false, now.crashError("process does not stay up")
 	}
 	return false, nil
-}
-
-func exitCodeSuffix(code *int) string {
-	if code == nil {
-		return ""
-	}
-	return fmt.Sprintf(", last exit code %d", *code)
 }

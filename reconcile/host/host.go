@@ -65,8 +65,9 @@ type Host struct {
 	mu          sync.Mutex
 	state       state
 	declaration *schema.Declaration
-	interrupt   context.CancelFunc // makes the current reconcile pass stop waiting for health checks and dependencies; may be nil
-	volumes     []schema.Volume    // volumes for the next report; nil if they could not be listed
+	unsaved     *unsavedDeclaration // newer than declaration; usually nil
+	interrupt   context.CancelFunc  // makes the current reconcile pass stop waiting for health checks and dependencies; may be nil
+	volumes     []schema.Volume     // volumes for the next report; nil if they could not be listed
 	failures    map[string]resourceFailure
 	statuses    []observedStatus
 	readiness   map[string]bool           // by module
@@ -212,7 +213,8 @@ func (h *Host) currentDeclaration() *schema.Declaration {
 }
 
 // Accept verifies a declaration, saves it to disk and makes it the current one. [Host.Converge] applies it.
-// If the declaration is not accepted, the error wraps [ErrOld] or [ErrRefused].
+// If the declaration is not accepted, the error wraps [ErrOld] or [ErrRefused]. If it cannot be saved, the host reports
+// that, and [Host.Run] retries.
 func (h *Host) Accept(name string, data []byte) error {
 	h.acceptMu.Lock()
 	defer h.acceptMu.Unlock()
@@ -228,11 +230,14 @@ func (h *Host) Accept(name string, data []byte) error {
 		return err
 	}
 	if err := saveDeclaration(h.layout, d); err != nil {
-		return fmt.Errorf("save declaration to disk: %w", err)
+		return h.retainUnsaved(d, data, err)
 	}
 	h.callFaultInjectionHook(PointAccepted)
 	h.updateState(func(s *state) {
 		h.declaration = &d
+		if !h.unsaved.supersedes(d) {
+			h.unsaved = nil
+		}
 		if !s.isCurrent(d) {
 			s.startGeneration(d)
 			h.interruptReconcilePass()
@@ -295,6 +300,7 @@ func (h *Host) Run(ctx context.Context) error {
 	wg.Go(func() { h.store.serveProxy(ctx) })
 	wg.Go(func() { h.watchEngineEvents(ctx) })
 	wg.Go(func() { h.monitorContainers(ctx) })
+	wg.Go(func() { h.retryUnsaved(ctx) })
 	stopControl, err := h.serveControlSocket()
 	if err != nil {
 		return err

@@ -157,7 +157,7 @@ func (j *jobRun) exitStatus(ctx context.Context, c engine.Container) command.Job
 	case c.ExitCode < 0, c.ExitCode == 255 && j.unobserved: // the codes of Podman and Docker for a process that they lost
 		status = command.JobStatus{State: api.JobUnknown, Message: "the node or its container engine stopped during the run"}
 	case c.ExitCode != 0:
-		status.State, status.Message = api.JobFailed, fmt.Sprintf("exited with code %d", c.ExitCode)
+		status.State, status.Message = api.JobFailed, containerRunState(c).describeExit()
 	}
 	status.Started, status.Ended = c.Started, c.Finished
 	status.Log, status.Dropped = j.readLog(ctx, c.ID)

@@ -10,7 +10,8 @@ import (
 const tailLines = 20
 
 // withLogTail appends the end of a log to err. It also copies the last log line, which usually states the
-// cause, into the message's first line, because CLI tables show only the first line.
+// cause, into the message's first line, because CLI tables show only the first line. The controller separates the two
+// again with [schema.CutOutput], so do not reword the text between them.
 func withLogTail(err error, tail string) error {
 	tail = strings.TrimSpace(tail)
 	if tail == "" {

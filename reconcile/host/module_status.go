@@ -31,7 +31,7 @@ func (p *reconcilePass) recordModuleOutcomes(modules ...string) {
 		maps.DeleteFunc(failures, func(id string, _ resourceFailure) bool { return schema.ModuleOf(id) != module })
 		refused := extractRefusedGrants(failures)
 		result := p.summarizeFailures(failures)
-		outcomes[module] = schema.ModuleStatus{Outcome: result.outcome, Cause: result.cause, RefusedGrants: refused}
+		outcomes[module] = schema.ModuleStatus{Outcome: result.outcome, Cause: result.cause, Fault: failures[result.resource].fault, RefusedGrants: refused}
 	}
 	p.Host.mu.Lock()
 	defer p.Host.mu.Unlock()

@@ -48,6 +48,7 @@ type reconcilePass struct {
 // resourceFailure records why a resource is not in its declared state.
 type resourceFailure struct {
 	cause      string
+	fault      schema.Fault
 	rolledBack bool // the previous version is running
 	secondary  bool // true if this resource failed only because another one did
 	refused    bool // the resource is a grant, and its provider works but refused it

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -14,7 +15,6 @@ import (
 	"github.com/mesh-control/mesh/internal/clock"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
-	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -32,6 +32,7 @@ const (
 type observedStatus struct {
 	schema.ResourceStatus
 	rolledBack bool
+	fault      schema.Fault
 }
 
 // probeResult is the latest result of a resource's health check.
@@ -40,13 +41,6 @@ type probeResult struct {
 	err      error
 	failures int  // consecutive failures
 	passed   bool // the health check has passed at least once since the host started the resource
-}
-
-// restartHistory tracks a container's restarts to detect a crash loop.
-type restartHistory struct {
-	container string
-	count     int
-	times     []time.Time
 }
 
 // refreshStatuses observes the machine once and stores the resource statuses and volumes for the next report.
@@ -67,7 +61,7 @@ func (h *Host) refreshStatuses(ctx context.Context) {
 	}
 	for _, r := range withoutJobs(d.Resources) {
 		if _, ok := findResourceByID(wanted, r.ID); !ok { // the module was rolled back to a version without this resource
-			missing := schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: PhaseFailed}
+			missing := observedStatus{ResourceStatus: schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: PhaseFailed}}
 			statuses = append(statuses, h.withReconcileResult(missing, DesiredResource{Resource: r}, Item{}))
 		}
 	}
@@ -134,7 +128,7 @@ func (m probeResult) followedBy(err error) probeResult {
 }
 
 func (h *Host) resourceStatus(ctx context.Context, w DesiredResource, s machineSnapshot, check *healthCheck) observedStatus {
-	status := schema.ResourceStatus{ID: w.ID, Type: w.Type}
+	status := observedStatus{ResourceStatus: schema.ResourceStatus{ID: w.ID, Type: w.Type}}
 	item := s.observed.Items[w.ID]
 	switch w.Type {
 	case schema.TypeContainer:
@@ -155,7 +149,7 @@ func (h *Host) resourceStatus(ctx context.Context, w DesiredResource, s machineS
 }
 
 // withReconcileResult adds the result of the last reconcile pass to an observed status.
-func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResource, item Item) observedStatus {
+func (h *Host) withReconcileResult(status observedStatus, w DesiredResource, item Item) observedStatus {
 	h.mu.Lock()
 	f, failed := h.failures[w.ID]
 	if blocked, isHeld := h.state.Held[w.ID]; isHeld && blocked.Spec == w.Spec {
@@ -167,9 +161,9 @@ func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResour
 	switch {
 	case failed && f.rolledBack:
 		// Older controllers recognise a rollback by this prefix.
-		status.Message = "rolled back: " + f.cause
+		status.Message, status.fault, status.rolledBack = "rolled back: "+f.cause, f.fault, true
 	case failed:
-		status.Message = f.cause
+		status.Message, status.fault = f.cause, f.fault
 		if unproven && item.Running {
 			status.Phase = PhaseFailing // the resource is running, but has not passed its health check since it was started
 		} else if status.Phase != PhaseRunning && status.Phase != PhaseFailing {
@@ -178,10 +172,10 @@ func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResour
 	case unproven && (pending || status.Phase == PhaseRunning), pending && item.Spec != w.Spec && status.Phase != PhaseRunning:
 		status.Phase = PhaseStarting
 	}
-	return observedStatus{ResourceStatus: status, rolledBack: failed && f.rolledBack}
+	return status
 }
 
-func (h *Host) fillContainerStatus(ctx context.Context, status *schema.ResourceStatus, w DesiredResource, s machineSnapshot, check *healthCheck) {
+func (h *Host) fillContainerStatus(ctx context.Context, status *observedStatus, w DesiredResource, s machineSnapshot, check *healthCheck) {
 	c, ok := s.containers[w.ID]
 	if c.Labels[engine.LabelSpec] != w.Spec && h.runOnceContainerSucceeded(w) {
 		status.Phase = PhaseStopped
@@ -192,7 +186,6 @@ func (h *Host) fillContainerStatus(ctx context.Context, status *schema.ResourceS
 		status.Phase = PhaseFailed
 		return
 	}
-	looping := h.detectCrashLoop(w.ID, c)
 	v := containerRunState(c)
 	if when, manual := stoppedManually(c); manual {
 		status.Drift = manualStopMessage(when)
@@ -203,13 +196,10 @@ func (h *Host) fillContainerStatus(ctx context.Context, status *schema.ResourceS
 	if _, digest, found := strings.Cut(c.Reference, "@"); found {
 		status.Digest = digest
 	}
-	h.setRuntimePhase(status, check, v, looping)
-	if status.Phase == PhaseFailing && status.Message == "" {
-		status.Message = h.engine.Tail(ctx, c.ID, 10)
-	}
+	h.setRuntimePhase(status, w, check, v, h.recordRestarts(w.ID, c.ID, v, c.Started), func() string { return h.engine.Tail(ctx, c.ID, 10) })
 }
 
-func (h *Host) fillServiceStatus(status *schema.ResourceStatus, w DesiredResource, s machineSnapshot, check *healthCheck) {
+func (h *Host) fillServiceStatus(status *observedStatus, w DesiredResource, s machineSnapshot, check *healthCheck) {
 	service, ok := s.services[w.ID]
 	if !ok {
 		status.Phase = PhaseFailed
@@ -217,56 +207,48 @@ func (h *Host) fillServiceStatus(status *schema.ResourceStatus, w DesiredResourc
 	}
 	v := serviceRunState(service)
 	status.Restarts, status.Since, status.LastExit = service.Restarts, service.Since, service.LastExit
-	h.setRuntimePhase(status, check, v, service.Looping)
-	switch {
-	case v.startError != "":
-		status.Phase, status.Message = PhaseFailed, v.startError
-	case status.Phase == PhaseFailing && status.Message == "":
-		status.Message = h.supervisor.Tail(w.ID)
-	}
+	history := h.recordRestarts(w.ID, service.Spec, v, service.Since)
+	history.looping = service.Looping // the supervisor knows when each restart happened
+	h.setRuntimePhase(status, w, check, v, history, func() string { return h.supervisor.Tail(w.ID) })
 }
 
-// setRuntimePhase derives the phase of a container or service from its process state and its latest health
-// check.
-func (h *Host) setRuntimePhase(status *schema.ResourceStatus, check *healthCheck, v runState, looping bool) {
+// setRuntimePhase derives the phase of a container or service from its process state and its latest health check, and
+// explains a failure. It calls logTail if the process's output may show why it has exited.
+func (h *Host) setRuntimePhase(status *observedStatus, w DesiredResource, check *healthCheck, v runState, history restartHistory, logTail func() string) {
 	h.mu.Lock()
 	result, checked := h.health[status.ID]
 	h.mu.Unlock()
+	if v.exitCode != nil {
+		status.fault = v.exitFault()
+	}
+	failedExit := v.exitCode != nil && *v.exitCode != 0
 	switch {
-	case v.ended && v.exitCode != nil && *v.exitCode != 0:
-		status.Phase = PhaseFailed
+	case v.startError != "" && !v.running:
+		status.Phase, status.Message, status.fault = PhaseFailed, v.startError, schema.Fault{}
+		return
+	case v.ended && !failedExit && !mustServe(w.Resource):
+		status.Phase, status.fault = PhaseStopped, schema.Fault{}
+		return
 	case v.ended:
-		status.Phase = PhaseStopped
-	case !v.running, looping:
+		status.Phase = PhaseFailed
+	case !v.running, history.looping:
 		status.Phase = PhaseFailing
 	case check == nil, result.healthy(check):
 		status.Phase = PhaseRunning
 	case !checked, check.retries > 0 && !result.passed && time.Since(status.Since) < check.startupTimeout():
 		status.Phase = PhaseStarting
+	case history.unstable(v): // the crashes explain the failed check
+		status.Phase = PhaseFailing
 	default:
-		status.Phase, status.Message = PhaseFailing, result.err.Error()
+		status.Phase, status.Message, status.fault = PhaseFailing, result.err.Error(), schema.Fault{Reason: schema.FaultCheckFailed}
+		return
 	}
-}
-
-// detectCrashLoop records a container's new restarts and reports whether it is in a crash loop. When a
-// container is first seen, its past restarts count only if the last one was recent.
-func (h *Host) detectCrashLoop(id string, c engine.Container) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	history := h.restarts[id]
-	if history.container != c.ID || c.Restarts < history.count {
-		history = restartHistory{container: c.ID}
-		if time.Since(c.Started) > services.LoopWindow {
-			history.count = c.Restarts
-		}
+	switch {
+	case status.Failing():
+		status.Message, status.fault = withLogTail(errors.New(v.describeCrashes()), logTail()).Error(), v.exitFault()
+	case history.unstable(v):
+		status.Message, status.fault = v.describeCrashes(), v.exitFault()
 	}
-	for range min(c.Restarts-history.count, services.LoopRestarts) {
-		history.times = append(history.times, time.Now())
-	}
-	history.count = c.Restarts
-	history.times = history.times[max(0, len(history.times)-services.LoopRestarts):]
-	h.restarts[id] = history
-	return services.Looping(history.times)
 }
 
 // Report returns the node's last observed status. Each call increments the report's sequence number.
@@ -309,9 +291,15 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	if images != nil {
 		setInventory(&r, schema.InventoryImages, images)
 	}
-	failures := schema.Failures{Resource: h.state.FailedResource}
+	if h.unsaved != nil {
+		setInventory(&r, schema.InventoryUnsaved, h.unsaved.status)
+	}
+	failures, faults := schema.Failures{Resource: h.state.FailedResource}, map[string]schema.Fault{}
 	for _, status := range h.statuses {
 		r.Resources = append(r.Resources, status.ResourceStatus)
+		if status.fault.Reason != "" {
+			faults[status.ID] = status.fault
+		}
 		if status.rolledBack {
 			failures.RolledBack = append(failures.RolledBack, status.ID)
 		}
@@ -320,6 +308,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 		r.Outcome, r.Cause, failures.Resource = OutcomeRefused, h.state.RefusedCause, ""
 	}
 	setInventory(&r, schema.InventoryFailures, failures)
+	setInventory(&r, schema.InventoryFaults, faults)
 	return r
 }
 
@@ -334,6 +323,9 @@ func Summary(r schema.Report) string {
 	pass := "nothing to apply yet"
 	if r.Outcome != "" {
 		pass = "last pass " + r.Outcome
+	}
+	if unsaved := r.Unsaved(); unsaved.Cause != "" {
+		pass += fmt.Sprintf("; generation %d is waiting: %s", unsaved.Generation, unsaved.Cause)
 	}
 	return fmt.Sprintf("%s: generation %d applied, %d seen, %d of %d resources healthy, %s",
 		r.Node, r.Applied, r.Seen, running, len(r.Resources), pass)

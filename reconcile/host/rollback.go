@@ -11,9 +11,10 @@ import (
 // rollbackReason records why a module's update failed. The host keeps the module at its last working
 // version until a push changes its attemptID.
 type rollbackReason struct {
-	Resource string `json:"resource"`
-	Cause    string `json:"cause"`
-	Attempt  string `json:"attempt,omitempty"`
+	Resource string       `json:"resource"`
+	Cause    string       `json:"cause"`
+	Fault    schema.Fault `json:"fault,omitzero"`
+	Attempt  string       `json:"attempt,omitempty"`
 }
 
 // attemptID identifies an attempt to update a module. It changes with the module's resources and when an operator
@@ -125,7 +126,7 @@ func (u *moduleUpdate) recordRollbackFailures(reason rollbackReason, restoreFail
 			failures[w.ID] = resourceFailure{cause: reason.Resource + " failed", rolledBack: true, secondary: true}
 		}
 	}
-	failures[reason.Resource] = resourceFailure{cause: reason.Cause, rolledBack: true}
+	failures[reason.Resource] = resourceFailure{cause: reason.Cause, fault: reason.Fault, rolledBack: true}
 	for id, f := range restoreFailures {
 		if schema.ModuleOf(id) != u.module {
 			continue

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -53,7 +52,7 @@ func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, 
 			return nil
 		case !time.Now().Before(retryUntil) || u.reason.Load() != nil:
 			u.updateState(func(s *state) { s.FailedRuns[w.ID] = s.isCurrent(u.declaration) })
-			return fmt.Errorf("exited with code %d", c.ExitCode)
+			return containerRunState(c).exitError()
 		case time.Since(c.Finished) >= delay:
 			u.log.Info("retrying a failed run-once container, because its provider may not have created its account yet", "resource", w.ID, "code", c.ExitCode)
 			delay = min(2*delay, u.waits.MaxRunOnceRetry)

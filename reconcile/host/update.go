@@ -86,12 +86,12 @@ func (u *moduleUpdate) canRollBack() bool {
 // fix the resource.
 func (u *moduleUpdate) failResource(id string, err error) {
 	cause := u.secrets.redactSecrets(id, err.Error())
-	u.recordFailure(id, resourceFailure{cause: cause, secondary: errors.As(err, new(dependencyError))})
+	u.recordFailure(id, resourceFailure{cause: cause, fault: faultOf(err), secondary: errors.As(err, new(dependencyError))})
 	if engine.Unreachable(err) {
 		u.retry.Store(true)
 	}
 	if w, _ := findResourceByID(u.resources, id); u.canRollBack() && !u.release.hasIdenticalResource(w) {
-		u.reason.CompareAndSwap(nil, &rollbackReason{Resource: id, Cause: cause})
+		u.reason.CompareAndSwap(nil, &rollbackReason{Resource: id, Cause: cause, Fault: faultOf(err)})
 		u.abort()
 	}
 }
@@ -263,6 +263,9 @@ func (u *moduleUpdate) startHealthCheck(ctx context.Context, w DesiredResource, 
 		switch err := check(); {
 		case err == nil:
 			u.updateState(func(s *state) { delete(s.Unproven, w.ID) })
+			if !u.release.hasIdenticalResource(w) {
+				u.forgetStartupCrashes(w.ID)
+			}
 			u.callFaultInjectionHook(PointProved)
 		case ctx.Err() == nil:
 			u.failResource(w.ID, withLogTail(err, u.secrets.redactSecrets(w.ID, logTail())))

@@ -70,6 +70,7 @@ type Engine struct {
 	// networks with the same name.
 	networking sync.Mutex
 	podman     atomic.Pointer[bool] // caches whether the engine is Podman; nil until the engine has responded
+	exits      exitLog
 }
 
 // Container is the result of inspecting a container.
@@ -96,6 +97,11 @@ type Container struct {
 	Exposed     []int  // TCP ports, sorted
 	Mounts      []Mount
 	Healthcheck *Healthcheck // the HEALTHCHECK of the container's image; nil if there is none
+
+	MemoryLimit int64 // in bytes; 0 if there is none
+	// LastExit is nil if the container has never exited. Once the engine has restarted the container, it is known only if
+	// [Engine.Events] was running at the time of the exit.
+	LastExit *Exit
 }
 
 // Mount is a volume or bind mount of a container.
@@ -210,7 +216,7 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	node := c.Labels[LabelNode]
 	c.Previous, c.Next = c.Name == PreviousName(node, c.Resource()), c.Name == NextName(node, c.Resource())
 	if in.HostConfig != nil {
-		c.Policy = string(in.HostConfig.RestartPolicy.Name)
+		c.Policy, c.MemoryLimit = string(in.HostConfig.RestartPolicy.Name), in.HostConfig.Memory
 	}
 	if in.NetworkSettings != nil {
 		c.Networks = slices.Sorted(maps.Keys(in.NetworkSettings.Networks))
@@ -223,6 +229,11 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 		c.PID = in.State.Pid
 		c.Started, _ = time.Parse(time.RFC3339Nano, in.State.StartedAt)
 		c.Finished, _ = time.Parse(time.RFC3339Nano, in.State.FinishedAt)
+		if c.Status == "exited" || c.Status == "restarting" || c.Status == "dead" {
+			c.LastExit = newExit(c.ExitCode, in.State.OOMKilled)
+		} else if c.Restarts > 0 {
+			c.LastExit = e.exits.last(c.ID)
+		}
 	}
 	return c, nil
 }
@@ -452,11 +463,12 @@ func (e *Engine) Events(ctx context.Context, labels map[string]string, onChange 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream := e.cli.Events(ctx, client.EventsListOptions{
-		Filters: labelFilters(labels).Add("type", "container").Add("event", "die", "died", "start", "destroy", "oom"), // Podman uses "died"
+		Filters: labelFilters(labels).Add("type", "container").Add("event", "die", "died", "start", "destroy", "remove", "oom"), // Podman uses "died" and "remove"
 	})
 	for {
 		select {
-		case <-stream.Messages:
+		case event := <-stream.Messages:
+			e.exits.record(event)
 			onChange()
 		case err := <-stream.Err:
 			return fmt.Errorf("watch container engine events: %w", err)

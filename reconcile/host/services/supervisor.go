@@ -180,8 +180,19 @@ func (s *Supervisor) Start(id, spec, trigger string, p Program, fallback *Fallba
 	if err := p.checkExecutable(); err != nil && s.Status()[id].Running {
 		return err
 	}
+	record := serviceRecord{ID: id, Spec: spec, Trigger: trigger, Program: p, Fallback: fallback}
+	s.inheritCrashes(&record)
 	s.Stop(id)
-	return s.startService(serviceRecord{ID: id, Spec: spec, Trigger: trigger, Program: p, Fallback: fallback})
+	return s.startService(record)
+}
+
+// inheritCrashes counts a start as a restart if the same service has crashed and is waiting for one.
+func (s *Supervisor) inheritCrashes(record *serviceRecord) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if u := s.units[record.ID]; u != nil && u.record.Spec == record.Spec && u.stop != nil && u.proc == nil && !u.record.Ended {
+		record.Restarts, record.LastExit = u.record.Restarts+1, u.record.LastExit
+	}
 }
 
 func (s *Supervisor) startService(record serviceRecord) error {

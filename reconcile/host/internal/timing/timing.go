@@ -47,6 +47,9 @@ type Waits struct {
 	// StableAfter is how long a service must run for that backoff to be reset.
 	StableAfter time.Duration
 
+	// RecoveredAfter is how long a container or service that kept crashing must run before the host stops reporting that.
+	RecoveredAfter time.Duration
+
 	// EventHistory limits the search for a container's exits in the engine's past events.
 	EventHistory time.Duration
 }
@@ -74,6 +77,8 @@ var Default = Waits{
 	FirstRestart: 200 * time.Millisecond,
 	MaxRestart:   30 * time.Second,
 	StableAfter:  10 * time.Second,
+
+	RecoveredAfter: 5 * time.Minute,
 
 	EventHistory: 5 * time.Second,
 }

@@ -34,6 +34,18 @@ func main() {
 		code, _ := strconv.Atoi(os.Args[2])
 		fmt.Println("words before the end")
 		os.Exit(code)
+	case "grow": // allocates memory without end
+		grow()
+	case "signalled": // signalled grow|CODE: on SIGUSR1, allocates memory without end or exits with the code
+		signals := make(chan os.Signal, 1)
+		signal.Notify(signals, syscall.SIGUSR1)
+		go func() {
+			<-signals
+			if code, err := strconv.Atoi(os.Args[2]); err == nil {
+				os.Exit(code)
+			}
+			grow()
+		}()
 	case "wide": // wide LENGTH: prints one line of that length
 		size, _ := strconv.Atoi(os.Args[2])
 		fmt.Println(strings.Repeat("x", size))
@@ -90,6 +102,13 @@ func main() {
 	select {
 	case <-signals:
 	case <-time.After(time.Hour):
+	}
+}
+
+func grow() {
+	var held []string
+	for {
+		held = append(held, strings.Repeat("x", 1<<20))
 	}
 }
 
