@@ -48,6 +48,9 @@ WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> 'applied' AND 
 	if err == nil && report.Seen != report.Applied && report.Refused == 0 && api.ApplyFailed(report.Outcome) {
 		err = store(report.Seen, report.Outcome, report.Cause)
 	}
+	if unsaved := report.Unsaved(); err == nil && unsaved.Generation > report.Seen {
+		err = store(unsaved.Generation, api.NodeFailed, unsaved.Cause)
+	}
 	return err
 }
 

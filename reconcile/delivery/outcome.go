@@ -33,6 +33,8 @@ func normalizeRollbackMessages(statuses []schema.ResourceStatus) []schema.Resour
 func (f nodeStatus) generationOutcome(generation int64) (generationOutcome, cause string) {
 	switch r := f.report; {
 	case generation == 0:
+	case f.cannotSave(generation):
+		return api.NodeFailed, f.unsaved.Cause
 	case r.Refused == generation:
 		return api.NodeRefused, r.Cause
 	case r.Seen == generation && r.Refused == 0 && api.ApplyFailed(r.Outcome):
@@ -41,6 +43,11 @@ func (f nodeStatus) generationOutcome(generation int64) (generationOutcome, caus
 		return api.NodeApplied, ""
 	}
 	return "", ""
+}
+
+// cannotSave reports whether the host has received a generation, but cannot write it to its disk.
+func (f nodeStatus) cannotSave(generation int64) bool {
+	return generation > f.report.Seen && generation == f.unsaved.Generation
 }
 
 // moduleApplyState records which version of a module runs on a node, and the result of the last push for that
@@ -69,7 +76,7 @@ func (f nodeStatus) moduleApplyStates() map[string]moduleApplyState {
 		changed := r.running != f.PushedModules[module] || slices.ContainsFunc(f.Changed, func(id string) bool { return schema.ModuleOf(id) == module })
 		switch {
 		case f.report.Applied == f.Pushed || !changed:
-		case outcome == "" || outcome == api.NodeRefused:
+		case outcome == "" || outcome == api.NodeRefused || f.cannotSave(f.Pushed):
 			r.outcome = cmp.Or(outcome, api.NodePushed)
 		case f.failureCausedByOtherModule(module) && (reported == nil || r.running == f.PushedModules[module]):
 			r.running = f.PushedModules[module]

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // RolledBack is the reason code for a module whose pending version failed before.
@@ -120,6 +121,7 @@ func matchRejection(rejections []rejection, next splice.State, content string) *
 }
 
 func failedBefore(module, cause string) *api.Blocked {
+	cause, _ = schema.CutOutput(cause) // older controllers stored it with the application's output
 	line, _, _ := strings.Cut(cause, "\n")
 	return &api.Blocked{
 		Module: module, Reason: RolledBack, Message: "this version failed before: " + line,

@@ -2,10 +2,15 @@ package delivery
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/docker/go-units"
 
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
@@ -37,6 +42,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 				Fix: reasons.Nodes.Remedy(SectionIgnored),
 			})
 		}
+		findings = append(findings, f.diskFindings()...)
 		state := f.overallState(c.Clock.Now())
 		switch state {
 		case api.NodeCloned:
@@ -48,18 +54,39 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 			})
 		case api.NodeFailed, api.NodeRefused, api.NodeRolledBack:
 			fix := "mesh node show " + f.Name
-			if module := f.failures.Module(); f.PushedModules[module] != "" {
+			if module := f.failures.Module(); f.PushedModules[module] != "" && !f.cannotSave(f.Pushed) {
 				fix = "mesh why " + module + " " + f.Name
 			}
+			outcome, cause := f.generationOutcome(f.Pushed)
 			findings = append(findings, api.Finding{
 				Check: "delivery.outcome", Severity: extension.SeverityError, Fix: fix,
-				Message: "node " + f.Name + ": last apply " + f.report.Outcome + ": " + f.report.Cause,
+				Message: "node " + f.Name + ": last apply " + outcome + ": " + cause,
 			})
 		default:
 			findings = append(findings, f.failingResourceFindings()...)
 		}
 	}
 	return findings, nil
+}
+
+// diskWarningPercent is the use of a node's disk above which doctor warns, as does the alert MeshNodeDiskHigh.
+const diskWarningPercent = 90
+
+// diskFindings warns if the disk that holds the host's state is nearly full.
+func (f nodeStatus) diskFindings() []api.Finding {
+	var capacity schema.Capacity
+	if json.Unmarshal(f.report.Inventory[schema.InventoryCapacity], &capacity) != nil || capacity.Disk <= 0 {
+		return nil
+	}
+	free := float64(f.report.Agent.DiskFree)
+	used := 100 - 100*free/float64(capacity.Disk)
+	if used <= diskWarningPercent {
+		return nil
+	}
+	return []api.Finding{{
+		Check: "node.disk", Severity: extension.SeverityWarning, Fix: "mesh node prune " + f.Name + ", or delete files on the node",
+		Message: fmt.Sprintf("node %s: its disk is %.0f%% full, with %s free", f.Name, used, units.BytesSize(free)),
+	}}
 }
 
 // failingResourceFindings returns a finding for each applied resource that is now failing.

@@ -164,8 +164,8 @@ func (f nodeStatus) toAPINode(now time.Time) api.Node {
 	if f.hasReport {
 		node.Applied, node.LastReport, node.Outcome, node.Cause = f.report.Applied, f.received, f.report.Outcome, f.report.Cause
 		node.FailedResource = f.failures.Resource
-		if outcome, _ := f.generationOutcome(f.Pushed); outcome == "" && f.Pushed > 0 {
-			node.Outcome, node.Cause, node.FailedResource = "", "", "" // the host has not reported on the latest push, so hide the stale outcome
+		if outcome, cause := f.generationOutcome(f.Pushed); (outcome == "" && f.Pushed > 0) || f.cannotSave(f.Pushed) {
+			node.Outcome, node.Cause, node.FailedResource = outcome, cause, "" // the report's own outcome is of an earlier push
 		}
 		node.Host = f.report.Agent.Version
 	}
@@ -210,6 +210,8 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 		module.Outcome, module.Partial = releases[name].outcome, releases[name].partial
 		if module.Outcome == api.NodePushed || module.Outcome == api.NodeRefused {
 			module.Cause = "" // the reported failure predates the last push
+		} else if module.Outcome != "" && f.cannotSave(f.Pushed) {
+			module.Cause = f.unsaved.Cause
 		}
 		if pin, ok := f.Pins[name]; ok {
 			module.Pin = &pin
@@ -235,15 +237,8 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 // there is none. It prefers the resource that caused the node's failure. It does not return report.Cause,
 // which may be about another module.
 func (f nodeStatus) moduleFailureCause(module string) string {
-	for _, resource := range f.report.Resources { // the module's other resources were only rolled back
-		if schema.ModuleOf(resource.ID) == module && resource.Message != "" && resource.ID == f.failures.Resource {
-			return resource.ID + ": " + resource.Message
-		}
-	}
-	for _, resource := range f.report.Resources {
-		if strings.HasPrefix(resource.ID, module+"/") && resource.Message != "" {
-			return resource.ID + ": " + resource.Message
-		}
+	if blamed := f.failures.Blame(f.report.Resources, module); blamed.ID != "" {
+		return blamed.ID + ": " + blamed.Message
 	}
 	return ""
 }

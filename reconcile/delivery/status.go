@@ -22,7 +22,8 @@ type nodeStatus struct {
 	suspended string // who suspended the node, when and why; empty if not suspended
 	hasReport bool   // if false, report is empty
 	report    schema.Report
-	failures  schema.Failures // of report
+	failures  schema.Failures           // of report
+	unsaved   schema.UnsavedDeclaration // of report
 	received  time.Time
 }
 
@@ -131,7 +132,7 @@ func (r statusRow) toStatus() nodeStatus {
 	f := nodeStatus{statusRow: r, suspended: inventory.FormatRestriction("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
 	if r.Report != nil {
 		f.hasReport, f.report, f.received = true, r.reportWithoutStaleResults(), timeOrZero(r.ReceivedAt)
-		f.failures = f.report.Failures()
+		f.failures, f.unsaved = f.report.Failures(), f.report.Unsaved()
 		f.report.Resources = normalizeRollbackMessages(f.report.Resources)
 	}
 	return f
@@ -141,7 +142,7 @@ func (r statusRow) toStatus() nodeStatus {
 // backup, the fields about applied declarations are cleared. Generation numbers can repeat after a restore,
 // so those fields could be mistaken for the result of a current push.
 func (r statusRow) reportWithoutStaleResults() schema.Report {
-	report := *r.Report
+	report := r.Report.SeparateOutput() // an older controller may have stored it
 	if report.Epoch < r.PushedEpoch {
 		report.Seen, report.Applied, report.AppliedHash, report.Refused, report.Outcome, report.Cause = 0, 0, "", 0, "", ""
 	}
@@ -186,6 +187,12 @@ func (d *Delivery) readNodeDetails(ctx context.Context, c *extension.MethodConte
 	for i, reason := range out.Node.Reasons {
 		if (reason.Code == Silent || reason.Code == NeverHeard) && c.Scope.Node(node) {
 			out.Node.Reasons[i].Message += d.describeHostBrokerConnection(ctx, node)
+		}
+	}
+	faults := all[0].Report.Faults()
+	for _, resource := range out.Resources {
+		if fault, found := faults[resource.ID]; found {
+			out.Faults = append(out.Faults, api.ResourceFault{Module: schema.ModuleOf(resource.ID), Resource: resource.ID, Fault: fault})
 		}
 	}
 	if out.Resources == nil {

@@ -96,22 +96,24 @@ func readPushStatuses(ctx context.Context, c *extension.Context, generations map
 }
 
 // readPushProgress is like readNodeStatuses, but reads only the fields that pushStatus needs. It is called many
-// times during a push, so it reads no declaration, and a report's body only if the node may have refused one.
+// times during a push, so it reads no declaration, and a report's body only if the node may have failed.
 func readPushProgress(ctx context.Context, q inventory.Queryer, names []string) ([]nodeStatus, error) {
 	rows, err := q.Query(ctx, `
 SELECT n.name, `+inventory.ClonesColumn()+`, nullif(s.blocked, '[]'), coalesce(s.pushed, 0), coalesce(s.pushed_hash, ''),
   coalesce((SELECT max(epoch) FROM mesh.declarations WHERE node = n.name), 0), r.received_at,
   coalesce(r.epoch, 0), coalesce(r.seen, 0), coalesce(r.applied, 0), coalesce(r.applied_hash, ''), coalesce(r.outcome, ''), coalesce(r.cause, ''),
-  CASE WHEN r.outcome <> 'applied' THEN coalesce((r.body->>'refused')::bigint, 0) ELSE 0 END
+  CASE WHEN r.outcome <> 'applied' THEN coalesce((r.body->>'refused')::bigint, 0) ELSE 0 END,
+  CASE WHEN r.outcome NOT IN ('applied', '') OR (r.seen < s.pushed AND r.received_at > s.pushed_at)
+    THEN nullif(r.body->'inventory', 'null') - $2::text[] END
 FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
-WHERE n.name IN (SELECT unnest($1::text[])) ORDER BY n.name`, names)
+WHERE n.name IN (SELECT unnest($1::text[])) ORDER BY n.name`, names, bulkyInventory)
 	if err != nil {
 		return nil, fmt.Errorf("read the progress of pushes: %w", err)
 	}
 	return pgx.AppendRows(make([]nodeStatus, 0, len(names)), rows, func(row pgx.CollectableRow) (f nodeStatus, err error) {
 		r := &schema.Report{}
 		err = row.Scan(&f.Name, &f.Clones, &f.Blocked, &f.Pushed, &f.PushedHash, &f.PushedEpoch, &f.ReceivedAt,
-			&r.Epoch, &r.Seen, &r.Applied, &r.AppliedHash, &r.Outcome, &r.Cause, &r.Refused)
+			&r.Epoch, &r.Seen, &r.Applied, &r.AppliedHash, &r.Outcome, &r.Cause, &r.Refused, &r.Inventory)
 		if f.ReceivedAt != nil {
 			f.Report = r
 		}
@@ -137,6 +139,11 @@ func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, b
 		return push, true
 	case outcome != "":
 		push.State, push.Message = outcome, cause
+		if f.cannotSave(generation) {
+			push.Fault = f.unsaved.Fault
+		} else if api.ApplyFailed(outcome) {
+			push.Fault = f.report.Faults()[f.failures.Resource]
+		}
 		if outcome == api.NodeApplied && now.Sub(f.received) > api.SilentAfter {
 			push.Message = "as of its last report at " + f.received.UTC().Format(time.RFC3339) + "; the node is unreachable now"
 		}

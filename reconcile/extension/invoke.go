@@ -48,6 +48,8 @@ func (h *Host) InvokeOnce(ctx context.Context, caller Caller, path, key string, 
 	if err != nil {
 		apiErr := h.toAPIError(m, caller, err)
 		code, err = apiErr.Code, apiErr
+	} else {
+		out = hideOutput(ctx, &MethodContext{Context: h.contexts[m.owner], Caller: caller}, out)
 	}
 	h.metrics.observeCall(path, code, time.Since(started))
 	return out, err

@@ -20,6 +20,7 @@ var errUnknownNode = errors.New("the mesh has no such node")
 // If the node's platform, schema version or capabilities changed, Report also updates the node and recomputes
 // its declaration.
 func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+	report = report.SeparateOutput()
 	var platform string
 	var schemaVersion int
 	var capabilities []string

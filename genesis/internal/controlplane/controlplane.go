@@ -120,7 +120,7 @@ func awaitApplied(ctx context.Context, client *apiclient.Client, generations map
 				continue
 			}
 			if node.State != "applied" {
-				return fmt.Errorf("push to node %s ended in state %s: %s", node.Node, node.State, node.Message)
+				return fmt.Errorf("push to node %s ended in state %s: %s", node.Node, node.State, schema.JoinOutput(node.Message, node.Fault.Output))
 			}
 		}
 		if !waiting {

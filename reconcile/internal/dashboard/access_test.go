@@ -40,6 +40,7 @@ func TestViewerCannotChangeAnythingOrReadLogs(t *testing.T) {
 	}
 	viewer.get("/modules/" + rolledBackModule + "/logs").wantStatus(http.StatusForbidden)
 	viewer.get("/modules/" + rolledBackModule + "/runs/run-" + rolledBackModule).wantStatus(http.StatusForbidden)
+	viewer.get("/").wantText("process does not stay up").wantNoText("missing DATABASE_URL")
 }
 
 func TestModuleLimitedOperatorCannotReachOtherModules(t *testing.T) {

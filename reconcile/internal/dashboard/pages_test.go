@@ -162,13 +162,14 @@ func (c *client) countQueries(path string) int {
 func TestQueryCountDoesNotGrowWithTheMesh(t *testing.T) {
 	t.Parallel()
 	counts := map[string]int{}
-	for _, size := range []int{6, 45} {
-		m := newSeededMesh(t, size, size)
+	// In both meshes the measured node has a failing module, whose output costs one permission check.
+	for _, size := range []struct{ nodes, modules int }{{5, 6}, {45, 45}} {
+		m := newSeededMesh(t, size.nodes, size.modules)
 		root := signIn(m.Mesh, "root", admin)
 		for _, r := range m.measuredPages() {
 			got := root.countQueries(r.path)
 			if small, measured := counts[r.Pattern]; (measured && got > small) || got == 0 {
-				t.Errorf("%s: %d queries with %d nodes and modules, and %d with fewer", r.Pattern, got, size, small)
+				t.Errorf("%s: %d queries with %d nodes and modules, and %d with fewer", r.Pattern, got, size.nodes, small)
 			}
 			counts[r.Pattern] = got
 		}

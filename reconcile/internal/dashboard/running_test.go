@@ -121,7 +121,7 @@ func (h *simulatedHost) apply(d schema.Declaration) {
 	h.declared, h.cause = d, ""
 	for _, r := range d.Resources {
 		if output := r.Env[crashVariable]; output != "" {
-			h.cause = r.ID + ": exited with code 1\n" + output
+			h.cause = r.ID + ": exited with code 1; output: " + output
 		}
 	}
 	if h.cause == "" {

@@ -124,7 +124,7 @@ func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
 	for _, module := range r.awaitedModules(*s) {
 		outcome, cause := last.Report.ModuleOutcome(module, s.Generation)
 		if api.ApplyFailed(outcome) {
-			s.State, s.Message = api.StepFailed, cmp.Or(cause, outcome)
+			s.State, s.Message, s.Fault = api.StepFailed, cmp.Or(cause, outcome), last.Report.ModuleFault(module)
 			return nil
 		}
 		if cause := r.refusedGrant(*s, last.Report); cause != "" && outcome != "" {
