@@ -41,7 +41,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/internal/releases", "assignments declarations manifest_documents nodes"},
 	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},
 	{"reconcile/internal/appbackup", "commands nodes releases"},
-	{"reconcile/internal/status", "declarations"},
+	{"reconcile/internal/status", "backup_lists declarations"},
 	{"reconcile/internal/environments", "assignments declarations manifests nodes suspended_modules catalogue.repositories catalogue.sources"},
 	{"reconcile/internal/monitoring", "declarations nodes reports"},
 	{"reconcile", "declarations"},

@@ -6,6 +6,10 @@ var Findings = Group{
 	"`mesh doctor -o json`: `findings[].check`, with a specific remedy in `fix`. These are warnings unless they are marked as errors. " +
 		"There are further checks.",
 	[]Reason{
+		{"module.down", "error: a module that should serve has no ready replica; the message has the cause and the age of its newest backup",
+			"mesh why MODULE"},
+		{"module.degraded", "a module serves, but a replica keeps crashing, is unreachable or has no node", "mesh why MODULE"},
+		{"node.disk", "a node's disk is over 90% full", "mesh node prune NODE"},
 		{"delivery.outcome", "error: a push failed", "mesh why MODULE NODE"},
 		{"delivery.failing", "error: a resource is unhealthy", "mesh node show NODE"},
 		{"delivery.silent", "a node has not reported for 90 seconds; hosts send a heartbeat every 15",

@@ -210,7 +210,8 @@ var Why = Group{
 	[]Reason{
 		{"NotAssigned", "the module is not assigned to any node, or not to the requested one", "mesh assign MODULE --node NODE"},
 		{"NoBuilder", "a build is queued, but no builder is connected", "mesh doctor"},
-		{"Failing", "a container or service keeps exiting or is unhealthy", "mesh node show NODE"},
+		{"Failing", "a container or service keeps exiting or is unhealthy", "mesh logs MODULE"},
+		{"Stopped", "an operator stopped the module", "mesh start MODULE"},
 		{"CatalogueSilent", "the catalogue has stopped polling repositories", "mesh doctor"},
 		{"CatalogueAbsent", "no catalogue has ever polled the repositories", "mesh doctor"},
 	},

@@ -3,6 +3,7 @@ package capacity
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -38,4 +39,16 @@ SELECT EXISTS (SELECT FROM mesh.reservations WHERE module = $1 AND module <> '' 
 		return false, fmt.Errorf("look up the replicas of module %s: %w", module, err)
 	}
 	return found, nil
+}
+
+// DelayedReplicas returns, by module, the start times of the replicas that [ScheduledReplicas] omits, earliest first.
+func DelayedReplicas(ctx context.Context, q extension.Queryer) (starts map[string][]time.Time, err error) {
+	err = q.QueryRow(ctx, `
+SELECT coalesce(jsonb_object_agg(module, starts), '{}') FROM (
+  SELECT module, jsonb_agg(starts_at ORDER BY starts_at) AS starts FROM mesh.reservations
+  WHERE module <> '' AND ended_at IS NULL AND state <> 'bound' AND starts_at > mesh.mesh_now() GROUP BY module) AS delayed`).Scan(&starts)
+	if err != nil {
+		return nil, fmt.Errorf("list delayed replicas: %w", err)
+	}
+	return starts, nil
 }

@@ -3,6 +3,7 @@
 package nodes
 
 import (
+	"cmp"
 	"context"
 	"embed"
 	"encoding/json"
@@ -47,21 +48,34 @@ func nodeEventSubject(node string) extension.Resource {
 // nodeHealth is a node's health as of its last report.
 type nodeHealth struct {
 	healthy, silent bool
-	cause           string
+	cause, reason   string
+}
+
+// healthOf returns the first failure in a report. A resource that keeps crashing counts even while it runs.
+func healthOf(report schema.Report) nodeHealth {
+	failure := func(cause string, fault schema.Fault) nodeHealth {
+		return nodeHealth{cause: cause, reason: cmp.Or(fault.Reason, schema.FaultOther)}
+	}
+	if unsaved := report.Unsaved(); unsaved.Cause != "" {
+		return failure(unsaved.Cause, unsaved.Fault)
+	}
+	faults := report.Faults()
+	if api.ApplyFailed(report.Outcome) {
+		return failure(report.Cause, faults[report.Failures().Resource])
+	}
+	for _, resource := range report.Resources {
+		fault := faults[resource.ID]
+		crashing := resource.Ready() && resource.Message != "" && fault.Reason != ""
+		if resource.Failing() || crashing {
+			return failure(resource.ID+": "+resource.Message, fault)
+		}
+	}
+	return nodeHealth{healthy: true}
 }
 
 // updateNodeHealth stores the health derived from a report and publishes events for any change.
 func updateNodeHealth(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
-	current := nodeHealth{healthy: true}
-	if api.ApplyFailed(report.Outcome) {
-		current = nodeHealth{cause: report.Cause}
-	}
-	for _, resource := range report.Resources {
-		if current.healthy && resource.Failing() {
-			current = nodeHealth{cause: resource.ID + ": " + resource.Message}
-		}
-	}
-	before := nodeHealth{healthy: true}
+	current, before := healthOf(report), nodeHealth{healthy: true}
 	err := tx.QueryRow(ctx, `SELECT healthy, silent, cause FROM mesh.node_health WHERE node = $1 FOR UPDATE`, report.Node).
 		Scan(&before.healthy, &before.silent, &before.cause)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
@@ -85,7 +99,7 @@ ON CONFLICT (node) DO UPDATE SET healthy = excluded.healthy, cause = excluded.ca
 	if before.healthy != current.healthy {
 		event := extension.Event{Type: "node.recovered", Subject: nodeEventSubject(report.Node)}
 		if !current.healthy {
-			event.Type, event.Data = "node.failing", map[string]string{"cause": current.cause}
+			event.Type, event.Data = "node.failing", map[string]string{"cause": current.cause, "reason": current.reason}
 		}
 		events = append(events, event)
 	}

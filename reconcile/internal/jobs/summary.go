@@ -41,3 +41,36 @@ LEFT JOIN mesh.job_schedules s ON s.job = deployed.id`, "", "", api.SilentAfter)
 	}
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[Summary])
 }
+
+// Schedule is the state of a scheduled job.
+type Schedule struct {
+	Job     string // MODULE/JOB
+	Overdue bool
+	// These describe the last run that ended, other than by being skipped or cancelled. State is empty if there is none.
+	State, Node, Message string
+	ExitCode             *int
+}
+
+// Failed reports whether the job's last run did not succeed.
+func (s Schedule) Failed() bool { return s.State != "" && s.State != api.JobSucceeded }
+
+// DescribeFailure names the job and the state of its last run.
+func (s Schedule) DescribeFailure() string {
+	return "the last run of scheduled job " + s.Job + " ended as " + s.State
+}
+
+// Schedules returns the scheduled jobs, sorted.
+func Schedules(ctx context.Context, q extension.Queryer) ([]Schedule, error) {
+	rows, err := q.Query(ctx, `
+SELECT s.job, s.next_at < mesh.mesh_now() - $1::interval, coalesce(last.state, ''), coalesce(last.node, ''), coalesce(last.message, ''), last.exit_code
+FROM mesh.job_schedules s LEFT JOIN LATERAL (
+  SELECT state, node, message, exit_code FROM mesh.job_runs r
+  WHERE r.module = split_part(s.job, '/', 1) AND r.job = split_part(s.job, '/', 2)
+    AND ended_at IS NOT NULL AND state NOT IN ('skipped', 'cancelled')
+  ORDER BY position DESC LIMIT 1) AS last ON true
+ORDER BY s.job`, connectTimeout)
+	if err != nil {
+		return nil, fmt.Errorf("check scheduled jobs: %w", err)
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[Schedule])
+}

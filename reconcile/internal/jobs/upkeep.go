@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -49,34 +50,21 @@ UPDATE mesh.job_runs SET state = $1, message = $2, payload = NULL, ended_at = me
 }
 
 // checkSchedules reports the scheduled jobs that are overdue or whose last run did not succeed.
-func checkSchedules(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
-	rows, err := c.Store.Query(ctx, `
-SELECT s.job, s.next_at < mesh.mesh_now() - $1::interval, coalesce((
-  SELECT state FROM mesh.job_runs r
-  WHERE r.module = split_part(s.job, '/', 1) AND r.job = split_part(s.job, '/', 2)
-    AND ended_at IS NOT NULL AND state NOT IN ('skipped', 'cancelled')
-  ORDER BY position DESC LIMIT 1), 'succeeded')
-FROM mesh.job_schedules s ORDER BY s.job`, connectTimeout)
-	if err != nil {
-		return nil, fmt.Errorf("check scheduled jobs: %w", err)
-	}
-	var findings []api.Finding
-	var job, last string
-	var overdue bool
-	_, err = pgx.ForEachRow(rows, []any{&job, &overdue, &last}, func() error {
-		if overdue {
+func checkSchedules(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
+	schedules, err := Schedules(ctx, c.Store)
+	for _, s := range schedules {
+		if s.Overdue {
 			findings = append(findings, api.Finding{
 				Check: "jobs.overdue", Severity: extension.SeverityWarning,
-				Message: "scheduled job " + job + " is overdue", Fix: "check that one of its nodes is online: mesh node ls",
+				Message: "scheduled job " + s.Job + " is overdue", Fix: "check that one of its nodes is online: mesh node ls",
 			})
 		}
-		if last != api.JobSucceeded {
+		if s.Failed() {
 			findings = append(findings, api.Finding{
 				Check: "jobs.failed", Severity: extension.SeverityWarning,
-				Message: "the last run of scheduled job " + job + " ended as " + last, Fix: "mesh job logs " + job,
+				Message: strings.TrimSuffix(s.DescribeFailure()+": "+s.Message, ": "), Fix: "mesh job logs " + s.Job,
 			})
 		}
-		return nil
-	})
+	}
 	return findings, err
 }

@@ -75,6 +75,13 @@ func (m *Monitoring) collectStatus(ctx context.Context, s *series) error {
 	for _, module := range status.Modules {
 		s.add(moduleState, 1, module.Module, module.State)
 	}
+	for _, h := range status.Health {
+		var reason string
+		if h.Problem != nil {
+			reason = h.Problem.Fault.Reason
+		}
+		s.add(moduleHealth, 1, h.Module, h.Health, h.State, reason)
+	}
 	for _, r := range status.Replicas {
 		s.add(replicasReady, float64(r.Ready), r.Module)
 		s.add(replicasWanted, float64(r.Wanted), r.Module)

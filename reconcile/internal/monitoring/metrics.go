@@ -45,7 +45,9 @@ var (
 	workloadMemoryUsed  = gauge("mesh_workload_memory_used_bytes", "Working set of the container or service.", workloadLabels...)
 	workloadMemoryLimit = gauge("mesh_workload_memory_limit_bytes", "Memory limit of the container.", workloadLabels...)
 
-	moduleState    = gauge("mesh_module_state", "Always 1. The label has the build state that mesh status shows.", "module", "state")
+	moduleState  = gauge("mesh_module_state", "Always 1. The label has the state of the module's source and build.", "module", "state")
+	moduleHealth = gauge("mesh_module_health",
+		"Always 1. The labels have the verdict that mesh status and the dashboard show; reason is empty without a problem.", "module", "health", "state", "reason")
 	replicasReady  = gauge("mesh_module_replicas_ready", "Healthy replicas on reachable nodes.", "module")
 	replicasWanted = gauge("mesh_module_replicas_wanted", "Replicas that the module should have.", "module")
 

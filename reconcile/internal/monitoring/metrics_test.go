@@ -43,6 +43,8 @@ mesh_node_cpu_used_cores{node="node-0000"} 1
 mesh_node_memory_capacity_bytes{node="node-0000"} 8.589934592e+09
 mesh_node_info{address="10.1.0.1",node="node-0000",version="test"} 1
 mesh_workload_cpu_used_cores{module="ingress",node="node-0000",resource="server"} 0.05
+mesh_module_health{health="problem",module="app-0003",reason="Exited",state="failing"} 1
+mesh_module_health{health="problem",module="ingress",reason="NodeLost",state="unknown"} 1
 mesh_module_replicas_ready{module="ingress"} 3
 mesh_module_replicas_wanted{module="ingress"} 4
 mesh_release_last_succeeded{module="app-0000"} 1

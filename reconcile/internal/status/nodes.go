@@ -81,6 +81,13 @@ func (s *statusService) listResources(ctx context.Context, c *extension.MethodCo
 		return api.ResourceListOut{}, err
 	}
 	out := api.ResourceListOut{Resources: reportedResources(nodes, in, now)}
+	if in.Module != "" {
+		stopped, err := inventory.Stopped(ctx, c.Tx)
+		if err != nil {
+			return out, err
+		}
+		out.Stopped = slices.Contains(stopped, in.Module)
+	}
 	digests := make([]string, len(out.Resources))
 	for i, resource := range out.Resources {
 		digests[i] = resource.Manifest
@@ -115,12 +122,15 @@ func (s *statusService) checkNamesExist(ctx context.Context, q extension.Queryer
 func reportedResources(nodes []delivery.ObservedNode, filter api.ResourceListIn, now time.Time) []api.DeployedResource {
 	resources := []api.DeployedResource{}
 	for _, node := range nodes {
+		faults := node.Report.Faults()
 		for _, status := range node.Report.Resources {
 			module := schema.ModuleOf(status.ID)
 			if (filter.Module != "" && filter.Module != module) || (!filter.All && !isWorkload(status)) {
 				continue
 			}
-			resource := api.DeployedResource{ResourceStatus: status, Module: module, Node: node.Name, Unreachable: isUnreachable(node.Node, now)}
+			resource := api.DeployedResource{
+				ResourceStatus: status, Module: module, Node: node.Name, Unreachable: isUnreachable(node.Node, now), Fault: faults[status.ID],
+			}
 			if on := node.On(module); on != nil {
 				resource.Manifest = on.Running
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -27,6 +28,7 @@ type snapshot struct {
 	replicas  *replicaCounter
 	builds    map[string]*api.Build
 	releases  map[string]*api.Release
+	schedules map[string][]jobs.Schedule
 	routes    map[string][]api.Route
 	manifests map[string]schema.Manifest // by digest
 	commits   map[string]api.Commit      // by hash
@@ -34,21 +36,39 @@ type snapshot struct {
 
 // loadSnapshot reads the named modules, or all if names is nil. It also describes the versions in extraManifests.
 func (s *statusService) loadSnapshot(ctx context.Context, c *extension.MethodContext, names []string, extraManifests ...string) (*snapshot, error) {
-	snap := &snapshot{}
-	group, groupCtx := errgroup.WithContext(ctx)
-	group.Go(func() (err error) {
-		snap.replicas, err = loadReplicaCounter(groupCtx, c.Context, delivery.NodeFilter{Modules: names, Scope: c.Scope})
-		return err
-	})
-	group.Go(func() error { return s.loadModuleHistory(groupCtx, c, names, snap) })
-	if err := group.Wait(); err != nil {
+	snap, err := s.loadHealth(ctx, c.Context, delivery.NodeFilter{Modules: names, Scope: c.Scope})
+	if err != nil {
 		return nil, err
+	}
+	routes, err := routing.Routes(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
+	snap.routes = map[string][]api.Route{}
+	for _, route := range routes {
+		snap.routes[route.Module] = append(snap.routes[route.Module], route)
 	}
 	return snap, snap.loadVersions(ctx, c.Store, extraManifests)
 }
 
-func (s *statusService) loadModuleHistory(ctx context.Context, c *extension.MethodContext, names []string, snap *snapshot) (err error) {
-	q := c.Store
+// loadHealth reads the part of a snapshot that decides the health of the filter's modules, or else of its scope's. It
+// omits routes, manifests and commits.
+func (s *statusService) loadHealth(ctx context.Context, c *extension.Context, filter delivery.NodeFilter) (*snapshot, error) {
+	snap := &snapshot{}
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() (err error) {
+		snap.replicas, err = loadReplicaCounter(ctx, c, filter)
+		return err
+	})
+	group.Go(func() error { return s.loadModuleHistory(ctx, c.Store, filter, snap) })
+	return snap, group.Wait()
+}
+
+func (s *statusService) loadModuleHistory(ctx context.Context, q extension.Queryer, filter delivery.NodeFilter, snap *snapshot) (err error) {
+	names := filter.Modules
+	if names == nil {
+		names = filter.Scope.IDs("module")
+	}
 	if snap.modules, err = s.Builds.StatusesOf(ctx, q, names); err != nil {
 		return err
 	}
@@ -59,13 +79,14 @@ func (s *statusService) loadModuleHistory(ctx context.Context, c *extension.Meth
 	if snap.builds, err = builds.Newest(ctx, q, known); err != nil {
 		return err
 	}
-	if snap.releases, err = releases.Newest(ctx, q, c.Scope, known); err != nil {
+	if snap.releases, err = releases.Newest(ctx, q, filter.Scope, known); err != nil {
 		return err
 	}
-	routes, err := routing.Routes(ctx, q)
-	snap.routes = map[string][]api.Route{}
-	for _, route := range routes {
-		snap.routes[route.Module] = append(snap.routes[route.Module], route)
+	schedules, err := jobs.Schedules(ctx, q)
+	snap.schedules = map[string][]jobs.Schedule{}
+	for _, schedule := range schedules {
+		module := schema.ModuleOf(schedule.Job)
+		snap.schedules[module] = append(snap.schedules[module], schedule)
 	}
 	return err
 }
@@ -117,7 +138,7 @@ func (snap *snapshot) summarize(module api.ModuleStatus) api.ModuleSummary {
 	if digest := commonManifest(summary.Replicas.Nodes); digest != "" {
 		summary.Deployed = &api.Version{Manifest: digest, Commit: snap.commit(snap.manifests[digest].Source.Commit)}
 	}
-	assess(&summary, module, snap.replicas.nodesOf[name])
+	assess(&summary, module, snap.replicas.nodesOf[name], snap.schedules[name])
 	return summary
 }
 

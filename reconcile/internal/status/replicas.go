@@ -22,6 +22,7 @@ type replicaCounter struct {
 	nodesOf   map[string][]*delivery.ObservedNode    // by module
 	ready     map[string]map[string]bool             // by node and module
 	scheduled map[string][]capacity.ScheduledReplica // by module
+	delayed   map[string][]time.Time                 // start times, by module
 	stopped   []string
 }
 
@@ -36,6 +37,9 @@ func loadReplicaCounter(ctx context.Context, c *extension.Context, filter delive
 		return nil, err
 	}
 	counter := newReplicaCounter(now, nodes, scheduled)
+	if counter.delayed, err = capacity.DelayedReplicas(ctx, c.Store); err != nil {
+		return nil, err
+	}
 	counter.stopped, err = inventory.Stopped(ctx, c.Store)
 	return counter, err
 }
@@ -93,7 +97,7 @@ func (c *replicaCounter) count(module api.ModuleStatus) api.ModuleReplicas {
 		out.Heal = out.Heal || scheduled.Heal
 		reasons[scheduled.Node] = scheduled.Reason
 		if scheduled.Node == "" {
-			unplaced = append(unplaced, api.Replica{State: api.ReplicaUnplaced, Message: scheduled.Reason})
+			unplaced = append(unplaced, api.Replica{State: api.ReplicaUnplaced, Message: scheduled.Reason, Fault: schema.Fault{Reason: schema.FaultNoNode}})
 		}
 	}
 	for _, node := range c.replicaNodes(module) {
@@ -109,6 +113,9 @@ func (c *replicaCounter) count(module api.ModuleStatus) api.ModuleReplicas {
 	}
 	out.Nodes = append(out.Nodes, unplaced...)
 	out.Wanted += len(unplaced)
+	for _, start := range c.delayed[module.Module] {
+		out.Nodes = append(out.Nodes, api.Replica{State: api.ReplicaDelayed, Message: "starts at " + start.UTC().Format(time.RFC3339)})
+	}
 	if out.Stopped {
 		out.Wanted = 0
 	}
@@ -117,7 +124,7 @@ func (c *replicaCounter) count(module api.ModuleStatus) api.ModuleReplicas {
 
 // observe derives a replica's state from its node's last report.
 func (c *replicaCounter) observe(node *delivery.ObservedNode, on api.NodeModule, stopped bool) api.Replica {
-	replica := api.Replica{Node: node.Name, Manifest: on.Running, Message: cmp.Or(on.Cause, api.Messages(on.Blocked))}
+	replica := api.Replica{Node: node.Name, Manifest: on.Running, Message: cmp.Or(failureOn(node, on), api.Messages(on.Blocked))}
 	var hasResources, hasWorkloads bool
 	for _, resource := range node.Report.Resources {
 		if schema.ModuleOf(resource.ID) == on.Module {
@@ -128,17 +135,48 @@ func (c *replicaCounter) observe(node *delivery.ObservedNode, on api.NodeModule,
 	}
 	switch {
 	case isUnreachable(node.Node, c.now):
-		replica.State = api.ReplicaUnreachable
+		replica.State, replica.Fault.Reason = api.ReplicaUnreachable, schema.FaultNodeLost
 	case stopped && !hasWorkloads:
 		replica.State = api.ReplicaStopped
 	case c.ready[node.Name][on.Module], !hasResources && on.Running != "" && on.Outcome == "":
-		replica.State = api.ReplicaReady
+		replica.State, replica.Fault = api.ReplicaReady, faultWhileReady(node, on)
 	case on.State == api.NodeModuleFailing, api.ApplyFailed(on.Outcome):
-		replica.State = api.ReplicaFailing
+		replica.State, replica.Fault = api.ReplicaFailing, faultOn(node, on.Module)
 	case on.Told == "":
 		replica.State = api.ReplicaPending
 	default:
 		replica.State = api.ReplicaStarting
 	}
 	return replica
+}
+
+// failureOn returns the host's message about a module's failure on a node, or "".
+func failureOn(node *delivery.ObservedNode, on api.NodeModule) string {
+	ownOrNoResource := node.FailedResource == "" || schema.ModuleOf(node.FailedResource) == on.Module
+	if on.Cause == "" && api.ApplyFailed(on.Outcome) && ownOrNoResource {
+		return node.Cause
+	}
+	return on.Cause
+}
+
+// faultOn returns the cause of a module's failure on a node. It always has a reason.
+func faultOn(node *delivery.ObservedNode, module string) schema.Fault {
+	fault := node.Report.ModuleFault(module)
+	fault.Reason = cmp.Or(fault.Reason, schema.FaultOther)
+	return fault
+}
+
+// faultWhileReady returns the cause if the version that serves on a node keeps crashing, or a part of it has failed. It
+// ignores the faults of an update.
+func faultWhileReady(node *delivery.ObservedNode, on api.NodeModule) schema.Fault {
+	switch {
+	case on.Outcome != "":
+	case on.State == api.NodeModuleFailing:
+		return faultOn(node, on.Module)
+	case on.Cause != "":
+		if failures := node.Report.Failures(); !failures.IsRolledBack(failures.Blame(node.Report.Resources, on.Module).ID) {
+			return node.Report.ModuleFault(on.Module)
+		}
+	}
+	return schema.Fault{}
 }

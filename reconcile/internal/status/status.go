@@ -1,9 +1,12 @@
 // Package status serves the read-only methods that combine data from several extensions: status, the
-// overviews, behind, why, trace and graph. It owns no tables.
+// overviews, behind, why, trace and graph. Its function assess is the only judge of a module's health, whose verdict
+// those methods, mesh doctor, the events and the metrics all show.
 package status
 
 import (
 	"context"
+	"embed"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -26,17 +29,30 @@ type Config struct {
 }
 
 // statusService implements the API methods behind `mesh status`, `mesh why` and related commands.
-type statusService struct{ Config }
+type statusService struct {
+	Config
+	started time.Time // when this controller started
+}
+
+//go:embed migrations/*.sql
+var migrationFiles embed.FS
 
 // Extension returns the status extension for the controller to register. Its registered name is "glance",
 // which must not change because plugins may depend on it.
 func Extension(config Config) extension.Extension {
-	s := &statusService{config}
+	s := &statusService{Config: config}
 	return extension.Extension{
-		Name:     "glance",
-		Requires: []string{"builds", "delivery"},
-		Catalog:  extension.Catalog{Actions: []string{api.SystemStatus.Action, api.ModuleBehind.Action}},
-		API:      s.apiMethods,
+		Name:       "glance",
+		Requires:   []string{"builds", "delivery"},
+		Catalog:    extension.Catalog{Actions: []string{api.SystemStatus.Action, api.ModuleBehind.Action}},
+		API:        s.apiMethods,
+		Migrations: extension.Migrations(migrationFiles, "glance"),
+		SelfCheck:  s.checkModules,
+		Reconcilers: []extension.Reconciler{{
+			Name: "module.health", ShardBy: extension.ShardNone, Run: s.publishHealthChanges,
+			Periodic: []extension.Periodic{{Key: "all", Every: healthInterval}},
+		}},
+		Start: func(_ context.Context, c *extension.Context) error { s.started = c.Clock.Now(); return nil },
 	}
 }
 
@@ -70,10 +86,10 @@ func onModule[In any](module func(In) string) extension.Options {
 
 func (s *statusService) meshStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (api.Status, error) {
 	status := api.Status{Mesh: s.Mesh, Version: s.Version, Builders: []api.Builder{}, Limited: c.Scope.Limited}
-	var counter *replicaCounter
+	var snap *snapshot
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() (err error) {
-		counter, err = loadReplicaCounter(ctx, c.Context, delivery.NodeFilter{Scope: c.Scope})
+		snap, err = s.loadHealth(ctx, c.Context, delivery.NodeFilter{Scope: c.Scope})
 		return err
 	})
 	group.Go(func() error { return s.addSources(ctx, c, &status) })
@@ -86,16 +102,18 @@ func (s *statusService) meshStatus(ctx context.Context, c *extension.MethodConte
 	if err := group.Wait(); err != nil {
 		return api.Status{}, err
 	}
-	status.Nodes = delivery.APINodes(counter.nodes)
+	status.Nodes, status.Modules = delivery.APINodes(snap.replicas.nodes), snap.modules
 	for _, module := range status.Modules {
-		if replicas := counter.count(module); len(replicas.Nodes) > 0 || replicas.Stopped {
-			status.Replicas = append(status.Replicas, replicas)
+		summary := snap.summarize(module)
+		status.Health = append(status.Health, verdict(summary))
+		if len(summary.Replicas.Nodes) > 0 || summary.Replicas.Stopped {
+			status.Replicas = append(status.Replicas, summary.Replicas)
 		}
 	}
 	return status, nil
 }
 
-// addSources fills in the parts of the status that describe repositories, modules and builds.
+// addSources fills in the parts of the status that describe repositories and builds.
 func (s *statusService) addSources(ctx context.Context, c *extension.MethodContext, status *api.Status) (err error) {
 	if status.Catalogue, err = builds.Catalogue(ctx, c.Store); err != nil {
 		return err
@@ -105,9 +123,6 @@ func (s *statusService) addSources(ctx context.Context, c *extension.MethodConte
 		return err
 	}
 	status.Repositories, status.Notices = repositories.Repositories, repositories.Notices
-	if status.Modules, err = s.Builds.StatusesOf(ctx, c.Store, c.Scope.IDs("module")); err != nil {
-		return err
-	}
 	if !c.Scope.Limited {
 		if status.State, err = state.Watched(ctx, c.Context); err != nil {
 			return err
@@ -132,7 +147,11 @@ func (s *statusService) listOutOfDateModulesAndNodes(ctx context.Context, c *ext
 			out.Unread = append(out.Unread, repository)
 		}
 	}
-	for _, module := range status.Modules {
+	modules, err := s.Builds.StatusesOf(ctx, c.Store, c.Scope.IDs("module"))
+	if err != nil {
+		return out, err
+	}
+	for _, module := range modules {
 		if len(module.Reasons) > 0 {
 			out.Modules = append(out.Modules, module)
 		}
@@ -140,7 +159,6 @@ func (s *statusService) listOutOfDateModulesAndNodes(ctx context.Context, c *ext
 			out.Broken = append(out.Broken, module)
 		}
 	}
-	var err error
 	out.Nodes, err = s.listBehindNodes(ctx, c)
 	return out, err
 }

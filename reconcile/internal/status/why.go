@@ -17,7 +17,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// explainModule returns a module's status at each stage from commit to node, and the suggested next command.
+// explainModule returns the verdict on a module, its status at each stage from commit to node, and the suggested command.
 func (s *statusService) explainModule(ctx context.Context, c *extension.MethodContext, in api.WhyIn) (api.WhyOut, error) {
 	if err := s.Delivery.Await(ctx, c.Context, nil); err != nil {
 		return api.WhyOut{}, err
@@ -26,12 +26,15 @@ func (s *statusService) explainModule(ctx context.Context, c *extension.MethodCo
 	if err != nil {
 		return api.WhyOut{}, err
 	}
-	return details.explainModuleState(), nil
+	return details.explain(), nil
 }
 
 // moduleDetails is the data from which mesh why explains a module.
 type moduleDetails struct {
 	module           api.ModuleStatus
+	summary          api.ModuleSummary
+	node             string                  // the requested node, or ""
+	faults           map[string]schema.Fault // the causes of the module's failures, by node
 	catalogue        api.Catalogue
 	repository       *api.Repository // nil if the catalogue does not watch the module's repository
 	last             *api.Build      // nil if no build was ever requested
@@ -41,15 +44,15 @@ type moduleDetails struct {
 }
 
 func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.MethodContext, in api.WhyIn) (moduleDetails, error) {
-	var d moduleDetails
-	modules, err := s.Builds.StatusesOf(ctx, c.Store, []string{in.Module})
+	d := moduleDetails{node: in.Node, faults: map[string]schema.Fault{}}
+	snap, err := s.loadHealth(ctx, c.Context, delivery.NodeFilter{Modules: []string{in.Module}, Scope: c.Scope})
 	if err != nil {
 		return d, err
 	}
-	if len(modules) == 0 {
+	if len(snap.modules) == 0 {
 		return d, unknownModuleError(in.Module)
 	}
-	d.module = modules[0]
+	d.module, d.summary, d.last = snap.modules[0], snap.summarize(snap.modules[0]), snap.builds[in.Module]
 	if d.catalogue, err = builds.Catalogue(ctx, c.Store); err != nil {
 		return d, err
 	}
@@ -60,23 +63,22 @@ func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.Meth
 	if at := slices.IndexFunc(repositories, func(r api.Repository) bool { return r.URL == d.module.Repository }); at >= 0 {
 		d.repository = &repositories[at]
 	}
-	if d.last, err = s.Builds.Last(ctx, c.Store, in.Module); err != nil {
-		return d, err
-	}
 	if d.last != nil && d.last.Ended.IsZero() {
 		d.builderConnected = s.Builds.Consumers(ctx) > 0
 	}
-	filter := delivery.NodeFilter{Names: listOf(in.Node), Scope: c.Scope}
-	if in.Node == "" {
-		filter.Modules = []string{in.Module}
-	}
-	nodes, err := delivery.Observe(ctx, c.Store, filter, c.Clock.Now())
-	if err != nil {
-		return d, err
+	nodes := snap.replicas.nodes
+	if in.Node != "" { // it may not have the module
+		if nodes, err = delivery.Observe(ctx, c.Store, delivery.NodeFilter{Names: []string{in.Node}, Scope: c.Scope}, c.Clock.Now()); err != nil {
+			return d, err
+		}
 	}
 	for _, node := range nodes {
-		if in.Node != "" || node.On(in.Module) != nil {
+		on := node.On(in.Module)
+		if in.Node != "" || on != nil {
 			d.nodes = append(d.nodes, node.Node)
+		}
+		if on != nil && failureOn(&node, *on) != "" {
+			d.faults[node.Name] = faultOn(&node, in.Module)
 		}
 	}
 	if in.Node == "" {
@@ -103,8 +105,14 @@ func (e *explanation) addFact(fact api.Fact, fixCommand string) {
 
 func (e *explanation) suggestNextCommand(command string) { e.Next = cmp.Or(e.Next, command) }
 
-func (d moduleDetails) explainModuleState() api.WhyOut {
-	var e explanation
+// explain lists the facts behind the verdict. The verdict's own command comes first, if it has a remedy to offer.
+func (d moduleDetails) explain() api.WhyOut {
+	e := explanation{api.WhyOut{Module: d.module.Module, Health: new(verdict(d.summary))}}
+	problem := d.summary.Problem
+	concernsNode := problem != nil && (d.node == "" || problem.Node == "" || problem.Node == d.node)
+	if (concernsNode || d.summary.State == api.ModuleStopped) && !strings.HasPrefix(d.summary.Next, "mesh why ") {
+		e.suggestNextCommand(d.summary.Next)
+	}
 	d.addModuleSourceFacts(&e)
 	d.explainBuild(&e)
 	d.explainWhyBuildIsNeeded(&e)
@@ -225,9 +233,16 @@ func (d moduleDetails) explainDeploymentOnNode(e *explanation, node api.Node) {
 	if len(deployed.Blocked) > 0 && deployed.Running == "" {
 		return
 	}
+	replica := d.replicaOn(node.Name)
+	if replica.State == api.ReplicaStopped {
+		e.addFact(api.Fact{Fact: "applied", At: node.AppliedAt, Reason: api.Stopped, Message: "stopped on " + node.Name + " by an operator"}, "mesh start "+name)
+		return
+	}
 	if len(deployed.Blocked) == 0 {
 		declared := api.Fact{Fact: "declared", At: node.DeclaredAt, Message: node.Name + " should run " + cmp.Or(deployed.Declared, "none of it")}
-		if deployed.Pin != nil {
+		if d.summary.Replicas.Stopped {
+			declared.Reason, declared.Message = api.Stopped, node.Name+" should stop it, and has not reported that yet"
+		} else if deployed.Pin != nil {
 			declared.Message += ": " + deployed.Pin.String() + "; mesh assign " + name + " --node " + node.Name + " --latest unpins it"
 		}
 		e.addFact(declared, "")
@@ -245,7 +260,8 @@ func (d moduleDetails) explainDeploymentOnNode(e *explanation, node api.Node) {
 		push = "mesh node resume " + node.Name + ", then " + push
 	}
 	e.addFact(pushed, push)
-	applied := describeAppliedState(node, *deployed)
+	applied := describeAppliedState(node, *deployed, replica)
+	applied.Fault = d.faults[node.Name]
 	next := "mesh node show " + node.Name
 	switch {
 	case applied.Reason == delivery.Silent || applied.Reason == delivery.NeverHeard:
@@ -256,9 +272,18 @@ func (d moduleDetails) explainDeploymentOnNode(e *explanation, node api.Node) {
 	e.addFact(applied, next)
 }
 
+// replicaOn returns the module's replica on a node, or the zero value.
+func (d moduleDetails) replicaOn(node string) api.Replica {
+	replicas := d.summary.Replicas.Nodes
+	if i := slices.IndexFunc(replicas, func(r api.Replica) bool { return r.Node == node }); i >= 0 {
+		return replicas[i]
+	}
+	return api.Replica{}
+}
+
 // describeAppliedState describes which version of a module a node runs, and the result of the last push.
-func describeAppliedState(node api.Node, deployed api.NodeModule) api.Fact {
-	fact := api.Fact{Fact: "applied", At: node.AppliedAt, Reason: notAppliedReason(node, deployed)}
+func describeAppliedState(node api.Node, deployed api.NodeModule, replica api.Replica) api.Fact {
+	fact := api.Fact{Fact: "applied", At: node.AppliedAt, Reason: notAppliedReason(node, deployed, replica)}
 	running, verb := cmp.Or(deployed.Running, "none of it"), "runs"
 	if fact.Reason == delivery.Silent {
 		verb = "is unreachable; at its last report it ran"
@@ -293,13 +318,13 @@ func onlyConfigChanged(node api.Node) bool {
 
 // notAppliedReason returns a reason code if the node is unreachable or is not running the module as declared,
 // and "" otherwise.
-func notAppliedReason(node api.Node, deployed api.NodeModule) string {
+func notAppliedReason(node api.Node, deployed api.NodeModule, replica api.Replica) string {
 	switch {
-	case node.State == api.NodeSilent:
-		return delivery.Silent
 	case node.State == api.NodeNeverHeard:
 		return delivery.NeverHeard
-	case deployed.State == api.NodeModuleFailing:
+	case node.State == api.NodeSilent, replica.State == api.ReplicaUnreachable:
+		return delivery.Silent
+	case deployed.State == api.NodeModuleFailing, replica.State == api.ReplicaReady && replica.Fault.Reason != "":
 		return api.Failing
 	case deployed.Running != deployed.Declared || deployed.Outcome != "":
 		return delivery.NotApplied

@@ -188,7 +188,7 @@ func TestWhyReasonsAndNextStep(t *testing.T) {
 				}}},
 			}
 			c.change(&k)
-			why := k.explainModuleState()
+			why := k.explain()
 			var reasons []string
 			for _, fact := range why.Facts {
 				if fact.OK != (fact.Reason == "") {

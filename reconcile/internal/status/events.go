@@ -1,0 +1,76 @@
+package status
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// healthInterval is how often the modules' health is compared with their last events. It equals the hosts' report interval.
+const healthInterval = 15 * time.Second
+
+// publishHealthChanges publishes an event for each module whose replicas have started to fail, fail for another reason, or
+// have recovered. Releases and jobs publish their own failures.
+func (s *statusService) publishHealthChanges(ctx context.Context, run *extension.Run, _ string) (string, error) {
+	snap, err := s.loadHealth(ctx, run.Context, delivery.NodeFilter{})
+	if err != nil {
+		return "", err
+	}
+	nodesCaughtUp := run.Clock.Now().Sub(s.started) >= api.SilentAfter // after controller downtime, every node looks lost
+	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
+		var before map[string]string
+		if err := tx.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(module, reason), '{}') FROM mesh.failing_modules`).Scan(&before); err != nil {
+			return fmt.Errorf("list failing modules: %w", err)
+		}
+		var events []extension.Event
+		after := map[string]string{}
+		for _, module := range snap.modules {
+			summary, name := snap.summarize(module), module.Module
+			reason := replicaFailure(summary)
+			undecided := (reason == schema.FaultNodeLost && !nodesCaughtUp) || (reason == "" && summary.Health == api.HealthProgressing)
+			if undecided {
+				reason = before[name]
+			}
+			if reason != "" {
+				after[name] = reason
+			}
+			if reason != before[name] {
+				events = append(events, healthEvent(verdict(summary), reason))
+			}
+		}
+		if len(events) == 0 && len(after) == len(before) {
+			return nil
+		}
+		_, err := tx.Exec(ctx, `
+WITH recovered AS (DELETE FROM mesh.failing_modules WHERE NOT $1::jsonb ? module)
+INSERT INTO mesh.failing_modules SELECT key, value FROM jsonb_each_text($1::jsonb) ON CONFLICT (module) DO UPDATE SET reason = excluded.reason`, after)
+		if err != nil {
+			return fmt.Errorf("store failing modules: %w", err)
+		}
+		return run.Events.Publish(ctx, tx, events...)
+	})
+}
+
+// replicaFailure returns the reason for which a module's replicas fail, or "".
+func replicaFailure(m api.ModuleSummary) string {
+	if m.Problem == nil || m.Problem.Stage != api.StageReplicas {
+		return ""
+	}
+	return m.Problem.Fault.Reason
+}
+
+func healthEvent(health api.ModuleHealth, reason string) extension.Event {
+	subject, data := extension.Resource{Type: "module", ID: health.Module}, map[string]string{"state": health.State}
+	if reason == "" {
+		return extension.Event{Type: "module.recovered", Subject: subject, Data: data}
+	}
+	data["reason"], data["node"], data["message"], data["next"] = reason, health.Problem.Node, health.Explanation(), health.Next
+	return extension.Event{Type: "module.failing", Subject: subject, Data: data}
+}
