@@ -170,13 +170,6 @@ func TestAutomaticReleaseIsStartedByMesh(t *testing.T) {
 	}
 }
 
-func TestDeployWithoutAnyNodeIsRefused(t *testing.T) {
-	t.Parallel()
-	if err := refuseBlockedRelease(api.ReleasePlan{Module: "shop", Kind: api.ReleaseDeploy}); !isReleaseRefusal(err) {
-		t.Errorf("error = %v, want a refusal", err)
-	}
-}
-
 func TestUnbuiltDependencies(t *testing.T) {
 	t.Parallel()
 	unbuilt := api.ModuleStatus{State: "behind"}

@@ -92,13 +92,13 @@ func TestFailingResourceIsReported(t *testing.T) {
 	before := m.Node("n1").LastReport
 	n.Report(func(r *schema.Report) {
 		r.Seen, r.Applied, r.Outcome = 1, 1, "applied"
-		r.Resources = []schema.ResourceStatus{{ID: "web/run", Type: "container", Phase: "failing", Message: "it restarts\nagain and again"}}
+		r.Resources = []schema.ResourceStatus{{ID: "web/run", Type: "container", Phase: "failing", Message: "health check: GET / returned 500"}}
 	})
 	reconciletest.Until(t, "the report is stored", func() bool { return m.Node("n1").LastReport.After(before) })
 	m.run("status").wantExit(exitDone).wantStdout("web     failing", "failing on n1")
 	m.run("doctor").wantExit(exitFailed).
-		wantStdout("error    delivery.failing\n         node n1: web/run is failing: it restarts\n         again and again\n         fix: mesh node show n1\n")
-	m.run("why", "web").wantExit(exitDone).wantStdout("applied    !", "next: mesh node show n1")
+		wantStdout("error    delivery.failing\n         node n1: web/run is failing: health check: GET / returned 500\n         fix: mesh node show n1\n")
+	m.run("why", "web").wantExit(exitDone).wantStdout("applied    !", "next: mesh logs web")
 }
 
 // A failed push must be visible even if the previous generation is still healthy.

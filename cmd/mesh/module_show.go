@@ -36,6 +36,7 @@ func (a *app) printModuleDetail(m api.ModuleDetail) {
 	a.printField("health", strings.Join(slices.Compact([]string{m.Health, shortHashes(m.Summary)}), ": "))
 	if m.Problem != nil {
 		a.printField("cause", m.Problem.Cause)
+		a.printField("output", m.Problem.Fault.Output)
 	}
 	a.printField("suspended", m.Suspended)
 	a.printField("next", m.Next)

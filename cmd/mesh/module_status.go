@@ -3,8 +3,10 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -14,6 +16,7 @@ import (
 type moduleStatusOutput struct {
 	api.ModuleReplicas
 	State   string           `json:"state"`
+	Health  api.ModuleHealth `json:"health"`
 	Source  api.ModuleStatus `json:"source"`
 	Release *api.Release     `json:"release,omitempty"` // the latest
 }
@@ -31,18 +34,19 @@ func (a *app) showModuleStatus(ctx context.Context, client *apiclient.Client, na
 	if err != nil {
 		return explainMissingReleases(err)
 	}
-	state, note := moduleStateWithReplicas(status, status.Modules[i])
-	out := moduleStatusOutput{ModuleReplicas: replicasOf(status, name), State: state, Source: status.Modules[i]}
+	health := healthOf(status, status.Modules[i])
+	out := moduleStatusOutput{ModuleReplicas: replicasOf(status, name), State: health.State, Health: health, Source: status.Modules[i]}
 	if len(history.Releases) > 0 && history.Releases[0].ID != 0 {
 		out.Release = &history.Releases[0]
 	}
-	return a.printResult(out, func() { a.printModuleStatus(out, note) })
+	return a.printResult(out, func() { a.printModuleStatus(out) })
 }
 
-func (a *app) printModuleStatus(out moduleStatusOutput, note string) {
+func (a *app) printModuleStatus(out moduleStatusOutput) {
 	fmt.Fprintf(a.stdout, "%s: %s, %d/%d ready\n", out.Module, out.State, out.Ready, out.Wanted)
-	if note != "-" && out.State != stateDegraded {
-		fmt.Fprintln(a.stdout, "  "+note)
+	a.printExplanation(out.Health)
+	if next := out.Health.Next; next != "" && next != "mesh status "+out.Module {
+		fmt.Fprintln(a.stdout, "  next: "+next)
 	}
 	if out.Source.Digest != "" {
 		fmt.Fprintf(a.stdout, "  newest build: %s from commit %s\n", shortID(out.Source.Digest), shortID(out.Source.BuiltFrom))
@@ -82,22 +86,38 @@ func formatReady(replicas api.ModuleReplicas) string {
 	return fmt.Sprintf("%d/%d", replicas.Ready, replicas.Wanted)
 }
 
-// stateDegraded is the state of a module whose only problem is that too few replicas are ready.
-const stateDegraded = "degraded"
+// healthOf returns the controller's verdict on a module.
+func healthOf(status api.Status, m api.ModuleStatus) api.ModuleHealth {
+	if i := slices.IndexFunc(status.Health, func(h api.ModuleHealth) bool { return h.Module == m.Module }); i >= 0 {
+		return status.Health[i]
+	}
+	return inferHealth(status, m)
+}
 
-// moduleStateWithReplicas is like moduleState, but also considers whether the module is stopped or lacks replicas.
-func moduleStateWithReplicas(status api.Status, m api.ModuleStatus) (state, note string) {
-	replicas := replicasOf(status, m.Module)
-	if replicas.Stopped {
-		return api.ReplicaStopped, "mesh start " + m.Module + " starts it"
+// healthNote returns a verdict's explanation and next command for a table.
+func healthNote(health api.ModuleHealth) string {
+	switch {
+	case health.Health == api.HealthLive:
+		return "-"
+	case health.Next == "" || health.State == api.ModuleOK:
+		return orDash(shortHashes(health.Explanation()))
 	}
-	// A lost node whose replica was replaced no longer affects the module.
-	nodes := slices.DeleteFunc(slices.Clone(status.Nodes), func(n api.Node) bool {
-		return !slices.Contains(m.Nodes, n.Name) &&
-			slices.ContainsFunc(replicas.Nodes, func(r api.Replica) bool { return r.Node == n.Name && r.State == api.ReplicaUnreachable })
-	})
-	if state, note = moduleState(m, nodes); state == "ok" && replicas.Ready < replicas.Wanted {
-		return stateDegraded, pluralize(replicas.Wanted-replicas.Ready, "replica") + " not ready; mesh status " + m.Module
+	return shortHashes(health.Explanation()) + "; " + health.Next
+}
+
+// printExplanation prints why a module is in its state, with the application's output if the caller may read it.
+func (a *app) printExplanation(health api.ModuleHealth) {
+	if text := health.Explanation(); health.Health != api.HealthLive && text != "" && text != health.State {
+		fmt.Fprintln(a.stdout, "  "+shortHashes(text))
 	}
-	return state, note
+	if health.Problem != nil {
+		printOutput(a.stdout, health.Problem.Fault.Output)
+	}
+}
+
+// printOutput prints an application's output, indented and marked.
+func printOutput(w io.Writer, output string) {
+	for line := range strings.Lines(output) {
+		fmt.Fprintln(w, "    | "+strings.TrimSuffix(line, "\n"))
+	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func (a *app) nodeCommand() *cobra.Command {
@@ -141,8 +142,13 @@ func (a *app) printNode(out api.NodeShowOut) {
 	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "RUNNING", "DECLARED", "NOTE"}, rows)
 	fmt.Fprintln(a.stdout)
 	rows = make([][]string, 0, len(out.Resources))
+	outputs := map[string]string{}
+	for _, f := range out.Faults {
+		outputs[f.Resource] = f.Fault.Output
+	}
 	for _, r := range out.Resources {
-		rows = append(rows, []string{r.ID, r.Type, r.Phase, strconv.Itoa(r.Restarts), timeAgoOrDash(r.Since), orDash(firstLine(r.Message))})
+		note := firstLine(schema.JoinOutput(r.Message, outputs[r.ID]))
+		rows = append(rows, []string{r.ID, r.Type, r.Phase, strconv.Itoa(r.Restarts), timeAgoOrDash(r.Since), orDash(note)})
 	}
 	printTable(a.stdout, "no resources reported", []string{"RESOURCE", "TYPE", "PHASE", "RESTARTS", "SINCE", "NOTE"}, rows)
 }

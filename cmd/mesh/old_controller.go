@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -69,4 +70,35 @@ func controllerTooOldError(feature, alternative string) error {
 		code: exitFailed, message: "the controller is too old for " + feature,
 		hints: []string{"upgrade the mesh; see docs/operations/upgrade.md", alternative},
 	}
+}
+
+// inferHealth approximates the verdict on a module for a controller that sends none.
+func inferHealth(status api.Status, m api.ModuleStatus) api.ModuleHealth {
+	verdict := func(state, summary string) api.ModuleHealth {
+		return api.ModuleHealth{Module: m.Module, State: state, Summary: summary, Next: "mesh why " + m.Module}
+	}
+	replicas := replicasOf(status, m.Module)
+	if replicas.Stopped {
+		return verdict(api.ModuleStopped, "stopped")
+	}
+	if m.State != api.ModuleOK {
+		return verdict(m.State, sourceNote(m))
+	}
+	for _, node := range status.Nodes {
+		switch on := node.On(m.Module); {
+		case on == nil || !slices.Contains(m.Nodes, node.Name):
+		case node.State == api.NodeSilent || node.State == api.NodeNeverHeard || node.State == api.NodeCloned:
+			return verdict(api.ModuleUnknown, node.Name+" is "+node.State)
+		case on.State == api.NodeModuleFailing || on.State == api.NodeModuleBlocked:
+			return verdict(on.State, on.State+" on "+node.Name)
+		case on.State != api.NodeModuleRunning && api.ApplyFailed(node.State):
+			return verdict(node.State, "the last push failed on "+node.Name)
+		case on.State != api.NodeModuleRunning:
+			return verdict(api.ModulePending, "not applied on "+node.Name+" yet")
+		}
+	}
+	if replicas.Ready < replicas.Wanted {
+		return verdict(api.ModuleDegraded, pluralize(replicas.Wanted-replicas.Ready, "replica")+" not ready")
+	}
+	return api.ModuleHealth{Module: m.Module, State: api.ModuleOK}
 }

@@ -64,7 +64,7 @@ func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 	m.run("push", "n1", "-y").wantExit(exitPartly).wantStdout("interrupts: site/run", "rolled-back")
 	m.run("why", "site", "n1").wantStdout("with its previous configuration", "rolled back: unhealthy")
 	m.run("node", "show", "n1").wantStdout("rolled back: unhealthy")
-	m.run("status").wantStdout("the last push failed on n1; mesh why site n1")
+	m.run("status").wantStdout("the last push failed on n1: site/run: rolled back: unhealthy; mesh why site n1")
 	m.run("plan").wantStdout("0 changes", "site is held back: this version failed before")
 	m.run("push", "--behind", "-y").wantExit(exitPartly).wantStderr("generation 2 is current", "--retry")
 	m.run("push", "n1", "-y", "--retry").wantExit(exitPartly).wantStderr("generation 3 pushed")
@@ -101,19 +101,21 @@ func TestWhyNamesAnArchiveThatAnOldHostLeftInPlace(t *testing.T) {
 	m.run("plan").wantStdout("± retry", "site/run")
 }
 
-func TestStatusIsOKOnlyForModulesKnownToRun(t *testing.T) {
+func TestStatusOfOlderControllerIsOKOnlyForModulesKnownToRun(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		node string
 		on   api.NodeModule
 		want string
 	}{
-		{api.NodeApplied, api.NodeModule{Running: "1", Told: "1", Declared: "1"}, "ok"},
-		{api.NodeSilent, api.NodeModule{Running: "1", Told: "1", Declared: "1"}, "unknown"},
-		{api.NodeBehind, api.NodeModule{Declared: "1"}, "pending"},
-		{api.NodePushed, api.NodeModule{Running: "1", Told: "1", Declared: "1", Outcome: api.NodePushed}, "pending"},
+		{api.NodeApplied, api.NodeModule{State: api.NodeModuleRunning}, "ok"},
+		{api.NodeSilent, api.NodeModule{State: api.NodeModuleRunning}, "unknown"},
+		{api.NodeApplied, api.NodeModule{State: api.NodeModuleFailing}, "failing"},
+		{api.NodeRolledBack, api.NodeModule{State: api.NodeModuleBehind}, "rolled-back"},
+		{api.NodeBehind, api.NodeModule{State: api.NodeModulePending}, "pending"},
 	} {
-		if got, _ := moduleState(api.ModuleStatus{State: "ok"}, []api.Node{{State: test.node, Modules: []api.NodeModule{test.on}}}); got != test.want {
+		status := api.Status{Nodes: []api.Node{{Name: "n1", State: test.node, Modules: []api.NodeModule{test.on}}}}
+		if got := healthOf(status, api.ModuleStatus{State: "ok", Nodes: []string{"n1"}}).State; got != test.want {
 			t.Errorf("%+v on a %s node: state = %s, want %s", test.on, test.node, got, test.want)
 		}
 	}

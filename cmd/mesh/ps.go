@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func (a *app) psCommand() *cobra.Command {
@@ -21,7 +22,14 @@ func (a *app) psCommand() *cobra.Command {
 			if len(args) == 1 {
 				in.Module = args[0]
 			}
-			err := callAndPrint(a, cmd, api.ResourceList, in, func(out api.ResourceListOut) { a.printResources(out.Resources) })
+			err := callAndPrint(a, cmd, api.ResourceList, in, func(out api.ResourceListOut) {
+				if out.Stopped {
+					fmt.Fprintf(a.stdout, "%s is stopped; mesh start %[1]s starts it\n", in.Module)
+				}
+				if !out.Stopped || len(out.Resources) > 0 {
+					a.printResources(out.Resources)
+				}
+			})
 			if isMissingMethod(err, api.ResourceList) {
 				return controllerTooOldError("mesh ps", "mesh node show NODE lists the resources of one node")
 			}
@@ -36,9 +44,11 @@ func (a *app) psCommand() *cobra.Command {
 func (a *app) printResources(resources []api.DeployedResource) {
 	rows := make([][]string, len(resources))
 	for i, r := range resources {
-		state, note := r.Phase, cmp.Or(firstLine(r.Message), r.Drift)
+		state, note := r.Phase, cmp.Or(firstLine(schema.JoinOutput(r.Message, r.Fault.Output)), r.Drift)
 		if r.Unreachable {
 			state, note = api.ReplicaUnreachable, "last reported as "+r.Phase
+		} else if note == "" && r.Fault.Reason == schema.FaultOutOfMemory {
+			note = "last exit: ran out of memory"
 		} else if note == "" && r.LastExit != nil {
 			note = fmt.Sprintf("last exit code %d", *r.LastExit)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func (a *app) pushCommand() *cobra.Command {
@@ -233,7 +234,7 @@ func formatPendingNodeNames(nodes []api.NodePush) string {
 func (a *app) printPushResults(nodes []api.NodePush) {
 	rows := make([][]string, 0, len(nodes))
 	for _, n := range nodes {
-		rows = append(rows, []string{n.Node, strconv.FormatInt(n.Generation, 10), n.State, orDash(firstLine(n.Message))})
+		rows = append(rows, []string{n.Node, strconv.FormatInt(n.Generation, 10), n.State, orDash(firstLine(schema.JoinOutput(n.Message, n.Fault.Output)))})
 	}
 	printTable(a.stdout, "nothing was pushed", []string{"NODE", "GENERATION", "STATE", "NOTE"}, rows)
 	for _, n := range nodes {

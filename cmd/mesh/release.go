@@ -23,7 +23,14 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 	if err := refuseBlockedRelease(plan); err != nil {
 		return err
 	}
+	delayed, err := checkReplicaCanStart(ctx, client, in, plan)
+	if err != nil {
+		return err
+	}
 	if len(plan.Steps) == 0 && in.Place == nil && in.Stopped == nil {
+		if delayed != nil {
+			return delayed
+		}
 		unchanged := api.Release{Module: in.Module, Kind: plan.Kind, Manifest: plan.Manifest, State: api.ReleaseSucceeded, Steps: plan.Steps}
 		return a.printResult(unchanged, func() { a.printReleasePlan(plan, false) })
 	}
@@ -41,6 +48,12 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 	if err != nil {
 		return err
 	}
+	if delayed != nil && (!release.Done() || release.State == api.ReleaseSucceeded) {
+		return errors.Join(a.printResult(release, func() {}), delayed)
+	}
+	if len(plan.Nodes) == 0 || (in.Stopped != nil && *in.Stopped) {
+		release.URLs = nil // nothing serves them
+	}
 	return a.reportRelease(release)
 }
 
@@ -54,20 +67,48 @@ func explainMissingReleases(err error) error {
 	return err
 }
 
-// refuseBlockedRelease returns an error if the plan cannot start, or if none of its replicas has a node.
+// checkReplicaCanStart returns err if a release is meant to run a module, and no replica has a node. If a replica only
+// waits for its start time, it returns delayed instead: the request is worth storing, but has not made the module run.
+func checkReplicaCanStart(ctx context.Context, client api.Caller, in api.ReleaseIn, plan api.ReleasePlan) (delayed *exitError, err error) {
+	starts := in.Stopped != nil && !*in.Stopped
+	onlyRemoves := plan.Placed == nil && len(plan.Steps) > 0
+	deploys := plan.Kind == api.ReleaseDeploy && !onlyRemoves
+	if len(plan.Nodes) > 0 || (!starts && !deploys) {
+		return nil, nil
+	}
+	var replicas []api.Reservation
+	if plan.Placed != nil {
+		if replicas = plan.Placed.Reservations; len(replicas) == 0 { // the operator asked for none
+			return nil, nil
+		}
+	} else {
+		list, err := api.ReservationList.Do(ctx, client, api.ReservationListIn{Module: in.Module})
+		if err != nil && !hasErrorCode(err, api.CodeForbidden) {
+			return nil, err
+		}
+		replicas = list.Reservations
+	}
+	refusal := api.Blocked{Message: "it is not assigned to any node", Remedy: "mesh deploy " + in.Module + " --replicas 1"}
+	for _, replica := range replicas {
+		if from := replica.Wanted.From; replica.State == api.ReservationBooked && !from.IsZero() {
+			return &exitError{
+				code: exitBlocked, message: fmt.Sprintf("%s does not run yet: its replica starts at %s", in.Module, from.UTC().Format(time.RFC3339)),
+				hints: []string{"run mesh deploy " + in.Module + " after that time"},
+			}, nil
+		}
+		refusal = api.Blocked{Message: cmp.Or(replica.Reason, refusal.Message), Remedy: "mesh place " + in.Module + " --explain"}
+	}
+	plan.Blocked = []api.Blocked{refusal}
+	return nil, refuseBlockedRelease(plan)
+}
+
+// refuseBlockedRelease returns an error if the plan cannot start.
 func refuseBlockedRelease(plan api.ReleasePlan) error {
-	blocked := plan.Blocked
-	if waiting := plan.UnplacedReplicas(); len(blocked) == 0 && len(waiting) > 0 && len(plan.Nodes) == 0 {
-		blocked = []api.Blocked{{Message: waiting[0].Reason, Remedy: "mesh place " + plan.Module + " --explain"}}
-	}
-	if plan.Kind == api.ReleaseDeploy && plan.Placed == nil && len(blocked)+len(plan.Nodes)+len(plan.Steps) == 0 {
-		blocked = []api.Blocked{{Message: "it is not assigned to any node", Remedy: "mesh place " + plan.Module + " --explain"}}
-	}
-	if len(blocked) == 0 {
+	if len(plan.Blocked) == 0 {
 		return nil
 	}
 	var messages, hints []string
-	for _, b := range blocked {
+	for _, b := range plan.Blocked {
 		if !slices.Contains(messages, b.Message) { // every node may have the same problem
 			messages, hints = append(messages, b.Message), append(hints, releaseRemedy(plan, b.Remedy))
 		}
@@ -130,6 +171,7 @@ func (a *app) followRelease(ctx context.Context, client *apiclient.Client, relea
 			if step.Run != "" && step.State == api.StepFailed {
 				a.printFailedJobLog(ctx, client, step)
 			}
+			printOutput(a.stderr, step.Fault.Output)
 		}
 		if release.Done() {
 			return release, nil
@@ -202,7 +244,5 @@ func (a *app) printFailedJobLog(ctx context.Context, client *apiclient.Client, s
 	if log.Cut {
 		fmt.Fprintln(a.stderr, "    (earlier output is no longer stored)")
 	}
-	for line := range strings.Lines(log.Text) {
-		fmt.Fprintln(a.stderr, "    | "+strings.TrimSuffix(line, "\n"))
-	}
+	printOutput(a.stderr, log.Text)
 }

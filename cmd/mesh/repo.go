@@ -148,10 +148,20 @@ func (a *app) showRepository(cmd *cobra.Command, url string) error {
 			fmt.Fprintln(a.stdout)
 			rows := [][]string{}
 			for _, m := range from {
-				state, note := moduleState(m, nil)
-				rows = append(rows, []string{m.Module, orDash(m.Path), state, shortID(m.Tree), note})
+				rows = append(rows, []string{m.Module, orDash(m.Path), m.State, shortID(m.Tree), sourceNote(m)})
 			}
 			printTable(a.stdout, "no modules", []string{"MODULE", "PATH", "STATE", "TREE", "NOTE"}, rows)
 		})
 	})
+}
+
+// sourceNote explains the state of a module's source and build.
+func sourceNote(m api.ModuleStatus) string {
+	switch {
+	case m.Error != "":
+		return firstLine(m.Error)
+	case len(m.Reasons) > 0:
+		return joinReasons(m.Reasons)
+	}
+	return orDash(m.Suspended)
 }

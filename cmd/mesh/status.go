@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func (a *app) statusCommand() *cobra.Command {
@@ -23,15 +23,17 @@ func (a *app) statusCommand() *cobra.Command {
 		Use:   "status [MODULE | NODE]",
 		Short: "Show the state of the whole mesh, of a module's replicas or of a node",
 		Long: "Show the state of the whole mesh, of a module's replicas or of a node.\n\n" +
-			"A module is \"pending\" until all its nodes run the manifest they should, \"unknown\" while one of them\n" +
-			"is unreachable, \"blocked\" while it is held back, and \"degraded\" if its only problem is too few ready\n" +
-			"replicas. A replica is:\n\n" +
+			"A module is \"ok\" only while every replica serves the version that it should. It is \"failing\" while a\n" +
+			"replica is unhealthy or keeps crashing, \"unknown\" while one of its nodes is unreachable, \"degraded\" if\n" +
+			"a replica has no node or a scheduled job fails, \"blocked\" while it is held back, \"pending\" until a\n" +
+			"change has reached all its nodes, and \"idle\" if it has none. A replica is:\n\n" +
 			"    ready        reported healthy, possibly in the previous version\n" +
 			"    starting     deployed, but has not passed its health check yet\n" +
 			"    failing      crashing, unhealthy or unable to start\n" +
 			"    pending      assigned to the node, but not deployed\n" +
 			"    unreachable  on a node that has not reported for 35 seconds; it may still be serving\n" +
 			"    unplaced     without a node that fits\n" +
+			"    delayed      waiting for its start time\n" +
 			"    stopped      stopped by an operator",
 		Example: "  mesh status\n  mesh status shop",
 		Args:    cobra.MaximumNArgs(1),
@@ -62,12 +64,12 @@ func (a *app) printStatus(status api.Status) {
 	parts := splitStatusByModule(status)
 	for _, m := range status.Modules {
 		part := parts[m.Module]
-		state, note := moduleStateWithReplicas(part, m)
+		health := healthOf(part, m)
 		ready := formatReady(replicasOf(part, m.Module))
 		if pin := commonPin(m, part.Nodes); pin != nil && pin.At != m.Digest {
 			m.Digest, m.BuiltFrom = pin.At, "" // the status has only the newest build's commit
 		}
-		rows = append(rows, []string{m.Module, state, ready, shortID(m.Digest), shortID(m.BuiltFrom), formatNodeNames(m.Nodes), note})
+		rows = append(rows, []string{m.Module, health.State, ready, shortID(m.Digest), shortID(m.BuiltFrom), formatNodeNames(m.Nodes), healthNote(health)})
 	}
 	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "READY", "MANIFEST", "COMMIT", "NODES", "NOTE"}, rows)
 	fmt.Fprintln(a.stdout)
@@ -82,11 +84,16 @@ func (a *app) printStatus(status api.Status) {
 	a.printBuilders(status.Builders)
 }
 
-// splitStatusByModule returns each module's nodes and replicas, so that a module need not search those of the whole mesh.
+// splitStatusByModule returns each module's nodes, replicas and health, so that a module need not search those of the whole mesh.
 func splitStatusByModule(status api.Status) map[string]api.Status {
 	parts := map[string]api.Status{}
 	for i, replicas := range status.Replicas {
 		parts[replicas.Module] = api.Status{Replicas: status.Replicas[i : i+1]}
+	}
+	for i, health := range status.Health {
+		part := parts[health.Module]
+		part.Health = status.Health[i : i+1]
+		parts[health.Module] = part
 	}
 	for _, node := range status.Nodes {
 		for _, on := range node.Modules {
@@ -102,43 +109,6 @@ func splitStatusByModule(status api.Status) map[string]api.Status {
 func formatNodeNames(nodes []string) string {
 	const shown = 8
 	return orDash(shortlist.Join(nodes, ",", shown))
-}
-
-// moduleState returns a module's overall state and an explanatory note. The state is "ok" only if the
-// module's build is up to date and all its nodes report the module as running.
-func moduleState(m api.ModuleStatus, nodes []api.Node) (state, note string) {
-	switch {
-	case m.Error != "":
-		return m.State, firstLine(m.Error)
-	case len(m.Reasons) > 0:
-		return m.State, joinReasons(m.Reasons)
-	case m.State != "ok":
-		return m.State, orDash(m.Suspended)
-	}
-	state, note = m.State, "-"
-	for _, node := range nodes {
-		for _, on := range node.Modules {
-			switch {
-			case on.Module != m.Module:
-			case on.State == api.NodeModuleFailing:
-				return on.State, "failing on " + node.Name + "; mesh node show " + node.Name
-			case api.ApplyFailed(on.Outcome), on.Running != on.Told && api.ApplyFailed(node.State):
-				return cmp.Or(on.Outcome, node.State), "the last push failed on " + node.Name + "; mesh why " + m.Module + " " + node.Name
-			case on.State == api.NodeModuleBlocked:
-				state, note = on.State, "held back from "+node.Name+": "+api.Messages(on.Blocked)
-			case state != "ok":
-			case node.State == api.NodeSilent || node.State == api.NodeNeverHeard || node.State == api.NodeCloned:
-				state, note = "unknown", node.Name+" is "+node.State+"; mesh node show "+node.Name
-			case on.Told != on.Declared:
-				state, note = api.NodeModulePending, "not pushed to "+node.Name+" yet; mesh push "+node.Name
-			case on.Outcome != "" || on.Running != on.Told:
-				state, note = api.NodeModulePending, "pushed to "+node.Name+", not applied yet"
-			case on.Pin != nil:
-				note = "on " + strings.Join(nodesWithPin(nodes, m.Module, *on.Pin), ", ") + " " + on.Pin.String()
-			}
-		}
-	}
-	return state, note
 }
 
 // commonPin returns the pin that all of a module's nodes have, or nil.
@@ -308,28 +278,42 @@ func (a *app) whyCommand() *cobra.Command {
 			if len(args) == 2 {
 				in.Node = args[1]
 			}
-			return callAndPrint(a, cmd, api.ModuleWhy, in, func(why api.WhyOut) {
-				rows := make([][]string, 0, len(why.Facts))
-				for _, fact := range why.Facts {
-					mark := ""
-					if !fact.OK {
-						mark = "!"
-					}
-					rows = append(rows, []string{fact.Fact, mark, timeAgoOrDash(fact.At), shortHashes(fact.Message)})
-				}
-				printTable(a.stdout, "nothing is known", []string{"FACT", "", "WHEN", "DETAILS"}, rows)
-				if why.Next != "" {
-					fmt.Fprintln(a.stdout, "\nnext: "+why.Next)
-				}
-			})
+			return callAndPrint(a, cmd, api.ModuleWhy, in, a.printWhy)
 		},
+	}
+}
+
+func (a *app) printWhy(why api.WhyOut) {
+	var printed []string // outputs
+	if health := why.Health; health != nil {
+		fmt.Fprintf(a.stdout, "%s: %s\n", health.Module, health.State)
+		a.printExplanation(*health)
+		fmt.Fprintln(a.stdout)
+		if health.Problem != nil {
+			printed = append(printed, health.Problem.Fault.Output)
+		}
+	}
+	rows := make([][]string, 0, len(why.Facts))
+	for _, fact := range why.Facts {
+		mark, details := "", shortHashes(fact.Message)
+		if !fact.OK {
+			mark = "!"
+		}
+		if output := fact.Fault.Output; !slices.Contains(printed, output) {
+			details, printed = schema.JoinOutput(details, output), append(printed, output)
+		}
+		rows = append(rows, []string{fact.Fact, mark, timeAgoOrDash(fact.At), details})
+	}
+	printTable(a.stdout, "nothing is known", []string{"FACT", "", "WHEN", "DETAILS"}, rows)
+	if why.Next != "" {
+		fmt.Fprintln(a.stdout, "\nnext: "+why.Next)
 	}
 }
 
 func (a *app) doctorCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "doctor",
-		Short:   "Check the control plane for problems and suggest fixes",
+		Short:   "Check the control plane and the modules for problems, and suggest fixes",
 		Example: "  mesh doctor",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
