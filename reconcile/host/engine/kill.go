@@ -44,7 +44,8 @@ func killTree(ctx context.Context, pid int) bool {
 		defer close(done)
 		runtime.LockOSThread() // a tracer is a thread
 		defer runtime.UnlockOSThread()
-		tree := processTree{root: pid}
+		root, _ := readProcessStat(pid)
+		tree := processTree{group: root.group, session: root.session}
 		tree.stop(pid) // stop all before killing any, or the rest of a pipeline would see the end of its input
 		tree.kill(ctx, pid)
 	}()
@@ -55,8 +56,8 @@ func killTree(ctx context.Context, pid int) bool {
 	return true
 }
 
-// processTree is an exec's process, which leads a session, and its descendants.
-type processTree struct{ root int }
+// processTree identifies the descendants of an exec's process, by that process's group and session.
+type processTree struct{ group, session int }
 
 // children returns the children of pid, except those that were detached with setsid or as a job with nohup.
 func (t processTree) children(pid int) (children []int) {
@@ -65,8 +66,8 @@ func (t processTree) children(pid int) (children []int) {
 		for field := range strings.FieldsSeq(string(list)) {
 			child, _ := strconv.Atoi(field)
 			stat, found := readProcessStat(child)
-			nohupJob := stat.group != t.root && stat.ignoresHangup
-			if found && stat.session == t.root && !nohupJob {
+			nohupJob := stat.group != t.group && stat.ignoresHangup
+			if found && stat.session == t.session && !nohupJob {
 				children = append(children, child)
 			}
 		}
