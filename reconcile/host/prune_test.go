@@ -49,19 +49,23 @@ func TestAutomaticPrune(t *testing.T) {
 
 func TestAutomaticPruneRetainsWhatWasNeededDuringTheInterval(t *testing.T) {
 	t.Parallel()
-	n := newNodeOn(t, "")
-	prune := n.host.AutoPruner()
-	for _, version := range []string{"1", "2", "3", "4"} {
-		n.mustApply(n.archiveResource("site/files", "/srv/www", map[string]string{"index.html": version}))
-		prune(t.Context(), false)
-	}
-	for _, want := range []int{4, 2} { // at last, those of the current and the previous declaration
+	n := newNode(t)
+	prune, image := n.host.AutoPruner(), n.pushUniqueImage("modules/app/cached")
+	check(t, n.host.Accept("declaration.json", encodeJSON(t, n.declarationWithCache([]string{image}))))
+	n.converge()
+	check(t, n.engine.Pull(t.Context(), n.engineImageName(image)))
+	prune(t.Context(), false)
+	n.mustApply()
+	n.mustApply() // now the previous declaration does not list the image either
+	for interval, want := range []bool{true, false} {
 		prune(t.Context(), true)
-		assertEqual(t, "versions", strings.Count(listDirectory(t, n.localPath("/srv")), ".www."), want)
+		if _, has := n.engine.HasImage(t.Context(), n.engineImageName(image)); has != want {
+			t.Errorf("after interval %d, HasImage = %t, want %t", interval+1, has, want)
+		}
 	}
 }
 
-func TestNetworkIsRemovedWithItsLastUserOnEachEngine(t *testing.T) {
+func TestLongNetworkIsRemovedWithItsLastUserOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		n := newNodeOn(t, address)
