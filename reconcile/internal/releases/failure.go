@@ -25,7 +25,10 @@ func (r *runner) fail(ctx context.Context, cause string) error {
 	if committed {
 		return nil
 	}
-	if lostNode := slices.ContainsFunc(r.Plan, func(s step) bool { return s.Lost }); !lostNode { // that is not the version's fault
+	blamesNode := func(s step) bool {
+		return s.Fault.Reason == schema.FaultNodeLost || s.Fault.Reason == schema.FaultDiskFull
+	}
+	if !slices.ContainsFunc(r.Plan, blamesNode) {
 		if err := r.reject(ctx); err != nil {
 			return err
 		}

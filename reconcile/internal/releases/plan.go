@@ -26,7 +26,7 @@ type planner struct {
 	runningJobs map[string][]string // by node: the modules with an unfinished job run
 
 	steps    []step
-	lateJobs []step // release jobs that follow the pushes; see lacksLoginUntilPushed
+	lateJobs []step           // release jobs that follow the pushes; see lacksLoginUntilPushed
 	prepared map[replica]bool // replicas whose providers have been planned
 	migrated map[string]bool  // modules whose release jobs have been planned
 }

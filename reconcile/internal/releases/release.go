@@ -83,8 +83,6 @@ type step struct {
 	// Unconfirmed is set if the step undoes a change that the node never confirmed. Such a node may be stuck, so the
 	// other replicas wait for it only briefly.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
-	// Lost is set if the step failed because its node is unreachable.
-	Lost bool `json:"lost,omitempty"`
 	// Before holds the module and grants that the step replaced.
 	Before           splice.State `json:"before,omitzero"`
 	Deadline         time.Time    `json:"deadline,omitzero"`

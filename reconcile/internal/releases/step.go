@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/schema"
 )
 
 const (
@@ -212,8 +213,8 @@ func (r *runner) giveUp(s *step) {
 	case s.Optional, s.Kind == api.StepReplica && (r.WithData || slices.ContainsFunc(r.Plan, provesVersion)):
 		s.State, s.Message = api.StepDeferred, "the node is unreachable, and applies this when it returns"
 	case s.Kind == api.StepJob:
-		s.State, s.Message, s.Lost = api.StepFailed, "its outcome is unknown: the node is unreachable", true
+		s.State, s.Message, s.Fault.Reason = api.StepFailed, "its outcome is unknown: the node is unreachable", schema.FaultNodeLost
 	default:
-		s.State, s.Message, s.Lost = api.StepFailed, "the node is unreachable", true
+		s.State, s.Message, s.Fault.Reason = api.StepFailed, "the node is unreachable", schema.FaultNodeLost
 	}
 }
