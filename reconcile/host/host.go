@@ -338,7 +338,7 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 			h.log.Warn("reconcile pass aborted", "error", err)
 		}
 		h.supervisor.TrimLogs()
-		pruner.pruneIfDue(ctx, h, outcome)
+		pruner.pruneIfDue(ctx, h)
 		switch {
 		case err == nil && outcome != OutcomeFailed:
 			h.waitForNextReconcile(ctx, h.waits.Poll, false)

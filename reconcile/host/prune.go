@@ -166,7 +166,7 @@ type autoPruner struct {
 
 // pruneIfDue must be called after each reconcile pass. The outcome does not matter, because a failing module must not
 // fill the disk of the others.
-func (t *autoPruner) pruneIfDue(ctx context.Context, h *Host, _ string) {
+func (t *autoPruner) pruneIfDue(ctx context.Context, h *Host) {
 	interval, d := cmp.Or(seconds(h.cfg.PruneSeconds), defaultPruneAfter), h.currentDeclaration()
 	if interval < 0 || d == nil || ctx.Err() != nil {
 		return

@@ -12,6 +12,6 @@ func (h *Host) AutoPruner() func(ctx context.Context, due bool) {
 		if due {
 			pruner.since = time.Now().Add(-defaultPruneAfter)
 		}
-		pruner.pruneIfDue(ctx, h, OutcomeApplied)
+		pruner.pruneIfDue(ctx, h)
 	}
 }
