@@ -85,7 +85,7 @@ func composeFromInputs(
 	}
 	out, outdated, err := composeDeclaration(ctx, tx, secretStore, devices, sections, mesh, inputs.foundations[node], node)
 	if err == nil {
-		err = declareGenerations(&out, mesh, inputs.generations)
+		err = declareGenerations(ctx, tx, &out, mesh, inputs.generations)
 	}
 	if err != nil {
 		return nil, err

@@ -87,7 +87,7 @@ func (d *Delivery) ComposeDraft(
 	pinned := slices.Collect(maps.Keys(versions))
 	out, stale, err := composeDeclaration(ctx, tx, d.config.Secrets, c.Devices, sections, mesh.WithAssignments(assignments), foundation, node, pinned...)
 	if err == nil {
-		err = declareGenerations(&out, mesh, generations)
+		err = declareGenerations(ctx, tx, &out, mesh, generations)
 	}
 	draft.Declaration, draft.Resolution, draft.Blocked = out.Declaration, out.Resolution, out.Blocked
 	draft.Stale = slices.Concat(affected, stale)

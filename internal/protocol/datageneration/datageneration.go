@@ -1,6 +1,6 @@
 // Package datageneration defines the record of where a module's data has moved.
 //
-// The controller declares it beside each module that uses the data, and the host reports it back. A controller that was
+// The controller declares it on each node that has or uses the data, and the host reports it back. A controller that was
 // restored from an older backup thus learns of the moves that it has forgotten. Both directions use open-ended parts of the
 // documents, which older hosts and controllers ignore.
 package datageneration

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // newMeshBehindAMove returns a mesh that has just been restored from a backup taken before shop moved to n4 with its data.
@@ -68,6 +70,19 @@ func TestRestoredMeshKeepsTheDataThatHasMoved(t *testing.T) {
 	m.wantLayout("postgres@n2 postgres@n4 shop@n4 worker@n3 database@n4")
 	m.wantNoLostWrites()
 	m.wantSuperseded("postgres@n2")
+}
+
+func TestRestoredMeshLearnsOfAMoveFromTheDatabasesNode(t *testing.T) {
+	m := newEmptyMesh(t)
+	m.record(application("shop", "1"))
+	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1")
+	restoreMesh := m.backUpMesh()
+	m.wantEnd(do(m, api.BackupMove, moveDatabase), api.RunSucceeded)
+	restoreMesh()
+	m.hosts["n1"].declared, m.hosts["n1"].running = schema.Declaration{}, splice.Empty("n1") // a new machine
+	m.setFault("n1", frozen)
+	m.tick()
+	m.wantPushRefused("mesh backup adopt shop", "n1")
 }
 
 func TestRestoredMeshReturnsToTheOlderCopyOnlyOnRequest(t *testing.T) {

@@ -209,7 +209,8 @@ func (p *planner) planProvider(module, consumer string, replicas map[string][]st
 		refused := last.Report.RefusedGrants(module)[consumer] != ""
 		awaitsOutcome := required && outcome == ""
 		unsettled := (refused || awaitsOutcome) && p.reachable(node) && len(p.outdated(consumer, replicas[node])) > 0
-		needsGrants := last.Has(module) && (len(s.Grants) > 0 || unsettled)
+		s.Generations = consumer == p.Module && !t.changes(consumer) && !splice.SameDataGeneration(last.State, t.State, consumer)
+		needsGrants := last.Has(module) && (len(s.Grants) > 0 || unsettled || s.Generations)
 		if s.Install || needsGrants {
 			steps = append(steps, s)
 		}
@@ -225,7 +226,7 @@ func (p *planner) planProvider(module, consumer string, replicas map[string][]st
 func (p *planner) addOrMerge(s step) {
 	for i := range p.steps {
 		if earlier := &p.steps[i]; earlier.Kind == s.Kind && earlier.Node == s.Node && earlier.Module == s.Module {
-			earlier.Grants = append(earlier.Grants, s.Grants...)
+			earlier.Grants, earlier.Generations = append(earlier.Grants, s.Grants...), earlier.Generations || s.Generations
 			earlier.Install, earlier.Optional = earlier.Install || s.Install, earlier.Optional && s.Optional
 			return
 		}

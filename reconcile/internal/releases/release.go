@@ -78,6 +78,8 @@ type step struct {
 	Install bool `json:"install,omitempty"`
 	// Grants lists the grants to copy or revoke. A push step keeps them for a later revoke step.
 	Grants []string `json:"grants,omitempty"`
+	// Generations is set if the step tells a provider that the module's data has arrived on its node.
+	Generations bool `json:"generations,omitempty"`
 	// Optional is set if the release continues when the node is unreachable.
 	Optional bool `json:"optional,omitempty"`
 	// Unconfirmed is set if the step undoes a change that the node never confirmed. Such a node may be stuck, so the
@@ -147,7 +149,7 @@ func (r *release) apply(s step, state splice.State) splice.State {
 	case api.StepRevoke:
 		return state.WithGrants(splice.State{}, s.Grants)
 	case api.StepRemove:
-		return state.WithModule(splice.State{}, s.Module)
+		return state.WithModule(splice.State{}, s.Module).WithDataGeneration(t.State, s.Module)
 	case api.StepRestore:
 		if s.Install && state.Content(s.Module) == t.State.Content(s.Module) { // otherwise the node was rolled back meanwhile
 			state = state.WithModule(s.Before, s.Module)
@@ -164,6 +166,9 @@ func (r *release) apply(s step, state splice.State) splice.State {
 	}
 	if s.Install && (t.changes(s.Module) || !state.Has(s.Module)) { // another release may have started a dependency meanwhile
 		state = state.WithModule(t.State, s.Module).WithRegistry(t.State)
+	}
+	if s.Generations {
+		state = state.WithDataGeneration(t.State, r.Module)
 	}
 	return state.WithGrants(t.State, s.Grants)
 }

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/protocol/datageneration"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -59,6 +60,12 @@ func SameResource(a, b State, id string) bool {
 	x, _ := a.Resource(id)
 	y, _ := b.Resource(id)
 	return reflect.DeepEqual(x, y) || digest(x) == digest(y)
+}
+
+// SameDataGeneration reports whether two states have the same records of a module's data.
+func SameDataGeneration(a, b State, module string) bool {
+	key := datageneration.ConfigKey(module)
+	return digest(a.Host.Config[key]) == digest(b.Host.Config[key])
 }
 
 // Changed returns the sorted names of the modules that differ between two states. A changed grant counts for its

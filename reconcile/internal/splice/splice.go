@@ -85,10 +85,15 @@ func (s State) WithModule(from State, module string) State {
 	}
 	s.Modules = withEntry(s.Modules, from.Modules, module)
 	s.Resources = replace(s.Resources, from.Resources, match)
-	s.Host.Config = withEntry(s.Host.Config, from.Host.Config, datageneration.ConfigKey(module))
 	s.Devices.Assignments = replace(s.Devices.Assignments, from.Devices.Assignments,
 		func(text json.RawMessage) bool { return deviceOwner(text) == module })
-	return s.WithAssignment(from, module)
+	return s.WithAssignment(from, module).WithDataGeneration(from, module)
+}
+
+// WithDataGeneration returns s with the records of the module's data as they are in from.
+func (s State) WithDataGeneration(from State, module string) State {
+	s.Host.Config = withEntry(s.Host.Config, from.Host.Config, datageneration.ConfigKey(module))
+	return s
 }
 
 // WithAssignment returns s with the module's assignment as it is in from.
