@@ -41,7 +41,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/state", "nodes"},
 	{"reconcile/internal/releases", "assignments declarations manifest_documents nodes"},
 	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},
-	{"reconcile/internal/appbackup", "commands declarations module_holds node_health nodes releases"},
+	{"reconcile/internal/appbackup", "commands data_generations declarations module_holds node_health nodes releases stopped_modules"},
 	{"reconcile/internal/status", "backup_lists declarations"},
 	{"reconcile/internal/environments", "assignments declarations manifests nodes suspended_modules catalogue.repositories catalogue.sources"},
 	{"reconcile/internal/monitoring", "declarations nodes reports"},

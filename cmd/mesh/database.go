@@ -94,6 +94,15 @@ func (a *app) dropDatabases(ctx context.Context, client *apiclient.Client, in ap
 	kind := "database"
 	if in.Superseded {
 		kind = "superseded database"
+		listed, err := api.DatabaseList.Do(ctx, client, api.None{})
+		if err != nil && !hasErrorCode(err, api.CodeForbidden) {
+			return err
+		}
+		for _, d := range listed.Superseded {
+			if d.Module == in.Module {
+				fmt.Fprintf(a.stderr, "database %s on %s was superseded %s\n", d.Name, d.Provider, timeAgo(d.Superseded))
+			}
+		}
 	}
 	if err := a.confirm(ctx, "permanently delete the "+kind+"s of "+in.Module+"?"); err != nil {
 		return err

@@ -26,6 +26,7 @@ var Findings = Group{
 		{"backup.paused", "the mesh was restored; the schedule waits, so that backups of empty modules do not displace good ones",
 			"restore the data that was lost, then mesh backup schedule CRON"},
 		{"backup.ahead", "error: a module's data moved after the backup that the mesh was restored from", "mesh backup adopt MODULE"},
+		{"backup.incomplete", "error: a restore or move has left a module's data incomplete", "mesh backup restore MODULE"},
 		{"databases.superseded", "a database that a module has left still exists", "mesh database drop MODULE --superseded"},
 		{"certificate.acme", "an ACME order failed; an error without a valid ACME certificate", "mesh cert ls"},
 		{"certificate.ends", "a certificate was not renewed; an error once it has expired", "renew or replace it as the finding describes"},

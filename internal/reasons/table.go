@@ -152,7 +152,7 @@ var HeldBack = Group{
 		},
 		{"PathConflict", "another resource on the node uses the same path", "change one of the paths and commit"},
 		{"RolledBack", "this version failed before, and is not tried again unasked", "change its source or settings, or mesh deploy MODULE --retry"},
-		{"DataBusy", "the module is being restored or moved, so a push leaves it as it is", "wait, or mesh backup cancel MODULE"},
+		{"DataBusy", "a restore or move of the module is in progress or has left its data incomplete", "mesh backup status"},
 		{"DataAhead", "the module's data moved after the backup that the mesh was restored from", "mesh backup adopt MODULE"},
 		{"NodeNotReady", "a node that the release needs is unreachable, suspended, or not pushed to since a restore", "mesh node show NODE"},
 		{"DatabasePending", "no replica can be added until the module's change of database is deployed", "mesh deploy MODULE"},

@@ -75,7 +75,7 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 	if now == nil || !exists {
 		return nil, nil
 	}
-	wanted, busy, err := withoutHeldModules(in.holds, last.State, now.state())
+	wanted, busy, err := withoutBusyModules(in.busy, last.State, now.state())
 	if err != nil {
 		return nil, err
 	}

@@ -151,7 +151,7 @@ type pushInputs struct {
 	composed   map[string]*composedState
 	last       map[string]Pushed
 	rejections Rejections
-	holds      map[string]moduledata.Hold
+	busy       map[string]api.Blocked
 	conflicts  moduledata.Conflicts
 	unheard    []string // the nodes that have not reported since the mesh was restored; read only if it matters
 }
@@ -163,7 +163,7 @@ func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lo
 	if in.last, err = ReadPushedToAll(ctx, q, nodes); err != nil {
 		return in, err
 	}
-	if in.holds, err = moduledata.Holds(ctx, q); err != nil {
+	if in.busy, err = readBusyModules(ctx, q); err != nil {
 		return in, err
 	}
 	if in.conflicts, err = moduledata.ReadConflicts(ctx, q); err != nil {
@@ -205,7 +205,7 @@ func (in pushInputs) preparePush(node, hash string, retry bool) (*nodePush, erro
 			p.next = p.next.WithAssignment(last.State, blocked.Module)
 		}
 	}
-	next, busy, err := withoutHeldModules(in.holds, last.State, p.next)
+	next, busy, err := withoutBusyModules(in.busy, last.State, p.next)
 	if err != nil {
 		return nil, err
 	}

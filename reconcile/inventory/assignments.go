@@ -135,6 +135,20 @@ func lockModules(ctx context.Context, tx pgx.Tx, modules ...string) error {
 	return moduledata.CheckNotHeld(ctx, tx, modules...)
 }
 
+// checkNoneHeld refuses a change to all of a node's assignments, and to the added ones, while one of their modules is being
+// restored or moved.
+func checkNoneHeld(ctx context.Context, tx pgx.Tx, node string, added ...api.Assignment) error {
+	current, err := AssignmentsOf(ctx, tx, node)
+	if err != nil {
+		return err
+	}
+	var modules []string
+	for _, a := range append(current, added...) {
+		modules = append(modules, a.Module)
+	}
+	return lockModules(ctx, tx, modules...)
+}
+
 // AddDependencies assigns the provider modules that a node's modules require but do not have yet. It returns
 // the updated mesh state (see [MeshOf]) and the new assignments. A provider that stores a module's database
 // is assigned to the node that has the data.

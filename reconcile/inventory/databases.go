@@ -6,8 +6,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 )
 
 // LoadDatabases sets mesh.Databases and mesh.Shares.
@@ -96,4 +98,23 @@ func keepProvidersOfBlockedModule(mesh compose.Mesh, placed compose.Placed, keep
 func InvalidateDatabaseUsers(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
 	return scheduleRecomposeByQuery(ctx, c, tx, `
 SELECT DISTINCT node FROM mesh.assignments WHERE module = $1 OR module IN (SELECT module FROM mesh.database_shares WHERE owner = $1)`, module)
+}
+
+// IncompleteData returns the reason not to run each module whose own or shared data a restore or move has yet to put in place.
+func IncompleteData(ctx context.Context, q Queryer) (map[string]*api.Error, error) {
+	incomplete, err := moduledata.ReadIncomplete(ctx, q)
+	if len(incomplete) == 0 {
+		return nil, err
+	}
+	shares, err := Shares(ctx, q)
+	return incomplete.WithSharers(shares), err
+}
+
+// CheckDataComplete returns the module's entry of [IncompleteData], if it has one.
+func CheckDataComplete(ctx context.Context, q Queryer, module string) error {
+	refusals, err := IncompleteData(ctx, q)
+	if refusal := refusals[module]; refusal != nil {
+		return refusal
+	}
+	return err
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 )
 
 // Restore replaces a node's assignments during a rollback, and recomputes the affected declarations. The
@@ -17,15 +16,7 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 	if err := LockAssignments(ctx, c.Tx); err != nil {
 		return err
 	}
-	current, err := AssignmentsOf(ctx, c.Tx, node)
-	if err != nil {
-		return err
-	}
-	var modules []string
-	for _, a := range slices.Concat(current, assignments) {
-		modules = append(modules, a.Module)
-	}
-	if err := moduledata.CheckNotHeld(ctx, c.Tx, modules...); err != nil {
+	if err := checkNoneHeld(ctx, c.Tx, node, assignments...); err != nil {
 		return err
 	}
 	newest, err := Manifests(ctx, c.Tx)

@@ -3,7 +3,6 @@ package inventory
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -11,7 +10,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 )
 
 // Stopped returns the sorted names of the modules that an operator has stopped.
@@ -44,7 +42,7 @@ func SetStopped(ctx context.Context, c *extension.Context, tx pgx.Tx, module str
 			return err
 		}
 		sql, event = `INSERT INTO mesh.stopped_modules (module) VALUES ($1) ON CONFLICT DO NOTHING`, extension.Event{Type: "module.stopped"}
-	} else if err := checkCanStart(ctx, tx, module); err != nil {
+	} else if err := CheckDataComplete(ctx, tx, module); err != nil {
 		return err
 	}
 	changed, err := tx.Exec(ctx, sql, module)
@@ -74,16 +72,4 @@ func checkCanStop(ctx context.Context, q Queryer, module string) error {
 		}
 	}
 	return nil
-}
-
-func checkCanStart(ctx context.Context, q Queryer, module string) error {
-	shares, err := Shares(ctx, q)
-	if err != nil {
-		return err
-	}
-	incomplete, err := moduledata.ReadIncomplete(ctx, q)
-	if err != nil {
-		return err
-	}
-	return incomplete.Check(append(slices.Collect(maps.Values(shares[module])), module)...)
 }

@@ -82,7 +82,15 @@ func dropDatabase(ctx context.Context, c *extension.MethodContext, mesh compose.
 	return true, sendDrop(ctx, c, d, grants)
 }
 
+// supersededDatabases fails while one of them may be the module's only good copy.
 func supersededDatabases(ctx context.Context, q extension.Queryer, module string) (databases []compose.Database, err error) {
+	conflicts, err := moduledata.ReadConflicts(ctx, q)
+	if conflict := conflicts.Of(module); conflict != nil {
+		return nil, conflict.Refusal()
+	}
+	if err := cmp.Or(err, inventory.CheckDataComplete(ctx, q, module)); err != nil {
+		return nil, err
+	}
 	all, err := moduledata.Superseded(ctx, q)
 	for _, d := range all {
 		if provider, node, _ := strings.Cut(d.Provider, "@"); d.Module == module {

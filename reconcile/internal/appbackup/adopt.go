@@ -26,8 +26,8 @@ func detectConflicts(ctx context.Context, c *extension.Context, tx pgx.Tx, repor
 	if _ = json.Unmarshal(report.Inventory[datageneration.InventoryKey], &reported); len(reported) == 0 { // absent from most reports
 		return nil
 	}
-	records, err := moduledata.Records(ctx, tx)
-	reported = slices.DeleteFunc(reported, func(r datageneration.Record) bool { return r.Generation <= records[r.Module].Generation })
+	known, err := moduledata.KnownGenerations(ctx, tx)
+	reported = slices.DeleteFunc(reported, func(r datageneration.Record) bool { return r.Generation <= known[r.Module] })
 	if err != nil || len(reported) == 0 {
 		return err
 	}
@@ -59,7 +59,7 @@ func detectConflicts(ctx context.Context, c *extension.Context, tx pgx.Tx, repor
 func (p *planner) nodesInConflict(running datageneration.Record) []string {
 	recorded := recordedPlace(p.mesh, running.Module, len(running.Nodes) > 0)
 	samePlace := len(without(running.Databases, recorded.Databases))+len(without(running.Nodes, recorded.Nodes)) == 0
-	if samePlace && !slices.Contains(p.incomplete, running.Module) {
+	if samePlace && len(p.incomplete[running.Module]) == 0 {
 		return nil
 	}
 	nodes := slices.Concat(running.AllNodes(), recorded.AllNodes())
@@ -88,13 +88,13 @@ func (s *service) adopt(ctx context.Context, c *extension.MethodContext, in api.
 	if conflict := p.conflicts.Of(in.Module); conflict != nil {
 		return s.chooseCopy(ctx, c, p, in, conflict.Running)
 	}
-	if !slices.Contains(p.incomplete, in.Module) || in.Older {
+	if len(p.incomplete[in.Module]) == 0 || in.Older {
 		return out, &api.Error{Code: api.CodeNotFound, Message: "no node reports newer data of " + in.Module + " than the mesh knows of", Remedy: "mesh doctor"}
 	}
 	if out.Kept = "the incomplete " + recordedPlace(p.mesh, in.Module, p.hasFiles(in.Module)).String(); in.DryRun {
 		return out, nil
 	}
-	return out, markComplete(ctx, c.Context, c.Tx, in.Module)
+	return out, setMissing(ctx, c.Context, c.Tx, in.Module, nil)
 }
 
 func (s *service) chooseCopy(
@@ -113,7 +113,7 @@ func (s *service) chooseCopy(
 	if out = (api.AdoptOut{Kept: cmp.Or(kept.String(), "no data"), Left: left.String(), Diverge: running.Time()}); in.DryRun {
 		return out, nil
 	}
-	if _, err := moduledata.SetIncomplete(ctx, c.Tx, in.Module, false); err != nil {
+	if _, err := moduledata.SetMissing(ctx, c.Tx, in.Module, nil); err != nil {
 		return out, err
 	}
 	if err := raiseGeneration(ctx, c.Context, c.Tx, kept); err != nil {
@@ -127,7 +127,7 @@ func (s *service) chooseCopy(
 	if !in.Older {
 		return out, s.assignTo(ctx, c, kept, left)
 	}
-	_, err = moduledata.SetIncomplete(ctx, c.Tx, in.Module, slices.Contains(p.incomplete, in.Module))
+	_, err = moduledata.SetMissing(ctx, c.Tx, in.Module, p.incomplete[in.Module])
 	return out, err
 }
 

@@ -148,19 +148,21 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 
 // finishChange ends the hold of a restore or move, and adds to its message what the operator must know or do.
 func (r runner) finishChange(ctx context.Context, tx pgx.Tx) error {
-	if r.revertFailed() || r.leftWithoutData() {
-		if _, err := moduledata.SetIncomplete(ctx, tx, r.Module, true); err != nil {
-			return err
-		}
-	}
 	stopped, stoppedErr := inventory.Stopped(ctx, tx)
 	incomplete, err := moduledata.ReadIncomplete(ctx, tx)
 	if err := errors.Join(stoppedErr, err); err != nil {
 		return err
 	}
+	missing := incomplete[r.Module]
+	if r.revertFailed() || r.leftWithoutData() {
+		missing = append(missing, r.replacedKinds()...)
+		if err := setMissing(ctx, r.c, tx, r.Module, missing); err != nil {
+			return err
+		}
+	}
 	advice := slices.Clip(r.Notes)
 	if slices.Contains(stopped, r.Module) {
-		advice = append(advice, r.stoppedAdvice(slices.Contains(incomplete, r.Module)))
+		advice = append(advice, r.stoppedAdvice(len(missing) > 0))
 	}
 	r.Message = strings.Trim(r.Message+"; "+store.SanitizeText(strings.Join(advice, "; ")), "; ")
 	return moduledata.Release(ctx, tx, r.ID)

@@ -210,7 +210,7 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 		return storeBackups(ctx, tx, r.Module, slices.Insert(earlier, 0, api.DataBackup{ID: r.ID, Time: r.Started, Parts: r.Saved}))
 	case command.RestoreSwap.Name:
 		if !slices.ContainsFunc(r.Plan, func(next step) bool { return next.Action == s.Action && next.State == "" }) {
-			return markComplete(ctx, r.c, tx, r.Module)
+			return r.markArrived(ctx, tx)
 		}
 	case command.RestoreRevert.Name:
 		if len(out.Kept) > 0 {

@@ -2,10 +2,13 @@ package appbackup
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/datageneration"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
@@ -26,12 +29,59 @@ func recordedPlace(mesh compose.Mesh, module string, withFiles bool) datagenerat
 	return place
 }
 
-// markComplete records that a module's incomplete data is now in place.
-func markComplete(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
+// dataKind returns the name of a part in [moduledata.Incomplete].
+func dataKind(part api.BackupPart) string {
+	if isFile(part) {
+		return api.OnlyFiles
+	}
+	return api.OnlyDatabase
+}
+
+// replacedKinds returns the kinds of data that the run replaces.
+func (r *run) replacedKinds() (kinds []string) {
+	for _, s := range r.Plan {
+		for _, part := range s.Parts {
+			if s.Action == command.RestoreSwap.Name {
+				kinds = append(kinds, dataKind(part))
+			}
+		}
+	}
+	return kinds
+}
+
+// markArrived records that the run's data is in place.
+func (r runner) markArrived(ctx context.Context, tx pgx.Tx) error {
+	incomplete, err := moduledata.ReadIncomplete(ctx, tx)
+	if len(incomplete[r.Module]) == 0 {
+		return err
+	}
+	return setMissing(ctx, r.c, tx, r.Module, without(incomplete[r.Module], r.replacedKinds()))
+}
+
+// runningIncompleteSQL selects the modules that count as incomplete although they have been started. A controller that was
+// rolled back does not clear the record.
+const runningIncompleteSQL = `
+SELECT module FROM mesh.data_generations WHERE missing <> '{}' EXCEPT SELECT module FROM mesh.stopped_modules EXCEPT SELECT module FROM mesh.module_holds`
+
+func completeRunningModules(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
+	var modules []string
+	if err := tx.QueryRow(ctx, `SELECT ARRAY(`+runningIncompleteSQL+`)`).Scan(&modules); err != nil {
+		return fmt.Errorf("list the running modules whose data counts as incomplete: %w", err)
+	}
+	for _, module := range modules {
+		if err := setMissing(ctx, c, tx, module, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// setMissing records which of a module's data is incomplete. When the last of it has arrived, it raises the generation.
+func setMissing(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, missing []string) error {
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	if changed, err := moduledata.SetIncomplete(ctx, tx, module, false); err != nil || !changed {
+	if completed, err := moduledata.SetMissing(ctx, tx, module, missing); err != nil || !completed {
 		return err
 	}
 	p, err := newPlanner(ctx, tx, settings{})

@@ -190,3 +190,14 @@ func TestStartFailsIfNoReplicaCanRun(t *testing.T) {
 	wantError(m, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(false)}, "n1 is unreachable")
 	wantError(m, api.ReleaseStart, api.ReleaseIn{Module: "shop"}, "n1 is unreachable")
 }
+
+func TestMoveHoldsModulesThatShareTheDatabaseWithoutAnAssignment(t *testing.T) {
+	m := newMesh(t)
+	m.serving = true
+	do(m, api.AssignmentRemove, api.UnassignIn{Module: "worker", Node: "n3"}) // it runs until the next push
+	run := do(m, api.BackupMove, moveDatabase)
+	wantError(m, api.AssignmentAdd, api.AssignIn{Module: "worker", Node: "n4"}, "cannot change worker during the move of shop")
+	wantError(m, api.NodeForget, api.NodeRef{Node: "n1"}, "cannot change shop during the move of shop")
+	m.wantEnd(run, api.RunSucceeded)
+	m.wantNoLostWrites()
+}

@@ -182,10 +182,11 @@ func (s *service) startChange(ctx context.Context, c *extension.MethodContext, r
 		r.Message = strings.Join(r.Notes, "; ")
 		return r.status(), nil
 	}
+	r.Request.Nodes = r.nodesToCheck(p)
 	if err := r.insert(ctx, c.Context, c.Tx); err != nil {
 		return api.BackupRun{}, err
 	}
-	return r.status(), r.takeHold(ctx, c.Tx)
+	return r.status(), r.takeHold(ctx, c.Tx, p)
 }
 
 func showRun(ctx context.Context, c *extension.MethodContext, in api.BackupRunRef) (api.BackupRun, error) {

@@ -74,8 +74,8 @@ func (p *planner) dataToSave(module string) ([]api.BackupPart, error) {
 	if conflict := p.conflicts.Of(module); conflict != nil { // the older copy would become the newest backup
 		return nil, conflict.Refusal()
 	}
-	if err := p.incomplete.Check(module); err != nil { // so would the incomplete one
-		return nil, err
+	if len(p.incomplete[module]) > 0 { // so would the incomplete one
+		return nil, p.incomplete.Refusal(module)
 	}
 	parts := p.deployedData(module)
 	if len(parts) == 0 {
@@ -264,10 +264,10 @@ func (p *planner) planChange(ctx context.Context, c change) (steps []step, err e
 	case c.move == relocation{}:
 		steps = slices.Concat(stage, stop, swap)
 	case c.backup == nil:
-		steps = slices.Concat(p.relocationStep(c.move, modules, releaseStep(actionStart, running)...), stage, swap)
+		steps = slices.Concat(p.relocationStep(c, modules, releaseStep(actionStart, running)...), stage, swap)
 	default:
 		save, expire := backupSteps(c.backup, true) // a backup taken as a precaution must outlast the move
-		steps = slices.Concat(precopySteps(c), stop, save, p.relocationStep(c.move, modules), stage, swap)
+		steps = slices.Concat(precopySteps(c), stop, save, p.relocationStep(c, modules), stage, swap)
 		commit = append(commit, expire)
 	}
 	if len(running) > 0 && running[0] == c.module {
@@ -318,19 +318,27 @@ func releaseStep(action string, modules []string, undo ...step) []step {
 	return []step{{Action: action, Modules: modules, Undo: undo}}
 }
 
-// affectedModules returns the module, followed by those that share a database that is replaced. It omits unassigned ones.
+// affectedModules returns the module, followed by those that share a database that is replaced. It omits those that are
+// neither assigned nor deployed.
 func (p *planner) affectedModules(c change) (modules []string) {
+	present := func(module string) bool { return len(p.assigned[module])+len(p.deployed[module]) > 0 }
 	if slices.ContainsFunc(c.transfers, func(t transfer) bool { return t.Kind == api.PartDatabase }) {
-		for module, owners := range p.mesh.Shares {
-			if owners[postgresProvision] == c.module && len(p.assigned[module]) > 0 {
-				modules = append(modules, module)
-			}
+		modules = slices.DeleteFunc(p.sharers(c.module), func(module string) bool { return !present(module) })
+	}
+	if present(c.module) || c.move.To != "" {
+		return slices.Insert(modules, 0, c.module)
+	}
+	return modules
+}
+
+// sharers returns the sorted names of the modules that share a module's database.
+func (p *planner) sharers(owner string) (modules []string) {
+	for module, owners := range p.mesh.Shares {
+		if owners[postgresProvision] == owner {
+			modules = append(modules, module)
 		}
 	}
 	slices.Sort(modules)
-	if len(p.assigned[c.module]) > 0 || c.move.To != "" {
-		return slices.Insert(modules, 0, c.module)
-	}
 	return modules
 }
 

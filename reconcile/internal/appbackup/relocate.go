@@ -11,7 +11,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
@@ -26,7 +25,6 @@ type relocation struct {
 	OldProvider string `json:"oldProvider,omitempty"` // module@node
 	Provider    string `json:"provider,omitempty"`    // empty if the database stays
 	Back        bool   `json:"back,omitempty"`        // it undoes another, so the database exists
-	Incomplete  bool   `json:"incomplete,omitempty"`  // it goes back to data that an earlier run has left incomplete
 }
 
 // String describes the relocation for display.
@@ -108,25 +106,33 @@ func describeLostNode(node string) string {
 
 // relocationStep returns the step for a relocation. It is undone, followed by then, only if there is a place to return
 // to. Otherwise a failure leaves the module stopped, because it would start without data.
-func (p *planner) relocationStep(m relocation, modules []string, then ...step) []step {
-	s := step{Action: actionRelocate, Modules: modules, Move: m}
+func (p *planner) relocationStep(c change, modules []string, then ...step) []step {
+	m := c.move
+	s := step{Action: actionRelocate, Modules: modules, Move: m, Missing: slices.Clone(p.incomplete[m.Module])}
+	for _, t := range c.transfers {
+		if kind := dataKind(t.BackupPart); (kind == api.OnlyFiles && m.To != "") || (kind == api.OnlyDatabase && m.Provider != "") {
+			s.Missing = append(s.Missing, kind)
+		}
+	}
 	_, providerNode, _ := strings.Cut(m.OldProvider, "@")
 	replicaCanReturn := m.To == "" || !p.isLost(m.From)
 	oldProviderRemains := func() bool { return m.Provider != m.OldProvider && !p.isLost(providerNode) }
 	if replicaCanReturn && (m.Provider == "" || oldProviderRemains()) {
 		back := relocation{Module: m.Module, From: m.To, To: m.From, Database: m.Database, Provider: m.OldProvider, Back: true}
-		back.Incomplete = slices.Contains(p.incomplete, m.Module)
-		s.Undo = append([]step{{Action: actionRelocate, Modules: modules, Move: back}}, then...)
+		s.Undo = append([]step{{Action: actionRelocate, Modules: modules, Move: back, Missing: p.incomplete[m.Module]}}, then...)
 	}
 	return []step{s}
 }
 
-func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx, m relocation) error {
+func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx, planned step) error {
+	m := planned.Move
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	if _, err := moduledata.SetIncomplete(ctx, tx, m.Module, true); err != nil {
-		return err
+	if !m.Back { // first, so that the new place is not declared before it has the data
+		if err := setMissing(ctx, c, tx, m.Module, planned.Missing); err != nil {
+			return err
+		}
 	}
 	if m.Provider != "" {
 		in := api.DatabaseUseIn{Module: m.Module, Provision: postgresProvision, Provider: m.Provider, Name: m.Database, Empty: !m.Back}
@@ -146,10 +152,10 @@ func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx,
 	if len(assignments) == 0 {
 		return invalid("%s is not assigned to any node; choose one with --to", m.Module)
 	}
-	if _, _, err := inventory.AddDependencies(ctx, tx, assignments[0].Node); err != nil || !m.Back || m.Incomplete { // assigns the new provider
+	if _, _, err := inventory.AddDependencies(ctx, tx, assignments[0].Node); err != nil || !m.Back { // assigns the new provider
 		return err
 	}
-	return markComplete(ctx, c, tx, m.Module)
+	return setMissing(ctx, c, tx, m.Module, planned.Missing)
 }
 
 // moveReplica moves an assignment with its settings, bindings and pin.
@@ -181,6 +187,6 @@ func (s *service) rehearseRelocation(ctx context.Context, c *extension.Context, 
 	if err != nil {
 		return err
 	}
-	err = s.relocate(ctx, c, savepoint, plan[i].Move)
+	err = s.relocate(ctx, c, savepoint, plan[i])
 	return cmp.Or(err, savepoint.Rollback(ctx))
 }

@@ -16,7 +16,7 @@ import (
 // startReleases begins a step that stops, starts or relocates modules.
 func (r runner) startReleases(ctx context.Context, tx pgx.Tx, s *step) error {
 	if s.Action == actionRelocate {
-		if err := r.relocate(ctx, r.c, tx, s.Move); err != nil {
+		if err := r.relocate(ctx, r.c, tx, *s); err != nil {
 			return err
 		}
 	}
@@ -95,11 +95,12 @@ func (r *run) replacesFilesOn(node string) bool {
 // checkStart is the run's commit point. If the start has failed, the run is undone only if every replica that was told to
 // start has reported its failure. Any other may be serving the new data, so the step becomes optional.
 func (r runner) checkStart(ctx context.Context, tx pgx.Tx, s *step, steps []api.ReleaseStep, failed error) error {
+	isCommitPoint, healthy := !s.Optional && r.Failure == "", false
 	for _, replica := range steps {
 		if replica.Kind != api.StepReplica || replica.Generation == 0 {
 			continue
 		}
-		r.Exposed = true
+		r.Exposed, healthy = true, healthy || replica.State == api.StepDone
 		if replica.State == api.StepDeferred && failed == nil {
 			failed = unreachableError(replica.Node)
 		}
@@ -110,5 +111,18 @@ func (r runner) checkStart(ctx context.Context, tx pgx.Tx, s *step, steps []api.
 		outcome, _ := last[replica.Node].Report.ModuleOutcome(replica.Module, replica.Generation)
 		s.Optional = s.Optional || replica.State != api.StepFailed || !api.ApplyFailed(outcome)
 	}
+	if isCommitPoint && s.Optional && !healthy && r.Kind == api.RunRestore {
+		r.keepReplacedData()
+	}
 	return failed
+}
+
+// keepReplacedData skips the deletion of the previous data, because no replica has shown that the new data works.
+func (r *run) keepReplacedData() {
+	for i, s := range r.Plan {
+		if s.Action == command.RestoreCommit.Name {
+			r.Plan[i].State = api.StepSkipped
+		}
+	}
+	r.Notes = append(r.Notes, "the previous data is kept in "+r.replacedData())
 }

@@ -82,8 +82,16 @@ func TestFailedRevertSkipsOnlyTheStart(t *testing.T) {
 func (m *mesh) wantStartRefusedUntilAdopted() {
 	m.t.Helper()
 	start := api.ReleaseIn{Module: "worker", Kind: api.ReleaseScale, Stopped: new(false)}
-	wantError(m, api.ReleaseStart, start, "has left the data of shop incomplete")
-	wantError(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}, "has left the data of shop incomplete")
+	const refusal = "has left the database and files of shop incomplete"
+	wantError(m, api.ReleaseStart, start, refusal)
+	wantError(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}, refusal)
+	wantError(m, api.JobStart, api.JobStartIn{Module: "shop", Job: "import"}, refusal)
+	wantError(m, api.DatabaseDrop, api.DatabaseDropIn{Module: "shop", Superseded: true}, refusal)
+	m.record(application("shop", "2", withVolume, withJobs))
+	wantError(m, api.ReleaseStart, api.ReleaseIn{Module: "shop"}, refusal)
+
+	m.wantEnd(do(m, api.BackupRestore, restore("", api.OnlyFiles)), api.RunSucceeded, "repeat the restore")
+	m.wantFindings("backup.incomplete: a restore or move has left the database of shop incomplete")
 	do(m, api.BackupAdopt, api.AdoptIn{Module: "shop"})
 	m.release(start)
 }
@@ -139,5 +147,24 @@ func TestMoveExpiresNoBackups(t *testing.T) {
 			t.Errorf("retention of a move that has %s = %+v, want %+v", run.State, m.keep, want)
 		}
 		m.log = nil
+	}
+}
+
+func TestMoveOfAReplicaWithoutFilesKeepsTheDatabase(t *testing.T) {
+	m := newReplicatedMesh(t)
+	m.wantEnd(do(m, api.BackupMove, api.MoveIn{Module: "shop", From: "n3", To: "n4"}), api.RunSucceeded)
+	m.wantLayout("postgres@n2 shop@n1 shop@n4 database@n2")
+	m.wantNoLostWrites()
+}
+
+func TestRestoreKeepsThePreviousDataUnlessAReplicaIsHealthy(t *testing.T) {
+	m := newReplicatedMesh(t)
+	m.finish(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
+	m.setFault("n3", poweredOff)
+	m.skip(time.Minute)
+	m.broken = "n1 start shop"
+	run := do(m, api.BackupRestore, restore("", ""))
+	if m.wantEnd(run, api.RunSucceeded, "a later step failed", "mesh_replaced_"+run.ID); m.hosts["n2"].data["replaced "+run.ID+" database shop"] == nil {
+		t.Errorf("the hosts did %q, want the previous database to be kept", m.log)
 	}
 }

@@ -49,6 +49,8 @@ type step struct {
 	Parts   []api.BackupPart `json:"parts,omitempty"`
 	Modules []string         `json:"modules,omitempty"` // to stop, start or relocate
 	Move    relocation       `json:"move,omitzero"`
+	// Missing is the module's incomplete data after a relocation; see [moduledata.Incomplete].
+	Missing []string `json:"missing,omitempty"`
 	// Precopy marks a save whose only purpose is to shorten the next one.
 	Precopy bool `json:"precopy,omitempty"`
 	// KeepAll marks an expiry that deletes only the remains of failed backups and of pre-copies.

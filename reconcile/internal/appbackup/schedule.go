@@ -21,7 +21,8 @@ func sweep(ctx context.Context, work *extension.Run, _ string) (string, error) {
 	var due, abandoned bool
 	err := work.Store.QueryRow(ctx, `
 SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
-  EXISTS (SELECT FROM mesh.backup_settings WHERE next_at <= mesh.mesh_now()), EXISTS (`+abandonedHoldsSQL+`)`).Scan(&active, &due, &abandoned)
+  EXISTS (SELECT FROM mesh.backup_settings WHERE next_at <= mesh.mesh_now()),
+  EXISTS (`+abandonedHoldsSQL+`) OR EXISTS (`+runningIncompleteSQL+`)`).Scan(&active, &due, &abandoned)
 	if err != nil {
 		return "", fmt.Errorf("check for active and due backups: %w", err)
 	}
@@ -29,7 +30,12 @@ SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
 		return extension.Done, nil
 	}
 	return extension.Done, work.Tx(ctx, func(tx pgx.Tx) error {
-		if err := errors.Join(releaseAbandonedHolds(ctx, tx), work.Work.EnqueueMany(ctx, tx, workAdvance, active)); err != nil || !due {
+		if abandoned {
+			if err := errors.Join(releaseAbandonedHolds(ctx, tx), completeRunningModules(ctx, work.Context, tx)); err != nil {
+				return err
+			}
+		}
+		if err := work.Work.EnqueueMany(ctx, tx, workAdvance, active); err != nil || !due {
 			return err
 		}
 		return startIfDue(ctx, work.Context, tx)

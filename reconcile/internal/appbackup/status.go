@@ -81,6 +81,16 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	if err != nil {
 		return nil, err
 	}
+	incomplete, incompleteErr := moduledata.ReadIncomplete(ctx, c.Store)
+	holds, err := moduledata.Holds(ctx, c.Store)
+	if err := errors.Join(incompleteErr, err); err != nil {
+		return nil, err
+	}
+	for _, module := range slices.Sorted(maps.Keys(incomplete)) {
+		if refusal := incomplete.Refusal(module); holds[module].Run == "" {
+			findings = append(findings, api.Finding{Check: "backup.incomplete", Severity: extension.SeverityError, Message: refusal.Message, Fix: refusal.Remedy})
+		}
+	}
 	conflicts, err := moduledata.ReadConflicts(ctx, c.Store)
 	for _, conflict := range conflicts {
 		findings = append(findings, api.Finding{Check: "backup.ahead", Severity: extension.SeverityError, Message: conflict.String(), Fix: conflict.Remedy()})

@@ -14,12 +14,15 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/nodes"
 )
 
 // request is a restore or move as the operator asked for it.
 type request struct {
 	api.RestoreIn
 	Source *api.DataBackup `json:"source,omitempty"` // nil for a move
+	// Nodes must report, or turn out to be unreachable, before the run begins.
+	Nodes []string `json:"nodes,omitempty"`
 }
 
 func (p *planner) planRequest(ctx context.Context, r *run, in request) (err error) {
@@ -45,13 +48,18 @@ func (r *run) modules() []string {
 	return slices.Compact(modules)
 }
 
-// takeHold reserves the run's modules. The caller has locked the assignments, so no release is being requested.
-func (r *run) takeHold(ctx context.Context, tx pgx.Tx) error {
+// takeHold reserves the run's modules, and those that could start to use its database. The caller has locked the
+// assignments, so no release is being requested.
+func (r *run) takeHold(ctx context.Context, tx pgx.Tx, p *planner) error {
+	modules := r.modules()
+	if slices.Contains(r.replacedKinds(), api.OnlyDatabase) {
+		modules = append(modules, p.sharers(r.Module)...)
+	}
 	hold := moduledata.Hold{Run: r.ID, Kind: r.Kind, Owner: r.Module}
 	if err := tx.QueryRow(ctx, `SELECT coalesce(max(id), 0) FROM mesh.releases`).Scan(&hold.AfterRelease); err != nil {
 		return fmt.Errorf("read the number of the last release: %w", err)
 	}
-	return hold.Take(ctx, tx, r.modules())
+	return hold.Take(ctx, tx, modules)
 }
 
 // releaseAbandonedHolds ends the holds whose run has ended. A controller that was rolled back leaves them behind.
@@ -73,6 +81,11 @@ func (r runner) awaitTurn(ctx context.Context, tx pgx.Tx) (waiting bool, err err
 		r.abandon("cancelled by " + r.CancelledBy)
 		return false, nil
 	}
+	obstacle, err := r.obstacle(ctx, tx)
+	if err != nil || obstacle != "" {
+		r.Message = "waiting for " + obstacle
+		return true, err
+	}
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return false, err
 	}
@@ -83,11 +96,6 @@ func (r runner) awaitTurn(ctx context.Context, tx pgx.Tx) (waiting bool, err err
 	p, err := newPlanner(ctx, tx, current)
 	if err != nil {
 		return false, err
-	}
-	obstacle, err := r.obstacle(ctx, p)
-	if err != nil || obstacle != "" {
-		r.Message = "waiting for " + obstacle
-		return true, err
 	}
 	if err = p.planRequest(ctx, r.run, *r.Request); err == nil {
 		err = r.rehearseRelocation(ctx, r.c, tx, r.Plan)
@@ -109,28 +117,32 @@ func (r *run) abandon(cause string) {
 }
 
 // obstacle names what the run is waiting for, or returns "".
-func (r runner) obstacle(ctx context.Context, p *planner) (string, error) {
+func (r *run) obstacle(ctx context.Context, q extension.Queryer) (string, error) {
+	unreachable, err := nodes.Unreachable(ctx, q)
+	if err != nil {
+		return "", err
+	}
 	var release *int64
-	var unheard []string
-	err := p.q.QueryRow(ctx, `
+	var node *string
+	err = q.QueryRow(ctx, `
 SELECT (SELECT min(id) FROM mesh.releases r JOIN mesh.module_holds h ON h.module = ANY(r.locks)
     WHERE h.run = $1 AND r.finished_at IS NULL AND r.id <= h.after_release),
-  ARRAY(SELECT node FROM mesh.node_health WHERE node = ANY($2) AND heard < $3 ORDER BY node)`,
-		r.ID, r.nodesToHear(p), r.Started).Scan(&release, &unheard)
+  (SELECT min(node) FROM mesh.node_health WHERE node = ANY($2) AND heard < $3)`,
+		r.ID, without(r.Request.Nodes, unreachable), r.Started).Scan(&release, &node)
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("check for earlier releases and silent nodes: %w", err)
 	case release != nil:
 		return fmt.Sprintf("release %d", *release), nil
-	case len(unheard) > 0:
-		return "a report from " + unheard[0], nil
+	case node != nil:
+		return "a report from " + *node, nil
 	}
-	return r.runningJob(ctx, p.q, p.unreachable)
+	return r.runningJob(ctx, q, unreachable)
 }
 
-// nodesToHear returns the nodes that must report before a restore to another place begins. Such a restore usually follows
+// nodesToCheck returns the nodes that must report before a restore to another place begins. Such a restore usually follows
 // the loss of a node, which still counts as reachable for a while.
-func (r *run) nodesToHear(p *planner) []string {
+func (r *run) nodesToCheck(p *planner) []string {
 	if r.Kind != api.RunRestore || r.Request.To+r.Request.Provider == "" {
 		return nil
 	}

@@ -95,6 +95,9 @@ func startManualRun(ctx context.Context, c *extension.MethodContext, in api.JobS
 	if err := moduledata.CheckNotHeld(ctx, c.Tx, in.Module); err != nil {
 		return api.JobRun{}, err
 	}
+	if err := inventory.CheckDataComplete(ctx, c.Tx, in.Module); err != nil {
+		return api.JobRun{}, err
+	}
 	job, err := findDeployed(ctx, c.Tx, in)
 	if err != nil {
 		return api.JobRun{}, err

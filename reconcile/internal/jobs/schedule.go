@@ -45,7 +45,7 @@ func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx, job deploy
 	}
 	if err := moduledata.CheckNotHeld(ctx, tx, schema.ModuleOf(job.ID)); err != nil {
 		if refusal := (*api.Error)(nil); errors.As(err, &refusal) {
-			return nil // the job stays due until the restore or move has ended
+			return nil // no job runs during a restore or move
 		}
 		return err
 	}

@@ -22,6 +22,17 @@ func Records(ctx context.Context, q extension.Queryer) (byModule map[string]data
 	return byModule, nil
 }
 
+// KnownGenerations returns, by module, the highest generation that has been recorded or reported.
+func KnownGenerations(ctx context.Context, q extension.Queryer) (byModule map[string]int64, err error) {
+	err = q.QueryRow(ctx, `
+SELECT coalesce(jsonb_object_agg(module, greatest((record->>'generation')::bigint, (reported->>'generation')::bigint, 0)), '{}')
+FROM mesh.data_generations`).Scan(&byModule)
+	if err != nil {
+		return nil, fmt.Errorf("read the generations of the modules' data: %w", err)
+	}
+	return byModule, nil
+}
+
 // Raise records that a module's data has changed place, which also ends its conflict. The caller has locked the assignments,
 // and recomposes the module's nodes. Raise does nothing while the data is incomplete, so that nodes only ever report a
 // place that has had all of it.
@@ -36,7 +47,7 @@ SELECT coalesce(record, '{}'), coalesce(reported, '{}') FROM (SELECT) one LEFT J
 	edit(&record)
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.data_generations AS g (module, record) VALUES ($1, $2)
-ON CONFLICT (module) DO UPDATE SET record = $2, reported = NULL, blocks = '{}' WHERE NOT g.incomplete`, module, record)
+ON CONFLICT (module) DO UPDATE SET record = $2, reported = NULL, blocks = '{}' WHERE g.missing = '{}'`, module, record)
 	if err != nil {
 		return fmt.Errorf("raise the generation of the data of %s: %w", module, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -11,40 +12,52 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Incomplete lists the modules whose data a restore or move has yet to put in place. They must stay stopped.
-type Incomplete []string
+// Incomplete holds, by module, the data that a restore or move has yet to put in place: [api.OnlyDatabase], [api.OnlyFiles] or
+// both. Nothing may run on such data.
+type Incomplete map[string][]string
 
 // ReadIncomplete returns the modules whose data is incomplete.
-func ReadIncomplete(ctx context.Context, q extension.Queryer) (modules Incomplete, err error) {
-	if err := q.QueryRow(ctx, `SELECT ARRAY(SELECT module FROM mesh.data_generations WHERE incomplete)`).Scan(&modules); err != nil {
+func ReadIncomplete(ctx context.Context, q extension.Queryer) (all Incomplete, err error) {
+	err = q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(module, missing), '{}') FROM mesh.data_generations WHERE missing <> '{}'`).Scan(&all)
+	if err != nil {
 		return nil, fmt.Errorf("list the modules whose data is incomplete: %w", err)
 	}
-	return modules, nil
+	return all, nil
 }
 
-// Check returns an error if the data of one of the modules is incomplete.
-func (all Incomplete) Check(modules ...string) error {
-	for _, module := range modules {
-		if slices.Contains(all, module) {
-			return &api.Error{
-				Code: api.CodeBlocked, Message: "a restore or move has left the data of " + module + " incomplete",
-				Remedy: fmt.Sprintf("run mesh backup restore %s, or accept the data as it is with mesh backup adopt %[1]s", module),
+// WithSharers returns the refusal for each module that owns or shares incomplete data. shares holds the owners of shared
+// databases, by module and provision.
+func (all Incomplete) WithSharers(shares map[string]map[string]string) map[string]*api.Error {
+	refusals := map[string]*api.Error{}
+	for module, owners := range shares {
+		for _, owner := range owners {
+			if slices.Contains(all[owner], api.OnlyDatabase) {
+				refusals[module] = all.Refusal(owner)
 			}
 		}
 	}
-	return nil
+	for module := range all {
+		refusals[module] = all.Refusal(module)
+	}
+	return refusals
 }
 
-// SetIncomplete records whether a module's data is incomplete, and reports whether that is a change.
-func SetIncomplete(ctx context.Context, tx pgx.Tx, module string, incomplete bool) (changed bool, err error) {
-	sql := `UPDATE mesh.data_generations SET incomplete = false WHERE module = $1 AND incomplete`
-	if incomplete {
-		sql = `INSERT INTO mesh.data_generations AS g (module, incomplete) VALUES ($1, true)
-ON CONFLICT (module) DO UPDATE SET incomplete = true WHERE NOT g.incomplete`
+// Refusal returns the error for a request that needs all of a module's data.
+func (all Incomplete) Refusal(module string) *api.Error {
+	return &api.Error{
+		Code: api.CodeBlocked, Message: fmt.Sprintf("a restore or move has left the %s of %s incomplete", strings.Join(all[module], " and "), module),
+		Remedy: fmt.Sprintf("run mesh backup restore %s, or accept the data as it is with mesh backup adopt %[1]s", module),
 	}
-	stored, err := tx.Exec(ctx, sql, module)
+}
+
+// SetMissing records which of a module's data is incomplete, and reports whether it has thereby become complete.
+func SetMissing(ctx context.Context, tx pgx.Tx, module string, missing []string) (completed bool, err error) {
+	err = tx.QueryRow(ctx, `
+WITH before AS (SELECT FROM mesh.data_generations WHERE module = $1 AND missing <> '{}')
+INSERT INTO mesh.data_generations (module, missing) VALUES ($1, ARRAY(SELECT DISTINCT unnest($2::text[]) ORDER BY 1))
+ON CONFLICT (module) DO UPDATE SET missing = excluded.missing RETURNING missing = '{}' AND EXISTS (SELECT FROM before)`, module, missing).Scan(&completed)
 	if err != nil {
 		return false, fmt.Errorf("record whether the data of %s is complete: %w", module, err)
 	}
-	return stored.RowsAffected() > 0, nil
+	return completed, nil
 }

@@ -14,7 +14,7 @@
 // has been restored from an older backup, a node may report a higher one for another place. That is a [Conflict]: no node
 // that it involves is pushed until an operator has chosen a copy, which raises the generation again.
 //
-// From the change of place until the data has arrived, the module is [Incomplete], and cannot be started or backed up.
+// From the change of place until the data has arrived, the module is [Incomplete], and cannot be started, run a job or be backed up.
 //
 // The copy that a change leaves behind is recorded as [Superseded] until an operator deletes it.
 package moduledata

@@ -36,6 +36,11 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 	if err := p.warnAboutOtherDatabases(ctx, q); err != nil {
 		return nil, err
 	}
+	if slices.ContainsFunc(p.steps, func(s step) bool { return s.Kind == api.StepJob }) { // the next restore would erase its work
+		if err := inventory.CheckDataComplete(ctx, q, p.Module); err != nil {
+			return nil, err
+		}
+	}
 	conflicts, err := moduledata.ReadConflicts(ctx, q)
 	if err != nil {
 		return nil, err

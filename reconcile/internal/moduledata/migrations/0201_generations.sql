@@ -2,7 +2,7 @@
 CREATE TABLE data_generations (
   module text PRIMARY KEY,
   record jsonb,   -- NULL if the controller knows of no change
-  incomplete boolean NOT NULL DEFAULT false, -- a restore or move has changed the place, and not put all of the data there
+  missing text[] NOT NULL DEFAULT '{}', -- 'database' or 'files', while a restore or move has yet to put them in place
   reported jsonb, -- the newest record from a node that is ahead of it
   blocks text[] NOT NULL DEFAULT '{}' -- the nodes that must not be pushed, if that record names another place
 );
