@@ -168,7 +168,7 @@ func compareDataPaths(old, next schema.Manifest) (kept, dropped []string) {
 	return kept, dropped
 }
 
-// acceptModule ends the hold of [recordHandovers].
+// acceptModule allows a module that [recordHandovers] has held back.
 func acceptModule(ctx context.Context, c *extension.MethodContext, in api.ModuleAcceptIn) (none api.None, _ error) {
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
 		return none, err

@@ -123,7 +123,7 @@ func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *a
 	plan.Warnings = append(compose.UnseenFileChanges(before, after), compose.StopFirstWarnings(before, after)...)
 	switch {
 	case inventory.PredatesRestore(last.Report):
-		plan.Warnings = append(plan.Warnings, api.PlanWarning{Message: unheardSinceRestore, Remedy: "it is not pushed until it has reported"})
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{Message: silentSinceRestore, Remedy: "it is not pushed until it has reported"})
 	case ahead:
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Message: fmt.Sprintf(
 			"the node is ahead of the mesh's backup, at generation %d instead of %d; the push also undoes updates that this plan cannot list",

@@ -153,7 +153,7 @@ type pushInputs struct {
 	rejections Rejections
 	busy       map[string]api.Blocked
 	conflicts  moduledata.Conflicts
-	unheard    []string // the nodes that have not reported since the mesh was restored; read only if it matters
+	silent     []string // the nodes that have not reported since the mesh was restored; read only if it matters
 }
 
 func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lock bool) (in pushInputs, err error) {
@@ -170,7 +170,7 @@ func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lo
 		return in, err
 	}
 	if slices.ContainsFunc(nodes, func(node string) bool { return in.last[node].aheadOfBackup() }) {
-		if in.unheard, err = inventory.UnheardSinceRestore(ctx, q); err != nil {
+		if in.silent, err = inventory.SilentSinceRestore(ctx, q); err != nil {
 			return in, err
 		}
 	}
@@ -193,11 +193,11 @@ func (in pushInputs) preparePush(node, hash string, retry bool) (*nodePush, erro
 	case len(conflicts) > 0:
 		return refuse(api.PushConflict, conflicts[0].String()+"; "+conflicts[0].Remedy())
 	case inventory.PredatesRestore(last.Report):
-		return refuse(api.PushConflict, unheardSinceRestore+"; push again when it has, or if it is lost, run mesh node forget "+node)
+		return refuse(api.PushConflict, silentSinceRestore+"; push again when it has, or if it is lost, run mesh node forget "+node)
 	}
-	if module := last.moduleThatLeft(); module != "" && len(in.unheard) > 0 {
+	if module := last.moduleThatLeft(); module != "" && len(in.silent) > 0 {
 		return refuse(api.PushConflict, fmt.Sprintf("%s may have moved from here to %s, which has not reported since the mesh was restored; "+
-			"push again when it has, or if it is lost, run mesh node forget %[2]s", module, in.unheard[0]))
+			"push again when it has, or if it is lost, run mesh node forget %[2]s", module, in.silent[0]))
 	}
 	p := &nodePush{result: api.NodePush{Node: node, State: api.NodePushed, Blocked: current.blocked}, last: last, next: current.state()}
 	for _, blocked := range current.blocked {

@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// unheardSinceRestore explains why a node is not pushed.
-const unheardSinceRestore = "the node has not reported since the mesh was restored, and may have newer data"
+// silentSinceRestore explains why a node is not pushed.
+const silentSinceRestore = "the node has not reported since the mesh was restored, and may have newer data"
 
 // aheadOfBackup reports whether the node has received pushes that the restored mesh has forgotten.
 func (p Pushed) aheadOfBackup() bool { return p.Restored && p.Report.Seen > p.Generation }

@@ -17,8 +17,8 @@ const restoredReportKey = "restored"
 // state is then unknown.
 func PredatesRestore(report schema.Report) bool { return report.Inventory[restoredReportKey] != nil }
 
-// UnheardSinceRestore returns the sorted names of the nodes whose last report [PredatesRestore].
-func UnheardSinceRestore(ctx context.Context, q Queryer) (nodes []string, err error) {
+// SilentSinceRestore returns the sorted names of the nodes whose last report [PredatesRestore].
+func SilentSinceRestore(ctx context.Context, q Queryer) (nodes []string, err error) {
 	err = q.QueryRow(ctx, `SELECT ARRAY(SELECT node FROM mesh.reports WHERE body->'inventory' ? $1 ORDER BY node)`, restoredReportKey).Scan(&nodes)
 	if err != nil {
 		return nil, fmt.Errorf("list the nodes that have not reported since the restore: %w", err)

@@ -201,3 +201,13 @@ func TestMoveHoldsModulesThatShareTheDatabaseWithoutAnAssignment(t *testing.T) {
 	m.wantEnd(run, api.RunSucceeded)
 	m.wantNoLostWrites()
 }
+
+func TestReplicaThatLosesTheBrokerDuringARotationKeepsItsLogin(t *testing.T) {
+	m := newReplicatedMesh(t)
+	do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: postgresProvision})
+	m.setFault("n3", cutOff)
+	m.release(api.ReleaseIn{Module: "shop"})
+	if n3 := m.hosts["n3"]; !n3.write(n3.running.ResourcesOf("shop")) {
+		t.Error("the replica on n3 cannot write")
+	}
+}

@@ -29,7 +29,7 @@ const (
 // planModule plans a drafted release of one module, and returns the reasons why it cannot start.
 func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
 	p.plan()
-	p.skipUnheardNodes()
+	p.skipSilentNodes()
 	if err := p.recordVersions(ctx, q); err != nil {
 		return nil, err
 	}
@@ -76,9 +76,9 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 	return p.checkAnyReplicaReachable(ctx, q)
 }
 
-// skipUnheardNodes defers the optional steps on nodes that have not reported since the mesh was restored. Such a node may be
+// skipSilentNodes defers the optional steps on nodes that have not reported since the mesh was restored. Such a node may be
 // lost, so the release does not wait for it, and it may have newer data, so it is sent nothing.
-func (p *planner) skipUnheardNodes() {
+func (p *planner) skipSilentNodes() {
 	for i, s := range p.steps {
 		if s.Optional && inventory.PredatesRestore(p.last[s.Node].Report) {
 			p.steps[i].State = api.StepDeferred

@@ -25,8 +25,8 @@ func (r *runner) fail(ctx context.Context, cause string) error {
 	if committed {
 		return nil
 	}
-	blamesNode := func(s step) bool {
-		return s.Fault.Reason == schema.FaultNodeLost || s.Fault.Reason == schema.FaultDiskFull
+	blamesNode := func(s step) bool { // a job that may still be running must not be repeated unasked
+		return !s.JobStarted && (s.Fault.Reason == schema.FaultNodeLost || s.Fault.Reason == schema.FaultDiskFull)
 	}
 	if !slices.ContainsFunc(r.Plan, blamesNode) {
 		if err := r.reject(ctx); err != nil {
@@ -134,7 +134,7 @@ func describeCancellation(by string) string { return "cancelled by " + by }
 // cancel stops a release's job and rolls the release back. It has no effect on one that has finished or failed.
 func (s *service) cancel(ctx context.Context, tx pgx.Tx, id int64, by string) (api.Release, error) {
 	return s.update(ctx, tx, id, func(r *runner) error {
-		if r.Failure != "" {
+		if r.Failure != "" && !r.WithData { // that one continues with its other replicas
 			return nil
 		}
 		if job := r.findStep(api.StepJob, api.StepRunning); job != nil {

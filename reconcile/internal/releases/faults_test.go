@@ -159,7 +159,8 @@ func TestLostMigrationDoesNotDelayTheNextDeploy(t *testing.T) {
 	if runs := l.runs(); runs[0].State != api.JobUnknown {
 		t.Fatalf("run on the lost node = %+v, want state unknown", runs[0])
 	}
-	l.finish(l.deploy("shop"), api.ReleaseSucceeded)
+	l.wantRefused(api.ReleaseIn{Module: "shop"}, "its outcome is unknown")
+	l.finish(l.start(api.ReleaseIn{Module: "shop", Retry: true}), api.ReleaseSucceeded)
 	l.wantVersions("shop", "n1=1 n2=2 n3=2")
 }
 

@@ -85,6 +85,8 @@ type step struct {
 	// Unconfirmed is set if the step undoes a change that the node never confirmed. Such a node may be stuck, so the
 	// other replicas wait for it only briefly.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// JobStarted is set if a job was running when its node became unreachable.
+	JobStarted bool `json:"jobStarted,omitempty"`
 	// Before holds the module and grants that the step replaced.
 	Before           splice.State `json:"before,omitzero"`
 	Deadline         time.Time    `json:"deadline,omitzero"`

@@ -243,6 +243,9 @@ func (r *runner) finish(ctx context.Context) error {
 	if job := r.findStep(api.StepJob, api.StepDone); job != nil && r.Failure != "" {
 		r.Warnings = append(r.Warnings, describeKeptJob(job.ReleaseStep))
 	}
+	if job := r.findStep(api.StepJob, api.StepSkipped); job != nil && r.committed() { // see lacksLoginUntilPushed
+		r.Message += "\nthe release job " + job.Job + " has not run; run it with mesh run " + job.Job
+	}
 	if r.Failure != "" {
 		if err := r.undoRequest(ctx); err != nil {
 			return err

@@ -180,18 +180,20 @@ func (r *runner) checkReachable(ctx context.Context, s *step, starting bool) err
 	needNotWait := starting && s.Optional
 	if needNotWait || slices.Contains(r.lost, s.Node) || r.now.Sub(s.UnreachableSince) > outageGrace {
 		r.giveUp(s)
-		return r.abandonJob(ctx, s.Run)
+		return r.abandonJob(ctx, s)
 	}
 	return nil
 }
 
 // abandonJob stops waiting for a run on an unreachable node. A run that has started may finish there, but one that
 // has not must not start after its release has failed.
-func (r *runner) abandonJob(ctx context.Context, id string) error {
+func (r *runner) abandonJob(ctx context.Context, s *step) error {
+	id := s.Run
 	if id == "" {
 		return nil
 	}
 	run, err := jobs.Get(ctx, r.tx, id)
+	s.JobStarted = run.State != api.JobPending
 	if err == nil && run.State == api.JobPending {
 		err = jobs.Cancel(ctx, r.ext, r.tx, id, "release "+r.key())
 	}
@@ -201,20 +203,40 @@ func (r *runner) abandonJob(ctx context.Context, id string) error {
 	return jobs.Abandon(ctx, r.ext, r.tx, id)
 }
 
-// giveUp ends a step whose node is unreachable. A replica is deferred if another one can prove the version, so that it
+// giveUp ends a step whose node is unreachable. A replica is deferred if another one can test the version, so that it
 // makes no difference whether the node was lost before the release or during it.
 func (r *runner) giveUp(s *step) {
-	provesVersion := func(other step) bool {
+	testsVersion := func(other step) bool {
 		isOtherReplica := other.Kind == api.StepReplica && other.Node != s.Node
 		isNext := other.State == api.StepPending && !slices.Contains(r.unreachable, other.Node)
 		return isOtherReplica && (other.State == api.StepDone || isNext)
 	}
 	switch {
-	case s.Optional, s.Kind == api.StepReplica && (r.WithData || slices.ContainsFunc(r.Plan, provesVersion)):
+	case s.Optional, s.Kind == api.StepReplica && (r.WithData || slices.ContainsFunc(r.Plan, testsVersion)):
 		s.State, s.Message = api.StepDeferred, "the node is unreachable, and applies this when it returns"
+		if s.Kind == api.StepReplica && !r.WithData {
+			r.keepLogins(s.Module, s.Node)
+		}
 	case s.Kind == api.StepJob:
 		s.State, s.Message, s.Fault.Reason = api.StepFailed, "its outcome is unknown: the node is unreachable", schema.FaultNodeLost
 	default:
 		s.State, s.Message, s.Fault.Reason = api.StepFailed, "the node is unreachable", schema.FaultNodeLost
+	}
+}
+
+// keepLogins cancels the revocation of the logins that a replica may still be using.
+func (r *release) keepLogins(module, node string) {
+	for i := range r.Plan {
+		s := &r.Plan[i]
+		if s.Kind != api.StepRevoke || s.State != api.StepPending {
+			continue
+		}
+		s.Grants = slices.DeleteFunc(s.Grants, func(id string) bool {
+			grant, _ := schema.ParseGrantID(id)
+			return grant.Consumer == module && grant.Node == node
+		})
+		if len(s.Grants) == 0 {
+			s.State = api.StepSkipped
+		}
 	}
 }
