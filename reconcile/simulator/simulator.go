@@ -70,7 +70,11 @@ func New(t testing.TB, config extension.Config) *Simulation {
 	if config.Log == nil {
 		config.Log = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	}
-	pool, err := store.Open(t.Context(), migratedDatabase(t, config))
+	url := migratedDatabase(t, config)
+	if _, isTest := t.(*testing.T); isTest { // PostgreSQL would plan each statement five times, which takes longer than running it
+		url += "&plan_cache_mode=force_generic_plan"
+	}
+	pool, err := store.Open(t.Context(), url)
 	if err != nil {
 		t.Fatal(err)
 	}
