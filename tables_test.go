@@ -52,10 +52,11 @@ var tableLayers = []tableLayer{
 
 // tableExceptions maps each accepted violation of the table ownership rules to its reason.
 var tableExceptions = map[string]string{
-	"internal/store/migrate.go computes a table name":  "each schema has its own table of migrations",
-	"reconcile/backup/tables.go computes a table name": "a backup dumps every table without interpreting it",
-	"reconcile/backup/load.go computes a table name":   "a restore loads every table without interpreting it",
-	"reconcile/load_plugins.go computes a table name":  "a restore drops the tables left by an interrupted load",
+	"internal/store/migrate.go computes a table name":                     "each schema has its own table of migrations",
+	"reconcile/host/internal/appdata/extensions.go computes a table name": "it names the tables of an application's database",
+	"reconcile/backup/tables.go computes a table name":                    "a backup dumps every table without interpreting it",
+	"reconcile/backup/load.go computes a table name":                      "a restore loads every table without interpreting it",
+	"reconcile/load_plugins.go computes a table name":                     "a restore drops the tables left by an interrupted load",
 
 	"reconcile/inventory/migrations/0004_registries.sql reads mesh.declarations upwards": "released migrations cannot change",
 	"reconcile/inventory/migrations/0007_accounts.sql reads mesh.builders upwards":       "released migrations cannot change",

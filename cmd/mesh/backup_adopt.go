@@ -15,7 +15,7 @@ func (a *app) backupAdoptCommand() *cobra.Command {
 	var in api.AdoptIn
 	command := &cobra.Command{
 		Use:   "adopt MODULE [--older]",
-		Short: "Choose which copy of its data a module keeps after a restore of the mesh",
+		Short: "Set which copy of its data a module keeps after a restore of the mesh",
 		Long: "Choose which copy of its data a module keeps after a restore of the mesh. If the data has moved since the\n" +
 			"mesh's backup, the nodes that have or use either copy are not pushed until you have chosen. By default\n" +
 			"the module keeps the copy that it is running with. No data is copied or deleted.\n\n" +

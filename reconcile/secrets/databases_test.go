@@ -184,9 +184,11 @@ func TestOperatorChoosesAmongPerNodeDatabases(t *testing.T) {
 
 	call(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Name: "web_n2"})
 	m.deployAll()
-	got := call(m, api.DatabaseList, api.None{}).Databases
-	if len(got) != 1 || got[0].Name != "web_n2" || len(got[0].Users) != 3 || len(doctor()) > 0 {
-		t.Errorf("databases = %+v, findings = %+v; want web_n2 with three users, and no finding", got, doctor())
+	if got := call(m, api.DatabaseList, api.None{}).Databases; len(got) != 1 || got[0].Name != "web_n2" || len(got[0].Users) != 3 {
+		t.Errorf("databases = %+v, want web_n2 with three users", got)
+	}
+	if got := doctor(); len(got) != 1 || got[0].Check != "databases.superseded" || !strings.Contains(got[0].Message, "web_n1") {
+		t.Errorf("findings = %+v, want only one for the superseded web_n1", got)
 	}
 }
 

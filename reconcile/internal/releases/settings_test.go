@@ -12,7 +12,7 @@ func TestFailedReleaseRestoresWhatItsRequestChanged(t *testing.T) {
 	l := newLab(t)
 	l.Hold(reconciletest.Result(reconciletest.Manifest("blog", "1", func(m *schema.Manifest) {
 		m.Settings = map[string]schema.Setting{"mode": {Type: "string"}}
-		m.Resources[0].Env = map[string]string{"VERSION": "${setting.mode}"}
+		m.Resources[0].Env = map[string]string{"VERSION": "${mode}"}
 	})))
 	set := func(mode string) api.ReleaseIn {
 		return api.ReleaseIn{Module: "blog", Place: &api.PlaceIn{Module: "blog", Replicas: new(4), Settings: map[string]string{"mode": mode}}}
