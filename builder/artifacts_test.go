@@ -166,7 +166,7 @@ func TestDockerfileImageBuildsAndRunsOnEachEngine(t *testing.T) {
 }
 
 // A multi-platform Dockerfile builds unmodified for the builder's own platform.
-func TestDockerfilePlatformArguments(t *testing.T) {
+func TestLongDockerfilePlatformArguments(t *testing.T) {
 	t.Parallel()
 	r := newTestRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t)).withBuildKit()
 	pushTinyImage(t, r.client)

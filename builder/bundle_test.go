@@ -76,7 +76,7 @@ func newBundleRig(t *testing.T) *testRig {
 
 const frontModule = "module example.org/front\n\ngo 1.22\n"
 
-func TestGoBundleHasStaticBaseAndRuntimeFiles(t *testing.T) {
+func TestLongGoBundleHasStaticBaseAndRuntimeFiles(t *testing.T) {
 	t.Parallel()
 	p := projectFiles{"go.mod": frontModule, "pages/home.txt": "welcome", "main.go": `package main
 

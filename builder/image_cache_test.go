@@ -18,7 +18,7 @@ import (
 // cached.
 const writeRandom = "cat /proc/sys/kernel/random/uuid > /random"
 
-func TestRebuildReusesCachesAndTransfersOnlyChangedLayers(t *testing.T) {
+func TestLongRebuildReusesCachesAndTransfersOnlyChangedLayers(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
 	repo, job := commitImageModule(t, "", fromBusybox+"RUN "+writeRandom+"\n"+

@@ -23,7 +23,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestStepsHaveANetworkOnlyWhenItIsOn(t *testing.T) {
+func TestLongStepsHaveANetworkOnlyWhenItIsOn(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int32
 	server := testenv.ServeOutside(t, http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {

@@ -73,7 +73,7 @@ ENV STAGE=tools
 	}
 }
 
-func TestImageWithoutNetworkIsReproducible(t *testing.T) {
+func TestLongImageWithoutNetworkIsReproducible(t *testing.T) {
 	t.Parallel()
 	const steps = fromBusybox + "WORKDIR /srv\nCOPY file .\nRUN stat -c %Y file > time && ln time twice && ln -s time link && chown 1:2 time\n" +
 		"RUN rm twice /bin/vi\nRUN true\nCOPY --link file /linked\n"
@@ -94,7 +94,7 @@ func TestImageWithoutNetworkIsReproducible(t *testing.T) {
 	}
 }
 
-func TestImageForSeveralPlatforms(t *testing.T) {
+func TestLongImageForSeveralPlatforms(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
 	const platforms = `"platforms": ["linux/arm64", "linux/amd64"]`

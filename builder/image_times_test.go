@@ -21,7 +21,7 @@ func (i *pulledImage) requestFile(name string, cached *httptest.ResponseRecorder
 	return response
 }
 
-func TestChangedFilesGetALaterTimeWithoutANetwork(t *testing.T) {
+func TestLongChangedFilesGetALaterTimeWithoutANetwork(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
 	const dockerfile = fromBusybox + "WORKDIR /app\nCOPY package*.json .\nRUN cp package.json installed\n" +

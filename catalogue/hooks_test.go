@@ -208,7 +208,7 @@ func TestUnauthenticatedWebhookIsRejected(t *testing.T) {
 	}
 }
 
-func TestWebhookSizeAndTimeLimits(t *testing.T) {
+func TestLongWebhookSizeAndTimeLimits(t *testing.T) {
 	t.Parallel()
 	h := startCatalogueWithWebhooks(t)
 	const watched = "https://forge.example/app"

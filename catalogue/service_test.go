@@ -310,7 +310,7 @@ AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`
 }
 
 // After PostgreSQL restarts, the catalogue reconnects and records the commits made during the outage.
-func TestCatalogueRecoversFromPostgresRestart(t *testing.T) {
+func TestLongCatalogueRecoversFromPostgresRestart(t *testing.T) {
 	t.Parallel()
 	server := newPostgres(t)
 	server.start()

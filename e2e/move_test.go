@@ -7,7 +7,7 @@ import (
 )
 
 // The lab's tests do this with containers, databases and lost machines. This one needs only a second host.
-func TestModuleIsBackedUpRestoredAndMoved(t *testing.T) {
+func TestLongModuleIsBackedUpRestoredAndMoved(t *testing.T) {
 	l := sharedMesh(t)
 	second := l.joinNode("e4")
 	t.Run("script", func(t *testing.T) { testMesh{t}.runScript("move") })

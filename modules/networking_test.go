@@ -165,7 +165,7 @@ func capturePackets(t *testing.T, address string) func() []byte {
 }
 
 // Traffic between two nodes is encrypted, resumes after a link outage, and stops once a node is removed.
-func TestTunnelConnectsNodes(t *testing.T) {
+func TestLongTunnelConnectsNodes(t *testing.T) {
 	t.Parallel()
 	second := testenv.StartNeighbour(t)
 	one := newPrivateNode(t, "wa", second.LocalAddress, 1, exec.CommandContext)

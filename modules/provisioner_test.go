@@ -312,7 +312,7 @@ func TestProvisionerRetriesUnreachableServer(t *testing.T) {
 
 // While the grants are unchanged, the provisioner connects only occasionally, and repairs external changes
 // when it does.
-func TestProvisionerResyncsPeriodically(t *testing.T) {
+func TestLongProvisionerResyncsPeriodically(t *testing.T) {
 	p := startProvisioner(t, "")
 	p.writeGrant(newGrant("quiet", "x"))
 	p.waitUntilUserCanRunSQL("quiet", "x", "SELECT 1")

@@ -55,7 +55,7 @@ func publishSiteModule(t *testing.T, client *registry.Client) compose.Manifest {
 
 // A second machine, connected only by a private network, can query the registry, and its host can fetch an
 // archive from it.
-func TestRegistryServesSecondNode(t *testing.T) {
+func TestLongRegistryServesSecondNode(t *testing.T) {
 	t.Parallel()
 	second := testenv.StartNeighbour(t)
 	store := registrytest.Start(t)

@@ -88,7 +88,7 @@ func TestEnqueueRejectsUnknownCommand(t *testing.T) {
 	}
 }
 
-func TestExpiredCommandIsNotDelivered(t *testing.T) {
+func TestLongExpiredCommandIsNotDelivered(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
 	late, err := enqueueCommand(m, newPruneCommand("n1", "", time.Second))

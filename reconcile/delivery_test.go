@@ -97,7 +97,7 @@ func TestPushBehindSkipsCurrentNodes(t *testing.T) {
 	}
 }
 
-func TestUnchangedDeclarationKeepsGeneration(t *testing.T) {
+func TestLongUnchangedDeclarationKeepsGeneration(t *testing.T) {
 	m := newMesh(t)
 	n := m.addNode("n1")
 	n.consumeDeclarations()

@@ -58,7 +58,7 @@ func (m *mesh) pushAndExpectDevices(module, wantDevices, wantBlockedMessage stri
 	}
 }
 
-func TestContainerDevicesFollowTheClaim(t *testing.T) {
+func TestLongContainerDevicesFollowTheClaim(t *testing.T) {
 	t.Parallel()
 	for name, deploy := range map[string]func(*mesh){
 		"assigned": func(m *mesh) { m.assign("train", "n1") },

@@ -66,7 +66,7 @@ func setDefaultRapidChecks(t *testing.T, checks int) {
 }
 
 // Regression cases in which a change on one node must recompose others.
-func TestChangesInvalidateAffectedNodes(t *testing.T) {
+func TestLongChangesInvalidateAffectedNodes(t *testing.T) {
 	c := &meshMutator{mesh: newMesh(t)}
 	provides := func(version, provision string) schema.Manifest {
 		return newManifest("a", version, func(m *schema.Manifest) {

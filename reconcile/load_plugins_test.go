@@ -119,7 +119,7 @@ func expectErrorContaining(t testing.TB, err error, text string) {
 	}
 }
 
-func TestRestoreKeepsTablesOfRemovedPlugin(t *testing.T) {
+func TestLongRestoreKeepsTablesOfRemovedPlugin(t *testing.T) {
 	m := newPluginTestMesh(t)
 	// An upgrade of the plugin fails halfway, and the operator removes the plugin.
 	m.Stop()
@@ -138,7 +138,7 @@ func TestRestoreKeepsTablesOfRemovedPlugin(t *testing.T) {
 	m.startAndCheckPluginData()
 }
 
-func TestRestoreTakesMissingPluginSQLFromDirectory(t *testing.T) {
+func TestLongRestoreTakesMissingPluginSQLFromDirectory(t *testing.T) {
 	m := newPluginTestMesh(t)
 	_, err := m.Pool.Exec(t.Context(), `DELETE FROM mesh.plugin_migrations`)
 	m.requireNoError(err)

@@ -230,7 +230,7 @@ func TestLongRegistryMoveResumesAfterRestart(t *testing.T) {
 	}
 }
 
-func TestRegistryMoveRequiresCompleteContent(t *testing.T) {
+func TestLongRegistryMoveRequiresCompleteContent(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
 	web := m.publishModuleVersion("web", "1")

@@ -38,7 +38,7 @@ func (m *mesh) waitForRolloutState(id, state string) api.Rollout {
 
 // A rollout must not push to a node before that node's wave starts. The same rule covers mesh-host upgrades,
 // because a push delivers those too.
-func TestRolloutWaitsForPreviousWave(t *testing.T) {
+func TestLongRolloutWaitsForPreviousWave(t *testing.T) {
 	m := newMesh(t)
 	m.recordBuilds(newManifest("web", "1", nil))
 	var nodes []*fakeHost

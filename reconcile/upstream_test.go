@@ -119,7 +119,7 @@ func TestMovedUpstreamTagMarksModuleBehind(t *testing.T) {
 	}
 }
 
-func TestUnreachableUpstreamKeepsLastDigest(t *testing.T) {
+func TestLongUnreachableUpstreamKeepsLastDigest(t *testing.T) {
 	m, client := newUpstreamMesh(t)
 	m.Source("web", "1")
 	m.recordBuilds(upstreamManifest(pushRandomImageToTag(t, client)))

@@ -349,7 +349,7 @@ func TestLongCollectSurvivesInterruption(t *testing.T) {
 
 // Publishing must succeed when it reuses old unreferenced blobs that a concurrent garbage collection is
 // trying to delete.
-func TestPublishDuringCollect(t *testing.T) {
+func TestLongPublishDuringCollect(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	client := store.Client(t)

@@ -9,7 +9,7 @@ import (
 )
 
 // A large file is streamed from the fetch to the tar, and never held in memory.
-func TestLargeFileIsClonedAndPackedInLittleMemory(t *testing.T) {
+func TestLongLargeFileIsClonedAndPackedInLittleMemory(t *testing.T) {
 	t.Parallel()
 	const size, maxMemory = 72 << 20, 64 << 20
 	repo := testenv.Git(t)

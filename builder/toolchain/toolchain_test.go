@@ -168,7 +168,7 @@ func TestUntrustedHostRefusesProjectCode(t *testing.T) {
 
 // The dependency download step has network access and can write to shared caches. It must therefore never run
 // code from the project being built.
-func TestFetchStepRunsNoProjectCode(t *testing.T) {
+func TestLongFetchStepRunsNoProjectCode(t *testing.T) {
 	t.Parallel()
 	emptyIndex := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(emptyIndex.Close)

@@ -140,7 +140,7 @@ func (m *machine) servicePID(id string) (pid int) {
 	return record.Pid
 }
 
-func TestHostUnderSystemd(t *testing.T) {
+func TestLongHostUnderSystemd(t *testing.T) {
 	m := newMachine(t)
 	public, private, err := ed25519.GenerateKey(nil)
 	check(t, err)

@@ -85,7 +85,7 @@ func (m *mesh) wantBehindForPlatform(want bool) {
 	}
 }
 
-func TestModuleIsBuiltForThePlatformsOfItsNodes(t *testing.T) {
+func TestLongModuleIsBuiltForThePlatformsOfItsNodes(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
 	m.Hold(builtFor(amd64))
@@ -154,7 +154,7 @@ func TestLongDeclinedBuildGoesToAnotherBuilder(t *testing.T) {
 	}
 }
 
-func TestOldBuilderNeverDecidesAPlatform(t *testing.T) {
+func TestLongOldBuilderNeverDecidesAPlatform(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
 	m.Hold(builtFor(amd64))

@@ -196,7 +196,7 @@ func TestLongExistingPreviewIsDeployedOnceProductionIsAssigned(t *testing.T) {
 	awaitRow("the preview is released", `SELECT FROM mesh.releases WHERE module = $1`)
 }
 
-func TestEnvironmentsHaveTheirOwnNamesAndBuildSecrets(t *testing.T) {
+func TestLongEnvironmentsHaveTheirOwnNamesAndBuildSecrets(t *testing.T) {
 	p := newPipelineFixture(t)
 	p.startCatalogue(t.TempDir())
 	remote := p.repo.Remotes()[1]

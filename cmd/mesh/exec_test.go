@@ -15,7 +15,7 @@ func TestExecSuggestsDashesBeforeTheCommand(t *testing.T) {
 	newMesh(t).run("exec", "app", "ls", "-l").wantExit(exitUsage).wantStderr("mesh exec app -- ls")
 }
 
-func TestExecRunsOneCommandInAContainer(t *testing.T) {
+func TestLongExecRunsOneCommandInAContainer(t *testing.T) {
 	c := newHostFixture(t)
 	c.deployApp("1", "exec sleep 1000")
 	got := c.runWithInput(t.Context(), "given\n", nil, "exec", "app", "--", "/app", "copy", "42").wantExit(42).wantStderr("copied\n")

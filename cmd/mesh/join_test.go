@@ -148,7 +148,7 @@ func TestSuppliedSecretArrivesUnchanged(t *testing.T) {
 	j.run("secret", "give", "keeper", "licence", licence, "--node", "n2").wantExit(exitUsage)
 }
 
-func TestJoinErrorsIncludeRemedy(t *testing.T) {
+func TestLongJoinErrorsIncludeRemedy(t *testing.T) {
 	j := newJoinableMesh(t, "127.0.0.1")
 	j.Join("n1")
 	unreachable := j.Machine("n8")

@@ -52,7 +52,7 @@ func TestLongNodePruneRemovesOldImages(t *testing.T) {
 	}
 }
 
-func TestNodeCollectRedactsSecrets(t *testing.T) {
+func TestLongNodeCollectRedactsSecrets(t *testing.T) {
 	c := newHostFixture(t)
 	const canary = "canary-of-an-environment"
 	c.deployApp("1", "cat /etc/mesh/app/key "+c.machine.root+"/etc/mesh/app/key; echo; echo said; exec sleep 1000", func(m *schema.Manifest) {

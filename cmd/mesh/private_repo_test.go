@@ -364,7 +364,7 @@ func TestLongBuildFromPrivateHTTPRepository(t *testing.T) {
 	p.wantNoLeaks("canary-token-wrong", first, second)
 }
 
-func TestBuildFromPrivateSSHRepository(t *testing.T) {
+func TestLongBuildFromPrivateSSHRepository(t *testing.T) {
 	p := newPipelineFixture(t)
 	server := testenv.GitSSH(t, filepath.Dir(p.repo.Bare))
 	address := server.URL("repo.git")

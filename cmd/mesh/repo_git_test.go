@@ -56,7 +56,7 @@ func (p *pipelineFixture) serveWithTokens() catalogue.GitServer {
 	return catalogue.GitServer{Addresses: []string{listener.Addr().String()}, Access: &secret.GitAccess}
 }
 
-func TestBuiltInGitServerNeedsNoManualCredential(t *testing.T) {
+func TestLongBuiltInGitServerNeedsNoManualCredential(t *testing.T) {
 	p := newPipelineFixture(t)
 	server := p.serveWithTokens()
 	p.startCatalogueWith(t.TempDir(), func(c *catalogue.Config) { c.GitServer = server })

@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestRunJobOnARealHost(t *testing.T) {
+func TestLongRunJobOnARealHost(t *testing.T) {
 	c := newHostFixture(t)
 	c.deployApp("1", "", func(m *schema.Manifest) {
 		job := func(id string, arguments ...string) schema.Resource {

@@ -101,7 +101,7 @@ func (s upgradeFixture) recordedPID(record string) int {
 
 const daemonRecord = "state/services/app.daemon.json"
 
-func TestKilledHostRetriesOnlySafeCommands(t *testing.T) {
+func TestLongKilledHostRetriesOnlySafeCommands(t *testing.T) {
 	s := newUpgradeFixture(t)
 	retryable := s.enqueueCommand(command.Logs, command.LogsIn{Resources: []string{"app/daemon"}, Wait: 50}) // blocks, because the log is empty
 	notRetryable := s.enqueueCommand(command.Restart, command.RestartIn{Resources: []string{"app/daemon"}})

@@ -38,7 +38,7 @@ func TestRelocatingAStatefulModuleNeedsTheFlag(t *testing.T) {
 	m.run("node", "forget", "n2", "-y", "--relocate-stateful").wantExit(exitDone)
 }
 
-func TestVolumeIsListedUntilRemoved(t *testing.T) {
+func TestLongVolumeIsListedUntilRemoved(t *testing.T) {
 	c := newHostFixture(t)
 	c.deployApp("1", "exec sleep 1000", withVolume("old"))
 	c.run("volume", "ls").wantExit(exitDone).wantStdout("app/old", "n2", "in use")

@@ -242,7 +242,7 @@ func TestDialRejectsWrongFingerprint(t *testing.T) {
 
 // After its broker password changes, as with `mesh builder issue`, a client reconnects with the new password
 // without being restarted.
-func TestReconnectUsesRenewedCredential(t *testing.T) {
+func TestLongReconnectUsesRenewedCredential(t *testing.T) {
 	m := meshOnSharedBroker(t)
 	broker := m.BrokerInfo
 	node := uniqueName("renewed")

@@ -211,7 +211,7 @@ func TestUnschedulableReplicaChangeIsRejected(t *testing.T) {
 }
 
 // A manual assignment survives the start and end of a reservation for the same module.
-func TestReservationEndKeepsManualAssignment(t *testing.T) {
+func TestLongReservationEndKeepsManualAssignment(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
 	m.addNode("n1", 0, nil)
@@ -468,7 +468,7 @@ func TestPinnedReplicaUsesPinnedRequirements(t *testing.T) {
 
 // A module has a future reservation on a node, and an operator assigns the module there manually. When the
 // reservation starts, it must not overwrite the operator's settings.
-func TestReservationStartKeepsManualSettings(t *testing.T) {
+func TestLongReservationStartKeepsManualSettings(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
 	m.addNode("n1", 0, nil)

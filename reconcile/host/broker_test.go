@@ -163,7 +163,7 @@ func TestHostAppliesOnlyNewestDeclarationAfterDowntime(t *testing.T) {
 	}
 }
 
-func TestWorkloadsSurviveBrokerOutage(t *testing.T) {
+func TestLongWorkloadsSurviveBrokerOutage(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	broker := testenv.Broker(t)

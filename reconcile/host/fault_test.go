@@ -173,7 +173,7 @@ func TestLongConvergeResumesAfterKillAtEachPoint(t *testing.T) {
 // The host is killed while an updated service is not yet healthy. After restarting, it must still be able to
 // roll back to the last working version, even if it has since received a newer declaration and pruned unused
 // files.
-func TestServiceRollsBackAfterKillDuringUpdate(t *testing.T) {
+func TestLongServiceRollsBackAfterKillDuringUpdate(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
@@ -214,7 +214,7 @@ func TestServiceRollsBackAfterKillDuringUpdate(t *testing.T) {
 	}
 }
 
-func TestLostStateRestartsNothing(t *testing.T) {
+func TestLongLostStateRestartsNothing(t *testing.T) {
 	t.Parallel()
 	damage := map[string]func(name string) error{
 		"missing":   os.Remove,

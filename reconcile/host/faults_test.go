@@ -39,7 +39,7 @@ func statusIn(report schema.Report, id string) schema.ResourceStatus {
 	return schema.ResourceStatus{}
 }
 
-func TestExitsAreReportedWithTheirCause(t *testing.T) {
+func TestLongExitsAreReportedWithTheirCause(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	c := n.connectToBroker(testenv.Broker(t))

@@ -180,7 +180,7 @@ func TestSecretFileIsNeverExposed(t *testing.T) {
 	}))
 }
 
-func TestFilesAreReplacedAtomically(t *testing.T) {
+func TestLongFilesAreReplacedAtomically(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")
 	content := func(i int) string { return strings.Repeat(fmt.Sprint(i%10), 200_000) }

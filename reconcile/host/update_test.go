@@ -183,7 +183,7 @@ func TestOtherModulesAreRepairedWhileARunOnceContainerHangs(t *testing.T) {
 	assertEqual(t, "log", n.readFile("/var/lib/mesh/m/log"), "run\n")
 }
 
-func TestNewerDeclarationInterruptsAHealthWait(t *testing.T) {
+func TestLongNewerDeclarationInterruptsAHealthWait(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.mustApply(n.appContainer("m/c", "run"))

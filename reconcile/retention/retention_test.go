@@ -284,7 +284,7 @@ SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_d
 	})
 }
 
-func TestRetentionRetriesRegistryOutage(t *testing.T) {
+func TestLongRetentionRetriesRegistryOutage(t *testing.T) {
 	t.Parallel()
 	l := newRetentionFixture(t, registrytest.Start(t))
 	web := l.buildVersions("web", "1", "2")
@@ -383,7 +383,7 @@ func TestRetentionSkipsImageReferencedBetweenBatches(t *testing.T) {
 
 // Manifests pinned by an assignment or a reservation are retained. A deleted manifest can no longer be
 // pinned.
-func TestRetentionPreservesPinnedManifests(t *testing.T) {
+func TestLongRetentionPreservesPinnedManifests(t *testing.T) {
 	t.Parallel()
 	l := newRetentionFixture(t, registrytest.Start(t))
 	web, shop := l.buildVersions("web", "1", "2", "3"), l.buildVersions("shop", "1", "2")

@@ -47,7 +47,7 @@ var longGroups = []longGroup{
 	{"install", in("./genesis"), []string{"-run=" + longTests},
 		[]string{"genesis/", "cmd/mesh-genesis/", "internal/foundation/", "reconcile/backup/"}},
 	{"upgrade", in("./e2e"), []string{"-run=" + longTests},
-		[]string{"e2e/upgrade", "reconcile/host/succession/", "reconcile/internal/controlplane/"}},
+		[]string{"e2e/upgrade", "e2e/move", "reconcile/host/internal/appdata/", "reconcile/host/succession/", "reconcile/internal/controlplane/"}},
 	{"version1", in("./e2e/compat"), []string{"-tags=compat", "-run=Version1$"},
 		[]string{"e2e/compat/", "schema/", "/migrations/"}},
 	{"version2", in("./e2e/compat"), []string{"-tags=compat", "-run=Version2$"},

@@ -11,7 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
-func TestActionsAndLogsReachTheReplicas(t *testing.T) {
+func TestLongActionsAndLogsReachTheReplicas(t *testing.T) {
 	m := newRunningMesh(t)
 	m.Hold(m.commit("shop", "Open the shop", 0))
 	root := signIn(m.Mesh, "root", admin)

@@ -27,7 +27,7 @@ func wantError(t *testing.T, err error, text string) {
 	}
 }
 
-func TestReplicaStaysUntilReachableIngressesKnowItsReplacement(t *testing.T) {
+func TestLongReplicaStaysUntilReachableIngressesKnowItsReplacement(t *testing.T) {
 	m := newMesh(t)
 	n1, n2, n3 := m.nodes[0], m.nodes[1], m.nodes[2]
 	m.deploy(schema.IngressModule, "n2", "n3")
