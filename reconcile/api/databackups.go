@@ -174,8 +174,8 @@ type AdoptIn struct {
 
 // AdoptOut describes the result of [BackupAdopt], which takes effect with the next push.
 type AdoptOut struct {
-	Kept    string    `json:"kept"`    // the place of the chosen copy, for display
-	Left    string    `json:"left"`    // the place of the other one
+	Kept    string    `json:"kept"`             // the place of the chosen copy, for display
+	Left    string    `json:"left"`             // the place of the other one
 	Diverge time.Time `json:"diverge,omitzero"` // when the data moved; later writes are only in the newer copy
 }
 
