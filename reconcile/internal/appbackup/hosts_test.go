@@ -321,7 +321,7 @@ func (h *host) execute(c pendingCommand) {
 
 // runBackupCommand does to the lists of writes what package appdata does to databases and files.
 func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.BackupOut, err error) {
-	h.open(in.Access, &h.mesh.access)
+	h.open(in.Access, &h.access)
 	for _, part := range in.Parts {
 		name := part.String()
 		if part.Kind == api.PartVolume {
