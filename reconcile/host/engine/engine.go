@@ -72,7 +72,7 @@ type Engine struct {
 	// attaching is held for reading while a container is created, so that its networks are not pruned meanwhile.
 	attaching sync.RWMutex
 	podman    atomic.Pointer[bool] // caches whether the engine is Podman; nil until the engine has responded
-	exits     exitLog
+	exits     *exitLog
 }
 
 // Container is the result of inspecting a container.
@@ -138,7 +138,7 @@ func Open(address string) (*Engine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create client for container engine %s: %w", address, err)
 	}
-	return &Engine{cli: cli}, nil
+	return &Engine{cli: cli, exits: &exitLog{}}, nil
 }
 
 // Close closes the connections to the engine.
