@@ -160,7 +160,8 @@ func TestLongControlPlaneUpgradesByBuildAndPush(t *testing.T) {
 func TestLongControllerUpgradeLosesNoRequests(t *testing.T) {
 	l := sharedMesh(t)
 	s := l.cloneSource()
-	probe := l.buildProbeModule("streamed")
+	// A build of the module that is being pushed could outdate a plan, and that push would rightly be refused.
+	probe, assigned := l.buildProbeModule("streamed"), l.buildProbeModule("assigned")
 	s.insertAfter(controllerMain, `"Run the mesh's control plane`, " of another day")
 	commit := s.commitAndExpectOutdatedModules("controller: change help text", "controller")
 	l.mustRun("mesh", "build", "controller")
@@ -179,7 +180,7 @@ func TestLongControllerUpgradeLosesNoRequests(t *testing.T) {
 		},
 		func(round int) {
 			var out api.PushOut
-			l.mustRun("mesh", "assign", "streamed", "--node", node, "--set", fmt.Sprintf("round=%d", round))
+			l.mustRun("mesh", "assign", "assigned", "--node", node, "--set", fmt.Sprintf("round=%d", round))
 			l.runMeshJSON(&out, "push", node, "-y")
 			for _, push := range out.Nodes {
 				pushed[push.Generation] = true
@@ -229,6 +230,7 @@ func TestLongControllerUpgradeLosesNoRequests(t *testing.T) {
 		t.Errorf("applied = %d, want %d; last report at %s, want within a minute", shown.Node.Applied, shown.Node.Pushed, shown.Node.LastReport)
 	}
 	probe.unassignAndRemoveRepository()
+	assigned.unassignAndRemoveRepository()
 }
 
 // The test deploys a catalogue and a builder that crash, and a controller that hangs. The host must roll them
