@@ -32,7 +32,7 @@ func (a *app) databaseListCommand() *cobra.Command {
 					rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, cmp.Or(strings.Join(d.Users, ","), "-")})
 				}
 				for _, d := range out.Superseded {
-					rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, "superseded " + timeAgo(d.Superseded)})
+					rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, "superseded " + timeAgo(d.Superseded) + d.LaterUse.Describe()})
 				}
 				printTable(a.stdout, "no databases", []string{"MODULE", "DATABASE", "PROVISION", "PROVIDER", "USED BY"}, rows)
 			})
@@ -100,7 +100,7 @@ func (a *app) dropDatabases(ctx context.Context, client *apiclient.Client, in ap
 		}
 		for _, d := range listed.Superseded {
 			if d.Module == in.Module {
-				fmt.Fprintf(a.stderr, "database %s on %s was superseded %s\n", d.Name, d.Provider, timeAgo(d.Superseded))
+				fmt.Fprintf(a.stderr, "database %s on %s was superseded %s%s\n", d.Name, d.Provider, timeAgo(d.Superseded), d.LaterUse.Describe())
 			}
 		}
 	}

@@ -41,6 +41,8 @@ func (a *app) printVolumes(out api.VolumeListOut) {
 		state := "unused"
 		if v.InUse {
 			state = "in use"
+		} else if !v.Superseded.IsZero() {
+			state = "superseded " + timeAgo(v.Superseded) + v.LaterUse.Describe()
 		}
 		rows = append(rows, []string{v.Module + "/" + v.Name, v.Node, state, timeAgo(v.Reported), orDash(v.Target), orDash(v.Path)})
 	}

@@ -282,7 +282,12 @@ func (f fleet) builderConnected(m *lab.Machine) bool {
 // execSQL runs a statement on the mesh's database.
 func (f fleet) execSQL(statement string) {
 	f.Helper()
-	f.mustRun(f.m1, "sh", "-c", `PGPASSWORD=$(cat /srv/mesh/genesis/keys/superuser) exec psql -qh 127.0.0.1 -U postgres \
+	_, err := f.trySQL(statement)
+	f.must(err)
+}
+
+func (f fleet) trySQL(statement string) (string, error) {
+	return f.tryRun(f.m1, "sh", "-c", `PGPASSWORD=$(cat /srv/mesh/genesis/keys/superuser) exec psql -Atqh 127.0.0.1 -U postgres \
   -p "$(sed -n 's/.*"postgres": \([0-9]*\).*/\1/p' /srv/mesh/genesis/ports.json)" mesh -c "$0"`, statement)
 }
 

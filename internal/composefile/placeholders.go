@@ -14,7 +14,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 )
 
-// secretPlaceholders stands in for the secrets in uncommitted env files. The project is loaded with a random word in
+// secretPlaceholders replaces the secrets in uncommitted env files. The project is loaded with a random word in
 // place of each, so no field, note or error can contain a secret. The word shows where the secret is used, which a
 // search for a short value could not.
 type secretPlaceholders struct {

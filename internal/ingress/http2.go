@@ -16,7 +16,7 @@ func (s *Server) serveHTTP2(_ *http.Server, tlsConn *tls.Conn, handler http.Hand
 	server.Protocols = unencryptedHTTP2()
 	server.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: maxStreams}
 	if isPeer(tlsConn.ConnectionState()) {
-		server.Handler = http.HandlerFunc(s.handleTunnel)
+		server.Handler = http.HandlerFunc(s.handlePeer)
 		server.HTTP2.SendPingTimeout, server.HTTP2.PingTimeout = peerPingTimeout, peerPingTimeout
 		// Tunnels share the connection, so slow backends must not be able to use up its window.
 		server.HTTP2.MaxReceiveBufferPerStream, server.HTTP2.MaxReceiveBufferPerConnection = tunnelWindow, maxStreams*tunnelWindow

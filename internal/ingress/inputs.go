@@ -20,6 +20,7 @@ type snapshot struct {
 	certificates certificates
 	peers        *peers
 	thumbprint   string
+	summary      control.Summary
 	superseded   chan struct{} // closed when there is a newer snapshot
 }
 
@@ -61,6 +62,7 @@ func (in *inputs) reloadTable() error {
 		return err
 	}
 	next.certificates, next.thumbprint = indexCertificates(table.Certificates, in.log), table.ACMEThumbprint
+	next.summary = control.Summary{Version: table.Version, Superseded: table.Superseded}
 	in.meshRoutes = table.Routes
 	in.publish(next)
 	return nil

@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"crypto/tls"
+	"encoding/json"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -37,7 +38,7 @@ func (ps *peers) updated(table control.Table, timeout time.Duration) (*peers, er
 	}
 	next := *ps
 	if next.credentials = [3]string{table.Identity.Chain, table.Identity.Key, table.PeerCA}; next.credentials != ps.credentials {
-		config, err := peerTLSConfig(table.Identity, table.PeerCA)
+		config, err := table.PeerTLSConfig()
 		if err != nil {
 			return nil, err
 		}
@@ -94,4 +95,16 @@ func (ps *peers) candidates(listed []string) []*peer {
 		}
 	}
 	return append(order, failed...)
+}
+
+// handlePeer serves a request from another node, which has been authenticated.
+func (s *Server) handlePeer(w http.ResponseWriter, r *http.Request) {
+	switch r.URL.Path {
+	case tunnelPath:
+		s.handleTunnel(w, r)
+	case control.SummaryPath:
+		_ = json.NewEncoder(w).Encode(s.inputs.current.Load().summary) // the peer notices a failure
+	default:
+		w.WriteHeader(http.StatusNotFound)
+	}
 }

@@ -2,9 +2,6 @@ package ingress
 
 import (
 	"crypto/tls"
-	"crypto/x509"
-	"errors"
-	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
@@ -67,22 +64,6 @@ func (c certificates) lookup(host string) (*tls.Certificate, error) {
 		return parse()
 	}
 	return nil, nil
-}
-
-// peerTLSConfig returns the configuration for both ends of a connection between ingresses.
-func peerTLSConfig(identity control.Certificate, ca string) (*tls.Config, error) {
-	pair, err := tls.X509KeyPair([]byte(identity.Chain), []byte(identity.Key))
-	if err != nil {
-		return nil, fmt.Errorf("load the peer identity: %w", err)
-	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM([]byte(ca)) {
-		return nil, errors.New("load the peer CA: no PEM certificate found")
-	}
-	return &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"}, ServerName: control.PeerName, SessionTicketsDisabled: true,
-		Certificates: []tls.Certificate{pair}, RootCAs: roots, ClientCAs: roots, ClientAuth: tls.RequireAndVerifyClientCert,
-	}, nil
 }
 
 // isPeer reports whether the client is an ingress. The name matters, because the CA also issues other certificates.

@@ -109,11 +109,11 @@ func (*tunnel) SetDeadline(time.Time) error      { return os.ErrNoDeadline }
 func (*tunnel) SetReadDeadline(time.Time) error  { return os.ErrNoDeadline }
 func (*tunnel) SetWriteDeadline(time.Time) error { return os.ErrNoDeadline }
 
-// handleTunnel serves an authenticated peer. It uses only local replicas, so requests cannot loop.
+// handleTunnel joins a peer to a replica. It uses only local replicas, so requests cannot loop.
 func (s *Server) handleTunnel(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	route := s.inputs.current.Load().routes.exact(query.Get("host"), query.Get("prefix"))
-	if route == nil || r.URL.Path != tunnelPath {
+	if route == nil {
 		w.WriteHeader(http.StatusNotFound)
 		return
 	}

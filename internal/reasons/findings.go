@@ -28,6 +28,7 @@ var Findings = Group{
 		{"backup.ahead", "error: a module's data moved after the backup that the mesh was restored from", "mesh backup adopt MODULE"},
 		{"backup.incomplete", "error: a restore or move has left a module's data incomplete", "mesh backup restore MODULE"},
 		{"databases.superseded", "a database that a module has left still exists", "mesh database drop MODULE --superseded"},
+		{"volumes.superseded", "a volume that a restore or move has left behind still exists", "mesh volume rm MODULE/NAME --node NODE"},
 		{"certificate.acme", "an ACME order failed; an error without a valid ACME certificate", "mesh cert ls"},
 		{"certificate.ends", "a certificate was not renewed; an error once it has expired", "renew or replace it as the finding describes"},
 		{"jobs.failed", "a scheduled job did not succeed", "mesh job logs MODULE/JOB"},

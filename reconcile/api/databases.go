@@ -21,6 +21,27 @@ type Database struct {
 	Users     []string `json:"users,omitempty"` // replicas that have a login for it, as module@node; set only by [DatabaseList]
 	// Superseded is when the module left this database, in a restore, a move or [DatabaseUse]. It is zero for one in use.
 	Superseded time.Time `json:"superseded,omitzero"`
+	// LaterUse tells whether a superseded database has been in use since: "none", "possible" or "unknown".
+	LaterUse LaterUse `json:"laterUse,omitempty"`
+}
+
+// LaterUse tells whether a copy of a module's data has been in use since the module left it.
+type LaterUse string
+
+// The values of [LaterUse].
+const (
+	LaterUseUnknown  LaterUse = "unknown"  // its node has not learned of the change
+	LaterUseNone     LaterUse = "none"     // its node learned of the change at once, or did not serve meanwhile
+	LaterUsePossible LaterUse = "possible" // it may have writes that the module lacks
+)
+
+// Describe returns a clause to append to a description of the copy.
+func (u LaterUse) Describe() string {
+	return map[LaterUse]string{
+		LaterUseUnknown:  ", which its node has not learned",
+		LaterUseNone:     ", not used since",
+		LaterUsePossible: ", but in use later: it may have writes that the module lacks",
+	}[u]
 }
 
 // DatabaseListOut lists databases by module.

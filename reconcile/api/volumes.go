@@ -40,6 +40,10 @@ type Volume struct {
 	schema.Volume
 	Node     string    `json:"node"`
 	Reported time.Time `json:"reported"` // time of the node's report
+	// Superseded is when a restore or move took the module's files to another node. It is zero for other volumes.
+	Superseded time.Time `json:"superseded,omitzero"`
+	// LaterUse tells whether a superseded volume has been in use since: "none", "possible" or "unknown".
+	LaterUse LaterUse `json:"laterUse,omitempty"`
 }
 
 // VolumeRemoveIn names a volume to delete.

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"

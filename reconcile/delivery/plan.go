@@ -102,6 +102,9 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 		})
 		plan.Warnings = slices.DeleteFunc(plan.Warnings, func(w api.PlanWarning) bool { return w.Module == blocked.Module })
 	}
+	if doubt := in.possibleMove(last); doubt != nil {
+		plan.Warnings = append(plan.Warnings, *doubt)
+	}
 	if !p.skipsJobs {
 		plan.Warnings = append(plan.Warnings, releaseJobWarnings(last.State, next)...)
 	}

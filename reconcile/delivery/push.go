@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -195,9 +194,8 @@ func (in pushInputs) preparePush(node, hash string, retry bool) (*nodePush, erro
 	case inventory.PredatesRestore(last.Report):
 		return refuse(api.PushConflict, silentSinceRestore+"; push again when it has, or if it is lost, run mesh node forget "+node)
 	}
-	if module := last.moduleThatLeft(); module != "" && len(in.silent) > 0 {
-		return refuse(api.PushConflict, fmt.Sprintf("%s may have moved from here to %s, which has not reported since the mesh was restored; "+
-			"push again when it has, or if it is lost, run mesh node forget %[2]s", module, in.silent[0]))
+	if doubt := in.possibleMove(last); doubt != nil {
+		return refuse(api.PushConflict, doubt.Message+"; "+doubt.Remedy)
 	}
 	p := &nodePush{result: api.NodePush{Node: node, State: api.NodePushed, Blocked: current.blocked}, last: last, next: current.state()}
 	for _, blocked := range current.blocked {

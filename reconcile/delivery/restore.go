@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -34,6 +35,18 @@ func (p Pushed) moduleThatLeft() string {
 		}
 	}
 	return ""
+}
+
+// possibleMove returns why a node must not be pushed yet, if some of its data may be on a node that has not reported.
+func (in pushInputs) possibleMove(last Pushed) *api.PlanWarning {
+	module := last.moduleThatLeft()
+	if module == "" || len(in.silent) == 0 {
+		return nil
+	}
+	return &api.PlanWarning{
+		Message: fmt.Sprintf("%s may have moved from here to %s, which has not reported since the mesh was restored", module, in.silent[0]),
+		Remedy:  "push again when it has, or if it is lost, run mesh node forget " + in.silent[0],
+	}
 }
 
 func describeOwner(resourceID string) string {

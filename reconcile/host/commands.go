@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/commands"
 	"github.com/mesh-control/mesh/reconcile/host/streams"
+	"github.com/mesh-control/mesh/reconcile/internal/datagate"
 )
 
 // consumeCommands runs the one-off commands that the controller sends, until ctx is done.
@@ -41,6 +42,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			commands.Handler{Kind: command.StopJob, Do: jobs.handleStop},
 			commands.Handler{Kind: command.DropDatabase, Do: h.handleDropDatabase},
 			commands.Handler{Kind: command.IngressTable, Do: h.handleIngressTable},
+			commands.Handler{Kind: datagate.Confirm, Do: h.handleConfirmation},
 			commands.Handler{Kind: command.TunnelExec, Do: tunnels.Open, RefusedWith: command.Exec.Name},
 			commands.Handler{Kind: command.TunnelForward, Do: tunnels.Open, RefusedWith: command.Exec.Name},
 			commands.Handler{Kind: command.Collect, Do: collect},

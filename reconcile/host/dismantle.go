@@ -33,6 +33,8 @@ func (h *Host) removeWorkloads(ctx context.Context, deleteVolumes bool) error {
 			problems = append(problems, h.owned.remove(id))
 		}
 	}
+	h.updateState(func(s *state) { s.HasGate = false })
+	_ = os.Remove(h.layout.gateFile()) // most often missing, and the next boot removes it anyway
 	return errors.Join(problems...)
 }
 

@@ -70,10 +70,24 @@
 //   - Routes are part of the definition hash. A wrong port then fails a health check instead of breaking a working
 //     container's route.
 //
+// # After a boot
+//
+// A node's data may have been restored elsewhere while it was off. The modules that write to its disk, and those that use
+// them, therefore wait at a gate; docs/concepts/data-safety.md has the rules.
+//
+//   - The gate is open while a file in /run exists. Containers mount that file, so the engine cannot start them at boot.
+//     Removing their restart policy would do that too, but then no crashed database would restart during a long pass or
+//     without a host. Docker also restarts "on-failure" containers at boot.
+//   - Containers that were created without the mount get no request from the ingress, and are stopped.
+//   - The host opens the gate only after that, even if the answer is immediate. An old replica could otherwise write
+//     to the old database between the start of the server and the revocation of its login.
+//   - A declaration does not show which mounts are disposable, so those modules wait too.
+//
 // # Source layout
 //
 //	host.go, state.go         lifecycle, main loop and persistent state
 //	broker.go, control.go     input from the broker and the local control socket
+//	gate.go                   waiting after a boot; see also gate_modules.go and gate_answers.go
 //	converge.go, pass.go      a pass and its outcome
 //	desired.go, observe.go    the inputs of a plan: declared and observed state
 //	update.go                 one module's steps and commit

@@ -57,6 +57,7 @@ type Host struct {
 	restarting    atomic.Bool              // Run should return, so that the host can restart
 	acceptMu      sync.Mutex               // serialises declarations from the broker and the control socket
 
+	gate         dataGate
 	prefetcher   imagePrefetcher
 	secrets      redactor
 	users        sync.Map // caches the results of lookupUser
@@ -240,6 +241,7 @@ func (h *Host) Accept(name string, data []byte) error {
 		}
 		if !s.isCurrent(d) {
 			s.startGeneration(d)
+			h.recordEndOfServing(s)
 			h.interruptReconcilePass()
 		}
 	})
@@ -297,6 +299,7 @@ func (h *Host) Run(ctx context.Context) error {
 	defer cancel()
 	h.canUpgrade.Store(h.cfg.Succession)
 	defer h.canUpgrade.Store(false)
+	h.closeGateAfterBoot()
 	wg.Go(func() { h.store.serveProxy(ctx) })
 	wg.Go(func() { h.watchEngineEvents(ctx) })
 	wg.Go(func() { h.monitorContainers(ctx) })
@@ -310,6 +313,7 @@ func (h *Host) Run(ctx context.Context) error {
 		wg.Go(func() { h.runBrokerClient(ctx) })
 	}
 	h.log.Info("host started", "node", h.cfg.Node, "state", h.layout.State, "version", h.cfg.Version)
+	h.awaitConfirmation(ctx)
 	return h.reconcileLoop(ctx)
 }
 

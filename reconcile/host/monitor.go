@@ -136,7 +136,7 @@ func (m *containerMonitor) poll(ctx context.Context) time.Duration {
 		return m.waits.Recheck // containers can outlive their engine, so leave the backend alone
 	}
 	check := m.checkFor(c)
-	if !c.Running() || !c.Carries(m.ownerLabels()) {
+	if !c.Running() || !c.Carries(m.ownerLabels()) || m.gate.holds(schema.ModuleOf(m.id)) {
 		m.process = processHealth{}
 		m.updateBackend(ctx, backend, c, check)
 		return m.waits.Recheck

@@ -130,6 +130,10 @@ func (m probeResult) followedBy(err error) probeResult {
 func (h *Host) resourceStatus(ctx context.Context, w DesiredResource, s machineSnapshot, check *healthCheck) observedStatus {
 	status := observedStatus{ResourceStatus: schema.ResourceStatus{ID: w.ID, Type: w.Type}}
 	item := s.observed.Items[w.ID]
+	if isContainerOrService(w.Type) && !item.Ended && h.gate.holds(schema.ModuleOf(w.ID)) {
+		status.Phase, status.Message = PhaseStarting, h.describeClosedGate()
+		return status
+	}
 	switch w.Type {
 	case schema.TypeContainer:
 		h.fillContainerStatus(ctx, &status, w, s, check)
@@ -253,7 +257,10 @@ func (h *Host) setRuntimePhase(status *observedStatus, w DesiredResource, check 
 
 // Report returns the node's last observed status. Each call increments the report's sequence number.
 func (h *Host) Report(ctx context.Context) schema.Report {
-	h.updateState(func(s *state) { s.Sequence++ })
+	h.updateState(func(s *state) {
+		s.Sequence++
+		h.recordServing(s)
+	})
 	capabilities, devices := h.detectCapabilities(ctx), h.listDevices()
 	var images []string
 	if slices.Contains(capabilities, schema.CapabilityContainers) {
@@ -289,6 +296,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	}
 	h.reportIngress(&r)
 	h.reportDataGenerations(&r)
+	h.reportGate(&r)
 	if images != nil {
 		setInventory(&r, schema.InventoryImages, images)
 	}

@@ -15,7 +15,7 @@ func TestSlowCrashesAreReportedUntilTheProcessIsStable(t *testing.T) {
 		v, started := runState{running: true}, time.Now()
 		assertAfter := func(elapsed time.Duration, crashes int, want bool) {
 			t.Helper()
-			time.Sleep(elapsed)
+			time.Sleep(elapsed) // advances the fake clock
 			if v.restarts += crashes; crashes > 0 {
 				started = time.Now()
 			}
@@ -24,7 +24,7 @@ func TestSlowCrashesAreReportedUntilTheProcessIsStable(t *testing.T) {
 			}
 		}
 		assertAfter(time.Second, 4, true)
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // advances the fake clock
 		h.forgetStartupCrashes("m/c")
 		assertAfter(0, 0, false)
 

@@ -53,6 +53,11 @@ type state struct {
 	Modules map[string]schema.ModuleStatus `json:"modules,omitempty"`
 	// Repairs lists the latest repairs, oldest first.
 	Repairs []schema.Repair `json:"repairs,omitempty"`
+	// HasGate is set if the gate's file has been created, so that its absence means that the machine has booted.
+	HasGate bool `json:"hasGate,omitempty"`
+	// Serving is a time after the last at which the gate was open. ServedUntil is that time as of the last new declaration.
+	Serving     time.Time `json:"serving,omitzero"`
+	ServedUntil time.Time `json:"servedUntil,omitzero"`
 	// TracksReleases is false if an older mesh-host wrote this state, as happens after a downgrade. Older
 	// hosts do not record each module's last working version, so those records may then be stale. The current
 	// host always saves true.

@@ -16,7 +16,10 @@ import (
 // Volumes returns the volumes in the nodes' last reports, sorted by module, name and node.
 func Volumes(ctx context.Context, q Queryer, filter api.VolumeListIn) ([]api.Volume, error) {
 	rows, err := q.Query(ctx, `
-SELECT node, received_at, body->'inventory'->$2::text FROM mesh.reports WHERE $1 IN ('', node) AND body->'inventory' ? $2`,
+SELECT node, received_at, body->'inventory'->$2::text, (
+  SELECT jsonb_object_agg(module, jsonb_build_object('superseded', vacated_at, 'laterUse', later_use)) FROM mesh.vacated_nodes v
+  WHERE v.node = r.node AND files AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE (a.module, a.node) = (v.module, v.node)))
+FROM mesh.reports r WHERE $1 IN ('', node) AND body->'inventory' ? $2`,
 		filter.Node, schema.InventoryVolumes)
 	if err != nil {
 		return nil, fmt.Errorf("list volumes: %w", err)
@@ -24,14 +27,17 @@ SELECT node, received_at, body->'inventory'->$2::text FROM mesh.reports WHERE $1
 	all := []api.Volume{}
 	var volume api.Volume
 	var text []byte
-	_, err = pgx.ForEachRow(rows, []any{&volume.Node, &volume.Reported, &text}, func() error {
+	var vacated map[string]api.Volume // by module
+	_, err = pgx.ForEachRow(rows, []any{&volume.Node, &volume.Reported, &text, &vacated}, func() error {
 		var reported []schema.Volume
 		_ = json.Unmarshal(text, &reported) // ignore a malformed list, so that one node cannot break `mesh plan` for all nodes
 		for _, volume.Volume = range reported {
 			if volume.Name != "" && (filter.Module == "" || volume.Module == filter.Module) {
+				volume.Superseded, volume.LaterUse = vacated[volume.Module].Superseded, vacated[volume.Module].LaterUse
 				all = append(all, volume)
 			}
 		}
+		vacated = nil
 		return nil
 	})
 	if err != nil {

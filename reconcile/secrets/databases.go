@@ -2,6 +2,7 @@ package secrets
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -72,10 +73,14 @@ func checkDatabases(ctx context.Context, c *extension.Context) ([]api.Finding, e
 	}
 	superseded, err := moduledata.Superseded(ctx, c.Store)
 	for _, d := range superseded {
+		if _, err := supersededDatabases(ctx, c.Store, d.Module); errors.As(err, new(*api.Error)) {
+			continue // it may be the module's only good copy
+		}
 		findings = append(findings, api.Finding{
 			Check: "databases.superseded", Severity: extension.SeverityWarning,
-			Message: fmt.Sprintf("%s left the database %s on %s at %s, and it still exists", d.Module, d.Name, d.Provider, d.Superseded.UTC().Format(time.RFC3339)),
-			Fix:     "once you no longer need it: mesh database drop " + d.Module + " --superseded",
+			Message: fmt.Sprintf("the database %s of %s on %s was superseded at %s%s",
+				d.Name, d.Module, d.Provider, d.Superseded.UTC().Format(time.RFC3339), d.LaterUse.Describe()),
+			Fix: "once you no longer need it: mesh database drop " + d.Module + " --superseded",
 		})
 	}
 	return findings, err

@@ -53,11 +53,12 @@ type Simulation struct {
 // Start is the initial time of every simulation.
 var Start = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
 
-// clockSQL makes the database's mesh_now return the simulated time.
+// clockSQL makes the database's mesh_now return the simulated time. PostgreSQL would plan a function in plain SQL again
+// for each statement that calls it.
 const clockSQL = `
 CREATE TABLE mesh.simulated_clock (now timestamptz NOT NULL);
 INSERT INTO mesh.simulated_clock VALUES ('2030-01-01 00:00:00Z');
-CREATE OR REPLACE FUNCTION mesh.mesh_now() RETURNS timestamptz LANGUAGE sql STABLE AS $$ SELECT now FROM mesh.simulated_clock $$;`
+CREATE OR REPLACE FUNCTION mesh.mesh_now() RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$ BEGIN RETURN (SELECT now FROM mesh.simulated_clock); END $$;`
 
 // New starts a control plane on an empty database. It overrides config.Store, config.Clock and config.Manual.
 func New(t testing.TB, config extension.Config) *Simulation {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -211,7 +212,7 @@ func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
 	poll := time.NewTicker(r.config.Poll)
 	defer poll.Stop()
 	for ctx.Err() == nil {
-		items, err := r.takeDueItems(ctx, l)
+		items, err := r.takeDueItems(ctx, l, nil)
 		if err != nil && ctx.Err() == nil {
 			r.config.Log.Warn("failed to poll the work queue", "reconciler", l.Name, "error", err)
 		}
@@ -260,10 +261,14 @@ type queueItem struct {
 }
 
 // takeDueItems reads the queue items that are due to run and marks them as running. It reads only the shards
-// for which this worker holds a lease.
-func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState) ([]queueItem, error) {
+// for which this worker holds a lease, and of those only the given ones, unless that list is nil.
+func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState, only []int16) ([]queueItem, error) {
 	held := r.member.activeLeases()
 	shards := l.runnableShards(r.config.Role, held)
+	perShard := max(8, r.pollBatchSize()/max(1, len(shards)))
+	if only != nil {
+		shards = slices.DeleteFunc(shards, func(shard int16) bool { return !slices.Contains(only, shard) })
+	}
 	if len(shards) == 0 {
 		return nil, nil
 	}
@@ -274,7 +279,7 @@ func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState) ([]queueI
 	}
 	rows := make([]int, len(shards))
 	for i, shard := range shards {
-		rows[i] = max(8, r.pollBatchSize()/len(shards)) + busyOf[shard]
+		rows[i] = perShard + busyOf[shard]
 	}
 	var items []queueItem
 	read := func(found pgx.Rows) error {
@@ -326,7 +331,13 @@ func (r *Runner) Tick(ctx context.Context, name string) (int, error) {
 	if err := r.Beat(ctx); err != nil {
 		return 0, fmt.Errorf("renew leases for reconciler %s: %w", name, err)
 	}
-	items, err := r.takeDueItems(ctx, l)
+	// A simulation has few keys, and would spend a third of its database time looking into empty shards.
+	var shards []int16
+	err := r.config.Store.QueryRow(ctx, `SELECT ARRAY(SELECT DISTINCT shard FROM mesh.work WHERE kind = $1 AND due <= mesh.mesh_now())`, name).Scan(&shards)
+	if err != nil {
+		return 0, fmt.Errorf("list the shards with work for reconciler %s: %w", name, err)
+	}
+	items, err := r.takeDueItems(ctx, l, shards)
 	if err != nil {
 		return 0, fmt.Errorf("poll the work queue for reconciler %s: %w", name, err)
 	}

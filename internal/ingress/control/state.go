@@ -48,7 +48,7 @@ type Backend struct {
 // Table is the controller's view of the whole mesh, for one node. It may be stale: local backends take precedence
 // over its routes, and the ingress also tries peers that a route does not list.
 type Table struct {
-	// Version is not interpreted by the ingress. The host can use it to reject an older table.
+	// Version is about the time at which the controller made the table, in Unix milliseconds. Only hosts compare it.
 	Version int64 `json:"version,omitempty"`
 	// Node is the name of this node.
 	Node   string      `json:"node"`
@@ -60,6 +60,8 @@ type Table struct {
 	Identity Certificate `json:"identity,omitzero"`
 	// PeerCA holds the PEM certificates of the CAs that issue identities.
 	PeerCA string `json:"peer-ca,omitempty"`
+	// Superseded lists the unreachable nodes that have not learned that data has moved off them.
+	Superseded []string `json:"superseded,omitempty"`
 	// ACMEThumbprint is the account key's thumbprint. If set, the ingress answers HTTP-01 challenges with it.
 	ACMEThumbprint string `json:"acme-thumbprint,omitempty"`
 }

@@ -25,6 +25,8 @@ var eventTypes = []struct{ name, subjects, fields, when string }{
 		"A backup, restore or move of a module's data succeeds. The mesh's own backup has the name `_mesh`."},
 	{"backup.failed", "module/NAME", "run kind backup by message", "A backup, restore or move fails or is cancelled."},
 	{"backup.ahead", "module/NAME", "message", "A node reports that the module's data has moved since the backup that the mesh was restored from."},
+	{"backup.superseded", "module/NAME", "node laterUse message",
+		"A node returns after the module's data has moved off it. `laterUse` is `possible` if its copy may have writes that the module lacks."},
 	{"certificate.issued", "certificate/HOST", "expires", "An ACME order succeeds."},
 	{"certificate.failed", "certificate/HOST", "error", "An ACME order fails."},
 	{"node.pushed", "node/NAME", "generation hash by", "A push creates a new declaration for the node."},

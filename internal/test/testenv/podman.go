@@ -52,7 +52,9 @@ runroot = "%[1]s/run"
 // because Podman's dpkg queries slow the tests down. The shell remains PID 1 to reap orphaned processes,
 // which Podman does not do.
 const podmanScript = `ip link set lo up; ip link add machine type bridge && ip link set machine up || exit
+mkdir -p /run/mesh-host; exec 9</run/mesh-host # containers mount the hosts' files in it
 for dir in /run /var/lib/cni; do [ ! -d $dir ] || mount -t tmpfs tmpfs $dir; done
+mkdir /run/mesh-host; mount --no-canonicalize --bind /proc/self/fd/9 /run/mesh-host; exec 9<&-
 for program in /usr/bin/dpkg /usr/bin/dpkg-query; do [ ! -e $program ] || mount --bind /bin/true $program; done
 "$0" system service --time=0 "$1" &
 wait $!`

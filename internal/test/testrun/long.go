@@ -12,6 +12,8 @@ const (
 	slowTests = "^TestLong[A-Z]"
 	soakTests = "^TestSoak"
 	longTests = slowTests + "|" + soakTests
+	// ledgerTests have a lab of their own.
+	ledgerTests = "^TestSoakLedgers$"
 	// eachEngineTests have a subtest for Docker and one for Podman, at the first or second level.
 	eachEngineTests = "OnEachEngine$"
 )
@@ -40,8 +42,10 @@ type longGroup struct {
 }
 
 var longGroups = []longGroup{
-	{"lab", in("./e2e/lab"), nil,
+	{"lab", in("./e2e/lab"), []string{"-skip=" + ledgerTests},
 		[]string{"e2e/lab/", "internal/lab/", "reconcile/internal/appbackup/", "reconcile/internal/releases/", "reconcile/capacity/", "modules/"}},
+	{"ledgers", in("./e2e/lab"), []string{"-run=" + ledgerTests},
+		[]string{"e2e/lab/ledger", "reconcile/host/gate", "reconcile/internal/appbackup/", "reconcile/internal/moduledata/"}},
 	{"air-gapped", in("./e2e/bare"), nil,
 		[]string{"e2e/bare/", "internal/carried/", "cmd/mesh-carried/", "genesis/internal/images/"}},
 	{"install", in("./genesis"), []string{"-run=" + longTests},

@@ -27,7 +27,7 @@ const (
 //
 // The children of a process that dies go to the container's PID 1, even if they are already dead. That is often the
 // application, and PostgreSQL takes a killed child for a crashed backend. So children are killed first, and each parent
-// is resumed to reap them. It must not go on to its next command, so it runs under ptrace, one system call at a time,
+// is resumed to reap them. It must not start its next command, so it runs under ptrace, one system call at a time,
 // and is killed at the call that reaps the last child.
 //
 // A parent that cannot be traced, or does not reap within reapTimeout, is killed all the same.

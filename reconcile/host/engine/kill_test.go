@@ -32,7 +32,7 @@ func descendants(pid int) (all []int, sleeping int) {
 	return all, sleeping
 }
 
-// The test stands in for the container's PID 1: as a subreaper, it receives the orphans.
+// The test acts as the container's PID 1: as a subreaper, it receives the orphans.
 func TestKillTreeLeavesNoOrphanAndRunsNoFurtherCommand(t *testing.T) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/datagate"
 )
 
 //go:embed migrations/*.sql
@@ -45,14 +46,14 @@ func Extension(config Config) extension.Extension {
 		Name:         "data-backups",
 		Requires:     []string{"inventory", "secrets", "commands", "jobs", "releases", "backup"},
 		Migrations:   extension.Migrations(migrationFiles, "data-backups"),
-		CommandKinds: command.BackupKinds,
+		CommandKinds: append([]command.Kind{datagate.Confirm}, command.BackupKinds...),
 		API:          s.apiMethods,
 		Catalog:      extension.Catalog{Actions: []string{api.BackupTargetSet.Action, api.BackupStart.Action, api.BackupRestore.Action}},
 		Reconcilers: []extension.Reconciler{
 			{Name: workAdvance, ShardBy: extension.ShardNone, Run: s.advance},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: sweep, Periodic: []extension.Periodic{{Key: "all", Every: 20 * time.Second}}},
 		},
-		StatusHandlers: []extension.StatusHandler{detectConflicts},
+		StatusHandlers: []extension.StatusHandler{detectConflicts, handleReturn},
 		SelfCheck:      selfCheck, AfterRestore: abandonRuns, Prune: pruneRuns,
 	}
 }

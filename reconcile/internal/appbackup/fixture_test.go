@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/capacity"
@@ -49,7 +50,7 @@ type mesh struct {
 	hosts     map[string]*host
 	stored    map[string][]api.DataBackup // at the target, by module
 	snapshots map[string][]int            // the writes in each
-	writes    []write                     // that were acknowledged, by number
+	writes    []history.Write             // that were acknowledged, by number
 	serving   bool                        // each replica attempts a write in each tick
 	holdJobs  bool                        // jobs keep running
 	log       []string                    // what the hosts did, such as "n1 backup.save" or "n1 stop shop"
@@ -331,11 +332,8 @@ func wantError[In, Out any](m *mesh, call api.Call[In, Out], in In, want string)
 	}
 }
 
-// tickLength is shorter than the time after which a node counts as unreachable.
-const tickLength = 5 * time.Second
-
 // tick lets the controller and then each host do what is due.
-func (m *mesh) tick() { m.skip(tickLength) }
+func (m *mesh) tick() { m.skip(history.Tick) }
 
 // skip is like tick, after a time in which the hosts only send their heartbeats.
 func (m *mesh) skip(d time.Duration) {

@@ -3,14 +3,13 @@ package appbackup
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -18,8 +17,6 @@ import (
 
 // The history test overlaps random operations and faults while two ledgers acknowledge writes. It then removes the faults,
 // follows Mesh's advice, and checks that every write is present or was reported, and that every success was true.
-
-const actionsPerHistory = 14
 
 func TestHistory(t *testing.T) { checkHistories(t, 1, 20) }
 
@@ -38,7 +35,7 @@ func checkHistories(t *testing.T, first, count int) {
 	for seed := first; seed < first+count; seed++ {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			t.Parallel()
-			actions := generateActions(uint64(seed))
+			actions := history.Generate(uint64(seed), nodeNames)
 			problems, transcript := playHistory(t, actions)
 			if len(problems) == 0 {
 				return
@@ -54,45 +51,22 @@ func checkHistories(t *testing.T, first, count int) {
 	}
 }
 
-// action is an operation or fault, and the time until the next one.
-type action struct {
-	name, module, node string
-	ticks              int
-	repeated           bool // the response is lost, so the operator repeats the command
-}
-
-// generateActions favours changes of place, and overlaps them with the others.
-func generateActions(seed uint64) []action {
-	random := rand.New(rand.NewPCG(seed, 0))
-	names := slices.Concat(slices.Sorted(maps.Keys(operations)), slices.Sorted(maps.Keys(faults)))
-	changes := []string{"move the database", "move the database", "move with the database", "restore", "restore elsewhere"}
-	actions := make([]action, actionsPerHistory)
-	module := "shop"
-	for i := range actions {
-		name := names[random.IntN(len(names))]
-		if i%5 == 1 {
-			name, module = changes[random.IntN(len(changes))], []string{"shop", "shop", "journal"}[random.IntN(3)]
-		}
-		actions[i] = action{name, module, nodeNames[random.IntN(len(nodeNames))], random.IntN(7), random.IntN(8) == 0}
-	}
-	return actions
-}
-
-// history is a mesh, and what its operator has been told.
-type history struct {
+// session is a mesh, and what its operator has been told.
+type session struct {
 	*mesh
 	version     int
 	restoreMesh func()
 	releases    []int64                  // whose result has not been checked
 	runs        map[string]api.BackupRun // as last seen
+	laterUse    map[string]bool          // by module and node: an event has said that a superseded copy may have writes
 	transcript  []string
 	problems    []string
 }
 
 var ledgers = map[string][]func(*schema.Manifest){"shop": {withJobs}, "journal": {withVolume}}
 
-func playHistory(t *testing.T, actions []action) (problems, transcript []string) {
-	h := &history{mesh: newSerialMesh(t), runs: map[string]api.BackupRun{}}
+func playHistory(t *testing.T, actions []history.Action) (problems, transcript []string) {
+	h := &session{mesh: newSerialMesh(t), runs: map[string]api.BackupRun{}, laterUse: map[string]bool{}}
 	h.build("shop", "1")
 	h.build("journal", "1")
 	do(h.mesh, api.PlacementPut, api.PlaceIn{Module: "shop", Replicas: new(2), Heal: new(true)})
@@ -105,46 +79,49 @@ func playHistory(t *testing.T, actions []action) (problems, transcript []string)
 	h.settle()
 	h.restoreMesh = h.backUpMesh()
 	for _, a := range actions {
-		if h.perform(a); a.repeated {
+		if h.perform(a); a.Repeated {
 			h.perform(a)
 		}
-		for range a.ticks {
+		for range a.Ticks {
 			h.tick()
 			h.observe()
 		}
 	}
 	h.recover()
+	for _, e := range h.returnEvents() {
+		h.laterUse[e.Module+" "+e.Node] = h.laterUse[e.Module+" "+e.Node] || e.LaterUse == api.LaterUsePossible
+	}
 	h.checkWrites()
 	return h.problems, h.transcript
 }
 
-func (h *history) build(module, version string) {
+func (h *session) build(module, version string) {
 	h.record(application(module, version, ledgers[module]...))
 }
 
-func (h *history) note(format string, args ...any) {
+func (h *session) note(format string, args ...any) {
 	h.transcript = append(h.transcript, fmt.Sprintf("at write %d: ", len(h.writes))+fmt.Sprintf(format, args...))
 }
 
-func (h *history) perform(a action) {
-	h.note("%s (%s, %s)", a.name, a.module, a.node)
-	if inject := faults[a.name]; inject != nil {
+func (h *session) perform(a history.Action) {
+	h.note("%s", a)
+	if inject := faults[a.Name]; inject != nil {
 		inject(h, a)
 		return
 	}
 	var refusal *api.Error
-	switch err := operations[a.name](h, a); {
+	switch err := operations[a.Name](h, a); {
 	case errors.As(err, &refusal):
 		h.note("  refused: %s", describeRefusal(refusal))
 		if refusal.Remedy == "" && refusal.Code != api.CodeInvalidInput {
 			h.problems = append(h.problems, "a refusal names no next command: "+refusal.Message)
 		}
 	case err != nil:
-		h.problems = append(h.problems, a.name+": "+err.Error())
+		h.problems = append(h.problems, a.Name+": "+err.Error())
 	}
 }
 
-func try[In, Out any](h *history, call api.Call[In, Out], in In) error {
+func try[In, Out any](h *session, call api.Call[In, Out], in In) error {
 	out, err := call.Do(h.t.Context(), h.mesh, in)
 	if r, isRelease := any(out).(api.Release); isRelease && err == nil {
 		h.releases = append(h.releases, r.ID)
@@ -152,13 +129,13 @@ func try[In, Out any](h *history, call api.Call[In, Out], in In) error {
 	return err
 }
 
-func (h *history) deploy(module string) error {
+func (h *session) deploy(module string) error {
 	h.version++
 	h.build(module, "1."+strconv.Itoa(h.version))
 	return try(h, api.ReleaseStart, api.ReleaseIn{Module: module})
 }
 
-func (h *history) push() {
+func (h *session) push() {
 	for _, push := range h.pushBehind() {
 		if h.note("  %s: %s %s %s", push.Node, push.State, push.Message, api.Messages(push.Blocked)); push.Release != 0 && !slices.Contains(h.releases, push.Release) {
 			h.releases = append(h.releases, push.Release)
@@ -166,83 +143,94 @@ func (h *history) push() {
 	}
 }
 
-func (h *history) setStopped(module string, stopped bool) error {
+func (h *session) setStopped(module string, stopped bool) error {
 	return try(h, api.ReleaseStart, api.ReleaseIn{Module: module, Kind: api.ReleaseScale, Stopped: &stopped})
 }
 
-func (h *history) firstReplica(module string) (node string) {
+func (h *session) firstReplica(module string) (node string) {
 	h.check(h.Store.QueryRow(h.t.Context(), `SELECT coalesce(min(node), '') FROM mesh.assignments WHERE module = $1`, module).Scan(&node))
 	return node
 }
 
-var operations = map[string]func(*history, action) error{
-	"deploy": func(h *history, a action) error { return h.deploy(a.module) },
-	"deploy a crashing version": func(h *history, a action) error {
-		h.build(a.module, crashing)
-		return try(h, api.ReleaseStart, api.ReleaseIn{Module: a.module, Retry: true})
+var operations = map[string]func(*session, history.Action) error{
+	"deploy": func(h *session, a history.Action) error { return h.deploy(a.Module) },
+	"deploy a crashing version": func(h *session, a history.Action) error {
+		h.build(a.Module, crashing)
+		return try(h, api.ReleaseStart, api.ReleaseIn{Module: a.Module, Retry: true})
 	},
-	"roll back": func(h *history, a action) error {
-		return try(h, api.ReleaseStart, api.ReleaseIn{Module: a.module, Kind: api.ReleaseRollback})
+	"roll back": func(h *session, a history.Action) error {
+		return try(h, api.ReleaseStart, api.ReleaseIn{Module: a.Module, Kind: api.ReleaseRollback})
 	},
-	"cancel the releases": func(h *history, a action) (err error) {
-		for _, r := range do(h.mesh, api.ReleaseList, api.ReleaseListIn{Module: a.module, Active: true}).Releases {
+	"cancel the releases": func(h *session, a history.Action) (err error) {
+		for _, r := range do(h.mesh, api.ReleaseList, api.ReleaseListIn{Module: a.Module, Active: true}).Releases {
 			_, err = api.ReleaseCancel.Do(h.t.Context(), h.mesh, api.ReleaseRef{ID: r.ID})
 		}
 		return err
 	},
-	"scale shop": func(h *history, a action) error {
-		if err := try(h, api.PlacementPut, api.PlaceIn{Module: "shop", Replicas: new(1 + a.ticks%3)}); err != nil {
+	"scale shop": func(h *session, a history.Action) error {
+		if err := try(h, api.PlacementPut, api.PlaceIn{Module: "shop", Replicas: new(1 + a.Ticks%3)}); err != nil {
 			return err
 		}
 		return try(h, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale})
 	},
-	"stop":  func(h *history, a action) error { return h.setStopped(a.module, true) },
-	"start": func(h *history, a action) error { return h.setStopped(a.module, false) },
-	"run a job of shop": func(h *history, _ action) error {
+	"stop":  func(h *session, a history.Action) error { return h.setStopped(a.Module, true) },
+	"start": func(h *session, a history.Action) error { return h.setStopped(a.Module, false) },
+	"run a job of shop": func(h *session, _ history.Action) error {
 		return try(h, api.JobStart, api.JobStartIn{Module: "shop", Job: "import"})
 	},
-	"rotate": func(h *history, a action) error {
-		return try(h, api.SecretRotate, api.SecretRotateIn{Module: a.module, Name: postgresProvision})
+	"rotate": func(h *session, a history.Action) error {
+		return try(h, api.SecretRotate, api.SecretRotateIn{Module: a.Module, Name: postgresProvision})
 	},
-	"push": func(h *history, _ action) error { h.push(); return nil },
-	"drain and uncordon": func(h *history, a action) error {
-		modules := do(h.mesh, api.NodeDrainPlan, api.NodeRef{Node: a.node}).Off()
-		if err := try(h, api.NodeDrain, api.NodeDrainIn{Node: a.node, Modules: modules}); err != nil {
+	"push": func(h *session, _ history.Action) error { h.push(); return nil },
+	"drain and uncordon": func(h *session, a history.Action) error {
+		modules := do(h.mesh, api.NodeDrainPlan, api.NodeRef{Node: a.Node}).Off()
+		if err := try(h, api.NodeDrain, api.NodeDrainIn{Node: a.Node, Modules: modules}); err != nil {
 			return err
 		}
 		h.push()
-		return try(h, api.NodeUncordon, api.NodeRef{Node: a.node})
+		return try(h, api.NodeUncordon, api.NodeRef{Node: a.Node})
 	},
-	"back up": func(h *history, a action) error { return try(h, api.BackupStart, api.BackupModuleIn{Module: a.module}) },
-	"cancel the data": func(h *history, a action) error {
-		return try(h, api.BackupCancel, api.BackupModuleIn{Module: a.module})
+	"back up": func(h *session, a history.Action) error {
+		return try(h, api.BackupStart, api.BackupModuleIn{Module: a.Module})
 	},
-	"move the database": func(h *history, a action) error {
-		return try(h, api.BackupMove, api.MoveIn{Module: a.module, Provider: "postgres@" + a.node})
+	"cancel the data": func(h *session, a history.Action) error {
+		return try(h, api.BackupCancel, api.BackupModuleIn{Module: a.Module})
 	},
-	"move with the database": func(h *history, a action) error {
-		return try(h, api.BackupMove, api.MoveIn{Module: a.module, From: h.firstReplica(a.module), To: a.node, Provider: "postgres@" + a.node})
+	"move the database": func(h *session, a history.Action) error {
+		return try(h, api.BackupMove, api.MoveIn{Module: a.Module, Provider: "postgres@" + a.Node})
 	},
-	"restore": func(h *history, a action) error {
-		return try(h, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: a.module}})
+	"move with the database": func(h *session, a history.Action) error {
+		return try(h, api.BackupMove, api.MoveIn{Module: a.Module, From: h.firstReplica(a.Module), To: a.Node, Provider: "postgres@" + a.Node})
 	},
-	"restore elsewhere": func(h *history, a action) error {
-		return try(h, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: a.module, To: a.node, Provider: "postgres@" + a.node}})
+	"restore": func(h *session, a history.Action) error {
+		return try(h, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: a.Module}})
+	},
+	"restore elsewhere": func(h *session, a history.Action) error {
+		return try(h, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: a.Module, To: a.Node, Provider: "postgres@" + a.Node}})
 	},
 }
 
-var faults = map[string]func(*history, action){
-	"a node dies":             func(h *history, a action) { h.breakOnly(a.node, poweredOff) },
-	"a node loses the broker": func(h *history, a action) { h.breakOnly(a.node, cutOff) },
-	"a node freezes":          func(h *history, a action) { h.breakOnly(a.node, frozen) },
-	"the node returns":        func(h *history, _ action) { h.breakOnly("", "") },
-	"a replica is unhealthy":  func(h *history, a action) { h.broken = a.node + " start " + a.module },
-	"a copying step fails": func(h *history, a action) {
-		h.broken = []string{"backup.save", "restore.stage", "restore.swap", "restore.revert"}[a.ticks%4]
+var faults = map[string]func(*session, history.Action){
+	"a node dies":             func(h *session, a history.Action) { h.breakOnly(a.Node, poweredOff) },
+	"a node loses the broker": func(h *session, a history.Action) { h.breakOnly(a.Node, cutOff) },
+	"a node freezes":          func(h *session, a history.Action) { h.breakOnly(a.Node, frozen) },
+	"the node returns":        func(h *session, _ history.Action) { h.breakOnly("", "") },
+	"a disk fills":            func(h *session, a history.Action) { h.breakOnly(a.Node, diskFull) },
+	// Hosts of earlier releases serve at once. The lab shows that the present one waits.
+	"the node returns without the broker": func(h *session, _ history.Action) {
+		for _, node := range nodeNames {
+			if h.hosts[node].fault == poweredOff {
+				h.setFault(node, cutOff)
+			}
+		}
 	},
-	"the controller restarts": func(h *history, _ action) { h.restartController() },
-	"the mesh is backed up":   func(h *history, _ action) { h.restoreMesh = h.backUpMesh() },
-	"the mesh is restored": func(h *history, _ action) {
+	"a replica is unhealthy": func(h *session, a history.Action) { h.broken = a.Node + " start " + a.Module },
+	"a copying step fails": func(h *session, a history.Action) {
+		h.broken = []string{"backup.save", "restore.stage", "restore.swap", "restore.revert"}[a.Ticks%4]
+	},
+	"the controller restarts": func(h *session, _ history.Action) { h.restartController() },
+	"the mesh is backed up":   func(h *session, _ history.Action) { h.restoreMesh = h.backUpMesh() },
+	"the mesh is restored": func(h *session, _ history.Action) {
 		h.observe()
 		h.releases = nil
 		h.restoreMesh()
@@ -250,7 +238,7 @@ var faults = map[string]func(*history, action){
 }
 
 // breakOnly gives one node a fault, and repairs the others.
-func (h *history) breakOnly(node, fault string) {
+func (h *session) breakOnly(node, fault string) {
 	for _, other := range nodeNames {
 		h.setFault(other, "")
 	}
@@ -260,7 +248,7 @@ func (h *history) breakOnly(node, fault string) {
 }
 
 // observe records the results of runs, and checks those of releases.
-func (h *history) observe() {
+func (h *session) observe() {
 	runs, err := queryRuns(h.t.Context(), h.Store, `WHERE kind = ANY($1)`, []string{api.RunRestore, api.RunMove})
 	h.check(err)
 	for _, r := range runs {
@@ -283,7 +271,7 @@ func (h *history) observe() {
 }
 
 // recover removes the faults, and follows Mesh's advice until both ledgers are deployed and started.
-func (h *history) recover() {
+func (h *session) recover() {
 	h.note("recover")
 	h.breakOnly("", "")
 	h.broken = ""
@@ -298,13 +286,13 @@ func (h *history) recover() {
 			h.must("adopt", try(h, api.BackupAdopt, api.AdoptIn{Module: module}))
 		}
 	}
-	for module := range ledgers {
+	for _, module := range history.Modules {
 		h.version++
 		h.build(module, "1."+strconv.Itoa(h.version))
 	}
 	h.push()
 	h.wait()
-	for _, module := range slices.Sorted(maps.Keys(ledgers)) {
+	for _, module := range history.Modules {
 		var refusal *api.Error
 		if errors.As(h.setStopped(module, false), &refusal) && strings.Contains(refusal.Remedy, "mesh backup restore") {
 			h.note("  %s", refusal.Message)
@@ -318,23 +306,23 @@ func (h *history) recover() {
 	h.wait()
 }
 
-func (h *history) wait() {
+func (h *session) wait() {
 	h.settle()
 	h.observe()
 }
 
-func (h *history) must(remedy string, err error) {
+func (h *session) must(remedy string, err error) {
 	if err != nil {
 		h.problems = append(h.problems, fmt.Sprintf("the recovery was refused at %s: %v", remedy, err))
 	}
 }
 
-func (h *history) checkWrites() {
+func (h *session) checkWrites() {
 	before := len(h.writes)
 	h.tick()
-	for _, module := range slices.Sorted(maps.Keys(ledgers)) {
+	for _, module := range history.Modules {
 		for _, node := range nodeNames {
-			wrote := slices.ContainsFunc(h.writes[before:], func(w write) bool { return w.module == module && w.by == node })
+			wrote := slices.ContainsFunc(h.writes[before:], func(w history.Write) bool { return w.Module == module && w.By == node })
 			if mustWrite := h.hosts[node].runs(module) || node == h.firstReplica(module); mustWrite && !wrote {
 				h.problems = append(h.problems, fmt.Sprintf("%s on %s does not work after the recovery", module, node))
 			}
@@ -346,19 +334,21 @@ func (h *history) checkWrites() {
 }
 
 // isReported reports whether the operator has asked for the loss of a write, or has been told where to find it.
-func (h *history) isReported(module string, number int) bool {
+func (h *session) isReported(module string, number int) bool {
 	w := h.writes[number]
+	if h.laterUse[module+" "+w.By] || h.laterUse[module+" "+w.Database] {
+		return true
+	}
 	for _, run := range h.runs {
 		if run.Module != module {
 			continue
 		}
 		if run.Kind == api.RunRestore && run.State != api.RunFailed {
-			warned := strings.Contains(run.Message, describeLostNode(w.by)) || strings.Contains(run.Message, describeLostNode(w.database))
-			if number < h.swaps[run.ID] || warned {
+			if number < h.swaps[run.ID] {
 				return true
 			}
 		}
-		for name, kept := range h.hosts[w.database].data {
+		for name, kept := range h.hosts[w.Database].data {
 			if strings.HasPrefix(name, "reverted ") && strings.Contains(run.Message, name) && slices.Contains(kept, number) {
 				return true
 			}

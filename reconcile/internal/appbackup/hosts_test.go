@@ -5,18 +5,20 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/datageneration"
+	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/datagate"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -28,6 +30,7 @@ const (
 	poweredOff = "is powered off"
 	cutOff     = "has lost the broker" // but still serves, and reaches the databases
 	frozen     = "applies nothing"     // but still serves and sends heartbeats
+	diskFull   = "cannot save a declaration"
 )
 
 // crashing is the version of an application that never passes its health check.
@@ -38,6 +41,7 @@ type host struct {
 	*mesh
 	name       string
 	sealingKey []byte
+	opened     map[string][]byte // caches plaintexts, which every write needs
 	fault      string
 
 	declared schema.Declaration
@@ -47,26 +51,22 @@ type host struct {
 	complete int64             // the last generation that it applied without a failure
 	sequence int64
 	changed  bool // since its last report
+	unsaved  schema.UnsavedDeclaration
+	gate     datagate.Status
+	served   time.Time         // when it last ran
+	answers  []datagate.Answer // from the controller
 
 	data map[string][]int // by name, such as "database shop" or "volume shop/files"
 	jobs map[string]command.StartJobIn
 }
 
-// write is a request that an application has acknowledged.
-type write struct {
-	module   string // whose data it belongs to
-	by       string // the node of the replica or job
-	database string // the node of the database
-	file     bool   // it also went to the replica's volume
-}
-
-func (h *host) connected() bool { return h.fault == "" || h.fault == frozen }
+func (h *host) connected() bool { return h.fault != poweredOff && h.fault != cutOff }
 
 func (m *mesh) addHost(name string) {
 	private, public, err := pki.NewSealingKey()
 	m.check(err)
 	h := &host{
-		mesh: m, name: name, sealingKey: private, running: splice.Empty(name),
+		mesh: m, name: name, sealingKey: private, opened: map[string][]byte{}, running: splice.Empty(name),
 		rejected: map[string]string{}, data: map[string][]int{}, jobs: map[string]command.StartJobIn{},
 	}
 	m.hosts[name] = h
@@ -107,6 +107,11 @@ SELECT to_jsonb(ARRAY(SELECT DISTINCT ON (node) body FROM mesh.declarations
 	for _, d := range declarations {
 		if h := m.hosts[d.Node]; h.fault == "" {
 			h.apply(d)
+		} else if h.fault == diskFull && h.unsaved.Generation != d.Generation {
+			h.unsaved, h.changed = schema.UnsavedDeclaration{
+				Generation: d.Generation, Modules: splice.Changed(h.running, splice.State{Declaration: d}),
+				Cause: "no space left on device", Fault: schema.Fault{Reason: schema.FaultDiskFull},
+			}, true
 		}
 	}
 	rows, err := m.Store.Query(m.t.Context(), `SELECT id, node, kind, coalesce(key, ''), payload FROM mesh.commands WHERE ended_at IS NULL ORDER BY node, key`)
@@ -114,13 +119,14 @@ SELECT to_jsonb(ARRAY(SELECT DISTINCT ON (node) body FROM mesh.declarations
 	commands, err := pgx.CollectRows(rows, pgx.RowToStructByPos[pendingCommand])
 	m.check(err)
 	for _, c := range commands {
-		if h := m.hosts[c.Node]; h.fault == "" {
+		if h := m.hosts[c.Node]; h.fault == "" || (h.connected() && c.Kind == datagate.Confirm.Name) {
 			h.execute(c)
 		}
 	}
 	for _, name := range nodeNames {
 		h := m.hosts[name]
-		if h.fault != poweredOff {
+		if h.fault != poweredOff && h.gate.Question == "" {
+			h.served = h.Now()
 			h.serve()
 		}
 		if h.changed && h.connected() {
@@ -141,6 +147,7 @@ func (h *host) runs(module string) bool { return container(h.running.ResourcesOf
 // apply updates each module by itself, and rolls back one that is unhealthy.
 func (h *host) apply(d schema.Declaration) {
 	next, failed := splice.State{Declaration: d}, false
+	h.unsaved, h.gate.ServedUntil = schema.UnsavedDeclaration{}, h.served
 	h.declared, h.changed, h.statuses = d, true, map[string]schema.ModuleStatus{}
 	for _, module := range slices.Sorted(maps.Keys(h.running.Modules)) {
 		if h.runs(module) && container(next.ResourcesOf(module)) == nil {
@@ -189,8 +196,14 @@ func (h *host) becomesHealthy(module string, next splice.State) bool {
 }
 
 func (h *host) open(sealed schema.Sealed, into any) {
-	text, err := pki.Open(h.sealingKey, sealed)
-	h.check(errors.Join(err, json.Unmarshal(text, into)))
+	text, known := h.opened[string(sealed.Data)]
+	if !known {
+		var err error
+		text, err = pki.Open(h.sealingKey, sealed)
+		h.check(err)
+		h.opened[string(sealed.Data)] = text
+	}
+	h.check(json.Unmarshal(text, into))
 }
 
 func (h *host) grants() (grants []schema.Grant) {
@@ -243,11 +256,11 @@ func (h *host) write(resources []schema.Resource) bool {
 	if server.fault == poweredOff || !server.runs("postgres") || !granted || server.data[database] == nil {
 		return false
 	}
-	w, number := write{module: login.Database, by: h.name, database: server.name}, len(h.writes)
+	w, number := history.Write{Module: login.Database, By: h.name, Database: server.name}, len(h.writes)
 	server.data[database] = append(server.data[database], number)
 	if c := container(resources); c != nil && len(c.Mounts) > 0 {
 		volume := "volume " + schema.ModuleOf(c.ID) + "/files"
-		h.data[volume], w.file = append(h.data[volume], number), true
+		h.data[volume], w.File = append(h.data[volume], number), true
 	}
 	h.writes = append(h.writes, w)
 	return true
@@ -279,7 +292,7 @@ func (h *host) report() {
 	}
 	for key, value := range map[string]any{
 		schema.InventoryModules: h.statuses, schema.InventoryReleases: h.running.Modules, schema.InventoryVolumes: volumes,
-		datageneration.InventoryKey: datageneration.Declared(h.declared.Host.Config),
+		datageneration.InventoryKey: datageneration.Declared(h.declared.Host.Config), datagate.InventoryKey: h.gate, schema.InventoryUnsaved: h.unsaved,
 	} {
 		var err error
 		r.Inventory[key], err = json.Marshal(value)
@@ -298,6 +311,9 @@ func (h *host) execute(c pendingCommand) {
 		h.check(json.Unmarshal(c.Payload, &in))
 		h.jobs[in.Run] = in
 		h.reportJob(in.Run, api.JobRunning)
+	case datagate.Confirm.Name:
+		h.answers = append(h.answers, datagate.Answer{})
+		h.check(json.Unmarshal(c.Payload, &h.answers[len(h.answers)-1]))
 	case command.StopJob.Name:
 		var in command.StopJobIn
 		h.check(json.Unmarshal(c.Payload, &in))
@@ -377,18 +393,12 @@ func (h *host) replace(kind string, in command.BackupIn, name, snapshot string) 
 }
 
 // lostWrites describes the acknowledged writes that the module's present database or volume lacks, and that are not excused.
-func (m *mesh) lostWrites(module string, excused func(number int) bool) (lost []string) {
+func (m *mesh) lostWrites(module string, excused func(number int) bool) []string {
 	var database, replica string
 	m.check(m.Store.QueryRow(m.t.Context(), `
 SELECT node, (SELECT min(node) FROM mesh.assignments WHERE module = $1) FROM mesh.databases WHERE module = $1`, module).Scan(&database, &replica))
 	rows, files := m.hosts[database].data["database "+module], m.hosts[replica].data["volume "+module+"/files"]
-	for number, w := range m.writes {
-		hasFile := !w.file || slices.Contains(files, number)
-		if present := hasFile && slices.Contains(rows, number); w.module == module && !present && !excused(number) {
-			lost = append(lost, fmt.Sprintf("%d by %s to %s", number, w.by, w.database))
-		}
-	}
-	return lost
+	return history.Lost(m.writes, module, rows, files, excused)
 }
 
 // wantNoLostWrites checks that shop has every write, and that it is still writing.

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
@@ -101,7 +102,7 @@ func (p *planner) warnAboutLostNodes(plan []step) (warnings []string) {
 }
 
 func describeLostNode(node string) string {
-	return node + " may serve the old data until it reaches the broker again; keep it off or out of DNS, and retire it with mesh node forget " + node
+	return node + " may serve the old data if it is running but cut off; keep it off or out of DNS, or retire it with mesh node forget " + node
 }
 
 // relocationStep returns the step for a relocation. It is undone, followed by then, only if there is a place to return
@@ -168,6 +169,12 @@ func (s *service) moveReplica(ctx context.Context, c *extension.Context, tx pgx.
 	var removals []api.UnassignIn
 	if i := slices.IndexFunc(assignments, func(a api.Assignment) bool { return a.Node == m.From }); i >= 0 {
 		moved, removals = assignments[i], []api.UnassignIn{{Module: m.Module, Node: m.From}}
+		if err := moduledata.Vacate(ctx, tx, m.Module, m.From, true); err != nil {
+			return err
+		}
+	}
+	if err := moduledata.ReturnFiles(ctx, tx, m.Module, m.To); err != nil {
+		return err
 	}
 	if moved.Origin == inventory.OriginPlacer {
 		return s.MoveReplica(ctx, tx, m.Module, m.From, m.To)

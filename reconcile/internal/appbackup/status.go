@@ -83,9 +83,11 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	}
 	incomplete, incompleteErr := moduledata.ReadIncomplete(ctx, c.Store)
 	holds, err := moduledata.Holds(ctx, c.Store)
-	if err := errors.Join(incompleteErr, err); err != nil {
+	superseded, supersededErr := checkSupersededVolumes(ctx, c.Store, incomplete)
+	if err := errors.Join(incompleteErr, supersededErr, err); err != nil {
 		return nil, err
 	}
+	findings = append(findings, superseded...)
 	for _, module := range slices.Sorted(maps.Keys(incomplete)) {
 		if refusal := incomplete.Refusal(module); holds[module].Run == "" {
 			findings = append(findings, api.Finding{Check: "backup.incomplete", Severity: extension.SeverityError, Message: refusal.Message, Fix: refusal.Remedy})

@@ -16,7 +16,8 @@
 //
 // From the change of place until the data has arrived, the module is [Incomplete], and cannot be started, run a job or be backed up.
 //
-// The copy that a change leaves behind is recorded as [Superseded] until an operator deletes it.
+// The copy that a change leaves behind is recorded as [Superseded] until an operator deletes it. Its node has a [Vacancy], and
+// must not serve that copy if it boots before it has learned of the change; see package datagate.
 package moduledata
 
 import (

@@ -3,6 +3,7 @@ package moduledata
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -18,7 +19,8 @@ INSERT INTO mesh.superseded_databases (module, provision, provider, name) VALUES
 	if err != nil {
 		return fmt.Errorf("record that database %s on %s is superseded: %w", d.Name, d.Provider, err)
 	}
-	return nil
+	_, node, _ := strings.Cut(d.Provider, "@")
+	return Vacate(ctx, tx, d.Module, node, false)
 }
 
 // ForgetSuperseded undoes [Supersede], for a database that has been deleted or is in use again.
@@ -33,12 +35,15 @@ func ForgetSuperseded(ctx context.Context, tx pgx.Tx, d api.Database) error {
 
 // Superseded returns the databases that modules have left, sorted by module.
 func Superseded(ctx context.Context, q extension.Queryer) ([]api.Database, error) {
-	rows, err := q.Query(ctx, `SELECT module, provision, provider, name, superseded_at FROM mesh.superseded_databases ORDER BY 1, 2, 3, 4`)
+	rows, err := q.Query(ctx, `
+SELECT d.module, provision, provider, name, superseded_at, coalesce(later_use, '')
+FROM mesh.superseded_databases d LEFT JOIN mesh.vacated_nodes v ON (v.module, v.node) = (d.module, split_part(provider, '@', 2))
+ORDER BY 1, 2, 3, 4`)
 	if err != nil {
 		return nil, fmt.Errorf("list superseded databases: %w", err)
 	}
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (d api.Database, err error) {
-		err = row.Scan(&d.Module, &d.Provision, &d.Provider, &d.Name, &d.Superseded)
+		err = row.Scan(&d.Module, &d.Provision, &d.Provider, &d.Name, &d.Superseded, &d.LaterUse)
 		return d, err
 	})
 }

@@ -27,12 +27,13 @@ type meshState struct {
 	account      account
 	orders       map[string]order // by host
 	starting     []string         // hosts whose module was just assigned to a node that has no ingress yet
+	superseded   []string         // see [control.Table.Superseded]
 	digest       string           // identifies the contents of the routing table
 }
 
 func readState(ctx context.Context, q extension.Queryer) (*meshState, error) {
 	s := &meshState{certificates: map[certificateKey]certificate{}, orders: map[string]order{}}
-	for _, read := range []func(context.Context, extension.Queryer) error{s.readRoutes, s.readIngresses, s.readCertificates, s.readOrders} {
+	for _, read := range []func(context.Context, extension.Queryer) error{s.readRoutes, s.readIngresses, s.readSuperseded, s.readCertificates, s.readOrders} {
 		if err := read(ctx, q); err != nil {
 			return nil, fmt.Errorf("read routes and certificates: %w", err)
 		}
@@ -58,6 +59,16 @@ FROM mesh.routes GROUP BY host, path, module ORDER BY host, path, module`)
 		return r, err
 	})
 	return err
+}
+
+// readSuperseded includes nodes that have been forgotten. It leaves out reachable ones, or every move would change the table twice.
+func (s *meshState) readSuperseded(ctx context.Context, q extension.Queryer) error {
+	return q.QueryRow(ctx, `
+SELECT ARRAY(
+  SELECT DISTINCT node FROM mesh.vacated_nodes v LEFT JOIN mesh.reports r USING (node)
+  WHERE later_use = $1 AND (r.node IS NULL OR (received_at < mesh.mesh_now() - $2::interval
+    AND EXISTS (SELECT FROM mesh.declarations d WHERE d.node = v.node AND pushed_at >= vacated_at)))
+  ORDER BY 1)`, api.LaterUseUnknown, api.UnreachableAfter).Scan(&s.superseded)
 }
 
 func (s *meshState) hosts() []string {
@@ -101,7 +112,8 @@ func (s *meshState) served() []certificate {
 func (s *meshState) table(keys map[string]string) control.Table {
 	identity := s.certificates[peerIdentity]
 	table := control.Table{
-		Routes: s.routes, PeerCA: s.certificates[peerCA].chain, Identity: control.Certificate{Chain: identity.chain, Key: keys[identity.id]},
+		Routes: s.routes, Superseded: s.superseded,
+		PeerCA: s.certificates[peerCA].chain, Identity: control.Certificate{Chain: identity.chain, Key: keys[identity.id]},
 	}
 	if s.account.settings != nil {
 		table.ACMEThumbprint = s.account.thumbprint

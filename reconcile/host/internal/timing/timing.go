@@ -24,6 +24,8 @@ type Waits struct {
 	// YieldAfter is how long a module's update may wait for a run-once container before the next module's update is
 	// allowed to start.
 	YieldAfter time.Duration
+	// Confirmation is how long the modules with data wait after a boot, if nobody says whether that data is current.
+	Confirmation time.Duration
 
 	// Uptime returns how long a new container or service must run without a crash to count as started.
 	Uptime func(schema.Resource) time.Duration
@@ -64,6 +66,7 @@ var Default = Waits{
 	EngineReconnect: 2 * time.Second,
 	Prefetch:        10 * time.Minute,
 	YieldAfter:      10 * time.Second,
+	Confirmation:    time.Minute,
 
 	Uptime:            func(schema.Resource) time.Duration { return 1200 * time.Millisecond },
 	ProbeTimeout:      3 * time.Second,

@@ -31,6 +31,8 @@ func main() {
 	}
 	http.HandleFunc("/", describe)
 	http.HandleFunc("POST /sql", query)
+	http.HandleFunc("POST /write", write)
+	http.HandleFunc("POST /files", listFiles)
 	http.HandleFunc("/slow", func(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).Flush()
 		time.Sleep(time.Second) // keeps the response open across a switch
@@ -71,6 +73,27 @@ func query(w http.ResponseWriter, r *http.Request) {
 	}
 	for _, row := range results[0].Rows {
 		fmt.Fprintf(w, "%s\n", row[0])
+	}
+}
+
+// write stores the number in the request's body as a row, and as a file if there is a volume.
+func write(w http.ResponseWriter, r *http.Request) {
+	number, _ := io.ReadAll(r.Body)
+	_, err := execute("INSERT INTO orders VALUES (" + string(number) + ")")
+	if dir := os.Getenv("FILES"); err == nil && dir != "" {
+		err = os.WriteFile(dir+"/"+string(number), nil, 0o600)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	describe(w, r)
+}
+
+func listFiles(w http.ResponseWriter, _ *http.Request) {
+	files, _ := os.ReadDir(os.Getenv("FILES"))
+	for _, file := range files {
+		fmt.Fprintln(w, file.Name())
 	}
 }
 

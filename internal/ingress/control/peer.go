@@ -1,0 +1,62 @@
+package control
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+)
+
+// SummaryPath is where an ingress serves its [Summary] to peers.
+const SummaryPath = "/summary"
+
+const maxSummaryBytes = 1 << 20
+
+// Summary is the part of a [Table] that a node can ask its peers for when it cannot reach the controller.
+type Summary struct {
+	Version    int64    `json:"version"`
+	Superseded []string `json:"superseded,omitempty"`
+}
+
+// PeerTLSConfig returns the configuration for both ends of a connection between ingresses.
+func (t Table) PeerTLSConfig() (*tls.Config, error) {
+	pair, err := tls.X509KeyPair([]byte(t.Identity.Chain), []byte(t.Identity.Key))
+	if err != nil {
+		return nil, fmt.Errorf("load the peer identity: %w", err)
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM([]byte(t.PeerCA)) {
+		return nil, errors.New("load the peer CA: no PEM certificate found")
+	}
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"}, ServerName: PeerName, SessionTicketsDisabled: true,
+		Certificates: []tls.Certificate{pair}, RootCAs: roots, ClientCAs: roots, ClientAuth: tls.RequireAndVerifyClientCert,
+	}, nil
+}
+
+// FetchSummary returns the summary of a peer's table. It fails for an ingress of an earlier release.
+func (t Table) FetchSummary(ctx context.Context, peer Peer) (summary Summary, err error) {
+	config, err := t.PeerTLSConfig()
+	if err != nil {
+		return summary, err
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+peer.Address+SummaryPath, nil)
+	if err != nil {
+		return summary, err
+	}
+	transport := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true, DisableKeepAlives: true}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return summary, fmt.Errorf("ask the ingress on %s: %w", peer.Node, err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return summary, fmt.Errorf("ask the ingress on %s: %s", peer.Node, response.Status)
+	}
+	err = json.NewDecoder(io.LimitReader(response.Body, maxSummaryBytes)).Decode(&summary)
+	return summary, err
+}

@@ -1,0 +1,131 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/url"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// ownModules never wait at the gate. The answer may depend on them, and no restore moves their data.
+var ownModules = []string{"broker", "builder", "catalogue", "controller", "host", "ingress", "networking", "registry", "resolver", "wireguard"}
+
+// gateTarget is where a container mounts the gate's file. /dev is a tmpfs, so the mount point changes no image or volume.
+const gateTarget = "/dev/.mesh-confirmed"
+
+// runsTheBroker reports whether the mesh's only broker is on this machine. No data can move while that is off.
+func (h *Host) runsTheBroker(d schema.Declaration) bool {
+	if d.Modules["broker"] != "" {
+		return true
+	}
+	broker, _ := h.brokerCredential()
+	address, err := url.Parse(broker.URL)
+	if err != nil || broker.Addresses != "" {
+		return false
+	}
+	return address.Hostname() == h.cfg.Address || net.ParseIP(address.Hostname()).IsLoopback()
+}
+
+// modulesWithData returns the modules that can write to this node's disk, or that use a module which can. The containers add
+// those whose image has a volume, and those that are no longer declared.
+func modulesWithData(resources []schema.Resource, containers []engine.Container) map[string]bool {
+	found := map[string]bool{}
+	add := func(module string) (added bool) {
+		if found[module] || slices.Contains(ownModules, module) {
+			return false
+		}
+		found[module] = true
+		return true
+	}
+	for _, c := range containers {
+		if slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Writable || m.Target == gateTarget }) {
+			add(schema.ModuleOf(c.Resource()))
+		}
+	}
+	declared := map[string]bool{}
+	for _, r := range resources {
+		if declared[schema.ModuleOf(r.ID)] = true; writesToDisk(r, resources) {
+			add(schema.ModuleOf(r.ID))
+		}
+	}
+	for added := true; added; {
+		added = false
+		for _, r := range resources {
+			if grant, isGrant := schema.ParseGrantID(r.ID); isGrant && found[grant.Provider] && declared[grant.Consumer] {
+				added = add(grant.Consumer) || added
+			}
+			if slices.ContainsFunc(dependencyIDs(DesiredResource{Resource: r}), func(id string) bool { return found[schema.ModuleOf(id)] }) {
+				added = add(schema.ModuleOf(r.ID)) || added
+			}
+		}
+	}
+	return found
+}
+
+func writesToDisk(r schema.Resource, all []schema.Resource) bool {
+	if r.Type == schema.TypeService {
+		return slices.ContainsFunc(all, func(other schema.Resource) bool {
+			return other.Type == schema.TypeDirectory && schema.ModuleOf(other.ID) == schema.ModuleOf(r.ID)
+		})
+	}
+	return slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly })
+}
+
+// withGateMount adds the gate's file to the mounts of a container that must wait after a boot. The engine cannot start the
+// container while that file is missing.
+func (p *reconcilePass) withGateMount(w DesiredResource, mounts []schema.Mount) []schema.Mount {
+	replacesDev := slices.ContainsFunc(mounts, func(m schema.Mount) bool { return m.Target == "/dev" })
+	if p.cfg.Broker == nil || w.run != "" || replacesDev || !p.gateFileExists() || p.runsTheBroker(p.declaration) {
+		return mounts
+	}
+	resources := append(slices.Clone(p.declaration.Resources), schema.Resource{ID: w.ID, Mounts: mounts})
+	if !modulesWithData(resources, nil)[schema.ModuleOf(w.ID)] {
+		return mounts
+	}
+	return append(mounts, schema.Mount{Source: p.layout.gateFile(), Target: gateTarget, ReadOnly: true})
+}
+
+// convergeBehindGate stops the modules that must wait, and updates the others. It records no outcome.
+func (h *Host) convergeBehindGate(ctx, waiting context.Context) error {
+	unlock, err := h.lockMachine(waiting)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	d := *h.currentDeclaration()
+	configureErr := h.store.configure(d)
+	p, err := h.planReconcilePass(ctx, d)
+	if err != nil {
+		return err
+	}
+	gated := h.gate.add(modulesWithData(d.Resources, p.snapshot.allContainers()))
+	stopErr := p.stopGatedContainers(ctx, gated)
+	h.gate.mu.Lock()
+	h.gate.stopped = stopErr == nil
+	h.gate.mu.Unlock()
+	p.updateSelectedModules(ctx, waiting, slices.DeleteFunc(p.orderedModules(), func(module string) bool { return gated[module] })...)
+	h.refreshStatuses(waiting)
+	return errors.Join(configureErr, stopErr)
+}
+
+// stopGatedContainers stops what the engine has started at boot: the containers that were created without the gate's mount.
+func (p *reconcilePass) stopGatedContainers(ctx context.Context, gated map[string]bool) error {
+	if p.engine == nil {
+		return nil
+	}
+	var stopping errgroup.Group
+	for _, c := range p.snapshot.allContainers() {
+		started := c.Running() || c.Status == "restarting"
+		// With another policy, a clean exit would count as the end of the container's work.
+		if started && gated[schema.ModuleOf(c.Resource())] && c.Labels[engine.LabelRestart] == "always" {
+			stopping.Go(func() error { return errors.Join(p.engine.SetRestart(ctx, c.ID, "no"), p.engine.Stop(ctx, c.ID)) })
+		}
+	}
+	return errors.Join(p.snapshot.engineErr, stopping.Wait())
+}

@@ -1,0 +1,112 @@
+package appbackup
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/datagate"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// promptly is how soon after a push a node must have seen it to count as having been reachable.
+const promptly = 15 * time.Second
+
+// answerLifetime is how long an answer waits for a host that has lost the broker again.
+const answerLifetime = 24 * time.Hour
+
+// handleReturn follows up the data that has moved off a node, and answers a host that waits after a boot.
+func handleReturn(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+	vacancies, err := moduledata.Vacancies(ctx, tx, report.Node)
+	if err != nil {
+		return err
+	}
+	answer := datagate.Answer{Question: datagate.StatusOf(report).Question}
+	for _, v := range vacancies {
+		unaware, err := followVacancy(ctx, c, tx, v, report)
+		if err != nil {
+			return err
+		}
+		answer.Superseded = answer.Superseded || unaware
+	}
+	if answer.Question == "" {
+		return nil
+	}
+	_, err = c.Commands.Enqueue(ctx, tx, extension.Command{
+		Node: report.Node, Kind: datagate.Confirm.Name, Payload: answer, Key: fmt.Sprintf("confirm %.64q %t", answer.Question, answer.Superseded),
+		By: "extension data-backups", NotAfter: c.Clock.Now().Add(answerLifetime),
+	})
+	return err
+}
+
+// followVacancy updates a vacancy from its node's report. unaware is set if the node has yet to see a push that followed it.
+func followVacancy(ctx context.Context, c *extension.Context, tx pgx.Tx, v moduledata.Vacancy, report schema.Report) (unaware bool, err error) {
+	if v.LaterUse != api.LaterUseUnknown {
+		if applied := report.Outcome != ""; applied && !v.HasDatabase && !hasUnusedVolume(report, v.Module) {
+			return false, v.Forget(ctx, tx)
+		}
+		return false, nil
+	}
+	var firstPush *time.Time
+	err = tx.QueryRow(ctx, `
+SELECT min(pushed_at), coalesce(bool_or((epoch, generation) > ($3, $4)), false) FROM mesh.declarations WHERE node = $1 AND pushed_at >= $2`,
+		v.Node, v.At, report.Epoch, report.Seen).Scan(&firstPush, &unaware)
+	if err != nil {
+		return false, fmt.Errorf("read the pushes to %s since the data of %s moved: %w", v.Node, v.Module, err)
+	}
+	if firstPush == nil || unaware {
+		return unaware, nil
+	}
+	if v.LaterUse = api.LaterUseNone; c.Clock.Now().Sub(*firstPush) <= promptly {
+		return false, v.Save(ctx, tx)
+	}
+	if mayHaveServedAfter(report, c.Clock.Now().Sub(v.At)) {
+		v.LaterUse = api.LaterUsePossible
+	}
+	if err := v.Save(ctx, tx); err != nil {
+		return false, err
+	}
+	message := fmt.Sprintf("%s has returned with data of %s that was superseded at %s%s", v.Node, v.Module, v.At.UTC().Format(time.RFC3339), v.LaterUse.Describe())
+	return false, c.Events.Publish(ctx, tx, extension.Event{
+		Type: "backup.superseded", Subject: extension.Resource{Type: "module", ID: v.Module},
+		Data: map[string]any{"node": v.Node, "laterUse": v.LaterUse, "message": message},
+	})
+}
+
+// mayHaveServedAfter reports whether a node may have served its previous declaration less than the given time ago. It
+// compares durations, because the node's clock may be wrong.
+func mayHaveServedAfter(report schema.Report, ago time.Duration) bool {
+	until := datagate.StatusOf(report).ServedUntil
+	return until.IsZero() || report.Agent.Clock.Sub(until) <= ago
+}
+
+// hasUnusedVolume also returns true if the node cannot list its volumes.
+func hasUnusedVolume(report schema.Report, module string) bool {
+	var volumes []schema.Volume
+	return json.Unmarshal(report.Inventory[schema.InventoryVolumes], &volumes) != nil ||
+		slices.ContainsFunc(volumes, func(v schema.Volume) bool { return v.Module == module && !v.InUse })
+}
+
+// checkSupersededVolumes reports the volumes that restores and moves have left behind. While a module's data is incomplete,
+// they may be its only good copy.
+func checkSupersededVolumes(ctx context.Context, q extension.Queryer, incomplete moduledata.Incomplete) (findings []api.Finding, err error) {
+	volumes, err := inventory.Volumes(ctx, q, api.VolumeListIn{})
+	for _, v := range volumes {
+		if name := v.Module + "/" + v.Name; !v.Superseded.IsZero() && len(incomplete[v.Module]) == 0 {
+			findings = append(findings, api.Finding{
+				Check: "volumes.superseded", Severity: extension.SeverityWarning,
+				Message: fmt.Sprintf("the volume %s on %s was superseded at %s%s", name, v.Node, v.Superseded.UTC().Format(time.RFC3339), v.LaterUse.Describe()),
+				Fix:     "once you no longer need it: mesh volume rm " + name + " --node " + v.Node,
+			})
+		}
+	}
+	return findings, err
+}

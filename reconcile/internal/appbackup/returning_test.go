@@ -1,0 +1,85 @@
+package appbackup
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/datagate"
+)
+
+type returnEvent struct {
+	Module, Node string
+	LaterUse     api.LaterUse
+}
+
+func (m *mesh) returnEvents() (events []returnEvent) {
+	m.check(m.Store.QueryRow(m.t.Context(), `
+SELECT coalesce(jsonb_agg(data || jsonb_build_object('module', split_part(subject, '/', 2)) ORDER BY data->>'node'), '[]')
+FROM mesh.outbox WHERE type = 'backup.superseded'`).Scan(&events))
+	return events
+}
+
+// wantLaterUse compares what the listings say about the superseded database and volume of shop.
+func (m *mesh) wantLaterUse(database, volume api.LaterUse) {
+	m.t.Helper()
+	if got := do(m, api.DatabaseList, api.None{}).Superseded; len(got) != 1 || got[0].LaterUse != database {
+		m.t.Errorf("superseded databases = %+v, want one with the later use %q", got, database)
+	}
+	for _, v := range do(m, api.VolumeList, api.VolumeListIn{Module: "shop"}).Volumes {
+		if want := map[string]api.LaterUse{"n1": volume}[v.Node]; v.LaterUse != want || v.Superseded.IsZero() != (want == "") {
+			m.t.Errorf("volume = %+v, want the later use %q", v, want)
+		}
+	}
+}
+
+func TestReturningNodeLearnsThatItsDataIsSuperseded(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	m.setFault("n1", poweredOff)
+	m.setFault("n2", cutOff)
+	m.tick()
+	m.wantEnd(do(m, api.BackupRestore, restore("n4", "")), api.RunSucceeded)
+	m.skip(time.Minute)
+	m.wantLaterUse(api.LaterUseUnknown, api.LaterUseUnknown)
+
+	booted, other := m.hosts["n1"], m.hosts["n3"]
+	booted.gate.Question, other.gate.Question, other.changed = "first", "second", true
+	m.setFault("n1", frozen) // the declaration has not arrived yet
+	m.tick()
+	m.tick()
+	m.setFault("n1", "")
+	m.setFault("n2", "")
+	m.tick()
+	m.tick()
+	got, want := append(booted.answers, other.answers...), []datagate.Answer{{Question: "first", Superseded: true}, {Question: "first"}, {Question: "second"}}
+	if !slices.Equal(got, want) {
+		t.Errorf("answers = %+v, want %+v", got, want)
+	}
+	m.wantLaterUse(api.LaterUsePossible, api.LaterUseNone)
+	if got, want := m.returnEvents(), []returnEvent{{"shop", "n1", api.LaterUseNone}, {"shop", "n2", api.LaterUsePossible}}; !slices.Equal(got, want) {
+		t.Errorf("events = %+v, want %+v", got, want)
+	}
+	findings, err := checkSupersededVolumes(t.Context(), m.Store, nil)
+	if m.check(err); len(findings) != 2 || !strings.HasSuffix(findings[1].Fix, "mesh volume rm shop/files --node n1") {
+		t.Errorf("findings = %+v, want one for each volume on n1", findings)
+	}
+}
+
+func TestVolumeIsNotSupersededAfterAMoveBack(t *testing.T) {
+	m := newMesh(t)
+	m.wantEnd(do(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n4", Provider: "postgres@n4"}), api.RunSucceeded)
+	m.wantLaterUse(api.LaterUseNone, api.LaterUseNone)
+	m.wantEnd(do(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n1"}), api.RunSucceeded)
+	do(m, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n1"})
+	for _, v := range do(m, api.VolumeList, api.VolumeListIn{Module: "shop"}).Volumes {
+		if v.Superseded.IsZero() != (v.Node == "n1") {
+			t.Errorf("volume = %+v, want only those on n4 superseded", v)
+		}
+	}
+	if events := m.returnEvents(); len(events) > 0 {
+		t.Errorf("events = %+v, want none for nodes that were reachable", events)
+	}
+}
