@@ -211,3 +211,14 @@ func TestReplicaThatLosesTheBrokerDuringARotationKeepsItsLogin(t *testing.T) {
 		t.Error("the replica on n3 cannot write")
 	}
 }
+
+func TestMoveRefusesAReplicaWhoseFilesItCannotSee(t *testing.T) {
+	m := newMesh(t)
+	do(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: []string{"shop"}})
+	m.pushBehind()
+	m.settle()
+	do(m, api.NodeUncordon, api.NodeRef{Node: "n1"})
+	wantError(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n4"}, "shop is not deployed on n1")
+	m.release(api.ReleaseIn{Module: "shop"})
+	m.wantEnd(do(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n4"}), api.RunSucceeded)
+}

@@ -107,6 +107,9 @@ func (p *planner) planMove(ctx context.Context, in api.MoveIn) ([]step, error) {
 	if c.move.To == "" && c.move.Provider == "" {
 		return nil, invalid("the data of %s is already there", in.Module)
 	}
+	if err := p.checkFilesCovered(c.move); err != nil {
+		return nil, err
+	}
 	for _, part := range parts {
 		if err := p.checkNodes(part.Node); err != nil {
 			return nil, &api.Error{Code: api.CodeBlocked, Message: err.Error(), Remedy: "if the node is lost, use mesh backup restore with the same flags"}
@@ -124,6 +127,22 @@ func (p *planner) planMove(ctx context.Context, in api.MoveIn) ([]step, error) {
 		return nil, err
 	}
 	return p.planChange(ctx, c)
+}
+
+// checkFilesCovered refuses to move a replica that is assigned but not deployed, as after a drain. Only a deployed version
+// shows which files to take along.
+func (p *planner) checkFilesCovered(m relocation) error {
+	if _, deployed := p.deployed[m.Module][m.From]; deployed || m.From == "" {
+		return nil
+	}
+	hasVolume := slices.ContainsFunc(p.volumes[m.Module], func(v api.Volume) bool { return v.Node == m.From })
+	if !hasVolume && len(p.files(m.Module, m.From, p.manifestOn(m.Module, m.From))) == 0 {
+		return nil
+	}
+	return &api.Error{
+		Code: api.CodeBlocked, Message: fmt.Sprintf("%s is not deployed on %s, so a move would leave its files there", m.Module, m.From),
+		Remedy: "first run mesh deploy " + m.Module,
+	}
 }
 
 // checkReplicasReachable refuses a move while a replica cannot be stopped.
