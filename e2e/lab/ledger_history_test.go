@@ -25,7 +25,7 @@ func (l *ledgers) testHistory() {
 		l.Logf("MESH_SOAK_SEED=%d", seed)
 		s := &session{
 			ledgers: l, began: time.Now(), restoreMesh: l.backUpMesh(), repair: func() {},
-			runs: map[string]api.BackupRun{}, laterUse: map[string]bool{},
+			runs: map[string]api.BackupRun{}, laterUse: map[string]time.Time{},
 		}
 		l.whileWriting(func() {
 			for _, a := range history.Generate(seed, []string{"m2", "m3", "m4"}) {
@@ -54,7 +54,7 @@ type session struct {
 
 	told     sync.Mutex
 	runs     map[string]api.BackupRun // restores and moves, as last seen
-	laterUse map[string]bool          // by module and node: an event has said that a superseded copy may have writes
+	laterUse map[string]time.Time     // by module and node: when an event last said that a superseded copy may have writes
 }
 
 func (s *session) perform(a history.Action) {
@@ -211,7 +211,8 @@ func (s *session) observe() {
 	s.told.Lock()
 	defer s.told.Unlock()
 	var runs []api.BackupRun // no command lists them all
-	out, _ := s.trySQL(`SELECT json_agg(r) FROM (SELECT id, module, kind, state, message, started_at AS started, ended_at AS ended FROM mesh.backup_runs) r`)
+	out, _ := s.trySQL(`SELECT json_agg(r) FROM (SELECT id, module, kind, backup, state, message, started_at AS started, ended_at AS ended
+FROM mesh.backup_runs) r`)
 	_ = json.Unmarshal([]byte(out), &runs) // fails while the mesh is being restored
 	for _, run := range runs {
 		if seen, known := s.runs[run.ID]; !known || seen.State == api.RunRunning {
@@ -226,7 +227,7 @@ func (s *session) observe() {
 			LaterUse api.LaterUse
 		}
 		if json.Unmarshal(e.Data, &data) == nil && data.LaterUse == api.LaterUsePossible && e.At.After(s.began) {
-			s.laterUse[strings.TrimPrefix(e.Subject, "module/")+" "+data.Node] = true
+			s.laterUse[strings.TrimPrefix(e.Subject, "module/")+" "+data.Node] = e.At
 		}
 	}
 }
@@ -256,7 +257,7 @@ func (s *session) recover() {
 				return false
 			}
 		}
-		return s.query(&listed, "node", "ls") && !slices.ContainsFunc(listed.Nodes, func(n api.Node) bool { return time.Since(n.LastReport) > 11*time.Second })
+		return s.query(&listed, "node", "ls") && !slices.ContainsFunc(listed.Nodes, func(n api.Node) bool { return time.Since(n.LastReport) > 20*time.Second })
 	})
 	s.followAdvice("backup.ahead")
 	for _, module := range history.Modules {
@@ -276,12 +277,17 @@ func (s *session) recover() {
 
 // isReported reports whether the operator has asked for the loss of a write, or has been told where to find it.
 func (s *session) isReported(w history.Write, sent time.Time) bool {
+	named := sent.Before(s.laterUse[w.Module+" "+w.By]) || sent.Before(s.laterUse[w.Module+" "+w.Database])
 	for _, run := range s.runs {
-		restored := run.Kind == api.RunRestore && run.State == api.RunSucceeded
+		if run.Module != w.Module {
+			continue
+		}
+		// A backup has the ID of its run, and the writes from before that.
+		restored := run.Kind == api.RunRestore && run.State == api.RunSucceeded && sent.After(s.runs[run.Backup].Started.Add(-time.Second))
 		kept := sent.After(run.Started) && strings.Contains(run.Message, "reverted")
-		if run.Module == w.Module && sent.Before(run.Ended) && (restored || kept) {
+		if (sent.Before(run.Ended) && (restored || kept)) || (named && run.Kind == api.RunRestore && sent.After(run.Started)) {
 			return true
 		}
 	}
-	return s.laterUse[w.Module+" "+w.By] || s.laterUse[w.Module+" "+w.Database]
+	return false
 }

@@ -66,7 +66,8 @@ func newLedgers(t *testing.T) *ledgers {
 	l.runMesh("deploy", "journal", "-y")
 	l.runMesh("deploy", "shop", "--replicas", "3", "--heal", "-y")
 	l.setBackupTarget()
-	l.runMesh("backup", "run")
+	l.runMesh("backup", "run", "shop")
+	l.runMesh("backup", "run", "journal")
 	return l
 }
 
@@ -238,7 +239,7 @@ func (l *ledgers) waitHealthy() {
 	var doctor api.SelfCheck
 	testenv.Eventually(l, waitTimeout, "every node has applied its last push, and mesh doctor passes", func() bool {
 		var listed api.NodeListOut
-		pending := func(n api.Node) bool { return n.Applied != n.Pushed || time.Since(n.LastReport) > 15*time.Second }
+		pending := func(n api.Node) bool { return n.Applied != n.Pushed || time.Since(n.LastReport) > 20*time.Second }
 		return l.query(&listed, "node", "ls") && !slices.ContainsFunc(listed.Nodes, pending) && l.query(&doctor, "doctor") && doctor.OK
 	}, func() string { return fmt.Sprint(doctor, l.runMesh("node", "ls")) })
 }

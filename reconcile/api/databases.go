@@ -40,7 +40,7 @@ func (u LaterUse) Describe() string {
 	return map[LaterUse]string{
 		LaterUseUnknown:  ", which its node has not learned",
 		LaterUseNone:     ", not used since",
-		LaterUsePossible: ", but in use later: it may have writes that the module lacks",
+		LaterUsePossible: ", and may have writes that the module lacks",
 	}[u]
 }
 

@@ -70,7 +70,9 @@ func (p *reconcilePass) containerDefinition(ctx context.Context, w DesiredResour
 		return d, err
 	}
 	d.OwnedSources = p.ownedSources(d.Resource.Mounts)
-	d.Resource.Mounts = p.withGateMount(w, d.Resource.Mounts)
+	if d.Resource.Mounts, err = p.withGateMount(w, d.Resource.Mounts); err != nil {
+		return d, err
+	}
 	check, err := json.Marshal(p.imageHealthcheck(ctx, w, image))
 	module, id, _ := strings.Cut(w.ID, "/")
 	d.NoModuleAlias = slices.ContainsFunc(filterByModule(p.wanted, module), func(other DesiredResource) bool {

@@ -78,7 +78,8 @@
 //   - The gate is open while a file in /run exists. Containers mount that file, so the engine cannot start them at boot.
 //     Removing their restart policy would do that too, but then no crashed database would restart during a long pass or
 //     without a host. Docker also restarts "on-failure" containers at boot.
-//   - Containers that were created without the mount get no request from the ingress, and are stopped.
+//   - Containers that were created without the mount get no request from the ingress. They are stopped, unless they
+//     restart only on failure: a clean exit would end those permanently.
 //   - The host opens the gate only after that, even if the answer is immediate. An old replica could otherwise write
 //     to the old database between the start of the server and the revocation of its login.
 //   - A declaration does not show which mounts are disposable, so those modules wait too.

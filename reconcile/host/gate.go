@@ -28,14 +28,19 @@ type dataGate struct {
 	modules  map[string]bool // that wait; it only grows, because a newer declaration may drop the reason
 	stopped  bool            // none of their containers runs
 	verdict  verdict
+	deadline time.Time // for an answer
+	refused  bool      // by the broker, at the last attempt that reached it
+	updated  bool      // a declaration has arrived since the boot, so the host knows more than its peers
 }
 
 // verdict is the best answer so far. The zero value is no answer.
 type verdict struct {
 	superseded bool
-	from       string // a peer's name, or "the controller"
+	from       string // a peer's name, or fromController
 	version    int64  // of the peer's routing table; the controller's answer has the highest possible
 }
+
+const fromController = "the controller"
 
 func (g *dataGate) holds(module string) bool {
 	g.mu.Lock()
@@ -61,8 +66,17 @@ func (g *dataGate) add(modules map[string]bool) map[string]bool {
 func (g *dataGate) record(v verdict) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if v.version >= g.verdict.version {
+	if v.version >= g.verdict.version && (!g.updated || v.from == fromController) {
 		g.verdict = v
+	}
+}
+
+// askAgain discards the answers so far, which were about the previous declaration.
+func (g *dataGate) askAgain(timeout time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.question != "" {
+		g.question, g.verdict, g.deadline, g.updated = rand.Text(), verdict{}, time.Now().Add(timeout), true
 	}
 }
 
@@ -88,7 +102,7 @@ func (h *Host) closeGateAfterBoot() {
 	}
 	h.gate.mu.Lock()
 	defer h.gate.mu.Unlock()
-	h.gate.question, h.gate.modules = rand.Text(), modulesWithData(d.Resources, nil)
+	h.gate.question, h.gate.modules, h.gate.deadline = rand.Text(), modulesWithData(d.Resources, nil), time.Now().Add(h.waits.Confirmation)
 }
 
 // openGate lets all modules start. A host that cannot write to /run has no gate.
@@ -122,10 +136,9 @@ func (h *Host) awaitConfirmation(ctx context.Context) {
 			h.waitForNextReconcile(waiting, h.waits.FirstRetry, true)
 		}
 	})
-	deadline := time.Now().Add(h.waits.Confirmation)
-	reason := h.reasonToOpenGate(deadline)
+	reason := h.reasonToOpenGate()
 	for reason == "" && backoff.Sleep(ctx, h.waits.Debounce) {
-		reason = h.reasonToOpenGate(deadline)
+		reason = h.reasonToOpenGate()
 	}
 	stopWaiting()
 	running.Wait()
@@ -136,43 +149,43 @@ func (h *Host) awaitConfirmation(ctx context.Context) {
 }
 
 // reasonToOpenGate returns "" if the modules must continue to wait.
-func (h *Host) reasonToOpenGate(deadline time.Time) string {
-	forgotten := h.isRefusedByBroker()
+func (h *Host) reasonToOpenGate() string {
+	var broker bus.State
+	conn := h.broker.Load()
+	if conn != nil {
+		broker = conn.State()
+	}
 	h.gate.mu.Lock()
 	defer h.gate.mu.Unlock()
+	// A refusal means that the node has been forgotten or replaced, which supersedes its data.
+	h.gate.refused = errors.Is(broker.Cause, bus.ErrRefused) || (h.gate.refused && broker.Cause != nil)
 	switch g := &h.gate; {
 	case h.gateFileExists():
 		return "an operator has created " + h.layout.gateFile()
 	case g.stopped && len(g.modules) == 0:
 		return "there are none"
-	case g.verdict.superseded, forgotten:
+	case g.verdict.superseded, g.refused:
 		return ""
 	case g.stopped && g.verdict.from != "":
 		return g.verdict.from + " has confirmed that the data is current"
-	case time.Now().After(deadline):
+	case time.Now().After(g.deadline):
 		return fmt.Sprintf("neither the controller nor a better informed node has answered in %s", h.waits.Confirmation)
 	}
 	return ""
 }
 
-// isRefusedByBroker reports whether the node has been forgotten or replaced, which supersedes its data.
-func (h *Host) isRefusedByBroker() bool {
-	conn := h.broker.Load()
-	return conn != nil && errors.Is(conn.State().Cause, bus.ErrRefused)
-}
-
 // describeClosedGate returns the status message of a resource that waits.
 func (h *Host) describeClosedGate() string {
 	override := "; to start it anyway, run touch " + h.layout.gateFile() + " on " + h.cfg.Node
-	if h.isRefusedByBroker() {
-		return "not started, because the node has been forgotten or replaced" + override
-	}
 	h.gate.mu.Lock()
 	defer h.gate.mu.Unlock()
+	if h.gate.refused {
+		return "not started, because the node has been forgotten or replaced" + override
+	}
 	if v := h.gate.verdict; v.superseded {
 		return "waits for a newer declaration, because " + v.from + " reports that data has moved off this node" + override
 	}
-	return "waits for a confirmation that its data is current"
+	return "waits for a confirmation that its data is current" + override
 }
 
 // reportGate adds the gate's status to a report. The caller holds h.mu.

@@ -23,7 +23,7 @@ func (h *Host) handleConfirmation(_ context.Context, order command.Order) (any, 
 		return nil, err
 	}
 	if answer.Question == h.gate.currentQuestion() {
-		v := verdict{superseded: answer.Superseded, from: "the controller", version: math.MaxInt64}
+		v := verdict{superseded: answer.Superseded, from: fromController, version: math.MaxInt64}
 		if v.superseded {
 			v.version-- // commands can overtake each other, and the later answer is the confirmation
 		}

@@ -21,15 +21,12 @@ const gateTarget = "/dev/.mesh-confirmed"
 
 // runsTheBroker reports whether the mesh's only broker is on this machine. No data can move while that is off.
 func (h *Host) runsTheBroker(d schema.Declaration) bool {
-	if d.Modules["broker"] != "" {
-		return true
-	}
 	broker, _ := h.brokerCredential()
 	address, err := url.Parse(broker.URL)
 	if err != nil || broker.Addresses != "" {
 		return false
 	}
-	return address.Hostname() == h.cfg.Address || net.ParseIP(address.Hostname()).IsLoopback()
+	return d.Modules["broker"] != "" || address.Hostname() == h.cfg.Address || net.ParseIP(address.Hostname()).IsLoopback()
 }
 
 // modulesWithData returns the modules that can write to this node's disk, or that use a module which can. The containers add
@@ -78,17 +75,22 @@ func writesToDisk(r schema.Resource, all []schema.Resource) bool {
 }
 
 // withGateMount adds the gate's file to the mounts of a container that must wait after a boot. The engine cannot start the
-// container while that file is missing.
-func (p *reconcilePass) withGateMount(w DesiredResource, mounts []schema.Mount) []schema.Mount {
-	replacesDev := slices.ContainsFunc(mounts, func(m schema.Mount) bool { return m.Target == "/dev" })
-	if p.cfg.Broker == nil || w.run != "" || replacesDev || !p.gateFileExists() || p.runsTheBroker(p.declaration) {
-		return mounts
+// container while that file is missing. It fails until the file has been created after a boot, which stops jobs and
+// `mesh-host apply` too.
+func (p *reconcilePass) withGateMount(w DesiredResource, mounts []schema.Mount) ([]schema.Mount, error) {
+	if p.cfg.Broker == nil || !p.snapshotState().HasGate || p.runsTheBroker(p.declaration) {
+		return mounts, nil
 	}
 	resources := append(slices.Clone(p.declaration.Resources), schema.Resource{ID: w.ID, Mounts: mounts})
-	if !modulesWithData(resources, nil)[schema.ModuleOf(w.ID)] {
-		return mounts
+	switch {
+	case !modulesWithData(resources, nil)[schema.ModuleOf(w.ID)]:
+		return mounts, nil
+	case !p.gateFileExists():
+		return nil, errors.New(p.describeClosedGate())
+	case w.run != "", slices.ContainsFunc(mounts, func(m schema.Mount) bool { return m.Target == "/dev" }):
+		return mounts, nil
 	}
-	return append(mounts, schema.Mount{Source: p.layout.gateFile(), Target: gateTarget, ReadOnly: true})
+	return append(mounts, schema.Mount{Source: p.layout.gateFile(), Target: gateTarget, ReadOnly: true}), nil
 }
 
 // convergeBehindGate stops the modules that must wait, and updates the others. It records no outcome.
@@ -122,7 +124,6 @@ func (p *reconcilePass) stopGatedContainers(ctx context.Context, gated map[strin
 	var stopping errgroup.Group
 	for _, c := range p.snapshot.allContainers() {
 		started := c.Running() || c.Status == "restarting"
-		// With another policy, a clean exit would count as the end of the container's work.
 		if started && gated[schema.ModuleOf(c.Resource())] && c.Labels[engine.LabelRestart] == "always" {
 			stopping.Go(func() error { return errors.Join(p.engine.SetRestart(ctx, c.ID, "no"), p.engine.Stop(ctx, c.ID)) })
 		}

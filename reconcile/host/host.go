@@ -242,6 +242,7 @@ func (h *Host) Accept(name string, data []byte) error {
 		if !s.isCurrent(d) {
 			s.startGeneration(d)
 			h.recordEndOfServing(s)
+			h.gate.askAgain(h.waits.Confirmation)
 			h.interruptReconcilePass()
 		}
 	})

@@ -72,6 +72,9 @@ func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, err
 }
 
 func (p *reconcilePass) restartResource(ctx context.Context, w DesiredResource) error {
+	if p.gate.holds(schema.ModuleOf(w.ID)) {
+		return command.Refuse(command.NotRunning, "%s", p.describeClosedGate())
+	}
 	if w.Type == schema.TypeService {
 		return p.restartService(ctx, w)
 	}

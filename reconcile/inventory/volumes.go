@@ -17,8 +17,9 @@ import (
 func Volumes(ctx context.Context, q Queryer, filter api.VolumeListIn) ([]api.Volume, error) {
 	rows, err := q.Query(ctx, `
 SELECT node, received_at, body->'inventory'->$2::text, (
-  SELECT jsonb_object_agg(module, jsonb_build_object('superseded', vacated_at, 'laterUse', later_use)) FROM mesh.vacated_nodes v
-  WHERE v.node = r.node AND files AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE (a.module, a.node) = (v.module, v.node)))
+  SELECT jsonb_object_agg(module || '/' || name, jsonb_build_object('superseded', vacated_at, 'laterUse', later_use))
+  FROM mesh.vacated_nodes v, unnest(volumes) AS name
+  WHERE v.node = r.node AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE (a.module, a.node) = (v.module, v.node)))
 FROM mesh.reports r WHERE $1 IN ('', node) AND body->'inventory' ? $2`,
 		filter.Node, schema.InventoryVolumes)
 	if err != nil {
@@ -27,13 +28,14 @@ FROM mesh.reports r WHERE $1 IN ('', node) AND body->'inventory' ? $2`,
 	all := []api.Volume{}
 	var volume api.Volume
 	var text []byte
-	var vacated map[string]api.Volume // by module
+	var vacated map[string]api.Volume // by module/name
 	_, err = pgx.ForEachRow(rows, []any{&volume.Node, &volume.Reported, &text, &vacated}, func() error {
 		var reported []schema.Volume
 		_ = json.Unmarshal(text, &reported) // ignore a malformed list, so that one node cannot break `mesh plan` for all nodes
 		for _, volume.Volume = range reported {
 			if volume.Name != "" && (filter.Module == "" || volume.Module == filter.Module) {
-				volume.Superseded, volume.LaterUse = vacated[volume.Module].Superseded, vacated[volume.Module].LaterUse
+				left := vacated[volume.Module+"/"+volume.Name]
+				volume.Superseded, volume.LaterUse = left.Superseded, left.LaterUse
 				all = append(all, volume)
 			}
 		}

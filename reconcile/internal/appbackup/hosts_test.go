@@ -287,7 +287,7 @@ func (h *host) report() {
 	for name := range h.data {
 		if volume, ok := strings.CutPrefix(name, "volume "); ok {
 			module, volume, _ := strings.Cut(volume, "/")
-			volumes = append(volumes, schema.Volume{Module: module, Name: volume})
+			volumes = append(volumes, schema.Volume{Module: module, Name: volume, InUse: h.runs(module)})
 		}
 	}
 	for key, value := range map[string]any{

@@ -114,6 +114,9 @@ func (p *planner) relocationStep(c change, modules []string, then ...step) []ste
 		if kind := dataKind(t.BackupPart); (kind == api.OnlyFiles && m.To != "") || (kind == api.OnlyDatabase && m.Provider != "") {
 			s.Missing = append(s.Missing, kind)
 		}
+		if t.Kind == api.PartVolume {
+			s.Volumes = append(s.Volumes, t.Name)
+		}
 	}
 	_, providerNode, _ := strings.Cut(m.OldProvider, "@")
 	replicaCanReturn := m.To == "" || !p.isLost(m.From)
@@ -142,7 +145,7 @@ func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx,
 		}
 	}
 	if m.To != "" {
-		if err := s.moveReplica(ctx, c, tx, m); err != nil {
+		if err := s.moveReplica(ctx, c, tx, m, planned.Volumes...); err != nil {
 			return err
 		}
 	}
@@ -159,8 +162,8 @@ func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx,
 	return setMissing(ctx, c, tx, m.Module, planned.Missing)
 }
 
-// moveReplica moves an assignment with its settings, bindings and pin.
-func (s *service) moveReplica(ctx context.Context, c *extension.Context, tx pgx.Tx, m relocation) error {
+// moveReplica moves an assignment with its settings, bindings and pin. volumes names those that move with it.
+func (s *service) moveReplica(ctx context.Context, c *extension.Context, tx pgx.Tx, m relocation, volumes ...string) error {
 	assignments, err := inventory.AssignmentsTo(ctx, tx, m.Module)
 	if err != nil {
 		return err
@@ -169,12 +172,9 @@ func (s *service) moveReplica(ctx context.Context, c *extension.Context, tx pgx.
 	var removals []api.UnassignIn
 	if i := slices.IndexFunc(assignments, func(a api.Assignment) bool { return a.Node == m.From }); i >= 0 {
 		moved, removals = assignments[i], []api.UnassignIn{{Module: m.Module, Node: m.From}}
-		if err := moduledata.Vacate(ctx, tx, m.Module, m.From, true); err != nil {
+		if err := moduledata.Vacate(ctx, tx, m.Module, m.From, volumes...); err != nil {
 			return err
 		}
-	}
-	if err := moduledata.ReturnFiles(ctx, tx, m.Module, m.To); err != nil {
-		return err
 	}
 	if moved.Origin == inventory.OriginPlacer {
 		return s.MoveReplica(ctx, tx, m.Module, m.From, m.To)

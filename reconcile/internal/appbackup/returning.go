@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/datageneration"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/datagate"
@@ -21,7 +22,7 @@ import (
 const promptly = 15 * time.Second
 
 // answerLifetime is how long an answer waits for a host that has lost the broker again.
-const answerLifetime = 24 * time.Hour
+const answerLifetime = 5 * time.Minute
 
 // handleReturn follows up the data that has moved off a node, and answers a host that waits after a boot.
 func handleReturn(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
@@ -40,20 +41,40 @@ func handleReturn(ctx context.Context, c *extension.Context, tx pgx.Tx, report s
 	if answer.Question == "" {
 		return nil
 	}
+	outdated, err := hasOlderCopy(ctx, tx, report.Node)
+	if err != nil {
+		return err
+	}
+	answer.Superseded = answer.Superseded || outdated
+	now := c.Clock.Now()
 	_, err = c.Commands.Enqueue(ctx, tx, extension.Command{
-		Node: report.Node, Kind: datagate.Confirm.Name, Payload: answer, Key: fmt.Sprintf("confirm %.64q %t", answer.Question, answer.Superseded),
-		By: "extension data-backups", NotAfter: c.Clock.Now().Add(answerLifetime),
+		Node: report.Node, Kind: datagate.Confirm.Name, Payload: answer, By: "extension data-backups", NotAfter: now.Add(answerLifetime),
+		Key: fmt.Sprintf("confirm %.64q %t %d", answer.Question, answer.Superseded, now.Unix()/60), // repeats it once a minute
 	})
 	return err
 }
 
+// hasOlderCopy reports whether a restored mesh has data on a node that, according to another node, has moved off it.
+func hasOlderCopy(ctx context.Context, tx pgx.Tx, node string) (bool, error) {
+	conflicts, err := moduledata.ReadConflicts(ctx, tx)
+	if err != nil || len(conflicts.On(node)) == 0 {
+		return false, err
+	}
+	p, err := newPlanner(ctx, tx, settings{})
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(conflicts, func(c moduledata.Conflict) bool {
+		recorded := recordedPlace(p.mesh, c.Running.Module, len(c.Running.Nodes) > 0)
+		left := datageneration.Record{Databases: without(recorded.Databases, c.Running.Databases), Nodes: without(recorded.Nodes, c.Running.Nodes)}
+		return slices.Contains(left.AllNodes(), node)
+	}), nil
+}
+
 // followVacancy updates a vacancy from its node's report. unaware is set if the node has yet to see a push that followed it.
 func followVacancy(ctx context.Context, c *extension.Context, tx pgx.Tx, v moduledata.Vacancy, report schema.Report) (unaware bool, err error) {
-	if v.LaterUse != api.LaterUseUnknown {
-		if applied := report.Outcome != ""; applied && !v.HasDatabase && !hasUnusedVolume(report, v.Module) {
-			return false, v.Forget(ctx, tx)
-		}
-		return false, nil
+	if v.Confirmed {
+		return false, forgetDeletedCopies(ctx, tx, v, report)
 	}
 	var firstPush *time.Time
 	err = tx.QueryRow(ctx, `
@@ -65,13 +86,14 @@ SELECT min(pushed_at), coalesce(bool_or((epoch, generation) > ($3, $4)), false) 
 	if firstPush == nil || unaware {
 		return unaware, nil
 	}
-	if v.LaterUse = api.LaterUseNone; c.Clock.Now().Sub(*firstPush) <= promptly {
-		return false, v.Save(ctx, tx)
-	}
-	if mayHaveServedAfter(report, c.Clock.Now().Sub(v.At)) {
+	wasUnreachable := c.Clock.Now().Sub(*firstPush) > promptly
+	if wasUnreachable && mayHaveServedAfter(report, c.Clock.Now().Sub(v.At)) {
 		v.LaterUse = api.LaterUsePossible
+	} else if v.LaterUse == api.LaterUseUnknown {
+		v.LaterUse = api.LaterUseNone
 	}
-	if err := v.Save(ctx, tx); err != nil {
+	v.Confirmed = true
+	if err := v.Save(ctx, tx); err != nil || !wasUnreachable {
 		return false, err
 	}
 	message := fmt.Sprintf("%s has returned with data of %s that was superseded at %s%s", v.Node, v.Module, v.At.UTC().Format(time.RFC3339), v.LaterUse.Describe())
@@ -88,19 +110,31 @@ func mayHaveServedAfter(report schema.Report, ago time.Duration) bool {
 	return until.IsZero() || report.Agent.Clock.Sub(until) <= ago
 }
 
-// hasUnusedVolume also returns true if the node cannot list its volumes.
-func hasUnusedVolume(report schema.Report, module string) bool {
+// forgetDeletedCopies drops from a vacancy the volumes that have been deleted or are in use again.
+func forgetDeletedCopies(ctx context.Context, tx pgx.Tx, v moduledata.Vacancy, report schema.Report) error {
 	var volumes []schema.Volume
-	return json.Unmarshal(report.Inventory[schema.InventoryVolumes], &volumes) != nil ||
-		slices.ContainsFunc(volumes, func(v schema.Volume) bool { return v.Module == module && !v.InUse })
+	if listed := json.Unmarshal(report.Inventory[schema.InventoryVolumes], &volumes) == nil; !listed || report.Outcome == "" {
+		return nil
+	}
+	before := len(v.Volumes)
+	v.Volumes = slices.DeleteFunc(v.Volumes, func(name string) bool {
+		return !slices.ContainsFunc(volumes, func(have schema.Volume) bool { return have.Module == v.Module && have.Name == name && !have.InUse })
+	})
+	switch {
+	case len(v.Volumes) == 0 && !v.HasDatabase:
+		return v.Forget(ctx, tx)
+	case len(v.Volumes) < before:
+		return v.Save(ctx, tx)
+	}
+	return nil
 }
 
-// checkSupersededVolumes reports the volumes that restores and moves have left behind. While a module's data is incomplete,
-// they may be its only good copy.
-func checkSupersededVolumes(ctx context.Context, q extension.Queryer, incomplete moduledata.Incomplete) (findings []api.Finding, err error) {
+// checkSupersededVolumes reports the volumes that restores and moves have left behind, except those of the modules in doubt,
+// for which they may be the only good copy.
+func checkSupersededVolumes(ctx context.Context, q extension.Queryer, inDoubt func(module string) bool) (findings []api.Finding, err error) {
 	volumes, err := inventory.Volumes(ctx, q, api.VolumeListIn{})
 	for _, v := range volumes {
-		if name := v.Module + "/" + v.Name; !v.Superseded.IsZero() && len(incomplete[v.Module]) == 0 {
+		if name := v.Module + "/" + v.Name; !v.Superseded.IsZero() && !inDoubt(v.Module) {
 			findings = append(findings, api.Finding{
 				Check: "volumes.superseded", Severity: extension.SeverityWarning,
 				Message: fmt.Sprintf("the volume %s on %s was superseded at %s%s", name, v.Node, v.Superseded.UTC().Format(time.RFC3339), v.LaterUse.Describe()),

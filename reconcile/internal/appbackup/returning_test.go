@@ -29,7 +29,7 @@ func (m *mesh) wantLaterUse(database, volume api.LaterUse) {
 		m.t.Errorf("superseded databases = %+v, want one with the later use %q", got, database)
 	}
 	for _, v := range do(m, api.VolumeList, api.VolumeListIn{Module: "shop"}).Volumes {
-		if want := map[string]api.LaterUse{"n1": volume}[v.Node]; v.LaterUse != want || v.Superseded.IsZero() != (want == "") {
+		if want := map[string]api.LaterUse{"files n1": volume}[v.Name+" "+v.Node]; v.LaterUse != want || v.Superseded.IsZero() != (want == "") {
 			m.t.Errorf("volume = %+v, want the later use %q", v, want)
 		}
 	}
@@ -62,9 +62,9 @@ func TestReturningNodeLearnsThatItsDataIsSuperseded(t *testing.T) {
 	if got, want := m.returnEvents(), []returnEvent{{"shop", "n1", api.LaterUseNone}, {"shop", "n2", api.LaterUsePossible}}; !slices.Equal(got, want) {
 		t.Errorf("events = %+v, want %+v", got, want)
 	}
-	findings, err := checkSupersededVolumes(t.Context(), m.Store, nil)
-	if m.check(err); len(findings) != 2 || !strings.HasSuffix(findings[1].Fix, "mesh volume rm shop/files --node n1") {
-		t.Errorf("findings = %+v, want one for each volume on n1", findings)
+	findings, err := checkSupersededVolumes(t.Context(), m.Store, func(string) bool { return false })
+	if m.check(err); len(findings) != 1 || !strings.HasSuffix(findings[0].Fix, "mesh volume rm shop/files --node n1") {
+		t.Errorf("findings = %+v, want one for the volume that was restored", findings)
 	}
 }
 
@@ -73,13 +73,36 @@ func TestVolumeIsNotSupersededAfterAMoveBack(t *testing.T) {
 	m.wantEnd(do(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n4", Provider: "postgres@n4"}), api.RunSucceeded)
 	m.wantLaterUse(api.LaterUseNone, api.LaterUseNone)
 	m.wantEnd(do(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n1"}), api.RunSucceeded)
+	m.tick()
 	do(m, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n1"})
 	for _, v := range do(m, api.VolumeList, api.VolumeListIn{Module: "shop"}).Volumes {
-		if v.Superseded.IsZero() != (v.Node == "n1") {
-			t.Errorf("volume = %+v, want only those on n4 superseded", v)
+		if v.Superseded.IsZero() == (v.Name == "files" && v.Node == "n4") {
+			t.Errorf("volume = %+v, want only files on n4 superseded", v)
 		}
 	}
 	if events := m.returnEvents(); len(events) > 0 {
 		t.Errorf("events = %+v, want none for nodes that were reachable", events)
+	}
+}
+
+func TestDatabaseThatIsLeftWhileInUseMayHaveWrites(t *testing.T) {
+	m := newMesh(t)
+	do(m, api.DatabaseUse, api.DatabaseUseIn{Module: "shop", Provider: "postgres@n4", Empty: true})
+	m.pushUntilApplied()
+	m.wantLaterUse(api.LaterUsePossible, "")
+}
+
+func TestRestoredMeshDoesNotConfirmTheOlderCopy(t *testing.T) {
+	m := newMeshBehindAMove(t)
+	m.tick()
+	for _, h := range m.hosts {
+		h.gate.Question, h.changed = h.name, true
+	}
+	m.tick()
+	m.tick()
+	for name, h := range m.hosts {
+		if want := []datagate.Answer{{Question: name, Superseded: name == "n1" || name == "n2"}}; !slices.Equal(h.answers, want) {
+			t.Errorf("answers = %+v, want %+v", h.answers, want)
+		}
 	}
 }

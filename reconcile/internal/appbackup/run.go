@@ -51,6 +51,8 @@ type step struct {
 	Move    relocation       `json:"move,omitzero"`
 	// Missing is the module's incomplete data after a relocation; see [moduledata.Incomplete].
 	Missing []string `json:"missing,omitempty"`
+	// Volumes names those that a relocation takes along.
+	Volumes []string `json:"volumes,omitempty"`
 	// Precopy marks a save whose only purpose is to shorten the next one.
 	Precopy bool `json:"precopy,omitempty"`
 	// KeepAll marks an expiry that deletes only the remains of failed backups and of pre-copies.

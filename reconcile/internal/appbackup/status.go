@@ -83,21 +83,20 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	}
 	incomplete, incompleteErr := moduledata.ReadIncomplete(ctx, c.Store)
 	holds, err := moduledata.Holds(ctx, c.Store)
-	superseded, supersededErr := checkSupersededVolumes(ctx, c.Store, incomplete)
-	if err := errors.Join(incompleteErr, supersededErr, err); err != nil {
+	conflicts, conflictsErr := moduledata.ReadConflicts(ctx, c.Store)
+	if err := errors.Join(incompleteErr, conflictsErr, err); err != nil {
 		return nil, err
 	}
-	findings = append(findings, superseded...)
 	for _, module := range slices.Sorted(maps.Keys(incomplete)) {
 		if refusal := incomplete.Refusal(module); holds[module].Run == "" {
 			findings = append(findings, api.Finding{Check: "backup.incomplete", Severity: extension.SeverityError, Message: refusal.Message, Fix: refusal.Remedy})
 		}
 	}
-	conflicts, err := moduledata.ReadConflicts(ctx, c.Store)
 	for _, conflict := range conflicts {
 		findings = append(findings, api.Finding{Check: "backup.ahead", Severity: extension.SeverityError, Message: conflict.String(), Fix: conflict.Remedy()})
 	}
-	return findings, err
+	superseded, err := checkSupersededVolumes(ctx, c.Store, func(module string) bool { return len(incomplete[module]) > 0 || conflicts.Of(module) != nil })
+	return append(findings, superseded...), err
 }
 
 // checkBackups reports failed and missed backups, and a target that the present recovery key cannot open.

@@ -20,7 +20,7 @@ INSERT INTO mesh.superseded_databases (module, provision, provider, name) VALUES
 		return fmt.Errorf("record that database %s on %s is superseded: %w", d.Name, d.Provider, err)
 	}
 	_, node, _ := strings.Cut(d.Provider, "@")
-	return Vacate(ctx, tx, d.Module, node, false)
+	return Vacate(ctx, tx, d.Module, node)
 }
 
 // ForgetSuperseded undoes [Supersede], for a database that has been deleted or is in use again.

@@ -15,26 +15,23 @@ import (
 type Vacancy struct {
 	Module, Node string
 	At           time.Time
+	Volumes      []string // that the module has elsewhere now
+	Confirmed    bool     // the node has learned of the change
 	LaterUse     api.LaterUse
 	HasDatabase  bool // a superseded database of the module is still there
 }
 
-// Vacate records that a module's files, or else one of its databases, have moved off a node.
-func Vacate(ctx context.Context, tx pgx.Tx, module, node string, files bool) error {
+// Vacate records that a module's replica or one of its databases has moved off a node. Only a restore or move stops the
+// module for that, so after any other change the old copy may have later writes. Once set, that stays until it is deleted.
+func Vacate(ctx context.Context, tx pgx.Tx, module, node string, volumes ...string) error {
 	_, err := tx.Exec(ctx, `
-INSERT INTO mesh.vacated_nodes AS v (module, node, files) VALUES ($1, $2, $3)
-ON CONFLICT (node, module) DO UPDATE SET files = v.files OR $3, later_use = $4,
-  vacated_at = CASE WHEN v.later_use = $4 THEN v.vacated_at ELSE excluded.vacated_at END`, module, node, files, api.LaterUseUnknown)
+INSERT INTO mesh.vacated_nodes AS v (module, node, volumes, later_use)
+VALUES ($1, $2, coalesce($3::text[], '{}'), CASE WHEN EXISTS (SELECT FROM mesh.module_holds WHERE module = $1) THEN $4 ELSE $5 END)
+ON CONFLICT (node, module) DO UPDATE SET volumes = v.volumes || excluded.volumes, confirmed = false,
+  later_use = CASE WHEN v.later_use = $5 THEN $5 ELSE excluded.later_use END,
+  vacated_at = CASE WHEN v.confirmed THEN excluded.vacated_at ELSE v.vacated_at END`, module, node, volumes, api.LaterUseUnknown, api.LaterUsePossible)
 	if err != nil {
 		return fmt.Errorf("record that the data of %s has moved off %s: %w", module, node, err)
-	}
-	return nil
-}
-
-// ReturnFiles records that a module's files have moved to a node, which replaces any superseded ones there.
-func ReturnFiles(ctx context.Context, tx pgx.Tx, module, node string) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.vacated_nodes SET files = false WHERE (module, node) = ($1, $2)`, module, node); err != nil {
-		return fmt.Errorf("record that the files of %s have moved to %s: %w", module, node, err)
 	}
 	return nil
 }
@@ -42,7 +39,7 @@ func ReturnFiles(ctx context.Context, tx pgx.Tx, module, node string) error {
 // Vacancies returns the vacancies of a node.
 func Vacancies(ctx context.Context, q extension.Queryer, node string) ([]Vacancy, error) {
 	rows, err := q.Query(ctx, `
-SELECT module, node, vacated_at, later_use,
+SELECT module, node, vacated_at, volumes, confirmed, later_use,
   EXISTS (SELECT FROM mesh.superseded_databases d WHERE d.module = v.module AND split_part(d.provider, '@', 2) = v.node)
 FROM mesh.vacated_nodes v WHERE node = $1 ORDER BY module`, node)
 	if err != nil {
@@ -51,9 +48,11 @@ FROM mesh.vacated_nodes v WHERE node = $1 ORDER BY module`, node)
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[Vacancy])
 }
 
-// Save stores a change of LaterUse.
+// Save stores a change of Volumes, Confirmed or LaterUse.
 func (v Vacancy) Save(ctx context.Context, tx pgx.Tx) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.vacated_nodes SET later_use = $3 WHERE (module, node) = ($1, $2)`, v.Module, v.Node, v.LaterUse); err != nil {
+	_, err := tx.Exec(ctx, `UPDATE mesh.vacated_nodes SET volumes = $3, confirmed = $4, later_use = $5 WHERE (module, node) = ($1, $2)`,
+		v.Module, v.Node, v.Volumes, v.Confirmed, v.LaterUse)
+	if err != nil {
 		return fmt.Errorf("record whether %s has used its old copy of %s: %w", v.Node, v.Module, err)
 	}
 	return nil

@@ -66,9 +66,9 @@ func (s *meshState) readSuperseded(ctx context.Context, q extension.Queryer) err
 	return q.QueryRow(ctx, `
 SELECT ARRAY(
   SELECT DISTINCT node FROM mesh.vacated_nodes v LEFT JOIN mesh.reports r USING (node)
-  WHERE later_use = $1 AND (r.node IS NULL OR (received_at < mesh.mesh_now() - $2::interval
+  WHERE NOT confirmed AND (r.node IS NULL OR (received_at < mesh.mesh_now() - $1::interval
     AND EXISTS (SELECT FROM mesh.declarations d WHERE d.node = v.node AND pushed_at >= vacated_at)))
-  ORDER BY 1)`, api.LaterUseUnknown, api.UnreachableAfter).Scan(&s.superseded)
+  ORDER BY 1)`, api.UnreachableAfter).Scan(&s.superseded)
 }
 
 func (s *meshState) hosts() []string {

@@ -135,7 +135,9 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 	case command.BackupExpire.Name:
 		stored, err = t.store.Expire(ctx, backupstore.Retention(t.Keep))
 	case command.BackupScan.Name:
-		stored, err = t.store.List(ctx)
+		if stored, err = t.store.List(ctx); errors.Is(err, restic.ErrNoRepository) {
+			err = fmt.Errorf("the target has no backup of %s, or is not mounted: %w", t.Module, err)
+		}
 	case command.RestoreStage.Name:
 		err = t.forEachPart(ctx, copier.stage)
 	default:

@@ -2,8 +2,9 @@
 CREATE TABLE vacated_nodes (
   module text NOT NULL,
   node text NOT NULL,
-  files boolean NOT NULL, -- false if only a database has moved
   vacated_at timestamptz NOT NULL DEFAULT mesh_now(),
-  later_use text NOT NULL DEFAULT 'unknown', -- 'none' or 'possible', once the node has learned of the move
+  volumes text[] NOT NULL,                  -- those that the module has elsewhere now
+  confirmed boolean NOT NULL DEFAULT false, -- the node has learned of the change
+  later_use text NOT NULL,                  -- 'unknown' until then, and 'none' or 'possible'
   PRIMARY KEY (node, module)
 );
