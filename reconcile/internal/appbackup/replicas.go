@@ -96,13 +96,14 @@ func (r *run) replacesFilesOn(node string) bool {
 // start has reported its failure. Any other may be serving the new data, so the step becomes optional.
 func (r runner) checkStart(ctx context.Context, tx pgx.Tx, s *step, steps []api.ReleaseStep, failed error) error {
 	isCommitPoint, healthy := !s.Optional && r.Failure == "", false
+	var deferred string
 	for _, replica := range steps {
 		if replica.Kind != api.StepReplica || replica.Generation == 0 {
 			continue
 		}
 		r.Exposed, healthy = true, healthy || replica.State == api.StepDone
-		if replica.State == api.StepDeferred && failed == nil {
-			failed = unreachableError(replica.Node)
+		if replica.State == api.StepDeferred {
+			deferred = replica.Node
 		}
 		last, err := delivery.ReadPushedToAll(ctx, tx, []string{replica.Node})
 		if err != nil {
@@ -114,7 +115,14 @@ func (r runner) checkStart(ctx context.Context, tx pgx.Tx, s *step, steps []api.
 	if isCommitPoint && s.Optional && !healthy && r.Kind == api.RunRestore {
 		r.keepReplacedData()
 	}
-	return failed
+	switch {
+	case failed != nil || deferred == "":
+		return failed
+	case !healthy:
+		return unreachableError(deferred)
+	}
+	r.Notes = append(r.Notes, "the replica on "+deferred+" starts when that node returns")
+	return nil
 }
 
 // keepReplacedData skips the deletion of the previous data, because no replica has shown that the new data works.

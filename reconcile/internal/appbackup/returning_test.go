@@ -106,3 +106,17 @@ func TestRestoredMeshDoesNotConfirmTheOlderCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreSucceedsAlthoughOneReplicaIsOnTheLostNode(t *testing.T) {
+	m := newEmptyMesh(t)
+	m.record(application("shop", "1"))
+	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1", "n2")
+	m.finish(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
+	m.setFault("n2", poweredOff)
+	m.skip(time.Minute)
+	run := m.finish(do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", Provider: "postgres@n4"}}))
+	failed := slices.ContainsFunc(run.Steps, func(s api.BackupStep) bool { return s.State == api.StepFailed })
+	if failed || run.State != api.RunSucceeded || !strings.Contains(run.Message, "the replica on n2 starts when that node returns") {
+		t.Errorf("run = %+v, want a success with a note about n2", run)
+	}
+}
