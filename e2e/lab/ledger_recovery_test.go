@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/lab"
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -15,23 +16,30 @@ import (
 
 // These tests use only the commands that the manual and Mesh's own messages give.
 
-// The databases and the files are on m3, which is lost, and then boots while it cannot reach the broker.
+// dataNodes returns the machine that has both databases and the files, and the name of another.
+func (l *ledgers) dataNodes() (present *lab.Machine, spare string) {
+	node := l.database("journal")
+	return l.machine(node), map[string]string{"m3": "m4", "m4": "m3"}[node]
+}
+
+// The node with the data is lost, and then boots while it cannot reach the broker.
 func (l *ledgers) testReturningNode() {
-	l.must(l.m3.CutPower(l.Context()))
-	l.Log(l.runMesh("backup", "restore", "journal", "--to", "m4", "-y"))
-	l.Log(l.runMesh("backup", "restore", "shop", "--provider", "postgres@m4", "--only", "database", "-y"))
+	lost, spare := l.dataNodes()
+	l.must(lost.CutPower(l.Context()))
+	l.Log(l.runMesh("backup", "restore", "journal", "--to", spare, "-y"))
+	l.Log(l.runMesh("backup", "restore", "shop", "--provider", "postgres@"+spare, "--only", "database", "-y"))
 	l.whileWriting(func() {
-		unblock := l.blockBroker(l.m3)
-		l.must(l.m3.Start(l.Context()))
+		unblock := l.blockBroker(lost)
+		l.must(lost.Start(l.Context()))
 		booted := time.Now()
 		for _, module := range history.Modules {
-			l.waitFor("m3 accepts a write to "+module, func() bool { return l.sendWrite(l.m3, module) })
+			l.waitFor("the node accepts a write to "+module, func() bool { return l.sendWrite(lost, module) })
 		}
 		time.Sleep(time.Until(booted.Add(testenv.Scale(10*time.Second, 80*time.Second)))) // a soak outlasts the host's wait for an answer
 		var report schema.Report
-		l.must(json.Unmarshal([]byte(l.mustRun(l.m3, "mesh-host", "status", "--json")), &report))
+		l.must(json.Unmarshal([]byte(l.mustRun(lost, "mesh-host", "status", "--json")), &report))
 		if !slices.ContainsFunc(report.Resources, func(r schema.ResourceStatus) bool { return strings.Contains(r.Message, "data has moved off this node") }) {
-			l.Errorf("resources on m3 = %+v, want some to wait because a peer has answered", report.Resources)
+			l.Errorf("resources = %+v, want some to wait because a peer has answered", report.Resources)
 		}
 		unblock()
 		l.waitHealthy()
@@ -45,17 +53,18 @@ func (l *ledgers) testReturningNode() {
 	if count := l.followAdvice("databases.superseded", "volumes.superseded"); count != 3 {
 		l.Errorf("mesh doctor named %d superseded copies, want two databases and a volume", count)
 	}
-	if left := l.mustRun(l.m3, "sh", "-c", `docker volume ls -q | grep journal
-docker exec -u postgres mesh.m3.postgres.server psql -Atc "SELECT datname FROM pg_database WHERE datname IN ('shop', 'journal')"`); left != "" {
-		l.Errorf("m3 still has %s", left)
+	if left := l.mustRun(lost, "sh", "-c", `docker volume ls -q | grep journal
+docker exec -u postgres mesh.$(hostname).postgres.server psql -Atc "SELECT datname FROM pg_database WHERE datname IN ('shop', 'journal')"`); left != "" {
+		l.Errorf("the node still has %s", left)
 	}
 }
 
 func (l *ledgers) testRestoredMesh() {
+	_, spare := l.dataNodes()
 	restoreMesh := l.backUpMesh()
 	l.whileWriting(func() {
-		l.runMesh("move", "journal", "--to", "m2", "--provider", "postgres@m3", "-y")
-		l.runMesh("move", "shop", "--provider", "postgres@m3", "-y")
+		l.runMesh("move", "journal", "--to", spare, "--provider", "postgres@"+spare, "-y")
+		l.runMesh("move", "shop", "--provider", "postgres@"+spare, "-y")
 		restoreMesh()
 		l.runMesh("build", "--behind")
 		l.waitFor("the nodes have reported", func() bool {
@@ -70,8 +79,8 @@ func (l *ledgers) testRestoredMesh() {
 		l.waitHealthy()
 	})
 	l.assertNoLostWrites(nil)
-	if got := l.database("shop") + " " + l.database("journal") + " " + l.replicaNodes("journal")[0]; got != "m3 m3 m2" {
-		l.Errorf("the databases and journal are on %s, want m3 m3 m2", got)
+	if got := append(l.replicaNodes("journal"), l.database("journal"), l.database("shop")); !slices.Equal(got, []string{spare, spare, spare}) {
+		l.Errorf("journal and the databases are on %s, want all on %s", got, spare)
 	}
 }
 

@@ -246,7 +246,9 @@ func (l *ledgers) waitHealthy() {
 
 // blockBroker makes the broker ignore a machine, also after that has booted.
 func (l *ledgers) blockBroker(m *lab.Machine) (unblock func()) {
-	rule := []string{"INPUT", "-s", m.Address, "-p", "tcp", "--dport", "5671", "-j", "DROP"}
+	var ports map[string]int
+	l.must(json.Unmarshal([]byte(l.mustRun(l.m1, "cat", "/srv/mesh/genesis/ports.json")), &ports))
+	rule := []string{"INPUT", "-s", m.Address, "-p", "tcp", "--dport", strconv.Itoa(ports["broker"]), "-j", "DROP"}
 	l.mustRun(l.m1, "iptables", append([]string{"-I"}, rule...)...)
 	return func() { l.mustRun(l.m1, "iptables", append([]string{"-D"}, rule...)...) }
 }
