@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/internal/datagate"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -151,8 +152,8 @@ func TestHostAppliesOnlyNewestDeclarationAfterDowntime(t *testing.T) {
 	}
 	last := c.reports[len(c.reports)-1]
 	parts := []string{
-		schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryFailures, schema.InventoryFaults, schema.InventoryImages,
-		schema.InventoryMachine, schema.InventoryModules, schema.InventoryNetworks, schema.InventoryReleases,
+		schema.InventoryCapacity, datagate.InventoryKey, schema.InventoryDevices, schema.InventoryFailures, schema.InventoryFaults,
+		schema.InventoryImages, schema.InventoryMachine, schema.InventoryModules, schema.InventoryNetworks, schema.InventoryReleases,
 		schema.InventoryUsage, schema.InventoryVolumes,
 	}
 	if got := slices.Sorted(maps.Keys(last.Inventory)); !slices.Equal(got, parts) {
