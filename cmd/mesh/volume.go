@@ -39,16 +39,16 @@ func (a *app) printVolumes(out api.VolumeListOut) {
 	rows := make([][]string, 0, len(out.Volumes))
 	for _, v := range out.Volumes {
 		state := "unused"
-		if v.InUse {
-			state = "in use"
-		} else if !v.Superseded.IsZero() {
+		if !v.Superseded.IsZero() {
 			state = "superseded " + timeAgo(v.Superseded) + v.LaterUse.Describe()
+		} else if v.InUse {
+			state = "in use"
 		}
 		rows = append(rows, []string{v.Module + "/" + v.Name, v.Node, state, timeAgo(v.Reported), orDash(v.Target), orDash(v.Path)})
 	}
 	printTable(a.stdout, "no volumes", []string{"VOLUME", "NODE", "STATE", "REPORTED", "IMAGE VOLUME", "PATH"}, rows)
 	if len(out.Unknown) > 0 {
-		fmt.Fprintf(a.stderr, "note: no volume report from %s: the host is too old or has no container engine\n", strings.Join(out.Unknown, ", "))
+		fmt.Fprintf(a.stderr, "note: no volume report from %s: it has not been pushed to, has no container engine, or its host is too old\n", strings.Join(out.Unknown, ", "))
 	}
 }
 

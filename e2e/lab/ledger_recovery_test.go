@@ -46,7 +46,7 @@ func (l *ledgers) testReturningNode() {
 	})
 	l.assertNoLostWrites(nil)
 	for _, listing := range []string{"events --type backup.superseded", "database ls", "volume ls", "doctor"} {
-		if out := l.runMesh(strings.Fields(listing)...); !strings.Contains(out, "not used since") || strings.Contains(out, "may have writes") {
+		if out := l.runMesh(strings.Fields(listing)...); !strings.Contains(out, "not used since, but may be newer") || strings.Contains(out, "may have writes") {
 			l.Errorf("mesh %s does not show the old copies as unused:\n%s", listing, out)
 		}
 	}

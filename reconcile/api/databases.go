@@ -21,7 +21,7 @@ type Database struct {
 	Users     []string `json:"users,omitempty"` // replicas that have a login for it, as module@node; set only by [DatabaseList]
 	// Superseded is when the module left this database, in a restore, a move or [DatabaseUse]. It is zero for one in use.
 	Superseded time.Time `json:"superseded,omitzero"`
-	// LaterUse tells whether a superseded database has been in use since: "none", "possible" or "unknown".
+	// LaterUse tells whether a superseded database has been in use since: "none", "before-restore", "possible" or "unknown".
 	LaterUse LaterUse `json:"laterUse,omitempty"`
 }
 
@@ -30,17 +30,20 @@ type LaterUse string
 
 // The values of [LaterUse].
 const (
-	LaterUseUnknown  LaterUse = "unknown"  // its node has not learned of the change
-	LaterUseNone     LaterUse = "none"     // its node learned of the change at once, or did not serve meanwhile
-	LaterUsePossible LaterUse = "possible" // it may have writes that the module lacks
+	LaterUseUnknown LaterUse = "unknown" // its node has not learned of the change
+	LaterUseNone    LaterUse = "none"    // its node learned of the change at once, or did not serve meanwhile
+	// LaterUseBeforeRestore is like [LaterUseNone], but the module was restored from a backup, which may be older than the copy.
+	LaterUseBeforeRestore LaterUse = "before-restore"
+	LaterUsePossible      LaterUse = "possible" // it may have writes that the module lacks
 )
 
 // Describe returns a clause to append to a description of the copy.
 func (u LaterUse) Describe() string {
 	return map[LaterUse]string{
-		LaterUseUnknown:  ", which its node has not learned",
-		LaterUseNone:     ", not used since",
-		LaterUsePossible: ", and may have writes that the module lacks",
+		LaterUseUnknown:       ", but its node does not know that yet",
+		LaterUseBeforeRestore: ", not used since, but may be newer than the backup that was restored",
+		LaterUseNone:          ", not used since",
+		LaterUsePossible:      ", and may have writes that the module lacks",
 	}[u]
 }
 

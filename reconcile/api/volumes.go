@@ -42,7 +42,7 @@ type Volume struct {
 	Reported time.Time `json:"reported"` // time of the node's report
 	// Superseded is when a restore or move took the module's files to another node. It is zero for other volumes.
 	Superseded time.Time `json:"superseded,omitzero"`
-	// LaterUse tells whether a superseded volume has been in use since: "none", "possible" or "unknown".
+	// LaterUse tells whether a superseded volume has been in use since: "none", "before-restore", "possible" or "unknown".
 	LaterUse LaterUse `json:"laterUse,omitempty"`
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -67,6 +68,11 @@ func checkVolumeRemovable(ctx context.Context, c *extension.MethodContext, in ap
 		}
 	case i < 0:
 		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no volume %s/%s on %s", in.Module, in.Name, in.Node), Remedy: "mesh volume ls"}
+	case list.Volumes[i].InUse && list.Volumes[i].LaterUse == api.LaterUseUnknown:
+		return &api.Error{
+			Code: api.CodeConflict, Message: fmt.Sprintf("%s does not know yet that the volume %s/%s is superseded", in.Node, in.Module, in.Name),
+			Remedy: moduledata.AdviseDeletion(api.LaterUseUnknown, in.Node, ""),
+		}
 	case list.Volumes[i].InUse:
 		return &api.Error{
 			Code: api.CodeConflict, Message: fmt.Sprintf("volume %s/%s on %s is in use", in.Module, in.Name, in.Node),

@@ -166,6 +166,8 @@ func (h *Host) reasonToOpenGate() string {
 		return "there are none"
 	case g.verdict.superseded, g.refused:
 		return ""
+	case g.stopped && g.verdict.from != "" && g.updated:
+		return g.verdict.from + " has confirmed the new declaration"
 	case g.stopped && g.verdict.from != "":
 		return g.verdict.from + " has confirmed that the data is current"
 	case time.Now().After(g.deadline):

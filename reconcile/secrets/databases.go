@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -76,11 +77,12 @@ func checkDatabases(ctx context.Context, c *extension.Context) ([]api.Finding, e
 		if _, err := supersededDatabases(ctx, c.Store, d.Module); errors.As(err, new(*api.Error)) {
 			continue // it may be the module's only good copy
 		}
+		_, node, _ := strings.Cut(d.Provider, "@")
 		findings = append(findings, api.Finding{
 			Check: "databases.superseded", Severity: extension.SeverityWarning,
 			Message: fmt.Sprintf("the database %s of %s on %s was superseded at %s%s",
 				d.Name, d.Module, d.Provider, d.Superseded.UTC().Format(time.RFC3339), d.LaterUse.Describe()),
-			Fix: "once you no longer need it: mesh database drop " + d.Module + " --superseded",
+			Fix: moduledata.AdviseDeletion(d.LaterUse, node, "mesh database drop "+d.Module+" --superseded"),
 		})
 	}
 	return findings, err

@@ -81,7 +81,7 @@ func abandonRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extensi
 	_, err := tx.Exec(ctx, `
 WITH forgotten AS (DELETE FROM mesh.backup_runs WHERE ended_at IS NULL AND kind = $1)
 UPDATE mesh.backup_runs SET state = $2, message = $3, ended_at = mesh.mesh_now() WHERE ended_at IS NULL AND kind <> $1`,
-		api.RunBackup, api.RunFailed, "the mesh was restored from a backup taken during the run")
+		api.RunBackup, api.RunFailed, "the mesh was restored from a backup taken during the run, which may have taken effect; check with mesh doctor")
 	if err := errors.Join(pauseErr, err); err != nil {
 		return fmt.Errorf("end backup runs after the restore: %w", err)
 	}

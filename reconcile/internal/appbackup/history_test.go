@@ -58,7 +58,7 @@ type session struct {
 	restoreMesh func()
 	releases    []int64                  // whose result has not been checked
 	runs        map[string]api.BackupRun // as last seen
-	laterUse    map[string]bool          // by module and node: an event has said that a superseded copy may have writes
+	laterUse    map[string]bool          // by module and node: Mesh says that a superseded copy may have later writes
 	transcript  []string
 	problems    []string
 }
@@ -88,11 +88,21 @@ func playHistory(t *testing.T, actions []history.Action) (problems, transcript [
 		}
 	}
 	h.recover()
-	for _, e := range h.returnEvents() {
-		h.laterUse[e.Module+" "+e.Node] = h.laterUse[e.Module+" "+e.Node] || e.LaterUse == api.LaterUsePossible
-	}
+	h.readLaterUse()
 	h.checkWrites()
 	return h.problems, h.transcript
+}
+
+func (h *session) readLaterUse() {
+	note := func(module, node string, use api.LaterUse) {
+		h.laterUse[module+" "+node] = h.laterUse[module+" "+node] || use == api.LaterUsePossible
+	}
+	for _, e := range h.returnEvents() {
+		note(e.Module, e.Node, e.LaterUse)
+	}
+	for _, d := range do(h.mesh, api.DatabaseList, api.None{}).Superseded {
+		note(d.Module, strings.TrimPrefix(d.Provider, "postgres@"), d.LaterUse)
+	}
 }
 
 func (h *session) build(module, version string) {
@@ -343,10 +353,10 @@ func (h *session) isReported(module string, number int) bool {
 		if run.Module != module {
 			continue
 		}
-		if run.Kind == api.RunRestore && run.State != api.RunFailed {
-			if number < h.swaps[run.ID] {
-				return true
-			}
+		// A run that the restore of the mesh has ended says that it may have taken effect.
+		abandoned := slices.ContainsFunc(run.Steps, func(s api.BackupStep) bool { return s.State == api.StepRunning })
+		if mayHaveRestored := run.State != api.RunFailed || abandoned; run.Kind == api.RunRestore && mayHaveRestored && number < h.swaps[run.ID] {
+			return true
 		}
 		for name, kept := range h.hosts[w.Database].data {
 			if strings.HasPrefix(name, "reverted ") && strings.Contains(run.Message, name) && slices.Contains(kept, number) {

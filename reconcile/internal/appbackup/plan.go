@@ -271,6 +271,11 @@ func (p *planner) planChange(ctx context.Context, c change) (steps []step, err e
 			return nil, err
 		}
 	}
+	if len(p.incomplete[c.module]) == 0 { // otherwise no copy can be deleted, so there would be no remedy
+		if err := p.checkKeepsNewerCopies(ctx, c); err != nil {
+			return nil, err
+		}
+	}
 	stopped, err := inventory.Stopped(ctx, p.q)
 	if err != nil {
 		return nil, err

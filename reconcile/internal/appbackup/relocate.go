@@ -3,6 +3,7 @@ package appbackup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
@@ -38,6 +40,16 @@ func (m relocation) String() string {
 		moved = append(moved, "database "+m.Database+" to "+m.Provider)
 	}
 	return "assign " + strings.Join(moved, " and ")
+}
+
+// vacated returns the nodes that the replica or the database leaves.
+func (m relocation) vacated() []string {
+	nodes := []string{m.From}
+	if m.OldProvider != m.Provider {
+		_, node, _ := strings.Cut(m.OldProvider, "@")
+		nodes = append(nodes, node)
+	}
+	return without(slices.Compact(nodes), []string{""})
 }
 
 // planRelocation resolves a request's nodes. origin is the node that a restored replica was on, or "".
@@ -87,12 +99,7 @@ func (p *planner) isLost(node string) bool {
 // warnAboutLostNodes names the unreachable nodes that a plan moves data away from.
 func (p *planner) warnAboutLostNodes(plan []step) (warnings []string) {
 	for _, s := range plan {
-		left := []string{s.Move.From}
-		if s.Move.OldProvider != s.Move.Provider {
-			_, node, _ := strings.Cut(s.Move.OldProvider, "@")
-			left = append(left, node)
-		}
-		for _, node := range slices.Compact(left) {
+		for _, node := range s.Move.vacated() {
 			if slices.Contains(p.unreachable, node) {
 				warnings = append(warnings, describeLostNode(node))
 			}
@@ -160,6 +167,15 @@ func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx,
 		return err
 	}
 	return setMissing(ctx, c, tx, m.Module, planned.Missing)
+}
+
+// markRestored records that the copies which a restore leaves behind may be newer than its backup.
+func markRestored(ctx context.Context, tx pgx.Tx, m relocation) error {
+	unreachable, err := nodes.Unreachable(ctx, tx)
+	for _, node := range m.vacated() {
+		err = errors.Join(err, moduledata.MarkRestored(ctx, tx, m.Module, node, slices.Contains(unreachable, node)))
+	}
+	return err
 }
 
 // moveReplica moves an assignment with its settings, bindings and pin. volumes names those that move with it.

@@ -19,6 +19,11 @@ func (r runner) startReleases(ctx context.Context, tx pgx.Tx, s *step) error {
 		if err := r.relocate(ctx, r.c, tx, *s); err != nil {
 			return err
 		}
+		if r.Kind == api.RunRestore && !s.Move.Back {
+			if err := markRestored(ctx, tx, s.Move); err != nil {
+				return err
+			}
+		}
 	}
 	for _, module := range s.Modules {
 		if err := inventory.SetStopped(ctx, r.c, tx, module, s.Action != actionStart); err != nil {

@@ -86,10 +86,13 @@ SELECT min(pushed_at), coalesce(bool_or((epoch, generation) > ($3, $4)), false) 
 	if firstPush == nil || unaware {
 		return unaware, nil
 	}
-	wasUnreachable := c.Clock.Now().Sub(*firstPush) > promptly
-	if wasUnreachable && mayHaveServedAfter(report, c.Clock.Now().Sub(v.At)) {
+	wasUnreachable := v.Unreachable || c.Clock.Now().Sub(*firstPush) > promptly
+	switch {
+	case v.LaterUse == api.LaterUsePossible, wasUnreachable && mayHaveServedAfter(report, c.Clock.Now().Sub(v.At)):
 		v.LaterUse = api.LaterUsePossible
-	} else if v.LaterUse == api.LaterUseUnknown {
+	case v.Restored:
+		v.LaterUse = api.LaterUseBeforeRestore
+	default:
 		v.LaterUse = api.LaterUseNone
 	}
 	v.Confirmed = true
@@ -138,9 +141,42 @@ func checkSupersededVolumes(ctx context.Context, q extension.Queryer, inDoubt fu
 			findings = append(findings, api.Finding{
 				Check: "volumes.superseded", Severity: extension.SeverityWarning,
 				Message: fmt.Sprintf("the volume %s on %s was superseded at %s%s", name, v.Node, v.Superseded.UTC().Format(time.RFC3339), v.LaterUse.Describe()),
-				Fix:     "once you no longer need it: mesh volume rm " + name + " --node " + v.Node,
+				Fix:     moduledata.AdviseDeletion(v.LaterUse, v.Node, removeVolumeCommand(v)),
 			})
 		}
 	}
 	return findings, err
+}
+
+func removeVolumeCommand(v api.Volume) string {
+	return fmt.Sprintf("mesh volume rm %s/%s --node %s", v.Module, v.Name, v.Node)
+}
+
+// checkKeepsNewerCopies refuses a change that would replace a superseded copy which may have writes that the module lacks.
+func (p *planner) checkKeepsNewerCopies(ctx context.Context, c change) error {
+	databases, err := moduledata.Superseded(ctx, p.q)
+	if err != nil {
+		return err
+	}
+	refuse := func(t transfer, use api.LaterUse, deletion string) error {
+		return &api.Error{
+			Code: api.CodeBlocked, Message: fmt.Sprintf("this would replace the superseded %s on %s%s", t.BackupPart, t.node, use.Describe()),
+			Remedy: "choose another node, or " + moduledata.AdviseDeletion(use, t.node, deletion),
+		}
+	}
+	for _, t := range c.transfers {
+		for _, d := range databases {
+			isTarget := t.Kind == api.PartDatabase && d.Name == t.Name && d.Provider == t.Provider+"@"+t.node
+			if isTarget && d.Module == c.module && d.LaterUse != api.LaterUseNone {
+				return refuse(t, d.LaterUse, "mesh database drop "+d.Module+" --superseded")
+			}
+		}
+		for _, v := range p.volumes[c.module] {
+			isTarget := t.Kind == api.PartVolume && v.Name == t.Name && v.Node == t.node
+			if isTarget && !v.Superseded.IsZero() && v.LaterUse != api.LaterUseNone {
+				return refuse(t, v.LaterUse, removeVolumeCommand(v))
+			}
+		}
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package appbackup
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -44,6 +45,8 @@ func TestReturningNodeLearnsThatItsDataIsSuperseded(t *testing.T) {
 	m.wantEnd(do(m, api.BackupRestore, restore("n4", "")), api.RunSucceeded)
 	m.skip(time.Minute)
 	m.wantLaterUse(api.LaterUseUnknown, api.LaterUseUnknown)
+	_, err := api.VolumeRemove.Do(t.Context(), m, api.VolumeRemoveIn{Module: "shop", Name: "files", Node: "n1"})
+	wantRemedy(t, err, "if it is lost, run mesh node forget n1")
 
 	booted, other := m.hosts["n1"], m.hosts["n3"]
 	booted.gate.Question, other.gate.Question, other.changed = "first", "second", true
@@ -58,14 +61,51 @@ func TestReturningNodeLearnsThatItsDataIsSuperseded(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("answers = %+v, want %+v", got, want)
 	}
-	m.wantLaterUse(api.LaterUsePossible, api.LaterUseNone)
-	if got, want := m.returnEvents(), []returnEvent{{"shop", "n1", api.LaterUseNone}, {"shop", "n2", api.LaterUsePossible}}; !slices.Equal(got, want) {
+	m.wantLaterUse(api.LaterUsePossible, api.LaterUseBeforeRestore)
+	if got, want := m.returnEvents(), []returnEvent{{"shop", "n1", api.LaterUseBeforeRestore}, {"shop", "n2", api.LaterUsePossible}}; !slices.Equal(got, want) {
 		t.Errorf("events = %+v, want %+v", got, want)
 	}
 	findings, err := checkSupersededVolumes(t.Context(), m.Store, func(string) bool { return false })
 	if m.check(err); len(findings) != 1 || !strings.HasSuffix(findings[0].Fix, "mesh volume rm shop/files --node n1") {
 		t.Errorf("findings = %+v, want one for the volume that was restored", findings)
 	}
+}
+
+func wantRemedy(t *testing.T, err error, suffix string) {
+	t.Helper()
+	if refusal := (*api.Error)(nil); !errors.As(err, &refusal) || !strings.HasSuffix(refusal.Remedy, suffix) {
+		t.Errorf("error = %v, want a refusal whose remedy ends with %q", err, suffix)
+	}
+}
+
+func TestMoveDoesNotReplaceACopyThatIsNewerThanTheRestoredBackup(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	m.wantEnd(do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", To: "n4", Provider: "postgres@n4"}}), api.RunSucceeded)
+	m.wantLaterUse(api.LaterUseBeforeRestore, api.LaterUseBeforeRestore)
+	_, err := api.BackupMove.Do(t.Context(), m, api.MoveIn{Module: "shop", To: "n1"})
+	wantRemedy(t, err, "mesh volume rm shop/files --node n1")
+	_, err = api.BackupMove.Do(t.Context(), m, api.MoveIn{Module: "shop", Provider: "postgres@n2"})
+	wantRemedy(t, err, "mesh database drop shop --superseded")
+}
+
+func TestNodeThatReturnsRightAfterARestoreMayHaveWrites(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	m.setFault("n2", cutOff)
+	m.skip(time.Minute)
+	do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", Provider: "postgres@n4"}, Only: api.OnlyDatabase})
+	m.tick()
+	m.setFault("n2", "")
+	m.settle()
+	m.wantLaterUse(api.LaterUsePossible, "")
+}
+
+func TestNoJobRunsWhileTheMeshIsBehindAMove(t *testing.T) {
+	m := newMeshBehindAMove(t)
+	m.tick()
+	_, err := api.JobStart.Do(t.Context(), m, api.JobStartIn{Module: "shop", Job: "import"})
+	wantRemedy(t, err, "mesh backup adopt shop --older")
 }
 
 func TestVolumeIsNotSupersededAfterAMoveBack(t *testing.T) {

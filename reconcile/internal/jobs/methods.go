@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -92,10 +95,7 @@ WHERE $1::text IN ('', module) AND $2::text IN ('', job) AND ($4::text[] IS NULL
 }
 
 func startManualRun(ctx context.Context, c *extension.MethodContext, in api.JobStartIn) (api.JobRun, error) {
-	if err := moduledata.CheckNotHeld(ctx, c.Tx, in.Module); err != nil {
-		return api.JobRun{}, err
-	}
-	if err := inventory.CheckDataComplete(ctx, c.Tx, in.Module); err != nil {
+	if err := checkDataUsable(ctx, c.Tx, in.Module); err != nil {
 		return api.JobRun{}, err
 	}
 	job, err := findDeployed(ctx, c.Tx, in)
@@ -118,6 +118,28 @@ func startManualRun(ctx context.Context, c *extension.MethodContext, in api.JobS
 		}
 	}
 	return job.start(ctx, c.Context, c.Tx, api.TriggerManual, c.Caller.Name)
+}
+
+// checkDataUsable refuses a job whose writes could be lost: during a restore or move, on incomplete data, or while the
+// controller may have the login of an older copy than the module runs with.
+func checkDataUsable(ctx context.Context, tx pgx.Tx, module string) error {
+	if err := moduledata.CheckNotHeld(ctx, tx, module); err != nil {
+		return err
+	}
+	if err := inventory.CheckDataComplete(ctx, tx, module); err != nil {
+		return err
+	}
+	conflicts, err := moduledata.ReadConflicts(ctx, tx)
+	if len(conflicts) == 0 {
+		return err
+	}
+	shares, err := inventory.Shares(ctx, tx)
+	for _, owner := range append(slices.Collect(maps.Values(shares[module])), module) {
+		if conflict := conflicts.Of(owner); conflict != nil {
+			return conflict.Refusal()
+		}
+	}
+	return err
 }
 
 func findDeployed(ctx context.Context, q extension.Queryer, in api.JobStartIn) (deployedJob, error) {

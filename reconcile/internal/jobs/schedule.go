@@ -10,7 +10,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -43,9 +42,9 @@ func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx, job deploy
 	if err != nil {
 		return err
 	}
-	if err := moduledata.CheckNotHeld(ctx, tx, schema.ModuleOf(job.ID)); err != nil {
+	if err := checkDataUsable(ctx, tx, schema.ModuleOf(job.ID)); err != nil {
 		if refusal := (*api.Error)(nil); errors.As(err, &refusal) {
-			return nil // no job runs during a restore or move
+			return nil // the job stays due
 		}
 		return err
 	}

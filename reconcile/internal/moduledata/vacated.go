@@ -16,6 +16,8 @@ type Vacancy struct {
 	Module, Node string
 	At           time.Time
 	Volumes      []string // that the module has elsewhere now
+	Restored     bool     // the module continued from a backup, and not from this copy
+	Unreachable  bool     // that restore did not wait for the node
 	Confirmed    bool     // the node has learned of the change
 	LaterUse     api.LaterUse
 	HasDatabase  bool // a superseded database of the module is still there
@@ -28,6 +30,7 @@ func Vacate(ctx context.Context, tx pgx.Tx, module, node string, volumes ...stri
 INSERT INTO mesh.vacated_nodes AS v (module, node, volumes, later_use)
 VALUES ($1, $2, coalesce($3::text[], '{}'), CASE WHEN EXISTS (SELECT FROM mesh.module_holds WHERE module = $1) THEN $4 ELSE $5 END)
 ON CONFLICT (node, module) DO UPDATE SET volumes = v.volumes || excluded.volumes, confirmed = false,
+  unreachable = v.unreachable AND NOT v.confirmed,
   later_use = CASE WHEN v.later_use = $5 THEN $5 ELSE excluded.later_use END,
   vacated_at = CASE WHEN v.confirmed THEN excluded.vacated_at ELSE v.vacated_at END`, module, node, volumes, api.LaterUseUnknown, api.LaterUsePossible)
 	if err != nil {
@@ -36,10 +39,19 @@ ON CONFLICT (node, module) DO UPDATE SET volumes = v.volumes || excluded.volumes
 	return nil
 }
 
+// MarkRestored records that it was a restore that has just vacated a node.
+func MarkRestored(ctx context.Context, tx pgx.Tx, module, node string, unreachable bool) error {
+	_, err := tx.Exec(ctx, `UPDATE mesh.vacated_nodes SET restored = true, unreachable = $3 WHERE (module, node) = ($1, $2)`, module, node, unreachable)
+	if err != nil {
+		return fmt.Errorf("record that %s was restored away from %s: %w", module, node, err)
+	}
+	return nil
+}
+
 // Vacancies returns the vacancies of a node.
 func Vacancies(ctx context.Context, q extension.Queryer, node string) ([]Vacancy, error) {
 	rows, err := q.Query(ctx, `
-SELECT module, node, vacated_at, volumes, confirmed, later_use,
+SELECT module, node, vacated_at, volumes, restored, unreachable, confirmed, later_use,
   EXISTS (SELECT FROM mesh.superseded_databases d WHERE d.module = v.module AND split_part(d.provider, '@', 2) = v.node)
 FROM mesh.vacated_nodes v WHERE node = $1 ORDER BY module`, node)
 	if err != nil {
@@ -64,4 +76,16 @@ func (v Vacancy) Forget(ctx context.Context, tx pgx.Tx) error {
 		return fmt.Errorf("forget the old copy of %s on %s: %w", v.Module, v.Node, err)
 	}
 	return nil
+}
+
+// AdviseDeletion tells an operator when to run the command that deletes a superseded copy.
+func AdviseDeletion(use api.LaterUse, node, command string) string {
+	switch use {
+	case api.LaterUseUnknown:
+		return fmt.Sprintf("wait until %s has applied its declaration; if it is lost, run mesh node forget %[1]s", node)
+	case api.LaterUseNone:
+		return "once you no longer need it: " + command
+	default:
+		return "save what you need from it, and then run " + command
+	}
 }
