@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -70,9 +71,12 @@ func TestSoakKilledClonesLeaveNoFiles(t *testing.T) {
   "resources": [{"id": "site", "type": "archive", "artifact": "site", "path": "/srv/site"}]}`)
 	repo.Write("m/site/index.html", "<p>hello</p>\n")
 	repo.Commit("a module")
+	var mu sync.Mutex
 	var threshold int64
 	onThreshold := func() {}
 	url := repo.URLWithMiddleware(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter {
+		mu.Lock()
+		defer mu.Unlock()
 		return &throttledWriter{ResponseWriter: w, opened: time.Now(), threshold: threshold, onThreshold: onThreshold}
 	})
 	work, temporary := t.TempDir(), t.TempDir()
@@ -93,7 +97,9 @@ func TestSoakKilledClonesLeaveNoFiles(t *testing.T) {
 	repo.Commit("large files")
 	for kill := range throttledKills {
 		reached := make(chan struct{})
+		mu.Lock()
 		threshold, onThreshold = throttledSize/throttledKills*(kill+1), func() { close(reached) }
+		mu.Unlock()
 		p := build(url)
 		select {
 		case <-reached:

@@ -301,12 +301,13 @@ func TestLongJoinResumesAfterKill(t *testing.T) {
 	// Kill `mesh-host join` after the controller has registered the node, but before the response arrives.
 	machine, line := j.newHostMachine(), j.newJoinArgs("n9")
 	cmd := machine.command(line...)
-	killed := make(chan struct{})
-	kill := func() { _ = cmd.Process.Kill(); close(killed) }
+	started, killed := make(chan struct{}), make(chan struct{})
+	kill := func() { <-started; _ = cmd.Process.Kill(); close(killed) }
 	j.onJoinResponse.Store(&kill)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	close(started)
 	select {
 	case <-killed:
 	case <-time.After(testenv.Timeout):

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -419,6 +420,13 @@ func TestDeleteAccountClosesConnections(t *testing.T) {
 	m := meshOnSharedBroker(t)
 	node := m.addNode(t)
 	builder := dial(t, m.BrokerInfo, m.builderURL(t, node))
+	eventually(t, func() error { // the broker closes only the connections that it has listed, which takes a moment
+		listed, err := m.admin.ListConnections(timeoutContext(t))
+		if listed = slices.DeleteFunc(listed, func(c bus.Connection) bool { return c.User != bus.BuilderName(node) }); len(listed) != 2 {
+			return errors.Join(err, fmt.Errorf("connections = %+v, want two", listed))
+		}
+		return nil
+	})
 	must(t, m.admin.DeleteAccount(timeoutContext(t), bus.BuilderName(node)))
 	eventually(t, func() error {
 		if s := builder.State(); s.Publishing || s.Consuming || s.LastError == "" {

@@ -280,7 +280,11 @@ func TestFetchReportsFullDisk(t *testing.T) {
 // Only a few delta results are held in memory at once, even if the delta chain branches.
 func TestLongDeltaChainsUseBoundedMemory(t *testing.T) {
 	t.Parallel()
-	const size, depth, limit = 16 << 20, 40, 256 << 20
+	const size, depth = 16 << 20, 40
+	limit := int64(256 << 20)
+	if testenv.HasRaceDetector() { // its shadow memory counts too
+		limit *= 2
+	}
 	var f packBuilder
 	baseOffset := f.addObject(t, plumbing.BlobObject, 0, size, io.LimitReader(zeros{}, size))
 	length := size

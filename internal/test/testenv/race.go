@@ -38,10 +38,14 @@ func init() {
 
 // wantsRaceDetector reports whether the program in dir is part of Mesh, and the tests run under the race detector.
 func wantsRaceDetector(dir string) bool {
-	info, ok := debug.ReadBuildInfo()
 	relative, isOurs := relativeToCheckout(dir)
-	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) &&
-		isOurs && !strings.Contains(relative, "testdata")
+	return HasRaceDetector() && isOurs && !strings.Contains(relative, "testdata")
+}
+
+// HasRaceDetector reports whether the tests run under the race detector.
+func HasRaceDetector() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 // raceBuildFlags returns the flags of go build for a static program with the race detector, which can run in an
