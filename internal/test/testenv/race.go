@@ -59,6 +59,7 @@ func raceBuildFlags(dir, scratchDir string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	flags := []string{"-race", "-overlay=" + overlayFile, "-ldflags=-s -w -linkmode=external -extldflags=-static"}
+	// A static program crashes in glibc's name services, so it must use Go's.
+	flags := []string{"-race", "-tags=osusergo,netgo", "-overlay=" + overlayFile, "-ldflags=-s -w -linkmode=external -extldflags=-static"}
 	return flags, os.WriteFile(overlayFile, overlay, 0o600)
 }
