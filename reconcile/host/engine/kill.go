@@ -28,7 +28,7 @@ const (
 // The children of a process that dies go to the container's PID 1, even if they are already dead. That is often the
 // application, and PostgreSQL takes a killed child for a crashed backend. So children are killed first, and each parent
 // is resumed to reap them. It must not start its next command, so it runs under ptrace, one system call at a time,
-// and is killed at the call that reaps the last child.
+// and is killed at the call that reaps the last child. A child that it forks meanwhile is killed before its first instruction.
 //
 // A parent that cannot be traced, or does not reap within reapTimeout, is killed all the same.
 func killTree(ctx context.Context, pid int) bool {
@@ -46,7 +46,7 @@ func killTree(ctx context.Context, pid int) bool {
 		defer runtime.UnlockOSThread()
 		root, _ := readProcessStat(pid)
 		tree := processTree{group: root.group, session: root.session}
-		tree.stop(pid) // stop all before killing any, or the rest of a pipeline would see the end of its input
+		tree.stop(ctx, pid) // stop all before killing any, or the rest of a pipeline would see the end of its input
 		tree.kill(ctx, pid)
 	}()
 	select {
@@ -75,10 +75,14 @@ func (t processTree) children(pid int) (children []int) {
 	return children
 }
 
-func (t processTree) stop(pid int) {
+// stop stops a process and its descendants. It waits for the signal to take effect, because a fork that has begun completes first.
+func (t processTree) stop(ctx context.Context, pid int) {
 	_ = unix.Kill(pid, unix.SIGSTOP) // the process may have exited
+	for stat, _ := readProcessStat(pid); stat.running && backoff.Sleep(ctx, killPollInterval); {
+		stat, _ = readProcessStat(pid)
+	}
 	for _, child := range t.children(pid) {
-		t.stop(child)
+		t.stop(ctx, child)
 	}
 }
 
@@ -111,7 +115,7 @@ func (t processTree) killChildren(ctx context.Context, pid int) bool {
 	children := t.children(pid)
 	for _, child := range children {
 		if isAlive(child) {
-			t.stop(child)
+			t.stop(ctx, child)
 			t.kill(ctx, child)
 		}
 	}
@@ -132,7 +136,8 @@ func (t processTree) stepUntilReaped(ctx context.Context, pid int, threads []int
 		if thread == 0 {
 			backoff.Sleep(ctx, killPollInterval)
 		} else {
-			_ = unix.PtraceSyscall(thread, signal) // the thread may have been killed
+			_ = unix.PtraceSetOptions(thread, unix.PTRACE_O_TRACEFORK|unix.PTRACE_O_TRACEVFORK) // the thread may have been killed
+			_ = unix.PtraceSyscall(thread, signal)
 		}
 	}
 }
@@ -145,12 +150,23 @@ func nextStoppedThread(threads []int) (thread, signal int) {
 		if found, _ := unix.Wait4(thread, &status, unix.WALL|unix.WNOHANG, nil); found != thread || !status.Stopped() {
 			continue
 		}
+		if cause := status.TrapCause(); cause == unix.PTRACE_EVENT_FORK || cause == unix.PTRACE_EVENT_VFORK {
+			killForkedChild(thread)
+		}
 		if status.StopSignal() == unix.SIGCHLD {
 			return thread, int(unix.SIGCHLD)
 		}
 		return thread, 0
 	}
 	return 0, 0
+}
+
+// killForkedChild kills the child whose creation has stopped a thread. The child is traced too.
+func killForkedChild(thread int) {
+	if child, err := unix.PtraceGetEventMsg(thread); err == nil {
+		_ = unix.Kill(int(child), unix.SIGKILL) // it may have been killed already
+		awaitTraceeExit(int(child))
+	}
 }
 
 func awaitTraceeExit(thread int) {
@@ -180,8 +196,8 @@ func isAlive(pid int) bool {
 }
 
 type processStat struct {
-	zombie, ignoresHangup   bool
-	group, session, threads int
+	running, zombie, ignoresHangup bool
+	group, session, threads        int
 }
 
 func readProcessStat(pid int) (stat processStat, found bool) {
@@ -196,7 +212,7 @@ func readProcessStat(pid int) (stat processStat, found bool) {
 		return n
 	}
 	return processStat{
-		zombie: fields[state] == "Z", ignoresHangup: number(ignored)&(1<<(unix.SIGHUP-1)) != 0,
+		running: fields[state] == "R", zombie: fields[state] == "Z", ignoresHangup: number(ignored)&(1<<(unix.SIGHUP-1)) != 0,
 		group: number(group), session: number(session), threads: number(threads),
 	}, true
 }

@@ -43,12 +43,13 @@ func TestKillTreeLeavesNoOrphanAndRunsNoFurtherCommand(t *testing.T) {
 			script            string
 			sleeps, survivors int
 		}{
-			"sequence":     {script: "/bin/sleep 60; : >next", sleeps: 1},
-			"pipeline":     {script: "/bin/sleep 60 | { /bin/sleep 60; : >next; } | { read x; : >next; }; : >next", sleeps: 2},
-			"substitution": {script: "x=$(/bin/sleep 60; : >next); : >next", sleeps: 1},
-			"background":   {script: "/bin/sleep 60 & /bin/sleep 60; : >next", sleeps: 2},
-			"other group":  {script: "timeout 60 /bin/sleep 60; : >next", sleeps: 1},
-			"detached":     {script: "setsid /bin/sleep 60 & /bin/sleep 60; : >next", sleeps: 2, survivors: 1},
+			"sequence":      {script: "/bin/sleep 60; : >next", sleeps: 1},
+			"pipeline":      {script: "/bin/sleep 60 | { /bin/sleep 60; : >next; } | { read x; : >next; }; : >next", sleeps: 2},
+			"long pipeline": {script: "/bin/sleep 60" + strings.Repeat(" | { read x; : >next; }", 30), sleeps: 1}, // is killed while it forks
+			"substitution":  {script: "x=$(/bin/sleep 60; : >next); : >next", sleeps: 1},
+			"background":    {script: "/bin/sleep 60 & /bin/sleep 60; : >next", sleeps: 2},
+			"other group":   {script: "timeout 60 /bin/sleep 60; : >next", sleeps: 1},
+			"detached":      {script: "setsid /bin/sleep 60 & /bin/sleep 60; : >next", sleeps: 2, survivors: 1},
 		} {
 			t.Run(shell+"/"+name, func(t *testing.T) {
 				// The inner shell is the exec. Like an engine's, its parent is not the tracer.
