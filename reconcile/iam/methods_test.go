@@ -144,11 +144,11 @@ func TestNoMethodExceedsARole(t *testing.T) {
 		}
 	}
 
-	callAll := func(operator string, values map[string][]any) {
+	callAll := func(operator string, values map[string][]any, routes ...string) {
 		var calls errgroup.Group
 		calls.SetLimit(32) // some methods wait for the absent broker
-		for route, fields := range methods {
-			for _, body := range requests(fields, values) {
+		for _, route := range routes {
+			for _, body := range requests(methods[route], values) {
 				calls.Go(func() error {
 					call(operator, route, body)
 					_, err := m.Pool.Exec(t.Context(), `DELETE FROM mesh.work`) // plans would wait for it
@@ -161,17 +161,17 @@ func TestNoMethodExceedsARole(t *testing.T) {
 		}
 	}
 
-	before := tableDigests(t, m)
+	before, all := tableDigests(t, m), slices.Sorted(maps.Keys(methods))
 	for _, operator := range []string{"viewer", "limited"} {
-		callAll(operator, other)
+		callAll(operator, other, all...)
 		for table, digest := range tableDigests(t, m) {
 			if digest != before[table] {
 				t.Errorf("%s changed the table %s", operator, table)
 			}
 		}
 	}
-	callAll("limited", own)
 
+	// These come first and in order, because other methods unassign or remove the module.
 	for _, route := range []string{
 		api.SystemStatus.Path(), api.ModuleOverview.Path(), api.ModuleShow.Path(), api.ModuleList.Path(), api.ModuleWhy.Path(),
 		api.ModuleGraph.Path(), api.ModuleTrace.Path(), api.NodeOverview.Path(), api.NodeList.Path(), api.NodeShow.Path(),
@@ -179,8 +179,10 @@ func TestNoMethodExceedsARole(t *testing.T) {
 		api.BuildRequest.Path(), api.ReleaseList.Path(), api.ReleasePreview.Path(), api.ReleaseStart.Path(), api.ReleaseWatch.Path(),
 		api.EventList.Path(), api.AuditList.Path(), api.RouteList.Path(), api.JobList.Path(), api.SystemAccess.Path(),
 	} {
+		callAll("limited", own, route)
 		if _, ok := answered.Load(route); !ok {
 			t.Errorf("%s never returned the limited user's own module", route)
 		}
 	}
+	callAll("limited", own, all...)
 }
