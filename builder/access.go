@@ -64,6 +64,8 @@ func (r *buildRun) writeNodeAddressFile() error {
 	if len(r.access.Nodes) == 0 {
 		return nil
 	}
+	workDirMutex.Lock()
+	defer workDirMutex.Unlock()
 	return files.Write(filepath.Join(r.builder.Work, NodesFile), []byte(strings.Join(r.access.Nodes, "\n")+"\n"), 0o644, files.KeepOwner)
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"sync"
 	"time"
 
 	"github.com/mesh-control/mesh/builder/clone"
@@ -45,7 +46,7 @@ const (
 // [Builder.Start] before the first build.
 type Builder struct {
 	Name string
-	// Work is the working directory. It must not be shared with another builder.
+	// Work is the working directory. Only the builders of one process may share it, and then only one is started.
 	Work string
 	// Registry stores the build output. If it is nil, nothing is published.
 	Registry *registry.Client
@@ -151,11 +152,19 @@ func (b *Builder) AboutImages() string {
 	return "image builds on BuildKit, network off"
 }
 
+// workDirMutex guards the files that the builders of this process share in their working directory.
+var workDirMutex sync.Mutex
+
 func (b *Builder) buildsDir() string { return filepath.Join(b.Work, Builds) }
 
 // expireCaches deletes the caches in the working directory once they are older than [toolchain.CacheAge]. The
-// modification time of the file "since" records when they were created.
+// modification time of the file "since" records when they were created. They stay while another build may use them.
 func (b *Builder) expireCaches() error {
+	workDirMutex.Lock()
+	defer workDirMutex.Unlock()
+	if running, _ := os.ReadDir(b.buildsDir()); len(running) > 0 {
+		return nil
+	}
 	dir := filepath.Join(b.Work, Caches)
 	since := filepath.Join(dir, "since")
 	switch info, err := os.Stat(since); {

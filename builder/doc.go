@@ -37,6 +37,8 @@
 //
 // # Queue
 //
+// A process may run several workers, each with its own [Builder] and connection. They share the working directory.
+//
 // [Worker] consumes one job at a time and acknowledges it only after the broker has confirmed the result. A lost
 // connection or the broker's consumer timeout causes a redelivery. Aborting the build then would make long builds
 // impossible, so it continues for a minute. If the same job comes back, it adopts the running build; otherwise the

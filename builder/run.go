@@ -125,6 +125,8 @@ func (r *buildRun) createBuildDir() (string, error) {
 	if err := os.MkdirAll(r.builder.buildsDir(), 0o700); err != nil {
 		return "", err
 	}
+	workDirMutex.Lock() // see expireCaches
+	defer workDirMutex.Unlock()
 	var suffix [6]byte
 	_, _ = rand.Read(suffix[:])
 	dir := filepath.Join(r.builder.buildsDir(), hex.EncodeToString(suffix[:]))

@@ -39,8 +39,14 @@ type Worker struct {
 }
 
 // Measure registers the worker's metrics. Call it before Run.
-func (w *Worker) Measure(registry prometheus.Registerer) {
-	w.metrics = newMetrics(registry)
+func (w *Worker) Measure(registry prometheus.Registerer) { MeasureWorkers(registry, w) }
+
+// MeasureWorkers is like [Worker.Measure] for the workers of one process, whose builds are counted together.
+func MeasureWorkers(registry prometheus.Registerer, workers ...*Worker) {
+	shared := newMetrics(registry)
+	for _, w := range workers {
+		w.metrics = shared
+	}
 }
 
 // Run processes jobs until ctx is cancelled. A job that is then in progress is requeued.

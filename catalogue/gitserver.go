@@ -71,7 +71,7 @@ func (s *Service) credentialFor(ctx context.Context, repo repository) (*git.Cred
 			return nil, err
 		}
 		if builtIn {
-			return access.Credential(time.Now().Add(gitServerTokenLifetime)), nil
+			return access.For(repo.remote()).Credential(time.Now().Add(gitServerTokenLifetime)), nil
 		}
 	}
 	return s.loadCredential(ctx, repo)

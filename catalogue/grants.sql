@@ -14,6 +14,8 @@ BEGIN
       catalogue.request_unregister_recipient(text), catalogue.request_put_environment(bigint, text, text, bigint, int, int),
       catalogue.request_remove_environment(bigint, bool), catalogue.request_start_deleting_environment(bigint),
       catalogue.request_forget_environment(bigint), catalogue.request_allow_environment(bigint, text[], text[]),
-      catalogue.request_auto_repository(bigint, text) TO mesh_controller;
+      catalogue.request_auto_repository(bigint, text), catalogue.request_put_snapshot_part(text, text, int, bytea),
+      catalogue.request_use_snapshot(text, text, text, text), catalogue.request_remove_snapshot(text),
+      catalogue.request_forget_module(text) TO mesh_controller;
   END IF;
 END $$;

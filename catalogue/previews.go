@@ -1,6 +1,7 @@
 package catalogue
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -26,11 +27,13 @@ const (
 	branchPrefix = "refs/heads/"
 )
 
-// previewName returns the environment name for a branch, such as preview-fix-login for fix/Login.
+// previewName returns the environment name for a branch, such as preview-fix-login for fix/Login. It ends with
+// a hash if it is shortened, or if the branch has characters outside ASCII, which are dropped.
 func previewName(branch string) string {
 	words := strings.FieldsFunc(strings.ToLower(branch), func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
 	name := PreviewPrefix + strings.TrimPrefix(strings.Join(words, "-"), PreviewPrefix)
-	if len(words) > 0 && len(name) <= MaxEnvironmentName {
+	dropsLetters := strings.ContainsFunc(branch, func(r rune) bool { return r >= utf8.RuneSelf })
+	if len(words) > 0 && !dropsLetters && len(name) <= MaxEnvironmentName {
 		return name
 	}
 	suffix := fmt.Sprintf("-%.3x", sha256.Sum256([]byte(branch)))
@@ -54,9 +57,9 @@ type previewChanges struct {
 // over new branches, both for the limit and for a name.
 func planPreviews(existing []preview, branches []string, limit int) previewChanges {
 	var changes previewChanges
-	byName, active := map[string]preview{}, 0
+	byName, namesByRef, active := map[string]preview{}, map[string]string{}, 0
 	for _, p := range existing {
-		byName[p.Name] = p
+		byName[p.Name], namesByRef[p.Ref] = p, p.Name
 		switch {
 		case p.Removed:
 		case slices.Contains(branches, strings.TrimPrefix(p.Ref, branchPrefix)):
@@ -66,7 +69,8 @@ func planPreviews(existing []preview, branches []string, limit int) previewChang
 		}
 	}
 	for _, branch := range branches {
-		wanted := preview{Name: previewName(branch), Ref: branchPrefix + branch}
+		ref := branchPrefix + branch
+		wanted := preview{Name: cmp.Or(namesByRef[ref], previewName(branch)), Ref: ref} // an earlier release may have named it otherwise
 		switch p, exists := byName[wanted.Name]; {
 		case exists && p.Ref != wanted.Ref:
 			changes.skipped = append(changes.skipped, fmt.Sprintf("%s (another branch has the name %s)", branch, p.Name))

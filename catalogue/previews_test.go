@@ -22,6 +22,24 @@ func FuzzPreviewName(f *testing.F) {
 	})
 }
 
+func TestBranchesThatDifferOutsideASCIIGetOwnPreviews(t *testing.T) {
+	branches := []string{"preview/вход", "preview/оплата", "fix/登录", "fix/支付", "fix"}
+	got := planPreviews(nil, branches, len(branches))
+	if len(got.add) != len(branches) || got.add[4].Name != "preview-fix" {
+		t.Errorf("changes = %+v, want a preview for each branch, and no hash for the last", got)
+	}
+
+	unhashed := preview{Name: "preview-fix", Ref: "refs/heads/fix/登录"}
+	if got := planPreviews([]preview{unhashed}, []string{"fix/登录"}, 5); !reflect.DeepEqual(got, previewChanges{}) {
+		t.Errorf("changes = %+v, want none to a preview that an earlier release named", got)
+	}
+	removed := unhashed
+	removed.Removed = true
+	if got := planPreviews([]preview{removed}, []string{"fix/登录"}, 5); !reflect.DeepEqual(got.add, []preview{unhashed}) {
+		t.Errorf("added = %+v, want the name that has the branch's data: %+v", got.add, unhashed)
+	}
+}
+
 func TestPlanPreviews(t *testing.T) {
 	a, b := preview{Name: "preview-a", Ref: "refs/heads/preview/a"}, preview{Name: "preview-b", Ref: "refs/heads/b"}
 	removed, deleting := b, b

@@ -82,6 +82,7 @@ type Service struct {
 	hooks                   *webhookState
 	leading                 atomic.Bool
 	connected               atomic.Bool
+	snapshots               snapshotCache
 }
 
 // gitLimits holds the semaphores that limit concurrent git operations.

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
@@ -55,7 +56,12 @@ func (r *Restorer) restoreDatabase(ctx context.Context) (string, error) {
 			if err := r.restoreDatabaseRows(ctx, tx, entries); err != nil {
 				return err
 			}
-			return catalogue.RewriteRepositoryURLs(ctx, tx, r.gitURLAtBackupTime()+"/", r.gitServerURL()+"/")
+			snapshots := func(server string) string {
+				return strings.Replace(server, "http://", "https://", 1) + upload.PathPrefix
+			} // always with TLS
+			return errors.Join(
+				catalogue.RewriteRepositoryURLs(ctx, tx, r.gitURLAtBackupTime()+"/", r.gitServerURL()+"/"),
+				catalogue.RewriteRepositoryURLs(ctx, tx, snapshots(r.gitURLAtBackupTime()), snapshots(r.gitServerURL())))
 		})
 	})
 	return fmt.Sprintf("%d nodes, %d modules", len(r.backup.Nodes), len(r.backup.Held)+len(r.backup.Rebuilt)+len(r.backup.Included)), err

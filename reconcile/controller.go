@@ -38,6 +38,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/monitoring"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
+	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/signin"
 	"github.com/mesh-control/mesh/reconcile/internal/status"
@@ -157,7 +158,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Store: c.pool, Log: c.log, ID: c.id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
 		Extensions: slices.Concat(builtIn, []extension.Extension{
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(), c.monitoring.Extension(),
-			exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
+			removal.Extension(), exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
 		Parts:   slices.Concat(config.Scheduler.pluginsAsExtensionParts(), config.Parts), Table: iamActionsByRoute(),

@@ -160,8 +160,9 @@ package schema
 // Sends requests for a host name to a container, or redirects them. Set exactly one of `port` and `redirect`.
 #Route: {
 	// An exact host name in lower case, such as `shop.example.org`. A request's letter case and port are ignored. It can refer
-	// to settings.
-	host!: #Text
+	// to settings. Default: `MODULE.DOMAIN` for the first container without one and `ID-MODULE.DOMAIN` for the others, where
+	// `mesh domain default` sets the domain.
+	host?: #Text
 	// The port that the container listens on. It need not be published.
 	port?: #PortNumber
 	// A path prefix. `/api` matches `/api` and `/api/users`, but not `/apis`. The longest match wins. Default: `/`.

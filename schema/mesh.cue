@@ -26,6 +26,10 @@ package schema
 	shares?: [...#MeshShare]
 	// Host names that several modules may route.
 	"shared-hosts"?: [...#MeshSharedHost]
+	// The domain of default host names, such as `apps.example.org`. Without this field, it is left as it is.
+	"default-domain"?: #Text
+	// Host names that modules get in addition to those of their routes.
+	domains?: [...#MeshDomain]
 	// Modules that stay assigned but run nothing, as after `mesh stop`.
 	stopped?: [...#Name]
 	// The CA to order certificates from. `{}` turns ordering off.
@@ -205,6 +209,16 @@ package schema
 	host!: #Text
 	// The only modules that may route it.
 	modules!: [...#Name]
+}
+
+// An additional host name of a module.
+#MeshDomain: {
+	// The host name.
+	host!: #Text
+	// The module that serves it.
+	module!: #Name
+	// The container whose routes it gets. Default: that of the module's first route.
+	container?: #Name
 }
 
 // An ACME CA. Applying it accepts that CA's terms of service. An external account key is a secret, and is not part of the

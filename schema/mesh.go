@@ -22,13 +22,15 @@ type Mesh struct {
 	Placements   []MeshPlacement  `json:"placements,omitzero"`
 	Suspended    []string         `json:"suspended,omitzero"` // modules that `mesh build --behind` skips
 
-	Environments []MeshEnvironment `json:"environments,omitzero"`
-	Pools        []MeshPool        `json:"pools,omitzero"`
-	Quotas       []MeshQuota       `json:"quotas,omitzero"`
-	Shares       []MeshShare       `json:"shares,omitzero"`
-	SharedHosts  []MeshSharedHost  `json:"shared-hosts,omitzero"`
-	Stopped      []string          `json:"stopped,omitzero"` // modules that stay assigned but run nothing
-	ACME         *MeshACME         `json:"acme,omitzero"`
+	Environments  []MeshEnvironment `json:"environments,omitzero"`
+	Pools         []MeshPool        `json:"pools,omitzero"`
+	Quotas        []MeshQuota       `json:"quotas,omitzero"`
+	Shares        []MeshShare       `json:"shares,omitzero"`
+	SharedHosts   []MeshSharedHost  `json:"shared-hosts,omitzero"`
+	DefaultDomain string            `json:"default-domain,omitempty"`
+	Domains       []MeshDomain      `json:"domains,omitzero"`
+	Stopped       []string          `json:"stopped,omitzero"` // modules that stay assigned but run nothing
+	ACME          *MeshACME         `json:"acme,omitzero"`
 }
 
 // MeshRepository is a watched repository. It never includes credentials.
@@ -129,7 +131,11 @@ func (m Mesh) Text() ([]byte, error) {
 			return cmp.Or(strings.Compare(a.Module, b.Module), strings.Compare(a.Provision, b.Provision))
 		}),
 		writeSortedList(out, "shared-hosts", m.SharedHosts, func(a, b MeshSharedHost) int { return strings.Compare(a.Host, b.Host) }),
+		writeSortedList(out, "domains", m.Domains, func(a, b MeshDomain) int { return strings.Compare(a.Host, b.Host) }),
 	)
+	if m.DefaultDomain != "" {
+		fmt.Fprintf(out, ",\n  \"default-domain\": %q", m.DefaultDomain)
+	}
 	if m.ACME != nil && err == nil {
 		var text []byte
 		text, err = encodeMeshEntry(m.ACME)
@@ -196,6 +202,7 @@ func (c *checker) checkMeshFile(m *Mesh) {
 	}
 	c.checkPoolsAndQuotas(m)
 	c.checkSharing(m)
+	c.checkDomains(m)
 }
 
 func (c *checker) checkPoolsAndQuotas(m *Mesh) {
@@ -207,6 +214,19 @@ func (c *checker) checkPoolsAndQuotas(m *Mesh) {
 		checkUnique(jsonPath{"quotas", i}, q.Tenant)
 		if len(q.Limits) == 0 {
 			c.addError(jsonPath{"quotas", i, "limits"}, "is empty; to remove the quota, delete its entry and apply with --prune")
+		}
+	}
+}
+
+func (c *checker) checkDomains(m *Mesh) {
+	if err := CheckHostName(m.DefaultDomain); err != nil && m.DefaultDomain != "" {
+		c.addError(jsonPath{"default-domain"}, "%s", err)
+	}
+	checkUnique := c.newUniquenessCheck()
+	for i, d := range m.Domains {
+		checkUnique(jsonPath{"domains", i, "host"}, d.Host)
+		if err := CheckHostName(d.Host); err != nil {
+			c.addError(jsonPath{"domains", i, "host"}, "%s", err)
 		}
 	}
 }

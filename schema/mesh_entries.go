@@ -43,6 +43,13 @@ type MeshShare struct {
 	Owner     string `json:"owner"`
 }
 
+// MeshDomain gives a module an additional host name.
+type MeshDomain struct {
+	Host      string `json:"host"`
+	Module    string `json:"module"`
+	Container string `json:"container,omitempty"`
+}
+
 // MeshSharedHost lets several modules route different paths of a host name.
 type MeshSharedHost struct {
 	Host    string   `json:"host"`

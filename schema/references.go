@@ -15,6 +15,7 @@ type RefKind string
 //   - ${node.name}, ${node.address}, ${node.private-address}: the current node.
 //   - ${module.commit}: the commit that the manifest was built from.
 //   - ${module.nodes}: the module's nodes, as a list of [ModuleNode].
+//   - ${route.host}, ${route.url}: the address of the module's first route.
 //   - ${provision.<name>.host}, .port: the address of a required provision.
 //   - ${provision.<name>.url}, .user, .password, .database: its credential, which is secret.
 //   - ${secret.<name>}, ${secret.<name>.path}: a secret's value and file path.
@@ -22,6 +23,7 @@ const (
 	RefSetting   RefKind = "setting"
 	RefNode      RefKind = "node"
 	RefModule    RefKind = "module"
+	RefRoute     RefKind = "route"
 	RefProvision RefKind = "provision"
 	RefSecret    RefKind = "secret"
 )
@@ -30,7 +32,7 @@ const (
 // content. The controller searches for this string to find the modules to update when their nodes change.
 const ModuleNodes = "${module.nodes}"
 
-// Reference is one ${…} in a resource's string value. Name is empty for node and module references. Field
+// Reference is one ${…} in a resource's string value. Name is empty for node, module and route references. Field
 // is empty for settings and secret values.
 type Reference struct {
 	Kind  RefKind
@@ -43,7 +45,7 @@ func (r Reference) String() string {
 	switch r.Kind {
 	case RefSetting:
 		return "${" + r.Name + "}"
-	case RefNode, RefModule:
+	case RefNode, RefModule, RefRoute:
 		return "${" + string(r.Kind) + "." + r.Field + "}"
 	}
 	if r.Field == "" {
@@ -126,6 +128,8 @@ func parseReference(textInBraces string) (Reference, error) {
 		return Reference{Kind: RefNode, Field: parts[1]}, nil
 	case textInBraces == "module.commit", textInBraces == "module.nodes":
 		return Reference{Kind: RefModule, Field: parts[1]}, nil
+	case textInBraces == "route.host", textInBraces == "route.url":
+		return Reference{Kind: RefRoute, Field: parts[1]}, nil
 	case len(parts) == 2 && parts[0] == "secret":
 		return Reference{Kind: RefSecret, Name: parts[1]}, nil
 	case len(parts) == 3 && parts[0] == "provision" && (parts[2] == "host" || parts[2] == "port" || slices.Contains(credentialFields, parts[2])),
@@ -133,7 +137,7 @@ func parseReference(textInBraces string) (Reference, error) {
 		return Reference{Kind: RefKind(parts[0]), Name: parts[1], Field: parts[2]}, nil
 	}
 	return Reference{}, fmt.Errorf("%s is not a valid reference: valid forms are ${<setting>}, ${node.name}, ${node.address}, ${node.private-address}, "+
-		"${module.commit}, ${module.nodes}, ${provision.<name>.host} (also .port, .url, .user, .password and .database), "+
+		"${module.commit}, ${module.nodes}, ${route.host}, ${route.url}, ${provision.<name>.host} (also .port, .url, .user, .password and .database), "+
 		"${secret.<name>} and ${secret.<name>.path}; write \"$${\" for a literal \"${\"",
 		quote("${"+textInBraces+"}"))
 }

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -16,7 +17,7 @@ const ProtocolH2C = "h2c"
 
 // Route tells the ingress to forward requests for Host and Path to a container's Port, or to redirect them.
 type Route struct {
-	Host      string `json:"host"`
+	Host      string `json:"host,omitempty"` // empty in a module for its default name
 	Port      int    `json:"port,omitempty"`
 	Path      string `json:"path,omitempty"` // prefix of whole path segments; default "/"
 	StripPath bool   `json:"strip-path,omitempty"`
@@ -79,7 +80,7 @@ func (mc moduleChecker) checkRoutes() {
 		for j, route := range r.Routes {
 			at := mc.at.child("resources", i, "routes", j)
 			mc.checkRoute(at, route)
-			key := route.Host + route.Prefix()
+			key := cmp.Or(route.Host, "the default host name of "+r.ID+" at ") + route.Prefix()
 			if owner, duplicate := owners[key]; duplicate {
 				mc.addError(at, `%s is already routed to %s; use another "host" or "path"`, truncate(key), quote(owner))
 			}

@@ -91,6 +91,7 @@ var nouns = map[reflect.Type]string{
 	reflect.TypeFor[MeshPool]():        "a pool",
 	reflect.TypeFor[MeshQuota]():       "a quota",
 	reflect.TypeFor[MeshShare]():       "a share",
+	reflect.TypeFor[MeshDomain]():      "a domain",
 	reflect.TypeFor[MeshSharedHost]():  "a shared host",
 	reflect.TypeFor[MeshACME]():        "the ACME settings",
 	reflect.TypeFor[MeshDevice]():      "a device",

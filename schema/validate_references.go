@@ -31,11 +31,16 @@ func (mc moduleChecker) checkReferences(requiredProvisions map[string]bool) {
 // secretFieldPattern matches the container fields in which the host expands secret values.
 var secretFieldPattern = regexp.MustCompile(`^(manifest\.)?resources\[\d+\]\.(env[.\[]|files\[\d+\]\.content$)`)
 
+var routeHostPattern = regexp.MustCompile(`\.routes\[\d+\]\.host$`)
+
 func (mc moduleChecker) checkReferencesInJSONTree(n *jsonNode, at string, inContainer bool, requiredProvisions map[string]bool) {
 	if n.kind == '"' {
 		_, err := Expand(n.text, func(r Reference) (string, error) {
 			if r.String() == ModuleNodes && !strings.HasSuffix(at, "].content") {
 				return "", fmt.Errorf("%s: this list can be used only in the content of a file", ModuleNodes)
+			}
+			if r.Kind == RefRoute && routeHostPattern.MatchString(at) {
+				return "", fmt.Errorf(`%s: a route's "host" cannot refer to a route; leave it out for the default name`, r)
 			}
 			if r.SecretKey() != "" && (!inContainer || !secretFieldPattern.MatchString(at)) {
 				return "", fmt.Errorf(`%s: a secret value can be used only in a container's "env" and in the "content" of its "files"`, truncate(r.String()))
@@ -63,6 +68,11 @@ func (mc moduleChecker) checkReferenceTarget(r Reference, requiredProvisions map
 		if _, known := mc.settings[r.Name]; !known {
 			return fmt.Errorf("%s: the module has no setting %s%s; write \"$${\" for a literal \"${\"",
 				truncate(r.String()), quote(r.Name), mc.suggestClosestName(r.Name, sortedKeys(mc.settings)))
+		}
+	case RefRoute:
+		forwards := func(route Route) bool { return route.Port != 0 }
+		if !slices.ContainsFunc(mc.resources, func(r Resource) bool { return slices.ContainsFunc(r.Routes, forwards) }) {
+			return fmt.Errorf(`%s: the module has no route with a port; add "routes": [{"port": PORT}] to a container`, r)
 		}
 	case RefProvision:
 		provided := slices.ContainsFunc(mc.provides, func(p Provision) bool { return p.Name == r.Name })

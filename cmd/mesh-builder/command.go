@@ -66,12 +66,13 @@ func rootCommand(o *options) *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runWorker(cmd.Context(), o, cmd.ErrOrStderr())
+			return runWorkers(cmd.Context(), o, cmd.ErrOrStderr())
 		},
 	}
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &usageError{err} })
 	o.addFlags(cmd.PersistentFlags())
 	cmd.Flags().StringVar(&o.metrics, "listen-metrics", "", "host:port on which to serve /metrics, /healthz and /readyz")
+	cmd.Flags().IntVar(&o.workers, "workers", 1, "number of builds to run at once; the memory and CPU limits apply to each")
 	o.metricsAuth.AddFlags(cmd.Flags())
 	cmd.Flags().StringVar(&o.brokerCredential, "broker-credential", "", "JSON file with the broker's URL and certificate fingerprint")
 	cmd.AddCommand(buildCommand(o))
@@ -124,15 +125,21 @@ func buildCommand(o *options) *cobra.Command {
 	return cmd
 }
 
-// runWorker runs builds from the queue until ctx is cancelled.
-func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
+// maxWorkers is also the maximum of the builder module's setting.
+const maxWorkers = 16
+
+// runWorkers runs builds from the queue until ctx is cancelled.
+func runWorkers(ctx context.Context, o *options, stderr io.Writer) error {
+	if o.workers < 1 || o.workers > maxWorkers {
+		return &usageError{fmt.Errorf("invalid --workers value %d: use 1 to %d", o.workers, maxWorkers)}
+	}
 	log := slog.New(slog.NewJSONHandler(stderr, nil))
 	broker, err := readCredential(o.brokerCredential, "--broker-credential")
 	if err != nil {
 		return err
 	}
 	config := bus.NewConfig(broker)
-	config.Name, config.Log = bus.WithFeatures("builder "+o.name, bus.FeatureApplications, bus.FeaturePlatforms), log
+	config.Name, config.Log = bus.WithFeatures("builder "+o.name, bus.FeatureApplications, bus.FeaturePlatforms, bus.FeatureLaunch), log
 	// Re-read the broker credential file, because `mesh builder issue` replaces it when it changes the
 	// account's password.
 	config.Reload = func() (schema.Credential, error) { return readCredential(o.brokerCredential, "--broker-credential") }
@@ -143,10 +150,15 @@ func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 		return &usageError{errors.New("--store-credential is required")}
 	}
 	defer o.close()
-	b, err := o.newBuilder(ctx, log)
-	if err != nil {
-		return err
+	workers := make([]*builder.Worker, o.workers)
+	for i := range workers {
+		workers[i] = &builder.Worker{Log: log}
+		if workers[i].Builder, err = o.newBuilder(ctx, log); err != nil {
+			return err
+		}
 	}
+	// The builders share the working directory and the engine's caches, so the first locks and cleans them for all.
+	b := workers[0].Builder
 	if err := b.Start(ctx); err != nil {
 		return err
 	}
@@ -156,9 +168,10 @@ func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 			log.Warn("failed to remove unused toolchains from the container engine", "error", err)
 		}
 	}
-	conn := bus.Dial(ctx, config)
-	defer conn.Close()
-	worker := &builder.Worker{Builder: b, Bus: conn, Log: log}
+	for _, worker := range workers {
+		worker.Bus = bus.Dial(ctx, config) // controllers expect a connection for each consumer of the queue
+		defer worker.Bus.Close()
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	if o.metrics != "" {
 		token, err := o.metricsAuth.Token()
@@ -166,14 +179,23 @@ func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 			return err
 		}
 		metrics := listen.NewMetrics()
-		worker.Measure(metrics)
-		health := listen.Health(metrics, func() (string, error) { return checkReadiness(conn.State(), b.AboutImages()) })
+		builder.MeasureWorkers(metrics, workers...)
+		health := listen.Health(metrics, func() (text string, err error) {
+			for _, worker := range workers {
+				if text, err = checkReadiness(worker.Bus.State(), b.AboutImages()); err != nil {
+					break
+				}
+			}
+			return text, err
+		})
 		if err := listen.Listen(ctx, group, log, "metrics", o.metrics, listen.ProtectMetrics(token, health)); err != nil {
 			return err
 		}
 	}
-	log.Info("builder started", "name", o.name)
-	group.Go(func() error { return worker.Run(ctx) })
+	log.Info("builder started", "name", o.name, "workers", len(workers))
+	for _, worker := range workers {
+		group.Go(func() error { return worker.Run(ctx) })
+	}
 	return group.Wait()
 }
 

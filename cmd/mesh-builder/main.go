@@ -1,5 +1,5 @@
 // Command mesh-builder builds modules. Without a subcommand it runs builds from the broker's queue, one at a
-// time. `mesh-builder build DIR [PATH]` runs a single manual build of a local repository.
+// time for each worker. `mesh-builder build DIR [PATH]` runs a single manual build of a local repository.
 package main
 
 import (

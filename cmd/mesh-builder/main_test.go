@@ -47,7 +47,7 @@ func blockAtPhase(phase schema.Phase) func(schema.Phase) {
 
 // builderProcess is a real builder running as a subprocess.
 type builderProcess struct {
-	t    *testing.T
+	t    testing.TB
 	cmd  *exec.Cmd
 	once sync.Once
 	log  *testenv.Buffer
@@ -57,7 +57,7 @@ type builderProcess struct {
 
 // startBuilder starts a builder with the given umask and environment. stop is the build phase at which it
 // blocks, or "run" to never block.
-func startBuilder(t *testing.T, stop, umask string, env []string, args ...string) *builderProcess {
+func startBuilder(t testing.TB, stop, umask string, env []string, args ...string) *builderProcess {
 	t.Helper()
 	p := &builderProcess{t: t, log: &testenv.Buffer{}, reached: make(chan struct{})}
 	p.cmd = exec.Command("/bin/sh", append([]string{"-c", "umask " + umask + `; exec "$0" "$@"`, os.Args[0]}, args...)...)
@@ -111,7 +111,7 @@ type builderFixture struct {
 	key      string // path of the builder's private key
 }
 
-func newBuilderFixture(t *testing.T) *builderFixture {
+func newBuilderFixture(t testing.TB) *builderFixture {
 	t.Helper()
 	l := &builderFixture{Mesh: buildertest.New(t), registry: registrytest.Start(t), repo: testenv.Git(t)}
 	config := l.registry.Config()
@@ -141,12 +141,12 @@ func writeCredential(t testing.TB, c schema.Credential) string {
 }
 
 // startWorker starts a builder process that consumes jobs from the broker's build queue.
-func (l *builderFixture) startWorker(t *testing.T, name, work, stop string) *builderProcess {
+func (l *builderFixture) startWorker(t testing.TB, name, work, stop string, flags ...string) *builderProcess {
 	t.Helper()
 	broker := writeCredential(t, schema.Credential{URL: l.BuilderURL(name), Fingerprint: l.Fingerprint})
-	return startBuilder(t, stop, "022", nil,
+	return startBuilder(t, stop, "022", nil, append(flags,
 		"--broker-credential", broker, "--store-credential", l.store, "--key", l.key, "--work", work, "--name", name,
-		"--toolchain", "container") // skips the search for local toolchains
+		"--toolchain", "container")...) // skips the search for local toolchains
 }
 
 func (l *builderFixture) writeModule(name string) {

@@ -33,6 +33,7 @@ type options struct {
 	metrics          string
 	metricsAuth      listen.MetricsAuth
 	work             string
+	workers          int
 	engine           string
 	name             string
 	toolchain        string
@@ -95,7 +96,7 @@ func (o *options) newBuilder(ctx context.Context, log *slog.Logger) (*builder.Bu
 		return nil, err
 	}
 	b := &builder.Builder{
-		Name: o.name, Work: o.work, AllowLocal: o.manual, BuildKit: o.buildKit, Limits: o.limits, MinFree: o.minFree, OnPhase: o.onPhase, Log: log,
+		Name: o.name, Work: o.work, AllowLocal: o.manual, BuildKit: o.buildKit, Limits: o.buildLimits(), MinFree: o.minFree, OnPhase: o.onPhase, Log: log,
 	}
 	var err error
 	if b.Network, err = o.buildNetworkSettings(); err != nil {
@@ -194,7 +195,6 @@ func (o *options) applyDefaults() error {
 	if _, err := os.Stat(nodeBuildKit); err == nil && o.manual && o.buildKit == "" {
 		o.buildKit = "unix://" + nodeBuildKit
 	}
-	o.limits.Memory = o.memoryLimit()
 	if o.work == "" {
 		return &usageError{errors.New("--work is required")}
 	}
@@ -253,14 +253,15 @@ func (o *options) containerOwnerName() string {
 	return o.name + ".hand-" + hex.EncodeToString(sum[:6])
 }
 
-// memoryLimit returns a build's memory limit, or 0 for none. The default leaves a quarter of RAM for other
-// workloads.
-func (o *options) memoryLimit() int64 {
+// buildLimits returns a build's limits. The default for memory leaves a quarter of RAM for other workloads.
+func (o *options) buildLimits() engine.Limits {
+	limits := o.limits
+	limits.Memory = max(limits.Memory, 0)
 	var machine syscall.Sysinfo_t
-	if o.limits.Memory != 0 || syscall.Sysinfo(&machine) != nil {
-		return max(o.limits.Memory, 0)
+	if o.limits.Memory == 0 && syscall.Sysinfo(&machine) == nil {
+		limits.Memory = int64(machine.Totalram) * int64(machine.Unit) / 4 * 3
 	}
-	return int64(machine.Totalram) * int64(machine.Unit) / 4 * 3
+	return limits
 }
 
 func (o *options) loadRegistryConfig(log *slog.Logger) (registry.Config, error) {

@@ -53,7 +53,7 @@ func (o *options) findToolchains(ctx context.Context, b *builder.Builder, log *s
 			}
 			found[language] = &toolchain.Container{
 				Language: language, Engine: b.Engine, Registry: b.Registry, Owner: owner, Image: image,
-				Proxy: o.packageRegistryURL(language), Private: o.goPrivate, CABundle: o.caBundle, Limits: o.limits, Log: log,
+				Proxy: o.packageRegistryURL(language), Private: o.goPrivate, CABundle: o.caBundle, Limits: b.Limits, Log: log,
 			}
 		}
 		return found, nil

@@ -16,10 +16,11 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/internal/issuer"
 	"github.com/mesh-control/mesh/internal/listen"
+	"github.com/mesh-control/mesh/internal/upload"
 )
 
 // serveRepositories starts the built-in git server on the --serve addresses.
-func serveRepositories(ctx context.Context, group *errgroup.Group, log *slog.Logger, o options) (catalogue.GitServer, error) {
+func serveRepositories(ctx context.Context, group *errgroup.Group, log *slog.Logger, o options, service func() *catalogue.Service) (catalogue.GitServer, error) {
 	started := catalogue.GitServer{Anonymous: !o.serveAuth}
 	var handler http.Handler = &gitserve.Handler{Root: o.serveRoot, Log: log}
 	// During an upgrade the secret can come from an older controller, which issues no certificate.
@@ -32,6 +33,9 @@ func serveRepositories(ctx context.Context, group *errgroup.Group, log *slog.Log
 			return started, fmt.Errorf("--serve-auth: %w", err)
 		}
 		handler = gitserve.RequirePassword(func(password string) bool { return secret.Accepts(password, time.Now()) }, handler)
+	}
+	if secret != nil {
+		handler = withSnapshots(handler, secret.GitAccess, service)
 	}
 	for _, address := range o.serve {
 		listener, err := net.Listen("tcp", address)
@@ -46,6 +50,25 @@ func serveRepositories(ctx context.Context, group *errgroup.Group, log *slog.Log
 		started.Addresses = append(started.Addresses, listener.Addr().String())
 	}
 	return started, nil
+}
+
+// withSnapshots serves snapshots beside the other repositories. They always need TLS and a token of their own.
+func withSnapshots(others http.Handler, access issuer.GitAccess, service func() *catalogue.Service) http.Handler {
+	snapshots := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s := service(); s != nil {
+			s.ServeSnapshot(w, r)
+		} else {
+			http.Error(w, "the catalogue is starting", http.StatusServiceUnavailable)
+		}
+	})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if upload.ModuleOf(r.URL.Path) == "" {
+			others.ServeHTTP(w, r)
+			return
+		}
+		accepts := func(password string) bool { return access.For(r.URL.Path).Accepts(password, time.Now()) }
+		gitserve.RequirePassword(accepts, snapshots).ServeHTTP(w, r)
+	})
 }
 
 func readGitServerSecret(path string) (*issuer.GitServer, error) {

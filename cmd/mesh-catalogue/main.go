@@ -105,7 +105,7 @@ func run(ctx context.Context, o options) error {
 			return err
 		}
 	}
-	gitServer, err := serveRepositories(ctx, group, log, o)
+	gitServer, err := serveRepositories(ctx, group, log, o, health.service.Load)
 	if err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ var synonyms = map[string][]string{
 	"plan":   {"diff"},
 	"top":    {"stats"},
 	"events": {"event"},
+	"module": {"app"},
 }
 
 // addAliases gives the commands below parent their synonyms, and gives each group that has an ls command its plural.
@@ -32,7 +33,12 @@ func addAliases(parent *cobra.Command) {
 			addAlias(cmd, alias)
 		}
 		if list := findSubcommand(cmd, "ls"); list != nil {
-			addPlural(cmd, list)
+			for _, noun := range append([]string{cmd.Name()}, cmd.Aliases...) {
+				addPlural(cmd, list, pluralOf(noun))
+			}
+		}
+		if cmd.CommandPath() == "mesh history" { // other histories are not of releases
+			addAlias(cmd, "releases")
 		}
 		addAliases(cmd)
 	}
@@ -47,8 +53,8 @@ func addAlias(cmd *cobra.Command, alias string) (added bool) {
 }
 
 // addPlural makes `mesh nodes show n1` mean `mesh node show n1`, and a bare `mesh nodes` mean `mesh node ls`.
-func addPlural(group, list *cobra.Command) {
-	plural, runGroup := pluralOf(group.Name()), group.RunE
+func addPlural(group, list *cobra.Command, plural string) {
+	runGroup := group.RunE
 	if !addAlias(group, plural) {
 		return
 	}

@@ -25,6 +25,7 @@ func TestGuessedCommandsWork(t *testing.T) {
 		"exec -it web -- sh": "exec", "logs --previous web": "logs", "plan web": "plan", "rollback web": "rollback", "status web": "status",
 		"modules describe web": "module show", "repos remove URL": "repo rm", "repo secrets delete URL key": "repo secret rm",
 		"tenant rm a": "tenant delete", "batches list": "batch ls", "registries list": "registry ls", "builds log web": "builds logs",
+		"apps": "module", "apps list": "module ls", "app show web": "module show", "releases web": "history",
 	} {
 		cmd, rest, err := rootWithAliases().Find(strings.Fields(guess))
 		if err == nil {
@@ -50,11 +51,31 @@ func TestGuessedCommandsGetTheRightHint(t *testing.T) {
 		"unplace web": "mesh place MODULE --replicas 0", "rollout status web": "mesh status MODULE", "rollout undo web": "mesh rollback MODULE",
 		"build web --push": "mesh deploy MODULE", "push web": "mesh deploy web",
 		"nodes rm n1": "mesh node drain NODE", "psuh": "did you mean mesh push?", "statuz": "did you mean mesh status?",
-		"rollbcak": "did you mean mesh rollback?", "cp": "mesh --help", "tail": "mesh --help", "rm web": "mesh --help",
+		"rollbcak": "did you mean mesh rollback?", "tail": "mesh logs MODULE -f", "frobnicate": "mesh help all",
 	} {
 		r := o.run(strings.Fields(guess)...)
 		if r.code == exitDone || strings.Count(r.stderr, "hint: ") != 1 || !strings.Contains(r.stderr, "hint: "+want) {
 			t.Errorf("mesh %s: exit code %d and %q, want a failure with the one hint %q", guess, r.code, r.stderr, want)
+		}
+	}
+}
+
+func TestCommandsOfOtherToolsGetTheRightHint(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t)
+	for guess, want := range map[string]string{
+		"apps:create shop": "mesh module init", "ps:scale shop=1": "did you mean mesh scale?", "secrets:set shop": "did you mean mesh secret give?",
+		"pg:psql shop": "mesh database ls", "app logs shop": "did you mean mesh logs?", "open shop": "mesh route ls", "whoami": "Mesh has no such",
+		"details": "mesh status", "cp shop:/data/index.html .": "Mesh has no such", "redeploy shop": "did you mean mesh deploy?",
+		"logs -a shop": "name the module as an argument", "logs -n 5 shop": "mesh logs MODULE --tail N", "env set shop a=b": "mesh env manages",
+		"run shop -- ls": "did you mean mesh exec shop -- ls?", "exec shop ls": "did you mean mesh exec shop -- ls?",
+		"scale count 1 shop": "did you mean mesh scale shop 1?", "scale shop=1": "did you mean mesh scale shop 1?",
+		"rollback shop 3": "name the target with --to: mesh rollback shop --to v3", "secrets unset shop api-key": "Mesh cannot delete",
+		"secrets set shop api-key=abcdef123": "pass the value on standard input", "secrets set shop a=1 b=abcdef123": "pass the value",
+	} {
+		r := o.run(strings.Fields(guess)...)
+		if r.code != exitUsage || !strings.Contains(r.stderr, "hint: "+want) || strings.Contains(r.stderr, "abcdef123") {
+			t.Errorf("mesh %s: exit code %d and %q, want a usage error with the hint %q and no secret", guess, r.code, r.stderr, want)
 		}
 	}
 }

@@ -76,6 +76,7 @@ func (a *app) rootCommand() *cobra.Command {
 		a.buildCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(), a.pushCommand(), a.rollbackCommand(),
 		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.portForwardCommand(),
 		a.volumeCommand(), a.moveCommand(), a.runJobCommand(), a.jobCommand(),
+		a.configCommand(), a.domainCommand(), a.removeCommand(),
 		a.secretCommand(), a.routeCommand(), a.certCommand(), a.databaseCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
 		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.newCallAPIMethodCommand())
 	add("people", a.operatorCommand(), a.roleCommand(), a.sessionCommand(), a.oidcCommand(), a.tenantCommand(), a.quotaCommand())
@@ -83,6 +84,9 @@ func (a *app) rootCommand() *cobra.Command {
 	add("modules", a.moduleCommand(), a.repoCommand(), a.envCommand(), a.schemaCommand())
 	root.AddCommand(a.versionCommand())
 	root.InitDefaultCompletionCmd()
+	addShortHelp(root)
+	refuseSecretValueInArgs(root)
+	a.defaultToLocalModule(root)
 	a.treatArgErrorsAsUsageErrors(root)
 	return root
 }
@@ -151,7 +155,7 @@ func (a *app) treatArgErrorsAsUsageErrors(command *cobra.Command) {
 		command.Args = func(cmd *cobra.Command, args []string) error {
 			if err := check(cmd, args); err != nil {
 				a.setCommandName(cmd)
-				return &exitError{code: exitUsage, message: rewordArgError(err.Error(), args), hints: []string{"usage: " + cmd.UseLine()}}
+				return &exitError{code: exitUsage, message: rewordArgError(err.Error(), args), hints: []string{suggestArgs(cmd, args), "usage: " + cmd.UseLine()}}
 			}
 			return nil
 		}

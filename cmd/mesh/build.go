@@ -28,6 +28,16 @@ func (a *app) buildCommand() *cobra.Command {
 			"  mesh build shop --logs\n" +
 			"  mesh build https://git.example.org/shop.git services/api --ref main",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 && !in.Behind {
+				local, err := findLocalModule()
+				if err != nil {
+					return err
+				}
+				if local.name != "" {
+					a.announceLocalModule(local)
+					args = []string{local.name}
+				}
+			}
 			if err := parseBuildArgs(&in, args); err != nil {
 				return err
 			}
@@ -104,7 +114,7 @@ func (a *app) buildAndWait(ctx context.Context, client *apiclient.Client, in api
 		case progress.Line == "":
 			a.printBuildPhase(name, progress)
 		case logs:
-			fmt.Fprintf(a.stderr, "  %s  %-12s %s\n", progress.At.Local().Format(time.TimeOnly), name, progress.Line)
+			a.printBuildLine(progress.At, name, progress.Line)
 		}
 	})
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -182,26 +192,50 @@ func (a *app) watchBuilds(
 		}
 		onProgress(name, progress)
 	}
-	return a.followBuilds(ctx, client, ids, trackProgress, func(build api.Build) {
-		switch {
-		case isBuildFinished(build) && !printed[build.ID]:
-			printed[build.ID] = true
-			a.printBuildResult(build)
-		case !isBuildFinished(build) && !build.Started.IsZero() && time.Since(lastOutput) > stillRunningInterval:
-			lastOutput = time.Now()
-			fmt.Fprintf(a.stderr, "  %s  %-12s still running after %s\n",
-				lastOutput.Format(time.TimeOnly), displayNameForBuild(build), time.Since(build.Started).Round(time.Second))
+	reportQueue := a.queueReporter()
+	return a.followBuilds(ctx, client, ids, trackProgress, func(builds []api.Build) {
+		for _, build := range builds {
+			switch {
+			case isBuildFinished(build) && !printed[build.ID]:
+				printed[build.ID] = true
+				a.printBuildResult(build)
+			case !isBuildFinished(build) && !build.Started.IsZero() && time.Since(lastOutput) > stillRunningInterval:
+				lastOutput = time.Now()
+				a.printBuildLine(lastOutput, displayNameForBuild(build), "still running after "+time.Since(build.Started).Round(time.Second).String())
+			}
 		}
+		reportQueue(builds)
 	})
 }
 
+// queueReporter returns a function that prints what the first of the builds waits for, while none of them runs. It prints
+// when that changes, and otherwise every stillRunningInterval.
+func (a *app) queueReporter() func([]api.Build) {
+	var last string
+	var lastOutput time.Time
+	return func(builds []api.Build) {
+		first := slices.IndexFunc(builds, func(b api.Build) bool { return !isBuildFinished(b) })
+		if first < 0 || slices.ContainsFunc(builds, func(b api.Build) bool { return !isBuildFinished(b) && !b.Started.IsZero() }) {
+			return
+		}
+		if state := builds[first].DescribeState(); state != last || time.Since(lastOutput) > stillRunningInterval {
+			last, lastOutput = state, time.Now()
+			a.printBuildLine(lastOutput, displayNameForBuild(builds[first]), state)
+		}
+	}
+}
+
+func (a *app) printBuildLine(at time.Time, name, text string) {
+	fmt.Fprintf(a.stderr, "  %s  %-12s %s\n", at.Local().Format(time.TimeOnly), name, text)
+}
+
 // followBuilds polls until every build has finished. After each poll it calls onProgress for each new event
-// and onState for each build.
+// and then onState.
 func (a *app) followBuilds(ctx context.Context, client *apiclient.Client, ids []string,
-	onProgress func(name string, progress schema.Progress), onState func(api.Build),
+	onProgress func(name string, progress schema.Progress), onState func([]api.Build),
 ) (api.BuildWatchOut, error) {
 	names := map[string]string{}
-	var last api.BuildWatchOut
+	last := api.BuildWatchOut{Cursor: -1} // the first poll does not wait
 	for {
 		var update api.BuildWatchOut
 		err := a.retryWhileUnavailable(ctx, func() (err error) {
@@ -218,14 +252,8 @@ func (a *app) followBuilds(ctx context.Context, client *apiclient.Client, ids []
 		for _, progress := range update.Progress {
 			onProgress(names[progress.ID], progress)
 		}
-		unfinished := 0
-		for _, build := range update.Builds {
-			if !isBuildFinished(build) {
-				unfinished++
-			}
-			onState(build)
-		}
-		if unfinished == 0 {
+		onState(update.Builds)
+		if !slices.ContainsFunc(update.Builds, func(b api.Build) bool { return !isBuildFinished(b) }) {
 			return last, nil
 		}
 	}
@@ -236,7 +264,7 @@ func (a *app) printBuildPhase(name string, progress schema.Progress) {
 	if progress.Artifact != "" {
 		label += " " + progress.Artifact
 	}
-	fmt.Fprintf(a.stderr, "  %s  %-12s %s\n", progress.At.Local().Format(time.TimeOnly), name, label)
+	a.printBuildLine(progress.At, name, label)
 }
 
 func displayNameForBuild(build api.Build) string {

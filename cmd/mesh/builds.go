@@ -62,7 +62,7 @@ func (a *app) buildLogsCommand() *cobra.Command {
 			return a.fetchAndPrintBuild(cmd, args[0], func(out api.BuildShowOut) {
 				fmt.Fprint(a.stdout, out.Log)
 				if !isBuildFinished(out.Build) {
-					fmt.Fprintf(a.stderr, "build %s is %s; use -f to follow its log\n", shortID(out.Build.ID), out.Build.State)
+					fmt.Fprintf(a.stderr, "build %s is %s; use -f to follow its log\n", shortID(out.Build.ID), out.Build.DescribeState())
 				}
 			})
 		},
@@ -96,7 +96,7 @@ func (a *app) followBuildLog(ctx context.Context, client *apiclient.Client, id s
 		default:
 			fmt.Fprintln(a.stdout, progress.Line)
 		}
-	}, func(api.Build) {})
+	}, a.queueReporter())
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return &exitError{
@@ -130,7 +130,7 @@ func (a *app) buildCancelCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				last, err := a.followBuilds(ctx, client, []string{build.ID}, func(string, schema.Progress) {}, func(api.Build) {})
+				last, err := a.followBuilds(ctx, client, []string{build.ID}, func(string, schema.Progress) {}, func([]api.Build) {})
 				if err != nil {
 					return err
 				}
@@ -154,6 +154,8 @@ func (a *app) printBuilds(builds []api.Build) {
 		note := "-"
 		if b.Error != nil {
 			note = b.Error.Reason + ": " + firstLine(b.Error.Message)
+		} else if b.Queue != nil {
+			note = b.DescribeState()
 		}
 		rows = append(rows, []string{
 			shortID(b.ID), displayNameForBuild(b), b.State, shortID(b.Digest), shortID(b.Commit), timeAgo(b.Requested),
@@ -177,7 +179,7 @@ func (a *app) printBuild(out api.BuildShowOut) {
 	fmt.Fprintf(a.stdout, "build     %s\nmodule    %s\nfrom      %s\nref       %s\ncommit    %s\nstate     %s\nmanifest  %s\n"+
 		"builder   %s\nrequested %s\ntook      %s\n",
 		b.ID, orDash(b.Module), formatRepositoryAndPath(b.Repository, b.Path), orDash(b.Ref), describeBuiltCommit(b),
-		b.State, orDash(b.Digest), orDash(b.Builder), timeAgo(b.Requested), formatElapsed(b.Started, b.Ended))
+		b.DescribeState(), orDash(b.Digest), orDash(b.Builder), timeAgo(b.Requested), formatElapsed(b.Started, b.Ended))
 	if b.Error != nil {
 		fmt.Fprintf(a.stdout, "reason    %s\nmessage   %s\nremedy    %s\n",
 			b.Error.Reason, strings.ReplaceAll(b.Error.Message, "\n", "\n          "), orDash(b.Error.Remedy))

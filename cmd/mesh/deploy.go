@@ -23,17 +23,18 @@ func (a *app) deployCommand() *cobra.Command {
 	var options deployOptions
 	var placement placementFlags
 	command := &cobra.Command{
-		Use:   "deploy MODULE [--replicas N] [--set NAME=VALUE]",
-		Short: "Build a module's newest commit and release it, one replica at a time",
+		Use:   "deploy MODULE [--replicas N] [--set NAME=VALUE] [--batch N|P%]",
+		Short: "Build a module's newest commit and release it",
 		Long: "Build the module if it is behind, show the plan and release it: providers first, then release jobs,\n" +
-			"then one replica at a time. A failure returns all replicas to the previous release. Pending changes\n" +
-			"to other modules stay pending. A module that is not assigned to any node gets one replica.\n\n" +
+			"then one replica at a time, or with --batch several once the first is healthy. A failure returns all\n" +
+			"replicas to the previous release. Pending changes to other modules stay pending. A module that is\n" +
+			"not assigned to any node gets one replica.\n\n" +
 			"The controller runs the release, so it continues if you interrupt this command. Run the command\n" +
 			"again to follow it. The placement flags are those of 'mesh place'.\n\n" +
 			"Later deploys keep the placement, but a declined or refused deploy does not store it. If too few\n" +
 			"nodes fit, the command deploys as many replicas as it can, and warns. With -y, it prints the steps\n" +
 			"without the changed resources. --cancel also cancels a push that is waiting for the module.\n\n" + exitHelp,
-		Example: "  mesh deploy shop --replicas 3 --heal\n  mesh deploy shop -y\n  mesh deploy shop --cancel",
+		Example: "  mesh deploy shop --replicas 3 --heal\n  mesh deploy shop --batch 25% -y\n  mesh deploy shop --cancel",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			options.release.Module = args[0]
@@ -44,8 +45,11 @@ func (a *app) deployCommand() *cobra.Command {
 				}
 				options.release.Place = &place
 			}
-			if options.cancel && (options.release.Place != nil || options.release.Retry) {
-				return usageError("--cancel cannot be combined with --retry or placement flags")
+			if options.cancel && (options.release.Place != nil || options.release.Retry || options.release.Batch != "") {
+				return usageError("--cancel cannot be combined with --retry, --batch or placement flags")
+			}
+			if _, err := options.release.BatchSize(1); err != nil {
+				return usageError("--batch: %v", err)
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				if options.cancel {
@@ -58,6 +62,7 @@ func (a *app) deployCommand() *cobra.Command {
 	placement.addTo(command)
 	flags := command.Flags()
 	flags.BoolVar(&options.release.Retry, "retry", false, "try again although the same source and settings failed to deploy before")
+	flags.StringVar(&options.release.Batch, "batch", "", "replicas to replace at once after the first is healthy, as a number or a percentage (default 1)")
 	flags.BoolVar(&options.noBuild, "no-build", false, "release the last build without checking the repository for new commits")
 	flags.BoolVar(&options.logs, "logs", false, "print the full build log in addition to progress messages")
 	flags.BoolVar(&options.detach, "detach", false, "return as soon as the release has started")
@@ -140,7 +145,7 @@ func (a *app) awaitActiveReleases(ctx context.Context, client *apiclient.Client,
 		return explainMissingReleases(err)
 	}
 	for _, release := range slices.Backward(active.Releases) {
-		fmt.Fprintf(a.stderr, "following release %d, which %s started %s\n", release.ID, startedBy(release), timeAgo(release.Created))
+		fmt.Fprintf(a.stderr, "following %s, which %s started %s\n", release.Name(), startedBy(release), timeAgo(release.Created))
 		if release, err = a.followRelease(ctx, client, release); err != nil {
 			return err
 		}

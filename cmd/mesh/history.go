@@ -43,13 +43,16 @@ func (a *app) releaseHistoryCommand() *cobra.Command {
 func (a *app) printReleases(out api.ReleaseListOut) {
 	rows := make([][]string, len(out.Releases))
 	for i, r := range out.Releases {
-		id := "-"
+		version, id := "-", "-"
+		if r.Version != 0 {
+			version = "v" + strconv.FormatInt(r.Version, 10)
+		}
 		if r.ID != 0 {
 			id = strconv.FormatInt(r.ID, 10)
 		}
-		rows[i] = []string{id, timeAgo(r.Created), startedBy(r), r.Kind, shortID(r.Manifest), r.State, cmp.Or(firstLine(r.Message), r.Reason, "-")}
+		rows[i] = []string{version, id, timeAgo(r.Created), startedBy(r), r.Kind, shortID(r.Manifest), r.State, cmp.Or(firstLine(r.Message), r.Reason, "-")}
 	}
-	printTable(a.stdout, "this module has never been deployed", []string{"RELEASE", "STARTED", "BY", "KIND", "MANIFEST", "STATE", "NOTE"}, rows)
+	printTable(a.stdout, "this module has never been deployed", []string{"RELEASE", "ID", "STARTED", "BY", "KIND", "MANIFEST", "STATE", "NOTE"}, rows)
 }
 
 // startedBy returns the operator who started a release, or "mesh" for an automatic one.

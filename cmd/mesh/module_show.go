@@ -73,7 +73,7 @@ func (a *app) printModuleDelivery(m api.ModuleSummary) {
 		a.printField("build", fmt.Sprintf("%s %s, requested %s", shortID(b.ID), b.State, timeAgo(b.Requested)))
 	}
 	if r := m.Release; r != nil {
-		a.printField("release", fmt.Sprintf("%d %s (%s, %s)", r.ID, r.State, startedBy(*r), timeAgo(r.Created)))
+		a.printField("release", fmt.Sprintf("%s: %s (%s, %s)", r.Name(), r.DescribeState(), startedBy(*r), timeAgo(r.Created)))
 	}
 	if m.Deployed != nil {
 		a.printField("deployed", describeCommit(m.Deployed.Commit))

@@ -41,7 +41,7 @@ func greeterPlugin() extension.Extension {
 
 func TestPluginCommandsAndFindings(t *testing.T) {
 	m := newMesh(t, func(c *reconcile.Config) { c.Plugins = []extension.Extension{greeterPlugin()} })
-	help := m.run("--help").wantExit(exitDone).wantStdout("Words:", "Greet somebody", "Deploy pending changes to nodes").stdout
+	help := m.run("help", "all").wantExit(exitDone).wantStdout("Words:", "Greet somebody", "Deploy pending changes to nodes").stdout
 	if strings.Contains(help, "Not ours") {
 		t.Error("a plugin command replaced a built-in command")
 	}

@@ -17,7 +17,12 @@ import (
 // release plans a release, asks for confirmation, starts it and prints its result.
 func (a *app) release(ctx context.Context, client *apiclient.Client, in api.ReleaseIn, question string, detach bool) error {
 	plan, err := api.ReleasePreview.Do(ctx, client, in)
-	if err != nil {
+	switch {
+	case isUnknownField(err, "batch"):
+		return controllerTooOldError("--batch", "or deploy without it")
+	case isUnknownField(err, "toVersion"):
+		return controllerTooOldError("versions of releases", "or pass --to the number that mesh history "+in.Module+" shows")
+	case err != nil:
 		return explainMissingReleases(err)
 	}
 	if err := refuseBlockedRelease(plan); err != nil {
@@ -52,7 +57,7 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 		return errors.Join(a.printResult(release, func() {}), delayed)
 	}
 	if len(plan.Nodes) == 0 || (in.Stopped != nil && *in.Stopped) {
-		release.URLs = nil // nothing serves them
+		release.URLs = nil // an older controller reports them, although nothing serves them
 	}
 	return a.reportRelease(release)
 }
@@ -143,7 +148,11 @@ func (a *app) printReleasePlan(plan api.ReleasePlan, details bool) {
 		fmt.Fprintf(a.stdout, "%s is up to date: %s on %s\n", plan.Module, version, nodes)
 	}
 	for i, step := range plan.Steps {
-		fmt.Fprintf(a.stdout, "  %d. %s\n", i+1, step)
+		batch := ""
+		if step.Batch > 0 {
+			batch = fmt.Sprintf(" (batch %d)", step.Batch)
+		}
+		fmt.Fprintf(a.stdout, "  %d. %s%s\n", i+1, step, batch)
 		if details {
 			a.printChanges("     ", step.Changes)
 		}
@@ -176,10 +185,11 @@ func (a *app) followRelease(ctx context.Context, client *apiclient.Client, relea
 		if release.Done() {
 			return release, nil
 		}
-		queuedBehindAnother := release.State == api.ReleaseQueued && release.Message != printed[-1]
-		if queuedBehindAnother || time.Since(lastOutput) > stillRunningInterval {
-			printed[-1], lastOutput = release.Message, time.Now()
-			fmt.Fprintf(a.stderr, "  %s  %s\n", lastOutput.Format(time.TimeOnly), describeRelease(release))
+		line := describeRelease(release)
+		movedInQueue := release.State == api.ReleaseQueued && release.Message != "" && line != printed[-1]
+		if movedInQueue || time.Since(lastOutput) > stillRunningInterval {
+			printed[-1], lastOutput = line, time.Now()
+			fmt.Fprintf(a.stderr, "  %s  %s\n", lastOutput.Format(time.TimeOnly), line)
 		}
 		err := a.retryWhileUnavailable(ctx, func() error {
 			next, err := api.ReleaseWatch.Do(ctx, client, api.ReleaseWatchIn{ID: release.ID, After: release.Revision})
@@ -189,7 +199,7 @@ func (a *app) followRelease(ctx context.Context, client *apiclient.Client, relea
 			return err
 		})
 		if err != nil {
-			fmt.Fprintf(a.stderr, "release %d continues; mesh status %s shows it, and mesh deploy %[2]s --cancel cancels it\n", release.ID, release.Module)
+			fmt.Fprintf(a.stderr, "%s continues; mesh status %s shows it, and mesh deploy %[2]s --cancel cancels it\n", release.Name(), release.Module)
 			return release, err
 		}
 	}
@@ -204,8 +214,7 @@ func describeStep(step api.ReleaseStep) string {
 }
 
 func describeRelease(release api.Release) string {
-	subject := cmp.Or(release.Module, "a push")
-	return strings.TrimSuffix(fmt.Sprintf("release %d of %s: %s: %s", release.ID, subject, release.State, shortHashes(release.Message)), ": ")
+	return strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", release.Name(), release.DescribeState(), shortHashes(release.Message)), ": ")
 }
 
 // reportRelease prints a release's result and returns an error that carries the exit code.

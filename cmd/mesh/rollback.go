@@ -13,10 +13,10 @@ import (
 )
 
 func (a *app) rollbackCommand() *cobra.Command {
-	var in api.RollbackIn
+	var to string
 	var module moduleFlag
 	command := &cobra.Command{
-		Use:   "rollback MODULE [--to RELEASE] | rollback NODE [--to GENERATION]",
+		Use:   "rollback MODULE [--to VERSION] | rollback NODE [--to GENERATION]",
 		Short: "Roll a module back to an earlier release, or a node to an earlier push",
 		Long: "Return a module to the manifest and settings of an earlier release, one replica at a time. Release\n" +
 			"jobs, such as migrations, are neither undone nor run again.\n\n" +
@@ -26,24 +26,44 @@ func (a *app) rollbackCommand() *cobra.Command {
 			"A second rollback of a node undoes the first; a second rollback of a module needs --to. To release\n" +
 			"the newer manifest again, use 'mesh deploy --retry'. If a manifest or a given secret no longer\n" +
 			"exists, the command names it and changes nothing.\n\n" + exitHelp,
-		Example: "  mesh rollback shop\n  mesh rollback n1 --to 12",
+		Example: "  mesh rollback shop\n  mesh rollback shop --to v7\n  mesh rollback n1 --to 12",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in.Node = args[0]
-			if cmd.Flags().Changed("to") && in.To < 1 {
-				return usageError("--to %d: releases and generations start at 1", in.To)
+			in := api.ReleaseIn{Module: args[0], Kind: api.ReleaseRollback}
+			if cmd.Flags().Changed("to") {
+				if err := parseRollbackTarget(&in, to); err != nil {
+					return err
+				}
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				return module.dispatch(ctx, client, args[0], func() error { return a.rollBackNode(ctx, client, in) }, func() error {
-					return a.release(ctx, client, api.ReleaseIn{Module: args[0], Kind: api.ReleaseRollback, To: in.To}, "roll back "+args[0]+"?", false)
-				})
+				forModule := func() error { return a.release(ctx, client, in, "roll back "+args[0]+"?", false) }
+				if in.ToVersion != 0 { // only modules have versions
+					return forModule()
+				}
+				return module.dispatch(ctx, client, args[0], func() error { return a.rollBackNode(ctx, client, api.RollbackIn{Node: args[0], To: in.To}) }, forModule)
 			})
 		},
 	}
 	module.addTo(command)
-	command.Flags().Int64Var(&in.To, "to", 0,
-		"release or generation to restore, from 'mesh history' (default: the latest successful one that differs from the current one)")
+	command.Flags().StringVar(&to, "to", "",
+		"version such as v7, release ID or generation to restore, from 'mesh history' (default: the latest successful one that differs)")
 	return command
+}
+
+// parseRollbackTarget reads --to. A bare number is a release's mesh-wide ID, or a node's generation.
+func parseRollbackTarget(in *api.ReleaseIn, text string) (err error) {
+	if digits, isVersion := strings.CutPrefix(text, "v"); isVersion {
+		in.ToVersion, err = strconv.ParseInt(digits, 10, 64)
+	} else {
+		in.To, err = strconv.ParseInt(text, 0, 64)
+	}
+	switch {
+	case err != nil:
+		return usageError("--to %s: expected a version such as v7, or the number of a release or generation", text)
+	case max(in.To, in.ToVersion) < 1:
+		return usageError("--to %s: releases and generations start at 1", text)
+	}
+	return nil
 }
 
 func (a *app) rollBackNode(ctx context.Context, client *apiclient.Client, in api.RollbackIn) error {

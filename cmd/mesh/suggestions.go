@@ -33,6 +33,19 @@ var guesses = map[string]string{
 	"mesh node rm":        "mesh node drain NODE empties a node, and mesh node forget NODE removes it",
 	"mesh node remove":    "mesh node drain NODE empties a node, and mesh node forget NODE removes it",
 	"mesh node delete":    "mesh node drain NODE empties a node, and mesh node forget NODE removes it",
+	"mesh logs -a":        "name the module as an argument: mesh logs MODULE",
+	"mesh logs --app":     "name the module as an argument: mesh logs MODULE",
+	"mesh logs -n":        "mesh logs MODULE --tail N prints the last lines",
+	"mesh tail":           "mesh logs MODULE -f follows a module's output",
+	"mesh details":        "mesh status shows what is healthy, and mesh ps lists the containers",
+	"mesh open":           "mesh route ls lists the addresses of modules, and mesh dashboard opens the dashboard",
+	"mesh whoami":         "Mesh has no such command; mesh operator ls lists the operators, and the file that --context names holds your token",
+	"mesh cp":             "Mesh has no such command; mesh exec MODULE -- cat PATH > FILE copies a file from a container",
+	"mesh pg":             "mesh database ls lists the databases, and mesh exec -it postgres -- psql -U postgres opens a prompt",
+	"mesh psql":           "mesh database ls lists the databases, and mesh exec -it postgres -- psql -U postgres opens a prompt",
+	"mesh module create":  "mesh module init creates a module.json, and mesh repo add URL adds its repository",
+	"mesh secret unset":   "Mesh cannot delete a single secret; mesh secret give MODULE NAME replaces its value",
+	"mesh env set":        "mesh env manages environments; mesh deploy MODULE --set NAME=VALUE changes a setting",
 	"mesh build --push":   "mesh deploy MODULE builds a module and deploys it",
 }
 
@@ -41,14 +54,71 @@ func suggestCommand(parent *cobra.Command, name string) string {
 	if hint, ok := guesses[parent.CommandPath()+" "+name]; ok {
 		return hint
 	}
+	if group, rest, joined := strings.Cut(name, ":"); joined {
+		return suggestJoinedCommand(parent, group, rest)
+	}
+	if top := findSubcommand(parent.Root(), name); top != nil && parent.CommandPath() == "mesh module" {
+		return "did you mean " + top.CommandPath() + "?"
+	}
 	similar := commandsOneLevelDown(parent, name)
 	if len(similar) == 0 {
 		similar = misspeltCommands(parent, name)
 	}
-	if len(similar) == 0 {
+	switch {
+	case len(similar) > 0:
+		return "did you mean " + strings.Join(similar, ", or ") + "?"
+	case parent.HasParent():
 		return parent.CommandPath() + " --help lists the available commands"
 	}
-	return "did you mean " + strings.Join(similar, ", or ") + "?"
+	return "mesh help all lists the available commands"
+}
+
+// suggestJoinedCommand returns a hint for a command in Heroku's style, such as secrets:set or ps:scale.
+func suggestJoinedCommand(parent *cobra.Command, groupName, name string) string {
+	group := findSubcommand(parent, groupName)
+	if group == nil {
+		return suggestCommand(parent, groupName)
+	}
+	if !group.HasSubCommands() {
+		group = parent
+	}
+	if cmd := findSubcommand(group, name); cmd != nil {
+		return "did you mean " + cmd.CommandPath() + "?"
+	}
+	return suggestCommand(group, name)
+}
+
+// suggestArgs returns a hint for arguments that cmd has refused, or "" if they are not in another tool's form.
+func suggestArgs(cmd *cobra.Command, args []string) string {
+	var words []string
+	switch path, dash := cmd.CommandPath(), cmd.ArgsLenAtDash(); {
+	case path == "mesh secret give" && slices.ContainsFunc(args, isAssignment):
+		return "pass the value on standard input: printf %s VALUE | mesh secret give MODULE NAME"
+	case path == "mesh exec" && dash < 0 && len(args) > 1, path == "mesh run" && dash == 1 && len(args) > 1:
+		words = slices.Concat([]string{"exec", args[0], "--"}, args[1:])
+	case path == "mesh scale" && len(args) == 3 && args[0] == "count":
+		words = []string{"scale", args[2], args[1]}
+	case path == "mesh scale" && len(args) == 1 && isAssignment(args[0]):
+		words = append([]string{"scale"}, strings.SplitN(args[0], "=", 2)...)
+	case path == "mesh rollback" && len(args) == 2:
+		return "name the target with --to: mesh rollback " + args[0] + " --to v" + strings.TrimPrefix(args[1], "v") + " for a version in mesh history " + args[0]
+	default:
+		return ""
+	}
+	return "did you mean mesh " + strings.Join(words, " ") + "?"
+}
+
+func isAssignment(arg string) bool { return strings.Contains(arg, "=") }
+
+// refuseSecretValueInArgs makes `mesh secret set MODULE NAME=VALUE` a usage error that does not repeat the value.
+func refuseSecretValueInArgs(root *cobra.Command) {
+	give := findSubcommand(findSubcommand(root, "secret"), "give")
+	give.Args = cobra.MatchAll(func(_ *cobra.Command, args []string) error {
+		if slices.ContainsFunc(args, isAssignment) {
+			return errors.New("a secret's value cannot be an argument")
+		}
+		return nil
+	}, give.Args)
 }
 
 // commandsOneLevelDown finds, for example, `mesh node drain` for `mesh drain`. It returns nothing for a name that
@@ -86,9 +156,16 @@ func misspeltCommands(parent *cobra.Command, name string) (paths []string) {
 // suggestFlag returns a hint for an error in cmd's flags.
 func suggestFlag(cmd *cobra.Command, err error) string {
 	if unknown := (*pflag.NotExistError)(nil); errors.As(err, &unknown) {
-		if hint, ok := guesses[cmd.CommandPath()+" --"+unknown.GetSpecifiedName()]; ok {
+		dashes := " --"
+		if unknown.GetSpecifiedShortnames() != "" {
+			dashes = " -"
+		}
+		if hint, ok := guesses[cmd.CommandPath()+dashes+unknown.GetSpecifiedName()]; ok {
 			return hint
 		}
+	}
+	if !cmd.HasParent() {
+		return "mesh help all lists the global flags"
 	}
 	return cmd.CommandPath() + " --help lists its flags"
 }

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -47,6 +48,8 @@ func (s shop) testSharedState() {
 	s.waitReadyReplicas("3/3")
 }
 
+var runningRelease = regexp.MustCompile(`shop v\d+: running`)
+
 // waitReadyReplicas waits until `mesh status` shows the given count and no running release. The controller learns
 // of a change on a node only from the node's next report.
 func (s shop) waitReadyReplicas(count string) {
@@ -54,19 +57,25 @@ func (s shop) waitReadyReplicas(count string) {
 	var status string
 	testenv.Eventually(s, waitTimeout, "status shows "+count+" ready and no running release", func() bool {
 		status = s.runMesh("status", "shop")
-		return strings.Contains(status, count+" ready") && !strings.Contains(status, "of shop: running")
+		return strings.Contains(status, count+" ready") && !runningRelease.MatchString(status)
 	}, func() string { return status })
 }
 
 func (s shop) testReleases() {
 	s.openWebSocket()
 	s.underLoad(func() {
-		previous, current := "", s.replica(s.m1, shopHost).Release
+		var previous string
 		for range testenv.Scale(1, 20) {
-			previous, current = current, s.commit("main", "good")
+			previous = s.commit("main", "good")
 			s.runMesh("deploy", "shop", "-y")
-			s.assertServes(current)
+			s.assertServes(previous)
 		}
+		current := s.commit("main", "good")
+		s.runMesh("deploy", "shop", "--batch", "100%", "-y")
+		s.assertServes(current)
+		s.commit("main", "crash")
+		s.assertMeshFails("this release crashes", "deploy", "shop", "--batch", "100%", "-y")
+		s.assertServes(current)
 		for kind, cause := range map[string]string{"crash": "this release crashes", "unhealthy": "500"} {
 			s.commit("main", kind)
 			s.assertMeshFails(cause, "deploy", "shop", "-y")

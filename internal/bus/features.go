@@ -12,6 +12,9 @@ const FeatureApplications = "applications"
 // FeaturePlatforms is advertised by builders that accept the field "targets" in a job.
 const FeaturePlatforms = "platforms"
 
+// FeatureLaunch is advertised by builders that accept the fields in schema.Module.LaunchFields.
+const FeatureLaunch = "launch"
+
 // WithFeatures appends a client's supported features to its broker connection name, as in
 // "builder +applications". Use the result as [Config.Name].
 //

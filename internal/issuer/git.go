@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -59,7 +60,15 @@ func ParseGitServer(secret []byte) (*GitServer, error) {
 	return nil, errors.New("the git server's secret has no token key")
 }
 
-// Credential returns a credential that reads all repositories until it expires.
+// For returns the access that a repository needs. Each snapshot has its own, and no other token reads it.
+func (a GitAccess) For(repository string) GitAccess {
+	if module := upload.ModuleOf(repository); module != "" {
+		a.tokenKey = sign(a.tokenKey, "snapshot "+module)
+	}
+	return a
+}
+
+// Credential returns a credential that reads the repositories until it expires.
 func (a GitAccess) Credential(expires time.Time) *schema.RepositoryCredential {
 	return &schema.RepositoryCredential{User: "mesh", Password: a.token(strconv.FormatInt(expires.Unix(), 10)), CA: a.ca}
 }

@@ -44,6 +44,8 @@ type Assignment struct {
 	// RolledBack is the digest of the manifest that the module was rolled back from. If set, the assignment's
 	// pin is temporary: it ends when a newer manifest is built.
 	RolledBack string `json:"rolledBack,omitempty"`
+	// Config is the config that a declaration was composed with. It is zero elsewhere.
+	Config ConfigRevision `json:"config,omitzero"`
 }
 
 // AssignmentListOut is the response to a request to list assignments.

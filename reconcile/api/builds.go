@@ -1,6 +1,9 @@
 package api
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/schema"
@@ -47,6 +50,33 @@ type Build struct {
 	// Reproducible holds the result of building each artifact twice, if Verify was requested.
 	Reproducible map[string]schema.Reproduction `json:"reproducible,omitempty"`
 	Provenance   string                         `json:"provenance,omitempty"` // digest of the builder's signed provenance statement
+	// Queue is the build's place in the queue. It is absent once the build has started, and from the response to a request.
+	Queue *BuildQueue `json:"queue,omitempty"`
+}
+
+// DescribeState returns the build's state for display, with its place in the queue.
+func (b Build) DescribeState() string {
+	if b.Queue == nil {
+		return b.State
+	}
+	text := fmt.Sprintf("%s at position %d, waiting for a builder", b.State, b.Queue.Position)
+	busy := slices.Clone(b.Queue.Modules)
+	switch others := b.Queue.Running - len(busy); {
+	case b.Queue.Running == 0:
+		return text
+	case others == 1:
+		busy = append(busy, "another build")
+	case others > 1:
+		busy = append(busy, fmt.Sprintf("%d other builds", others))
+	}
+	return text + " (busy with " + strings.Join(busy, ", ") + ")"
+}
+
+// BuildQueue describes what a queued build waits for.
+type BuildQueue struct {
+	Position int      `json:"position"`          // among the queued builds, in the order of their requests; the first is 1
+	Running  int      `json:"running"`           // number of builds that occupy a builder
+	Modules  []string `json:"modules,omitempty"` // the modules of those builds, if the caller may read them
 }
 
 // BuildCancelIn selects a build to cancel.
@@ -85,8 +115,9 @@ type BuildShowOut struct {
 // BuildWatchIn requests updates to builds. The call waits up to 10 s for one.
 type BuildWatchIn struct {
 	// IDs of the builds
-	IDs    []string `json:"ids"`
-	Cursor int64    `json:"cursor,omitempty"` // from the previous response; 0 returns all progress that is still buffered
+	IDs []string `json:"ids"`
+	// Cursor is from the previous response. 0 returns all progress that is still buffered, and -1 does so without waiting.
+	Cursor int64 `json:"cursor,omitempty"`
 }
 
 // BuildWatchOut holds the current state of each watched build, and its progress.

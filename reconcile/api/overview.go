@@ -126,7 +126,7 @@ const (
 // Problem is a module's most urgent fault.
 type Problem struct {
 	Stage   string       `json:"stage"`
-	Message string       `json:"message"`         // one line, such as "release 12 was rolled back"
+	Message string       `json:"message"`         // one line, such as "shop v12 was rolled back"
 	Cause   string       `json:"cause,omitempty"` // the underlying error, which can span several lines
 	Node    string       `json:"node,omitempty"`  // the node that has the problem, if it is one node's
 	Fault   schema.Fault `json:"fault"`           // the kind of failure, and the application's output

@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -47,11 +48,25 @@ type ReleaseIn struct {
 	Nodes []string `json:"nodes,omitempty"`
 	// To is the ID of the release that a rollback returns to. Zero selects the previous version.
 	To int64 `json:"to,omitempty"`
+	// ToVersion is like To, but selects the release by its [Release.Version].
+	ToVersion int64 `json:"toVersion,omitempty"`
+	// Batch is how many replicas to replace at once after the first is healthy: a number, or a percentage such as "25%",
+	// which is rounded up. The default is 1.
+	Batch string `json:"batch,omitempty"`
 	// Retry allows a release that failed before.
 	Retry bool `json:"retry,omitempty"`
 	// Hash is the hash of the reviewed plan. If it is set and outdated, the start fails with a conflict.
 	Hash   string `json:"hash,omitempty"`
 	Reason string `json:"reason,omitempty"` // shown in the history, such as "drain n2"; at most 500 bytes
+}
+
+// BatchSize returns [ReleaseIn.Batch] as a number, for a module with the given number of replicas.
+func (in ReleaseIn) BatchSize(replicas int) (int, error) {
+	size, err := WaveSize(cmp.Or(in.Batch, "1"), replicas)
+	if err != nil {
+		return 0, fmt.Errorf("invalid batch size %s: expected a number of replicas, or a percentage from 1%% to 100%%", in.Batch)
+	}
+	return size, nil
 }
 
 // ReleaseWorkflow starts a release from inside the controller. The release is planned when its turn comes, so
@@ -116,6 +131,8 @@ type ReleaseStep struct {
 	Run        string   `json:"run,omitempty"` // ID of the job's run, for [JobLog]
 	// Fault is the cause behind Message, if the node reported that the step failed.
 	Fault schema.Fault `json:"fault,omitzero"`
+	// Batch is the same for the replicas that are replaced or restored together; see [ReleaseIn.Batch]. The first is 1.
+	Batch int `json:"batch,omitempty"`
 }
 
 // String describes the step for display.
@@ -167,6 +184,26 @@ type Release struct {
 	Finished time.Time     `json:"finished,omitzero"`
 	// CancelledBy names the operator who cancelled the release. It is empty if nobody did.
 	CancelledBy string `json:"cancelledBy,omitempty"`
+	// Version counts the module's releases from 1, whereas ID counts those of the mesh. A push has none.
+	Version int64 `json:"version,omitempty"`
+	// Position is a queued release's place among those that wait for the same module. The first is 1.
+	Position int `json:"position,omitempty"`
+}
+
+// Name returns the release's name for display, such as "shop v7". Without a version, it uses the ID.
+func (r Release) Name() string {
+	if r.Version == 0 {
+		return fmt.Sprintf("release %d of %s", r.ID, cmp.Or(r.Module, "a push"))
+	}
+	return fmt.Sprintf("%s v%d", r.Module, r.Version)
+}
+
+// DescribeState returns the release's state for display, with its place in the queue.
+func (r Release) DescribeState() string {
+	if r.State != ReleaseQueued || r.Position == 0 {
+		return r.State
+	}
+	return fmt.Sprintf("%s at position %d", r.State, r.Position)
 }
 
 // Done reports whether the release has reached its final state.

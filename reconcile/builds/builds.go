@@ -77,7 +77,7 @@ func (b *Builds) Extension() extension.Extension {
 		References: listRegistryReferences,
 		Prune:      pruneLogs,
 		API: func(*extension.Context) []extension.Method {
-			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.apiMethodsForBuildSecrets())
+			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.apiMethodsForBuildSecrets(), snapshotMethods())
 		},
 		Reconcilers: []extension.Reconciler{
 			{Name: workPublish, ShardBy: extension.ShardNone, Run: b.publishJob},
@@ -104,7 +104,7 @@ var actions = []string{
 	api.RepositoryAdd.Action, api.RepositoryList.Action, api.RepositoryRemove.Action, api.RepositoryRefresh.Action,
 	api.RepositorySuspend.Action, api.RepositoryState.Action, api.ModuleSuspend.Action, api.RepositoryCredential.Action, api.RepositoryHook.Action,
 	api.BuilderIssue.Action, api.BuilderList.Action, api.RegistryLogin.Action, api.RegistryMirror.Action, api.BuildSecretSet.Action,
-	api.ModuleAccept.Action,
+	api.ModuleAccept.Action, api.SnapshotPut.Action,
 }
 
 func (b *Builds) apiMethods() []extension.Method {

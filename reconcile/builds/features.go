@@ -29,11 +29,11 @@ const reasonOutdated = "BuilderOutdated"
 // from the job, so that the builder can still build its own upgrade. If the job requires a newer field, the
 // build fails and tells the user to upgrade the builder.
 func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.Run, job *schema.Job) (bool, error) {
-	required, err := requiredBuilderFeatures(ctx, run.Store, *job)
+	required, forLaunch, err := requiredBuilderFeatures(ctx, run.Store, *job)
 	if err != nil {
 		return false, err
 	}
-	if len(required) == 0 && job.Access == nil && len(job.Platforms) == 0 && job.Targets == nil {
+	if len(required)+len(forLaunch) == 0 && job.Access == nil && len(job.Platforms) == 0 && job.Targets == nil {
 		return true, nil
 	}
 	builders, known, err := b.connectedBuilders(ctx)
@@ -41,6 +41,9 @@ func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.R
 		return false, err
 	}
 	outdated := builders.lacking(bus.FeatureApplications)
+	if lacking := builders.lacking(bus.FeatureLaunch); len(lacking) > 0 && len(forLaunch) > 0 {
+		outdated, required = lacking, forLaunch
+	}
 	if len(outdated) > 0 && len(required) == 0 {
 		job.Access, job.Platforms, outdated = nil, nil, nil
 		known = known || job.Targets == nil
@@ -68,10 +71,9 @@ func builderUpgradeCommand(nodes ...string) string {
 	return "mesh build " + builderModule + " && mesh push " + strings.Join(nodes, " ")
 }
 
-// requiredBuilderFeatures lists the build options and module.json fields that the job uses and that older
-// builders reject.
-func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schema.Job) ([]string, error) {
-	var required []string
+// requiredBuilderFeatures lists the build options and module.json fields of a job that need [bus.FeatureApplications], and
+// those that need [bus.FeatureLaunch].
+func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schema.Job) (required, forLaunch []string, _ error) {
 	if job.Environment != "" {
 		required = append(required, "environments")
 	}
@@ -79,7 +81,7 @@ func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schem
 		required = append(required, "--no-cache")
 	}
 	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
-		return required, err
+		return required, nil, err
 	}
 	var module schema.Module
 	err := q.QueryRow(ctx, `
@@ -87,9 +89,9 @@ SELECT s.document FROM catalogue.sources s JOIN catalogue.repositories r ON r.id
 WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`,
 		catalogue.SourceKey(job.Repository, job.Environment), job.Ref, job.Path).Scan(&module)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return nil, fmt.Errorf("read module.json from the catalogue for build %s: %w", job.ID, err)
+		return nil, nil, fmt.Errorf("read module.json from the catalogue for build %s: %w", job.ID, err)
 	}
-	return append(required, module.NewFields()...), nil
+	return append(required, module.NewFields()...), module.LaunchFields(), nil
 }
 
 // builderConnections holds the consuming connections of the connected builders, by node.

@@ -53,7 +53,7 @@ func (b *Builds) gitCredentialsByBuilder(ctx context.Context, q inventory.Querye
 	if err != nil {
 		return nil, false, err
 	}
-	plaintext, err := json.Marshal(access.Credential(time.Now().Add(builderGitTokenLifetime)))
+	plaintext, err := json.Marshal(access.For(url).Credential(time.Now().Add(builderGitTokenLifetime)))
 	if err != nil {
 		return nil, false, fmt.Errorf("encode the credential for the built-in git server: %w", err)
 	}

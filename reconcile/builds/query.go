@@ -87,6 +87,9 @@ WHERE $1::text[] IS NULL OR module = ANY($1) ORDER BY requested_at DESC, id OFFS
 		return api.BuildListOut{}, err
 	}
 	out := api.BuildListOut{Builds: builds[:min(len(builds), limit)], More: len(builds) > limit}
+	if err := LocateInQueue(ctx, c.Tx, c.Scope, pointersTo(out.Builds)); err != nil {
+		return out, err
+	}
 	var hashes []string
 	for _, build := range out.Builds {
 		hashes = append(hashes, build.Commit, build.Noticed)
@@ -130,6 +133,9 @@ func showBuild(ctx context.Context, c *extension.MethodContext, in api.BuildShow
 	var out api.BuildShowOut
 	var err error
 	if out.Build, err = findBuild(ctx, c.Tx, c.Scope, in.ID, in.Open); err != nil {
+		return out, err
+	}
+	if err := LocateInQueue(ctx, c.Tx, c.Scope, []*api.Build{&out.Build}); err != nil {
 		return out, err
 	}
 	var document []byte

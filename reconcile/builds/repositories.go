@@ -125,6 +125,9 @@ func RequestRepository(ctx context.Context, tx pgx.Tx, function, url string, arg
 		}
 		return &api.Error{Code: api.CodeNotFound, Message: "repository " + url + " is not watched", Remedy: remedy}
 	}
+	if function == "request_remove_repository" {
+		return deleteSnapshot(ctx, tx, url)
+	}
 	return nil
 }
 

@@ -145,21 +145,23 @@ WHERE id = $1 AND outcome = ''`, id, builder)
 }
 
 // watchableBuilds returns those of ids that belong to a module which the caller may build or read the builds of.
-func watchableBuilds(ctx context.Context, c *extension.MethodContext, ids []string) (watchable []string, err error) {
-	scopes, err := c.Scopes(ctx, api.BuildWatch.Action, api.BuildRequest.Action)
-	read, request := scopes[api.BuildWatch.Action], scopes[api.BuildRequest.Action]
-	if err != nil || !read.Limited || !request.Limited {
-		return ids, err
+func watchableBuilds(ctx context.Context, q extension.Queryer, read, request extension.Scope, ids []string) (watchable []string, err error) {
+	if !read.Limited || !request.Limited {
+		return ids, nil
 	}
-	err = c.Store.QueryRow(ctx, `SELECT ARRAY(SELECT id FROM mesh.builds WHERE id = ANY($1) AND module = ANY($2))`,
+	err = q.QueryRow(ctx, `SELECT ARRAY(SELECT id FROM mesh.builds WHERE id = ANY($1) AND module = ANY($2))`,
 		ids, append(read.IDs("module"), request.IDs("module")...)).Scan(&watchable)
 	return watchable, err
 }
 
-// watchBuilds long-polls until one of the builds reports progress or changes state.
+// watchBuilds long-polls until one of the builds reports progress, changes state or moves in the queue.
 func (b *Builds) watchBuilds(ctx context.Context, c *extension.MethodContext, in api.BuildWatchIn) (api.BuildWatchOut, error) {
-	var err error
-	if in.IDs, err = watchableBuilds(ctx, c, in.IDs); err != nil {
+	scopes, err := c.Scopes(ctx, api.BuildWatch.Action, api.BuildRequest.Action)
+	if err != nil {
+		return api.BuildWatchOut{}, err
+	}
+	read := scopes[api.BuildWatch.Action]
+	if in.IDs, err = watchableBuilds(ctx, c.Store, read, scopes[api.BuildRequest.Action], in.IDs); err != nil {
 		return api.BuildWatchOut{}, err
 	}
 	ctx, cancel := c.Linger(ctx, watchTimeout)
@@ -171,18 +173,21 @@ func (b *Builds) watchBuilds(ctx context.Context, c *extension.MethodContext, in
 	for round := 0; ; round++ {
 		progress, cursor := b.progress.readProgressSince(in.Cursor, in.IDs)
 		builds, err := queryBuilds(context.WithoutCancel(ctx), c.Store, `WHERE id = ANY($1) ORDER BY requested_at, id`, in.IDs)
+		if err == nil {
+			err = LocateInQueue(context.WithoutCancel(ctx), c.Store, read, pointersTo(builds))
+		}
 		if err != nil {
 			return out, err
 		}
 		states, open := "", false
 		for _, build := range builds {
-			states += build.State + " "
+			states += build.DescribeState() + " "
 			open = open || build.Ended.IsZero()
 		}
 		if round == 0 {
 			before = states
 		}
-		if len(progress) > 0 || !open || states != before || ctx.Err() != nil {
+		if in.Cursor < 0 || len(progress) > 0 || !open || states != before || ctx.Err() != nil {
 			out.Builds, out.Cursor = builds, cursor
 			out.Progress = append(out.Progress, progress...)
 			out.Consumers = b.Consumers(context.WithoutCancel(ctx))

@@ -69,7 +69,7 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 	out := make([]schema.Resource, 0, len(manifest.Document.Resources)+len(files))
 	for _, resource := range manifest.Document.Resources {
 		v.resource = name + "/" + resource.ID
-		expanded, problem := v.expandResource(manifest.Document.ResourceForPlatform(resource, c.node.Platform))
+		expanded, problem := v.expandResource(v.withConfig(manifest.Document.ResourceForPlatform(resource, c.node.Platform)))
 		if problem != nil {
 			blocked = append(blocked, *problem)
 			continue

@@ -1,9 +1,10 @@
 package compose
 
 import (
+	"net/netip"
+
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
-	"net/netip"
 )
 
 // FoundationModule is the name of a pseudo-module that provides the database, broker and registry set up by
@@ -29,8 +30,9 @@ type Assignment struct {
 	Module   string
 	Node     string
 	Settings map[string]string
-	Bindings map[string]string // chosen provider ("module@node"), keyed by provision name
-	Pinned   *Manifest         // manifest to run; nil means the module's newest
+	Bindings map[string]string   // chosen provider ("module@node"), keyed by provision name
+	Pinned   *Manifest           // manifest to run; nil means the module's newest
+	Config   *api.ConfigRevision // config to run; nil means the module's current one
 }
 
 // Manifest is a built manifest with its digest.
@@ -61,6 +63,9 @@ type Mesh struct {
 	Handovers   map[string][]Handover        // keyed by the module that they hold back
 	Stopped     []string                     // modules that stay assigned but run nothing
 	HostNames   map[string]HostName          // the host names that are routed or shared
+	Domain      string                       // of default host names; empty means localhost
+	Domains     map[string][]api.Domain      // the added and stored default host names, keyed by module
+	Configs     map[string]int               // the current revision of each config, keyed by [ConfigOwner]
 	// Environments holds the environment of each module that belongs to one.
 	Environments map[string]api.Environment
 	// LegacyDefaults is set for a mesh that was installed before Mesh's own modules had safe defaults.
@@ -130,8 +135,9 @@ type Input struct {
 	Secrets       []Secret
 	Credentials   []Credential
 	Grants        []Grant
-	PublicKeys    []PublicKey       // for each module on this node, the public keys of that module's instances on all nodes
-	Foundation    []schema.Resource // resources installed by genesis, with IDs of the form "foundation/<id>"
+	Config        map[string][]Variable // keyed by module
+	PublicKeys    []PublicKey           // for each module on this node, the public keys of that module's instances on all nodes
+	Foundation    []schema.Resource     // resources installed by genesis, with IDs of the form "foundation/<id>"
 	ArtifactStore *schema.ArtifactStore
 	DatabaseCA    string // PEM certificate that verifies the postgres module
 	// Previous is the last pushed declaration, or nil. The resources of held-back modules are copied from it.

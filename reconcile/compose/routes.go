@@ -23,6 +23,7 @@ type RouteClaim struct{ Module, Host, Path string }
 type HostName struct {
 	Claims     []RouteClaim // the routes that have been pushed
 	SharedWith []string     // the modules between which an operator has shared it
+	Owner      string       // the module whose added or default name it is
 }
 
 // CheckRouteClaim returns why a module may not have a route, or nil if it may. pending lists routes that are about to
@@ -43,6 +44,9 @@ func (m Mesh) CheckRouteClaim(claim RouteClaim, pending []RouteClaim) *api.Block
 	shared := slices.Contains(name.SharedWith, claim.Module)
 	if len(name.SharedWith) > 0 && !shared {
 		return taken(name.SharedWith...)
+	}
+	if name.Owner != "" && name.Owner != claim.Module && !shared {
+		return taken(name.Owner)
 	}
 	for _, other := range slices.Concat(name.Claims, pending) {
 		switch {

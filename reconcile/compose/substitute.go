@@ -52,6 +52,8 @@ func (e referenceExpander) lookupReference(reference schema.Reference) (string, 
 			return "", e.unknownReferenceError(err.Error())
 		}
 		return text, nil
+	case schema.RefRoute:
+		return e.routeField(reference.Field)
 	case schema.RefProvision:
 		if value, ok := e.provisionField(name, reference.Field); ok {
 			return value, nil
@@ -129,9 +131,7 @@ func (e referenceExpander) expandResource(resource schema.Resource) (schema.Reso
 		blocked = cmp.Or(blocked, replaceStrings(reflect.ValueOf(&out.Files[i].Content).Elem(), content))
 	}
 	blocked = cmp.Or(blocked, e.expandHostPorts(out.Ports))
-	for i, route := range out.Routes {
-		out.Routes[i].Host = e.environmentHost(resource.Routes[i].Host, route.Host)
-	}
+	out.Routes = e.nameRoutes(resource, out.Routes)
 	for i := range out.Mounts {
 		out.Mounts[i].Disposable = false // omit this controller-only flag, so that changing it does not recreate the container
 	}

@@ -90,7 +90,16 @@ func composeFromInputs(
 	if err != nil {
 		return nil, err
 	}
-	return append(stale, outdated...), storeComposedDeclaration(ctx, tx, out.Declaration, out.Blocked, assignments)
+	return append(stale, outdated...), storeComposedDeclaration(ctx, tx, out.Declaration, out.Blocked, withConfigRevisions(mesh, assignments))
+}
+
+// withConfigRevisions returns the assignments with the current revisions of their modules' configs.
+func withConfigRevisions(mesh compose.Mesh, assignments []api.Assignment) []api.Assignment {
+	assignments = slices.Clone(assignments)
+	for i, a := range assignments {
+		assignments[i].Config = mesh.ConfigOf(compose.Assignment{Module: a.Module})
+	}
+	return assignments
 }
 
 // composeDeclaration generates a node's missing secrets and computes its declaration. It also returns the other
@@ -111,7 +120,7 @@ func composeDeclaration(
 	}
 	out, err = composeWithDevices(ctx, tx, devices, compose.Input{
 		Mesh: mesh, Node: node, Secrets: ensured.Secrets, Credentials: ensured.Credentials, Grants: ensured.Grants, PublicKeys: ensured.PublicKeys,
-		Foundation: foundation, ArtifactStore: ensured.ArtifactStore, DatabaseCA: ensured.DatabaseCA,
+		Foundation: foundation, ArtifactStore: ensured.ArtifactStore, DatabaseCA: ensured.DatabaseCA, Config: ensured.Config,
 	})
 	if err != nil {
 		return out, nil, err

@@ -61,9 +61,10 @@ func (d *Delivery) ComposeDraft(
 	if draft.Assignments, err = inventory.AssignmentsOf(ctx, tx, node); err != nil {
 		return draft, err
 	}
+	draft.Assignments = withConfigRevisions(mesh, draft.Assignments)
 	for i, a := range draft.Assignments {
 		if version, ok := versions[a.Module]; ok {
-			draft.Assignments[i].Settings, draft.Assignments[i].Bindings = version.Settings, version.Bindings
+			draft.Assignments[i].Settings, draft.Assignments[i].Bindings, draft.Assignments[i].Config = version.Settings, version.Bindings, version.Config
 		}
 	}
 	assignments := slices.Clone(mesh.Assignments)
@@ -74,6 +75,7 @@ func (d *Delivery) ComposeDraft(
 				return draft, err
 			}
 			assignments[i].Pinned, assignments[i].Settings, assignments[i].Bindings = &manifest, version.Settings, version.Bindings
+			assignments[i].Config = &version.Config
 		}
 	}
 	foundation, err := inventory.Foundation(ctx, tx, node)

@@ -9,12 +9,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
-
-// ownModules never wait at the gate. The answer may depend on them, and no restore moves their data.
-var ownModules = []string{"broker", "builder", "catalogue", "controller", "host", "ingress", "networking", "registry", "resolver", "wireguard"}
 
 // gateTarget is where a container mounts the gate's file. /dev is a tmpfs, so the mount point changes no image or volume.
 const gateTarget = "/dev/.mesh-confirmed"
@@ -34,7 +32,7 @@ func (h *Host) runsTheBroker(d schema.Declaration) bool {
 func modulesWithData(resources []schema.Resource, containers []engine.Container) map[string]bool {
 	found := map[string]bool{}
 	add := func(module string) (added bool) {
-		if found[module] || slices.Contains(ownModules, module) {
+		if found[module] || ownmodules.Has(module) { // the answer may depend on Mesh's own, and no restore moves their data
 			return false
 		}
 		found[module] = true

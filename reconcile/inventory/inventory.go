@@ -74,7 +74,7 @@ func (i *Inventory) Extension() extension.Extension {
 		Prune:        pruneRefusedMessages,
 		API: func(c *extension.Context) []extension.Method {
 			i.host = c
-			return i.apiMethods()
+			return append(i.apiMethods(), domainMethods()...)
 		},
 		Nodes:     listNodes,
 		Projected: listNodeLabels,
@@ -82,7 +82,7 @@ func (i *Inventory) Extension() extension.Extension {
 		Catalog: extension.Catalog{
 			Actions: []string{
 				api.NodeAdd.Action, api.NodeForget.Action, api.NodeLabel.Action, api.NodeInvite.Action, api.NodeJoin.Action, api.NodeCordon.Action,
-				api.AssignmentAdd.Action, api.AssignmentList.Action,
+				api.AssignmentAdd.Action, api.AssignmentList.Action, api.DomainAdd.Action, api.DomainList.Action,
 			},
 			ResourceTypes: []string{"node", "environment"},
 		},

@@ -85,6 +85,9 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 	if mesh.HostNames, err = readHostNames(ctx, q); err != nil {
 		return mesh, err
 	}
+	if err := addDomainsAndConfigs(ctx, q, &mesh); err != nil {
+		return mesh, err
+	}
 	if mesh.Handovers, err = readHandovers(ctx, q); err != nil {
 		return mesh, err
 	}

@@ -38,7 +38,7 @@ func RecordRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration) err
 			routes = append(routes, declaredRoute{claim, route})
 		}
 	}
-	if err := checkNewRoutes(ctx, tx, pushed.Node, routes); err != nil {
+	if err := claimNewRoutes(ctx, tx, pushed.Node, routes); err != nil {
 		return err
 	}
 	return work.QueueExec(ctx, tx, "store the routes of node "+pushed.Node, declaredRoutesSQL+`, removed AS (
@@ -49,8 +49,9 @@ ON CONFLICT (node, module, host, path) DO UPDATE SET route = excluded.route, rem
 WHERE r.route <> excluded.route OR r.removed_in IS NOT NULL`, routes, pushed.Node, pushed.Generation)
 }
 
-// checkNewRoutes locks the host names of the routes that no node has yet, and checks that they are available.
-func checkNewRoutes(ctx context.Context, tx pgx.Tx, node string, routes []declaredRoute) error {
+// claimNewRoutes locks the host names of the routes that no node has yet, checks that they are available, and stores the
+// default ones.
+func claimNewRoutes(ctx context.Context, tx pgx.Tx, node string, routes []declaredRoute) error {
 	if len(routes) == 0 {
 		return nil
 	}
@@ -72,7 +73,7 @@ WHERE (module, host, path) NOT IN (SELECT module, host, path FROM mesh.routes) O
 			return routeError(*taken)
 		}
 	}
-	return nil
+	return storeDefaultHosts(ctx, tx, mesh, node, routes)
 }
 
 // checkAssignedRoutes refuses an assignment with an invalid route or another module's host name.

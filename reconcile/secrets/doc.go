@@ -32,4 +32,10 @@
 //
 // A replaced value also stays stored, because scaling and healing give a new replica the value that was last pushed.
 // Each change deletes the versions before that one.
+//
+// # Config
+//
+// A change of a config adds a revision. The revision is part of a replica's version, as its settings are, so a new replica
+// agrees with the running ones and a rollback finds the earlier values. A host gets each value as a secret that a
+// container's env refers to, which hosts of the previous release understand too.
 package secrets

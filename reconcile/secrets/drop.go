@@ -3,6 +3,7 @@ package secrets
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -160,5 +161,5 @@ func DeleteModule(ctx context.Context, tx pgx.Tx, module string) error {
 	if err != nil {
 		return fmt.Errorf("delete the secrets of module %s: %w", module, err)
 	}
-	return inventory.DeleteShares(ctx, tx, module)
+	return errors.Join(deleteModuleConfig(ctx, tx, module), inventory.DeleteShares(ctx, tx, module))
 }

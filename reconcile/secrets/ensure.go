@@ -20,7 +20,8 @@ type Kept struct {
 	Secrets       []compose.Secret
 	Credentials   []compose.Credential
 	Grants        []compose.Grant
-	PublicKeys    []compose.PublicKey // public keys of this node's modules, including those modules' keys on other nodes
+	Config        map[string][]compose.Variable // by module
+	PublicKeys    []compose.PublicKey           // public keys of this node's modules, including those modules' keys on other nodes
 	ArtifactStore *schema.ArtifactStore
 	DatabaseCA    string
 	Stale         []string
@@ -39,7 +40,7 @@ func (s *Secrets) EnsureAsPushed(ctx context.Context, tx pgx.Tx, mesh compose.Me
 	if err != nil {
 		return Kept{}, err
 	}
-	var result Kept
+	result := Kept{Config: map[string][]compose.Variable{}}
 	if result.ArtifactStore, err = s.ensureHostRegistryConfig(ctx, tx, recipient); err != nil {
 		return result, err
 	}
@@ -73,6 +74,9 @@ func (s *Secrets) EnsureAsPushed(ctx context.Context, tx pgx.Tx, mesh compose.Me
 			if err := n.ensureOwnSecret(ctx, placed.Assignment.Module, name, own[name]); err != nil {
 				return result, err
 			}
+		}
+		if result.Config[placed.Assignment.Module], err = n.ensureConfig(ctx, mesh, placed.Assignment); err != nil {
+			return result, err
 		}
 		if err := n.ensureCredentials(ctx, placed, manifest.Document); err != nil {
 			return result, err

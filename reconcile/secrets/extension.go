@@ -42,7 +42,7 @@ func (s *Secrets) Extension() extension.Extension {
 		},
 		API: func(c *extension.Context) []extension.Method {
 			s.host = c
-			return []extension.Method{
+			return append(s.configMethods(),
 				extension.Handle(api.SecretGive, extension.Options{
 					Resources: extension.On("node", func(in api.SecretGiveIn) string { return in.Node }),
 				}, func(ctx context.Context, c *mc, in api.SecretGiveIn) (api.None, error) {
@@ -63,12 +63,12 @@ func (s *Secrets) Extension() extension.Extension {
 				extension.Handle(api.DatabaseDrop, extension.Options{
 					LongPoll: true, Resources: extension.On("module", func(in api.DatabaseDropIn) string { return in.Module }),
 				}, dropDatabases),
-			}
+			)
 		},
 		Catalog: extension.Catalog{
 			Actions: []string{
 				api.SecretGive.Action, api.SecretRotate.Action, api.SecretList.Action,
-				api.DatabaseList.Action, api.DatabaseUse.Action, api.DatabaseDrop.Action,
+				api.DatabaseList.Action, api.DatabaseUse.Action, api.DatabaseDrop.Action, api.ConfigChange.Action, api.ConfigList.Action,
 			},
 			ResourceTypes: []string{"secret"},
 		},

@@ -39,7 +39,8 @@ SELECT DISTINCT provider_node FROM mesh.credentials WHERE node = $1 AND consumer
 // OwnSecretNames returns the sorted names of the secrets that are stored for a module.
 func OwnSecretNames(ctx context.Context, tx pgx.Tx, module string) (names []string, err error) {
 	err = tx.QueryRow(ctx, `
-SELECT ARRAY(SELECT name FROM mesh.secrets WHERE module = $1 UNION SELECT name FROM mesh.shared_secrets WHERE module = $1 ORDER BY 1)`, module).Scan(&names)
+SELECT ARRAY(SELECT name FROM mesh.secrets WHERE module = $1 UNION SELECT name FROM mesh.shared_secrets WHERE module = $1
+  UNION SELECT jsonb_object_keys(variables) FROM mesh.configs JOIN mesh.current_configs USING (owner, revision) WHERE owner = $1 ORDER BY 1)`, module).Scan(&names)
 	if err != nil {
 		return nil, fmt.Errorf("list the secrets of module %s: %w", module, err)
 	}

@@ -68,6 +68,7 @@ func computeChanges(current snapshot, wanted schema.Mesh) changeSet {
 	d.diffStopped(current.stopped, wanted.Stopped)
 	d.diffShares(current.shares, wanted.Shares)
 	d.diffSharedHosts(current.sharedHosts, wanted.SharedHosts)
+	d.diffDomains(current, wanted)
 	d.diffACME(current.acme, wanted.ACME)
 	return d
 }

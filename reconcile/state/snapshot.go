@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -18,22 +20,24 @@ import (
 
 // snapshot is the current state of everything that a mesh.json can configure.
 type snapshot struct {
-	readAt       time.Time
-	repositories []api.Repository // nil (unknown) if no catalogue has started yet
-	nodes        []inventory.NodeRow
-	assignments  []api.Assignment // includes automatic assignments
-	placements   []schema.MeshPlacement
-	replicas     map[string]replicaConfigs      // by placement name
-	oldest       map[string]schema.MeshOverride // the configuration of each placement's oldest replica
-	suspended    []string
-	stopped      []string
-	transient    []string // modules of previews and of removed environments
-	environments []schema.MeshEnvironment
-	pools        []schema.MeshPool
-	quotas       []schema.MeshQuota
-	shares       []schema.MeshShare
-	sharedHosts  []schema.MeshSharedHost
-	acme         *schema.MeshACME
+	readAt        time.Time
+	repositories  []api.Repository // nil (unknown) if no catalogue has started yet
+	nodes         []inventory.NodeRow
+	assignments   []api.Assignment // includes automatic assignments
+	placements    []schema.MeshPlacement
+	replicas      map[string]replicaConfigs      // by placement name
+	oldest        map[string]schema.MeshOverride // the configuration of each placement's oldest replica
+	suspended     []string
+	stopped       []string
+	transient     []string // modules of previews and of removed environments
+	environments  []schema.MeshEnvironment
+	pools         []schema.MeshPool
+	quotas        []schema.MeshQuota
+	shares        []schema.MeshShare
+	sharedHosts   []schema.MeshSharedHost
+	acme          *schema.MeshACME
+	domains       []schema.MeshDomain
+	defaultDomain string // empty for localhost
 }
 
 // lockAssignmentsAndNodes blocks concurrent changes to assignments and labels until the transaction ends.
@@ -53,6 +57,8 @@ func readCurrentMeshConfig(ctx context.Context, c *extension.Context, tx pgx.Tx)
 	if current.repositories, err = builds.Repositories(ctx, tx); err != nil {
 		return current, err
 	}
+	// mesh.json cannot hold a snapshot's files, so it does not manage its repository.
+	current.repositories = slices.DeleteFunc(current.repositories, func(r api.Repository) bool { return upload.ModuleOf(r.URL) != "" })
 	if len(current.repositories) == 0 {
 		reader, err := builds.Catalogue(ctx, tx)
 		if err != nil {
@@ -78,7 +84,8 @@ func readCurrentMeshConfig(ctx context.Context, c *extension.Context, tx pgx.Tx)
 		current.placements, current.replicas[entry.Name()] = append(current.placements, configs.export(entry)), configs
 	}
 	err = cmp.Or(
-		current.readModules(ctx, tx), current.readEnvironments(ctx, tx), current.readPoolsAndQuotas(ctx, tx), current.readIngress(ctx, tx))
+		current.readModules(ctx, tx), current.readEnvironments(ctx, tx), current.readPoolsAndQuotas(ctx, tx), current.readIngress(ctx, tx),
+		current.readDomains(ctx, tx))
 	return current, err
 }
 
@@ -90,7 +97,7 @@ func (s snapshot) toMeshDocument() schema.Mesh {
 		Schema: schema.Version, Nodes: []schema.MeshNode{},
 		Assignments: []schema.MeshAssignment{}, Placements: append([]schema.MeshPlacement{}, s.placements...), Suspended: append([]string{}, s.suspended...),
 		Environments: s.environments, Pools: s.configuredPools(), Quotas: s.quotas,
-		Shares: s.shares, SharedHosts: s.sharedHosts, Stopped: s.stopped, ACME: s.acme,
+		Shares: s.shares, SharedHosts: s.sharedHosts, Stopped: s.stopped, ACME: s.acme, Domains: s.domains, DefaultDomain: s.defaultDomain,
 	}
 	if s.repositories != nil {
 		m.Repositories = []schema.MeshRepository{}

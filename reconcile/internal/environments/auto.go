@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -106,7 +107,8 @@ func deploy(ctx context.Context, run *extension.Run, s source) error {
 	if err != nil {
 		return err
 	}
-	pushed, err := isPushed(ctx, run.Store, s.Module)
+	deployed, err := removal.DeployedNodes(ctx, run.Store, s.Module)
+	pushed := len(deployed) > 0
 	if err != nil || (!s.Place && (!pushed || len(assignments) == 0)) {
 		return err
 	}
@@ -151,13 +153,4 @@ func mirrorShares(ctx context.Context, c *extension.Context, tx pgx.Tx, s source
 		}
 	}
 	return inventory.SetShares(ctx, c, tx, s.Module, mirrored)
-}
-
-// isPushed reports whether the last declaration of any node contains the module.
-func isPushed(ctx context.Context, q extension.Queryer, module string) (pushed bool, err error) {
-	err = q.QueryRow(ctx, `
-SELECT EXISTS (SELECT FROM mesh.nodes n WHERE (
-  SELECT d.body->'modules' ? $1 FROM mesh.declarations d WHERE d.node = n.name ORDER BY d.epoch DESC, d.generation DESC LIMIT 1))`,
-		module).Scan(&pushed)
-	return pushed, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
@@ -75,55 +76,15 @@ func tryEachModule(ctx context.Context, tried attempts, e api.Environment, actio
 	return all, nil
 }
 
-// removeModule unassigns a module and releases that change alone. It returns an error until no declaration has the module.
 func removeModule(ctx context.Context, run *extension.Run, module string) error {
-	if err := unassign(ctx, run, module); err != nil {
-		return err
-	}
-	active, err := api.ReleaseList.Do(ctx, run.API, api.ReleaseListIn{Module: module, Active: true})
-	if err != nil {
-		return err
-	}
-	if len(active.Releases) > 0 {
-		return fmt.Errorf("release %d has not finished", active.Releases[0].ID)
-	}
-	if pushed, err := isPushed(ctx, run.Store, module); err != nil || !pushed {
-		return err
-	}
-	_, err = api.ReleaseStart.Do(ctx, run.API, api.ReleaseIn{Module: module, Kind: api.ReleaseScale, Reason: "its environment was removed"})
-	if err != nil {
-		return err
-	}
-	return errors.New("it is still deployed; see mesh history " + module)
-}
-
-// unassign ends a module's placements and manual assignments.
-func unassign(ctx context.Context, run *extension.Run, module string) error {
-	placed, err := api.ReservationList.Do(ctx, run.API, api.ReservationListIn{Module: module})
-	if err != nil {
-		return err
-	}
-	for _, reservation := range placed.Reservations {
-		if _, err := api.ReservationRelease.Do(ctx, run.API, api.ReservationRef{ID: reservation.ID}); err != nil {
-			return err
-		}
-	}
-	return run.Tx(ctx, func(tx pgx.Tx) error {
-		// If the branch returns, even with the same commit, it must be deployed again.
-		if _, err := tx.Exec(ctx, `DELETE FROM mesh.automatic_attempts WHERE module = $1 AND action = $2`, module, actionDeploy); err != nil {
-			return err
-		}
-		assignments, err := inventory.AssignmentsTo(ctx, tx, module)
-		if err != nil || len(assignments) == 0 {
-			return err
-		}
-		var removals []api.UnassignIn
-		for _, a := range assignments {
-			removals = append(removals, api.UnassignIn{Module: module, Node: a.Node})
-		}
-		_, err = inventory.ChangeAssignments(ctx, run.Context, tx, nil, removals)
+	err := run.Tx(ctx, func(tx pgx.Tx) error { // if the branch returns, even with the same commit, it must be deployed again
+		_, err := tx.Exec(ctx, `DELETE FROM mesh.automatic_attempts WHERE module = $1 AND action = $2`, module, actionDeploy)
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	return removal.Steps{Context: run.Context, Tx: run.Tx, Module: module}.Undeploy(ctx, "its environment was removed")
 }
 
 // deleteData deletes a module's volumes, databases and secrets. It returns an error until the nodes report no volume.
@@ -136,19 +97,8 @@ func deleteData(ctx context.Context, run *extension.Run, module string) error {
 	if err := removeModule(ctx, run, module); err != nil { // it may have been assigned again since
 		return err
 	}
-	volumes, err := inventory.Volumes(ctx, run.Store, api.VolumeListIn{Module: module})
-	if err != nil {
-		return err
-	}
-	for _, v := range volumes {
-		if _, err := api.VolumeRemove.Do(ctx, run.API, api.VolumeRemoveIn{Module: module, Name: v.Name, Node: v.Node}); err != nil {
-			return err
-		}
-	}
-	if len(volumes) > 0 {
-		return fmt.Errorf("node %s still has its volume %s", volumes[0].Node, volumes[0].Name)
-	}
-	if _, err := api.DatabaseDrop.Do(ctx, run.API, api.DatabaseDropIn{Module: module}); err != nil {
+	steps := removal.Steps{Context: run.Context, Tx: run.Tx, Module: module}
+	if err := steps.DeleteData(ctx); err != nil {
 		return err
 	}
 	return run.Tx(ctx, func(tx pgx.Tx) error { return secrets.DeleteModule(ctx, tx, module) })
@@ -157,9 +107,7 @@ func deleteData(ctx context.Context, run *extension.Run, module string) error {
 // forgetEnvironment deletes the records of an environment whose data is gone, which frees its names.
 func forgetEnvironment(ctx context.Context, c *extension.Context, tx pgx.Tx, e api.Environment) error {
 	for _, module := range e.Modules {
-		err := errors.Join(inventory.SetStopped(ctx, c, tx, module, false), inventory.ForgetManifest(ctx, tx, module),
-			builds.ForgetBuilds(ctx, tx, module))
-		if err != nil {
+		if err := errors.Join(removal.Forget(ctx, c, tx, module), builds.ForgetBuilds(ctx, tx, module)); err != nil {
 			return err
 		}
 	}

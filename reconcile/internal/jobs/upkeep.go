@@ -68,3 +68,11 @@ func checkSchedules(ctx context.Context, c *extension.Context) (findings []api.F
 	}
 	return findings, err
 }
+
+// ForgetModule deletes the finished runs of a module that has been removed.
+func ForgetModule(ctx context.Context, tx pgx.Tx, module string) error {
+	if _, err := tx.Exec(ctx, `DELETE FROM mesh.job_runs WHERE module = $1 AND ended_at IS NOT NULL`, module); err != nil {
+		return fmt.Errorf("delete the job runs of %s: %w", module, err)
+	}
+	return nil
+}

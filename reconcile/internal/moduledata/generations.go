@@ -117,3 +117,12 @@ func (all Conflicts) Of(module string) *Conflict {
 	}
 	return nil
 }
+
+// ForgetPlace deletes the records of where a module's data is and has been, once it has none.
+func ForgetPlace(ctx context.Context, tx pgx.Tx, module string) error {
+	_, err := tx.Exec(ctx, `WITH vacated AS (DELETE FROM mesh.vacated_nodes WHERE module = $1) DELETE FROM mesh.data_generations WHERE module = $1`, module)
+	if err != nil {
+		return fmt.Errorf("forget where the data of %s was: %w", module, err)
+	}
+	return nil
+}

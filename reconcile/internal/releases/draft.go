@@ -131,7 +131,9 @@ func (d *drafter) pinNewDependencies(ctx context.Context, last delivery.Pushed, 
 			return err
 		}
 		if len(elsewhere) > 0 {
-			d.pinned[last.Node][a.Module] = splice.Version{Manifest: elsewhere.pick(leaving...).Manifest, Settings: a.Settings, Bindings: a.Bindings}
+			version := elsewhere.pick(leaving...)
+			version.Settings, version.Bindings = a.Settings, a.Bindings
+			d.pinned[last.Node][a.Module] = version
 		}
 	}
 	return nil

@@ -89,7 +89,7 @@ func restoreSteps(plan []step) []step {
 	for _, done := range slices.Backward(plan) {
 		s := newStep(api.StepRestore, done.Node, done.Module)
 		s.Before, s.Optional, s.Install = done.Before, true, done.Kind == api.StepReplica
-		s.Unconfirmed = done.State != api.StepDone
+		s.Unconfirmed, s.Batch = done.State != api.StepDone, done.Batch
 		s.Grants = done.Before.Grants(func(schema.GrantID) bool { return true })
 		switch {
 		case done.Generation == 0:

@@ -32,6 +32,7 @@ type lab struct {
 	log      []string // what the hosts did, such as "n2 shop/run=1"
 	down     string   // the node that is powered off
 	broken   string   // the log entry that fails
+	crashed  string   // the node that applies its declarations, but reports no running container
 	holdJobs bool     // leaves job runs unfinished
 }
 
@@ -200,6 +201,11 @@ func (l *lab) apply(d schema.Declaration) {
 	l.running[d.Node] = after
 	var report schema.Report
 	reconciletest.Applied(&report, d)
+	for _, r := range d.Resources {
+		if r.Type == schema.TypeContainer && d.Node != l.crashed {
+			report.Resources = append(report.Resources, schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: "running"})
+		}
+	}
 	l.report(d.Node, report)
 }
 

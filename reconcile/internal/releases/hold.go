@@ -19,21 +19,36 @@ func holdOn(ctx context.Context, q extension.Queryer, r *release) (*moduledata.H
 	return nil, err
 }
 
-// obstacle names what a queued release must wait for, or returns "" if it is the release's turn. The releases of a
-// restore or move pass those that wait for it.
-func (r *runner) obstacle(ctx context.Context) (string, error) {
+// mustWait reports whether a queued release waits for an earlier operation. The releases of a restore or move pass those
+// that wait for it.
+func (r *runner) mustWait(ctx context.Context) (bool, error) {
 	hold, err := holdOn(ctx, r.tx, r.release)
-	switch {
-	case err != nil, hold != nil && r.WithData:
-		return "", err
-	case hold != nil:
-		return hold.String(), nil
+	if err != nil || (hold != nil && r.WithData) {
+		return false, err
 	}
 	ahead, err := releasesAhead(ctx, r.tx, r.release)
-	if len(ahead) == 0 {
-		return "", err
+	return r.noteWait(hold, ahead), err
+}
+
+// noteWait records what the release waits for and its position, and reports whether it waits.
+func (r *release) noteWait(hold *moduledata.Hold, ahead []api.Release) bool {
+	switch {
+	case hold != nil:
+		r.Message = "waiting for " + hold.String()
+	case len(ahead) == 0:
+		return false
+	case r.Kind == api.ReleasePush: // its operator may not be allowed to read the module
+		r.Message = fmt.Sprintf("waiting for release %d", ahead[0].ID)
+	default:
+		r.Message = "waiting for " + ahead[0].Name()
 	}
-	return fmt.Sprintf("release %d", ahead[0]), nil
+	r.Position = 1
+	for _, earlier := range ahead {
+		if earlier.State == api.ReleaseQueued {
+			r.Position++
+		}
+	}
+	return true
 }
 
 // checkCancellable refuses to cancel a release that is a step of a restore or move.
@@ -46,5 +61,5 @@ func checkCancellable(ctx context.Context, q extension.Queryer, id int64) error 
 	if hold == nil {
 		return err
 	}
-	return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("release %d is a step of %s", id, hold), Remedy: hold.Remedy()}
+	return &api.Error{Code: api.CodeConflict, Message: r.Name() + " is a step of " + hold.String(), Remedy: hold.Remedy()}
 }

@@ -54,10 +54,15 @@ func validateRequest(in api.ReleaseIn) error {
 		return fmt.Errorf("a release of %s cannot place the module %q", in.Module, in.Place.Module)
 	case in.To != 0 && in.Kind != api.ReleaseRollback:
 		return errors.New(`"to" requires the kind rollback`)
+	case in.ToVersion != 0 && (in.Kind != api.ReleaseRollback || in.To != 0):
+		return errors.New(`"toVersion" requires the kind rollback, and cannot be combined with "to"`)
+	case in.ToVersion < 0:
+		return errors.New(`"toVersion" must be at least 1`)
 	case len(in.Nodes) > 0 && in.Kind != api.ReleaseScale:
 		return errors.New(`"nodes" requires the kind scale`)
 	}
-	return inventory.CheckReason(in.Reason)
+	_, err := in.BatchSize(1)
+	return cmp.Or(err, inventory.CheckReason(in.Reason))
 }
 
 func (s *service) preview(ctx context.Context, c *extension.MethodContext, in api.ReleaseIn) (plan api.ReleasePlan, err error) {
@@ -99,7 +104,7 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 				Remedy: "run the command again to see the current plan",
 			}
 		}
-		if err := prepareToWait(ctx, tx, d.release, in.To); err != nil {
+		if err := prepareToWait(ctx, tx, d.release, in.To != 0 || in.ToVersion != 0); err != nil {
 			return err
 		}
 		err := s.insert(ctx, tx, d.release)
@@ -110,11 +115,12 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 	return status, err
 }
 
-// prepareToWait discards a draft that the operations ahead of the release would outdate.
-func prepareToWait(ctx context.Context, q extension.Queryer, r *release, rollbackTo int64) error {
+// prepareToWait discards a draft that the operations ahead of the release would outdate. namesTarget is set if a
+// rollback was requested to a particular release.
+func prepareToWait(ctx context.Context, q extension.Queryer, r *release, namesTarget bool) error {
 	hold, holdErr := holdOn(ctx, q, r)
 	ahead, err := releasesAhead(ctx, q, r)
-	waits := hold != nil || len(ahead) > 0
+	waits := r.noteWait(hold, ahead)
 	switch {
 	case holdErr != nil || err != nil || !waits:
 		return cmp.Or(holdErr, err)
@@ -122,9 +128,9 @@ func prepareToWait(ctx context.Context, q extension.Queryer, r *release, rollbac
 		r.Targets = nil // the deployed version is not known yet
 	case r.Kind == api.ReleaseRollback && hold != nil:
 		return hold.Refusal(r.Module) // it changes the assignments at once
-	case r.Kind == api.ReleaseRollback && rollbackTo == 0:
+	case r.Kind == api.ReleaseRollback && !namesTarget:
 		return &api.Error{
-			Code: api.CodeConflict, Message: fmt.Sprintf("release %d of %s is still in progress", ahead[0], r.Module),
+			Code: api.CodeConflict, Message: ahead[0].Name() + " is still in progress",
 			Remedy: "mesh deploy " + r.Module + " --cancel rolls it back",
 		}
 	case hold != nil:
@@ -185,7 +191,7 @@ func (s *service) draftRequest(
 		}
 	}
 	if in.Kind == api.ReleaseRollback {
-		if err := restoreAssignments(ctx, c.Context, c.Tx, in.Module, in.To); err != nil {
+		if err := restoreAssignments(ctx, c.Context, c.Tx, in); err != nil {
 			return d, err
 		}
 	}

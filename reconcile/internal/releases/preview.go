@@ -69,6 +69,9 @@ func (p *planner) warnings() []api.PlanWarning {
 	for _, message := range p.Warnings {
 		warn(message, "")
 	}
+	if p.Kind == api.ReleaseRollback && p.versions.Before.pick().Config.Own != p.versions.After.pick().Config.Own {
+		warn("the rollback also restores that release's config, which later deploys keep", "mesh config ls "+p.Module)
+	}
 	for _, s := range p.steps {
 		if !p.reachable(s.Node) {
 			warn(s.Node+" is unreachable, and applies its changes when it returns", "")

@@ -23,7 +23,8 @@ type release struct {
 // progress is the state that only an unfinished release needs.
 type progress struct {
 	Retry bool     `json:"retry,omitempty"`
-	Only  []string `json:"only,omitempty"` // see [api.ReleaseIn.Nodes]
+	Only  []string `json:"only,omitempty"`  // see [api.ReleaseIn.Nodes]
+	Batch string   `json:"batch,omitempty"` // see [api.ReleaseIn.Batch]
 	// StopsOrStarts is set if the request stopped or started the module.
 	StopsOrStarts bool `json:"stopsOrStarts,omitempty"`
 	WithData      bool `json:"withData,omitempty"` // see [api.ReleaseWorkflow.WithData]
@@ -104,13 +105,14 @@ func (s step) cleansUp() bool { return s.Kind == api.StepRemove || s.Kind == api
 
 // runsWith reports whether two adjacent steps run at the same time.
 func (s step) runsWith(other step) bool {
-	return s.Kind == other.Kind && s.Module == other.Module && (s.Kind == api.StepProvider || s.Kind == api.StepPush || s.cleansUp())
+	concurrent := s.Kind == api.StepProvider || s.Kind == api.StepPush || s.cleansUp()
+	return s.sharesBatch(other) || (concurrent && s.Kind == other.Kind && s.Module == other.Module)
 }
 
 func newRelease(in api.ReleaseIn, by string) *release {
 	r := &release{
 		Release:  api.Release{Module: in.Module, Kind: cmp.Or(in.Kind, api.ReleaseDeploy), By: by, Reason: in.Reason, State: api.ReleaseQueued},
-		progress: progress{Retry: in.Retry, Only: in.Nodes, StopsOrStarts: in.Stopped != nil},
+		progress: progress{Retry: in.Retry, Only: in.Nodes, Batch: in.Batch, StopsOrStarts: in.Stopped != nil},
 		locks:    []string{in.Module},
 	}
 	if in.Place != nil {
@@ -124,6 +126,9 @@ func (r *release) key() string { return strconv.FormatInt(r.ID, 10) }
 // status returns the release as the API shows it.
 func (r *release) status() api.Release {
 	status := r.Release
+	if status.State != api.ReleaseQueued {
+		status.Position = 0
+	}
 	status.Steps = make([]api.ReleaseStep, len(r.Plan))
 	for i, s := range r.Plan {
 		status.Steps[i] = s.ReleaseStep

@@ -2,6 +2,7 @@ package releases
 
 import (
 	"testing"
+	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
@@ -22,6 +23,28 @@ func TestReplacesVersion(t *testing.T) {
 			t.Errorf("%s: replacesVersion = %t, want %t", name, got, test.want)
 		}
 	}
+}
+
+func TestRollbackWaitsForOneReplicaOfAnUnconfirmedBatch(t *testing.T) {
+	var plan []step
+	for i, node := range []string{"n1", "n2", "n3"} {
+		s := newStep(api.StepReplica, node, "shop")
+		s.State, s.Generation, s.Batch = api.StepSkipped, 1, min(i, 1)
+		plan = append(plan, s)
+	}
+	r := runner{release: &release{progress: progress{Plan: restoreSteps(plan)}}}
+	waits := func(after time.Duration, index int, want bool) {
+		t.Helper()
+		r.now = r.Plan[index].Deadline.Add(after)
+		if got := r.awaitsBatch(r.Plan[index]); got != want {
+			t.Errorf("%s after the deadline of %s: awaitsBatch = %t, want %t", after, r.Plan[index], got, want)
+		}
+	}
+	waits(time.Second, 0, true)
+	waits(stepTimeout, 0, false)
+	waits(time.Second, 2, false)
+	r.Plan[1].State = api.StepDone
+	waits(time.Second, 0, false)
 }
 
 func TestRoutingTimeoutKeepsHealedReplica(t *testing.T) {

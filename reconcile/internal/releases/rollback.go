@@ -12,21 +12,30 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
 // restoreAssignments gives a module's assignments the manifest and settings of an earlier release. Bindings stay,
 // because the module's data is with its current providers.
-func restoreAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, to int64) error {
-	earlier, err := rollbackTarget(ctx, tx, module, to)
+func restoreAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.ReleaseIn) (err error) {
+	if in.ToVersion != 0 {
+		if in.To, err = findVersion(ctx, tx, in.Module, in.ToVersion); err != nil {
+			return err
+		}
+	}
+	earlier, err := rollbackTarget(ctx, tx, in.Module, in.To)
 	if err != nil {
 		return err
 	}
-	return assignVersions(ctx, c, tx, module, earlier)
+	return assignVersions(ctx, c, tx, in.Module, earlier)
 }
 
 func assignVersions(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, earlier versions) error {
 	newest, err := inventory.Manifests(ctx, tx)
 	if err != nil {
+		return err
+	}
+	if err := secrets.RestoreConfig(ctx, tx, module, earlier.pick().Config.Own); err != nil {
 		return err
 	}
 	return editAssignments(ctx, tx, module, func(a *api.Assignment) error {
@@ -114,11 +123,17 @@ func rollbackTarget(ctx context.Context, q extension.Queryer, module string, to 
 		return previous, err
 	}
 	r, err := load(ctx, q, to)
-	if err == nil && (r.Module != module || r.State != api.ReleaseSucceeded || len(r.versions.After) == 0) {
-		missing.Message = fmt.Sprintf("release %d is not a successful deploy of %s", to, module)
-		return nil, missing
+	switch {
+	case err != nil:
+		return nil, err
+	case r.Module != module:
+		missing.Message = fmt.Sprintf("the release with the ID %d is not a successful deploy of %s; a version is written v%[1]d", to, module)
+	case r.State != api.ReleaseSucceeded || len(r.versions.After) == 0:
+		missing.Message = r.Name() + " is not a successful deploy"
+	default:
+		return r.versions.After, nil
 	}
-	return r.versions.After, err
+	return nil, missing
 }
 
 func previousVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
@@ -137,7 +152,7 @@ func previousVersions(ctx context.Context, q extension.Queryer, module string) (
 	if changes[i].Kind == api.ReleaseRollback {
 		return nil, &api.Error{
 			Code: api.CodeConflict, Message: module + " was already rolled back from its previous version, " + api.Short(changes[i].Before.pick().Manifest),
-			Remedy: fmt.Sprintf("choose a release from mesh history %s, then run mesh rollback %[1]s --to RELEASE", module),
+			Remedy: fmt.Sprintf("choose a release from mesh history %s, then run mesh rollback %[1]s --to VERSION", module),
 		}
 	}
 	return changes[i].Before, nil

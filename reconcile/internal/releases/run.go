@@ -119,6 +119,10 @@ func (r *runner) advance(ctx context.Context, sections map[string]extension.Sect
 		if len(current) == 0 {
 			return r.finish(ctx)
 		}
+		current, err := r.limitBatch(ctx, current)
+		if err != nil {
+			return err
+		}
 		if waiting, err := r.advanceSteps(ctx, current); err != nil || waiting {
 			return err
 		}
@@ -127,13 +131,9 @@ func (r *runner) advance(ctx context.Context, sections map[string]extension.Sect
 
 // begin plans a queued release once the earlier releases, restores and moves of its modules have ended.
 func (r *runner) begin(ctx context.Context, sections map[string]extension.Section) error {
-	obstacle, err := r.obstacle(ctx)
-	if err != nil {
+	waits, err := r.mustWait(ctx)
+	if err != nil || waits {
 		return err
-	}
-	if obstacle != "" {
-		r.Message = "waiting for " + obstacle
-		return nil
 	}
 	r.State = api.ReleaseRunning
 	if r.Failure, err = r.attempt(ctx, func(tx pgx.Tx) error { return r.plan(ctx, tx, sections) }); err != nil {
@@ -218,13 +218,26 @@ func (r *runner) awaitRouting(ctx context.Context) (waiting bool, err error) {
 	case err != nil:
 		return false, err
 	case readiness.Waiting == "":
-		r.URLs, r.Warnings = readiness.URLs, distinct(slices.Concat(r.Warnings, readiness.Warnings))
-		return false, nil
+		r.Warnings = distinct(slices.Concat(r.Warnings, readiness.Warnings))
+		return false, r.noteURLs(ctx, readiness.URLs)
 	case r.now.Sub(since) > routing.ReadyTimeout:
 		return false, r.failRouting(ctx, "timed out "+readiness.Waiting)
 	}
 	r.Message, r.RoutingSince = readiness.Waiting, since
 	return true, nil
+}
+
+// noteURLs records where the module is served. A module that is stopped or being removed still has routes, but no replica.
+func (r *runner) noteURLs(ctx context.Context, urls []string) error {
+	r.URLs = nil
+	if len(urls) == 0 || len(r.versions.After) == 0 {
+		return nil
+	}
+	stopped, err := inventory.Stopped(ctx, r.tx)
+	if !slices.Contains(stopped, r.Module) {
+		r.URLs = urls
+	}
+	return err
 }
 
 func (r *runner) finish(ctx context.Context) error {

@@ -94,11 +94,11 @@ func TestRolledBackConfigurationIsAProblemUntilItIsWithdrawn(t *testing.T) {
 
 	setTheme("dark")
 	rollBackDeploy()
-	wantSummary("release 2 was rolled back")
+	wantSummary("blog v2 was rolled back")
 	setTheme("light")
 	wantSummary("live")
 
 	reconciletest.Do(l.Mesh, api.SecretRotate, api.SecretRotateIn{Module: "blog", Name: "key"})
 	rollBackDeploy()
-	wantSummary("release 3 was rolled back")
+	wantSummary("blog v3 was rolled back")
 }

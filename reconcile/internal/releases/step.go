@@ -150,6 +150,7 @@ func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
 		s.State = api.StepDone
 	case last.Report.Node == "":
 		r.giveUp(s)
+	case s.Unconfirmed && r.awaitsBatch(*s):
 	case r.now.After(s.Deadline) && s.Unconfirmed:
 		s.State, s.Message = api.StepDeferred, "the node has not responded, and applies this when it can; see mesh node show "+s.Node
 	case r.now.After(s.Deadline):

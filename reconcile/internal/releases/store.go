@@ -17,7 +17,8 @@ const (
 	keptReleases  = 100 // finished releases per module
 )
 
-// insert queues a release. The caller's lock on the assignments makes IDs increase in commit order.
+// insert queues a release. The caller's lock on the assignments makes IDs increase in commit order. A trigger
+// assigns the version.
 func (s *service) insert(ctx context.Context, tx pgx.Tx, r *release) error {
 	ahead, err := releasesAhead(ctx, tx, r)
 	if err != nil {
@@ -33,23 +34,24 @@ func (s *service) insert(ctx context.Context, tx pgx.Tx, r *release) error {
 		return fmt.Errorf("number the release: %w", err)
 	}
 	r.Revision = 1
-	_, err = tx.Exec(ctx, `INSERT INTO mesh.releases (id, module, locks, status, versions, progress, awaited) VALUES ($1, $2, $3, $4, $5, $6, '{}')`,
-		r.ID, r.Module, r.locks, r.status(), r.versions, r.progress)
+	err = tx.QueryRow(ctx, `
+INSERT INTO mesh.releases (id, module, locks, status, versions, progress, awaited) VALUES ($1, $2, $3, $4, $5, $6, '{}')
+RETURNING coalesce((status->>'version')::bigint, 0)`, r.ID, r.Module, r.locks, r.status(), r.versions, r.progress).Scan(&r.Version)
 	if err != nil {
 		return fmt.Errorf("store release %d: %w", r.ID, err)
 	}
 	return s.ext.Work.Enqueue(ctx, tx, workKind, r.key(), time.Time{})
 }
 
-// releasesAhead returns the IDs of the unfinished releases that r must wait for.
-func releasesAhead(ctx context.Context, q extension.Queryer, r *release) (ids []int64, err error) {
+// releasesAhead returns the unfinished releases that r must wait for, oldest first and without their steps.
+func releasesAhead(ctx context.Context, q extension.Queryer, r *release) (ahead []api.Release, err error) {
 	err = q.QueryRow(ctx, `
-SELECT ARRAY(SELECT id FROM mesh.releases WHERE finished_at IS NULL AND locks && $1 AND (id < $2 OR $2 = 0) ORDER BY id)`,
-		r.locks, r.ID).Scan(&ids)
+SELECT to_jsonb(ARRAY(SELECT status - 'steps' FROM mesh.releases WHERE finished_at IS NULL AND locks && $1 AND (id < $2 OR $2 = 0) ORDER BY id))`,
+		r.locks, r.ID).Scan(&ahead)
 	if err != nil {
 		return nil, fmt.Errorf("list unfinished releases: %w", err)
 	}
-	return ids, nil
+	return ahead, nil
 }
 
 func load(ctx context.Context, q extension.Queryer, id int64) (*release, error) {
@@ -62,6 +64,19 @@ func load(ctx context.Context, q extension.Queryer, id int64) (*release, error) 
 func loadStatus(ctx context.Context, q extension.Queryer, id int64) (status api.Release, err error) {
 	err = q.QueryRow(ctx, `SELECT status FROM mesh.releases WHERE id = $1`, id).Scan(&status)
 	return status, readError(id, err)
+}
+
+// findVersion returns the ID of a module's release.
+func findVersion(ctx context.Context, q extension.Queryer, module string, version int64) (id int64, err error) {
+	name := api.Release{Module: module, Version: version}.Name()
+	err = q.QueryRow(ctx, `SELECT id FROM mesh.releases WHERE module = $1 AND (status->>'version')::bigint = $2`, module, version).Scan(&id)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows):
+		return 0, &api.Error{Code: api.CodeNotFound, Message: "there is no release " + name, Remedy: "mesh history " + module}
+	case err != nil:
+		return 0, fmt.Errorf("find release %s: %w", name, err)
+	}
+	return id, nil
 }
 
 func readError(id int64, err error) error {

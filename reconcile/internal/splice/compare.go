@@ -6,14 +6,16 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/protocol/datageneration"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // Version is what an operator chooses for a replica. It leaves out secrets, so it can be deployed to another node.
 type Version struct {
-	Manifest string            `json:"manifest"`
-	Settings map[string]string `json:"settings,omitempty"`
-	Bindings map[string]string `json:"bindings,omitempty"`
+	Manifest string             `json:"manifest"`
+	Settings map[string]string  `json:"settings,omitempty"`
+	Bindings map[string]string  `json:"bindings,omitempty"`
+	Config   api.ConfigRevision `json:"config,omitzero"`
 }
 
 // Digest identifies the version.
@@ -24,7 +26,7 @@ func (s State) Version(module string) Version {
 	version := Version{Manifest: s.Modules[module]}
 	for _, a := range s.Assignments {
 		if a.Module == module {
-			version.Settings, version.Bindings = a.Settings, a.Bindings
+			version.Settings, version.Bindings, version.Config = a.Settings, a.Bindings, a.Config
 		}
 	}
 	return version

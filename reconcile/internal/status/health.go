@@ -107,7 +107,11 @@ func (a assessment) releasing() bool {
 	if a.replicasFail() {
 		state, next = a.State, a.Next
 	}
-	return a.set(api.HealthProgressing, state, fmt.Sprintf("release %d is %s", a.Release.ID, describeReleaseState(a.Release.State)), next)
+	summary := a.Release.Name() + " is " + describeReleaseState(a.Release.DescribeState())
+	if a.Release.State == api.ReleaseQueued && a.Release.Message != "" {
+		summary += ", " + a.Release.Message
+	}
+	return a.set(api.HealthProgressing, state, summary, next)
 }
 
 func describeReleaseState(state string) string {
@@ -116,7 +120,7 @@ func describeReleaseState(state string) string {
 
 func (a assessment) building() bool {
 	return a.Build != nil && a.Build.Ended.IsZero() &&
-		a.set(api.HealthProgressing, a.sourceState(api.ModulePending), "the build is "+a.Build.State, "mesh builds logs -f "+api.Short(a.Build.ID))
+		a.set(api.HealthProgressing, a.sourceState(api.ModulePending), "the build is "+a.Build.DescribeState(), "mesh builds logs -f "+api.Short(a.Build.ID))
 }
 
 // replicaStatesByUrgency lists the states in which a replica can have a fault.
@@ -192,7 +196,7 @@ func (a assessment) sourceFails() bool {
 func (a assessment) deployFails() bool {
 	// A failed release stops mattering once there is a newer build, or nothing is left to deploy.
 	if r := a.Release; r != nil && r.State != api.ReleaseSucceeded && !a.source.Published.After(r.Finished) && len(a.deployments) > 0 && !a.resolved(r) {
-		p := api.Problem{Stage: api.StageRelease, Message: fmt.Sprintf("release %d %s", r.ID, describeReleaseState(r.State)), Cause: r.Message}
+		p := api.Problem{Stage: api.StageRelease, Message: r.Name() + " " + describeReleaseState(r.State), Cause: r.Message}
 		if len(r.Steps) > 0 { // the first failure
 			if p.Node = r.Steps[0].Node; r.Steps[0].Kind == api.StepJob {
 				p.Fault.Reason = schema.FaultJobFailed

@@ -79,6 +79,9 @@ func (s *statusService) loadModuleHistory(ctx context.Context, q extension.Query
 	if snap.builds, err = builds.Newest(ctx, q, known); err != nil {
 		return err
 	}
+	if err := builds.LocateInQueue(ctx, q, filter.Scope, slices.Collect(maps.Values(snap.builds))); err != nil {
+		return err
+	}
 	if snap.releases, err = releases.Newest(ctx, q, filter.Scope, known); err != nil {
 		return err
 	}

@@ -50,7 +50,7 @@ func TestOverviewFollowsEachCommitToItsReplicas(t *testing.T) {
 	}
 	want := []string{
 		`app-0001 problem 3/3, runs "app-0001: release version 2": the build failed (build: main.go:7:2: undefined: greet)`,
-		`app-0002 problem 3/3, runs "app-0002: release version 1": release 12 was rolled back (release: run: exited with code 1)`,
+		`app-0002 problem 3/3, runs "app-0002: release version 1": app-0002 v3 was rolled back (release: run: exited with code 1)`,
 		`app-0003 problem 0/3, runs "app-0003: release version 2": 0 of 3 replicas ready: failing on node-0000 ` +
 			`(replicas: app-0003/run: process does not stay up)`,
 		`app-0004 behind 3/3, runs "app-0004: release version 2": the newest commit is not built`,

@@ -1,0 +1,170 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/internal/composefile"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+// configOptions holds the flags of the commands that change a config.
+type configOptions struct {
+	api.ConfigChangeIn
+	deploy bool
+}
+
+func (a *app) configCommand() *cobra.Command {
+	command := &cobra.Command{
+		Use:   "config",
+		Short: "Set the environment variables of a module",
+		Long: "Set variables for all of a module's containers and jobs, without declaring them in module.json. They\n" +
+			"override its literal \"env\" values, but none that refers to a provision, a secret or a route. Values are\n" +
+			"stored encrypted and never shown, unless they were set with --plain.\n\n" +
+			"A change is pending until the next deploy. A rollback restores the config of the earlier release.\n" +
+			"Inside a module's directory, MODULE can be left out.",
+	}
+	set := a.configChangeCommand(&cobra.Command{
+		Use:     "set MODULE NAME[=VALUE]...",
+		Short:   "Set variables; a single NAME takes its value from standard input",
+		Example: "  mesh config set shop LOG_LEVEL=debug --plain --deploy\n  mesh config set shop TLS_KEY < key.pem",
+		Args:    cobra.MinimumNArgs(2),
+	}, a.parseVariables)
+	unset := a.configChangeCommand(&cobra.Command{
+		Use: "unset MODULE NAME...", Short: "Remove variables", Example: "  mesh config unset shop LOG_LEVEL", Args: cobra.MinimumNArgs(2),
+	}, func(_ context.Context, args []string, in *api.ConfigChangeIn) error { in.Unset = args; return nil })
+	fromFile := a.configChangeCommand(&cobra.Command{
+		Use: "import MODULE FILE", Short: "Set the variables of a .env file, read as Docker Compose does",
+		Example: "  mesh config import shop .env", Args: cobra.ExactArgs(2),
+	}, func(_ context.Context, args []string, in *api.ConfigChangeIn) (err error) {
+		if in.Set, err = composefile.ReadEnvFile(args[0]); err != nil {
+			return usageError("%v", err)
+		}
+		return nil
+	})
+	unset.Flags().Lookup("plain").Hidden = true
+	command.AddCommand(set, unset, fromFile, a.configListCommand())
+	return command
+}
+
+// configChangeCommand completes a command whose first argument is a module. parse reads the others.
+func (a *app) configChangeCommand(command *cobra.Command, parse func(context.Context, []string, *api.ConfigChangeIn) error) *cobra.Command {
+	var options configOptions
+	command.RunE = func(cmd *cobra.Command, args []string) error {
+		if options.Module = args[0]; strings.Contains(options.Module, "=") { // an error from the controller would quote it
+			return usageError("name the module before the variables")
+		}
+		if options.deploy && options.Previews {
+			return usageError("--deploy cannot be combined with --previews; each preview gets the change with its next deploy")
+		}
+		if err := parse(cmd.Context(), args[1:], &options.ConfigChangeIn); err != nil {
+			return err
+		}
+		return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.changeConfig(ctx, client, options) })
+	}
+	flags := command.Flags()
+	flags.BoolVar(&options.Plain, "plain", false, "the values are not secret: show them in listings and plans")
+	flags.BoolVar(&options.Previews, "previews", false, "change the config that all of the module's previews share")
+	flags.BoolVar(&options.deploy, "deploy", false, "deploy the module's last build with the change")
+	return command
+}
+
+// parseVariables reads NAME=VALUE arguments. Its errors quote none, because they may be secret.
+func (a *app) parseVariables(ctx context.Context, args []string, in *api.ConfigChangeIn) error {
+	in.Set = map[string]string{}
+	for i, arg := range args {
+		name, value, hasValue := strings.Cut(arg, "=")
+		if !hasValue && len(args) > 1 {
+			return usageError("variable %d is not NAME=VALUE; quote a value that has spaces", i+1)
+		}
+		if !hasValue {
+			if a.isInteractive() {
+				fmt.Fprintln(a.stderr, "type the value, and end it with Ctrl-D")
+			}
+			text, err := a.readSecretValue(ctx, "")
+			if err != nil {
+				return err
+			}
+			if value = string(text); strings.Count(value, "\n") == 1 { // one line, as echo prints it
+				value = strings.TrimSuffix(strings.TrimSuffix(value, "\n"), "\r")
+			}
+		}
+		in.Set[name] = value
+	}
+	return nil
+}
+
+func (a *app) changeConfig(ctx context.Context, client *apiclient.Client, options configOptions) error {
+	config, err := a.storeConfig(ctx, client, options.ConfigChangeIn)
+	if err != nil {
+		return err
+	}
+	if options.deploy {
+		return a.deploy(ctx, client, deployOptions{release: api.ReleaseIn{Module: options.Module}, noBuild: true})
+	}
+	return a.printResult(config, func() {
+		changed := pluralize(len(options.Set)+len(options.Unset), "variable")
+		if options.Previews {
+			fmt.Fprintf(a.stdout, "changed %s for the previews of %s; each gets the change with its next deploy\n", changed, options.Module)
+		} else {
+			fmt.Fprintf(a.stdout, "changed %s of %s; deploy the change with: mesh deploy %[2]s\n", changed, options.Module)
+		}
+	})
+}
+
+// storeConfig changes a config, and warns of the variables that will have no effect.
+func (a *app) storeConfig(ctx context.Context, client *apiclient.Client, in api.ConfigChangeIn) (api.Config, error) {
+	for _, name := range slices.Sorted(maps.Keys(in.Set)) {
+		if !utf8.ValidString(in.Set[name]) { // JSON would replace the invalid bytes
+			return api.Config{}, usageError("the value of %s is not UTF-8 text; encode it, for example as base64", name)
+		}
+	}
+	config, err := api.ConfigChange.Do(ctx, client, in)
+	if isMissingMethod(err, api.ConfigChange) {
+		return config, controllerTooOldError("mesh config", "or declare a secret in module.json")
+	}
+	for _, v := range config.Variables {
+		if _, wasSet := in.Set[v.Name]; wasSet && v.Shadowed {
+			fmt.Fprintf(a.stderr, "warning: module.json takes %s from a provision, a secret or a route, which the config does not override\n", v.Name)
+		}
+	}
+	return config, err
+}
+
+func (a *app) configListCommand() *cobra.Command {
+	var in api.ConfigRef
+	command := &cobra.Command{
+		Use:     "ls MODULE",
+		Short:   "List the variables that the next deploy sets, with the values of the plain ones",
+		Example: "  mesh config ls shop",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in.Module = args[0]
+			return callAndPrint(a, cmd, api.ConfigList, in, a.printConfig)
+		},
+	}
+	command.Flags().BoolVar(&in.Previews, "previews", false, "list the config that all of the module's previews share")
+	return command
+}
+
+func (a *app) printConfig(config api.Config) {
+	var rows [][]string
+	for _, v := range config.Variables {
+		value, note := "(secret)", ""
+		if v.Plain {
+			value = fmt.Sprintf("%.60q", v.Value)
+		}
+		if v.Shadowed {
+			note = "overridden by module.json"
+		}
+		rows = append(rows, []string{v.Name, value, timeAgo(v.Changed), orDash(note)})
+	}
+	printTable(a.stdout, "no variables", []string{"NAME", "VALUE", "CHANGED", "NOTE"}, rows)
+}

@@ -1,0 +1,153 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/mesh-control/mesh/internal/shortlist"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+const dnsTimeout = 3 * time.Second
+
+func (a *app) domainCommand() *cobra.Command {
+	command := &cobra.Command{
+		Use:   "domain",
+		Short: "Give modules host names, without a commit",
+		Long: "Give modules host names, without a commit. A route without a \"host\" gets MODULE.DOMAIN, where DOMAIN\n" +
+			"is the mesh's default, at first localhost. The module keeps that name when the default changes, until\n" +
+			"you remove it. A change is pending until the module's next deploy.",
+	}
+	var container string
+	add := a.domainChangeCommand(&cobra.Command{
+		Use: "add MODULE HOST", Short: "Serve a module under another host name too", Example: "  mesh domain add shop www.example.org --deploy",
+	}, func(ctx context.Context, client *apiclient.Client, in api.Domain) (api.Domains, error) {
+		in.Container = container
+		all, err := api.DomainAdd.Do(ctx, client, in)
+		if err == nil {
+			fmt.Fprintf(a.stderr, "%s: %s\n", in.Host, describeDNS(ctx, net.DefaultResolver, in.Host, all.Ingresses))
+		}
+		return all, err
+	})
+	add.Flags().StringVar(&container, "container", "", "container whose routes the name gets (default: that of the module's first route)")
+	remove := a.domainChangeCommand(&cobra.Command{
+		Use: "rm MODULE HOST", Short: "Remove an added host name, or move a default one to the present domain", Example: "  mesh domain rm shop shop.localhost",
+	}, func(ctx context.Context, client *apiclient.Client, in api.Domain) (api.Domains, error) {
+		return api.DomainRemove.Do(ctx, client, in)
+	})
+	command.AddCommand(a.domainDefaultCommand(), add, remove, a.domainListCommand())
+	return command
+}
+
+func (a *app) domainChangeCommand(command *cobra.Command, change func(context.Context, *apiclient.Client, api.Domain) (api.Domains, error)) *cobra.Command {
+	deploy := command.Flags().Bool("deploy", false, "deploy the module's last build with the change")
+	command.Args = cobra.ExactArgs(2)
+	command.RunE = func(cmd *cobra.Command, args []string) error {
+		return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			all, err := change(ctx, client, api.Domain{Module: args[0], Host: strings.ToLower(args[1])})
+			if err != nil {
+				return err
+			}
+			if *deploy {
+				return a.deploy(ctx, client, deployOptions{release: api.ReleaseIn{Module: args[0]}, noBuild: true})
+			}
+			return a.printResult(all, func() {
+				fmt.Fprintf(a.stdout, "changed the names of %s; deploy the change with: mesh deploy %[1]s\n", args[0])
+			})
+		})
+	}
+	return command
+}
+
+func (a *app) domainDefaultCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "default DOMAIN",
+		Short:   "Set the domain under which modules get their default host names",
+		Example: "  mesh domain default apps.example.org",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return callAndPrint(a, cmd, api.DomainDefault, api.DomainDefaultIn{Domain: strings.ToLower(args[0])}, func(all api.Domains) {
+				fmt.Fprintf(a.stdout, "new modules get the name MODULE.%s\n", all.Default)
+				fmt.Fprintf(a.stderr, "*.%s: %s\n", all.Default, describeDNS(cmd.Context(), net.DefaultResolver, "any-module."+all.Default, all.Ingresses))
+				for _, d := range all.Domains {
+					if d.Default && !strings.HasSuffix(d.Host, "."+all.Default) {
+						fmt.Fprintf(a.stderr, "note: %s keeps %s; to move it: mesh domain rm %[1]s %[2]s --deploy\n", d.Module, d.Host)
+					}
+				}
+			})
+		},
+	}
+}
+
+func (a *app) domainListCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "ls [MODULE]",
+		Short:   "List the added and default host names, and check that DNS points at an ingress",
+		Example: "  mesh domain ls",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				all, err := api.DomainList.Do(ctx, client, api.None{})
+				if err != nil {
+					return err
+				}
+				all.Domains = slices.DeleteFunc(all.Domains, func(d api.Domain) bool { return len(args) > 0 && d.Module != args[0] })
+				return a.printResult(all, func() { a.printDomains(ctx, all) })
+			})
+		},
+	}
+}
+
+func (a *app) printDomains(ctx context.Context, all api.Domains) {
+	rows := make([][]string, len(all.Domains))
+	var lookups errgroup.Group
+	lookups.SetLimit(32)
+	for i, d := range all.Domains {
+		kind := "added"
+		if d.Default {
+			kind = "default"
+		}
+		lookups.Go(func() error {
+			rows[i] = []string{d.Host, strings.TrimSuffix(d.Module+"/"+d.Container, "/"), kind, describeDNS(ctx, net.DefaultResolver, d.Host, all.Ingresses)}
+			return nil
+		})
+	}
+	_ = lookups.Wait() // none fails
+	fmt.Fprintln(a.stderr, "the default domain is "+all.Default)
+	printTable(a.stdout, "no host names outside module.json; mesh route ls lists all", []string{"HOST", "MODULE", "KIND", "DNS"}, rows)
+}
+
+// hostResolver is the part of [net.Resolver] that describeDNS needs.
+type hostResolver interface {
+	LookupHost(ctx context.Context, host string) ([]string, error)
+}
+
+// describeDNS says whether a host name leads to an ingress, as this machine resolves it.
+func describeDNS(ctx context.Context, resolver hostResolver, host string, ingresses []string) string {
+	if strings.HasSuffix(host, ".localhost") {
+		return "works only on the node itself"
+	}
+	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
+	defer cancel()
+	addresses, err := resolver.LookupHost(ctx, host)
+	wanted := "the node that will run the ingress"
+	if len(ingresses) > 0 {
+		wanted = shortlist.Join(ingresses, " or ", 3)
+	}
+	switch {
+	case err != nil:
+		return "does not resolve; point it at " + wanted
+	case slices.ContainsFunc(addresses, func(address string) bool { return slices.Contains(ingresses, address) }):
+		return "points at an ingress"
+	}
+	return "points at " + shortlist.Join(addresses, ", ", 3) + ", which must forward to " + wanted
+}

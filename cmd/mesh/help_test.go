@@ -1,0 +1,51 @@
+package main
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+func TestFirstHelpScreenFitsATerminal(t *testing.T) {
+	t.Parallel()
+	var out bytes.Buffer
+	root := &cobra.Command{Use: "mesh"}
+	root.SetOut(&out)
+	for _, group := range firstScreen {
+		for _, command := range group.commands {
+			root.AddCommand(&cobra.Command{Use: command[0]})
+		}
+	}
+	printFirstScreen(root)
+	if lines := strings.Count(out.String(), "\n"); lines > 23 {
+		t.Errorf("the help has %d lines, want at most 23:\n%s", lines, &out)
+	}
+	for line := range strings.Lines(out.String()) {
+		if len(line) > 80 {
+			t.Errorf("line %q is wider than 80 columns", line)
+		}
+	}
+}
+
+func TestHelpIsShortAndHelpAllIsComplete(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t)
+	short := o.run("--help").wantExit(exitDone).wantStdout("Get started:", "\n  deploy ", "mesh help all").stdout
+	for _, args := range [][]string{{"-y"}, {"-h"}, {"help"}} {
+		if got := o.run(args...).wantExit(exitDone).stdout; got != short {
+			t.Errorf("mesh %v prints:\n%s\nwant:\n%s", args, got, short)
+		}
+	}
+	if strings.Contains(short, "audit") {
+		t.Errorf("the first screen lists audit:\n%s", short)
+	}
+	all := o.run("help", "all").wantExit(exitDone).wantStdout("Exit codes: 0 done", "--context", "--version")
+	for _, cmd := range (&app{}).rootCommand().Commands() {
+		if cmd.IsAvailableCommand() {
+			all.wantStdout("\n  " + cmd.Name() + " ")
+		}
+	}
+	o.run("help", "deploy").wantExit(exitDone).wantStdout("--batch")
+}

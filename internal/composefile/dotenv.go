@@ -1,0 +1,8 @@
+package composefile
+
+// ReadEnvFile returns the variables of a .env file as Compose reads them, except that references do not see this process's
+// environment. An error names the line and quotes no value.
+func ReadEnvFile(file string) (map[string]string, error) {
+	parsed, err := readEnvFile(file, noVariables, noVariables)
+	return parsed.values, err
+}

@@ -1,0 +1,46 @@
+package api
+
+import "time"
+
+// The methods for a module's config: variables that its containers and jobs get without a change to module.json.
+var (
+	// ConfigChange sets and unsets variables. The change is pending until the module is deployed or pushed.
+	ConfigChange = Call[ConfigChangeIn, Config]{"config", "change", "mesh:config:write", Mutation}
+	// ConfigList lists a module's variables, with the values of the plain ones.
+	ConfigList = Call[ConfigRef, Config]{"config", "list", "mesh:config:read", Query}
+)
+
+// ConfigRef selects a config.
+type ConfigRef struct {
+	Module   string `json:"module"`
+	Previews bool   `json:"previews,omitempty"` // select the config that all previews of the module share
+}
+
+// ConfigChangeIn changes a config in one step.
+type ConfigChangeIn struct {
+	ConfigRef
+	Set   map[string]string `json:"set,omitempty"`   // values by name
+	Plain bool              `json:"plain,omitempty"` // the values in Set are not secret, so listings and plans show them
+	Unset []string          `json:"unset,omitempty"` // names to remove
+}
+
+// Config lists variables by name.
+type Config struct {
+	Variables []ConfigVariable `json:"variables"`
+}
+
+// ConfigVariable describes a variable without its secret value.
+type ConfigVariable struct {
+	Name    string    `json:"name"`            // of the environment variable
+	Plain   bool      `json:"plain,omitempty"` // it is not secret
+	Value   string    `json:"value,omitempty"` // only if it is plain
+	Changed time.Time `json:"changed"`         // when it was set
+	// Shadowed is set if the module's newest build takes the variable from a provision, a secret or a route instead.
+	Shadowed bool `json:"shadowed,omitempty"`
+}
+
+// ConfigRevision identifies the config that a replica gets. Zero means none.
+type ConfigRevision struct {
+	Own      int `json:"own,omitempty"`      // of the module's config
+	Previews int `json:"previews,omitempty"` // for a preview, of the config that it shares with the others
+}

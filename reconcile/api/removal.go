@@ -1,0 +1,19 @@
+package api
+
+// ModuleRemove takes the removal of a module as far as it can go. Repeat it until the response waits for nothing.
+var ModuleRemove = Call[ModuleRemoveIn, ModuleRemoval]{"modules", "remove", "mesh:modules:remove", Mutation}
+
+// ModuleRemoveIn selects a module to remove.
+type ModuleRemoveIn struct {
+	Module     string `json:"module"`
+	DeleteData bool   `json:"deleteData,omitempty"` // also delete its volumes and databases
+	DryRun     bool   `json:"dryRun,omitempty"`     // only describe the removal
+}
+
+// ModuleRemoval describes what is left of a module before a call, for display.
+type ModuleRemoval struct {
+	Removed    []string `json:"removed"`              // what goes
+	Kept       []string `json:"kept"`                 // what stays
+	HasData    bool     `json:"hasData,omitempty"`    // it has a volume or a database
+	WaitingFor string   `json:"waitingFor,omitempty"` // why the removal is not complete
+}

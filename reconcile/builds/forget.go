@@ -1,0 +1,60 @@
+package builds
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// Source is where the catalogue has found a module. It is zero if the module.json is gone, or no longer watched.
+type Source struct {
+	URL, Path string
+	Shared    bool // the repository also has other modules, environments or the mesh.json
+}
+
+// SourceOf returns a module's source.
+func SourceOf(ctx context.Context, q inventory.Queryer, module string) (source Source, _ error) {
+	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
+		return source, err
+	}
+	err := q.QueryRow(ctx, `
+SELECT url, path, modules > 1 OR coalesce((to_jsonb(r)->'decides')::boolean, false)
+  OR EXISTS (SELECT FROM catalogue.repositories e WHERE (to_jsonb(e)->>'parent_id')::bigint = r.id)
+FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
+WHERE module = $1 AND holder AND s.state <> 'removed' AND NOT r.removed`, module).Scan(&source.URL, &source.Path, &source.Shared)
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+		return source, fmt.Errorf("look up the source of %s: %w", module, err)
+	}
+	return source, nil
+}
+
+// ActiveBuild returns the ID of one of a module's unfinished builds, or "".
+func ActiveBuild(ctx context.Context, q inventory.Queryer, module string) (id string, err error) {
+	if err := q.QueryRow(ctx, `SELECT coalesce(min(id), '') FROM mesh.builds WHERE module = $1 AND outcome = ''`, module).Scan(&id); err != nil {
+		return "", fmt.Errorf("list the unfinished builds of %s: %w", module, err)
+	}
+	return id, nil
+}
+
+// ForgetModule deletes a module's builds, and stops watching its repository unless that is shared.
+func ForgetModule(ctx context.Context, tx pgx.Tx, module string) error {
+	source, err := SourceOf(ctx, tx, module)
+	if err == nil && source.URL != "" && !source.Shared {
+		err = RequestRepository(ctx, tx, "request_remove_repository", source.URL)
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := tx.Exec(ctx, `DELETE FROM mesh.suspended_modules WHERE module = $1`, module); err != nil {
+		return fmt.Errorf("resume the builds of %s: %w", module, err)
+	}
+	current, err := hasTable(ctx, tx, snapshotsTable) // an older catalogue goes on listing the module as removed
+	if current {
+		_, err = tx.Exec(ctx, `SELECT catalogue.request_forget_module($1)`, module)
+	}
+	return errors.Join(err, ForgetBuilds(ctx, tx, module))
+}

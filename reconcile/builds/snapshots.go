@@ -1,0 +1,168 @@
+package builds
+
+import (
+	"archive/tar"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const snapshotsTable = "catalogue.snapshots"
+
+func snapshotMethods() []extension.Method {
+	return []extension.Method{
+		// Its module.json can ask for anything, so an upload needs the permission for the whole mesh, as adding a repository does.
+		extension.Handle(api.SnapshotPut, extension.Options{Validate: extension.Valid(validateSnapshotPart)}, putSnapshotPart),
+		extension.Handle(api.SnapshotList, extension.Options{Filtered: true},
+			func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.SnapshotListOut, error) {
+				all, err := listSnapshots(ctx, c.Tx, "")
+				return api.SnapshotListOut{Snapshots: slices.DeleteFunc(all, func(s api.Snapshot) bool { return !c.Scope.Module(s.Module) })}, err
+			}),
+	}
+}
+
+func validateSnapshotPart(in api.SnapshotPart) error {
+	switch {
+	case ownmodules.Has(in.Module):
+		return fmt.Errorf("%s is one of Mesh's own modules; choose another name", in.Module)
+	case len(in.Module) > 63 || len(in.Digest) != len(schema.Digest(nil)):
+		return errors.New("a snapshot needs a module's name and a digest")
+	case in.Origin == "" || len(in.Origin) > 1024 || strings.ContainsFunc(in.Origin, unicode.IsControl):
+		return errors.New("a snapshot's origin is one line of 1 to 1,024 bytes")
+	case in.Position < 0 || in.Position >= upload.MaxBytes/upload.PartBytes || len(in.Data) == 0 || len(in.Data) > upload.PartBytes:
+		return fmt.Errorf("a snapshot has at most %d MiB, in parts of %d MiB", upload.MaxBytes>>20, upload.PartBytes>>20)
+	}
+	return nil
+}
+
+func putSnapshotPart(ctx context.Context, c *extension.MethodContext, in api.SnapshotPart) (none api.Snapshot, _ error) {
+	if _, err := c.Tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('snapshot'), hashtext($1))`, in.Module); err != nil {
+		return none, fmt.Errorf("lock the snapshot of %s: %w", in.Module, err)
+	}
+	url, err := snapshotURL(ctx, c.Tx, in.Module)
+	if err != nil {
+		return none, err
+	}
+	if _, err := c.Tx.Exec(ctx, `SELECT catalogue.request_put_snapshot_part($1, $2, $3, $4)`, in.Module, in.Digest, in.Position, in.Data); err != nil {
+		return none, fmt.Errorf("store a part of the snapshot of %s: %w", in.Module, err)
+	}
+	if !in.Last {
+		return none, nil
+	}
+	if err := checkSnapshot(catalogue.ReadSnapshot(ctx, c.Tx, in.Module, in.Digest), in); err != nil {
+		return none, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "correct it, and run mesh launch again"}
+	}
+	if _, err := c.Tx.Exec(ctx, `SELECT catalogue.request_use_snapshot($1, $2, $3, $4)`, in.Module, in.Digest, in.Origin, c.Caller.Name); err != nil {
+		return none, fmt.Errorf("replace the snapshot of %s: %w", in.Module, err)
+	}
+	if _, err := AddRepository(ctx, c.Tx, api.RepositoryAddIn{URL: url}); err != nil {
+		return none, err
+	}
+	if err := RequestRepository(ctx, c.Tx, "request_refresh_repository", url); err != nil {
+		return none, err
+	}
+	stored, err := listSnapshots(ctx, c.Tx, in.Module)
+	if len(stored) == 0 {
+		return none, err
+	}
+	return stored[0], nil
+}
+
+// snapshotURL returns the URL under which a module's snapshot is watched, or else one on a git server that builders reach.
+func snapshotURL(ctx context.Context, q inventory.Queryer, module string) (string, error) {
+	var servers []string
+	supported, err := hasTable(ctx, q, snapshotsTable)
+	if supported {
+		servers, err = catalogue.GitServerAddresses(ctx, q)
+	}
+	if err != nil {
+		return "", err
+	}
+	if len(servers) == 0 {
+		return "", &api.Error{
+			Code: api.CodeUnsupported, Message: "the mesh has no built-in git server that stores snapshots",
+			Remedy: "upgrade the catalogue with mesh deploy catalogue, or push the project to a git server and run mesh launch URL",
+		}
+	}
+	if stored, err := listSnapshots(ctx, q, module); err != nil || len(stored) > 0 {
+		return append(stored, api.Snapshot{})[0].Repository, err
+	}
+	reachable := slices.IndexFunc(servers, func(server string) bool {
+		address, err := netip.ParseAddrPort(server)
+		return err == nil && !address.Addr().IsLoopback()
+	})
+	return upload.URL(servers[max(0, reachable)], module), nil
+}
+
+// checkSnapshot verifies that an archive is whole, and that it defines the module at its root and no other.
+func checkSnapshot(archive io.Reader, in api.SnapshotPart) error {
+	hash := sha256.New()
+	var module *schema.Module
+	err := upload.Walk(io.TeeReader(archive, hash), func(header *tar.Header, content io.Reader) error {
+		if strings.HasSuffix(header.Name, "/module.json") {
+			return fmt.Errorf("a snapshot holds one module, but %.200s defines another", header.Name)
+		}
+		if header.Name != "module.json" {
+			return nil
+		}
+		text, err := io.ReadAll(io.LimitReader(content, upload.PartBytes))
+		if err == nil {
+			module, err = schema.ParseModule(header.Name, text)
+		}
+		return err
+	})
+	if _, readErr := io.Copy(hash, archive); readErr != nil || "sha256:"+hex.EncodeToString(hash.Sum(nil)) != in.Digest {
+		return errors.Join(readErr, errors.New("the snapshot is incomplete or damaged, perhaps by another upload at the same time"))
+	}
+	if err == nil && (module == nil || module.Name != in.Module) {
+		return fmt.Errorf("the snapshot has no module.json with the name %q at its root", in.Module)
+	}
+	return err
+}
+
+// listSnapshots returns the watched snapshot of one module, or of all if module is empty.
+func listSnapshots(ctx context.Context, q inventory.Queryer, module string) ([]api.Snapshot, error) {
+	if supported, err := hasTable(ctx, q, snapshotsTable); err != nil || !supported {
+		return []api.Snapshot{}, err
+	}
+	rows, err := q.Query(ctx, `
+SELECT module, url, origin, digest, stored_by, stored_at FROM catalogue.snapshots s
+JOIN catalogue.repositories r ON NOT r.removed AND r.parent_id IS NULL AND r.url LIKE '%' || $2 || s.module || '.git'
+WHERE $1 IN ('', module) ORDER BY module`, module, strings.ReplaceAll(upload.PathPrefix, "_", `\_`))
+	if err != nil {
+		return nil, fmt.Errorf("list the snapshots: %w", err)
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.Snapshot])
+}
+
+// deleteSnapshot deletes the files of a repository that is no longer watched, if it is a snapshot.
+func deleteSnapshot(ctx context.Context, tx pgx.Tx, url string) error {
+	module := upload.ModuleOf(url)
+	if supported, err := hasTable(ctx, tx, snapshotsTable); err != nil || !supported || module == "" {
+		return err
+	}
+	if watched, err := listSnapshots(ctx, tx, module); err != nil || len(watched) > 0 { // under another URL
+		return err
+	}
+	if _, err := tx.Exec(ctx, `SELECT catalogue.request_remove_snapshot($1)`, module); err != nil {
+		return fmt.Errorf("delete the snapshot of %s: %w", module, err)
+	}
+	return nil
+}

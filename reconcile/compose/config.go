@@ -1,0 +1,82 @@
+package compose
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Variable is an entry of a module's config. Sealed is nil if Value is not secret.
+type Variable struct {
+	Name, Value string
+	Sealed      *schema.Sealed
+}
+
+// reference returns the reference by which a host finds a secret value. No own secret has a colon in its name.
+func (v Variable) reference() schema.Reference {
+	return schema.Reference{Kind: schema.RefSecret, Name: "config:" + strings.ReplaceAll(v.Name, ".", ":")}
+}
+
+// ConfigOwner returns the key under which a config is stored.
+func ConfigOwner(config api.ConfigRef) string {
+	if config.Previews {
+		return config.Module + " previews"
+	}
+	return config.Module
+}
+
+// PreviewOf returns the module that a module is a preview of, or "". A branch chooses its modules' names, so the two must
+// also come from one repository.
+func (m Mesh) PreviewOf(module string) string {
+	environment := m.Environments[module]
+	base := strings.TrimSuffix(module, "-"+environment.Name)
+	if !environment.Preview || m.DataRepository(base) != environment.URL {
+		return ""
+	}
+	return base
+}
+
+// ConfigOf returns the revision of the config that an assignment gets.
+func (m Mesh) ConfigOf(a Assignment) api.ConfigRevision {
+	if a.Config != nil {
+		return *a.Config
+	}
+	revision := api.ConfigRevision{Own: m.Configs[a.Module]}
+	if base := m.PreviewOf(a.Module); base != "" {
+		revision.Previews = m.Configs[ConfigOwner(api.ConfigRef{Module: base, Previews: true})]
+	}
+	return revision
+}
+
+// ShadowsConfig reports whether a container or job keeps its own value of a variable. A config often comes from a laptop,
+// whose DATABASE_URL must not replace the mesh's database.
+func ShadowsConfig(r schema.Resource, name string) bool {
+	references, _ := schema.References(r.Env[name]) // syntax errors are reported when the text is expanded
+	return slices.ContainsFunc(references, func(r schema.Reference) bool {
+		return r.Kind == schema.RefProvision || r.Kind == schema.RefSecret || r.Kind == schema.RefRoute
+	})
+}
+
+// withConfig returns an unexpanded resource with the module's config in its env.
+func (e referenceExpander) withConfig(r schema.Resource) schema.Resource {
+	config := e.input.Config[e.module]
+	if len(config) == 0 || !r.RunsImage() {
+		return r
+	}
+	env := make(map[string]string, len(r.Env)+len(config))
+	maps.Copy(env, r.Env)
+	for _, v := range config {
+		switch {
+		case ShadowsConfig(r, v.Name):
+		case v.Sealed == nil:
+			env[v.Name] = schema.Escape(v.Value)
+		default:
+			env[v.Name], e.sealedValues[v.reference().SecretKey()] = v.reference().String(), *v.Sealed
+		}
+	}
+	r.Env = env
+	return r
+}

@@ -1,0 +1,94 @@
+package compose
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// DefaultDomain returns the domain under which new default host names are chosen.
+func (m Mesh) DefaultDomain() string { return cmp.Or(m.Domain, "localhost") }
+
+// DefaultHosts returns the host name of each container that has a route without one. They are one label below the domain,
+// also in environments, so that one wildcard covers them all.
+func (m Mesh) DefaultHosts(module string, document schema.Manifest) (hosts []api.Domain) {
+	for _, r := range document.Resources {
+		if !slices.ContainsFunc(r.Routes, func(route schema.Route) bool { return route.Host == "" }) {
+			continue
+		}
+		name := api.Domain{Host: r.ID + "-" + module + "." + m.DefaultDomain(), Module: module, Container: r.ID, Default: true}
+		if len(hosts) == 0 { // stored without the container, which may be renamed
+			name.Host, name.Container = module+"."+m.DefaultDomain(), ""
+		}
+		for _, stored := range m.Domains[module] {
+			if stored.Default && stored.Container == name.Container {
+				name.Host = stored.Host
+			}
+		}
+		name.Container = r.ID
+		hosts = append(hosts, name)
+	}
+	return hosts
+}
+
+// routeHost returns the host name of one of a container's routes.
+func (e referenceExpander) routeHost(container string, declared schema.Route) (string, *api.Blocked) {
+	if declared.Host != "" {
+		expanded, blocked := e.expandReferences(declared.Host)
+		return e.environmentHost(declared.Host, expanded), blocked
+	}
+	hosts := e.input.Mesh.DefaultHosts(e.module, e.document)
+	return hosts[slices.IndexFunc(hosts, func(d api.Domain) bool { return d.Container == container })].Host, nil
+}
+
+// primaryHost returns the host name of the first route that forwards to a container, or to any if container is empty. It
+// is empty if there is no such route.
+func (e referenceExpander) primaryHost(container string) (string, *api.Blocked) {
+	for _, r := range e.document.Resources {
+		for _, route := range r.Routes {
+			if route.Port != 0 && cmp.Or(container, r.ID) == r.ID {
+				return e.routeHost(r.ID, route)
+			}
+		}
+	}
+	return "", nil
+}
+
+// nameRoutes sets the host names of a container's expanded routes, and repeats the routes for each name that an operator
+// has added.
+func (e referenceExpander) nameRoutes(declared schema.Resource, routes []schema.Route) []schema.Route {
+	for i := range routes {
+		routes[i].Host, _ = e.routeHost(declared.ID, declared.Routes[i]) // expanding the route has reported any problem
+	}
+	own := slices.Clip(routes)
+	for _, added := range e.input.Mesh.Domains[e.module] {
+		primary, _ := e.primaryHost(added.Container)
+		for _, route := range own {
+			isDeclared := slices.ContainsFunc(own, func(r schema.Route) bool { return r.Host == added.Host })
+			if !added.Default && !isDeclared && route.Host == primary {
+				route.Host = added.Host
+				routes = append(routes, route)
+			}
+		}
+	}
+	return routes
+}
+
+// routeField returns the value of ${route.host} or ${route.url}.
+func (e referenceExpander) routeField(field string) (string, *api.Blocked) {
+	host, blocked := e.primaryHost("")
+	if field == "host" {
+		return host, blocked
+	}
+	for _, a := range e.input.Mesh.index.assigned[e.node.Name] {
+		if !e.input.Mesh.IsIngress(a.Module, a.Node) {
+			continue
+		}
+		if settings, _ := e.input.Mesh.Settings(a); cmp.Or(settings["https-port"], "443") != "443" {
+			return "https://" + host + ":" + settings["https-port"], blocked
+		}
+	}
+	return "https://" + host, blocked
+}

@@ -1,0 +1,69 @@
+package releases
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+)
+
+func (s step) sharesBatch(other step) bool {
+	return s.Batch > 0 && s.Batch == other.Batch && s.Kind == other.Kind
+}
+
+// formBatches groups the replica steps that follow the first. No batch holds all the replicas that run now, because an
+// ingress may not know an added one yet.
+func (p *planner) formBatches() error {
+	replicas := p.replicas(p.Module)
+	size, err := api.ReleaseIn{Batch: p.Batch}.BatchSize(len(replicas))
+	first := slices.IndexFunc(p.steps, func(s step) bool { return s.Kind == api.StepReplica })
+	if err != nil || size == 1 || first < 0 {
+		return err
+	}
+	running := slices.DeleteFunc(replicas, func(node string) bool { return !p.reachable(node) || !p.last[node].Has(p.Module) })
+	batch, members, replaced := 1, 0, 0
+	for i := first + 1; i < len(p.steps) && p.steps[i].Kind == api.StepReplica; i++ {
+		replaces := slices.Contains(running, p.steps[i].Node)
+		isLastRunning := replaces && replaced > 0 && replaced == len(running)-1
+		if members == size || isLastRunning {
+			batch, members, replaced = batch+1, 0, 0
+		}
+		p.steps[i].Batch = batch
+		members++
+		if replaces {
+			replaced++
+		}
+	}
+	return nil
+}
+
+// limitBatch takes the first step out of a batch that has not started, and returns only that step, unless a replica outside
+// the batch is serving. For an update it must have the new version: the first replica may have been deferred, or failed since.
+func (r *runner) limitBatch(ctx context.Context, steps []step) ([]step, error) {
+	mayStopServing := func(s step) bool { return s.State == api.StepPending && !s.Unconfirmed }
+	if len(steps) == 1 || steps[0].Batch == 0 || !slices.ContainsFunc(steps, mayStopServing) {
+		return steps, nil
+	}
+	for _, s := range r.Plan {
+		inBatch := slices.ContainsFunc(steps, func(member step) bool { return member.Node == s.Node })
+		qualifies := s.State == api.StepDone || steps[0].Kind == api.StepRestore
+		if s.Kind != api.StepReplica || inBatch || !qualifies || slices.Contains(r.unreachable, s.Node) {
+			continue
+		}
+		last, err := delivery.ReadPushed(ctx, r.tx, s.Node)
+		if err != nil || last.Report.ReadyModules()[s.Module] {
+			return steps, err
+		}
+	}
+	steps[0].Batch = 0
+	return steps[:1], nil
+}
+
+// awaitsBatch reports whether an unconfirmed restore must be awaited beyond its deadline, because no replica of its batch
+// has been restored yet. The next step might otherwise stop the only replica that serves.
+func (r *runner) awaitsBatch(s step) bool {
+	members := slices.DeleteFunc(slices.Clone(r.Plan), func(other step) bool { return !s.sharesBatch(other) })
+	restored := slices.ContainsFunc(members, func(other step) bool { return other.State == api.StepDone })
+	return len(members) > 1 && !restored && r.now.Before(s.Deadline.Add(stepTimeout))
+}

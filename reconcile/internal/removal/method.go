@@ -1,0 +1,130 @@
+package removal
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
+)
+
+// Extension returns the extension for the controller to register.
+func Extension() extension.Extension {
+	options := extension.Options{LongPoll: true, Resources: extension.On("module", func(in api.ModuleRemoveIn) string { return in.Module })}
+	return extension.Extension{
+		Name:     "removal",
+		Requires: []string{"builds", "capacity", "releases", "secrets"},
+		API: func(*extension.Context) []extension.Method {
+			return []extension.Method{extension.Handle(api.ModuleRemove, options, remove)}
+		},
+		Catalog: extension.Catalog{Actions: []string{api.ModuleRemove.Action}},
+	}
+}
+
+func remove(ctx context.Context, c *extension.MethodContext, in api.ModuleRemoveIn) (plan api.ModuleRemoval, err error) {
+	err = c.Transact(ctx, func(tx pgx.Tx) error {
+		if err := inventory.RequireModule(ctx, tx, in.Module); err != nil {
+			return err
+		}
+		mesh, err := inventory.Mesh(ctx, tx)
+		if err == nil {
+			err = checkRemovable(ctx, tx, mesh, in.Module)
+		}
+		if err == nil {
+			plan, err = describe(ctx, tx, mesh, in)
+		}
+		return err
+	})
+	if err != nil || in.DryRun {
+		return plan, err
+	}
+	err = Steps{Context: c.Context, Tx: c.Transact, Module: in.Module}.advance(ctx, in.DeleteData, "mesh rm by "+c.Caller.Name)
+	if pending, ok := errors.AsType[PendingError](err); ok {
+		plan.WaitingFor, err = string(pending), nil
+	}
+	return plan, err
+}
+
+func (s Steps) advance(ctx context.Context, deleteData bool, reason string) error {
+	if err := s.Undeploy(ctx, reason); err != nil {
+		return err
+	}
+	if deleteData {
+		if err := s.DeleteData(ctx); err != nil {
+			return err
+		}
+	}
+	return s.Tx(ctx, func(tx pgx.Tx) error { return s.forgetUnlessDataStays(ctx, tx, deleteData) })
+}
+
+func (s Steps) forgetUnlessDataStays(ctx context.Context, tx pgx.Tx, dataIsDeleted bool) error {
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return err
+	}
+	mesh, err := inventory.Mesh(ctx, tx)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(mesh.Assignments, func(a compose.Assignment) bool { return a.Module == s.Module }) {
+		return &api.Error{Code: api.CodeConflict, Message: s.Module + " has been assigned again", Remedy: "mesh rm " + s.Module}
+	}
+	if build, err := builds.ActiveBuild(ctx, tx, s.Module); err != nil || build != "" { // its result would bring the module back
+		return cmp.Or[error](err, PendingError("build "+build+" has not finished; mesh builds cancel "+build+" stops it"))
+	}
+	data, err := listData(ctx, tx, mesh, s.Module)
+	if dataStays := len(data)+len(directories(mesh, s.Module)) > 0 && !dataIsDeleted; err != nil || dataStays {
+		return errors.Join(err, inventory.ForgetDomains(ctx, s.Context, tx, s.Module))
+	}
+	return errors.Join(secrets.DeleteModule(ctx, tx, s.Module), Forget(ctx, s.Context, tx, s.Module), builds.ForgetModule(ctx, tx, s.Module))
+}
+
+func checkRemovable(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, module string) error {
+	refuse := func(message, remedy string) error {
+		return &api.Error{Code: api.CodeConflict, Message: module + message, Remedy: remedy}
+	}
+	if ownmodules.Has(module) {
+		return refuse(" is part of Mesh", "to take it off a node, run mesh unassign "+module+" --node NODE")
+	}
+	if environment, ok := mesh.Environments[module]; ok {
+		return refuse(" belongs to the environment "+environment.Name, "mesh env rm "+environment.Name)
+	}
+	if dependent := findDependent(mesh, module); dependent != "" {
+		return refuse(" is used by "+dependent, "first give that module another provider or database, or run mesh rm "+dependent+" --delete-data")
+	}
+	conflicts, err := moduledata.ReadConflicts(ctx, tx)
+	if conflict := conflicts.Of(module); conflict != nil { // the controller does not know where the data is
+		return conflict.Refusal()
+	}
+	return cmp.Or(err, moduledata.CheckNotHeld(ctx, tx, module))
+}
+
+// findDependent returns another module that is bound to a module, has a database on it, or shares its database.
+func findDependent(mesh compose.Mesh, module string) string {
+	for _, owner := range slices.Sorted(maps.Keys(mesh.Databases)) {
+		if owner != module && slices.ContainsFunc(mesh.Databases[owner], func(d compose.Database) bool { return d.Provider == module }) {
+			return owner
+		}
+	}
+	for _, node := range mesh.Nodes {
+		for _, placed := range compose.Resolve(mesh, node.Name).Modules {
+			consumer := placed.Assignment.Module
+			for provision, binding := range placed.Bindings {
+				if consumer != module && (binding.Module == module || mesh.Shares[consumer][provision] == module) {
+					return consumer
+				}
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,190 @@
+package inventory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// addDomainsAndConfigs loads what operators have set for modules outside their assignments. mesh.HostNames has been read.
+func addDomainsAndConfigs(ctx context.Context, q Queryer, mesh *compose.Mesh) error {
+	var domains []api.Domain
+	err := q.QueryRow(ctx, `
+SELECT coalesce((SELECT domain FROM mesh.default_domain), ''), (SELECT jsonb_object_agg(owner, revision) FROM mesh.current_configs),
+  (SELECT jsonb_agg(to_jsonb(d) || jsonb_build_object('default', is_default) ORDER BY host) FROM mesh.domains d)`).Scan(&mesh.Domain, &mesh.Configs, &domains)
+	if err != nil {
+		return fmt.Errorf("read the modules' domains and configs: %w", err)
+	}
+	mesh.Domains = map[string][]api.Domain{}
+	if mesh.HostNames == nil {
+		mesh.HostNames = map[string]compose.HostName{}
+	}
+	for _, d := range domains {
+		name := mesh.HostNames[d.Host]
+		name.Owner = d.Module
+		mesh.HostNames[d.Host], mesh.Domains[d.Module] = name, append(mesh.Domains[d.Module], d)
+	}
+	return nil
+}
+
+func domainMethods() []extension.Method {
+	type mc = extension.MethodContext
+	// A host name is not any module's to take, so these need the permission for the whole mesh.
+	return []extension.Method{
+		extension.Handle(api.DomainList, extension.Options{Filtered: true}, func(ctx context.Context, c *mc, _ api.None) (api.Domains, error) {
+			out, err := Domains(ctx, c.Tx)
+			out.Domains = slices.DeleteFunc(out.Domains, func(d api.Domain) bool { return !c.Scope.Module(d.Module) })
+			return out, err
+		}),
+		extension.Handle(api.DomainDefault, extension.Options{}, func(ctx context.Context, c *mc, in api.DomainDefaultIn) (api.Domains, error) {
+			return listDomainsAfter(ctx, c, SetDefaultDomain(ctx, c.Context, c.Tx, in.Domain))
+		}),
+		extension.Handle(api.DomainAdd, extension.Options{}, func(ctx context.Context, c *mc, in api.Domain) (api.Domains, error) {
+			if err := checkCanServeDomain(ctx, c.Tx, in); err != nil {
+				return api.Domains{}, err
+			}
+			return listDomainsAfter(ctx, c, AddDomain(ctx, c.Context, c.Tx, in))
+		}),
+		extension.Handle(api.DomainRemove, extension.Options{}, func(ctx context.Context, c *mc, in api.Domain) (api.Domains, error) {
+			return listDomainsAfter(ctx, c, RemoveDomain(ctx, c.Context, c.Tx, in))
+		}),
+	}
+}
+
+func listDomainsAfter(ctx context.Context, c *extension.MethodContext, changeErr error) (api.Domains, error) {
+	if changeErr != nil {
+		return api.Domains{}, changeErr
+	}
+	return Domains(ctx, c.Tx)
+}
+
+// Domains lists the added host names and the stored default ones.
+func Domains(ctx context.Context, q Queryer) (api.Domains, error) {
+	mesh, err := Mesh(ctx, q)
+	out := api.Domains{Default: mesh.DefaultDomain(), Domains: []api.Domain{}, Ingresses: []string{}}
+	for _, module := range slices.Sorted(maps.Keys(mesh.Domains)) {
+		out.Domains = append(out.Domains, mesh.Domains[module]...)
+	}
+	for _, node := range mesh.Nodes {
+		if slices.ContainsFunc(mesh.Assignments, func(a compose.Assignment) bool { return a.Node == node.Name && mesh.IsIngress(a.Module, a.Node) }) {
+			out.Ingresses = append(out.Ingresses, node.Address)
+		}
+	}
+	return out, err
+}
+
+// SetDefaultDomain sets the domain under which default host names are chosen from now on.
+func SetDefaultDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, domain string) error {
+	if err := schema.CheckHostName(domain); err != nil {
+		return invalidInputError("%v", err)
+	}
+	if _, err := tx.Exec(ctx, `INSERT INTO mesh.default_domain (domain) VALUES ($1) ON CONFLICT (only_row) DO UPDATE SET domain = $1`, domain); err != nil {
+		return fmt.Errorf("store the default domain: %w", err)
+	}
+	return InvalidateRouted(ctx, c, tx)
+}
+
+// checkCanServeDomain refuses an unknown module, and a built one whose routes would not use the name.
+func checkCanServeDomain(ctx context.Context, q Queryer, in api.Domain) error {
+	if err := RequireModule(ctx, q, in.Module); err != nil {
+		return err
+	}
+	manifests, err := Manifests(ctx, q)
+	manifest, built := manifests[in.Module]
+	serves := func(r schema.Resource) bool {
+		return (in.Container == "" || in.Container == r.ID) && slices.ContainsFunc(r.Routes, func(route schema.Route) bool { return route.Port != 0 })
+	}
+	if err != nil || !built || slices.ContainsFunc(manifest.Document.Resources, serves) {
+		return err
+	}
+	subject := in.Module
+	if in.Container != "" {
+		subject += fmt.Sprintf("/%.70s", in.Container)
+	}
+	return &api.Error{
+		Code: api.CodeConflict, Message: subject + " has no route with a port",
+		Remedy: `add "routes": [{"port": PORT}] to a container in module.json, and run mesh build ` + in.Module,
+	}
+}
+
+// AddDomain gives a module a host name that no other module has.
+func AddDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.Domain) error {
+	if err := schema.CheckHostName(in.Host); err != nil {
+		return invalidInputError("%v", err)
+	}
+	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('host name'), hashtext($1))`, in.Host); err != nil {
+		return fmt.Errorf("lock host name %s: %w", in.Host, err)
+	}
+	mesh, err := Mesh(ctx, tx)
+	if err != nil {
+		return err
+	}
+	if taken := mesh.CheckRouteClaim(compose.RouteClaim{Module: in.Module, Host: in.Host, Path: "/"}, nil); taken != nil {
+		return routeError(*taken)
+	}
+	stored, err := tx.Exec(ctx, `
+INSERT INTO mesh.domains AS d (host, module, container, is_default) VALUES ($1, $2, $3, false)
+ON CONFLICT (host) DO UPDATE SET container = $3 WHERE d.module = $2 AND NOT d.is_default`, in.Host, in.Module, in.Container)
+	if err != nil {
+		return fmt.Errorf("store host name %s: %w", in.Host, err)
+	}
+	if owner := mesh.HostNames[in.Host].Owner; stored.RowsAffected() == 0 {
+		return &api.Error{Code: api.CodeConflict, Message: in.Host + " is already a name of " + owner, Remedy: "mesh domain ls"}
+	}
+	return InvalidateRouted(ctx, c, tx)
+}
+
+// RemoveDomain deletes one of a module's added or stored default names.
+func RemoveDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.Domain) error {
+	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.domains WHERE (host, module) = ($1, $2)`, in.Host, in.Module)
+	if err != nil {
+		return fmt.Errorf("delete host name %s: %w", in.Host, err)
+	}
+	if deleted.RowsAffected() == 0 {
+		return &api.Error{
+			Code: api.CodeNotFound, Message: fmt.Sprintf("%.253s is neither an added nor a default name of %.70s", in.Host, in.Module),
+			Remedy: "mesh domain ls lists those; the others are in module.json",
+		}
+	}
+	return InvalidateRouted(ctx, c, tx)
+}
+
+// ForgetDomains frees all of a module's added and default names.
+func ForgetDomains(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
+	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.domains WHERE module = $1`, module)
+	if err != nil {
+		return fmt.Errorf("delete the host names of %s: %w", module, err)
+	}
+	if deleted.RowsAffected() == 0 {
+		return nil
+	}
+	return InvalidateRouted(ctx, c, tx)
+}
+
+// storeDefaultHosts keeps the default names among a push's routes with their modules, so that a later change of the domain
+// does not move them.
+func storeDefaultHosts(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string, routes []declaredRoute) (err error) {
+	for _, route := range routes {
+		for i, name := range mesh.DefaultHosts(route.Module, mesh.On(route.Module, node).Document) {
+			if name.Host != route.Host || mesh.HostNames[name.Host].Owner != "" {
+				continue
+			}
+			if i == 0 {
+				name.Container = ""
+			}
+			_, storeErr := tx.Exec(ctx, `INSERT INTO mesh.domains (host, module, container, is_default) VALUES ($1, $2, $3, true) ON CONFLICT DO NOTHING`,
+				name.Host, name.Module, name.Container)
+			err = errors.Join(err, storeErr)
+		}
+	}
+	return err
+}

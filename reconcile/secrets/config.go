@@ -1,0 +1,224 @@
+package secrets
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// The limits of a config. Every container of the module gets a copy in its node's declaration.
+const (
+	maxVariables    = 500
+	maxConfigBytes  = 256 << 10
+	configRevisions = 200 // retained for each config
+)
+
+var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]{0,127}$`)
+
+// storedVariable is an entry of mesh.configs.variables.
+type storedVariable struct {
+	ID        string    `json:"id"` // changes with the value
+	Encrypted []byte    `json:"encrypted"`
+	Plain     bool      `json:"plain,omitempty"`
+	Changed   time.Time `json:"changed"`
+}
+
+// storedConfig holds the variables of one revision by name.
+type storedConfig map[string]storedVariable
+
+func configAssociatedData(owner, name string) []byte { return []byte("config " + owner + " " + name) }
+
+func (s *Secrets) openVariable(owner, name string, v storedVariable) (string, error) {
+	aead, err := s.newAEAD()
+	if err != nil {
+		return "", err
+	}
+	value, err := aead.Open(nil, nil, v.Encrypted, configAssociatedData(owner, name))
+	if err != nil {
+		return "", fmt.Errorf("the variable %s of %s is corrupted or was encrypted with a different key; set it again", name, owner)
+	}
+	return string(value), nil
+}
+
+func readConfig(ctx context.Context, q extension.Queryer, owner string, revision int) (config storedConfig, err error) {
+	if revision == 0 {
+		return storedConfig{}, nil
+	}
+	err = q.QueryRow(ctx, `SELECT variables FROM mesh.configs WHERE (owner, revision) = ($1, $2)`, owner, revision).Scan(&config)
+	if errors.Is(err, pgx.ErrNoRows) {
+		module, _, _ := strings.Cut(owner, " ")
+		return nil, &api.Error{
+			Code: api.CodeNotFound, Message: "that version's config of " + owner + " is no longer retained", Remedy: "mesh deploy " + module + " uses the current one",
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the config of %s: %w", owner, err)
+	}
+	return config, nil
+}
+
+func validateConfigChange(in api.ConfigChangeIn) error {
+	if ownmodules.Has(in.Module) {
+		return fmt.Errorf("%s is part of Mesh and takes no config; change its settings with mesh assign --set", in.Module)
+	}
+	for name, value := range in.Set {
+		switch {
+		case !variableName.MatchString(name): // not quoted, because it may be part of a secret
+			return errors.New("a variable's name has at most 128 letters, digits, underscores, dots and dashes, and starts with a letter or underscore")
+		case len(value) > maxValueBytes:
+			return fmt.Errorf("the value of %s is larger than %d KiB", name, maxValueBytes>>10)
+		case strings.ContainsRune(value, 0):
+			return fmt.Errorf("the value of %s has a NUL character, which no environment variable can hold; encode it, for example as base64", name)
+		}
+	}
+	return nil
+}
+
+func (s *Secrets) configMethods() []extension.Method {
+	return []extension.Method{
+		extension.Handle(api.ConfigChange, extension.Options{
+			Validate: extension.Valid(validateConfigChange), Resources: extension.On("module", func(in api.ConfigChangeIn) string { return in.Module }),
+		}, s.changeConfig),
+		extension.Handle(api.ConfigList, extension.Options{
+			Resources: extension.On("module", func(in api.ConfigRef) string { return in.Module }),
+		}, s.listConfig),
+	}
+}
+
+func readCurrentConfig(ctx context.Context, q extension.Queryer, in api.ConfigRef) (compose.Mesh, storedConfig, error) {
+	if err := inventory.RequireModule(ctx, q, in.Module); err != nil {
+		return compose.Mesh{}, nil, err
+	}
+	mesh, err := inventory.MeshOf(ctx, q, "")
+	if err != nil {
+		return mesh, nil, err
+	}
+	if _, built := mesh.Manifests[in.Module]; in.Previews && !built {
+		return mesh, nil, &api.Error{Code: api.CodeNotFound, Message: in.Module + " has not been built yet", Remedy: "mesh build " + in.Module}
+	}
+	owner := compose.ConfigOwner(in)
+	config, err := readConfig(ctx, q, owner, mesh.Configs[owner])
+	return mesh, config, err
+}
+
+func (s *Secrets) listConfig(ctx context.Context, c *extension.MethodContext, in api.ConfigRef) (api.Config, error) {
+	mesh, config, err := readCurrentConfig(ctx, c.Tx, in)
+	out := api.Config{Variables: []api.ConfigVariable{}}
+	for _, name := range slices.Sorted(maps.Keys(config)) {
+		v := api.ConfigVariable{Name: name, Plain: config[name].Plain, Changed: config[name].Changed}
+		v.Shadowed = slices.ContainsFunc(mesh.Manifests[in.Module].Document.Resources, func(r schema.Resource) bool { return compose.ShadowsConfig(r, name) })
+		if v.Plain {
+			if v.Value, err = s.openVariable(compose.ConfigOwner(in), name, config[name]); err != nil {
+				return out, err
+			}
+		}
+		out.Variables = append(out.Variables, v)
+	}
+	return out, err
+}
+
+func (s *Secrets) changeConfig(ctx context.Context, c *extension.MethodContext, in api.ConfigChangeIn) (out api.Config, err error) {
+	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
+		return out, err
+	}
+	mesh, config, err := readCurrentConfig(ctx, c.Tx, in.ConfigRef)
+	if err != nil {
+		return out, err
+	}
+	changed, err := s.editConfig(config, in, c.Clock.Now().UTC())
+	if err == nil && changed {
+		err = storeConfig(ctx, c.Tx, compose.ConfigOwner(in.ConfigRef), config)
+	}
+	if err != nil {
+		return out, err
+	}
+	for module := range mesh.Manifests {
+		usesIt := module == in.Module
+		if in.Previews {
+			usesIt = mesh.PreviewOf(module) == in.Module
+		}
+		if changed && usesIt {
+			if err := inventory.InvalidateUsers(ctx, c.Context, c.Tx, module); err != nil {
+				return out, err
+			}
+		}
+	}
+	return s.listConfig(ctx, c, in.ConfigRef)
+}
+
+// editConfig applies a change in place. Setting a variable to its present value changes nothing, and so restarts nothing.
+func (s *Secrets) editConfig(config storedConfig, in api.ConfigChangeIn, now time.Time) (changed bool, err error) {
+	owner := compose.ConfigOwner(in.ConfigRef)
+	for _, name := range in.Unset {
+		if _, exists := config[name]; !exists {
+			name, _, _ = strings.Cut(name, "=")
+			return false, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s has no variable %.128s", owner, name), Remedy: "mesh config ls " + in.Module}
+		}
+	}
+	maps.DeleteFunc(config, func(name string, _ storedVariable) bool { return slices.Contains(in.Unset, name) })
+	aead, err := s.newAEAD()
+	if err != nil {
+		return false, err
+	}
+	for name, value := range in.Set {
+		if old, err := s.openVariable(owner, name, config[name]); err == nil && old == value && config[name].Plain == in.Plain {
+			continue
+		}
+		encrypted := aead.Seal(nil, nil, []byte(value), configAssociatedData(owner, name)) //nolint:gosec // this cipher makes its own nonce
+		config[name], changed = storedVariable{ID: rand.Text(), Encrypted: encrypted, Plain: in.Plain, Changed: now}, true
+	}
+	var size int
+	for _, v := range config {
+		size += len(v.Encrypted) - aead.Overhead()
+	}
+	if len(config) > maxVariables || size > maxConfigBytes {
+		return false, &api.Error{
+			Code: api.CodeInvalidInput, Message: fmt.Sprintf("a config has at most %d variables and %d KiB", maxVariables, maxConfigBytes>>10),
+			Remedy: "remove some with mesh config unset, or give a large value as a file with mesh secret give",
+		}
+	}
+	return changed || len(in.Unset) > 0, nil
+}
+
+// storeConfig adds a revision and selects it. It deletes the oldest revisions, and the copies that only they had.
+func storeConfig(ctx context.Context, tx pgx.Tx, owner string, config storedConfig) error {
+	var revision int
+	err := tx.QueryRow(ctx, `
+INSERT INTO mesh.configs (owner, revision, variables) SELECT $1, coalesce(max(revision), 0) + 1, $2 FROM mesh.configs WHERE owner = $1
+RETURNING revision`, owner, config).Scan(&revision)
+	if err != nil {
+		return fmt.Errorf("store the config of %s: %w", owner, err)
+	}
+	if err := deleteConfigs(ctx, tx, owner, revision-configRevisions); err != nil {
+		return err
+	}
+	return inventory.SelectConfig(ctx, tx, owner, revision)
+}
+
+// deleteConfigs deletes the revisions of a config up to one, and the copies of the values that only they have.
+func deleteConfigs(ctx context.Context, tx pgx.Tx, owner string, upTo int) error {
+	_, err := tx.Exec(ctx, `
+WITH deleted AS (DELETE FROM mesh.configs WHERE owner = $1 AND revision <= $2 RETURNING variables)
+DELETE FROM mesh.config_copies WHERE value_id IN (
+  SELECT value->>'id' FROM deleted, jsonb_each(variables)
+  EXCEPT SELECT value->>'id' FROM mesh.configs, jsonb_each(variables) WHERE owner = $1 AND revision > $2)`, owner, upTo)
+	if err != nil {
+		return fmt.Errorf("delete old configs of %s: %w", owner, err)
+	}
+	return nil
+}

@@ -1,0 +1,49 @@
+package state
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// domains is keyed by host name and module, so that a name must be removed before another module gets it.
+var domains = list[schema.MeshDomain]{
+	kind: "domain", identity: []string{"host", "module"},
+	name: func(d schema.MeshDomain) string { return d.Host + " of " + d.Module },
+	put: func(ctx context.Context, c *extension.MethodContext, d schema.MeshDomain) error {
+		return inventory.AddDomain(ctx, c.Context, c.Tx, api.Domain{Host: d.Host, Module: d.Module, Container: d.Container})
+	},
+	remove: func(ctx context.Context, c *extension.MethodContext, d schema.MeshDomain) error {
+		return inventory.RemoveDomain(ctx, c.Context, c.Tx, api.Domain{Host: d.Host, Module: d.Module})
+	},
+}
+
+// readDomains omits the default host names, which Mesh chooses.
+func (s *snapshot) readDomains(ctx context.Context, tx pgx.Tx) error {
+	all, err := inventory.Domains(ctx, tx)
+	if s.defaultDomain = all.Default; all.Default == "localhost" {
+		s.defaultDomain = ""
+	}
+	for _, d := range all.Domains {
+		if !d.Default {
+			s.domains = append(s.domains, schema.MeshDomain{Host: d.Host, Module: d.Module, Container: d.Container})
+		}
+	}
+	return err
+}
+
+func (d *changeSet) diffDomains(current snapshot, wanted schema.Mesh) {
+	domains.diff(d, current.domains, wanted.Domains)
+	if before := cmp.Or(current.defaultDomain, "localhost"); wanted.DefaultDomain != "" && wanted.DefaultDomain != before {
+		d.addChangeToSummary(api.StateUpdate, "ingress", "default-domain", before+" → "+wanted.DefaultDomain)
+		d.puts = append(d.puts, func(ctx context.Context, c *extension.MethodContext) error {
+			return inventory.SetDefaultDomain(ctx, c.Context, c.Tx, wanted.DefaultDomain)
+		})
+	}
+}
