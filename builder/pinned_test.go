@@ -110,14 +110,24 @@ func TestOldCachesExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, step := range []struct {
-		age        time.Duration
-		wantExists bool
-	}{{toolchain.CacheAge - time.Hour, true}, {toolchain.CacheAge + time.Hour, false}} {
+		age                    time.Duration
+		otherBuild, wantExists bool
+	}{{toolchain.CacheAge - time.Hour, false, true}, {toolchain.CacheAge + time.Hour, true, true}, {toolchain.CacheAge + time.Hour, false, false}} {
+		other := filepath.Join(r.Work, builder.Builds, "of-another-worker")
+		err := os.RemoveAll(other)
+		if step.otherBuild {
+			err = os.Mkdir(other, 0o700)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
 		then := time.Now().Add(-step.age)
 		if err := os.Chtimes(filepath.Join(r.Work, builder.Caches, "since"), then, then); err != nil {
 			t.Fatal(err)
 		}
-		r.mustBuild(schema.Job{Repository: repo.URL()})
+		if result := r.Build(t.Context(), schema.Job{ID: "next", Repository: repo.URL()}, nil); result.Error != nil {
+			t.Fatal(result.Error)
+		}
 		if _, err := os.Stat(cached); (err == nil) != step.wantExists {
 			t.Errorf("at age %s: stat error = %v, want cache to exist: %t", step.age, err, step.wantExists)
 		}

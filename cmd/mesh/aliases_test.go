@@ -26,6 +26,8 @@ func TestGuessedCommandsWork(t *testing.T) {
 		"modules describe web": "module show", "repos remove URL": "repo rm", "repo secrets delete URL key": "repo secret rm",
 		"tenant rm a": "tenant delete", "batches list": "batch ls", "registries list": "registry ls", "builds log web": "builds logs",
 		"apps": "module", "apps list": "module ls", "app show web": "module show", "releases web": "history",
+		"destroy web": "rm", "remove web": "rm", "secrets unset web key": "secret rm", "secrets list": "secret ls", "certs list": "cert ls",
+		"volumes list": "volume ls", "logs --tail 5 web": "logs",
 	} {
 		cmd, rest, err := rootWithAliases().Find(strings.Fields(guess))
 		if err == nil {
@@ -64,13 +66,15 @@ func TestCommandsOfOtherToolsGetTheRightHint(t *testing.T) {
 	t.Parallel()
 	o := scriptedController(t)
 	for guess, want := range map[string]string{
-		"apps:create shop": "mesh module init", "ps:scale shop=1": "did you mean mesh scale?", "secrets:set shop": "did you mean mesh secret give?",
+		"apps:create shop": "mesh launch", "ps:scale shop=1": "did you mean mesh scale?", "secrets:set shop": "did you mean mesh secret give?",
 		"pg:psql shop": "mesh database ls", "app logs shop": "did you mean mesh logs?", "open shop": "mesh route ls", "whoami": "Mesh has no such",
 		"details": "mesh status", "cp shop:/data/index.html .": "Mesh has no such", "redeploy shop": "did you mean mesh deploy?",
 		"logs -a shop": "name the module as an argument", "logs -n 5 shop": "mesh logs MODULE --tail N", "env set shop a=b": "mesh env manages",
 		"run shop -- ls": "did you mean mesh exec shop -- ls?", "exec shop ls": "did you mean mesh exec shop -- ls?",
 		"scale count 1 shop": "did you mean mesh scale shop 1?", "scale shop=1": "did you mean mesh scale shop 1?",
-		"rollback shop 3": "name the target with --to: mesh rollback shop --to v3", "secrets unset shop api-key": "Mesh cannot delete",
+		"rollback shop 3": "name the target with --to: mesh rollback shop --to v3", "config:set shop a=abcdef123": "did you mean mesh config set?",
+		"config shop": "for a module of that name, run mesh config ls shop", "domains shop": "for a module of that name, run mesh domain ls shop",
+		"login": "mesh dashboard", "ssh console shop": "mesh exec -it", "inspect shop": "mesh module show", "up": "mesh deploy MODULE",
 		"secrets set shop api-key=abcdef123": "pass the value on standard input", "secrets set shop a=1 b=abcdef123": "pass the value",
 	} {
 		r := o.run(strings.Fields(guess)...)

@@ -34,6 +34,12 @@ func TestCommandsDefaultToTheLocalModule(t *testing.T) {
 		script(api.ReleasePreview, func(_ context.Context, in api.ReleaseIn) (out api.ReleasePlan, _ error) {
 			return out, echo(in.Module, in.Reason)
 		}),
+		script(api.ConfigChange, func(_ context.Context, in api.ConfigChangeIn) (out api.Config, _ error) {
+			return out, echo(in.Module)
+		}),
+		script(api.DomainAdd, func(_ context.Context, in api.Domain) (out api.Domains, _ error) {
+			return out, echo(in.Module, in.Host)
+		}),
 		script(api.BuildRequest, func(_ context.Context, in api.BuildRequestIn) (out api.BuildRequestOut, _ error) {
 			return out, echo(in.Modules...)
 		}),
@@ -50,11 +56,15 @@ func TestCommandsDefaultToTheLocalModule(t *testing.T) {
 		{".", "history --module", "received shop", true},
 		{".", "exec -- ls", "", true},
 		{".", "port-forward 8080:80 9090:90", "", true},
+		{".", "config set KEY=1 OTHER=2", "received shop", true},
+		{".", "domain add www.example.org", "received shop www.example.org", true},
+		{".", "config set blog KEY=1", "received blog", false},
 		{".", "deploy blog", "received blog", false},
 		{".", "status", "mesh lab", false},
 		{".", "scale shop", "missing argument", false},
 		{".", "scale blog=2", "did you mean mesh scale blog 2?", false},
 		{".", "database drop -y", "missing argument", false},
+		{".", "secret rm key -y", "missing argument", false},
 		{".", "backup restore -y", "missing argument", false},
 		{"vendor", "deploy", "missing argument", false},
 		{"broken", "deploy", "mesh module check", false},

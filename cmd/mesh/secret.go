@@ -23,7 +23,7 @@ func (a *app) secretCommand() *cobra.Command {
 	in := api.SecretGiveIn{}
 	var file string
 	give := &cobra.Command{
-		Use:   "give MODULE NAME [--node NODE] [--file FILE]",
+		Use:   "give MODULE NAME [--node NODE] [--previews] [--file FILE]",
 		Short: "Set a module's secret from standard input or a file",
 		Long: "Set a module's secret from standard input or a file.\n\n" +
 			"The value is stored byte for byte, so use printf rather than echo, which adds a newline.",
@@ -37,15 +37,22 @@ func (a *app) secretCommand() *cobra.Command {
 			}
 			in.Value = value
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				if _, err := api.SecretGive.Do(ctx, client, in); err != nil {
+				switch _, err := api.SecretGive.Do(ctx, client, in); {
+				case isUnknownField(err, "previews"):
+					return controllerTooOldError("--previews", "or give the secret to each preview")
+				case err != nil:
 					return err
 				}
 				warnTrailingNewline(a.stderr, value)
+				if in.Previews {
+					return a.printDone("secret %s is set for the previews of %s; each gets it with its next deploy", in.Name, in.Module)
+				}
 				return a.printDone("secret %s of %s is sealed to %s", in.Name, in.Module, cmp.Or(in.Node, "all of its nodes"))
 			})
 		},
 	}
 	addSingleNodeFlag(give, &in.Node, "name of the node; required unless the secret is shared")
+	give.Flags().BoolVar(&in.Previews, "previews", false, "give the value to all of the module's previews, also future ones, instead of to the module")
 	give.Flags().StringVar(&file, "file", "", "read the secret's value from this file instead of standard input")
 	list := &cobra.Command{
 		Use:     "ls",
@@ -66,7 +73,7 @@ func (a *app) secretCommand() *cobra.Command {
 			})
 		},
 	}
-	command.AddCommand(give, a.secretRotateCommand(), list)
+	command.AddCommand(give, a.secretRotateCommand(), a.secretRemoveCommand(), list)
 	return command
 }
 
@@ -90,6 +97,36 @@ func (a *app) secretRotateCommand() *cobra.Command {
 	}
 	addSingleNodeFlag(rotate, &in.Node, "rotate only on this node (default: all of the module's nodes)")
 	return rotate
+}
+
+func (a *app) secretRemoveCommand() *cobra.Command {
+	var in api.SecretRemoveIn
+	command := &cobra.Command{
+		Use:     "rm MODULE NAME [--previews]",
+		Aliases: []string{"unset"},
+		Short:   "Delete a secret that its module no longer uses",
+		Long: "Delete a module's own secret on all nodes, once no assigned or deployed version declares it. A version\n" +
+			"that declares it again, also after a rollback, gets a new value or waits for one, and cannot read data\n" +
+			"that was encrypted with the old one.",
+		Example: "  mesh secret rm shop api-key",
+		Args:    cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in.Module, in.Name = args[0], args[1]
+			secret := "secret " + in.Name + " of " + in.Module
+			if in.Previews {
+				secret = "secret " + in.Name + " for future previews of " + in.Module
+			}
+			return a.applyChangeIfConfirmed(cmd, "permanently delete "+secret+"?", func(ctx context.Context, client *apiclient.Client) error {
+				_, err := api.SecretRemove.Do(ctx, client, in)
+				if isMissingMethod(err, api.SecretRemove) {
+					return controllerTooOldError("mesh secret rm", "")
+				}
+				return err
+			}, "deleted %s", secret)
+		},
+	}
+	command.Flags().BoolVar(&in.Previews, "previews", false, "delete the value that future previews would get; the present ones keep theirs")
+	return command
 }
 
 // readSecretValue reads a secret from a file or pipe, or from standard input if file is empty.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -19,9 +20,9 @@ var guesses = map[string]string{
 	"mesh show":           "mesh module show MODULE describes a module, and mesh node show NODE a node",
 	"mesh ssh":            "mesh exec -it MODULE -- sh opens a shell in a container; Mesh opens none on a node",
 	"mesh shell":          "mesh exec -it MODULE -- sh opens a shell in a container",
-	"mesh up":             "mesh deploy MODULE builds and starts a module",
+	"mesh up":             "mesh deploy MODULE builds and starts a module, and mesh launch creates one",
 	"mesh down":           "mesh stop MODULE stops a module's replicas",
-	"mesh init":           "mesh module init creates a module.json, and mesh-genesis install creates a mesh",
+	"mesh init":           "mesh module init creates a module.json, mesh launch also deploys it, and mesh-genesis install creates a mesh",
 	"mesh login":          "mesh dashboard signs you in to the dashboard; the CLI reads its token from the file that --context names",
 	"mesh restore":        "mesh-genesis restore restores the mesh, mesh backup restore MODULE a module's data, and mesh rollback MODULE an earlier release",
 	"mesh unplace":        "mesh place MODULE --replicas 0 removes a placed module from all nodes",
@@ -43,9 +44,9 @@ var guesses = map[string]string{
 	"mesh cp":             "Mesh has no such command; mesh exec MODULE -- cat PATH > FILE copies a file from a container",
 	"mesh pg":             "mesh database ls lists the databases, and mesh exec -it postgres -- psql -U postgres opens a prompt",
 	"mesh psql":           "mesh database ls lists the databases, and mesh exec -it postgres -- psql -U postgres opens a prompt",
-	"mesh module create":  "mesh module init creates a module.json, and mesh repo add URL adds its repository",
-	"mesh secret unset":   "Mesh cannot delete a single secret; mesh secret give MODULE NAME replaces its value",
-	"mesh env set":        "mesh env manages environments; mesh deploy MODULE --set NAME=VALUE changes a setting",
+	"mesh module create":  "mesh launch deploys a directory, repository or image as a new module",
+	"mesh env set":        "mesh env manages environments; mesh config set MODULE NAME=VALUE sets a variable",
+	"mesh env unset":      "mesh env manages environments; mesh config unset MODULE NAME removes a variable",
 	"mesh build --push":   "mesh deploy MODULE builds a module and deploys it",
 }
 
@@ -67,10 +68,18 @@ func suggestCommand(parent *cobra.Command, name string) string {
 	switch {
 	case len(similar) > 0:
 		return "did you mean " + strings.Join(similar, ", or ") + "?"
+	case listsOneModule(parent) && mayNameModule(name):
+		return fmt.Sprintf("for a module of that name, run %s ls %s; %[1]s --help lists the available commands", parent.CommandPath(), name)
 	case parent.HasParent():
 		return parent.CommandPath() + " --help lists the available commands"
 	}
 	return "mesh help all lists the available commands"
+}
+
+// listsOneModule reports whether a group has a command `ls MODULE`, which other tools write as `config MODULE`.
+func listsOneModule(group *cobra.Command) bool {
+	list := findSubcommand(group, "ls")
+	return list != nil && slices.Contains(parseSynopsis(list).placeholdersAt(0), "MODULE")
 }
 
 // suggestJoinedCommand returns a hint for a command in Heroku's style, such as secrets:set or ps:scale.
@@ -93,7 +102,7 @@ func suggestArgs(cmd *cobra.Command, args []string) string {
 	var words []string
 	switch path, dash := cmd.CommandPath(), cmd.ArgsLenAtDash(); {
 	case path == "mesh secret give" && slices.ContainsFunc(args, isAssignment):
-		return "pass the value on standard input: printf %s VALUE | mesh secret give MODULE NAME"
+		return "pass the value on standard input: printf %s VALUE | mesh secret give MODULE NAME, or run mesh config set MODULE NAME=VALUE"
 	case path == "mesh exec" && dash < 0 && len(args) > 1, path == "mesh run" && dash == 1 && len(args) > 1:
 		words = slices.Concat([]string{"exec", args[0], "--"}, args[1:])
 	case path == "mesh scale" && len(args) == 3 && args[0] == "count":

@@ -120,6 +120,8 @@ var (
 	SecretGive = Call[SecretGiveIn, None]{"secrets", "give", "mesh:secrets:give", Mutation}
 	// SecretRotate replaces a generated secret.
 	SecretRotate = Call[SecretRotateIn, SecretRotateOut]{"secrets", "rotate", "mesh:secrets:rotate", Mutation}
+	// SecretRemove deletes the values of an own secret that no assigned or deployed version of its module declares.
+	SecretRemove = Call[SecretRemoveIn, None]{"secrets", "remove", "mesh:secrets:remove", Mutation}
 	// SecretList lists the modules' secrets, without their values.
 	SecretList = Call[None, SecretListOut]{"secrets", "list", "mesh:secrets:read", Query}
 

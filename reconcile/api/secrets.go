@@ -8,6 +8,16 @@ type SecretGiveIn struct {
 	Name   string `json:"name"`  // a secret that the module declares with "given": true
 	Node   string `json:"node"`  // the node that gets the value; empty for a shared secret
 	Value  []byte `json:"value"` // at most 64 KiB
+	// Previews gives the value to all of the module's previews, present and future, instead of to the module. Node must be empty.
+	Previews bool `json:"previews,omitempty"`
+}
+
+// SecretRemoveIn selects the secret to delete.
+type SecretRemoveIn struct {
+	Module string `json:"module"`
+	Name   string `json:"name"` // one of the module's own secrets
+	// Previews deletes the value that the module's future previews would get instead. The present ones keep theirs.
+	Previews bool `json:"previews,omitempty"`
 }
 
 // SecretRotateIn selects the secret to rotate.

@@ -157,7 +157,8 @@ func sendDrop(ctx context.Context, c *extension.MethodContext, d compose.Databas
 // DeleteModule deletes an unassigned module's own secrets, and its access to other modules' databases.
 // [api.DatabaseDrop] deletes its own databases.
 func DeleteModule(ctx context.Context, tx pgx.Tx, module string) error {
-	_, err := tx.Exec(ctx, `WITH own AS (DELETE FROM mesh.secrets WHERE module = $1) DELETE FROM mesh.shared_secrets WHERE module = $1`, module)
+	_, err := tx.Exec(ctx, `WITH own AS (DELETE FROM mesh.secrets WHERE module = $1) DELETE FROM mesh.shared_secrets WHERE module IN ($1, $2)`,
+		module, previewsKey(module, "").module)
 	if err != nil {
 		return fmt.Errorf("delete the secrets of module %s: %w", module, err)
 	}

@@ -71,6 +71,9 @@ func (s *Secrets) EnsureAsPushed(ctx context.Context, tx pgx.Tx, mesh compose.Me
 			own = nil // generating them could replace the other repository's values
 		}
 		for _, name := range slices.Sorted(maps.Keys(own)) {
+			if err := n.copyPreviewsValue(ctx, mesh, placed.Assignment.Module, name, own[name]); err != nil {
+				return result, err
+			}
 			if err := n.ensureOwnSecret(ctx, placed.Assignment.Module, name, own[name]); err != nil {
 				return result, err
 			}

@@ -112,7 +112,7 @@ func releasePage(r *request) (page, error) {
 		err = errNoPage
 	}
 	release.Steps = api.LabelSteps(release.Steps, release.Kind, release.Reason)
-	return page{template: "release", Title: "Release " + strconv.FormatInt(id, 10) + " of " + header.Module, Data: struct {
+	return page{template: "release", Title: release.Name(), Data: struct {
 		moduleHeader
 		Shown api.Release
 	}{header, release}}, err

@@ -67,6 +67,9 @@ func buildStage(m api.ModuleSummary) stage {
 	switch {
 	case isBuilding(m) && b.Started.IsZero():
 		s.Tone, s.Title, s.Detail = toneBusy, "Queued", "waiting for a builder"
+		if b.Queue != nil {
+			s.Detail = fmt.Sprintf("position %d, %s", b.Queue.Position, s.Detail)
+		}
 	case isBuilding(m):
 		s.Tone, s.Title, s.Detail = toneBusy, "Building", "for "+elapsed(b.Started, b.Ended)
 	case failsAt(m, api.StageBuild):

@@ -26,9 +26,9 @@ func Extension() extension.Extension {
 		Name:     "removal",
 		Requires: []string{"builds", "capacity", "releases", "secrets"},
 		API: func(*extension.Context) []extension.Method {
-			return []extension.Method{extension.Handle(api.ModuleRemove, options, remove)}
+			return []extension.Method{extension.Handle(api.ModuleRemove, options, remove), removeSecretMethod()}
 		},
-		Catalog: extension.Catalog{Actions: []string{api.ModuleRemove.Action}},
+		Catalog: extension.Catalog{Actions: []string{api.ModuleRemove.Action, api.SecretRemove.Action}},
 	}
 }
 
