@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -24,7 +25,7 @@ func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifac
 	if err != nil {
 		return nil, classifyPackError(err)
 	}
-	product, err := r.compileBundle(ctx, s, b)
+	product, err := r.compileSiteOrProgram(ctx, s, b)
 	if err != nil {
 		return nil, addCGOHintToError(s, classifyCompileError(err))
 	}
@@ -33,7 +34,9 @@ func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifac
 		return nil, err
 	}
 	artifact.built.Platforms = []string{r.platform}
-	artifact.built.Language, artifact.built.Toolchain = s.Language, r.versions[s.Language]
+	if s.Language != compile.Static {
+		artifact.built.Language, artifact.built.Toolchain = s.Language, r.versions[s.Language]
+	}
 	if product.Image != "" {
 		artifact.used = append(artifact.used, provenance.Image(product.Image, product.ImageDigest))
 	}
@@ -44,6 +47,21 @@ func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifac
 		err = r.createBundleImage(ctx, s, product, artifact)
 	}
 	return artifact, err
+}
+
+// compileSiteOrProgram builds a site only once, so that its files are the same on every platform.
+func (r *buildRun) compileSiteOrProgram(ctx context.Context, s plan.Step, b plan.Bundle) (compile.Product, error) {
+	switch {
+	case s.Language == compile.Static:
+		return b.Job.Finish(b.Source)
+	case r.site != nil:
+		return *r.site, nil
+	}
+	product, err := r.compileBundle(ctx, s, b)
+	if err == nil && s.IsSite() {
+		r.site = &product
+	}
+	return product, err
 }
 
 // compileBundle compiles a bundle's source code. It uses BuildKit if shouldCompileInBuildKit selects it, and
@@ -165,10 +183,11 @@ func classifyCompileError(err error) error {
 	return fault.Failed(ReasonCompile, "see the compiler's output in the build log", "compile: %w", err)
 }
 
-// bundleLanguages returns the language of each bundle, by artifact name. The languages determine which
-// toolchain versions go into the recipe hash, so call it before computing that hash.
+// bundleLanguages returns the language of each bundle that needs a toolchain, by artifact name. The languages determine
+// which toolchain versions go into the recipe hash, so call it before computing that hash.
 func (r *buildRun) bundleLanguages() (map[string]string, error) {
 	found, err := r.moduleWithClonedFiles().Languages()
+	maps.DeleteFunc(found, func(_, language string) bool { return language == compile.Static })
 	for _, language := range found {
 		if r.builder.Toolchains[language] == nil {
 			return nil, fault.Failed(ReasonNoToolchain, "start a builder with this toolchain", "this builder has no toolchain for %s", language)

@@ -22,7 +22,9 @@ import (
 const nativePlatform = "linux/" + runtime.GOARCH
 
 // crossCompiles reports whether every builder can build an artifact for every platform, with the same result.
-func crossCompiles(s plan.Step) bool { return s.Language == compile.Go && !s.Artifact.CGO }
+func crossCompiles(s plan.Step) bool {
+	return s.IsSite() || (s.Language == compile.Go && !s.Artifact.CGO)
+}
 
 // toolchainPlatform returns the platform that a bundle's compile steps run on.
 func (r *buildRun) toolchainPlatform(s plan.Step) string {
@@ -39,7 +41,13 @@ func (r *buildRun) moduleCrossCompiles() bool {
 			return false
 		}
 	}
-	return slices.Equal(slices.Collect(maps.Keys(r.versions)), []string{compile.Go})
+	return r.onlyBuildsSites() || slices.Equal(slices.Collect(maps.Keys(r.versions)), []string{compile.Go})
+}
+
+func (r *buildRun) onlyBuildsSites() bool {
+	return r.servesStaticSite() && !slices.ContainsFunc(slices.Collect(maps.Values(r.module.Artifacts)), func(a schema.Artifact) bool {
+		return a.Kind == schema.KindBundle && a.Language != compile.Static
+	})
 }
 
 // selectPlatforms returns the platforms to build a bundle or image for. They depend only on the job and the

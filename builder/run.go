@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/builder/clone"
+	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/git"
@@ -52,6 +53,9 @@ type buildRun struct {
 	// unchanged is the module's current manifest if it was built from the same inputs, and nil otherwise.
 	unchanged *schema.Manifest
 	done      bool // skip the remaining phases
+
+	staticServer schema.Built     // the web server, if a container runs a static site
+	site         *compile.Product // the current artifact's files, if it is a site that was already built for another platform
 }
 
 // runPhases runs the build's phases in order, and always removes the build directory afterwards.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/toolchain"
+	"github.com/mesh-control/mesh/internal/recipe"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -36,5 +37,9 @@ func (r *buildRun) toolchainVersions(ctx context.Context) (map[string]string, er
 		}
 		versions[language] = version
 	}
-	return versions, nil
+	if r.servesStaticSite() {
+		r.staticServer, err = r.findStaticServer(ctx)
+		versions[recipe.StaticServer] = r.staticServer.Digest
+	}
+	return versions, err
 }

@@ -17,6 +17,7 @@ import (
 // buildBundleForTargets builds a bundle once for each of its platforms. Each build has the digests that it
 // would have in a mesh of that platform alone.
 func (r *buildRun) buildBundleForTargets(ctx context.Context, s plan.Step) (*stagedArtifact, error) {
+	r.site = nil
 	if r.job.Targets == nil {
 		return r.buildBundle(ctx, s)
 	}
@@ -30,7 +31,7 @@ func (r *buildRun) buildBundleForTargets(ctx context.Context, s plan.Step) (*sta
 		switch {
 		case err == nil:
 			variants = append(variants, variant)
-		case slices.Contains(optional, platform) && ctx.Err() == nil && isSourceError(err):
+		case slices.Contains(optional, platform) && ctx.Err() == nil && mayAffectOnePlatform(err):
 			r.logf(s.Name, "warning: not built for %s, which none of the module's nodes needs: %v", platform, err)
 		default:
 			return nil, fmt.Errorf("%s: %w", platform, err)
@@ -43,9 +44,9 @@ func (r *buildRun) buildBundleForTargets(ctx context.Context, s plan.Step) (*sta
 	return r.mergeVariants(s, variants)
 }
 
-func isSourceError(err error) bool {
+func mayAffectOnePlatform(err error) bool {
 	var failure *fault.Error
-	return errors.As(err, &failure) && (failure.Reason == compile.ReasonCompile || failure.Reason == compile.ReasonSource)
+	return errors.As(err, &failure) && slices.Contains([]string{compile.ReasonCompile, compile.ReasonSource, ReasonUnpublished}, failure.Reason)
 }
 
 // buildVariant builds a bundle for one platform, in a directory of its own.
@@ -57,7 +58,7 @@ func (r *buildRun) buildVariant(ctx context.Context, s plan.Step, platform strin
 		return nil, err
 	}
 	variant, err := run.buildBundle(ctx, s)
-	r.engine = run.engine
+	r.engine, r.site = run.engine, run.site
 	return variant, err
 }
 

@@ -12,6 +12,9 @@ var routeReferencePattern = regexp.MustCompile(`[^$]\$\{route\.`)
 // would reject them.
 func (m *Module) LaunchFields() []string {
 	var names fieldNames
+	for _, a := range m.Artifacts {
+		names.addFieldIfUsed("static sites", a.Language == "static" || a.Output != "" || a.Fallback != "")
+	}
 	for _, r := range m.Resources {
 		names.addFieldIfUsed("routes without a host", slices.ContainsFunc(r.Routes, func(route Route) bool { return route.Host == "" }))
 	}

@@ -36,6 +36,7 @@ package schema
 	platforms?: [...#Platform]
 	language?:  "go" | "node" | "rust" | "python" @expect("one of go, node, rust and python")
 	toolchain?: #Text
+	server?:    #Digest
 	image?:    #Digest
 	upstream?: #BuiltUpstream
 	bases?: {[#Text]: #Digest} @key("an image reference")

@@ -54,6 +54,8 @@ type Built struct {
 	// Language of a bundle, and the version of the toolchain it was compiled with.
 	Language  string `json:"language,omitempty"`
 	Toolchain string `json:"toolchain,omitempty"`
+	// Server is the digest of the web server in a static site's image. Such a site has a Language only if a script built it.
+	Server string `json:"server,omitempty"`
 	// Image is the digest of the image created from a bundle, if a container uses the bundle.
 	Image    string         `json:"image,omitempty"`
 	Upstream *BuiltUpstream `json:"upstream,omitempty"`

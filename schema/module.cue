@@ -128,16 +128,20 @@ package schema
 	network?: #BuildNetwork
 }
 
-// A Go, Node, Python or Rust project, built without a Dockerfile. A container runs it on a base image; an archive resource
-// unpacks it without one.
+// A Go, Node, Python or Rust project or a static site, built without a Dockerfile. A container runs it on a base image; an
+// archive resource unpacks it without one.
 #Bundle: {
 	// Selects this kind of artifact.
 	kind!: "bundle"
 	// The project's directory; `.` is the module's directory.
 	path!: #SourcePath
 	// The project's language. Default: detected from `go.mod`, `package.json`, `pyproject.toml` or `Cargo.toml`, or else from
-	// `go.work` or `requirements.txt`.
-	language?: "go" | "node" | "rust" | "python" @expect("one of go, node, rust and python")
+	// `go.work` or `requirements.txt`. `static` serves the files on port 8080, after running the `build` script of any `package.json`.
+	language?: "go" | "node" | "rust" | "python" | "static" @expect("one of go, node, rust, python and static")
+	// Static: the directory that the `build` script writes, relative to `path`. Default: detected, such as `dist` or `out`.
+	output?: #InnerPath
+	// Static: the page for paths that match no file, such as `index.html` for a single-page application. Default: status 404.
+	fallback?: #InnerPath
 	// Go: the main package, such as `./cmd/shop`. Rust: a workspace member's directory. Default: `.`.
 	package?: #InnerPath
 	// The upstream artifact to use as the base image, or `scratch` for an empty one. Default: a minimal image without a shell

@@ -78,8 +78,8 @@ type Artifact struct {
 	Kind string `json:"kind"`
 	// Path is the source directory of an archive or bundle, relative to the module. "." is the whole module.
 	Path string `json:"path,omitempty"`
-	// Language is a bundle's language: "go", "node", "rust" or "python". It may be omitted if Path contains
-	// exactly one of go.mod, package.json, Cargo.toml and pyproject.toml.
+	// Language is a bundle's language: "go", "node", "rust", "python" or "static". It may be omitted if Path
+	// contains exactly one of go.mod, package.json, Cargo.toml and pyproject.toml.
 	Language string `json:"language,omitempty"`
 	// Package is the main package a Go bundle is built from, as "./cmd/x"; default ".".
 	Package string `json:"package,omitempty"`
@@ -108,6 +108,10 @@ type Artifact struct {
 	CGO bool `json:"cgo,omitempty"`
 	// Files lists extra files and directories to include in a compiled bundle, relative to Path.
 	Files []string `json:"files,omitempty"`
+	// Output is the directory that a static site's build script writes, relative to Path.
+	Output string `json:"output,omitempty"`
+	// Fallback is the page of a static site that is served for paths that match no file.
+	Fallback string `json:"fallback,omitempty"`
 }
 
 // The values of Artifact.Network.

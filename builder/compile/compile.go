@@ -42,6 +42,8 @@ const (
 	Node   = buildrules.Node
 	Rust   = buildrules.Rust
 	Python = buildrules.Python
+	// Static is for a site whose files are served as committed. It has no toolchain, so [Languages] omits it.
+	Static = buildrules.Static
 )
 
 // AppDirectory is the directory in a Node or Python bundle that contains the application.
@@ -222,6 +224,10 @@ type Options struct {
 	Files   []string // paths or globs of extra files that the program needs at run time, relative to Dir
 	Secrets []string // names of build secrets
 
+	Site     bool   // the bundle is a static site, of committed files or of a Node script's output
+	Output   string // the directory that a site's script writes, relative to Dir; "" detects it
+	Fallback string // a site's page for unknown paths
+
 	Container bool // true if the module runs the bundle in a container
 	OwnBase   bool // module.json sets a base image
 	OwnStart  bool // module.json names an entrypoint
@@ -265,7 +271,9 @@ func Plan(name string, files []archive.Entry, pkg string, at Place) (*Job, error
 // ([Job.NeedsSandbox]) and o.Sandbox is false, the returned job has no steps.
 func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, error) {
 	l, ok := languages[name]
-	if !ok {
+	if o.Site {
+		l.plan = func(tree sourceFiles, o Options, at Place) (*Job, error) { return planSite(name, tree, o, at) }
+	} else if !ok {
 		return nil, fmt.Errorf("unsupported language %q", name)
 	}
 	tree := newSourceFiles(files)
@@ -297,6 +305,9 @@ func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, er
 func (o Options) validateBundleOptions(language string, src sourceFiles) error {
 	if o.Package != "" && o.Package != "." && NeedsBase(language) {
 		return fault.Failed(ReasonSource, `remove "package", and set "path" to the project's directory`, `"package" is not supported for a %s bundle`, language)
+	}
+	if !o.Site && o.Output+o.Fallback != "" {
+		return fault.Failed(ReasonSource, `set "language": "static", or remove the field`, `"output" and "fallback" apply only to a static site`)
 	}
 	if o.CGO && language != Go {
 		return fault.Failed(ReasonSource, `remove "cgo"`, `"cgo" applies only to Go, and this is a %s bundle`, language)

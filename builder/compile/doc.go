@@ -28,6 +28,8 @@
 //     RECORD files are dropped and its scripts rewritten, because they depend on the installation path.
 //   - Node and Python run on their toolchain image. It is large, but already pinned, and has the libraries that
 //     native code linked against. Static programs run on the layer of package staticbase.
+//   - A static site with a build script is a Node bundle of which only the output is kept. Private files are left out of
+//     the tar, and hashed names are recognised here, where it is known which files were committed.
 //   - The start command depends only on the source. Projects with a "base" and a strict lock file keep the first
 //     release's precedence.
 package compile

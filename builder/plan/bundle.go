@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -55,6 +57,9 @@ func (m Module) Languages() (map[string]string, error) {
 // bundleLanguage returns the language set in module.json, or detects it from the bundle's files.
 func (m Module) bundleLanguage(name string, a schema.Artifact) (string, error) {
 	dir, err := m.resolveArtifactPath(name, "path", a.Path)
+	if err == nil && a.Language == compile.Static && m.hasBuildScript(dir) {
+		return compile.Node, nil
+	}
 	if err != nil || a.Language != "" {
 		return a.Language, err
 	}
@@ -72,6 +77,18 @@ func (m Module) bundleLanguage(name string, a schema.Artifact) (string, error) {
 	}
 	return "", fault.Failed(ReasonLanguage, `set "language"`,
 		"bundle %s: %s has project files of several languages: %s", name, dirOrDot(dir), strings.Join(found, ", "))
+}
+
+// hasBuildScript reports whether dir has a package.json with a build script. It also returns true for an unreadable one,
+// so that planning reports the error.
+func (m Module) hasBuildScript(dir string) bool {
+	name := joinRepoPath(dir, "package.json")
+	if !m.isOrContainsBuildInput(name) || !m.Files.Exists(name) {
+		return false
+	}
+	var pkg struct{ Scripts struct{ Build string } }
+	text, err := m.readFileFollowingSymlinks(name)
+	return err != nil || json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &pkg) != nil || pkg.Scripts.Build != ""
 }
 
 // Bundle is the input of a bundle's compilation.
@@ -103,6 +120,7 @@ func (m Module) loadBundleSourceAndPlanCompile(root string, s Step) (b Bundle, e
 	b.Options = compile.Options{
 		Dir: strings.TrimPrefix(s.Path[len(root):], "/"), Package: a.Package, CGO: a.CGO, Files: a.Files, Secrets: a.Secrets, Arch: s.Arch,
 		Container: s.AsImage, OwnBase: a.Base != "", OwnStart: s.AsImage && !m.NeedsEntrypoint(s), Hermetic: a.Network == schema.NetworkNone,
+		Site: s.IsSite(), Output: a.Output, Fallback: a.Fallback,
 		OwnArgs: slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.Artifact == s.Name && len(r.Command) > 0 }),
 	}
 	if b.Source, err = m.Entries(root); err != nil {

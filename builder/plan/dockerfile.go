@@ -55,6 +55,7 @@ type stage struct {
 	index             int
 	env               variables
 	ports             []string
+	storage           Storage
 	visiting, visited bool
 }
 
@@ -194,7 +195,7 @@ func (d *Dockerfile) evaluateStage(s *stage) error {
 		return err
 	}
 	if parent != nil {
-		s.env, s.ports = maps.Clone(parent.env), slices.Clone(parent.ports)
+		s.env, s.ports, s.storage = maps.Clone(parent.env), slices.Clone(parent.ports), parent.storage
 	}
 	for _, command := range s.Commands {
 		if err := d.evaluateInstruction(s, command); err != nil && !errors.Is(err, errUnknownValue) {

@@ -29,6 +29,7 @@ var (
 // an error if a real build would reject the instruction.
 func (d *Dockerfile) evaluateInstruction(s *stage, command instructions.Command) error {
 	expand := d.newVariableExpander(s.env)
+	s.storage.record(command, expand)
 	switch c := command.(type) {
 	case *instructions.ArgCommand:
 		return d.declareArgs(c, s.env, expand)

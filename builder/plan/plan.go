@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -52,7 +53,7 @@ type Step struct {
 	Name     string
 	Artifact schema.Artifact
 	Path     string // source directory of an archive or bundle
-	Language string // a bundle's language
+	Language string // a bundle's language; Node for a static site with a build script
 	AsImage  bool   // a container uses the bundle, so it needs an image
 	Base     string // reference of a bundle's base image; "" for the default base or scratch
 	Arch     string // a bundle's target architecture; "" is this machine's
@@ -60,6 +61,9 @@ type Step struct {
 	Dockerfile string // path of an image's Dockerfile
 	Context    string // an image's build context directory
 }
+
+// IsSite reports whether the step builds a static site.
+func (s Step) IsSite() bool { return s.Artifact.Language == compile.Static }
 
 // String describes what the step builds its artifact from: a directory, a Dockerfile or an upstream image.
 func (s Step) String() string {

@@ -19,54 +19,64 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+type initOptions struct {
+	scaffold.Options
+	noOverride bool
+}
+
 func (a *app) moduleInitCommand() *cobra.Command {
-	var name string
+	var options initOptions
+	var port uint16
 	command := &cobra.Command{
 		Use:   "init [DIR]",
 		Short: "Write a module.json for the project in a directory",
-		Long: "Write a module.json from a Docker Compose file, a Dockerfile, or a Go, Node, Python or Rust\n" +
-			"project. Other languages need a Dockerfile. If no project is detected, the new module copies the\n" +
-			"files/ subdirectory to its nodes.\n\n" +
+		Long: "Write a module.json from a Docker Compose file, a Dockerfile, a Go, Node, Python or Rust project,\n" +
+			"or a static site. A Ruby or PHP application also gets a draft Dockerfile; other languages need their\n" +
+			"own. If no project is detected, the new module copies the files/ subdirectory to its nodes.\n\n" +
 			"A Compose file is imported if it builds an image or there is no other project. Otherwise a\n" +
-			"Dockerfile is built, with its final stage's EXPOSE ports published and the first TCP port checked,\n" +
-			"unless that stage has a HEALTHCHECK. Otherwise the project becomes a bundle, with the port from its\n" +
-			"start command or source. \"package\", \"cgo\", \"files\", \"inputs\" and a Flask, FastAPI or Django\n" +
-			"\"entrypoint\" are set where needed, and a program that listens on loopback gets the host network.\n\n" +
+			"Dockerfile is built, unless it only copies a program that is not in the repository. Otherwise the\n" +
+			"project becomes a bundle. Ports come from EXPOSE, the start command or the source, and are published\n" +
+			"on the node; a program that listens on loopback gets the host network. With --routes, the web port\n" +
+			"gets an HTTPS route instead, and nothing is published. A VOLUME or SQLite directory gets a volume.\n\n" +
 			"The command prints its guesses and unused Dockerfiles as notes, and checks the result. In a\n" +
 			"directory such as v2, the name comes from go.mod.",
-		Example: "  mesh module init\n  mesh module init services/shop --name shop",
+		Example: "  mesh module init --routes\n  mesh module init services/shop --name shop",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(command *cobra.Command, args []string) error {
 			dir := "."
 			if len(args) == 1 {
 				dir = args[0]
 			}
-			return a.withLocalTimeout(command.Context(), func(ctx context.Context) error { return a.generateModuleFile(ctx, dir, name) })
+			options.Port = int(port)
+			return a.withLocalTimeout(command.Context(), func(ctx context.Context) error { return a.generateModuleFile(ctx, dir, options) })
 		},
 	}
-	command.Flags().StringVar(&name, "name", "", "name of the new module (default: the name of the directory)")
+	flags := command.Flags()
+	flags.StringVar(&options.Name, "name", "", "name of the new module (default: the name of the directory)")
+	flags.BoolVar(&options.Routes, "routes", false, "give the web port an HTTPS route instead of publishing ports on the node")
+	flags.Uint16Var(&port, "port", 0, "port on which the program serves HTTP (default: detected)")
+	flags.BoolVar(&options.noOverride, "no-override", false, "do not merge compose.override.yaml or the files listed in COMPOSE_FILE")
 	return command
 }
 
-func (a *app) generateModuleFile(ctx context.Context, dir, name string) error {
-	name, err := resolveModuleName(dir, cmp.Or(name, scaffold.UnversionedName(dir)))
+func (a *app) generateModuleFile(ctx context.Context, dir string, options initOptions) error {
+	name, err := resolveModuleName(dir, cmp.Or(options.Name, scaffold.UnversionedName(dir)))
 	if err != nil {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	draft, err := localproject.Draft(ctx, dir, name)
+	options.Name = name
+	draft, err := draftProject(ctx, dir, options.Options)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if compose := composefile.Find(dir); compose != "" {
-		// Import the Compose file if it builds an image, or if project detection failed. Otherwise use the
-		// detected project: a Compose file that builds nothing usually runs only the project's databases.
-		if err != nil || composeFileMayHaveBuildSection(compose) {
-			return a.importDockerCompose(ctx, importOptions{files: []string{compose}, name: name})
+	if compose := choosesCompose(dir, err); compose != "" {
+		if options.Port != 0 {
+			return usageError("--port does not apply to %s; set the ports in that file", compose)
 		}
-		draft.Notes = append(draft.Notes, compose+" does not build this project, so its services are left out; mesh module import converts it")
+		return a.importDockerCompose(ctx, importOptions{files: []string{compose}, name: name, noOverride: options.noOverride})
 	}
 	var unsupported *scaffold.UnsupportedError
 	switch {
@@ -80,11 +90,38 @@ func (a *app) generateModuleFile(ctx context.Context, dir, name string) error {
 	return a.writeAndCheckDraftModule(ctx, dir, draft)
 }
 
-var composeBuildKey = regexp.MustCompile(`(?m)^[^#\n]*\b(build|include|extends)"?\s*:`)
+var (
+	composeBuildKey = regexp.MustCompile(`(?m)^[^#\n]*\b(build|include|extends)"?\s*:`)
+	composeWebImage = regexp.MustCompile(`(?m)^[^#\n]*\bimage"?\s*:.*(ruby|php|wordpress|drupal|nginx|httpd|apache|caddy)`)
+)
 
-func composeFileMayHaveBuildSection(file string) bool {
+// choosesCompose returns the Compose file to use instead of the project in dir, or "". projectErr is the error of
+// [draftProject]. A Compose file that builds nothing usually runs only the project's databases.
+func choosesCompose(dir string, projectErr error) (file string) {
+	if file = composefile.Find(dir); file != "" && (projectErr != nil || fileMayMatch(file, composeBuildKey)) {
+		return file
+	}
+	return ""
+}
+
+func fileMayMatch(file string, pattern *regexp.Regexp) bool {
 	text, err := plan.ReadFile(file)
-	return err != nil || composeBuildKey.Match(text)
+	return err != nil || pattern.Match(text)
+}
+
+// draftProject drafts a module for the project in dir. Pages and scripts that a Compose file's web server may already
+// serve are not a project of their own.
+func draftProject(ctx context.Context, dir string, options scaffold.Options) (*scaffold.Draft, error) {
+	draft, err := localproject.Draft(ctx, dir, options)
+	compose := composefile.Find(dir)
+	switch {
+	case err != nil || compose == "":
+		return draft, err
+	case draft.Tentative && (len(draft.Files) == 0 || fileMayMatch(compose, composeWebImage)):
+		return nil, scaffold.ErrNoProject
+	}
+	draft.Notes = append(draft.Notes, compose+" does not build this project, so its services are left out; mesh module import converts it")
+	return draft, nil
 }
 
 // writeAndCheckDraftModule writes a generated module.json and validates it. An invalid file is kept for the
@@ -93,6 +130,11 @@ func (a *app) writeAndCheckDraftModule(ctx context.Context, dir string, draft *s
 	path, err := writeModuleFile(dir, draft.Module)
 	if err != nil {
 		return err
+	}
+	for name, text := range draft.Files {
+		if err := writeNewFile(filepath.Join(dir, name), text, "commit it, then run mesh module init again"); err != nil {
+			return errors.Join(err, os.Remove(path))
+		}
 	}
 	for _, note := range draft.Notes {
 		fmt.Fprintln(a.stderr, "note: "+note)
@@ -111,7 +153,14 @@ func (a *app) writeAndCheckDraftModule(ctx context.Context, dir string, draft *s
 	for _, port := range draft.Module.Resources[0].Ports {
 		ports += fmt.Sprintf(", port %d", port.Container)
 	}
-	return a.printDone("wrote %s: one container, built from %s%s; review and commit the file", path, draft.From, ports)
+	for _, route := range draft.Module.Resources[0].Routes {
+		ports += fmt.Sprintf(", a route to port %d", route.Port)
+	}
+	files := "file"
+	for name := range draft.Files {
+		path, files = path+" and "+filepath.Join(dir, name), "files"
+	}
+	return a.printDone("wrote %s: one container, built from %s%s; review and commit the %s", path, draft.From, ports, files)
 }
 
 func writeModuleFile(dir string, module *schema.Module) (path string, err error) {

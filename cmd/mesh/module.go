@@ -170,7 +170,7 @@ func checkModule(ctx context.Context, path string) moduleCheckResult {
 		problem(plan.ReasonInvalidModule, err.Error(), "")
 		return checked
 	}
-	checked.Warnings = slices.Concat(checked.Warnings, planned.Warnings(), healthPortWarnings(module.Resources))
+	checked.Warnings = slices.Concat(checked.Warnings, planned.Warnings(), nodePortWarnings(module))
 	for _, fault := range planned.Check() {
 		problem(fault.Reason, path+": "+fault.Error(), fault.Remedy)
 	}

@@ -8,6 +8,7 @@ const (
 	Node   = "node"
 	Rust   = "rust"
 	Python = "python"
+	Static = "static"
 )
 
 // NeedsBase reports whether the language's bundles need a base image with an interpreter.

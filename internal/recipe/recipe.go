@@ -33,6 +33,9 @@ const Go = "go"
 // version.
 const Images = "dockerfile"
 
+// StaticServer is the pseudo-language name for the web server of static sites. Its version is the server's digest.
+const StaticServer = "static-server"
+
 // ImageFormat is the version of Mesh's Dockerfile build process. Change it when existing images must be
 // rebuilt, which restarts their containers.
 //
@@ -73,6 +76,9 @@ func ForRebuild(m *schema.Manifest, currentVersions map[string]string) string {
 func UsedToolchains(m *schema.Manifest) map[string]string {
 	used := map[string]string{}
 	for _, a := range m.Artifacts {
+		if a.Server != "" {
+			used[StaticServer] = a.Server
+		}
 		if a.Language != "" {
 			used[a.Language] = a.Toolchain
 		} else if a.Kind == schema.KindImage {

@@ -15,6 +15,8 @@ type Builder interface {
 	GoPrograms() []string
 	// ExposedPorts returns the ports that a Dockerfile's last stage exposes, such as "80/tcp".
 	ExposedPorts(dockerfile []byte) ([]string, error)
+	// Storage returns the paths and the user that a Dockerfile's last stage sets.
+	Storage(dockerfile []byte) (Storage, error)
 	// Check returns the first problem in building the project as module. An error means that it could not check.
 	Check(module *schema.Module) (Problem, error)
 }
@@ -26,8 +28,18 @@ type File struct {
 	Open   func() (io.ReadCloser, error) // nil for a link
 }
 
-// Problem is a reason why a drafted module does not build. It is zero if there is none that a setting can fix.
+// Storage describes where an image keeps its files.
+type Storage struct {
+	Volumes      []string
+	Destinations []string // of COPY and ADD
+	WorkingDir   string   // empty if the base image decides
+	User         string
+}
+
+// Problem is a reason why a drafted module does not build. It is zero if there is none.
 type Problem struct {
+	Found      bool
+	NeedsCopy  bool // a Dockerfile copies a file that the project lacks
 	NeedsCGO   bool
 	NeedsInput bool   // a dependency is not among the module's files
 	InputPath  string // that dependency's path, relative to the source root; empty if unknown

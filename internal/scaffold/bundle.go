@@ -1,7 +1,7 @@
 package scaffold
 
 import (
-	"encoding/json"
+	"cmp"
 	"maps"
 	"os"
 	"path"
@@ -26,15 +26,25 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 			p.addWarning(`the Procfile's %q process is not started; add a container with its own "entrypoint" for it`, name)
 		}
 	}
-	command, source := processes[main], p.concatenateSourceFiles(language)
+	command, workingDir := processes[main], "/"
+	if buildrules.NeedsBase(language) {
+		workingDir = "/app"
+	} else {
+		p.selectMainPackage(language, command)
+	}
+	source := p.concatenateSourceFiles(language)
 	switch language {
 	case buildrules.Go, buildrules.Rust:
-		p.selectMainPackage(language, command)
 		p.artifact.Files = p.guessRuntimeFiles(language, source)
 		p.enableCGOForSQLite(source)
 	case buildrules.Node:
-		var pkg struct{ Scripts map[string]string }
-		_ = json.Unmarshal([]byte(p.readFileStart("package.json")), &pkg) // module validation reports an invalid package.json later
+		pkg := p.readNodePackage()
+		if command == "" {
+			if command = p.commandFromDevScript(pkg); command != "" {
+				p.artifact.Entrypoint = strings.Fields(command)
+				p.addWarning(`package.json has no "start" script, so the entrypoint is %q`, command)
+			}
+		}
 		command += " " + pkg.Scripts["start"]
 	case buildrules.Python:
 		if command == "" {
@@ -42,13 +52,18 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 			p.artifact.Entrypoint = strings.Fields(command)
 		}
 	}
-	if main == "" || main == "web" {
-		p.publishDetectedPort(command, source)
+	if main == "" || main == "web" || p.options.Port != 0 {
+		p.expose(p.detectListener(command, source))
 	}
 	if !buildrules.NeedsBase(language) {
 		p.setArgumentsFromProcfile(command)
 	}
-	return p.addMissingBuildSettings()
+	err := p.addMissingBuildSettings()
+	if buildrules.NeedsBase(language) && len(p.Module.Inputs) > 0 {
+		workingDir = "" // depends on the layout of the workspace
+	}
+	p.mountDataDirectory(source, workingDir, func(string) bool { return true })
+	return err
 }
 
 // enableCGOForSQLite sets "cgo" if the source imports a driver that needs it. If only go.mod names one, a
@@ -78,12 +93,13 @@ func (p *project) selectMainPackage(language, command string) {
 	}
 	p.artifact.Package = found[0]
 	program, _, _ := strings.Cut(command, " ")
-	for _, name := range []string{path.Base(program), p.Module.Name, "server", "web", "api"} {
+	for _, name := range []string{path.Base(program), p.Module.Name, goModuleName(p.readFileStart("go.mod")), "server", "web", "api"} {
 		if i := slices.IndexFunc(found, func(dir string) bool { return path.Base(dir) == name }); i >= 0 {
 			p.artifact.Package = found[i]
 			break
 		}
 	}
+	p.otherPrograms = slices.DeleteFunc(slices.Clone(found), func(dir string) bool { return isWithin(p.artifact.Package, dir) })
 	if len(found) > 1 {
 		p.addWarning(`chose %s from the programs %s; change "package" for another`, p.artifact.Package, strings.Join(found, ", "))
 	}
@@ -132,7 +148,7 @@ func (p *project) pythonServerCommand() string {
 	if p.hasFile("__main__.py") || strings.Contains(declared, ".scripts]") {
 		return ""
 	}
-	port := strconv.Itoa(defaultPort)
+	port := strconv.Itoa(cmp.Or(p.options.Port, defaultPort))
 	for _, file := range p.sourceFiles(buildrules.Python) {
 		text := p.readFileStart(file)
 		m := webApplication.FindStringSubmatch(text)
@@ -166,8 +182,7 @@ func (p *project) pythonServerCommand() string {
 // are enabling cgo and adding paths to "inputs". It stops when the module is valid or neither fix applies.
 func (p *project) addMissingBuildSettings() error {
 	for {
-		p.setModuleArtifactAndContainer()
-		switch problem, err := p.builder.Check(p.Module); {
+		switch problem, err := p.check(); {
 		case err != nil:
 			return err
 		case problem.NeedsCGO && !p.artifact.CGO:

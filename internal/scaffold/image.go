@@ -2,7 +2,6 @@ package scaffold
 
 import (
 	"cmp"
-	"fmt"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -19,59 +18,108 @@ var (
 	healthcheck = regexp.MustCompile(`(?im)^\s*HEALTHCHECK\s+(--|CMD|\\)`)
 	// webServer matches the official images that expose port 80.
 	webServer = regexp.MustCompile(`^\s*(docker\.io/)?(library/)?((nginx|httpd|caddy)([:@\s]|$)|php:\S*apache)`)
+
+	proxyServer  = regexp.MustCompile(`\b(nginx|caddy|supervisord)\b`)
+	startLine    = regexp.MustCompile(`(?im)^ *(CMD|ENTRYPOINT) .*`)
+	portVariable = regexp.MustCompile(`(?m)^\s*(?:ENV +(?:\S+=\S+ +)*)?PORT[= ]"?(\d+)`)
+	rootUser     = regexp.MustCompile(`^(|root|0)(:|$)`)
+	buildCommand = regexp.MustCompile(`\b(go (build|install)|cargo|npm|pnpm|yarn|pip3?|uv|poetry|make)\b`)
+	// deployedDockerfile matches the names under which a project keeps the Dockerfile of its own server.
+	deployedDockerfile = regexp.MustCompile(`^((docker|deploy|deployment|build)/)?(Dockerfile|Containerfile)(\.prod(uction)?)?$`)
 )
 
 // maxPortRange limits the number of ports in a Dockerfile's EXPOSE range. The generated module does not
 // publish larger ranges.
 const maxPortRange = 32
 
-// configureImageArtifact sets up the generated module to build an image from the given Dockerfile. The
-// module's container publishes the ports that the Dockerfile's final stage exposes.
+// configureImageArtifact sets up the generated module to build an image from the given Dockerfile.
 func (p *project) configureImageArtifact(dockerfile string) error {
-	p.From, p.artifact = dockerfile, schema.Artifact{Kind: schema.KindImage, Dockerfile: dockerfile}
-	if path.Dir(dockerfile) != "." {
-		p.artifact.Context = "."
-	}
 	text, err := buildrules.ReadFile(filepath.Join(p.dir, path.Dir(dockerfile), cmp.Or(p.files[dockerfile].Target, path.Base(dockerfile))))
 	if err != nil {
 		return err
+	}
+	return p.configureImageFromText(dockerfile, text)
+}
+
+func (p *project) configureImageFromText(dockerfile string, text []byte) error {
+	p.From, p.artifact = dockerfile, schema.Artifact{Kind: schema.KindImage, Dockerfile: dockerfile}
+	if path.Dir(dockerfile) != "." {
+		p.artifact.Context = "."
 	}
 	exposed, err := p.builder.ExposedPorts(text)
 	if err != nil {
 		return err
 	}
-	stages := fromLine.Split(string(text), -1)
+	storage, err := p.builder.Storage(text)
+	if err != nil {
+		return err
+	}
+	stages := fromLine.Split(commentLine.ReplaceAllString(string(text), ""), -1)
 	final := stages[len(stages)-1]
-	if len(exposed) == 0 && webServer.MatchString(final) {
-		exposed = []string{"80"}
+	var source string
+	if webServer.MatchString(final) { // the project's source does not run in the image, or is not what listens
+		if len(exposed) == 0 {
+			exposed = []string{"80"}
+		}
+	} else {
+		_, language := p.detectLanguage()
+		source = p.concatenateSourceFiles(language)
 	}
-	if len(exposed) == 0 {
-		p.addWarning(`%s has no EXPOSE in its final stage, so no port is published; add "ports" if the program listens on one`, dockerfile)
-	}
-	for _, spec := range exposed {
-		p.publishExposedPort(spec)
-	}
-	first := slices.IndexFunc(p.container.Ports, func(port schema.Port) bool { return port.Protocol == "" })
-	if first >= 0 && !healthcheck.MatchString(final) {
-		p.container.Health = tcpHealthCheck("${node.address}", p.container.Ports[first].Container)
-	}
+	p.exposeImagePorts(exposed, final, source)
+	p.mountImageVolumes(storage)
+	p.mountDataDirectory(source, storage.WorkingDir, func(dir string) bool {
+		// A new volume belongs to root, unless the image has its directory.
+		return rootUser.MatchString(storage.User) || regexp.MustCompile(`\bmkdir\b.*\b`+regexp.QuoteMeta(path.Base(dir))+`\b`).MatchString(final)
+	})
 	return nil
 }
 
-// publishExposedPort publishes one argument of EXPOSE, such as "53/udp" or "8000-8002".
-func (p *project) publishExposedPort(spec string) {
+// exposeImagePorts uses the ports of EXPOSE, or else the one that the start command or the source names.
+func (p *project) exposeImagePorts(exposed []string, finalStage, source string) {
+	l := listener{protocol: detectProtocol(finalStage + source)}
+	for _, spec := range exposed {
+		l.ports = p.appendExposedPorts(l.ports, spec)
+	}
+	command := strings.Join(startLine.FindAllString(strings.ReplaceAll(finalStage, "\\\n", " "), -1), " ")
+	command = strings.Join(strings.FieldsFunc(command, func(r rune) bool { return strings.ContainsRune(`[]", `, r) }), " ")
+	imagePort := firstGroup(portVariable, finalStage)
+	switch web := cmp.Or(p.options.Port, l.webPort()); {
+	case len(exposed) == 0:
+		if imagePort != "" {
+			command += " PORT=" + imagePort
+		}
+		if l = p.detectListener(command, source); l.guessed {
+			l, p.container.Env = listener{}, nil
+			p.addWarning(`%s has no EXPOSE in its final stage, and the source names no port; if the program listens on one, name it with --port`, p.From)
+		}
+	case proxyServer.MatchString(finalStage): // PORT would be that of the program behind the proxy
+	case p.options.Port != 0 || (web != 0 && imagePort == "" && readsPort.MatchString(command+"\n"+source)):
+		p.setPortVariable(web)
+	}
+	if p.options.Routes && len(exposed) > 0 {
+		l.loopback = !commandPort.MatchString(command) && loopback.MatchString(source)
+	}
+	l.checked = healthcheck.MatchString(finalStage)
+	if len(l.ports) > 0 || p.options.Port != 0 {
+		p.expose(l)
+	}
+}
+
+// appendExposedPorts adds one argument of EXPOSE, such as "53/udp" or "8000-8002".
+func (p *project) appendExposedPorts(ports []schema.Port, spec string) []schema.Port {
 	numbers, protocol, _ := strings.Cut(strings.TrimSuffix(strings.ToLower(spec), "/tcp"), "/")
 	from, to, _ := strings.Cut(numbers[strings.LastIndex(numbers, ":")+1:], "-")
 	first, last := parsePortOrZero(from), parsePortOrZero(cmp.Or(to, from))
 	if first == 0 || last < first || last-first >= maxPortRange || (protocol != "" && protocol != "udp") {
 		p.addWarning(`EXPOSE %s is not published; add the ports that you need to "ports"`, spec)
-		return
+		return ports
 	}
 	for number := first; number <= last; number++ {
-		if port := (schema.Port{Container: number, Protocol: protocol}); !slices.Contains(p.container.Ports, port) {
-			p.container.Ports = append(p.container.Ports, port)
+		if port := (schema.Port{Container: number, Protocol: protocol}); !slices.Contains(ports, port) {
+			ports = append(ports, port)
 		}
 	}
+	return ports
 }
 
 func parsePortOrZero(text string) int {
@@ -82,17 +130,36 @@ func parsePortOrZero(text string) int {
 	return int(number)
 }
 
-func tcpHealthCheck(host string, port int) *schema.Health {
-	return &schema.Health{TCP: fmt.Sprintf("%s:%d", host, port)}
+var dockerfileName = regexp.MustCompile(`(^|[/.])(Dockerfile|Containerfile)(\.[\w-]+)?$`)
+
+func (p *project) dockerfiles() []string {
+	return slices.DeleteFunc(p.fileNames(), func(name string) bool {
+		return !dockerfileName.MatchString(name) || path.Ext(name) == ".dockerignore" || auxiliary.MatchString(name)
+	})
 }
 
-var dockerfileName = regexp.MustCompile(`(^|[/.])(Dockerfile|Containerfile)(\.[\w-]+)?$`)
+// configureRootDockerfile builds the Dockerfile, unless it only packages a program that was built elsewhere.
+func (p *project) configureRootDockerfile(name string) error {
+	if err := p.configureImageArtifact(name); err != nil || buildCommand.MatchString(p.readFileStart(name)) {
+		return err
+	}
+	problem, err := p.check()
+	if problem.NeedsCopy && p.adoptIfBuilds((*project).configureBundleOrSite) {
+		p.addWarning("%s copies files that are not in the repository, so the project is built from %s instead", name, p.From)
+	}
+	return err
+}
+
+// configureOnlyDockerfile builds a Dockerfile with another name if it is the only one, runs a server and can be built.
+func (p *project) configureOnlyDockerfile() bool {
+	found := p.dockerfiles()
+	return len(found) == 1 && deployedDockerfile.MatchString(found[0]) && p.exposesPort(found[0]) &&
+		p.adoptIfBuilds(func(other *project) error { return other.configureImageArtifact(found[0]) })
+}
 
 // warnOfUnusedDockerfiles warns if a project that will be built as a bundle also has Dockerfiles.
 func (p *project) warnOfUnusedDockerfiles() {
-	found := slices.DeleteFunc(p.fileNames(), func(name string) bool {
-		return !dockerfileName.MatchString(name) || path.Ext(name) == ".dockerignore" || auxiliary.MatchString(name)
-	})
+	found := p.dockerfiles()
 	if len(found) == 0 {
 		return
 	}

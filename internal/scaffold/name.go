@@ -31,3 +31,12 @@ func UnversionedName(dir string) string {
 	name := path.Base(strings.TrimSuffix(modfile.ModulePath(data), "/"+filepath.Base(dir)))
 	return leadingName.FindString(strings.ToLower(strings.ReplaceAll(name, "_", "-")))
 }
+
+// goModuleName returns the last element of the module path in a go.mod, without its major version.
+func goModuleName(goMod string) string {
+	name := modfile.ModulePath([]byte(goMod))
+	if majorVersion.MatchString(path.Base(name)) {
+		name = path.Dir(name)
+	}
+	return path.Base(name)
+}

@@ -3,7 +3,6 @@ package scaffold
 import (
 	"cmp"
 	"regexp"
-	"strconv"
 	"strings"
 
 	"github.com/mesh-control/mesh/schema"
@@ -64,32 +63,28 @@ func firstMatchingPort(text string, patterns ...*regexp.Regexp) int {
 	return 0
 }
 
-// publishDetectedPort looks for the program's listening port in its start command and source code, and
-// publishes that port in the generated module.
-//
-// If no port is found, it publishes the default port without a health check. The default may be wrong, and a
-// failing check would make the host roll back a working program.
-func (p *project) publishDetectedPort(command, source string) {
+// detectListener looks for the program's listening port in its start command and source code. If it finds none, it
+// assumes the default port. It sets PORT unless the port is fixed.
+func (p *project) detectListener(command, source string) listener {
 	port := firstMatchingPort(command, commandPort)
 	fromCommand := port != 0 || readsPort.MatchString(command)
+	l := listener{protocol: detectProtocol(command + "\n" + source)}
+	l.loopback = !fromCommand && (loopback.MatchString(source) || usesFastifyDefaultHost(source))
 	switch {
+	case p.options.Port != 0:
+		port = p.options.Port
+		p.setPortVariable(port)
 	case port != 0:
 	case fromCommand || readsPort.MatchString(source):
 		port = cmp.Or(firstMatchingPort(command+"\n"+source, portFallback), defaultPort)
-		p.container.Env = map[string]string{"PORT": strconv.Itoa(port)}
+		p.setPortVariable(port)
 	default:
 		port = firstMatchingPort(withoutBacklogs(source), sourcePorts...)
 	}
-	switch {
-	case port == 0:
-		p.container.Env = map[string]string{"PORT": strconv.Itoa(defaultPort)}
-		p.container.Ports = []schema.Port{{Container: defaultPort}}
-		p.addWarning(`found no listening port in the source, so %d is assumed and not checked; correct or remove "ports"`, defaultPort)
-	case !fromCommand && (loopback.MatchString(source) || usesFastifyDefaultHost(source)):
-		p.container.Networks, p.container.Health = []string{"host"}, tcpHealthCheck("127.0.0.1", port)
-		p.addWarning(`the program listens on loopback, which a published port cannot reach, so it shares the node's network and answers on 127.0.0.1:%d there; `+
-			`to serve other machines, listen on 0.0.0.0 and replace "networks" with "ports"`, port)
-	default:
-		p.container.Ports, p.container.Health = []schema.Port{{Container: port}}, tcpHealthCheck("${node.address}", port)
+	if port == 0 {
+		port, l.guessed, l.loopback = defaultPort, true, false
+		p.setPortVariable(port)
 	}
+	l.ports = []schema.Port{{Container: port}}
+	return l
 }

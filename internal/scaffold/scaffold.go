@@ -1,4 +1,4 @@
-// Package scaffold drafts a module for an existing project, for `mesh module init`. It only reads files.
+// Package scaffold drafts a module for an existing project, for `mesh module init` and `mesh launch`. It only reads files.
 package scaffold
 
 import (
@@ -16,11 +16,23 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// Options holds what the user has specified.
+type Options struct {
+	Name   string
+	Routes bool   // route the web port, instead of publishing all ports
+	Port   int    // the web port; 0 detects it
+	Host   string // of the route; empty for the default name
+}
+
 // Draft is a proposed module.
 type Draft struct {
 	Module *schema.Module
 	From   string   // the file that determined how the project is built
 	Notes  []string // guesses and omissions that the user should review
+	// Files holds further generated files, by name.
+	Files map[string][]byte
+	// Tentative means that nothing in the project specifies how it is built, so a Compose file may know better.
+	Tentative bool
 }
 
 // ErrNoProject is returned for a directory that contains no program.
@@ -41,25 +53,52 @@ const server = "server"
 type project struct {
 	Draft
 	dir       string
+	options   Options
 	builder   Builder
 	files     map[string]File
 	artifact  schema.Artifact
 	container schema.Resource
+
+	otherPrograms []string // directories of the programs that are not built, whose source must not decide the port
 }
 
 // New drafts a module that builds and runs the project in dir, which builder has read.
-func New(dir, name string, builder Builder) (*Draft, error) {
-	p := &project{dir: dir, builder: builder, files: map[string]File{}}
-	p.container = schema.Resource{ID: server, Type: schema.TypeContainer, Artifact: server}
-	p.Module = &schema.Module{Name: name}
+func New(dir string, options Options, builder Builder) (*Draft, error) {
+	files := map[string]File{}
 	for _, file := range builder.Files() {
-		p.files[file.Name] = file
+		files[file.Name] = file
 	}
+	p := newProject(dir, options, builder, files)
 	if err := p.configureArtifactFromProjectFiles(); err != nil {
 		return nil, err
 	}
 	p.setModuleArtifactAndContainer()
 	return &p.Draft, nil
+}
+
+func newProject(dir string, options Options, builder Builder, files map[string]File) *project {
+	return &project{
+		Draft: Draft{Module: &schema.Module{Name: options.Name}}, dir: dir, options: options, builder: builder, files: files,
+		container: schema.Resource{ID: server, Type: schema.TypeContainer, Artifact: server},
+	}
+}
+
+func (p *project) check() (Problem, error) {
+	p.setModuleArtifactAndContainer()
+	return p.builder.Check(p.Module)
+}
+
+// adoptIfBuilds drafts the project again with configure. It replaces the draft only if the new one has no problem.
+func (p *project) adoptIfBuilds(configure func(*project) error) bool {
+	other := newProject(p.dir, p.options, p.builder, p.files)
+	if configure(other) != nil {
+		return false
+	}
+	if problem, err := other.check(); err != nil || problem.Found {
+		return false
+	}
+	*p = *other
+	return true
 }
 
 func (p *project) setModuleArtifactAndContainer() {
@@ -82,31 +121,63 @@ var otherSources = map[string]string{
 }
 
 func (p *project) configureArtifactFromProjectFiles() error {
-	for _, name := range []string{"Dockerfile", "Containerfile", "dockerfile"} {
-		if p.hasFile(name) {
-			return p.configureImageArtifact(name)
-		}
+	if found := p.glob("Dockerfile", "Containerfile", "dockerfile"); found != nil {
+		return p.configureRootDockerfile(found[0])
 	}
+	if p.configureOnlyDockerfile() {
+		return nil
+	}
+	if err := p.configureBundleOrSite(); !errors.Is(err, ErrNoProject) {
+		return err
+	}
+	if found := p.glob("docker/Dockerfile", "Dockerfile.*", "*.Dockerfile"); len(found) == 1 {
+		return p.configureImageArtifact(found[0])
+	}
+	if text, from := p.draftDockerfile(); text != "" {
+		err := p.configureImageFromText("Dockerfile", []byte(text))
+		p.From, p.Files, p.Tentative = from, map[string][]byte{"Dockerfile": []byte(text)}, true
+		p.addWarning("the generated Dockerfile is a draft; check its version, and add the system packages that the application needs")
+		return err
+	}
+	unsupported := cmp.Or(p.checkUnsupportedLanguages(otherProjects), p.checkUnsupportedLanguages(otherSources))
+	if unsupported == nil && p.configurePlainSite(siteDirectories...) {
+		return nil
+	}
+	return cmp.Or(unsupported, ErrNoProject)
+}
+
+// configureBundleOrSite returns [ErrNoProject] if the project has no file of a language that bundles support.
+func (p *project) configureBundleOrSite() error {
+	switch marker, language := p.detectLanguage(); {
+	case language == "":
+		return ErrNoProject
+	case language == buildrules.Node && p.configureNodeSite():
+		return nil
+	default:
+		return p.configureBundleArtifact(marker, language)
+	}
+}
+
+// detectLanguage returns the project's bundle language and the file that shows it. Both are empty if it has none.
+func (p *project) detectLanguage() (marker, language string) {
 	for _, marker := range [][2]string{
 		{"go.mod", buildrules.Go}, {"go.work", buildrules.Go}, {"Cargo.toml", buildrules.Rust},
 		{"manage.py", buildrules.Python}, {"__main__.py", buildrules.Python}, {"main.py", buildrules.Python},
 		{"app.py", buildrules.Python}, {"server.py", buildrules.Python}, {"pyproject.toml", buildrules.Python},
 	} {
 		if p.hasFile(marker[0]) {
-			return p.configureBundleArtifact(marker[0], marker[1])
+			return marker[0], marker[1]
 		}
 	}
-	other := p.checkUnsupportedLanguages(otherProjects)
-	if other == nil && p.hasFile("package.json") {
-		return p.configureBundleArtifact("package.json", buildrules.Node)
+	python := p.glob("requirements.txt", "Pipfile", "*.py")
+	switch {
+	case p.checkUnsupportedLanguages(otherProjects) != nil:
+	case p.hasFile("package.json"):
+		return "package.json", buildrules.Node
+	case python != nil && (path.Ext(python[0]) != ".py" || !p.hasFile("index.html")): // a site may have a script beside it
+		return python[0], buildrules.Python
 	}
-	if found := p.glob("requirements.txt", "Pipfile", "*.py"); other == nil && found != nil {
-		return p.configureBundleArtifact(found[0], buildrules.Python)
-	}
-	if found := p.glob("docker/Dockerfile", "Dockerfile.*", "*.Dockerfile"); len(found) == 1 {
-		return p.configureImageArtifact(found[0])
-	}
-	return cmp.Or(other, p.checkUnsupportedLanguages(otherSources), ErrNoProject)
+	return "", ""
 }
 
 func (p *project) checkUnsupportedLanguages(languageByPattern map[string]string) error {
@@ -169,11 +240,12 @@ var (
 	commentLine = regexp.MustCompile(`(?m)^\s*(//|#).*$`)
 )
 
-// sourceFiles lists the project's source files in a language, shallowest first. It omits tests, examples and
-// vendored code.
+// sourceFiles lists the project's source files in a language, shallowest first. It omits tests, examples,
+// vendored code and the programs that are not built.
 func (p *project) sourceFiles(language string) []string {
 	names := slices.DeleteFunc(p.fileNames(), func(name string) bool {
-		return auxiliary.MatchString(name) || (!slices.Contains(extensions[language], path.Ext(name)) && name != "bin/www")
+		other := slices.ContainsFunc(p.otherPrograms, func(dir string) bool { return isWithin(name, path.Clean(dir)) })
+		return other || auxiliary.MatchString(name) || (!slices.Contains(extensions[language], path.Ext(name)) && name != "bin/www")
 	})
 	slices.SortStableFunc(names, func(a, b string) int { return strings.Count(a, "/") - strings.Count(b, "/") })
 	return names

@@ -13,7 +13,7 @@ import (
 )
 
 // Draft drafts a module that builds and runs the project in dir. See [scaffold.New].
-func Draft(ctx context.Context, dir, name string) (*scaffold.Draft, error) {
+func Draft(ctx context.Context, dir string, options scaffold.Options) (*scaffold.Draft, error) {
 	files, err := plan.DirectoryContext(ctx, dir)
 	if err != nil {
 		return nil, err
@@ -22,7 +22,7 @@ func Draft(ctx context.Context, dir, name string) (*scaffold.Draft, error) {
 	if err != nil {
 		return nil, err
 	}
-	return scaffold.New(dir, name, project{ctx, dir, entries})
+	return scaffold.New(dir, options, project{ctx, dir, entries})
 }
 
 // project implements [scaffold.Builder].
@@ -45,6 +45,14 @@ func (project) ExposedPorts(dockerfile []byte) ([]string, error) {
 	return plan.ExposedPorts(dockerfile)
 }
 
+func (project) Storage(dockerfile []byte) (scaffold.Storage, error) {
+	parsed, err := plan.ParseDockerfile(dockerfile, nil, "")
+	if err != nil {
+		return scaffold.Storage{}, err
+	}
+	return scaffold.Storage(parsed.Storage()), nil
+}
+
 func (p project) Check(module *schema.Module) (scaffold.Problem, error) {
 	m, err := plan.LocalContext(p.ctx, p.dir, module)
 	if err != nil {
@@ -54,7 +62,7 @@ func (p project) Check(module *schema.Module) (scaffold.Problem, error) {
 	if len(problems) == 0 {
 		return scaffold.Problem{}, nil
 	}
-	first := scaffold.Problem{NeedsCGO: errors.Is(problems[0], compile.ErrNeedsCGO)}
+	first := scaffold.Problem{Found: true, NeedsCopy: problems[0].Reason == plan.ReasonImage, NeedsCGO: errors.Is(problems[0], compile.ErrNeedsCGO)}
 	if missing, ok := errors.AsType[*compile.MissingInputError](problems[0]); ok {
 		first.NeedsInput, first.InputPath = true, missing.Path
 	}

@@ -36,11 +36,12 @@ func TestDraftPassesTheCheck(t *testing.T) {
 	const usesWords = "package main\nimport _ \"example.org/words\"\n"
 	for name, c := range map[string]struct {
 		files files
-		want  string // space-separated substrings expected in the module's JSON; a leading "!" means absent
+		want  string // see assertDraft
 	}{
 		"EXPOSE": {files{"Dockerfile": "FROM a AS build\nEXPOSE 1\nFROM b\nARG P=9130\nEXPOSE 53/udp $P\n"},
 			`{"container":53,"protocol":"udp"} {"container":9130} }:9130" !"container":1}`},
 		"no EXPOSE":              {files{"Dockerfile": "FROM a\n"}, "!ports !health"},
+		"EXPOSE of a web server": {files{"Dockerfile": "FROM a\nEXPOSE 7391\nCMD [\"httpd\"]\n"}, `{"container":7391} "path":"/","port":7391 !tcp --routes`},
 		"web server base":        {files{"Dockerfile": "FROM nginx:1\n"}, `{"container":80}`},
 		"HEALTHCHECK":            {files{"Dockerfile": "FROM a\nEXPOSE 80-81\nHEALTHCHECK CMD true\n"}, `{"container":81} !health`},
 		"Node reads PORT":        {files{"package.json": start, "serve.js": "app.listen(process.env.PORT || 3000)"}, `"PORT":"3000" {"container":3000} health`},
@@ -59,7 +60,7 @@ func TestDraftPassesTheCheck(t *testing.T) {
 		"SQLite through a dialect": {files{"go.mod": mod, "go.sum": "github.com/jinzhu/gorm v1.9.16 h1:a=\n",
 			"a.go": "package main\nimport _ \"github.com/jinzhu/gorm/dialects/sqlite\"\n"}, `"cgo":true`},
 		"worker": {files{"Procfile": "worker: python work.py", "work.py": ""}, `"python" !ports`},
-		"Flask":  {files{"requirements.txt": "flask\ngunicorn\n", "app.py": "app = Flask(__name__)\n"}, `["gunicorn","app:app" }:8080"`},
+		"Flask":  {files{"requirements.txt": "flask\ngunicorn\n", "app.py": "app = Flask(__name__)\n"}, `["gunicorn","app:app" "path":"/","port":8080 !node.address`},
 		"FastAPI": {files{"pyproject.toml": "[project]\ndependencies=['uvicorn']", "src/shop/api.py": "api = FastAPI()\n"},
 			`["uvicorn","shop.api:api"`},
 		"Go": {
@@ -78,34 +79,50 @@ func TestDraftPassesTheCheck(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			dir := writeProject(t, c.files)
-			draft, err := localproject.Draft(t.Context(), dir, "shop")
-			if err != nil {
-				t.Fatal(err)
-			}
-			text, _ := json.Marshal(draft.Module)
-			for want := range strings.FieldsSeq(c.want) {
-				if part, absent := strings.CutPrefix(want, "!"); strings.Contains(string(text), part) == absent {
-					t.Errorf("module = %s, want %s", text, want)
-				}
-			}
-			module, err := schema.ParseModule("module.json", text)
-			if err != nil {
-				t.Fatal(err)
-			}
-			m, err := plan.Local(dir, module)
-			if err != nil || len(m.Check()) > 0 {
-				t.Errorf("check: %v %v", err, m.Check())
-			}
+			assertDraft(t, c.files, scaffold.Options{}, c.want)
 		})
+	}
+}
+
+// assertDraft checks that the project's draft is valid, and that its JSON, notes and files have the space-separated
+// substrings in want. A leading "!" means that the module lacks one.
+func assertDraft(t *testing.T, project files, options scaffold.Options, want string) {
+	t.Helper()
+	dir := writeProject(t, project)
+	options.Name = "shop"
+	draft, err := localproject.Draft(t.Context(), dir, options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, _ := json.Marshal(draft.Module)
+	all := string(text) + strings.Join(draft.Notes, "\n")
+	for name, content := range draft.Files {
+		all += string(content)
+		if err := os.WriteFile(filepath.Join(dir, name), content, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for want := range strings.FieldsSeq(want) {
+		if part, absent := strings.CutPrefix(want, "!"); (absent && strings.Contains(string(text), part)) || (!absent && !strings.Contains(all, part)) {
+			t.Errorf("draft = %s, want %s", all, want)
+		}
+	}
+	module, err := schema.ParseModule("module.json", text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := plan.Local(dir, module)
+	if err != nil || len(m.Check()) > 0 {
+		t.Errorf("check: %v %v", err, m.Check())
 	}
 }
 
 func TestOtherLanguagesNeedADockerfile(t *testing.T) {
 	t.Parallel()
-	for want, all := range map[string]files{"Ruby": {"Gemfile": "", "package.json": "{}"}, "PHP": {"index.php": ""}, "C": {"src/main.c": ""}} {
+	for want, all := range map[string]files{"Ruby": {"Gemfile": "", "package.json": "{}"}, "PHP": {"composer.json": "{}"}, "C": {"src/main.c": ""}} {
 		var unsupported *scaffold.UnsupportedError
-		if _, err := localproject.Draft(t.Context(), writeProject(t, all), "shop"); !errors.As(err, &unsupported) || unsupported.Language != want {
+		_, err := localproject.Draft(t.Context(), writeProject(t, all), scaffold.Options{Name: "shop"})
+		if !errors.As(err, &unsupported) || unsupported.Language != want {
 			t.Errorf("error = %v, want one for %s", err, want)
 		}
 	}
@@ -114,7 +131,7 @@ func TestOtherLanguagesNeedADockerfile(t *testing.T) {
 func TestDraftNotesNestedDockerfiles(t *testing.T) {
 	t.Parallel()
 	draft, err := localproject.Draft(t.Context(), writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
-		"packaging/alpine/Dockerfile": "", ".devcontainer/Dockerfile": ""}), "shop")
+		"packaging/alpine/Dockerfile": "", ".devcontainer/Dockerfile": ""}), scaffold.Options{Name: "shop"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +143,7 @@ func TestDraftNotesNestedDockerfiles(t *testing.T) {
 func TestDraftSuggestsTheDockerfileThatExposesAPort(t *testing.T) {
 	t.Parallel()
 	draft, err := localproject.Draft(t.Context(), writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
-		"packaging/debian/Dockerfile": "FROM a\n", "packaging/server/Dockerfile": "FROM a\nEXPOSE 8080\n"}), "shop")
+		"packaging/debian/Dockerfile": "FROM a\n", "packaging/server/Dockerfile": "FROM a\nEXPOSE 8080\n"}), scaffold.Options{Name: "shop"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +155,7 @@ func TestDraftSuggestsTheDockerfileThatExposesAPort(t *testing.T) {
 func TestDraftNotesIndirectSQLite(t *testing.T) {
 	t.Parallel()
 	draft, err := localproject.Draft(t.Context(), writeProject(t, files{"go.mod": "module a\nrequire github.com/mattn/go-sqlite3 v1.14.15 // indirect\n",
-		"a.go": "package main\n"}), "shop")
+		"a.go": "package main\n"}), scaffold.Options{Name: "shop"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strconv"
+
+	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// proposeProject proposes a module for a Dockerfile, a program or a static site. It only reads o.dir. If it finds none of
+// them, it returns [scaffold.ErrNoProject] or a [*scaffold.UnsupportedError].
+func (a *app) proposeProject(ctx context.Context, o projectOptions) (*proposal, error) {
+	draft, err := draftProject(ctx, o.dir, scaffold.Options{Name: o.name, Routes: true, Port: o.port, Host: o.host})
+	if err != nil {
+		return nil, err
+	}
+	p := &proposal{found: describeDraft(draft), notes: draft.Notes, files: map[string][]byte{}}
+	p.selectProjectConfig(draft, o.variables)
+	maps.Copy(p.files, draft.Files)
+	if p.files[moduleFile], err = formatModuleJSON(draft.Module); err != nil {
+		return nil, err
+	}
+	if p.module, err = schema.ParseModule(moduleFile, p.files[moduleFile]); err != nil {
+		return nil, fmt.Errorf("the module for %s is invalid:\n%w", draft.From, err)
+	}
+	if len(draft.Files) > 0 { // the check reads files from the directory
+		return p, nil
+	}
+	planned, err := plan.LocalContext(ctx, o.dir, p.module)
+	if err != nil {
+		return nil, err
+	}
+	if problems := planned.Check(); len(problems) > 0 {
+		hints := []string{"mesh module init --routes writes a module.json to edit"}
+		if problems[0].Remedy != "" {
+			hints = append([]string{problems[0].Remedy}, hints...)
+		}
+		return nil, &exitError{code: exitFailed, message: fmt.Sprintf("found %s, but the project does not build: %v", draft.From, problems[0]), hints: hints}
+	}
+	return p, nil
+}
+
+func describeDraft(draft *scaffold.Draft) string {
+	found := draft.From
+	for _, artifact := range draft.Module.Artifacts {
+		if name := languageNames[artifact.Language]; name != "" {
+			found += ": " + name
+		}
+	}
+	for _, route := range draft.Module.Resources[0].Routes {
+		found += fmt.Sprintf(" (port %d)", route.Port)
+	}
+	return found
+}
+
+var languageNames = map[string]string{
+	buildrules.Go: "Go", buildrules.Node: "Node", buildrules.Python: "Python", buildrules.Rust: "Rust", buildrules.Static: "static site",
+}
+
+// selectProjectConfig stores the variables as config, except those that would move the program away from its route.
+func (p *proposal) selectProjectConfig(draft *scaffold.Draft, variables map[string]string) {
+	container := &draft.Module.Resources[0]
+	if draft.Module.Artifacts[container.Artifact].Language == buildrules.Static {
+		if len(variables) > 0 {
+			p.notes = append(p.notes, "the variables are not stored, because a static site cannot read them")
+		}
+		return
+	}
+	p.config = maps.Clone(variables)
+	if len(container.Routes) == 0 {
+		return
+	}
+	if given, ok := p.config["PORT"]; ok {
+		delete(p.config, "PORT")
+		port := strconv.Itoa(container.Routes[0].Port)
+		container.Env = map[string]string{"PORT": port} // a draft sets no other variable
+		if given != port {
+			p.notes = append(p.notes, "PORT is set to "+port+", the port of the route; name another with --port")
+		}
+	}
+	for _, name := range []string{"HOST", "HOSTNAME"} {
+		if value := p.config[name]; value == "localhost" || value == "127.0.0.1" {
+			p.config[name] = "0.0.0.0"
+			p.notes = append(p.notes, name+" is set to 0.0.0.0, because the route cannot reach loopback")
+		}
+	}
+}

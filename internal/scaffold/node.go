@@ -1,0 +1,74 @@
+package scaffold
+
+import (
+	"encoding/json"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// nodePackage is the part of package.json that shows what kind of project it is.
+type nodePackage struct {
+	Main                          string
+	Bin                           any
+	Scripts                       map[string]string
+	Dependencies, DevDependencies map[string]string
+}
+
+func (p *project) readNodePackage() (pkg nodePackage) {
+	// Module validation reports an invalid package.json later.
+	_ = json.Unmarshal([]byte(strings.TrimPrefix(p.readFileStart("package.json"), "\ufeff")), &pkg)
+	return pkg
+}
+
+func (n nodePackage) uses(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return n.Dependencies[name]+n.DevDependencies[name] != "" })
+}
+
+var scriptCall = regexp.MustCompile(`\b(?:npm|pnpm|yarn|run-[sp]|npm-run-all) +(?:run +)?([\w:.-]+)`)
+
+// script returns a script's text, followed by that of the scripts it calls.
+func (n nodePackage) script(name string) string {
+	names, texts := []string{name}, []string{}
+	for i := 0; i < len(names); i++ {
+		texts = append(texts, n.Scripts[names[i]])
+		for _, m := range scriptCall.FindAllStringSubmatch(texts[i], -1) {
+			if !slices.Contains(names, m[1]) {
+				names = append(names, m[1])
+			}
+		}
+	}
+	return strings.TrimSpace(strings.Join(texts, "\n"))
+}
+
+var (
+	// watchedFile matches a development script that restarts a program, and captures the program's file.
+	watchedFile = regexp.MustCompile(`\b(?:nodemon|node|node-dev|tsx|ts-node|ts-node-dev|tsnd)\b[^&|;\n]* (?:\./)?([\w/.-]+\.[cm]?[jt]s)\b`)
+	tscOutDir   = regexp.MustCompile(`(?m)^[^/\n]*"outDir" *: *"([\w./-]+)"`)
+)
+
+// commandFromDevScript returns the start command of a project that has only a "dev" script, or "".
+func (p *project) commandFromDevScript(pkg nodePackage) string {
+	hasMain := pkg.Main != "" && (p.hasFile(path.Clean(pkg.Main)) || pkg.Scripts["build"] != "")
+	if pkg.Scripts["start"] != "" || pkg.Bin != nil || hasMain || p.glob("index.js", "server.js") != nil {
+		return ""
+	}
+	if strings.Contains(pkg.script("build"), "next build") {
+		return "next start"
+	}
+	m := watchedFile.FindStringSubmatch(pkg.script("dev"))
+	if m == nil || !p.hasFile(m[1]) {
+		return ""
+	}
+	file, outDir := m[1], tscOutDir.FindStringSubmatch(p.readFileStart("tsconfig.json"))
+	switch {
+	case strings.HasSuffix(file, "js"):
+		return "node " + file
+	case outDir != nil && strings.Contains(pkg.script("build"), "tsc"):
+		return "node " + path.Join(outDir[1], strings.TrimSuffix(strings.TrimPrefix(file, "src/"), "ts")+"js")
+	case pkg.Dependencies["tsx"] != "":
+		return "tsx " + file
+	}
+	return ""
+}
