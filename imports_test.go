@@ -25,7 +25,7 @@ var onlyImportedBy = []struct {
 	why      string
 }{
 	{"github.com/compose-spec/compose-go/v2", []string{"internal/composefile", "reconcile/host"},
-		"the command line reads Compose files, and the host their env files"},
+		"one package reads Compose files, and the host their env files"},
 	{"github.com/moby/buildkit/client", []string{"builder/internal/"}, "only the builder talks to buildkitd"},
 	{"github.com/jackc/pgx/v5", []string{"catalogue/", "reconcile/", "internal/store", "internal/test/testenv", "genesis/"},
 		"the database belongs to catalogue and controller; genesis creates their roles"},
@@ -33,7 +33,8 @@ var onlyImportedBy = []struct {
 	{"github.com/google/go-containerregistry", []string{"registry/", "builder/internal/", "internal/carried"},
 		"one package speaks OCI; carried images are written as layouts"},
 	{"github.com/distribution/distribution/v3", []string{"registry/server"}, "registry clients must not link the server"},
-	{"github.com/go-git/go-git/v5", []string{"internal/git", "catalogue/source/", "builder/clone"}, "one package speaks git; two read what it fetched"},
+	{"github.com/go-git/go-git/v5", []string{"internal/git", "catalogue/source/", "builder/clone", "internal/upload", "cmd/mesh/internal/snapshot"},
+		"one package speaks git; two read what it fetched, and two turn a directory into a commit"},
 	{"github.com/coreos/go-systemd/v22", []string{"reconcile/host/systemd"}, "one package speaks to systemd"},
 	{"github.com/moby/moby", []string{"builder/engine/", "reconcile/host/engine/", "builder/buildertest"}, "engines are used through one interface"},
 }

@@ -30,12 +30,12 @@ var tableLayers = []tableLayer{
 	{"reconcile/nodes", "nodes"},
 	{"reconcile/secrets", "assignments current_configs databases nodes"},
 	{"reconcile/capacity", "assignments cordoned_nodes manifest_documents manifests mesh_tenant_states node_health nodes reports"},
-	{"reconcile/builds", `assignments nodes refused_messages catalogue.commits catalogue.hooks catalogue.instances catalogue.mesh_files
+	{"reconcile/builds", `assignments nodes refused_messages catalogue.commits catalogue.generated_files catalogue.hooks catalogue.instances catalogue.mesh_files
 		catalogue.git_servers catalogue.recipients catalogue.repositories catalogue.sealed catalogue.secrets catalogue.snapshots catalogue.sources`},
 	{"reconcile/delivery", "assignments cordoned_nodes manifests nodes placed_manifests reports restores"},
 	{"reconcile/dispatch", "declarations nodes reports"},
 	{"reconcile/internal/streams", "nodes"},
-	{"reconcile/internal/routing", "assignments declarations nodes reports routes vacated_nodes"},
+	{"reconcile/internal/routing", "assignments declarations default_domain nodes reports route_passwords routes vacated_nodes"},
 	{"reconcile/internal/jobs", "commands cordoned_nodes declarations node_state nodes reports"},
 	{"reconcile/registries", "nodes registries"},
 	{"reconcile/state", "nodes"},
@@ -44,7 +44,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/internal/appbackup", "commands data_generations declarations module_holds node_health nodes releases stopped_modules"},
 	{"reconcile/internal/status", "backup_lists declarations"},
 	{"reconcile/internal/removal", "declarations nodes"},
-	{"reconcile/internal/environments", "assignments declarations manifests nodes suspended_modules catalogue.repositories catalogue.sources"},
+	{"reconcile/internal/environments", "assignments manifests suspended_modules catalogue.repositories catalogue.sources"},
 	{"reconcile/internal/monitoring", "declarations nodes reports"},
 	{"reconcile", "declarations"},
 	{"reconcile/simulator", "work"},

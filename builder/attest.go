@@ -19,6 +19,9 @@ func (r *buildRun) attachProvenance(ctx context.Context, subject registry.Subjec
 	for _, submodule := range r.clone.Submodules() {
 		used = append(used, provenance.Commit(submodule.Repository, "", submodule.Commit))
 	}
+	for _, name := range r.clone.Generated {
+		used = append(used, provenance.GeneratedFile(name, schema.Digest([]byte(r.job.Generated[name]))))
+	}
 	sboms := registry.Attachment{ArtifactType: provenance.MediaTypeSBOM}
 	for _, name := range slices.Sorted(maps.Keys(r.staged)) {
 		s := r.staged[name]

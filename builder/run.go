@@ -41,6 +41,7 @@ type buildRun struct {
 	clone     *clone.Clone
 	path      string // module directory in the repository; "" is the root
 	module    *schema.Module
+	compose   *schema.BuiltCompose // nil unless module was expanded from a Compose project
 	mistakes  modulecheck.Findings
 	versions  map[string]string // versions of the toolchains in use, by language
 	recipe    string
@@ -149,7 +150,7 @@ func (r *buildRun) cloneRepository(ctx context.Context) error {
 	}
 	req := clone.Request{
 		Repository: r.job.Repository, From: r.builder.CloneFrom[r.job.Repository], Ref: r.job.Ref, Directory: r.dir,
-		AllowLocal: r.builder.AllowLocal, Limit: r.builder.MaxClone, Log: r, Policy: r.builder.SourcePolicy,
+		AllowLocal: r.builder.AllowLocal, Limit: r.builder.MaxClone, Log: r, Policy: r.builder.SourcePolicy, Generated: r.job.Generated,
 	}
 	if err := r.unsealGitCredential(&req); err != nil {
 		return err
@@ -205,7 +206,6 @@ func (r *buildRun) readModule(ctx context.Context) error {
 		return fault.Failed(ReasonInvalidModule, remedyCheck, "%w", err)
 	}
 	r.mistakes = modulecheck.Check(file, data, r.module)
-	modulecheck.ExpandBuildArgs(r.module, r.clone.Commit)
 	if err := r.nameModule(); err != nil {
 		return err
 	}
@@ -215,6 +215,10 @@ func (r *buildRun) readModule(ctx context.Context) error {
 	if r.result.Tree, err = r.clone.SourceHash(r.path, r.module.Inputs); err != nil {
 		return err
 	}
+	if err := r.expandCompose(ctx); err != nil {
+		return err
+	}
+	modulecheck.ExpandBuildArgs(r.module, r.clone.Commit)
 	if r.module.Resources, err = r.moduleWithClonedFiles().InlineFiles(); err != nil {
 		return err
 	}

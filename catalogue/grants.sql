@@ -16,6 +16,6 @@ BEGIN
       catalogue.request_forget_environment(bigint), catalogue.request_allow_environment(bigint, text[], text[]),
       catalogue.request_auto_repository(bigint, text), catalogue.request_put_snapshot_part(text, text, int, bytea),
       catalogue.request_use_snapshot(text, text, text, text), catalogue.request_remove_snapshot(text),
-      catalogue.request_forget_module(text) TO mesh_controller;
+      catalogue.request_forget_module(text), catalogue.request_generate_files(text, jsonb) TO mesh_controller;
   END IF;
 END $$;

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue/source"
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -155,6 +156,9 @@ func (s *Service) fetchAndRecordCommit(ctx context.Context, repo repository, aut
 	if err != nil {
 		return err
 	}
+	if err := s.addGeneratedFiles(ctx, repo, snapshot); err != nil {
+		return errors.Join(err, snapshot.Close())
+	}
 	found, err := s.diffCommit(bounded, repo, snapshot)
 	if err = errors.Join(err, snapshot.Close()); err != nil {
 		return err
@@ -207,7 +211,10 @@ func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *sou
 			return c, err
 		}
 		s.metrics.parsed.Inc()
-		read := parseModuleFile(snapshot, f, repo.Environment)
+		read := parseModuleFile(ctx, snapshot, f, repo.Environment)
+		if err := ctx.Err(); err != nil { // an interrupted expansion says nothing about the module
+			return c, err
+		}
 		read.Same = repo.Reader == readerVersion && trees[read.Path] == read.Tree
 		c.files = append(c.files, read)
 		if read.Same {
@@ -229,7 +236,7 @@ func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *sou
 
 // parseModuleFile reads and validates one module.json. Errors go into the result's Error field, so that the
 // commit's other modules are still recorded.
-func parseModuleFile(snapshot *source.Snapshot, f source.File, environment string) moduleFile {
+func parseModuleFile(ctx context.Context, snapshot *source.Snapshot, f source.File, environment string) moduleFile {
 	r := moduleFile{Path: quotePathIfInvalidUTF8(f.Path), Tree: f.Tree, Blob: f.Blob}
 	name := path.Join(r.Path, source.FileName)
 	if f.Problem != "" {
@@ -259,6 +266,14 @@ func parseModuleFile(snapshot *source.Snapshot, f source.File, environment strin
 		// The module then looks changed at the next commit and is checked again.
 		r.Tree, r.Module, r.Error = snapshot.Tree.String(), module.Name, sanitizeForTextColumn(name+": "+err.Error())
 		return r
+	}
+	if module.Compose != nil {
+		expansion, err := composefile.Expand(ctx, git.NewFiles(snapshot.Objects, snapshot.Tree), f.Path, module)
+		if err != nil {
+			r.Module, r.Error = module.Name, sanitizeForTextColumn(err.Error())
+			return r
+		}
+		module = expansion.Module
 	}
 	document, err := json.Marshal(module)
 	if err == nil {

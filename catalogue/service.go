@@ -285,6 +285,7 @@ func (c *pollerSet) syncPollers(ctx context.Context) error {
 		return err
 	}
 	c.service.metrics.updateRepositoryGauges(list)
+	c.service.pruneSnapshots(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	wanted := map[int64]bool{}

@@ -54,9 +54,25 @@ type snapshotCache struct {
 	written map[string]string // by module: identifies the row that its repository was created from
 }
 
+func (s *Service) snapshotRoot() string { return filepath.Join(s.config.Source.Dir, "snapshots") }
+
+// pruneSnapshots deletes the repositories of removed snapshots, unless a request is doing so.
+func (s *Service) pruneSnapshots(ctx context.Context) {
+	if !s.snapshots.mu.TryLock() {
+		return
+	}
+	defer s.snapshots.mu.Unlock()
+	if len(s.snapshots.written) == 0 {
+		return
+	}
+	if err := s.deleteStaleSnapshots(ctx, s.snapshotRoot()); err != nil {
+		s.log.Warn("failed to delete the repositories of removed snapshots", "error", err)
+	}
+}
+
 // ServeSnapshot responds to a git request below [upload.PathPrefix]. The caller has checked the client's token.
 func (s *Service) ServeSnapshot(w http.ResponseWriter, r *http.Request) {
-	root, module := filepath.Join(s.config.Source.Dir, "snapshots"), upload.ModuleOf(r.URL.Path)
+	root, module := s.snapshotRoot(), upload.ModuleOf(r.URL.Path)
 	rest := strings.TrimPrefix(r.URL.Path, upload.PathPrefix+module+".git")
 	if rest != "/info/refs" && rest != "/git-upload-pack" { // any other path could lead to another module's repository
 		http.NotFound(w, r)

@@ -45,7 +45,7 @@ func (in *Installer) handOverToController(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", in.localNodeHost().WithProblems(fmt.Errorf("controller at %s is not responding: %w", in.controllerURL(), err))
 	}
-	return fmt.Sprintf("controller of mesh %s is running at %s", info.Mesh, in.controllerURL()), in.setPrivateRange(ctx, client)
+	return fmt.Sprintf("controller of mesh %s is running at %s", info.Mesh, in.controllerURL()), errors.Join(in.setPrivateRange(ctx, client), in.setDomain(ctx, client))
 }
 
 func (in *Installer) seedDatabaseAndStartController(ctx context.Context) error {

@@ -50,6 +50,8 @@ type Installer struct {
 	// PrivateRange is the IPv4 network of the nodes' private addresses, such as 10.200.0.0/16. If it is empty,
 	// a new mesh gets the default and an existing mesh keeps its range.
 	PrivateRange string
+	// Domain is where modules get their default host names. If it is empty, a new mesh uses localhost and an existing mesh keeps its domain.
+	Domain string
 	// Toolchains lists the languages, besides Go, for which a toolchain image is built from this machine's
 	// packages.
 	Toolchains []string
@@ -82,7 +84,7 @@ func (in *Installer) Install(ctx context.Context) error {
 	if fsutil.Exists(in.layout().MoveStateFile()) {
 		return fmt.Errorf("a move is unfinished in %s: run mesh-genesis move again", in.Dir)
 	}
-	if err := errors.Join(in.applyDefaults(), in.chooseFoundation(), in.checkPrivateRange()); err != nil {
+	if err := errors.Join(in.applyDefaults(), in.chooseFoundation(), in.checkPrivateRange(), in.checkDomain()); err != nil {
 		return err
 	}
 	if err := in.preflightNewInstallation(ctx); err != nil {

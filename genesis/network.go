@@ -34,3 +34,22 @@ func (in *Installer) setPrivateRange(ctx context.Context, client api.Caller) err
 	}
 	return nil
 }
+
+// checkDomain validates in.Domain before anything is installed.
+func (in *Installer) checkDomain() error {
+	if err := schema.CheckHostName(in.Domain); in.Domain != "" && err != nil {
+		return fmt.Errorf("--domain: %w", err)
+	}
+	return nil
+}
+
+// setDomain gives the running controller in.Domain, if it is set.
+func (in *Installer) setDomain(ctx context.Context, client api.Caller) error {
+	if in.Domain == "" {
+		return nil
+	}
+	if _, err := api.DomainDefault.Do(ctx, client, api.DomainDefaultIn{Domain: in.Domain}); err != nil {
+		return fmt.Errorf("set the default domain: %w", err)
+	}
+	return nil
+}

@@ -145,7 +145,7 @@ func TestLongBackupAndRestore(t *testing.T) {
 			}
 		}
 	})
-	s.run("mesh-genesis install --mesh lab --node m1 --dir " + first)
+	s.run("mesh-genesis install --mesh lab --node m1 --domain apps.example.org --dir " + first)
 	s.run(createNotesModule)
 	useMesh := func(dir string) string {
 		return "export MESH_CONTEXT=" + dir + "/operator.json; . " + dir + "/addresses.sh\n"
@@ -154,6 +154,7 @@ func TestLongBackupAndRestore(t *testing.T) {
 	s.run(useMesh(first) + serve + `mesh repo add "$git_url/notes.git" --watch /var/lib/mesh/repositories/notes.git
 until mesh behind | grep -q notes; do sleep 0.2; done
 mesh build --behind; mesh assign notes --node m1; mesh push --behind --yes`)
+	s.run(useMesh(first) + `mkdir uploaded; cd uploaded; echo '{"name": "uploaded"}' >module.json; mesh launch --yes; rm module.json`)
 	s.run(useMesh(first) + "for id in one two; do mesh call plugins/acme/widgets/poke tenantId=a widgetId=$id; done")
 	// Add a second node, which keeps running while the first is restored.
 	other := filepath.Join(base, "other")
@@ -179,6 +180,9 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 	s.run(s.commandFromDocs(backupPage, "mesh backup verify"))
 	s.runScheduledBackups(useMesh(first))
 	exportBefore := s.run(useMesh(first) + "mesh export")
+	if !strings.Contains(exportBefore, "apps.example.org") {
+		t.Errorf("the export lacks the installation's domain:\n%s", exportBefore)
+	}
 	// Push to the second node after the backup, so that its generation is ahead of the restored database.
 	s.run(useMesh(first) + "mesh unassign notes --node m2 --yes; mesh push m2 --yes")
 	s.run("mesh-genesis uninstall --yes --dir " + first)
@@ -210,6 +214,7 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 	if exportAfter := s.run(useMesh(second) + "mesh export"); exportAfter != exportBefore {
 		t.Errorf("export after restore:\n%s\nwant:\n%s", exportAfter, exportBefore)
 	}
+	s.run(useMesh(second) + "mesh build uploaded --no-cache") // from the restored snapshot
 	status := s.run(useMesh(second) + "mesh status")
 	if strings.Count(status, " applied ") != 2 {
 		t.Errorf("want both nodes applied:\n%s", status)

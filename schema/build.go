@@ -36,6 +36,8 @@ type Job struct {
 	Environment string `json:"environment,omitempty"`
 	// Targets selects the platforms of bundles and images. Nil means the builder's own platform.
 	Targets *Targets `json:"targets,omitempty"`
+	// Generated holds files by name, which are added to the repository's root unless that has a module.json.
+	Generated map[string]string `json:"generated,omitempty"`
 }
 
 // Targets tells a builder which platforms to build for, in a mesh whose nodes have more than one.

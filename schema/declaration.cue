@@ -113,6 +113,7 @@ package schema
 	privileged?:   bool
 	"stdin-open"?: bool
 	tty?:          bool
+	"expand-command"?: bool
 	secrets?: [string]: #Sealed
 	image!: #PinnedImage
 }
@@ -151,6 +152,7 @@ package schema
 	tmpfs?: [...#Tmpfs]
 	"shm-size"?: #Count
 	ulimits?: {[=~"^[a-z]+$"]: #Ulimit} @key("the name of a limit, such as nofile")
+	"expand-command"?: bool
 	secrets?: [string]: #Sealed
 	image!: #PinnedImage
 }
@@ -174,6 +176,8 @@ package schema
 	protocol?: "http" | "h2c" @expect("\"http\", or \"h2c\" for gRPC")
 	// A URL to redirect to with status 308, such as `https://example.org`. The request's path and query are appended.
 	redirect?: #Text
+	// Not for `module.json`: the controller sets it for a route that `mesh route protect` has given a password.
+	"password-id"?: #Text
 }
 
 // A process that the host runs and supervises directly on the node.

@@ -14,6 +14,8 @@ type Fault struct {
 	Reason      string `json:"reason,omitempty"`      // the kind of failure
 	ExitCode    *int   `json:"exitCode,omitempty"`    // the process's last exit code, if known
 	MemoryLimit int64  `json:"memoryLimit,omitempty"` // in bytes, for OutOfMemory; zero means no limit
+	// OtherPort is a port that the container listens on, if it does not listen on that of its route.
+	OtherPort int `json:"otherPort,omitempty"`
 	// Output is the end of the application's log. If it has several lines, the first repeats the one that most likely
 	// states the cause. The API returns it only to callers that have mesh:resources:logs on the module.
 	Output string `json:"output,omitempty"`

@@ -38,7 +38,7 @@ func payloadFields(doc documentKind, resourceType string) []string {
 	case doc != documentModule && resourceType == TypeArchive:
 		return []string{"source", "digest"}
 	case doc == documentDeclaration && runsImage:
-		return []string{"image", "secrets"}
+		return []string{"image", "secrets", "expand-command"}
 	case doc != documentModule && runsImage:
 		return []string{"image"}
 	case doc == documentDeclaration && resourceType == TypeFile:

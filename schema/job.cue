@@ -17,6 +17,7 @@ package schema
 	platforms?: [...#Platform]
 	environment?: #RepositoryName
 	targets?:     #Targets
+	generated?: [string]: string
 }
 
 #Targets: {

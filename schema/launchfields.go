@@ -18,6 +18,10 @@ func (m *Module) LaunchFields() []string {
 	for _, r := range m.Resources {
 		names.addFieldIfUsed("routes without a host", slices.ContainsFunc(r.Routes, func(route Route) bool { return route.Host == "" }))
 	}
+	names.addFieldIfUsed("compose", m.Compose != nil)
+	for _, s := range m.OwnSecrets {
+		names.addFieldIfUsed("own-secrets.format", s.Format != "")
+	}
 	text, _ := json.Marshal(m) // a parsed module can be encoded
 	names.addFieldIfUsed("references to the route", routeReferencePattern.Match(text))
 	slices.Sort(names)

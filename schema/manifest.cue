@@ -13,9 +13,14 @@ package schema
 	secrets?: [#Name]:       #MachinePath
 	"own-secrets"?: [#Name]: #OwnSecret
 	inputs?: [...#Input]
+	compose?: #BuiltCompose
 	source!: #Source
 	artifacts?: {[#RepositoryName]: #Built} @key("an artifact name of up to 63 lower-case letters, digits and dashes, starting with a letter")
 	recipe!: #Digest
+}
+
+#BuiltCompose: {
+	"env-files"?: [string]: [...string]
 }
 
 #Source: {

@@ -28,6 +28,7 @@ type Manifest struct {
 	Secrets      map[string]string    `json:"secrets,omitempty"`
 	OwnSecrets   map[string]OwnSecret `json:"own-secrets,omitempty"`
 	Inputs       []string             `json:"inputs,omitempty"`
+	Compose      *BuiltCompose        `json:"compose,omitempty"`
 	Source       Source               `json:"source"`
 	Artifacts    map[string]Built     `json:"artifacts,omitempty"`
 	Recipe       string               `json:"recipe"` // sha256:<hex> of the build inputs other than the source

@@ -31,6 +31,25 @@ package schema
 	// Paths outside the module's directory that its builds read, from the repository's root. A change in one makes the module
 	// behind.
 	inputs?: [...#Input]
+	// A Docker Compose project whose services are added to `artifacts` and `resources` at every commit.
+	compose?: #Compose
+}
+
+// A Docker Compose project in the module's directory.
+#Compose: {
+	// The Compose files, merged in order. No override file is added.
+	files!: [...#SourcePath]
+	// The routes of each service, in place of those that its labels, `x-ports` or Coolify variables specify. A routed port is
+	// not published.
+	routes?: [string]: [...#Route]
+	// The service that gets the host name `MODULE.DOMAIN`. Default: the routed service that looks most like the front end.
+	primary?: #Text
+	// Values of the variables that decide what is built, such as image tags, ports and `COMPOSE_PROFILES`. They override a
+	// committed `.env`. They are not secret.
+	variables?: {[#Variable]: string} @key("the name of a variable")
+	// Environment variables for every service that is not a database, which also fill `${NAME}` at run time. They may contain
+	// references, such as `${provision.postgresql.url}`. Neither the Compose file nor the config overrides them.
+	env?: {[#Variable]: string} @key("the name of a variable")
 }
 
 #Input:        =~"^[^/\\\\]" & !~"\\\\" & !~"(^|/)[.][.](/|$)" @expect("a path relative to the repository root, without \"..\"")
@@ -199,6 +218,9 @@ package schema
 	// Generate a key pair. The secret is the base64 private key, and `${module.nodes}` lists the public keys. Cannot be
 	// combined with `given`.
 	"key-pair"?: "x25519" @expect("x25519, the only supported key type")
+	// The form of a generated `shared` secret: `alphanumeric:N`, `letters:N` or `hex:N` for N characters, or `base64:N` for N
+	// bytes. N is 16, 32, 64 or 128. A change takes effect at the next rotation.
+	format?: =~"^(alphanumeric|letters|hex|base64):(16|32|64|128)$" @expect("alphanumeric:N, letters:N, hex:N or base64:N, where N is 16, 32, 64 or 128")
 }
 
 #ModuleResource: #Directory | #ModuleFile | #ModuleArchive | #ModuleContainer | #ModuleJob | #Service

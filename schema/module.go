@@ -23,6 +23,8 @@ type Module struct {
 	// Inputs lists paths outside the module's directory that its builds can read, relative to the repository
 	// root. A change to any of these paths makes the module need a new build.
 	Inputs []string `json:"inputs,omitempty"`
+	// Compose adds the services of a Docker Compose project to the artifacts and resources.
+	Compose *Compose `json:"compose,omitempty"`
 }
 
 // Provision is a named service that a module offers to other modules. Scope is "node" or "mesh".
@@ -140,4 +142,6 @@ type OwnSecret struct {
 	// KeyPair, if set to "x25519", makes the secret a base64-encoded private key. The module's files can get
 	// each node's public key from the ${module.nodes} reference.
 	KeyPair string `json:"key-pair,omitempty"`
+	// Format is the alphabet and length of a generated shared secret, such as "hex:64".
+	Format string `json:"format,omitempty"`
 }

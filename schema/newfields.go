@@ -95,6 +95,7 @@ func (r Resource) ReleaseFields() []string {
 	names.addFieldIfUsed("time-zone", r.TimeZone != "")
 	names.addFieldIfUsed("timeout", r.Timeout != 0)
 	names.addFieldIfUsed("routes", len(r.Routes) > 0)
+	names.addFieldIfUsed("expand-command", r.ExpandCommand)
 	names.addFieldIfUsed("handover", r.Handover)
 	names.addFieldIfUsed("health.restart-after", r.Health != nil && r.Health.RestartAfter != 0)
 	return names

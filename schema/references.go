@@ -15,7 +15,8 @@ type RefKind string
 //   - ${node.name}, ${node.address}, ${node.private-address}: the current node.
 //   - ${module.commit}: the commit that the manifest was built from.
 //   - ${module.nodes}: the module's nodes, as a list of [ModuleNode].
-//   - ${route.host}, ${route.url}: the address of the module's first route.
+//   - ${route.host}, ${route.url}: the address of the module's first route; ${route.<id>.url}: of a container's.
+//   - ${config.<NAME>}: a [ConfigExpression], in a Compose module.
 //   - ${provision.<name>.host}, .port: the address of a required provision.
 //   - ${provision.<name>.url}, .user, .password, .database: its credential, which is secret.
 //   - ${secret.<name>}, ${secret.<name>.path}: a secret's value and file path.
@@ -24,6 +25,7 @@ const (
 	RefNode      RefKind = "node"
 	RefModule    RefKind = "module"
 	RefRoute     RefKind = "route"
+	RefConfig    RefKind = "config"
 	RefProvision RefKind = "provision"
 	RefSecret    RefKind = "secret"
 )
@@ -32,7 +34,7 @@ const (
 // content. The controller searches for this string to find the modules to update when their nodes change.
 const ModuleNodes = "${module.nodes}"
 
-// Reference is one ${…} in a resource's string value. Name is empty for node, module and route references. Field
+// Reference is one ${…} in a resource's string value. Name is empty for node and module references. Field
 // is empty for settings and secret values.
 type Reference struct {
 	Kind  RefKind
@@ -45,7 +47,10 @@ func (r Reference) String() string {
 	switch r.Kind {
 	case RefSetting:
 		return "${" + r.Name + "}"
-	case RefNode, RefModule, RefRoute:
+	case RefConfig:
+		return "${config." + r.Name + r.Field + "}"
+	}
+	if r.Name == "" {
 		return "${" + string(r.Kind) + "." + r.Field + "}"
 	}
 	if r.Field == "" {
@@ -120,6 +125,10 @@ func References(s string) ([]Reference, error) {
 }
 
 func parseReference(textInBraces string) (Reference, error) {
+	if rest, isConfig := strings.CutPrefix(textInBraces, "config."); isConfig && configExpression.MatchString(rest) {
+		name, _, _ := strings.Cut(rest, " ")
+		return Reference{Kind: RefConfig, Name: name, Field: rest[len(name):]}, nil
+	}
 	parts := strings.Split(textInBraces, ".")
 	switch {
 	case len(parts) == 1 && textInBraces != "":
@@ -133,6 +142,7 @@ func parseReference(textInBraces string) (Reference, error) {
 	case len(parts) == 2 && parts[0] == "secret":
 		return Reference{Kind: RefSecret, Name: parts[1]}, nil
 	case len(parts) == 3 && parts[0] == "provision" && (parts[2] == "host" || parts[2] == "port" || slices.Contains(credentialFields, parts[2])),
+		len(parts) == 3 && parts[0] == "route" && (parts[2] == "host" || parts[2] == "url"),
 		len(parts) == 3 && parts[0] == "secret" && parts[2] == "path":
 		return Reference{Kind: RefKind(parts[0]), Name: parts[1], Field: parts[2]}, nil
 	}
@@ -140,4 +150,11 @@ func parseReference(textInBraces string) (Reference, error) {
 		"${module.commit}, ${module.nodes}, ${route.host}, ${route.url}, ${provision.<name>.host} (also .port, .url, .user, .password and .database), "+
 		"${secret.<name>} and ${secret.<name>.path}; write \"$${\" for a literal \"${\"",
 		quote("${"+textInBraces+"}"))
+}
+
+// TakesFromMesh reports whether a variable of a container or job refers to a provision, a secret or a route. A module's config
+// does not override such a variable: it often comes from a laptop, whose DATABASE_URL must not replace the mesh's database.
+func (r Resource) TakesFromMesh(variable string) bool {
+	references, _ := References(r.Env[variable]) // syntax errors are reported when the text is expanded
+	return slices.ContainsFunc(references, func(r Reference) bool { return r.Kind == RefProvision || r.Kind == RefSecret || r.Kind == RefRoute })
 }

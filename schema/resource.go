@@ -82,6 +82,9 @@ type Resource struct {
 	// set only in declarations. The host expands ${…} references in Env and Files only if Secrets has
 	// entries.
 	Secrets map[string]Sealed `json:"secrets,omitempty"`
+	// ExpandCommand makes the host expand the references in [Resource.Commands] too. It is set only in declarations, for nodes
+	// that report [CapabilityCommandSecrets].
+	ExpandCommand bool `json:"expand-command,omitempty"`
 
 	// The following fields work only on nodes that report [CapabilityReleases].
 	Routes   []Route `json:"routes,omitempty"`    // for containers
@@ -102,6 +105,14 @@ const WhenRelease = "release"
 
 // RunsImage reports whether r is a container or a job.
 func (r Resource) RunsImage() bool { return r.Type == TypeContainer || r.Type == TypeJob }
+
+// Commands returns pointers to the container's command, entrypoint and health check command.
+func (r *Resource) Commands() []*[]string {
+	if r.Health == nil {
+		return []*[]string{&r.Command, &r.Entrypoint}
+	}
+	return []*[]string{&r.Command, &r.Entrypoint, &r.Health.Exec}
+}
 
 // Mount attaches a path of the node (Source) or a volume of the module (Volume) to a container.
 type Mount struct {

@@ -15,6 +15,9 @@ import (
 // ProtocolH2C is the [Route.Protocol] of a container that speaks HTTP/2 without TLS, as gRPC servers do.
 const ProtocolH2C = "h2c"
 
+// CapabilityPasswords means that a host passes [Route.PasswordID] and the passwords on to the ingress.
+const CapabilityPasswords = "route-passwords"
+
 // Route tells the ingress to forward requests for Host and Path to a container's Port, or to redirect them.
 type Route struct {
 	Host      string `json:"host,omitempty"` // empty in a module for its default name
@@ -23,6 +26,8 @@ type Route struct {
 	StripPath bool   `json:"strip-path,omitempty"`
 	Protocol  string `json:"protocol,omitempty"` // "http" (default) or [ProtocolH2C]
 	Redirect  string `json:"redirect,omitempty"` // URL to which the request's path and query are appended
+	// PasswordID names the password that the ingress requires. The controller sets it, for nodes that report [CapabilityPasswords].
+	PasswordID string `json:"password-id,omitempty"`
 }
 
 // Prefix returns the route's path in canonical form: "/", or a path without a trailing slash.
@@ -92,6 +97,9 @@ func (mc moduleChecker) checkRoutes() {
 func (c *checker) checkRoute(at jsonPath, route Route) {
 	if (route.Port == 0) == (route.Redirect == "") {
 		c.addError(at, `a route needs exactly one of "port" (in the container) and "redirect"`)
+	}
+	if route.PasswordID != "" {
+		c.addError(at.child("password-id"), "the controller sets this field; remove it, and run mesh route protect")
 	}
 	checkField := func(field, value string, check func(string) error) {
 		// The controller checks a value with references after it has expanded them.

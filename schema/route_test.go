@@ -13,6 +13,7 @@ func TestParseModuleChecksRoutes(t *testing.T) {
 
 		`{"host": "a.org", "port": 80}, {"host": "a.org", "path": "/", "port": 81}`: `routes[1]: a.org/ is already routed to "web"`,
 
+		`{"port": 80, "password-id": "x"}`:                 "run mesh route protect",
 		`{"host": "a.org"}`:                                `exactly one of "port"`,
 		`{"host": "https://a.org", "port": 80}`:            `routes[0].host: "https://a.org" is not a valid host name`,
 		`{"host": "a.org:443", "port": 80}`:                "not a valid host name",

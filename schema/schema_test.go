@@ -108,7 +108,7 @@ func TestFieldTablesMatchCUEDefinitions(t *testing.T) {
 			n := &jsonNode{kind: '{', children: []*jsonNode{{kind: '"', key: "type", text: kind}}}
 			fields := slices.Concat([]string{"id", "type", "after"}, payloadFields(doc, kind), resourceFields[kind])
 			if doc == documentManifest && (kind == TypeContainer || kind == TypeJob) {
-				fields = append(fields, "secrets") // the CUE container definition allows "secrets" in manifests too, because declarations use the same definition
+				fields = append(fields, "secrets", "expand-command") // the CUE definition allows them in manifests too, because declarations share it
 			}
 			checkFields(definitionNameFor(n, shapes()[doc].fields["resources"].elem, doc), fields)
 		}

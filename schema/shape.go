@@ -59,6 +59,8 @@ var nouns = map[reflect.Type]string{
 	reflect.TypeFor[Requirement]():     "a requirement",
 	reflect.TypeFor[Claim]():           "a claim",
 	reflect.TypeFor[Setting]():         "a setting",
+	reflect.TypeFor[Compose]():         "the compose section",
+	reflect.TypeFor[BuiltCompose]():    "the compose section",
 	reflect.TypeFor[Artifact]():        "an artifact",
 	reflect.TypeFor[OwnSecret]():       "an own secret",
 	reflect.TypeFor[Resource]():        "a resource",

@@ -91,6 +91,7 @@ func (c *checker) checkModule(m *Module) {
 	mc := moduleChecker{c, nil, m.Provides, m.Requires, m.Claims, m.Settings, m.Resources, m.Secrets, m.OwnSecrets}
 	c.checkArtifacts(m)
 	c.checkSourcePaths(m)
+	c.checkCompose(m)
 	mc.checkAllModuleFields()
 }
 
@@ -299,6 +300,9 @@ func (mc moduleChecker) checkSecrets(requiredProvisions map[string]bool) {
 		}
 		if mc.ownSecrets[name].Shared && mc.ownSecrets[name].KeyPair != "" {
 			mc.addError(at.child("shared"), `cannot be combined with "key-pair": each node has its own key pair`)
+		}
+		if s := mc.ownSecrets[name]; s.Format != "" && (!s.Shared || s.Given) {
+			mc.addError(at.child("format"), `applies only to a generated secret with "shared": true`)
 		}
 		if mc.ownSecrets[name].Given && mc.ownSecrets[name].KeyPair != "" {
 			mc.addError(at.child("key-pair"), "cannot be combined with \"given\": key pairs are always generated")

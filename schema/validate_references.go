@@ -36,6 +36,9 @@ var routeHostPattern = regexp.MustCompile(`\.routes\[\d+\]\.host$`)
 func (mc moduleChecker) checkReferencesInJSONTree(n *jsonNode, at string, inContainer bool, requiredProvisions map[string]bool) {
 	if n.kind == '"' {
 		_, err := Expand(n.text, func(r Reference) (string, error) {
+			if r.Kind == RefConfig {
+				return "", mc.checkConfigReference(r, at, inContainer, requiredProvisions)
+			}
 			if r.String() == ModuleNodes && !strings.HasSuffix(at, "].content") {
 				return "", fmt.Errorf("%s: this list can be used only in the content of a file", ModuleNodes)
 			}
@@ -71,7 +74,7 @@ func (mc moduleChecker) checkReferenceTarget(r Reference, requiredProvisions map
 		}
 	case RefRoute:
 		forwards := func(route Route) bool { return route.Port != 0 }
-		if !slices.ContainsFunc(mc.resources, func(r Resource) bool { return slices.ContainsFunc(r.Routes, forwards) }) {
+		if !slices.ContainsFunc(routesOf(mc.resources, r.Name), forwards) {
 			return fmt.Errorf(`%s: the module has no route with a port; add "routes": [{"port": PORT}] to a container`, r)
 		}
 	case RefProvision:

@@ -27,6 +27,8 @@ type Request struct {
 	Log        Logger // receives the progress of Git LFS downloads; may be nil
 	// Policy restricts the servers of submodules and Git LFS objects, other than Repository's own. nil allows all.
 	Policy AddressPolicy
+	// Generated holds files by name, which are added to the root unless that has a module.json.
+	Generated map[string]string
 }
 
 // Logger receives lines for the build log.
@@ -41,6 +43,8 @@ const DefaultLimit = 4 << 30
 type Clone struct {
 	Ref    string // full ref name, such as refs/heads/main
 	Commit string
+	// Generated lists the files of [Request.Generated] that were added.
+	Generated []string
 	// CommittedAt is the commit's timestamp.
 	CommittedAt time.Time
 
@@ -74,6 +78,9 @@ func Get(ctx context.Context, req Request) (*Clone, error) {
 		return nil, err
 	}
 	c.Ref, c.Commit, c.CommittedAt = commit.Ref, commit.Commit, commit.CommittedAt
+	if c.Generated, err = commit.AddGenerated(req.Generated); err != nil {
+		return nil, errors.Join(wrapGitError(err), commit.Close())
+	}
 	if c.top, err = newRepository(from, "", commit); err != nil {
 		return nil, err
 	}

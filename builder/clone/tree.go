@@ -93,6 +93,9 @@ func (c *Clone) SourceHash(dir string, inputs []string) (string, error) {
 	return git.SourceHash(c.top.commit.Objects, c.top.root.Hash, tree, inputs)
 }
 
+// Files returns the commit's own files, as the catalogue sees them: without submodules and Git LFS.
+func (c *Clone) Files() *git.Files { return git.NewFiles(c.top.commit.Objects, c.top.root.Hash) }
+
 // Entry describes the file, link or directory at a path.
 func (c *Clone) Entry(name string) (archive.Entry, error) {
 	found, err := c.findTreeNode(name)

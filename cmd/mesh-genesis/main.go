@@ -84,6 +84,7 @@ func installCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&in.PrivateRange, "private-range", "",
 		"IPv4 network, /16 or larger, for the private network's addresses (default 100.80.0.0/12, which conflicts with Tailscale)")
+	cmd.Flags().StringVar(&in.Domain, "domain", "", "domain under which modules get their default host names, such as apps.example.org (default localhost)")
 	addInstallerFlags(cmd, in)
 	addFoundationFlag(cmd, in)
 	return cmd

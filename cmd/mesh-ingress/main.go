@@ -63,6 +63,7 @@ func rootCommand() *cobra.Command {
 	flags.StringVar(&o.trustedProxies, "trusted-proxies", "", "comma-separated addresses or networks whose X-Forwarded-For, -Proto and -Port are accepted")
 	flags.StringVar(&o.trustedHeaders, "trusted-headers", "", "comma-separated further X-Forwarded headers that the trusted proxies always set")
 	flags.BoolVar(&o.AllowHTTP, "allow-http", false, "serve routes over HTTP instead of redirecting to HTTPS")
+	flags.BoolVar(&o.Compress, "compress", true, "compress text responses with zstd or gzip")
 	flags.BoolVar(&o.accessLog, "access-log", true, "print a JSON line for each request")
 	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log at debug level, which includes failed TLS handshakes")
 	cmd.AddCommand(&cobra.Command{

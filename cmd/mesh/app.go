@@ -76,7 +76,7 @@ func (a *app) rootCommand() *cobra.Command {
 		a.buildCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(), a.pushCommand(), a.rollbackCommand(),
 		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.portForwardCommand(),
 		a.volumeCommand(), a.moveCommand(), a.runJobCommand(), a.jobCommand(),
-		a.configCommand(), a.domainCommand(), a.removeCommand(),
+		a.launchCommand(), a.configCommand(), a.domainCommand(), a.removeCommand(),
 		a.secretCommand(), a.routeCommand(), a.certCommand(), a.databaseCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
 		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.newCallAPIMethodCommand())
 	add("people", a.operatorCommand(), a.roleCommand(), a.sessionCommand(), a.oidcCommand(), a.tenantCommand(), a.quotaCommand())

@@ -14,7 +14,7 @@ import (
 
 func (a *app) certCommand() *cobra.Command {
 	command := &cobra.Command{Use: "cert", Short: "Manage the HTTPS certificates of routes"}
-	command.AddCommand(a.certACMECommand(), a.certPutCommand(), &cobra.Command{
+	command.AddCommand(a.certACMECommand(), a.certDNSCommand(), a.certPutCommand(), &cobra.Command{
 		Use:     "ls",
 		Short:   "List certificates and unfinished ACME orders",
 		Example: "  mesh cert ls",
@@ -67,6 +67,7 @@ func (a *app) printCertificates(out api.CertificateListOut) {
 	if out.ACME != nil {
 		fmt.Fprintf(a.stdout, "\nACME directory: %s\n", out.ACME.Directory)
 	}
+	a.printDNSProvider(out)
 	for _, order := range out.Orders {
 		if order.Error == "" {
 			fmt.Fprintf(a.stdout, "%s: order pending\n", order.Host)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/pki"
@@ -37,6 +38,22 @@ func TestCertAndRouteCommands(t *testing.T) {
 	m.run("cert", "acme", directory, "--agree-tos", "--eab-key-id", "id").wantStderr("base64url key")
 	m.run("cert", "acme", directory, "--agree-tos").wantExit(0)
 	m.run("cert", "ls").wantStdout("supplied", "*.example.test", directory)
+
+	const token = "cloudflare-token-that-must-not-be-shown"
+	tokenFile := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(tokenFile, []byte(token+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	m.run("cert", "dns", "cloudflare").wantStderr("--credentials-file")
+	m.run("cert", "dns", "route53", "--credentials-file", tokenFile).wantStderr("AWS_ACCESS_KEY_ID")
+	m.run("cert", "dns", "cloudflare", "--credentials-file", tokenFile, "--domain", "*.example.test").wantStderr("not a valid host name")
+	m.run("cert", "dns", "cloudflare", "--credentials-file", tokenFile).wantExit(0).wantStdout("mesh domain default")
+	m.run("domain", "default", "apps.localhost").wantExit(0)
+	m.run("cert", "dns", "cloudflare", "--credentials-file", tokenFile, "--domain", "example.test").wantStdout("cloudflare, for *.example.test\n")
+	if shown := m.run("cert", "ls", "-o", "json").wantStdout("cloudflare").stdout + m.run("export").wantExit(0).stdout; strings.Contains(shown, token) {
+		t.Errorf("output contains the token: %s", shown)
+	}
+	m.run("cert", "dns", "off").wantExit(0)
 	m.run("cert", "acme", "off").wantExit(0)
 	m.run("cert", "rm", "own").wantExit(0)
 	if listed := m.run("cert", "ls").wantStdout("no certificates"); listed.countLines("ACME") > 0 {
@@ -47,4 +64,26 @@ func TestCertAndRouteCommands(t *testing.T) {
 	m.run("route", "share", "example.test", "site", "api").wantExit(0)
 	m.run("route", "ls").wantStdout("no routes", "example.test is shared by api, site")
 	m.run("route", "unshare", "example.test").wantExit(0)
+
+	m.Source("shop", "1")
+	protect := func(password, args string) result {
+		return m.runWithInput(t.Context(), password, nil, strings.Fields("route protect "+args)...)
+	}
+	protect(token, "blog").wantExit(exitFailed).wantStderr("no module blog")
+	protect(token, "blog --previews").wantExit(exitFailed).wantStderr("mesh repo ls")
+	protect("short\n", "shop").wantExit(exitUsage).wantStderr("at least 8 characters")
+	protect(token+"\nsecond line", "shop").wantExit(exitUsage).wantStderr("one line")
+	protect(token, "shop --user a:b").wantExit(exitUsage).wantStderr("without a colon")
+	protect(token, "shop --path admin").wantExit(exitUsage).wantStderr("not a valid path prefix")
+	protect(token, "shop --previews --path /admin").wantExit(exitUsage).wantStderr("omit the host and path")
+	protect(token, "shop --previews --deploy").wantExit(exitUsage).wantStderr("cannot be combined")
+	protect(token+"\n", "shop --path /admin/ --user admin").wantExit(0).wantStdout("set the password for /admin of shop")
+	protect("", "shop --previews --password-file "+tokenFile).wantExit(0).wantStdout("the previews of https://")
+	m.run("route", "ls").wantStdout("/admin of shop, with the user admin", "the previews of https://")
+	m.run("route", "unprotect", "shop").wantExit(exitFailed).wantStderr("no password was set", "mesh route ls")
+	m.run("route", "unprotect", "shop", "--path", "/admin").wantExit(0)
+	m.run("route", "unprotect", "shop", "--previews").wantExit(0)
+	if listed := m.run("route", "ls"); listed.countLines("password") > 0 {
+		t.Error("a removed password is still listed")
+	}
 }

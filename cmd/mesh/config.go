@@ -27,7 +27,8 @@ func (a *app) configCommand() *cobra.Command {
 		Short: "Set the environment variables of a module",
 		Long: "Set variables for all of a module's containers and jobs, without declaring them in module.json. They\n" +
 			"override its literal \"env\" values, but none that refers to a provision, a secret or a route. Values are\n" +
-			"stored encrypted and never shown, unless they were set with --plain.\n\n" +
+			"stored encrypted and never shown, unless they were set with --plain. In a Compose module, they only\n" +
+			"fill ${NAME} and env_file.\n\n" +
 			"A change is pending until the next deploy. A rollback restores the config of the earlier release.\n" +
 			"Inside a module's directory, MODULE can be left out.",
 	}

@@ -82,6 +82,9 @@ func (a *app) deploy(ctx context.Context, client *apiclient.Client, options depl
 		return err
 	}
 	if pinned := in.Place != nil && in.Place.At != ""; !options.noBuild && !pinned {
+		if err := a.refreshSnapshot(ctx, client, in.Module); err != nil {
+			return err
+		}
 		if err := a.buildForDeploy(ctx, client, in.Module, options.logs); err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ const dnsTimeout = 3 * time.Second
 func (a *app) domainCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "domain",
-		Short: "Give modules host names, without a commit",
+		Short: "Manage the host names of modules, without a commit",
 		Long: "Give modules host names, without a commit. A route without a \"host\" gets MODULE.DOMAIN, where DOMAIN\n" +
 			"is the mesh's default, at first localhost. The module keeps that name when the default changes, until\n" +
 			"you remove it. A change is pending until the module's next deploy.",

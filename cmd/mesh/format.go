@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/clock"
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -105,6 +106,9 @@ func firstLine(text string) string {
 
 // formatRepositoryAndPath formats a repository URL and module path as the arguments of `mesh build URL PATH`.
 func formatRepositoryAndPath(repository, path string) string {
+	if upload.ModuleOf(repository) != "" {
+		return "snapshot " + repository
+	}
 	if path == "" {
 		return repository
 	}

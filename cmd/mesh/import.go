@@ -30,6 +30,7 @@ type importOptions struct {
 	profiles   []string
 	plain      []string
 	noOverride bool
+	routes     bool
 	printOnly  bool
 }
 
@@ -46,7 +47,8 @@ func (a *app) moduleImportCommand() *cobra.Command {
 			"A single file with a default name is merged with compose.override.yaml. If .env sets COMPOSE_FILE\n" +
 			"and the list starts with your file, the listed files are merged instead. COMPOSE_PROFILES in .env\n" +
 			"selects profiles. \"include\" and \"extends\" work with local files. Each Compose, env or label file can\n" +
-			"have up to 4 MiB.",
+			"have up to 4 MiB.\n\n" +
+			"Later edits of the Compose file have no effect on the module. To keep it as the source, use mesh launch.",
 		Example: "  mesh module import compose.yaml\n  mesh module import compose.yaml compose.prod.yaml --name shop --profile workers",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -59,6 +61,7 @@ func (a *app) moduleImportCommand() *cobra.Command {
 	flags.BoolVar(&options.printOnly, "print", false, "print the module.json instead of writing it")
 	flags.StringSliceVar(&options.profiles, "profile", nil, "also import the services in this Docker Compose profile; '*' selects all profiles")
 	flags.StringSliceVar(&options.plain, "plain", nil, "write the value of this .env variable to module.json instead of treating it as a secret")
+	flags.BoolVar(&options.routes, "routes", false, "give web ports a route instead of a host port, and keep database ports private")
 	flags.BoolVar(&options.noOverride, "no-override", false, "do not merge compose.override.yaml or the files listed in COMPOSE_FILE")
 	return command
 }
@@ -74,7 +77,7 @@ func (a *app) importDockerCompose(ctx context.Context, options importOptions) er
 	defer cancel()
 	result, err := readWithTimeout(ctx, a, "the import of "+first, func() (*composefile.Result, error) {
 		return composefile.Import(ctx, composefile.Options{
-			Name: name, Files: options.files, Profiles: options.profiles, NoOverride: options.noOverride, Plain: options.plain,
+			Name: name, Files: options.files, Profiles: options.profiles, NoOverride: options.noOverride, Plain: options.plain, Routes: options.routes,
 		})
 	})
 	if err != nil {

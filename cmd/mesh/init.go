@@ -76,7 +76,7 @@ func (a *app) generateModuleFile(ctx context.Context, dir string, options initOp
 		if options.Port != 0 {
 			return usageError("--port does not apply to %s; set the ports in that file", compose)
 		}
-		return a.importDockerCompose(ctx, importOptions{files: []string{compose}, name: name, noOverride: options.noOverride})
+		return a.importDockerCompose(ctx, importOptions{files: []string{compose}, name: name, noOverride: options.noOverride, routes: options.Routes})
 	}
 	var unsupported *scaffold.UnsupportedError
 	switch {

@@ -17,7 +17,10 @@ type proposal struct {
 	found  string            // such as "compose.yaml: web (port 3000), worker, db"
 	notes  []string          // guesses and omissions
 	files  map[string][]byte // generated files by relative path, including module.json
+	text   []byte            // module.json, whether it was generated or not
 	module *schema.Module    // as the builder will see it, with any Compose file expanded
 	config map[string]string // the variables to store as the module's config
 	grants []string          // access to the node that an operator must grant first
+	// missing lists the required variables that config lacks. The module is held back until they are set.
+	missing []string
 }

@@ -41,6 +41,7 @@ func (a *app) moduleCommand() *cobra.Command {
 	}
 	command.AddCommand(a.moduleListCommand(), a.moduleShowCommand(),
 		check, a.moduleInitCommand(), a.moduleImportCommand(), a.moduleSuspendCommand(true), a.moduleSuspendCommand(false), a.moduleAcceptCommand())
+	command.AddCommand(a.moduleGrantCommands()...)
 	return command
 }
 
@@ -164,13 +165,18 @@ func checkModule(ctx context.Context, path string) moduleCheckResult {
 	for _, w := range found.Warnings {
 		checked.Warnings = append(checked.Warnings, fmt.Sprintf("line %d, column %d: %s: %s", w.Line, w.Column, w.Path, w.Message))
 	}
-	modulecheck.ExpandBuildArgs(module, strings.Repeat("0", 40)) // the commit does not exist yet
 	planned, err := plan.LocalContext(ctx, filepath.Dir(path), module)
+	if err == nil && module.Compose != nil {
+		var warnings []string
+		planned.Module, warnings, err = checkCompose(ctx, planned)
+		checked.Warnings = append(checked.Warnings, warnings...)
+	}
 	if err != nil {
 		problem(plan.ReasonInvalidModule, err.Error(), "")
 		return checked
 	}
-	checked.Warnings = slices.Concat(checked.Warnings, planned.Warnings(), nodePortWarnings(module))
+	modulecheck.ExpandBuildArgs(planned.Module, strings.Repeat("0", 40)) // the commit does not exist yet
+	checked.Warnings = slices.Concat(checked.Warnings, planned.Warnings(), nodePortWarnings(planned.Module))
 	for _, fault := range planned.Check() {
 		problem(fault.Reason, path+": "+fault.Error(), fault.Remedy)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,16 +11,23 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
 )
 
 func (a *app) moduleShowCommand() *cobra.Command {
-	return &cobra.Command{
+	var source bool
+	command := &cobra.Command{
 		Use:     "show MODULE",
 		Short:   "Show a module's source, build, release, routes, containers and settings",
 		Example: "  mesh module show shop",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if source {
+				return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+					return a.showModuleSource(ctx, client, args[0])
+				})
+			}
 			err := callAndPrint(a, cmd, api.ModuleShow, api.ModuleRef{Module: args[0]}, a.printModuleDetail)
 			if isMissingMethod(err, api.ModuleShow) {
 				return controllerTooOldError("mesh module show", "mesh why "+args[0]+" explains the module's state")
@@ -27,6 +35,23 @@ func (a *app) moduleShowCommand() *cobra.Command {
 			return err
 		},
 	}
+	command.Flags().BoolVar(&source, "source", false, "print the module.json that the mesh keeps for a launched snapshot, image or git URL")
+	return command
+}
+
+func (a *app) showModuleSource(ctx context.Context, client *apiclient.Client, name string) error {
+	module, err := api.ModuleShow.Do(ctx, client, api.ModuleRef{Module: name})
+	if err != nil {
+		return err
+	}
+	kept, err := api.RepositoryGenerated.Do(ctx, client, api.RepositoryRef{URL: module.Repository})
+	if err != nil {
+		return err
+	}
+	if kept.Files[moduleFile] == "" {
+		return &exitError{code: exitFailed, message: name + " has its module.json in " + formatRepositoryAndPath(module.Repository, module.Path)}
+	}
+	return a.printResult(kept, func() { fmt.Fprint(a.stdout, kept.Files[moduleFile]) })
 }
 
 func (a *app) printModuleDetail(m api.ModuleDetail) {

@@ -26,7 +26,7 @@ func (a *app) removeCommand() *cobra.Command {
 		Long: "Remove a module's replicas, routes, jobs, secrets, config, builds and releases, and its snapshot or a\n" +
 			"repository that has nothing else. A module with volumes or databases is only taken off its nodes,\n" +
 			"because that data may need its secrets. --delete-data deletes those too, once you type the module's\n" +
-			"name. Backups and the audit log stay. Repeat the command if it was interrupted.",
+			"name. Backups, events and the audit log stay. Repeat the command if it was interrupted.",
 		Example: "  mesh rm shop\n  mesh rm shop --delete-data --confirm shop",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

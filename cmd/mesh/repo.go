@@ -65,7 +65,7 @@ func (a *app) repoCommand() *cobra.Command {
 }
 
 // addRepository adds a repository to the catalogue and prints the result of its first poll.
-func (a *app) addRepository(ctx context.Context, client *apiclient.Client, in api.RepositoryAddIn) error {
+func (a *app) addRepository(ctx context.Context, client *apiclient.Client, in api.RepositoryAddIn, typedName string) error {
 	if err := a.confirmRefChange(ctx, client, in); err != nil {
 		return err
 	}
@@ -75,6 +75,9 @@ func (a *app) addRepository(ctx context.Context, client *apiclient.Client, in ap
 	}
 	if now, err := a.awaitRefresh(ctx, client, []api.Repository{added}); err == nil && len(now) == 1 {
 		added = now[0]
+	}
+	if err := a.offerTakeovers(ctx, client, added.URL, typedName); err != nil {
+		return err
 	}
 	return a.printResult(added, func() {
 		switch {

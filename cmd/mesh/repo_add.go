@@ -17,6 +17,7 @@ import (
 type repoAddOptions struct {
 	api.RepositoryAddIn
 	environment, previews string
+	typedName             string
 	limit                 int
 	grace                 time.Duration
 }
@@ -43,7 +44,7 @@ func (a *app) repoAddCommand() *cobra.Command {
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				if environment.Name == "" {
-					return a.addRepository(ctx, client, repository)
+					return a.addRepository(ctx, client, repository, o.typedName)
 				}
 				return a.addEnvironment(ctx, client, repository, environment)
 			})
@@ -58,6 +59,7 @@ func (a *app) repoAddCommand() *cobra.Command {
 	flags.StringVar(&o.previews, "previews", "", "create an environment for each branch that matches this pattern, until the branch is deleted")
 	flags.IntVar(&o.limit, "preview-limit", api.DefaultPreviewLimit, "maximum number of previews")
 	flags.DurationVar(&o.grace, "preview-grace", api.DefaultPreviewGrace, "time after which a removed preview's data is deleted")
+	addConfirmFlag(command, &o.typedName)
 	return command
 }
 

@@ -11,8 +11,8 @@ import (
 )
 
 func (a *app) routeCommand() *cobra.Command {
-	command := &cobra.Command{Use: "route", Short: "List routes and share host names between modules"}
-	command.AddCommand(&cobra.Command{
+	command := &cobra.Command{Use: "route", Short: "List routes, set their passwords and share host names between modules"}
+	command.AddCommand(a.routeProtectCommand(), a.routeUnprotectCommand(), &cobra.Command{
 		Use:     "ls",
 		Short:   "List the deployed routes and the ingresses that serve them",
 		Example: "  mesh route ls",
@@ -48,6 +48,9 @@ func (a *app) printRoutes(out api.RouteListOut) {
 	rows := make([][]string, 0, len(out.Routes))
 	for _, r := range out.Routes {
 		target := cmp.Or(r.Redirect, fmt.Sprintf("port %d", r.Port))
+		if r.Protected {
+			target += ", password"
+		}
 		rows = append(rows, []string{r.Host + r.Path, r.Module, target, strings.Join(r.Nodes, ","), orDash(r.Certificate)})
 	}
 	noRoutes, noIngress := "no routes", "no node runs the ingress"
@@ -57,6 +60,9 @@ func (a *app) printRoutes(out api.RouteListOut) {
 	printTable(a.stdout, noRoutes, []string{"ROUTE", "MODULE", "TARGET", "NODES", "CERTIFICATE"}, rows)
 	for _, shared := range out.SharedHosts {
 		fmt.Fprintf(a.stdout, "%s is shared by %s\n", shared.Host, strings.Join(shared.Modules, ", "))
+	}
+	for _, p := range out.Passwords {
+		fmt.Fprintf(a.stdout, "a password is set for %s, with the user %s\n", describeSelector(p.RouteSelector), p.User)
 	}
 	rows = nil
 	for _, i := range out.Ingresses {

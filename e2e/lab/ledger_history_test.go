@@ -78,6 +78,12 @@ func (s *session) perform(a history.Action) {
 		s.start(nil, "run", "shop/migrate")
 	case "rotate":
 		s.start(nil, "secret", "rotate", a.Module, "postgresql")
+	case "set config":
+		s.start(nil, "config", "set", a.Module, "SET_AT="+time.Now().Format(time.TimeOnly), "--deploy")
+	case "add a domain":
+		s.start(nil, "domain", "add", a.Module, a.Node+".example.org", "--deploy")
+	case "remove":
+		s.start(s.unlessOverlapped(func() bool { return !s.responds(a.Module) }), "rm", a.Module)
 	case "push":
 		s.start(nil, "push", "--behind")
 	case "drain and uncordon":
@@ -267,6 +273,9 @@ func (s *session) recover() {
 	s.Log(s.tryRun(s.m1, "mesh", "push", "--behind", "-y")) // it holds back a module whose data is incomplete
 	s.followAdvice("backup.incomplete")
 	for _, module := range history.Modules {
+		if len(s.replicaNodes(module)) == 0 { // it was removed
+			s.runMesh("deploy", module, "--replicas", "1", "-y")
+		}
 		s.runMesh("start", module, "-y")
 		s.commitVersion(module, "good")
 		s.runMesh("deploy", module, "-y")

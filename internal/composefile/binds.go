@@ -44,9 +44,9 @@ func (c *containerConverter) importBind(ctx context.Context, v types.ServiceVolu
 			}
 		}
 	case isRegularFile(source):
-		m.Source = c.addArchiveResource(filepath.Dir(source), "") + "/" + schema.Escape(filepath.Base(source))
+		m.Source = c.addArchiveResource(filepath.Dir(source), nil) + "/" + schema.Escape(filepath.Base(source))
 	default:
-		m.Source = c.addArchiveResource(source, "")
+		m.Source = c.addArchiveResource(source, nil)
 		if ignored := c.repository.firstIgnoredPath(ctx, source); ignored != "" {
 			c.addWarning(c.keyPath("volumes"), "%s/ is mounted without the files that git ignores, such as %s; "+
 				"if the container needs them, commit them or mount a path on the node", relative, ignored)
@@ -113,14 +113,17 @@ func (c *converter) isWritableDataFile(file string) bool {
 // addArchiveResource adds an archive of the local directory dir to the module. It returns the path where the
 // node unpacks the archive before starting the container.
 //
-// If directoryID is set, the node also syncs the unpacked files into the persistent directory with that
-// resource ID.
-func (c *containerConverter) addArchiveResource(dir, directoryID string) string {
+// If persistent is not nil, the node also syncs the unpacked files into that directory.
+func (c *containerConverter) addArchiveResource(dir string, persistent *schema.Resource) string {
 	relative, _ := c.moduleRelativePath(dir)
-	id := c.ids.uniqueName("archive "+relative, slugify("files-"+relative))
+	key := "archive " + relative
+	if c.source != nil && persistent != nil { // a directory can have several copies
+		key += " " + persistent.Path
+	}
+	id := c.ids.uniqueName(key, slugify("files-"+relative))
 	r := schema.Resource{ID: id, Type: schema.TypeArchive, Artifact: id, Path: "/var/lib/mesh/" + c.Name + "/" + id}
-	if directoryID != "" {
-		r.SyncTo, r.After = c.persistentNodePath(dir), []string{directoryID}
+	if persistent != nil {
+		r.SyncTo, r.After = persistent.Path, []string{persistent.ID}
 	}
 	c.module.Artifacts[id] = schema.Artifact{Kind: schema.KindArchive, Path: relative}
 	c.addResource(r)

@@ -23,14 +23,16 @@ const (
 
 // sizeBudget tracks a project's expanded size.
 type sizeBudget struct {
-	used int
-	err  error // the first refusal
+	limit int // zero means maxProjectSize
+	used  int
+	err   error // the first refusal
 }
 
 // spend adds size bytes. If the project is too large, it returns an error that names the cause.
 func (b *sizeBudget) spend(size int, cause string) error {
-	if b.used = min(b.used+size, maxProjectSize+1); b.used > maxProjectSize && b.err == nil {
-		b.err = fmt.Errorf("%s expands the project to more than %d MiB; remove the repetition, or split the project", cause, maxProjectSize>>20)
+	limit := cmp.Or(b.limit, maxProjectSize)
+	if b.used = min(b.used+size, limit+1); b.used > limit && b.err == nil {
+		b.err = fmt.Errorf("%s expands the project to more than %d MiB; remove the repetition, or split the project", cause, limit>>20)
 	}
 	return b.err
 }

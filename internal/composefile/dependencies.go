@@ -11,7 +11,7 @@ import (
 
 // modelToProject is like [loader.ModelToProject], but checks the dependencies itself. The cycle check of compose-go
 // walks every path, which takes exponential time. In the model, depends_on includes links and volumes_from.
-func modelToProject(model map[string]any, options *loader.Options, details types.ConfigDetails) (*types.Project, error) {
+func (p *project) modelToProject(model map[string]any, options *loader.Options, details types.ConfigDetails) (*types.Project, error) {
 	services, _ := model["services"].(map[string]any)
 	dependencies := map[string]any{}
 	for name, value := range services {
@@ -29,11 +29,11 @@ func modelToProject(model map[string]any, options *loader.Options, details types
 		}
 		project.Services[name] = s
 	}
-	return project, checkDependencies(project)
+	return project, p.checkDependencies(project)
 }
 
 // checkDependencies refuses a cycle, and a dependency on a service that does not start.
-func checkDependencies(project *types.Project) error {
+func (p *project) checkDependencies(project *types.Project) error {
 	var path []string
 	started, finished := map[string]bool{}, map[string]bool{}
 	var visit func(name string) error
@@ -55,7 +55,7 @@ func checkDependencies(project *types.Project) error {
 			case !isDisabled:
 				return fmt.Errorf("service %q depends on undefined service %q", name, other)
 			case dependency.Required:
-				return fmt.Errorf("service %q depends on %q, which is not enabled; pass --profile %s", name, other, disabled.Profiles[0])
+				return fmt.Errorf("service %q depends on %q, which is not enabled; %s", name, other, p.howToEnable(disabled.Profiles[0]))
 			}
 		}
 		finished[name], path = true, path[:len(path)-1]

@@ -35,10 +35,14 @@ func readEnvFile(file string, outer, fallback dotenv.LookupFn) (envFile, error) 
 	if err != nil {
 		return envFile{}, err
 	}
+	return parseEnvFile(file, text, outer, fallback)
+}
+
+func parseEnvFile(file string, text []byte, outer, fallback dotenv.LookupFn) (f envFile, err error) {
 	if bytes.IndexByte(text, 0) >= 0 {
 		return envFile{}, fmt.Errorf("env file %s is UTF-16 or binary; save the file as UTF-8", file)
 	}
-	f := envFile{path: file, text: text, outer: outer, fallback: fallback}
+	f = envFile{path: file, text: text, outer: outer, fallback: fallback}
 	f.values, err = f.parse()
 	return f, err
 }
@@ -70,21 +74,25 @@ func (f envFile) parse() (map[string]string, error) {
 			displayPath(f.path), culprit, maxEnvSize>>20)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("parse env file %s: %s", displayPath(f.path), describeEnvError(err))
+		return nil, fmt.Errorf("parse env file %s: %s", displayPath(f.path), describeEnvError(err, f.text))
 	}
 	return values, nil
 }
 
 // envSyntaxError matches the part of a parser error that quotes nothing from the file.
-var envSyntaxError = regexp.MustCompile(`line \d+: (unexpected character|unterminated quoted value|key cannot contain a space)`)
+var envSyntaxError = regexp.MustCompile(`line \d+: (unexpected character|key cannot contain a space)`)
 
 // describeEnvError describes a parser error without the text that it quotes, which may be a secret.
-func describeEnvError(err error) string {
+func describeEnvError(err error, text []byte) string {
 	if missing, ok := errors.AsType[*template.MissingRequiredError](err); ok {
 		return "required variable " + missing.Variable + " has no value; define it on an earlier line"
 	}
 	if _, ok := errors.AsType[*template.InvalidTemplateError](err); ok {
 		return `a value has an invalid "${"; put a value with a literal $ in single quotes`
+	}
+	if _, value, found := strings.Cut(err.Error(), "unterminated quoted value "); found { // the parser names the file's last line
+		before := text[:max(0, bytes.LastIndex(text, []byte(value)))]
+		return fmt.Sprintf("line %d: unterminated quoted value; close the quote", 1+bytes.Count(before, []byte("\n")))
 	}
 	return cmp.Or(envSyntaxError.FindString(err.Error()), "invalid syntax") + "; write NAME=value or NAME='value'"
 }

@@ -28,8 +28,8 @@ func pathExists(name string) bool {
 
 var overrideNames = []string{"compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"}
 
-// findOverrideFile returns the file that a bare `docker compose up` merges into file, or "".
-func findOverrideFile(file string) string {
+// FindOverride returns the file that a bare `docker compose up` merges into file, or "".
+func FindOverride(file string) string {
 	if !slices.Contains(defaultNames, filepath.Base(file)) {
 		return ""
 	}

@@ -70,10 +70,16 @@ func (c *converter) convertBuildSectionToArtifact(keyPath, artifactName string, 
 	a := schema.Artifact{Kind: schema.KindImage, Target: b.Target, Platforms: mapStrings(b.Platforms, canonicalPlatformName), Args: b.Args.ToMapping()}
 	var inside bool
 	if a.Context, inside = c.moduleRelativePath(b.Context); !inside {
+		if c.source != nil && isWithinDir(b.Context, mountPoint) {
+			c.addError(keyPath+".context", "%v", outsideError(b.Context))
+			return a
+		}
 		c.addError(keyPath+".context", "%s is outside the repository, so the service would be missing; add it as a submodule, or use an image", b.Context)
 		return a
 	}
-	if b.DockerfileInline != "" {
+	if b.DockerfileInline != "" && c.source != nil {
+		c.addError(keyPath+".dockerfile_inline", `not supported; move the text into a file, and name it with "dockerfile"`)
+	} else if b.DockerfileInline != "" {
 		a.Dockerfile = artifactName + ".Dockerfile"
 		c.generated[a.Dockerfile] = b.DockerfileInline
 		c.addWarning(keyPath+".dockerfile_inline", "becomes the file %s; commit it with module.json", a.Dockerfile)

@@ -21,6 +21,7 @@ type Options struct {
 	Profiles   []string // Compose profiles to enable; the default is COMPOSE_PROFILES in .env
 	NoOverride bool     // ignore compose.override.yaml and COMPOSE_FILE, which otherwise add files if Files has one entry
 	Plain      []string // variables whose values are not secret, and so are written to the module
+	Routes     bool     // give web ports a route instead of a host port, and keep database ports private
 }
 
 // Result is a Compose project converted to a module. The caller writes it to disk.
@@ -64,16 +65,18 @@ func convertProject(ctx context.Context, options Options, placeholders *secretPl
 	if err != nil {
 		return nil, err
 	}
-	c := &converter{project: p, generated: map[string]string{}, mounts: map[[2]string][]mount{}, usedPorts: map[int]bool{}, module: &schema.Module{
-		Name: options.Name, Description: "From " + filepath.Base(options.Files[0]),
-		Artifacts: map[string]schema.Artifact{}, OwnSecrets: map[string]schema.OwnSecret{},
-	}}
-	c.collectEnabledServices()
+	c := newConverter(p)
+	c.module.Description = "From " + filepath.Base(options.Files[0])
+	if options.Routes {
+		c.collectDeclaredRoutes()
+		c.guessRoutes()
+	}
 	c.root = c.moduleRoot()
 	c.collectPersistentDirectories(ctx)
 	for _, s := range c.services {
 		c.convertServiceToContainers(ctx, s)
 	}
+	c.movePrimaryFirst(c.choosePrimary())
 	c.warnOfMissingRestartPolicies()
 	c.warnOfMissingHealthChecks()
 	c.refuseRemainingPlaceholders()
@@ -94,9 +97,28 @@ type converter struct {
 	persistent []string              // mounted project directories that become persistent directories on the node
 	mounts     map[[2]string][]mount // results of serviceMounts, by service name and container ID
 	usedPorts  map[int]bool          // ports of the node that the project publishes, or that the import chose
-	size       int                   // of the resources, as JSON
+	// routes holds the routes of each service. It is nil if all ports are published as written.
+	routes  map[string][]schema.Route
+	primary string // the service that gets the module's own host name; empty to choose one
+	size    int    // of the resources, as JSON
 
 	ids, secretNames, volumeNames, networkNames nameAllocator
+}
+
+func newConverter(p *project) *converter {
+	c := &converter{project: p, generated: map[string]string{}, mounts: map[[2]string][]mount{}, usedPorts: map[int]bool{}, module: &schema.Module{
+		Name: p.Name, Artifacts: map[string]schema.Artifact{}, OwnSecrets: map[string]schema.OwnSecret{},
+	}}
+	c.collectEnabledServices()
+	return c
+}
+
+// howToEnable returns the remedy that enables a Compose profile.
+func (p *project) howToEnable(profile string) string {
+	if p.source != nil {
+		return `set "COMPOSE_PROFILES": "` + profile + `" in compose.variables of module.json`
+	}
+	return "pass --profile " + profile
 }
 
 // diagnostics collects an import's warnings and errors, without duplicates.
@@ -117,7 +139,7 @@ func (r *diagnostics) addError(keyPath, format string, args ...any) {
 
 func (c *converter) collectEnabledServices() {
 	for name, s := range sortedByKey(c.DisabledServices) {
-		c.addWarning("services."+name+".profiles", "service not imported, as `docker compose up` does not start it; to import it, pass --profile %s", s.Profiles[0])
+		c.addWarning("services."+name+".profiles", "service not imported, as `docker compose up` does not start it; to import it, %s", c.howToEnable(s.Profiles[0]))
 	}
 	for name, s := range sortedByKey(c.Services) {
 		if s.GetScale() == 0 {
@@ -138,7 +160,7 @@ func (c *converter) collectEnabledServices() {
 		c.addError("jobs."+name, "jobs are not supported; declare it as a service, or remove it")
 	}
 	if len(c.services) == 0 {
-		c.addError("services", "no service is enabled; if the file uses profiles, pass --profile NAME")
+		c.addError("services", "no service is enabled; if the file uses profiles, %s", c.howToEnable("NAME"))
 	}
 }
 

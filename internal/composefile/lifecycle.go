@@ -28,8 +28,11 @@ func (c *containerConverter) importDependsOn() {
 }
 
 // isRunOnceService reports whether another service depends on s with the condition
-// service_completed_successfully.
+// service_completed_successfully, or Coolify would let s exit.
 func (c *converter) isRunOnceService(s types.ServiceConfig) bool {
+	if c.source != nil && c.source.unmonitored[s.Name] && s.Restart == types.RestartPolicyNo {
+		return true
+	}
 	return slices.ContainsFunc(c.services, func(other types.ServiceConfig) bool {
 		return other.DependsOn[s.Name].Condition == types.ServiceConditionCompletedSuccessfully
 	})
@@ -82,7 +85,7 @@ func (c *converter) warnOfMissingRestartPolicies() {
 func (c *converter) warnOfMissingHealthChecks() {
 	var affected []string
 	for _, s := range c.services {
-		if len(s.Ports) > 0 && s.HealthCheck == nil && !c.isRunOnceService(s) {
+		if len(s.Ports) > 0 && s.HealthCheck == nil && len(c.routes[s.Name]) == 0 && !c.isRunOnceService(s) {
 			affected = append(affected, s.Name)
 		}
 	}
@@ -98,6 +101,20 @@ const (
 	defaultTimeout  = 30
 	defaultRetries  = 3
 )
+
+// minWindow is the time in seconds that an expanded service has at least for its first check. Compose never stops a slow
+// service, so its authors have had no reason to allow for a first start that creates a database.
+const minWindow = 120
+
+func (c *containerConverter) extendHealthWindow() {
+	r := &c.resource
+	if r.Health == nil && len(r.Routes) > 0 {
+		r.Health = &schema.Health{}
+	}
+	if r.Health != nil && !r.Health.Disable {
+		r.Health.Window = max(r.Health.Window, minWindow)
+	}
+}
 
 func (c *containerConverter) importHealthCheck() {
 	h := c.service.HealthCheck

@@ -20,7 +20,8 @@ import (
 type project struct {
 	*types.Project
 	diagnostics
-	dir          string // directory of the first Compose file, with symbolic links resolved
+	dir          string         // directory of the first Compose file, with symbolic links resolved
+	source       *sourceProject // nil for an import
 	repository   repository
 	variables    variables
 	placeholders *secretPlaceholders
@@ -66,6 +67,7 @@ func loadProject(ctx context.Context, options Options, placeholders *secretPlace
 	if err := p.assignPlaceholders(ctx, options.Plain); err != nil {
 		return nil, err
 	}
+	p.declareRequiredVariables()
 	if err := p.parseComposeFiles(ctx, details, options); err != nil {
 		message := strings.Replace(err.Error(), " false schema", " is not a Compose key", 1)
 		if rest, namesFile := strings.CutPrefix(message, "validating "); namesFile {
@@ -83,11 +85,12 @@ func (p *project) selectComposeFiles(options Options) ([]string, error) {
 	if list := p.variables.values["COMPOSE_FILE"]; list != "" {
 		return p.filesFromComposeFileVariable(options.Files[0], list)
 	}
-	override := findOverrideFile(options.Files[0])
+	override := FindOverride(options.Files[0])
 	if override == "" {
 		return options.Files, nil
 	}
-	p.addWarning(filepath.Base(override), "merged, as by `docker compose up`; to leave it out, pass --no-override")
+	p.addWarning(filepath.Base(override), "merged, as by `docker compose up`; to leave it out, run mesh module import %s --no-override",
+		shellQuote(options.Files[0]))
 	return []string{options.Files[0], override}, nil
 }
 
@@ -124,6 +127,9 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 		o.SetProjectName(options.Name, true)
 		o.SkipResolveEnvironment, o.SkipResolveLabels, o.SkipNormalization = true, true, true
 		o.Interpolate.Substitute = p.interpolateVariables
+		if p.source != nil {
+			forbidFileAccess(o)
+		}
 		if o.Profiles = options.Profiles; len(o.Profiles) == 0 {
 			o.Profiles = mapStrings(strings.Split(p.variables.values["COMPOSE_PROFILES"], ","), strings.TrimSpace)
 		}
@@ -132,6 +138,11 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 	if err != nil {
 		return cmp.Or(p.budget.err, err) // compose-go repeats the budget's error for every later value
 	}
+	if p.source != nil {
+		if err := resolvePaths(model, p.dir); err != nil {
+			return err
+		}
+	}
 	if model, err = normalise(model, options.Name, details.Environment); err != nil {
 		return err
 	}
@@ -139,7 +150,7 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 	slices.SortFunc(p.notes, func(a, b Note) int { return strings.Compare(a.Where+a.Message, b.Where+b.Message) })
 	p.warnOfUnsupportedKeys(model, "", "")
 	p.warnOfTruncatedCommands(model)
-	p.Project, err = modelToProject(model, loader.ToOptions(&details, []func(*loader.Options){configure}), details)
+	p.Project, err = p.modelToProject(model, loader.ToOptions(&details, []func(*loader.Options){configure}), details)
 	if err != nil {
 		return err
 	}

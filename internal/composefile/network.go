@@ -51,6 +51,9 @@ func (c *converter) networkName(key string) string {
 	if network.Name == c.Name+"_default" {
 		return c.networkNames.uniqueName(network.Name, c.Name)
 	}
+	if c.source != nil && network.Name == c.Name+"_"+key { // with a dash, it could be another module's default network
+		return c.networkNames.uniqueName(network.Name, c.Name+"."+slugify(key))
+	}
 	return c.networkNames.uniqueName(network.Name, slugify(network.Name))
 }
 
@@ -80,6 +83,9 @@ func (c *containerConverter) importAliases() {
 
 func (c *containerConverter) importPorts() {
 	for _, p := range c.service.Ports {
+		if !c.shouldPublish(p) {
+			continue
+		}
 		port := schema.Port{Container: int(p.Target), Address: p.HostIP}
 		if protocol := strings.ToLower(p.Protocol); protocol == "udp" {
 			port.Protocol = protocol

@@ -68,12 +68,16 @@ func (n *node) deploy(file string) {
 	t := n.t
 	result, err := importFile(t, file)
 	must(t, err)
-	manifest := n.buildManifest(result)
+	n.apply(n.buildManifest(result), n.sealRequestedSecrets(result.Notes), nil)
+}
+
+func (n *node) apply(manifest schema.Manifest, secrets []compose.Secret, config []compose.Variable) {
+	t := n.t
 	out, err := compose.Compose(compose.Input{
-		Node: n.name, Secrets: n.sealRequestedSecrets(result.Notes),
+		Node: n.name, Secrets: secrets, Config: map[string][]compose.Variable{"shop": config},
 		Mesh: compose.Mesh{
 			Nodes: []compose.Node{{Name: n.name, Fingerprint: n.identity.Public(n.name).Fingerprint,
-				Capabilities: []string{"container-runtime", schema.CapabilityApplications}}},
+				Capabilities: []string{"container-runtime", schema.CapabilityApplications, schema.CapabilityReleases, schema.CapabilityCommandSecrets}}},
 			Assignments: []compose.Assignment{{Module: "shop", Node: n.name}},
 			Manifests:   map[string]compose.Manifest{"shop": {Digest: schema.Digest(mustMarshalJSON(t, manifest)), Document: manifest}},
 		},

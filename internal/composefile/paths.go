@@ -54,6 +54,9 @@ func (c *converter) referencedLocalPaths() []string {
 // moduleRelativePath makes a path relative to the module's directory. It returns false if the path is outside
 // that directory after resolving symbolic links.
 func (c *converter) moduleRelativePath(path string) (string, bool) {
+	if c.source != nil {
+		return c.source.relativePath(path)
+	}
 	relative, err := filepath.Rel(c.root, realPath(path))
 	return filepath.ToSlash(relative), err == nil && filepath.IsLocal(relative)
 }

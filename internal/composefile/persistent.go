@@ -87,7 +87,7 @@ func (c *containerConverter) addPersistentDirectory(ctx context.Context, dir str
 	c.addResource(r)
 	c.resource.After = appendUnique(c.resource.After, r.ID)
 	if c.repository.hasCommittableContent(ctx, dir) {
-		c.addArchiveResource(dir, r.ID)
+		c.addArchiveResource(dir, &r)
 		c.addWarning(c.keyPath("volumes"), "%s persists at %s on the node; each release updates its committed files, "+
 			"and files that git ignores are not copied", relative+"/", r.Path)
 	} else {

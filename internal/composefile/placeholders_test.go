@@ -113,19 +113,19 @@ func TestCommittedValuesAreWritten(t *testing.T) {
 func TestSecretInAFieldWithoutReferencesIsRefused(t *testing.T) {
 	t.Parallel()
 	for keys, want := range map[string]string{
-		`command: [server, --requirepass, "${REDIS_PASSWORD}"]`:      `container app: "command" would contain the value of ${REDIS_PASSWORD}`,
-		`healthcheck: {test: [CMD, cli, -a, "${REDIS_PASSWORD}"]}`:   `"health" would contain the value of ${REDIS_PASSWORD}`,
-		`entrypoint: "run ${APP_NAME}"`:                              `"entrypoint" would contain the value of ${MAILER}`,
-		`labels: {a: "${MAILER}"}`:                                   `"labels" would contain the value of ${MAILER}`,
-		`label_file: .env`:                                           `"labels" would contain the value of ${DBPASS}`,
-		`hostname: "${STRIPE_KEY}"`:                                  `"hostname" would contain the value of ${STRIPE_KEY}`,
-		`cap_add: ["${STRIPE_KEY}"]`:                                 `"capabilities" would contain the value of ${STRIPE_KEY}`,
-		`build: {args: {A: "${NPM_TOKEN}"}}`:                         `artifact app: "args" would contain the value of ${NPM_TOKEN}`,
-		`build: {args: [NPM_TOKEN]}`:                                 `artifact app: "args" would contain the value of ${NPM_TOKEN}`,
-		`build: {dockerfile_inline: "FROM a\nRUN b ${NPM_TOKEN}"}`:   `"app.Dockerfile" would contain the value of ${NPM_TOKEN}`,
-		`build: "https://${MAILER}@git.example/a.git"`:               "https://${MAILER}@git.example/a.git is outside",
-		`ports: ["${DBPASS}:80"]`:                                    "--plain DBPASS",
-		`environment: {A: "${UNSET:?is not ${DBPASS}}"}, user: root`: "is not ${DBPASS}",
+		`command: [server, --requirepass, "${REDIS_PASSWORD}"]`:    `container app: "command" would contain the value of ${REDIS_PASSWORD}`,
+		`healthcheck: {test: [CMD, cli, -a, "${REDIS_PASSWORD}"]}`: `"health" would contain the value of ${REDIS_PASSWORD}`,
+		`entrypoint: "run ${APP_NAME}"`:                            `"entrypoint" would contain the value of ${MAILER}`,
+		`labels: {a: "${MAILER}"}`:                                 `"labels" would contain the value of ${MAILER}`,
+		`label_file: .env`:                                         `"labels" would contain the value of ${DBPASS}`,
+		`hostname: "${STRIPE_KEY}"`:                                `"hostname" would contain the value of ${STRIPE_KEY}`,
+		`cap_add: ["${STRIPE_KEY}"]`:                               `"capabilities" would contain the value of ${STRIPE_KEY}`,
+		`build: {args: {A: "${NPM_TOKEN}"}}`:                       `artifact app: "args" would contain the value of ${NPM_TOKEN}`,
+		`build: {args: [NPM_TOKEN]}`:                               `artifact app: "args" would contain the value of ${NPM_TOKEN}`,
+		`build: {dockerfile_inline: "FROM a\nRUN b ${NPM_TOKEN}"}`: `"app.Dockerfile" would contain the value of ${NPM_TOKEN}`,
+		`build: "https://${MAILER}@git.example/a.git"`:             "https://${MAILER}@git.example/a.git is outside",
+		`ports: ["${DBPASS}:80"]`:                                  "--plain DBPASS",
+		`user: "${UNSET:?is not ${DBPASS}}"`:                       "is not ${DBPASS}",
 	} {
 		got, err := importAsText(t, tree{"compose.yaml": composeFileWithService(keys), ".env": dotEnvWithSecrets}.write(t, t.TempDir()))
 		if err == nil {

@@ -60,14 +60,24 @@ func (c *converter) convertServiceToContainers(ctx context.Context, s types.Serv
 		container.importDependsOn()
 		container.importRestartPolicy()
 		container.importHealthCheck()
-		container.importEnvironment()
-		container.importEnvFiles()
+		if c.source == nil {
+			container.importEnvironment()
+			container.importEnvFiles()
+		} else {
+			container.expandEnvironment()
+		}
 		container.importLabels()
 		container.importNetworks()
 		container.importPorts()
+		container.importRoutes()
 		container.convertServiceMounts(ctx)
-		container.importSecrets()
-		container.importConfigs(ctx)
+		if c.source == nil {
+			container.importSecrets()
+			container.importConfigs(ctx)
+		} else {
+			container.expandSecretsAndConfigs()
+			container.extendHealthWindow()
+		}
 		slices.Sort(container.resource.After)
 		c.addResource(container.resource)
 	}
@@ -140,11 +150,15 @@ func (c *containerConverter) convertResourceLimits() {
 func (c *containerConverter) importLabels() {
 	labels := types.Mapping{}
 	for _, file := range c.service.LabelFiles {
-		if _, inside := c.moduleRelativePath(file); !inside { // do not copy the content of an outside file into module.json, which is committed
+		if _, inside := c.moduleRelativePath(file); !inside && c.source == nil { // do not copy the content of an outside file into module.json, which is committed
 			c.addWarning(c.keyPath("label_file"), "not imported: %s is outside the module's directory", displayPath(file))
 			continue
 		}
-		env, err := readEnvFile(file, labels.Resolve, noVariables)
+		read := readEnvFile
+		if c.source != nil {
+			read = c.source.readEnvFile
+		}
+		env, err := read(file, labels.Resolve, noVariables)
 		if err = cmp.Or(err, c.budget.spend(mappingSize(env.values), displayPath(file))); err != nil {
 			c.addError(c.keyPath("label_file"), "%v", err)
 			return

@@ -4,10 +4,14 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
+	"go.yaml.in/yaml/v4"
 )
 
 // variables are the values that Compose files can interpolate.
@@ -52,7 +56,7 @@ func (p *project) interpolateVariables(text string, lookup template.Mapping) (st
 	result, err := p.budget.substitute(text, func(name string) (string, bool) {
 		value, set := lookup(name)
 		masked := p.placeholders.mask(name, value)
-		if masked == value {
+		if !strings.HasPrefix(masked, p.placeholders.prefix) && masked == value {
 			p.warnOfInterpolatedVariable(text, name, set)
 		}
 		return masked, set
@@ -64,6 +68,32 @@ func (p *project) interpolateVariables(text string, lookup template.Mapping) (st
 		p.parentPaths = append(p.parentPaths, filepath.Join(p.dir, source))
 	}
 	return result, nil
+}
+
+var requiredReference = regexp.MustCompile(`\$\$|\$\{(\w+):?\?`)
+
+// declareRequiredVariables makes a secret of each unset variable that the project requires, as in ${PASSWORD:?}, unless it
+// is part of an image, a port or the like.
+func (p *project) declareRequiredVariables() {
+	s, v := p.placeholders, &p.variables
+	var visit func(n *yaml.Node)
+	visit = func(n *yaml.Node) {
+		for _, match := range requiredReference.FindAllStringSubmatch(n.Value, -1) {
+			isDefined := func(f envFile) bool { return f.values[match[1]] != "" }
+			if name := match[1]; name != "" && v.values[name] == "" && !v.structural[name] && !slices.ContainsFunc(v.files, isDefined) {
+				v.values[name] = s.prefix + strconv.Itoa(len(s.secrets)) + "x"
+				s.secrets = append(s.secrets, secretVariable{name, filepath.Join(p.dir, ".env")})
+			}
+		}
+		for _, child := range n.Content {
+			visit(child)
+		}
+	}
+	for _, documents := range sortedByKey(p.documents) {
+		for _, document := range documents {
+			visit(document)
+		}
+	}
 }
 
 func (p *project) warnOfInterpolatedVariable(text, name string, set bool) {

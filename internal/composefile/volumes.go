@@ -69,6 +69,8 @@ func (c *containerConverter) convertServiceMounts(ctx context.Context) {
 			c.addError(c.keyPath("volumes.volume.subpath"), "not supported, and %s would show other data without it; use a separate volume", m.Target)
 		case m.Type == types.VolumeTypeVolume:
 			c.importVolume(m)
+		case m.Type == types.VolumeTypeBind && c.source != nil:
+			c.expandBind(m.ServiceVolumeConfig)
 		case m.Type == types.VolumeTypeBind:
 			c.importBind(ctx, m.ServiceVolumeConfig, schema.ContainerFile{Target: m.Target})
 		case m.Type == types.VolumeTypeTmpfs:

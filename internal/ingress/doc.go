@@ -26,6 +26,18 @@
 // The price is a round trip and a backend connection for each request; see docs/reference/performance.md. A peer
 // never forwards again, so there are no loops.
 //
+// # Compression
+//
+//   - The ingress that the client called compresses, so tunnels and older peers are not involved.
+//   - A response that finds no free encoder is sent as it is. Slow clients can thus neither exhaust memory nor delay others.
+//   - A strong ETag gets a suffix, which is removed from conditional requests. Weakening it, as nginx does, would break
+//     If-Match, and revalidation with applications that compare strings.
+//
+// # Passwords
+//
+// The ingress that the client called checks the password, and the node with the replica refuses a request that was not
+// checked. An ingress that is too old, or has a stale table, can therefore only fail to serve a protected route.
+//
 // # Upgrades
 //
 //   - The successor receives the listening sockets over the control socket. SO_REUSEPORT would reset the connections

@@ -19,10 +19,11 @@ type exchange struct {
 	upload   *upload       // nil without a request body
 	download *flushingBody // nil unless the response has a body of known length
 
-	backend  *backend // acquired, and released when the response ends
-	upstream string   // the address or node that was tried last
-	repeated bool
-	released bool
+	clearance clearance
+	backend   *backend // acquired, and released when the response ends
+	upstream  string   // the address or node that was tried last
+	repeated  bool
+	released  bool
 
 	status int
 	bytes  int64

@@ -77,6 +77,9 @@ func (x *exchange) tryReplicas(out *http.Request) (*http.Response, error) {
 }
 
 func (x *exchange) tryLocal(out *http.Request, replica replica) (*http.Response, error) {
+	if x.clearance < replica.needs {
+		return nil, errNotCleared
+	}
 	if replica.Held {
 		return nil, errHeld
 	}
@@ -96,7 +99,7 @@ func (x *exchange) tryLocal(out *http.Request, replica replica) (*http.Response,
 func (x *exchange) tryPeer(out *http.Request, p *peer) (*http.Response, error) {
 	upgrade := out.Header.Get("Upgrade") != ""
 	// The incoming request's context has no client trace, which is meant for the request inside the tunnel.
-	tunnel, err := x.snapshot.peers.openTunnel(x.request.Context(), p, x.route, upgrade, x.server.config.timeouts.peer)
+	tunnel, err := x.snapshot.peers.openTunnel(x.request.Context(), p, x.route, x.clearance, upgrade, x.server.config.timeouts.peer)
 	if err != nil {
 		return nil, err
 	}

@@ -93,6 +93,7 @@ func startMesh(t *testing.T, size int, options ...func(*Config)) []*node {
 	for i := range size {
 		n := &node{t: t, Client: control.Client{Dir: t.TempDir()}}
 		n.config = Config{Dir: n.Dir, HTTP: "127.0.0.1:0", HTTPS: testenv.FreeAddress(t), Log: slog.New(slog.DiscardHandler), timeouts: defaultTimeouts}
+		n.config.Compress = true
 		n.config.timeouts.quiet, n.config.timeouts.crash = 20*time.Millisecond, 0
 		for _, option := range options {
 			option(&n.config)

@@ -46,7 +46,7 @@ func (s *Server) handleRequest(w http.ResponseWriter, r *http.Request) {
 		x.redirect(x.route.Redirect, x.route.StripPath)
 	case !x.origin.secure && !s.config.AllowHTTP:
 		x.redirect(x.httpsBase(), false)
-	default:
+	case x.authenticate():
 		x.forward()
 	}
 }
@@ -118,13 +118,24 @@ func (s *Server) newReverseProxy() *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			rewriteHeaders(r.Out.Header, r.In, exchangeOf(r.In).origin, s.config.TrustedHeaders)
+			restoreETags(r.Out.Header)
 		},
 		Transport:      failover{},
-		ModifyResponse: flushWhenSlow,
+		ModifyResponse: s.modifyResponse,
 		BufferPool:     &copyBuffers,
 		ErrorHandler:   func(_ http.ResponseWriter, r *http.Request, err error) { exchangeOf(r).fail(err) },
 		ErrorLog:       slog.NewLogLogger(s.config.Log.Handler(), slog.LevelDebug),
 	}
+}
+
+func (s *Server) modifyResponse(response *http.Response) error {
+	if exchangeOf(response.Request).clearance == authenticated {
+		response.Header.Add("Cache-Control", "private") // the application may say public, since it saw no login
+	}
+	if s.config.Compress {
+		s.compress(response)
+	}
+	return flushWhenSlow(response)
 }
 
 type (

@@ -18,6 +18,7 @@ import (
 type snapshot struct {
 	routes       routes
 	certificates certificates
+	passwords    map[string]control.Password // by ID
 	peers        *peers
 	thumbprint   string
 	summary      control.Summary
@@ -63,6 +64,10 @@ func (in *inputs) reloadTable() error {
 	}
 	next.certificates, next.thumbprint = indexCertificates(table.Certificates, in.log), table.ACMEThumbprint
 	next.summary = control.Summary{Version: table.Version, Superseded: table.Superseded}
+	next.passwords = make(map[string]control.Password, len(table.Passwords))
+	for _, p := range table.Passwords {
+		next.passwords[p.ID] = p
+	}
 	in.meshRoutes = table.Routes
 	in.publish(next)
 	return nil

@@ -15,6 +15,8 @@ const (
 	maxBufferedBody = 8 << 10
 	maxIdleBackend  = 512 // connections per backend port
 	maxUnlisted     = 4   // peers to try besides those that the table lists for a route
+	maxEncoders     = 32  // responses being compressed at once, with about 1 MiB each
+	minCompressed   = 1 << 10
 	tunnelWindow    = 256 << 10
 
 	clientIdleTimeout  = 3 * time.Minute
@@ -37,6 +39,7 @@ type timeouts struct {
 	hold     time.Duration // for a held backend to return
 	crash    time.Duration // for the host to notice that a backend has crashed, and hold it
 	peer     time.Duration // for a peer to open a tunnel
+	stream   time.Duration // for a body of unknown length to end or fill a buffer, before it counts as a stream
 	drain    time.Duration
 	quiet    time.Duration // without a request, before a stopping ingress closes idle connections
 }
@@ -48,6 +51,7 @@ var defaultTimeouts = timeouts{
 	hold:     time.Minute,
 	crash:    3 * time.Second,
 	peer:     2 * time.Second,
+	stream:   10 * time.Millisecond,
 	drain:    control.DrainTimeout,
 	quiet:    5 * time.Second,
 }

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/url"
@@ -26,6 +27,7 @@ type replica struct {
 	*backend
 	dialect
 	address string
+	needs   clearance
 }
 
 // dialect is the form in which a replica expects requests. Replicas of one route can differ during a release.
@@ -48,7 +50,8 @@ func buildRoutes(mesh []control.MeshRoute, backends []*backend) routes {
 		module, _, _ := strings.Cut(b.ID, "/")
 		for _, spec := range b.Routes {
 			if r := all.put(spec, module); spec.Redirect == "" {
-				r.local = slices.Insert(r.local, 0, replica{b, dialectOf(spec), net.JoinHostPort(b.Address, strconv.Itoa(spec.Port))})
+				address := net.JoinHostPort(b.Address, strconv.Itoa(spec.Port))
+				r.local = slices.Insert(r.local, 0, replica{b, dialectOf(spec), address, requiredClearance(spec, b.Routes)})
 			}
 		}
 	}
@@ -58,7 +61,7 @@ func buildRoutes(mesh []control.MeshRoute, backends []*backend) routes {
 	return all
 }
 
-// put adds a route, or updates the one with the same host and prefix.
+// put adds a route, or updates the one with the same host and prefix. It has a password while any version has one.
 func (all routes) put(spec control.Route, module string) *route {
 	prefix := strings.TrimSuffix(path.Clean("/"+spec.Path), "/")
 	r := all.exact(spec.Host, prefix)
@@ -66,6 +69,7 @@ func (all routes) put(spec control.Route, module string) *route {
 		r = &route{prefix: prefix}
 		all[spec.Host] = append(all[spec.Host], r)
 	}
+	spec.PasswordID = cmp.Or(spec.PasswordID, r.PasswordID)
 	r.Route, r.module = spec, module
 	return r
 }

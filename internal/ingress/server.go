@@ -34,6 +34,8 @@ type Config struct {
 	TrustedHeaders []string
 	// AllowHTTP serves routes over plain HTTP instead of redirecting to HTTPS.
 	AllowHTTP bool
+	// Compress compresses text responses for clients that accept it.
+	Compress bool
 	// AccessLog, if not nil, receives a JSON line per request.
 	AccessLog io.Writer
 	Log       *slog.Logger
@@ -65,6 +67,7 @@ type Server struct {
 	active   atomic.Int64 // requests in progress, without upgraded connections
 	finished atomic.Int64
 	waiting  atomic.Int64 // requests without a replica
+	encoders atomic.Int64 // responses being compressed
 }
 
 // Start starts an ingress. If another one runs in the same directory, they share its listeners until either shuts down.

@@ -17,7 +17,7 @@ import (
 // A tunnel is an HTTP/2 stream to a peer, which joins it to a new connection to a local replica. It carries one request.
 // The peer answers 200 only when it has that connection, so until then the request can safely go elsewhere.
 //
-// Ingresses of different versions must agree on these names, and on the query parameters host, prefix and upgrade.
+// Ingresses of different versions must agree on these names, and on the query parameters host, prefix, upgrade and clearance.
 const (
 	tunnelPath      = "/tunnel"
 	headerH2C       = "Mesh-H2c"
@@ -37,11 +37,11 @@ type tunnel struct {
 }
 
 // openTunnel connects to a replica on p. Its errors match errNoReplica. The tunnel is closed when ctx is done.
-func (ps *peers) openTunnel(ctx context.Context, p *peer, r *route, upgrade bool, timeout time.Duration) (*tunnel, error) {
+func (ps *peers) openTunnel(ctx context.Context, p *peer, r *route, c clearance, upgrade bool, timeout time.Duration) (*tunnel, error) {
 	streamCtx, cancel := context.WithCancel(ctx)
 	body, out := io.Pipe()
 	context.AfterFunc(streamCtx, func() { out.CloseWithError(net.ErrClosed) })
-	query := url.Values{"host": {r.Host}, "prefix": {r.prefix}, "upgrade": {strconv.FormatBool(upgrade)}}
+	query := url.Values{"host": {r.Host}, "prefix": {r.prefix}, "upgrade": {strconv.FormatBool(upgrade)}, "clearance": {strconv.Itoa(int(c))}}
 	request := &http.Request{
 		Method: http.MethodPost, Header: http.Header{}, Body: body, ContentLength: -1,
 		URL: &url.URL{Scheme: "https", Host: p.Address, Path: tunnelPath, RawQuery: query.Encode()},
@@ -118,8 +118,10 @@ func (s *Server) handleTunnel(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	status := http.StatusServiceUnavailable
+	cleared, _ := strconv.Atoi(query.Get("clearance")) // older ingresses send none
 	for _, replica := range route.local {
 		switch {
+		case clearance(cleared) < replica.needs:
 		case replica.Held:
 			status = statusHeld
 		case s.tunnelTo(replica, w, r, query.Get("upgrade") == "true"):

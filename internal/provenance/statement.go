@@ -114,6 +114,11 @@ func SBOM(artifact, digest string) Resource {
 	return Resource{Name: artifact, Digest: sha256Digest(digest), MediaType: MediaTypeSBOM}
 }
 
+// GeneratedFile describes a file that the mesh has added to the commit.
+func GeneratedFile(name, digest string) Resource {
+	return Resource{Name: "generated " + name, Digest: sha256Digest(digest)}
+}
+
 // Build holds the facts about a build. [New] turns them into a provenance statement, and [Differences] checks
 // a statement against them.
 type Build struct {

@@ -164,6 +164,8 @@ var HeldBack = Group{
 		{"ArtifactKeyword", "the manifest was built by an older release that did not resolve artifacts", "mesh build MODULE"},
 		{"SchemaTooNew", "the node's host does not support the manifest's schema or one of its fields", "mesh assign host --node NODE, then push"},
 		{"NotAllowed", "the module's environment lacks a permission, or was removed", "change module.json, or run mesh env allow"},
+		{"NotGranted", "a Compose file asks for access to the node that no operator has granted", "mesh module grant MODULE GRANT"},
+		{"ConfigMissing", "a Compose file requires a variable that is not set", "mesh config set MODULE NAME=VALUE"},
 		{"DependencyCycle", "the module's resources have a dependency cycle", `correct "after" in module.json, and commit`},
 	},
 }

@@ -22,7 +22,7 @@ import (
 const (
 	PartBytes        = 4 << 20 // fits an API request after base64 encoding
 	MaxBytes         = 64 << 20
-	maxUnpackedBytes = 512 << 20
+	MaxUnpackedBytes = 512 << 20
 	maxEntries       = 100_000
 )
 
@@ -59,7 +59,7 @@ func Walk(archive io.Reader, visit func(header *tar.Header, content io.Reader) e
 	if err != nil {
 		return fmt.Errorf("read the snapshot: %w", err)
 	}
-	limited := &io.LimitedReader{R: unzipped, N: 2 * maxUnpackedBytes} // headers count too
+	limited := &io.LimitedReader{R: unzipped, N: 2 * MaxUnpackedBytes} // headers count too
 	entries, isFile := tar.NewReader(limited), map[string]bool{}
 	for size := int64(0); ; {
 		header, err := entries.Next()
@@ -72,8 +72,8 @@ func Walk(archive io.Reader, visit func(header *tar.Header, content io.Reader) e
 		if header.Typeflag == tar.TypeDir {
 			continue
 		}
-		if size += min(header.Size, maxUnpackedBytes+1); size > maxUnpackedBytes || len(isFile) > maxEntries {
-			return fmt.Errorf("the snapshot has more than %d MiB or %d files and directories", maxUnpackedBytes>>20, maxEntries)
+		if size += min(header.Size, MaxUnpackedBytes+1); size > MaxUnpackedBytes || len(isFile) > maxEntries {
+			return fmt.Errorf("the snapshot has more than %d MiB or %d files and directories", MaxUnpackedBytes>>20, maxEntries)
 		}
 		if err := checkEntry(header, isFile); err != nil {
 			return fmt.Errorf("the snapshot's entry %.200q %w", header.Name, err)

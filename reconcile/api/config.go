@@ -26,7 +26,7 @@ type ConfigChangeIn struct {
 
 // Config lists variables by name.
 type Config struct {
-	Variables []ConfigVariable `json:"variables"`
+	Variables []ConfigVariable `json:"variables"` // sorted by name
 }
 
 // ConfigVariable describes a variable without its secret value.

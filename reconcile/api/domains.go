@@ -27,7 +27,7 @@ type Domain struct {
 
 // Domains lists host names by module.
 type Domains struct {
-	Default   string   `json:"default"` // the domain of new default names
-	Domains   []Domain `json:"domains"`
+	Default   string   `json:"default"`   // the domain of new default names
+	Domains   []Domain `json:"domains"`   // the added and the stored default names
 	Ingresses []string `json:"ingresses"` // the addresses of the nodes that are assigned an ingress
 }

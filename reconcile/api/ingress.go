@@ -8,6 +8,10 @@ var (
 	RouteList = Call[None, RouteListOut]{"routes", "list", "mesh:routes:read", Query}
 	// RouteShare sets which modules may share a host name.
 	RouteShare = Call[SharedHost, None]{"routes", "share", "mesh:routes:share", Mutation}
+	// RouteProtect sets or changes the password that routes require.
+	RouteProtect = Call[RouteProtectIn, RoutePasswordOut]{"routes", "protect", "mesh:routes:protect", Mutation}
+	// RouteUnprotect removes a password. Routes require it until their next deploy.
+	RouteUnprotect = Call[RouteSelector, RoutePasswordOut]{"routes", "unprotect", "mesh:routes:protect", Mutation}
 
 	// CertificateList lists the routes' certificates.
 	CertificateList = Call[None, CertificateListOut]{"certificates", "list", "mesh:certificates:read", Query}
@@ -21,6 +25,8 @@ var (
 	CertificateRenew = Call[CertificateRef, None]{"certificates", "renew", "mesh:certificates:write", Mutation}
 	// CertificateACME configures certificates from an ACME server.
 	CertificateACME = Call[CertificateACMEIn, None]{"certificates", "acme", "mesh:certificates:write", Mutation}
+	// CertificateDNS configures the DNS provider through which ACME orders are validated, which allows wildcards.
+	CertificateDNS = Call[CertificateDNSIn, None]{"certificates", "dns", "mesh:certificates:write", Mutation}
 )
 
 // RouteListOut lists the deployed routes, sorted by host and path, and the ingresses that serve them.
@@ -29,6 +35,8 @@ type RouteListOut struct {
 	Ingresses   []Ingress    `json:"ingresses"`
 	SharedHosts []SharedHost `json:"sharedHosts"`
 	Limited     bool         `json:"limited,omitempty"` // the lists omit the modules and nodes outside the caller's role
+	// Passwords lists the passwords that have been set, whether or not they are deployed.
+	Passwords []RoutePassword `json:"passwords,omitempty"`
 }
 
 // Route is a deployed route and the nodes that have its container.
@@ -41,6 +49,35 @@ type Route struct {
 	Redirect    string   `json:"redirect,omitempty"` // target URL of a route that has no port
 	Nodes       []string `json:"nodes"`
 	Certificate string   `json:"certificate,omitempty"` // the [Certificate.Source] of the certificate in use
+	Protected   bool     `json:"protected,omitempty"`   // it has been deployed with a password
+}
+
+// RouteSelector selects the routes of a module, or of all previews of a repository.
+type RouteSelector struct {
+	Target   string `json:"target"`             // a module; with previews, a repository's URL or one of its modules
+	Previews bool   `json:"previews,omitempty"` // select all routes of the repository's present and future previews
+	Host     string `json:"host,omitempty"`     // select only the routes of this host name, and their copies for added names
+	Path     string `json:"path,omitempty"`     // select only the route with this path, and those below it
+}
+
+// RouteProtectIn makes routes require HTTP basic authentication.
+type RouteProtectIn struct {
+	RouteSelector
+	User     string `json:"user"`     // the name that visitors must enter
+	Password string `json:"password"` // only a hash is stored, and no method returns it
+}
+
+// RoutePassword describes a password, without its value.
+type RoutePassword struct {
+	RouteSelector
+	ID   string `json:"id"`   // appears in plans as a route's password-id; it is not derived from the password
+	User string `json:"user"` // the name that visitors must enter
+}
+
+// RoutePasswordOut describes a password that has been set or removed.
+type RoutePasswordOut struct {
+	RoutePassword
+	Pending []string `json:"pending"` // the deployed modules that get the change only with their next deploy
 }
 
 // Ingress is a node that accepts requests for all routes.
@@ -74,7 +111,7 @@ type Certificate struct {
 
 // CertificateOrder is an ACME order that is pending or has failed.
 type CertificateOrder struct {
-	Host  string    `json:"host"`            // host name
+	Host  string    `json:"host"`            // host name, or a wildcard such as *.example.org
 	Error string    `json:"error,omitempty"` // of the last attempt
 	Retry time.Time `json:"retry,omitzero"`  // when the order is next attempted
 }
@@ -84,6 +121,10 @@ type CertificateListOut struct {
 	Certificates []Certificate      `json:"certificates"`
 	Orders       []CertificateOrder `json:"orders"`
 	ACME         *ACME              `json:"acme,omitempty"`
+	// DNS is the DNS provider, if one is set.
+	DNS *DNSProvider `json:"dns,omitempty"`
+	// Wildcards lists the wildcard names that are ordered through it once a route needs them.
+	Wildcards []string `json:"wildcards,omitempty"`
 }
 
 // CertificateCAOut holds the CA that issues certificates of source [CertificateFromMesh].
@@ -116,6 +157,30 @@ type CertificateACMEIn struct {
 	ACME     *ACME  `json:"acme,omitempty"`     // nil stops ordering
 	EABKeyID string `json:"eabKeyId,omitempty"` // key ID of the external account binding that some CAs require for registration
 	EABKey   string `json:"eabKey,omitempty"`   // key of that binding, in base64url
+}
+
+// The values of [DNSProvider.Name].
+const (
+	DNSProviderRFC2136    = "rfc2136"
+	DNSProviderCloudflare = "cloudflare"
+	DNSProviderRoute53    = "route53"
+)
+
+// DNSProvider configures DNS-01 validation for the mesh's default domain and for Domains. Host names one label below such
+// a domain share a wildcard certificate.
+type DNSProvider struct {
+	Name    string   `json:"name"`              // rfc2136, cloudflare or route53
+	Server  string   `json:"server,omitempty"`  // for rfc2136, the name server that accepts updates, as HOST or HOST:PORT
+	Domains []string `json:"domains,omitempty"` // further domains at this provider
+	// NameServers lists the servers that must have a challenge's record before the CA checks it. The default is the zone's NS records.
+	NameServers []string `json:"nameServers,omitempty"`
+}
+
+// CertificateDNSIn replaces the DNS provider.
+type CertificateDNSIn struct {
+	DNS *DNSProvider `json:"dns,omitempty"` // nil removes the provider and its credentials
+	// Credentials is a TSIG key, a Cloudflare API token, or the lines AWS_ACCESS_KEY_ID=KEY and AWS_SECRET_ACCESS_KEY=SECRET. No method returns it.
+	Credentials string `json:"credentials,omitempty"`
 }
 
 // IngressSettings holds the operators' decisions about routes and certificates, without secrets.

@@ -27,7 +27,8 @@ type ModuleStatus struct {
 	Seen      time.Time `json:"seen,omitzero"`      // when the catalogue saw Commit
 	Published time.Time `json:"published,omitzero"` // when the controller recorded the manifest
 
-	Environment string `json:"environment,omitempty"` // the environment that the module belongs to, if any
+	Environment string   `json:"environment,omitempty"` // the environment that the module belongs to, if any
+	Rivals      []string `json:"rivals,omitempty"`      // other repositories that define a module of this name
 }
 
 // ModuleListOut holds the status of each module, sorted by module name.

@@ -32,5 +32,5 @@ type Snapshot struct {
 
 // SnapshotListOut lists snapshots by module.
 type SnapshotListOut struct {
-	Snapshots []Snapshot `json:"snapshots"`
+	Snapshots []Snapshot `json:"snapshots"` // one for each module that has one
 }

@@ -77,7 +77,7 @@ func (b *Builds) Extension() extension.Extension {
 		References: listRegistryReferences,
 		Prune:      pruneLogs,
 		API: func(*extension.Context) []extension.Method {
-			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.apiMethodsForBuildSecrets(), snapshotMethods())
+			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.apiMethodsForBuildSecrets(), snapshotMethods(), generatedFileMethods())
 		},
 		Reconcilers: []extension.Reconciler{
 			{Name: workPublish, ShardBy: extension.ShardNone, Run: b.publishJob},
@@ -173,6 +173,7 @@ func (b *Builds) apiMethods() []extension.Method {
 			func(ctx context.Context, c *mc, in api.NodeRef) (api.BuilderIssueOut, error) {
 				return b.issueBuilderCredentials(ctx, c.Context, c.Tx, in.Node)
 			}),
+		extension.Handle(api.ImageInspect, longPoll, b.inspectImage),
 		extension.Handle(api.BuilderList, longPoll, func(ctx context.Context, c *mc, _ api.None) (api.BuilderListOut, error) {
 			builders, err := b.Builders(ctx, c.Store)
 			return api.BuilderListOut{Builders: builders}, err

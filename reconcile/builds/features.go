@@ -80,6 +80,9 @@ func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schem
 	if job.NoCache {
 		required = append(required, "--no-cache")
 	}
+	if len(job.Generated) > 0 {
+		forLaunch = append(forLaunch, "a generated module.json")
+	}
 	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
 		return required, nil, err
 	}
@@ -91,7 +94,7 @@ WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.d
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil, fmt.Errorf("read module.json from the catalogue for build %s: %w", job.ID, err)
 	}
-	return append(required, module.NewFields()...), module.LaunchFields(), nil
+	return append(required, module.NewFields()...), append(forLaunch, module.LaunchFields()...), nil
 }
 
 // builderConnections holds the consuming connections of the connected builders, by node.

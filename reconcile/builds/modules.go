@@ -23,7 +23,8 @@ type moduleBuildState struct {
 	name, repository, path, ref string
 	environment                 string
 	source                      catalogue.SourceFacts
-	problem                     string // error that the catalogue found in the source
+	problem                     string   // error that the catalogue found in the source
+	rivals                      []string // other repositories that define the name
 	seen                        time.Time
 	document                    *schema.Module
 	manifest                    *catalogue.ManifestFacts
@@ -170,6 +171,9 @@ WHERE s.module <> '' AND ($2::text[] IS NULL OR s.module = ANY($2)) ORDER BY s.m
 			if m.problem == "" && problem != "" {
 				m.problem = problem
 			}
+			if url != m.repository && source.State != catalogue.StateRemoved {
+				m.rivals = append(m.rivals, url)
+			}
 			return nil
 		}
 		m.repository, m.path, m.ref, m.source, m.problem, m.seen = url, path, ref, source, problem, seen
@@ -232,6 +236,7 @@ func (b *Builds) moduleStatus(m *moduleBuildState) api.ModuleStatus {
 	status := api.ModuleStatus{
 		Module: m.name, Repository: m.repository, Path: m.path, Commit: m.source.Commit, Tree: m.source.Tree,
 		Error: m.problem, Nodes: m.nodes, Seen: m.seen, Published: m.recorded, Suspended: m.source.Suspended, Environment: m.environment,
+		Rivals: m.rivals,
 	}
 	if m.manifest != nil {
 		status.Digest, status.BuiltFrom = m.manifest.Digest, m.manifest.Commit

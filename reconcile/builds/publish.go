@@ -31,6 +31,9 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	if yields, err := yieldsToAssignedModule(ctx, run.Store, id); err != nil || yields {
 		return extension.SyncAgain, err
 	}
+	if waits, err := waitsForStaticServer(ctx, run.Store, id); err != nil || waits {
+		return extension.SyncAgain, err
+	}
 	// Read the repository's credential at publish time: it may have been set or changed since the build was
 	// requested.
 	var job schema.Job
@@ -46,6 +49,9 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	}
 	job.Credentials = credentials
 	if job.Access, err = b.sealBuildAccess(ctx, run.Store, job); err != nil {
+		return "", err
+	}
+	if job.Generated, err = generatedFiles(ctx, run.Store, job.Repository); err != nil {
 		return "", err
 	}
 	if ready, err := b.adaptJobToBuilderVersions(ctx, run, &job); err != nil || !ready {

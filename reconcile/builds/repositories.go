@@ -106,7 +106,7 @@ func RequestRepository(ctx context.Context, tx pgx.Tx, function, url string, arg
 		return noCatalogueError()
 	}
 	if function == "request_remove_repository" {
-		if err := removeAllBuildSecrets(ctx, tx, url); err != nil {
+		if err := errors.Join(removeAllBuildSecrets(ctx, tx, url), deleteGeneratedFiles(ctx, tx, url)); err != nil {
 			return err
 		}
 	}

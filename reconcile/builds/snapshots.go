@@ -134,6 +134,9 @@ func checkSnapshot(archive io.Reader, in api.SnapshotPart) error {
 	if err == nil && (module == nil || module.Name != in.Module) {
 		return fmt.Errorf("the snapshot has no module.json with the name %q at its root", in.Module)
 	}
+	if err == nil && len(module.Inputs) > 0 {
+		return errors.New(`a snapshot has only the module's directory, so it cannot have "inputs"; commit and push the module, so that the mesh reads its repository`)
+	}
 	return err
 }
 

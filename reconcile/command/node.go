@@ -5,6 +5,14 @@ import "time"
 // Prune removes downloaded images and archives that the node's declarations no longer use.
 var Prune = Kind{Name: "node.prune", Lane: LaneProvision, RetrySafe: true, Destructive: true, Timeout: 15 * time.Minute, Payload: NodeIn{}}
 
+// PruneModule is like [Prune], but does not keep what the previous declaration has of a module that was removed.
+var PruneModule = Kind{Name: "module.prune", Lane: LaneProvision, RetrySafe: true, Destructive: true, Timeout: 15 * time.Minute, Payload: PruneModuleIn{}}
+
+// PruneModuleIn names the removed module.
+type PruneModuleIn struct {
+	Module string `json:"module"`
+}
+
 // Collect creates a support bundle.
 var Collect = Kind{Name: "node.collect", Lane: LaneBulk, RetrySafe: true, Timeout: 5 * time.Minute, Payload: NodeIn{}}
 

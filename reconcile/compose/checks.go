@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -66,10 +67,14 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 		module: name, document: manifest.Document, composer: c, settings: settings, given: placed.Assignment.Settings,
 		bindings: placed.Bindings, sealedValues: sealedValues,
 	}
-	out := make([]schema.Resource, 0, len(manifest.Document.Resources)+len(files))
-	for _, resource := range manifest.Document.Resources {
+	configured, problem := v.interpolateConfig()
+	if problem != nil {
+		return nil, []api.Blocked{*problem}
+	}
+	out := make([]schema.Resource, 0, len(configured)+len(files))
+	for _, resource := range configured {
 		v.resource = name + "/" + resource.ID
-		expanded, problem := v.expandResource(v.withConfig(manifest.Document.ResourceForPlatform(resource, c.node.Platform)))
+		expanded, problem := v.expandResource(manifest.Document.ResourceForPlatform(resource, c.node.Platform))
 		if problem != nil {
 			blocked = append(blocked, *problem)
 			continue
@@ -79,7 +84,7 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 	if len(blocked) > 0 {
 		return nil, blocked
 	}
-	if problem := v.confineToEnvironment(out); problem != nil {
+	if problem := cmp.Or(v.checkGrants(out), v.confineToEnvironment(out)); problem != nil {
 		return nil, []api.Blocked{*problem}
 	}
 	c.trustDatabaseCA(placed, out)

@@ -23,6 +23,7 @@ func Compose(input Input) (Output, error) {
 	input.Mesh = input.Mesh.Indexed()
 	resolution := Resolve(input.Mesh, input.Node)
 	c := newComposer(input)
+	c.ingressPorts = c.findIngressPorts(resolution.Modules)
 	for _, placed := range c.sortByConflictPrecedence(resolution.Modules) {
 		c.composeModule(placed)
 	}
@@ -42,6 +43,7 @@ type composer struct {
 	secrets            map[[2]string]Secret // keyed by {module, secret name}
 	credentials        map[[2]string]Credential
 	owners             pathAndPortOwners
+	ingressPorts       []string
 	claims             map[string]string
 	groups             map[string][]schema.Resource // composed resources, keyed by module name
 	depends            map[string][]string          // for each module, the modules on this node that provide its requirements
@@ -125,7 +127,8 @@ func (c *composer) composeModule(placed Placed) {
 	}
 	resources, blocked := c.buildResources(placed)
 	if len(blocked) == 0 {
-		blocked = append(c.owners.findConflicts(name, resources), c.checkRoutes(name, resources)...)
+		blocked = slices.Concat(c.owners.findConflicts(name, resources), c.checkIngressPorts(name, resources),
+			c.checkRoutes(name, resources), c.checkPasswords(name, resources))
 	}
 	if len(blocked) > 0 {
 		c.blocked = append(c.blocked, blocked...)

@@ -2,7 +2,6 @@ package compose
 
 import (
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -51,15 +50,6 @@ func (m Mesh) ConfigOf(a Assignment) api.ConfigRevision {
 	return revision
 }
 
-// ShadowsConfig reports whether a container or job keeps its own value of a variable. A config often comes from a laptop,
-// whose DATABASE_URL must not replace the mesh's database.
-func ShadowsConfig(r schema.Resource, name string) bool {
-	references, _ := schema.References(r.Env[name]) // syntax errors are reported when the text is expanded
-	return slices.ContainsFunc(references, func(r schema.Reference) bool {
-		return r.Kind == schema.RefProvision || r.Kind == schema.RefSecret || r.Kind == schema.RefRoute
-	})
-}
-
 // withConfig returns an unexpanded resource with the module's config in its env.
 func (e referenceExpander) withConfig(r schema.Resource) schema.Resource {
 	config := e.input.Config[e.module]
@@ -70,7 +60,7 @@ func (e referenceExpander) withConfig(r schema.Resource) schema.Resource {
 	maps.Copy(env, r.Env)
 	for _, v := range config {
 		switch {
-		case ShadowsConfig(r, v.Name):
+		case r.TakesFromMesh(v.Name):
 		case v.Sealed == nil:
 			env[v.Name] = schema.Escape(v.Value)
 		default:

@@ -56,11 +56,12 @@ func (e referenceExpander) primaryHost(container string) (string, *api.Blocked) 
 	return "", nil
 }
 
-// nameRoutes sets the host names of a container's expanded routes, and repeats the routes for each name that an operator
-// has added.
+// nameRoutes sets the host names and passwords of a container's expanded routes, and repeats the routes for each name that an
+// operator has added.
 func (e referenceExpander) nameRoutes(declared schema.Resource, routes []schema.Route) []schema.Route {
 	for i := range routes {
 		routes[i].Host, _ = e.routeHost(declared.ID, declared.Routes[i]) // expanding the route has reported any problem
+		routes[i].PasswordID = e.input.Mesh.PasswordID(e.module, routes[i], "")
 	}
 	own := slices.Clip(routes)
 	for _, added := range e.input.Mesh.Domains[e.module] {
@@ -69,6 +70,7 @@ func (e referenceExpander) nameRoutes(declared schema.Resource, routes []schema.
 			isDeclared := slices.ContainsFunc(own, func(r schema.Route) bool { return r.Host == added.Host })
 			if !added.Default && !isDeclared && route.Host == primary {
 				route.Host = added.Host
+				route.PasswordID = e.input.Mesh.PasswordID(e.module, route, primary)
 				routes = append(routes, route)
 			}
 		}
@@ -77,9 +79,9 @@ func (e referenceExpander) nameRoutes(declared schema.Resource, routes []schema.
 }
 
 // routeField returns the value of ${route.host} or ${route.url}.
-func (e referenceExpander) routeField(field string) (string, *api.Blocked) {
-	host, blocked := e.primaryHost("")
-	if field == "host" {
+func (e referenceExpander) routeField(reference schema.Reference) (string, *api.Blocked) {
+	host, blocked := e.primaryHost(reference.Name)
+	if reference.Field == "host" {
 		return host, blocked
 	}
 	for _, a := range e.input.Mesh.index.assigned[e.node.Name] {

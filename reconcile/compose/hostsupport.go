@@ -12,7 +12,14 @@ import (
 // unsupportedFields returns the resource fields that the node's host is too old to parse. They must not be
 // sent, because a single unknown field makes the host refuse the whole declaration.
 func (n Node) unsupportedFields(resources []schema.Resource) []string {
+	if slices.ContainsFunc(resources, hasPassword) && !slices.Contains(n.Capabilities, schema.CapabilityPasswords) {
+		return []string{"routes with a password"}
+	}
 	if slices.Contains(n.Capabilities, schema.CapabilityReleases) {
+		expands := slices.ContainsFunc(resources, func(r schema.Resource) bool { return r.ExpandCommand })
+		if expands && !slices.Contains(n.Capabilities, schema.CapabilityCommandSecrets) {
+			return []string{"secret values in a command or health check"}
+		}
 		return nil
 	}
 	unsupported := schema.Resource.NewFields

@@ -66,8 +66,11 @@ type Mesh struct {
 	Domain      string                       // of default host names; empty means localhost
 	Domains     map[string][]api.Domain      // the added and stored default host names, keyed by module
 	Configs     map[string]int               // the current revision of each config, keyed by [ConfigOwner]
+	Granted     map[string][]string          // the grants of each Compose module; see [NeededGrants]
 	// Environments holds the environment of each module that belongs to one.
 	Environments map[string]api.Environment
+	// Passwords holds the passwords of routes. The first that selects a route applies.
+	Passwords []api.RoutePassword
 	// LegacyDefaults is set for a mesh that was installed before Mesh's own modules had safe defaults.
 	LegacyDefaults bool
 

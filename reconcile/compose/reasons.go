@@ -19,6 +19,8 @@ const (
 	ArtifactKeyword   = "ArtifactKeyword"   // a resource in the manifest still refers to an artifact by name; the module must be rebuilt
 	SchemaTooNew      = "SchemaTooNew"      // the node's host is too old for the manifest
 	NotAllowed        = "NotAllowed"        // the module's environment lacks a permission, or was removed
+	NotGranted        = "NotGranted"        // a Compose module uses access to the node that no operator has granted
+	ConfigMissing     = "ConfigMissing"     // a Compose file requires a variable that the module's config lacks
 	DependencyCycle   = "DependencyCycle"   // the module's resources depend on each other in a cycle
 
 	DataElsewhere      = "DataElsewhere"      // the module would start empty, although it has data on another provider or under its old name

@@ -53,7 +53,7 @@ func (e referenceExpander) lookupReference(reference schema.Reference) (string, 
 		}
 		return text, nil
 	case schema.RefRoute:
-		return e.routeField(reference.Field)
+		return e.routeField(reference)
 	case schema.RefProvision:
 		if value, ok := e.provisionField(name, reference.Field); ok {
 			return value, nil
@@ -123,7 +123,21 @@ func (e referenceExpander) expandResource(resource schema.Resource) (schema.Reso
 	for i := range out.Files {
 		out.Files[i].Content = nil
 	}
+	if out.ExpandCommand {
+		if out.Health != nil {
+			out.Health = new(*out.Health)
+		}
+		for _, command := range out.Commands() {
+			*command = nil
+		}
+	}
 	blocked := replaceStrings(reflect.ValueOf(&out).Elem(), e.expandReferences)
+	if out.ExpandCommand {
+		for i, command := range out.Commands() {
+			*command = *resource.Commands()[i]
+			blocked = cmp.Or(blocked, replaceStrings(reflect.ValueOf(command).Elem(), content))
+		}
+	}
 	out.Env, out.Secrets = resource.Env, secrets
 	blocked = cmp.Or(blocked, replaceStrings(reflect.ValueOf(&out.Env).Elem(), content))
 	for i := range out.Files {

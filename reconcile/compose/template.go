@@ -31,6 +31,13 @@ func secretReferences(resource schema.Resource) []schema.Reference {
 			add(*file.Content)
 		}
 	}
+	if resource.ExpandCommand {
+		for _, command := range resource.Commands() {
+			for _, word := range *command {
+				add(word)
+			}
+		}
+	}
 	return all
 }
 
@@ -77,6 +84,11 @@ func (e referenceExpander) expandNonSecretReferences(text string) (string, *api.
 	if blocked != nil {
 		return "", blocked
 	}
+	return e.restoreReferences(expanded, deferred)
+}
+
+// restoreReferences escapes expanded text, and replaces each marker in it with the next of the deferred references.
+func (e referenceExpander) restoreReferences(expanded string, deferred []schema.Reference) (string, *api.Blocked) {
 	var out strings.Builder
 	for _, reference := range deferred {
 		var literal string

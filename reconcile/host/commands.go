@@ -37,6 +37,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 		Handlers: append(slices.Concat(machine.Handlers(), h.backupHandlers(machine)),
 			commands.Handler{Kind: command.Restart, Do: h.handleRestart},
 			commands.Handler{Kind: command.Prune, Do: func(ctx context.Context, _ command.Order) (any, error) { return h.Prune(ctx) }},
+			commands.Handler{Kind: command.PruneModule, Do: h.handlePruneModule, RefusedWith: command.Prune.Name},
 			commands.Handler{Kind: command.RemoveVolume, Do: h.handleRemoveVolume},
 			commands.Handler{Kind: command.StartJob, Do: jobs.handleStart},
 			commands.Handler{Kind: command.StopJob, Do: jobs.handleStop},

@@ -251,6 +251,9 @@ func (h *Host) inspectContainerState(ctx context.Context, id string) (runState, 
 
 func containerRunState(c engine.Container) runState {
 	v := runState{running: c.Running(), ended: hasFinished(c), restarts: c.Restarts, startError: c.Error, memoryLimit: c.MemoryLimit}
+	if c.Address != "" { // otherwise it shares the node's network, or has none
+		v.networkPID = c.PID
+	}
 	if exit := c.LastExit; exit != nil {
 		v.exitCode, v.outOfMemory = new(exit.Code), exit.OutOfMemory
 	}

@@ -49,8 +49,12 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 // containerDefinition converts a declared container into an [engine.Definition], with the image name,
 // networks, environment and mounts resolved for this machine.
 func (p *reconcilePass) containerDefinition(ctx context.Context, w DesiredResource) (engine.Definition, error) {
+	expanded, err := w.expandCommands()
+	if err != nil {
+		return engine.Definition{}, err
+	}
 	d := engine.Definition{
-		Name: engine.NextName(p.cfg.Node, w.ID), Image: p.store.engineImageName(w.Image), Resource: w.Resource,
+		Name: engine.NextName(p.cfg.Node, w.ID), Image: p.store.engineImageName(w.Image), Resource: expanded,
 		Maker: p.ownerLabels(), Networks: map[string]string{},
 	}
 	for _, name := range w.Networks {

@@ -68,7 +68,8 @@ func routePorts(routes []schema.Route) []int {
 func (p pathResolver) declaredOrImageCheck(w DesiredResource, c engine.Container) *healthCheck {
 	var check healthCheck
 	if w.Health != nil {
-		check.Health = *w.Health
+		expanded, _ := w.expandCommands() // creating the container has reported any error
+		check.Health = *expanded.Health
 	}
 	switch {
 	case check.Disable, w.RunOnce:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mesh-control/mesh/reconcile/host/streams"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/services"
@@ -33,6 +34,7 @@ type runState struct {
 	restarts   int
 	startError string
 	pid        int // set only for a service
+	networkPID int // a process in a container's network
 
 	outOfMemory bool // the last exit was a kill for lack of memory
 	memoryLimit int64
@@ -108,7 +110,7 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 		pause := min(sampleInterval, wait.uptime/(requiredSamples-1))
 		if wait.check != nil && !up.healthy {
 			if limit := max(wait.check.startupTimeout(), wait.grace); time.Since(wait.since) > limit {
-				return notHealthyError(now, limit, probeErr)
+				return notHealthyError(now, limit, probeErr, wait.check.routes)
 			}
 			pause = startupPollInterval(time.Since(wait.since))
 		} else if up.stable(wait.uptime) {
@@ -122,11 +124,15 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 }
 
 // notHealthyError explains why a process has not passed its health check in time. probeErr is nil if it was never checked.
-func notHealthyError(v runState, limit time.Duration, probeErr error) error {
+func notHealthyError(v runState, limit time.Duration, probeErr error, routes []schema.Route) error {
 	if probeErr == nil || v.outOfMemory {
 		return v.crashError(fmt.Sprintf("not healthy within %s: process does not stay up", limit))
 	}
-	return faultError{fmt.Errorf("not healthy within %s: %w", limit, probeErr), schema.Fault{Reason: schema.FaultCheckFailed}}
+	cause, otherPort := explainListening(streams.ListenAddresses(v.networkPID), routePorts(routes))
+	if cause != "" {
+		probeErr = fmt.Errorf("%s: %w", cause, probeErr)
+	}
+	return faultError{fmt.Errorf("not healthy within %s: %w", limit, probeErr), schema.Fault{Reason: schema.FaultCheckFailed, OtherPort: otherPort}}
 }
 
 // probeStartingProcess runs the health check once, and records a success in up.

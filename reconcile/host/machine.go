@@ -29,7 +29,9 @@ func setInventory(r *schema.Report, section string, v any) {
 // must not hold h.mu.
 func (h *Host) detectCapabilities(ctx context.Context) []string {
 	found := []string{
+		schema.CapabilityPasswords,
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
+		schema.CapabilityCommandSecrets,
 		command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew,
 	}
 	if h.engine != nil {

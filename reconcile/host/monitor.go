@@ -168,7 +168,11 @@ func (m *containerMonitor) checkFor(c engine.Container) *healthCheck {
 			}
 		}
 	}
-	return cmp.Or(pathResolver{}.healthCheckFor(DesiredResource{Resource: r}, c), &healthCheck{})
+	w := DesiredResource{Resource: r}
+	if r.ExpandCommand {
+		w.unsealed, _ = m.unsealContainerSecrets(r) // a reconcile pass reports the error
+	}
+	return cmp.Or(pathResolver{}.healthCheckFor(w, c), &healthCheck{})
 }
 
 func (m *containerMonitor) runCheck(ctx context.Context, c engine.Container, check *healthCheck) {

@@ -29,15 +29,26 @@ func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	return h.pruneExcept(ctx, newNeededArtifacts())
 }
 
+func (h *Host) handlePruneModule(ctx context.Context, order command.Order) (any, error) {
+	var in command.PruneModuleIn
+	if err := command.Decode(order.Payload, &in); err != nil {
+		return nil, err
+	}
+	needed := newNeededArtifacts()
+	needed.removed = in.Module
+	return h.pruneExcept(ctx, needed)
+}
+
 // neededArtifacts is the set of things that pruning must not remove.
 type neededArtifacts struct {
 	images    map[string]bool     // by the engine's reference
 	versions  map[string][]string // the names of version directories, by the archive's path
 	resources map[string]bool     // by ID, for their retained logs
+	removed   string              // a module that the previous declaration does not protect
 }
 
 func newNeededArtifacts() neededArtifacts {
-	return neededArtifacts{map[string]bool{}, map[string][]string{}, map[string]bool{}}
+	return neededArtifacts{images: map[string]bool{}, versions: map[string][]string{}, resources: map[string]bool{}}
 }
 
 // add adds the artifacts of d, and those that a rollback would need.
@@ -71,6 +82,9 @@ func (h *Host) pruneExcept(ctx context.Context, needed neededArtifacts) (command
 		return out, err // prune nothing: without the declarations, the host cannot tell which artifacts are still needed
 	}
 	needed.add(h, *current)
+	previous.Resources = slices.DeleteFunc(previous.Resources, func(r schema.Resource) bool {
+		return needed.removed != "" && schema.ModuleOf(r.ID) == needed.removed
+	})
 	needed.add(h, previous)
 	problems := []error{h.commandMachine().PruneRetainedLogs(slices.Collect(maps.Keys(needed.resources)))}
 	for _, o := range h.owned.all() {

@@ -85,6 +85,26 @@ func (w DesiredResource) expandSecrets(template string) (string, error) {
 	})
 }
 
+// expandCommands returns the resource with the secrets in its command, entrypoint and health check. The result must not be
+// stored or reported.
+func (w DesiredResource) expandCommands() (r schema.Resource, err error) {
+	if r = w.Resource; !r.ExpandCommand {
+		return r, nil
+	}
+	if r.Health != nil {
+		r.Health = new(*r.Health)
+	}
+	for _, command := range r.Commands() {
+		*command = slices.Clone(*command)
+		for i, word := range *command {
+			if (*command)[i], err = w.expandSecrets(word); err != nil {
+				return w.Resource, fmt.Errorf("expand secrets in a command: %w", err)
+			}
+		}
+	}
+	return r, nil
+}
+
 // withConnectionURL adds the "url" field, which older controllers omit, to a credential file's content. It
 // leaves the content unchanged if adding the field would restart a container or service.
 func withConnectionURL(file schema.Resource, content []byte, all []schema.Resource) []byte {

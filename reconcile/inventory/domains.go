@@ -20,7 +20,9 @@ func addDomainsAndConfigs(ctx context.Context, q Queryer, mesh *compose.Mesh) er
 	var domains []api.Domain
 	err := q.QueryRow(ctx, `
 SELECT coalesce((SELECT domain FROM mesh.default_domain), ''), (SELECT jsonb_object_agg(owner, revision) FROM mesh.current_configs),
-  (SELECT jsonb_agg(to_jsonb(d) || jsonb_build_object('default', is_default) ORDER BY host) FROM mesh.domains d)`).Scan(&mesh.Domain, &mesh.Configs, &domains)
+  (SELECT jsonb_object_agg(module, names) FROM (SELECT module, jsonb_agg(name ORDER BY name) AS names FROM mesh.module_grants GROUP BY 1) g),
+  (SELECT jsonb_agg(to_jsonb(d) || jsonb_build_object('default', is_default) ORDER BY host) FROM mesh.domains d)`).
+		Scan(&mesh.Domain, &mesh.Configs, &mesh.Granted, &domains)
 	if err != nil {
 		return fmt.Errorf("read the modules' domains and configs: %w", err)
 	}

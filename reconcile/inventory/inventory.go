@@ -74,7 +74,7 @@ func (i *Inventory) Extension() extension.Extension {
 		Prune:        pruneRefusedMessages,
 		API: func(c *extension.Context) []extension.Method {
 			i.host = c
-			return append(i.apiMethods(), domainMethods()...)
+			return slices.Concat(i.apiMethods(), domainMethods(), grantMethods())
 		},
 		Nodes:     listNodes,
 		Projected: listNodeLabels,
@@ -83,6 +83,7 @@ func (i *Inventory) Extension() extension.Extension {
 			Actions: []string{
 				api.NodeAdd.Action, api.NodeForget.Action, api.NodeLabel.Action, api.NodeInvite.Action, api.NodeJoin.Action, api.NodeCordon.Action,
 				api.AssignmentAdd.Action, api.AssignmentList.Action, api.DomainAdd.Action, api.DomainList.Action,
+				api.ModuleGrantChange.Action, api.ModuleGrantList.Action,
 			},
 			ResourceTypes: []string{"node", "environment"},
 		},

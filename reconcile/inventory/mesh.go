@@ -82,7 +82,7 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 	if mesh.LegacyDefaults, err = HasLegacyDefaults(ctx, q); err != nil {
 		return mesh, err
 	}
-	if mesh.HostNames, err = readHostNames(ctx, q); err != nil {
+	if err := addHostNamesAndPasswords(ctx, q, &mesh); err != nil {
 		return mesh, err
 	}
 	if err := addDomainsAndConfigs(ctx, q, &mesh); err != nil {

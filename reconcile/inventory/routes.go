@@ -172,13 +172,13 @@ func SharedHosts(ctx context.Context, q Queryer) ([]api.SharedHost, error) {
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.SharedHost])
 }
 
-func readHostNames(ctx context.Context, q Queryer) (names map[string]compose.HostName, err error) {
-	err = q.QueryRow(ctx, `
-SELECT jsonb_object_agg(host, jsonb_build_object('Claims', claims, 'SharedWith', modules)) FROM (
+func addHostNamesAndPasswords(ctx context.Context, q Queryer, mesh *compose.Mesh) error {
+	err := q.QueryRow(ctx, `
+SELECT (`+passwordsSQL+`), jsonb_object_agg(host, jsonb_build_object('Claims', claims, 'SharedWith', modules)) FROM (
   SELECT host, jsonb_agg(DISTINCT jsonb_build_object('Module', module, 'Host', host, 'Path', path)) AS claims
-  FROM mesh.routes GROUP BY host) pushed FULL JOIN mesh.shared_hosts USING (host)`).Scan(&names)
+  FROM mesh.routes GROUP BY host) pushed FULL JOIN mesh.shared_hosts USING (host)`).Scan(&mesh.Passwords, &mesh.HostNames)
 	if err != nil {
-		return nil, fmt.Errorf("list the owners of host names: %w", err)
+		return fmt.Errorf("list the owners and passwords of host names: %w", err)
 	}
-	return names, nil
+	return nil
 }

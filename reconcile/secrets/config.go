@@ -121,7 +121,7 @@ func (s *Secrets) listConfig(ctx context.Context, c *extension.MethodContext, in
 	out := api.Config{Variables: []api.ConfigVariable{}}
 	for _, name := range slices.Sorted(maps.Keys(config)) {
 		v := api.ConfigVariable{Name: name, Plain: config[name].Plain, Changed: config[name].Changed}
-		v.Shadowed = slices.ContainsFunc(mesh.Manifests[in.Module].Document.Resources, func(r schema.Resource) bool { return compose.ShadowsConfig(r, name) })
+		v.Shadowed = slices.ContainsFunc(mesh.Manifests[in.Module].Document.Resources, func(r schema.Resource) bool { return r.TakesFromMesh(name) })
 		if v.Plain {
 			if v.Value, err = s.openVariable(compose.ConfigOwner(in), name, config[name]); err != nil {
 				return out, err

@@ -115,7 +115,7 @@ type nodeSecrets struct {
 
 func (n *nodeSecrets) ensureOwnSecret(ctx context.Context, module, name string, declared schema.OwnSecret) error {
 	if declared.Shared {
-		secret, err := n.ensureSharedSecret(ctx, module, name, declared.Given)
+		secret, err := n.ensureSharedSecret(ctx, module, name, declared)
 		if secret != nil {
 			n.shared = append(n.shared, *secret)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -50,7 +51,11 @@ func (s *Secrets) rotateShared(ctx context.Context, tx pgx.Tx, module, name stri
 	if err != nil || found.RowsAffected() == 0 {
 		return err
 	}
-	return s.storeShared(ctx, tx, sharedKey{module, name, OriginGenerated}, []byte(generateSecret()), true)
+	manifests, err := inventory.Manifests(ctx, tx)
+	if err != nil {
+		return err
+	}
+	return s.storeShared(ctx, tx, sharedKey{module, name, OriginGenerated}, generateInFormat(manifests[module].Document.OwnSecrets[name].Format), true)
 }
 
 // recordPushedSecrets notes which versions of shared secrets a declaration contains.
@@ -76,8 +81,8 @@ func recordPushedSecrets(ctx context.Context, tx pgx.Tx, d schema.Declaration) e
 }
 
 // ensureSharedSecret returns the node's copy of a shared secret, or nil if an operator has yet to supply it.
-func (n *nodeSecrets) ensureSharedSecret(ctx context.Context, module, name string, given bool) (*compose.Secret, error) {
-	key := sharedKey{module, name, OriginGenerated}
+func (n *nodeSecrets) ensureSharedSecret(ctx context.Context, module, name string, declared schema.OwnSecret) (*compose.Secret, error) {
+	key, given := sharedKey{module, name, OriginGenerated}, declared.Given
 	if given {
 		key.origin = OriginGiven
 	}
@@ -86,7 +91,7 @@ func (n *nodeSecrets) ensureSharedSecret(ctx context.Context, module, name strin
 		if given {
 			return nil, nil
 		}
-		if err = n.storeShared(ctx, n.tx, key, []byte(generateSecret()), false); err == nil {
+		if err = n.storeShared(ctx, n.tx, key, generateInFormat(declared.Format), false); err == nil {
 			sealed, err = n.sealShared(ctx, key)
 		}
 	}

@@ -50,9 +50,9 @@ func (c Client) Remove(ctx context.Context, id string) error {
 
 // Backends returns the stored backends. Their predecessors may still be draining.
 func (c Client) Backends() ([]Backend, error) {
-	var backends []Backend
-	err := c.read(BackendsFile, &backends)
-	return backends, err
+	var stored []storedBackend
+	err := c.read(BackendsFile, &stored)
+	return decodeBackends(stored), err
 }
 
 // SetTable stores the table, and returns when every running ingress uses it.
@@ -113,7 +113,7 @@ func (c Client) storeBackend(id string, change func(*Backend) *Backend) error {
 	if updated != nil {
 		backends = append(backends, *updated)
 	}
-	return c.write(BackendsFile, backends)
+	return c.write(BackendsFile, encodeBackends(backends))
 }
 
 func (c Client) read(name string, into any) error {

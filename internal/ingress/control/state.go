@@ -24,6 +24,8 @@ type Route struct {
 	StripPath bool   `json:"strip-path,omitempty"`
 	Protocol  string `json:"protocol,omitempty"`
 	Redirect  string `json:"redirect,omitempty"`
+	// PasswordID refers to one of [Table.Passwords].
+	PasswordID string `json:"password-id,omitempty"`
 }
 
 // Backend is a healthy container on this node.
@@ -56,6 +58,7 @@ type Table struct {
 	// Peers lists the nodes that run an ingress. It may include this node.
 	Peers        []Peer        `json:"peers,omitempty"`
 	Certificates []Certificate `json:"certificates,omitempty"`
+	Passwords    []Password    `json:"passwords,omitempty"`
 	// Identity authenticates this ingress to its peers, as client and server. It must be valid for [PeerName].
 	Identity Certificate `json:"identity,omitzero"`
 	// PeerCA holds the PEM certificates of the CAs that issue identities.

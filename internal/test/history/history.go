@@ -17,8 +17,9 @@ var Modules = []string{"journal", "shop"}
 
 // Operations are what an operator does.
 var Operations = []string{
-	"back up", "cancel the data", "cancel the releases", "deploy", "deploy a crashing version", "drain and uncordon", "move the database",
-	"move with the database", "push", "restore", "restore elsewhere", "roll back", "rotate", "run a job of shop", "scale shop", "start", "stop",
+	"add a domain", "back up", "cancel the data", "cancel the releases", "deploy", "deploy a crashing version", "drain and uncordon",
+	"move the database", "move with the database", "push", "remove", "restore", "restore elsewhere", "roll back", "rotate", "run a job of shop",
+	"scale shop", "set config", "start", "stop",
 }
 
 // Faults are what happens meanwhile. Only one node has a fault at a time.

@@ -105,7 +105,8 @@ func (s servicePorts) dial(ctx context.Context, port uint16) (*net.TCPConn, erro
 
 // dialSharedNetwork connects to a port on the node's own network, if one of the resource's processes listens on it.
 func dialSharedNetwork(ctx context.Context, resource string, port uint16, isMember func(pid int) bool) (*net.TCPConn, error) {
-	addresses := ownedAddresses(readListeners(port), socketsOf(isMember))
+	listeners := slices.DeleteFunc(readListeners("/proc"), func(l listener) bool { return l.port != port })
+	addresses := ownedAddresses(listeners, socketsOf(isMember))
 	if len(addresses) == 0 {
 		return nil, command.Refuse(command.Refused, "no process of %s listens on port %d", resource, port)
 	}

@@ -34,10 +34,18 @@ func (l listener) accepts(address netip.Addr) bool {
 	return l.address == address || l.address == netip.IPv6Unspecified() || (l.address == netip.IPv4Unspecified() && address.Is4())
 }
 
-// readListeners returns the sockets that listen on a port. The kernel's tables start with the listening sockets, so it
+// ListenAddresses returns the TCP addresses that are listened on in a process's network namespace.
+func ListenAddresses(pid int) (addresses []netip.AddrPort) {
+	for _, l := range readListeners("/proc/" + strconv.Itoa(pid)) {
+		addresses = append(addresses, netip.AddrPortFrom(l.address, l.port))
+	}
+	return addresses
+}
+
+// readListeners returns the listening sockets below a directory of /proc. The kernel's tables start with those, so it
 // stops at the first other one.
-func readListeners(port uint16) (found []listener) {
-	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
+func readListeners(proc string) (found []listener) {
+	for _, table := range []string{proc + "/net/tcp", proc + "/net/tcp6"} {
 		file, err := os.Open(table)
 		if err != nil {
 			continue // IPv6 may be disabled
@@ -48,9 +56,7 @@ func readListeners(port uint16) (found []listener) {
 			if !ok {
 				break
 			}
-			if l.port == port {
-				found = append(found, l)
-			}
+			found = append(found, l)
 		}
 		file.Close()
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -22,6 +23,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
+	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
@@ -148,9 +150,12 @@ func (m *mesh) extensions() []extension.Extension {
 	inventoryExt.SelfCheck = nil
 	others := []extension.Extension{
 		nodes.Extension(), withoutBroker(inventoryExt), capacityExt.Extension(), tenancy.Extension(), secretStore.Extension(),
-		{Name: "builds", Catalog: extension.Catalog{Actions: []string{api.BackupShow.Action, api.BackupWrite.Action}, ResourceTypes: []string{"module"}}},
+		{
+			Name: "builds", Migrations: builds.Migrations(),
+			Catalog: extension.Catalog{Actions: []string{api.BackupShow.Action, api.BackupWrite.Action}, ResourceTypes: []string{"module"}},
+		},
 		withoutBroker(deliveryExt.Extension()), {Name: "quorum"}, withoutBroker(dispatch.New(dispatch.Config{}).Extension()), jobs.Extension(),
-		routing.Extension("lab"), releasesExt, {Name: "backup", Migrations: backup.Migrations()},
+		routing.Extension("lab"), releasesExt, removal.Extension(), {Name: "backup", Migrations: backup.Migrations()},
 	}
 	for _, e := range others {
 		for i := range e.Reconcilers {

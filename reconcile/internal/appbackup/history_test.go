@@ -90,6 +90,7 @@ func playHistory(t *testing.T, actions []history.Action) (problems, transcript [
 	h.recover()
 	h.readLaterUse()
 	h.checkWrites()
+	h.checkConfig()
 	return h.problems, h.transcript
 }
 
@@ -191,7 +192,10 @@ var operations = map[string]func(*session, history.Action) error{
 	"rotate": func(h *session, a history.Action) error {
 		return try(h, api.SecretRotate, api.SecretRotateIn{Module: a.Module, Name: postgresProvision})
 	},
-	"push": func(h *session, _ history.Action) error { h.push(); return nil },
+	"push":         func(h *session, _ history.Action) error { h.push(); return nil },
+	"set config":   (*session).setConfig,
+	"add a domain": (*session).addDomain,
+	"remove":       (*session).remove,
 	"drain and uncordon": func(h *session, a history.Action) error {
 		modules := do(h.mesh, api.NodeDrainPlan, api.NodeRef{Node: a.Node}).Off()
 		if err := try(h, api.NodeDrain, api.NodeDrainIn{Node: a.Node, Modules: modules}); err != nil {
@@ -303,6 +307,7 @@ func (h *session) recover() {
 	h.push()
 	h.wait()
 	for _, module := range history.Modules {
+		h.must("place", h.placeIfRemoved(module))
 		var refusal *api.Error
 		if errors.As(h.setStopped(module, false), &refusal) && strings.Contains(refusal.Remedy, "mesh backup restore") {
 			h.note("  %s", refusal.Message)

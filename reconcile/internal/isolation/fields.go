@@ -14,14 +14,14 @@ const free = ""
 // values of some free fields.
 var fieldRules = map[reflect.Type]map[string]string{
 	reflect.TypeFor[schema.Manifest](): {
-		free:      "schema module description requires claims capabilities settings resources own-secrets inputs source artifacts recipe",
+		free:      "schema module description requires claims capabilities settings resources own-secrets inputs compose source artifacts recipe",
 		Provides:  "provides",
 		HostPaths: "secrets",
 	},
 	reflect.TypeFor[schema.Provision]():   {free: "name scope port host", HostPaths: "grants"},
 	reflect.TypeFor[schema.Requirement](): {free: "name optional"},
 	reflect.TypeFor[schema.Claim]():       {Claims: "role", HostPorts: "port", Devices: "device count topology"},
-	reflect.TypeFor[schema.OwnSecret]():   {free: "given key-pair shared", HostPaths: "path owner mode"},
+	reflect.TypeFor[schema.OwnSecret]():   {free: "given key-pair shared format", HostPaths: "path owner mode"},
 	reflect.TypeFor[schema.Resource](): {
 		free: `id type after artifact image command entrypoint env mounts ports networks dns limits user read-only restart
 			stop-signal stop-timeout health files env-file-format run-once init working-dir hostname aliases extra-hosts tmpfs
@@ -31,8 +31,9 @@ var fieldRules = map[reflect.Type]map[string]string{
 		Devices:      "devices",
 		Capabilities: "capabilities",
 		Labels:       "labels", // programs that watch the engine act on labels
-		Privileged:   "privileged sysctls sealed secrets",
+		Privileged:   "privileged sysctls sealed secrets expand-command",
 	},
+	reflect.TypeFor[schema.BuiltCompose]():  {free: "env-files"},
 	reflect.TypeFor[schema.Mount]():         {free: "volume target read-only disposable", HostPaths: "source create"},
 	reflect.TypeFor[schema.Port]():          {free: "container host host-setting address protocol"},
 	reflect.TypeFor[schema.Limits]():        {free: "memory cpus pids"},

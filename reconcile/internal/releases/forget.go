@@ -13,7 +13,9 @@ func ForgetModule(ctx context.Context, tx pgx.Tx, module string) error {
 	_, err := tx.Exec(ctx, `
 WITH finished AS (SELECT id, id = (SELECT max(id) FROM mesh.releases) AS newest FROM mesh.releases WHERE module = $1 AND finished_at IS NOT NULL),
 deleted AS (DELETE FROM mesh.releases WHERE id IN (SELECT id FROM finished WHERE NOT newest))
-UPDATE mesh.releases SET module = '', locks = '{}', versions = '{}' WHERE id IN (SELECT id FROM finished WHERE newest)`, module)
+UPDATE mesh.releases SET module = '', locks = '{}', versions = '{}',
+  status = status - '{module,version,manifest,previous,urls,message,warnings}'::text[] || '{"steps": []}'
+WHERE id IN (SELECT id FROM finished WHERE newest)`, module)
 	if err != nil {
 		return fmt.Errorf("delete the releases of %s: %w", module, err)
 	}

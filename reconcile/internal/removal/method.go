@@ -6,12 +6,14 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
@@ -24,11 +26,12 @@ func Extension() extension.Extension {
 	options := extension.Options{LongPoll: true, Resources: extension.On("module", func(in api.ModuleRemoveIn) string { return in.Module })}
 	return extension.Extension{
 		Name:     "removal",
-		Requires: []string{"builds", "capacity", "releases", "secrets"},
+		Requires: []string{"builds", "capacity", "commands", "releases", "secrets"},
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{extension.Handle(api.ModuleRemove, options, remove), removeSecretMethod()}
 		},
-		Catalog: extension.Catalog{Actions: []string{api.ModuleRemove.Action, api.SecretRemove.Action}},
+		CommandKinds: []command.Kind{command.PruneModule},
+		Catalog:      extension.Catalog{Actions: []string{api.ModuleRemove.Action, api.SecretRemove.Action}},
 	}
 }
 
@@ -82,11 +85,27 @@ func (s Steps) forgetUnlessDataStays(ctx context.Context, tx pgx.Tx, dataIsDelet
 	if build, err := builds.ActiveBuild(ctx, tx, s.Module); err != nil || build != "" { // its result would bring the module back
 		return cmp.Or[error](err, PendingError("build "+build+" has not finished; mesh builds cancel "+build+" stops it"))
 	}
+	if err := inventory.ForgetGrants(ctx, tx, s.Module); err != nil {
+		return err
+	}
 	data, err := listData(ctx, tx, mesh, s.Module)
 	if dataStays := len(data)+len(directories(mesh, s.Module)) > 0 && !dataIsDeleted; err != nil || dataStays {
 		return errors.Join(err, inventory.ForgetDomains(ctx, s.Context, tx, s.Module))
 	}
-	return errors.Join(secrets.DeleteModule(ctx, tx, s.Module), Forget(ctx, s.Context, tx, s.Module), builds.ForgetModule(ctx, tx, s.Module))
+	return errors.Join(
+		secrets.DeleteModule(ctx, tx, s.Module), Forget(ctx, s.Context, tx, s.Module), builds.ForgetModule(ctx, tx, s.Module), s.pruneNodes(ctx, tx))
+}
+
+// pruneNodes has the hosts delete the module's images and logs. One that misses the command does so after its next push.
+func (s Steps) pruneNodes(ctx context.Context, tx pgx.Tx) error {
+	nodes, err := nodesThatDeclared(ctx, tx, s.Module, 2)
+	for _, node := range nodes {
+		_, sendErr := s.Commands.Enqueue(ctx, tx, extension.Command{
+			Node: node, Kind: command.PruneModule.Name, Payload: command.PruneModuleIn{Module: s.Module}, By: "mesh rm", NotAfter: s.Clock.Now().Add(time.Hour),
+		})
+		err = errors.Join(err, sendErr)
+	}
+	return err
 }
 
 func checkRemovable(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, module string) error {

@@ -43,7 +43,7 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 		return err
 	}
 	if len(active.Releases) > 0 {
-		return PendingError(fmt.Sprintf("release %d has not finished", active.Releases[0].ID))
+		return PendingError(active.Releases[0].Name() + " has not finished")
 	}
 	if nodes, err := DeployedNodes(ctx, s.Store, s.Module); err != nil || len(nodes) == 0 {
 		return err
@@ -52,15 +52,20 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 	if err != nil {
 		return err
 	}
-	return PendingError(fmt.Sprintf("release %d has not finished", release.ID))
+	return PendingError(release.Name() + " has not finished")
 }
 
 // DeployedNodes returns the nodes whose last declaration has a module.
-func DeployedNodes(ctx context.Context, q extension.Queryer, module string) (nodes []string, err error) {
+func DeployedNodes(ctx context.Context, q extension.Queryer, module string) ([]string, error) {
+	return nodesThatDeclared(ctx, q, module, 1)
+}
+
+// nodesThatDeclared returns the nodes that have a module in one of their last count declarations.
+func nodesThatDeclared(ctx context.Context, q extension.Queryer, module string, count int) (nodes []string, err error) {
 	err = q.QueryRow(ctx, `
-SELECT ARRAY(SELECT name FROM mesh.nodes n WHERE (
-  SELECT d.body->'modules' ? $1 FROM mesh.declarations d WHERE d.node = n.name ORDER BY d.epoch DESC, d.generation DESC LIMIT 1) ORDER BY 1)`,
-		module).Scan(&nodes)
+SELECT ARRAY(SELECT name FROM mesh.nodes n WHERE true IN (
+  SELECT d.body->'modules' ? $1 FROM mesh.declarations d WHERE d.node = n.name ORDER BY d.epoch DESC, d.generation DESC LIMIT $2) ORDER BY 1)`,
+		module, count).Scan(&nodes)
 	return nodes, err
 }
 
@@ -123,5 +128,5 @@ func Forget(ctx context.Context, c *extension.Context, tx pgx.Tx, module string)
 	return errors.Join(
 		inventory.LockAssignments(ctx, tx), moduledata.ForgetPlace(ctx, tx, module), inventory.SetStopped(ctx, c, tx, module, false),
 		inventory.ForgetManifest(ctx, tx, module), inventory.ForgetDomains(ctx, c, tx, module), delivery.ForgetRejections(ctx, tx, module),
-		releases.ForgetModule(ctx, tx, module), jobs.ForgetModule(ctx, tx, module))
+		releases.ForgetModule(ctx, tx, module), jobs.ForgetModule(ctx, tx, module), inventory.ForgetPasswords(ctx, tx, module))
 }

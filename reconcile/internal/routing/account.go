@@ -31,16 +31,27 @@ func bindingSecret(directory string) extension.Secret {
 type account struct {
 	settings   *api.ACME // nil while ACME is off
 	thumbprint string
+	dns        *api.DNSProvider // nil without one
+	meshDomain string           // of default host names; empty if none has been set
+}
+
+// isWithin reports whether name is one of the domains, or below one.
+func isWithin(name string, domains []string) bool {
+	return slices.ContainsFunc(domains, func(domain string) bool { return strings.HasSuffix("."+name, "."+domain) })
 }
 
 // covers reports whether certificates for host are ordered by ACME.
 func (a account) covers(host string) bool {
-	within := func(domain string) bool { return strings.HasSuffix("."+host, "."+domain) }
-	return a.settings != nil && !within("localhost") && !slices.ContainsFunc(a.settings.Except, within)
+	return a.settings != nil && !isWithin(host, []string{"localhost"}) && !a.excepts(host)
+}
+
+func (a account) excepts(host string) bool {
+	return a.settings != nil && isWithin(host, a.settings.Except)
 }
 
 func readAccount(ctx context.Context, q extension.Queryer) (a account, err error) {
-	err = q.QueryRow(ctx, `SELECT settings, thumbprint FROM mesh.acme_account`).Scan(&a.settings, &a.thumbprint)
+	err = q.QueryRow(ctx, `SELECT settings, thumbprint, dns, coalesce((SELECT domain FROM mesh.default_domain), '') FROM mesh.acme_account`).
+		Scan(&a.settings, &a.thumbprint, &a.dns, &a.meshDomain)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return a, fmt.Errorf("read the ACME account: %w", err)
 	}

@@ -22,10 +22,27 @@ import (
 )
 
 // obtainCertificate places one order with the CA, and returns the certificate and its PEM private key.
-func obtainCertificate(ctx context.Context, c *extension.Context, settings api.ACME, host string) (certificate, []byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
+func obtainCertificate(ctx context.Context, c *extension.Context, a account, name string) (certificate, []byte, error) {
+	if !a.usesDNS(name) {
+		ctx, cancel := context.WithTimeout(ctx, orderTimeout)
+		defer cancel()
+		return placeOrder(ctx, c, *a.settings, name, map[string]acmez.Solver{acme.ChallengeTypeHTTP01: statelessSolver{}})
+	}
+	ctx, cancel := context.WithTimeout(ctx, dnsOrderTimeout)
 	defer cancel()
-	client := newACMEClient(settings)
+	solver, err := newDNSSolver(ctx, c, *a.dns)
+	if err != nil {
+		return certificate{}, nil, err
+	}
+	cert, privateKey, err := placeOrder(ctx, c, *a.settings, name, map[string]acmez.Solver{acme.ChallengeTypeDNS01: solver})
+	if err := solver.CleanUpError(); err != nil {
+		c.Log.Warn("failed to remove the record of an ACME challenge", "error", err)
+	}
+	return cert, privateKey, err
+}
+
+func placeOrder(ctx context.Context, c *extension.Context, settings api.ACME, name string, solvers map[string]acmez.Solver) (certificate, []byte, error) {
+	client := newACMEClient(settings, solvers)
 	defer client.HTTPClient.CloseIdleConnections()
 	registered, err := register(ctx, c, client.Client, settings)
 	if err != nil {
@@ -35,7 +52,7 @@ func obtainCertificate(ctx context.Context, c *extension.Context, settings api.A
 	if err != nil {
 		return certificate{}, nil, err
 	}
-	chains, err := client.ObtainCertificateForSANs(ctx, registered, key, []string{host})
+	chains, err := client.ObtainCertificateForSANs(ctx, registered, key, []string{name})
 	if err != nil {
 		return certificate{}, nil, err
 	}
@@ -46,14 +63,14 @@ func obtainCertificate(ctx context.Context, c *extension.Context, settings api.A
 	if _, err := tls.X509KeyPair(chains[0].ChainPEM, privateKey); err != nil {
 		return certificate{}, nil, fmt.Errorf("the CA returned an unusable certificate: %w", err)
 	}
-	cert, err := newCertificate(certificateKey{api.CertificateFromACME, host}, chains[0].ChainPEM)
+	cert, err := newCertificate(certificateKey{api.CertificateFromACME, name}, chains[0].ChainPEM)
 	if err == nil && !c.Clock.Now().Before(cert.renewAt) { // storing it would start an endless series of orders
 		err = fmt.Errorf("the new certificate already expires at %s; check the database server's clock", formatTime(cert.expires))
 	}
 	return cert, privateKey, err
 }
 
-func newACMEClient(settings api.ACME) acmez.Client {
+func newACMEClient(settings api.ACME, solvers map[string]acmez.Solver) acmez.Client {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if settings.CA != "" {
 		config.RootCAs = x509.NewCertPool()
@@ -64,7 +81,7 @@ func newACMEClient(settings api.ACME) acmez.Client {
 		Client: &acme.Client{
 			Directory: settings.Directory, UserAgent: "mesh-controller", HTTPClient: &http.Client{Transport: transport, Timeout: 30 * time.Second},
 		},
-		ChallengeSolvers: map[string]acmez.Solver{acme.ChallengeTypeHTTP01: statelessSolver{}},
+		ChallengeSolvers: solvers,
 	}
 }
 

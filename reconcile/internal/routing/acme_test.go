@@ -33,14 +33,14 @@ type pebble struct {
 	firewalled         atomic.Bool // challenges do not reach the ingresses
 }
 
-func startPebble(t *testing.T, nodes []*node) *pebble {
+func startPebble(t *testing.T, nodes []*node, nameServer string) *pebble {
 	t.Setenv("PEBBLE_VA_NOSLEEP", "1")
 	t.Setenv("PEBBLE_WFE_NONCEREJECT", "0")
 	t.Setenv("PEBBLE_AUTHZREUSE", "0")
 	p, logger, store := &pebble{}, log.New(io.Discard, "", 0), db.NewMemoryStore()
 	port := p.startBalancer(t, nodes)
 	authority := ca.New(logger, store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: 90 * 24 * 3600}})
-	frontend := wfe.New(logger, store, va.New(logger, port, port, true, startLoopbackDNS(t), store), authority, nil, true, true, 0, 0)
+	frontend := wfe.New(logger, store, va.New(logger, port, port, true, nameServer, store), authority, nil, true, true, 0, 0)
 	handler := frontend.Handler()
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/order-plz" {
@@ -108,7 +108,7 @@ UPDATE mesh.work SET due = mesh.mesh_now(), generation = generation + 1 WHERE ki
 
 func TestLongACMEOrdersOnceRenewsAndSurvivesFailure(t *testing.T) {
 	m := newMesh(t)
-	p := startPebble(t, m.nodes)
+	p := startPebble(t, m.nodes, startLoopbackDNS(t))
 	wantOrders := func(want int32) {
 		t.Helper()
 		if got := p.orders.Load(); got != want {

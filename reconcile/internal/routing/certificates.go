@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -100,23 +101,23 @@ func deleteCertificate(ctx context.Context, c *extension.Context, tx pgx.Tx, key
 	return true, c.Secrets.Delete(ctx, tx, keySecret(id))
 }
 
-// renewCertificate makes a host's certificate due now, and clears the backoff of a failed order.
+// renewCertificate makes the certificate of a host or wildcard name due now, and clears the backoff of a failed order.
 func renewCertificate(ctx context.Context, c *extension.MethodContext, in api.CertificateRef) (api.None, error) {
 	s, err := readState(ctx, c.Tx)
 	if err != nil {
 		return api.None{}, err
 	}
 	switch current := s.certificateFor(in.Name); {
-	case current.id == "":
+	case current.id == "" && !slices.Contains(s.pendingOrders(), in.Name):
 		return api.None{}, &api.Error{Code: api.CodeNotFound, Message: "there is no certificate for " + in.Name, Remedy: "mesh route ls"}
-	case !s.renews(current):
+	case current.id != "" && !s.renews(current):
 		return api.None{}, &api.Error{
 			Code: api.CodeConflict, Message: "Mesh does not renew the certificate for " + in.Name, Remedy: replacementRemedy(current),
 		}
 	}
 	_, err = c.Tx.Exec(ctx, `
-WITH cleared AS (DELETE FROM mesh.acme_orders WHERE host = $1)
-UPDATE mesh.ingress_certificates SET renew_at = mesh.mesh_now() WHERE name = $1 AND source IN ('acme', 'mesh')`, in.Name)
+WITH cleared AS (DELETE FROM mesh.acme_orders WHERE host = $2)
+UPDATE mesh.ingress_certificates SET renew_at = mesh.mesh_now() WHERE (source, name) IN (('mesh', $1), ('acme', $2))`, in.Name, s.account.orderName(in.Name))
 	if err != nil {
 		return api.None{}, fmt.Errorf("schedule the renewal of certificate %s: %w", in.Name, err)
 	}
@@ -132,10 +133,11 @@ func (s *meshState) renews(c certificate) bool {
 // expire, so that a route that returns does not count against the CA's rate limits.
 func pruneCertificates(ctx context.Context, c *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
 	rows, err := tx.Query(ctx, `
-WITH abandoned AS (DELETE FROM mesh.acme_orders WHERE host NOT IN (SELECT host FROM mesh.routes))
+WITH used AS (SELECT host FROM mesh.routes UNION SELECT regexp_replace(host, '^[^.]*', '*') FROM mesh.routes),
+abandoned AS (DELETE FROM mesh.acme_orders WHERE host NOT IN (SELECT host FROM used))
 DELETE FROM mesh.ingress_certificates WHERE id IN (
   SELECT id FROM mesh.ingress_certificates
-  WHERE (source = 'mesh' OR source = 'acme' AND expires_at < mesh.mesh_now()) AND name NOT IN (SELECT host FROM mesh.routes) LIMIT $1)
+  WHERE (source = 'mesh' OR source = 'acme' AND expires_at < mesh.mesh_now()) AND name NOT IN (SELECT host FROM used) LIMIT $1)
 RETURNING id`, limits.Batch)
 	if err != nil {
 		return false, fmt.Errorf("delete unused certificates: %w", err)

@@ -16,6 +16,12 @@
 //   - Host names are checked three times by one function: when assigning, when composing, and under a lock when
 //     pushing.
 //
+// # Passwords
+//
+//   - They are set by operators and not in module.json, so a branch cannot open its preview.
+//   - A declaration says only that a route has one, so that the route is closed from its first request, whatever the
+//     table's age. The table carries the hash, so changing a password needs no deploy.
+//
 // # Certificates
 //
 //   - The controller orders them, with acmez. Running certmagic in each ingress would need shared storage and locks
@@ -23,8 +29,10 @@
 //     account key nor outbound access.
 //   - Challenges are stateless. An HTTP-01 response is the token plus the account key's thumbprint, so nothing is
 //     distributed per order.
-//   - An order waits up to five minutes for a newly assigned node's ingress. DNS may point there already, and CAs
-//     limit failed validations.
+//   - With a DNS provider, names one label below its domains share a wildcard order. Only those domains use DNS-01: a
+//     customer's domain is usually at another provider. The provider is not in mesh.json, being useless without its credentials.
+//   - An HTTP-01 order waits up to five minutes for a newly assigned node's ingress. DNS may point there already, and
+//     CAs limit failed validations.
 //   - There are three unrelated roots: for Mesh's servers, for routes, and for ingresses calling each other. A module
 //     chooses its host names and could ask for controller.mesh, so no Mesh component trusts the route CA. The last
 //     two roots are created on first use, which also works in an upgraded mesh.

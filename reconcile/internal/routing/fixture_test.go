@@ -13,9 +13,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"slices"
 	"sync"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
 	"go.uber.org/goleak"
 
 	"github.com/mesh-control/mesh/internal/bus"
@@ -25,6 +27,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -71,6 +74,52 @@ func (m *mesh) build(module, host, path string) {
 	m.Hold(reconciletest.Result(reconciletest.Manifest(module, host+path, func(manifest *schema.Manifest) {
 		manifest.Resources[0].Routes = []schema.Route{{Host: host, Path: path, Port: m.appPort}}
 	})))
+}
+
+// buildPreview records a branch's preview of shop, which has a default host name, as the catalogue and a builder would.
+func (m *mesh) buildPreview(environment string) (module string) {
+	module = "shop-" + environment
+	m.Source(module, "1")
+	must(m.Pool.Exec(m.T.Context(), `
+SELECT catalogue.request_put_environment(id, 'previews', 'preview/*', NULL, 5, 60) FROM catalogue.repositories WHERE parent_id IS NULL`))
+	must(m.Pool.Exec(m.T.Context(), `
+SELECT catalogue.request_put_environment(parent_id, $1, $1, id, 5, 60) FROM catalogue.repositories WHERE environment = 'previews'`, environment))
+	must(m.Pool.Exec(m.T.Context(), `
+UPDATE catalogue.sources SET repository_id = (SELECT id FROM catalogue.repositories WHERE environment = $2) WHERE module = $1`, module, environment))
+	m.Hold(reconciletest.Result(reconciletest.Manifest(module, "1", func(manifest *schema.Manifest) {
+		manifest.Source.Environment, manifest.Resources[0].Routes = environment, []schema.Route{{Port: m.appPort}}
+	})))
+	return module
+}
+
+// remove does what mesh rm does, and then prunes.
+func (m *mesh) remove(module string) {
+	m.await("the module is removed", func() bool {
+		return reconciletest.Do(m.Mesh, api.ModuleRemove, api.ModuleRemoveIn{Module: module}).WaitingFor == ""
+	})
+	m.await("its routes are gone", func() bool {
+		return !slices.ContainsFunc(reconciletest.Do(m.Mesh, api.RouteList, api.None{}).Routes, func(r api.Route) bool { return r.Module == module })
+	})
+	m.prune()
+}
+
+func (m *mesh) prune() {
+	m.Transact(func(tx pgx.Tx) error {
+		_, err := m.Host.Context().Prune(m.T.Context(), tx, "ingress", extension.PruneLimits{Batch: 10})
+		return err
+	})
+}
+
+// wantNotInDatabase looks for a secret in every table, which includes events, the audit log, declarations and errors.
+func (m *mesh) wantNotInDatabase(secret string) {
+	m.T.Helper()
+	rows := must(m.Pool.Query(m.T.Context(), `
+SELECT tablename || query_to_xml(format('SELECT t::text FROM mesh.%I t', tablename), false, true, '')::text FROM pg_tables WHERE schemaname = 'mesh'`))
+	for _, table := range must(pgx.CollectRows(rows, pgx.RowTo[string])) {
+		if form := testenv.FindSecret(table, secret); form != "" {
+			m.T.Errorf("table %.40q contains the secret (%s)", table, form)
+		}
+	}
 }
 
 func (m *mesh) assign(module string, nodes ...string) {
@@ -195,7 +244,7 @@ func (n *node) update(change func()) {
 	defer n.mu.Unlock()
 	change()
 	n.Report(func(r *schema.Report) {
-		r.Capabilities = []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases}
+		r.Capabilities = []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, schema.CapabilityPasswords}
 		if n.declaration.Generation > 0 {
 			reconciletest.Applied(r, n.declaration)
 		}
@@ -242,6 +291,7 @@ func (n *node) runs(module string) bool {
 }
 
 // get requests the application through this node's ingress, and returns the verified certificate.
+// The host name may start with USER:PASSWORD@.
 func (n *node) get(host string, root *x509.Certificate) (*x509.Certificate, error) {
 	roots := x509.NewCertPool()
 	roots.AddCert(root)

@@ -22,6 +22,12 @@ func listRoutes(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 			out.Ingresses = append(out.Ingresses, api.Ingress{Node: i.node, Address: i.httpsAddress(), Current: s.isCurrent(i)})
 		}
 	}
+	if out.Passwords, err = inventory.RoutePasswords(ctx, c.Tx); err != nil {
+		return out, err
+	}
+	out.Passwords = slices.DeleteFunc(out.Passwords, func(p api.RoutePassword) bool {
+		return c.Scope.Limited && (p.Previews || !c.Scope.Module(p.Target))
+	})
 	out.SharedHosts, err = inventory.SharedHosts(ctx, c.Tx)
 	for i, shared := range out.SharedHosts {
 		out.SharedHosts[i].Modules = slices.DeleteFunc(shared.Modules, func(module string) bool { return !c.Scope.Module(module) })
@@ -44,7 +50,7 @@ func (s *meshState) describeRoutes() []api.Route {
 	for i, r := range s.routes {
 		routes[i] = api.Route{
 			Host: r.Host, Path: schema.Route(r.Route).Prefix(), Module: r.Module, Port: r.Port, Redirect: r.Redirect, Nodes: r.Nodes,
-			URL: s.routeURL(r), Certificate: s.certificateFor(r.Host).source,
+			URL: s.routeURL(r), Certificate: s.certificateFor(r.Host).source, Protected: r.PasswordID != "",
 		}
 	}
 	return routes
@@ -55,7 +61,12 @@ func listCertificates(ctx context.Context, c *extension.MethodContext, _ api.Non
 	if err != nil {
 		return api.CertificateListOut{}, err
 	}
-	out := api.CertificateListOut{Certificates: []api.Certificate{}, Orders: []api.CertificateOrder{}, ACME: s.account.settings}
+	out := api.CertificateListOut{Certificates: []api.Certificate{}, Orders: []api.CertificateOrder{}, ACME: s.account.settings, DNS: s.account.dns}
+	for _, domain := range slices.Compact(slices.Sorted(slices.Values(s.account.dnsDomains()))) {
+		if s.account.covers(domain) {
+			out.Wildcards = append(out.Wildcards, "*."+domain)
+		}
+	}
 	for _, cert := range s.listedCertificates() {
 		described := cert.describe()
 		if s.renews(cert) {
@@ -63,10 +74,8 @@ func listCertificates(ctx context.Context, c *extension.MethodContext, _ api.Non
 		}
 		out.Certificates = append(out.Certificates, described)
 	}
-	for _, host := range s.hosts() {
-		if s.needsOrder(host) {
-			out.Orders = append(out.Orders, api.CertificateOrder{Host: host, Error: s.orders[host].failure, Retry: s.orders[host].retryAt})
-		}
+	for _, name := range s.pendingOrders() {
+		out.Orders = append(out.Orders, api.CertificateOrder{Host: name, Error: s.orders[name].failure, Retry: s.orders[name].retryAt})
 	}
 	return out, nil
 }

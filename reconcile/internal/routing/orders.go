@@ -15,6 +15,8 @@ import (
 
 const (
 	orderTimeout = 90 * time.Second
+	// dnsOrderTimeout allows for the record to spread. Together with the first retry's delay, it must stay below ReadyTimeout.
+	dnsOrderTimeout = 150 * time.Second
 	// startupGrace is how long a first order waits for the ingresses of a module's other nodes, at which DNS may point.
 	startupGrace = 5 * time.Minute
 )
@@ -59,27 +61,41 @@ SELECT ARRAY(SELECT DISTINCT host FROM mesh.routes WHERE module IN (
 // needsOrder reports whether host should get a first or renewed certificate by ACME.
 func (s *meshState) needsOrder(host string) bool {
 	return s.account.covers(host) && s.certificateFor(host).source != api.CertificateFromOperator &&
-		!s.now.Before(s.certificates[certificateKey{api.CertificateFromACME, host}].renewAt)
+		!s.now.Before(s.certificates[certificateKey{api.CertificateFromACME, s.account.orderName(host)}].renewAt)
 }
 
-// hostsToOrder lists the hosts whose order can start now. The CA may call any ingress, so all must know the account.
-func (s *meshState) hostsToOrder() []string {
-	if s.account.thumbprint == "" || len(s.ingresses) == 0 || slices.ContainsFunc(s.ingresses, s.isAwaited) {
+// pendingOrders returns the sorted host and wildcard names for which a certificate is needed.
+func (s *meshState) pendingOrders() (names []string) {
+	for _, host := range s.hosts() {
+		if s.needsOrder(host) {
+			names = append(names, s.account.orderName(host))
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// namesToOrder lists the names whose order can start now. For HTTP-01 the CA may call any ingress, so all must know the account.
+func (s *meshState) namesToOrder() []string {
+	if s.account.thumbprint == "" {
 		return nil
 	}
-	return slices.DeleteFunc(s.hosts(), func(host string) bool {
-		return !s.needsOrder(host) || s.now.Before(s.orders[host].retryAt) || slices.Contains(s.starting, host)
+	ingressesReady := len(s.ingresses) > 0 && !slices.ContainsFunc(s.ingresses, s.isAwaited)
+	return slices.DeleteFunc(s.pendingOrders(), func(name string) bool {
+		canValidate := s.account.usesDNS(name) || (ingressesReady && !slices.Contains(s.starting, name))
+		return !canValidate || s.now.Before(s.orders[name].retryAt)
 	})
 }
 
 func enqueueOrders(ctx context.Context, c *extension.Context, s *meshState) error {
-	return c.Transact(ctx, func(tx pgx.Tx) error { return c.Work.EnqueueMany(ctx, tx, workOrder, s.hostsToOrder()) })
+	return c.Transact(ctx, func(tx pgx.Tx) error { return c.Work.EnqueueMany(ctx, tx, workOrder, s.namesToOrder()) })
 }
 
-// orderCertificate implements the workOrder reconciler. Its lease makes it the only one in the mesh to order for host.
+// orderCertificate implements the workOrder reconciler. Its lease makes it the only one in the mesh to order for host,
+// which may be a wildcard.
 func orderCertificate(ctx context.Context, run *extension.Run, host string) (string, error) {
 	s, err := readState(ctx, run.Store)
-	if err != nil || !slices.Contains(s.hostsToOrder(), host) {
+	if err != nil || !slices.Contains(s.namesToOrder(), host) {
 		return extension.Done, err
 	}
 	// The attempt is recorded first, so that a controller that keeps crashing backs off too.
@@ -92,7 +108,7 @@ ON CONFLICT (host) DO UPDATE SET attempts = o.attempts + 1, retry_at = $2`, host
 	if err != nil {
 		return "", fmt.Errorf("record the ACME order for %s: %w", host, err)
 	}
-	cert, privateKey, failure := obtainCertificate(ctx, run.Context, *s.account.settings, host)
+	cert, privateKey, failure := obtainCertificate(ctx, run.Context, s.account, host)
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		if failure != nil {
 			return failOrder(ctx, run.Context, tx, host, failure)

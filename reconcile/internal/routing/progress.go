@@ -74,12 +74,12 @@ func (s *meshState) checkCertificate(r *Readiness, host string) {
 	case source == "":
 		r.Waiting = "waiting for a certificate for " + host
 	case source != api.CertificateFromMesh || !s.needsOrder(host):
-	case s.orders[host].failure != "":
+	case s.orders[s.account.orderName(host)].failure != "":
 		r.Warnings = append(r.Warnings, s.describeFailedOrder(host)+"; see mesh doctor")
-	case slices.Contains(s.starting, host):
+	case slices.Contains(s.starting, host) && !s.account.usesDNS(host):
 		r.Warnings = append(r.Warnings, "the ACME order for "+host+" waits until the module's other nodes have an ingress")
 	default:
-		r.Waiting = "waiting for an ACME certificate for " + host
+		r.Waiting = "waiting for an ACME certificate for " + s.account.orderName(host)
 	}
 }
 

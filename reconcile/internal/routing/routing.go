@@ -16,7 +16,7 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// Kinds of work queue item. workSync has the single key syncKey, and the key of workOrder is a host name.
+// Kinds of work queue item. workSync has the single key syncKey, and the key of workOrder is a host or wildcard name.
 const (
 	workSync  = "ingress.sync"
 	workOrder = "ingress.order"
@@ -38,10 +38,10 @@ func Extension(mesh string) extension.Extension {
 		},
 		API: func(*extension.Context) []extension.Method { return apiMethods(mesh) },
 		Catalog: extension.Catalog{Actions: []string{
-			api.RouteList.Action, api.RouteShare.Action, api.CertificateList.Action, api.CertificatePut.Action,
+			api.RouteList.Action, api.RouteShare.Action, api.RouteProtect.Action, api.CertificateList.Action, api.CertificatePut.Action,
 		}},
 		SelfCheck:    selfCheck,
-		Prune:        pruneCertificates,
+		Prune:        prune,
 		AfterRestore: forgetSentTables,
 	}
 }
@@ -53,6 +53,8 @@ func apiMethods(mesh string) []extension.Method {
 		extension.Handle(api.RouteShare, extension.Options{}, func(ctx context.Context, c *mc, in api.SharedHost) (api.None, error) {
 			return api.None{}, inventory.ShareHost(ctx, c.Context, c.Tx, in)
 		}),
+		extension.Handle(api.RouteProtect, extension.Options{}, protectRoutes),
+		extension.Handle(api.RouteUnprotect, extension.Options{}, unprotectRoutes),
 		extension.Handle(api.CertificateList, extension.Options{}, listCertificates),
 		// The CA is created on first use, so this query needs a transaction of its own.
 		extension.Handle(api.CertificateCA, extension.Options{LongPoll: true},
@@ -64,6 +66,7 @@ func apiMethods(mesh string) []extension.Method {
 		extension.Handle(api.CertificateRemove, extension.Options{}, removeCertificate),
 		extension.Handle(api.CertificateRenew, extension.Options{}, renewCertificate),
 		extension.Handle(api.CertificateACME, extension.Options{}, configureACME),
+		extension.Handle(api.CertificateDNS, extension.Options{}, configureDNS),
 	}
 }
 

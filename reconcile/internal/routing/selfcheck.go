@@ -30,9 +30,14 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 
 func (s *meshState) failedOrders() []api.Finding {
 	var findings []api.Finding
-	for _, host := range s.hosts() {
-		if !s.needsOrder(host) || s.orders[host].failure == "" {
+	for _, name := range s.pendingOrders() {
+		if s.orders[name].failure == "" {
 			continue
+		}
+		host := s.worstServedHost(name)
+		check := "check that the CA can reach an ingress at " + host + " on port 80"
+		if s.account.usesDNS(name) {
+			check = "check the provider and credentials that were given to mesh cert dns"
 		}
 		severity := extension.SeverityError
 		if s.certificateFor(host).source == api.CertificateFromACME {
@@ -40,11 +45,22 @@ func (s *meshState) failedOrders() []api.Finding {
 		}
 		findings = append(findings, api.Finding{
 			Check: "certificate.acme", Severity: severity, Message: s.describeFailedOrder(host),
-			Fix: fmt.Sprintf("check that the CA can reach an ingress at %s on port 80; Mesh retries at %s, or now with: mesh cert renew %[1]s",
-				host, formatTime(s.orders[host].retryAt)),
+			Fix: fmt.Sprintf("%s; Mesh retries at %s, or now with: mesh cert renew %s", check, formatTime(s.orders[name].retryAt), host),
 		})
 	}
 	return findings
+}
+
+// worstServedHost returns one of the hosts that wait for a pending order, if possible one without an ACME certificate.
+func (s *meshState) worstServedHost(name string) (worst string) {
+	for _, host := range s.hosts() {
+		if s.account.orderName(host) == name && s.needsOrder(host) {
+			if worst = host; s.certificateFor(host).source != api.CertificateFromACME {
+				break
+			}
+		}
+	}
+	return worst
 }
 
 func (s *meshState) describeFailedOrder(host string) string {
@@ -52,7 +68,8 @@ func (s *meshState) describeFailedOrder(host string) string {
 	if current := s.certificateFor(host); current.source == api.CertificateFromACME {
 		serving = "the old certificate serves until " + formatTime(current.expires)
 	}
-	return fmt.Sprintf("the ACME order for %s failed, and %s: %s", host, serving, s.orders[host].failure)
+	name := s.account.orderName(host)
+	return fmt.Sprintf("the ACME order for %s failed, and %s: %s", name, serving, s.orders[name].failure)
 }
 
 func (s *meshState) expiringCertificates() []api.Finding {

@@ -21,11 +21,12 @@ import (
 type meshState struct {
 	now          time.Time
 	routes       []control.MeshRoute // sorted by host and path
+	passwords    []control.Password  // without their hashes
 	ingresses    []ingress
 	certificates map[certificateKey]certificate
 	supplied     []certificate // the last to expire comes first
 	account      account
-	orders       map[string]order // by host
+	orders       map[string]order // by host or wildcard name
 	starting     []string         // hosts whose module was just assigned to a node that has no ingress yet
 	superseded   []string         // see [control.Table.Superseded]
 	digest       string           // identifies the contents of the routing table
@@ -33,7 +34,9 @@ type meshState struct {
 
 func readState(ctx context.Context, q extension.Queryer) (*meshState, error) {
 	s := &meshState{certificates: map[certificateKey]certificate{}, orders: map[string]order{}}
-	for _, read := range []func(context.Context, extension.Queryer) error{s.readRoutes, s.readIngresses, s.readSuperseded, s.readCertificates, s.readOrders} {
+	for _, read := range []func(context.Context, extension.Queryer) error{
+		s.readRoutes, s.readPasswords, s.readIngresses, s.readSuperseded, s.readCertificates, s.readOrders,
+	} {
 		if err := read(ctx, q); err != nil {
 			return nil, fmt.Errorf("read routes and certificates: %w", err)
 		}
@@ -49,7 +52,7 @@ func readState(ctx context.Context, q extension.Queryer) (*meshState, error) {
 
 func (s *meshState) readRoutes(ctx context.Context, q extension.Queryer) error {
 	rows, err := q.Query(ctx, `
-SELECT module, (array_agg(route ORDER BY removed_in DESC NULLS FIRST, node))[1], array_agg(node ORDER BY node)
+SELECT module, (array_agg(route ORDER BY removed_in DESC NULLS FIRST, route->>'password-id' NULLS LAST, node))[1], array_agg(node ORDER BY node)
 FROM mesh.routes GROUP BY host, path, module ORDER BY host, path, module`)
 	if err != nil {
 		return err
@@ -82,16 +85,20 @@ func (s *meshState) hosts() []string {
 // certificateFor returns the unexpired certificate to serve for host: a supplied one, or else one from ACME, or else
 // the mesh's own. It returns the zero value if there is none.
 func (s *meshState) certificateFor(host string) certificate {
-	_, parent, _ := strings.Cut(host, ".")
+	wildcard := wildcardOf(host)
 	for _, c := range s.supplied {
-		if s.now.Before(c.expires) && (slices.Contains(c.hosts, host) || slices.Contains(c.hosts, "*."+parent)) {
+		if s.now.Before(c.expires) && (slices.Contains(c.hosts, host) || slices.Contains(c.hosts, wildcard)) {
 			return c
 		}
 	}
-	for _, source := range []string{api.CertificateFromACME, api.CertificateFromMesh} {
-		if c := s.certificates[certificateKey{source, host}]; s.now.Before(c.expires) {
+	// After a change of the DNS provider or the domain, the other kind of ACME certificate serves until the new one arrives.
+	for _, name := range []string{s.account.orderName(host), host, wildcard} {
+		if c := s.certificates[certificateKey{api.CertificateFromACME, name}]; s.now.Before(c.expires) && (name == host || !s.account.excepts(host)) {
 			return c
 		}
+	}
+	if c := s.certificates[certificateKey{api.CertificateFromMesh, host}]; s.now.Before(c.expires) {
+		return c
 	}
 	return certificate{}
 }
@@ -108,7 +115,7 @@ func (s *meshState) served() []certificate {
 	return slices.SortedFunc(maps.Values(byID), func(a, b certificate) int { return strings.Compare(a.hosts[0], b.hosts[0]) })
 }
 
-// table returns the routing table without a node and version. keys holds private keys by certificate ID.
+// table returns the routing table without a node and version. keys holds private keys by certificate ID, and hashes by salt.
 func (s *meshState) table(keys map[string]string) control.Table {
 	identity := s.certificates[peerIdentity]
 	table := control.Table{
@@ -117,6 +124,10 @@ func (s *meshState) table(keys map[string]string) control.Table {
 	}
 	if s.account.settings != nil {
 		table.ACMEThumbprint = s.account.thumbprint
+	}
+	for _, p := range s.passwords {
+		p.Hash = keys[p.Salt]
+		table.Passwords = append(table.Passwords, p)
 	}
 	for _, i := range s.ingresses {
 		table.Peers = append(table.Peers, control.Peer{Node: i.node, Address: i.httpsAddress()})

@@ -31,7 +31,7 @@ type syncer struct {
 	mesh string
 
 	mu     sync.Mutex
-	keys   map[string]string // cache of the last table's private keys, by certificate ID
+	keys   map[string]string // cache of the last table's secrets; see [meshState.table]
 	claims []string          // the routes and their modules as of the last run
 }
 
@@ -111,15 +111,23 @@ func (y *syncer) sendTables(ctx context.Context, c *extension.Context, s *meshSt
 
 func (y *syncer) loadKeys(ctx context.Context, c *extension.Context, s *meshState) error {
 	keys := map[string]string{}
-	for _, cert := range append(s.served(), s.certificates[peerIdentity]) {
-		if keys[cert.id] = y.keys[cert.id]; keys[cert.id] != "" {
-			continue
+	load := func(id string, secret extension.Secret) error {
+		if keys[id] = y.keys[id]; keys[id] != "" {
+			return nil
 		}
-		key, err := c.Secrets.Resolve(ctx, keySecret(cert.id))
-		if err != nil {
+		key, err := c.Secrets.Resolve(ctx, secret)
+		keys[id] = string(key)
+		return err
+	}
+	for _, cert := range append(s.served(), s.certificates[peerIdentity]) {
+		if err := load(cert.id, keySecret(cert.id)); err != nil {
 			return fmt.Errorf("read the private key of certificate %s: %w", cert.name, err)
 		}
-		keys[cert.id] = string(key)
+	}
+	for _, p := range s.passwords {
+		if err := load(p.Salt, passwordSecret(p.ID)); err != nil {
+			return fmt.Errorf("read the hash of password %s: %w", p.ID, err)
+		}
 	}
 	y.keys = keys
 	return nil

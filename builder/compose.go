@@ -1,0 +1,24 @@
+package builder
+
+import (
+	"context"
+
+	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/composefile"
+)
+
+// expandCompose adds the services of the module's Compose project, if it has one.
+func (r *buildRun) expandCompose(ctx context.Context) error {
+	if r.module.Compose == nil {
+		return nil
+	}
+	expansion, err := composefile.Expand(ctx, r.clone.Files(), r.path, r.module)
+	if err != nil {
+		return fault.Failed(ReasonInvalidModule, remedyCheck, "%w", err)
+	}
+	for _, note := range expansion.Notes {
+		r.logf("", "warning: %s: %s", note.Where, note.Message)
+	}
+	r.module, r.compose = expansion.Module, expansion.Built
+	return nil
+}

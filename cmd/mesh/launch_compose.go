@@ -1,0 +1,260 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/composefile"
+	"github.com/mesh-control/mesh/internal/input"
+	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/schema"
+)
+
+var parentPath = regexp.MustCompile(`(?m)^[^#]*[\s"'\[]\.\.([/:"'\s]|$)`)
+
+// splitComposePath returns the project's directory, and the Compose file in it. A file such as deploy/compose.yaml that refers to
+// its parent belongs to the working directory.
+func splitComposePath(file string) (dir string, files []string) {
+	if filepath.IsLocal(file) && fileMayMatch(file, parentPath) {
+		return ".", []string{filepath.Clean(file)}
+	}
+	return filepath.Dir(file), []string{filepath.Base(file)}
+}
+
+// proposeCompose starts the proposal for a Compose project without a module.json.
+func proposeCompose(o projectOptions) (*proposal, error) {
+	p := &proposal{module: &schema.Module{Name: o.name, Compose: &schema.Compose{}}}
+	for _, file := range o.composeFiles {
+		p.module.Compose.Files = append(p.module.Compose.Files, filepath.ToSlash(file))
+	}
+	if override := composefile.FindOverride(filepath.Join(o.dir, o.composeFiles[0])); override != "" {
+		p.notes = append(p.notes, filepath.Base(override)+" is left out, as it is usually for development; to use it, add it to compose.files in module.json")
+	}
+	text, err := formatModuleJSON(p.module)
+	p.files = map[string][]byte{moduleFile: text}
+	return p, err
+}
+
+// completeCompose applies the flags to a Compose module, expands it and checks the result.
+func (a *app) completeCompose(ctx context.Context, p *proposal, o launchOptions) error {
+	if files := p.module.Compose.Files; o.composeFiles != nil && !slices.Contains(files, filepath.ToSlash(o.composeFiles[0])) {
+		return usageError("the project's module.json uses %s; leave the argument out, or change compose.files", strings.Join(files, ", "))
+	}
+	local, err := plan.LocalContext(ctx, o.dir, p.module)
+	if err != nil {
+		return err
+	}
+	tree := localTree{files: local.Files}
+	if !isGitURL(o.target) { // a snapshot has no env files
+		tree.hide = upload.IsEnvFile
+	}
+	hints := composefile.Hints{GuessRoutes: p.files != nil, Port: o.port, Host: o.host, Variables: o.variables}
+	var expansion *composefile.Expansion
+	err = p.edit(func(module *schema.Module) error {
+		p.addComposeDatabases(module, o.with)
+		propose := func(plain []string) error {
+			if err = addPlainVariables(module.Compose, plain, o.variables); err == nil {
+				expansion, err = composefile.Propose(ctx, tree, local.Path, module, hints)
+			}
+			return err
+		}
+		if err := propose(o.plain); err != nil || !hints.GuessRoutes {
+			return err
+		}
+		if public := a.askAboutBuildArgs(ctx, expansion, o); len(public) > 0 {
+			return propose(public)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	p.module, local.Module = expansion.Module, expansion.Module
+	if problems := local.Check(); len(problems) > 0 {
+		return &exitError{code: exitFailed, message: "the Compose project does not build: " + problems[0].Error(), hints: []string{problems[0].Remedy}}
+	}
+	return p.describeCompose(expansion, o.projectOptions)
+}
+
+func (p *proposal) addComposeDatabases(module *schema.Module, provisions []string) {
+	services := schema.Module{Requires: module.Requires, Resources: []schema.Resource{{Type: schema.TypeContainer, Env: module.Compose.Env}}}
+	for _, provision := range provisions {
+		p.addDatabase(&services, provision)
+	}
+	module.Requires, module.Compose.Env = services.Requires, services.Resources[0].Env
+}
+
+// addPlainVariables writes the values of --plain to compose.variables.
+func addPlainVariables(project *schema.Compose, plain []string, given map[string]string) error {
+	for _, arg := range plain {
+		name, value, found := strings.Cut(arg, "=")
+		if !found {
+			value, found = given[name]
+		}
+		if !found {
+			return usageError("--plain %s: the env file has no such variable; write --plain %[1]s=VALUE", name)
+		}
+		if project.Variables == nil {
+			project.Variables = map[string]string{}
+		}
+		project.Variables[name] = value
+	}
+	return nil
+}
+
+// askAboutBuildArgs returns the build arguments that the user allows to be copied from the env file. -y allows none.
+func (a *app) askAboutBuildArgs(ctx context.Context, expansion *composefile.Expansion, o launchOptions) (public []string) {
+	var asked []string
+	for _, v := range expansion.Variables {
+		_, isCopied := expansion.Module.Compose.Variables[v.Name]
+		if a.yes || o.dryRun || isCopied || v.Use != composefile.UseBuildArg || o.variables[v.Name] == "" || slices.Contains(asked, v.Name) {
+			continue
+		}
+		asked = append(asked, v.Name)
+		if a.confirm(ctx, v.Name+" is a build argument. Write its value to module.json, where it is not secret?") == nil {
+			public = append(public, v.Name)
+		}
+	}
+	return public
+}
+
+// describeCompose completes the proposal for an expanded module.
+func (p *proposal) describeCompose(expansion *composefile.Expansion, o projectOptions) error {
+	module := expansion.Module
+	p.config, p.grants = map[string]string{}, neededGrants(expansion)
+	for _, name := range slices.Sorted(maps.Keys(o.variables)) {
+		if _, isSupplied := module.Compose.Env[name]; isSupplied {
+			p.notes = append(p.notes, name+" is not stored, because the mesh provides it")
+		} else {
+			p.config[name] = o.variables[name]
+		}
+	}
+	var services []string
+	for _, r := range module.Resources {
+		if len(r.Routes) > 0 {
+			services = append(services, fmt.Sprintf("%s (port %d)", r.ID, r.Routes[0].Port))
+		} else if slices.Contains(expansion.Services, r.ID) {
+			services = append(services, r.ID)
+		}
+		for _, port := range r.Ports {
+			published := port.Published()
+			p.notes = append(p.notes, fmt.Sprintf("%s publishes port %d/%s on %s", r.ID, published.Host, published.Protocol,
+				cmp.Or(port.Address, "all of the node's addresses, whatever its firewall says")))
+		}
+	}
+	p.found = strings.Join(module.Compose.Files, ", ") + ": " + strings.Join(services, ", ")
+	if !schema.HasRoutes(module.Resources) {
+		p.notes = append(p.notes, "no service has a web port, so the module gets no address; name one with --port")
+	}
+	for _, name := range slices.Sorted(maps.Keys(module.Compose.Variables)) {
+		value := module.Compose.Variables[name]
+		if given := o.variables[name]; given != "" && given != value {
+			p.notes = append(p.notes, fmt.Sprintf("%s is %s in module.json, but not in the env file; --plain %[1]s copies it", name, value))
+			continue
+		}
+		p.notes = append(p.notes, fmt.Sprintf("%s=%s is in module.json, where it is not secret", name, value))
+	}
+	if len(module.OwnSecrets) > 0 {
+		p.notes = append(p.notes, "secrets of the module: "+strings.Join(slices.Sorted(maps.Keys(module.OwnSecrets)), ", "))
+	}
+	for _, file := range expansion.Files {
+		if err := p.addUncommittedFile(o, file); err != nil {
+			return err
+		}
+	}
+	p.describeVariables(expansion.Variables, o.variables)
+	for _, note := range expansion.Notes {
+		p.notes = append(p.notes, note.Where+": "+note.Message)
+	}
+	return nil
+}
+
+// addUncommittedFile puts the content of a file that will not be uploaded into the config.
+func (p *proposal) addUncommittedFile(o projectOptions, file composefile.ConfigFile) error {
+	if file.IsEnv && file.Name == "" && len(o.variables) > 0 {
+		return nil
+	}
+	if file.IsEnv && file.Name != "" {
+		p.notes = append(p.notes, fmt.Sprintf("the variables of %s come from the config: mesh config set %s %sNAME=VALUE", file.Path, p.module.Name, file.Name))
+	}
+	// The project chose the path, so it must not lead to another file of this machine.
+	root, err := os.OpenRoot(o.dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	isGits := slices.Contains(strings.Split(file.Path, "/"), ".git") // its config may hold the user's token
+	if info, err := root.Stat(file.Path); err != nil || !info.Mode().IsRegular() || isGits {
+		return nil //nolint:nilerr // a required file is reported as missing
+	}
+	name := filepath.Join(o.dir, file.Path)
+	if file.IsEnv {
+		values, err := composefile.ReadEnvFile(name)
+		for key, value := range values {
+			p.config[file.Name+key] = value
+		}
+		return err
+	}
+	content, err := input.ReadFile(name, schema.MaxContainerFile)
+	if err != nil {
+		return err
+	}
+	if !utf8.Valid(content) || slices.Contains(content, 0) {
+		return fmt.Errorf("%s is binary, so the config cannot hold it; commit it, or put it on the node and mount that path", file.Path)
+	}
+	p.config[file.Name] = string(content)
+	p.notes = append(p.notes, fmt.Sprintf("%s is not uploaded; its content is stored in the config as %s", file.Path, file.Name))
+	return nil
+}
+
+// describeVariables lists the variables that must or can still be set, and the given ones that have no effect.
+func (p *proposal) describeVariables(variables []composefile.Variable, given map[string]string) {
+	var empty, ignored []string
+	for _, v := range variables {
+		_, isCopied := p.module.Compose.Variables[v.Name]
+		switch {
+		case v.Use == composefile.UseRunTime && p.config[v.Name] != "", isCopied:
+		case v.Required:
+			p.missing = append(p.missing, v.Name)
+		case v.Use == composefile.UseRunTime && !v.HasDefault:
+			empty = append(empty, v.Name)
+		case v.Use != composefile.UseRunTime && (given[v.Name] != "" || !v.HasDefault) && !slices.Contains(ignored, v.Name):
+			ignored = append(ignored, v.Name)
+			p.notes = append(p.notes, v.Where+": "+describeBuildVariable(v))
+		}
+	}
+	p.missing, empty = slices.Compact(slices.Sorted(slices.Values(p.missing))), slices.Compact(slices.Sorted(slices.Values(empty)))
+	if empty = without(empty, p.missing); len(empty) > 0 {
+		p.notes = append(p.notes, "empty unless you set them with mesh config set: "+strings.Join(empty, ", "))
+	}
+}
+
+func describeBuildVariable(v composefile.Variable) string {
+	outcome := "is empty"
+	if v.HasDefault {
+		outcome = "has its default"
+	}
+	text := fmt.Sprintf("%s %s here, because the config does not decide what is built; unless it is secret, set it with mesh launch --plain %[1]s=VALUE",
+		v.Name, outcome)
+	if v.Use == composefile.UseBuildArg {
+		text += "; for a secret, use build.secrets and mesh repo secret set"
+	}
+	return text
+}
+
+func neededGrants(expansion *composefile.Expansion) []string {
+	m := expansion.Module
+	return compose.NeededGrants(schema.Manifest{
+		Module: m.Name, Compose: expansion.Built, Resources: m.Resources, Provides: m.Provides, Claims: m.Claims, Secrets: m.Secrets, OwnSecrets: m.OwnSecrets,
+	})
+}

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// databaseVariables lists, for each value of --with, the variables that can hold its URL. The first free one is used.
+var databaseVariables = map[string][]string{
+	"postgresql": {"DATABASE_URL", "POSTGRES_URL"}, "mysql": {"DATABASE_URL", "MYSQL_URL"}, "redis": {"REDIS_URL"},
+}
+
+// applyFlags changes the proposal's module.json where it disagrees with a flag.
+func (p *proposal) applyFlags(o launchOptions) error {
+	return p.edit(func(module *schema.Module) error {
+		for _, provision := range o.with {
+			p.addDatabase(module, provision)
+		}
+		if artifact := module.Artifacts[imageArtifact]; o.image != "" {
+			artifact.Reference = o.image
+			module.Artifacts[imageArtifact] = artifact
+		}
+		if o.port == 0 && o.host == "" {
+			return nil
+		}
+		container, route := webRoute(module)
+		if route == nil {
+			return usageError(`module.json has no route for --port or --host to change; add "routes": [{"port": PORT}] to a container`)
+		}
+		route.Host = cmp.Or(o.host, route.Host)
+		if o.port != 0 {
+			setWebPort(container, route.Port, o.port)
+		}
+		return nil
+	})
+}
+
+// edit applies a change to module.json. The file is only rewritten if the change has an effect.
+func (p *proposal) edit(change func(*schema.Module) error) error {
+	module, err := schema.ParseModule(moduleFile, p.text)
+	if err != nil {
+		return err
+	}
+	before, _ := formatModuleJSON(module) // a parsed module can be encoded
+	if err := change(module); err != nil {
+		return err
+	}
+	after, _ := formatModuleJSON(module)
+	if bytes.Equal(before, after) {
+		return nil
+	}
+	if p.files == nil {
+		p.files = map[string][]byte{}
+	}
+	p.text, p.files[moduleFile] = after, after
+	p.module, err = schema.ParseModule(moduleFile, after)
+	return err
+}
+
+func (p *proposal) addDatabase(module *schema.Module, provision string) {
+	if slices.ContainsFunc(module.Requires, func(r schema.Requirement) bool { return r.Name == provision }) {
+		return
+	}
+	module.Requires = append(module.Requires, schema.Requirement{Name: provision})
+	names := databaseVariables[provision]
+	name := names[0]
+	if slices.ContainsFunc(module.Resources, func(r schema.Resource) bool { return r.TakesFromMesh(name) }) {
+		name = names[len(names)-1]
+	}
+	for i := range module.Resources {
+		if r := &module.Resources[i]; r.RunsImage() {
+			if r.Env == nil {
+				r.Env = map[string]string{}
+			}
+			r.Env[name] = schema.Reference{Kind: schema.RefProvision, Name: provision, Field: "url"}.String()
+		}
+	}
+	p.notes = append(p.notes, fmt.Sprintf("%s has the URL of its %s database", name, provision))
+}
+
+// webRoute returns the module's first route with a port, and its container. Both are nil if there is none.
+func webRoute(module *schema.Module) (*schema.Resource, *schema.Route) {
+	for i := range module.Resources {
+		for j, route := range module.Resources[i].Routes {
+			if route.Port != 0 {
+				return &module.Resources[i], &module.Resources[i].Routes[j]
+			}
+		}
+	}
+	return nil, nil
+}
+
+// setWebPort replaces a port in a container's routes, health check and PORT variable.
+func setWebPort(container *schema.Resource, old, port int) {
+	for i, route := range container.Routes {
+		if route.Port == old {
+			container.Routes[i].Port = port
+		}
+	}
+	if container.Health != nil && container.Health.Port == old {
+		container.Health.Port = port
+	}
+	if container.Env["PORT"] == strconv.Itoa(old) {
+		container.Env["PORT"] = strconv.Itoa(port)
+	}
+}

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+func TestRemoveKeepsDataUntilItsNameIsTyped(t *testing.T) {
+	t.Parallel()
+	m := newShopMesh(t)
+	m.change("config set shop VERSION=kept --plain", "")
+	m.change("assign shop --node n2", "")
+	m.change("deploy shop --no-build", "n2=kept")
+	m.run("rm", "db", "-y").wantStderr("is used by shop")
+	m.run("rm", "shop", "--delete-data", "-y").wantExit(exitUsage).wantStderr("--confirm shop")
+	m.change("rm shop --dry-run", "n2=kept").wantStdout("removes the replica and its jobs on n2")
+}
+
+func TestRemoveForgetsAModuleWithoutData(t *testing.T) {
+	t.Parallel()
+	m := newShopMesh(t)
+	build := builtResult("shop", "2", func(m *schema.Manifest) {
+		m.Resources[0].Env, m.OwnSecrets = map[string]string{"VERSION": "2"}, map[string]schema.OwnSecret{"key": {Shared: true}}
+	})
+	m.Hold(build)
+	m.change("config set shop VERSION=old --plain", "")
+	m.change("assign shop --node n2", "")
+	m.change("deploy shop --no-build", "n2=old")
+	m.change("rm shop", "").wantStdout("removed shop")
+	// These are logs, have the history of a node, or are left to retention.
+	kept := []string{"audit_records", "commands", "manifest_documents", "outbox", "declarations", "pushes", "work"}
+	for table, rows := range m.dumpTables() {
+		if strings.Contains(rows, "shop") && !slices.Contains(kept, table) {
+			t.Errorf("the table %s still has the module: %.600s", table, rows[max(0, strings.Index(rows, "shop")-100):])
+		}
+	}
+	m.Hold(build)
+	m.change("assign shop --node n2", "")
+	m.change("deploy shop --no-build", "n2=2").wantStdout("shop v1")
+}

@@ -1,0 +1,116 @@
+package composefile
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Hints holds what the user has specified about a project.
+type Hints struct {
+	GuessRoutes bool              // give the web ports routes, because the project has no module.json yet
+	Port        int               // the web port, in a container or on the laptop; 0 to detect it
+	Host        string            // of the primary route; empty for the default name
+	Variables   map[string]string // uncommitted values, of which only tags, ports and profiles may be copied
+}
+
+// Propose is like [Expand], but first applies the hints to module.Compose. It changes no variable that has a value there.
+func Propose(ctx context.Context, tree Tree, dir string, module *schema.Module, hints Hints) (*Expansion, error) {
+	compose, written := module.Compose, *module.Compose
+	compose.Variables = types.Mapping{}.Merge(written.Variables)
+	copyVariable := func(name string) {
+		if _, has := compose.Variables[name]; !has && hints.Variables[name] != "" && isClearlyPublic(name, hints.Variables[name], true) {
+			compose.Variables[name] = hints.Variables[name]
+		}
+	}
+	copyVariable("COMPOSE_PROFILES")
+	for { // a value can reveal more variables, or mend a project that did not load without it
+		compose.Routes, compose.Primary = map[string][]schema.Route{}, written.Primary
+		maps.Copy(compose.Routes, written.Routes)
+		expansion, err := expand(ctx, tree, dir, module, func(c *converter) { c.proposeRoutes(compose, hints) })
+		known := len(compose.Variables)
+		for _, v := range expansion.Variables {
+			if v.Use == UseImage || v.Use == UsePort {
+				copyVariable(v.Name)
+			}
+		}
+		if len(compose.Variables) > known {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		return expansion, nil
+	}
+}
+
+// proposeRoutes adds the guessed and hinted routes to c and compose. Declared routes stay in the Compose file.
+func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
+	var written []string
+	if hints.GuessRoutes {
+		written = c.guessRoutes()
+	}
+	primary := c.choosePrimary()
+	if hints.Port != 0 {
+		service, port := c.findHintedPort(hints.Port)
+		if service == "" {
+			c.addError("services", "no service can serve HTTP on port %d; pass the port that the web service listens on", hints.Port)
+			return
+		}
+		routes := slices.Clone(c.routes[service])
+		if len(routes) == 0 {
+			routes = []schema.Route{{}}
+		}
+		routes[0].Port = port
+		primary, c.routes[service], written = service, routes, append(written, service)
+	}
+	if hints.Host != "" && primary == "" {
+		c.addError("services", "no service has a web port to serve %s; name one with --port", hints.Host)
+	} else if hints.Host != "" {
+		routes := slices.Clone(c.routes[primary])
+		for i, route := range c.routes[primary] {
+			if route.Host == c.routes[primary][0].Host {
+				routes[i].Host = hints.Host
+			}
+		}
+		c.routes[primary], written = routes, append(written, primary)
+	}
+	for _, service := range written {
+		compose.Routes[service] = c.routes[service]
+	}
+	isChosen := hints.GuessRoutes || primary != c.choosePrimary()
+	if c.primary = primary; isChosen && len(c.routes) > 1 { // stored, so that the address does not move when the file changes
+		compose.Primary = primary
+	}
+}
+
+// findHintedPort returns the service that listens on a port or publishes it, and the port in its container. If there is
+// none, it returns the likeliest service that may listen on it.
+func (c *converter) findHintedPort(hinted int) (service string, port int) {
+	portOf := func(s types.ServiceConfig) (port int) {
+		for _, p := range s.Ports {
+			if int(p.Target) == hinted || (port == 0 && p.Published == strconv.Itoa(hinted)) {
+				port = int(p.Target)
+			}
+		}
+		return port
+	}
+	mayServe := func(s types.ServiceConfig) bool {
+		return c.canServe(s) && !isDatabasePort(s, cmp.Or(portOf(s), hinted))
+	}
+	names := func(s types.ServiceConfig) bool {
+		isRouted := slices.ContainsFunc(c.routes[s.Name], func(r schema.Route) bool { return r.Port == hinted })
+		return portOf(s) != 0 || isRouted || likelyWebPort(s) == hinted
+	}
+	service = c.bestFrontEnd(func(s types.ServiceConfig) bool { return mayServe(s) && names(s) })
+	if !slices.ContainsFunc(c.services, names) {
+		service = c.bestFrontEnd(func(s types.ServiceConfig) bool { return mayServe(s) && cmp.Or(c.choosePrimary(), s.Name) == s.Name })
+	}
+	return service, cmp.Or(portOf(c.Services[service]), hinted)
+}

@@ -1,0 +1,111 @@
+package builds
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const generatedTable = "catalogue.generated_files"
+
+// The limits of a repository's generated files, which every build job carries.
+const (
+	maxGeneratedFiles = 8
+	maxGeneratedBytes = 256 << 10
+)
+
+var generatedName = regexp.MustCompile(`^(\w[\w.-]{0,99}|\.dockerignore)$`)
+
+func generatedFileMethods() []extension.Method {
+	return []extension.Method{
+		extension.Handle(api.RepositoryGenerate, extension.Options{Validate: extension.Valid(validateGeneratedFiles)}, storeGeneratedFiles),
+		extension.Handle(api.RepositoryGenerated, extension.Options{
+			Resources: extension.On("repository", func(in api.RepositoryRef) string { return in.URL }),
+		}, showGeneratedFiles),
+	}
+}
+
+func validateGeneratedFiles(in api.GeneratedFiles) error {
+	size := 0
+	for name, content := range in.Files {
+		if !generatedName.MatchString(name) || name == "mesh.json" || strings.ContainsRune(content, 0) {
+			return fmt.Errorf("cannot generate %.100q: only text files in the repository's root, other than mesh.json", name)
+		}
+		size += len(content)
+	}
+	if len(in.Files) > maxGeneratedFiles || size > maxGeneratedBytes {
+		return fmt.Errorf("a repository can have %d generated files, of %d KiB together", maxGeneratedFiles, maxGeneratedBytes>>10)
+	}
+	module, err := schema.ParseModule("module.json", []byte(in.Files["module.json"]))
+	if err == nil && ownmodules.Has(module.Name) {
+		return fmt.Errorf("%s is one of Mesh's own modules; choose another name", module.Name)
+	}
+	return err
+}
+
+func storeGeneratedFiles(ctx context.Context, c *extension.MethodContext, in api.GeneratedFiles) (none api.None, _ error) {
+	if supported, err := hasTable(ctx, c.Tx, generatedTable); err != nil || !supported {
+		return none, errors.Join(err, &api.Error{
+			Code: api.CodeUnsupported, Message: "the catalogue is too old to keep a generated module.json", Remedy: "mesh deploy catalogue",
+		})
+	}
+	return none, RequestRepository(ctx, c.Tx, "request_generate_files", in.URL, in.Files)
+}
+
+func showGeneratedFiles(ctx context.Context, c *extension.MethodContext, in api.RepositoryRef) (out api.GeneratedFiles, err error) {
+	if out.URL = in.URL; in.URL == "" {
+		return out, &api.Error{Code: api.CodeInvalidInput, Message: "the repository's URL is missing", Remedy: "mesh repo ls"}
+	}
+	module := upload.ModuleOf(in.URL)
+	if out.Files, err = generatedFiles(ctx, c.Tx, in.URL); err != nil || module == "" {
+		return out, err
+	}
+	stored, err := listSnapshots(ctx, c.Tx, module)
+	if err != nil || len(stored) == 0 || stored[0].Repository != in.URL {
+		return out, err
+	}
+	err = upload.Walk(catalogue.ReadSnapshot(ctx, c.Tx, module, stored[0].Digest), func(header *tar.Header, content io.Reader) error {
+		if header.Name != "module.json" {
+			return nil
+		}
+		text, err := io.ReadAll(content) // the upload has checked its size
+		out.Files[header.Name] = string(text)
+		return err
+	})
+	return out, err
+}
+
+// generatedFiles returns a repository's generated files by name. The map is not nil.
+func generatedFiles(ctx context.Context, q inventory.Queryer, url string) (map[string]string, error) {
+	files := map[string]string{}
+	if supported, err := hasTable(ctx, q, generatedTable); err != nil || !supported {
+		return files, err
+	}
+	err := q.QueryRow(ctx, `SELECT files FROM catalogue.generated_files JOIN catalogue.repositories ON id = repository_id WHERE url = $1`, url).Scan(&files)
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+		return nil, fmt.Errorf("read the generated files of %s: %w", url, err)
+	}
+	return files, nil
+}
+
+func deleteGeneratedFiles(ctx context.Context, tx pgx.Tx, url string) error {
+	supported, err := hasTable(ctx, tx, generatedTable)
+	if supported {
+		_, err = tx.Exec(ctx, `SELECT catalogue.request_generate_files($1, NULL)`, url)
+	}
+	return err
+}

@@ -1,0 +1,28 @@
+package builds
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// waitsForStaticServer reports whether a build is of a static site while the ingress module, which has the sites' web server,
+// is being built.
+func waitsForStaticServer(ctx context.Context, q inventory.Queryer, id string) (waits bool, _ error) {
+	if build, err := ActiveBuild(ctx, q, schema.IngressModule); err != nil || build == "" || build == id {
+		return false, err
+	}
+	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
+		return false, err
+	}
+	err := q.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM mesh.builds b JOIN catalogue.sources s ON s.module = b.module AND s.holder, jsonb_each(s.document->'artifacts') artifact
+  WHERE b.id = $1 AND artifact.value->>'language' = $2)`, id, buildrules.Static).Scan(&waits)
+	if err != nil {
+		return false, fmt.Errorf("check whether build %s is of a static site: %w", id, err)
+	}
+	return waits, nil
+}

@@ -1,0 +1,68 @@
+package appbackup
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/test/history"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+func (h *session) setConfig(a history.Action) error {
+	in := api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: a.Module}, Set: map[string]string{"SET_AT": strconv.Itoa(len(h.writes))}, Plain: true}
+	if err := try(h, api.ConfigChange, in); err != nil {
+		return err
+	}
+	return try(h, api.ReleaseStart, api.ReleaseIn{Module: a.Module})
+}
+
+// checkConfig compares the config that each replica has after the recovery with the listed one.
+func (h *session) checkConfig() {
+	for _, module := range history.Modules {
+		listed := append(do(h.mesh, api.ConfigList, api.ConfigRef{Module: module}).Variables, api.ConfigVariable{})[0].Value
+		for _, node := range nodeNames {
+			if server := container(h.hosts[node].running.ResourcesOf(module)); server != nil && server.Env["SET_AT"] != listed {
+				h.problems = append(h.problems, fmt.Sprintf("%s on %s has the config %q, but %q is listed", module, node, server.Env["SET_AT"], listed))
+			}
+		}
+	}
+}
+
+// addDomain stores a name as mesh.json does, because the simulated hosts have no ingress.
+func (h *session) addDomain(a history.Action) error {
+	ctx := h.t.Context()
+	return h.Context().Transact(ctx, func(tx pgx.Tx) error {
+		return inventory.AddDomain(ctx, h.Context(), tx, api.Domain{Host: a.Node + ".example.org", Module: a.Module})
+	})
+}
+
+// remove runs mesh rm without --delete-data, and gives up after a while.
+func (h *session) remove(a history.Action) error {
+	for range 1 + a.Ticks {
+		state, err := api.ModuleRemove.Do(h.t.Context(), h.mesh, api.ModuleRemoveIn{Module: a.Module})
+		if err != nil {
+			return err
+		}
+		if state.WaitingFor == "" {
+			for _, node := range nodeNames {
+				if host := h.hosts[node]; host.fault == "" && !host.changed && host.runs(a.Module) {
+					h.problems = append(h.problems, fmt.Sprintf("%s has been removed, but runs on %s", a.Module, node))
+				}
+			}
+			return nil
+		}
+		h.tick()
+	}
+	return nil
+}
+
+// placeIfRemoved gives a module without replicas the default placement, as mesh deploy does.
+func (h *session) placeIfRemoved(module string) error {
+	if h.firstReplica(module) != "" {
+		return nil
+	}
+	return try(h, api.PlacementPut, api.PlaceIn{Module: module})
+}

@@ -1,0 +1,115 @@
+package inventory
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// passwordsSQL selects a list of [api.RoutePassword], the most specific first.
+const passwordsSQL = `
+SELECT jsonb_agg(jsonb_build_object('id', id, 'previews', previews, 'target', target, 'host', host, 'path', path, 'user', username)
+  ORDER BY previews, target, length(path) DESC, path, host DESC) FROM mesh.route_passwords WHERE NOT removed`
+
+// RoutePasswords lists the passwords that the next deploys give to routes.
+func RoutePasswords(ctx context.Context, q Queryer) (passwords []api.RoutePassword, err error) {
+	if err := q.QueryRow(ctx, passwordsSQL).Scan(&passwords); err != nil {
+		return nil, fmt.Errorf("list the passwords of routes: %w", err)
+	}
+	return passwords, nil
+}
+
+// ProtectRoutes records that routes require a password. Routes that have one under the same selector keep its ID.
+func ProtectRoutes(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.RouteSelector, user, salt string) (api.RoutePassword, error) {
+	in, known, err := resolveSelector(ctx, tx, in)
+	switch {
+	case err != nil:
+	case !in.Previews:
+		err = RequireModule(ctx, tx, in.Target)
+	case !known:
+		err = &api.Error{Code: api.CodeNotFound, Message: "no watched repository has that URL or module", Remedy: "mesh repo ls"}
+	}
+	if err != nil {
+		return api.RoutePassword{}, err
+	}
+	p := api.RoutePassword{RouteSelector: in, User: user}
+	err = tx.QueryRow(ctx, `
+INSERT INTO mesh.route_passwords (id, previews, target, host, path, username, salt) VALUES ($1, $2, $3, $4, $5, $6, $7)
+ON CONFLICT (previews, target, host, path) DO UPDATE SET username = $6, salt = $7, removed = false RETURNING id`,
+		"id-"+strings.ToLower(rand.Text()), in.Previews, in.Target, in.Host, in.Path, user, salt).Scan(&p.ID)
+	if err != nil {
+		return p, fmt.Errorf("store the password for %s: %w", in.Target, err)
+	}
+	return p, InvalidateRouted(ctx, c, tx)
+}
+
+// UnprotectRoutes removes the password that was set with the same selector.
+func UnprotectRoutes(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.RouteSelector) (p api.RoutePassword, err error) {
+	if p.RouteSelector, _, err = resolveSelector(ctx, tx, in); err != nil {
+		return p, err
+	}
+	err = tx.QueryRow(ctx, `
+UPDATE mesh.route_passwords SET removed = true WHERE (previews, target, host, path) = ($1, $2, $3, $4) AND NOT removed RETURNING id, username`,
+		p.Previews, p.Target, p.Host, p.Path).Scan(&p.ID, &p.User)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return p, &api.Error{Code: api.CodeNotFound, Message: "no password was set for exactly that target, host and path", Remedy: "mesh route ls"}
+	}
+	if err != nil {
+		return p, fmt.Errorf("remove the password for %s: %w", p.Target, err)
+	}
+	return p, InvalidateRouted(ctx, c, tx)
+}
+
+// resolveSelector returns a selector in its stored form, and for previews reports whether the repository is known.
+func resolveSelector(ctx context.Context, q Queryer, in api.RouteSelector) (_ api.RouteSelector, known bool, _ error) {
+	route := schema.Route{Host: in.Host, Path: in.Path}
+	if in.Host == "" {
+		route.Host = "localhost"
+	}
+	if err := route.Check(); err != nil {
+		return in, false, invalidInputError("%v", err)
+	}
+	if in.Path = strings.TrimSuffix(route.Prefix(), "/"); !in.Previews {
+		return in, false, nil
+	}
+	if in.Host+in.Path != "" {
+		return in, false, invalidInputError("the password for previews covers all of their routes; omit the host and path")
+	}
+	if supported, err := SupportsEnvironments(ctx, q); err != nil || !supported {
+		return in, false, err
+	}
+	err := q.QueryRow(ctx, `
+SELECT coalesce(min(parent.url), $1), count(*) > 0
+FROM catalogue.repositories r JOIN catalogue.repositories parent ON parent.id = coalesce(r.parent_id, r.id)
+WHERE r.url = $1 OR r.id IN (SELECT repository_id FROM catalogue.sources WHERE module = $1 AND holder)`, in.Target).Scan(&in.Target, &known)
+	if err != nil {
+		return in, false, fmt.Errorf("look up the repository of the previews: %w", err)
+	}
+	return in, known, nil
+}
+
+// ForgetPasswords removes the passwords of a module's routes.
+func ForgetPasswords(ctx context.Context, tx pgx.Tx, module string) error {
+	if _, err := tx.Exec(ctx, `UPDATE mesh.route_passwords SET removed = true WHERE target = $1 AND NOT previews`, module); err != nil {
+		return fmt.Errorf("remove the passwords of %s: %w", module, err)
+	}
+	return nil
+}
+
+// DeleteUnusedPasswords deletes the removed passwords that no pushed route refers to, and returns their IDs.
+func DeleteUnusedPasswords(ctx context.Context, tx pgx.Tx) ([]string, error) {
+	rows, err := tx.Query(ctx, `
+DELETE FROM mesh.route_passwords WHERE removed AND NOT EXISTS (SELECT FROM mesh.routes WHERE route->>'password-id' = id) RETURNING id`)
+	if err != nil {
+		return nil, fmt.Errorf("delete unused passwords: %w", err)
+	}
+	return pgx.CollectRows(rows, pgx.RowTo[string])
+}
