@@ -84,7 +84,7 @@ func (r *buildRun) verifyArtifactsAndAssembleManifest(ctx context.Context) error
 	if err != nil {
 		return err
 	}
-	manifest.Compose = r.compose
+	manifest.Compose, manifest.URL = r.compose, r.url
 	data, err := schema.Canonical(manifest)
 	if err != nil {
 		return fmt.Errorf("encode manifest: %w", err)

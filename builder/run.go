@@ -43,6 +43,7 @@ type buildRun struct {
 	module    *schema.Module
 	compose   *schema.BuiltCompose // nil unless module was expanded from a Compose project
 	mistakes  modulecheck.Findings
+	url       string            // the module's address, if a build argument has it
 	versions  map[string]string // versions of the toolchains in use, by language
 	recipe    string
 	engine    string // BuildKit's name and version; empty until the build uses it
@@ -218,7 +219,9 @@ func (r *buildRun) readModule(ctx context.Context) error {
 	if err := r.expandCompose(ctx); err != nil {
 		return err
 	}
-	modulecheck.ExpandBuildArgs(r.module, r.clone.Commit)
+	if err := r.expandBuildArgs(); err != nil {
+		return err
+	}
 	if r.module.Resources, err = r.moduleWithClonedFiles().InlineFiles(); err != nil {
 		return err
 	}
@@ -232,6 +235,17 @@ func (r *buildRun) readModule(ctx context.Context) error {
 	}
 	r.logf("", "module %s, tree %s, recipe %s", r.module.Name, r.result.Tree, r.recipe)
 	return r.skipIfUnchanged(ctx)
+}
+
+func (r *buildRun) expandBuildArgs() error {
+	if modulecheck.BuildsWithRoute(r.module) {
+		if r.url = r.job.URL; r.url == "" {
+			return fault.Refused(ReasonInvalidModule, "give a container a route with a port; then run mesh repo refresh, and build again",
+				"a build argument refers to the module's address, which the controller has not sent")
+		}
+	}
+	modulecheck.ExpandBuildArgs(r.module, modulecheck.BuildValues{Commit: r.clone.Commit, URL: r.url})
+	return nil
 }
 
 // nameModule determines the name to publish the module under. An environment gets only the name in its job;
@@ -272,6 +286,10 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 	if manifest.Source.Repository != r.job.Repository || manifest.Source.Path != r.job.Path {
 		r.logf("", "the current manifest was built from another source (repository %s, path %s): building it again",
 			manifest.Source.Repository, manifest.Source.Path)
+		return nil
+	}
+	if manifest.URL != r.url {
+		r.logf("", "the current manifest was built for another address: building it again")
 		return nil
 	}
 	if missing := r.platformsMissingFrom(&manifest); len(missing) > 0 {

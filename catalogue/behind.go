@@ -26,6 +26,7 @@ const (
 	UpstreamMoved   = "UpstreamMoved"
 	ArtifactsLost   = "ArtifactsLost"
 	PlatformNeeded  = "PlatformNeeded"
+	AddressChanged  = "AddressChanged"
 	LastBuildFailed = "LastBuildFailed"
 	Suspended       = "Suspended"
 )
@@ -56,6 +57,8 @@ type ManifestFacts struct {
 	Lost   bool // the manifest's artifacts are missing from the registry
 	// Needed lists the platforms of the module's nodes that it has not been built for.
 	Needed []string
+	// NewURL is the module's address, if a build argument had another.
+	NewURL string
 }
 
 // Moved describes an upstream image tag that has changed since the module was built. Reference is the tag,
@@ -108,6 +111,9 @@ func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, 
 	}
 	if manifest != nil && len(manifest.Needed) > 0 {
 		reasons = append(reasons, Reason{PlatformNeeded, "not built for " + strings.Join(manifest.Needed, ", ") + ", which one of its nodes needs"})
+	}
+	if manifest != nil && manifest.NewURL != "" {
+		reasons = append(reasons, Reason{AddressChanged, "a build argument has its address, which is now " + manifest.NewURL})
 	}
 	if len(reasons) > 0 && buildFailedOnSameSourceAndRecipe(lastBuild, source, recipe) {
 		message := fmt.Sprintf("build %s of the current source failed", lastBuild.ID)

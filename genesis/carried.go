@@ -72,6 +72,7 @@ func (in *Installer) assembleImages(ctx context.Context) ([]carried.Image, error
 		return nil, err
 	}
 	makers = append(makers, carried.Busybox, carried.BuildKit(in.Out))
+	makers = append(makers, carried.System{}.Providers()...)
 	if registry := in.programFile("mesh-registry"); fsutil.Exists(registry) {
 		makers = append(makers, carried.Registry(registry))
 	}

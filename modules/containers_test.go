@@ -200,7 +200,7 @@ func TestLongWebExampleUsesProvisionedDatabase(t *testing.T) {
 	database, http8080 := testenv.FreePort(t), testenv.FreePort(t)
 	ports := map[int]int{5432: database, 8080: http8080}
 	values := map[string]string{
-		"node.address": n.address, "node.name": "n1", "max_connections": "20",
+		"node.address": n.address, "node.name": "n1", "max_connections": "20", "extensions": "",
 		"secret.superuser.path": postgres.OwnSecrets["superuser"].Path, "secret.postgresql.path": web.Secrets["postgresql"],
 		"tls": "required", "secret.tls.path": postgres.OwnSecrets["tls"].Path,
 	}
@@ -222,7 +222,7 @@ func TestLongWebExampleUsesProvisionedDatabase(t *testing.T) {
 	n.writeFile(web.Secrets["postgresql"], credential)
 
 	n.startContainer(web, "server", n.pushProgramImage("modules/web/server", "../examples/web"), values, ports)
-	n.startContainer(postgres, "provisioner", n.pushProgramImage("modules/postgres/provisioner", "postgres/provisioner"), values, ports)
+	n.startContainer(postgres, "provisioner", n.pushProgramImage("modules/postgres/provisioner", "../cmd/mesh-postgres"), values, ports)
 	health := fmt.Sprintf("http://%s:%d/healthz", n.address, http8080)
 	eventually(t, "web returns 503 without its database", func() error {
 		return n.checkHTTPStatus(health, http.StatusServiceUnavailable)

@@ -119,7 +119,7 @@ func TestUpstreamImagesAreBundled(t *testing.T) {
 	t.Parallel()
 	have := []string{
 		carried.BusyboxReference, "local.mesh/busybox:1", carried.InstalledPostgres, carried.InstalledBroker,
-		carried.RegistryReference, carried.BuildKitReference,
+		carried.RegistryReference, carried.BuildKitReference, "local.mesh/mesh-redis:installed", "local.mesh/mesh-mysql:installed",
 	}
 	for name, module := range parseModules(t, ".", "../examples") {
 		for artifact, recipe := range module.Artifacts {
@@ -135,7 +135,7 @@ func TestUpstreamImagesAreBundled(t *testing.T) {
 func TestCoreModulesUseNoNewFields(t *testing.T) {
 	t.Parallel()
 	for name, module := range parseModules(t, ".") {
-		if fields := module.NewFields(); len(fields) > 0 {
+		if fields := append(module.NewFields(), module.LaunchFields()...); len(fields) > 0 {
 			t.Errorf("%s uses %v, want no new fields", name, fields)
 		}
 	}

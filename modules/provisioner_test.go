@@ -54,7 +54,7 @@ func startProvisioner(t *testing.T, address string, flags ...string) *provisione
 	if err := os.WriteFile(filepath.Join(secrets, "superuser"), []byte(password), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	program := exec.Command(testenv.Program(t, "postgres/provisioner"), append([]string{
+	program := exec.Command(testenv.Program(t, "../cmd/mesh-postgres"), append([]string{
 		"--host", host, "--port", port, "--user", server.User.Username(), "--interval", "100ms",
 		"--password-file", filepath.Join(secrets, "superuser"), "--grants", p.grants,
 	}, flags...)...)

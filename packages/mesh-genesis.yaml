@@ -9,8 +9,9 @@ maintainer: The Mesh authors <mesh@localhost>
 description: |
   Installer for Mesh, a GitOps reconciler for machines
   Installs, upgrades and restores a mesh on its first machine. It contains
-  Mesh's source and the images of Go, BuildKit, PostgreSQL and RabbitMQ, so it
-  needs no checkout, compiler or registry. Installing the package starts nothing.
+  Mesh's source and the images of Go, BuildKit, PostgreSQL, RabbitMQ, Redis and
+  MariaDB, so it needs no checkout, compiler or registry. Installing the package
+  starts nothing.
 homepage: https://github.com/mesh-control/mesh
 license: Apache-2.0
 depends: ["mesh (= ${VERSION})", ca-certificates]

@@ -38,6 +38,8 @@ type Job struct {
 	Targets *Targets `json:"targets,omitempty"`
 	// Generated holds files by name, which are added to the repository's root unless that has a module.json.
 	Generated map[string]string `json:"generated,omitempty"`
+	// URL is the module's address. It is set only if a build argument refers to it.
+	URL string `json:"url,omitempty"`
 }
 
 // Targets tells a builder which platforms to build for, in a mesh whose nodes have more than one.

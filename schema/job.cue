@@ -18,6 +18,7 @@ package schema
 	environment?: #RepositoryName
 	targets?:     #Targets
 	generated?: [string]: string
+	url?: #Text
 }
 
 #Targets: {

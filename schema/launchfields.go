@@ -12,6 +12,7 @@ var routeReferencePattern = regexp.MustCompile(`[^$]\$\{route\.`)
 // would reject them.
 func (m *Module) LaunchFields() []string {
 	var names fieldNames
+	names.addFieldIfUsed("requires.extensions", slices.ContainsFunc(m.Requires, func(r Requirement) bool { return r.Extensions != nil }))
 	for _, a := range m.Artifacts {
 		names.addFieldIfUsed("static sites", a.Language == "static" || a.Output != "" || a.Fallback != "")
 	}

@@ -14,6 +14,7 @@ package schema
 	"own-secrets"?: [#Name]: #OwnSecret
 	inputs?: [...#Input]
 	compose?: #BuiltCompose
+	url?:     #Text
 	source!: #Source
 	artifacts?: {[#RepositoryName]: #Built} @key("an artifact name of up to 63 lower-case letters, digits and dashes, starting with a letter")
 	recipe!: #Digest

@@ -29,6 +29,7 @@ type Manifest struct {
 	OwnSecrets   map[string]OwnSecret `json:"own-secrets,omitempty"`
 	Inputs       []string             `json:"inputs,omitempty"`
 	Compose      *BuiltCompose        `json:"compose,omitempty"`
+	URL          string               `json:"url,omitempty"` // the module's address, if a build argument had it
 	Source       Source               `json:"source"`
 	Artifacts    map[string]Built     `json:"artifacts,omitempty"`
 	Recipe       string               `json:"recipe"` // sha256:<hex> of the build inputs other than the source

@@ -81,7 +81,11 @@ package schema
 	// Deploy the module even without a provider, and never add one automatically. The provision's substitutions are then
 	// empty.
 	optional?: bool
+	// For `postgresql`: extensions to install in the module's database before it starts. The provider must allow each one.
+	extensions?: [...#Extension]
 }
+
+#Extension: =~"^[a-z][a-z0-9_-]{0,62}$" @expect("the name of a PostgreSQL extension, such as vector or pg_trgm")
 
 #Claim: #RoleClaim | #PortClaim | #DeviceClaim
 

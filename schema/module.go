@@ -44,6 +44,16 @@ type Provision struct {
 type Requirement struct {
 	Name     string `json:"name"`
 	Optional bool   `json:"optional,omitempty"`
+	// Extensions is a pointer so that requirements stay comparable. Read it with [Requirement.ExtensionNames].
+	Extensions *[]string `json:"extensions,omitempty"`
+}
+
+// ExtensionNames returns the PostgreSQL extensions that the provider must install.
+func (r Requirement) ExtensionNames() []string {
+	if r.Extensions == nil {
+		return nil
+	}
+	return *r.Extensions
 }
 
 // Claim is a role, port or device that only one module on a node may hold. Exactly one of Role, Port and

@@ -199,6 +199,9 @@ func (c *checker) suggestClosestName(name string, candidates []string) string {
 func (mc moduleChecker) checkAllModuleFields() {
 	required := make(map[string]bool)
 	for i, r := range mc.requires {
+		if r.Extensions != nil && r.Name != "postgresql" {
+			mc.addError(mc.at.child("requires", i, "extensions"), "only the provision postgresql has extensions; remove this field")
+		}
 		if required[r.Name] {
 			mc.addError(mc.at.child("requires", i), "%s is required twice", quote(r.Name))
 		}

@@ -175,7 +175,7 @@ func checkModule(ctx context.Context, path string) moduleCheckResult {
 		problem(plan.ReasonInvalidModule, err.Error(), "")
 		return checked
 	}
-	modulecheck.ExpandBuildArgs(planned.Module, strings.Repeat("0", 40)) // the commit does not exist yet
+	modulecheck.ExpandBuildArgs(planned.Module, modulecheck.BuildValues{Commit: strings.Repeat("0", 40), URL: "https://localhost"}) // neither exists yet
 	checked.Warnings = slices.Concat(checked.Warnings, planned.Warnings(), nodePortWarnings(planned.Module))
 	for _, fault := range planned.Check() {
 		problem(fault.Reason, path+": "+fault.Error(), fault.Remedy)

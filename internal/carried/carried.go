@@ -48,6 +48,7 @@ func (s System) All(ctx context.Context, cache, registryBinary string, languages
 		}
 		makers = []Maker{s.Toolchain}
 	}
+	makers = append(makers, s.Providers()...)
 	return Make(ctx, cache, append([]Maker{s.Busybox, s.Postgres, s.Broker, s.Registry(registryBinary), s.BuildKit(os.Stderr)}, makers...)...)
 }
 

@@ -1,6 +1,6 @@
 // Package carried assembles container images from software installed on this machine, so that a mesh needs no
-// public registry. The busybox, PostgreSQL, RabbitMQ and Python images come from Debian packages. The Go,
-// Node and Rust images come from the toolchains on PATH. There are also images for BuildKit and Mesh's own
+// public registry. The busybox, PostgreSQL, RabbitMQ, Redis, MariaDB and Python images come from Debian packages.
+// The Go, Node and Rust images come from the toolchains on PATH. There are also images for BuildKit and Mesh's own
 // registry.
 //
 // For a release, the images are assembled from a directory of unpacked packages instead, which may be for

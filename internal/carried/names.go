@@ -25,15 +25,14 @@ func (i Image) LocalName() string {
 	return localHost + "/" + path.Base(i.Reference)
 }
 
-// InstalledName returns the fixed name by which Mesh's own modules refer to the PostgreSQL, RabbitMQ or
-// registry image, such as local.mesh/postgres:installed. It returns "" for other images.
+// InstalledName returns the fixed name by which Mesh's own modules refer to the image of a server
+// or the registry, such as local.mesh/postgres:installed. It returns "" for other images.
 func (i Image) InstalledName() string {
 	if i.Reference == RegistryReference {
 		return InstalledRegistry
 	}
 	repository, _, _ := strings.Cut(i.LocalName(), ":")
-	switch name := repository + ":installed"; name {
-	case InstalledPostgres, InstalledBroker:
+	if name := repository + ":installed"; name == InstalledPostgres || name == InstalledBroker || IsOptionalProvider(path.Base(repository)) {
 		return name
 	}
 	return ""

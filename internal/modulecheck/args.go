@@ -1,6 +1,7 @@
 package modulecheck
 
 import (
+	"cmp"
 	"maps"
 	"regexp"
 	"slices"
@@ -9,7 +10,16 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-const commitReference = "${module.commit}"
+// BuildValues holds what a build argument can refer to.
+type BuildValues struct {
+	Commit string
+	URL    string // of the module's first route
+}
+
+func (v BuildValues) byReference() map[string]string {
+	host, _, _ := strings.Cut(strings.TrimPrefix(v.URL, "https://"), ":")
+	return map[string]string{"${module.commit}": v.Commit, "${route.url}": v.URL, "${route.host}": host}
+}
 
 // argReference matches a reference in a build argument, with the "$" that may escape it.
 var argReference = regexp.MustCompile(`\$?\$\{([^{}]*)\}`)
@@ -20,7 +30,7 @@ func replaceArgReferences(module *schema.Module, value string, replace func(refe
 	return argReference.ReplaceAllStringFunc(value, func(match string) string {
 		name := argReference.FindStringSubmatch(match)[1]
 		kind, _, qualified := strings.Cut(name, ".")
-		kinds := []schema.RefKind{schema.RefSetting, schema.RefNode, schema.RefModule, schema.RefProvision, schema.RefSecret}
+		kinds := []schema.RefKind{schema.RefSetting, schema.RefNode, schema.RefModule, schema.RefProvision, schema.RefSecret, schema.RefRoute}
 		_, isSetting := module.Settings[name]
 		hasKind := qualified && slices.Contains(kinds, schema.RefKind(kind))
 		switch {
@@ -33,15 +43,25 @@ func replaceArgReferences(module *schema.Module, value string, replace func(refe
 	})
 }
 
-// ExpandBuildArgs replaces ${module.commit} in the module's build arguments. No other reference is known during a build.
-func ExpandBuildArgs(module *schema.Module, commit string) {
+// BuildsWithRoute reports whether one of the module's build arguments refers to its address.
+func BuildsWithRoute(module *schema.Module) (found bool) {
+	for _, artifact := range module.Artifacts {
+		for _, value := range artifact.Args {
+			replaceArgReferences(module, value, func(reference string) string {
+				found = found || reference == "${route.url}" || reference == "${route.host}"
+				return reference
+			})
+		}
+	}
+	return found
+}
+
+// ExpandBuildArgs replaces the references to values in the module's build arguments. No other is known during a build.
+func ExpandBuildArgs(module *schema.Module, values BuildValues) {
 	for _, artifact := range module.Artifacts {
 		for name, value := range artifact.Args {
 			artifact.Args[name] = replaceArgReferences(module, value, func(reference string) string {
-				if reference == commitReference {
-					return commit
-				}
-				return reference
+				return cmp.Or(values.byReference()[reference], reference)
 			})
 		}
 	}
@@ -56,7 +76,7 @@ func (c *checker) checkBuildArgs(module *schema.Module) {
 				if strings.HasPrefix(reference, "${secret.") {
 					remedy = `use a build secret, listed in the artifact's "secrets"`
 				}
-				if reference != commitReference {
+				if _, known := (BuildValues{}).byReference()[reference]; !known {
 					c.UnknownArgs = c.appendFinding(c.UnknownArgs, location{}.child("artifacts", artifact, "args", name),
 						reference+` is not available during a build, which serves all nodes and settings; `+remedy+`; write "$${" for a literal "${"`)
 				}

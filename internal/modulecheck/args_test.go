@@ -25,7 +25,7 @@ func TestBuildArgs(t *testing.T) {
 		if len(found.UnknownArgs) != want.unknown || len(found.Errors) > 0 || (want.unknown > 0 && found.UnknownArgs[0].Line != 2) {
 			t.Errorf("%s: findings = %+v, want %d unknown references on line 2", value, found, want.unknown)
 		}
-		if ExpandBuildArgs(module, "abc"); module.Artifacts["i"].Args["A/B"] != want.expanded {
+		if ExpandBuildArgs(module, BuildValues{Commit: "abc"}); module.Artifacts["i"].Args["A/B"] != want.expanded {
 			t.Errorf("%s expands to %q, want %q", value, module.Artifacts["i"].Args["A/B"], want.expanded)
 		}
 	}

@@ -132,7 +132,12 @@ type BackupPart struct {
 }
 
 // String describes the part for display.
-func (p BackupPart) String() string { return p.Kind + " " + p.Name }
+func (p BackupPart) String() string {
+	if p.Provider != "" && p.Provider != "postgres" { // a module's databases all have the same name
+		return p.Kind + " " + p.Name + " in " + p.Provider
+	}
+	return p.Kind + " " + p.Name
+}
 
 // DescribeParts lists parts for display.
 func DescribeParts(parts []BackupPart) string {

@@ -83,18 +83,23 @@ func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schem
 	if len(job.Generated) > 0 {
 		forLaunch = append(forLaunch, "a generated module.json")
 	}
+	module, err := readJobModule(ctx, q, job)
+	return append(required, module.NewFields()...), append(forLaunch, module.LaunchFields()...), err
+}
+
+// readJobModule returns the catalogue's copy of a job's module.json, or the zero value.
+func readJobModule(ctx context.Context, q inventory.Queryer, job schema.Job) (module schema.Module, _ error) {
 	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
-		return required, nil, err
+		return module, err
 	}
-	var module schema.Module
 	err := q.QueryRow(ctx, `
 SELECT s.document FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
 WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`,
 		catalogue.SourceKey(job.Repository, job.Environment), job.Ref, job.Path).Scan(&module)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return nil, nil, fmt.Errorf("read module.json from the catalogue for build %s: %w", job.ID, err)
+		return module, fmt.Errorf("read module.json from the catalogue for build %s: %w", job.ID, err)
 	}
-	return append(required, module.NewFields()...), append(forLaunch, module.LaunchFields()...), nil
+	return module, nil
 }
 
 // builderConnections holds the consuming connections of the connected builders, by node.

@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
-	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -50,9 +49,14 @@ func validateGeneratedFiles(in api.GeneratedFiles) error {
 	if len(in.Files) > maxGeneratedFiles || size > maxGeneratedBytes {
 		return fmt.Errorf("a repository can have %d generated files, of %d KiB together", maxGeneratedFiles, maxGeneratedBytes>>10)
 	}
-	module, err := schema.ParseModule("module.json", []byte(in.Files["module.json"]))
-	if err == nil && ownmodules.Has(module.Name) {
-		return fmt.Errorf("%s is one of Mesh's own modules; choose another name", module.Name)
+	_, err := schema.ParseModule("module.json", []byte(in.Files["module.json"]))
+	return err
+}
+
+func checkNotOwnModule(ctx context.Context, q inventory.Queryer, module string) error {
+	own, err := inventory.IsOwnModule(ctx, q, module)
+	if own {
+		return &api.Error{Code: api.CodeInvalidInput, Message: module + " is one of Mesh's own modules; choose another name"}
 	}
 	return err
 }
@@ -62,6 +66,10 @@ func storeGeneratedFiles(ctx context.Context, c *extension.MethodContext, in api
 		return none, errors.Join(err, &api.Error{
 			Code: api.CodeUnsupported, Message: "the catalogue is too old to keep a generated module.json", Remedy: "mesh deploy catalogue",
 		})
+	}
+	module, _ := schema.ParseModule("module.json", []byte(in.Files["module.json"])) // it has been validated
+	if err := checkNotOwnModule(ctx, c.Tx, module.Name); err != nil {
+		return none, err
 	}
 	return none, RequestRepository(ctx, c.Tx, "request_generate_files", in.URL, in.Files)
 }

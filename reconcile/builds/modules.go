@@ -35,6 +35,7 @@ type moduleBuildState struct {
 	last                        *catalogue.BuildFacts
 	lastTargets                 []string // the platforms that the last build required, if it succeeded
 	nodes                       []string
+	unneeded                    bool            // an optional provider that no module needs
 	targets                     *schema.Targets // nil if any builder's own platform is right
 }
 
@@ -77,6 +78,9 @@ func (b *Builds) currentToolchains(manifests map[string]inventory.ManifestRow) m
 }
 
 func (b *Builds) reasonsModuleNeedsBuild(m *moduleBuildState) []catalogue.Reason {
+	if m.unneeded {
+		return nil
+	}
 	return catalogue.Behind(m.source, m.manifest, m.last, m.recipe)
 }
 
@@ -112,6 +116,9 @@ func (b *Builds) fillIndex(ctx context.Context, q inventory.Queryer, index *modu
 			m.repository, m.path = source.Repository, source.Path
 		}
 	}
+	if err := markChangedAddresses(ctx, q, index, manifests); err != nil {
+		return nil, err
+	}
 	if err := addLastBuildsToIndex(ctx, q, index); err != nil {
 		return nil, err
 	}
@@ -119,6 +126,9 @@ func (b *Builds) fillIndex(ctx context.Context, q inventory.Queryer, index *modu
 		return nil, err
 	}
 	if err := addAssignedNodesToIndex(ctx, q, index); err != nil {
+		return nil, err
+	}
+	if err := markUnneededProviders(ctx, q, index); err != nil {
 		return nil, err
 	}
 	return index, addTargetsToIndex(ctx, q, index)
@@ -302,5 +312,6 @@ func (b *Builds) Parts(ctx context.Context, q inventory.Queryer) ([]graph.Module
 			parts = append(parts, graph.OfManifest(&row.Document))
 		}
 	}
+	yieldToOtherProviders(parts, index)
 	return parts, nil
 }

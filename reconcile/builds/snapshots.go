@@ -16,7 +16,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
-	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -40,8 +39,6 @@ func snapshotMethods() []extension.Method {
 
 func validateSnapshotPart(in api.SnapshotPart) error {
 	switch {
-	case ownmodules.Has(in.Module):
-		return fmt.Errorf("%s is one of Mesh's own modules; choose another name", in.Module)
 	case len(in.Module) > 63 || len(in.Digest) != len(schema.Digest(nil)):
 		return errors.New("a snapshot needs a module's name and a digest")
 	case in.Origin == "" || len(in.Origin) > 1024 || strings.ContainsFunc(in.Origin, unicode.IsControl):
@@ -53,6 +50,9 @@ func validateSnapshotPart(in api.SnapshotPart) error {
 }
 
 func putSnapshotPart(ctx context.Context, c *extension.MethodContext, in api.SnapshotPart) (none api.Snapshot, _ error) {
+	if err := checkNotOwnModule(ctx, c.Tx, in.Module); err != nil {
+		return none, err
+	}
 	if _, err := c.Tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('snapshot'), hashtext($1))`, in.Module); err != nil {
 		return none, fmt.Errorf("lock the snapshot of %s: %w", in.Module, err)
 	}

@@ -13,6 +13,9 @@ const CapabilityBackups = "backups"
 // CapabilityKeepNew is reported by a host that supports [BackupIn.KeepNew]. Other hosts refuse a command that sets it.
 const CapabilityKeepNew = "backups-keep-new"
 
+// CapabilityDatabaseTools is reported by a host that supports [BackupPart.Tool]. Other hosts refuse a command that sets it.
+const CapabilityDatabaseTools = "database-tools"
+
 // The steps of backups and restores. Each can be repeated.
 var (
 	BackupPrepare = backupKind("backup.prepare") // create the repository, or check its password
@@ -51,6 +54,7 @@ type BackupIn struct {
 type BackupPart struct {
 	api.BackupPart
 	Path string `json:"path,omitempty"` // for [api.PartPath], the name with its references resolved
+	Tool string `json:"tool,omitempty"` // for [api.PartDatabase], the provider's program that copies it; empty for PostgreSQL
 }
 
 // BackupAccess gives a host access to one module's repository.

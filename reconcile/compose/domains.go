@@ -94,3 +94,24 @@ func (e referenceExpander) routeField(reference schema.Reference) (string, *api.
 	}
 	return "https://" + host, blocked
 }
+
+// URL returns the value of ${route.url} for a module that need not be assigned yet, or "" if it has no route with a port.
+func (m Mesh) URL(module string, document schema.Manifest) string {
+	var own Assignment
+	var node string
+	for _, a := range slices.Backward(m.Assignments) {
+		if a.Module == module {
+			own = a
+		} else if m.IsIngress(a.Module, a.Node) {
+			node = a.Node
+		}
+	}
+	settings, _ := resolveSettings(document.Settings, own.Settings) // a missing one leaves the host empty
+	c := newComposer(Input{Mesh: m.Indexed(), Node: node})
+	e := referenceExpander{composer: c, module: module, document: document, settings: settings, given: own.Settings}
+	if host, blocked := e.primaryHost(""); host == "" || blocked != nil {
+		return ""
+	}
+	url, _ := e.routeField(schema.Reference{Kind: schema.RefRoute, Field: "url"})
+	return url
+}

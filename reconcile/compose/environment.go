@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/isolation"
+	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -27,8 +28,13 @@ func (m Mesh) Scope(module string) string {
 }
 
 // mayProvide reports whether provider may serve consumer without an explicit binding. An environment's provider
-// serves only that environment, where it replaces production's.
+// serves only that environment, where it replaces production's. An optional provider yields to any other.
 func (m Mesh) mayProvide(provider, consumer, provision string) bool {
+	isOptional := func(module string) bool { return optionalproviders.Is(module, m.Manifests[module].Document.Resources) }
+	replaces := func(other string) bool { return !isOptional(other) && m.mayProvide(other, consumer, provision) }
+	if isOptional(provider) && slices.ContainsFunc(m.index.possibleProviders[provision], replaces) {
+		return false
+	}
 	inScope := func(module string) bool { return m.Scope(module) == m.Scope(consumer) }
 	return inScope(provider) || (m.Scope(provider) == "" && !slices.ContainsFunc(m.index.possibleProviders[provision], inScope))
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -26,7 +27,9 @@ type Binding struct {
 	Grants    string // directory in which the provider receives consumers' credentials; empty if it creates no accounts
 	Token     bool   // true if the provider accepts a token issued by the controller, so it need not be sent the credential
 	TLS       bool   // consumers must connect with TLS
-	Access    Access // zero if the provider creates no accounts, or if [Placed.AwaitsDatabase]
+	// Extensions lists the PostgreSQL extensions that the consumer requires, separated by commas.
+	Extensions string
+	Access     Access // zero if the provider creates no accounts, or if [Placed.AwaitsDatabase]
 }
 
 // Placed describes one module on a node: its assignment, the provider chosen for each requirement, and any
@@ -78,6 +81,7 @@ func Resolve(mesh Mesh, node string) Resolution {
 					binding.Access = Access{} // a login would create the empty database
 				}
 				binding.TLS = r.mesh.servesTLS(*binding)
+				placed.Blocked = append(placed.Blocked, r.mesh.requestExtensions(name, requirement, binding)...)
 				placed.Bindings[requirement.Name] = *binding
 			}
 			if blocked != nil && (blocked.Reason != Unresolved || !requirement.Optional) {
@@ -276,6 +280,9 @@ func (r *resolver) explainUnmetRequirement(assignment Assignment, provision stri
 	remedy := fmt.Sprintf("build and assign a module that provides %s", provision)
 	if provision == schema.IngressProvision {
 		remedy = "routes need the module ingress: mesh build --behind"
+	}
+	if provider := optionalproviders.For(provision); provider != "" {
+		remedy = "mesh deploy " + assignment.Module + " builds a provider; so does mesh build " + provider
 	}
 	if provisions := r.mesh.Manifests[provision].Document.Provides; len(provisions) > 0 {
 		remedy = fmt.Sprintf("%s is a module; require its provision %s instead", provision, provisions[0].Name)

@@ -29,10 +29,9 @@ func setInventory(r *schema.Report, section string, v any) {
 // must not hold h.mu.
 func (h *Host) detectCapabilities(ctx context.Context) []string {
 	found := []string{
-		schema.CapabilityPasswords,
+		schema.CapabilityPasswords, schema.CapabilityCommandSecrets,
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
-		schema.CapabilityCommandSecrets,
-		command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew,
+		command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
 	}
 	if h.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, h.waits.ProbeTimeout)

@@ -1,6 +1,7 @@
 package secrets
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -13,7 +14,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -73,9 +73,6 @@ func readConfig(ctx context.Context, q extension.Queryer, owner string, revision
 }
 
 func validateConfigChange(in api.ConfigChangeIn) error {
-	if ownmodules.Has(in.Module) {
-		return fmt.Errorf("%s is part of Mesh and takes no config; change its settings with mesh assign --set", in.Module)
-	}
 	for name, value := range in.Set {
 		switch {
 		case !variableName.MatchString(name): // not quoted, because it may be part of a secret
@@ -133,6 +130,11 @@ func (s *Secrets) listConfig(ctx context.Context, c *extension.MethodContext, in
 }
 
 func (s *Secrets) changeConfig(ctx context.Context, c *extension.MethodContext, in api.ConfigChangeIn) (out api.Config, err error) {
+	if own, err := inventory.IsOwnModule(ctx, c.Tx, in.Module); own || err != nil {
+		return out, cmp.Or[error](err, &api.Error{
+			Code: api.CodeInvalidInput, Message: in.Module + " is part of Mesh and takes no config; change its settings with mesh assign --set",
+		})
+	}
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
 		return out, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -57,6 +58,9 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient rec
 	if binding.TLS {
 		variant += " with TLS"
 	}
+	if binding.Extensions != "" {
+		variant += " with extensions " + binding.Extensions
+	}
 	same := before.provider == binding.Module && before.providerNode == binding.Node && before.variant == variant &&
 		before.database == binding.Access.Database
 	if same && before.credential.Recipient == recipient.fingerprint && before.grant != nil && before.grant.Recipient == provider.fingerprint {
@@ -91,7 +95,13 @@ func (s *Secrets) sealNewLogin(row *credentialRow, recipient, provider recipient
 		grant.User = compose.AccountName(consumer, recipient.node, row.version)
 		grant.Owner, grant.Create = binding.Access.Owner, binding.Access.Create
 	}
+	if binding.Extensions != "" {
+		grant.Wishes = map[string]string{"extensions": binding.Extensions}
+	}
 	credential := schema.Credential{Host: binding.Host, Port: binding.Port, User: grant.User, Password: grant.Password, Database: grant.Database}
+	if binding.Module == optionalproviders.Redis {
+		credential.Database = "0" // clients expect a number, and the login selects the server
+	}
 	if err := s.setConnectionURL(&credential, binding); err != nil {
 		return err
 	}

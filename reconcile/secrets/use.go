@@ -56,8 +56,8 @@ func useDatabase(ctx context.Context, c *extension.MethodContext, in api.Databas
 	}
 	if in.Empty { // the present grants may forbid creating the database, so have Ensure replace them
 		_, err := c.Tx.Exec(ctx, `
-UPDATE mesh.credentials SET variant = '' WHERE request IN (SELECT request FROM mesh.logins WHERE owner = $1 AND database = $2 AND provider_node = $3)`,
-			in.Module, chosen.Name, chosen.Node)
+UPDATE mesh.credentials SET variant = '' WHERE request IN (SELECT request FROM mesh.logins
+  WHERE owner = $1 AND database = $2 AND provider_node = $3 AND provision = $4)`, in.Module, chosen.Name, chosen.Node, chosen.Provision)
 		if err != nil {
 			return out, fmt.Errorf("replace the logins for database %s: %w", chosen.Name, err)
 		}

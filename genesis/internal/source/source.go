@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/git"
 )
 
@@ -92,7 +94,8 @@ func copyRepository(ctx context.Context, l layout.Layout, bareRepo string) (stri
 	return head.Commit, fsutil.WriteFile(filepath.Join(to, "refs", "heads", "main"), []byte(head.Commit+"\n"), 0o644)
 }
 
-// Modules lists the directories under modules/ in Mesh's source repository.
+// Modules lists the directories under modules/ in Mesh's source repository that the installer builds. The mesh builds an
+// optional provider when a module needs it.
 func Modules(ctx context.Context, l layout.Layout) ([]string, error) {
 	reader, err := git.New(git.Config{Dir: l.Path("genesis", "fetch")})
 	if err != nil {
@@ -104,7 +107,8 @@ func Modules(ctx context.Context, l layout.Layout) ([]string, error) {
 		return nil, err
 	}
 	defer commit.Close()
-	return commit.List("modules")
+	modules, err := commit.List("modules")
+	return slices.DeleteFunc(modules, carried.IsOptionalProvider), err
 }
 
 // Serve starts a temporary HTTP server that provides Git repositories and Go modules to the installer's

@@ -86,7 +86,7 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 	for _, planned := range s.Parts {
 		part := command.BackupPart{BackupPart: planned}
 		if r.Kind == api.RunMove && s.Action != command.BackupSave.Name {
-			i := indexOfPart(r.Saved, planned)
+			i := indexOfPart(r.Saved, r.original(planned))
 			if i < 0 { // it did not exist
 				continue
 			}
@@ -98,13 +98,30 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 				return nil, err
 			}
 		}
+		if part.Kind == api.PartDatabase {
+			if part.Tool, err = databaseTool(ctx, tx, part.Provider, s.Node); err != nil {
+				return nil, err
+			}
+		}
 		parts = append(parts, part)
 	}
 	return parts, nil
 }
 
+// original returns a part of a move with the provider that it is saved from. A move has at most one database.
+func (r *run) original(part api.BackupPart) api.BackupPart {
+	for _, s := range r.Plan {
+		if part.Kind == api.PartDatabase && s.Move.OldProvider != "" {
+			part.Provider, _, _ = strings.Cut(s.Move.OldProvider, "@")
+		}
+	}
+	return part
+}
+
 func indexOfPart(parts []api.BackupPart, part api.BackupPart) int {
-	return slices.IndexFunc(parts, func(other api.BackupPart) bool { return other.String() == part.String() && other.Node == part.Node })
+	return slices.IndexFunc(parts, func(other api.BackupPart) bool {
+		return other.String() == part.String() && other.Node == part.Node && other.Provider == part.Provider
+	})
 }
 
 // checkNothingVanished fails a backup that lacks a part which the module still declares and the previous backup has.

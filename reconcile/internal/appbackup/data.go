@@ -18,9 +18,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// postgresProvision is the provision whose databases are dumped.
-const postgresProvision = "postgresql"
-
 // systemModules store only what the mesh's own backup contains, or what can be rebuilt.
 var systemModules = []string{"broker", "builder", "catalogue", "controller", "registry"}
 
@@ -131,26 +128,9 @@ func (p *planner) anyNode(module string) (string, error) {
 	return "", &api.Error{Code: api.CodeBlocked, Message: "no reachable node has a mesh-host that supports backups", Remedy: "mesh node ls; upgrade the hosts"}
 }
 
-// servesPostgres reports whether a module is a PostgreSQL server. Its files are not backed up: a copy of a running
-// server's files is inconsistent, and each database is dumped with the module that owns it.
-func servesPostgres(manifest schema.Manifest) bool {
-	return slices.ContainsFunc(manifest.Provides, func(p schema.Provision) bool { return p.Name == postgresProvision && p.Grants != "" }) &&
-		slices.ContainsFunc(manifest.Resources, func(r schema.Resource) bool { return r.ID == "server" && r.Type == schema.TypeContainer })
-}
-
-// databases returns a module's own PostgreSQL databases.
-func (p *planner) databases(module string) (parts []api.BackupPart) {
-	for _, d := range p.mesh.Databases[module] {
-		if d.Provision == postgresProvision && servesPostgres(p.manifestOn(d.Provider, d.Node)) {
-			parts = append(parts, api.BackupPart{Kind: api.PartDatabase, Name: d.Name, Node: d.Node, Provider: d.Provider})
-		}
-	}
-	return parts
-}
-
 // files returns the volumes and paths of a version of a module on a node.
 func (p *planner) files(module, node string, manifest schema.Manifest) (parts []api.BackupPart) {
-	if slices.Contains(systemModules, module) || servesPostgres(manifest) {
+	if slices.Contains(systemModules, module) || servesDatabases(manifest) {
 		return nil
 	}
 	data := compose.LocalData(manifest)
@@ -215,7 +195,7 @@ func (p *planner) uncoveredData(module string, last api.DataBackup) []api.Backup
 			return part.Kind == api.PartVolume && v.Name == part.Name && v.Node == part.Node
 		}
 		isDatabase := func(d compose.Database) bool {
-			return part.Kind == api.PartDatabase && d.Name == part.Name && d.Node == part.Node
+			return part.Kind == api.PartDatabase && d.Name == part.Name && d.Node == part.Node && d.Provider == part.Provider
 		}
 		hasVolume := deployedThere && slices.ContainsFunc(p.volumes[module], isVolume)
 		exists := hasVolume || slices.ContainsFunc(p.mesh.Databases[module], isDatabase)

@@ -36,13 +36,14 @@ func checkHistories(t *testing.T, first, count int) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			t.Parallel()
 			actions := history.Generate(uint64(seed), nodeNames)
-			problems, transcript := playHistory(t, actions)
+			twoDatabases := seed%3 == 0 // those histories take longer
+			problems, transcript := playHistory(t, actions, twoDatabases)
 			if len(problems) == 0 {
 				return
 			}
 			for i := len(actions) - 1; i >= 0 && os.Getenv("MESH_HISTORY_SHORTEN") != "no"; i-- { // each attempt takes as long as the history
 				fewer := slices.Delete(slices.Clone(actions), i, i+1)
-				if remaining, shorter := playHistory(t, fewer); len(remaining) > 0 {
+				if remaining, shorter := playHistory(t, fewer, twoDatabases); len(remaining) > 0 {
 					actions, problems, transcript = fewer, remaining, shorter
 				}
 			}
@@ -61,12 +62,17 @@ type session struct {
 	laterUse    map[string]bool          // by module and node: Mesh says that a superseded copy may have later writes
 	transcript  []string
 	problems    []string
+
+	twoDatabases bool // each ledger also writes to Redis or MySQL
 }
 
 var ledgers = map[string][]func(*schema.Manifest){"shop": {withJobs}, "journal": {withVolume}}
 
-func playHistory(t *testing.T, actions []history.Action) (problems, transcript []string) {
+func playHistory(t *testing.T, actions []history.Action, twoDatabases bool) (problems, transcript []string) {
 	h := &session{mesh: newSerialMesh(t), runs: map[string]api.BackupRun{}, laterUse: map[string]bool{}}
+	if h.twoDatabases = twoDatabases; twoDatabases {
+		h.addOptionalProviders()
+	}
 	h.build("shop", "1")
 	h.build("journal", "1")
 	do(h.mesh, api.PlacementPut, api.PlaceIn{Module: "shop", Replicas: new(2), Heal: new(true)})
@@ -102,12 +108,16 @@ func (h *session) readLaterUse() {
 		note(e.Module, e.Node, e.LaterUse)
 	}
 	for _, d := range do(h.mesh, api.DatabaseList, api.None{}).Superseded {
-		note(d.Module, strings.TrimPrefix(d.Provider, "postgres@"), d.LaterUse)
+		note(d.Module, strings.TrimPrefix(d.Provider, providerOf[d.Provision]+"@"), d.LaterUse)
 	}
 }
 
 func (h *session) build(module, version string) {
-	h.record(application(module, version, ledgers[module]...))
+	manifest := application(module, version, ledgers[module]...)
+	if h.twoDatabases {
+		withSecondDatabase(&manifest)
+	}
+	h.record(manifest)
 }
 
 func (h *session) note(format string, args ...any) {
@@ -211,16 +221,16 @@ var operations = map[string]func(*session, history.Action) error{
 		return try(h, api.BackupCancel, api.BackupModuleIn{Module: a.Module})
 	},
 	"move the database": func(h *session, a history.Action) error {
-		return try(h, api.BackupMove, api.MoveIn{Module: a.Module, Provider: "postgres@" + a.Node})
+		return try(h, api.BackupMove, api.MoveIn{Module: a.Module, Provider: h.chooseProvider(a)})
 	},
 	"move with the database": func(h *session, a history.Action) error {
-		return try(h, api.BackupMove, api.MoveIn{Module: a.Module, From: h.firstReplica(a.Module), To: a.Node, Provider: "postgres@" + a.Node})
+		return try(h, api.BackupMove, api.MoveIn{Module: a.Module, From: h.firstReplica(a.Module), To: a.Node, Provider: h.chooseProvider(a)})
 	},
 	"restore": func(h *session, a history.Action) error {
 		return try(h, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: a.Module}})
 	},
 	"restore elsewhere": func(h *session, a history.Action) error {
-		return try(h, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: a.Module, To: a.Node, Provider: "postgres@" + a.Node}})
+		return try(h, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: a.Module, To: a.Node, Provider: h.chooseProvider(a)}})
 	},
 }
 
@@ -337,7 +347,7 @@ func (h *session) checkWrites() {
 	h.tick()
 	for _, module := range history.Modules {
 		for _, node := range nodeNames {
-			wrote := slices.ContainsFunc(h.writes[before:], func(w history.Write) bool { return w.Module == module && w.By == node })
+			wrote := wroteToEachDatabase(h.writes[before:], module, node, h.twoDatabases)
 			if mustWrite := h.hosts[node].runs(module) || node == h.firstReplica(module); mustWrite && !wrote {
 				h.problems = append(h.problems, fmt.Sprintf("%s on %s does not work after the recovery", module, node))
 			}

@@ -165,7 +165,7 @@ func (h *host) apply(d schema.Declaration) {
 		h.complete = d.Generation
 	}
 	for _, grant := range h.grants() {
-		if name := "database " + grant.Database; h.data[name] == nil && grant.Create != schema.CreateNever {
+		if name := "database " + ledgerName(grant.Database, grant.Provision); h.data[name] == nil && grant.Create != schema.CreateNever {
 			h.data[name] = []int{}
 		}
 	}
@@ -243,22 +243,33 @@ func (h *host) reportJob(id, state string) {
 	})
 }
 
-// write stores one write with the credential among the resources, and reports whether that was acknowledged.
+// write stores one write with each credential among the resources, and reports whether all were acknowledged.
 func (h *host) write(resources []schema.Resource) bool {
-	i := slices.IndexFunc(resources, func(r schema.Resource) bool { return strings.Contains(r.ID, "/credential.") })
-	if i < 0 {
-		return false
+	var results []bool
+	for _, r := range resources {
+		if _, provision, found := strings.Cut(r.ID, "/credential."); found {
+			results = append(results, h.writeTo(provision, *r.Sealed, container(resources)))
+		}
 	}
+	return len(results) > 0 && !slices.Contains(results, false)
+}
+
+func (h *host) writeTo(provision string, credential schema.Sealed, c *schema.Resource) bool {
 	var login schema.Credential
-	h.open(*resources[i].Sealed, &login)
-	server, database := h.hosts["n"+strings.TrimPrefix(login.Host, "10.0.0.")], "database "+login.Database
-	granted := slices.ContainsFunc(server.grants(), func(g schema.Grant) bool { return g.User == login.User && g.Password == login.Password })
-	if server.fault == poweredOff || !server.runs("postgres") || !granted || server.data[database] == nil {
+	h.open(credential, &login)
+	server := h.hosts["n"+strings.TrimPrefix(login.Host, "10.0.0.")]
+	grants := server.grants()
+	i := slices.IndexFunc(grants, func(g schema.Grant) bool { return g.User == login.User && g.Password == login.Password })
+	if server.fault == poweredOff || !server.runs(providerOf[provision]) || i < 0 {
 		return false
 	}
-	w, number := history.Write{Module: login.Database, By: h.name, Database: server.name}, len(h.writes)
+	w, number := history.Write{Module: ledgerName(grants[i].Database, provision), By: h.name, Database: server.name}, len(h.writes)
+	database := "database " + w.Module
+	if server.data[database] == nil {
+		return false
+	}
 	server.data[database] = append(server.data[database], number)
-	if c := container(resources); c != nil && len(c.Mounts) > 0 {
+	if c != nil && len(c.Mounts) > 0 {
 		volume := "volume " + schema.ModuleOf(c.ID) + "/files"
 		h.data[volume], w.File = append(h.data[volume], number), true
 	}
@@ -273,6 +284,7 @@ func (h *host) report() {
 		Agent: schema.Agent{Schema: 1, Platform: "linux/amd64", Clock: h.Now()}, Inventory: map[string]json.RawMessage{},
 		Capabilities: []string{
 			schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, command.CapabilityBackups, command.CapabilityKeepNew,
+			command.CapabilityDatabaseTools,
 		},
 	}
 	if r.Outcome = api.NodeApplied; r.Applied != r.Seen {
@@ -343,8 +355,10 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 		if part.Kind == api.PartVolume {
 			name = "volume " + in.Module + "/" + part.Name
 		}
-		if part.Kind == api.PartDatabase && kind != command.BackupRecord.Name && !h.runs("postgres") {
-			return out, errors.New("postgres is not running")
+		if part.Kind == api.PartDatabase && kind != command.BackupRecord.Name {
+			if err := h.checkProvider(part); err != nil {
+				return out, err
+			}
 		}
 		if kind == command.BackupSave.Name {
 			if part.Name == h.missing || (h.data[name] == nil && part.Kind != api.PartMesh) {
@@ -393,12 +407,20 @@ func (h *host) replace(kind string, in command.BackupIn, name, snapshot string) 
 }
 
 // lostWrites describes the acknowledged writes that the module's present database or volume lacks, and that are not excused.
-func (m *mesh) lostWrites(module string, excused func(number int) bool) []string {
-	var database, replica string
+func (m *mesh) lostWrites(module string, excused func(number int) bool) (lost []string) {
+	var databases map[string]string
+	var replica string
 	m.check(m.Store.QueryRow(m.t.Context(), `
-SELECT node, (SELECT min(node) FROM mesh.assignments WHERE module = $1) FROM mesh.databases WHERE module = $1`, module).Scan(&database, &replica))
-	rows, files := m.hosts[database].data["database "+module], m.hosts[replica].data["volume "+module+"/files"]
-	return history.Lost(m.writes, module, rows, files, excused)
+SELECT jsonb_object_agg(provision, node), (SELECT min(node) FROM mesh.assignments WHERE module = $1) FROM mesh.databases WHERE module = $1`,
+		module).Scan(&databases, &replica))
+	for provision := range providerOf {
+		var rows []int
+		if server := m.hosts[databases[provision]]; server != nil {
+			rows = server.data["database "+ledgerName(module, provision)]
+		}
+		lost = append(lost, history.Lost(m.writes, ledgerName(module, provision), rows, m.hosts[replica].data["volume "+module+"/files"], excused)...)
+	}
+	return lost
 }
 
 // wantNoLostWrites checks that shop has every write, and that it is still writing.

@@ -65,7 +65,7 @@ func (p *planner) dataToSave(module string) ([]api.BackupPart, error) {
 		}
 		return []api.BackupPart{{Kind: api.PartMesh, Name: "state", Node: node}}, nil
 	}
-	if servesPostgres(p.mesh.Manifests[module].Document) {
+	if servesDatabases(p.mesh.Manifests[module].Document) {
 		return nil, &api.Error{
 			Code: api.CodeUnsupported, Message: "the databases of " + module + " are backed up and moved with the modules that own them",
 			Remedy: "mesh database ls lists those; mesh move MODULE --provider " + module + "@NODE moves one",
@@ -101,8 +101,11 @@ func (p *planner) planMove(ctx context.Context, in api.MoveIn) ([]step, error) {
 	if c.move, err = p.planRelocation(in, ""); err != nil {
 		return nil, err
 	}
+	if c.move.Provider != "" && c.move.OldProvider == "" {
+		return nil, invalid("%s has no %s database to move", in.Module, c.move.Provision)
+	}
 	if c.move.Provider == c.move.OldProvider {
-		c.move.Provider, c.move.OldProvider = "", ""
+		c.move.databaseMove = databaseMove{}
 	}
 	if c.move.To == "" && c.move.Provider == "" {
 		return nil, invalid("the data of %s is already there", in.Module)
@@ -117,7 +120,7 @@ func (p *planner) planMove(ctx context.Context, in api.MoveIn) ([]step, error) {
 		switch {
 		case part.Kind != api.PartDatabase && part.Node == c.move.From:
 			c.transfers = append(c.transfers, transfer{part, c.move.To})
-		case part.Kind == api.PartDatabase && c.move.Provider != "":
+		case part.Kind == api.PartDatabase && part.Provider+"@"+part.Node == c.move.OldProvider:
 			t := transfer{BackupPart: part}
 			t.Provider, t.node, _ = strings.Cut(c.move.Provider, "@")
 			c.transfers = append(c.transfers, t)
@@ -171,6 +174,9 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 			files, origins = append(files, part), slices.Compact(append(origins, part.Node))
 		}
 	}
+	if used := p.withoutAbandoned(in.Module, databases); len(used) > 0 {
+		databases = used
+	}
 	switch {
 	case len(files)+len(databases) == 0, len(files) == 0 && in.From != "" && (in.To == "" || slices.ContainsFunc(backup.Parts, isFile)):
 		return nil, &api.Error{
@@ -182,17 +188,19 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 	case len(databases) == 0 && in.Provider != "":
 		return nil, invalid("--provider needs a database to restore")
 	}
-	if len(databases) == 1 && in.Provider == "" && in.To != "" {
-		if current := p.databases(in.Module); len(current) == 0 || p.isLost(current[0].Node) {
-			in.Provider = databases[0].Provider + "@" + in.To
-		}
-	}
 	c := change{module: in.Module}
-	if c.move, err = p.planRestoredReplica(in.MoveIn, origins); err != nil {
+	movesDatabase := in.Provider != "" || slices.ContainsFunc(databases, func(dump api.BackupPart) bool { return p.hasLostDatabase(in.Module, dump) })
+	if c.move, err = p.planRestoredReplica(in.MoveIn, origins, movesDatabase); err != nil {
+		return nil, err
+	}
+	if c.move.Provider != "" && len(p.withProvision(databases, c.move.Provision)) == 0 {
+		return nil, invalid("backup %s has no %s database for %s", backup.ID, c.move.Provision, in.Provider)
+	}
+	if err := p.relocateLostDatabases(in.MoveIn, databases, &c.move); err != nil {
 		return nil, err
 	}
 	for _, part := range databases {
-		t, err := p.databaseDestination(in.Module, part, len(databases), c.move)
+		t, err := p.databaseDestination(in.Module, part, databases, c.move)
 		if err != nil {
 			return nil, err
 		}
@@ -216,7 +224,7 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 
 // planRestoredReplica chooses the replica that a restore relocates. origins are the nodes that its files come from. Without
 // files, it is the replica that the request names, or else the only one that is lost.
-func (p *planner) planRestoredReplica(in api.MoveIn, origins []string) (relocation, error) {
+func (p *planner) planRestoredReplica(in api.MoveIn, origins []string, movesDatabase bool) (relocation, error) {
 	assigned := p.assigned[in.Module]
 	lost := slices.DeleteFunc(slices.Clone(assigned), func(node string) bool { return !p.isLost(node) })
 	origin := in.From
@@ -226,7 +234,7 @@ func (p *planner) planRestoredReplica(in api.MoveIn, origins []string) (relocati
 	case origin != "":
 	case len(lost) == 1:
 		origin = lost[0]
-	case len(lost) == 0 && len(assigned) > 1 && in.Provider != "":
+	case len(lost) == 0 && len(assigned) > 1 && movesDatabase:
 		in.To = "" // only the database needs a new node
 	}
 	in.From = ""
@@ -243,9 +251,11 @@ func describeWithNodes(parts []api.BackupPart) string {
 	return strings.Join(described, ", ")
 }
 
-// databaseDestination chooses the database that a dump replaces. count is the number of dumps in the backup.
-func (p *planner) databaseDestination(module string, part api.BackupPart, count int, move relocation) (transfer, error) {
-	t, current := transfer{BackupPart: part}, p.databases(module)
+// databaseDestination chooses the database that a dump replaces. dumps are all those of the backup.
+func (p *planner) databaseDestination(module string, part api.BackupPart, dumps []api.BackupPart, planned relocation) (transfer, error) {
+	provision := p.provisionOf(part.Provider, part.Node)
+	t, current := transfer{BackupPart: part}, p.withProvision(p.databases(module), provision)
+	count, move := len(p.withProvision(dumps, provision)), planned.databaseFor(provision)
 	switch i := slices.IndexFunc(current, func(d api.BackupPart) bool { return d.Name == part.Name && d.Node == part.Node }); {
 	case count == 1 && move.Provider != "":
 		t.Name = move.Database
@@ -265,10 +275,16 @@ func (p *planner) databaseDestination(module string, part api.BackupPart, count 
 func (p *planner) planChange(ctx context.Context, c change) (steps []step, err error) {
 	for _, t := range c.transfers {
 		if slices.Contains(p.unreachable, t.node) {
-			return nil, &api.Error{Code: api.CodeBlocked, Message: t.node + " is unreachable", Remedy: "choose another node with --to NODE or --provider postgres@NODE"}
+			remedy := "choose another node with --to NODE or --provider " + cmp.Or(t.Provider, "postgres") + "@NODE"
+			return nil, &api.Error{Code: api.CodeBlocked, Message: t.node + " is unreachable", Remedy: remedy}
 		}
 		if err := p.checkNodes(t.node); err != nil {
 			return nil, err
+		}
+		if t.Kind == api.PartDatabase {
+			if _, err := databaseTool(ctx, p.q, t.Provider, t.node); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if len(p.incomplete[c.module]) == 0 { // otherwise no copy can be deleted, so there would be no remedy
@@ -285,7 +301,7 @@ func (p *planner) planChange(ctx context.Context, c change) (steps []step, err e
 	stop := releaseStep(actionStop, modules, releaseStep(actionStart, running)...)
 	stage, swap, commit := replacementSteps(c)
 	switch {
-	case c.move == relocation{}:
+	case c.move.Module == "":
 		steps = slices.Concat(stage, stop, swap)
 	case c.backup == nil:
 		steps = slices.Concat(p.relocationStep(c, modules, releaseStep(actionStart, running)...), stage, swap)
@@ -352,17 +368,6 @@ func (p *planner) affectedModules(c change) (modules []string) {
 	if present(c.module) || c.move.To != "" {
 		return slices.Insert(modules, 0, c.module)
 	}
-	return modules
-}
-
-// sharers returns the sorted names of the modules that share a module's database.
-func (p *planner) sharers(owner string) (modules []string) {
-	for module, owners := range p.mesh.Shares {
-		if owners[postgresProvision] == owner {
-			modules = append(modules, module)
-		}
-	}
-	slices.Sort(modules)
 	return modules
 }
 

@@ -24,10 +24,42 @@ type relocation struct {
 	From   string `json:"from,omitempty"` // empty if the module has no replica to replace
 	To     string `json:"to,omitempty"`   // empty if the replicas stay
 
+	databaseMove                // zero if the databases stay
+	More         []databaseMove `json:"more,omitempty"` // those of further provisions
+	Back         bool           `json:"back,omitempty"` // it undoes another, so the databases exist
+}
+
+type databaseMove struct {
+	Provision   string `json:"provision,omitempty"` // empty in the plans of earlier releases, which mean PostgreSQL
 	Database    string `json:"database,omitempty"`
 	OldProvider string `json:"oldProvider,omitempty"` // module@node
-	Provider    string `json:"provider,omitempty"`    // empty if the database stays
-	Back        bool   `json:"back,omitempty"`        // it undoes another, so the database exists
+	Provider    string `json:"provider,omitempty"`
+}
+
+func (m relocation) databases() []databaseMove {
+	if m.Provider == "" {
+		return nil
+	}
+	m.Provision = cmp.Or(m.Provision, postgresProvision)
+	return append([]databaseMove{m.databaseMove}, m.More...)
+}
+
+// databaseFor returns the zero value if a provision's database stays.
+func (m relocation) databaseFor(provision string) databaseMove {
+	for _, d := range m.databases() {
+		if d.Provision == provision {
+			return d
+		}
+	}
+	return databaseMove{}
+}
+
+func (m *relocation) addDatabase(d databaseMove) {
+	if m.Provider == "" {
+		m.databaseMove = d
+	} else {
+		m.More = append(m.More, d)
+	}
 }
 
 // String describes the relocation for display.
@@ -36,20 +68,21 @@ func (m relocation) String() string {
 	if m.To != "" {
 		moved = append(moved, m.Module+" to "+m.To)
 	}
-	if m.Provider != "" {
-		moved = append(moved, "database "+m.Database+" to "+m.Provider)
+	for _, d := range m.databases() {
+		moved = append(moved, "database "+d.Database+" to "+d.Provider)
 	}
 	return "assign " + strings.Join(moved, " and ")
 }
 
-// vacated returns the nodes that the replica or the database leaves.
+// vacated returns the nodes that the replica or a database leaves.
 func (m relocation) vacated() []string {
 	nodes := []string{m.From}
-	if m.OldProvider != m.Provider {
-		_, node, _ := strings.Cut(m.OldProvider, "@")
-		nodes = append(nodes, node)
+	for _, d := range m.databases() {
+		if _, node, _ := strings.Cut(d.OldProvider, "@"); d.OldProvider != d.Provider && !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
+		}
 	}
-	return without(slices.Compact(nodes), []string{""})
+	return without(nodes, []string{""})
 }
 
 // planRelocation resolves a request's nodes. origin is the node that a restored replica was on, or "".
@@ -77,16 +110,11 @@ func (p *planner) planRelocation(in api.MoveIn, origin string) (m relocation, er
 		}
 	}
 	if in.Provider != "" {
-		switch current := p.databases(in.Module); len(current) {
-		case 0:
-			m.Provider, m.Database = in.Provider, compose.DatabaseName(in.Module)
-		case 1:
-			m.Provider, m.Database, m.OldProvider = in.Provider, current[0].Name, current[0].Provider+"@"+current[0].Node
-		default:
-			return m, invalid("%s has several databases; choose one with mesh database use first", in.Module)
+		if m.databaseMove, err = p.planDatabaseMove(in.Module, in.Provider); err != nil {
+			return m, err
 		}
 	}
-	if m != (relocation{}) {
+	if m.To != "" || m.Provider != "" {
 		m.Module = in.Module
 	}
 	return m, nil
@@ -125,11 +153,13 @@ func (p *planner) relocationStep(c change, modules []string, then ...step) []ste
 			s.Volumes = append(s.Volumes, t.Name)
 		}
 	}
-	_, providerNode, _ := strings.Cut(m.OldProvider, "@")
-	replicaCanReturn := m.To == "" || !p.isLost(m.From)
-	oldProviderRemains := func() bool { return m.Provider != m.OldProvider && !p.isLost(providerNode) }
-	if replicaCanReturn && (m.Provider == "" || oldProviderRemains()) {
-		back := relocation{Module: m.Module, From: m.To, To: m.From, Database: m.Database, Provider: m.OldProvider, Back: true}
+	back, canReturn := relocation{Module: m.Module, From: m.To, To: m.From, Back: true}, m.To == "" || !p.isLost(m.From)
+	for _, d := range m.databases() {
+		_, node, _ := strings.Cut(d.OldProvider, "@")
+		canReturn = canReturn && d.Provider != d.OldProvider && !p.isLost(node)
+		back.addDatabase(databaseMove{Provision: d.Provision, Database: d.Database, Provider: d.OldProvider})
+	}
+	if canReturn {
 		s.Undo = append([]step{{Action: actionRelocate, Modules: modules, Move: back, Missing: p.incomplete[m.Module]}}, then...)
 	}
 	return []step{s}
@@ -145,8 +175,8 @@ func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx,
 			return err
 		}
 	}
-	if m.Provider != "" {
-		in := api.DatabaseUseIn{Module: m.Module, Provision: postgresProvision, Provider: m.Provider, Name: m.Database, Empty: !m.Back}
+	for _, d := range m.databases() {
+		in := api.DatabaseUseIn{Module: m.Module, Provision: d.Provision, Provider: d.Provider, Name: d.Database, Empty: !m.Back}
 		if _, err := secrets.UseDatabase(ctx, c, tx, in); err != nil {
 			return err
 		}

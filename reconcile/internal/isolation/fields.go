@@ -14,12 +14,12 @@ const free = ""
 // values of some free fields.
 var fieldRules = map[reflect.Type]map[string]string{
 	reflect.TypeFor[schema.Manifest](): {
-		free:      "schema module description requires claims capabilities settings resources own-secrets inputs compose source artifacts recipe",
+		free:      "schema module description requires claims capabilities settings resources own-secrets inputs compose url source artifacts recipe",
 		Provides:  "provides",
 		HostPaths: "secrets",
 	},
 	reflect.TypeFor[schema.Provision]():   {free: "name scope port host", HostPaths: "grants"},
-	reflect.TypeFor[schema.Requirement](): {free: "name optional"},
+	reflect.TypeFor[schema.Requirement](): {free: "name optional extensions"},
 	reflect.TypeFor[schema.Claim]():       {Claims: "role", HostPorts: "port", Devices: "device count topology"},
 	reflect.TypeFor[schema.OwnSecret]():   {free: "given key-pair shared format", HostPaths: "path owner mode"},
 	reflect.TypeFor[schema.Resource](): {
@@ -39,7 +39,7 @@ var fieldRules = map[reflect.Type]map[string]string{
 	reflect.TypeFor[schema.Limits]():        {free: "memory cpus pids"},
 	reflect.TypeFor[schema.Health]():        {free: "http status tcp exec interval window timeout path port disable restart-after"},
 	reflect.TypeFor[schema.ContainerFile](): {free: "target source content data mode owner"},
-	reflect.TypeFor[schema.Route]():         {free: "host port path strip-path protocol redirect"},
+	reflect.TypeFor[schema.Route]():         {free: "host port path strip-path protocol redirect password-id"},
 }
 
 // permissionFor returns the permission that a field of t needs, and whether fieldRules lists the field.

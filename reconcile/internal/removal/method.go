@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -112,8 +111,8 @@ func checkRemovable(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, module st
 	refuse := func(message, remedy string) error {
 		return &api.Error{Code: api.CodeConflict, Message: module + message, Remedy: remedy}
 	}
-	if ownmodules.Has(module) {
-		return refuse(" is part of Mesh", "to take it off a node, run mesh unassign "+module+" --node NODE")
+	if own, err := inventory.IsOwnModule(ctx, tx, module); own || err != nil {
+		return cmp.Or(err, refuse(" is part of Mesh", "to take it off a node, run mesh unassign "+module+" --node NODE"))
 	}
 	if environment, ok := mesh.Environments[module]; ok {
 		return refuse(" belongs to the environment "+environment.Name, "mesh env rm "+environment.Name)

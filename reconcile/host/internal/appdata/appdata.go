@@ -180,7 +180,10 @@ func (t *task) forEachPart(ctx context.Context, do func(copier, context.Context)
 		case api.PartVolume, api.PartPath:
 			c = fileCopier{t, part, id}
 		case api.PartDatabase:
-			c = databaseCopier{t, part.BackupPart, id}
+			database := databaseCopier{t, part.BackupPart, id}
+			if c = database; part.Tool != "" {
+				c = toolCopier{database, part.Tool}
+			}
 		case api.PartMesh:
 			c = meshCopier{t, part.BackupPart}
 		default:

@@ -138,8 +138,12 @@ func (d databaseCopier) load(ctx context.Context, owner string, options ...strin
 	return d.exec(ctx, nil, io.Discard, "psql", "--no-psqlrc", user, database, "--command=ANALYZE")
 }
 
-// pgRestore pipes the dump to pg_restore. Unless readAll is set, the download stops when pg_restore exits.
 func (d databaseCopier) pgRestore(ctx context.Context, readAll bool, options ...string) error {
+	return d.pipeDump(ctx, readAll, append([]string{"pg_restore", "--no-owner", "--no-privileges"}, options...)...)
+}
+
+// pipeDump pipes the dump to a program. Unless readAll is set, the download stops when the program exits.
+func (d databaseCopier) pipeDump(ctx context.Context, readAll bool, program ...string) error {
 	reader, writer := io.Pipe()
 	download, stop := context.WithCancel(ctx)
 	dumped := make(chan error, 1)
@@ -148,7 +152,7 @@ func (d databaseCopier) pgRestore(ctx context.Context, readAll bool, options ...
 		writer.CloseWithError(err)
 		dumped <- err
 	}()
-	err := d.exec(ctx, reader, io.Discard, append([]string{"pg_restore", "--no-owner", "--no-privileges"}, options...)...)
+	err := d.exec(ctx, reader, io.Discard, program...)
 	if err == nil && readAll {
 		_, err = io.Copy(io.Discard, reader) // returns restic's error, if any
 	}

@@ -9,6 +9,8 @@
 //
 // # Databases
 //
+// A provider can bring its own tool for these steps; see package internal/protocol/databasetool. For PostgreSQL:
+//
 //   - The programs run in the server's container, so they have its version and need no password.
 //   - A dump is loaded into a new database, by a temporary login with the owner's permissions. It contains the
 //     application's functions, which a superuser's session would run with its own. One transaction then renames both

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/provider/grants"
 )
 
 // The kinds of managed role. The first release of the provisioner knows only perNodeRole, and leaves the
@@ -23,6 +25,13 @@ const (
 
 // label describes a managed role. It is stored in the role's comment, which consumers cannot change.
 type label struct{ kind, module, node, database string }
+
+func labelOf(g grants.Grant) label {
+	if g.Shared() {
+		return label{sharedLogin, g.Consumer, g.Node, g.Database}
+	}
+	return label{perNodeRole, g.Consumer, g.Node, g.User}
+}
 
 func (l label) String() string {
 	text := "mesh " + l.kind + " of " + l.module
@@ -69,17 +78,17 @@ func (s *server) loadRoles(ctx context.Context) error {
 }
 
 // ensureLogin creates or updates a grant's role.
-func (s *server) ensureLogin(ctx context.Context, g grant) error {
+func (s *server) ensureLogin(ctx context.Context, g grants.Grant) error {
 	old, exists := s.roles[g.User]
-	wanted := role{label: g.label(), digest: passwordDigest(rand.Text(), g.Password), login: true}
+	wanted := role{label: labelOf(g), digest: passwordDigest(rand.Text(), g.Password), login: true}
 	verb := "ALTER"
 	switch {
 	case !exists:
 		verb = "CREATE"
 	case old.kind == "":
-		return refuse("role %s already exists and is not managed by Mesh", g.User)
+		return grants.Refuse("role %s already exists and is not managed by Mesh", g.User)
 	case old.kind != wanted.kind || old.module != wanted.module:
-		return refuse("role %s already exists as the %s", g.User, old.label)
+		return grants.Refuse("role %s already exists as the %s", g.User, old.label)
 	case old.label == wanted.label && old.login && digestMatchesPassword(old.digest, g.Password):
 		return nil
 	}
@@ -88,7 +97,7 @@ func (s *server) ensureLogin(ctx context.Context, g grant) error {
 		verb + " ROLE " + name + " LOGIN NOSUPERUSER NOCREATEDB NOCREATEROLE NOREPLICATION PASSWORD " + quoteLiteral(scramVerifier(g.Password)),
 		"COMMENT ON ROLE " + name + " IS " + quoteLiteral(wanted.String()+", password "+wanted.digest),
 	}
-	if g.shared() {
+	if g.Shared() {
 		if _, found := s.roles[old.database]; found && old.database != g.Database {
 			statements = append(statements, "REVOKE "+quoteName(old.database)+" FROM "+name)
 		}
@@ -105,9 +114,9 @@ func (s *server) ensureLogin(ctx context.Context, g grant) error {
 
 // revokeLogins disables the logins that have no grant, and terminates their connections. A login that was
 // only rotated keeps its connections, because requests or jobs may be using them.
-func (s *server) revokeLogins(ctx context.Context, grants []grant, unreadable []string) error {
+func (s *server) revokeLogins(ctx context.Context, all []grants.Grant, unreadable []string) error {
 	granted, replicas := map[string]bool{}, map[[3]string]bool{}
-	for _, g := range grants {
+	for _, g := range all {
 		granted[g.User], replicas[[3]string{g.Consumer, g.Node, g.Database}] = true, true
 	}
 	var disconnect []string

@@ -1,4 +1,4 @@
-package main
+package grants
 
 import (
 	"bytes"
@@ -18,18 +18,19 @@ type refusalError string
 
 func (e refusalError) Error() string { return string(e) }
 
-func refuse(format string, args ...any) error { return refusalError(fmt.Sprintf(format, args...)) }
+// Refuse returns an error that [File.Respond] reports to the operator.
+func Refuse(format string, args ...any) error { return refusalError(fmt.Sprintf(format, args...)) }
 
-// requestFile identifies the content of a grant or drop request.
-type requestFile struct{ path, digest string }
+// File identifies the content of a grant or drop request.
+type File struct{ path, digest string }
 
-func newRequestFile(path string, content []byte) requestFile {
-	return requestFile{path, fmt.Sprintf("sha256:%x", sha256.Sum256(content))}
+func newFile(path string, content []byte) File {
+	return File{path, fmt.Sprintf("sha256:%x", sha256.Sum256(content))}
 }
 
-// respond writes the receipt for a success or a refusal. After any other error, the host continues to wait
-// while the provisioner retries. respond returns result and its own failure, for the log.
-func (f requestFile) respond(result error) error {
+// Respond writes the receipt for a success or a refusal. After any other error, the host continues to wait
+// while the provisioner retries. Respond returns result and its own failure, for the log.
+func (f File) Respond(result error) error {
 	var refusal refusalError
 	if result == nil || errors.As(result, &refusal) {
 		result = errors.Join(result, f.writeReceipt(string(refusal)))
@@ -40,19 +41,19 @@ func (f requestFile) respond(result error) error {
 	return nil
 }
 
-func (f requestFile) receipt(refusal string) (path string, text []byte) {
+func (f File) receipt(refusal string) (path string, text []byte) {
 	text, _ = json.Marshal(map[string]string{"digest": f.digest, "error": refusal}) // cannot fail for strings
 	return filepath.Join(filepath.Dir(f.path), receiptsDirectory, filepath.Base(f.path)), text
 }
 
 // hasReceipt reports whether the last response to this request was the given refusal, or success if that is empty.
-func (f requestFile) hasReceipt(refusal string) bool {
+func (f File) hasReceipt(refusal string) bool {
 	path, text := f.receipt(refusal)
 	stored, _ := os.ReadFile(path)
 	return bytes.Equal(stored, text)
 }
 
-func (f requestFile) writeReceipt(refusal string) error {
+func (f File) writeReceipt(refusal string) error {
 	if f.hasReceipt(refusal) {
 		return nil
 	}
@@ -60,8 +61,8 @@ func (f requestFile) writeReceipt(refusal string) error {
 	return os.WriteFile(path, text, 0o644) //nolint:gosec // not secret, and the host may be another user
 }
 
-// removeStaleReceipts deletes the receipts of removed files, so that the host waits if one returns.
-func removeStaleReceipts(grants string) error {
+// RemoveStaleReceipts deletes the receipts of removed files, so that the host waits if one returns.
+func RemoveStaleReceipts(grants string) error {
 	var problems []error
 	receipts, _ := filepath.Glob(filepath.Join(grants, receiptsDirectory, "*"))
 	for _, receipt := range receipts {

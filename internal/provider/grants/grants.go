@@ -1,4 +1,7 @@
-package main
+// Package grants is a provider's side of its grants directory: it reads the grants and drop requests that the host writes
+// there, and writes the receipts. docs/guides/write-a-provider.md defines the files. It does not import package schema, which
+// would triple the size of each provider.
+package grants
 
 import (
 	"bytes"
@@ -9,13 +12,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 )
 
-// grant describes the PostgreSQL role and database to create for one consuming module. It is the JSON content
-// of a grant file, in format version 1.
-type grant struct {
+// Grant describes the login and database to create for one consuming module. It is the JSON content of a grant file, in
+// format version 1.
+type Grant struct {
 	Schema    int               `json:"schema"`
 	Consumer  string            `json:"consumer"`
 	Node      string            `json:"node"`
@@ -25,27 +27,39 @@ type grant struct {
 	Database  string            `json:"database"`
 	Wishes    map[string]string `json:"wishes"`
 	Owner     string            `json:"owner"`  // the module that a shared database belongs to
-	Create    string            `json:"create"` // "first", "always" or "never"; see checkMayCreate
+	Create    string            `json:"create"` // "first", "always" or "never"; see [Grant.CheckMayCreate]
 
-	file requestFile
+	File File `json:"-"`
 }
 
-func (g grant) shared() bool { return g.Owner != "" }
+// Shared reports whether the grant is for a database that all replicas of a module use.
+func (g Grant) Shared() bool { return g.Owner != "" }
 
-func (g grant) label() label {
-	if g.shared() {
-		return label{sharedLogin, g.Consumer, g.Node, g.Database}
+// CheckMayCreate refuses a shared grant whose database is missing, if creating it would give a module an empty database in place
+// of its data. others are the owner's databases on this server. useFlags is added to the suggested commands.
+func (g Grant) CheckMayCreate(others []string, useFlags string) error {
+	startEmpty := fmt.Sprintf("or start without the data: mesh database use %s %s%s --empty", g.Owner, g.Database, useFlags)
+	lost := Refuse("database %s has disappeared from this server; restore the server's data, %s", g.Database, startEmpty)
+	switch {
+	case g.File.hasReceipt("") || g.File.hasReceipt(lost.Error()): // a grant creates its database only once
+		return lost
+	case g.Create == "always":
+	case len(others) > 0:
+		return Refuse("database %s does not exist, but %s has data in %s; choose one with mesh database use %[2]s NAME%[4]s, %[5]s",
+			g.Database, g.Owner, strings.Join(others, ", "), useFlags, startEmpty)
+	case g.Create != "first":
+		return Refuse("database %s does not exist on this server; restore the server's data, %s", g.Database, startEmpty)
 	}
-	return label{perNodeRole, g.Consumer, g.Node, g.User}
+	return nil
 }
 
-// identifier matches valid role and database names. PostgreSQL truncates names longer than 63 bytes, so
+// Identifier matches valid user and database names. PostgreSQL truncates names longer than 63 bytes, so
 // longer ones could collide.
-var identifier = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_.-]{0,62}$`)
+var Identifier = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_.-]{0,62}$`)
 
-// readGrants reads all grants in a directory. Invalid files are reported in err and listed in unreadable, so
+// Read reads all grants in a directory. Invalid files are reported in err and listed in unreadable, so
 // that the caller does not treat their grants as revoked.
-func readGrants(directory string) (grants []grant, unreadable []string, err error) {
+func Read(directory string) (grants []Grant, unreadable []string, err error) {
 	files, err := os.ReadDir(directory)
 	if err != nil {
 		return nil, nil, err
@@ -59,7 +73,7 @@ func readGrants(directory string) (grants []grant, unreadable []string, err erro
 		}
 		g, err := readGrant(filepath.Join(directory, name))
 		if err == nil && byUser[g.User] != "" {
-			err = fmt.Errorf("role %s is already used by grant file %s", g.User, byUser[g.User])
+			err = fmt.Errorf("user %s is already used by grant file %s", g.User, byUser[g.User])
 		}
 		if err != nil {
 			problems = append(problems, fmt.Errorf("read grant file %s: %w", name, err))
@@ -72,8 +86,8 @@ func readGrants(directory string) (grants []grant, unreadable []string, err erro
 	return grants, unreadable, errors.Join(problems...)
 }
 
-func readGrant(path string) (grant, error) {
-	var g grant
+func readGrant(path string) (Grant, error) {
+	var g Grant
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return g, err
@@ -86,7 +100,7 @@ func readGrant(path string) (grant, error) {
 	if _, err := decoder.Token(); err != io.EOF {
 		return g, errors.New("unexpected data after the grant's JSON object")
 	}
-	g.file = newRequestFile(path, text)
+	g.File = newFile(path, text)
 	if g.Database == "" {
 		g.Database = g.User
 	}
@@ -97,10 +111,8 @@ func readGrant(path string) (grant, error) {
 		return g, errors.New("consumer, node and password are required in a grant file")
 	case strings.ContainsFunc(g.Password, func(r rune) bool { return r < ' ' || r > '~' }):
 		return g, errors.New("the grant's password must be printable ASCII")
-	case !identifier.MatchString(g.User) || !identifier.MatchString(g.Database):
+	case !Identifier.MatchString(g.User) || !Identifier.MatchString(g.Database):
 		return g, fmt.Errorf("user %q and database %q must be valid identifiers of at most 63 characters", g.User, g.Database)
-	case strings.HasPrefix(g.User, "pg_") || slices.Contains([]string{"postgres", "template0", "template1"}, g.Database):
-		return g, fmt.Errorf("user %q or database %q is reserved by PostgreSQL", g.User, g.Database)
 	case !strings.HasPrefix(filepath.Base(path), g.Consumer+"."+g.Node+"."):
 		return g, fmt.Errorf("file name does not match the grant's consumer %s and node %s: expected CONSUMER.NODE[.SERIAL].json", g.Consumer, g.Node)
 	}

@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/provider/grants"
 )
 
 type database struct {
@@ -30,37 +31,25 @@ func (s *server) loadDatabases(ctx context.Context) error {
 }
 
 // checkMayCreate refuses a shared grant that would give a module an empty database in place of its data.
-func (s *server) checkMayCreate(g grant) error {
+func (s *server) checkMayCreate(g grants.Grant) error {
 	if _, exists := s.databases[g.Database]; exists {
 		return nil
 	}
 	others := slices.DeleteFunc(slices.Sorted(maps.Keys(s.databases)), func(name string) bool {
 		return !s.roles[s.databases[name].owner].holdsDataOf(g.Owner)
 	})
-	startEmpty := fmt.Sprintf("or start without the data: mesh database use %s %s --empty", g.Owner, g.Database)
-	lost := refuse("database %s has disappeared from this server; restore the server's data, %s", g.Database, startEmpty)
-	switch {
-	case g.file.hasReceipt("") || g.file.hasReceipt(lost.Error()): // a grant creates its database only once
-		return lost
-	case g.Create == "always":
-	case len(others) > 0:
-		return refuse("database %s does not exist, but %s has data in %s; choose one with mesh database use %[2]s NAME, %[4]s",
-			g.Database, g.Owner, strings.Join(others, ", "), startEmpty)
-	case g.Create != "first":
-		return refuse("database %s does not exist on this server; restore the server's data, %s", g.Database, startEmpty)
-	}
-	return nil
+	return g.CheckMayCreate(others, "")
 }
 
 // ensureOwner creates the role that owns a shared database. A per-node database keeps its owner.
-func (s *server) ensureOwner(ctx context.Context, g grant) error {
+func (s *server) ensureOwner(ctx context.Context, g grants.Grant) error {
 	owner, exists := s.roles[g.Database]
 	_, databaseExists := s.databases[g.Database]
 	switch {
 	case owner.holdsDataOf(g.Owner):
 		return nil
 	case exists || databaseExists:
-		return refuse("a role or database named %s exists and does not belong to module %s; use another name: mesh database use %[2]s %[2]s_db --empty",
+		return grants.Refuse("a role or database named %s exists and does not belong to module %s; use another name: mesh database use %[2]s %[2]s_db --empty",
 			g.Database, g.Owner)
 	}
 	owner.label = label{kind: ownerRole, module: g.Owner, database: g.Database}
@@ -80,7 +69,7 @@ func (s *server) ensureDatabase(ctx context.Context, name, owner string) error {
 			return fmt.Errorf("create database %s: %w", name, err)
 		}
 	case d.owner != owner:
-		return refuse("database %s is already owned by role %s", name, d.owner)
+		return grants.Refuse("database %s is already owned by role %s", name, d.owner)
 	case d.open:
 		return nil
 	}

@@ -14,6 +14,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/mesh-control/mesh/internal/provider/grants"
 )
 
 // wrongPassword is PostgreSQL's invalid_password error code.
@@ -68,7 +70,7 @@ func dial(ctx context.Context, o options, host, port, password string) (*pgx.Con
 // connectError strips the connection string from the start of the driver's error message.
 type connectError struct{ error }
 
-func (e connectError) Unwrap() error { return e.error }
+func (e connectError) Unwrap() []error { return []error{e.error, grants.ErrUnreachable} }
 
 func (e connectError) Error() string {
 	text := e.error.Error()

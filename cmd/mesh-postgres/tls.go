@@ -88,7 +88,7 @@ func awaitTLS(ctx context.Context, o options, password string) error {
 		select {
 		case <-ctx.Done():
 			return errors.Join(errors.New("the server does not accept TLS; see mesh logs postgres/server"), err)
-		case <-time.After(pollInterval):
+		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

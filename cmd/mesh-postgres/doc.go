@@ -1,4 +1,5 @@
-// Command provisioner creates a PostgreSQL role and database for each module that Mesh grants access.
+// Command mesh-postgres is the provisioner of the module postgres. It creates a role and database for each module that Mesh
+// grants access.
 //
 // Mesh writes one file per login to the grants directory, and removes it when the login is no longer
 // used. Each pass reconciles the server with that directory:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,13 +13,15 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/provider/grants"
 )
 
 // appliedState holds the inputs and time of the last fully successful reconciliation.
 type appliedState struct {
 	password string // the PostgreSQL superuser's password
 	keyPair  string
-	grants   []grant
+	grants   []grants.Grant
 	at       time.Time
 }
 
@@ -30,18 +33,18 @@ const resyncIntervals = 30
 // directory. An error with one credential does not block the others. If nothing has changed since a recent
 // successful run, reconcileGrants returns without connecting to PostgreSQL.
 func reconcileGrants(ctx context.Context, o options, last *appliedState, log *slog.Logger) error {
-	grants, unreadable, readErr := readGrants(o.grants)
+	all, unreadable, readErr := grants.Read(o.grants)
 	password, err := readSuperuserPassword(o)
 	if err != nil {
 		return errors.Join(readErr, err)
 	}
-	drops := readDropRequests(o.grants)
+	drops := grants.ReadDropRequests(o.grants)
 	keyPair, _ := os.ReadFile(o.tlsFile) // configureTLS reports an error if it needs the file
-	unchanged := readErr == nil && len(drops) == 0 && password == last.password && string(keyPair) == last.keyPair && reflect.DeepEqual(grants, last.grants)
+	unchanged := readErr == nil && len(drops) == 0 && password == last.password && string(keyPair) == last.keyPair && reflect.DeepEqual(all, last.grants)
 	if unchanged && time.Since(last.at) < resyncIntervals*o.interval {
 		return nil
 	}
-	if grants == nil && readErr != nil && unreadable == nil {
+	if all == nil && readErr != nil && unreadable == nil {
 		return readErr // the grants directory is unreadable; do not mistake that for all grants being revoked
 	}
 	conn, err := connectAsSuperuser(ctx, o, password, log)
@@ -58,22 +61,22 @@ func reconcileGrants(ctx context.Context, o options, last *appliedState, log *sl
 	if !locked {
 		return errors.Join(readErr, errors.New("another provisioner holds the lock on this PostgreSQL server; retrying"))
 	}
-	s := &server{conn: conn, log: log, roles: map[string]role{}, databases: map[string]database{}}
+	s := &server{conn: conn, log: log, roles: map[string]role{}, databases: map[string]database{}, allowedExtensions: splitNames(o.extensions)}
 	tlsErr := s.configureTLS(ctx, o, password)
 	if err := errors.Join(s.loadRoles(ctx), s.loadDatabases(ctx)); err != nil {
 		return errors.Join(readErr, tlsErr, fmt.Errorf("list roles and databases: %w", err))
 	}
-	problems := []error{readErr, tlsErr, removeStaleReceipts(o.grants)}
+	problems := []error{readErr, tlsErr, grants.RemoveStaleReceipts(o.grants)}
 	if tlsErr == nil { // a receipt lets its consumer start, so TLS must work first; revocations need not wait
-		problems = append(problems, s.applyGrants(ctx, grants))
+		problems = append(problems, s.applyGrants(ctx, all))
 	}
-	problems = append(problems, s.revokeLogins(ctx, grants, unreadable))
+	problems = append(problems, s.revokeLogins(ctx, all, unreadable))
 	for _, request := range drops {
-		problems = append(problems, request.file.respond(s.dropDatabase(ctx, request, grants, unreadable)))
+		problems = append(problems, request.File.Respond(s.dropDatabase(ctx, request, all, unreadable)))
 	}
 	*last = appliedState{}
 	if err = errors.Join(problems...); err == nil {
-		*last = appliedState{password: password, keyPair: string(keyPair), grants: grants, at: time.Now()}
+		*last = appliedState{password: password, keyPair: string(keyPair), grants: all, at: time.Now()}
 	}
 	return err
 }
@@ -84,6 +87,8 @@ type server struct {
 	log       *slog.Logger
 	roles     map[string]role
 	databases map[string]database
+
+	allowedExtensions []string
 }
 
 // exec runs statements atomically.
@@ -92,11 +97,11 @@ func (s *server) exec(ctx context.Context, statements ...string) error {
 	return err
 }
 
-func (s *server) applyGrants(ctx context.Context, grants []grant) error {
+func (s *server) applyGrants(ctx context.Context, all []grants.Grant) error {
 	var problems []error
-	for _, g := range grants {
-		if g.shared() {
-			problems = append(problems, g.file.respond(s.applySharedGrant(ctx, g)))
+	for _, g := range all {
+		if g.Shared() {
+			problems = append(problems, g.File.Respond(s.applySharedGrant(ctx, g)))
 		} else if err := s.applyPerNodeGrant(ctx, g); err != nil {
 			problems = append(problems, fmt.Errorf("apply grant for module %s: %w", g.Consumer, err))
 		}
@@ -104,8 +109,15 @@ func (s *server) applyGrants(ctx context.Context, grants []grant) error {
 	return errors.Join(problems...)
 }
 
-func (s *server) applySharedGrant(ctx context.Context, g grant) error {
-	if err := s.checkMayCreate(g); err != nil {
+func checkNotReserved(g grants.Grant) error {
+	if strings.HasPrefix(g.User, "pg_") || slices.Contains([]string{"postgres", "template0", "template1"}, g.Database) {
+		return grants.Refuse("user %q or database %q is reserved by PostgreSQL", g.User, g.Database)
+	}
+	return nil
+}
+
+func (s *server) applySharedGrant(ctx context.Context, g grants.Grant) error {
+	if err := cmp.Or(checkNotReserved(g), s.checkMayCreate(g), s.checkExtensions(ctx, g)); err != nil {
 		return err
 	}
 	if err := s.ensureOwner(ctx, g); err != nil {
@@ -114,12 +126,18 @@ func (s *server) applySharedGrant(ctx context.Context, g grant) error {
 	if err := s.ensureDatabase(ctx, g.Database, g.Database); err != nil {
 		return err
 	}
+	if err := s.installExtensions(ctx, g); err != nil {
+		return err
+	}
 	return s.ensureLogin(ctx, g)
 }
 
 // applyPerNodeGrant refuses a new login if the module has moved to another, shared database. Only a controller
 // that was rolled back issues such a grant, and it would give one replica different data.
-func (s *server) applyPerNodeGrant(ctx context.Context, g grant) error {
+func (s *server) applyPerNodeGrant(ctx context.Context, g grants.Grant) error {
+	if err := checkNotReserved(g); err != nil {
+		return err
+	}
 	var shared []string
 	for _, r := range s.roles {
 		if r.kind == sharedLogin && r.module == g.Consumer {
@@ -127,7 +145,7 @@ func (s *server) applyPerNodeGrant(ctx context.Context, g grant) error {
 		}
 	}
 	if !s.roles[g.User].login && len(shared) > 0 && !slices.Contains(shared, g.Database) {
-		return refuse("the module uses database %s, not %s; upgrade the controller", slices.Min(shared), g.Database)
+		return grants.Refuse("the module uses database %s, not %s; upgrade the controller", slices.Min(shared), g.Database)
 	}
 	if err := s.ensureLogin(ctx, g); err != nil {
 		return err

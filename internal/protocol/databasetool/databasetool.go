@@ -1,0 +1,17 @@
+// Package databasetool defines how a host backs up and restores the databases of a provider other than PostgreSQL. The host runs
+// the provider's tool in its container "server". docs/guides/write-a-provider.md has the contract.
+package databasetool
+
+// Variable is the environment variable of the container that names the tool.
+const Variable = "MESH_DATABASE_TOOL"
+
+// The tool's first argument. The second is a database. Except for Dump, the third identifies the restore. Each can be repeated.
+const (
+	Dump   = "dump"   // write a consistent copy to standard output
+	Stage  = "stage"  // store such a copy from standard input, and leave the database unchanged
+	Swap   = "swap"   // replace the database's content with the copy, and retain the old content
+	Commit = "commit" // delete the old content
+	// Revert returns to the old content, and deletes the copy. With a fourth argument, it retains the swapped-in content under
+	// that name, and prints where that is.
+	Revert = "revert"
+)
