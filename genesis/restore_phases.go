@@ -21,6 +21,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -56,12 +57,7 @@ func (r *Restorer) restoreDatabase(ctx context.Context) (string, error) {
 			if err := r.restoreDatabaseRows(ctx, tx, entries); err != nil {
 				return err
 			}
-			snapshots := func(server string) string {
-				return strings.Replace(server, "http://", "https://", 1) + upload.PathPrefix
-			} // always with TLS
-			return errors.Join(
-				catalogue.RewriteRepositoryURLs(ctx, tx, r.gitURLAtBackupTime()+"/", r.gitServerURL()+"/"),
-				catalogue.RewriteRepositoryURLs(ctx, tx, snapshots(r.gitURLAtBackupTime()), snapshots(r.gitServerURL())))
+			return r.rewriteGitURLs(ctx, tx)
 		})
 	})
 	return fmt.Sprintf("%d nodes, %d modules", len(r.backup.Nodes), len(r.backup.Held)+len(r.backup.Rebuilt)+len(r.backup.Included)), err
@@ -78,6 +74,19 @@ func (r *Restorer) restoreDatabaseRows(ctx context.Context, tx pgx.Tx, entries *
 		fmt.Fprintf(r.Out, "      discarded %s\n", name)
 	}
 	return err
+}
+
+// rewriteGitURLs moves the repositories on the built-in git server to its new address.
+func (r *Restorer) rewriteGitURLs(ctx context.Context, tx pgx.Tx) error {
+	from, to := r.gitURLAtBackupTime(), r.gitServerURL()
+	snapshots := func(server string) string {
+		return strings.Replace(server, "http://", "https://", 1) + upload.PathPrefix
+	}
+	err := errors.Join(catalogue.RewriteRepositoryURLs(ctx, tx, from+"/", to+"/"), catalogue.RewriteRepositoryURLs(ctx, tx, snapshots(from), snapshots(to)))
+	if err != nil {
+		return err
+	}
+	return inventory.RewritePasswordURLs(ctx, tx, from+"/", to+"/")
 }
 
 func (r *Restorer) gitURLAtBackupTime() string {

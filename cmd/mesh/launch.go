@@ -183,13 +183,10 @@ func (a *app) applyLaunch(ctx context.Context, client *apiclient.Client, plan *l
 	if err := plan.writeFiles(); err != nil {
 		return err
 	}
-	if err := changeGrants(ctx, client, api.ModuleGrantIn{Module: name, Revoke: plan.staleGrants}); err != nil {
-		return err
-	}
 	if err := progress.useSource(ctx, client, plan); err != nil {
 		return err
 	}
-	if err := changeGrants(ctx, client, api.ModuleGrantIn{Module: name, Grant: o.grants}); err != nil {
+	if err := changeGrants(ctx, client, api.ModuleGrantIn{Module: name, Revoke: plan.staleGrants}); err != nil {
 		return err
 	}
 	if len(plan.config) > 0 {
@@ -212,6 +209,9 @@ func (a *app) applyLaunch(ctx context.Context, client *apiclient.Client, plan *l
 	}
 	if err == nil {
 		err = progress.buildForDeploy(ctx, client, name, false)
+	}
+	if err == nil { // after the build, which revokes the grants if it comes from another repository
+		err = changeGrants(ctx, client, api.ModuleGrantIn{Module: name, Grant: o.grants})
 	}
 	if err == nil && (plan.replaces != "" || o.typedName == name) {
 		err = acceptTakeover(ctx, client, name)

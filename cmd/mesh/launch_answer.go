@@ -58,7 +58,8 @@ func (a *app) awaitAnswer(ctx context.Context, client *apiclient.Client, module 
 	if err != nil {
 		return "", err
 	}
-	visitor := ingressClient(list.Ingresses, ca.PEM)
+	current := slices.DeleteFunc(slices.Clone(list.Ingresses), func(i api.Ingress) bool { return !i.Current }) // another may answer 404 itself
+	visitor := ingressClient(current, ca.PEM)
 	defer visitor.CloseIdleConnections()
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -135,6 +136,9 @@ func (a *app) explainAccess(ctx context.Context, route api.Route, ingresses []ap
 		fmt.Fprintf(a.stderr, "note: %s %s; mesh domain default DOMAIN gives modules public names\n", route.Host, dns)
 	} else {
 		fmt.Fprintf(a.stderr, "note: %s %s\n", route.Host, dns)
+	}
+	if route.Protected {
+		fmt.Fprintln(a.stderr, "note: the route has a password, so only the ingress has answered")
 	}
 	if route.Certificate == api.CertificateFromMesh {
 		fmt.Fprintln(a.stderr, "note: its certificate is from the mesh's own CA, which mesh cert ca prints; mesh cert acme gets ones that browsers trust")

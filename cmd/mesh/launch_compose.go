@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/snapshot"
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/internal/upload"
@@ -23,10 +24,15 @@ import (
 var parentPath = regexp.MustCompile(`(?m)^[^#]*[\s"'\[]\.\.([/:"'\s]|$)`)
 
 // splitComposePath returns the project's directory, and the Compose file in it. A file such as deploy/compose.yaml that refers to
-// its parent belongs to the working directory.
-func splitComposePath(file string) (dir string, files []string) {
+// its parent belongs to the working directory, if one git repository has both. Otherwise a stranger's file could have any
+// directory uploaded.
+func splitComposePath(ctx context.Context, file string) (dir string, files []string) {
 	if filepath.IsLocal(file) && fileMayMatch(file, parentPath) {
-		return ".", []string{filepath.Clean(file)}
+		outer, _ := snapshot.Git(ctx, ".", "rev-parse", "--show-toplevel") // empty outside a repository
+		inner, _ := snapshot.Git(ctx, filepath.Dir(file), "rev-parse", "--show-toplevel")
+		if home, _ := os.UserHomeDir(); outer == inner && outer != "" && outer != home {
+			return ".", []string{filepath.Clean(file)}
+		}
 	}
 	return filepath.Dir(file), []string{filepath.Base(file)}
 }
@@ -55,8 +61,15 @@ func (a *app) completeCompose(ctx context.Context, p *proposal, o launchOptions)
 		return err
 	}
 	tree := localTree{files: local.Files}
-	if !isGitURL(o.target) { // a snapshot has no env files
-		tree.hide = upload.IsEnvFile
+	if !isGitURL(o.target) {
+		uploaded, err := snapshot.List(ctx, o.dir, snapshot.Options{})
+		if err != nil {
+			return err
+		}
+		tree.hide = func(name string) bool {
+			inner, err := filepath.Rel(cmp.Or(local.Path, "."), name)
+			return upload.IsEnvFile(name) || (err == nil && uploaded.Ignores(filepath.ToSlash(inner)))
+		}
 	}
 	hints := composefile.Hints{GuessRoutes: p.files != nil, Port: o.port, Host: o.host, Variables: o.variables}
 	var expansion *composefile.Expansion

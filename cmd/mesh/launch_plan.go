@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -52,7 +53,7 @@ func (a *app) planDirectory(ctx context.Context, o launchOptions) (*launchPlan, 
 		}}
 	}
 	if !info.IsDir() {
-		o.dir, o.composeFiles = splitComposePath(o.target)
+		o.dir, o.composeFiles = splitComposePath(ctx, o.target)
 	}
 	if dotEnv := filepath.Join(o.dir, filepath.Dir(cmp.Or(o.composeFiles...)), ".env"); o.envFile == "" && fileExists(dotEnv) {
 		if o.variables, err = composefile.ReadEnvFile(dotEnv); err != nil {
@@ -66,6 +67,11 @@ func (a *app) planDirectory(ctx context.Context, o launchOptions) (*launchPlan, 
 	p, err := a.propose(ctx, o, cmp.Or(scaffold.UnversionedName(o.dir), filepath.Base(origin)))
 	if err != nil {
 		return nil, err
+	}
+	for name, generated := range p.files {
+		if existing, err := os.ReadFile(filepath.Join(o.dir, name)); err == nil && name != moduleFile && !bytes.Equal(existing, generated) {
+			return nil, &exitError{code: exitFailed, message: name + " would be replaced by a draft", hints: []string{"to use it, remove it from .gitignore"}}
+		}
 	}
 	source := moduleSource{origin: origin, checkout: snapshot.ReadCheckout(ctx, o.dir)}
 	source.checkout.Clean = source.checkout.Clean && len(p.files) == 0
@@ -157,7 +163,7 @@ func asModuleName(name string) string {
 	return cmp.Or(strings.Trim(notInModuleName.ReplaceAllString(strings.ToLower(name), "-"), "-"), name)
 }
 
-// skipConflictingVariables leaves out of the config what only suits the machine that a .env file was written for.
+// skipConflictingVariables drops or replaces what only suits the machine that a .env file was written for.
 func (p *proposal) skipConflictingVariables() {
 	skip := func(name, reason string) {
 		delete(p.config, name)
@@ -173,7 +179,7 @@ func (p *proposal) skipConflictingVariables() {
 		case name == "PORT" && container.Env[name] != "":
 			skip(name, "module.json sets it for the route")
 		case isLoopback && (name == "HOST" || name == "HOSTNAME"):
-			skip(name, "the ingress cannot reach a process on loopback")
+			p.config[name], p.notes = "0.0.0.0", append(p.notes, name+" is set to 0.0.0.0, because the route cannot reach loopback")
 		}
 	}
 }

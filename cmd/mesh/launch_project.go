@@ -83,10 +83,4 @@ func (p *proposal) selectProjectConfig(draft *scaffold.Draft, variables map[stri
 			p.notes = append(p.notes, "PORT is set to "+port+", the port of the route; name another with --port")
 		}
 	}
-	for _, name := range []string{"HOST", "HOSTNAME"} {
-		if value := p.config[name]; value == "localhost" || value == "127.0.0.1" {
-			p.config[name] = "0.0.0.0"
-			p.notes = append(p.notes, name+" is set to 0.0.0.0, because the route cannot reach loopback")
-		}
-	}
 }

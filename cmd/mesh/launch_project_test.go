@@ -35,6 +35,7 @@ func TestProposeProjectKeepsTheProgramOnItsRoute(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	p.skipConflictingVariables()
 	server := p.module.Resources[0]
 	if !slices.Equal(server.Routes, []schema.Route{{Port: 3000}}) || server.Ports != nil || server.Health.Path != "/" || server.Env["PORT"] != "3000" {
 		t.Errorf("module = %s, want a route to port 3000, a direct check and no published port", p.files[moduleFile])

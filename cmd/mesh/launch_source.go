@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/snapshot"
 	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -53,6 +54,8 @@ func (p *launchPlan) compareWithMesh(ctx context.Context, client *apiclient.Clie
 	switch {
 	case stored.Origin != "" && stored.Origin != p.source.origin:
 		p.replaces = "a snapshot of " + stored.Origin
+	case stored.Origin != "" && exists && existing.Repository != stored.Repository: // an earlier takeover was interrupted
+		p.replaces = existing.Repository
 	case stored.Origin == "" && exists && !isSameRepository(existing.Repository, p.source.url):
 		p.replaces = existing.Repository
 		if isSameRepository(existing.Repository, p.source.checkout.Remote) {
@@ -63,12 +66,16 @@ func (p *launchPlan) compareWithMesh(ctx context.Context, client *apiclient.Clie
 		return nil
 	}
 	config, err := api.ConfigList.Do(ctx, client, api.ConfigRef{Module: name})
-	count := len(p.config)
+	var kept []string
 	for _, v := range config.Variables {
-		delete(p.config, v.Name)
+		if _, given := p.config[v.Name]; given {
+			kept = append(kept, v.Name)
+			delete(p.config, v.Name)
+		}
 	}
-	if kept := count - len(p.config); kept > 0 {
-		p.notes = append(p.notes, fmt.Sprintf("the config already has %s of .env; --env-file .env replaces their values", pluralize(kept, "variable")))
+	if len(kept) > 0 {
+		p.notes = append(p.notes, fmt.Sprintf("the config keeps its values of %s; to replace one: mesh config set %s NAME=VALUE, or NAME < FILE",
+			shortlist.Join(kept, ", ", 5), name))
 	}
 	return err
 }
@@ -90,7 +97,7 @@ func (s *moduleSource) preferRemote(ctx context.Context, client *apiclient.Clien
 	watched := slices.IndexFunc(list.Repositories, func(r api.Repository) bool { return isSameRepository(r.URL, s.checkout.Remote) })
 	switch {
 	case !s.checkout.Pushed || !isGitURL(s.checkout.Remote) || giturl.Redact(s.checkout.Remote) != s.checkout.Remote:
-	case watched < 0:
+	case watched < 0, list.Repositories[watched].Commit == "": // the mesh may be unable to read it
 		s.url, s.ref = s.checkout.Remote, s.checkout.Ref
 	case strings.TrimPrefix(list.Repositories[watched].Ref, "refs/heads/") == s.checkout.Ref:
 		*s = moduleSource{url: list.Repositories[watched].URL, ref: list.Repositories[watched].Ref}

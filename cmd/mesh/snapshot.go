@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -30,6 +31,10 @@ func (a *app) listSnapshot(ctx context.Context, dir string, generated map[string
 	files, err := snapshot.List(ctx, dir, snapshot.Options{Generated: generated, Private: a.contextFile(a.contextPath)})
 	if err == nil && len(files.Nested) > 0 {
 		fmt.Fprintln(a.stderr, "note: a snapshot holds one module, so it leaves out "+shortlist.Join(files.Nested, ", ", 3))
+	}
+	if err == nil && len(files.EnvFiles) > 0 {
+		fmt.Fprintf(a.stderr, "note: a snapshot leaves out env files, so no build reads %s; to use them, launch from a git remote\n",
+			shortlist.Join(files.EnvFiles, ", ", 3))
 	}
 	return files, err
 }
@@ -82,9 +87,12 @@ func (a *app) uploadSnapshot(ctx context.Context, client *apiclient.Client, modu
 
 // refreshSnapshot uploads the working directory's module again, if that is where the module's snapshot came from.
 func (a *app) refreshSnapshot(ctx context.Context, client *apiclient.Client, module string) error {
-	stored, _ := findSnapshot(ctx, client, module) // an older controller has none, and a limited operator may not see it
-	if stored.Origin == "" {
+	stored, err := findSnapshot(ctx, client, module)
+	if errors.Is(err, errNoLaunch) || hasErrorCode(err, api.CodeForbidden) {
 		return nil
+	}
+	if err != nil || stored.Origin == "" {
+		return err
 	}
 	local, _ := findLocalModule() // the note below covers an unreadable one
 	dir := filepath.Dir(local.file)

@@ -2,6 +2,7 @@ package builds
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -42,7 +43,8 @@ func recordHandovers(ctx context.Context, tx pgx.Tx, next schema.Manifest, built
 		if err != nil || same {
 			return err
 		}
-		if err := recordRepositoryChange(ctx, tx, mesh, next); err != nil {
+		// A grant trusts the authors of one repository.
+		if err := errors.Join(inventory.ForgetGrants(ctx, tx, next.Module), recordRepositoryChange(ctx, tx, mesh, next)); err != nil {
 			return err
 		}
 	}

@@ -6,10 +6,10 @@ import "time"
 var Prune = Kind{Name: "node.prune", Lane: LaneProvision, RetrySafe: true, Destructive: true, Timeout: 15 * time.Minute, Payload: NodeIn{}}
 
 // PruneModule is like [Prune], but does not keep what the previous declaration has of a module that was removed.
-var PruneModule = Kind{Name: "module.prune", Lane: LaneProvision, RetrySafe: true, Destructive: true, Timeout: 15 * time.Minute, Payload: PruneModuleIn{}}
+var PruneModule = Kind{Name: "module.prune", Lane: LaneProvision, RetrySafe: true, Destructive: true, Timeout: 15 * time.Minute, Payload: ModuleIn{}}
 
-// PruneModuleIn names the removed module.
-type PruneModuleIn struct {
+// ModuleIn names a module that has been removed.
+type ModuleIn struct {
 	Module string `json:"module"`
 }
 

@@ -11,3 +11,13 @@ type RemoveVolumeIn struct {
 	Module string `json:"module"`
 	Name   string `json:"name"`
 }
+
+// RemoveProject deletes the [ProjectDirectories] of a module. The host refuses while it has the module.
+var RemoveProject = Kind{
+	Name: "module.remove-project", Lane: LaneProvision, Attested: true, Destructive: true, RetrySafe: true, Timeout: 15 * time.Minute, Payload: ModuleIn{},
+}
+
+// ProjectDirectories returns the directories in which Mesh keeps the writable mounts of a Compose project.
+func ProjectDirectories(module string) []string {
+	return []string{"/var/lib/mesh/" + module + "/project", "/var/lib/mesh/" + module + "/project-files"}
+}

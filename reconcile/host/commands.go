@@ -38,6 +38,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			commands.Handler{Kind: command.Restart, Do: h.handleRestart},
 			commands.Handler{Kind: command.Prune, Do: func(ctx context.Context, _ command.Order) (any, error) { return h.Prune(ctx) }},
 			commands.Handler{Kind: command.PruneModule, Do: h.handlePruneModule, RefusedWith: command.Prune.Name},
+			commands.Handler{Kind: command.RemoveProject, Do: h.handleRemoveProject, RefusedWith: command.RemoveVolume.Name},
 			commands.Handler{Kind: command.RemoveVolume, Do: h.handleRemoveVolume},
 			commands.Handler{Kind: command.StartJob, Do: jobs.handleStart},
 			commands.Handler{Kind: command.StopJob, Do: jobs.handleStop},

@@ -30,7 +30,7 @@ func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 }
 
 func (h *Host) handlePruneModule(ctx context.Context, order command.Order) (any, error) {
-	var in command.PruneModuleIn
+	var in command.ModuleIn
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
 	}

@@ -21,6 +21,14 @@ INSERT INTO mesh.current_configs (owner, revision) SELECT $1, $2 WHERE $2 <> 0 O
 	return nil
 }
 
+// CurrentConfig returns the revision of a config that the next deploy uses, or zero.
+func CurrentConfig(ctx context.Context, q Queryer, owner string) (revision int, _ error) {
+	if err := q.QueryRow(ctx, `SELECT coalesce(max(revision), 0) FROM mesh.current_configs WHERE owner = $1`, owner).Scan(&revision); err != nil {
+		return 0, fmt.Errorf("look up the config of %s: %w", owner, err)
+	}
+	return revision, nil
+}
+
 // RequireModule returns an [api.Error] unless a module has been built or the catalogue knows its source.
 func RequireModule(ctx context.Context, q Queryer, module string) error {
 	var known, hasCatalogue bool

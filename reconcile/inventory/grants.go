@@ -75,7 +75,7 @@ INSERT INTO mesh.module_grants (module, name) SELECT $1, unnest($2::text[]) ON C
 	return listGrants(ctx, c.Tx, in.Module)
 }
 
-// ForgetGrants deletes the grants of a module that is no longer assigned.
+// ForgetGrants deletes the grants of a module. The caller recomposes its nodes.
 func ForgetGrants(ctx context.Context, tx pgx.Tx, module string) error {
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.module_grants WHERE module = $1`, module); err != nil {
 		return fmt.Errorf("delete the grants of %s: %w", module, err)

@@ -9,19 +9,22 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// IsOwnModule reports whether a module is part of Mesh. That includes mesh-redis and mesh-mysql, unless a user's module has the name.
+// IsOwnModule reports whether a module is part of Mesh. That includes its database providers, unless a user's module has the name.
 func IsOwnModule(ctx context.Context, q Queryer, module string) (bool, error) {
-	if optionalproviders.Provision(module) == "" {
+	if optionalproviders.Provision(module) == "" && module != "postgres" {
 		return ownmodules.Has(module), nil
 	}
-	var hasCatalogue bool
+	var hasCatalogue, besideController bool
 	var resources []schema.Resource
 	err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_tables WHERE (schemaname, tablename) = ('catalogue', 'sources'))`).Scan(&hasCatalogue)
 	if err == nil && hasCatalogue {
-		err = q.QueryRow(ctx, `SELECT coalesce((SELECT document->'resources' FROM catalogue.sources WHERE module = $1 AND holder), '[]')`, module).Scan(&resources)
+		err = q.QueryRow(ctx, `
+SELECT coalesce((SELECT document->'resources' FROM catalogue.sources WHERE module = $1 AND holder), '[]'),
+  EXISTS (SELECT FROM catalogue.sources s JOIN catalogue.sources c USING (repository_id) WHERE s.module = $1 AND s.holder AND c.module = 'controller')`,
+			module).Scan(&resources, &besideController)
 	}
 	if err != nil {
 		return false, fmt.Errorf("look up the source of %s: %w", module, err)
 	}
-	return optionalproviders.Is(module, resources), nil
+	return optionalproviders.Is(module, resources) || (module == "postgres" && besideController), nil
 }

@@ -104,6 +104,19 @@ func ForgetPasswords(ctx context.Context, tx pgx.Tx, module string) error {
 	return nil
 }
 
+// RewritePasswordURLs keeps the passwords of previews with their repositories, when the URLs of those get another prefix.
+func RewritePasswordURLs(ctx context.Context, tx pgx.Tx, from, to string) error {
+	var exists bool // a restore loads an older backup before it migrates that
+	if err := tx.QueryRow(ctx, `SELECT to_regclass('mesh.route_passwords') IS NOT NULL`).Scan(&exists); err != nil || !exists {
+		return err
+	}
+	_, err := tx.Exec(ctx, `UPDATE mesh.route_passwords SET target = $2 || substr(target, length($1) + 1) WHERE previews AND starts_with(target, $1)`, from, to)
+	if err != nil {
+		return fmt.Errorf("update the repositories of the previews' passwords: %w", err)
+	}
+	return nil
+}
+
 // DeleteUnusedPasswords deletes the removed passwords that no pushed route refers to, and returns their IDs.
 func DeleteUnusedPasswords(ctx context.Context, tx pgx.Tx) ([]string, error) {
 	rows, err := tx.Query(ctx, `

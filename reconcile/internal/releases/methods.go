@@ -190,12 +190,15 @@ func (s *service) draftRequest(
 			return d, err
 		}
 	}
+	r := newRelease(in, c.Caller.Name)
 	if in.Kind == api.ReleaseRollback {
+		if r.ReplacedConfig, err = inventory.CurrentConfig(ctx, c.Tx, in.Module); err != nil {
+			return d, err
+		}
 		if err := restoreAssignments(ctx, c.Context, c.Tx, in); err != nil {
 			return d, err
 		}
 	}
-	r := newRelease(in, c.Caller.Name)
 	if err := s.newDrafter(c.Tx, r, sections).draftModule(ctx); err != nil {
 		return d, err
 	}

@@ -69,7 +69,11 @@ func (p *planner) warnings() []api.PlanWarning {
 	for _, message := range p.Warnings {
 		warn(message, "")
 	}
-	if p.Kind == api.ReleaseRollback && p.versions.Before.pick().Config.Own != p.versions.After.pick().Config.Own {
+	switch {
+	case p.Kind != api.ReleaseRollback || p.ReplacedConfig == p.versions.After.pick().Config.Own:
+	case p.ReplacedConfig != p.versions.Before.pick().Config.Own:
+		warn("the rollback restores that release's config, and drops the changes that have not been deployed", "set them again afterwards")
+	default:
 		warn("the rollback also restores that release's config, which later deploys keep", "mesh config ls "+p.Module)
 	}
 	for _, s := range p.steps {

@@ -30,6 +30,8 @@ type progress struct {
 	WithData      bool `json:"withData,omitempty"` // see [api.ReleaseWorkflow.WithData]
 	// Settings names the settings that the request changed. A failure restores them.
 	Settings []string `json:"settings,omitempty"`
+	// ReplacedConfig is the revision of the config that was current before a rollback's request. A failure restores it.
+	ReplacedConfig int `json:"replacedConfig,omitempty"`
 	// Requested is the manifest that the request was for, if the release must be drafted again when its turn comes.
 	Requested string `json:"requested,omitempty"`
 	// Targets holds the affected nodes. It is nil until the release has been drafted.

@@ -27,15 +27,15 @@ func restoreAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, in
 	if err != nil {
 		return err
 	}
+	if err := secrets.RestoreConfig(ctx, tx, in.Module, earlier.pick().Config.Own); err != nil {
+		return err
+	}
 	return assignVersions(ctx, c, tx, in.Module, earlier)
 }
 
 func assignVersions(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, earlier versions) error {
 	newest, err := inventory.Manifests(ctx, tx)
 	if err != nil {
-		return err
-	}
-	if err := secrets.RestoreConfig(ctx, tx, module, earlier.pick().Config.Own); err != nil {
 		return err
 	}
 	return editAssignments(ctx, tx, module, func(a *api.Assignment) error {

@@ -29,7 +29,7 @@ func Extension() extension.Extension {
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{extension.Handle(api.ModuleRemove, options, remove), removeSecretMethod()}
 		},
-		CommandKinds: []command.Kind{command.PruneModule},
+		CommandKinds: []command.Kind{command.PruneModule, command.RemoveProject},
 		Catalog:      extension.Catalog{Actions: []string{api.ModuleRemove.Action, api.SecretRemove.Action}},
 	}
 }
@@ -66,6 +66,9 @@ func (s Steps) advance(ctx context.Context, deleteData bool, reason string) erro
 		if err := s.DeleteData(ctx); err != nil {
 			return err
 		}
+		if err := s.deleteProject(ctx); err != nil {
+			return err
+		}
 	}
 	return s.Tx(ctx, func(tx pgx.Tx) error { return s.forgetUnlessDataStays(ctx, tx, deleteData) })
 }
@@ -87,12 +90,34 @@ func (s Steps) forgetUnlessDataStays(ctx context.Context, tx pgx.Tx, dataIsDelet
 	if err := inventory.ForgetGrants(ctx, tx, s.Module); err != nil {
 		return err
 	}
+	if dataIsDeleted {
+		if err := forgetLostDatabases(ctx, tx, mesh, s.Module); err != nil {
+			return err
+		}
+	}
 	data, err := listData(ctx, tx, mesh, s.Module)
-	if dataStays := len(data)+len(directories(mesh, s.Module)) > 0 && !dataIsDeleted; err != nil || dataStays {
+	_, paths := directories(mesh, s.Module)
+	if dataStays := len(data)+len(paths) > 0 && !dataIsDeleted; err != nil || dataStays {
 		return errors.Join(err, inventory.ForgetDomains(ctx, s.Context, tx, s.Module))
 	}
 	return errors.Join(
 		secrets.DeleteModule(ctx, tx, s.Module), Forget(ctx, s.Context, tx, s.Module), builds.ForgetModule(ctx, tx, s.Module), s.pruneNodes(ctx, tx))
+}
+
+// forgetLostDatabases deletes the records of databases whose node has left the mesh. It fails if the deletion has left any other.
+func forgetLostDatabases(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, module string) error {
+	for _, d := range mesh.Databases[module] {
+		if slices.ContainsFunc(mesh.Nodes, func(n compose.Node) bool { return n.Name == d.Node }) {
+			return &api.Error{
+				Code: api.CodeUnsupported, Message: "the provider cannot delete the " + d.Describe(),
+				Remedy: "upgrade it with mesh deploy " + d.Provider + ", and repeat the command",
+			}
+		}
+		if err := inventory.ForgetDatabase(ctx, tx, d); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // pruneNodes has the hosts delete the module's images and logs. One that misses the command does so after its next push.
@@ -100,7 +125,7 @@ func (s Steps) pruneNodes(ctx context.Context, tx pgx.Tx) error {
 	nodes, err := nodesThatDeclared(ctx, tx, s.Module, 2)
 	for _, node := range nodes {
 		_, sendErr := s.Commands.Enqueue(ctx, tx, extension.Command{
-			Node: node, Kind: command.PruneModule.Name, Payload: command.PruneModuleIn{Module: s.Module}, By: "mesh rm", NotAfter: s.Clock.Now().Add(time.Hour),
+			Node: node, Kind: command.PruneModule.Name, Payload: command.ModuleIn{Module: s.Module}, By: "mesh rm", NotAfter: s.Clock.Now().Add(time.Hour),
 		})
 		err = errors.Join(err, sendErr)
 	}

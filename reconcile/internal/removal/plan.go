@@ -20,11 +20,15 @@ import (
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
-// listData describes the volumes and databases that [Steps.DeleteData] deletes.
+// listData describes the volumes, directories and databases that --delete-data deletes.
 func listData(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, module string) (data []string, _ error) {
 	volumes, volumesErr := inventory.Volumes(ctx, tx, api.VolumeListIn{Module: module})
 	for _, v := range volumes {
 		data = append(data, "the volume "+v.Name+" on "+v.Node)
+	}
+	project, _ := directories(mesh, module)
+	for _, dir := range project {
+		data = append(data, "the path "+dir+" on its nodes")
 	}
 	for _, d := range mesh.Databases[module] {
 		data = append(data, "the "+d.Describe())
@@ -38,18 +42,13 @@ func listData(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, module string) 
 	return data, errors.Join(volumesErr, err)
 }
 
-// directories returns the paths on its nodes in which a module stores data. No host deletes those.
-func directories(mesh compose.Mesh, module string) []string {
-	paths := slices.DeleteFunc(compose.LocalData(mesh.Manifests[module].Document), func(name string) bool { return strings.HasPrefix(name, "volume ") })
-	return slices.Compact(slices.Sorted(slices.Values(paths)))
-}
-
 func describe(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, in api.ModuleRemoveIn) (api.ModuleRemoval, error) {
 	withData, dataErr := listData(ctx, tx, mesh, in.Module)
 	nodes, nodesErr := DeployedNodes(ctx, tx, in.Module)
 	names, namesErr := secrets.OwnSecretNames(ctx, tx, in.Module)
 	source, err := builds.SourceOf(ctx, tx, in.Module)
-	plan := api.ModuleRemoval{Removed: []string{}, Kept: []string{}, HasData: len(withData)+len(directories(mesh, in.Module)) > 0}
+	_, paths := directories(mesh, in.Module)
+	plan := api.ModuleRemoval{Removed: []string{}, Kept: []string{}, HasData: len(withData)+len(paths) > 0}
 	for _, node := range nodes {
 		plan.Removed = append(plan.Removed, "the replica and its jobs on "+node)
 	}
@@ -59,7 +58,7 @@ func describe(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, in api.ModuleRe
 			plan.Removed = append(plan.Removed, "the routes of "+host)
 		}
 	}
-	for _, dir := range directories(mesh, in.Module) {
+	for _, dir := range paths {
 		plan.Kept = append(plan.Kept, "the path "+dir+" on its nodes, until you delete it there")
 	}
 	// Data is often useless without the keys and passwords that it was written with, so they stay together.

@@ -26,6 +26,9 @@ type Snapshot struct {
 	entries []archive.Entry
 	// Nested lists the module.json files below the root. They are left out, because a snapshot holds one module.
 	Nested []string
+	// EnvFiles lists the env files that git would commit, other than the root's .env. They are left out too.
+	EnvFiles []string
+	ignored  map[string]bool // by the name of a file or directory: all of its files are ignored
 }
 
 // Options changes which files a snapshot has.
@@ -44,7 +47,7 @@ func List(ctx context.Context, dir string, options Options) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	ignored, s := readIgnoreRules(all, files), &Snapshot{}
+	ignored, s := readIgnoreRules(all, files), &Snapshot{ignored: map[string]bool{}}
 	listing, _ := Git(ctx, dir, "ls-files", "-z") // fails without a repository
 	tracked := map[string]bool{}
 	for name := range strings.SplitSeq(listing, "\x00") {
@@ -54,8 +57,14 @@ func List(ctx context.Context, dir string, options Options) (*Snapshot, error) {
 		parts := strings.Split(entry.Name, "/")
 		_, replaced := options.Generated[entry.Name]
 		isIgnored := !tracked[entry.Name] && ignored.Match(parts, false)
+		for name := entry.Name; name != "."; name = path.Dir(name) {
+			others, seen := s.ignored[name]
+			s.ignored[name] = isIgnored && (others || !seen)
+		}
 		switch {
-		case replaced, isIgnored, slices.Contains(parts, ".git"), upload.IsEnvFile(entry.Name):
+		case replaced, isIgnored, slices.Contains(parts, ".git"), entry.Name == ".env":
+		case upload.IsEnvFile(entry.Name):
+			s.EnvFiles = append(s.EnvFiles, entry.Name)
 		case isSameFile(filepath.Join(dir, entry.Name), options.Private):
 		case len(parts) > 1 && path.Base(entry.Name) == "module.json":
 			s.Nested = append(s.Nested, entry.Name)
@@ -95,6 +104,9 @@ func isSameFile(a, b string) bool {
 func (s *Snapshot) Has(dir, file string) bool {
 	return slices.ContainsFunc(s.entries, func(e archive.Entry) bool { return isSameFile(filepath.Join(dir, e.Name), file) })
 }
+
+// Ignores reports whether a .gitignore leaves out a file, or all files of a directory.
+func (s *Snapshot) Ignores(name string) bool { return s.ignored[name] }
 
 // Len returns the number of files.
 func (s *Snapshot) Len() int { return len(s.entries) }

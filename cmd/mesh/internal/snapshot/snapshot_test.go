@@ -48,6 +48,9 @@ func TestSnapshotHasWhatGitWouldCommitAndNoSecrets(t *testing.T) {
 	if err != nil || !slices.Equal(names, want) || !slices.Equal(s.Nested, []string{"plugin/module.json"}) {
 		t.Errorf("files = %q, nested %q, %v; want %q", names, s.Nested, err, want)
 	}
+	if !s.Ignores("build") || !s.Ignores("debug.log") || s.Ignores("docs") || !slices.Equal(s.EnvFiles, []string{"api/.env.production", "prod.env"}) {
+		t.Errorf("ignored = %v, env files %q", s.ignored, s.EnvFiles)
+	}
 }
 
 func TestLargeSnapshotIsRefusedWithItsLargestFile(t *testing.T) {
