@@ -22,7 +22,9 @@ func (r *buildRun) toolchainVersions(ctx context.Context) (map[string]string, er
 		if versions[language] != "" {
 			continue
 		}
+		remedy := "check that the builder's toolchain works"
 		if c, ok := r.builder.Toolchains[language].(*toolchain.Container); ok {
+			remedy = "if the builder cannot pull that image, supply it with mesh registry import FILE " + c.Image
 			if err := r.checkImageCycle(ctx, language+" toolchain image", c.Image); err != nil {
 				return nil, err
 			}
@@ -33,7 +35,7 @@ func (r *buildRun) toolchainVersions(ctx context.Context) (map[string]string, er
 			return nil, classifyUpstreamError(fmt.Errorf("resolve the %s toolchain image: %w", language, err))
 		}
 		if err != nil {
-			return nil, fault.Failed(ReasonNoToolchain, "check that the builder's toolchain works", "get the %s toolchain's version: %w", language, err)
+			return nil, fault.Failed(ReasonNoToolchain, remedy, "get the %s toolchain's version: %w", language, err)
 		}
 		versions[language] = version
 	}

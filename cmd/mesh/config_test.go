@@ -40,7 +40,7 @@ func TestConfigIsDeployedAndRolledBack(t *testing.T) {
 	if got := m.versions(); got != "n2=a n3=a" {
 		t.Errorf("versions after a failed deploy = %q, want the earlier config", got)
 	}
-	m.run("rollback", "shop", "-y").wantExit(exitPartly).wantStderr("drops the changes that have not been deployed")
+	m.run("rollback", "shop", "--to", "v1", "-y").wantExit(exitPartly).wantStderr("drops the changes that have not been deployed")
 	m.run("config", "ls", "shop").wantStdout(`"c"`)
 	m.locked(func() { m.broken = "" })
 	m.change("config unset shop VERSION --deploy", "n2=1 n3=1")

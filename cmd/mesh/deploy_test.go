@@ -127,6 +127,7 @@ func TestDeployBuildsUnpolledCommitAndPrintsFailedJobLog(t *testing.T) {
 		},
 		api.ModuleBehind.Path():    always(api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}}),
 		api.ModuleGraph.Path():     always(api.GraphOut{}),
+		api.SnapshotList.Path():    always(api.SnapshotListOut{}),
 		api.EnvironmentList.Path(): always(api.None{}),
 		api.BuildRequest.Path():    always(api.BuildRequestOut{Builds: builds, Consumers: 1}),
 		api.BuildWatch.Path():      always(api.BuildWatchOut{Builds: builds}),

@@ -74,7 +74,7 @@ func (a *app) completeCompose(ctx context.Context, p *proposal, o launchOptions)
 	hints := composefile.Hints{GuessRoutes: p.files != nil, Port: o.port, Host: o.host, Variables: o.variables}
 	var expansion *composefile.Expansion
 	err = p.edit(func(module *schema.Module) error {
-		p.addComposeDatabases(module, o.with)
+		p.addComposeDatabases(module, o)
 		propose := func(plain []string) error {
 			if err = addPlainVariables(module.Compose, plain, o.variables); err == nil {
 				expansion, err = composefile.Propose(ctx, tree, local.Path, module, hints)
@@ -99,11 +99,9 @@ func (a *app) completeCompose(ctx context.Context, p *proposal, o launchOptions)
 	return p.describeCompose(expansion, o.projectOptions)
 }
 
-func (p *proposal) addComposeDatabases(module *schema.Module, provisions []string) {
+func (p *proposal) addComposeDatabases(module *schema.Module, o launchOptions) {
 	services := schema.Module{Requires: module.Requires, Resources: []schema.Resource{{Type: schema.TypeContainer, Env: module.Compose.Env}}}
-	for _, provision := range provisions {
-		p.addDatabase(&services, provision)
-	}
+	p.addDatabases(&services, o)
 	module.Requires, module.Compose.Env = services.Requires, services.Resources[0].Env
 }
 

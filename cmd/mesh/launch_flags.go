@@ -3,28 +3,15 @@ package main
 import (
 	"bytes"
 	"cmp"
-	"fmt"
-	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/mesh-control/mesh/schema"
 )
 
-// databaseVariables lists, for each value of --with, the variables that get its URL, unless the mesh already provides them.
-var databaseVariables = map[string][]string{
-	"postgresql": {"DATABASE_URL"}, "mysql": {"MYSQL_URL", "DATABASE_URL"}, "redis": {"REDIS_URL"},
-}
-
 // applyFlags changes the proposal's module.json where it disagrees with a flag.
 func (p *proposal) applyFlags(o launchOptions) error {
 	return p.edit(func(module *schema.Module) error {
-		if slices.Contains(o.with, "postgresql") { // first, so that it gets DATABASE_URL
-			p.addDatabase(module, "postgresql")
-		}
-		for _, provision := range o.with {
-			p.addDatabase(module, provision)
-		}
+		p.addDatabases(module, o)
 		if artifact := module.Artifacts[imageArtifact]; o.image != "" {
 			artifact.Reference = o.image
 			module.Artifacts[imageArtifact] = artifact
@@ -64,30 +51,6 @@ func (p *proposal) edit(change func(*schema.Module) error) error {
 	p.text, p.files[moduleFile] = after, after
 	p.module, err = schema.ParseModule(moduleFile, after)
 	return err
-}
-
-func (p *proposal) addDatabase(module *schema.Module, provision string) {
-	if slices.ContainsFunc(module.Requires, func(r schema.Requirement) bool { return r.Name == provision }) {
-		return
-	}
-	module.Requires = append(module.Requires, schema.Requirement{Name: provision})
-	names := slices.DeleteFunc(slices.Clone(databaseVariables[provision]), func(name string) bool {
-		return slices.ContainsFunc(module.Resources, func(r schema.Resource) bool { return r.TakesFromMesh(name) })
-	})
-	if len(names) == 0 {
-		names = []string{strings.ToUpper(provision) + "_URL"}
-	}
-	for i := range module.Resources {
-		if r := &module.Resources[i]; r.RunsImage() {
-			if r.Env == nil {
-				r.Env = map[string]string{}
-			}
-			for _, name := range names {
-				r.Env[name] = schema.Reference{Kind: schema.RefProvision, Name: provision, Field: "url"}.String()
-			}
-		}
-	}
-	p.notes = append(p.notes, fmt.Sprintf("the URL of its %s database is in %s", provision, strings.Join(names, " and ")))
 }
 
 // webRoute returns the module's first route with a port, and its container. Both are nil if there is none.

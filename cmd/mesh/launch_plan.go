@@ -156,11 +156,16 @@ func (a *app) generateProposal(ctx context.Context, o launchOptions, defaultName
 	return p, err
 }
 
-var notInModuleName = regexp.MustCompile(`^[^a-z]+|[^a-z0-9]+`)
+var notInModuleName = regexp.MustCompile(`[^a-z0-9]+`)
 
 // asModuleName turns the name of a directory, repository or image into that of a module.
 func asModuleName(name string) string {
-	return cmp.Or(strings.Trim(notInModuleName.ReplaceAllString(strings.ToLower(name), "-"), "-"), name)
+	const maxLength = 40 // leaves room in a host name for a container or a preview
+	name = strings.Trim(notInModuleName.ReplaceAllString(strings.ToLower(name), "-"), "-")
+	if name < "a" {
+		name = "app-" + name
+	}
+	return strings.TrimRight(name[:min(len(name), maxLength)], "-")
 }
 
 // skipConflictingVariables drops or replaces what only suits the machine that a .env file was written for.
@@ -180,6 +185,8 @@ func (p *proposal) skipConflictingVariables() {
 			skip(name, "module.json sets it for the route")
 		case isLoopback && (name == "HOST" || name == "HOSTNAME"):
 			p.config[name], p.notes = "0.0.0.0", append(p.notes, name+" is set to 0.0.0.0, because the route cannot reach loopback")
+		case isLoopback && strings.HasSuffix(name, "HOST"):
+			p.notes = append(p.notes, name+" is loopback, which in a container is that container; --with provides a database")
 		}
 	}
 }

@@ -71,3 +71,34 @@ func TestProposeProjectRefusesWhatItCannotBuild(t *testing.T) {
 		t.Errorf("library: error = %v, want one about the start command", err)
 	}
 }
+
+func TestEveryDirectoryNameGivesAModuleName(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]string{
+		"My Site": "my-site", "2048": "app-2048", "3d_viewer": "app-3d-viewer", ".hidden": "hidden", "商店": "app",
+		strings.Repeat("abc-", 20): strings.Repeat("abc-", 9) + "abc",
+	} {
+		if got := asModuleName(name); got != want {
+			t.Errorf("asModuleName(%q) = %q, want %q", name, got, want)
+		}
+	}
+}
+
+func TestWithFillsTheVariablesThatAProjectExpects(t *testing.T) {
+	t.Parallel()
+	o := launchOptions{with: []string{"redis", "postgresql"}, projectOptions: projectOptions{dir: t.TempDir(), variables: map[string]string{
+		"DB_HOST": "localhost", "DB_NAME": "dev", "DB_POOL": "5", "REDIS_DB": "0", "SMTP_HOST": "localhost",
+	}}}
+	if err := os.WriteFile(filepath.Join(o.dir, ".env.example"), []byte("PGPASSWORD=\nREDIS_PORT=6379\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	module := &schema.Module{Resources: []schema.Resource{{Type: schema.TypeContainer}}}
+	new(proposal).addDatabases(module, o)
+	want := map[string]string{
+		"DATABASE_URL": "${provision.postgresql.url}", "DB_HOST": "${provision.postgresql.host}", "DB_NAME": "${provision.postgresql.database}",
+		"PGPASSWORD": "${provision.postgresql.password}", "REDIS_URL": "${provision.redis.url}", "REDIS_PORT": "${provision.redis.port}",
+	}
+	if got := module.Resources[0].Env; !maps.Equal(got, want) {
+		t.Errorf("env = %v, want %v", got, want)
+	}
+}

@@ -19,6 +19,18 @@ func TestRemoveKeepsDataUntilItsNameIsTyped(t *testing.T) {
 	m.change("rm shop --dry-run", "n2=kept").wantStdout("removes the replica and its jobs on n2")
 }
 
+func TestRemoveRevokesTheLoginOfAFailedFirstDeploy(t *testing.T) {
+	t.Parallel()
+	m := newShopMesh(t)
+	m.locked(func() { m.broken = "n2" })
+	m.change("assign shop --node n2", "")
+	m.run("deploy", "shop", "--no-build", "-y").wantExit(exitPartly)
+	m.change("rm shop", "")
+	if changes := m.takeChanges(); !strings.Contains(changes, "n1 -db/grant.sql.shop.n2") {
+		t.Errorf("changes = %q, want the login to be revoked", changes)
+	}
+}
+
 func TestRemoveForgetsAModuleWithoutData(t *testing.T) {
 	t.Parallel()
 	m := newShopMesh(t)

@@ -30,7 +30,7 @@ func enqueueContainerExec(ctx context.Context, c *extension.MethodContext, in ap
 	if seconds <= 0 || seconds > maxExecSeconds {
 		seconds = maxExecSeconds
 	}
-	out, err := enqueueCommandsForTarget(ctx, c, command.Exec, target, func(api.NodeResources) any {
+	out, err := enqueueCommandsForTarget(ctx, c, command.Exec, target, findTargetResources, func(api.NodeResources) any {
 		return command.ExecIn{Resource: resource, Command: in.Command, Input: in.Input, Seconds: seconds}
 	})
 	if err != nil {

@@ -26,11 +26,13 @@ func commandStartDeadline(c *extension.MethodContext, timeoutSeconds int) time.T
 	return c.Clock.Now().Add(wait)
 }
 
+type resourceFinder func(context.Context, inventory.Queryer, api.Target) ([]api.NodeResources, error)
+
 // enqueueCommandsForTarget enqueues one command for each node that runs the module or resource named by t.
 func enqueueCommandsForTarget(
-	ctx context.Context, c *extension.MethodContext, kind command.Kind, t api.Target, payload func(api.NodeResources) any,
+	ctx context.Context, c *extension.MethodContext, kind command.Kind, t api.Target, find resourceFinder, payload func(api.NodeResources) any,
 ) (api.CommandsOut, error) {
-	found, err := findTargetResources(ctx, c.Tx, t)
+	found, err := find(ctx, c.Tx, t)
 	if err != nil {
 		return api.CommandsOut{}, err
 	}
@@ -74,7 +76,11 @@ func requestLogsFromHosts(ctx context.Context, c *extension.MethodContext, in ap
 			Code: api.CodeInvalidInput, Message: "a previous run has ended, so its log cannot be followed", Remedy: "omit wait and cursors",
 		}
 	}
-	return enqueueCommandsForTarget(ctx, c, command.Logs, in.Target, func(n api.NodeResources) any {
+	find := findTargetResources
+	if in.Previous {
+		find = findEndedResources
+	}
+	return enqueueCommandsForTarget(ctx, c, command.Logs, in.Target, find, func(n api.NodeResources) any {
 		return command.LogsIn{
 			Resources: resourceIDs(n.Resources), Tail: in.Tail, Since: in.Since, Wait: in.Wait, Cursors: in.Cursors[n.Node], Previous: in.Previous,
 		}
@@ -82,7 +88,7 @@ func requestLogsFromHosts(ctx context.Context, c *extension.MethodContext, in ap
 }
 
 func enqueueRestartCommands(ctx context.Context, c *extension.MethodContext, in api.Target) (api.CommandsOut, error) {
-	out, err := enqueueCommandsForTarget(ctx, c, command.Restart, in, func(n api.NodeResources) any {
+	out, err := enqueueCommandsForTarget(ctx, c, command.Restart, in, findTargetResources, func(n api.NodeResources) any {
 		return command.RestartIn{Resources: resourceIDs(n.Resources)}
 	})
 	if err != nil {

@@ -16,11 +16,27 @@ import (
 
 // findTargetResources returns the containers and services that match t in each node's last pushed declaration.
 func findTargetResources(ctx context.Context, q inventory.Queryer, t api.Target) ([]api.NodeResources, error) {
+	return findDeclaredResources(ctx, q, t, 0)
+}
+
+// findEndedResources also finds the resources that the last push has removed, as after a failed first deploy. Hosts retain their logs.
+func findEndedResources(ctx context.Context, q inventory.Queryer, t api.Target) ([]api.NodeResources, error) {
+	found, err := findTargetResources(ctx, q, t)
+	if err != nil {
+		if removed, earlierErr := findDeclaredResources(ctx, q, t, 1); earlierErr == nil {
+			return removed, nil
+		}
+	}
+	return found, err
+}
+
+// findDeclaredResources searches one declaration of each node, after skipping the newest ones.
+func findDeclaredResources(ctx context.Context, q inventory.Queryer, t api.Target, skip int) ([]api.NodeResources, error) {
 	rows, err := q.Query(ctx, `
 SELECT d.node, r->>'id', r->>'type'
-FROM (SELECT DISTINCT ON (node) node, body FROM mesh.declarations WHERE $1 = '' OR node = $1 ORDER BY node, epoch DESC, generation DESC) d,
+FROM mesh.nodes n, LATERAL (SELECT node, body FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC OFFSET $3 LIMIT 1) d,
   jsonb_array_elements(d.body->'resources') WITH ORDINALITY AS e(r, place)
-WHERE split_part(r->>'id', '/', 1) = $2 ORDER BY d.node, place`, t.Node, t.Module)
+WHERE $1 IN ('', n.name) AND split_part(r->>'id', '/', 1) = $2 ORDER BY d.node, place`, t.Node, t.Module, skip)
 	if err != nil {
 		return nil, fmt.Errorf("look up the module's containers and services in the nodes' last pushed declarations: %w", err)
 	}

@@ -72,11 +72,26 @@ func (d *drafter) chooseNodes(ctx context.Context) ([]string, error) {
 	excluded := func(node string) bool { return len(r.Only) > 0 && !slices.Contains(r.Only, node) }
 	leaving := slices.DeleteFunc(sortedKeys(deployed), func(node string) bool { return slices.Contains(assigned, node) || excluded(node) })
 	assigned = slices.DeleteFunc(assigned, excluded)
+	if len(assignments)+len(deployed) == 0 {
+		return nodesWithLogins(ctx, d.tx, r.Module)
+	}
 	if r.Kind == api.ReleaseScale && len(assigned) > 0 {
 		err = d.pinDeployedVersion(ctx, deployed, assigned, leaving)
 		assigned = sortedKeys(d.pinned)
 	}
 	return append(assigned, leaving...), err
+}
+
+// nodesWithLogins returns the nodes for which a provider has a login of a module. A failed first deploy leaves some.
+func nodesWithLogins(ctx context.Context, q extension.Queryer, module string) (nodes []string, err error) {
+	err = q.QueryRow(ctx, `
+SELECT ARRAY(SELECT name FROM mesh.nodes WHERE name IN (
+  SELECT split_part(login, '.', 3) FROM (`+lastPushedSQL+`) d, jsonb_array_elements(body->'resources') r, split_part(r->>'id', '/grant.', 2) login
+  WHERE split_part(login, '.', 2) = $1) ORDER BY 1)`, module).Scan(&nodes)
+	if err != nil {
+		return nil, fmt.Errorf("list the logins of %s: %w", module, err)
+	}
+	return nodes, nil
 }
 
 // pinDeployedVersion pins the module on the nodes where it must be added, stopped or started. A new replica gets

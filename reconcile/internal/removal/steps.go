@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -45,7 +46,7 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 	if len(active.Releases) > 0 {
 		return PendingError(active.Releases[0].Name() + " has not finished")
 	}
-	if nodes, err := DeployedNodes(ctx, s.Store, s.Module); err != nil || len(nodes) == 0 {
+	if needed, err := s.needsRelease(ctx); err != nil || !needed {
 		return err
 	}
 	release, err := api.ReleaseStart.Do(ctx, s.API, api.ReleaseIn{Module: s.Module, Kind: api.ReleaseScale, Reason: reason})
@@ -53,6 +54,15 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 		return err
 	}
 	return PendingError(release.Name() + " has not finished")
+}
+
+// needsRelease reports whether a node has the module, or a failed deploy may have left it a login.
+func (s Steps) needsRelease(ctx context.Context) (bool, error) {
+	if nodes, err := DeployedNodes(ctx, s.Store, s.Module); err != nil || len(nodes) > 0 {
+		return true, err
+	}
+	last, err := api.ReleaseList.Do(ctx, s.API, api.ReleaseListIn{Module: s.Module, Limit: 1})
+	return slices.ContainsFunc(last.Releases, func(r api.Release) bool { return r.Kind == api.ReleaseDeploy && r.State != api.ReleaseSucceeded }), err
 }
 
 // DeployedNodes returns the nodes whose last declaration has a module.

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/composefile"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// databaseVariables lists, for each value of --with, the variables that get its URL, unless the mesh already provides them.
+var databaseVariables = map[string][]string{
+	"postgresql": {"DATABASE_URL"}, "mysql": {"MYSQL_URL", "DATABASE_URL"}, "redis": {"REDIS_URL"},
+}
+
+// databasePrefixes matches, for each value of --with, the start of the variables in which projects expect the parts of a login.
+var databasePrefixes = map[string]*regexp.Regexp{
+	"postgresql": regexp.MustCompile(`^(DB_|DATABASE_|PG_?|POSTGRES(QL)?_)`),
+	"mysql":      regexp.MustCompile(`^(DB_|DATABASE_|MYSQL_|MARIADB_)`),
+	"redis":      regexp.MustCompile(`^REDIS_`),
+}
+
+// loginFields maps the rest of such a variable's name to a field of the provision.
+var loginFields = map[string]string{
+	"HOST": "host", "HOSTNAME": "host", "PORT": "port", "USER": "user", "USERNAME": "user", "PASS": "password", "PASSWORD": "password",
+	"NAME": "database", "DB": "database", "DATABASE": "database", "URL": "url", "URI": "url",
+}
+
+// addDatabases makes a module require the provisions of --with. PostgreSQL is first, so that it gets the general names.
+func (p *proposal) addDatabases(module *schema.Module, o launchOptions) {
+	for _, provision := range []string{"postgresql", "mysql", "redis"} {
+		isRequired := slices.ContainsFunc(module.Requires, func(r schema.Requirement) bool { return r.Name == provision })
+		if slices.Contains(o.with, provision) && !isRequired {
+			p.addDatabase(module, provision, expectedVariables(o.projectOptions))
+		}
+	}
+}
+
+// expectedVariables returns the names in a project's env file and its examples.
+func expectedVariables(o projectOptions) []string {
+	names := slices.Collect(maps.Keys(o.variables))
+	for _, file := range []string{".env", ".env.example", ".env.sample"} {
+		values, _ := composefile.ReadEnvFile(filepath.Join(o.dir, file)) // an example need not exist, or be valid
+		names = slices.AppendSeq(names, maps.Keys(values))
+	}
+	return names
+}
+
+func (p *proposal) addDatabase(module *schema.Module, provision string, expected []string) {
+	module.Requires = append(module.Requires, schema.Requirement{Name: provision})
+	fields := map[string]string{} // by variable
+	for _, name := range expected {
+		if prefix := databasePrefixes[provision].FindString(name); prefix != "" && loginFields[name[len(prefix):]] != "" {
+			fields[name] = loginFields[name[len(prefix):]]
+		}
+	}
+	if provision == "redis" { // REDIS_DB is a number
+		maps.DeleteFunc(fields, func(_, field string) bool { return field == "database" })
+	}
+	for _, name := range databaseVariables[provision] {
+		fields[name] = "url"
+	}
+	maps.DeleteFunc(fields, func(name, _ string) bool {
+		return slices.ContainsFunc(module.Resources, func(r schema.Resource) bool { return r.TakesFromMesh(name) })
+	})
+	if !slices.Contains(slices.Collect(maps.Values(fields)), "url") {
+		fields[strings.ToUpper(provision)+"_URL"] = "url"
+	}
+	for i := range module.Resources {
+		if r := &module.Resources[i]; r.RunsImage() {
+			if r.Env == nil {
+				r.Env = map[string]string{}
+			}
+			for name, field := range fields {
+				r.Env[name] = schema.Reference{Kind: schema.RefProvision, Name: provision, Field: field}.String()
+			}
+		}
+	}
+	p.notes = append(p.notes, fmt.Sprintf("its %s database is in %s", provision, strings.Join(slices.Sorted(maps.Keys(fields)), ", ")))
+}
