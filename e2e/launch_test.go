@@ -59,12 +59,12 @@ func TestLongInterruptedLaunchResumes(t *testing.T) {
 		}
 		_ = launch.Process.Kill() // it may have exited
 		_ = launch.Wait()
-		url := l.mustRun("sh", "-c", `mesh launch "$0" -y | tail -1`, dir)
+		printed := strings.Fields(l.mustRun("mesh", "launch", dir, "-y"))
 		modules, repositories := l.mustRun("mesh", "module", "ls"), l.mustRun("mesh", "repo", "ls")
 		if strings.Count(modules, "\nresumed") != 1 || strings.Count(repositories, "resumed") != 1 || len(l.listContainers("resumed")) != 1 {
 			t.Errorf("after %q, want one module, repository and container:\n%s\n%s", progress.Text(), modules, repositories)
 		}
-		if page := l.mustRun("curl", url); page != strconv.Itoa(lines) {
+		if page := l.mustRun("curl", printed[len(printed)-1]); page != strconv.Itoa(lines) {
 			t.Errorf("after %q, the page is %q, want %d", progress.Text(), page, lines)
 		}
 		l.mustRun("mesh", "rm", "resumed", "-y")

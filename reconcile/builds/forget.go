@@ -23,7 +23,7 @@ func SourceOf(ctx context.Context, q inventory.Queryer, module string) (source S
 	}
 	err := q.QueryRow(ctx, `
 SELECT url, path, modules > 1 OR coalesce((to_jsonb(r)->'decides')::boolean, false)
-  OR EXISTS (SELECT FROM catalogue.repositories e WHERE (to_jsonb(e)->>'parent_id')::bigint = r.id)
+  OR EXISTS (SELECT FROM catalogue.repositories e WHERE (to_jsonb(e)->>'parent_id')::bigint = r.id AND NOT e.removed)
 FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
 WHERE module = $1 AND holder AND s.state <> 'removed' AND NOT r.removed`, module).Scan(&source.URL, &source.Path, &source.Shared)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mesh-control/mesh/reconcile/host/streams"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/services"
+	"github.com/mesh-control/mesh/reconcile/host/streams"
 	"github.com/mesh-control/mesh/schema"
 )
 

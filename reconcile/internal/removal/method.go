@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -122,7 +123,7 @@ func forgetLostDatabases(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, modu
 
 // pruneNodes has the hosts delete the module's images and logs. One that misses the command does so after its next push.
 func (s Steps) pruneNodes(ctx context.Context, tx pgx.Tx) error {
-	nodes, err := nodesThatDeclared(ctx, tx, s.Module, 2)
+	nodes, err := nodesThatDeclared(ctx, tx, s.Module, math.MaxInt32)
 	for _, node := range nodes {
 		_, sendErr := s.Commands.Enqueue(ctx, tx, extension.Command{
 			Node: node, Kind: command.PruneModule.Name, Payload: command.ModuleIn{Module: s.Module}, By: "mesh rm", NotAfter: s.Clock.Now().Add(time.Hour),

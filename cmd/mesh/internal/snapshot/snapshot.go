@@ -79,7 +79,10 @@ func List(ctx context.Context, dir string, options Options) (*Snapshot, error) {
 }
 
 func readIgnoreRules(entries []archive.Entry, files plan.Files) gitignore.Matcher {
-	patterns := []gitignore.Pattern{gitignore.ParsePattern("node_modules/", nil), gitignore.ParsePattern(".venv/", nil)}
+	var patterns []gitignore.Pattern
+	for _, line := range []string{"node_modules/", ".venv/", ".*.mesh-new"} { // an interrupted launch leaves the last
+		patterns = append(patterns, gitignore.ParsePattern(line, nil))
+	}
 	lists := slices.DeleteFunc(slices.Clone(entries), func(e archive.Entry) bool { return path.Base(e.Name) != ".gitignore" })
 	slices.SortStableFunc(lists, func(a, b archive.Entry) int { return len(a.Name) - len(b.Name) }) // deeper rules win
 	for _, list := range lists {

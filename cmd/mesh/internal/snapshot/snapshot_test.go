@@ -19,7 +19,7 @@ func TestSnapshotHasWhatGitWouldCommitAndNoSecrets(t *testing.T) {
 	for name, text := range map[string]string{
 		".gitignore": "\ufeff*.log\r\n/build/\r\n", "docs/.gitignore": "!kept.log\n", "docs/kept.log": "", "debug.log": "", "build/app": "", "main.go": "",
 		".env": "", "api/.env.production": "", "prod.env": "", ".env.example": "", "context.json": "", "node_modules/a/index.js": "",
-		"vendor/lib/.git/config": "", "plugin/module.json": "", "module.json": "on disk",
+		"vendor/lib/.git/config": "", "plugin/module.json": "", "module.json": "on disk", ".module.json.mesh-new": "",
 	} {
 		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755); err != nil {
 			t.Fatal(err)
