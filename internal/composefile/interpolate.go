@@ -101,9 +101,10 @@ func cutVariable(text string) (x schema.ConfigExpression, rest string, found boo
 		return x, rest, true
 	}
 	for i, depth := 0, 1; i < len(rest); i++ {
-		if rest[i] == '{' {
+		switch rest[i] {
+		case '{':
 			depth++
-		} else if rest[i] == '}' {
+		case '}':
 			if depth--; depth == 0 {
 				x.Text = rest[:i]
 				return x, rest[i+1:], true

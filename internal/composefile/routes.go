@@ -52,7 +52,7 @@ func (c *converter) addRoute(service string, route schema.Route) {
 var (
 	traefikRule    = regexp.MustCompile(`^(traefik\.http\.routers\.[^.]+)\.rule$`)
 	traefikPort    = regexp.MustCompile(`^traefik\.http\.services\.[^.]+\.loadbalancer\.server\.port$`)
-	traefikMatcher = regexp.MustCompile("^\\s*(Host|PathPrefix)\\(([^()]*)\\)\\s*$")
+	traefikMatcher = regexp.MustCompile(`^\s*(Host|PathPrefix)\(([^()]*)\)\s*$`)
 )
 
 func (c *converter) collectTraefikRoutes(s types.ServiceConfig) {

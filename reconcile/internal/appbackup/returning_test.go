@@ -57,7 +57,8 @@ func TestReturningNodeLearnsThatItsDataIsSuperseded(t *testing.T) {
 	m.setFault("n2", "")
 	m.tick()
 	m.tick()
-	got, want := append(booted.answers, other.answers...), []datagate.Answer{{Question: "first", Superseded: true}, {Question: "first"}, {Question: "second"}}
+	got := slices.Concat(booted.answers, other.answers)
+	want := []datagate.Answer{{Question: "first", Superseded: true}, {Question: "first"}, {Question: "second"}}
 	if !slices.Equal(got, want) {
 		t.Errorf("answers = %+v, want %+v", got, want)
 	}
