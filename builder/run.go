@@ -151,7 +151,7 @@ func (r *buildRun) cloneRepository(ctx context.Context) error {
 	}
 	req := clone.Request{
 		Repository: r.job.Repository, From: r.builder.CloneFrom[r.job.Repository], Ref: r.job.Ref, Directory: r.dir,
-		AllowLocal: r.builder.AllowLocal, Limit: r.builder.MaxClone, Log: r, Policy: r.builder.SourcePolicy, Generated: r.job.Generated,
+		AllowLocal: r.builder.AllowLocal, Limit: r.builder.MaxClone, Log: r, Policy: r.builder.SourcePolicy, Generated: &r.job.Generated,
 	}
 	if err := r.unsealGitCredential(&req); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package clone
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,8 +28,9 @@ type Request struct {
 	Log        Logger // receives the progress of Git LFS downloads; may be nil
 	// Policy restricts the servers of submodules and Git LFS objects, other than Repository's own. nil allows all.
 	Policy AddressPolicy
-	// Generated holds files by name, which are added to the root unless that has a module.json.
-	Generated map[string]string
+	// Generated holds files by name, which are added to the root unless that has a module.json. It may be nil, and is a
+	// pointer so that Request stays comparable.
+	Generated *map[string]string
 }
 
 // Logger receives lines for the build log.
@@ -78,7 +80,7 @@ func Get(ctx context.Context, req Request) (*Clone, error) {
 		return nil, err
 	}
 	c.Ref, c.Commit, c.CommittedAt = commit.Ref, commit.Commit, commit.CommittedAt
-	if c.Generated, err = commit.AddGenerated(req.Generated); err != nil {
+	if c.Generated, err = commit.AddGenerated(*cmp.Or(req.Generated, new(map[string]string))); err != nil {
 		return nil, errors.Join(wrapGitError(err), commit.Close())
 	}
 	if c.top, err = newRepository(from, "", commit); err != nil {

@@ -40,10 +40,11 @@ func TestConfigIsDeployedAndRolledBack(t *testing.T) {
 	if got := m.versions(); got != "n2=a n3=a" {
 		t.Errorf("versions after a failed deploy = %q, want the earlier config", got)
 	}
-	m.run("rollback", "shop", "--to", "v1", "-y").wantExit(exitPartly).wantStderr("drops the changes that have not been deployed")
+	m.run("rollback", "shop", "--to", "v1", "-y").wantExit(exitPartly).wantStdout("drops the changes that have not been deployed")
 	m.run("config", "ls", "shop").wantStdout(`"c"`)
 	m.locked(func() { m.broken = "" })
-	m.change("config unset shop VERSION --deploy", "n2=1 n3=1")
+	m.run("config", "unset", "shop", "VERSION").wantExit(exitDone)
+	m.change("deploy shop --no-build --retry", "n2=1 n3=1")
 
 	m.run("config", "unset", "shop", "VERSION").wantStderr("has no variable VERSION")
 	m.run("config", "set", "shop", "DATABASE_URL=postgres://laptop").wantExit(exitDone).wantStderr("does not override")
