@@ -23,7 +23,7 @@ var (
 	databasePorts = []int{
 		1433, 1521, 2181, 2379, 3306, 4222, 5432, 5672, 5984, 6379, 6432, 7687, 8123, 9042, 9092, 9200, 9300, 11211, 26257, 26379, 27017, 29092, 33060,
 	}
-	debuggerPorts = []int{2345, 2375, 2376, 5005, 9229, 9230} // whoever connects can run code
+	debuggerPorts = []int{2345, 2375, 2376, 5005, 9229, 9230} // any client can run code
 	tlsPorts      = []int{443, 8443, 9443}
 	webPorts      = []int{80, 81, 1337, 2368, 4000, 4200, 4321, 5000, 5173, 5601, 5678, 8888, 9000, 9090}
 	// otherPorts are well known for mail, SSH, media, games, logs and other protocols than HTTP/1.

@@ -2,7 +2,6 @@ package builds
 
 import (
 	"context"
-	"maps"
 
 	"github.com/mesh-control/mesh/internal/modulecheck"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -10,10 +9,9 @@ import (
 )
 
 // addressForBuild returns the address of a job's module if a build argument refers to it, and otherwise "".
-func addressForBuild(ctx context.Context, q inventory.Queryer, job schema.Job) (string, error) {
-	module, err := readJobModule(ctx, q, job)
-	if err != nil || !modulecheck.BuildsWithRoute(&module) {
-		return "", err
+func addressForBuild(ctx context.Context, q inventory.Queryer, job schema.Job, module *schema.Module) (string, error) {
+	if !modulecheck.BuildsWithRoute(module) {
+		return "", nil
 	}
 	mesh, err := inventory.Mesh(ctx, q)
 	document := schema.Manifest{Settings: module.Settings, Resources: module.Resources, Source: schema.Source{Environment: job.Environment}}
@@ -22,13 +20,17 @@ func addressForBuild(ctx context.Context, q inventory.Queryer, job schema.Job) (
 
 // markChangedAddresses records the modules that were built for another address than they have now.
 func markChangedAddresses(ctx context.Context, q inventory.Queryer, index *moduleIndex, manifests map[string]inventory.ManifestRow) error {
-	manifests = maps.Clone(manifests)
-	maps.DeleteFunc(manifests, func(_ string, row inventory.ManifestRow) bool { return row.Document.URL == "" })
-	if len(manifests) == 0 {
+	withURL := map[string]inventory.ManifestRow{}
+	for name, row := range manifests {
+		if row.Document.URL != "" {
+			withURL[name] = row
+		}
+	}
+	if len(withURL) == 0 {
 		return nil
 	}
 	mesh, err := inventory.Mesh(ctx, q)
-	for name, row := range manifests {
+	for name, row := range withURL {
 		if url := mesh.URL(name, row.Document); url != row.Document.URL {
 			index.modules[name].manifest.NewURL = url
 		}

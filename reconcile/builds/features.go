@@ -28,11 +28,8 @@ const reasonOutdated = "BuilderOutdated"
 // Old builders reject unknown fields. While an old builder is connected, newer optional fields are dropped
 // from the job, so that the builder can still build its own upgrade. If the job requires a newer field, the
 // build fails and tells the user to upgrade the builder.
-func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.Run, job *schema.Job) (bool, error) {
-	required, forLaunch, err := requiredBuilderFeatures(ctx, run.Store, *job)
-	if err != nil {
-		return false, err
-	}
+func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.Run, job *schema.Job, module *schema.Module) (bool, error) {
+	required, forLaunch := requiredBuilderFeatures(*job, module)
 	if len(required)+len(forLaunch) == 0 && job.Access == nil && len(job.Platforms) == 0 && job.Targets == nil {
 		return true, nil
 	}
@@ -73,7 +70,7 @@ func builderUpgradeCommand(nodes ...string) string {
 
 // requiredBuilderFeatures lists the build options and module.json fields of a job that need [bus.FeatureApplications], and
 // those that need [bus.FeatureLaunch].
-func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schema.Job) (required, forLaunch []string, _ error) {
+func requiredBuilderFeatures(job schema.Job, module *schema.Module) (required, forLaunch []string) {
 	if job.Environment != "" {
 		required = append(required, "environments")
 	}
@@ -83,8 +80,7 @@ func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schem
 	if len(job.Generated) > 0 {
 		forLaunch = append(forLaunch, "a generated module.json")
 	}
-	module, err := readJobModule(ctx, q, job)
-	return append(required, module.NewFields()...), append(forLaunch, module.LaunchFields()...), err
+	return append(required, module.NewFields()...), append(forLaunch, module.LaunchFields()...)
 }
 
 // readJobModule returns the catalogue's copy of a job's module.json, or the zero value.

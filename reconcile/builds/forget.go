@@ -52,7 +52,7 @@ func ForgetModule(ctx context.Context, tx pgx.Tx, module string) error {
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.suspended_modules WHERE module = $1`, module); err != nil {
 		return fmt.Errorf("resume the builds of %s: %w", module, err)
 	}
-	current, err := hasTable(ctx, tx, snapshotsTable) // an older catalogue goes on listing the module as removed
+	current, err := hasTable(ctx, tx, snapshotsTable) // an older catalogue still lists the module as removed
 	if current {
 		_, err = tx.Exec(ctx, `SELECT catalogue.request_forget_module($1)`, module)
 	}

@@ -54,10 +54,14 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	if job.Generated, err = generatedFiles(ctx, run.Store, job.Repository); err != nil {
 		return "", err
 	}
-	if job.URL, err = addressForBuild(ctx, run.Store, job); err != nil {
+	module, err := readJobModule(ctx, run.Store, job)
+	if err != nil {
 		return "", err
 	}
-	if ready, err := b.adaptJobToBuilderVersions(ctx, run, &job); err != nil || !ready {
+	if job.URL, err = addressForBuild(ctx, run.Store, job, &module); err != nil {
+		return "", err
+	}
+	if ready, err := b.adaptJobToBuilderVersions(ctx, run, &job, &module); err != nil || !ready {
 		return extension.SyncAgain, err
 	}
 	body, err := json.Marshal(job)

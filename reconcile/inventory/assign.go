@@ -230,11 +230,16 @@ func findNode(mesh compose.Mesh, name string) (compose.Node, bool) {
 	return compose.Node{}, false
 }
 
+// hasCatalogue reports whether the catalogue has created its tables.
+func hasCatalogue(ctx context.Context, q Queryer) (exists bool, err error) {
+	err = q.QueryRow(ctx, `SELECT to_regclass('catalogue.sources') IS NOT NULL`).Scan(&exists)
+	return exists, err
+}
+
 // readSourceState returns the state (such as ok or invalid) and error message that the catalogue recorded for
 // a module. The state is empty for an unknown module.
 func readSourceState(ctx context.Context, tx pgx.Tx, module string) (state, problem string, err error) {
-	var ready bool
-	if err := tx.QueryRow(ctx, `SELECT to_regclass('catalogue.sources') IS NOT NULL`).Scan(&ready); err != nil || !ready {
+	if ready, err := hasCatalogue(ctx, tx); err != nil || !ready {
 		return "", "", err
 	}
 	err = tx.QueryRow(ctx, `

@@ -31,10 +31,12 @@ func CurrentConfig(ctx context.Context, q Queryer, owner string) (revision int, 
 
 // RequireModule returns an [api.Error] unless a module has been built or the catalogue knows its source.
 func RequireModule(ctx context.Context, q Queryer, module string) error {
-	var known, hasCatalogue bool
-	err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.manifests WHERE module = $1), EXISTS (SELECT FROM pg_tables
-  WHERE (schemaname, tablename) = ('catalogue', 'sources'))`, module).Scan(&known, &hasCatalogue)
-	if err == nil && !known && hasCatalogue {
+	var known, ready bool
+	err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.manifests WHERE module = $1)`, module).Scan(&known)
+	if err == nil && !known {
+		ready, err = hasCatalogue(ctx, q)
+	}
+	if ready {
 		err = q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM catalogue.sources WHERE module = $1 AND holder)`, module).Scan(&known)
 	}
 	if err != nil {

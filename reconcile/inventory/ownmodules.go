@@ -14,10 +14,10 @@ func IsOwnModule(ctx context.Context, q Queryer, module string) (bool, error) {
 	if optionalproviders.Provision(module) == "" && module != "postgres" {
 		return ownmodules.Has(module), nil
 	}
-	var hasCatalogue, besideController bool
+	var besideController bool
 	var resources []schema.Resource
-	err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_tables WHERE (schemaname, tablename) = ('catalogue', 'sources'))`).Scan(&hasCatalogue)
-	if err == nil && hasCatalogue {
+	ready, err := hasCatalogue(ctx, q)
+	if ready {
 		err = q.QueryRow(ctx, `
 SELECT coalesce((SELECT document->'resources' FROM catalogue.sources WHERE module = $1 AND holder), '[]'),
   EXISTS (SELECT FROM catalogue.sources s JOIN catalogue.sources c USING (repository_id) WHERE s.module = $1 AND s.holder AND c.module = 'controller')`,

@@ -28,7 +28,7 @@ func BenchmarkBatchDeploy(b *testing.B) {
 	for i := range replicas {
 		node := m.Join(fmt.Sprintf("n%d", i+1), capabilities...)
 		node.Listen(func(d schema.Declaration) {
-			time.Sleep(startTime)
+			time.Sleep(startTime) // the delay that batches overlap
 			node.Report(func(r *schema.Report) {
 				reconciletest.Applied(r, d)
 				r.Capabilities, r.Resources = capabilities, []schema.ResourceStatus{{ID: "shop/run", Type: schema.TypeContainer, Phase: "running"}}
