@@ -77,13 +77,3 @@ func writeAndSync(f *os.File, data []byte, mode fs.FileMode, owner Owner) error 
 	}
 	return f.Sync()
 }
-
-// SyncDirectory flushes a directory's entries to disk.
-func SyncDirectory(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
-}

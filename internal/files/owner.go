@@ -6,7 +6,6 @@ import (
 	"os/user"
 	"strconv"
 	"strings"
-	"syscall"
 )
 
 // Owner is a numeric user and group. A value of -1 leaves that id unchanged.
@@ -78,10 +77,4 @@ func FormatMode(mode fs.FileMode) string {
 		}
 	}
 	return fmt.Sprintf("%04o", bits)
-}
-
-// Owns reports whether a file has o's user and group. A UID or GID of -1 matches any value.
-func (o Owner) Owns(info fs.FileInfo) bool {
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	return !ok || ((o.UID < 0 || int(stat.Uid) == o.UID) && (o.GID < 0 || int(stat.Gid) == o.GID))
 }

@@ -2,7 +2,6 @@ package files
 
 import (
 	"fmt"
-	"syscall"
 )
 
 // FreeSpace returns the available bytes on the file system that contains dir, or 0 if that is unknown.
@@ -15,14 +14,6 @@ func FreeSpace(dir string) int64 {
 func TotalSpace(dir string) int64 {
 	_, total, _ := diskSpace(dir)
 	return total
-}
-
-func diskSpace(dir string) (free, total int64, err error) {
-	var stat syscall.Statfs_t
-	if err := syscall.Statfs(dir, &stat); err != nil {
-		return 0, 0, fmt.Errorf("check free space in %s: %w", dir, err)
-	}
-	return int64(stat.Bavail) * stat.Bsize, int64(stat.Blocks) * stat.Bsize, nil //nolint:gosec // no file system is that large
 }
 
 // ReservedBytes is the number of bytes to leave free on a disk for other writers.
