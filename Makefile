@@ -30,8 +30,14 @@ build: ## Build the programs into bin/
 	@echo "compiling the programs into $(BIN)/, which takes a few minutes the first time"
 	@$(GOBUILD) -o $(BIN)/ $(addprefix ./cmd/,$(PROGRAMS))
 
+.PHONY: cross-compile
+cross-compile: ## Check that the CLI compiles for every platform of a release
+	@while read -r target; do echo "compiling the CLI for $$target"; \
+		GOOS=$${target%/*} GOARCH=$${target#*/} $(GOBUILD) -o /dev/null ./cmd/mesh; done <packages/targets
+
 .PHONY: packages
 packages: ## Build a release into dist/ (TARGETS="linux/amd64 darwin/arm64" selects platforms)
+	@scripts/deps packages
 	@scripts/packages $(NFPM) $(VERSION) $(or $(DIST),dist) $(TARGETS)
 
 .PHONY: run
