@@ -13,10 +13,11 @@ import (
 const (
 	Version1 = "6ae49ab"
 	Version2 = "3d9fd597"
+	Version3 = "37aa4c8b"
 )
 
 // Releases lists the commits of all releases, oldest first.
-var Releases = []string{Version1, Version2}
+var Releases = []string{Version1, Version2, Version3}
 
 // ReleasedCheckout returns a checkout of a release's commit with the named programs in bin/. The checkout and
 // the programs are cached in the user's cache directory. The test is skipped if the clone lacks the commit.
