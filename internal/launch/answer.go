@@ -22,6 +22,8 @@ const ingressDialTimeout = 3 * time.Second
 // AnswerTimeout limits the wait for a deployed application's first answer. It may accept connections before it can serve.
 const AnswerTimeout = 30 * time.Second
 
+var errUnconfirmedRoute = errors.New("no ingress has confirmed the route yet")
+
 // ExpectedURL returns the address that a module is going to have, or "" if it has no route. client may be nil.
 func ExpectedURL(ctx context.Context, client api.Caller, module *schema.Module) string {
 	_, route := webRoute(module)
@@ -47,7 +49,15 @@ type Probe struct {
 	URL       string
 	Route     api.Route
 	Ingresses []api.Ingress
+
+	caller api.Caller
+	tls    *tls.Config
+	tryDNS bool // also try the route's host name, for nodes behind NAT
+	// confirmed has the addresses of the ingresses that are known to have the route. Any other may answer 404 itself.
+	// It only grows: an ingress that is catching up with another module's routes still has this one.
+	confirmed []string
 	visitor   *http.Client
+	attempted bool
 }
 
 // NewProbe returns a probe for the route that has the expected URL, or else the module's first. The default is the module's own host
@@ -66,29 +76,38 @@ func (c *Client) NewProbe(ctx context.Context, module, expectedURL string) (*Pro
 	if err != nil {
 		return nil, err
 	}
-	current := slices.DeleteFunc(slices.Clone(list.Ingresses), func(i api.Ingress) bool { return !i.Current }) // another may answer 404 itself
-	return &Probe{URL: strings.TrimSuffix(route.URL, "/"), Route: route, Ingresses: list.Ingresses, visitor: ingressClient(current, ca.PEM, c.Local)}, nil
+	roots, err := x509.SystemCertPool()
+	if err != nil {
+		roots = x509.NewCertPool()
+	}
+	roots.AppendCertsFromPEM([]byte(ca.PEM))
+	p := &Probe{URL: strings.TrimSuffix(route.URL, "/"), Route: route, caller: c.API, tls: &tls.Config{RootCAs: roots}, tryDNS: c.Local}
+	p.recordIngresses(list.Ingresses)
+	return p, nil
 }
 
 // Close closes the probe's connections.
 func (p *Probe) Close() { p.visitor.CloseIdleConnections() }
 
-// ingressClient returns a client that connects to the ingresses directly, because DNS may not point at them yet. With tryDNS, it
-// tries the name last, for nodes behind NAT.
-func ingressClient(ingresses []api.Ingress, meshCA string, tryDNS bool) *http.Client {
-	roots, err := x509.SystemCertPool()
-	if err != nil {
-		roots = x509.NewCertPool()
-	}
-	roots.AppendCertsFromPEM([]byte(meshCA))
-	var addresses []string
+func (p *Probe) recordIngresses(ingresses []api.Ingress) {
+	p.Ingresses = ingresses
 	for _, ingress := range ingresses {
-		addresses = append(addresses, strings.Fields(ingress.PublicAddress+" "+ingress.Address)...)
+		for _, address := range strings.Fields(ingress.PublicAddress + " " + ingress.Address) {
+			if ingress.Current && !slices.Contains(p.confirmed, address) {
+				p.confirmed = append(p.confirmed, address)
+			}
+		}
 	}
+	p.visitor = ingressClient(p.confirmed, p.tls, p.tryDNS)
+}
+
+// ingressClient returns a client that connects to the given addresses, because DNS may not point at them yet. With tryDNS, it
+// tries the name last.
+func ingressClient(addresses []string, config *tls.Config, tryDNS bool) *http.Client {
 	dial := func(ctx context.Context, network, named string) (net.Conn, error) {
 		dialer, candidates, failures := net.Dialer{Timeout: ingressDialTimeout}, slices.Clip(addresses), error(nil)
 		if tryDNS {
-			candidates = append(candidates, named)
+			candidates = append(candidates, resolveLocalhost(named))
 		}
 		for _, address := range candidates {
 			conn, err := dialer.DialContext(ctx, network, address)
@@ -97,16 +116,37 @@ func ingressClient(ingresses []api.Ingress, meshCA string, tryDNS bool) *http.Cl
 			}
 			failures = cmp.Or(failures, err)
 		}
-		return nil, cmp.Or(failures, errors.New("no ingress has confirmed the route yet"))
+		return nil, failures
 	}
 	return &http.Client{
-		Transport:     &http.Transport{DialContext: dial, TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true},
+		Transport:     &http.Transport{DialContext: dial, TLSClientConfig: config.Clone(), ForceAttemptHTTP2: true},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }
 
+// resolveLocalhost replaces a .localhost name with the loopback address, as browsers do. DNS servers do not know these names.
+func resolveLocalhost(address string) string {
+	if host, port, _ := net.SplitHostPort(address); strings.HasSuffix(host, ".localhost") {
+		return net.JoinHostPort("127.0.0.1", port)
+	}
+	return address
+}
+
 // Request fails unless the application answers. Any status below 500 counts: an API need not have a home page.
+// Each repeated attempt lists the ingresses again.
 func (p *Probe) Request(ctx context.Context) error {
+	if p.attempted {
+		list, err := api.RouteList.Do(ctx, p.caller, api.None{})
+		if err != nil {
+			return err
+		}
+		p.Close()
+		p.recordIngresses(list.Ingresses)
+	}
+	p.attempted = true
+	if len(p.confirmed) == 0 {
+		return errUnconfirmedRoute
+	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, p.URL, nil)
 	if err != nil {
 		return err
