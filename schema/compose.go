@@ -13,12 +13,22 @@ const CapabilityCommandSecrets = "command-secrets"
 
 // Compose names the Docker Compose project that defines a module's containers. It is expanded at every commit.
 type Compose struct {
-	Files     []string           `json:"files"`               // relative to the module, merged in order
-	Routes    map[string][]Route `json:"routes,omitempty"`    // by service
-	Primary   string             `json:"primary,omitempty"`   // the service that gets the module's own default host name
-	Variables map[string]string  `json:"variables,omitempty"` // the values that decide what is built
-	Env       map[string]string  `json:"env,omitempty"`       // the variables that the mesh supplies, such as a database's URL
+	Files     []string                `json:"files"`               // relative to the module, merged in order
+	Routes    map[string][]Route      `json:"routes,omitempty"`    // by service
+	Primary   string                  `json:"primary,omitempty"`   // the service that gets the module's own default host name
+	Variables map[string]string       `json:"variables,omitempty"` // the values that decide what is built
+	Env       map[string]string       `json:"env,omitempty"`       // the variables that the mesh supplies, such as a database's URL
+	Mounts    map[string]MountContent `json:"mounts,omitempty"`    // by path in the project
 }
+
+// MountContent specifies what a snapshot's files under a writable mount are.
+type MountContent string
+
+// The values of [MountContent].
+const (
+	MountSource MountContent = "source" // each deploy updates them
+	MountData   MountContent = "data"   // only the first deploy copies them
+)
 
 // BuiltCompose marks a manifest that was expanded from a Compose project.
 type BuiltCompose struct {

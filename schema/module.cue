@@ -62,7 +62,12 @@ package schema
 	// Environment variables for every service that is not a database, which also fill `${NAME}` at run time. They may contain
 	// references, such as `${provision.postgresql.url}`. Neither the Compose file nor the config overrides them.
 	env?: {[#Variable]: string} @key("the name of a variable")
+	// What a snapshot's files under each writable mount are, by path in the project: `source`, which each deploy updates, or
+	// `data`, which only the first deploy copies. In a git checkout, untracked files are always data.
+	mounts?: [string]: #MountContent
 }
+
+#MountContent: "source" | "data" @expect("\"source\" or \"data\"")
 
 #Input:        =~"^[^/\\\\]" & !~"\\\\" & !~"(^|/)[.][.](/|$)" @expect("a path relative to the repository root, without \"..\"")
 #BuildSecret:  =~"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}$"          @expect("the name of a build secret: at most 63 letters, digits, dashes, dots and underscores")

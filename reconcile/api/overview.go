@@ -1,7 +1,10 @@
 package api
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/schema"
@@ -109,7 +112,22 @@ type Commit struct {
 	Subject string    `json:"subject,omitempty"` // first line of the message
 	Author  string    `json:"author,omitempty"`  // name, without the address
 	At      time.Time `json:"at,omitzero"`       // when it was committed
+	// Head is set if Hash is a snapshot of a git checkout. It is the checkout's commit, which Subject, Author and At then describe.
+	Head  string `json:"head,omitempty"`
+	Dirty bool   `json:"dirty,omitempty"` // the checkout had uncommitted edits
 }
+
+// Label returns the abbreviated hash that the commit's author knows, such as "1a2b3c4" or "1a2b3c4+edits".
+func (c Commit) Label() string {
+	label := fmt.Sprintf("%.7s", cmp.Or(c.Head, c.Hash))
+	if c.Dirty {
+		label += "+edits"
+	}
+	return label
+}
+
+// String returns the commit's label and subject.
+func (c Commit) String() string { return strings.TrimSpace(c.Label() + " " + c.Subject) }
 
 // Version is a manifest and the commit that it was built from.
 type Version struct {

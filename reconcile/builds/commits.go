@@ -27,7 +27,44 @@ func Commits(ctx context.Context, q inventory.Queryer, hashes []string) (map[str
 	if err != nil {
 		return nil, fmt.Errorf("read commit descriptions: %w", err)
 	}
-	return commits, nil
+	return commits, describeSnapshotCommits(ctx, q, hashes, commits)
+}
+
+// describeSnapshotCommits replaces the description of each snapshot with that of its checkout.
+func describeSnapshotCommits(ctx context.Context, q inventory.Queryer, hashes []string, commits map[string]api.Commit) error {
+	if ready, err := hasTable(ctx, q, snapshotVersionsTable); !ready {
+		return err
+	}
+	var checkouts map[string]api.Checkout
+	err := q.QueryRow(ctx, `
+SELECT jsonb_object_agg(commit, checkout - 'edits') FROM catalogue.snapshot_versions WHERE commit = ANY($1) AND checkout ? 'head'`, hashes).Scan(&checkouts)
+	if err != nil {
+		return fmt.Errorf("read the checkouts of snapshots: %w", err)
+	}
+	for hash, c := range checkouts {
+		commits[hash] = api.Commit{Hash: hash, Head: c.Head, Dirty: c.Dirty, Subject: c.Subject, Author: c.Author, At: c.At}
+	}
+	return nil
+}
+
+// CommitsOfManifests describes the commits that manifests were built from, keyed by the manifest's digest.
+func CommitsOfManifests(ctx context.Context, q inventory.Queryer, digests []string) (map[string]api.Commit, error) {
+	manifests, err := inventory.Documents(ctx, q, digests)
+	if err != nil {
+		return nil, err
+	}
+	var hashes []string
+	for digest := range manifests {
+		hashes = append(hashes, manifests[digest].Source.Commit)
+	}
+	described, err := Commits(ctx, q, hashes)
+	commits := map[string]api.Commit{}
+	for digest := range manifests {
+		commit := described[manifests[digest].Source.Commit]
+		commit.Hash = manifests[digest].Source.Commit
+		commits[digest] = commit
+	}
+	return commits, err
 }
 
 // Newest returns the most recently requested build of each module that has one, without its phases.
@@ -44,6 +81,8 @@ WHERE id = ANY(ARRAY(SELECT (SELECT id FROM mesh.builds WHERE module = name ORDE
 
 // recentBuilds is how many builds [RecentManifests] considers.
 const recentBuilds = 200
+
+const snapshotVersionsTable = "catalogue.snapshot_versions"
 
 // RecentManifests returns the digests of the manifests that a module's latest builds produced.
 func RecentManifests(ctx context.Context, q inventory.Queryer, module string) (digests []string, err error) {
