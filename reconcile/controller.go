@@ -39,6 +39,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/machines"
 	"github.com/mesh-control/mesh/reconcile/internal/monitoring"
+	"github.com/mesh-control/mesh/reconcile/internal/operations"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
@@ -164,7 +165,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Extensions: slices.Concat(builtIn, []extension.Extension{
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(), c.monitoring.Extension(),
 			sandboxes.Extension(), machines.Extension(),
-			removal.Extension(), exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
+			removal.Extension(), operations.Extension(), exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
 		Parts:   slices.Concat(config.Scheduler.pluginsAsExtensionParts(), config.Parts), Table: iamActionsByRoute(),

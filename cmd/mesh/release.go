@@ -168,6 +168,14 @@ func (a *app) printReleasePlan(plan api.ReleasePlan, details bool) {
 
 // followRelease prints a release's progress until it is done.
 func (a *app) followRelease(ctx context.Context, client *apiclient.Client, release api.Release) (api.Release, error) {
+	release, err := a.printReleaseProgress(ctx, client, release)
+	if err != nil {
+		fmt.Fprintf(a.stderr, "%s continues; mesh status %s shows it, and mesh deploy %[2]s --cancel cancels it\n", release.Name(), release.Module)
+	}
+	return release, err
+}
+
+func (a *app) printReleaseProgress(ctx context.Context, client *apiclient.Client, release api.Release) (api.Release, error) {
 	printed := map[int]string{}
 	for lastOutput := time.Now(); ; {
 		for i, step := range api.LabelSteps(release.Steps, release.Kind, release.Reason) {
@@ -191,18 +199,23 @@ func (a *app) followRelease(ctx context.Context, client *apiclient.Client, relea
 			printed[-1], lastOutput = line, time.Now()
 			fmt.Fprintf(a.stderr, "  %s  %s\n", lastOutput.Format(time.TimeOnly), line)
 		}
-		err := a.retryWhileUnavailable(ctx, func() error {
-			next, err := api.ReleaseWatch.Do(ctx, client, api.ReleaseWatchIn{ID: release.ID, After: release.Revision})
-			if err == nil {
-				release = next
-			}
-			return err
-		})
-		if err != nil {
-			fmt.Fprintf(a.stderr, "%s continues; mesh status %s shows it, and mesh deploy %[2]s --cancel cancels it\n", release.Name(), release.Module)
+		var err error
+		if release, err = a.awaitReleaseChange(ctx, client, release); err != nil {
 			return release, err
 		}
 	}
+}
+
+// awaitReleaseChange returns a release's next state, or the same one after the long poll's timeout or an error.
+func (a *app) awaitReleaseChange(ctx context.Context, client api.Caller, release api.Release) (api.Release, error) {
+	err := a.retryWhileUnavailable(ctx, func() error {
+		next, err := api.ReleaseWatch.Do(ctx, client, api.ReleaseWatchIn{ID: release.ID, After: release.Revision})
+		if err == nil {
+			release = next
+		}
+		return err
+	})
+	return release, err
 }
 
 // describeStep returns a step's progress line, or "" if the step has not started.

@@ -44,6 +44,10 @@ type ReleaseIn struct {
 	Place *PlaceIn `json:"place,omitempty"`
 	// Stopped, if set, stops or starts the module in the same transaction.
 	Stopped *bool `json:"stopped,omitempty"`
+	// Manifest, if set, is the digest of the build that a [ReleaseDeploy] releases instead of the newest.
+	Manifest string `json:"manifest,omitempty"`
+	// KeepBuild makes a [ReleaseDeploy] keep the build that is deployed when its turn comes, if there is one.
+	KeepBuild bool `json:"keepBuild,omitempty"`
 	// Nodes limits a [ReleaseScale] to adding and removing replicas on these nodes.
 	Nodes []string `json:"nodes,omitempty"`
 	// To is the ID of the release that a rollback returns to. Zero selects the previous version.
@@ -95,6 +99,8 @@ type ReleasePlan struct {
 	Blocked  []Blocked     `json:"blocked,omitempty"` // reasons why the release cannot start
 	Warnings []PlanWarning `json:"warnings,omitempty"`
 	Placed   *PlaceOut     `json:"placed,omitempty"` // the result of [ReleaseIn.Place]
+	Inputs   []InputChange `json:"inputs,omitempty"` // what changes, in the user's terms
+	Source   string        `json:"source,omitempty"` // the commit and subject of Manifest, for display
 }
 
 // The kinds of [ReleaseStep], in the order in which they run.
@@ -243,8 +249,9 @@ type ReleaseListIn struct {
 
 // ReleaseListOut lists releases, newest first.
 type ReleaseListOut struct {
-	Releases []Release `json:"releases"`
-	More     bool      `json:"more,omitempty"` // there are older releases
+	Releases []Release         `json:"releases"`
+	More     bool              `json:"more,omitempty"`    // there are older releases
+	Commits  map[string]Commit `json:"commits,omitempty"` // the source of the releases, by manifest digest
 }
 
 // LabelSteps returns steps for printing, in which the replicas of a stop or start have that verb instead of "deploy".

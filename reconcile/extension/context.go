@@ -60,6 +60,8 @@ type inProcessCaller struct {
 	extension string
 	operator  string        // the operator that the extension acts for; may be empty
 	open      *atomic.Int32 // number of transactions the caller has open; nil if not tracked
+	as        *Caller       // replaces the extension's identity; may be nil
+	key       string        // idempotency key; may be empty
 }
 
 // For returns a copy of c whose calls are audited as made on behalf of operator.
@@ -68,7 +70,13 @@ func (c inProcessCaller) For(operator string) api.Caller {
 	return c
 }
 
-// Post invokes the API method at path with all permissions and returns its JSON response.
+// As returns a copy of c that has only the permissions of caller, for the steps of a stored operation.
+func (c inProcessCaller) As(caller Caller, idempotencyKey string) api.Caller {
+	c.as, c.key = &caller, idempotencyKey
+	return c
+}
+
+// Post invokes the API method at path and returns its JSON response.
 func (c inProcessCaller) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
 	if c.open != nil && c.open.Load() > 0 {
 		return nil, errInTransaction
@@ -77,7 +85,10 @@ func (c inProcessCaller) Post(ctx context.Context, path string, body []byte) ([]
 	if c.operator != "" {
 		caller.Name = c.operator + " through " + c.extension
 	}
-	out, err := c.host.Invoke(ctx, caller, strings.TrimPrefix(path, DefaultBasePath+"/"), body)
+	if c.as != nil {
+		caller = *c.as
+	}
+	out, err := c.host.InvokeOnce(ctx, caller, strings.TrimPrefix(path, DefaultBasePath+"/"), c.key, body)
 	if err != nil {
 		return nil, err
 	}

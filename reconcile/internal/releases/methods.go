@@ -107,10 +107,12 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 		if err := prepareToWait(ctx, tx, d.release, in.To != 0 || in.ToVersion != 0); err != nil {
 			return err
 		}
-		err := s.insert(ctx, tx, d.release)
+		if err := s.insert(ctx, tx, d.release); err != nil {
+			return err
+		}
 		status = d.status()
 		limitRelease(c.Scope, &status)
-		return err
+		return runStartHook(ctx, tx, status.ID)
 	})
 	return status, err
 }

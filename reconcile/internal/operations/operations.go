@@ -1,0 +1,78 @@
+package operations
+
+import (
+	"context"
+	"embed"
+	"sync"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+//go:embed migrations/*.sql
+var migrations embed.FS
+
+// workKind names the reconciler that advances an operation. Its key is the operation's ID.
+const workKind = "operation"
+
+// task is the request and progress of one kind of operation. It is stored as JSON.
+type task interface {
+	// advance runs steps until the operation has succeeded, or returns errWaiting. An [api.Error] fails the operation, and
+	// any other error is retried. Changes to the task and the operation are stored afterwards.
+	advance(ctx context.Context, r *runner) error
+}
+
+// guardedTask is a task that cannot always be cancelled.
+type guardedTask interface {
+	checkCancellable(op *operation) error
+}
+
+// cleanedTask is a task that holds something. cleanUp runs in the transaction that ends the operation, with any result.
+type cleanedTask interface {
+	cleanUp(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation) error
+}
+
+// kind defines one kind of operation.
+type kind struct {
+	newTask func() task
+	action  string // the permission that starts and cancels it
+}
+
+var kinds = map[api.OperationKind]kind{}
+
+type service struct {
+	ext *extension.Context
+
+	mu      sync.Mutex
+	changed chan struct{}   // closed when this controller changes an operation
+	waits   map[string]bool // the long polls in progress; see [runner.wakeAfter]
+}
+
+// Extension returns the extension to register with the controller.
+func Extension() extension.Extension {
+	s := &service{changed: make(chan struct{}), waits: map[string]bool{}}
+	return extension.Extension{
+		Name:         "operations",
+		Requires:     []string{"releases"},
+		Migrations:   extension.Migrations(migrations, "operations"),
+		API:          s.apiMethods,
+		Reconcilers:  []extension.Reconciler{{Name: workKind, ShardBy: extension.ShardNone, Run: s.reconcile}},
+		AfterRestore: s.cancelAfterRestore,
+		Prune:        prune,
+	}
+}
+
+func (s *service) apiMethods(ext *extension.Context) []extension.Method {
+	s.ext = ext
+	byID := extension.Options{LongPoll: true, Own: true} // the handler checks the permission on the operation's subject
+	return []extension.Method{
+		extension.Handle(api.OperationWatch, byID, s.watch),
+		extension.Handle(api.OperationConfirm, byID, s.confirm),
+		extension.Handle(api.OperationCancel, byID, s.cancel),
+		extension.Handle(api.OperationList, extension.Options{
+			Filtered: true, Resources: extension.On("module", func(in api.OperationListIn) string { return in.Module }),
+		}, list),
+	}
+}
