@@ -38,13 +38,17 @@ func (s *service) reconcile(ctx context.Context, run *extension.Run, key string)
 	if err != nil {
 		return "", fmt.Errorf("parse the release ID: %w", err)
 	}
-	var sections map[string]extension.Section
-	var undrafted string
-	err = run.Store.QueryRow(ctx, `SELECT module FROM mesh.releases WHERE id = $1 AND progress->'targets' = 'null'`, id).Scan(&undrafted)
-	if err == nil {
-		sections, err = s.awaitSections(ctx, undrafted)
+	var module string
+	var undrafted bool
+	err = run.Store.QueryRow(ctx, `SELECT module, (progress->'targets' = 'null') IS TRUE FROM mesh.releases WHERE id = $1`, id).Scan(&module, &undrafted)
+	if errors.Is(err, pgx.ErrNoRows) { // its module has been removed
+		return extension.Done, nil
 	}
-	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+	var sections map[string]extension.Section
+	if undrafted {
+		sections, err = s.awaitSections(ctx, module)
+	}
+	if err != nil {
 		return "", fmt.Errorf("prepare release %d: %w", id, err)
 	}
 	var status api.Release
