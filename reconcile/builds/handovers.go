@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -158,12 +157,10 @@ func describeVolumesAndSecrets(ctx context.Context, tx pgx.Tx, module string) (d
 
 // compareDataPaths describes the paths in which old stores data, divided by whether next uses them too.
 func compareDataPaths(old, next schema.Manifest) (kept, dropped []string) {
-	for _, name := range compose.LocalData(old) {
-		switch {
-		case strings.HasPrefix(name, "volume "):
-		case slices.Contains(compose.LocalData(next), name):
+	for _, name := range compose.LocalStorage(old).Paths {
+		if slices.Contains(compose.LocalStorage(next).Paths, name) {
 			kept = append(kept, "path "+name)
-		default:
+		} else {
 			dropped = append(dropped, "path "+name)
 		}
 	}

@@ -1,29 +1,46 @@
 package compose
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/mesh-control/mesh/schema"
 )
 
-// LocalData lists where a module stores data on its node. Each entry is a path or "volume NAME". The module
+// LocalData describes the result of [LocalStorage] for display. Each entry is a path or "volume NAME". The module
 // is stateful if the list is not empty.
-//
-// The list holds the mounts and directory resources that the module can write to, except those mounted as
+func LocalData(document schema.Manifest) []string {
+	storage := LocalStorage(document)
+	data := storage.Paths
+	for _, volume := range storage.Volumes {
+		data = append(data, "volume "+volume)
+	}
+	return sortedDistinct(data)
+}
+
+// Storage is where a module stores data on its node. Both lists are sorted.
+type Storage struct {
+	Volumes []string // names within the module
+	Paths   []string
+}
+
+// LocalStorage returns the mounts and directory resources that a module can write to, except those mounted as
 // disposable. Services run outside containers, so a module with a service can write even to a directory that
 // is mounted read-only.
-func LocalData(document schema.Manifest) []string {
+func LocalStorage(document schema.Manifest) Storage {
 	var mounts []schema.Mount
 	hasService := false
 	for _, resource := range document.Resources {
 		mounts = append(mounts, resource.Mounts...)
 		hasService = hasService || resource.Type == schema.TypeService
 	}
-	var data []string
+	var volumes, paths []string
 	for _, mount := range mounts {
-		if !mount.ReadOnly && !mount.Disposable {
-			data = append(data, cmp.Or(mount.Source, "volume "+mount.Volume))
+		switch {
+		case mount.ReadOnly || mount.Disposable:
+		case mount.Source != "":
+			paths = append(paths, mount.Source)
+		default:
+			volumes = append(volumes, mount.Volume)
 		}
 	}
 	for _, resource := range document.Resources {
@@ -32,12 +49,16 @@ func LocalData(document schema.Manifest) []string {
 			return containsPath(m.Source, resource.Path) && (m.Disposable || unwritable)
 		}
 		if resource.Type == schema.TypeDirectory && !slices.ContainsFunc(mounts, exempt) {
-			data = append(data, resource.Path)
+			paths = append(paths, resource.Path)
 		}
 	}
 	for _, provision := range document.Provides {
-		data = slices.DeleteFunc(data, func(path string) bool { return path == schema.ReceiptsDirectory(provision.Grants) })
+		paths = slices.DeleteFunc(paths, func(path string) bool { return path == schema.ReceiptsDirectory(provision.Grants) })
 	}
-	slices.Sort(data)
-	return slices.Compact(data)
+	return Storage{Volumes: sortedDistinct(volumes), Paths: sortedDistinct(paths)}
+}
+
+func sortedDistinct(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
 }

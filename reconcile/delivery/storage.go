@@ -113,7 +113,7 @@ func (s moduleStorageChange) collectWarnings() []api.PlanWarning {
 
 // dataDirectories returns the paths on the node in which the module stores data.
 func (s moduleStorageChange) dataDirectories() []string {
-	return slices.DeleteFunc(compose.LocalData(s.manifest), func(name string) bool { return strings.HasPrefix(name, "volume ") })
+	return compose.LocalStorage(s.manifest).Paths
 }
 
 // isMountDisposable reports whether a container's mount is marked disposable, meaning that its data may be

@@ -143,15 +143,17 @@ func (p *planner) files(module, node string, manifest schema.Manifest) (parts []
 	if slices.Contains(systemModules, module) || servesDatabases(manifest) {
 		return nil
 	}
-	data := compose.LocalData(manifest)
-	for _, name := range data {
-		if volume, ok := strings.CutPrefix(name, "volume "); ok {
-			parts = append(parts, api.BackupPart{Kind: api.PartVolume, Name: volume, Node: node})
-		} else if !slices.ContainsFunc(data, func(outer string) bool {
+	storage := compose.LocalStorage(manifest)
+	for _, name := range storage.Paths {
+		contains := func(outer string) bool {
 			return outer != name && strings.HasPrefix(name, strings.TrimSuffix(outer, "/")+"/")
-		}) {
+		}
+		if !slices.ContainsFunc(storage.Paths, contains) {
 			parts = append(parts, api.BackupPart{Kind: api.PartPath, Name: name, Node: node})
 		}
+	}
+	for _, name := range storage.Volumes {
+		parts = append(parts, api.BackupPart{Kind: api.PartVolume, Name: name, Node: node})
 	}
 	for _, v := range p.volumes[module] {
 		if v.Node == node && usesImageVolume(manifest, v.Volume) {
@@ -231,7 +233,7 @@ func resolvePath(ctx context.Context, q extension.Queryer, module, node, name st
 	if err != nil {
 		return "", err
 	}
-	if !slices.Contains(compose.LocalData(manifest), name) {
+	if !slices.Contains(compose.LocalStorage(manifest).Paths, name) {
 		return "", failure("the deployed version of " + module + " stores no data in " + name + "; roll it back to the version of the backup")
 	}
 	path, err := compose.ResolveDataPath(manifest, given, node, name)

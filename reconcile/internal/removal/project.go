@@ -22,16 +22,14 @@ const projectTimeout = 30 * time.Second
 // directories returns the paths on its nodes in which a module stores data. Mesh has chosen those in project, and the module
 // the others. No host deletes the others, because they may hold anything.
 func directories(mesh compose.Mesh, module string) (project, others []string) {
-	for _, name := range compose.LocalData(mesh.Manifests[module].Document) {
-		switch {
-		case strings.HasPrefix(name, "volume "):
-		case slices.ContainsFunc(command.ProjectDirectories(module), func(dir string) bool { return strings.HasPrefix(name+"/", dir+"/") }):
+	for _, name := range compose.LocalStorage(mesh.Manifests[module].Document).Paths {
+		if slices.ContainsFunc(command.ProjectDirectories(module), func(dir string) bool { return strings.HasPrefix(name+"/", dir+"/") }) {
 			project = append(project, name)
-		default:
+		} else {
 			others = append(others, name)
 		}
 	}
-	return slices.Compact(project), slices.Compact(others)
+	return project, others
 }
 
 // deleteProject deletes a Compose project's directories on the nodes that have had the module, or on all if that is no longer known.
