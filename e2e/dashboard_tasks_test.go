@@ -80,7 +80,7 @@ func (d dailyTasks) confirm() {
 func (d dailyTasks) wantAnswer(address, want string) {
 	d.t.Helper()
 	host, path, _ := strings.Cut(address, "/")
-	if got := d.mesh.mustRun("curl", fmt.Sprintf("https://%s:%d/%s", host, firstPort+43, path)); got != want {
+	if got := d.mesh.mustRun("curl", fmt.Sprintf("https://%s:%d/%s", host, httpsPort, path)); got != want {
 		d.t.Fatalf("%s answers %q, want %q", address, got, want)
 	}
 }

@@ -34,7 +34,7 @@ func openDashboard(t *testing.T, l testMesh) browser {
 		t.Fatal(err)
 	}
 	network := testenv.StartUnconnectedNeighbour(t)
-	for _, port := range []string{link.Port(), strconv.Itoa(firstPort + 43)} {
+	for _, port := range []string{link.Port(), strconv.Itoa(httpsPort)} {
 		listener, err := network.Listen(t.Context(), "127.0.0.1:"+port)
 		if err != nil {
 			t.Fatal(err)

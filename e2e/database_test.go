@@ -98,7 +98,7 @@ func nodePath(path string) string { return filepath.Join(shared.dir, "node", pat
 
 // connectPostgres connects to the postgres module's server.
 func (l testMesh) connectPostgres(user, password, database string) (*pgx.Conn, error) {
-	return pgx.Connect(l.t.Context(), fmt.Sprintf("postgres://%s:%s@%s:5432/%s", user, password, shared.address, database))
+	return pgx.Connect(l.t.Context(), fmt.Sprintf("postgres://%s:%s@%s:%d/%s", user, password, shared.address, postgresPort, database))
 }
 
 // execAsModule runs sql with the module's database credential, and returns that credential. It reads the

@@ -19,7 +19,7 @@ func meshWithIngress(t testing.TB) testMesh {
 	t.Helper()
 	l := sharedMesh(t)
 	l.mustRun("mesh", "build", "ingress")
-	l.mustRun("mesh", "assign", "ingress", "--node", node, "--set", "http-port="+strconv.Itoa(firstPort+80), "--set", "https-port="+strconv.Itoa(firstPort+43))
+	l.mustRun("mesh", "assign", "ingress", "--node", node, "--set", "http-port="+strconv.Itoa(httpPort), "--set", "https-port="+strconv.Itoa(httpsPort))
 	l.mustRun("mesh", "deploy", "ingress", "-y")
 	l.mustRun("sh", "-ec", `cd; mesh cert ca >ca.pem; printf '%s\n' fail silent show-error 'noproxy *' "cacert $PWD/ca.pem" >.curlrc`)
 	return l

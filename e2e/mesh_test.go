@@ -29,10 +29,6 @@ const waitTimeout = 4 * time.Minute
 // node is the name of the mesh's first node.
 const node = "e1"
 
-// firstPort is the start of this mesh's port range. It avoids the ports of meshes that other packages' tests
-// install concurrently.
-const firstPort = 7600
-
 func TestMain(m *testing.M) { testenv.Run(uninstallRunner{m}) }
 
 // uninstallRunner uninstalls the shared mesh after the tests.
@@ -161,7 +157,7 @@ func installMesh(engine string) error {
 			shared.repositories = value
 		}
 	}
-	return nil
+	return commitPostgresPort(ctx)
 }
 
 // commandEnvironment returns the environment for commands that the tests run.

@@ -35,6 +35,9 @@ func TestLongDocumentedUpgradeCommands(t *testing.T) {
 	if err := os.WriteFile(program, []byte(changed), 0o644); err != nil {
 		t.Fatal(err)
 	}
+	if err := setPostgresPort(upstream); err != nil {
+		t.Fatal(err)
+	}
 	l.mustRun("git", "-C", upstream, "commit", "-q", "--all", "-m", "a later controller")
 
 	caches, err := exec.CommandContext(t.Context(), "go", "env", "GOCACHE", "GOMODCACHE").Output() // reuse the current user's caches
