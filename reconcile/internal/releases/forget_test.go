@@ -11,7 +11,7 @@ import (
 
 func TestWorkOfADeletedReleaseEnds(t *testing.T) {
 	l := newDeployedLab(t)
-	c := l.Context()
+	c := l.Host.Context()
 	l.check(c.Transact(t.Context(), func(tx pgx.Tx) error { return c.Work.EnqueueMany(t.Context(), tx, "release", []string{"125"}) }))
 	testenv.Eventually(t, time.Minute, "the work has ended", func() bool {
 		var queued bool
