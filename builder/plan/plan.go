@@ -7,6 +7,7 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -20,8 +21,8 @@ type Files interface {
 
 // Reason codes for invalid build inputs, used in [fault.Error].
 const (
-	ReasonNoModule      = "ModuleFileNotFound"
-	ReasonInvalidModule = "InvalidModule"
+	ReasonNoModule      = buildrules.ReasonNoModule
+	ReasonInvalidModule = buildrules.ReasonInvalidModule
 	ReasonPathOutside   = "PathOutsideModule"
 	ReasonLanguage      = "LanguageUnclear"
 	ReasonDockerfile    = "InvalidDockerfile"

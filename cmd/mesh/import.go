@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/internal/composefile"
-	"github.com/mesh-control/mesh/internal/launch"
+	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -68,7 +68,7 @@ func (a *app) moduleImportCommand() *cobra.Command {
 // importDockerCompose converts a Docker Compose project to a module.json and prints the conversion warnings.
 func (a *app) importDockerCompose(ctx context.Context, options importOptions) error {
 	first := options.files[0]
-	name, err := launch.ResolveModuleName(filepath.Dir(first), options.name)
+	name, err := project.ResolveModuleName(filepath.Dir(first), options.name)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (a *app) importDockerCompose(ctx context.Context, options importOptions) er
 	if err != nil {
 		return err
 	}
-	text, err := launch.FormatModuleJSON(result.Module)
+	text, err := project.FormatModuleJSON(result.Module)
 	if err != nil {
 		return err
 	}
@@ -103,13 +103,13 @@ func (a *app) importDockerCompose(ctx context.Context, options importOptions) er
 // either all of them or none.
 func writeImportedFiles(result *composefile.Result, text []byte) error {
 	written := []string{filepath.Join(result.Dir, moduleFile)}
-	if err := launch.WriteNewFile(written[0], text, "mesh module check "+filepath.Clean(result.Dir)); err != nil {
+	if err := project.WriteNewFile(written[0], text, "mesh module check "+filepath.Clean(result.Dir)); err != nil {
 		return err
 	}
 	const hint = "move the file away, or name it in the Compose file with dockerfile instead of dockerfile_inline"
 	for _, name := range slices.Sorted(maps.Keys(result.Files)) {
 		path := filepath.Join(result.Dir, name)
-		if err := launch.WriteNewFile(path, []byte(result.Files[name]), hint); err != nil {
+		if err := project.WriteNewFile(path, []byte(result.Files[name]), hint); err != nil {
 			for _, undone := range written {
 				err = errors.Join(err, os.Remove(undone))
 			}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/launch"
-	"github.com/mesh-control/mesh/internal/launch/localproject"
+	"github.com/mesh-control/mesh/builder/inspect"
+	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/internal/scaffold"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -58,7 +58,7 @@ func (a *app) moduleInitCommand() *cobra.Command {
 }
 
 func (a *app) generateModuleFile(ctx context.Context, dir string, options initOptions) error {
-	name, err := launch.ResolveModuleName(dir, cmp.Or(options.Name, scaffold.UnversionedName(dir)))
+	name, err := project.ResolveModuleName(dir, cmp.Or(options.Name, scaffold.UnversionedName(dir)))
 	if err != nil {
 		return err
 	}
@@ -66,11 +66,11 @@ func (a *app) generateModuleFile(ctx context.Context, dir string, options initOp
 		return err
 	}
 	options.Name = name
-	draft, err := localproject.DraftUnlessServed(ctx, dir, options.Options)
+	draft, err := project.DraftUnlessServed(ctx, inspect.Rules{}, dir, options.Options)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if compose := localproject.ChoosesCompose(dir, err); compose != "" {
+	if compose := project.ChoosesCompose(dir, err); compose != "" {
 		if options.Port != 0 {
 			return usageError("--port does not apply to %s; set the ports in that file", compose)
 		}
@@ -91,19 +91,19 @@ func (a *app) generateModuleFile(ctx context.Context, dir string, options initOp
 // writeAndCheckDraftModule writes a generated module.json and validates it. An invalid file is kept for the
 // user to complete.
 func (a *app) writeAndCheckDraftModule(ctx context.Context, dir string, draft *scaffold.Draft) error {
-	path, err := launch.WriteModuleFile(dir, draft.Module)
+	path, err := project.WriteModuleFile(dir, draft.Module)
 	if err != nil {
 		return err
 	}
 	for name, text := range draft.Files {
-		if err := launch.WriteNewFile(filepath.Join(dir, name), text, "commit it, then run mesh module init again"); err != nil {
+		if err := project.WriteNewFile(filepath.Join(dir, name), text, "commit it, then run mesh module init again"); err != nil {
 			return errors.Join(err, os.Remove(path))
 		}
 	}
 	for _, note := range draft.Notes {
 		fmt.Fprintln(a.stderr, "note: "+note)
 	}
-	checked := localproject.Check(ctx, path)
+	checked := project.Check(ctx, inspect.Rules{}, path)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -129,7 +129,7 @@ func (a *app) writeAndCheckDraftModule(ctx context.Context, dir string, draft *s
 
 // initStaticFilesModule writes a module.json that deploys the contents of the "files" subdirectory to nodes.
 func (a *app) initStaticFilesModule(dir, name string) error {
-	path, err := launch.WriteModuleFile(dir, &schema.Module{
+	path, err := project.WriteModuleFile(dir, &schema.Module{
 		Name:      name,
 		Artifacts: map[string]schema.Artifact{"files": {Kind: schema.KindArchive, Path: "files"}},
 		Resources: []schema.Resource{{ID: "files", Type: schema.TypeArchive, Artifact: "files", Path: "/srv/" + name}},

@@ -10,12 +10,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/builder/inspect"
 	"github.com/mesh-control/mesh/internal/composefile"
-	"github.com/mesh-control/mesh/internal/launch/localproject"
+	"github.com/mesh-control/mesh/internal/project"
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/schema"
 )
 
-const moduleFile = localproject.ModuleFile
+const moduleFile = project.ModuleFile
 
 func (a *app) moduleCommand() *cobra.Command {
 	command := &cobra.Command{Use: "module", Short: "List, show, create, check and suspend modules"}
@@ -56,9 +59,9 @@ func (a *app) checkModules(ctx context.Context, args []string) error {
 		args = []string{defaultModuleDir()}
 	}
 	bad := 0
-	checked := make([]localproject.CheckResult, 0, len(args))
+	checked := make([]project.CheckResult, 0, len(args))
 	for _, path := range args {
-		result := localproject.Check(ctx, path)
+		result := checkModuleFile(ctx, path)
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -131,4 +134,16 @@ func (a *app) schemaCommand() *cobra.Command {
 
 func schemaDocumentNames() string {
 	return strings.Join([]string{"module", "manifest", "declaration", "job", "result", "report", "mesh"}, "|")
+}
+
+// checkModuleFile checks a module, and warns of the grants that it needs.
+func checkModuleFile(ctx context.Context, path string) project.CheckResult {
+	result := project.Check(ctx, inspect.Rules{}, path)
+	if result.Expanded == nil {
+		return result
+	}
+	if grants := compose.NeededGrants(inspection.Manifest(result.Expanded)); len(grants) > 0 {
+		result.Warnings = append(result.Warnings, "the module is held back until an operator has run "+compose.GrantCommand(result.Module, grants))
+	}
+	return result
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -26,7 +27,7 @@ var errUnconfirmedRoute = errors.New("no ingress has confirmed the route yet")
 
 // ExpectedURL returns the address that a module is going to have, or "" if it has no route. client may be nil.
 func ExpectedURL(ctx context.Context, client api.Caller, module *schema.Module) string {
-	_, route := webRoute(module)
+	_, route := inspection.WebRoute(module)
 	if route == nil {
 		return ""
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Client plans and applies launches as one operator.
@@ -23,16 +24,9 @@ type Client struct {
 }
 
 // Error is a failure that the operator can correct.
-type Error struct {
-	Message string
-	Hints   []string // for the command line
-	Usage   bool     // the options are wrong, rather than the project or the mesh
-	Option  Option   // the one to correct, if that is known
-}
+type Error = schema.LaunchError
 
-func (e *Error) Error() string { return e.Message }
-
-func usageError(format string, args ...any) error { return Option("").invalid(format, args...) }
+func usageError(format string, args ...any) error { return invalidOption("", format, args...) }
 
 func hasErrorCode(err error, code string) bool {
 	problem, ok := errors.AsType[*api.Error](err)

@@ -3,8 +3,9 @@ package launch
 import (
 	"context"
 
-	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
 )
 
 // Plan reads a project, decides how it will run, and compares that with what the mesh has.
@@ -17,9 +18,7 @@ func (c *Client) Plan(ctx context.Context, o Options) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	if name := p.Module.Name; ownmodules.Has(name) {
-		return nil, &Error{Usage: true, Option: OptionName, Message: name + " is one of Mesh's own modules", Hints: []string{"choose another name with --name NAME"}}
-	}
+	p.Grants = compose.NeededGrants(inspection.Manifest(p.Module))
 	if c.API != nil {
 		if err := p.compareWithMesh(ctx, c.API, replaceConfig); err != nil {
 			return nil, err

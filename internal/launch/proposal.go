@@ -7,23 +7,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// proposal describes how a project will run.
-type proposal struct {
-	Found  string            // such as "compose.yaml: web (port 3000), worker, db"
-	Notes  []string          // guesses and omissions
-	Files  map[string][]byte // generated files by relative path, including module.json
-	Module *schema.Module    // as the builder will see it, with any Compose file expanded
-	Config map[string]string // the variables to store as the module's config
-	Grants []string          // access to the node that an operator must grant first
-	// Missing lists the required variables that Config lacks. The module is held back until they are set.
-	Missing []string
-
-	text []byte // module.json, whether it was generated or not
-}
-
 // Plan is what a launch has decided, before it changes anything.
 type Plan struct {
-	*proposal
+	*schema.Proposal
+	Grants   []string // access to the node that an operator must grant first
 	Source   Source
 	LocalDir string // where the generated files are written; empty if the mesh keeps them
 	Exists   bool   // the mesh has a module of this name

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/internal/launch/snapshot"
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -55,7 +55,7 @@ func (p *Plan) compareWithMesh(ctx context.Context, client api.Caller, replaceCo
 		}
 	}
 	switch {
-	case stored.Origin != "" && (stored.Origin != p.Source.origin || stored.Origin == pastedOrigin): // pasted files may have different authors
+	case stored.Origin != "" && (stored.Origin != p.Source.origin || stored.Origin == inspection.PastedOrigin): // pasted files may have different authors
 		p.Replaces = "a snapshot of " + stored.Origin
 	case stored.Origin != "" && exists && existing.Repository != stored.Repository: // an earlier takeover was interrupted
 		p.Replaces = existing.Repository
@@ -79,31 +79,6 @@ func (p *Plan) compareWithMesh(ctx context.Context, client api.Caller, replaceCo
 	if len(kept) > 0 {
 		p.Notes = append(p.Notes, fmt.Sprintf("the config keeps its values of %s; to replace one: mesh config set %s NAME=VALUE, or NAME < FILE",
 			shortlist.Join(kept, ", ", 5), name))
-	}
-	return err
-}
-
-// preferRemote switches the source to the directory's remote, if that has the same files. current is the repository of the
-// existing module, if any.
-func (s *Source) preferRemote(ctx context.Context, client api.Caller, current string) error {
-	if !s.checkout.Clean {
-		return nil
-	}
-	list, err := api.RepositoryList.Do(ctx, client, api.None{})
-	for _, r := range list.Repositories {
-		// On the first node, a clone's remote is a path, which the mesh knows under a URL.
-		if hasCommit := r.Commit == s.checkout.Commit; hasCommit && (current == "" || current == r.URL) {
-			*s = Source{url: r.URL, ref: r.Ref}
-			return nil
-		}
-	}
-	watched := slices.IndexFunc(list.Repositories, func(r api.Repository) bool { return isSameRepository(r.URL, s.checkout.Remote) })
-	switch {
-	case !s.checkout.Pushed || !isGitURL(s.checkout.Remote) || giturl.Redact(s.checkout.Remote) != s.checkout.Remote:
-	case watched < 0, list.Repositories[watched].Commit == "": // the mesh may be unable to read it
-		s.url, s.ref = s.checkout.Remote, s.checkout.Ref
-	case strings.TrimPrefix(list.Repositories[watched].Ref, "refs/heads/") == s.checkout.Ref:
-		*s = Source{url: list.Repositories[watched].URL, ref: list.Repositories[watched].Ref}
 	}
 	return err
 }

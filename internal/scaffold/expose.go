@@ -104,11 +104,11 @@ func (p *project) routeWebPort(l listener) {
 		}
 	}
 	if web == 0 {
-		p.addWarning("found no HTTP port, so the module has no route; if the program serves HTTP, name its port with --port")
+		p.addWarning("found no HTTP port, so the module has no route; if the program serves HTTP, name its port with %s", p.options.portLabel())
 		return
 	}
 	if l.guessed {
-		p.addWarning("found no listening port in the source, so %d is assumed; name another with --port", web)
+		p.addWarning("found no listening port in the source, so %d is assumed; name another with %s", web, p.options.portLabel())
 	}
 	if l.loopback {
 		p.addWarning("the program seems to listen on loopback, which the route cannot reach; make it listen on 0.0.0.0:%d", web)

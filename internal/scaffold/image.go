@@ -90,7 +90,8 @@ func (p *project) exposeImagePorts(exposed []string, finalStage, source string) 
 		}
 		if l = p.detectListener(command, source); l.guessed {
 			l, p.container.Env = listener{}, nil
-			p.addWarning(`%s has no EXPOSE in its final stage, and the source names no port; if the program listens on one, name it with --port`, p.From)
+			p.addWarning(`%s has no EXPOSE in its final stage, and the source names no port; if the program listens on one, name it with %s`,
+				p.From, p.options.portLabel())
 		}
 	case proxyServer.MatchString(finalStage): // PORT would be that of the program behind the proxy
 	case p.options.Port != 0 || (web != 0 && imagePort == "" && readsPort.MatchString(command+"\n"+source)):

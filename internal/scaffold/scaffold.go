@@ -22,7 +22,11 @@ type Options struct {
 	Routes bool   // route the web port, instead of publishing all ports
 	Port   int    // the web port; 0 detects it
 	Host   string // of the route; empty for the default name
+	// PortLabel is the name of Port in notes. The default is --port.
+	PortLabel string
 }
+
+func (o Options) portLabel() string { return cmp.Or(o.PortLabel, "--port") }
 
 // Draft is a proposed module.
 type Draft struct {

@@ -106,7 +106,7 @@ var repeatableFields = []string{"url", "image", "ref", "name", "port", "host", "
 
 // launchOptions reads the fields that all sources share.
 func (r *request) launchOptions() (o launch.Options, err error) {
-	o = launch.Options{Name: r.value("name"), Port: r.numberValue("port"), Host: strings.ToLower(r.value("host"))}
+	o.LaunchOptions = schema.LaunchOptions{Name: r.value("name"), Port: r.numberValue("port"), Host: strings.ToLower(r.value("host"))}
 	for _, database := range launchDatabases {
 		if r.value(database.Value) != "" {
 			o.With = append(o.With, database.Value)
@@ -186,7 +186,7 @@ func (f launchFields) blame(err error) error {
 	switch {
 	case !ok || failure.Option == "":
 		return inField(f.source, explainLaunchError(err))
-	case failure.Option == launch.OptionCredential:
+	case failure.Option == schema.OptionCredential:
 		return invalidField(f.credential, "%s", failure.Message)
 	}
 	return invalidField(string(failure.Option), "%s", inFormTerms(failure.Message))

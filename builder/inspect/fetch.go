@@ -1,4 +1,4 @@
-package launch
+package inspect
 
 import (
 	"cmp"
@@ -15,31 +15,29 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/clone"
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
+	"github.com/mesh-control/mesh/schema"
 )
 
-// The limits of a project that is not read on the operator's machine.
+// The limits of the copy of a project that is not read on the operator's machine.
 const (
-	maxRemoteProject = 100 << 20 // of the download, and of the files
-	maxRemoteFiles   = 20_000
+	maxRemoteProject = 1 << 30 // bytes, without binary files
+	maxRemoteFiles   = 200_000
 )
 
-// fetchFiles writes the files of a repository's commit to root, using work for downloads. It needs git only for a private
+// fetchFiles writes the files of a repository's commit to root, and downloads into its parent. It needs git only for a private
 // repository, whose credential is the user's.
-func (c *Client) fetchFiles(ctx context.Context, source Source, work, root string) error {
-	request := clone.Request{Repository: source.url, Ref: source.ref, Directory: work, Credential: source.credential, Limit: clone.DefaultLimit}
-	if !c.Local {
-		request.Limit, request.Policy = maxRemoteProject, publicAddresses{}
+func (i Inspector) fetchFiles(ctx context.Context, in inspection.Request, root string) error {
+	request := clone.Request{
+		Repository: in.Repository, Ref: in.Ref, Credential: in.Credential, Directory: filepath.Dir(root),
+		Limit: cmp.Or(i.Limit, clone.DefaultLimit), Policy: i.Policy, AllowLocal: i.AllowPaths,
 	}
-	if c.API != nil && request.Credential == nil {
-		access, _ := api.RepositoryGitAccess.Do(ctx, c.API, api.None{}) // without it, the server's refusal is reported
-		if slices.ContainsFunc(access.Servers, func(server string) bool { return strings.HasPrefix(source.url, "https://"+server+"/") }) {
-			request.Credential = &access.Credential
-		}
+	if !i.Local && i.Policy == nil {
+		request.Policy = publicAddresses{}
 	}
 	commit, err := clone.Get(ctx, request)
 	if err != nil {
-		if c.Local && cloneWithGit(ctx, source, root) == nil {
+		if i.Local && cloneWithGit(ctx, in, root) == nil {
 			return nil
 		}
 		return fetchError(err)
@@ -53,15 +51,12 @@ func (c *Client) fetchFiles(ctx context.Context, source Source, work, root strin
 	entries = slices.DeleteFunc(entries, func(e archive.Entry) bool {
 		return e.Kind == archive.Link || slices.Contains(strings.Split(strings.ToLower(e.Name), "/"), ".git")
 	})
-	if !c.Local {
+	if !i.Local {
 		if err := shrinkCopy(ctx, entries); err != nil {
 			return err
 		}
 	}
-	if err := copyEntries(ctx, entries, root, request.Limit); err != nil {
-		return err
-	}
-	return os.Mkdir(filepath.Join(root, ".git"), 0o700) // ends the search for the root that "inputs" are relative to
+	return copyEntries(ctx, entries, root, request.Limit)
 }
 
 // copyEntries reads the entries in the caller's goroutine, so that none is read after it returns or panics.
@@ -82,7 +77,7 @@ func copyEntries(ctx context.Context, entries []archive.Entry, root string, limi
 
 const cloneItYourself = "clone it yourself and run mesh launch in the clone"
 
-var errTooLarge = &Error{Message: "the repository is too large for the controller to inspect", Hints: []string{"run mesh launch with its URL"}}
+var errTooLarge = &schema.LaunchError{Message: "the repository is too large to inspect", Hints: []string{cloneItYourself}}
 
 // shrinkCopy empties the binary files, such as images. They take most of the room, and only their names describe the project.
 func shrinkCopy(ctx context.Context, entries []archive.Entry) error {
@@ -117,32 +112,36 @@ func shrinkCopy(ctx context.Context, entries []archive.Entry) error {
 }
 
 func fetchError(err error) error {
-	failure := &Error{Message: err.Error(), Hints: []string{"check the URL, or " + cloneItYourself}}
+	failure := &schema.LaunchError{Message: err.Error(), Hints: []string{"check the URL, or " + cloneItYourself}}
 	if cause, ok := errors.AsType[*fault.Error](err); ok {
-		options := map[string]Option{clone.ReasonAuthentication: OptionCredential, clone.ReasonHostKey: OptionCredential, clone.ReasonRef: OptionRef}
-		failure.Option = options[cause.Reason]
+		switch cause.Reason {
+		case clone.ReasonAuthentication, clone.ReasonHostKey:
+			failure.Option = schema.OptionCredential
+		case clone.ReasonRef:
+			failure.Option = schema.OptionRef
+		}
 	}
 	return failure
 }
 
-func cloneWithGit(ctx context.Context, source Source, root string) error {
+func cloneWithGit(ctx context.Context, in inspection.Request, root string) error {
 	args := []string{"clone", "--quiet", "--depth=1", "--recurse-submodules"}
-	if source.ref != "" {
-		args = append(args, "--branch="+source.ref)
+	if in.Ref != "" {
+		args = append(args, "--branch="+in.Ref)
 	}
-	git := exec.CommandContext(ctx, "git", append(args, "--", source.url, root)...)
+	git := exec.CommandContext(ctx, "git", append(args, "--", in.Repository, root)...)
 	git.Env = append(os.Environ(), "GIT_TERMINAL_PROMPT=0")
 	return git.Run()
 }
 
-// publicAddresses implements [clone.AddressPolicy]. A repository's authors must not reach the controller's private networks.
+// publicAddresses implements [clone.AddressPolicy]. A repository's authors must not reach the builder's private networks.
 type publicAddresses struct{}
 
 var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
 
 func (publicAddresses) CheckAddress(_ context.Context, to netip.AddrPort) error {
 	if address := to.Addr().Unmap(); !address.IsGlobalUnicast() || address.IsPrivate() || sharedAddressSpace.Contains(address) {
-		return errors.New("it is not public; to launch this repository, run mesh launch")
+		return errors.New("it is not public; " + cloneItYourself)
 	}
 	return nil
 }

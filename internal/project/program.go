@@ -1,4 +1,4 @@
-package launch
+package project
 
 import (
 	"context"
@@ -6,42 +6,42 @@ import (
 	"maps"
 	"strconv"
 
-	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/buildrules"
-	"github.com/mesh-control/mesh/internal/launch/localproject"
 	"github.com/mesh-control/mesh/internal/scaffold"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// proposeProject proposes a module for a Dockerfile, a program or a static site. It only reads o.dir. If it finds none of
+// proposeProject proposes a module for a Dockerfile, a program or a static site. It only reads o.Dir. If it finds none of
 // them, it returns [scaffold.ErrNoProject] or a [*scaffold.UnsupportedError].
 func proposeProject(ctx context.Context, o Options) (*proposal, error) {
-	draft, err := localproject.DraftUnlessServed(ctx, o.dir, scaffold.Options{Name: o.Name, Routes: true, Port: o.Port, Host: o.Host})
+	draft, err := DraftUnlessServed(ctx, o.Rules, o.Dir, scaffold.Options{
+		Name: o.Name, Routes: true, Port: o.Port, Host: o.Host, PortLabel: o.Label(schema.OptionPort),
+	})
 	if err != nil {
 		return nil, err
 	}
-	p := &proposal{Found: describeDraft(draft), Notes: draft.Notes, Files: map[string][]byte{}}
-	p.selectProjectConfig(draft, o.Variables)
+	p := &proposal{Proposal: schema.Proposal{Found: describeDraft(draft), Notes: draft.Notes, Files: map[string][]byte{}}}
+	p.selectProjectConfig(draft, o)
 	maps.Copy(p.Files, draft.Files)
-	if p.Files[moduleFile], err = FormatModuleJSON(draft.Module); err != nil {
+	if p.Files[ModuleFile], err = FormatModuleJSON(draft.Module); err != nil {
 		return nil, err
 	}
-	if p.Module, err = schema.ParseModule(moduleFile, p.Files[moduleFile]); err != nil {
+	if p.Module, err = schema.ParseModule(ModuleFile, p.Files[ModuleFile]); err != nil {
 		return nil, fmt.Errorf("the module for %s is invalid:\n%w", draft.From, err)
 	}
 	if len(draft.Files) > 0 { // the check reads files from the directory
 		return p, nil
 	}
-	planned, err := plan.LocalContext(ctx, o.dir, p.Module)
+	source, err := o.Rules.Source(ctx, o.Dir, p.Module)
 	if err != nil {
 		return nil, err
 	}
-	if problems := planned.Check(); len(problems) > 0 {
+	if problems := source.Check(p.Module); len(problems) > 0 {
 		hints := []string{"mesh module init --routes writes a module.json to edit"}
 		if problems[0].Remedy != "" {
 			hints = append([]string{problems[0].Remedy}, hints...)
 		}
-		return nil, &Error{Message: fmt.Sprintf("found %s, but the project does not build: %v", draft.From, problems[0]), Hints: hints}
+		return nil, &schema.LaunchError{Message: fmt.Sprintf("found %s, but the project does not build: %s", draft.From, problems[0].Message), Hints: hints}
 	}
 	return p, nil
 }
@@ -64,15 +64,15 @@ var languageNames = map[string]string{
 }
 
 // selectProjectConfig stores the variables as config, except those that would move the program away from its route.
-func (p *proposal) selectProjectConfig(draft *scaffold.Draft, variables map[string]string) {
+func (p *proposal) selectProjectConfig(draft *scaffold.Draft, o Options) {
 	container := &draft.Module.Resources[0]
 	if draft.Module.Artifacts[container.Artifact].Language == buildrules.Static {
-		if len(variables) > 0 {
+		if len(o.Variables) > 0 {
 			p.Notes = append(p.Notes, "the variables are not stored, because a static site cannot read them")
 		}
 		return
 	}
-	p.Config = maps.Clone(variables)
+	p.Config = maps.Clone(o.Variables)
 	if len(container.Routes) == 0 {
 		return
 	}
@@ -81,7 +81,7 @@ func (p *proposal) selectProjectConfig(draft *scaffold.Draft, variables map[stri
 		port := strconv.Itoa(container.Routes[0].Port)
 		container.Env = map[string]string{"PORT": port} // a draft sets no other variable
 		if given != port {
-			p.Notes = append(p.Notes, "PORT is set to "+port+", the port of the route; name another with --port")
+			p.Notes = append(p.Notes, "PORT is set to "+port+", the port of the route; name another with "+o.Label(schema.OptionPort))
 		}
 	}
 }

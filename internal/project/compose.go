@@ -1,4 +1,4 @@
-package launch
+package project
 
 import (
 	"cmp"
@@ -7,69 +7,46 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
-	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/input"
-	"github.com/mesh-control/mesh/internal/launch/localproject"
-	"github.com/mesh-control/mesh/internal/launch/snapshot"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/schema"
 )
 
-var parentPath = regexp.MustCompile(`(?m)^[^#]*[\s"'\[]\.\.([/:"'\s]|$)`)
-
-// splitComposePath returns the project's directory, and the Compose file in it. A file such as deploy/compose.yaml that refers to
-// its parent belongs to the working directory, if one git repository has both. Otherwise a stranger's file could have any
-// directory uploaded.
-func splitComposePath(ctx context.Context, file string) (dir string, files []string) {
-	if filepath.IsLocal(file) && localproject.FileMayMatch(file, parentPath) {
-		outer, _ := snapshot.Git(ctx, ".", "rev-parse", "--show-toplevel") // empty outside a repository
-		inner, _ := snapshot.Git(ctx, filepath.Dir(file), "rev-parse", "--show-toplevel")
-		if home, _ := os.UserHomeDir(); outer == inner && outer != "" && outer != home {
-			return ".", []string{filepath.Clean(file)}
-		}
-	}
-	return filepath.Dir(file), []string{filepath.Base(file)}
-}
-
 // proposeCompose starts the proposal for a Compose project without a module.json.
 func proposeCompose(o Options) (*proposal, error) {
-	p := &proposal{Module: &schema.Module{Name: o.Name, Compose: &schema.Compose{}}}
-	for _, file := range o.composeFiles {
+	p := &proposal{}
+	p.Module = &schema.Module{Name: o.Name, Compose: &schema.Compose{}}
+	for _, file := range o.ComposeFiles {
 		p.Module.Compose.Files = append(p.Module.Compose.Files, filepath.ToSlash(file))
 	}
-	if override := composefile.FindOverride(filepath.Join(o.dir, o.composeFiles[0])); override != "" {
+	if override := composefile.FindOverride(filepath.Join(o.Dir, o.ComposeFiles[0])); override != "" {
 		p.Notes = append(p.Notes, filepath.Base(override)+" is left out, as it is usually for development; to use it, add it to compose.files in module.json")
 	}
 	text, err := FormatModuleJSON(p.Module)
-	p.Files = map[string][]byte{moduleFile: text}
+	p.Files = map[string][]byte{ModuleFile: text}
 	return p, err
 }
 
 // completeCompose applies the flags to a Compose module, expands it and checks the result.
 func completeCompose(ctx context.Context, p *proposal, o Options) error {
-	if files := p.Module.Compose.Files; o.composeFiles != nil && !slices.Contains(files, filepath.ToSlash(o.composeFiles[0])) {
+	if files := p.Module.Compose.Files; o.ComposeFiles != nil && !slices.Contains(files, filepath.ToSlash(o.ComposeFiles[0])) {
 		return usageError("the project's module.json uses %s; leave the argument out, or change compose.files", strings.Join(files, ", "))
 	}
-	local, err := plan.LocalContext(ctx, o.dir, p.Module)
+	source, err := o.Rules.Source(ctx, o.Dir, p.Module)
 	if err != nil {
 		return err
 	}
-	tree := localproject.Tree{Files: local.Files}
-	if !isGitURL(o.Target) {
-		uploaded, err := snapshot.List(ctx, o.dir, snapshot.Options{})
-		if err != nil {
-			return err
-		}
-		tree.Hide = func(name string) bool {
-			inner, err := filepath.Rel(cmp.Or(local.Path, "."), name)
-			return upload.IsEnvFile(name) || (err == nil && uploaded.Ignores(filepath.ToSlash(inner)))
-		}
+	tree := source.Tree(nil)
+	if o.Ignored != nil {
+		tree = source.Tree(func(name string) bool {
+			inner, err := filepath.Rel(cmp.Or(source.Path(), "."), name)
+			return upload.IsEnvFile(name) || (err == nil && o.Ignored(filepath.ToSlash(inner)))
+		})
 	}
 	hints := composefile.Hints{GuessRoutes: p.Files != nil, Port: o.Port, Host: o.Host, Variables: o.Variables}
 	var expansion *composefile.Expansion
@@ -77,7 +54,7 @@ func completeCompose(ctx context.Context, p *proposal, o Options) error {
 		p.addComposeDatabases(module, o)
 		propose := func(plain []string) error {
 			if err = addPlainVariables(module.Compose, plain, o.Variables); err == nil {
-				expansion, err = composefile.Propose(ctx, tree, local.Path, module, hints)
+				expansion, err = composefile.Propose(ctx, tree, source.Path(), module, hints)
 			}
 			return err
 		}
@@ -92,13 +69,13 @@ func completeCompose(ctx context.Context, p *proposal, o Options) error {
 	if err != nil {
 		return err
 	}
-	p.Module, local.Module = expansion.Module, expansion.Module
+	p.Module = expansion.Module
 	if err := p.describeCompose(expansion, o); err != nil {
 		return err
 	}
-	if problems := local.Check(); len(problems) > 0 {
-		message := fmt.Sprintf("found %s\nthe Compose project does not build: %v", p.Found, problems[0])
-		return &Error{Message: message, Hints: []string{problems[0].Remedy}}
+	if problems := source.Check(p.Module); len(problems) > 0 {
+		message := fmt.Sprintf("found %s\nthe Compose project does not build: %s", p.Found, problems[0].Message)
+		return &schema.LaunchError{Message: message, Hints: []string{problems[0].Remedy}}
 	}
 	return nil
 }
@@ -117,7 +94,7 @@ func addPlainVariables(project *schema.Compose, plain []string, given map[string
 			value, found = given[name]
 		}
 		if !found {
-			return OptionPlain.invalid("--plain %s: the env file has no such variable; write --plain %[1]s=VALUE", name)
+			return invalidOption(schema.OptionPlain, "--plain %s: the env file has no such variable; write --plain %[1]s=VALUE", name)
 		}
 		if project.Variables == nil {
 			project.Variables = map[string]string{}
@@ -146,7 +123,7 @@ func askAboutBuildArgs(expansion *composefile.Expansion, o Options) (public []st
 // describeCompose completes the proposal for an expanded module.
 func (p *proposal) describeCompose(expansion *composefile.Expansion, o Options) error {
 	module := expansion.Module
-	p.Config, p.Grants = map[string]string{}, localproject.NeededGrants(expansion)
+	p.Config = map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(o.Variables)) {
 		if _, isSupplied := module.Compose.Env[name]; isSupplied {
 			p.Notes = append(p.Notes, name+" is not stored, because the mesh provides it")
@@ -169,12 +146,12 @@ func (p *proposal) describeCompose(expansion *composefile.Expansion, o Options) 
 	}
 	p.Found = strings.Join(module.Compose.Files, ", ") + ": " + strings.Join(services, ", ")
 	if !schema.HasRoutes(module.Resources) {
-		p.Notes = append(p.Notes, "no service has a web port, so the module gets no address; name one with --port")
+		p.Notes = append(p.Notes, "no service has a web port, so the module gets no address; name one with "+o.Label(schema.OptionPort))
 	}
 	for _, name := range slices.Sorted(maps.Keys(module.Compose.Variables)) {
 		value := module.Compose.Variables[name]
 		if given := o.Variables[name]; given != "" && given != value {
-			p.Notes = append(p.Notes, fmt.Sprintf("%s is %s in module.json, but not in the env file; --plain %[1]s copies it", name, value))
+			p.Notes = append(p.Notes, fmt.Sprintf("%s is %s in module.json, but not in the env file; %s %[1]s copies it", name, value, o.Label(schema.OptionPlain)))
 			continue
 		}
 		p.Notes = append(p.Notes, fmt.Sprintf("%s=%s is in module.json, where it is not secret", name, value))
@@ -187,7 +164,7 @@ func (p *proposal) describeCompose(expansion *composefile.Expansion, o Options) 
 			return err
 		}
 	}
-	p.describeVariables(expansion.Variables, o.Variables)
+	p.describeVariables(expansion.Variables, o)
 	for _, note := range expansion.Notes {
 		p.Notes = append(p.Notes, note.Where+": "+note.Message)
 	}
@@ -203,7 +180,7 @@ func (p *proposal) addUncommittedFile(o Options, file composefile.ConfigFile) er
 		p.Notes = append(p.Notes, fmt.Sprintf("the variables of %s come from the config: mesh config set %s %sNAME=VALUE", file.Path, p.Module.Name, file.Name))
 	}
 	// The project chose the path, so it must not lead to another file of this machine.
-	root, err := os.OpenRoot(o.dir)
+	root, err := os.OpenRoot(o.Dir)
 	if err != nil {
 		return err
 	}
@@ -212,7 +189,7 @@ func (p *proposal) addUncommittedFile(o Options, file composefile.ConfigFile) er
 	if info, err := root.Stat(file.Path); err != nil || !info.Mode().IsRegular() || isGits {
 		return nil //nolint:nilerr // a required file is reported as missing
 	}
-	name := filepath.Join(o.dir, file.Path)
+	name := filepath.Join(o.Dir, file.Path)
 	if file.IsEnv {
 		values, err := composefile.ReadEnvFile(name)
 		for key, value := range values {
@@ -233,7 +210,7 @@ func (p *proposal) addUncommittedFile(o Options, file composefile.ConfigFile) er
 }
 
 // describeVariables lists the variables that must or can still be set, and the given ones that have no effect.
-func (p *proposal) describeVariables(variables []composefile.Variable, given map[string]string) {
+func (p *proposal) describeVariables(variables []composefile.Variable, o Options) {
 	var empty, ignored []string
 	for _, v := range variables {
 		_, isCopied := p.Module.Compose.Variables[v.Name]
@@ -243,13 +220,13 @@ func (p *proposal) describeVariables(variables []composefile.Variable, given map
 			p.Missing = append(p.Missing, v.Name)
 		case v.Use == composefile.UseRunTime && !v.HasDefault:
 			empty = append(empty, v.Name)
-		case v.Use != composefile.UseRunTime && (given[v.Name] != "" || !v.HasDefault) && !slices.Contains(ignored, v.Name):
+		case v.Use != composefile.UseRunTime && (o.Variables[v.Name] != "" || !v.HasDefault) && !slices.Contains(ignored, v.Name):
 			ignored = append(ignored, v.Name)
-			p.Notes = append(p.Notes, v.Where+": "+localproject.DescribeBuildVariable(v))
+			p.Notes = append(p.Notes, v.Where+": "+describeBuildVariable(v, o.Labels[schema.OptionPlain]))
 		}
 	}
 	p.Missing, empty = slices.Compact(slices.Sorted(slices.Values(p.Missing))), slices.Compact(slices.Sorted(slices.Values(empty)))
-	if empty = without(empty, p.Missing); len(empty) > 0 {
-		p.Notes = append(p.Notes, "empty unless you set them with mesh config set: "+strings.Join(empty, ", "))
+	if empty = slices.DeleteFunc(empty, func(name string) bool { return slices.Contains(p.Missing, name) }); len(empty) > 0 {
+		p.Notes = append(p.Notes, "empty unless you set them with "+cmp.Or(o.Labels[schema.OptionVariables], "mesh config set")+": "+strings.Join(empty, ", "))
 	}
 }

@@ -1,10 +1,10 @@
-package localproject
+package project
 
 import (
 	"context"
 	"regexp"
 
-	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/scaffold"
 )
@@ -25,14 +25,23 @@ func ChoosesCompose(dir string, projectErr error) (file string) {
 
 // FileMayMatch reports whether a file matches a pattern or cannot be read.
 func FileMayMatch(file string, pattern *regexp.Regexp) bool {
-	text, err := plan.ReadFile(file)
+	text, err := buildrules.ReadFile(file)
 	return err != nil || pattern.Match(text)
+}
+
+// Draft drafts a module that builds and runs the project in dir. See [scaffold.New].
+func Draft(ctx context.Context, rules Rules, dir string, options scaffold.Options) (*scaffold.Draft, error) {
+	builder, err := rules.Scaffold(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	return scaffold.New(dir, options, builder)
 }
 
 // DraftUnlessServed drafts a module for the project in dir. Pages and scripts that a Compose file's web server may already
 // serve are not a project of their own.
-func DraftUnlessServed(ctx context.Context, dir string, options scaffold.Options) (*scaffold.Draft, error) {
-	draft, err := Draft(ctx, dir, options)
+func DraftUnlessServed(ctx context.Context, rules Rules, dir string, options scaffold.Options) (*scaffold.Draft, error) {
+	draft, err := Draft(ctx, rules, dir, options)
 	compose := composefile.Find(dir)
 	switch {
 	case err != nil || compose == "":

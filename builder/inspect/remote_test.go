@@ -1,21 +1,23 @@
-package launch
+package inspect
 
 import (
 	"fmt"
-	"io"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/project"
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
 // The temporary directory of these launches is beside the private files, where a relative path could reach them.
-func TestRemoteClientReadsNoLocalFile(t *testing.T) {
+func TestInspectorReadsNoLocalFile(t *testing.T) {
 	machine := t.TempDir()
 	private := filepath.Join(machine, "private")
 	const service = "services:\n  web:\n    image: nginx:1\n"
@@ -38,25 +40,24 @@ func TestRemoteClientReadsNoLocalFile(t *testing.T) {
 		repo.Commit("first")
 		return repo.URL()
 	}
-	refused := map[string]Options{
-		"directory": {Target: private},
+	shop := schema.LaunchOptions{Name: "shop"}
+	refused := map[string]inspection.Request{
+		"directory": {Repository: private},
 		"no source": {},
-		"file URL":  {Target: "file://" + local.Dir},
-		"env file":  {Image: "nginx:1", EnvFile: filepath.Join(private, "keys.env")},
-		"link":      {Target: repository(`{"name": "shop", "compose": {"files": ["compose.yaml"]}}`, true)},
-		"inputs":    {Target: repository(`{"name": "shop", "inputs": ["private"], "compose": {"files": ["../../private/compose.yaml"]}}`, false)},
+		"file URL":  {Repository: "file://" + local.Dir},
+		"link":      {Repository: repository(`{"name": "shop", "compose": {"files": ["compose.yaml"]}}`, true)},
+		"inputs":    {Repository: repository(`{"name": "shop", "inputs": ["private"], "compose": {"files": ["../../private/compose.yaml"]}}`, false)},
 	}
-	for _, dir := range []string{private, "../private"} {
-		refused["include "+dir] = Options{Name: "shop", Compose: "include: [" + dir + "/compose.yaml]\n" + service}
-		refused["extends "+dir] = Options{Name: "shop", Compose: service + "    extends: {service: canary, file: " + dir + "/compose.yaml}\n"}
-		refused["env_file "+dir] = Options{Name: "shop", Compose: service + "    env_file: " + dir + "/keys.env\n"}
+	for _, dir := range []string{private, "../../private"} {
+		refused["include "+dir] = inspection.Request{LaunchOptions: shop, Compose: "include: [" + dir + "/compose.yaml]\n" + service}
+		refused["extends "+dir] = inspection.Request{LaunchOptions: shop, Compose: service + "    extends: {service: canary, file: " + dir + "/compose.yaml}\n"}
+		refused["env_file "+dir] = inspection.Request{LaunchOptions: shop, Compose: service + "    env_file: " + dir + "/keys.env\n"}
 	}
-	t.Setenv("TMPDIR", machine)
 	for name, options := range refused {
-		p, err := (&Client{Log: io.Discard}).Plan(t.Context(), options)
-		if err == nil {
-			t.Errorf("%s: plan = %+v, want a refusal", name, *p.proposal)
-		} else if message := strings.ReplaceAll(err.Error(), "service canary", ""); strings.Contains(message, "canary") || strings.Contains(message, "mesh-launch-") {
+		result := Inspector{Work: machine}.Inspect(t.Context(), options)
+		if err := result.Refusal; err == nil {
+			t.Errorf("%s: plan = %+v, want a refusal", name, *result.Proposal)
+		} else if message := strings.ReplaceAll(err.Error(), "service canary", ""); strings.Contains(message, "canary") || strings.Contains(message, "mesh-inspect-") {
 			t.Errorf("%s: error = %v, want no content or temporary path", name, err)
 		}
 	}
@@ -67,19 +68,20 @@ func TestRemoteClientReadsNoLocalFile(t *testing.T) {
 
 func TestPastedEnvironmentMovesToTheConfig(t *testing.T) {
 	t.Parallel()
-	p, err := (&Client{Log: io.Discard}).Plan(t.Context(), Options{Name: "shop", Compose: `services:
+	result := Inspector{}.Inspect(t.Context(), inspection.Request{LaunchOptions: schema.LaunchOptions{Name: "shop"}, Compose: `services:
   web:
     image: nginx:1
     ports: ["80:80"]
     environment: {PASSWORD: canary, KEY: "${KEY:?}", TOKEN: "${TOKEN:-canary}"}
 `})
-	if err != nil {
-		t.Fatal(err)
+	if result.Refusal != nil {
+		t.Fatal(result.Refusal)
 	}
+	p := result.Proposal
 	if got, want := fmt.Sprint(p.Found, p.Config, p.Missing), "compose.yaml: web (port 80)map[WEB_PASSWORD:canary WEB_TOKEN:canary] [KEY]"; got != want {
 		t.Errorf("plan = %s, want %s", got, want)
 	}
-	if module, _ := FormatModuleJSON(p.Module); strings.Contains(string(module), "canary") || !strings.Contains(string(module), "WEB_TOKEN") {
+	if module, _ := project.FormatModuleJSON(p.Module); strings.Contains(string(module), "canary") || !strings.Contains(string(module), "WEB_TOKEN") {
 		t.Errorf("module = %s, want references instead of the passwords", module)
 	}
 }

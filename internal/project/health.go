@@ -1,4 +1,4 @@
-package localproject
+package project
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package localproject_test
+package inspect_test
 
 import (
 	"encoding/json"
@@ -8,8 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/builder/inspect"
 	"github.com/mesh-control/mesh/builder/plan"
-	"github.com/mesh-control/mesh/internal/launch/localproject"
+	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/internal/scaffold"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -86,11 +87,11 @@ func TestDraftPassesTheCheck(t *testing.T) {
 
 // assertDraft checks that the project's draft is valid, and that its JSON, notes and files have the space-separated
 // substrings in want. A leading "!" means that the module lacks one.
-func assertDraft(t *testing.T, project files, options scaffold.Options, want string) {
+func assertDraft(t *testing.T, given files, options scaffold.Options, want string) {
 	t.Helper()
-	dir := writeProject(t, project)
+	dir := writeProject(t, given)
 	options.Name = "shop"
-	draft, err := localproject.Draft(t.Context(), dir, options)
+	draft, err := project.Draft(t.Context(), inspect.Rules{}, dir, options)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +122,7 @@ func TestOtherLanguagesNeedADockerfile(t *testing.T) {
 	t.Parallel()
 	for want, all := range map[string]files{"Ruby": {"Gemfile": "", "package.json": "{}"}, "PHP": {"composer.json": "{}"}, "C": {"src/main.c": ""}} {
 		var unsupported *scaffold.UnsupportedError
-		_, err := localproject.Draft(t.Context(), writeProject(t, all), scaffold.Options{Name: "shop"})
+		_, err := project.Draft(t.Context(), inspect.Rules{}, writeProject(t, all), scaffold.Options{Name: "shop"})
 		if !errors.As(err, &unsupported) || unsupported.Language != want {
 			t.Errorf("error = %v, want one for %s", err, want)
 		}
@@ -130,7 +131,7 @@ func TestOtherLanguagesNeedADockerfile(t *testing.T) {
 
 func TestDraftNotesNestedDockerfiles(t *testing.T) {
 	t.Parallel()
-	draft, err := localproject.Draft(t.Context(), writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
+	draft, err := project.Draft(t.Context(), inspect.Rules{}, writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
 		"packaging/alpine/Dockerfile": "", ".devcontainer/Dockerfile": ""}), scaffold.Options{Name: "shop"})
 	if err != nil {
 		t.Fatal(err)
@@ -142,7 +143,7 @@ func TestDraftNotesNestedDockerfiles(t *testing.T) {
 
 func TestDraftSuggestsTheDockerfileThatExposesAPort(t *testing.T) {
 	t.Parallel()
-	draft, err := localproject.Draft(t.Context(), writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
+	draft, err := project.Draft(t.Context(), inspect.Rules{}, writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
 		"packaging/debian/Dockerfile": "FROM a\n", "packaging/server/Dockerfile": "FROM a\nEXPOSE 8080\n"}), scaffold.Options{Name: "shop"})
 	if err != nil {
 		t.Fatal(err)
@@ -154,7 +155,7 @@ func TestDraftSuggestsTheDockerfileThatExposesAPort(t *testing.T) {
 
 func TestDraftNotesIndirectSQLite(t *testing.T) {
 	t.Parallel()
-	draft, err := localproject.Draft(t.Context(), writeProject(t, files{"go.mod": "module a\nrequire github.com/mattn/go-sqlite3 v1.14.15 // indirect\n",
+	draft, err := project.Draft(t.Context(), inspect.Rules{}, writeProject(t, files{"go.mod": "module a\nrequire github.com/mattn/go-sqlite3 v1.14.15 // indirect\n",
 		"a.go": "package main\n"}), scaffold.Options{Name: "shop"})
 	if err != nil {
 		t.Fatal(err)

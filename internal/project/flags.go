@@ -1,10 +1,11 @@
-package launch
+package project
 
 import (
 	"bytes"
 	"cmp"
 	"strconv"
 
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -12,16 +13,17 @@ import (
 func (p *proposal) applyFlags(o Options) error {
 	return p.edit(func(module *schema.Module) error {
 		p.addDatabases(module, o)
-		if artifact := module.Artifacts[imageArtifact]; o.Image != "" {
-			artifact.Reference = o.Image
+		if artifact := module.Artifacts[imageArtifact]; o.image != "" {
+			artifact.Reference = o.image
 			module.Artifacts[imageArtifact] = artifact
 		}
 		if o.Port == 0 && o.Host == "" {
 			return nil
 		}
-		container, route := webRoute(module)
+		container, route := inspection.WebRoute(module)
 		if route == nil {
-			return OptionPort.invalid(`module.json has no route for --port or --host to change; add "routes": [{"port": PORT}] to a container`)
+			return invalidOption(schema.OptionPort, `module.json has no route for %s or %s to change; add "routes": [{"port": PORT}] to a container`,
+				o.Label(schema.OptionPort), o.Label(schema.OptionHost))
 		}
 		route.Host = cmp.Or(o.Host, route.Host)
 		if o.Port != 0 {
@@ -33,7 +35,7 @@ func (p *proposal) applyFlags(o Options) error {
 
 // edit applies a change to module.json. The file is only rewritten if the change has an effect.
 func (p *proposal) edit(change func(*schema.Module) error) error {
-	module, err := schema.ParseModule(moduleFile, p.text)
+	module, err := schema.ParseModule(ModuleFile, p.text)
 	if err != nil {
 		return err
 	}
@@ -48,21 +50,9 @@ func (p *proposal) edit(change func(*schema.Module) error) error {
 	if p.Files == nil {
 		p.Files = map[string][]byte{}
 	}
-	p.text, p.Files[moduleFile] = after, after
-	p.Module, err = schema.ParseModule(moduleFile, after)
+	p.text, p.Files[ModuleFile] = after, after
+	p.Module, err = schema.ParseModule(ModuleFile, after)
 	return err
-}
-
-// webRoute returns the module's first route with a port, and its container. Both are nil if there is none.
-func webRoute(module *schema.Module) (*schema.Resource, *schema.Route) {
-	for i := range module.Resources {
-		for j, route := range module.Resources[i].Routes {
-			if route.Port != 0 {
-				return &module.Resources[i], &module.Resources[i].Routes[j]
-			}
-		}
-	}
-	return nil, nil
 }
 
 // setWebPort replaces a port in a container's routes, health check and PORT variable.

@@ -1,4 +1,4 @@
-package localproject_test
+package inspect_test
 
 import (
 	"testing"

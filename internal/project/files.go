@@ -1,21 +1,15 @@
-package launch
+package project
 
 import (
 	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 
-	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/launch/localproject"
 	"github.com/mesh-control/mesh/schema"
 )
-
-const moduleFile = localproject.ModuleFile
 
 // ResolveModuleName validates and returns the given name, which defaults to the directory's name.
 func ResolveModuleName(dir, given string) (string, error) {
@@ -27,8 +21,8 @@ func ResolveModuleName(dir, given string) (string, error) {
 		}
 		name = filepath.Base(absolute)
 	}
-	if _, err := schema.ParseModule(moduleFile, fmt.Appendf(nil, `{"name": %q}`, name)); err != nil {
-		return "", &Error{Usage: true, Option: OptionName,
+	if _, err := schema.ParseModule(ModuleFile, fmt.Appendf(nil, `{"name": %q}`, name)); err != nil {
+		return "", &schema.LaunchError{Usage: true, Option: schema.OptionName,
 			Message: fmt.Sprintf("invalid module name %q: use lowercase letters, digits and dashes, starting with a letter", name),
 			Hints:   []string{"choose a name with --name NAME"}}
 	}
@@ -39,7 +33,7 @@ func ResolveModuleName(dir, given string) (string, error) {
 func WriteNewFile(path string, text []byte, hint string) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if errors.Is(err, os.ErrExist) {
-		return &Error{
+		return &schema.LaunchError{
 			Message: path + " already exists; nothing was written",
 			Hints:   []string{hint},
 		}
@@ -70,26 +64,25 @@ func WriteModuleFile(dir string, module *schema.Module) (path string, err error)
 	if err != nil {
 		return "", err
 	}
-	path = filepath.Join(dir, moduleFile)
+	path = filepath.Join(dir, ModuleFile)
 	return path, WriteNewFile(path, text, "mesh module check "+filepath.Dir(path))
-}
-
-// writeFiles writes the generated files to the user's directory. module.json comes last, because a later launch takes it as
-// the sign that all are there.
-func (p *Plan) writeFiles() error {
-	if p.LocalDir == "" || len(p.Files) == 0 {
-		return nil
-	}
-	others := slices.DeleteFunc(slices.Sorted(maps.Keys(p.Files)), func(name string) bool { return name == moduleFile })
-	for _, name := range append(others, moduleFile) {
-		if err := files.Write(filepath.Join(p.LocalDir, name), p.Files[name], 0o644, files.KeepOwner); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func fileExists(name string) bool {
 	info, err := os.Stat(name)
 	return err == nil && !info.IsDir()
+}
+
+// restoreFiles writes the generated files of an earlier launch that dir lacks, and returns those.
+func restoreFiles(dir string, stored map[string]string) (map[string][]byte, error) {
+	restored := map[string][]byte{}
+	for name, content := range stored {
+		if file := filepath.Join(dir, filepath.Base(name)); !fileExists(file) {
+			restored[name] = []byte(content)
+			if err := WriteNewFile(file, restored[name], ""); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return restored, nil
 }

@@ -1,0 +1,133 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// proposal is a [schema.Proposal] that is being completed.
+type proposal struct {
+	schema.Proposal
+	text []byte // module.json, whether it was generated or not
+}
+
+// ProposeDirectory proposes a module for the project in o.Dir. The module's default name is derived from defaultName.
+func ProposeDirectory(ctx context.Context, o Options, defaultName string) (*schema.Proposal, error) {
+	p, err := propose(ctx, o, defaultName)
+	if err != nil {
+		return nil, err
+	}
+	return &p.Proposal, nil
+}
+
+// propose describes the project in o.Dir. A module.json there is used with the changes that the flags ask for.
+func propose(ctx context.Context, o Options, defaultName string) (p *proposal, err error) {
+	if fileExists(filepath.Join(o.Dir, ModuleFile)) {
+		p, err = readModuleProposal(ctx, o)
+	} else {
+		p, err = generateProposal(ctx, o, defaultName)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if name := p.Module.Name; ownmodules.Has(name) {
+		return nil, &schema.LaunchError{Usage: true, Option: schema.OptionName, Message: name + " is one of Mesh's own modules", Hints: []string{
+			"choose another name with " + o.Label(schema.OptionName),
+		}}
+	}
+	if p.Module.Compose != nil {
+		return p, completeCompose(ctx, p, o)
+	}
+	if len(o.Plain) > 0 {
+		return nil, invalidOption(schema.OptionPlain, "%s applies only to a Compose project; use mesh config set --plain", o.Label(schema.OptionPlain))
+	}
+	if err := p.applyFlags(o); err != nil {
+		return nil, err
+	}
+	p.skipConflictingVariables(o)
+	return p, nil
+}
+
+func readModuleProposal(ctx context.Context, o Options) (*proposal, error) {
+	file := filepath.Join(o.Dir, ModuleFile)
+	text, err := buildrules.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	module, err := schema.ParseModule(file, text)
+	if err != nil {
+		return nil, err
+	}
+	if cmp.Or(o.Name, module.Name) != module.Name {
+		return nil, invalidOption(schema.OptionName, "%s %s: the project's module.json has the name %s; leave it out, or change the file",
+			o.Label(schema.OptionName), o.Name, module.Name)
+	}
+	if module.Compose == nil { // a Compose project is checked once the flags have been applied
+		if checked := Check(ctx, o.Rules, file); checked.Error != "" {
+			return nil, &schema.LaunchError{Message: checked.Error, Hints: checked.Hints}
+		}
+	}
+	return &proposal{Proposal: schema.Proposal{Found: ModuleFile, Module: module, Config: maps.Clone(o.Variables)}, text: text}, nil
+}
+
+func generateProposal(ctx context.Context, o Options, defaultName string) (p *proposal, err error) {
+	if o.Name, err = ResolveModuleName(o.Dir, cmp.Or(o.Name, inspection.ModuleName(defaultName))); err != nil {
+		return nil, err
+	}
+	if o.ComposeFiles == nil {
+		project := o
+		if project.Port == 0 {
+			project.Port, _ = strconv.Atoi(o.Variables["PORT"])
+		}
+		p, err = proposeProject(ctx, project)
+		if file := ChoosesCompose(o.Dir, err); file != "" {
+			o.ComposeFiles = []string{filepath.Base(file)}
+		}
+	}
+	if o.ComposeFiles != nil {
+		p, err = proposeCompose(o)
+	}
+	if _, unsupported := errors.AsType[*scaffold.UnsupportedError](err); unsupported || errors.Is(err, scaffold.ErrNoProject) {
+		return nil, &schema.LaunchError{Message: err.Error(), Hints: []string{"add a Dockerfile, then launch it again"}}
+	}
+	if err == nil {
+		p.text = p.Files[ModuleFile]
+	}
+	return p, err
+}
+
+// skipConflictingVariables drops or replaces what only suits the machine that a .env file was written for.
+func (p *proposal) skipConflictingVariables(o Options) {
+	skip := func(name, reason string) {
+		delete(p.Config, name)
+		p.Notes = append(p.Notes, fmt.Sprintf("%s is not stored, because %s", name, reason))
+	}
+	container, route := inspection.WebRoute(p.Module)
+	for _, name := range slices.Sorted(maps.Keys(p.Config)) {
+		isLoopback := slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, p.Config[name])
+		switch {
+		case slices.ContainsFunc(p.Module.Resources, func(r schema.Resource) bool { return r.TakesFromMesh(name) }):
+			skip(name, "the mesh provides it")
+		case route == nil:
+		case name == "PORT" && container.Env[name] != "":
+			skip(name, "module.json sets it for the route")
+		case isLoopback && (name == "HOST" || name == "HOSTNAME"):
+			p.Config[name], p.Notes = "0.0.0.0", append(p.Notes, name+" is set to 0.0.0.0, because the route cannot reach loopback")
+		case isLoopback && strings.HasSuffix(name, "HOST"):
+			p.Notes = append(p.Notes, name+" is loopback, which in a container is that container; "+o.Label(schema.OptionWith)+" provides a database")
+		}
+	}
+}
