@@ -2,7 +2,7 @@
 // selected by name:
 //
 //   - TestReleased* compare the interfaces of each release with this checkout. They need no mesh, and compile no release.
-//   - *Version1 and *Version2 install a mesh of that release, and upgrade it.
+//   - *Version1, *Version2 and *Version3 install a mesh of that release, and upgrade it.
 //
 // A test with any other name would never run.
 package compat

@@ -24,9 +24,19 @@ type installation struct {
 	tools  checkout // the version of the command-line programs in use
 }
 
-// installRelease installs a release, has it watch the modules of testdata/FIXTURE.txtar, and uninstalls it when the
-// test ends.
+// installRelease installs a release, and has it watch the modules of testdata/FIXTURE.txtar.
 func installRelease(t *testing.T, commit, fixture string) *installation {
+	t.Helper()
+	in := installEmptyRelease(t, commit)
+	mustRun(t, in.apps, "git", "init", "--quiet", "--initial-branch=main")
+	in.serveAppsRepository()
+	in.commitFixture(fixture)
+	in.runMesh("repo", "add", in.runShell(`. "$DIR/addresses.sh" && echo "$git_url/apps.git"`))
+	return in
+}
+
+// installEmptyRelease installs a release, and uninstalls it when the test ends.
+func installEmptyRelease(t *testing.T, commit string) *installation {
 	t.Helper()
 	old := releasedCheckout(t, commit)
 	if os.Getuid() != 0 {
@@ -46,10 +56,6 @@ func installRelease(t *testing.T, commit, fixture string) *installation {
 	})
 	in.runGenesis("install", "--node", node, "--engine", in.engine, "--foundation", "processes")
 	in.shareGoCache()
-	mustRun(t, in.apps, "git", "init", "--quiet", "--initial-branch=main")
-	in.serveAppsRepository()
-	in.commitFixture(fixture)
-	in.runMesh("repo", "add", in.runShell(`. "$DIR/addresses.sh" && echo "$git_url/apps.git"`))
 	return in
 }
 

@@ -3,19 +3,9 @@
 package compat
 
 import (
-	"context"
 	"crypto/sha256"
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"path/filepath"
-	"strconv"
-	"strings"
-
-	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // The shop's host names. The mesh's CA issues the certificate of the first, and the test supplies that of the second.
@@ -25,18 +15,12 @@ const (
 )
 
 // shop is the application of testdata/shop.txtar in an installation.
-type shop struct {
-	*installation
-	ingress string // address for HTTPS
-	roots   *x509.CertPool
-}
+type shop struct{ ingress }
 
 // deployShop deploys the shop with its database server and an ingress.
 func (in *installation) deployShop() shop {
-	httpPort, httpsPort := strconv.Itoa(testenv.FreePort(in.t)), strconv.Itoa(testenv.FreePort(in.t))
-	s := shop{in, net.JoinHostPort("127.0.0.1", httpsPort), x509.NewCertPool()}
-	s.runMesh("build", "shop", "postgres", "ingress")
-	s.runMesh("assign", "ingress", "--node", node, "--set", "http-port="+httpPort, "--set", "https-port="+httpsPort)
+	s := shop{in.assignIngress()}
+	s.runMesh("build", "shop", "postgres")
 	s.runMesh("assign", "shop", "--node", node)
 	s.runShell("printf given-value | mesh secret give shop api-key")
 
@@ -112,31 +96,4 @@ func (s shop) assertState(when string, want shopState) {
 	assertEqual(s.t, "checksum of the database "+when, got.database, want.database)
 	assertEqual(s.t, "shared secrets "+when, got.secrets, want.secrets)
 	assertEqual(s.t, "certificates "+when, got.certificates, want.certificates)
-}
-
-// get returns the version that the ingress serves for a host name, and its verified certificate. It retries, because
-// a push does not wait for the routes.
-func (s shop) get(host string) (version string, certificate *x509.Certificate) {
-	s.t.Helper()
-	client := http.Client{Timeout: testenv.Timeout, Transport: &http.Transport{
-		DisableKeepAlives: true,
-		TLSClientConfig:   &tls.Config{RootCAs: s.roots},
-		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, s.ingress)
-		},
-	}}
-	var outcome string
-	testenv.Eventually(s.t, testenv.Timeout, "the ingress serves "+host, func() bool {
-		response, err := client.Get("https://" + host + "/version")
-		if err != nil {
-			outcome = err.Error()
-			return false
-		}
-		defer response.Body.Close()
-		body, err := io.ReadAll(response.Body)
-		outcome = fmt.Sprintf("%s %q, read error: %v", response.Status, body, err)
-		version, certificate = strings.TrimSpace(string(body)), response.TLS.PeerCertificates[0]
-		return err == nil && response.StatusCode == http.StatusOK
-	}, func() string { return outcome })
-	return version, certificate
 }

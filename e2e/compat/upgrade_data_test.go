@@ -16,13 +16,13 @@ import (
 func TestUpgradeAndRestoreKeepApplicationDataVersion2(t *testing.T) {
 	in := installRelease(t, testenv.Version2, "shop")
 	released := in.tools
-	t.Cleanup(in.logStatusIfFailed)
+	t.Cleanup(func() { in.logStatusIfFailed("shop") })
 
 	t.Log("deploy and back up with the release")
 	s := in.deployShop()
 	s.writeData(1)
 	backedUp := s.state()
-	backup := s.backUpShopAndMesh()
+	backup := s.backUpModuleAndMesh("shop")
 	containers := in.containerIDsAndStartTimes("shop", "postgres")
 	oldHost, oldController := in.versions()
 
@@ -65,20 +65,20 @@ func TestUpgradeAndRestoreKeepApplicationDataVersion2(t *testing.T) {
 	s.assertState("after the recovery", backedUp)
 }
 
-// shopBackup identifies a backup of the shop at a directory target, which also has one backup of the mesh.
-type shopBackup struct{ id, target, keyFile string }
+// moduleBackup identifies a backup of a module at a directory target, which also has one backup of the mesh.
+type moduleBackup struct{ id, target, keyFile string }
 
-func (s shop) backUpShopAndMesh() shopBackup {
-	backup := shopBackup{target: s.t.TempDir(), keyFile: filepath.Join(s.t.TempDir(), "recovery.key")}
-	must(s.t, os.WriteFile(backup.keyFile, []byte(s.runMesh("backup", "key")+"\n"), 0o600))
-	s.runMesh("backup", "target", backup.target, "--key-file", backup.keyFile)
-	s.runMesh("backup", "schedule", "off") // a scheduled backup of the mesh could become the newest
-	s.t.Log(s.runMesh("backup", "run"))
+func (in *installation) backUpModuleAndMesh(module string) moduleBackup {
+	backup := moduleBackup{target: in.t.TempDir(), keyFile: filepath.Join(in.t.TempDir(), "recovery.key")}
+	must(in.t, os.WriteFile(backup.keyFile, []byte(in.runMesh("backup", "key")+"\n"), 0o600))
+	in.runMesh("backup", "target", backup.target, "--key-file", backup.keyFile)
+	in.runMesh("backup", "schedule", "off") // a scheduled backup of the mesh could become the newest
+	in.t.Log(in.runMesh("backup", "run"))
 
 	var listed api.DataBackups
-	must(s.t, json.Unmarshal([]byte(s.runMesh("backup", "ls", "shop", "-o", "json")), &listed))
+	must(in.t, json.Unmarshal([]byte(in.runMesh("backup", "ls", module, "-o", "json")), &listed))
 	if len(listed.Backups) != 1 {
-		s.t.Fatalf("backups of shop = %+v, want one", listed.Backups)
+		in.t.Fatalf("backups of %s = %+v, want one", module, listed.Backups)
 	}
 	backup.id = listed.Backups[0].ID
 	return backup
@@ -86,7 +86,7 @@ func (s shop) backUpShopAndMesh() shopBackup {
 
 // recoverFrom uninstalls the mesh, and restores it and the shop with only the target, the recovery key and the
 // shop's repository.
-func (s shop) recoverFrom(backup shopBackup) {
+func (s shop) recoverFrom(backup moduleBackup) {
 	s.runGenesis("uninstall", "--yes")
 	assertEqual(s.t, "volumes after the uninstall", s.runShell("docker volume ls --quiet --filter name=mesh."+node+".shop"), "")
 	file := filepath.Join(s.t.TempDir(), "mesh.backup")
@@ -99,10 +99,10 @@ func (s shop) recoverFrom(backup shopBackup) {
 	s.runMesh("backup", "restore", "shop", backup.id)
 }
 
-// logStatusIfFailed logs the state of the mesh before the test uninstalls it.
-func (in *installation) logStatusIfFailed() {
+// logStatusIfFailed logs the state of the mesh and of a module before the test uninstalls it.
+func (in *installation) logStatusIfFailed(module string) {
 	if in.t.Failed() {
-		in.t.Log(in.runShell(`for command in status doctor "why shop" "node show ` + node + `" "backup status"; do
+		in.t.Log(in.runShell(`for command in status doctor "why ` + module + `" "node show ` + node + `" "backup status"; do
   mesh --timeout 30s $command 2>&1 || true
 done`))
 	}

@@ -60,6 +60,8 @@ var longGroups = []longGroup{
 		[]string{"e2e/compat/", "schema/", "/migrations/"}},
 	{"version2", in("./e2e/compat"), []string{"-tags=compat", "-run=Version2$"},
 		[]string{"e2e/compat/", "schema/", "/migrations/", "internal/protocol/"}},
+	{"version3", in("./e2e/compat"), []string{"-tags=compat", "-run=Version3$"},
+		[]string{"e2e/compat/", "schema/", "/migrations/", "internal/protocol/", "internal/upload/"}},
 	{"podman", isIntegration,
 		[]string{"-run=" + eachEngineTests, "-skip=" + longTests + "|" + engineSubtests("docker")},
 		[]string{"reconcile/host/engine/", "builder/engine/", "internal/engineread/"}},
