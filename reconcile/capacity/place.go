@@ -319,6 +319,9 @@ func (s *placementAttempt) copyNodeWithReservation(node *placement.Node, chosen 
 	updated.Holds = slices.Clone(node.Holds)
 	held := placement.Held{By: s.holderName(), During: s.period()}
 	updated.Take(placement.Hold{Held: held, Amounts: s.request.Resources, Whole: s.Wanted.WholeNode}, !s.starts.After(at))
+	if len(updated.Holds) == len(node.Holds) && s.request.Assumed != (placement.Amounts{}) { // the booking is part of Used
+		updated.Assumed = append(slices.Clip(node.Assumed), placement.Assumption{By: held.By, Amounts: s.request.Assumed})
+	}
 	updated.Claims = slices.Clip(updated.Claims)
 	for _, claim := range s.request.Claims {
 		updated.Claims = append(updated.Claims, placement.Claim{Name: claim, Held: held})

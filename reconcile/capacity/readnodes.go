@@ -65,7 +65,11 @@ type nodeReader struct {
 	bookings map[int64][]placement.Held // keyed by the ID of the booked device, port or role
 }
 
-type assignedModule struct{ node, module, digest, origin string }
+type assignedModule struct {
+	node, module, digest, origin string
+	// wanted holds the amounts that the module's reservation names. It is nil if the module is not part of [placement.Node.Used].
+	wanted *placement.Amounts
+}
 
 // nodeFilterSQL returns a SQL condition that restricts column to the requested nodes. Selecting one node,
 // several nodes or all nodes uses different SQL, so that each case gets its own cached query plan. No single
@@ -114,11 +118,13 @@ WHERE `+r.nodeFilterSQL("n.name")+` ORDER BY n.name COLLATE "C"`, func(row pgx.R
 
 func (r *nodeReader) addAssignmentsQueryToBatch() {
 	r.queueQuery(`
-SELECT a.node, a.module, coalesce(a.pinned, m.digest, ''), a.origin
+SELECT a.node, a.module, coalesce(a.pinned, m.digest, ''), a.origin, CASE WHEN a.origin <> 'placer' THEN '{}' ELSE (
+  SELECT coalesce(r.wanted->'resources', '{}') FROM mesh.allocations l JOIN mesh.reservations r ON r.id = l.reservation
+  WHERE l.node = a.node AND l.holder = a.module AND l.ends_at IS NULL AND NOT l.whole LIMIT 1) END
 FROM mesh.assignments a LEFT JOIN mesh.manifests m ON m.module = a.module
 WHERE `+r.nodeFilterSQL("a.node")+` ORDER BY a.node, a.module`, func(row pgx.Row) error {
 		var m assignedModule
-		err := row.Scan(&m.node, &m.module, &m.digest, &m.origin)
+		err := row.Scan(&m.node, &m.module, &m.digest, &m.origin, &m.wanted)
 		r.modules = append(r.modules, m)
 		return err
 	})
@@ -212,6 +218,9 @@ func (r *nodeReader) addAssignedModules(ctx context.Context, tx pgx.Tx) error {
 		needs := byDigest[m.digest]             // zero if the module has not been built
 		if m.origin != inventory.OriginPlacer { // modules placed by the scheduler are already counted through their reservations
 			n.Used = n.Used.Plus(needs.amounts)
+		}
+		if m.wanted != nil && needs.assumed != (placement.Amounts{}) {
+			n.Assumed = append(n.Assumed, placement.Assumption{By: m.module, Amounts: needs.assumedUnless(*m.wanted)})
 		}
 		for _, claim := range append([]string{""}, needs.claims...) { // the extra "" claim marks the node as in use, so that it cannot be reserved whole
 			n.Claims = append(n.Claims, placement.Claim{Name: claim, Held: placement.Held{By: m.module}})

@@ -22,6 +22,7 @@ import (
 type requirements struct {
 	manifest     string // digest of the manifest that these requirements come from
 	amounts      placement.Amounts
+	assumed      placement.Amounts // the part of amounts that comes from defaultAmounts
 	claims       []string
 	devices      []placement.DeviceRequest
 	capabilities []string
@@ -31,8 +32,7 @@ type requirements struct {
 }
 
 // defaultAmounts is the CPU and memory that the scheduler assumes for a container or service without limits.
-// The values are low so that several such workloads fit on a small machine. With zero, all of them would land
-// on one node.
+// With zero, all of them would land on one node. They never exclude a node: see [placement.Request.Assumed].
 var defaultAmounts = placement.Amounts{CPU: 50, Memory: 64 << 20}
 
 // manifestRequirements derives a module's requirements from its manifest.
@@ -51,16 +51,28 @@ func manifestRequirements(digest string, document schema.Manifest) requirements 
 		if r.Type != schema.TypeContainer && r.Type != schema.TypeService {
 			continue
 		}
-		amounts := defaultAmounts
+		amounts, assumed := defaultAmounts, defaultAmounts
 		if r.Limits != nil && r.Limits.CPUs > 0 {
-			amounts.CPU = int64(r.Limits.CPUs * 1000)
+			amounts.CPU, assumed.CPU = int64(r.Limits.CPUs*1000), 0
 		}
 		if r.Limits != nil && r.Limits.Memory > 0 {
-			amounts.Memory = r.Limits.Memory
+			amounts.Memory, assumed.Memory = r.Limits.Memory, 0
 		}
-		n.amounts = n.amounts.Plus(amounts)
+		n.amounts, n.assumed = n.amounts.Plus(amounts), n.assumed.Plus(assumed)
 	}
 	return n
+}
+
+// assumedUnless returns the assumed amounts of the resources for which a reservation names none.
+func (n requirements) assumedUnless(wanted placement.Amounts) placement.Amounts {
+	assumed := n.assumed
+	if wanted.CPU > 0 {
+		assumed.CPU = 0
+	}
+	if wanted.Memory > 0 {
+		assumed.Memory = 0
+	}
+	return assumed
 }
 
 // deviceRequestsFromClaims converts a manifest's device claims to the scheduler's device requests.
@@ -127,7 +139,7 @@ func (r *reservation) placementRequest(n requirements, peers []string) placement
 	w := r.Wanted
 	request := placement.Request{
 		Tenant: w.Tenant, Pool: poolNameOrDefault(w), Project: w.Project, Reservation: r.ID, Module: r.Module,
-		Devices: r.mergeDeviceRequests(n.devices), Resources: r.effectiveAmounts(n), WholeNode: w.WholeNode,
+		Devices: r.mergeDeviceRequests(n.devices), Resources: r.effectiveAmounts(n), Assumed: n.assumedUnless(w.Resources), WholeNode: w.WholeNode,
 		Claims: n.claims, Platforms: n.platforms, Images: n.images,
 		Capabilities: slices.Concat(n.capabilities, w.Capabilities), Topology: w.Topology, Apart: w.Apart, Peers: peers,
 		During: r.period(), Priority: w.Priority, ExcludeNodes: w.Exclude, NodeLabels: w.Where,

@@ -12,6 +12,9 @@
 //
 // Spreading outranks scores. As one score among others, `--spread zone` could put two replicas in one zone.
 //
+// Assumed amounts refuse nothing. They count at first, so that a node with room for them is preferred. If there is none, a
+// second pass leaves them out of the capacity filter, and chooses the least loaded node.
+//
 // # Plugins
 //
 // Filters, scorers and device pickers see one node at a time. They must not use a database, the clock or the network:

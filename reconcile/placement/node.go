@@ -17,6 +17,8 @@ type Node struct {
 	Total Amounts `json:"total,omitzero"`  // capacity; zero means that the node did not report the amount, so no limit applies
 	Used  Amounts `json:"used,omitzero"`   // sum of the bookings that have started and have no end time
 	Holds []Hold  `json:"holds,omitempty"` // time-limited, future and whole-node bookings, sorted by start time
+	// Assumed lists the parts of Used that are estimates; see [Request.Assumed].
+	Assumed []Assumption `json:"assumed,omitempty"`
 
 	Atoms  []Atom  `json:"atoms,omitempty"`  // devices, each booked exclusively
 	Claims []Claim `json:"claims,omitempty"` // claims of assigned modules and of reservations
@@ -175,8 +177,9 @@ func (n *Node) Without(holder string, amounts Amounts) *Node {
 	isHolder := func(h Held) bool { return h.By == holder }
 	left.Holds = slices.DeleteFunc(slices.Clone(n.Holds), func(h Hold) bool { return isHolder(h.Held) })
 	if len(left.Holds) == len(n.Holds) {
-		left.Used = left.Used.Plus(Amounts{-amounts.CPU, -amounts.Memory, -amounts.Disk})
+		left.Used = left.Used.minus(amounts)
 	}
+	left.Assumed = slices.DeleteFunc(slices.Clone(n.Assumed), func(a Assumption) bool { return a.By == holder })
 	left.Claims = slices.DeleteFunc(slices.Clone(n.Claims), func(c Claim) bool { return isHolder(c.Held) })
 	left.Atoms = slices.Clone(n.Atoms)
 	for i, a := range left.Atoms {

@@ -63,7 +63,14 @@ type Rejected struct {
 
 // Plan chooses the best node for a request, or several nodes if request.Gang is set.
 func Plan(request Request, nodes []*Node, options Options) Result {
-	p := newPlanner(request, nodes, options)
+	result := newPlanner(request, nodes, options).plan(nodes)
+	if mayFitOvercommitted(request, nodes, result) {
+		return newOvercommittingPlanner(request, nodes, options).plan(nodes)
+	}
+	return result
+}
+
+func (p *planner) plan(nodes []*Node) Result {
 	if p.canShortlistNodes() {
 		if result, found := p.chooseFromShortlist(nodes); found {
 			return result

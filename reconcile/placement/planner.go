@@ -42,6 +42,7 @@ type planner struct {
 	topN         int
 	seed         uint64
 	full         bool
+	overcommits  bool // assumed amounts do not count against a node's capacity
 	cached       map[string]bool
 
 	survey       *cachedRanking    // node ranking reused from similar placement requests; may be nil
@@ -318,7 +319,8 @@ func (p *planner) describeCapacityShortage(n *Node) string {
 		}
 	}
 	if resource := r.Resources.firstInsufficientResource(n.usageUpperBound(r.During), n.Total); resource != "" {
-		if resource = r.Resources.firstInsufficientResource(n.peakUsage(r.During), n.Total); resource != "" {
+		wanted, held := p.amountsToFit(n)
+		if resource = wanted.firstInsufficientResource(held, n.Total); resource != "" {
 			return "not enough " + resource
 		}
 	}
@@ -335,7 +337,8 @@ func (p *planner) rejectionDetail(n *Node, filter string) string {
 	if !p.full || filter != FilterCapacity {
 		return ""
 	}
-	held, wants := n.peakUsage(p.request.During).toArray(), p.request.Resources.toArray()
+	wanted, used := p.amountsToFit(n)
+	held, wants := used.toArray(), wanted.toArray()
 	var parts []string
 	for i, total := range n.Total.toArray() {
 		if wants[i] == 0 || total == 0 {

@@ -17,6 +17,8 @@ type Request struct {
 
 	Devices   []DeviceRequest `json:"devices,omitempty"`
 	Resources Amounts         `json:"resources,omitzero"`
+	// Assumed is the part of Resources that is an estimate for workloads without limits. It ranks nodes, but excludes none.
+	Assumed Amounts `json:"assumed,omitzero"`
 	// WholeNode reserves an unused node exclusively, with all its resources.
 	WholeNode bool `json:"wholeNode,omitempty"`
 	// Claims lists the exclusive resources required, such as "port 5432".
