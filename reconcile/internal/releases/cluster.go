@@ -125,6 +125,24 @@ func (p *planner) orderMembers(steps []step) {
 	}
 }
 
+// planMembersBeforePush updates the working members among a push's nodes in the order of a deploy, because the push itself would
+// restart them all at once. A restored mesh cannot send a node one module alone.
+func (p *planner) planMembersBeforePush(nodes []string) {
+	var steps []step
+	for _, node := range p.outdated(dbcluster.Module, p.replicasAmong(nodes, dbcluster.Module)) {
+		role, last := p.roleOf(node), p.last[node]
+		if works := role == clusterstatus.Leader || role == clusterstatus.Standby; works && !last.Restored && last.Suspended == "" {
+			s := newStep(api.StepReplica, node, dbcluster.Module)
+			s.Install = true
+			steps = append(steps, s)
+		}
+	}
+	if len(steps) > 1 {
+		p.orderMembers(steps)
+		p.steps = append(p.steps, steps...)
+	}
+}
+
 // grantsOfOtherMembers returns the grants of a new member that have been released to another.
 func (p *planner) grantsOfOtherMembers(node string) []string {
 	members := p.members()

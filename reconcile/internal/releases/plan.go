@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/nodes"
@@ -97,6 +98,9 @@ func (p *planner) plan() {
 		for _, module := range distinct(p.Targets[node].Modules) {
 			changedOn[module] = append(changedOn[module], node)
 		}
+	}
+	if p.isPush() {
+		p.planMembersBeforePush(changedOn[dbcluster.Module])
 	}
 	for _, module := range p.locks {
 		replicas := p.replicasAmong(changedOn[module], module)
