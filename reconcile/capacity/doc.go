@@ -42,6 +42,8 @@
 // When healing, the replacement waits for a release of the module that is in progress. A replica that its node never
 // reported is reassigned but not deployed.
 //
+// If the release fails, the replica moves on. Each node gets one attempt, so a version that starts nowhere causes no loop.
+//
 // An NVIDIA card's two devices, gpu and nvidia, are paired by the attribute pci.
 //
 // # MIG layouts

@@ -27,7 +27,7 @@ const (
 // setHealPolicy gives all replicas of a module in a pool the policy of template.
 func setHealPolicy(ctx context.Context, m *extension.MethodContext, template reservation) error {
 	changed, err := m.Tx.Exec(ctx, `
-UPDATE mesh.reservations SET heal = $3 WHERE module = $1 AND pool = $2 AND replica AND ended_at IS NULL AND heal <> $3`,
+UPDATE mesh.reservations SET heal = $3, replacement = NULL WHERE module = $1 AND pool = $2 AND replica AND ended_at IS NULL AND heal <> $3`,
 		template.Module, template.Wanted.Pool, template.heal)
 	if err != nil {
 		return fmt.Errorf("store the heal policy of module %s: %w", template.Module, err)
@@ -54,19 +54,22 @@ func scheduleHeal(ctx context.Context, ext *extension.Context, tx pgx.Tx) error 
 	return ext.Work.Enqueue(ctx, tx, healKind, next.UTC().Format(time.RFC3339), next)
 }
 
-// healLostReplicas moves the replicas with the heal policy off lost nodes.
+// healLostReplicas moves the replicas with the heal policy off lost nodes, and off nodes that could not start them.
 func (c *Capacity) healLostReplicas(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	var lost []string
 	err := run.Tx(ctx, func(tx pgx.Tx) (err error) {
 		lost, err = nodes.Lost(ctx, tx)
 		return errors.Join(err, clearRecoveredReplicas(ctx, tx, lost), scheduleHeal(ctx, run.Context, tx))
 	})
-	if err != nil || len(lost) == 0 {
+	if err != nil {
 		return extension.Done, err
 	}
-	err = c.forEachReservation(ctx, run, time.Now(), c.healReplica, `
+	err = c.forEachReservation(ctx, run, time.Now(), c.retryReplacement, failedReplacementsSQL)
+	if len(lost) > 0 {
+		err = errors.Join(err, c.forEachReservation(ctx, run, time.Now(), c.healReplica, `
 SELECT r.id FROM mesh.reservations r JOIN mesh.allocations l ON l.reservation = r.id
-WHERE r.heal AND r.ended_at IS NULL AND l.node = ANY($1) ORDER BY r.priority DESC, r.created_at, r.id`, lost)
+WHERE r.heal AND r.ended_at IS NULL AND l.node = ANY($1) ORDER BY r.priority DESC, r.created_at, r.id`, lost))
+	}
 	if err != nil { // the next run is already scheduled, so a retry of this key would only duplicate it
 		run.Log.Error("failed to replace lost replicas", "error", err)
 	}
@@ -76,7 +79,7 @@ WHERE r.heal AND r.ended_at IS NULL AND l.node = ANY($1) ORDER BY r.priority DES
 // clearRecoveredReplicas removes the explanation from replicas that could not move and whose node has returned.
 func clearRecoveredReplicas(ctx context.Context, tx pgx.Tx, lost []string) error {
 	_, err := tx.Exec(ctx, `
-UPDATE mesh.reservations SET reason = '' WHERE heal AND ended_at IS NULL AND state = 'bound' AND reason <> ''
+UPDATE mesh.reservations SET reason = '' WHERE heal AND ended_at IS NULL AND state = 'bound' AND reason <> '' AND replacement IS NULL
   AND id NOT IN (SELECT reservation FROM mesh.allocations WHERE node = ANY($2)) AND id NOT IN (`+needsRepairSQL+`)`, rescheduleAfter, lost)
 	if err != nil {
 		return fmt.Errorf("clear the failure reason of recovered replicas: %w", err)
@@ -102,7 +105,7 @@ func (c *Capacity) healReplica(ctx context.Context, ext *extension.Context, tx p
 
 // healConstraints returns the nodes that the replacement of a replica on node must avoid. If the replacement could not
 // work anywhere, because its database or another mesh-wide provider is unreachable, obstacle explains that.
-func healConstraints(ctx context.Context, tx pgx.Tx, module, node string) (avoid map[string]string, obstacle string, err error) {
+func (r *reservation) healConstraints(ctx context.Context, tx pgx.Tx, node string) (avoid map[string]string, obstacle string, err error) {
 	unreachable, err := nodes.Late(ctx, tx)
 	if err != nil {
 		return nil, "", err
@@ -112,7 +115,7 @@ func healConstraints(ctx context.Context, tx pgx.Tx, module, node string) (avoid
 		return nil, "", err
 	}
 	for _, placed := range compose.Resolve(mesh, node).Modules {
-		if placed.Assignment.Module != module {
+		if placed.Assignment.Module != r.Module {
 			continue
 		}
 		for _, b := range placed.Bindings {
@@ -122,6 +125,11 @@ func healConstraints(ctx context.Context, tx pgx.Tx, module, node string) (avoid
 		}
 	}
 	avoid = map[string]string{}
+	if r.replacement != nil {
+		for _, name := range r.replacement.Tried {
+			avoid[name] = "could not start it"
+		}
+	}
 	for _, name := range unreachable {
 		avoid[name] = "unreachable"
 	}
@@ -137,13 +145,14 @@ func announceMove(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *res
 	to := r.Allocations[0].Node
 	data := map[string]string{"from": from, "to": to}
 	undeployed, err := reportLacksModule(ctx, tx, from, r.Module)
-	if err == nil && r.heal && !undeployed && ext.Workflows != nil {
-		data["release"], err = ext.Workflows.Start(ctx, tx, api.WorkflowRelease, api.ReleaseWorkflow{
-			Module: r.Module, Kind: api.ReleaseScale, Nodes: []string{from, to}, By: "heal policy", Reason: "replace the replica on " + from,
-		})
-	}
 	if err != nil {
 		return err
+	}
+	if wasDeployed := !undeployed || r.replacement != nil; r.heal && wasDeployed && ext.Workflows != nil {
+		if err := r.startReplacement(ctx, ext, tx, from); err != nil {
+			return err
+		}
+		data["release"] = r.replacement.Release
 	}
 	return ext.Events.Publish(ctx, tx, extension.Event{
 		Type: "replica.moved", Tenant: r.Wanted.Tenant, Subject: extension.Resource{Type: "module", ID: r.Module}, Data: data,

@@ -235,7 +235,7 @@ func (c *Capacity) relocateReservation(ctx context.Context, ext *extension.Conte
 	var avoid map[string]string
 	if r.heal && problem != "" {
 		var obstacle string
-		if avoid, obstacle, err = healConstraints(ctx, tx, r.Module, node); err != nil {
+		if avoid, obstacle, err = r.healConstraints(ctx, tx, node); err != nil {
 			return err
 		}
 		if obstacle != "" {
@@ -288,7 +288,8 @@ func (c *Capacity) keepStatefulModuleOnNode(ctx context.Context, ext *extension.
 // It also clears the problem message of reservations that have recovered.
 func scheduleNextReconcile(ctx context.Context, ext *extension.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `
-UPDATE mesh.reservations SET reason = '' WHERE ended_at IS NULL AND state = 'bound' AND reason <> '' AND id NOT IN (`+needsRepairSQL+`)`, rescheduleAfter)
+UPDATE mesh.reservations SET reason = '' WHERE ended_at IS NULL AND state = 'bound' AND reason <> '' AND replacement IS NULL
+  AND id NOT IN (`+needsRepairSQL+`)`, rescheduleAfter)
 	if err != nil {
 		return fmt.Errorf("clear the failure reason of reservations that no longer need repair: %w", err)
 	}

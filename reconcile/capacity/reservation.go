@@ -29,12 +29,13 @@ func poolNameOrDefault(w api.Wanted) string { return cmp.Or(w.Pool, defaultPool)
 // reservation extends api.Reservation with the controller's internal state.
 type reservation struct {
 	api.Reservation
-	replica    bool           // counts towards the module's replica count
-	assignment api.Assignment // the module's settings, bindings and pin; kept when the module moves to another node
-	heal       bool           // if the replica loses its node, it is deployed elsewhere without a push
-	demand     map[string]int64
-	seed       int64 // seeds the random choice among the best nodes
-	starts     time.Time
+	replica     bool           // counts towards the module's replica count
+	assignment  api.Assignment // the module's settings, bindings and pin; kept when the module moves to another node
+	heal        bool           // if the replica loses its node, it is deployed elsewhere without a push
+	replacement *replacement   // nil unless such a deploy is in progress or has failed
+	demand      map[string]int64
+	seed        int64 // seeds the random choice among the best nodes
+	starts      time.Time
 	// searchStarted is when this process started looking for nodes for the reservation. If no node fits and
 	// the node cache is older than that, the search reloads the cache and tries again.
 	searchStarted time.Time

@@ -13,12 +13,12 @@ import (
 )
 
 const reservationColumns = `r.id, r.state, r.reason, r.module, r.replica, r.assignment, r.wanted, r.demand, r.seed,
-  r.starts_at, r.created_by, r.created_at, r.booked_at, r.ended_at, r.heal`
+  r.starts_at, r.created_by, r.created_at, r.booked_at, r.ended_at, r.heal, r.replacement`
 
 func scanReservation(row pgx.CollectableRow) (r reservation, err error) {
 	var booked, ended *time.Time
 	err = row.Scan(&r.ID, &r.State, &r.Reason, &r.Module, &r.replica, &r.assignment, &r.Wanted, &r.demand, &r.seed,
-		&r.starts, &r.By, &r.Created, &booked, &ended, &r.heal)
+		&r.starts, &r.By, &r.Created, &booked, &ended, &r.heal, &r.replacement)
 	r.Booked, r.Ended = zeroIfNil(booked), zeroIfNil(ended)
 	return r, err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
@@ -271,6 +272,11 @@ func (r *runner) finish(ctx context.Context) error {
 	}
 	if r.State == api.ReleaseSucceeded && r.Kind == api.ReleaseDeploy && r.findStep(api.StepReplica, api.StepDone) != nil {
 		if err := delivery.ForgetRejections(ctx, r.tx, r.Module); err != nil {
+			return err
+		}
+	}
+	if r.Kind == api.ReleaseScale {
+		if err := capacity.EndReplacement(ctx, r.tx, r.Module, r.key(), r.Failure != "" && r.CancelledBy == ""); err != nil {
 			return err
 		}
 	}
