@@ -22,7 +22,7 @@ func TestBuiltInRolePermissions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	roles := []string{"admin", "viewer", "builder", "deployer"}
+	roles := []string{"admin", "viewer", "builder", "deployer", "maintainer"}
 	for _, role := range roles {
 		mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: role, Grants: []api.Grant{{Role: role}}})
 	}

@@ -85,7 +85,7 @@ func (a *app) operatorAddCommand() *cobra.Command {
 		Long: "Create an operator for a person or a program, and write the context file that it logs in with.\n" +
 			"The token in the file cannot be retrieved again.\n\n" +
 			"A scope is a resource (module/shop, node/n1), a label (label/zone=eu) or a tenant (tenant/a).",
-		Example: "  mesh operator add oncall --role deployer --on module/shop --out oncall.json\n" +
+		Example: "  mesh operator add oncall --role maintainer --on module/shop --out oncall.json\n" +
 			"  mesh operator add ci --role builder --days 90 --out ci.json",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

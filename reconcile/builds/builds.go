@@ -143,7 +143,7 @@ func (b *Builds) apiMethods() []extension.Method {
 		extension.Handle(api.RepositoryRemove, repository, func(ctx context.Context, c *mc, in api.RepositoryRef) (api.None, error) {
 			return api.None{}, RequestRepository(ctx, c.Tx, "request_remove_repository", in.URL)
 		}),
-		extension.Handle(api.RepositoryRefresh, repository, func(ctx context.Context, c *mc, in api.RepositoryRef) (api.None, error) {
+		extension.Handle(api.RepositoryRefresh, repositoryOrSnapshot, func(ctx context.Context, c *mc, in api.RepositoryRef) (api.None, error) {
 			return api.None{}, RequestRepository(ctx, c.Tx, "request_refresh_repository", in.URL)
 		}),
 		extension.Handle(api.RepositoryState, plain, func(ctx context.Context, c *mc, in api.RepositoryStateIn) (api.None, error) {

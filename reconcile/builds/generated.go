@@ -32,9 +32,7 @@ var generatedName = regexp.MustCompile(`^(\w[\w.-]{0,99}|\.dockerignore)$`)
 func generatedFileMethods() []extension.Method {
 	return []extension.Method{
 		extension.Handle(api.RepositoryGenerate, extension.Options{Validate: extension.Valid(validateGeneratedFiles)}, storeGeneratedFiles),
-		extension.Handle(api.RepositoryGenerated, extension.Options{
-			Resources: extension.On("repository", func(in api.RepositoryRef) string { return in.URL }),
-		}, showGeneratedFiles),
+		extension.Handle(api.RepositoryGenerated, repositoryOrSnapshot, showGeneratedFiles),
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/internal/reasons"
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -142,12 +143,15 @@ func (b *Builds) ListRepositories(ctx context.Context, q inventory.Queryer, scop
 		out.Notices, err = UnmatchedWebhooks(ctx, q)
 		return out, err
 	}
+	covered := func(r api.Repository) bool {
+		return scope.Covers("repository", r.URL) || scope.Module(upload.ModuleOf(r.URL))
+	}
 	modules, err := b.StatusesOf(ctx, q, scope.IDs("module"))
 	out.Repositories = slices.DeleteFunc(out.Repositories, func(r api.Repository) bool {
-		return !scope.Covers("repository", r.URL) && !slices.ContainsFunc(modules, func(m api.ModuleStatus) bool { return m.Repository == r.URL })
+		return !covered(r) && !slices.ContainsFunc(modules, func(m api.ModuleStatus) bool { return m.Repository == r.URL })
 	})
 	for i, r := range out.Repositories {
-		if !scope.Covers("repository", r.URL) {
+		if !covered(r) {
 			out.Repositories[i].Message = "" // it can quote any path of the repository
 		}
 	}

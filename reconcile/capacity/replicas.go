@@ -486,3 +486,15 @@ func sameRequirementsIgnoringStart(a, b api.Wanted) bool {
 	now, _ := json.Marshal(b)
 	return same && bytes.Equal(before, now)
 }
+
+// IsUnplaced reports whether a module has neither an assignment nor a reservation.
+func IsUnplaced(ctx context.Context, q extension.Queryer, module string) (bool, error) {
+	var placed bool
+	err := q.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM mesh.assignments WHERE module = $1)
+  OR EXISTS (SELECT FROM mesh.reservations WHERE module = $1 AND module <> '' AND ended_at IS NULL)`, module).Scan(&placed)
+	if err != nil {
+		return false, fmt.Errorf("look up the placement of module %s: %w", module, err)
+	}
+	return !placed, nil
+}

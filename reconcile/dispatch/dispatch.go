@@ -74,7 +74,7 @@ func (d *Dispatch) apiMethods() []extension.Method {
 				nodes, err := findTargetResources(ctx, m.Tx, in)
 				return api.ResourceRunningOut{Nodes: nodes}, err
 			}),
-		extension.Handle(api.VolumeList, extension.Options{}, listVolumes),
+		extension.Handle(api.VolumeList, extension.Options{Resources: extension.On("module", func(in api.VolumeListIn) string { return in.Module })}, listVolumes),
 		extension.Handle(api.VolumeRemove, extension.Options{Resources: extension.OnAll(iamResourcesForVolumeRemoval, "module", "node")}, removeVolume),
 		extension.Handle(api.NodePrune, node, nodeCommandHandler(command.Prune)),
 		extension.Handle(api.NodePruneMany, extension.Options{}, d.createPruneBatch),

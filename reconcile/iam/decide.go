@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -34,8 +36,16 @@ func (i *iam) Decide(ctx context.Context, caller extension.Caller, action string
 		return err
 	}
 	scope := scopes[action]
-	if scope.Denied() || (scope.Limited && len(resources) == 0) {
+	if scope.Denied() {
 		return extension.Forbidden(caller, action, resources...)
+	}
+	if scope.Limited && len(resources) == 0 {
+		return &api.Error{
+			Code: api.CodeForbidden,
+			Message: fmt.Sprintf("%s lacks permission %s on the whole mesh: its role is limited to %s",
+				caller.Name, action, strings.Join(slices.Compact(slices.Sorted(slices.Values(scope.Granted))), ", ")),
+			Remedy: "ask an administrator to run the command, or for a role without --on",
+		}
 	}
 	for _, resource := range resources {
 		if !scope.Covers(resource.Type, resource.ID) {

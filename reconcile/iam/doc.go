@@ -16,7 +16,8 @@
 //
 // A list method admits a caller with a limited role only if it is marked Filtered, and then receives the resources
 // that the caller may read. A new method therefore refuses such callers until it filters. One test calls every method
-// as a limited user and looks for other modules' names.
+// as a limited user and looks for other modules' names. Another requires that a method which names a module admits
+// that module's administrator, or is listed with the reason why it does not.
 //
 // For a limited operator, other modules stay unnamed even in a plan, where a provider appears as "a dependency". Logs
 // and a host's errors about its modules are shown unchanged. "mesh behind" omits nodes that wait only for a changed

@@ -48,23 +48,26 @@ SELECT coalesce((SELECT domain FROM mesh.default_domain), ''), (SELECT jsonb_obj
 
 func domainMethods() []extension.Method {
 	type mc = extension.MethodContext
-	// A host name is not any module's to take, so these need the permission for the whole mesh.
+	// Permission on the module is enough for a free name, which its module.json could claim as well.
+	onModule := extension.Options{Filtered: true, Resources: extension.On("module", func(in api.Domain) string { return in.Module })}
 	return []extension.Method{
 		extension.Handle(api.DomainList, extension.Options{Filtered: true}, func(ctx context.Context, c *mc, _ api.None) (api.Domains, error) {
-			out, err := Domains(ctx, c.Tx)
-			out.Domains = slices.DeleteFunc(out.Domains, func(d api.Domain) bool { return !c.Scope.Module(d.Module) })
-			return out, err
+			return listDomainsAfter(ctx, c, nil)
 		}),
 		extension.Handle(api.DomainDefault, extension.Options{}, func(ctx context.Context, c *mc, in api.DomainDefaultIn) (api.Domains, error) {
 			return listDomainsAfter(ctx, c, SetDefaultDomain(ctx, c.Context, c.Tx, in.Domain))
 		}),
-		extension.Handle(api.DomainAdd, extension.Options{}, func(ctx context.Context, c *mc, in api.Domain) (api.Domains, error) {
+		extension.Handle(api.DomainAdd, onModule, func(ctx context.Context, c *mc, in api.Domain) (api.Domains, error) {
 			if err := checkCanServeDomain(ctx, c.Tx, in); err != nil {
 				return api.Domains{}, err
 			}
-			return listDomainsAfter(ctx, c, AddDomain(ctx, c.Context, c.Tx, in))
+			err := AddDomain(ctx, c.Context, c.Tx, in)
+			if taken := (*api.Error)(nil); c.Scope.Limited && errors.As(err, &taken) && taken.Code == api.CodeConflict { // it names the owner
+				err = &api.Error{Code: api.CodeConflict, Message: "host name " + in.Host + " is already in use", Remedy: "use another host name"}
+			}
+			return listDomainsAfter(ctx, c, err)
 		}),
-		extension.Handle(api.DomainRemove, extension.Options{}, func(ctx context.Context, c *mc, in api.Domain) (api.Domains, error) {
+		extension.Handle(api.DomainRemove, onModule, func(ctx context.Context, c *mc, in api.Domain) (api.Domains, error) {
 			return listDomainsAfter(ctx, c, RemoveDomain(ctx, c.Context, c.Tx, in))
 		}),
 	}
@@ -74,7 +77,9 @@ func listDomainsAfter(ctx context.Context, c *extension.MethodContext, changeErr
 	if changeErr != nil {
 		return api.Domains{}, changeErr
 	}
-	return Domains(ctx, c.Tx)
+	out, err := Domains(ctx, c.Tx)
+	out.Domains = extension.KeepModules(c.Scope, out.Domains, func(d api.Domain) string { return d.Module })
+	return out, err
 }
 
 // Domains lists the added host names and the stored default ones.

@@ -44,12 +44,17 @@ func (s *Secrets) Extension() extension.Extension {
 			s.host = c
 			return append(s.configMethods(),
 				extension.Handle(api.SecretGive, extension.Options{
-					Resources: extension.On("node", func(in api.SecretGiveIn) string { return in.Node }),
+					Resources: extension.OnAll(func(in api.SecretGiveIn) []extension.Resource {
+						if in.Previews { // they are other modules
+							return nil
+						}
+						return secretOwner(in.Module, in.Node)
+					}, "node", "module"),
 				}, func(ctx context.Context, c *mc, in api.SecretGiveIn) (api.None, error) {
 					return api.None{}, s.setOperatorSecret(ctx, c.Context, c.Tx, in)
 				}),
 				extension.Handle(api.SecretRotate, extension.Options{
-					Resources: extension.On("node", func(in api.SecretRotateIn) string { return in.Node }),
+					Resources: extension.OnAll(func(in api.SecretRotateIn) []extension.Resource { return secretOwner(in.Module, in.Node) }, "node", "module"),
 				}, func(ctx context.Context, c *mc, in api.SecretRotateIn) (api.SecretRotateOut, error) {
 					return s.rotateSecret(ctx, c.Context, c.Tx, in)
 				}),
@@ -149,4 +154,13 @@ ORDER BY 1, 2, 3`, compose.FoundationModule, OriginGenerated)
 		secrets = []api.SecretInfo{}
 	}
 	return api.SecretListOut{Secrets: secrets}, nil
+}
+
+// secretOwner returns the resource on which a change of a secret needs permission: the node if the request names one, and
+// otherwise the module.
+func secretOwner(module, node string) []extension.Resource {
+	if node != "" {
+		return []extension.Resource{{Type: "node", ID: node}}
+	}
+	return []extension.Resource{{Type: "module", ID: module}}
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/dispatch"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
@@ -154,7 +155,7 @@ func (m *mesh) extensions() []extension.Extension {
 	inventoryExt := inventory.New(inventory.Config{Admin: bus.Admin{URL: broker.URL}}).Extension()
 	inventoryExt.SelfCheck = nil
 	others := []extension.Extension{
-		nodes.Extension(), withoutBroker(inventoryExt), capacityExt.Extension(), tenancy.Extension(), secretStore.Extension(),
+		nodes.Extension(), withoutBroker(inventoryExt), capacityExt.Extension(), tenancy.Extension(), iam.Extension(), secretStore.Extension(),
 		{
 			Name: "builds", Migrations: builds.Migrations(),
 			Catalog: extension.Catalog{Actions: []string{api.BackupShow.Action, api.BackupWrite.Action}, ResourceTypes: []string{"module"}},

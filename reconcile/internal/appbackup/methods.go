@@ -27,7 +27,7 @@ func (s *service) apiMethods(*extension.Context) []extension.Method {
 		Resources: extension.On("module", func(in api.BackupModuleIn) string { return in.Module }),
 		Validate:  extension.Valid(func(in api.BackupModuleIn) error { return validateSubject(in.Module) }),
 	}
-	// A restore or move can assign any node and stop other modules, so it needs the permission for the whole mesh.
+	// A move can assign any node, so it needs the permission for the whole mesh. For a restore, see [run.authorize].
 	return []extension.Method{
 		extension.Handle(api.BackupTargetSet, extension.Options{Validate: extension.Valid(validateTarget)}, setTarget),
 		extension.Handle(api.BackupTargetRemove, extension.Options{}, removeTarget),
@@ -36,11 +36,13 @@ func (s *service) apiMethods(*extension.Context) []extension.Method {
 		extension.Handle(api.BackupStart, extension.Options{Resources: onModule.Resources}, startBackups),
 		extension.Handle(api.BackupScan, onModule, startScan),
 		extension.Handle(api.BackupList, onModule, listBackups),
-		extension.Handle(api.BackupRestore, extension.Options{Validate: extension.Valid(validateRestore)}, s.startRestore),
+		extension.Handle(api.BackupRestore, extension.Options{
+			Filtered: true, Resources: extension.On("module", func(in api.RestoreIn) string { return in.Module }), Validate: extension.Valid(validateRestore),
+		}, s.startRestore),
 		extension.Handle(api.BackupMove, extension.Options{Validate: extension.Valid(validateMove)}, s.startMove),
 		extension.Handle(api.BackupAdopt, extension.Options{}, s.adopt),
 		extension.Handle(api.BackupRunShow, extension.Options{Resources: extension.On("module", func(in api.BackupRunRef) string { return in.Module })}, showRun),
-		extension.Handle(api.BackupCancel, extension.Options{Validate: onModule.Validate}, cancelRun),
+		extension.Handle(api.BackupCancel, extension.Options{Filtered: true, Resources: onModule.Resources, Validate: onModule.Validate}, cancelRun),
 		extension.Handle(api.BackupDownload, extension.Options{Open: true, LongPoll: true}, s.download),
 	}
 }
@@ -175,6 +177,9 @@ func (s *service) startChange(ctx context.Context, c *extension.MethodContext, r
 		err = p.planRequest(ctx, r, *r.Request)
 	}
 	if err == nil {
+		err = r.authorize(c)
+	}
+	if err == nil {
 		err = s.rehearseRelocation(ctx, c.Context, c.Tx, r.Plan)
 	}
 	if err != nil {
@@ -211,6 +216,9 @@ func cancelRun(ctx context.Context, c *extension.MethodContext, in api.BackupMod
 		return api.BackupRun{}, &api.Error{
 			Code: api.CodeNotFound, Message: displayName(in.Module) + " has no backup, restore or move in progress", Remedy: "mesh backup status",
 		}
+	}
+	if err := r.authorize(c); err != nil {
+		return api.BackupRun{}, err
 	}
 	r.CancelledBy = c.Caller.Name
 	return r.status(), errors.Join(r.save(ctx, c.Tx), c.Work.Enqueue(ctx, c.Tx, workAdvance, r.Module, time.Time{}))

@@ -33,11 +33,41 @@ func authorizePlacement(ctx context.Context, c *extension.MethodContext, action 
 			return err
 		}
 	}
+	if onlyCount && pool == "default" && place.Tenant == "" {
+		allowed, err := mayPlaceFirst(ctx, c, action, place.Module)
+		if err != nil {
+			return err
+		}
+		if allowed {
+			return nil
+		}
+	}
 	resources := []extension.Resource{{Type: "pool", ID: pool}, {Type: "module", ID: place.Module}}
 	if place.Tenant != "" {
 		resources = append(resources, extension.Resource{Type: "tenant", ID: place.Tenant})
 	}
 	return c.IAM.Decide(ctx, c.Caller, action, append(resources, inventory.ShareResources(place.Shares)...)...)
+}
+
+// mayPlaceFirst reports whether permission on a module suffices to give it the default placement. That is so if no
+// administrator has chosen its nodes, nor pools or tenants for the caller, whose quotas it would escape.
+func mayPlaceFirst(ctx context.Context, c *extension.MethodContext, action, module string) (bool, error) {
+	scopes, err := c.Scopes(ctx, action)
+	if err != nil {
+		return false, err
+	}
+	if scope := scopes[action]; !scope.Module(module) || isGrantedOn(scope, "pool", "tenant") {
+		return false, nil
+	}
+	return capacity.IsUnplaced(ctx, c.Store, module)
+}
+
+// isGrantedOn reports whether one of a scope's roles is limited to a resource of the given kinds.
+func isGrantedOn(scope extension.Scope, kinds ...string) bool {
+	return slices.ContainsFunc(scope.Granted, func(granted string) bool {
+		kind, _, _ := strings.Cut(granted, "/")
+		return slices.Contains(kinds, kind)
+	})
 }
 
 // authorizeRelease checks a permission on a release's module, and returns the caller's scope. A push or an unknown ID
@@ -98,7 +128,7 @@ func (p *planner) changedNodes() []string {
 // whyNodeIsNeeded explains why a caller needs permission on a node for this release, or returns "" if its permission
 // on the module is enough.
 func (p *planner) whyNodeIsNeeded(ctx context.Context, q extension.Queryer, scope extension.Scope, node string) (string, error) {
-	if slices.ContainsFunc(scope.Granted, func(s string) bool { return strings.HasPrefix(s, "node/") || strings.HasPrefix(s, "label/") }) {
+	if isGrantedOn(scope, "node", "label") {
 		return "its role is limited to other nodes", nil
 	}
 	if slices.ContainsFunc(p.steps, func(s step) bool { return s.Install && s.Node == node && s.Module != p.Module }) {
@@ -132,28 +162,24 @@ func (p *planner) describePrivileges(ctx context.Context, q extension.Queryer, n
 	if err != nil || !found {
 		return "the version's manifest is unknown", err
 	}
-	uses := append(isolation.ManifestUses(manifest), defaultPortUses(manifest, version.Settings)...)
+	uses := defaultPortUses(manifest, version.Settings)
 	for _, resource := range p.Targets[node].State.ResourcesOf(p.Module) {
 		resource.ID = strings.TrimPrefix(resource.ID, p.Module+"/")
 		uses = append(uses, isolation.ExpandedUses(resource)...)
 	}
-	// Some uses do not give root, but reach other modules. They are accepted if the deployed version has them too, or
-	// if composing has checked them against the permissions of an environment.
-	previous := manifests[p.Previous]
-	deployed := isolation.ManifestUses(previous)
-	sameRoles := reflect.DeepEqual(manifest.Provides, previous.Provides) && reflect.DeepEqual(manifest.Claims, previous.Claims)
-	var places []string
-	for _, use := range uses {
-		unchanged := slices.Contains(deployed, use) && sameRoles && use.Permission != isolation.Labels
-		accepted := unchanged || manifest.Source.Environment != ""
-		if isolation.GivesRoot(use.Permission) || !accepted {
-			places = append(places, use.Place)
-		}
+	newest, err := inventory.Manifests(ctx, q)
+	if err != nil {
+		return "", err
 	}
+	change := isolation.Change{Previous: manifests[p.Previous], Next: manifest}
+	for _, built := range newest {
+		change.Built = append(change.Built, built.Document)
+	}
+	places := change.Refused(uses...)
 	if len(places) == 0 {
 		return "", nil
 	}
-	return "this version uses " + strings.Join(distinct(places), ", "), nil
+	return "this version uses " + strings.Join(places, ", "), nil
 }
 
 // defaultPortUses reports the host ports that the module's author chose, through the default of a setting.

@@ -102,3 +102,32 @@ func TestModuleLimitedDeployerDeploysScalesAndRollsBack(t *testing.T) {
 	release(api.ReleaseIn{Kind: api.ReleaseScale, Place: &api.PlaceIn{Module: "crm", Replicas: new(3)}}, "2", 3)
 	release(api.ReleaseIn{Kind: api.ReleaseRollback}, "1", 3)
 }
+
+func TestMaintainerGivesAModuleOnlyTheDefaultPlacement(t *testing.T) {
+	l := newLab(t)
+	l.finish(l.deploy("db"), api.ReleaseSucceeded)
+	l.build("crm", "1")
+	maintainer := api.Grant{Role: "maintainer", Scope: "module/crm"}
+	for _, c := range []struct {
+		name    string
+		grants  []api.Grant
+		place   api.PlaceIn
+		allowed bool
+	}{
+		{name: "deployer", grants: []api.Grant{{Role: "deployer", Scope: "module/crm"}}},
+		{name: "has-a-tenant", grants: []api.Grant{maintainer, {Role: "maintainer", Scope: "tenant/a"}}},
+		{name: "chooses-a-pool", grants: []api.Grant{maintainer}, place: api.PlaceIn{Pool: "gpu"}},
+		{name: "takes-a-node", grants: []api.Grant{maintainer}, place: api.PlaceIn{Wanted: &api.Wanted{WholeNode: true}}},
+		{name: "maintainer", grants: []api.Grant{maintainer}, allowed: true},
+	} {
+		reconciletest.Do(l.Mesh, api.OperatorAdd, api.OperatorAddIn{Name: c.name, Grants: c.grants})
+		c.place.Module = "crm"
+		started, err := api.ReleaseStart.Do(t.Context(), l.As(c.name), api.ReleaseIn{Module: "crm", Place: &c.place})
+		if c.allowed {
+			l.check(err)
+			l.finish(started.ID, api.ReleaseSucceeded)
+		} else if refusal := (*api.Error)(nil); !errors.As(err, &refusal) || refusal.Code != api.CodeForbidden {
+			t.Errorf("%s: error = %v, want a refusal", c.name, err)
+		}
+	}
+}

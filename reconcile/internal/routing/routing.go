@@ -51,6 +51,14 @@ func Extension(mesh string, gateway *Gateway) extension.Extension {
 	}
 }
 
+// selectedModule returns the module whose routes are selected, or "" for previews, which are other modules.
+func selectedModule(in api.RouteSelector) string {
+	if in.Previews {
+		return ""
+	}
+	return in.Target
+}
+
 func apiMethods(mesh string) []extension.Method {
 	type mc = extension.MethodContext
 	return []extension.Method{
@@ -58,14 +66,16 @@ func apiMethods(mesh string) []extension.Method {
 		extension.Handle(api.RouteShare, extension.Options{}, func(ctx context.Context, c *mc, in api.SharedHost) (api.None, error) {
 			return api.None{}, inventory.ShareHost(ctx, c.Context, c.Tx, in)
 		}),
-		extension.Handle(api.RouteProtect, extension.Options{}, protectRoutes),
-		extension.Handle(api.RouteUnprotect, extension.Options{}, unprotectRoutes),
+		extension.Handle(api.RouteProtect, extension.Options{
+			Resources: extension.On("module", func(in api.RouteProtectIn) string { return selectedModule(in.RouteSelector) }),
+		}, protectRoutes),
+		extension.Handle(api.RouteUnprotect, extension.Options{Resources: extension.On("module", selectedModule)}, unprotectRoutes),
 		extension.Handle(api.RouteExpose, extension.Options{}, exposeService),
 		extension.Handle(api.RouteUnexpose, extension.Options{}, unexposeService),
 		extension.Handle(api.RouteExposure, extension.Options{LongPoll: true}, showExposure),
 		extension.Handle(api.CertificateList, extension.Options{}, listCertificates),
-		// The CA is created on first use, so this query needs a transaction of its own.
-		extension.Handle(api.CertificateCA, extension.Options{LongPoll: true},
+		// The CA is created on first use, so this query needs a transaction of its own. Its certificate is public.
+		extension.Handle(api.CertificateCA, extension.Options{LongPoll: true, Filtered: true},
 			func(ctx context.Context, c *mc, _ api.None) (api.CertificateCAOut, error) {
 				ca, err := ensureCA(ctx, c.Context, mesh, routeCA)
 				return api.CertificateCAOut{PEM: ca.chain}, err

@@ -1,0 +1,32 @@
+package appbackup
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+func TestModuleAdministratorRestoresOnlyInPlace(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	m.exec(`INSERT INTO mesh.operators (name, token_sha256, actions) VALUES ('owner', sha256('token'), '{}')`)
+	m.exec(`INSERT INTO mesh.grants (operator, role, scope, granted_by) VALUES ('owner', 'admin', 'module/shop', '')`)
+	owner := m.As(extension.Caller{Name: "owner"})
+	for _, c := range []struct {
+		name, refusal string
+		in            api.RestoreIn
+	}{
+		{"on another node", "this restore moves the module", restore("n4", api.OnlyFiles)},
+		{"of a shared database", "this restore stops another module", restore("", "")},
+	} {
+		if _, err := api.BackupRestore.Do(t.Context(), owner, c.in); !strings.Contains(fmt.Sprint(err), c.refusal) {
+			t.Errorf("restore %s: error = %v, want %q", c.name, err, c.refusal)
+		}
+	}
+	run, err := api.BackupRestore.Do(t.Context(), owner, restore("", api.OnlyFiles))
+	m.check(err)
+	m.wantRun(run, "", "n1 restore.stage, n1 stop shop, n1 restore.swap, n1 start shop, n1 restore.commit")
+}
