@@ -201,6 +201,7 @@ func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *sou
 	if err != nil {
 		return commitDiff{}, err
 	}
+	files = withoutForeignFiles(repo.URL, snapshot, files, trees)
 	c := commitDiff{files: make([]moduleFile, 0, len(files)), modules: len(trees)}
 	for _, f := range files {
 		if f.Known {

@@ -51,7 +51,7 @@ func (r *partReader) Read(p []byte) (int, error) {
 // snapshotCache holds the repositories that have been created from snapshots, as MODULE.git in one directory.
 type snapshotCache struct {
 	mu      sync.Mutex
-	written map[string]string // by module: identifies the row that its repository was created from
+	written map[string]map[string]bool // by module: the snapshots that its repository has, by [storedSnapshot.key]
 }
 
 func (s *Service) snapshotRoot() string { return filepath.Join(s.config.Source.Dir, "snapshots") }
@@ -93,33 +93,74 @@ func (s *Service) refreshSnapshots(ctx context.Context, root, module string) err
 	if err := s.deleteStaleSnapshots(ctx, root); err != nil {
 		return err
 	}
-	var digest string
-	var commit upload.Commit
-	err := s.pool.QueryRow(ctx, `SELECT digest, origin, stored_by, stored_at FROM catalogue.snapshots WHERE module = $1`, module).
-		Scan(&digest, &commit.Origin, &commit.By, &commit.Time)
-	version := fmt.Sprint(digest, commit.Time.UnixNano())
-	if errors.Is(err, pgx.ErrNoRows) || s.snapshots.written[module] == version {
-		return nil
-	}
-	if err != nil {
+	stored, err := s.listStoredSnapshots(ctx, module)
+	if len(stored) == 0 {
 		return err
 	}
-	dir := filepath.Join(root, module+".git")
-	delete(s.snapshots.written, module)
-	if err := os.RemoveAll(dir); err != nil {
-		return err
+	dir, written := filepath.Join(root, module+".git"), s.snapshots.written[module]
+	if written == nil || len(written) > len(stored)+maxExpiredSnapshots {
+		written = map[string]bool{}
+		s.snapshots.written[module] = written
+		if err := os.RemoveAll(dir); err != nil {
+			return err
+		}
 	}
-	if err := commit.WriteRepository(dir, ReadSnapshot(ctx, s.pool, module, digest)); err != nil {
-		return err
+	for _, snapshot := range stored {
+		if !written[snapshot.key()] {
+			if err := snapshot.WriteRepository(dir, snapshot.branch(), ReadSnapshot(ctx, s.pool, module, snapshot.digest)); err != nil {
+				return err
+			}
+			written[snapshot.key()] = true
+		}
+		if snapshot.isNewest && snapshot.hash != "" {
+			if err := upload.SetBranch(dir, "main", snapshot.hash); err != nil {
+				return err
+			}
+		}
 	}
-	s.snapshots.written[module] = version
 	return nil
+}
+
+// maxExpiredSnapshots is how many snapshots a repository may still have after their archives were deleted. It is then recreated.
+const maxExpiredSnapshots = 10
+
+// storedSnapshot is a snapshot whose archive is in the database.
+type storedSnapshot struct {
+	upload.Commit
+	digest   string
+	hash     string // empty if a controller of an earlier release stored it, in which case it is the newest
+	isNewest bool
+}
+
+func (s storedSnapshot) key() string { return fmt.Sprint(s.hash, s.digest, s.Time.UnixNano()) }
+
+// branch names the branch through which a build can fetch the commit after later uploads.
+func (s storedSnapshot) branch() string {
+	if s.hash == "" {
+		return "main"
+	}
+	return "snapshot-" + s.hash
+}
+
+func (s *Service) listStoredSnapshots(ctx context.Context, module string) ([]storedSnapshot, error) {
+	rows, err := s.pool.Query(ctx, `
+SELECT digest, origin, stored_by, stored_at, coalesce(v.commit, ''), newest.module IS NOT NULL
+FROM (SELECT module, digest, origin, stored_by, stored_at FROM catalogue.snapshots WHERE module = $1) newest
+FULL JOIN (SELECT commit, digest, origin, stored_by, stored_at FROM catalogue.snapshot_versions WHERE module = $1 AND retained) v
+  USING (digest, origin, stored_by, stored_at)`, module)
+	if err != nil {
+		return nil, fmt.Errorf("list the snapshots of %s: %w", module, err)
+	}
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (s storedSnapshot, err error) {
+		err = row.Scan(&s.digest, &s.Origin, &s.By, &s.Time, &s.hash, &s.isNewest)
+		return s, err
+	})
 }
 
 // deleteStaleSnapshots deletes the repositories of removed snapshots. The caller holds s.snapshots.mu.
 func (s *Service) deleteStaleSnapshots(ctx context.Context, root string) error {
 	if s.snapshots.written == nil { // an earlier process may have left any
-		s.snapshots.written = map[string]string{}
+		s.snapshots.written = map[string]map[string]bool{}
 		return os.RemoveAll(root)
 	}
 	var stored map[string]bool

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path"
+	"path/filepath"
 	"sort"
 	"time"
 
@@ -23,33 +25,55 @@ type Commit struct {
 	Time       time.Time
 }
 
-// WriteRepository creates a bare repository in dir, whose branch main has the archive as its only commit.
-func (c Commit) WriteRepository(dir string, archive io.Reader) error {
+// Hash returns the hash of the commit that an archive becomes.
+func (c Commit) Hash(archive io.Reader) (string, error) {
+	hash, err := c.write(archive, hashObject)
+	return hash.String(), err
+}
+
+// WriteRepository adds the archive's commit to the bare repository in dir, which it creates if necessary, and points a branch at it.
+func (c Commit) WriteRepository(dir, branch string, archive io.Reader) error {
 	store := filesystem.NewStorage(osfs.New(dir), cache.NewObjectLRU(0))
 	defer store.Close()
-	if err := errors.Join(store.Init(), store.SetReference(plumbing.NewSymbolicReference(plumbing.HEAD, plumbing.Main))); err != nil {
+	if err := errors.Join(store.Init(), writeRef(dir, "HEAD", "ref: "+plumbing.Main.String())); err != nil {
 		return fmt.Errorf("create the snapshot's repository: %w", err)
 	}
+	hash, err := c.write(archive, storeObjectsIn(store))
+	if err != nil {
+		return err
+	}
+	return SetBranch(dir, branch, hash.String())
+}
+
+// SetBranch points a branch of the repository in dir at a commit.
+func SetBranch(dir, branch, commit string) error { return writeRef(dir, "refs/heads/"+branch, commit) }
+
+// writeRef replaces a ref atomically, because the repository may be served meanwhile.
+func writeRef(dir, name, value string) error {
+	temporary := filepath.Join(dir, "ref.new")
+	if err := os.WriteFile(temporary, []byte(value+"\n"), 0o600); err != nil {
+		return err
+	}
+	return os.Rename(temporary, filepath.Join(dir, name))
+}
+
+func (c Commit) write(archive io.Reader, store objectWriter) (plumbing.Hash, error) {
 	root := &directory{}
 	err := Walk(archive, func(header *tar.Header, content io.Reader) error {
-		hash, err := writeBlob(store, header.Size, content)
+		hash, err := store(plumbing.BlobObject, header.Size, content)
 		parent := root.descend(path.Dir(header.Name))
 		parent.files = append(parent.files, object.TreeEntry{Name: path.Base(header.Name), Mode: modeOf(header), Hash: hash})
 		return err
 	})
 	if err != nil {
-		return err
+		return plumbing.ZeroHash, err
 	}
 	author := object.Signature{Name: c.By, When: c.Time.UTC()}
 	commit := object.Commit{Author: author, Committer: author, Message: "Snapshot of " + c.Origin + "\n"}
 	if commit.TreeHash, err = root.write(store); err != nil {
-		return err
+		return plumbing.ZeroHash, err
 	}
-	hash, err := writeObject(store, commit.Encode)
-	if err != nil {
-		return err
-	}
-	return store.SetReference(plumbing.NewHashReference(plumbing.Main, hash))
+	return writeObject(store, commit.Encode)
 }
 
 func modeOf(header *tar.Header) filemode.FileMode {
@@ -62,26 +86,36 @@ func modeOf(header *tar.Header) filemode.FileMode {
 	return filemode.Regular
 }
 
-// writeBlob stores a file without holding it in memory.
-func writeBlob(store *filesystem.Storage, size int64, content io.Reader) (plumbing.Hash, error) {
-	file, writeHeader, err := store.LazyWriter()
-	if err == nil {
-		err = writeHeader(plumbing.BlobObject, size)
-	}
-	if err != nil {
-		return plumbing.ZeroHash, fmt.Errorf("store a file of the snapshot: %w", err)
-	}
-	hasher := plumbing.NewHasher(plumbing.BlobObject, size)
-	_, err = io.Copy(io.MultiWriter(file, hasher), content)
-	return hasher.Sum(), errors.Join(err, file.Close())
+// objectWriter receives a git object without holding it in memory, and returns its hash.
+type objectWriter func(kind plumbing.ObjectType, size int64, content io.Reader) (plumbing.Hash, error)
+
+func hashObject(kind plumbing.ObjectType, size int64, content io.Reader) (plumbing.Hash, error) {
+	hasher := plumbing.NewHasher(kind, size)
+	_, err := io.Copy(hasher, content)
+	return hasher.Sum(), err
 }
 
-func writeObject(store *filesystem.Storage, encode func(plumbing.EncodedObject) error) (plumbing.Hash, error) {
-	encoded := store.NewEncodedObject()
-	if err := encode(encoded); err != nil {
+func storeObjectsIn(store *filesystem.Storage) objectWriter {
+	return func(kind plumbing.ObjectType, size int64, content io.Reader) (plumbing.Hash, error) {
+		file, writeHeader, err := store.LazyWriter()
+		if err == nil {
+			err = writeHeader(kind, size)
+		}
+		if err != nil {
+			return plumbing.ZeroHash, fmt.Errorf("store a git object of the snapshot: %w", err)
+		}
+		hash, err := hashObject(kind, size, io.TeeReader(content, file))
+		return hash, errors.Join(err, file.Close())
+	}
+}
+
+func writeObject(store objectWriter, encode func(plumbing.EncodedObject) error) (plumbing.Hash, error) {
+	var encoded plumbing.MemoryObject
+	if err := encode(&encoded); err != nil {
 		return plumbing.ZeroHash, fmt.Errorf("encode a git object of the snapshot: %w", err)
 	}
-	return store.SetEncodedObject(encoded)
+	content, _ := encoded.Reader() // it reads from memory
+	return store(encoded.Type(), encoded.Size(), content)
 }
 
 // directory is a git tree whose files have been stored.
@@ -104,7 +138,7 @@ func (d *directory) descend(dir string) *directory {
 	return parent.children[name]
 }
 
-func (d *directory) write(store *filesystem.Storage) (plumbing.Hash, error) {
+func (d *directory) write(store objectWriter) (plumbing.Hash, error) {
 	tree := object.Tree{Entries: d.files}
 	for name, child := range d.children {
 		hash, err := child.write(store)

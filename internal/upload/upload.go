@@ -1,7 +1,7 @@
 // Package upload defines snapshots: source that an operator uploads as a gzipped tar archive instead of pushing it with git.
 //
 // The archive is stored in the database, so the mesh's backup has it and every catalogue can serve it. A catalogue turns it
-// into a repository with one commit when a client first asks. The commit depends only on the stored row, so it is the same
+// into a commit without parents when a client first asks. The commit depends only on the stored row, so it is the same
 // on each catalogue and after a restore.
 package upload
 
@@ -16,6 +16,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/mesh-control/mesh/schema"
 )
 
 // The limits of a snapshot.
@@ -23,7 +25,8 @@ const (
 	PartBytes        = 4 << 20 // fits an API request after base64 encoding
 	MaxBytes         = 64 << 20
 	MaxUnpackedBytes = 512 << 20
-	maxEntries       = 100_000
+	MaxEntries       = 100_000 // files and directories
+	MaxEdits         = 1000    // that the description of its checkout lists
 )
 
 // PathPrefix starts the URL path of every snapshot on the built-in git server.
@@ -46,11 +49,22 @@ func ModuleOf(repository string) string {
 	return ""
 }
 
-// IsEnvFile reports whether a file is named as those with secret variables are. A snapshot never contains one.
+// IsEnvFile reports whether a file is named as those with secret variables are. A snapshot contains one only if git
+// tracks it, which its header states with [TrackedRecord].
 func IsEnvFile(name string) bool {
 	base := path.Base(name)
 	isTemplate := slices.Contains([]string{".example", ".sample", ".template", ".dist"}, path.Ext(base))
 	return (path.Ext(base) == ".env" || strings.HasPrefix(base, ".env.")) && !isTemplate
+}
+
+// TrackedRecord is the key of the PAX record that marks an env file as tracked by git.
+const TrackedRecord = "MESH.tracked"
+
+// DefinesModule reports whether a file that is named module.json is a module, rather than part of an application.
+func DefinesModule(content io.Reader) bool {
+	text, _ := io.ReadAll(io.LimitReader(content, PartBytes)) // reading the rest of the snapshot reports an error
+	_, err := schema.ParseModule("module.json", text)
+	return err == nil
 }
 
 // Walk checks an archive, and calls visit for each file and symbolic link. A link's content is its target.
@@ -72,8 +86,11 @@ func Walk(archive io.Reader, visit func(header *tar.Header, content io.Reader) e
 		if header.Typeflag == tar.TypeDir {
 			continue
 		}
-		if size += min(header.Size, MaxUnpackedBytes+1); size > MaxUnpackedBytes || len(isFile) > maxEntries {
-			return fmt.Errorf("the snapshot has more than %d MiB or %d files and directories", MaxUnpackedBytes>>20, maxEntries)
+		if size += min(header.Size, MaxUnpackedBytes+1); size > MaxUnpackedBytes {
+			return fmt.Errorf("the snapshot has more than %d MiB", MaxUnpackedBytes>>20)
+		}
+		if len(isFile) > MaxEntries {
+			return fmt.Errorf("the snapshot has more than %d files and directories", MaxEntries)
 		}
 		if err := checkEntry(header, isFile); err != nil {
 			return fmt.Errorf("the snapshot's entry %.200q %w", header.Name, err)
@@ -97,7 +114,7 @@ func checkEntry(header *tar.Header, isFile map[string]bool) error {
 		return errors.New("is neither a file nor a symbolic link")
 	case !fs.ValidPath(name) || name == "." || len(name) > 4096:
 		return errors.New("is not a relative path in UTF-8")
-	case slices.Contains(strings.Split(strings.ToLower(name), "/"), ".git"), IsEnvFile(name):
+	case slices.Contains(strings.Split(strings.ToLower(name), "/"), ".git"), IsEnvFile(name) && header.PAXRecords[TrackedRecord] == "":
 		return errors.New("may hold secrets")
 	case seen:
 		return errors.New("appears twice")

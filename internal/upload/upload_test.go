@@ -30,12 +30,17 @@ func TestSameSnapshotGivesTheSameValidCommit(t *testing.T) {
 	for _, names := range [][]string{{"a/b", "a.txt", "a0", "é/f"}, {"é/f", "a0", "a.txt", "a/b"}} {
 		archive, err := archiveOf(names...)
 		dir := t.TempDir()
-		if err = errors.Join(err, Commit{Origin: "laptop", By: "anna", Time: time.Unix(1e9, 0)}.WriteRepository(dir, archive)); err != nil {
+		commit := Commit{Origin: "laptop", By: "anna", Time: time.Unix(1e9, 0)}
+		hash, hashErr := commit.Hash(bytes.NewReader(archive.Bytes()))
+		if err = errors.Join(err, hashErr, commit.WriteRepository(dir, "main", archive)); err != nil {
 			t.Fatal(err)
 		}
 		out, err := exec.Command("sh", "-ec", `cd "$0"; git fsck --strict >&2; git rev-parse main`, dir).CombinedOutput()
 		if err != nil {
 			t.Fatalf("git: %v: %s", err, out)
+		}
+		if string(out) != hash+"\n" {
+			t.Errorf("Hash = %s, want %s", hash, out)
 		}
 		commits = append(commits, string(out))
 	}
@@ -51,7 +56,7 @@ func TestSnapshotRefusesWhatMustNotBeCommitted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := (Commit{}).WriteRepository(t.TempDir(), archive); err == nil {
+		if err := (Commit{}).WriteRepository(t.TempDir(), "main", archive); err == nil {
 			t.Errorf("a snapshot with %s was accepted", names)
 		}
 	}

@@ -82,8 +82,6 @@ WHERE id = ANY(ARRAY(SELECT (SELECT id FROM mesh.builds WHERE module = name ORDE
 // recentBuilds is how many builds [RecentManifests] considers.
 const recentBuilds = 200
 
-const snapshotVersionsTable = "catalogue.snapshot_versions"
-
 // RecentManifests returns the digests of the manifests that a module's latest builds produced.
 func RecentManifests(ctx context.Context, q inventory.Queryer, module string) (digests []string, err error) {
 	err = q.QueryRow(ctx, `SELECT ARRAY(SELECT digest FROM mesh.builds WHERE module = $1 AND digest <> '' ORDER BY requested_at DESC LIMIT $2)`,

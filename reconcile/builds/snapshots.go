@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -34,17 +36,46 @@ func snapshotMethods() []extension.Method {
 				all, err := listSnapshots(ctx, c.Tx, "")
 				return api.SnapshotListOut{Snapshots: slices.DeleteFunc(all, func(s api.Snapshot) bool { return !c.Scope.Module(s.Module) })}, err
 			}),
+		extension.Handle(api.SnapshotShow, extension.Options{
+			Filtered: true, Resources: extension.On("module", func(in api.ModuleRef) string { return in.Module }),
+		}, showSnapshots),
 	}
 }
 
 func validateSnapshotPart(in api.SnapshotPart) error {
 	switch {
-	case len(in.Module) > 63 || len(in.Digest) != len(schema.Digest(nil)):
+	case in.Module == "" || len(in.Module) > 63 || len(in.Digest) != len(schema.Digest(nil)):
 		return errors.New("a snapshot needs a module's name and a digest")
 	case in.Origin == "" || len(in.Origin) > 1024 || strings.ContainsFunc(in.Origin, unicode.IsControl):
 		return errors.New("a snapshot's origin is one line of 1 to 1,024 bytes")
-	case in.Position < 0 || in.Position >= upload.MaxBytes/upload.PartBytes || len(in.Data) == 0 || len(in.Data) > upload.PartBytes:
+	case in.Position < 0 || in.Position >= upload.MaxBytes/upload.PartBytes || (len(in.Data) == 0 && !in.Last) || len(in.Data) > upload.PartBytes:
 		return fmt.Errorf("a snapshot has at most %d MiB, in parts of %d MiB", upload.MaxBytes>>20, upload.PartBytes>>20)
+	case in.Checkout != nil:
+		return validateCheckout(*in.Checkout)
+	}
+	return nil
+}
+
+var optionalGitHash = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})?$`)
+
+// validateCheckout checks text that other operators' clients print, and pass to git.
+func validateCheckout(c api.Checkout) error {
+	if text := c.Subject + c.Author; len(text) > 2048 || strings.ContainsFunc(text, unicode.IsControl) {
+		return errors.New("a checkout's subject and author are single lines, of at most 2,048 bytes together")
+	}
+	if len(c.Edits) > upload.MaxEdits {
+		return fmt.Errorf("a checkout lists at most %d edits", upload.MaxEdits)
+	}
+	hashes := []string{c.Head, c.Base, c.Patch}
+	for name, hash := range c.Edits {
+		if hashes = append(hashes, hash); !fs.ValidPath(name) || len(name) > 4096 || strings.ContainsRune(name, 0) {
+			return fmt.Errorf("the checkout's edit %.100q is not a relative path", name)
+		}
+	}
+	for _, hash := range hashes {
+		if !optionalGitHash.MatchString(hash) {
+			return fmt.Errorf("the checkout's %.100q is not a full git hash", hash)
+		}
 	}
 	return nil
 }
@@ -60,6 +91,16 @@ func putSnapshotPart(ctx context.Context, c *extension.MethodContext, in api.Sna
 	if err != nil {
 		return none, err
 	}
+	newest, err := newestSnapshot(ctx, c.Tx, in.Module)
+	if err != nil {
+		return none, err
+	}
+	if err := checkSnapshotReplaceable(newest, in, c.Caller.Name); err != nil {
+		return none, err
+	}
+	if in.Data == nil {
+		in.Data = []byte{} // not NULL
+	}
 	if _, err := c.Tx.Exec(ctx, `SELECT catalogue.request_put_snapshot_part($1, $2, $3, $4)`, in.Module, in.Digest, in.Position, in.Data); err != nil {
 		return none, fmt.Errorf("store a part of the snapshot of %s: %w", in.Module, err)
 	}
@@ -67,9 +108,9 @@ func putSnapshotPart(ctx context.Context, c *extension.MethodContext, in api.Sna
 		return none, nil
 	}
 	if err := checkSnapshot(catalogue.ReadSnapshot(ctx, c.Tx, in.Module, in.Digest), in); err != nil {
-		return none, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "correct it, and run mesh launch again"}
+		return none, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "correct it, and run the command again"}
 	}
-	if _, err := c.Tx.Exec(ctx, `SELECT catalogue.request_use_snapshot($1, $2, $3, $4)`, in.Module, in.Digest, in.Origin, c.Caller.Name); err != nil {
+	if err := useSnapshot(ctx, c, newest, in); err != nil {
 		return none, fmt.Errorf("replace the snapshot of %s: %w", in.Module, err)
 	}
 	if _, err := AddRepository(ctx, c.Tx, api.RepositoryAddIn{URL: url}); err != nil {
@@ -78,11 +119,7 @@ func putSnapshotPart(ctx context.Context, c *extension.MethodContext, in api.Sna
 	if err := RequestRepository(ctx, c.Tx, "request_refresh_repository", url); err != nil {
 		return none, err
 	}
-	stored, err := listSnapshots(ctx, c.Tx, in.Module)
-	if len(stored) == 0 {
-		return none, err
-	}
-	return stored[0], nil
+	return newestSnapshot(ctx, c.Tx, in.Module)
 }
 
 // snapshotURL returns the URL under which a module's snapshot is watched, or else one on a git server that builders reach.
@@ -116,7 +153,7 @@ func checkSnapshot(archive io.Reader, in api.SnapshotPart) error {
 	hash := sha256.New()
 	var module *schema.Module
 	err := upload.Walk(io.TeeReader(archive, hash), func(header *tar.Header, content io.Reader) error {
-		if strings.HasSuffix(header.Name, "/module.json") {
+		if strings.HasSuffix(header.Name, "/module.json") && upload.DefinesModule(content) {
 			return fmt.Errorf("a snapshot holds one module, but %.200s defines another", header.Name)
 		}
 		if header.Name != "module.json" {
@@ -146,7 +183,7 @@ func listSnapshots(ctx context.Context, q inventory.Queryer, module string) ([]a
 		return []api.Snapshot{}, err
 	}
 	rows, err := q.Query(ctx, `
-SELECT module, url, origin, digest, stored_by, stored_at FROM catalogue.snapshots s
+SELECT module, url, origin, digest, stored_by, stored_at, '', NULL::jsonb FROM catalogue.snapshots s
 JOIN catalogue.repositories r ON NOT r.removed AND r.parent_id IS NULL AND r.url LIKE '%' || $2 || s.module || '.git'
 WHERE $1 IN ('', module) ORDER BY module`, module, strings.ReplaceAll(upload.PathPrefix, "_", `\_`))
 	if err != nil {

@@ -1,0 +1,21 @@
+package delivery
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// PushedManifests returns the digests of a module's manifests in the nodes' last declarations. Package builds calls it through
+// [extension.Ports.Declarations].
+func (*Delivery) PushedManifests(ctx context.Context, q extension.Queryer, module string) (digests []string, err error) {
+	err = q.QueryRow(ctx, `
+SELECT ARRAY(SELECT DISTINCT last.manifest FROM mesh.assignments a, LATERAL (
+  SELECT body->'modules'->>$1 AS manifest FROM mesh.declarations WHERE node = a.node ORDER BY epoch DESC, generation DESC LIMIT 1) last
+WHERE a.module = $1 AND last.manifest IS NOT NULL)`, module).Scan(&digests)
+	if err != nil {
+		return nil, fmt.Errorf("list the pushed manifests of %s: %w", module, err)
+	}
+	return digests, nil
+}
