@@ -1,5 +1,8 @@
 // Package dirsync updates a module's files in a directory that a container also writes to, much as `git pull`
 // updates a working copy. It never overwrites or deletes content that it did not write itself.
+//
+// Databases, and the files that a snapshot lists as data, are copied at most once, and never updated or deleted. Content cannot
+// show that they are unused: SQLite writes to its journal, and leaves the database file as it was.
 package dirsync
 
 import (
@@ -46,13 +49,39 @@ func syncDirectory(from, to string) error {
 	if err != nil {
 		return err
 	}
-	recordFile := filepath.Join(filepath.Dir(to), "."+filepath.Base(to)+".synced")
-	synced := syncedFingerprints{}
-	if !target.isEmpty() { // ignore earlier syncs if the directory has been emptied, so that every file is copied again
-		if err := files.ReadJSON(recordFile, &synced); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	records := filepath.Join(filepath.Dir(to), "."+filepath.Base(to))
+	guard := dataGuard{source: source, target: target, sums: sourceSums, synced: syncedFingerprints{}, servers: map[string]bool{}}
+	if err := errors.Join(guard.readList(), readRecord(records+".data", &guard.record)); err != nil {
+		return err
+	}
+	if !target.isEmpty() { // ignore earlier syncs if the directory has been emptied, so that the source is copied again
+		if err := readRecord(records+".synced", &guard.synced); err != nil {
 			return err
 		}
 	}
+	protected, data := guard.protectedPaths()
+	for name := range protected { // treat it as unchanged since it was last written
+		if written := guard.synced[name]; len(written) > 0 && sourceSums[name] != absent {
+			sourceSums[name], guard.synced[name] = written[len(written)-1], written[len(written)-1:]
+		} else {
+			delete(sourceSums, name)
+			delete(guard.synced, name)
+		}
+	}
+	if err := syncFiles(source, target, guard.synced, sourceSums, records+".synced"); err != nil {
+		return err
+	}
+	return files.WriteJSON(records+".data", data)
+}
+
+func readRecord(name string, record any) error {
+	if err := files.ReadJSON(name, record); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func syncFiles(source *os.Root, target *targetDir, synced syncedFingerprints, sourceSums map[string]string, recordFile string) error {
 	changed, err := changedPaths(target, synced, sourceSums)
 	if err != nil {
 		return err
@@ -83,12 +112,17 @@ func syncDirectory(from, to string) error {
 	return files.WriteJSON(recordFile, synced)
 }
 
-// changedPaths returns the paths to write or remove, parents first.
-func changedPaths(t *targetDir, synced syncedFingerprints, sourceSums map[string]string) ([]string, error) {
+// allPaths returns the paths of the last sync and of this one, parents first.
+func allPaths(synced syncedFingerprints, sourceSums map[string]string) []string {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(sourceSums)), maps.Keys(synced))
 	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// changedPaths returns the paths to write or remove, parents first.
+func changedPaths(t *targetDir, synced syncedFingerprints, sourceSums map[string]string) ([]string, error) {
 	var changed, conflicts []string
-	for _, name := range slices.Compact(names) {
+	for _, name := range allPaths(synced, sourceSums) {
 		if slices.Equal(synced[name], []string{sourceSums[name]}) {
 			continue
 		}
