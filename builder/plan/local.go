@@ -37,14 +37,10 @@ func LocalContext(ctx context.Context, dir string, module *schema.Module) (Modul
 	if err != nil {
 		return Module{}, err
 	}
-	files := &directory{root: root, names: map[string]bool{}}
+	files := newDirectory()
 	m := Module{Module: module, Files: files, Path: joinRepoPath(filepath.ToSlash(relative))}
 	for _, name := range m.sourceRoots() {
-		err := files.addPath(ctx, name)
-		if err == nil && !files.Exists(name) {
-			err = files.findAbsentSubmoduleAbove(ctx, name)
-		}
-		if err != nil {
+		if err := files.addPath(ctx, root, name); err != nil {
 			return Module{}, err
 		}
 	}

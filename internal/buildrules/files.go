@@ -9,9 +9,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// maxRead is the size in bytes of the largest file that may be read into memory. Package builder/clone uses
+// MaxRead is the size in bytes of the largest file that may be read into memory. Package builder/clone uses
 // the same limit.
-const maxRead = 16 << 20
+const MaxRead = 16 << 20
 
 // ReadFile reads a regular file. It rejects symbolic links because builds reject them too. It rejects pipes
 // and devices because reading them could block forever.
@@ -26,7 +26,7 @@ func ReadFile(name string) ([]byte, error) {
 	if filepath.Base(name) == "module.json" {
 		return input.ReadFile(name, schema.MaxModuleBytes)
 	}
-	return input.ReadFile(name, maxRead)
+	return input.ReadFile(name, MaxRead)
 }
 
 // FindUpwards returns the nearest directory at or above dir that contains name, or "".
