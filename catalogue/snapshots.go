@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -98,7 +99,9 @@ func (s *Service) refreshSnapshots(ctx context.Context, root, module string) err
 		return err
 	}
 	dir, written := filepath.Join(root, module+".git"), s.snapshots.written[module]
-	if written == nil || len(written) > len(stored)+maxExpiredSnapshots {
+	// Only an upload may remove branches, because a fetch asks in its second request for those that its first was offered.
+	hasUpload := slices.ContainsFunc(stored, func(s storedSnapshot) bool { return !written[s.key()] })
+	if written == nil || (hasUpload && len(written) >= len(stored)+maxExpiredSnapshots) {
 		written = map[string]bool{}
 		s.snapshots.written[module] = written
 		if err := os.RemoveAll(dir); err != nil {

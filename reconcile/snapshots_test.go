@@ -69,7 +69,7 @@ func (l snapshotLab) part(page string) api.SnapshotPart {
 // wantPage checks the content of a revision on the git server, and returns its commit.
 func (l snapshotLab) wantPage(revision, want string) string {
 	l.T.Helper()
-	out, err := exec.Command("sh", "-ec", `cd "$1"; git init -qb main; git fetch -q "$0" "$2"; git rev-parse FETCH_HEAD; git show FETCH_HEAD:page`, l.url, l.T.TempDir(), revision).CombinedOutput()
+	out, err := exec.Command("sh", "-ec", `git clone -q --bare "$0" "$1"; cd "$1"; git rev-parse "$2"; git show "$2:page"`, l.url, l.T.TempDir(), revision).CombinedOutput()
 	commit, page, _ := strings.Cut(string(out), "\n")
 	if page != want {
 		l.T.Fatalf("page at %s = %q, %v; want %q", revision, out, err, want)
