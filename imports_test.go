@@ -33,7 +33,7 @@ var onlyImportedBy = []struct {
 	{"github.com/google/go-containerregistry", []string{"registry/", "builder/internal/", "internal/carried"},
 		"one package speaks OCI; carried images are written as layouts"},
 	{"github.com/distribution/distribution/v3", []string{"registry/server"}, "registry clients must not link the server"},
-	{"github.com/go-git/go-git/v5", []string{"internal/git", "catalogue/source/", "builder/clone", "internal/upload", "internal/launch/snapshot", "internal/worktree"},
+	{"github.com/go-git/go-git/v5", []string{"internal/git", "catalogue/source/", "builder/clone", "internal/upload", "internal/worktree"},
 		"one package speaks git; two read what it fetched, and two turn a directory into a commit"},
 	{"github.com/coreos/go-systemd/v22", []string{"reconcile/host/systemd"}, "one package speaks to systemd"},
 	{"github.com/moby/moby", []string{"builder/engine/", "reconcile/host/engine/", "builder/buildertest"}, "engines are used through one interface"},

@@ -14,25 +14,35 @@ import (
 )
 
 // Rules applies the builder's file selection and checks to a directory.
-type Rules struct{}
+type Rules struct {
+	// Files holds the directory's files, if the caller has already selected them.
+	Files plan.Files
+}
+
+func (r Rules) plan(ctx context.Context, dir string, module *schema.Module) (plan.Module, error) {
+	if r.Files != nil && len(module.Inputs) == 0 {
+		return plan.Module{Module: module, Files: r.Files}, nil
+	}
+	return plan.LocalContext(ctx, dir, module)
+}
 
 // Source returns the files that a build of the module in dir would get.
-func (Rules) Source(ctx context.Context, dir string, module *schema.Module) (project.Source, error) {
-	local, err := plan.LocalContext(ctx, dir, module)
+func (r Rules) Source(ctx context.Context, dir string, module *schema.Module) (project.Source, error) {
+	local, err := r.plan(ctx, dir, module)
 	return source{local}, err
 }
 
 // Scaffold returns the files and checks from which a module for dir is drafted.
-func (Rules) Scaffold(ctx context.Context, dir string) (scaffold.Builder, error) {
-	files, err := plan.DirectoryContext(ctx, dir)
+func (r Rules) Scaffold(ctx context.Context, dir string) (scaffold.Builder, error) {
+	local, err := r.plan(ctx, dir, &schema.Module{})
 	if err != nil {
 		return nil, err
 	}
-	entries, err := files.Entries("")
+	entries, err := local.Files.Entries("")
 	if err != nil {
 		return nil, err
 	}
-	return draftedProject{ctx, dir, entries}, nil
+	return draftedProject{ctx, Rules{local.Files}, dir, entries}, nil
 }
 
 // source implements [project.Source].
@@ -40,7 +50,7 @@ type source struct{ local plan.Module }
 
 func (s source) Path() string { return s.local.Path }
 
-func (s source) Tree(hide func(string) bool) composefile.Tree { return tree{s.local.Files, hide} }
+func (s source) Tree() composefile.Tree { return tree{s.local.Files} }
 
 func (s source) Check(module *schema.Module) (problems []project.Problem) {
 	s.local.Module = module
@@ -58,6 +68,7 @@ func (s source) Warnings(module *schema.Module) []string {
 // draftedProject implements [scaffold.Builder].
 type draftedProject struct {
 	ctx     context.Context // lives for one draft
+	rules   Rules
 	dir     string
 	entries []archive.Entry
 }
@@ -84,7 +95,7 @@ func (draftedProject) Storage(dockerfile []byte) (scaffold.Storage, error) {
 }
 
 func (p draftedProject) Check(module *schema.Module) (scaffold.Problem, error) {
-	m, err := plan.LocalContext(p.ctx, p.dir, module)
+	m, err := p.rules.plan(p.ctx, p.dir, module)
 	if err != nil {
 		return scaffold.Problem{}, err
 	}

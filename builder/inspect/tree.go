@@ -10,10 +10,7 @@ import (
 )
 
 // tree implements [composefile.Tree] for the files of a directory that git would commit.
-type tree struct {
-	files plan.Files
-	hide  func(name string) bool // reports the files that the mesh will not get; may be nil
-}
+type tree struct{ files plan.Files }
 
 func (t tree) entry(name string) (archive.Entry, error) {
 	files, describes := t.files.(interface {
@@ -22,13 +19,11 @@ func (t tree) entry(name string) (archive.Entry, error) {
 	if name == "." {
 		return archive.Entry{Kind: archive.Directory}, nil
 	}
-	if !describes || !t.files.Exists(name) || t.isHidden(name) {
+	if !describes || !t.files.Exists(name) {
 		return archive.Entry{}, fs.ErrNotExist
 	}
 	return files.Entry(name)
 }
-
-func (t tree) isHidden(name string) bool { return t.hide != nil && t.hide(name) }
 
 // Stat implements [composefile.Tree].
 func (t tree) Stat(name string) (fs.FileMode, int64, error) {
@@ -52,9 +47,8 @@ func (t tree) List(dir string) (names []string, err error) {
 	}
 	entries, err := t.files.Entries(dir)
 	for _, entry := range entries {
-		if first, _, _ := strings.Cut(entry.Name, "/"); !t.isHidden(entry.Name) {
-			names = append(names, first)
-		}
+		first, _, _ := strings.Cut(entry.Name, "/")
+		names = append(names, first)
 	}
 	return slices.Compact(names), err
 }

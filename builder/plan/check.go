@@ -51,7 +51,7 @@ func (m Module) Warnings() []string {
 			all = append(all, "artifact "+name+": "+warning)
 		}
 	}
-	return all
+	return append(all, m.LineEndWarnings()...)
 }
 
 func (m Module) artifactWarnings(s Step) []string {

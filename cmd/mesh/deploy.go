@@ -15,8 +15,8 @@ import (
 
 // deployOptions holds the flags of `mesh deploy`.
 type deployOptions struct {
-	release                       api.ReleaseIn
-	noBuild, logs, detach, cancel bool
+	release                                api.ReleaseIn
+	noBuild, logs, detach, cancel, replace bool
 }
 
 func (a *app) deployCommand() *cobra.Command {
@@ -64,6 +64,7 @@ func (a *app) deployCommand() *cobra.Command {
 	flags.BoolVar(&options.release.Retry, "retry", false, "try again although the same source and settings failed to deploy before")
 	flags.StringVar(&options.release.Batch, "batch", "", "replicas to replace at once after the first is healthy, as a number or a percentage (default 1)")
 	flags.BoolVar(&options.noBuild, "no-build", false, "release the last build without checking the repository for new commits")
+	flags.BoolVar(&options.replace, "replace", false, "deploy this directory even if it lacks the deployed commit or edits")
 	flags.BoolVar(&options.logs, "logs", false, "print the full build log in addition to progress messages")
 	flags.BoolVar(&options.detach, "detach", false, "return as soon as the release has started")
 	flags.BoolVar(&options.cancel, "cancel", false, "cancel the module's unfinished releases and restore the replicas that they changed")
@@ -82,7 +83,7 @@ func (a *app) deploy(ctx context.Context, client *apiclient.Client, options depl
 		return err
 	}
 	if pinned := in.Place != nil && in.Place.At != ""; !options.noBuild && !pinned {
-		if err := a.refreshSnapshot(ctx, client, in.Module); err != nil {
+		if _, err := a.shipDirectory(ctx, client, in.Module, options.replace); err != nil {
 			return err
 		}
 		if err := a.buildForDeploy(ctx, client, in.Module, options.logs); err != nil {

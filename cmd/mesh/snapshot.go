@@ -3,32 +3,88 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 
-	"github.com/mesh-control/mesh/internal/launch"
+	"github.com/mesh-control/mesh/internal/launch/snapshot"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-// refreshSnapshot uploads the working directory's module again, if that is where the module's snapshot came from.
-func (a *app) refreshSnapshot(ctx context.Context, client *apiclient.Client, module string) error {
-	stored, err := launch.FindSnapshot(ctx, client, module)
-	if isMissingMethod(err, api.SnapshotList) || hasErrorCode(err, api.CodeForbidden) {
-		return nil
+// shipDirectory uploads the working directory's project, if that is the module and the module comes from a snapshot. Otherwise it
+// returns the zero value. Unless replace is set, it refuses a directory that lacks deployed work.
+func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, module string, replace bool) (none api.Snapshot, _ error) {
+	stored, err := api.SnapshotShow.Do(ctx, client, api.ModuleRef{Module: module})
+	if isMissingMethod(err, api.SnapshotShow) || hasErrorCode(err, api.CodeForbidden) {
+		return none, nil // the deploy ends with unshippedNote
 	}
-	if err != nil || stored.Origin == "" {
-		return err
+	newest := stored.Newest
+	if newest.Digest == "" {
+		return none, err
 	}
-	local, _ := findLocalModule() // the note below covers an unreadable one
-	dir := filepath.Dir(local.file)
-	if origin, _ := launch.DirectoryOrigin(dir); local.name != module || origin != stored.Origin {
-		fmt.Fprintf(a.stderr, "note: this deploys the snapshot of %s that %s uploaded %s; mesh launch replaces it\n",
-			stored.Origin, stored.By, timeAgo(stored.Stored))
-		return nil
+	local, err := findLocalModule()
+	if err != nil { // it may be this module's
+		return none, &exitError{code: exitFailed, message: "this project's module.json is invalid; nothing was deployed", hints: []string{"mesh module check"}}
 	}
-	files, err := a.launcher(client).ListSnapshot(ctx, dir, nil)
-	if err == nil {
-		_, err = a.launcher(client).UploadSnapshot(ctx, module, stored.Origin, files)
+	if local.name != module {
+		fmt.Fprintf(a.stderr, "note: this deploys the snapshot that %s uploaded %s; run it in the project's directory to upload that\n",
+			newest.By, timeAgo(newest.Stored))
+		return none, nil
 	}
-	return err
+	launcher := a.launcher(client)
+	files, err := a.packDirectory(ctx, filepath.Dir(local.file), newest)
+	if err != nil {
+		return none, err
+	}
+	switch loss, err := launcher.FindLoss(ctx, files, stored); {
+	case err != nil:
+		return none, err
+	case loss.Work != "" && !replace:
+		return none, &exitError{code: exitFailed, message: "this directory lacks " + loss.Work + "; nothing was deployed", hints: []string{
+			loss.Remedy, "to drop that work instead: mesh deploy " + module + " --replace",
+		}}
+	case loss.Work != "":
+		fmt.Fprintln(a.stderr, "warning: this drops "+loss.Work)
+	}
+	// The origin stays that of the launch, because earlier releases of this command upload only from there.
+	uploaded, err := launcher.PutSnapshot(ctx, module, newest.Origin, files)
+	if hasErrorCode(err, api.CodeForbidden) && files.Digest() == newest.Digest {
+		return newest, nil
+	}
+	return uploaded, err
+}
+
+// packDirectory prepares the successor of a snapshot, and names the local files that it will not ship.
+func (a *app) packDirectory(ctx context.Context, dir string, previous api.Snapshot) (*snapshot.Snapshot, error) {
+	files, err := snapshot.List(ctx, dir, a.contextFile(a.contextPath))
+	if err != nil {
+		return nil, err
+	}
+	if err := files.Prepare(ctx); err != nil {
+		return nil, err
+	}
+	for _, note := range files.Notes {
+		fmt.Fprintln(a.stderr, "note: "+note)
+	}
+	if info, err := os.Stat(filepath.Join(dir, ".env")); err == nil && info.ModTime().After(previous.Stored) {
+		fmt.Fprintf(a.stderr, "note: .env has changed, but a deploy does not store it as config; to do so: mesh config import %s .env\n", previous.Module)
+	}
+	return files, nil
+}
+
+// unshippedNote returns the last line of a deploy that uploaded nothing, if the working directory has another version of the
+// module than the commit that serves. Otherwise it returns "".
+func (a *app) unshippedNote(ctx context.Context, module string, served api.Commit) string {
+	local, _ := findLocalModule() // an invalid file names no module
+	if local.name != module {
+		return ""
+	}
+	difference, err := snapshot.Difference(ctx, filepath.Dir(local.file), a.contextFile(a.contextPath), served)
+	if err != nil {
+		difference = "cannot be compared with it: " + err.Error()
+	}
+	if difference == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s serves %s, not this directory, which %s", module, served.Label(), difference)
 }

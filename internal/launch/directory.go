@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/internal/launch/snapshot"
 	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/internal/worktree"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -41,12 +42,16 @@ func (c *Client) planDirectory(ctx context.Context, o Options) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	uploaded, err := snapshot.List(ctx, dir, snapshot.Options{})
+	uploaded, err := snapshot.List(ctx, dir, c.PrivateFile)
+	if err != nil {
+		return nil, err
+	}
+	selected, err := uploaded.Files()
 	if err != nil {
 		return nil, err
 	}
 	p, err := project.ProposeDirectory(ctx, project.Options{
-		LaunchOptions: o.LaunchOptions, Rules: inspect.Rules{}, Dir: dir, ComposeFiles: composeFiles, Ignored: uploaded.Ignores, AllowBuildArg: o.AllowBuildArg,
+		LaunchOptions: o.LaunchOptions, Rules: inspect.Rules{Files: selected}, Dir: dir, ComposeFiles: composeFiles, AllowBuildArg: o.AllowBuildArg,
 	}, cmp.Or(scaffold.UnversionedName(dir), filepath.Base(origin)))
 	if err != nil {
 		return nil, err
@@ -56,17 +61,14 @@ func (c *Client) planDirectory(ctx context.Context, o Options) (*Plan, error) {
 			return nil, &Error{Message: name + " would be replaced by a draft", Hints: []string{"to use it, remove it from .gitignore"}}
 		}
 	}
-	source := Source{origin: origin, checkout: snapshot.ReadCheckout(ctx, dir)}
-	source.checkout.Clean = source.checkout.Clean && len(p.Files) == 0
-	if source.files, err = c.ListSnapshot(ctx, dir, p.Files); err != nil {
-		return nil, err
-	}
-	if source.files.Has(dir, o.EnvFile) {
+	if uploaded.Has(o.EnvFile) {
 		return nil, &Error{Usage: true, Message: o.EnvFile + " would be uploaded with the project", Hints: []string{
 			"add it to .gitignore, or give it a name that ends in .env",
 		}}
 	}
-	return &Plan{Proposal: p, Source: source, LocalDir: dir}, nil
+	plan := &Plan{Proposal: p, Source: Source{origin: origin, files: uploaded, checkout: snapshot.ReadCheckout(ctx, dir)}, LocalDir: dir}
+	plan.Source.checkout.Clean = plan.Source.checkout.Clean && len(p.Files) == 0
+	return plan, c.prepareSnapshot(ctx, plan)
 }
 
 var parentPath = regexp.MustCompile(`(?m)^[^#]*[\s"'\[]\.\.([/:"'\s]|$)`)
@@ -76,8 +78,8 @@ var parentPath = regexp.MustCompile(`(?m)^[^#]*[\s"'\[]\.\.([/:"'\s]|$)`)
 // directory uploaded.
 func splitComposePath(ctx context.Context, file string) (dir string, files []string) {
 	if filepath.IsLocal(file) && project.FileMayMatch(file, parentPath) {
-		outer, _ := snapshot.Git(ctx, ".", "rev-parse", "--show-toplevel") // empty outside a repository
-		inner, _ := snapshot.Git(ctx, filepath.Dir(file), "rev-parse", "--show-toplevel")
+		outer, _ := worktree.Git(ctx, ".", "rev-parse", "--show-toplevel") // empty outside a repository
+		inner, _ := worktree.Git(ctx, filepath.Dir(file), "rev-parse", "--show-toplevel")
 		if home, _ := os.UserHomeDir(); outer == inner && outer != "" && outer != home {
 			return ".", []string{filepath.Clean(file)}
 		}

@@ -24,6 +24,9 @@ func (c *Client) Plan(ctx context.Context, o Options) (*Plan, error) {
 			return nil, err
 		}
 	}
+	if err := p.reviewSnapshot(c.API != nil); err != nil {
+		return nil, err
+	}
 	return p, p.reviewComposeNeeds(ctx, c.API, o)
 }
 

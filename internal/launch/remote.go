@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/builder/inspect"
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/launch/snapshot"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -105,7 +106,7 @@ func (c *Client) planRemote(ctx context.Context, o Options) (*Plan, error) {
 		return nil, result.Refusal
 	}
 	if _, source.origin = in.Snapshot(); source.origin != "" {
-		source.files, err = c.ListSnapshot(ctx, work, result.Proposal.Snapshot)
+		source.files, err = snapshot.Of(result.Proposal.Snapshot)
 	}
 	return &Plan{Proposal: result.Proposal, Source: source}, err
 }

@@ -22,11 +22,15 @@ type Source struct {
 	origin     string                       // of the snapshot
 	files      *snapshot.Snapshot
 	checkout   snapshot.Checkout
+	review     snapshotReview
 }
 
 func (s Source) String() string {
 	repository := strings.TrimSuffix(giturl.Redact(s.url)+" at "+s.ref, " at ")
 	switch {
+	case s.url == "" && s.files.Checkout != nil && s.files.Checkout.Head != "":
+		commit := api.Commit{Head: s.files.Checkout.Head, Dirty: s.files.Checkout.Dirty}
+		return fmt.Sprintf("a snapshot of commit %s, with %s", commit.Label(), countFiles(s.files.Len()))
 	case s.url == "":
 		return fmt.Sprintf("a snapshot of %s, with %s", s.origin, countFiles(s.files.Len()))
 	case s.files != nil:

@@ -8,10 +8,9 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/launch/snapshot"
-	"github.com/mesh-control/mesh/internal/shortlist"
+	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // DirectoryOrigin identifies a directory on this machine as the origin of a snapshot.
@@ -24,17 +23,83 @@ func DirectoryOrigin(dir string) (string, error) {
 	return machine + ":" + absolute, err
 }
 
-// ListSnapshot selects a directory's files for upload.
-func (c *Client) ListSnapshot(ctx context.Context, dir string, generated map[string][]byte) (*snapshot.Snapshot, error) {
-	files, err := snapshot.List(ctx, dir, snapshot.Options{Generated: generated, Private: c.PrivateFile})
-	if err == nil && len(files.Nested) > 0 {
-		fmt.Fprintln(c.Log, "note: a snapshot holds one module, so it leaves out "+shortlist.Join(files.Nested, ", ", 3))
+// snapshotReview holds what matters about a directory's snapshot only if the mesh does not read the directory's remote instead.
+type snapshotReview struct {
+	refusal error // why it cannot be uploaded
+	loss    snapshot.Loss
+}
+
+// prepareSnapshot packs a plan's directory with its generated files, and compares it with the deployed snapshot.
+func (c *Client) prepareSnapshot(ctx context.Context, p *Plan) error {
+	source := &p.Source
+	source.files.Add(p.Files)
+	recorded, err := source.files.RecordMounts(p.Module)
+	if err != nil {
+		return err
 	}
-	if err == nil && len(files.EnvFiles) > 0 {
-		fmt.Fprintf(c.Log, "note: a snapshot leaves out env files, so no build reads %s; to use them, launch from a git remote\n",
-			shortlist.Join(files.EnvFiles, ", ", 3))
+	if recorded != nil {
+		if p.Files == nil {
+			p.Files = map[string][]byte{}
+		}
+		p.Files[project.ModuleFile] = recorded
+		source.files.Add(p.Files)
 	}
-	return files, err
+	if source.review.refusal = source.files.Prepare(ctx); source.files.Checkout == nil || c.API == nil {
+		return ctx.Err()
+	}
+	stored, err := api.SnapshotShow.Do(ctx, c.API, api.ModuleRef{Module: p.Module.Name})
+	if hasErrorCode(err, api.CodeNotFound) { // the next step reports that the controller is too old
+		return nil
+	}
+	if stored.Newest.Digest == "" {
+		return err
+	}
+	if source.review.loss, err = c.FindLoss(ctx, source.files, stored); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(append(stored.Deployed, stored.Newest), func(other api.Snapshot) bool { return source.files.Continues(ctx, other) }) {
+		source.origin = stored.Newest.Origin // another checkout of the project is not another source
+	}
+	return nil
+}
+
+// reviewSnapshot completes a plan once its source has been chosen.
+func (p *Plan) reviewSnapshot(hasMesh bool) error {
+	source := &p.Source
+	switch refusal := source.review.refusal; {
+	case source.files == nil:
+	case refusal == nil:
+		p.Notes = append(p.Notes, source.files.Notes...)
+	case source.url != "":
+		source.files = nil
+	case !hasMesh && source.checkout.Clean && source.checkout.Pushed:
+		p.Notes = append(p.Notes, "the mesh must be able to read the remote, because "+refusal.Error())
+	default:
+		return refusal
+	}
+	if work := source.review.loss.Work; work != "" {
+		p.Replaces = "a snapshot with work that this directory lacks: " + work
+	}
+	return nil
+}
+
+// FindLoss returns the work that a snapshot would drop, of what is deployed or being deployed.
+func (c *Client) FindLoss(ctx context.Context, files *snapshot.Snapshot, stored api.ModuleSnapshots) (none snapshot.Loss, _ error) {
+	if files.After = stored.Newest.Digest; files.After == "" {
+		return none, nil
+	}
+	for _, deployed := range stored.Deployed {
+		if loss, err := files.Compare(ctx, deployed, stored.Caller); err != nil {
+			return none, err
+		} else if loss != none {
+			return loss, nil
+		}
+	}
+	active, err := api.OperationList.Do(ctx, c.API, api.OperationListIn{Module: stored.Newest.Module, Active: true})
+	if !slices.ContainsFunc(active.Operations, func(o api.Operation) bool { return o.Kind == api.KindDeploy || o.Kind == api.KindLaunch }) {
+		return none, err // an upload that was declined, or that failed, blocks nobody
+	}
+	return files.Compare(ctx, stored.Newest, stored.Caller)
 }
 
 // FindSnapshot returns a module's snapshot, or the zero value. client may be nil.
@@ -49,25 +114,28 @@ func FindSnapshot(ctx context.Context, client api.Caller, module string) (api.Sn
 	return api.Snapshot{}, err
 }
 
-// UploadSnapshot replaces a module's snapshot if it differs, and returns its repository once the catalogue has read it.
-func (c *Client) UploadSnapshot(ctx context.Context, module, origin string, files *snapshot.Snapshot) (api.Repository, error) {
-	packed, err := files.Pack()
-	if err != nil {
-		return api.Repository{}, err
+// PutSnapshot makes files a module's newest snapshot. If it already has them, only their checkout is sent.
+func (c *Client) PutSnapshot(ctx context.Context, module, origin string, files *snapshot.Snapshot) (api.Snapshot, error) {
+	part, left := api.SnapshotPart{Module: module, Origin: origin, Digest: files.Digest(), Checkout: files.Checkout, After: files.After}, files.Archive
+	if part.Digest == files.After {
+		left = left[:0]
+	} else {
+		fmt.Fprintf(c.Log, "uploading %s, %s\n", countFiles(files.Len()), formatBytes(len(left)))
 	}
-	stored, err := FindSnapshot(ctx, c.API, module)
-	part := api.SnapshotPart{Module: module, Origin: origin, Digest: schema.Digest(packed)}
-	if err == nil && (stored.Digest != part.Digest || stored.Origin != origin) {
-		fmt.Fprintf(c.Log, "uploading %s, %s\n", countFiles(files.Len()), formatBytes(len(packed)))
-		for left := packed; len(left) > 0 && err == nil; part.Position++ {
-			if part.Position > 0 {
-				fmt.Fprintf(c.Log, "  %s so far\n", formatBytes(len(packed)-len(left)))
-			}
-			size := min(len(left), upload.PartBytes)
-			part.Data, part.Last, left = left[:size], size == len(left), left[size:]
-			stored, err = api.SnapshotPut.Do(ctx, c.API, part)
+	for ; len(left) > upload.PartBytes; part.Position++ {
+		part.Data, left = left[:upload.PartBytes], left[upload.PartBytes:]
+		if _, err := api.SnapshotPut.Do(ctx, c.API, part); err != nil {
+			return api.Snapshot{}, err
 		}
+		fmt.Fprintf(c.Log, "  %s so far\n", formatBytes(len(files.Archive)-len(left)))
 	}
+	part.Data, part.Last = left, true
+	return api.SnapshotPut.Do(ctx, c.API, part)
+}
+
+// UploadSnapshot is like [Client.PutSnapshot], but returns the snapshot's repository once the catalogue has read it.
+func (c *Client) UploadSnapshot(ctx context.Context, module, origin string, files *snapshot.Snapshot) (api.Repository, error) {
+	stored, err := c.PutSnapshot(ctx, module, origin, files)
 	var repository api.Repository
 	if err == nil {
 		repository, err = FindRepository(ctx, c.API, stored.Repository)

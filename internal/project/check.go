@@ -92,7 +92,7 @@ func Check(ctx context.Context, rules Rules, path string) CheckResult {
 
 // checkCompose expands a module for `mesh module check`, and returns its warnings.
 func checkCompose(ctx context.Context, source Source, module *schema.Module) (expanded *schema.Module, warnings []string, err error) {
-	expansion, err := composefile.Expand(ctx, source.Tree(nil), source.Path(), module)
+	expansion, err := composefile.Expand(ctx, source.Tree(), source.Path(), module)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/input"
-	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -41,20 +40,13 @@ func completeCompose(ctx context.Context, p *proposal, o Options) error {
 	if err != nil {
 		return err
 	}
-	tree := source.Tree(nil)
-	if o.Ignored != nil {
-		tree = source.Tree(func(name string) bool {
-			inner, err := filepath.Rel(cmp.Or(source.Path(), "."), name)
-			return upload.IsEnvFile(name) || (err == nil && o.Ignored(filepath.ToSlash(inner)))
-		})
-	}
 	hints := composefile.Hints{GuessRoutes: p.Files != nil, Port: o.Port, Host: o.Host, Variables: o.Variables}
 	var expansion *composefile.Expansion
 	err = p.edit(func(module *schema.Module) error {
 		p.addComposeDatabases(module, o)
 		propose := func(plain []string) error {
 			if err = addPlainVariables(module.Compose, plain, o.Variables); err == nil {
-				expansion, err = composefile.Propose(ctx, tree, source.Path(), module, hints)
+				expansion, err = composefile.Propose(ctx, source.Tree(), source.Path(), module, hints)
 			}
 			return err
 		}

@@ -15,8 +15,6 @@ type Options struct {
 	Rules        Rules
 	Dir          string
 	ComposeFiles []string // relative to Dir; empty if the operator named none
-	// Ignored reports whether the snapshot leaves out a path, relative to Dir. It is nil if Dir does not become a snapshot.
-	Ignored func(name string) bool
 	// AllowBuildArg reports whether one of Variables may be written to module.json, as a build argument. nil allows none.
 	AllowBuildArg func(name string) bool
 

@@ -20,8 +20,8 @@ type Rules interface {
 type Source interface {
 	// Path returns the module's directory among the files, or "" for their root.
 	Path() string
-	// Tree returns the files, without those that hide reports. hide may be nil.
-	Tree(hide func(name string) bool) composefile.Tree
+	// Tree returns the files.
+	Tree() composefile.Tree
 	// Check returns the reasons for which a build would fail.
 	Check(module *schema.Module) []Problem
 	// Warnings returns the likely mistakes that do not fail a build.

@@ -27,6 +27,15 @@ func (t *Tree) HasCommit(ctx context.Context, other Checkout, isOwn bool) bool {
 	return hasGit && ((isOwn && g.hasRewritten(ctx, other.Head)) || g.hasMerged(ctx, other))
 }
 
+// IsUnchangedSince reports whether HEAD is known to have the same directory as another commit.
+func (t *Tree) IsUnchangedSince(ctx context.Context, commit string) bool {
+	if !commitHash.MatchString(commit) {
+		return false
+	}
+	_, err := Git(ctx, t.dir, "diff-tree", "--quiet", "-r", commit, "HEAD", "--", ".")
+	return err == nil
+}
+
 // IsShallow reports whether the checkout lacks older commits.
 func (t *Tree) IsShallow(ctx context.Context) bool {
 	return t.InGit() && gitProgram{t.dir}.query(ctx, "rev-parse", "--is-shallow-repository") == "true"

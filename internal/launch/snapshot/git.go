@@ -2,19 +2,10 @@ package snapshot
 
 import (
 	"context"
-	"os/exec"
 	"strings"
-)
 
-// Git runs a git command that only reads, and returns its output without the last line break.
-func Git(ctx context.Context, dir string, args ...string) (string, error) {
-	// The first option keeps git from refreshing the index. The others stop it from running programs that a repository names.
-	safe := []string{"--no-optional-locks", "-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit"}
-	git := exec.CommandContext(ctx, "git", append(safe, args...)...)
-	git.Dir = dir
-	out, err := git.Output()
-	return strings.TrimSuffix(string(out), "\n"), err
-}
+	"github.com/mesh-control/mesh/internal/worktree"
+)
 
 // Checkout describes a directory in a git repository. It is zero for any other, and if git is not installed.
 type Checkout struct {
@@ -27,7 +18,7 @@ type Checkout struct {
 // ReadCheckout describes dir without contacting a remote.
 func ReadCheckout(ctx context.Context, dir string) (c Checkout) {
 	read := func(args ...string) string {
-		out, err := Git(ctx, dir, args...)
+		out, err := worktree.Git(ctx, dir, args...)
 		if err != nil {
 			return ""
 		}
@@ -36,7 +27,7 @@ func ReadCheckout(ctx context.Context, dir string) (c Checkout) {
 	if c.Commit = read("rev-parse", "--verify", "HEAD"); c.Commit == "" {
 		return c
 	}
-	changes, err := Git(ctx, dir, "status", "--porcelain", "--untracked-files=normal", "--", ".")
+	changes, err := worktree.Git(ctx, dir, "status", "--porcelain", "--untracked-files=normal", "--", ".")
 	c.Clean = err == nil && changes == "" && read("ls-files", "module.json") != ""
 	c.Pushed = read("rev-parse", "--verify", "@{upstream}") == c.Commit
 	if branch := read("symbolic-ref", "--short", "HEAD"); branch != "" {

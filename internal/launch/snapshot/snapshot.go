@@ -1,145 +1,217 @@
-// Package snapshot packs a directory on this machine for upload; see package upload.
+// Package snapshot turns a directory on this machine into an upload; see package upload.
+//
+// [List] selects the files once. Detection and checks read them through [Snapshot.Files]. [Snapshot.Prepare] then applies what
+// depends on the module, and packs them.
 package snapshot
 
 import (
 	"bytes"
-	"cmp"
-	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/go-git/go-git/v5/plumbing/format/gitignore"
-
-	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/inspect"
 	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/composefile"
+	"github.com/mesh-control/mesh/internal/project"
+	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/internal/worktree"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
 )
 
-// Snapshot lists the files to upload.
+// Snapshot holds the files to upload.
 type Snapshot struct {
-	entries []archive.Entry
-	// Nested lists the module.json files below the root. They are left out, because a snapshot holds one module.
-	Nested []string
-	// EnvFiles lists the env files that git would commit, other than the root's .env. They are left out too.
-	EnvFiles []string
-	ignored  map[string]bool // by the name of a file or directory: all of its files are ignored
+	// Notes name the local files that a deploy does not ship.
+	Notes []string
+	// Archive and Checkout are set by [Snapshot.Prepare]. The same files always give the same archive.
+	Archive  []byte
+	Checkout *api.Checkout
+	// After is the digest of the mesh's newest snapshot when this one was compared with the deployed work.
+	After string
+
+	dir   string
+	tree  *worktree.Tree
+	files map[string]worktree.File
+	// notSource holds the files that are uploaded, but are not the author's work, such as data.
+	notSource map[string]bool
 }
 
-// Options changes which files a snapshot has.
-type Options struct {
-	Generated map[string][]byte // added by relative path, or used instead of the file on disk
-	Private   string            // a file that is left out, wherever it is
-}
-
-// List selects the files in dir that git would commit, with or without a repository, except for .env files.
-func List(ctx context.Context, dir string, options Options) (*Snapshot, error) {
-	files, err := plan.DirectoryContext(ctx, dir)
+// List selects the files in dir that git would commit, except for untracked env files, other modules and the file private.
+func List(ctx context.Context, dir, private string) (*Snapshot, error) {
+	tree, err := worktree.List(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
-	all, err := files.Entries("")
-	if err != nil {
-		return nil, err
+	s := &Snapshot{dir: dir, tree: tree, files: maps.Clone(tree.Files), notSource: map[string]bool{}}
+	for _, name := range s.namesOf(private) {
+		delete(s.files, name)
 	}
-	ignored, s := readIgnoreRules(all, files), &Snapshot{ignored: map[string]bool{}}
-	listing, _ := Git(ctx, dir, "ls-files", "-z") // fails without a repository
-	tracked := map[string]bool{}
-	for name := range strings.SplitSeq(listing, "\x00") {
-		tracked[name] = true
-	}
-	for _, entry := range all {
-		parts := strings.Split(entry.Name, "/")
-		_, replaced := options.Generated[entry.Name]
-		isIgnored := !tracked[entry.Name] && ignored.Match(parts, false)
-		for name := entry.Name; name != "."; name = path.Dir(name) {
-			others, seen := s.ignored[name]
-			s.ignored[name] = isIgnored && (others || !seen)
-		}
+	var envFiles, modules []string
+	for name, file := range s.files {
 		switch {
-		case replaced, isIgnored, slices.Contains(parts, ".git"), entry.Name == ".env":
-		case upload.IsEnvFile(entry.Name):
-			s.EnvFiles = append(s.EnvFiles, entry.Name)
-		case isSameFile(filepath.Join(dir, entry.Name), options.Private):
-		case len(parts) > 1 && path.Base(entry.Name) == "module.json":
-			s.Nested = append(s.Nested, entry.Name)
+		case name == ".env" && !file.Tracked: // it becomes the config
+		case upload.IsEnvFile(name) && !file.Tracked:
+			envFiles = append(envFiles, name)
+		case strings.HasSuffix(name, "/"+project.ModuleFile) && definesModule(file):
+			modules = append(modules, name)
 		default:
-			s.entries = append(s.entries, entry)
+			continue
 		}
+		delete(s.files, name)
 	}
-	for name, content := range options.Generated {
-		s.entries = append(s.entries, archive.Text(name, string(content)))
-	}
+	s.note("not uploaded, because env files may hold secrets: %s; if a build needs one, add it to git", envFiles)
+	s.note("not uploaded, because a snapshot holds one module: %s", modules)
+	s.note("not uploaded, because the submodule is not checked out: %s; run git submodule update --init --recursive", tree.AbsentSubmodules)
 	return s, nil
 }
 
-func readIgnoreRules(entries []archive.Entry, files plan.Files) gitignore.Matcher {
-	var patterns []gitignore.Pattern
-	for _, line := range []string{"node_modules/", ".venv/", ".*.mesh-new"} { // an interrupted launch leaves the last
-		patterns = append(patterns, gitignore.ParsePattern(line, nil))
+// Of returns the packed snapshot of files that are in no directory.
+func Of(files map[string][]byte) (*Snapshot, error) {
+	s := &Snapshot{files: map[string]worktree.File{}}
+	s.Add(files)
+	return s, s.pack()
+}
+
+func definesModule(file worktree.File) bool {
+	text, _ := file.Read(upload.PartBytes) // packing the file reports the error
+	return upload.DefinesModule(bytes.NewReader(text))
+}
+
+// note adds a note about some files, if there are any.
+func (s *Snapshot) note(format string, names []string) {
+	if len(names) > 0 {
+		s.Notes = append(s.Notes, fmt.Sprintf(format, listNames(names)))
 	}
-	lists := slices.DeleteFunc(slices.Clone(entries), func(e archive.Entry) bool { return path.Base(e.Name) != ".gitignore" })
-	slices.SortStableFunc(lists, func(a, b archive.Entry) int { return len(a.Name) - len(b.Name) }) // deeper rules win
-	for _, list := range lists {
-		text, _ := files.Read(list.Name) // git does not follow a link either
-		parts := strings.Split(list.Name, "/")
-		for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
-			if line = strings.TrimRight(line, "\r\n"); strings.TrimSpace(line) != "" && !strings.HasPrefix(line, "#") {
-				patterns = append(patterns, gitignore.ParsePattern(line, parts[:len(parts)-1]))
-			}
+}
+
+func listNames(names []string) string {
+	return shortlist.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", ", 20)
+}
+
+// Add adds generated files, in place of any with the same names.
+func (s *Snapshot) Add(generated map[string][]byte) {
+	for name, content := range generated {
+		s.files[name] = worktree.Text(string(content))
+	}
+}
+
+// Has reports whether the snapshot has a file of this machine, other than an env file that git tracks.
+func (s *Snapshot) Has(file string) bool {
+	return slices.ContainsFunc(s.namesOf(file), func(name string) bool { return !upload.IsEnvFile(name) })
+}
+
+// namesOf returns the names under which the snapshot has a file of this machine.
+func (s *Snapshot) namesOf(file string) (names []string) {
+	wanted, err := os.Stat(file)
+	if err != nil {
+		return nil
+	}
+	for name := range s.files {
+		if info, err := os.Lstat(filepath.Join(s.dir, name)); err == nil && info.Size() == wanted.Size() && os.SameFile(info, wanted) {
+			names = append(names, name)
 		}
 	}
-	return gitignore.NewMatcher(patterns)
+	return names
 }
-
-func isSameFile(a, b string) bool {
-	first, err := os.Lstat(a)
-	second, otherErr := os.Stat(b)
-	return err == nil && otherErr == nil && os.SameFile(first, second)
-}
-
-// Has reports whether the snapshot of dir has a file on this machine.
-func (s *Snapshot) Has(dir, file string) bool {
-	return slices.ContainsFunc(s.entries, func(e archive.Entry) bool { return isSameFile(filepath.Join(dir, e.Name), file) })
-}
-
-// Ignores reports whether a .gitignore leaves out a file, or all files of a directory.
-func (s *Snapshot) Ignores(name string) bool { return s.ignored[name] }
 
 // Len returns the number of files.
-func (s *Snapshot) Len() int { return len(s.entries) }
+func (s *Snapshot) Len() int { return len(s.files) }
 
-var errTooLarge = fmt.Errorf("a snapshot can have %d MiB, and %d MiB when compressed", upload.MaxUnpackedBytes>>20, upload.MaxBytes>>20)
+// Digest returns the digest of the archive.
+func (s *Snapshot) Digest() string { return schema.Digest(s.Archive) }
 
-// Pack returns the gzipped tar archive. The same files always give the same archive.
-func (s *Snapshot) Pack() ([]byte, error) {
-	var size int64
-	for _, entry := range s.entries {
-		size += entry.Size
-	}
-	var packed limitedBuffer
-	err := errTooLarge
-	if size <= upload.MaxUnpackedBytes {
-		zipper := gzip.NewWriter(&packed)
-		err = cmp.Or(archive.PackContext(zipper, s.entries), zipper.Close())
-	}
-	if errors.Is(err, errTooLarge) {
-		largest := slices.MaxFunc(s.entries, func(a, b archive.Entry) int { return cmp.Compare(a.Size, b.Size) })
-		return nil, fmt.Errorf("%w; list large files such as %s in .gitignore, or launch from a git URL", errTooLarge, largest.Name)
-	}
-	return packed.Bytes(), err
+// Files returns the files as a build would see them.
+func (s *Snapshot) Files() (plan.Files, error) {
+	return plan.Selected(&worktree.Tree{Files: s.files, AbsentSubmodules: s.tree.AbsentSubmodules})
 }
 
-type limitedBuffer struct{ bytes.Buffer }
-
-func (b *limitedBuffer) Write(p []byte) (int, error) {
-	if b.Len()+len(p) > upload.MaxBytes {
-		return 0, errTooLarge
+// Prepare leaves out the files that the module does not use, lists its data, and packs the result. It fails if that exceeds a limit.
+func (s *Snapshot) Prepare(ctx context.Context) error {
+	read := s.recordReads()
+	module, err := s.expandModule(ctx)
+	if err != nil {
+		return err
 	}
-	return b.Buffer.Write(p)
+	s.omitDockerIgnored(module, read)
+	if err := s.checkLimits(); err != nil { // before any step that reads every file
+		return err
+	}
+	s.listData(module.Module)
+	if err := s.pack(); err != nil {
+		return err
+	}
+	source := maps.Clone(s.files)
+	maps.DeleteFunc(source, func(name string, _ worktree.File) bool { return s.notSource[name] })
+	checkout, err := s.tree.Describe(ctx, source)
+	if err != nil {
+		return err
+	}
+	if len(checkout.Edits) > upload.MaxEdits {
+		checkout.Edits = nil
+	}
+	module.Files, err = s.Files()
+	s.Checkout, s.Notes = new(api.Checkout(checkout)), append(s.Notes, module.LineEndWarnings()...)
+	return err
+}
+
+func (s *Snapshot) readModule() (*schema.Module, error) {
+	file, exists := s.files[project.ModuleFile]
+	if !exists {
+		return nil, errors.New("git ignores module.json, which a snapshot needs; remove it from .gitignore")
+	}
+	text, err := file.Read(schema.MaxModuleBytes + 1)
+	if err != nil {
+		return nil, err
+	}
+	return schema.ParseModule(project.ModuleFile, text)
+}
+
+// expandModule returns the snapshot's module, with the services of its Compose project.
+func (s *Snapshot) expandModule(ctx context.Context) (m plan.Module, err error) {
+	if m.Module, err = s.readModule(); err != nil {
+		return m, err
+	}
+	if len(m.Inputs) > 0 {
+		return m, errors.New(`a snapshot has only the module's directory, so it cannot have "inputs"; commit and push the module, so that the mesh reads its repository`)
+	}
+	if m.Files, err = s.Files(); err != nil {
+		return m, err
+	}
+	if m.Compose == nil {
+		return m, nil
+	}
+	source, err := inspect.Rules{Files: m.Files}.Source(ctx, s.dir, m.Module)
+	if err != nil {
+		return m, err
+	}
+	expansion, err := composefile.Expand(ctx, source.Tree(), "", m.Module)
+	if err != nil {
+		return m, err
+	}
+	m.Module = expansion.Module
+	return m, nil
+}
+
+// namesIn returns the sorted names of the files at or below a path.
+func (s *Snapshot) namesIn(dir string) (names []string) {
+	for name := range s.files {
+		if isWithin(name, dir) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+func isWithin(name, dir string) bool {
+	dir = path.Clean(dir)
+	return dir == "." || name == dir || strings.HasPrefix(name, dir+"/")
 }
