@@ -59,6 +59,7 @@ type Probe struct {
 	confirmed []string
 	visitor   *http.Client
 	attempted bool
+	hidden    bool // the operator's role does not show any ingress
 }
 
 // NewProbe returns a probe for the route that has the expected URL, or else the module's first. The default is the module's own host
@@ -83,6 +84,7 @@ func (c *Client) NewProbe(ctx context.Context, module, expectedURL string) (*Pro
 	}
 	roots.AppendCertsFromPEM([]byte(ca.PEM))
 	p := &Probe{URL: strings.TrimSuffix(route.URL, "/"), Route: route, caller: c.API, tls: &tls.Config{RootCAs: roots}, tryDNS: c.Local}
+	p.hidden = list.Limited && len(list.Ingresses) == 0
 	p.recordIngresses(list.Ingresses)
 	return p, nil
 }
@@ -136,6 +138,9 @@ func resolveLocalhost(address string) string {
 // Request fails unless the application answers. Any status below 500 counts: an API need not have a home page.
 // Each repeated attempt lists the ingresses again.
 func (p *Probe) Request(ctx context.Context) error {
+	if p.hidden { // the release has already waited for the health check and the routes
+		return nil
+	}
 	if p.attempted {
 		list, err := api.RouteList.Do(ctx, p.caller, api.None{})
 		if err != nil {
