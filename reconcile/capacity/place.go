@@ -48,6 +48,9 @@ func (c *Capacity) newPlacementAttempt(ctx context.Context, tx pgx.Tx, r *reserv
 		return s, "", err
 	}
 	s.request = r.placementRequest(s.needs, peers)
+	if err := s.limitToHomes(ctx, tx); err != nil {
+		return s, "", err
+	}
 	s.options = placement.Options{
 		Plugins: c.plugins, Weights: c.config.Weights, TopN: c.config.TopN, Seed: uint64(r.seed), Avoid: s.refused, Surveys: &c.cache.surveys,
 	}

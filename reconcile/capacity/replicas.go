@@ -212,6 +212,11 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 	if err := inventory.SetShares(ctx, m.Context, m.Tx, spec.Module, spec.Shares); err != nil {
 		return out, err
 	}
+	if spec.RelocateStateful {
+		if err := inventory.ForgetHomes(ctx, m.Tx, spec.Module); err != nil {
+			return out, err
+		}
+	}
 	existing, err := readReplicas(ctx, m.Tx, spec.PlaceIn, ` FOR UPDATE`)
 	if err != nil {
 		return out, err

@@ -106,6 +106,7 @@ func upsertAssignment(ctx context.Context, tx pgx.Tx, a api.Assignment, overwrit
 		a.Bindings = map[string]string{}
 	}
 	_, err := tx.Exec(ctx, `
+WITH occupied AS (`+occupyHomeSQL+`)
 INSERT INTO mesh.assignments (module, node, settings, bindings, origin, pinned, rolled_back)
 VALUES ($1, $2, $3, $4, $5, nullif($6, ''), nullif($7, ''))
 ON CONFLICT (node, module) DO UPDATE SET settings = excluded.settings, bindings = excluded.bindings,

@@ -1,0 +1,52 @@
+package inventory
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// RecordHomes stores the nodes on which a module has data, so that the scheduler returns it there. The caller is about to
+// unassign the module everywhere.
+func RecordHomes(ctx context.Context, tx pgx.Tx, module string) error {
+	assignments, err := AssignmentsTo(ctx, tx, module)
+	if err != nil {
+		return err
+	}
+	for _, a := range assignments {
+		data, err := LocalData(ctx, tx, module, a.Node)
+		if err != nil {
+			return err
+		}
+		if len(data) == 0 {
+			continue
+		}
+		if _, err := tx.Exec(ctx, `INSERT INTO mesh.data_homes (module, node) VALUES ($1, $2) ON CONFLICT DO NOTHING`, module, a.Node); err != nil {
+			return fmt.Errorf("record that %s has data on %s: %w", module, a.Node, err)
+		}
+	}
+	return nil
+}
+
+// Homes returns the recorded nodes to which a module has not returned yet.
+func Homes(ctx context.Context, q Queryer, module string) (nodes []string, err error) {
+	if err := q.QueryRow(ctx, `SELECT ARRAY(SELECT node FROM mesh.data_homes WHERE module = $1 ORDER BY node)`, module).Scan(&nodes); err != nil {
+		return nil, fmt.Errorf("list the nodes that have data of %s: %w", module, err)
+	}
+	return nodes, nil
+}
+
+// ForgetHomes lets the scheduler choose any node for a module.
+func ForgetHomes(ctx context.Context, tx pgx.Tx, module string) error {
+	if _, err := tx.Exec(ctx, `DELETE FROM mesh.data_homes WHERE module = $1`, module); err != nil {
+		return fmt.Errorf("forget the nodes that have data of %s: %w", module, err)
+	}
+	return nil
+}
+
+// occupyHomeSQL accompanies the assignment of the module $1 to the node $2, and deletes that home. If the node is none, an
+// operator or a restore has chosen another place for the data, so it deletes them all.
+const occupyHomeSQL = `
+DELETE FROM mesh.data_homes WHERE module = $1 AND (node = $2 OR NOT EXISTS (
+  SELECT FROM mesh.data_homes WHERE module = $1 AND node = $2 UNION ALL SELECT FROM mesh.assignments WHERE module = $1 AND node = $2))`
