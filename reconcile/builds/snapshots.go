@@ -29,8 +29,10 @@ const snapshotsTable = "catalogue.snapshots"
 
 func snapshotMethods() []extension.Method {
 	return []extension.Method{
-		// Its module.json can ask for anything, so an upload needs the permission for the whole mesh, as adding a repository does.
-		extension.Handle(api.SnapshotPut, extension.Options{Validate: extension.Valid(validateSnapshotPart)}, putSnapshotPart),
+		extension.Handle(api.SnapshotPut, extension.Options{
+			Filtered: true, Resources: extension.On("module", func(in api.SnapshotPart) string { return in.Module }),
+			Validate: extension.Valid(validateSnapshotPart),
+		}, putSnapshotPart),
 		extension.Handle(api.SnapshotList, extension.Options{Filtered: true},
 			func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.SnapshotListOut, error) {
 				all, err := listSnapshots(ctx, c.Tx, "")
@@ -107,8 +109,12 @@ func putSnapshotPart(ctx context.Context, c *extension.MethodContext, in api.Sna
 	if !in.Last {
 		return none, nil
 	}
-	if err := checkSnapshot(catalogue.ReadSnapshot(ctx, c.Tx, in.Module, in.Digest), in); err != nil {
+	module, err := checkSnapshot(catalogue.ReadSnapshot(ctx, c.Tx, in.Module, in.Digest), in)
+	if err != nil {
 		return none, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "correct it, and run the command again"}
+	}
+	if err := authorizeUpload(ctx, c, module); err != nil {
+		return none, err
 	}
 	if err := useSnapshot(ctx, c, newest, in); err != nil {
 		return none, fmt.Errorf("replace the snapshot of %s: %w", in.Module, err)
@@ -148,8 +154,8 @@ func snapshotURL(ctx context.Context, q inventory.Queryer, module string) (strin
 	return upload.URL(servers[max(0, reachable)], module), nil
 }
 
-// checkSnapshot verifies that an archive is whole, and that it defines the module at its root and no other.
-func checkSnapshot(archive io.Reader, in api.SnapshotPart) error {
+// checkSnapshot verifies that an archive is whole, and that it defines the module at its root and no other. It returns that module.
+func checkSnapshot(archive io.Reader, in api.SnapshotPart) (*schema.Module, error) {
 	hash := sha256.New()
 	var module *schema.Module
 	err := upload.Walk(io.TeeReader(archive, hash), func(header *tar.Header, content io.Reader) error {
@@ -166,15 +172,15 @@ func checkSnapshot(archive io.Reader, in api.SnapshotPart) error {
 		return err
 	})
 	if _, readErr := io.Copy(hash, archive); readErr != nil || "sha256:"+hex.EncodeToString(hash.Sum(nil)) != in.Digest {
-		return errors.Join(readErr, errors.New("the snapshot is incomplete or damaged, perhaps by another upload at the same time"))
+		return nil, errors.Join(readErr, errors.New("the snapshot is incomplete or damaged, perhaps by another upload at the same time"))
 	}
 	if err == nil && (module == nil || module.Name != in.Module) {
-		return fmt.Errorf("the snapshot has no module.json with the name %q at its root", in.Module)
+		return nil, fmt.Errorf("the snapshot has no module.json with the name %q at its root", in.Module)
 	}
 	if err == nil && len(module.Inputs) > 0 {
-		return errors.New(`a snapshot has only the module's directory, so it cannot have "inputs"; commit and push the module, so that the mesh reads its repository`)
+		return nil, errors.New(`a snapshot has only the module's directory, so it cannot have "inputs"; commit and push the module, so that the mesh reads its repository`)
 	}
-	return err
+	return module, err
 }
 
 // listSnapshots returns the watched snapshot of one module, or of all if module is empty.

@@ -105,8 +105,7 @@ func TestModuleLimitedDeployerDeploysScalesAndRollsBack(t *testing.T) {
 
 func TestMaintainerGivesAModuleOnlyTheDefaultPlacement(t *testing.T) {
 	l := newLab(t)
-	l.finish(l.deploy("db"), api.ReleaseSucceeded)
-	l.build("crm", "1")
+	l.Hold(reconciletest.Result(reconciletest.Manifest("crm", "1", nil)))
 	maintainer := api.Grant{Role: "maintainer", Scope: "module/crm"}
 	for _, c := range []struct {
 		name    string
