@@ -372,6 +372,17 @@ func (h *session) checkWrites() {
 	}
 }
 
+// writesIn returns the number of writes that precede every part of a backup.
+func (h *session) writesIn(backup string) int {
+	count := len(h.writes)
+	for _, host := range h.hosts {
+		if before, saved := host.saves[backup]; saved {
+			count = min(count, before)
+		}
+	}
+	return count
+}
+
 // isReported reports whether the operator has asked for the loss of a write, or has been told where to find it.
 func (h *session) isReported(module string, number int) bool {
 	w := h.writes[number]
@@ -384,7 +395,8 @@ func (h *session) isReported(module string, number int) bool {
 		}
 		// A run that the restore of the mesh has ended says that it may have taken effect.
 		abandoned := slices.ContainsFunc(run.Steps, func(s api.BackupStep) bool { return s.State == api.StepRunning })
-		if mayHaveRestored := run.State != api.RunFailed || abandoned; run.Kind == api.RunRestore && mayHaveRestored && number < h.swaps[run.ID] {
+		mayHaveRestored := run.Kind == api.RunRestore && (run.State != api.RunFailed || abandoned)
+		if mayHaveRestored && number >= h.writesIn(run.Backup) && number < h.swaps[run.ID] {
 			return true
 		}
 		for name, kept := range h.hosts[w.Database].data {

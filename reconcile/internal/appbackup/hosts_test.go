@@ -60,6 +60,8 @@ type host struct {
 
 	data map[string][]int // by name, such as "database shop" or "volume shop/files"
 	jobs map[string]command.StartJobIn
+	// saves holds, by run, the number of writes before the host's last save.
+	saves map[string]int
 }
 
 func (h *host) connected() bool { return h.fault != poweredOff && h.fault != cutOff }
@@ -69,7 +71,7 @@ func (m *mesh) addHost(name string) {
 	m.check(err)
 	h := &host{
 		mesh: m, name: name, sealingKey: private, opened: map[string][]byte{}, running: splice.Empty(name),
-		rejected: map[string]string{}, data: map[string][]int{}, jobs: map[string]command.StartJobIn{},
+		rejected: map[string]string{}, data: map[string][]int{}, jobs: map[string]command.StartJobIn{}, saves: map[string]int{},
 	}
 	m.hosts[name] = h
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
@@ -383,7 +385,7 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 			if part.Name == h.missing || (server.data[name] == nil && part.Kind != api.PartMesh) {
 				continue
 			}
-			part.Snapshot = strconv.Itoa(len(h.snapshots))
+			part.Snapshot, h.saves[in.Run] = strconv.Itoa(len(h.snapshots)), len(h.writes)
 			h.snapshots[part.Snapshot] = append([]int{}, server.data[name]...)
 		}
 		if part.Snapshot == "" {
