@@ -43,6 +43,11 @@ type Job struct {
 	// Toolchains is the [Result.Toolchains] of the build of Current, or empty if that is unknown. If it is nil, the
 	// result must not have that field either, because older controllers refuse it.
 	Toolchains map[string]string `json:"toolchains,omitzero"`
+	// Images lists the outside images that the module runs, and then any others of its last build. If it is nil, the result
+	// must have no Images, Tags or Variables, because older controllers refuse them.
+	Images []UsedImage `json:"images,omitzero"`
+	// UpdateImages makes every image follow its tag, and the build fail if a tag cannot be looked up.
+	UpdateImages bool `json:"updateImages,omitempty"`
 }
 
 // Targets tells a builder which platforms to build for, in a mesh whose nodes have more than one.
@@ -142,6 +147,12 @@ type Result struct {
 	// Toolchains maps the reference of each toolchain image to the digest that the build used. It is not in the
 	// manifest, which is the same whether or not a toolchain runs in a container.
 	Toolchains map[string]string `json:"toolchains,omitempty"`
+	// Images describes the manifest's images, by artifact name.
+	Images map[string]ImageFacts `json:"images,omitempty"`
+	// Tags maps the references that are updated only on request to the digests that their tags have now, where known.
+	Tags map[string]string `json:"tags,omitempty"`
+	// Variables names the Compose variables that decided what was built. The config cannot change that.
+	Variables []string `json:"variables,omitempty"`
 	// Reproducible holds the result of building twice, by artifact name. It is nil unless Job.Verify was set.
 	Reproducible map[string]Reproduction `json:"reproducible,omitempty"`
 	Log          string                  `json:"log,omitempty"` // end of the build log, at most 64 KiB

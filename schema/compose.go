@@ -19,6 +19,7 @@ type Compose struct {
 	Variables map[string]string       `json:"variables,omitempty"` // the values that decide what is built
 	Env       map[string]string       `json:"env,omitempty"`       // the variables that the mesh supplies, such as a database's URL
 	Mounts    map[string]MountContent `json:"mounts,omitempty"`    // by path in the project
+	Update    UpdatePolicy            `json:"update,omitempty"`    // for the services without x-mesh-update
 }
 
 // MountContent specifies what a snapshot's files under a writable mount are.

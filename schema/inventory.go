@@ -1,5 +1,7 @@
 package schema
 
+import "slices"
+
 // InventoryVolumes is the key in a report's inventory that lists the node's volumes, each a [Volume].
 // It is absent while the host cannot list them.
 const InventoryVolumes = "volumes"
@@ -18,6 +20,13 @@ type Volume struct {
 	Path string `json:"path,omitempty"`
 	// InUse reports whether a container, running or not, mounts the volume.
 	InUse bool `json:"inUse,omitempty"`
+	// OtherNames lists the names of a renamed volume besides the one that was last mounted. All lead to the same data.
+	OtherNames []string `json:"otherNames,omitempty"`
+}
+
+// HasName reports whether a mount of the named volume gets v.
+func (v Volume) HasName(name string) bool {
+	return v.Name == name || slices.Contains(v.OtherNames, name)
 }
 
 // InventoryReleases is a key in a report's inventory. Its value maps each module name to the digest of the

@@ -20,6 +20,21 @@ package schema
 	generated?: [string]: string
 	url?: #Text
 	toolchains?: {[#Text]: #Digest} @key("an image reference")
+	images?: [...#UsedImage]
+	updateImages?: bool
+}
+
+#UsedImage: {
+	artifact!:  #Text
+	reference!: #Text
+	digest!:    #Digest
+	onRequest?: bool
+	noVolumes?: bool
+}
+
+#ImageFacts: {
+	volumes?: [...string]
+	onRequest?: bool
 }
 
 #Targets: {
@@ -53,6 +68,9 @@ package schema
 	phases?: [...#PhaseTime]
 	provenance?: #Digest
 	toolchains?: {[#Text]: #Digest} @key("an image reference")
+	images?: [string]: #ImageFacts
+	tags?: {[#Text]: #Digest} @key("an image reference")
+	variables?: [...string]
 	reproducible?: [string]: #Reproduction
 	log?:     string
 	error?:   #BuildError

@@ -65,7 +65,11 @@ package schema
 	// What a snapshot's files under each writable mount are, by path in the project: `source`, which each deploy updates, or
 	// `data`, which only the first deploy copies. In a git checkout, untracked files are always data.
 	mounts?: [string]: #MountContent
+	// When the services' images follow their tags, as for an upstream artifact. A service overrides it with `x-mesh-update`.
+	update?: #UpdatePolicy
 }
+
+#UpdatePolicy: "automatic" | "on-request" | "on-request-with-data" @expect("one of automatic, on-request and on-request-with-data")
 
 #MountContent: "source" | "data" @expect("\"source\" or \"data\"")
 
@@ -156,6 +160,8 @@ package schema
 	dockerfile!: #SourcePath
 	// The build context. `.dockerignore` applies. Default: the Dockerfile's directory.
 	context?: #SourcePath
+	// When the Dockerfile's base images follow their tags, as for an upstream artifact.
+	update?: #UpdatePolicy
 	// Values for the Dockerfile's `ARG` instructions.
 	args?: [string]: string
 	// The stage to build. Default: the last.
@@ -214,8 +220,12 @@ package schema
 #UpstreamArtifact: {
 	// Selects this kind of artifact.
 	kind!: "upstream"
-	// The image to copy. The module becomes behind when its tag moves.
+	// The image to copy.
 	reference!: #Upstream
+	// When the image follows its tag. With `automatic`, the default, the module becomes behind when the tag moves. With
+	// `on-request`, the deployed image stays until you edit `reference` or pass `--update-images`. `on-request-with-data` means
+	// `on-request` if a container of the image has a writable mount or a `VOLUME`.
+	update?: #UpdatePolicy
 	// The platforms to copy from a multi-platform image. Default: those of the mesh's nodes.
 	platforms?: [...#Platform]
 }

@@ -126,6 +126,8 @@ type Artifact struct {
 	Output string `json:"output,omitempty"`
 	// Fallback is the page of a static site that is served for paths that match no file.
 	Fallback string `json:"fallback,omitempty"`
+	// Update specifies when an upstream image, or the base images of a Dockerfile, follow their tags.
+	Update UpdatePolicy `json:"update,omitempty"`
 }
 
 // The values of Artifact.Network.

@@ -21,6 +21,10 @@ const FeatureToolchains = "toolchains"
 // FeatureMachines is advertised by builders that accept the fields in schema.Module.MachineFields.
 const FeatureMachines = "machines"
 
+// FeatureImages is advertised by builders that accept the fields "images" and "updateImages" in a job, and those in
+// schema.Module.UpdateFields.
+const FeatureImages = "images"
+
 // WithFeatures appends a client's supported features to its broker connection name, as in
 // "builder +applications". Use the result as [Config.Name].
 //

@@ -76,12 +76,17 @@ func ForRebuild(m *schema.Manifest, currentVersions map[string]string) string {
 func BaseImages(m *schema.Manifest) map[string]string {
 	found := map[string]string{}
 	for _, a := range m.Artifacts {
-		maps.Copy(found, a.Bases)
-		if a.Upstream != nil {
-			found[a.Upstream.Reference] = a.Upstream.Digest
-		}
+		maps.Copy(found, ImagesOf(a))
 	}
 	return found
+}
+
+// ImagesOf is like [BaseImages] for one artifact. The caller must not modify the result.
+func ImagesOf(a schema.Built) map[string]string {
+	if a.Upstream != nil {
+		return map[string]string{a.Upstream.Reference: a.Upstream.Digest}
+	}
+	return a.Bases
 }
 
 // UsedToolchains returns the toolchain versions that m was built with, by language.

@@ -1,6 +1,9 @@
 package api
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // Reason is a machine-readable code with a human-readable message.
 type Reason struct {
@@ -29,6 +32,13 @@ type ModuleStatus struct {
 
 	Environment string   `json:"environment,omitempty"` // the environment that the module belongs to, if any
 	Rivals      []string `json:"rivals,omitempty"`      // other repositories that define a module of this name
+	// NewerImages lists the images that are updated only on request, and whose tags have moved.
+	NewerImages []string `json:"newerImages,omitempty"`
+}
+
+// DescribeNewerImages returns a note about m.NewerImages, with the command that updates them.
+func (m ModuleStatus) DescribeNewerImages() string {
+	return "note: there is a newer image of " + strings.Join(m.NewerImages, ", ") + "; to update: mesh deploy " + m.Module + " --update-images"
 }
 
 // ModuleListOut holds the status of each module, sorted by module name.
@@ -55,8 +65,9 @@ type BehindOut struct {
 	Unread    []Repository   `json:"unread,omitempty"` // repositories that the catalogue could not read
 	Modules   []ModuleStatus `json:"modules"`
 	Nodes     []BehindNode   `json:"nodes"`
-	State     *StateWatched  `json:"state,omitempty"`  // set if a repository's mesh.json is selected
-	Broken    []ModuleStatus `json:"broken,omitempty"` // modules that cannot be built because their source is invalid or conflicting
+	State     *StateWatched  `json:"state,omitempty"`     // set if a repository's mesh.json is selected
+	Broken    []ModuleStatus `json:"broken,omitempty"`    // modules that cannot be built because their source is invalid or conflicting
+	Updatable []ModuleStatus `json:"updatable,omitempty"` // modules with newer images that are updated only on request
 }
 
 // BehindNode lists the reasons a node is behind.

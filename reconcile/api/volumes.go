@@ -13,6 +13,10 @@ var (
 	VolumeList = Call[VolumeListIn, VolumeListOut]{"volumes", "list", "mesh:volumes:read", Query}
 	// VolumeRemove asks a host to delete a volume permanently.
 	VolumeRemove = Call[VolumeRemoveIn, CommandsOut]{"volumes", "remove", "mesh:volumes:remove", Mutation}
+	// VolumeCreate asks hosts to create an empty volume, so that a release may start on it and leave another behind.
+	VolumeCreate = Call[VolumeCreateIn, CommandsOut]{"volumes", "create", "mesh:delivery:push", Mutation}
+	// VolumeRename asks hosts to give a volume another name. The old name keeps working.
+	VolumeRename = Call[VolumeRenameIn, CommandsOut]{"volumes", "rename", "mesh:delivery:push", Mutation}
 
 	// NodeDrainPreview previews a drain like [NodeDrainPlan], but also takes the options in [NodeDrainIn]
 	// into account.
@@ -52,4 +56,19 @@ type VolumeRemoveIn struct {
 	Name   string `json:"name"` // name of the volume within its module
 	Node   string `json:"node"`
 	Within int    `json:"within,omitempty"` // seconds within which the host must start the deletion; see [Target.Within]
+}
+
+// VolumeCreateIn names a volume to create.
+type VolumeCreateIn struct {
+	Module string `json:"module"`
+	Name   string `json:"name"`           // as in a mount, or CONTAINER:/PATH for an image's VOLUME
+	Node   string `json:"node,omitempty"` // by default, every node that has a volume of the module
+}
+
+// VolumeRenameIn names a volume and its new name.
+type VolumeRenameIn struct {
+	Module string `json:"module"`
+	Name   string `json:"name"`           // name of the volume within its module
+	To     string `json:"to"`             // as in a mount, or CONTAINER:/PATH for an image's VOLUME
+	Node   string `json:"node,omitempty"` // by default, every node that has the volume
 }

@@ -12,6 +12,16 @@ type RemoveVolumeIn struct {
 	Name   string `json:"name"`
 }
 
+// NameVolume makes a name lead to an existing volume, or to a new, empty one.
+var NameVolume = Kind{Name: "volume.name", Lane: LaneProvision, Attested: true, RetrySafe: true, Timeout: 15 * time.Minute, Payload: NameVolumeIn{}}
+
+// NameVolumeIn is the payload of [NameVolume].
+type NameVolumeIn struct {
+	Module   string `json:"module"`
+	Name     string `json:"name"`
+	Existing string `json:"existing,omitempty"` // a present name of the volume; empty to create one
+}
+
 // RemoveProject deletes the [ProjectDirectories] of a module. The host refuses while it has the module.
 var RemoveProject = Kind{
 	Name: "module.remove-project", Lane: LaneProvision, Attested: true, Destructive: true, RetrySafe: true, Timeout: 15 * time.Minute, Payload: ModuleIn{},
