@@ -43,7 +43,8 @@ func (r *buildRun) loadBuildAccess(ctx context.Context) (context.Context, error)
 		return nil, fault.Failed(ReasonWorkingDirectory, "", "write the list of node addresses that build steps must not reach: %w", err)
 	}
 	return registry.WithUpstream(git.WithServers(ctx, r.access.Servers), registry.UpstreamOptions{
-		Access: r.access, Platforms: r.job.Platforms, Digests: r.recordedDigests, Note: func(line string) { r.logf("", "%s", line) },
+		Access: r.access, Platforms: r.job.Platforms, Digests: r.recordedDigests, Fallbacks: r.fallbackDigests(),
+		Note: func(line string) { r.logf("", "%s", line) },
 	}), nil
 }
 

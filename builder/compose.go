@@ -2,6 +2,7 @@ package builder
 
 import (
 	"context"
+	"slices"
 
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/internal/composefile"
@@ -18,6 +19,11 @@ func (r *buildRun) expandCompose(ctx context.Context) error {
 	}
 	for _, note := range expansion.Notes {
 		r.logf("", "warning: %s: %s", note.Where, note.Message)
+	}
+	for _, v := range expansion.Variables {
+		if r.job.Images != nil && v.Use != composefile.UseRunTime && !slices.Contains(r.result.Variables, v.Name) {
+			r.result.Variables = append(r.result.Variables, v.Name)
+		}
 	}
 	r.module, r.compose = expansion.Module, expansion.Built
 	return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -81,6 +82,9 @@ func classifyUpstreamError(err error) error {
 	var missing *registry.UnpublishedError
 	if errors.As(err, &missing) {
 		return fault.Failed(ReasonUnpublished, "mesh build "+missing.Module+", then build this module again", "%w", err)
+	}
+	if status, ok := errors.AsType[*registry.StatusError](err); ok && status.Status == http.StatusTooManyRequests {
+		return fault.Failed(ReasonUpstream, "build again later, or raise the registry's limit with mesh registry login", "%w", err)
 	}
 	return fault.Failed(ReasonUpstream, "check that the image exists and its registry is reachable", "%w", err)
 }

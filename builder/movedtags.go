@@ -74,7 +74,7 @@ func (r *buildRun) findChangedImage(ctx context.Context, m *schema.Manifest) (st
 		var missing *registry.UnpublishedError
 		switch {
 		case errors.As(err, &missing): // the module that built this base image was removed; that does not count as a change
-		case err != nil && meshBuilt[reference] != "":
+		case err != nil && (meshBuilt[reference] != "" || r.job.UpdateImages):
 			return "", err
 		case err != nil: // a rebuild would fail for the same reason
 			r.logf("", "warning: cannot check whether %s has changed: %v", reference, err)

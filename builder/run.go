@@ -62,6 +62,7 @@ type buildRun struct {
 
 	toolchainImages map[string]toolchain.Image // by reference
 	recordedDigests map[string]string          // see [registry.UpstreamOptions.Digests]
+	tagLookups      map[string]<-chan string   // the digest that each kept image's tag has now, or "" if that is unknown
 
 	staticServer schema.Built     // the web server, if a container runs a static site
 	site         *compile.Product // the current artifact's files, if it is a site that was already built for another platform
@@ -235,10 +236,14 @@ func (r *buildRun) readModule(ctx context.Context) error {
 	if r.profiles, err = r.moduleWithClonedFiles().InlineProfiles(); err != nil {
 		return err
 	}
+	r.keepImages(ctx)
 	if err := r.useRecordedDigests(ctx); err != nil {
 		return err
 	}
 	if r.versions, err = r.toolchainVersions(ctx); err != nil {
+		return err
+	}
+	if err := r.checkToolchainsUpdated(); err != nil {
 		return err
 	}
 	r.recipe = recipe.For(r.versions)
@@ -317,6 +322,9 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 		return nil
 	}
 	changedBase, err := r.findChangedImage(ctx, &manifest)
+	if err != nil && r.job.UpdateImages {
+		return classifyUpstreamError(err)
+	}
 	if err != nil {
 		return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
 	}
@@ -337,6 +345,9 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 		return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
 	}
 	r.logf("", "unchanged: manifest %s was built from this tree by this recipe", current.Digest)
+	if err := r.describeImages(ctx, &manifest); err != nil {
+		return err
+	}
 	r.unchanged = &manifest
 	if !r.job.Verify {
 		r.finishWithExistingManifest()

@@ -127,12 +127,12 @@ func (e externalRepository) openBlob(ctx context.Context, digest string, size in
 	return newVerifyingReader(body, digest, size), nil
 }
 
-// toStatusError converts a go-containerregistry error to a [StatusError], and adds a login hint to a 401 or
-// 403.
+// toStatusError converts a go-containerregistry error to a [StatusError], and adds a login hint to a 401,
+// 403 or 429.
 func (e externalRepository) toStatusError(err error) error {
 	var remoteErr *transport.Error
 	if !errors.As(err, &remoteErr) {
-		return err
+		return e.explainRateLimit(err)
 	}
 	status := &StatusError{Status: remoteErr.StatusCode, Method: http.MethodGet, Path: e.host}
 	if remoteErr.Request != nil {
@@ -144,11 +144,18 @@ func (e externalRepository) toStatusError(err error) error {
 	}
 	switch {
 	case status.Status != http.StatusUnauthorized && status.Status != http.StatusForbidden:
-		return status
+		return e.explainRateLimit(status)
 	case e.auth == authn.Anonymous:
 		return fmt.Errorf("%w; if the image is private, run: mesh registry login %s", status, e.host)
 	}
 	return fmt.Errorf("%w; the stored login was refused or lacks access: mesh registry login %s", status, e.host)
+}
+
+func (e externalRepository) explainRateLimit(err error) error {
+	if status, ok := errors.AsType[*StatusError](err); ok && status.Status == http.StatusTooManyRequests && e.auth == authn.Anonymous {
+		return fmt.Errorf("%w; the registry limits anonymous pulls, so wait, or run: mesh registry login %s", err, e.host)
+	}
+	return err
 }
 
 // keepRetryAfter turns a response with a Retry-After header into an error that carries the delay, because

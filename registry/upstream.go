@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/mesh-control/mesh/schema"
 )
@@ -19,6 +20,8 @@ type UpstreamOptions struct {
 	Platforms []string
 	// Digests maps image references to the digests that an earlier build used. They replace the lookup of those tags.
 	Digests map[string]string
+	// Fallbacks maps image references to the digests of stored copies. They are used if a tag cannot be looked up.
+	Fallbacks map[string]string
 	// Note, if not nil, receives messages for the build log. Duplicates are dropped.
 	Note func(line string)
 }
@@ -36,6 +39,7 @@ type upstreamSession struct {
 	UpstreamOptions
 	documents sync.Map // downloaded OCI manifests by digest, so that none is pulled twice
 	noted     sync.Map
+	resolved  sync.Map // the digest of each Reference that has a fallback, so that one build gets one result
 }
 
 func upstreamSessionFromContext(ctx context.Context) *upstreamSession {
@@ -47,12 +51,20 @@ func upstreamSessionFromContext(ctx context.Context) *upstreamSession {
 
 // withRecordedDigest adds the digest from [UpstreamOptions.Digests] to a reference that has none.
 func (s *upstreamSession) withRecordedDigest(r Reference) Reference {
-	for reference, digest := range s.Digests {
-		if recorded, err := parseReferenceDefaultingToLatest(reference); err == nil && r.Digest == "" && recorded == r {
-			r.Digest = digest
-		}
+	if r.Digest == "" {
+		r.Digest = findDigest(s.Digests, r)
 	}
 	return r
+}
+
+// findDigest looks a reference up in a map whose keys may spell it differently.
+func findDigest(byReference map[string]string, r Reference) string {
+	for reference, digest := range byReference {
+		if recorded, err := parseReferenceDefaultingToLatest(reference); err == nil && recorded == r {
+			return digest
+		}
+	}
+	return ""
 }
 
 func (s *upstreamSession) logOncef(format string, args ...any) {
@@ -79,6 +91,11 @@ func (c *Client) locateUpstream(ctx context.Context, r Reference) (upstreamSourc
 	if err != nil || digest != "" {
 		return from, digest, err
 	}
+	if stored := findDigest(session.Fallbacks, r); stored != "" {
+		if _, err := c.readCachedManifest(ctx, stored); err == nil {
+			return from, from.resolveOrFallBack(ctx, r, stored), ctx.Err()
+		}
+	}
 	err = c.retry(ctx, func() error {
 		return from.tryMirrorThenRegistry(func(e externalRepository) (err error) {
 			digest, err = e.resolveTag(ctx, r.Tag)
@@ -86,6 +103,32 @@ func (c *Client) locateUpstream(ctx context.Context, r Reference) (upstreamSourc
 		})
 	})
 	return from, digest, err
+}
+
+// fallbackAfter limits the wait for a registry when the mesh has a copy of the image.
+const fallbackAfter = 10 * time.Second
+
+// resolveOrFallBack makes one attempt to resolve a tag, and otherwise returns stored. It also pulls a new manifest,
+// because a registry that limits pulls still resolves tags.
+func (s upstreamSource) resolveOrFallBack(ctx context.Context, r Reference, stored string) (digest string) {
+	if known, ok := s.session.resolved.Load(r); ok {
+		return known.(string)
+	}
+	ctx, cancel := context.WithTimeout(ctx, fallbackAfter)
+	defer cancel()
+	err := s.tryMirrorThenRegistry(func(e externalRepository) (err error) {
+		digest, err = e.resolveTag(ctx, r.Tag)
+		return err
+	})
+	if err == nil && digest != stored {
+		_, err = s.getRawManifest(ctx, digest)
+	}
+	if err != nil {
+		s.session.logOncef("warning: cannot look up %s, so its stored copy is used: %v", r.taggedName(), err)
+		digest = stored
+	}
+	s.session.resolved.Store(r, digest)
+	return digest
 }
 
 // tryMirrorThenRegistry calls f for the mirror, if any, and then for the external registry, until one call

@@ -72,7 +72,7 @@ func (m dataMachine) Volume(ctx context.Context, module, name string, create boo
 	}
 	volumes, err := m.listVolumes(ctx, nil)
 	for _, v := range volumes {
-		if v.Module == module && v.Name == name {
+		if v.Module == module && v.HasName(name) {
 			return v.Path, nil
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"regexp"
@@ -12,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/sirupsen/logrus"
 
 	"github.com/mesh-control/mesh/schema"
 )
@@ -68,6 +70,7 @@ const maxEnvExpansion = 1 << 20
 // parseComposeEnv parses an env-file in Docker Compose format and adds its variables to parsedEnv. A ${NAME}
 // reference is looked up in declaredEnv first, then in parsedEnv.
 func parseComposeEnv(text []byte, declaredEnv, parsedEnv map[string]string) error {
+	logrus.SetOutput(io.Discard) // compose-go logs the name of each unset variable, which may be the tail of a password
 	var expanded int
 	var tooLarge error
 	err := dotenv.ParseWithFormat(bytes.NewReader(text), "", parsedEnv, func(name string) (string, bool) {

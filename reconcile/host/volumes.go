@@ -67,29 +67,41 @@ func (h *Host) ensureVolume(ctx context.Context, module, name string) (string, e
 // adoptedVolumes records which module owns each anonymous volume created by an older mesh-host. The owner
 // cannot be stored on the volume itself, because container engines cannot rename or label an existing volume.
 // After the volume's container is removed, only this record identifies the owner.
+//
+// It also holds all names of each renamed volume, which an older mesh-host therefore honours too.
 type adoptedVolumes struct {
-	file string
-
-	mu    sync.Mutex
-	names map[string]string // maps "<module>/<volume>" to the volume's name in the engine
-	dirty bool
+	*nameFile             // maps "<module>/<volume>" to the volume's name in the engine
+	lastMounted *nameFile // maps the engine's name of a renamed volume to the name under which it is reported
 }
 
 func loadAnonymousVolumeRecords(layout Layout) *adoptedVolumes {
-	a := &adoptedVolumes{file: layout.statePath("volumes.json")}
+	return &adoptedVolumes{loadNameFile(layout.statePath("volumes.json")), loadNameFile(layout.statePath("volumes-mounted.json"))}
+}
+
+// nameFile is a map that is stored in a file.
+type nameFile struct {
+	file string
+
+	mu    sync.Mutex
+	names map[string]string
+	dirty bool
+}
+
+func loadNameFile(file string) *nameFile {
+	a := &nameFile{file: file}
 	if files.ReadJSON(a.file, &a.names) != nil || a.names == nil {
 		a.names = map[string]string{} // start empty; the next reconcile pass records the anonymous volumes that containers still mount
 	}
 	return a
 }
 
-func (a *adoptedVolumes) all() map[string]string {
+func (a *nameFile) all() map[string]string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return maps.Clone(a.names)
 }
 
-func (a *adoptedVolumes) updateAndSaveNames(change func(names map[string]string)) error {
+func (a *nameFile) updateAndSaveNames(change func(names map[string]string)) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	before := maps.Clone(a.names)
@@ -110,7 +122,7 @@ func (a *adoptedVolumes) adoptAnonymousVolumes(s machineSnapshot) error {
 	return a.updateAndSaveNames(func(names map[string]string) {
 		for _, c := range s.allContainers() {
 			for _, m := range c.Mounts {
-				if m.Volume != "" && !strings.HasPrefix(m.Volume, volumePrefix) {
+				if m.Volume != "" && !strings.HasPrefix(m.Volume, volumePrefix) && !slices.Contains(slices.Collect(maps.Values(names)), m.Volume) {
 					names[c.Labels[engine.LabelModule]+"/"+imageVolumeName(c.Resource(), m.Target)] = m.Volume
 				}
 			}
@@ -124,15 +136,15 @@ func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (
 	if err != nil {
 		return nil, err
 	}
-	adopted, adoptedAs, labels := h.adopted.all(), map[string]string{}, h.ownerLabels()
-	for key, name := range adopted {
-		adoptedAs[name] = key
+	adopted, adoptedAs, labels := h.adopted.all(), map[string][]string{}, h.ownerLabels()
+	for _, key := range slices.Sorted(maps.Keys(adopted)) {
+		adoptedAs[adopted[key]] = append(adoptedAs[adopted[key]], key)
 	}
 	volumes := map[string]schema.Volume{}
 	for _, found := range all {
 		v := schema.Volume{Module: found.Labels[engine.LabelModule], Name: found.Labels[engine.LabelVolume], Path: found.Path}
-		if key, ok := adoptedAs[found.Name]; ok {
-			v.Module, v.Name, _ = strings.Cut(key, "/")
+		if keys, ok := adoptedAs[found.Name]; ok {
+			h.setVolumeNames(&v, found.Name, keys, containers)
 		} else if !found.Carries(labels) || v.Name == "" {
 			continue
 		} else if adopted[v.Module+"/"+v.Name] != "" { // an anonymous volume created under an older mesh-host is used in place of this one
@@ -184,7 +196,7 @@ func (h *Host) RemoveVolume(ctx context.Context, module, name string) error {
 		return err
 	}
 	for engineName, v := range volumes {
-		if v.Module != module || v.Name != name {
+		if v.Module != module || !v.HasName(name) {
 			continue
 		}
 		if v.InUse {
@@ -211,7 +223,7 @@ func (h *Host) deleteVolume(ctx context.Context, engineName string, v schema.Vol
 		return err
 	}
 	h.log.Info("volume removed", "module", v.Module, "volume", v.Name)
-	return h.adopted.updateAndSaveNames(func(names map[string]string) { delete(names, v.Module+"/"+v.Name) })
+	return h.adopted.forget(engineName)
 }
 
 func (h *Host) deleteAllVolumes(ctx context.Context) error {

@@ -1,0 +1,119 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// A renamed volume keeps its name in the engine and all of its earlier names. Nothing is copied, so the running
+// container loses no write, and a rollback across the rename mounts the same data.
+
+func (h *Host) handleNameVolume(ctx context.Context, order command.Order) (any, error) {
+	var in command.NameVolumeIn
+	if err := command.Decode(order.Payload, &in); err != nil {
+		return nil, err
+	}
+	if h.engine == nil {
+		return nil, command.Refuse(command.NotRunning, "node %s has no container engine", h.cfg.Node)
+	}
+	done, err := h.lockMachine(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	defer h.refreshStatuses(ctx)
+	if in.Existing == "" {
+		_, err := h.ensureVolume(ctx, in.Module, in.Name)
+		return nil, err
+	}
+	return nil, h.addVolumeName(ctx, in)
+}
+
+func (h *Host) addVolumeName(ctx context.Context, in command.NameVolumeIn) error {
+	volumes, err := h.listVolumes(ctx, nil)
+	if err != nil {
+		return err
+	}
+	var engineName string
+	for name, v := range volumes {
+		switch {
+		case v.Module != in.Module:
+		case v.HasName(in.Existing):
+			engineName = name
+		case v.HasName(in.Name):
+			return command.Refuse(command.Refused, "module %s already has another volume %s on node %s", in.Module, in.Name, h.cfg.Node)
+		}
+	}
+	if engineName == "" {
+		return command.Refuse(command.NotRunning, "module %s has no volume %s on node %s", in.Module, in.Existing, h.cfg.Node)
+	}
+	if err := h.adopted.lastMounted.updateAndSaveNames(func(names map[string]string) { names[engineName] = volumes[engineName].Name }); err != nil {
+		return err
+	}
+	return h.adopted.updateAndSaveNames(func(names map[string]string) {
+		names[in.Module+"/"+in.Existing], names[in.Module+"/"+in.Name] = engineName, engineName
+	})
+}
+
+// setVolumeNames fills in the module and names of a volume from its keys in [adoptedVolumes]. Backups store a volume
+// under v.Name, so that is the name that was last mounted.
+func (h *Host) setVolumeNames(v *schema.Volume, engineName string, keys []string, containers []engine.Container) {
+	var names []string
+	for _, key := range keys {
+		v.Module, v.Name, _ = strings.Cut(key, "/")
+		names = append(names, v.Name)
+	}
+	if len(names) == 1 {
+		return
+	}
+	mounted := h.mountedVolumeName(engineName, containers)
+	err := h.adopted.lastMounted.updateAndSaveNames(func(last map[string]string) {
+		if slices.Contains(names, mounted) {
+			last[engineName] = mounted
+		}
+		if slices.Contains(names, last[engineName]) {
+			v.Name = last[engineName]
+		}
+	})
+	if err != nil {
+		h.log.Warn("failed to save a volume's name", "module", v.Module, "volume", v.Name, "error", err)
+	}
+	v.OtherNames = slices.DeleteFunc(names, func(name string) bool { return name == v.Name })
+}
+
+// mountedVolumeName returns the name under which the last working version of a container mounts a volume, or "".
+func (h *Host) mountedVolumeName(engineName string, containers []engine.Container) (name string) {
+	for _, c := range containers {
+		working := h.releases.findResource(c.Resource())
+		for _, m := range c.Mounts {
+			if m.Volume != engineName || working.Spec != c.Labels[engine.LabelSpec] {
+				continue
+			}
+			own := imageVolumeName(c.Resource(), m.Target)
+			for _, declared := range working.Resource.Mounts {
+				if strings.TrimSuffix(declared.Target, "/") == m.Target {
+					own = declared.Volume
+				}
+			}
+			name = max(name, own) // the order of containers varies
+		}
+	}
+	return name
+}
+
+// forget drops all names of a deleted volume.
+func (a *adoptedVolumes) forget(engineName string) error {
+	return errors.Join(
+		a.updateAndSaveNames(func(names map[string]string) {
+			maps.DeleteFunc(names, func(_, target string) bool { return target == engineName })
+		}),
+		a.lastMounted.updateAndSaveNames(func(names map[string]string) { delete(names, engineName) }),
+	)
+}
