@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/schema"
@@ -74,7 +73,7 @@ func (h *Host) acceptFromBroker(data []byte) error {
 	return err
 }
 
-// minReportInterval is the minimum time between two reports.
+// minReportInterval is the minimum time between two reports, unless the controller is waiting for a result.
 const minReportInterval = 250 * time.Millisecond
 
 func (h *Host) sendReports(ctx context.Context, conn *bus.Conn) {
@@ -88,16 +87,26 @@ func (h *Host) sendReports(ctx context.Context, conn *bus.Conn) {
 		} else if err == nil {
 			h.markBinaryHealthy()
 		}
-		if !backoff.Sleep(ctx, minReportInterval) {
+		if !h.awaitNextReport(ctx, ticker.C) {
 			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-h.reportDue:
-		case <-ticker.C:
 		}
 	}
+}
+
+// awaitNextReport waits until a report is due. It returns false if ctx is done first.
+func (h *Host) awaitNextReport(ctx context.Context, periodic <-chan time.Time) bool {
+	select {
+	case <-ctx.Done():
+	case <-h.resultDue:
+	case <-time.After(minReportInterval):
+		select {
+		case <-ctx.Done():
+		case <-h.resultDue:
+		case <-h.reportDue:
+		case <-periodic:
+		}
+	}
+	return ctx.Err() == nil
 }
 
 // sendReport publishes a report and waits for the broker's confirmation. It gives up after one report

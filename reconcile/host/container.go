@@ -250,7 +250,7 @@ func (h *Host) inspectContainerState(ctx context.Context, id string) (runState, 
 }
 
 func containerRunState(c engine.Container) runState {
-	v := runState{running: c.Running(), ended: hasFinished(c), restarts: c.Restarts, startError: c.Error, memoryLimit: c.MemoryLimit}
+	v := runState{running: c.Running(), ended: hasFinished(c), restarts: c.Restarts, startError: c.Error, memoryLimit: c.MemoryLimit, started: c.Started}
 	if c.Address != "" { // otherwise it shares the node's network, or has none
 		v.networkPID = c.PID
 	}

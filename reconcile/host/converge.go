@@ -3,8 +3,6 @@ package host
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"sync"
 
 	"github.com/mesh-control/mesh/internal/backoff"
@@ -59,13 +57,7 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 		return "", "", err
 	}
 	result := p.summarizeFailures(p.allFailures())
-	h.mu.Lock()
-	if current.Err() == nil {
-		h.failures = p.failures
-	}
-	h.mu.Unlock()
-	h.refreshStatuses(current) // refresh first, so that the outcome is reported with up-to-date resource statuses
-	p.recordModuleOutcomes(slices.Collect(maps.Keys(p.updates))...)
+	p.reportAllModules()
 	h.recordOutcome(*d, result)
 	return result.outcome, result.cause, nil
 }
@@ -88,7 +80,7 @@ func (h *Host) recordOutcome(d schema.Declaration, result passResult) {
 		}
 	})
 	h.log.Info("pass ended", "node", d.Node, "generation", d.Generation, "outcome", result.outcome, "cause", result.cause)
-	trySignal(h.reportDue)
+	trySignal(h.resultDue)
 }
 
 // interruptReconcilePass interrupts the running reconcile pass and clears the failures of the previous

@@ -35,7 +35,10 @@
 //   - A missing release is inferred from the running resources. An older host drops a marker from state.json, which
 //     invalidates releases stored before a downgrade.
 //   - A newer declaration cancels waits, not changes. Engine calls, downloads and the commands of health checks finish.
-//     The interrupted version never becomes a release, and keeps its health deadline if it is still declared.
+//     The interrupted version never becomes a release, and keeps its health deadline and its observed uptime if it is
+//     still declared.
+//   - A module that waits lets the next one start, unless that may rely on it (see ordering.go). Its outcome waits for
+//     no other module's health check, and "applied" carries over to declarations that do not change the module.
 //   - A rollback outlasts unrelated pushes. The host stores a digest of the failed module's resources and its entry
 //     in the declaration's "retries". The entry is a generation, not a flag, so a host that skips a declaration still
 //     sees the request.

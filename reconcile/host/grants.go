@@ -55,7 +55,7 @@ func (u *moduleUpdate) awaitGrants(ctx context.Context) {
 	for _, w := range grants {
 		err := errors.New("the running version does not accept shared grants; upgrade it with mesh deploy " + u.module)
 		if schema.AcceptsSharedGrants(resources, path.Dir(w.Path)) {
-			err = awaitReceipt(wait, u.layout.Path(w.Path), w.Content)
+			err = awaitReceipt(wait, u.layout.Path(w.Path), w.Content, u.yielded.fire)
 		}
 		if err != nil && u.active.Err() == nil {
 			u.recordFailure(w.ID, resourceFailure{cause: u.secrets.redactSecrets(w.ID, err.Error()), refused: errors.Is(err, errProviderRefused)})
@@ -107,7 +107,7 @@ func (u *moduleUpdate) shareSecretsWithContainers(ctx context.Context) error {
 }
 
 // awaitReceipt waits for the provider's response to a file in its grants directory. It checks at least once.
-func awaitReceipt(ctx context.Context, file string, content []byte) error {
+func awaitReceipt(ctx context.Context, file string, content []byte, onWait func()) error {
 	name, digest := path.Join(schema.ReceiptsDirectory(path.Dir(file)), path.Base(file)), schema.Digest(content)
 	for {
 		switch receipt := readReceipt(name); {
@@ -117,6 +117,7 @@ func awaitReceipt(ctx context.Context, file string, content []byte) error {
 		default:
 			return nil
 		}
+		onWait()
 		if !backoff.Sleep(ctx, receiptPollInterval) {
 			return errors.New("the provider has not responded; see its logs")
 		}
@@ -176,5 +177,5 @@ func (h *Host) handleDropDatabase(ctx context.Context, order command.Order) (any
 		return nil, err
 	}
 	defer os.Remove(file)
-	return nil, awaitReceipt(ctx, file, content)
+	return nil, awaitReceipt(ctx, file, content, func() {})
 }

@@ -135,13 +135,26 @@ func (h *Host) imageHealthcheck(ctx context.Context, w DesiredResource, image en
 	return document.Config.Healthcheck
 }
 
+// forgetHealthProgress discards the uptimes that the update has observed, unless the next pass is going to resume it.
+func (u *moduleUpdate) forgetHealthProgress() {
+	if u.current.Err() != nil {
+		return
+	}
+	for _, step := range u.steps {
+		u.healthProgress.Delete(step.ID)
+	}
+}
+
 // awaitHealth waits until a started container or service passes its health check.
 //
 // A newer declaration can interrupt the wait, but does not reset the deadline. Otherwise frequent pushes
-// could keep an unhealthy resource from timing out and being rolled back.
+// could keep an unhealthy resource from timing out and being rolled back. Nor does it reset the observed uptime,
+// or they could keep a healthy resource from succeeding.
 func (u *moduleUpdate) awaitHealth(w DesiredResource, wait healthWait) error {
 	since, _ := u.waitingSince.LoadOrStore(w.ID, wait.since)
 	wait.since, wait.grace = since.(time.Time), u.startupGrace(w)
+	progress, _ := u.healthProgress.LoadOrStore(w.ID, &uptime{})
+	wait.progress = progress.(*uptime)
 	err := u.prober.waitHealthy(u.active, wait)
 	if err == nil || u.current.Err() == nil {
 		u.waitingSince.Delete(w.ID)

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,7 @@ const (
 // startupPollInterval returns the pause between the health checks of a process that has not passed one yet. It grows
 // with the process's age, so that a quick start is noticed quickly and a slow one is not slowed further.
 func startupPollInterval(age time.Duration) time.Duration {
-	return min(max(age/10, 20*time.Millisecond), sampleInterval)
+	return min(max(age/10, 5*time.Millisecond), sampleInterval)
 }
 
 // runState is the process state of a container or service.
@@ -33,8 +34,9 @@ type runState struct {
 	exitCode   *int // of the last exit, if known
 	restarts   int
 	startError string
-	pid        int // set only for a service
-	networkPID int // a process in a container's network
+	started    time.Time // set only for a container
+	pid        int       // set only for a service
+	networkPID int       // a process in a container's network
 
 	outOfMemory bool // the last exit was a kill for lack of memory
 	memoryLimit int64
@@ -54,6 +56,8 @@ type healthWait struct {
 	mustServe  bool // even an exit with code 0 is a failure
 	// onHealthy, if set, is called as soon as the check passes. The wait can still fail afterwards.
 	onHealthy func()
+	// progress, if set, carries the observed uptime from an interrupted wait to the next.
+	progress *uptime
 }
 
 // newHealthWait returns a wait that starts now. c is w's container, or the zero value for a service.
@@ -76,6 +80,25 @@ type uptime struct {
 	samples  int
 	restarts int
 	healthy  bool
+	pid      int
+	started  time.Time
+}
+
+func newUptime(v runState) uptime {
+	return uptime{since: time.Now(), restarts: v.restarts, pid: v.pid, started: v.started}
+}
+
+// resumeUptime returns the progress of an interrupted wait if the same process still runs, or else starts from zero.
+func (w healthWait) resumeUptime(v runState) *uptime {
+	up := cmp.Or(w.progress, &uptime{})
+	sameProcess := v.running && v.restarts == up.restarts && v.pid == up.pid && v.started.Equal(up.started)
+	if up.samples == 0 || !sameProcess {
+		*up = newUptime(v)
+	}
+	if up.healthy && w.onHealthy != nil {
+		w.onHealthy()
+	}
+	return up
 }
 
 func (u uptime) stable(required time.Duration) bool {
@@ -85,14 +108,17 @@ func (u uptime) stable(required time.Duration) bool {
 // waitHealthy waits until a process has stayed up and passed its health check, if it has one.
 func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 	first, err := wait.inspect(ctx)
-	up := uptime{since: time.Now(), restarts: first.restarts}
+	if err != nil {
+		return err
+	}
+	up := wait.resumeUptime(first)
 	var probeErr error
 	for now := first; err == nil; now, err = wait.inspect(ctx) {
 		if up.samples++; !now.running || now.restarts != up.restarts {
 			if up.healthy && wait.mustStayUp {
 				return now.crashError("process exited after passing its health check")
 			}
-			up = uptime{since: time.Now(), restarts: now.restarts}
+			*up = newUptime(now)
 		}
 		inGrace := time.Since(wait.since) < wait.grace
 		if inGrace {
@@ -105,7 +131,7 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 			return err
 		}
 		if wait.check != nil && now.running && !up.healthy {
-			probeErr = p.probeStartingProcess(ctx, wait, now.pid, &up)
+			probeErr = p.probeStartingProcess(ctx, wait, now.pid, up)
 		}
 		pause := min(sampleInterval, wait.uptime/(requiredSamples-1))
 		if wait.check != nil && !up.healthy {

@@ -50,6 +50,7 @@ type Host struct {
 	passDue        chan struct{} // starts a reconcile pass without waiting for backoff; signalled on a new declaration or engine reconnect
 	machineChanged chan struct{} // a container or service changed state
 	reportDue      chan struct{} // requests a report
+	resultDue      chan struct{} // requests a report at once, because a release may be waiting for it
 	monitorDue     chan struct{} // wakes the container monitors
 	machineLock    chan struct{} // semaphore held by the reconcile pass or command that is changing the machine
 
@@ -60,12 +61,13 @@ type Host struct {
 	restarting    atomic.Bool              // Run should return, so that the host can restart
 	acceptMu      sync.Mutex               // serialises declarations from the broker and the control socket
 
-	gate         dataGate
-	firewall     firewallState
-	prefetcher   imagePrefetcher
-	secrets      redactor
-	users        sync.Map // caches the results of lookupUser
-	waitingSince sync.Map // maps a resource id to the time at which the host began waiting for it to become healthy
+	gate           dataGate
+	firewall       firewallState
+	prefetcher     imagePrefetcher
+	secrets        redactor
+	users          sync.Map // caches the results of lookupUser
+	waitingSince   sync.Map // maps a resource id to the time at which the host began waiting for it to become healthy
+	healthProgress sync.Map // maps a resource id to the *uptime that its wait has observed
 
 	mu          sync.Mutex
 	state       state
@@ -79,6 +81,9 @@ type Host struct {
 	workloads   map[string]usage.Workload // replaced, never modified
 	health      map[string]probeResult
 	restarts    map[string]restartHistory
+	observedAt  time.Time // when the machine was observed for statuses
+	// recentChanges has the generation that last changed each module, since the last complete pass.
+	recentChanges map[string]int64
 	// lastDevicesWarning is the last warning logged about the file that lists this machine's devices, or ""
 	// if the file is valid. It is kept so that the same warning is not logged again.
 	lastDevicesWarning string
@@ -108,7 +113,7 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 		owned: openOwnedResourceStore(layout), adopted: loadAnonymousVolumeRecords(layout),
 		httpClient: &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
 		passDue:    make(chan struct{}, 1), machineChanged: make(chan struct{}, 1), reportDue: make(chan struct{}, 1),
-		monitorDue: make(chan struct{}, 1), machineLock: make(chan struct{}, 1),
+		resultDue: make(chan struct{}, 1), monitorDue: make(chan struct{}, 1), machineLock: make(chan struct{}, 1), recentChanges: map[string]int64{},
 		failures: map[string]resourceFailure{}, health: map[string]probeResult{}, restarts: map[string]restartHistory{},
 	}
 	if err := h.loadStateAndOpenSubsystems(); err != nil {
@@ -242,12 +247,15 @@ func (h *Host) Accept(name string, data []byte) error {
 	}
 	h.callFaultInjectionHook(PointAccepted)
 	h.updateState(func(s *state) {
+		isNew := !s.isCurrent(d)
+		if isNew {
+			h.startModuleGenerations(d)
+		}
 		h.declaration = &d
 		if !h.unsaved.supersedes(d) {
 			h.unsaved = nil
 		}
-		if !s.isCurrent(d) {
-			s.startGeneration(d)
+		if isNew {
 			h.recordEndOfServing(s)
 			h.gate.askAgain(h.waits.Confirmation)
 			h.interruptReconcilePass()
@@ -375,22 +383,31 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 // continues. This avoids a busy loop: each failed container start is a state change, which would trigger the
 // next attempt.
 func (h *Host) waitForNextReconcile(ctx context.Context, maxWait time.Duration, lastFailed bool) (requested bool) {
-	timeout := time.After(maxWait)
-	for {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-timeout:
-			return false
-		case <-h.passDue:
-			return true
-		case <-h.machineChanged:
-			backoff.Sleep(ctx, h.waits.Debounce)
-			if !lastFailed {
-				return false
-			}
-			h.refreshStatuses(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	waiting, stop := context.WithTimeout(ctx, maxWait)
+	defer stop()
+	watching.Go(func() {
+		defer stop()
+		for h.awaitMachineChange(waiting) && lastFailed {
+			h.refreshStatuses(waiting)
 		}
+	})
+	select {
+	case <-waiting.Done():
+		return false
+	case <-h.passDue:
+		return true
+	}
+}
+
+// awaitMachineChange waits for a burst of state changes. It returns false if ctx is done first.
+func (h *Host) awaitMachineChange(ctx context.Context) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-h.machineChanged:
+		return backoff.Sleep(ctx, h.waits.Debounce)
 	}
 }
 

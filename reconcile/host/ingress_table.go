@@ -27,7 +27,7 @@ type ingressTable struct {
 
 // handleIngressTable passes a routing table from the controller to the ingress.
 func (h *Host) handleIngressTable(ctx context.Context, order command.Order) (any, error) {
-	defer trySignal(h.reportDue)
+	defer trySignal(h.resultDue)
 	table, err := h.openIngressTable(order.Payload)
 	if err != nil {
 		return nil, fmt.Errorf("decode the routing table: %w", err)

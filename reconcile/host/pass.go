@@ -33,7 +33,8 @@ type reconcilePass struct {
 	paths       pathResolver
 	snapshot    machineSnapshot
 	steps       []Step
-	partial     bool // the pass runs within another, and covers only some modules
+	changedIn   map[string]int64 // a copy of [Host.recentChanges]
+	partial     bool             // the pass runs within another, and covers only some modules
 
 	// current is cancelled when a newer declaration arrives. Use it only for waits, such as waiting for a
 	// health check. Do not use it for changes to the machine, which must not be interrupted halfway.
@@ -75,15 +76,13 @@ func (h *Host) runReconcilePass(ctx, untilSuperseded context.Context, d schema.D
 	if err := untilSuperseded.Err(); err != nil {
 		return p, err
 	}
-	for module, reason := range p.rollbacks {
-		p.updates[module].recordRollbackFailures(reason, maps.Clone(p.failures))
-	}
 	h.callFaultInjectionHook(PointSettled)
 	return p, nil
 }
 
 // startModuleUpdates starts a goroutine to update each module. The modules apply their changes one at a time,
-// in order. Their health checks and rollbacks run concurrently. Use p.running to wait for the goroutines.
+// in order, but one that has to wait lets the next start. Health checks and rollbacks run concurrently.
+// Use p.running to wait for the goroutines.
 func (p *reconcilePass) startModuleUpdates(ctx, untilSuperseded context.Context, modules []string) {
 	p.current, p.updates = untilSuperseded, map[string]*moduleUpdate{}
 	for i, module := range modules {
@@ -98,7 +97,10 @@ func (p *reconcilePass) startModuleUpdates(ctx, untilSuperseded context.Context,
 		u := p.updates[module]
 		p.running.Go(func() {
 			u.run(ctx)
-			u.reportEarly()
+			if !p.partial {
+				u.recordEarlierRollback()
+				u.reportEarly()
+			}
 		})
 		<-u.yielded.done
 	}
@@ -114,6 +116,7 @@ func (p *reconcilePass) orderedModules() []string {
 	names = slices.AppendSeq(names, maps.Keys(p.snapshot.observed.Items))
 	names = slices.AppendSeq(names, maps.Keys(p.declaration.Modules))
 	names = slices.AppendSeq(names, maps.Keys(p.releases.releasesByModule()))
+	names = slices.AppendSeq(names, maps.Keys(p.changedIn)) // a removal needs an outcome even if nothing is left
 	for _, name := range names {
 		if module := schema.ModuleOf(name); !slices.Contains(modules, module) {
 			modules = append(modules, module)
@@ -142,6 +145,9 @@ func (h *Host) planReconcilePass(ctx context.Context, d schema.Declaration) (*re
 // working version instead of the declared one.
 func (h *Host) planPassWithRollbacks(ctx context.Context, d schema.Declaration, rollbacks map[string]rollbackReason) (*reconcilePass, error) {
 	p := &reconcilePass{Host: h, declaration: d, rollbacks: rollbacks, failures: map[string]resourceFailure{}}
+	h.mu.Lock()
+	p.changedIn = maps.Clone(h.recentChanges)
+	h.mu.Unlock()
 	p.wanted, p.paths = h.desiredResources(d, rollbacks)
 	var err error
 	if p.snapshot, err = h.observeMachine(ctx, p.wanted); err != nil {
@@ -265,6 +271,7 @@ func (p *reconcilePass) hasWorkingVersion(id string) bool {
 func (h *Host) markHealthPending(w DesiredResource, step Step) {
 	if step.Action != Start {
 		h.waitingSince.Delete(w.ID)
+		h.healthProgress.Delete(w.ID)
 	}
 	h.updateState(func(s *state) {
 		s.Unproven[w.ID] = w.Spec

@@ -43,18 +43,31 @@ type probeResult struct {
 	passed   bool // the health check has passed at least once since the host started the resource
 }
 
-// refreshStatuses observes the machine once and stores the resource statuses and volumes for the next report.
+// refreshStatuses runs the health checks that are due, and stores the resource statuses and volumes for the next report.
 func (h *Host) refreshStatuses(ctx context.Context) {
-	d := h.currentDeclaration()
+	if overtaken := h.observeStatuses(ctx, true); overtaken {
+		h.refreshStatusesWithoutChecks(ctx)
+	}
+}
+
+// refreshStatusesWithoutChecks uses the last result of each health check, so that no module can delay it.
+func (h *Host) refreshStatusesWithoutChecks(ctx context.Context) { h.observeStatuses(ctx, false) }
+
+// observeStatuses observes the machine once. It stores nothing if a later observation has overtaken it.
+func (h *Host) observeStatuses(ctx context.Context, runChecks bool) (overtaken bool) {
+	d, started := h.currentDeclaration(), time.Now()
 	if d == nil {
-		return
+		return false
 	}
 	wanted, p := h.desiredResources(*d, h.rolledBackModules(*d))
 	s, err := h.observeMachine(ctx, wanted)
 	if err != nil {
-		return
+		return false
 	}
-	checks := h.runDueHealthChecks(ctx, wanted, s, p)
+	checks := h.runningHealthChecks(wanted, s, p)
+	if runChecks {
+		h.runDueHealthChecks(ctx, checks, s)
+	}
 	statuses := make([]observedStatus, 0, len(wanted))
 	for _, w := range wanted {
 		statuses = append(statuses, h.resourceStatus(ctx, w, s, checks[w.ID]))
@@ -69,20 +82,22 @@ func (h *Host) refreshStatuses(ctx context.Context) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if ctx.Err() != nil || h.declaration.Epoch != d.Epoch || h.declaration.Generation != d.Generation {
-		return
+		return false
 	}
-	h.workloads = runningWorkloads(wanted, s)
+	if started.Before(h.observedAt) {
+		return true
+	}
+	h.observedAt, h.workloads = started, runningWorkloads(wanted, s)
 	if !reflect.DeepEqual(h.statuses, statuses) || !reflect.DeepEqual(h.volumes, volumes) || !maps.Equal(h.readiness, readiness) {
 		h.statuses, h.volumes, h.readiness = statuses, volumes, readiness
 		trySignal(h.reportDue)
 	}
+	return false
 }
 
-// runDueHealthChecks concurrently runs the health checks that are due and records their results. It returns
-// the health check definitions of all running resources, keyed by resource ID.
-func (h *Host) runDueHealthChecks(ctx context.Context, wanted []DesiredResource, s machineSnapshot, p pathResolver) map[string]*healthCheck {
+// runningHealthChecks returns the health checks of all running resources, by resource ID.
+func (h *Host) runningHealthChecks(wanted []DesiredResource, s machineSnapshot, p pathResolver) map[string]*healthCheck {
 	checks := map[string]*healthCheck{}
-	var probing sync.WaitGroup
 	for _, w := range wanted {
 		item, c := s.observed.Items[w.ID], s.containers[w.ID]
 		if released := h.releases.findResource(w.ID); item.Spec != w.Spec && item.Spec == released.Spec {
@@ -93,20 +108,27 @@ func (h *Host) runDueHealthChecks(ctx context.Context, wanted []DesiredResource,
 			continue
 		}
 		checks[w.ID], check.mainPID = check, s.services[w.ID].Pid
+	}
+	return checks
+}
+
+// runDueHealthChecks concurrently runs the health checks that are due and records their results.
+func (h *Host) runDueHealthChecks(ctx context.Context, checks map[string]*healthCheck, s machineSnapshot) {
+	var probing sync.WaitGroup
+	for id, check := range checks {
 		h.mu.Lock()
-		result := h.health[w.ID]
+		result := h.health[id]
 		h.mu.Unlock()
 		if time.Since(result.at) < check.interval() && result.healthy(check) {
 			continue
 		}
 		probing.Go(func() {
-			if err := h.prober.runCheck(ctx, check, c.ID); ctx.Err() == nil {
-				h.recordHealthCheckResult(w.ID, err)
+			if err := h.prober.runCheck(ctx, check, s.containers[id].ID); ctx.Err() == nil {
+				h.recordHealthCheckResult(id, err)
 			}
 		})
 	}
 	probing.Wait()
-	return checks
 }
 
 func (m probeResult) healthy(check *healthCheck) bool {

@@ -27,12 +27,9 @@ func TestOnlyChangesTriggerReports(t *testing.T) {
 	defer h.Close()
 	body := singleFileDeclaration(t, key, 1)
 	reportRequested := func() bool {
-		select {
-		case <-h.reportDue:
-			return true
-		default:
-			return false
-		}
+		requested := len(h.reportDue)+len(h.resultDue) > 0
+		h.reportDue, h.resultDue = make(chan struct{}, 1), make(chan struct{}, 1)
+		return requested
 	}
 	converge := func() {
 		t.Helper()

@@ -117,6 +117,17 @@ func (u *moduleUpdate) restoreLastGoodRelease(ctx context.Context, reason rollba
 	return p.failures
 }
 
+// recordEarlierRollback records the failures of a module that an earlier pass rolled back.
+func (u *moduleUpdate) recordEarlierRollback() {
+	if !u.restoring {
+		return
+	}
+	u.mu.Lock()
+	restoreFailures := maps.Clone(u.failures)
+	u.mu.Unlock()
+	u.recordRollbackFailures(u.rollbacks[u.module], restoreFailures)
+}
+
 // recordRollbackFailures replaces the module's recorded failures with the reason for its rollback, plus any
 // failures that occurred while restoring the old version.
 func (u *moduleUpdate) recordRollbackFailures(reason rollbackReason, restoreFailures map[string]resourceFailure) {

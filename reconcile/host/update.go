@@ -33,7 +33,8 @@ type moduleUpdate struct {
 	healthChecks sync.WaitGroup
 	standby      sync.Map                 // maps a resource id to the new container that is to take over its routes
 	ready        map[string]*oneShotEvent // by resource id; fires when the resource is usable or has failed
-	yielded      *oneShotEvent            // fires when the next module's update may start
+	yielded      *oneShotEvent            // fires when the update has applied its steps or has to wait, so that the next may start
+	applied      *oneShotEvent            // fires when the modules that rely on this one may start
 	finished     *oneShotEvent
 }
 
@@ -60,7 +61,7 @@ func (e *oneShotEvent) fired() bool {
 func (p *reconcilePass) newModuleUpdate(module string, position int) *moduleUpdate {
 	u := &moduleUpdate{
 		reconcilePass: p, module: module, position: position, resources: filterByModule(p.wanted, module), release: p.releases.get(module),
-		ready: map[string]*oneShotEvent{}, yielded: newOneShotEvent(), finished: newOneShotEvent(),
+		ready: map[string]*oneShotEvent{}, yielded: newOneShotEvent(), applied: newOneShotEvent(), finished: newOneShotEvent(),
 	}
 	_, u.restoring = p.rollbacks[module]
 	u.active, u.abort = context.WithCancel(p.current) //nolint:gosec // moduleUpdate.run calls the cancel function
@@ -148,6 +149,7 @@ func (u *moduleUpdate) isRemovalThatMustRunFirst(step Step) bool {
 func (u *moduleUpdate) run(ctx context.Context) {
 	defer u.finished.fire()
 	defer u.abort()
+	u.awaitPredecessors()
 	u.postponeIfLoginFailed()
 	for _, step := range u.steps {
 		if step.Action != Remove && step.Action != Forget && u.active.Err() == nil {
@@ -155,9 +157,11 @@ func (u *moduleUpdate) run(ctx context.Context) {
 		}
 	}
 	u.awaitGrants(ctx)
+	u.applied.fire()
 	u.yielded.fire()
 	u.switchTraffic(ctx)
 	u.healthChecks.Wait()
+	u.forgetHealthProgress()
 	switch reason := u.reason.Load(); {
 	case u.current.Err() != nil, u.retry.Load(): // superseded or postponed: the next reconcile pass resumes the update
 	case reason != nil:
@@ -212,11 +216,14 @@ func (u *moduleUpdate) awaitDependencies(w DesiredResource) error {
 }
 
 func (u *moduleUpdate) awaitResourceReady(dependencyUpdate *moduleUpdate, id string) {
-	if dependencyUpdate.position > u.position {
+	if !dependencyUpdate.ready[id].fired() || dependencyUpdate.reason.Load() != nil {
 		u.yielded.fire()
 	}
-	if u.hasRunOnceStep() { // this module has a run-once container, which may be slow; unblock the next module's update after a while
-		defer time.AfterFunc(u.waits.YieldAfter, u.yielded.fire).Stop()
+	if dependencyUpdate.position > u.position {
+		u.applied.fire()
+	}
+	if u.hasRunOnceStep() { // this module has a run-once container, which may be slow; unblock the modules that rely on it after a while
+		defer time.AfterFunc(u.waits.YieldAfter, u.applied.fire).Stop()
 	}
 	select {
 	case <-dependencyUpdate.ready[id].done:

@@ -21,7 +21,7 @@ type Waits struct {
 	// Prefetch is how often the host checks that cached images still exist, since other tools may remove them. It also
 	// caps the backoff after a failed pull, which starts at FirstRetry.
 	Prefetch time.Duration
-	// YieldAfter is how long a module's update may wait for a run-once container before the next module's update is
+	// YieldAfter is how long a module's update may wait for a run-once container before the modules that may rely on it are
 	// allowed to start.
 	YieldAfter time.Duration
 	// Confirmation is how long the modules with data wait after a boot, if nobody says whether that data is current.
