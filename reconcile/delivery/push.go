@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/reconcile/work"
 )
 
 // composeTimeout limits how long [Delivery.Await] waits for declarations to be recomputed.
@@ -68,6 +69,10 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.Pl
 func (d *Delivery) Await(ctx context.Context, c *extension.Context, names []string) error {
 	deadline := time.Now().Add(composeTimeout)
 	for {
+		var idle <-chan struct{}
+		if queue, ok := c.Work.(*work.Queue); ok {
+			idle = queue.NextIdle()
+		}
 		busy, err := hasPendingComposition(ctx, c.Store, names)
 		if err != nil || !busy || time.Now().After(deadline) {
 			return err
@@ -75,7 +80,8 @@ func (d *Delivery) Await(ctx context.Context, c *extension.Context, names []stri
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(50 * time.Millisecond):
+		case <-idle:
+		case <-time.After(50 * time.Millisecond): // another controller may do the work
 		}
 	}
 }

@@ -62,6 +62,7 @@ type Queue struct {
 	id            string
 	mu            sync.Mutex
 	wakes         map[string]chan struct{} // wake-up channels of this process's reconcilers, by reconciler name
+	idle          chan struct{}            // see NextIdle; nil if nobody waits
 	notifyPending chan struct{}            // signals that a PostgreSQL NOTIFY must be sent to wake workers in other processes
 }
 

@@ -68,6 +68,7 @@ func NewRunner(config Config) *Runner {
 			continue
 		}
 		r.reconcilers[reconciler.Name] = &reconcilerState{
+			onIdle:     config.Queue.signalIdle,
 			Reconciler: reconciler,
 			wake:       config.Queue.registerWakeChannel(reconciler.Name),
 			running:    map[string]*runningKey{},
@@ -193,7 +194,7 @@ func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
 	var runs, acks sync.WaitGroup
 	acks.Go(func() {
 		for first := range ended {
-			if first.batch != nil && len(ended) == 0 {
+			if first.batch != nil && len(ended) == 0 && l.countRunning() > 1 {
 				time.Sleep(ackDelay)
 			}
 			done := []queueItem{first}

@@ -9,7 +9,8 @@ import (
 // reconcilerState tracks which work queue keys a reconciler is currently handling in this process.
 type reconcilerState struct {
 	Reconciler
-	wake chan struct{}
+	wake   chan struct{}
+	onIdle func()
 
 	mu      sync.Mutex
 	running map[string]*runningKey // runs in progress, by work queue key
@@ -56,5 +57,13 @@ func (l *reconcilerState) markNotRunning(key string, pollAgain bool) {
 	if pollAgain || l.running[key].dueAgain {
 		trySignal(l.wake)
 	}
-	delete(l.running, key)
+	if delete(l.running, key); len(l.running) == 0 {
+		l.onIdle()
+	}
+}
+
+func (l *reconcilerState) countRunning() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.running)
 }
