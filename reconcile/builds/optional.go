@@ -16,9 +16,11 @@ import (
 
 // isNeededSQL is true if a module's source requires the provision $2, and no source but that of $1 can provide it to that module.
 const isNeededSQL = `
-SELECT EXISTS (SELECT FROM catalogue.sources s, jsonb_array_elements(s.document->'requires') required
-  WHERE s.holder AND s.state = 'ok' AND required->>'name' = $2 AND required->'optional' IS DISTINCT FROM 'true'
-    AND NOT EXISTS (SELECT FROM catalogue.sources other JOIN catalogue.repositories r ON r.id = other.repository_id
+WITH consumers AS MATERIALIZED ( -- or the planner may compare all pairs of sources first
+  SELECT repository_id FROM catalogue.sources, jsonb_array_elements(document->'requires') required
+  WHERE holder AND state = 'ok' AND required->>'name' = $2 AND required->'optional' IS DISTINCT FROM 'true')
+SELECT EXISTS (SELECT FROM consumers s
+    WHERE NOT EXISTS (SELECT FROM catalogue.sources other JOIN catalogue.repositories r ON r.id = other.repository_id
       WHERE other.holder AND other.module <> $1 AND other.state <> 'removed' AND (r.environment = '' OR r.id = s.repository_id)
         AND other.document->'provides' @> jsonb_build_array(jsonb_build_object('name', $2::text))))`
 
