@@ -68,12 +68,15 @@ func (f nodeStatus) moduleApplyStates() map[string]moduleApplyState {
 	if reported != nil {
 		running = reported
 	}
-	all := map[string]moduleApplyState{}
+	all, ownOutcome := map[string]moduleApplyState{}, f.ownOutcomes()
 	for _, module := range sortedKeyUnion(running, f.PushedModules) {
 		r := moduleApplyState{running: running[module]}
 		changed := r.running != f.PushedModules[module] || slices.ContainsFunc(f.Changed, func(id string) bool { return schema.ModuleOf(id) == module })
 		switch {
 		case f.report.Applied == f.Pushed || !changed:
+		case reported != nil && r.running == f.PushedModules[module] && ownOutcome(module) == api.NodeApplied:
+		case outcome == "" && api.ApplyFailed(ownOutcome(module)): // the node is still busy with another module
+			r.outcome = ownOutcome(module)
 		case outcome == "" || outcome == api.NodeRefused || f.cannotSave(f.Pushed):
 			r.outcome = cmp.Or(outcome, api.NodePushed)
 		case f.failureCausedByOtherModule(module) && (reported == nil || r.running == f.PushedModules[module]):

@@ -58,6 +58,7 @@ type statusRow struct {
 	AppliedAt    *time.Time
 	Running      map[string]string // modules in the last applied declaration
 	Changed      []string          // IDs of the resources that differ between the last applied and last pushed generations
+	Unchanged    []string          // see [Unchanged]; set only if Changed may include changes that the node has applied
 	Reconfigured []string          // modules whose settings or bindings have changed since the last push
 
 	SuspendedBy     string // empty if not suspended
@@ -106,6 +107,7 @@ SELECT n.name, n.address, n.public_address, n.remote, n.labels, n.capabilities, 
     SELECT coalesce(sent->>'id', running->>'id') FROM jsonb_array_elements(t.body->'resources') sent
     FULL JOIN jsonb_array_elements(ran.body->'resources') running ON sent->>'id' = running->>'id'
     WHERE sent IS DISTINCT FROM running AND (sent ? 'id' OR running ? 'id')) END AS changed,
+  CASE WHEN r.applied <> r.seen THEN `+unchangedSQL+` END AS unchanged,
   CASE WHEN s.hash <> s.pushed_hash AND s.assignments <> t.assignments
     AND jsonb_typeof(s.assignments) = 'array' AND jsonb_typeof(t.assignments) = 'array' THEN ARRAY(
     SELECT module FROM jsonb_to_recordset(s.assignments) AS next (module text, settings jsonb, bindings jsonb)

@@ -116,8 +116,10 @@ func ReleaseRoutes(ctx context.Context, tx pgx.Tx, report schema.Report) (bool, 
 	for _, id := range report.Failures().RolledBack {
 		rolledBack = append(rolledBack, schema.ModuleOf(id))
 	}
-	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.routes WHERE node = $1 AND removed_in <= $2 AND module <> ALL($3)`,
-		report.Node, finished, rolledBack)
+	deleted, err := tx.Exec(ctx, `
+DELETE FROM mesh.routes WHERE node = $1 AND module <> ALL($3)
+  AND (removed_in <= $2 OR removed_in <= $4 AND $5::jsonb->module->>'outcome' = 'applied')`,
+		report.Node, finished, rolledBack, report.Seen, report.Inventory[schema.InventoryModules])
 	if err != nil {
 		return false, fmt.Errorf("release the old routes of node %s: %w", report.Node, err)
 	}

@@ -22,6 +22,7 @@ import (
 type planner struct {
 	*release
 	last        map[string]delivery.Pushed
+	unchanged   delivery.Unchanged  // nil if each node must confirm its whole declaration
 	declared    map[string]versions // by module; only for those with release jobs
 	unreachable []string
 	switching   map[replica]bool    // running replicas that get another database
@@ -52,6 +53,11 @@ func newPlannerFrom(ctx context.Context, q extension.Queryer, r *release, known 
 		return nil, err
 	}
 	maps.Copy(p.last, known)
+	if !p.isPush() && !p.WithData {
+		if p.unchanged, err = delivery.ReadUnchanged(ctx, q, sortedKeys(r.Targets)); err != nil {
+			return nil, err
+		}
+	}
 	if p.unreachable, err = nodes.Unreachable(ctx, q); err != nil {
 		return nil, err
 	}
@@ -90,6 +96,15 @@ func (p *planner) isPush() bool { return p.Kind == api.ReleasePush }
 
 func (p *planner) reachable(node string) bool {
 	return p.last[node].Report.Node != "" && !slices.Contains(p.unreachable, node)
+}
+
+// outcome returns a node's result for the last pushed version of a module, or "" if there is none yet.
+func (p *planner) outcome(module, node string) string {
+	if p.unchanged.StillApplied(p.last[node], module) {
+		return api.NodeApplied
+	}
+	outcome, _ := p.last[node].Outcome(module)
+	return outcome
 }
 
 func (p *planner) plan() {
@@ -212,9 +227,8 @@ func (p *planner) planProvider(module, consumer string, replicas map[string][]st
 		if key := (replica{Module: module, Node: node}); s.Install && !p.prepared[key] {
 			p.prepared[key], installed = true, append(installed, node)
 		}
-		outcome, _ := last.Outcome(module)
 		refused := last.Report.RefusedGrants(module)[consumer] != ""
-		awaitsOutcome := required && outcome == ""
+		awaitsOutcome := required && p.outcome(module, node) == ""
 		unsettled := (refused || awaitsOutcome) && p.reachable(node) && len(p.outdated(consumer, replicas[node])) > 0
 		s.Generations = consumer == p.Module && !t.changes(consumer) && !splice.SameDataGeneration(last.State, t.State, consumer)
 		needsGrants := last.Has(module) && (len(s.Grants) > 0 || unsettled || s.Generations)
@@ -297,9 +311,8 @@ func (p *planner) isNewVersion(module, node string) bool {
 func (p *planner) planReplicas() {
 	replicas, first := p.replicas(p.Module), len(p.steps)
 	for _, node := range replicas {
-		outcome, _ := p.last[node].Outcome(p.Module)
 		// A restore or move must learn of every replica that has not confirmed its state.
-		unconfirmed := outcome != api.NodeApplied && (p.reachable(node) || p.WithData)
+		unconfirmed := p.outcome(p.Module, node) != api.NodeApplied && (p.reachable(node) || p.WithData)
 		if p.differs(p.Module, node) || unconfirmed {
 			s := newStep(api.StepReplica, node, p.Module)
 			s.Install = true

@@ -1,0 +1,61 @@
+package delivery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// unchangedSQL selects the modules that no push has changed since the generation that the report r has seen. s is the
+// node's state. To bound the cost, it selects none if the node is far behind.
+const unchangedSQL = `CASE WHEN s.pushed - r.seen BETWEEN 1 AND 32 THEN ARRAY(
+  WITH pushes AS (
+    SELECT generation, body->'modules' AS modules, body->'retries' AS retries,
+      (SELECT jsonb_object_agg(module, resources) FROM (
+        SELECT split_part(e->>'id', '/', 1) AS module, jsonb_agg(e ORDER BY e->>'id') AS resources
+        FROM jsonb_array_elements(body->'resources') e WHERE e ? 'id' GROUP BY 1) grouped) AS resources
+    FROM mesh.declarations WHERE node = r.node AND epoch = r.epoch AND generation >= r.seen)
+  SELECT m FROM pushes seen, jsonb_object_keys(seen.modules) m WHERE seen.generation = r.seen AND NOT EXISTS (
+    SELECT FROM pushes later
+    WHERE (later.modules->m, later.retries->m, later.resources->m) IS DISTINCT FROM (seen.modules->m, seen.retries->m, seen.resources->m))) END`
+
+// Unchanged has, by node, the modules that the pushes since the node's last report have left alone.
+type Unchanged map[string][]string
+
+// ReadUnchanged returns the [Unchanged] modules of some nodes.
+func ReadUnchanged(ctx context.Context, q inventory.Queryer, nodes []string) (unchanged Unchanged, err error) {
+	err = q.QueryRow(ctx, `
+SELECT jsonb_object_agg(r.node, `+unchangedSQL+`) FROM mesh.reports r JOIN mesh.node_state s ON s.node = r.node
+WHERE r.node = ANY($1)`, nodes).Scan(&unchanged)
+	if err != nil {
+		return nil, fmt.Errorf("compare the pushes since the nodes' last reports: %w", err)
+	}
+	return unchanged, nil
+}
+
+// StillApplied reports whether a node has applied a module, and has yet to confirm only pushes of other modules.
+func (u Unchanged) StillApplied(last Pushed, module string) bool {
+	if last.Report.Seen == 0 || !slices.Contains(u[last.Node], module) {
+		return false
+	}
+	outcome, _ := last.Report.ModuleOutcome(module, last.Report.Seen)
+	return outcome == api.NodeApplied
+}
+
+// ownOutcomes returns a function that gives the host's result for the last pushed version of a module, or "" if there
+// is none yet.
+func (f nodeStatus) ownOutcomes() func(module string) string {
+	if f.report.Seen == 0 || f.report.Applied == f.Pushed {
+		return func(string) string { return "" }
+	}
+	outcomeOf := f.report.ModuleOutcomes(f.report.Seen)
+	return func(module string) (outcome string) {
+		if f.report.Seen == f.Pushed || slices.Contains(f.Unchanged, module) {
+			outcome, _ = outcomeOf(module)
+		}
+		return outcome
+	}
+}
