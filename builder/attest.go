@@ -1,8 +1,10 @@
 package builder
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"golang.org/x/sync/errgroup"
 	"maps"
 	"slices"
 	"time"
@@ -33,11 +35,17 @@ func (r *buildRun) attachProvenance(ctx context.Context, subject registry.Subjec
 			}
 		}
 	}
+	var uploads errgroup.Group
 	if len(sbomRefs) > 0 {
-		if _, err := r.builder.Registry.Attach(ctx, subject, sboms); err != nil {
+		uploads.Go(func() error {
+			_, err := r.builder.Registry.Attach(ctx, subject, sboms)
 			return err
-		}
+		})
 	}
+	return cmp.Or(r.attachStatement(ctx, subject, used, sbomRefs), uploads.Wait())
+}
+
+func (r *buildRun) attachStatement(ctx context.Context, subject registry.Subject, used, sbomRefs []provenance.Resource) error {
 	if r.builder.SigningKey == nil {
 		r.logf("", "no provenance: the builder was started without --key")
 		return nil

@@ -47,7 +47,7 @@ func (r *buildRun) createBundleImage(ctx context.Context, s plan.Step, product c
 func (r *buildRun) setBaseImageInSpec(ctx context.Context, s plan.Step, spec *registry.BundleImage, artifact *stagedArtifact) (err error) {
 	switch {
 	case s.IsSite():
-		spec.BaseLayer, err = r.readStaticServerLayer(ctx, artifact)
+		spec.StoredLayer, err = r.findStaticServerLayer(ctx, artifact)
 	case s.Base != "":
 		spec.Base, err = r.copyBaseImageToRegistry(ctx, s)
 	case s.Artifact.Base != "": // module.json asks for "scratch", so there is no base image

@@ -2,7 +2,6 @@ package builder
 
 import (
 	"context"
-	"io"
 	"slices"
 
 	"github.com/mesh-control/mesh/builder/compile"
@@ -43,25 +42,23 @@ func (r *buildRun) findStaticServer(ctx context.Context) (schema.Built, error) {
 	return server, nil
 }
 
-// readStaticServerLayer returns the server's tar for r.platform, and records it in the artifact.
-func (r *buildRun) readStaticServerLayer(ctx context.Context, artifact *stagedArtifact) ([]byte, error) {
+// findStaticServerLayer locates the server's tar for r.platform, and records it in the artifact.
+func (r *buildRun) findStaticServerLayer(ctx context.Context, artifact *stagedArtifact) (registry.StoredBlob, error) {
+	layer := registry.StoredBlob{Repository: registry.ManifestRepository(schema.IngressModule), Digest: r.staticServer.Digest, Size: r.staticServer.Size}
 	if !r.staticServer.RunsOn(r.platform) {
-		return nil, fault.Failed(ReasonUnpublished, remedyBuildIngress, "module %s has not built the web server for %s yet", schema.IngressModule, r.platform)
+		return layer, fault.Failed(ReasonUnpublished, remedyBuildIngress, "module %s has not built the web server for %s yet", schema.IngressModule, r.platform)
 	}
-	repository, digest := registry.ManifestRepository(schema.IngressModule), r.staticServer.Digest
 	if variant, ok := r.staticServer.Variants[r.platform]; ok {
-		digest = variant.Digest
+		layer.Digest, layer.Size = variant.Digest, variant.Size
 	}
 	artifact.built.Server = r.staticServer.Digest
-	artifact.used = append(artifact.used, provenance.Image(schema.RegistryName+"/"+registry.ImageRepository(schema.IngressModule, staticServerArtifact), digest))
-	var layer []byte
-	body, _, err := r.builder.Registry.Blob(ctx, repository, digest)
-	if err == nil {
-		defer body.Close()
-		layer, err = io.ReadAll(body)
-	}
+	artifact.used = append(artifact.used, provenance.Image(schema.RegistryName+"/"+registry.ImageRepository(schema.IngressModule, staticServerArtifact), layer.Digest))
+	found, err := r.builder.Registry.HasBlob(ctx, layer.Repository, layer.Digest)
 	if err != nil {
-		return nil, fault.Failed(ReasonUpstream, remedyBuildIngress, "fetch the web server for static sites: %w", err)
+		return layer, fault.Failed(ReasonUpstream, "check that the registry is reachable", "find the web server for static sites: %w", err)
+	}
+	if !found {
+		return layer, fault.Failed(ReasonUpstream, remedyBuildIngress, "the registry no longer has the web server for static sites")
 	}
 	return layer, nil
 }

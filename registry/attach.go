@@ -92,6 +92,8 @@ func (c *Client) uploadAttachment(ctx context.Context, to Subject, a Attachment)
 	if err := c.putManifest(ctx, to.Repository, ContentTag(d.digest()), d); err != nil {
 		return "", err
 	}
+	c.referrers.Lock()
+	defer c.referrers.Unlock()
 	return d.digest(), c.addReferrer(ctx, to, ociDescriptor{
 		MediaType: mediaTypeImage, Digest: d.digest(), Size: int64(len(data)), ArtifactType: a.ArtifactType, Annotations: a.Annotations,
 	})

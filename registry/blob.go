@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"golang.org/x/sync/errgroup"
 	"hash"
 	"io"
 	"net/http"
@@ -53,6 +54,15 @@ func (c *Client) PushBlob(ctx context.Context, repository, digest string, size i
 		return fmt.Errorf("push blob %s to repository %s: %w", digest, repository, err)
 	}
 	return nil
+}
+
+// parallelUploads is how many blobs of one image or module are uploaded at a time.
+const parallelUploads = 3
+
+func newUploadGroup(ctx context.Context) (*errgroup.Group, context.Context) {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelUploads)
+	return group, ctx
 }
 
 func isForbidden(err error) bool {

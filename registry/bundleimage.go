@@ -37,6 +37,9 @@ type BundleImage struct {
 	Env        []string // environment variables, which override those of the base image
 	Path       []string // directories to prepend to PATH
 
+	// StoredLayer, if set, is like BaseLayer for a tar that the registry already has. It requires OmitLayer.
+	StoredLayer StoredBlob
+
 	// SharedLayer, if set, is the digest of a layer of SharedFrom to add above the base image. It requires OmitLayer.
 	SharedLayer string
 	SharedFrom  StoredImage
@@ -71,6 +74,10 @@ func (c *Client) BundleImage(ctx context.Context, dir string, b BundleImage) (Im
 		}
 		b.OmitLayer(blob)
 		layers = append(layers, layer)
+	}
+	if b.StoredLayer.Digest != "" {
+		b.OmitLayer(b.StoredLayer)
+		layers = append(layers, tarLayer(b.StoredLayer.Digest, b.StoredLayer.Size))
 	}
 	if b.BaseLayer != nil {
 		digest := schema.Digest(b.BaseLayer)

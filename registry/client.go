@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -64,6 +65,8 @@ type Client struct {
 	attempts int
 	delay    time.Duration
 	external externalClient
+
+	referrers sync.Mutex // keeps concurrent attachments from overwriting each other in an index
 }
 
 // connection holds a registry's URL, HTTP client and token, which Update replaces together.

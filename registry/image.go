@@ -227,19 +227,27 @@ func (c *Client) copyBlobs(ctx context.Context, from imageReader, d rawManifest,
 	if err != nil {
 		return nil, fmt.Errorf("parse OCI manifest %s: %w", d.digest(), err)
 	}
+	sizes := map[string]int64{}
 	for _, layer := range append(manifest.Layers, manifest.Config) {
 		digest := layer.Digest.String()
 		if len(layer.URLs) > 0 || !layer.MediaType.IsDistributable() {
 			return nil, fmt.Errorf("layer %s of image %s is stored outside the registry (%s) and cannot be mirrored", digest, d.digest(), layer.MediaType)
 		}
-		if to.mountFrom != "" {
-			if done, err := c.MountBlob(ctx, to.repository, digest, to.mountFrom); err == nil && done {
-				continue
+		sizes[digest] = layer.Size
+	}
+	uploads, uploading := newUploadGroup(ctx)
+	for digest, size := range sizes {
+		uploads.Go(func() error {
+			if to.mountFrom != "" {
+				if done, err := c.MountBlob(uploading, to.repository, digest, to.mountFrom); err == nil && done {
+					return nil
+				}
 			}
-		}
-		if err := c.copyBlob(ctx, from, to.repository, digest, layer.Size); err != nil {
-			return nil, err
-		}
+			return c.copyBlob(uploading, from, to.repository, digest, size)
+		})
+	}
+	if err := uploads.Wait(); err != nil {
+		return nil, err
 	}
 	return c.readImagePlatform(ctx, from, manifest)
 }

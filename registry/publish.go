@@ -84,10 +84,8 @@ func (c *Client) uploadLayersAndManifest(ctx context.Context, manifest schema.Ma
 	if err := checkLayersMatchArtifacts(manifest, layers); err != nil {
 		return "", err
 	}
-	for _, layer := range layers {
-		if err := c.PushBlob(ctx, repository, layer.Digest, layer.Size, layer.Open); err != nil {
-			return "", fmt.Errorf("upload artifact %s: %w", layer.Artifact, err)
-		}
+	if err := c.uploadBlobs(ctx, repository, config, layers); err != nil {
+		return "", err
 	}
 	if err := c.checkImagesExist(ctx, manifest); err != nil {
 		return "", err
@@ -95,11 +93,6 @@ func (c *Client) uploadLayersAndManifest(ctx context.Context, manifest schema.Ma
 	d, err := buildOCIManifest(config, layers)
 	if err != nil {
 		return "", err
-	}
-	for _, text := range [][]byte{config, []byte(emptyBody)} {
-		if err := c.pushBytes(ctx, repository, text); err != nil {
-			return "", err
-		}
 	}
 	if attach != nil {
 		if err := attach(ctx, Subject{Repository: repository, Digest: d.digest(), Size: int64(len(d.data))}); err != nil {
@@ -112,6 +105,22 @@ func (c *Client) uploadLayersAndManifest(ctx context.Context, manifest schema.Ma
 		}
 	}
 	return d.digest(), nil
+}
+
+func (c *Client) uploadBlobs(ctx context.Context, repository string, config []byte, layers []Layer) error {
+	uploads, ctx := newUploadGroup(ctx)
+	for _, layer := range layers {
+		uploads.Go(func() error {
+			if err := c.PushBlob(ctx, repository, layer.Digest, layer.Size, layer.Open); err != nil {
+				return fmt.Errorf("upload artifact %s: %w", layer.Artifact, err)
+			}
+			return nil
+		})
+	}
+	for _, text := range [][]byte{config, []byte(emptyBody)} {
+		uploads.Go(func() error { return c.pushBytes(ctx, repository, text) })
+	}
+	return uploads.Wait()
 }
 
 // checkLayersMatchArtifacts checks that layers matches the manifest's archives and bundles exactly.

@@ -17,7 +17,6 @@ import (
 	"github.com/distribution/distribution/v3/registry/handlers"
 	"github.com/distribution/distribution/v3/registry/storage/driver"
 	"github.com/distribution/distribution/v3/registry/storage/driver/factory"
-	"github.com/distribution/distribution/v3/registry/storage/driver/filesystem"
 	"github.com/sirupsen/logrus"
 
 	"github.com/mesh-control/mesh/registry"
@@ -114,7 +113,7 @@ func openStore(config Config) (*blobStore, error) {
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create storage directory: %w", err)
 	}
-	return newBlobStore(config.Dir, filesystem.New(filesystem.DriverParameters{RootDirectory: config.Dir, MaxThreads: fileThreads})), nil
+	return newBlobStore(config.Dir, newDiskDriver(config.Dir)), nil
 }
 
 // uploadSecret returns the key that signs the state in upload URLs. Registries that share a bucket derive the same key, so
