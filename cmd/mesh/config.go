@@ -70,7 +70,7 @@ func (a *app) configChangeCommand(command *cobra.Command, parse func(context.Con
 	flags := command.Flags()
 	flags.BoolVar(&options.Plain, "plain", false, "the values are not secret: show them in listings and plans")
 	flags.BoolVar(&options.Previews, "previews", false, "change the config that all of the module's previews share")
-	flags.BoolVar(&options.deploy, "deploy", false, "deploy the module's last build with the change")
+	flags.BoolVar(&options.deploy, "deploy", false, "release the change now, with the build that is already deployed")
 	return command
 }
 
@@ -114,14 +114,14 @@ func (a *app) changeConfig(ctx context.Context, client *apiclient.Client, option
 		}
 	}
 	if options.deploy {
-		return a.deploy(ctx, client, deployOptions{release: api.ReleaseIn{Module: options.Module}, noBuild: true})
+		return a.deployChange(ctx, client, options.Module)
 	}
 	return a.printResult(config, func() {
 		changed := pluralize(len(options.Set)+len(options.Unset), "variable")
 		if options.Previews {
 			fmt.Fprintf(a.stdout, "changed %s for the previews of %s; each gets the change with its next deploy\n", changed, options.Module)
 		} else {
-			fmt.Fprintf(a.stdout, "changed %s of %s; deploy the change with: mesh deploy %[2]s\n", changed, options.Module)
+			fmt.Fprintf(a.stdout, "changed %s of %s; deploy the change with: mesh deploy %[2]s --keep-build\n", changed, options.Module)
 		}
 	})
 }

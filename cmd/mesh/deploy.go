@@ -3,57 +3,60 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"os/exec"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/launch"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
 // deployOptions holds the flags of `mesh deploy`.
 type deployOptions struct {
-	release                                api.ReleaseIn
-	noBuild, logs, detach, cancel, replace bool
+	request                                                   api.DeployIn
+	noBuild, keepBuild, logs, detach, follow, cancel, replace bool
 }
 
 func (a *app) deployCommand() *cobra.Command {
 	var options deployOptions
 	var placement placementFlags
 	command := &cobra.Command{
-		Use:   "deploy MODULE [--replicas N] [--set NAME=VALUE] [--batch N|P%]",
+		Use:   "deploy MODULE [--commit HASH] [--replicas N] [--set NAME=VALUE] [--batch N|P%]",
 		Short: "Build a module's newest commit and release it",
 		Long: "Build the module if it is behind, show the plan and release it: providers first, then release jobs,\n" +
 			"then one replica at a time, or with --batch several once the first is healthy. A failure returns all\n" +
 			"replicas to the previous release. Pending changes to other modules stay pending. A module that is\n" +
 			"not assigned to any node gets one replica.\n\n" +
-			"The controller runs the release, so it continues if you interrupt this command. Run the command\n" +
-			"again to follow it. The placement flags are those of 'mesh place'.\n\n" +
+			"The controller runs the deploy, so it continues if this command is lost. Ctrl-C cancels it, unless\n" +
+			"the release has started. A later rollback or removal overrules it. The placement flags are those\n" +
+			"of 'mesh place'.\n\n" +
 			"Later deploys keep the placement, but a declined or refused deploy does not store it. If too few\n" +
 			"nodes fit, the command deploys as many replicas as it can, and warns. With -y, it prints the steps\n" +
 			"without the changed resources. --cancel also cancels a push that is waiting for the module.\n\n" + exitHelp,
-		Example: "  mesh deploy shop --replicas 3 --heal\n  mesh deploy shop --batch 25% -y\n  mesh deploy shop --cancel",
+		Example: "  mesh deploy shop --replicas 3 --heal\n  mesh deploy shop --batch 25% -y\n  mesh deploy shop --commit HEAD -y\n  mesh deploy shop --cancel",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			options.release.Module = args[0]
+			options.request.Module = args[0]
 			if placement.anyGiven() {
 				place, err := placement.parse(cmd, args[0])
 				if err != nil {
 					return err
 				}
-				options.release.Place = &place
+				options.request.Place = &place
 			}
-			if options.cancel && (options.release.Place != nil || options.release.Retry || options.release.Batch != "") {
-				return usageError("--cancel cannot be combined with --retry, --batch or placement flags")
-			}
-			if _, err := options.release.BatchSize(1); err != nil {
-				return usageError("--batch: %v", err)
+			if err := options.check(cmd); err != nil {
+				return err
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				if options.cancel {
-					return a.cancelReleases(ctx, client, args[0], options.detach)
+				switch {
+				case options.cancel:
+					return a.cancelDeploys(ctx, client, args[0], options.detach)
+				case options.follow:
+					return a.followDeploy(ctx, client, args[0], options.logs)
 				}
 				return a.deploy(ctx, client, options)
 			})
@@ -61,39 +64,115 @@ func (a *app) deployCommand() *cobra.Command {
 	}
 	placement.addTo(command)
 	flags := command.Flags()
-	flags.BoolVar(&options.release.Retry, "retry", false, "try again although the same source and settings failed to deploy before")
-	flags.StringVar(&options.release.Batch, "batch", "", "replicas to replace at once after the first is healthy, as a number or a percentage (default 1)")
+	flags.BoolVar(&options.request.Retry, "retry", false, "try again although the same source and settings failed to deploy before")
+	flags.StringVar(&options.request.Batch, "batch", "", "replicas to replace at once after the first is healthy, as a number or a percentage (default 1)")
 	flags.BoolVar(&options.noBuild, "no-build", false, "release the last build without checking the repository for new commits")
+	flags.BoolVar(&options.keepBuild, "keep-build", false, "release pending config, domains and settings with the build that is already deployed")
+	flags.StringVar(&options.request.Commit, "commit", "", "deploy this commit instead of the newest: a full hash, or a revision of the local checkout")
+	flags.BoolVar(&options.request.UpdateImages, "update-images", false, "also update the outside images that move only on request")
+	flags.BoolVar(&options.follow, "follow", false, "start nothing; print the progress and result of the module's last deploy")
 	flags.BoolVar(&options.replace, "replace", false, "deploy this directory even if it lacks the deployed commit or edits")
 	flags.BoolVar(&options.logs, "logs", false, "print the full build log in addition to progress messages")
 	flags.BoolVar(&options.detach, "detach", false, "return as soon as the release has started")
-	flags.BoolVar(&options.cancel, "cancel", false, "cancel the module's unfinished releases and restore the replicas that they changed")
+	flags.BoolVar(&options.cancel, "cancel", false, "cancel the module's unfinished deploys and releases, and restore the replicas that they changed")
 	return command
 }
 
-func (a *app) deploy(ctx context.Context, client *apiclient.Client, options deployOptions) error {
-	in := options.release
-	if !options.detach {
-		if err := a.awaitActiveReleases(ctx, client, in.Module); err != nil {
-			return err
+// check refuses flags that contradict each other, and completes the request.
+func (o *deployOptions) check(cmd *cobra.Command) error {
+	in := &o.request
+	exclusive := slices.DeleteFunc([]string{"commit", "no-build", "keep-build", "replace", "follow", "cancel"}, func(name string) bool {
+		return !cmd.Flags().Changed(name) || cmd.Flag(name).Value.String() == "false"
+	})
+	switch {
+	case len(exclusive) > 1:
+		return usageError("--%s cannot be combined with --%s", exclusive[0], exclusive[1])
+	case (o.cancel || o.follow) && (in.Place != nil || in.Retry || in.Batch != ""):
+		return usageError("--%s cannot be combined with --retry, --batch or placement flags", exclusive[0])
+	case in.UpdateImages && (o.cancel || o.follow || o.noBuild || o.keepBuild):
+		return usageError("--%s cannot be combined with --update-images", exclusive[0])
+	case o.noBuild:
+		in.Build = api.LastBuild
+	case o.keepBuild:
+		in.Build = api.DeployedBuild
+	case cmd.Flags().Changed("commit") && !api.IsCommitHash(in.Commit): // an empty one must not deploy the newest commit
+		hash, err := exec.CommandContext(cmd.Context(), "git", "rev-parse", "--verify", "--quiet", "--end-of-options", in.Commit+"^{commit}").Output()
+		if err != nil {
+			return usageError("--commit %q: expected a full hash of 40 hex digits, or a revision of the checkout in this directory", in.Commit)
 		}
+		in.Commit = strings.TrimSpace(string(hash))
 	}
-	var err error
-	if in.Place, err = launch.CompletePlacement(ctx, client, in.Module, in.Place); err != nil {
-		return err
+	if _, err := (api.ReleaseIn{Batch: in.Batch}).BatchSize(1); err != nil {
+		return usageError("--batch: %v", err)
 	}
-	if pinned := in.Place != nil && in.Place.At != ""; !options.noBuild && !pinned {
-		if _, err := a.shipDirectory(ctx, client, in.Module, options.replace); err != nil {
-			return err
-		}
-		if err := a.buildForDeploy(ctx, client, in.Module, options.logs); err != nil {
-			return err
-		}
-	}
-	return a.release(ctx, client, in, "deploy "+in.Module+"?", options.detach)
+	return nil
 }
 
-// awaitActiveReleases follows a module's unfinished releases to their end, so that the next plan starts from their result.
+// deployChange releases a change of a module's config, domains or routes, and no new code.
+func (a *app) deployChange(ctx context.Context, client *apiclient.Client, module string) error {
+	return a.deploy(ctx, client, deployOptions{request: api.DeployIn{Module: module, Build: api.DeployedBuild}})
+}
+
+func (a *app) deploy(ctx context.Context, client *apiclient.Client, options deployOptions) error {
+	in := options.request
+	in.Review = !a.yes
+	if pinned := in.Place != nil && in.Place.At != ""; in.Build == api.NewestBuild && in.Commit == "" && !pinned {
+		uploaded, err := a.shipDirectory(ctx, client, in.Module, options.replace)
+		if err != nil {
+			return err
+		}
+		in.Snapshot = uploaded.Digest
+	}
+	op, err := startOperation(ctx, client, api.OperationDeploy, in)
+	if err != nil {
+		return err
+	}
+	op, release, err := a.watchDeploy(ctx, client, op, &deployWatcher{operationWatcher: operationWatcher{detach: options.detach}, logs: options.logs})
+	if err != nil {
+		return err
+	}
+	var unshipped string
+	if op.State == api.OperationSucceeded && in.Snapshot == "" && in.Commit == "" && in.Build != api.DeployedBuild && len(op.Plan.Nodes) > 0 {
+		unshipped = a.unshippedNote(ctx, in.Module, op.Plan.Source)
+	}
+	if unshipped != "" {
+		op.Plan.Source = api.Commit{} // the note names it
+		defer fmt.Fprintln(a.withProgressOutput().stdout, unshipped)
+	}
+	return a.reportDeploy(op, release)
+}
+
+// listDeploys returns a module's deploys and launches, newest first.
+func listDeploys(ctx context.Context, client api.Caller, module string, active bool) ([]api.Operation, error) {
+	list, err := api.OperationList.Do(ctx, client, api.OperationListIn{Module: module, Active: active})
+	if isMissingMethod(err, api.OperationList) {
+		return nil, errNoOperations
+	}
+	return slices.DeleteFunc(list.Operations, func(op api.Operation) bool { return op.Kind != api.KindDeploy && op.Kind != api.KindLaunch }), err
+}
+
+// followDeploy prints the progress and result of a module's newest unfinished deploy, or else of its last one.
+func (a *app) followDeploy(ctx context.Context, client *apiclient.Client, module string, logs bool) error {
+	deploys, err := listDeploys(ctx, client, module, false)
+	if err != nil {
+		return err
+	}
+	if len(deploys) == 0 {
+		return &exitError{code: exitFailed, message: module + " has no recent deploy", hints: []string{"mesh history " + module}}
+	}
+	op := deploys[max(0, slices.IndexFunc(deploys, func(op api.Operation) bool { return !op.Done() }))]
+	fmt.Fprintf(a.stderr, "following %s, which %s started %s\n", op.Name(), startedBy(api.Release{By: op.By}), timeAgo(op.Created))
+	if op.Done() && op.Plan != nil {
+		op.Plan.Source = api.Commit{} // another commit may serve by now
+	}
+	op, release, err := a.watchDeploy(ctx, client, op, &deployWatcher{operationWatcher: operationWatcher{observe: true}, logs: logs})
+	if err != nil {
+		return err
+	}
+	return a.reportDeploy(op, release)
+}
+
+// awaitActiveReleases follows a module's unfinished releases to their end.
 func (a *app) awaitActiveReleases(ctx context.Context, client *apiclient.Client, module string) error {
 	active, err := api.ReleaseList.Do(ctx, client, api.ReleaseListIn{Module: module, Active: true})
 	if err != nil {
@@ -109,15 +188,22 @@ func (a *app) awaitActiveReleases(ctx context.Context, client *apiclient.Client,
 	return nil
 }
 
-func (a *app) cancelReleases(ctx context.Context, client *apiclient.Client, module string, detach bool) error {
+func (a *app) cancelDeploys(ctx context.Context, client *apiclient.Client, module string, detach bool) error {
 	active, err := api.ReleaseList.Do(ctx, client, api.ReleaseListIn{Module: module, Active: true})
 	if err != nil {
 		return explainMissingReleases(err)
 	}
-	if len(active.Releases) == 0 {
+	deploys, err := listDeploys(ctx, client, module, true)
+	if err != nil && !errors.Is(err, errNoOperations) {
+		return err
+	}
+	deploys = slices.DeleteFunc(deploys, func(op api.Operation) bool { // cancelling the release ends those
+		return slices.ContainsFunc(active.Releases, func(r api.Release) bool { return slices.Contains(op.Releases, r.ID) })
+	})
+	if len(active.Releases)+len(deploys) == 0 {
 		return &exitError{code: exitFailed, message: module + " has no unfinished release", hints: []string{"mesh history " + module}}
 	}
-	what := pluralize(len(active.Releases), "release") + " of " + module
+	what := pluralize(len(active.Releases)+len(deploys), "release") + " of " + module
 	for _, release := range active.Releases {
 		if release.Kind == api.ReleasePush {
 			fmt.Fprintf(a.stderr, "warning: release %d is a push by %s; cancelling it also drops its changes to other modules\n", release.ID, startedBy(release))
@@ -125,6 +211,11 @@ func (a *app) cancelReleases(ctx context.Context, client *apiclient.Client, modu
 	}
 	if err := a.confirm(ctx, "cancel "+what+"?"); err != nil {
 		return err
+	}
+	err = nil
+	for _, op := range deploys {
+		_, cancelErr := api.OperationCancel.Do(ctx, client, api.OperationCancelIn{ID: op.ID})
+		err = cmp.Or(err, cancelErr)
 	}
 	for _, release := range active.Releases { // newest first, so that no queued release starts meanwhile
 		_, cancelErr := api.ReleaseCancel.Do(ctx, client, api.ReleaseRef{ID: release.ID})
@@ -139,17 +230,4 @@ func (a *app) cancelReleases(ctx context.Context, client *apiclient.Client, modu
 		}
 	}
 	return a.printDone("cancelled %s", what)
-}
-
-// buildForDeploy builds a module's newest commit if necessary, together with the dependencies that it lacks.
-func (a *app) buildForDeploy(ctx context.Context, client *apiclient.Client, name string, logs bool) error {
-	names, err := a.launcher(client).ModulesToBuild(ctx, name)
-	if err != nil || len(names) == 0 {
-		return err
-	}
-	err = a.withProgressOutput().buildAndWait(ctx, client, api.BuildRequestIn{Modules: names}, logs)
-	if isSilentExit(err) {
-		return &exitError{code: exitFailed, message: "the build failed; nothing was deployed"}
-	}
-	return err
 }

@@ -105,33 +105,17 @@ UPDATE mesh.node_health SET resumed_at = NULL, heard = now() - CASE node WHEN 'n
 	}
 }
 
-func TestDeployBuildsUnpolledCommitAndPrintsFailedJobLog(t *testing.T) {
+func TestDeployPrintsBuildAndFailedJobLog(t *testing.T) {
 	t.Parallel()
 	always := func(document any) func(int) (int, any) {
 		return func(int) (int, any) { return http.StatusOK, document }
 	}
-	shop := api.ModuleStatus{Module: "shop", Repository: repository, State: "ok"}
 	builds := []api.Build{{ID: "b", Module: "shop", State: "built", Ended: time.Now()}}
 	steps := []api.ReleaseStep{{Kind: api.StepJob, Node: "n1", Job: "shop/migrate", State: api.StepFailed, Run: "r"}}
 	m := stubController(t, map[string]func(int) (int, any){
-		api.ReleaseList.Path():    always(api.ReleaseListOut{}),
-		api.AssignmentList.Path(): always(api.AssignmentListOut{Assignments: []api.Assignment{{Module: "shop", Node: "n1"}}}),
-		api.ModuleList.Path():     func(int) (int, any) { return http.StatusOK, api.ModuleListOut{Modules: []api.ModuleStatus{shop}} },
-		api.RepositoryList.Path(): func(int) (int, any) {
-			return http.StatusOK, api.RepositoryListOut{Repositories: []api.Repository{{URL: repository, State: "ok", LastChecked: time.Now()}}}
-		},
-		api.RepositoryRefresh.Path(): func(int) (int, any) {
-			shop.State, shop.Reasons = "behind", []api.Reason{{Message: "source changed"}}
-			return http.StatusOK, api.None{}
-		},
-		api.ModuleBehind.Path():    always(api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}}),
-		api.ModuleGraph.Path():     always(api.GraphOut{}),
 		api.SnapshotList.Path():    always(api.SnapshotListOut{}),
-		api.EnvironmentList.Path(): always(api.None{}),
-		api.BuildRequest.Path():    always(api.BuildRequestOut{Builds: builds, Consumers: 1}),
 		api.BuildWatch.Path():      always(api.BuildWatchOut{Builds: builds}),
-		api.ReleasePreview.Path():  always(api.ReleasePlan{Module: "shop", Steps: steps}),
-		api.ReleaseStart.Path():    always(api.Release{ID: 7, Module: "shop", State: api.ReleaseQueued}),
+		api.OperationDeploy.Path(): always(api.Operation{State: api.OperationFailed, Builds: []string{"b"}, Releases: []int64{7}}),
 		api.ReleaseWatch.Path(): func(call int) (int, any) {
 			if call == 1 {
 				return 0, nil // the controller restarts

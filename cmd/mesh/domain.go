@@ -46,7 +46,7 @@ func (a *app) domainCommand() *cobra.Command {
 }
 
 func (a *app) domainChangeCommand(command *cobra.Command, change func(context.Context, *apiclient.Client, api.Domain) (api.Domains, error)) *cobra.Command {
-	deploy := command.Flags().Bool("deploy", false, "deploy the module's last build with the change")
+	deploy := command.Flags().Bool("deploy", false, "release the change now, with the build that is already deployed")
 	command.Args = cobra.ExactArgs(2)
 	command.RunE = func(cmd *cobra.Command, args []string) error {
 		return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
@@ -55,10 +55,10 @@ func (a *app) domainChangeCommand(command *cobra.Command, change func(context.Co
 				return err
 			}
 			if *deploy {
-				return a.deploy(ctx, client, deployOptions{release: api.ReleaseIn{Module: args[0]}, noBuild: true})
+				return a.deployChange(ctx, client, args[0])
 			}
 			return a.printResult(all, func() {
-				fmt.Fprintf(a.stdout, "changed the names of %s; deploy the change with: mesh deploy %[1]s\n", args[0])
+				fmt.Fprintf(a.stdout, "changed the names of %s; deploy the change with: mesh deploy %[1]s --keep-build\n", args[0])
 			})
 		})
 	}

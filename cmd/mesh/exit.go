@@ -95,7 +95,7 @@ func (a *app) reportError(ctx context.Context, err error) int {
 	}
 	var problem *api.Error
 	if errors.As(err, &problem) {
-		a.printError(problem.Message, problem.Remedy)
+		a.printError(problem.Message, strings.Split(problem.Remedy, "\n")...)
 		return exitCodeForAPIError(problem.Code)
 	}
 	a.printError(err.Error())

@@ -3,9 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"slices"
@@ -175,67 +173,4 @@ func (a *app) printLaunchPlan(plan *launch.Plan) {
 	if plan.Replaces != "" {
 		fmt.Fprintf(a.stderr, "warning: %s exists, and comes from %s; --name NAME launches a separate module\n", plan.Module.Name, plan.Replaces)
 	}
-}
-
-// applyLaunch carries a plan out. Each step can be repeated, so the next launch resumes an interrupted one.
-func (a *app) applyLaunch(ctx context.Context, client *apiclient.Client, plan *launch.Plan, o launchOptions) error {
-	progress, name := *a, plan.Module.Name
-	progress.output, progress.stdout, progress.yes = "table", a.stderr, true
-	if err := a.launcher(client).Store(ctx, plan); err != nil {
-		return err
-	}
-	if len(plan.Missing) > 0 {
-		return &exitError{code: exitFailed, message: name + " requires a value for " + strings.Join(plan.Missing, ", "), hints: []string{
-			compose.SetConfigCommand(name, plan.Missing), "then run the command again",
-		}}
-	}
-	in := api.ReleaseIn{Module: name, Retry: true}
-	if o.Replicas > 0 {
-		in.Place = &api.PlaceIn{Module: name, Replicas: &o.Replicas}
-	}
-	err := progress.awaitActiveReleases(ctx, client, name)
-	if err == nil {
-		in.Place, err = launch.CompletePlacement(ctx, client, name, in.Place)
-	}
-	if err == nil {
-		err = progress.buildForDeploy(ctx, client, name, false)
-	}
-	if err == nil {
-		err = a.launcher(client).Authorize(ctx, plan, plan.Replaces != "" || o.typedName == name)
-	}
-	if err != nil {
-		return err
-	}
-	progress.stdout = io.Discard // the release's result has the URL, which has not answered yet
-	err = progress.release(ctx, client, in, "", false)
-	if failure, ok := errors.AsType[*exitError](err); ok && failure.code == exitPartly {
-		failure.hints = append(launchHints(ctx, client, name, o), failure.hints...)
-	}
-	return err
-}
-
-// launchHints returns the commands that address the fault of a module's last release.
-func launchHints(ctx context.Context, client api.Caller, module string, o launchOptions) (hints []string) {
-	again := strings.TrimSpace("mesh launch " + o.Target)
-	if o.Image != "" {
-		again += " --image " + o.Image
-	}
-	if o.Name != "" {
-		again += " --name " + o.Name
-	}
-	list, _ := api.ReleaseList.Do(ctx, client, api.ReleaseListIn{Module: module, Limit: 1}) // the failure is reported regardless
-	for _, release := range list.Releases {
-		for _, step := range release.Steps {
-			switch fault := step.Fault; {
-			case fault.OtherPort != 0:
-				return []string{fmt.Sprintf("%s --port %d", again, fault.OtherPort)}
-			case fault.Reason == schema.FaultOutOfMemory:
-				return []string{`raise "limits.memory" in module.json, or free memory on the node; then run ` + again}
-			case fault.Reason == schema.FaultExited, fault.Reason == schema.FaultJobFailed:
-				return []string{"if its output asks for a variable: mesh config set " + module + " NAME=VALUE, then " + again,
-					"if it needs a database: " + again + " --with postgresql"}
-			}
-		}
-	}
-	return nil
 }

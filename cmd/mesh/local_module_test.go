@@ -34,6 +34,9 @@ func TestCommandsDefaultToTheLocalModule(t *testing.T) {
 		script(api.ReleasePreview, func(_ context.Context, in api.ReleaseIn) (out api.ReleasePlan, _ error) {
 			return out, echo(in.Module, in.Reason)
 		}),
+		script(api.OperationDeploy, func(_ context.Context, in api.DeployIn) (out api.Operation, _ error) {
+			return out, echo(in.Module)
+		}),
 		script(api.ConfigChange, func(_ context.Context, in api.ConfigChangeIn) (out api.Config, _ error) {
 			return out, echo(in.Module)
 		}),

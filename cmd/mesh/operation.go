@@ -37,7 +37,7 @@ type operationWatcher struct {
 	// onChange, if set, is called with each state of the operation, before its releases are followed.
 	onChange func(context.Context, api.Operation) error
 	resume   string // how to follow or cancel the operation once the command has ended
-	detach   bool   // return once the operation is applying
+	detach   bool   // return once the operation is applying, or waits for its turn to
 	observe  bool   // another command started the operation, so an interrupt does not cancel it
 
 	releases []api.Release // the results so far
@@ -50,7 +50,7 @@ type operationWatcher struct {
 func (a *app) watchOperation(ctx context.Context, client *apiclient.Client, op api.Operation, w *operationWatcher) (api.Operation, error) {
 	for {
 		err := a.printOperation(ctx, client, op, w)
-		if err == nil && (op.Done() || (w.detach && op.Applying)) {
+		if err == nil && (op.Done() || (w.detach && (op.Applying || (a.yes && isQueued(op))))) {
 			return op, nil
 		}
 		if err == nil {
@@ -61,6 +61,10 @@ func (a *app) watchOperation(ctx context.Context, client *apiclient.Client, op a
 			return op, err
 		}
 	}
+}
+
+func isQueued(op api.Operation) bool {
+	return op.Step == api.DeployPlan && op.Message != ""
 }
 
 // awaitChange returns an operation's next state, or the same one after the long poll's timeout or an error.

@@ -1,11 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,17 +17,12 @@ import (
 func (a *app) release(ctx context.Context, client *apiclient.Client, in api.ReleaseIn, question string, detach bool) error {
 	plan, err := api.ReleasePreview.Do(ctx, client, in)
 	switch {
-	case isUnknownField(err, "batch"):
-		return controllerTooOldError("--batch", "or deploy without it")
 	case isUnknownField(err, "toVersion"):
 		return controllerTooOldError("versions of releases", "or pass --to the number that mesh history "+in.Module+" shows")
 	case err != nil:
 		return explainMissingReleases(err)
 	}
-	if err := refuseBlockedRelease(plan); err != nil {
-		return err
-	}
-	delayed, err := checkReplicaCanStart(ctx, client, in, plan)
+	delayed, err := plan.CheckStartable(ctx, client, in)
 	if err != nil {
 		return err
 	}
@@ -37,7 +31,7 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 			return delayed
 		}
 		unchanged := api.Release{Module: in.Module, Kind: plan.Kind, Manifest: plan.Manifest, State: api.ReleaseSucceeded, Steps: plan.Steps}
-		return a.printResult(unchanged, func() { a.printReleasePlan(plan, false) })
+		return a.reportPlanned(plan, unchanged)
 	}
 	plan.Steps = api.LabelSteps(plan.Steps, in.Kind, in.Reason)
 	if err := a.confirmPlan(ctx, func() { a.printReleasePlan(plan, !a.yes) }, question); err != nil {
@@ -59,7 +53,30 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 	if len(plan.Nodes) == 0 || (in.Stopped != nil && *in.Stopped) {
 		release.URLs = nil // an older controller reports them, although nothing serves them
 	}
-	return a.reportRelease(release)
+	return a.reportPlanned(plan, release)
+}
+
+// reportPlanned prints the result of a plan, and then the commit that serves. release has no ID if there was nothing to change.
+func (a *app) reportPlanned(plan api.ReleasePlan, release api.Release) (err error) {
+	if release.ID == 0 {
+		err = a.printResult(release, func() { a.printReleasePlan(plan, false) })
+	} else {
+		err = a.reportRelease(release)
+	}
+	if release.State == api.ReleaseSucceeded {
+		a.withProgressOutput().printServing(plan)
+	}
+	return err
+}
+
+func (a *app) printServing(plan api.ReleasePlan) {
+	switch {
+	case plan.Source.Hash == "" || len(plan.Nodes) == 0:
+	case plan.Stopped:
+		fmt.Fprintf(a.stdout, "%s is stopped at %s\n", plan.Module, plan.Source)
+	default:
+		fmt.Fprintf(a.stdout, "%s serves %s\n", plan.Module, plan.Source)
+	}
 }
 
 var errNoReleases = controllerTooOldError("releases of single modules", "or use mesh build --behind and mesh push --behind")
@@ -70,64 +87,6 @@ func explainMissingReleases(err error) error {
 		return errNoReleases
 	}
 	return err
-}
-
-// checkReplicaCanStart returns err if a release is meant to run a module, and no replica has a node. If a replica only
-// waits for its start time, it returns delayed instead: the request is worth storing, but has not made the module run.
-func checkReplicaCanStart(ctx context.Context, client api.Caller, in api.ReleaseIn, plan api.ReleasePlan) (delayed *exitError, err error) {
-	starts := in.Stopped != nil && !*in.Stopped
-	onlyRemoves := plan.Placed == nil && len(plan.Steps) > 0
-	deploys := plan.Kind == api.ReleaseDeploy && !onlyRemoves
-	if len(plan.Nodes) > 0 || (!starts && !deploys) {
-		return nil, nil
-	}
-	var replicas []api.Reservation
-	if plan.Placed != nil {
-		if replicas = plan.Placed.Reservations; len(replicas) == 0 { // the operator asked for none
-			return nil, nil
-		}
-	} else {
-		list, err := api.ReservationList.Do(ctx, client, api.ReservationListIn{Module: in.Module})
-		if err != nil && !hasErrorCode(err, api.CodeForbidden) {
-			return nil, err
-		}
-		replicas = list.Reservations
-	}
-	refusal := api.Blocked{Message: "it is not assigned to any node", Remedy: "mesh deploy " + in.Module + " --replicas 1"}
-	for _, replica := range replicas {
-		if from := replica.Wanted.From; replica.State == api.ReservationBooked && !from.IsZero() {
-			return &exitError{
-				code: exitBlocked, message: fmt.Sprintf("%s does not run yet: its replica starts at %s", in.Module, from.UTC().Format(time.RFC3339)),
-				hints: []string{"run mesh deploy " + in.Module + " after that time"},
-			}, nil
-		}
-		refusal = api.Blocked{Message: cmp.Or(replica.Reason, refusal.Message), Remedy: "mesh place " + in.Module + " --explain"}
-	}
-	plan.Blocked = []api.Blocked{refusal}
-	return nil, refuseBlockedRelease(plan)
-}
-
-// refuseBlockedRelease returns an error if the plan cannot start.
-func refuseBlockedRelease(plan api.ReleasePlan) error {
-	if len(plan.Blocked) == 0 {
-		return nil
-	}
-	var messages, hints []string
-	for _, b := range plan.Blocked {
-		if !slices.Contains(messages, b.Message) { // every node may have the same problem
-			messages, hints = append(messages, b.Message), append(hints, releaseRemedy(plan, b.Remedy))
-		}
-	}
-	return &exitError{code: exitBlocked, message: plan.Module + " is held back: " + strings.Join(messages, "; "), hints: slices.Compact(hints)}
-}
-
-// releaseRemedy adapts a hint about one node's settings to a deploy that places the module.
-func releaseRemedy(plan api.ReleasePlan, remedy string) string {
-	command, setting, found := strings.Cut(remedy, " --set ")
-	if found && plan.Kind == api.ReleaseDeploy && plan.Placed != nil && strings.HasPrefix(command, "mesh assign "+plan.Module+" ") {
-		return "mesh deploy " + plan.Module + " --set " + setting
-	}
-	return remedy
 }
 
 // printReleasePlan prints a release's steps and warnings. With details, it includes each changed resource.
@@ -146,6 +105,9 @@ func (a *app) printReleasePlan(plan api.ReleasePlan, details bool) {
 		fmt.Fprintf(a.stdout, "%s is not assigned to any node\n", plan.Module)
 	default:
 		fmt.Fprintf(a.stdout, "%s is up to date: %s on %s\n", plan.Module, version, nodes)
+	}
+	for _, change := range plan.Inputs {
+		fmt.Fprintf(a.stdout, "  %s\n", change)
 	}
 	for i, step := range plan.Steps {
 		batch := ""
@@ -176,7 +138,8 @@ func (a *app) followRelease(ctx context.Context, client *apiclient.Client, relea
 }
 
 func (a *app) printReleaseProgress(ctx context.Context, client *apiclient.Client, release api.Release) (api.Release, error) {
-	printed := map[int]string{}
+	printed, progress := map[int]string{}, &progressLine{out: a.stderr}
+	defer progress.flush()
 	for lastOutput := time.Now(); ; {
 		for i, step := range api.LabelSteps(release.Steps, release.Kind, release.Reason) {
 			line := describeStep(step)
@@ -184,7 +147,10 @@ func (a *app) printReleaseProgress(ctx context.Context, client *apiclient.Client
 				continue
 			}
 			printed[i], lastOutput = line, time.Now()
-			fmt.Fprintf(a.stderr, "  %s  %s\n", lastOutput.Format(time.TimeOnly), line)
+			progress.add(strconv.Itoa(i), line)
+			if step.State == api.StepFailed || step.Fault.Output != "" {
+				progress.flush()
+			}
 			if step.Run != "" && step.State == api.StepFailed {
 				a.printFailedJobLog(ctx, client, step)
 			}
@@ -197,7 +163,7 @@ func (a *app) printReleaseProgress(ctx context.Context, client *apiclient.Client
 		movedInQueue := release.State == api.ReleaseQueued && release.Message != "" && line != printed[-1]
 		if movedInQueue || time.Since(lastOutput) > stillRunningInterval {
 			printed[-1], lastOutput = line, time.Now()
-			fmt.Fprintf(a.stderr, "  %s  %s\n", lastOutput.Format(time.TimeOnly), line)
+			progress.add("release", line)
 		}
 		var err error
 		if release, err = a.awaitReleaseChange(ctx, client, release); err != nil {

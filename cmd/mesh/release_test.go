@@ -11,7 +11,7 @@ import (
 func TestReleaseIsShownWithItsVersionAndQueuePosition(t *testing.T) {
 	t.Parallel()
 	steps := []api.ReleaseStep{{Kind: api.StepReplica, Module: "shop", Node: "n2", Batch: 1, State: api.StepPending}}
-	queued := api.Release{ID: 31, Version: 7, Module: "shop", State: api.ReleaseQueued, Position: 2, Message: "waiting for shop v5"}
+	queued := api.Release{ID: 31, Version: 7, Module: "shop", State: api.ReleaseQueued, Revision: 1, Position: 2, Message: "waiting for shop v5"}
 	done := api.Release{ID: 31, Version: 7, Module: "shop", State: api.ReleaseSucceeded, URLs: []string{"https://shop.test"}}
 	o := scriptedController(t,
 		reject(api.AssignmentList, api.CodeForbidden, "limited to shop"),
@@ -25,7 +25,17 @@ func TestReleaseIsShownWithItsVersionAndQueuePosition(t *testing.T) {
 			request := api.PlanWarning{Message: fmt.Sprintf("batch=%s id=%d version=%d", in.Batch, in.To, in.ToVersion)}
 			return api.ReleasePlan{Module: "shop", Nodes: []string{"n2"}, Steps: steps, Warnings: []api.PlanWarning{request}}, nil
 		}),
-		respond(api.ReleaseStart, queued), respond(api.ReleaseWatch, done))
+		script(api.OperationDeploy, func(_ context.Context, in api.DeployIn) (api.Operation, error) {
+			plan := api.ReleasePlan{Module: "shop", Nodes: []string{"n2"}, Steps: steps, Warnings: []api.PlanWarning{{Message: "batch=" + in.Batch}}}
+			return api.Operation{State: api.OperationSucceeded, Applying: true, Plan: &plan, Releases: []int64{queued.ID}}, nil
+		}),
+		script(api.ReleaseWatch, func(_ context.Context, in api.ReleaseWatchIn) (api.Release, error) {
+			if in.After < queued.Revision {
+				return queued, nil
+			}
+			return done, nil
+		}),
+		respond(api.ReleaseStart, queued))
 
 	o.run("deploy", "shop", "--no-build", "--batch", "25%", "-y").wantExit(exitDone).
 		wantStdout("batch=25%", "deploy shop on n2 (batch 1)", "shop v7: succeeded\n  https://shop.test").
@@ -41,11 +51,7 @@ func TestReleaseIsShownWithItsVersionAndQueuePosition(t *testing.T) {
 	}
 }
 
-func TestOlderControllerIsTooOldForBatches(t *testing.T) {
+func TestOlderControllerIsTooOldForDeploys(t *testing.T) {
 	t.Parallel()
-	o := scriptedController(t,
-		reject(api.AssignmentList, api.CodeForbidden, "limited to shop"),
-		respond(api.ReleaseList, api.ReleaseListOut{}),
-		reject(api.ReleasePreview, api.CodeInvalidInput, "/batch: unknown field"))
-	o.run("deploy", "shop", "--no-build", "--batch", "2", "-y").wantExit(exitFailed).wantStderr("the controller is too old for --batch")
+	scriptedController(t).run("deploy", "shop", "-y").wantExit(exitFailed).wantStderr("the controller is too old", "upgrade the mesh")
 }

@@ -22,7 +22,7 @@ func (o *passwordOptions) addFlags(command *cobra.Command) {
 	flags.BoolVar(&o.Previews, "previews", false, "select all previews of the module's repository instead; MODULE can also be its URL")
 	flags.StringVar(&o.Host, "host", "", "select only the routes of this host name")
 	flags.StringVar(&o.Path, "path", "", "select only the route with this path, and those below it")
-	flags.BoolVar(&o.deploy, "deploy", false, "deploy the module's last build with the change")
+	flags.BoolVar(&o.deploy, "deploy", false, "release the change now, with the build that is already deployed")
 }
 
 func (o *passwordOptions) parse(args []string) error {
@@ -59,7 +59,7 @@ func (a *app) routeProtectCommand() *cobra.Command {
 				return usageError("the password is not UTF-8 text")
 			}
 			in := api.RouteProtectIn{RouteSelector: options.RouteSelector, User: user, Password: password}
-			return changePassword(a, cmd, options, api.RouteProtect, in, "set the password for %s\n", "%s does not require it until you run: mesh deploy %[1]s\n")
+			return changePassword(a, cmd, options, api.RouteProtect, in, "set the password for %s\n", "%s does not require it until you run: mesh deploy %[1]s --keep-build\n")
 		},
 	}
 	options.addFlags(command)
@@ -80,7 +80,7 @@ func (a *app) routeUnprotectCommand() *cobra.Command {
 				return err
 			}
 			return changePassword(a, cmd, options, api.RouteUnprotect, options.RouteSelector,
-				"removed the password for %s\n", "%s requires it until you run: mesh deploy %[1]s\n")
+				"removed the password for %s\n", "%s requires it until you run: mesh deploy %[1]s --keep-build\n")
 		},
 	}
 	options.addFlags(command)
@@ -97,7 +97,7 @@ func changePassword[In any](a *app, cmd *cobra.Command, options passwordOptions,
 		case err != nil:
 			return err
 		case options.deploy:
-			return a.deploy(ctx, client, deployOptions{release: api.ReleaseIn{Module: options.Target}, noBuild: true})
+			return a.deployChange(ctx, client, options.Target)
 		}
 		return a.printResult(out, func() {
 			fmt.Fprintf(a.stdout, done, describeSelector(out.RouteSelector))

@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/launch"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -30,7 +29,7 @@ func (a *app) scaleCommand() *cobra.Command {
 			in := api.ReleaseIn{Module: args[0], Kind: api.ReleaseScale, Stopped: &stopped, Reason: "scale to " + args[1]}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				if !stopped {
-					if in.Place, err = launch.CompletePlacement(ctx, client, in.Module, &place); err != nil {
+					if in.Place, err = api.CompletePlacement(ctx, client, in.Module, &place); err != nil {
 						return err
 					}
 				}

@@ -1,11 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/launch"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -23,14 +23,8 @@ func (a *app) offerTakeovers(ctx context.Context, client *apiclient.Client, url,
 			fmt.Fprintf(a.stderr, "%s keeps its snapshot; to switch later: mesh repo add %s --confirm %[1]s\n", m.Module, url)
 			continue
 		}
-		err := a.launcher(client).MoveModuleTo(ctx, m.Module, url, true)
-		if err == nil {
-			err = a.buildForDeploy(ctx, client, m.Module, false)
-		}
-		if err == nil {
-			err = launch.AcceptTakeover(ctx, client, m.Module)
-		}
-		if err != nil {
+		op, _, err := a.runLaunch(ctx, client, api.LaunchIn{Module: m.Module, Repository: url, TakeOver: true, BuildOnly: true})
+		if err := cmp.Or(err, operationError(op)); err != nil {
 			return err
 		}
 		fmt.Fprintf(a.stderr, "%s now comes from %s; deploy it with: mesh deploy %[1]s\n", m.Module, url)

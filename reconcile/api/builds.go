@@ -11,14 +11,23 @@ import (
 
 // BuildRequestIn requests builds. Set exactly one of Behind, Modules and Repository.
 type BuildRequestIn struct {
-	Behind     bool     `json:"behind,omitempty"`     // build all modules that are behind
-	Retry      bool     `json:"retry,omitempty"`      // with Behind, include modules whose current source has failed to build
-	Modules    []string `json:"modules,omitempty"`    // names of the modules to build
-	Repository string   `json:"repository,omitempty"` // URL of the repository from which to build one directory
-	Path       string   `json:"path,omitempty"`       // that directory; empty for the repository's root
-	Ref        string   `json:"ref,omitempty"`        // branch, tag or commit of Repository; the default is the watched ref
-	Verify     bool     `json:"verify,omitempty"`     // build every artifact twice and compare the results
-	NoCache    bool     `json:"noCache,omitempty"`    // rebuild even if the source is unchanged, and do not use cached layers or cache mounts
+	Behind       bool     `json:"behind,omitempty"`       // build all modules that are behind
+	Retry        bool     `json:"retry,omitempty"`        // with Behind, include modules whose current source has failed to build
+	Modules      []string `json:"modules,omitempty"`      // names of the modules to build
+	Repository   string   `json:"repository,omitempty"`   // URL of the repository from which to build one directory
+	Path         string   `json:"path,omitempty"`         // that directory; empty for the repository's root
+	Ref          string   `json:"ref,omitempty"`          // branch, tag or commit of Repository; the default is the watched ref
+	Verify       bool     `json:"verify,omitempty"`       // build every artifact twice and compare the results
+	NoCache      bool     `json:"noCache,omitempty"`      // rebuild even if the source is unchanged, and do not use cached layers or cache mounts
+	UpdateImages bool     `json:"updateImages,omitempty"` // also update the images that move only on request
+	// Commit is the full hash of the commit from which to build the one module in Modules. Like Ref, it requires the permission for
+	// the whole mesh.
+	Commit string `json:"commit,omitempty"`
+}
+
+// IsCommitHash reports whether text is the full hash of a commit, in lower case.
+func IsCommitHash(text string) bool {
+	return len(text) == 40 && strings.Trim(text, "0123456789abcdef") == ""
 }
 
 // BuildRequestOut lists the requested builds.

@@ -69,6 +69,7 @@ type Blocked struct {
 	Reason  string `json:"reason"` // code from docs/reference/reasons.md
 	Message string `json:"message"`
 	Remedy  string `json:"remedy,omitempty"`
+	Set     string `json:"set,omitempty"` // the argument of --set in Remedy, if a setting must change
 }
 
 // Messages joins the messages in blocked into one line.

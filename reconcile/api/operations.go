@@ -208,13 +208,14 @@ const (
 	InputImage     ReleaseInput = "image"
 	InputConfig    ReleaseInput = "config"
 	InputSetting   ReleaseInput = "setting"
+	InputDomain    ReleaseInput = "domain"
 	InputPlacement ReleaseInput = "placement"
 )
 
 // InputChange is a change that a release makes, in the user's terms. It never has a variable's value.
 type InputChange struct {
-	Input ReleaseInput `json:"input"`          // source, image, config, setting or placement
-	Name  string       `json:"name,omitempty"` // of the image, variable or setting
+	Input ReleaseInput `json:"input"`          // source, image, config, setting, domain or placement
+	Name  string       `json:"name,omitempty"` // of the image, variable, setting or domain
 	From  string       `json:"from,omitempty"` // the previous state, for display; empty if there is none to show
 	To    string       `json:"to"`             // the new state, for display
 }

@@ -98,9 +98,10 @@ type ReleasePlan struct {
 	Steps    []ReleaseStep `json:"steps"`
 	Blocked  []Blocked     `json:"blocked,omitempty"` // reasons why the release cannot start
 	Warnings []PlanWarning `json:"warnings,omitempty"`
-	Placed   *PlaceOut     `json:"placed,omitempty"` // the result of [ReleaseIn.Place]
-	Inputs   []InputChange `json:"inputs,omitempty"` // what changes, in the user's terms
-	Source   string        `json:"source,omitempty"` // the commit and subject of Manifest, for display
+	Placed   *PlaceOut     `json:"placed,omitempty"`  // the result of [ReleaseIn.Place]
+	Inputs   []InputChange `json:"inputs,omitempty"`  // what changes, in the user's terms
+	Source   Commit        `json:"source,omitzero"`   // the commit that Manifest was built from
+	Stopped  bool          `json:"stopped,omitempty"` // the module is stopped afterwards
 }
 
 // The kinds of [ReleaseStep], in the order in which they run.

@@ -190,7 +190,7 @@ func (b *Builds) apiMethods() []extension.Method {
 // requestedModules returns the modules that a build request names, for the permission check. It returns nil
 // for requests that name no modules, which need permission on the whole mesh.
 func requestedModules(in api.BuildRequestIn) []string {
-	if in.Behind || in.Repository != "" {
+	if in.Behind || in.Repository != "" || in.Commit != "" {
 		return nil
 	}
 	return in.Modules

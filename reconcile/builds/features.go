@@ -90,14 +90,15 @@ func requiredBuilderFeatures(job schema.Job, module *schema.Module) (required, f
 	return append(required, module.NewFields()...), append(forLaunch, module.LaunchFields()...)
 }
 
-// readJobModule returns the catalogue's copy of a job's module.json, or the zero value.
+// readJobModule returns the catalogue's copy of a job's module.json, or the zero value. For a job that names a commit, it is that of
+// the watched ref.
 func readJobModule(ctx context.Context, q inventory.Queryer, job schema.Job) (module schema.Module, _ error) {
 	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
 		return module, err
 	}
 	err := q.QueryRow(ctx, `
 SELECT s.document FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
-WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`,
+WHERE r.url = $1 AND (r.ref = $2 OR $2 ~ '^[0-9a-f]{40}$') AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`,
 		catalogue.SourceKey(job.Repository, job.Environment), job.Ref, job.Path).Scan(&module)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return module, fmt.Errorf("read module.json from the catalogue for build %s: %w", job.ID, err)

@@ -1,6 +1,7 @@
 package builds
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -40,6 +41,8 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 			Code: api.CodeInvalidInput, Message: "--behind cannot be combined with a repository",
 			Remedy: "mesh build --behind, or mesh build URL [PATH]",
 		}
+	case in.Commit != "" && (len(in.Modules) != 1 || !api.IsCommitHash(in.Commit)):
+		return api.BuildRequestOut{}, invalidInputError("a commit needs its full hash, and exactly one module")
 	case hasSource && in.Repository == "":
 		return api.BuildRequestOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "PATH and --ref need a repository URL", Remedy: "mesh build URL [PATH]"}
 	case in.Behind && len(in.Modules) > 0, hasSource && len(in.Modules) > 0, !in.Behind && !hasSource && len(in.Modules) == 0:
@@ -113,12 +116,18 @@ func (b *Builds) jobsForBuildRequest(ctx context.Context, tx pgx.Tx, in api.Buil
 		if !ok || module.repository == "" {
 			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no module %s", name), Remedy: "mesh status"}
 		}
-		if module.source.State != catalogue.StateOK {
+		otherCommit := in.Commit != "" && in.Commit != module.source.Commit
+		if state := module.source.State; state != catalogue.StateOK && (state != catalogue.StateInvalid || !otherCommit) {
 			return nil, &api.Error{
 				Code: api.CodeConflict, Message: fmt.Sprintf("the source of %s is %s: %s", name, module.source.State, module.problem), Remedy: "mesh why " + name,
 			}
 		}
-		jobs = append(jobs, b.jobForModule(module, facts.platforms))
+		job := b.jobForModule(module, facts.platforms)
+		job.Ref = cmp.Or(in.Commit, job.Ref)
+		if otherCommit { // these describe the watched ref
+			job.commit, job.tree, job.seen = "", "", time.Time{}
+		}
+		jobs = append(jobs, job)
 	}
 	return jobs, nil
 }

@@ -221,8 +221,13 @@ func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, 
 	if exists {
 		var later bool
 		err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.builds WHERE id = $1 AND requested_at > $2)`, existing.Build, requested).Scan(&later)
-		if err != nil || later {
+		switch source := existing.Document.Source; {
+		case err != nil:
 			return err
+		case later && source.Repository == result.Repository && source.Path == result.Path: // a deploy may be waiting for it
+			return inventory.RecordEarlierManifest(ctx, tx, result.Digest, *result.Manifest)
+		case later:
+			return nil
 		}
 	}
 	ownsName, err := b.isBuiltFromModuleDirectory(ctx, tx, result, existing, exists)

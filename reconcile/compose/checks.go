@@ -56,7 +56,7 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 	if err != nil {
 		blocked = append(blocked, api.Blocked{
 			Module: name, Reason: SettingInvalid, Message: err.Error(),
-			Remedy: fmt.Sprintf("mesh assign %s --node %s --set …", name, c.node.Name),
+			Remedy: fmt.Sprintf("mesh assign %s --node %s --set …", name, c.node.Name), Set: "…",
 		})
 	}
 	files, sealedValues, missing := c.collectSecrets(placed, manifest.Document)

@@ -114,7 +114,7 @@ func (e referenceExpander) checkHostPortsSetByOperator() *api.Blocked {
 		for _, port := range r.Ports {
 			if _, given := e.given[port.HostSetting]; !given {
 				return &api.Blocked{
-					Module: e.module, Reason: SettingMissing, Remedy: e.setPortCommand(port),
+					Module: e.module, Reason: SettingMissing, Remedy: e.setPortCommand(port), Set: port.HostSetting + "=PORT",
 					Message: fmt.Sprintf("resource %s: in an environment, an operator must set the host port %q", r.ID, port.HostSetting),
 				}
 			}

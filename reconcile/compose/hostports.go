@@ -27,7 +27,7 @@ func (e referenceExpander) expandHostPorts(ports []schema.Port) *api.Blocked {
 			return &api.Blocked{
 				Module: e.module, Reason: SettingInvalid,
 				Message: fmt.Sprintf("setting %s: %q is not a port from 1 to 65535", port.HostSetting, e.settings[port.HostSetting]),
-				Remedy:  e.setPortCommand(port),
+				Remedy:  e.setPortCommand(port), Set: port.HostSetting + "=PORT",
 			}
 		}
 	}

@@ -38,7 +38,7 @@ func (c *composer) checkSchedules(module string, resources []schema.Resource) []
 		if _, err := schema.ParseSchedule(job.Schedule, job.TimeZone); err != nil {
 			blocked = append(blocked, api.Blocked{
 				Module: module, Reason: SettingInvalid, Message: fmt.Sprintf("job %s: %v", job.ID, err),
-				Remedy: fmt.Sprintf("mesh assign %s --node %s --set …", module, c.node.Name),
+				Remedy: fmt.Sprintf("mesh assign %s --node %s --set …", module, c.node.Name), Set: "…",
 			})
 		}
 	}

@@ -38,7 +38,7 @@ func (e referenceExpander) lookupReference(reference schema.Reference) (string, 
 			return "", &api.Blocked{
 				Module: e.module, Reason: SettingMissing,
 				Message: fmt.Sprintf("setting %q has neither a value nor a default", name),
-				Remedy:  fmt.Sprintf("mesh assign %s --node %s --set %s=…", e.module, e.node.Name, name),
+				Remedy:  fmt.Sprintf("mesh assign %s --node %s --set %s=…", e.module, e.node.Name, name), Set: name + "=…",
 			}
 		}
 	case schema.RefNode:

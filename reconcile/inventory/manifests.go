@@ -146,6 +146,19 @@ ON CONFLICT (module) DO UPDATE SET digest = excluded.digest, document = excluded
 	return nil
 }
 
+// RecordEarlierManifest stores a manifest that a newer one has overtaken, so that it can still be released or pinned.
+func RecordEarlierManifest(ctx context.Context, tx pgx.Tx, digest string, manifest schema.Manifest) error {
+	document, err := schema.Canonical(manifest)
+	if err == nil {
+		_, err = tx.Exec(ctx, `INSERT INTO mesh.manifest_documents (module, digest, document) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+			manifest.Module, digest, document)
+	}
+	if err != nil {
+		return fmt.Errorf("store an earlier manifest of module %s: %w", manifest.Module, err)
+	}
+	return nil
+}
+
 // FoundManifest records that a module's artifacts, which were missing from the registry, are present again.
 func FoundManifest(ctx context.Context, tx pgx.Tx, module string) error {
 	if _, err := tx.Exec(ctx, `UPDATE mesh.manifests SET lost = false WHERE module = $1 AND lost`, module); err != nil {

@@ -69,6 +69,17 @@ func readConfig(ctx context.Context, q extension.Queryer, owner string, revision
 	return config, nil
 }
 
+// VariableIDs returns, by name, a random ID for each value in a revision of a module's config. The ID changes with the value. A
+// revision that is no longer retained has no variables.
+func VariableIDs(ctx context.Context, q extension.Queryer, module string, revision int) (ids map[string]string, err error) {
+	err = q.QueryRow(ctx, `
+SELECT jsonb_object_agg(key, value->>'id') FROM mesh.configs, jsonb_each(variables) WHERE (owner, revision) = ($1, $2)`, module, revision).Scan(&ids)
+	if err != nil {
+		return nil, fmt.Errorf("list the variables of %s: %w", module, err)
+	}
+	return ids, nil
+}
+
 func (s *Secrets) configMethods() []extension.Method {
 	return []extension.Method{
 		extension.Handle(api.ConfigChange, extension.Options{

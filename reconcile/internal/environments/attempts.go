@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -31,9 +32,15 @@ const (
 type task struct{ module, action string }
 
 type attempt struct {
-	revision string
-	failures int
-	at       time.Time
+	revision  string
+	failures  int
+	message   string // of the last failure
+	operation int64  // the ID of a deploy whose result is not recorded yet
+	at        time.Time
+}
+
+func (a attempt) failed(err error) attempt {
+	return attempt{revision: a.revision, failures: a.failures + 1, message: describe(err)}
 }
 
 // attempts runs each task once per revision, and retries failures with exponential backoff. A failing module thus
@@ -45,13 +52,13 @@ type attempts struct {
 
 func loadAttempts(ctx context.Context, run *extension.Run) (attempts, error) {
 	all := attempts{run: run, last: map[task]attempt{}}
-	rows, err := run.Store.Query(ctx, `SELECT module, action, revision, failures, attempted_at FROM mesh.automatic_attempts`)
+	rows, err := run.Store.Query(ctx, `SELECT module, action, revision, failures, error, operation, attempted_at FROM mesh.automatic_attempts`)
 	if err != nil {
 		return all, fmt.Errorf("list automatic actions: %w", err)
 	}
 	var t task
 	var a attempt
-	_, err = pgx.ForEachRow(rows, []any{&t.module, &t.action, &a.revision, &a.failures, &a.at}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{&t.module, &t.action, &a.revision, &a.failures, &a.message, &a.operation, &a.at}, func() error {
 		all.last[t] = a
 		return nil
 	})
@@ -60,31 +67,39 @@ func loadAttempts(ctx context.Context, run *extension.Run) (attempts, error) {
 
 // try calls do if the task is due, and reports whether the task is done. It records do's error instead of returning it.
 func (a attempts) try(ctx context.Context, t task, revision string, do func() error) (done bool, _ error) {
-	last, tried := a.last[t]
-	switch {
-	case !tried || last.revision != revision:
-		last = attempt{}
-	case last.failures == 0:
-		return true, nil
-	case a.run.Clock.Now().Sub(last.at) < backoff.Exponential(time.Second, maxRetryDelay, last.failures-1):
-		return false, nil
+	last, due := a.next(t, revision)
+	if !due {
+		return last.failures == 0, nil
 	}
-	failures, message := 0, ""
+	result := attempt{revision: revision}
 	if err := do(); err != nil {
-		failures, message = last.failures+1, describe(err)
+		result = last.failed(err)
 	}
-	return failures == 0, a.run.Tx(ctx, func(tx pgx.Tx) error {
+	return result.failures == 0, a.record(ctx, t, result)
+}
+
+// next returns the record of a task at a revision, and reports whether the task is due.
+func (a attempts) next(t task, revision string) (_ attempt, due bool) {
+	last, tried := a.last[t]
+	if !tried || last.revision != revision {
+		return attempt{revision: revision}, true
+	}
+	return last, last.failures > 0 && a.run.Clock.Now().Sub(last.at) >= backoff.Exponential(time.Second, maxRetryDelay, last.failures-1)
+}
+
+func (a attempts) record(ctx context.Context, t task, result attempt) error {
+	return a.run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `
-INSERT INTO mesh.automatic_attempts (module, action, revision, failures, error) VALUES ($1, $2, $3, $4, $5)
-ON CONFLICT (module, action) DO UPDATE SET revision = $3, failures = $4, error = $5, attempted_at = excluded.attempted_at`,
-			t.module, t.action, revision, failures, store.SanitizeText(message))
+INSERT INTO mesh.automatic_attempts (module, action, revision, failures, error, operation) VALUES ($1, $2, $3, $4, $5, $6)
+ON CONFLICT (module, action) DO UPDATE SET revision = $3, failures = $4, error = $5, operation = $6, attempted_at = excluded.attempted_at`,
+			t.module, t.action, result.revision, result.failures, store.SanitizeText(result.message), result.operation)
 		return err
 	})
 }
 
 func describe(err error) string {
 	if problem, ok := errors.AsType[*api.Error](err); ok && problem.Remedy != "" {
-		return problem.Message + "; " + problem.Remedy
+		return problem.Message + "; " + strings.ReplaceAll(problem.Remedy, "\n", "; ")
 	}
 	return err.Error()
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -55,7 +54,7 @@ func loadSources(ctx context.Context, q extension.Queryer) (sources []source, ha
 	return sources, true, err
 }
 
-// applyPolicies starts one build and one release for each new commit of a module. It repeats neither if it fails
+// applyPolicies starts one build or one deploy for each new commit of a module. It repeats neither if it fails
 // after starting, or if an operator rolls it back.
 func applyPolicies(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	sources, hasPolicy, err := loadSources(ctx, run.Store)
@@ -73,6 +72,9 @@ func applyPolicies(ctx context.Context, run *extension.Run, _ string) (string, e
 			return "", err
 		}
 	}
+	if err := cancelObsoleteDeploys(ctx, tried, modes); err != nil {
+		return "", err
+	}
 	err = tried.forget(ctx, func(t task) bool {
 		return (t.action == actionBuild && modes[t.module] == "") || (t.action == actionDeploy && modes[t.module] != api.AutoDeploy)
 	})
@@ -83,56 +85,25 @@ func applyPolicies(ctx context.Context, run *extension.Run, _ string) (string, e
 }
 
 func applyPolicy(ctx context.Context, tried attempts, s source) (err error) {
-	switch {
-	case !s.Active:
-	case !s.Built:
-		// A build that was refused can succeed with other permissions.
-		_, err = tried.try(ctx, task{s.Module, actionBuild}, s.Commit+" "+strings.Join(s.Allow, " "), func() error {
-			_, err := api.BuildRequest.Do(ctx, tried.run.API, api.BuildRequestIn{Modules: []string{s.Module}})
-			return err
-		})
-	case s.Mode == api.AutoDeploy:
-		revision := s.Commit
-		if s.Place { // the commit may have been skipped before production had the module
-			revision += " place"
-		}
-		_, err = tried.try(ctx, task{s.Module, actionDeploy}, revision, func() error { return deploy(ctx, tried.run, s) })
+	if !s.Active {
+		return nil
 	}
-	return err
-}
-
-// deploy releases a module where it already runs. Except for previews, the first deploy is an operator's decision.
-func deploy(ctx context.Context, run *extension.Run, s source) error {
-	assignments, err := inventory.AssignmentsTo(ctx, run.Store, s.Module)
-	if err != nil {
-		return err
-	}
-	deployed, err := removal.DeployedNodes(ctx, run.Store, s.Module)
-	pushed := len(deployed) > 0
-	if err != nil || (!s.Place && (!pushed || len(assignments) == 0)) {
-		return err
-	}
-	if len(assignments) == 0 {
-		if err := placePreview(ctx, run, s); err != nil {
+	var deploying bool
+	if s.Mode == api.AutoDeploy {
+		if deploying, err = deployCommit(ctx, tried, s); err != nil {
 			return err
 		}
 	}
-	_, err = api.ReleaseStart.Do(ctx, run.API, api.ReleaseIn{Module: s.Module, Reason: "new commit " + api.Short(s.Commit)})
-	return err
-}
-
-// placePreview chooses a node for a new preview. It fails while none fits, so that the deploy is tried again.
-func placePreview(ctx context.Context, run *extension.Run, s source) error {
-	if err := run.Tx(ctx, func(tx pgx.Tx) error { return mirrorShares(ctx, run.Context, tx, s) }); err != nil {
+	if s.Built {
+		return nil
+	}
+	_, err = tried.try(ctx, task{s.Module, actionBuild}, s.buildRevision(), func() error {
+		if deploying {
+			return nil
+		}
+		_, err := api.BuildRequest.Do(ctx, tried.run.API, api.BuildRequestIn{Modules: []string{s.Module}})
 		return err
-	}
-	if _, err := api.PlacementPut.Do(ctx, run.API, api.PlaceIn{Module: s.Module}); err != nil {
-		return err
-	}
-	assignments, err := inventory.AssignmentsTo(ctx, run.Store, s.Module)
-	if err == nil && len(assignments) == 0 {
-		return &api.Error{Code: api.CodeBlocked, Message: "no node fits it", Remedy: "mesh why " + s.Module}
-	}
+	})
 	return err
 }
 

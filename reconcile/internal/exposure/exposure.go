@@ -94,10 +94,10 @@ func checkPostgres(mesh compose.Mesh, server instance) []api.Finding {
 		fix = append(set("tls", "on", server), deploy(server.Module))
 	}
 	if consumers := consumersOf(mesh, server); len(consumers) > 0 {
-		message += ". The fix restarts " + strings.Join(consumers, ", ") + ", but not the server. It releases their last builds, " +
+		message += ". The fix restarts " + strings.Join(consumers, ", ") + ", but not the server. It keeps their deployed builds, " +
 			"and sets PGSSLMODE, PGSSLROOTCERT and NODE_EXTRA_CA_CERTS, which also affect their other connections: see docs/guides/databases.md"
 		for _, module := range consumers {
-			fix = append(fix, deploy(module))
+			fix = append(fix, "mesh deploy "+module+" --keep-build")
 		}
 	}
 	return warning("exposure.postgres", message, append(fix, assign(server, "tls", "required"), deploy(server.Module)))

@@ -56,7 +56,7 @@ func TestFixesSetValidSettingsAndClearTheFindings(t *testing.T) {
 		"mesh assign catalogue --node n1 --set metrics-auth=true && mesh push n1",
 		"mesh assign builder --node n1 --set metrics-auth=true && mesh push n1",
 		"mesh assign ingress --node n1 --set metrics-auth=true && mesh push n1",
-		"mesh assign postgres --node n1 --set tls=on && mesh deploy postgres --no-build && mesh deploy shop --no-build && " +
+		"mesh assign postgres --node n1 --set tls=on && mesh deploy postgres --no-build && mesh deploy shop --keep-build && " +
 			"mesh assign postgres --node n1 --set tls=required && mesh deploy postgres --no-build",
 		"mesh assign broker --node n1 --set management-address=127.0.0.1 && mesh push n1",
 	}

@@ -40,7 +40,10 @@ type kind struct {
 	action  string // the permission that starts and cancels it
 }
 
-var kinds = map[api.OperationKind]kind{}
+var kinds = map[api.OperationKind]kind{
+	api.KindDeploy: {func() task { return &deploy{} }, api.OperationDeploy.Action},
+	api.KindLaunch: {func() task { return &launch{} }, api.OperationLaunch.Action},
+}
 
 type service struct {
 	ext *extension.Context
@@ -68,6 +71,7 @@ func (s *service) apiMethods(ext *extension.Context) []extension.Method {
 	s.ext = ext
 	byID := extension.Options{LongPoll: true, Own: true} // the handler checks the permission on the operation's subject
 	return []extension.Method{
+		s.deployMethod(), s.launchMethod(),
 		extension.Handle(api.OperationWatch, byID, s.watch),
 		extension.Handle(api.OperationConfirm, byID, s.confirm),
 		extension.Handle(api.OperationCancel, byID, s.cancel),

@@ -69,7 +69,12 @@ func (r *runner) asRequester() api.Caller { return requesterAPI{run: r.Run, requ
 // once is like asRequester, but repeating a call with the same name and input returns the first response. The method must
 // accept an idempotency key.
 func (r *runner) once(name string) api.Caller {
-	return requesterAPI{r.Run, r.requester, fmt.Sprintf("operation %d %d %s", r.ID, r.Created.UnixMicro(), name)}
+	return requesterAPI{r.Run, r.requester, r.idempotencyKey(name)}
+}
+
+// idempotencyKey includes the time, because a restored mesh uses IDs again.
+func (op *operation) idempotencyKey(name string) string {
+	return fmt.Sprintf("operation %d %d %s", op.ID, op.Created.UnixMicro(), name)
 }
 
 // authorize checks that the requester still has a permission on the operation's subject, for a step that calls no method.

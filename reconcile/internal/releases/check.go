@@ -40,10 +40,8 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 	if err := p.warnAboutOtherDatabases(ctx, q); err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(p.steps, func(s step) bool { return s.Kind == api.StepJob }) { // the next restore would erase its work
-		if err := inventory.CheckDataComplete(ctx, q, p.Module); err != nil {
-			return nil, err
-		}
+	if err := p.checkJobsHaveData(ctx, q); err != nil {
+		return nil, err
 	}
 	conflicts, err := moduledata.ReadConflicts(ctx, q)
 	if err != nil {
@@ -78,6 +76,22 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 		return distinct(blocked), nil
 	}
 	return p.checkAnyReplicaReachable(ctx, q)
+}
+
+// checkJobsHaveData refuses release jobs on incomplete data, because the next restore would erase their work. The data is also
+// incomplete during a healthy restore or move, but the release waits for that, and is then checked again.
+func (p *planner) checkJobsHaveData(ctx context.Context, q extension.Queryer) error {
+	if !slices.ContainsFunc(p.steps, func(s step) bool { return s.Kind == api.StepJob }) {
+		return nil
+	}
+	hold, err := holdOn(ctx, q, p.release)
+	if err != nil {
+		return err
+	}
+	if hold != nil && !p.WithData {
+		return nil
+	}
+	return inventory.CheckDataComplete(ctx, q, p.Module)
 }
 
 // skipSilentNodes defers the optional steps on nodes that have not reported since the mesh was restored. Such a node may be

@@ -35,9 +35,15 @@ func (s *service) newDrafter(tx pgx.Tx, r *release, sections map[string]extensio
 // draftModule composes the nodes that run or will run the release's module, and those of its providers.
 func (d *drafter) draftModule(ctx context.Context) error {
 	r := d.release
-	if err := alignRollbackPins(ctx, d.tx, r.Module, r.Retry && r.Kind == api.ReleaseDeploy); err != nil {
+	endsRollback := r.Kind == api.ReleaseDeploy && !r.KeepBuild && (r.Retry || r.Build != "")
+	if err := alignRollbackPins(ctx, d.tx, r.Module, endsRollback); err != nil {
 		return err
 	}
+	return d.withChosenBuild(ctx, func() error { return d.composeTargets(ctx) })
+}
+
+func (d *drafter) composeTargets(ctx context.Context) error {
+	r := d.release
 	changing, err := d.chooseNodes(ctx)
 	if err != nil {
 		return err

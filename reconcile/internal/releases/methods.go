@@ -58,6 +58,8 @@ func validateRequest(in api.ReleaseIn) error {
 		return errors.New(`"toVersion" requires the kind rollback, and cannot be combined with "to"`)
 	case in.ToVersion < 0:
 		return errors.New(`"toVersion" must be at least 1`)
+	case (in.Manifest != "" || in.KeepBuild) && cmp.Or(in.Kind, api.ReleaseDeploy) != api.ReleaseDeploy, in.Manifest != "" && in.KeepBuild:
+		return errors.New(`"manifest" and "keepBuild" require the kind deploy, and cannot be combined`)
 	case len(in.Nodes) > 0 && in.Kind != api.ReleaseScale:
 		return errors.New(`"nodes" requires the kind scale`)
 	}
@@ -126,7 +128,7 @@ func prepareToWait(ctx context.Context, q extension.Queryer, r *release, namesTa
 	switch {
 	case holdErr != nil || err != nil || !waits:
 		return cmp.Or(holdErr, err)
-	case r.Kind == api.ReleaseScale:
+	case r.Kind == api.ReleaseScale || r.KeepBuild:
 		r.Targets = nil // the deployed version is not known yet
 	case r.Kind == api.ReleaseRollback && hold != nil:
 		return hold.Refusal(r.Module) // it changes the assignments at once

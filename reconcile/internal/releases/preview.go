@@ -34,6 +34,9 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 	if len(blocked) > 0 {
 		return plan, nil
 	}
+	if err := p.describeInputs(ctx, q, &plan); err != nil {
+		return plan, err
+	}
 	for _, s := range p.steps {
 		if s.Kind != api.StepJob {
 			update, err := delivery.DescribeUpdate(ctx, q, p.last[s.Node], p.apply(s, p.last[s.Node].State))
@@ -55,7 +58,7 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		return plan, err
 	}
 	stopped, err := inventory.Stopped(ctx, q)
-	if slices.Contains(stopped, p.Module) {
+	if plan.Stopped = slices.Contains(stopped, p.Module); plan.Stopped {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: p.Module + " stays stopped until mesh start " + p.Module})
 	}
 	return plan, err
@@ -86,7 +89,7 @@ func (p *planner) warnings() []api.PlanWarning {
 		if p.Kind == api.ReleaseRollback && len(jobs.ReleaseJobs(p.Module, slices.Concat(state.Resources, p.last[node].Resources))) > 0 {
 			warn("a rollback neither undoes nor reruns release jobs", "the earlier version must work with the data as it is now")
 		}
-		if pin := rollbackPin(state, p.Module); pin != nil && p.Kind == api.ReleaseDeploy {
+		if pin := rollbackPin(state, p.Module); pin != nil && p.Kind == api.ReleaseDeploy && !p.KeepBuild {
 			warn(p.Module+" is "+pin.String(), "to deploy the newest build anyway: mesh deploy "+p.Module+" --retry")
 		}
 	}

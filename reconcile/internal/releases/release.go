@@ -23,9 +23,11 @@ type release struct {
 
 // progress is the state that only an unfinished release needs.
 type progress struct {
-	Retry bool     `json:"retry,omitempty"`
-	Only  []string `json:"only,omitempty"`  // see [api.ReleaseIn.Nodes]
-	Batch string   `json:"batch,omitempty"` // see [api.ReleaseIn.Batch]
+	Retry     bool     `json:"retry,omitempty"`
+	Only      []string `json:"only,omitempty"`      // see [api.ReleaseIn.Nodes]
+	Batch     string   `json:"batch,omitempty"`     // see [api.ReleaseIn.Batch]
+	Build     string   `json:"build,omitempty"`     // see [api.ReleaseIn.Manifest]
+	KeepBuild bool     `json:"keepBuild,omitempty"` // see [api.ReleaseIn.KeepBuild]
 	// StopsOrStarts is set if the request stopped or started the module.
 	StopsOrStarts bool `json:"stopsOrStarts,omitempty"`
 	WithData      bool `json:"withData,omitempty"` // see [api.ReleaseWorkflow.WithData]
@@ -123,7 +125,7 @@ func (s step) runsWith(other step) bool {
 func newRelease(in api.ReleaseIn, by string) *release {
 	r := &release{
 		Release:  api.Release{Module: in.Module, Kind: cmp.Or(in.Kind, api.ReleaseDeploy), By: by, Reason: in.Reason, State: api.ReleaseQueued},
-		progress: progress{Retry: in.Retry, Only: in.Nodes, Batch: in.Batch, StopsOrStarts: in.Stopped != nil},
+		progress: progress{Retry: in.Retry, Only: in.Nodes, Batch: in.Batch, Build: in.Manifest, KeepBuild: in.KeepBuild, StopsOrStarts: in.Stopped != nil},
 		locks:    []string{in.Module},
 	}
 	if in.Place != nil {

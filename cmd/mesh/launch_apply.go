@@ -1,0 +1,81 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/launch"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// applyLaunch uploads a plan's source if necessary, and has the controller launch it.
+func (a *app) applyLaunch(ctx context.Context, client *apiclient.Client, plan *launch.Plan, o launchOptions) error {
+	if _, err := listDeploys(ctx, client, plan.Module.Name, true); errors.Is(err, errNoOperations) { // before any file is written
+		return err
+	}
+	in, err := a.launcher(client).Prepare(ctx, plan)
+	if err != nil {
+		return err
+	}
+	in.Replicas, in.TakeOver = o.Replicas, in.TakeOver || o.typedName == in.Module
+	op, release, err := a.runLaunch(ctx, client, in)
+	if in.Tentative && op.Error != nil && op.Error.Reason == api.ReasonUnreadableSource {
+		fmt.Fprintf(a.stderr, "%s\nthe mesh cannot read the remote, so it gets a snapshot\n", op.Error.Message)
+		if in, err = a.launcher(client).WithSnapshot(ctx, plan, in); err == nil {
+			op, release, err = a.runLaunch(ctx, client, in)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	progress := *a
+	progress.output, progress.stdout = "table", io.Discard // the release's result has the URL, which has not answered yet
+	err = progress.reportDeploy(op, release)
+	if failure, ok := errors.AsType[*exitError](err); ok && failure.code == exitPartly {
+		failure.hints = append(launchHints(release, o), failure.hints...)
+	}
+	if err == nil {
+		progress.stdout = a.stderr
+		progress.printServing(*op.Plan)
+	}
+	return err
+}
+
+// runLaunch starts a launch, and prints its progress to standard error.
+func (a *app) runLaunch(ctx context.Context, client *apiclient.Client, in api.LaunchIn) (api.Operation, api.Release, error) {
+	op, err := startOperation(ctx, client, api.OperationLaunch, in)
+	if err != nil {
+		return op, api.Release{}, err
+	}
+	progress := *a
+	progress.output, progress.stdout = "table", a.stderr
+	return progress.watchDeploy(ctx, client, op, &deployWatcher{hidePlan: true})
+}
+
+// launchHints returns the commands that address the fault of a release.
+func launchHints(release api.Release, o launchOptions) []string {
+	again := strings.TrimSpace("mesh launch " + o.Target)
+	if o.Image != "" {
+		again += " --image " + o.Image
+	}
+	if o.Name != "" {
+		again += " --name " + o.Name
+	}
+	for _, step := range release.Steps {
+		switch fault := step.Fault; {
+		case fault.OtherPort != 0:
+			return []string{fmt.Sprintf("%s --port %d", again, fault.OtherPort)}
+		case fault.Reason == schema.FaultOutOfMemory:
+			return []string{`raise "limits.memory" in module.json, or free memory on the node; then run ` + again}
+		case fault.Reason == schema.FaultExited, fault.Reason == schema.FaultJobFailed:
+			return []string{"if its output asks for a variable: mesh config set " + release.Module + " NAME=VALUE, then " + again,
+				"if it needs a database: " + again + " --with postgresql"}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,255 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func listModules(ctx context.Context, r *runner) (map[string]api.ModuleStatus, error) {
+	list, err := api.ModuleList.Do(ctx, r.API, api.None{})
+	modules := map[string]api.ModuleStatus{}
+	for _, module := range list.Modules {
+		modules[module.Module] = module
+	}
+	return modules, err
+}
+
+// pollSource has the catalogue poll the module's repository, and then decides what to build.
+func (d *deploy) pollSource(ctx context.Context, r *runner) error {
+	automatic := r.requester.Caller.Extension != "" // it follows a poll
+	if d.Poll.Requested.IsZero() && !automatic {
+		if err := d.requestPoll(ctx, r); err != nil {
+			return err
+		}
+	}
+	stale, err := d.Poll.await(ctx, r, pollTimeout)
+	if err != nil {
+		return err
+	}
+	return d.chooseBuilds(ctx, r, stale)
+}
+
+// requestPoll polls every repository for an unknown module, whose commit or repository may have just been added.
+func (d *deploy) requestPoll(ctx context.Context, r *runner) error {
+	if d.Request.Place != nil { // refuse it before a long build
+		if _, err := api.CompletePlacement(ctx, r.API, r.Module, d.Request.Place); err != nil {
+			return err
+		}
+	}
+	modules, err := listModules(ctx, r)
+	if err != nil {
+		return err
+	}
+	if module, known := modules[r.Module]; known {
+		d.Poll.Environment = module.Environment
+		return d.Poll.request(ctx, r, r.API, module.Repository)
+	}
+	repositories, err := builds.Repositories(ctx, r.Store)
+	if err != nil {
+		return err
+	}
+	var urls []string
+	for _, repository := range repositories {
+		urls = append(urls, repository.URL)
+	}
+	return d.Poll.request(ctx, r, r.asRequester(), urls...)
+}
+
+// chooseBuilds builds the module regardless if the catalogue is stale. A builder fetches the newest commit itself, or fails, so an
+// old commit is never deployed silently.
+func (d *deploy) chooseBuilds(ctx context.Context, r *runner, stale bool) error {
+	modules, err := listModules(ctx, r)
+	if err != nil {
+		return err
+	}
+	module, known := modules[r.Module]
+	if !known {
+		return &api.Error{
+			Code: api.CodeNotFound, Message: "there is no module " + r.Module,
+			Remedy: "mesh status lists the modules and repositories; mesh repo add URL adds a repository",
+		}
+	}
+	if d.Commit, err = d.resolveCommit(ctx, r, module); err != nil {
+		return err
+	}
+	switch unwatched := module.State == catalogue.StateSuspended || module.State == catalogue.StateRemoved; {
+	case d.Commit != "" && (d.Commit != module.Commit || unwatched):
+		d.Unbuilt = []string{r.Module}
+	case module.State == catalogue.StateInvalid || module.State == catalogue.StateConflict:
+		return &api.Error{
+			Code: api.CodeConflict, Message: r.Module + " cannot be built: " + module.Error,
+			Remedy: "commit a fix, or release the last build with mesh deploy " + r.Module + " --no-build",
+		}
+	case unwatched && !d.Request.UpdateImages:
+		r.note("warning: the source of %s is %s, so its last build is used", r.Module, module.State)
+	case stale, d.Request.UpdateImages, len(module.Reasons) > 0, module.Digest == "": // an optional provider is not behind before its first build
+		d.Unbuilt = []string{r.Module}
+	default:
+		d.Manifest = module.Digest
+	}
+	graph, err := api.ModuleGraph.Do(ctx, r.API, api.GraphIn{})
+	d.Unbuilt = append(d.Unbuilt, unbuiltDependencies(r.Module, graph.Edges, modules)...)
+	return err
+}
+
+// resolveCommit returns the commit that the request names, or "" for the newest.
+func (d *deploy) resolveCommit(ctx context.Context, r *runner, module api.ModuleStatus) (string, error) {
+	isSnapshot := upload.ModuleOf(module.Repository) == r.Module
+	switch commit := d.Request.Commit; {
+	case d.Request.Snapshot != "" && !isSnapshot:
+		return "", &api.Error{Code: api.CodeConflict, Message: r.Module + " does not come from a snapshot", Remedy: "mesh launch changes its source"}
+	case d.Request.Snapshot != "":
+		return findSnapshotCommit(ctx, r, d.Request.Snapshot)
+	case commit == "" || commit == module.Commit:
+		return commit, nil
+	case isSnapshot:
+		return "", &api.Error{
+			Code: api.CodeConflict, Message: r.Module + " comes from snapshots, so the mesh cannot fetch commit " + api.Short(commit),
+			Remedy: "check the commit out, and run mesh deploy in that directory",
+		}
+	default:
+		return commit, authorizeCommit(ctx, r, module, commit)
+	}
+}
+
+// findSnapshotCommit returns "" for the newest snapshot of a catalogue that is too old to keep several.
+func findSnapshotCommit(ctx context.Context, r *runner, digest string) (string, error) {
+	commit, err := builds.SnapshotCommit(ctx, r.Store, r.Module, digest)
+	if err != nil {
+		return "", err
+	}
+	if commit != "" {
+		return commit, nil
+	}
+	newest, err := findSnapshot(ctx, r)
+	if err == nil && newest.Digest != digest {
+		return "", &api.Error{Code: api.CodeConflict, Message: "the snapshot of " + r.Module + " has been replaced", Remedy: "run the command again"}
+	}
+	return "", err
+}
+
+func findSnapshot(ctx context.Context, r *runner) (api.Snapshot, error) {
+	list, err := api.SnapshotList.Do(ctx, r.API, api.None{})
+	if i := slices.IndexFunc(list.Snapshots, func(s api.Snapshot) bool { return s.Module == r.Module }); i >= 0 {
+		return list.Snapshots[i], nil
+	}
+	return api.Snapshot{}, cmp.Or[error](err, &api.Error{Code: api.CodeNotFound, Message: r.Module + " has no snapshot", Remedy: "mesh launch uploads one"})
+}
+
+// authorizeCommit guards the commits other than the head of the watched ref, which may be on a branch that nobody has reviewed.
+// The requester must be allowed to build any ref, or to upload any source for the module.
+func authorizeCommit(ctx context.Context, r *runner, module api.ModuleStatus, commit string) error {
+	repositories, err := builds.Repositories(ctx, r.Store)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(repositories, func(w api.Repository) bool { return w.URL == module.Repository && w.Commit == commit }) {
+		return nil
+	}
+	caller, err := r.requester.current(ctx, r.Store)
+	if err != nil {
+		return err
+	}
+	if err := r.IAM.Decide(ctx, caller, api.BuildRequest.Action); !hasErrorCode(err, api.CodeForbidden) {
+		return err
+	}
+	return r.authorize(ctx, api.SnapshotPut.Action)
+}
+
+func (d *deploy) build(ctx context.Context, r *runner) error {
+	for ; len(d.Unbuilt) > 0; d.Unbuilt = d.Unbuilt[1:] {
+		requested, err := d.requestBuild(ctx, r, d.Unbuilt[0])
+		if d.Unbuilt[0] != r.Module && hasErrorCode(err, api.CodeForbidden) {
+			r.note("warning: a dependency needs a build, which only an administrator can request")
+		} else if err != nil {
+			return err
+		}
+		for _, build := range requested.Builds {
+			r.Builds = append(r.Builds, build.ID)
+		}
+	}
+	if len(r.Builds) == 0 {
+		return nil
+	}
+	watch := api.BuildWatchIn{IDs: r.Builds, Cursor: -1}
+	state, err := api.BuildWatch.Do(ctx, r.API, watch)
+	if err != nil {
+		return err
+	}
+	unfinished := func(b api.Build) bool { return b.Ended.IsZero() }
+	if slices.ContainsFunc(state.Builds, unfinished) {
+		r.wakeAfter(ctx, "builds", func(ctx context.Context, client api.Caller) (err error) {
+			for err == nil && ctx.Err() == nil && slices.ContainsFunc(state.Builds, unfinished) {
+				watch.Cursor = state.Cursor
+				state, err = api.BuildWatch.Do(ctx, client, watch)
+			}
+			return err
+		})
+		return errWaiting
+	}
+	return d.takeResults(r, state.Builds)
+}
+
+func (d *deploy) requestBuild(ctx context.Context, r *runner, module string) (api.BuildRequestOut, error) {
+	in, client := api.BuildRequestIn{Modules: []string{module}}, r.once("build "+module)
+	in.UpdateImages = module == r.Module && d.Request.UpdateImages
+	if module == r.Module && d.Commit != "" {
+		if err := r.authorize(ctx, api.BuildRequest.Action); err != nil {
+			return api.BuildRequestOut{}, err
+		}
+		// The method requires its permission for the whole mesh, for a choice that resolveCommit has authorised.
+		in.Commit = d.Commit
+		client = r.API.(delegator).As(extension.Caller{Name: r.By, Actions: []string{api.BuildRequest.Action}}, r.idempotencyKey("build"))
+	}
+	return api.BuildRequest.Do(ctx, client, in)
+}
+
+func (d *deploy) takeResults(r *runner, results []api.Build) error {
+	for _, build := range results {
+		if outcome := schema.Outcome(build.State); outcome != schema.OutcomeBuilt && outcome != schema.OutcomeUnchanged {
+			return &api.Error{Code: api.CodeConflict, Reason: api.ReasonBuildFailed, Subject: build.ID, Message: "the build failed; nothing was deployed"}
+		}
+		if build.Module == r.Module {
+			d.Manifest = build.Digest
+		}
+	}
+	if d.Commit != "" && d.Manifest == "" {
+		return &api.Error{Code: api.CodeConflict, Message: "commit " + api.Short(d.Commit) + " has no module " + r.Module + "; nothing was deployed"}
+	}
+	return nil
+}
+
+// unbuiltDependencies returns the providers that a module needs, directly or not, and that must be built first. Providers
+// that already run are left alone, and so are choices between several providers.
+func unbuiltDependencies(name string, edges []api.GraphEdge, modules map[string]api.ModuleStatus) (unbuilt []string) {
+	needed := []string{name}
+	for i := 0; i < len(needed); i++ {
+		for _, edge := range edges {
+			if edge.Module != needed[i] || edge.Optional {
+				continue
+			}
+			providers := slices.DeleteFunc(slices.Clone(edge.Providers), func(provider string) bool {
+				return modules[provider].Environment != "" && modules[provider].Environment != modules[name].Environment
+			})
+			if len(providers) == 1 && !slices.Contains(needed, providers[0]) {
+				needed = append(needed, providers[0])
+			}
+		}
+	}
+	for _, provider := range needed[1:] {
+		m := modules[provider]
+		buildable := m.State == catalogue.StateBehind || m.State == catalogue.StateFailed || m.State == catalogue.StateOK
+		if (m.State == catalogue.StateBehind && len(m.Nodes) == 0) || (m.Digest == "" && buildable) {
+			unbuilt = append(unbuilt, provider)
+		}
+	}
+	return unbuilt
+}

@@ -1,0 +1,185 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// reviewTimeout ends a deploy whose client was lost before it confirmed the plan.
+const reviewTimeout = time.Hour
+
+// deploy polls a module's source, builds it with its missing dependencies, plans its release, and runs that.
+type deploy struct {
+	Request api.DeployIn `json:"request"`
+	Before  baseline     `json:"before"`
+
+	Poll     poll     `json:"poll,omitzero"`
+	Commit   string   `json:"commit,omitempty"`   // to build; empty for the newest
+	Unbuilt  []string `json:"unbuilt,omitempty"`  // the modules whose builds have yet to be requested
+	Manifest string   `json:"manifest,omitempty"` // the build to release, so that a later one cannot take its place
+
+	Release api.ReleaseIn `json:"release,omitzero"` // as planned
+	Planned time.Time     `json:"planned,omitzero"`
+	Delayed *api.Error    `json:"delayed,omitempty"` // see [api.ReleasePlan.CheckStartable]
+}
+
+func (s *service) deployMethod() extension.Method {
+	options := extension.Options{Validate: extension.Valid(validateDeploy), Resources: extension.On("module", func(in api.DeployIn) string { return in.Module })}
+	return extension.Handle(api.OperationDeploy, options, func(ctx context.Context, c *extension.MethodContext, in api.DeployIn) (api.Operation, error) {
+		before, err := admitDeploy(ctx, c.Tx, in.Module)
+		if err != nil {
+			return api.Operation{}, err
+		}
+		status := api.Operation{Kind: api.KindDeploy, Module: in.Module, Step: api.DeployPoll}
+		if in.Build != api.NewestBuild || pinsBuild(in) {
+			status.Step = api.DeployPlan
+		}
+		op, err := s.start(ctx, c, status, &deploy{Request: in, Before: before})
+		if err != nil {
+			return api.Operation{}, err
+		}
+		return op.Operation, nil
+	})
+}
+
+func pinsBuild(in api.DeployIn) bool { return in.Place != nil && in.Place.At != "" }
+
+func validateDeploy(in api.DeployIn) error {
+	builds := in.Commit != "" || in.Snapshot != "" || in.UpdateImages
+	switch {
+	case in.Module == "":
+		return errors.New("a deploy needs a module")
+	case !slices.Contains([]api.BuildChoice{api.NewestBuild, api.LastBuild, api.DeployedBuild}, in.Build):
+		return fmt.Errorf(`unknown build %.40q: use "last" or "deployed", or omit it`, in.Build)
+	case in.Commit != "" && in.Snapshot != "":
+		return errors.New("a deploy takes a commit or a snapshot, not both")
+	case builds && (in.Build != api.NewestBuild || pinsBuild(in)):
+		return errors.New("a commit, a snapshot or an update of images cannot be combined with an existing build")
+	case in.Build == api.DeployedBuild && pinsBuild(in):
+		return errors.New("a deploy cannot both keep the deployed build and pin another")
+	case in.Commit != "" && !api.IsCommitHash(in.Commit):
+		return fmt.Errorf("invalid commit %.60q: expected its full hash of 40 hex digits", in.Commit)
+	case in.Place != nil && in.Place.Module != in.Module:
+		return fmt.Errorf("a deploy of %s cannot place the module %q", in.Module, in.Place.Module)
+	}
+	_, err := api.ReleaseIn{Batch: in.Batch}.BatchSize(1)
+	return cmp.Or(err, inventory.CheckReason(in.Reason))
+}
+
+// stage is a step and the function that runs it.
+type stage struct {
+	step api.OperationStep
+	run  func(context.Context, *runner) error
+}
+
+func (d *deploy) advance(ctx context.Context, r *runner) error {
+	return d.runStages(ctx, r, []stage{{api.DeployPoll, d.pollSource}, {api.DeployBuild, d.build}, {api.DeployPlan, d.plan}, {api.DeployRelease, d.release}})
+}
+
+// runStages resumes at the operation's current step.
+func (d *deploy) runStages(ctx context.Context, r *runner, stages []stage) error {
+	if !r.Applying {
+		if err := d.checkNotOverruled(ctx, r.Store, r.operation); err != nil {
+			return err
+		}
+	}
+	current := slices.IndexFunc(stages, func(s stage) bool { return s.step == r.Step })
+	if current < 0 {
+		return unknownTask{}.advance(ctx, r)
+	}
+	for i, s := range stages[current:] {
+		if i > 0 {
+			if err := r.enter(ctx, s.step); err != nil {
+				return err
+			}
+		}
+		if err := s.run(ctx, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// plan waits for the module's earlier changes, so that it starts from their result.
+func (d *deploy) plan(ctx context.Context, r *runner) error {
+	if err := awaitTurn(ctx, r); err != nil {
+		return err
+	}
+	in, err := d.releaseRequest(ctx, r)
+	if err != nil {
+		return err
+	}
+	plan, err := api.ReleasePreview.Do(ctx, r.asRequester(), in)
+	if err != nil {
+		return err
+	}
+	if err := d.checkNotOverruled(ctx, r.Store, r.operation); err != nil {
+		return err
+	}
+	r.Plan = &plan
+	if d.Delayed, err = plan.CheckStartable(ctx, r.asRequester(), in); err != nil {
+		return err
+	}
+	if commit := d.Request.Commit; commit != "" && plan.Source.Hash != "" && commit != plan.Source.Hash {
+		r.note("%s has the same files in commit %s as in %s, whose build is used", r.Module, api.Commit{Hash: commit}.Label(), plan.Source.Label())
+	}
+	d.Release, d.Planned = in, r.Clock.Now()
+	if d.Request.Review && d.changesAnything(plan) { // without a review, concurrent deploys queue instead of conflicting
+		r.State, d.Release.Hash = api.OperationConfirming, plan.Hash
+	}
+	return nil
+}
+
+func (d *deploy) changesAnything(plan api.ReleasePlan) bool {
+	return len(plan.Steps) > 0 || d.Release.Place != nil
+}
+
+func (d *deploy) releaseRequest(ctx context.Context, r *runner) (api.ReleaseIn, error) {
+	in := api.ReleaseIn{
+		Module: r.Module, Manifest: d.Manifest, KeepBuild: d.Request.Build == api.DeployedBuild,
+		Batch: d.Request.Batch, Retry: d.Request.Retry, Reason: d.Request.Reason,
+	}
+	assignments, err := inventory.AssignmentsTo(ctx, r.Store, r.Module)
+	if err != nil {
+		return in, err
+	}
+	namesSource := d.Request.Commit != "" || d.Request.Snapshot != ""
+	if !namesSource && slices.ContainsFunc(assignments, func(a api.Assignment) bool { return a.At != "" }) {
+		in.Manifest = "" // the pins decide
+	}
+	if d.Request.Place != nil || len(assignments) == 0 {
+		in.Place, err = api.CompletePlacement(ctx, r.API, r.Module, d.Request.Place)
+	}
+	return in, err
+}
+
+func (d *deploy) release(ctx context.Context, r *runner) error {
+	if r.State == api.OperationConfirming {
+		if r.Clock.Now().Sub(d.Planned) < reviewTimeout {
+			return errWaiting
+		}
+		return &api.Error{Code: api.CodeConflict, Message: "the plan was not confirmed within an hour; nothing was deployed"}
+	}
+	if len(r.Releases) == 0 && d.changesAnything(*r.Plan) {
+		if err := r.startRelease(ctx, d.Release, func(tx pgx.Tx) error { return d.checkNoLaterVersion(ctx, tx, r.operation) }); err != nil {
+			return err
+		}
+	}
+	if err := r.awaitRelease(ctx); err != nil {
+		return err
+	}
+	if d.Delayed != nil {
+		return d.Delayed
+	}
+	return nil
+}

@@ -1,0 +1,109 @@
+package releases
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// describeInputs adds to a plan what the release changes, in the user's terms.
+func (p *planner) describeInputs(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) error {
+	var digests []string
+	for _, version := range slices.AppendSeq(slices.Collect(maps.Values(p.versions.Before)), maps.Values(p.versions.After)) {
+		digests = append(digests, version.Manifest)
+	}
+	commits, err := builds.CommitsOfManifests(ctx, q, distinct(digests))
+	if err != nil {
+		return err
+	}
+	plan.Source = commits[p.Manifest]
+	described := map[[2]string]bool{}
+	for _, node := range sortedKeys(p.versions.After) {
+		before, after := p.versions.Before.pick(node), p.versions.After[node]
+		if pair := [2]string{before.Digest(), after.Digest()}; !described[pair] {
+			described[pair] = true
+			changes, err := p.compareVersions(ctx, q, commits, before, after)
+			if err != nil {
+				return err
+			}
+			plan.Inputs = append(plan.Inputs, changes...)
+		}
+	}
+	plan.Inputs = distinct(append(plan.Inputs, p.compareDomains()...))
+	if from, to := strings.Join(sortedKeys(p.versions.Before), ", "), strings.Join(plan.Nodes, ", "); from != to {
+		plan.Inputs = append(plan.Inputs, api.InputChange{Input: api.InputPlacement, From: from, To: cmp.Or(to, "no node")})
+	}
+	return nil
+}
+
+func (p *planner) compareVersions(
+	ctx context.Context, q extension.Queryer, commits map[string]api.Commit, before, after splice.Version,
+) (changes []api.InputChange, _ error) {
+	switch from, to := commits[before.Manifest], commits[after.Manifest]; {
+	case before.Manifest == after.Manifest:
+	case from.Hash == to.Hash:
+		changes = append(changes, api.InputChange{Input: api.InputSource, To: "another build of " + to.String()})
+	default:
+		changes = append(changes, api.InputChange{Input: api.InputSource, From: from.Label(), To: to.String()})
+	}
+	oldConfig, err := secrets.VariableIDs(ctx, q, p.Module, before.Config.Own)
+	if err != nil {
+		return nil, err
+	}
+	newConfig, err := secrets.VariableIDs(ctx, q, p.Module, after.Config.Own)
+	if err != nil {
+		return nil, err
+	}
+	changes = append(changes, compareNamed(api.InputConfig, oldConfig, newConfig)...)
+	if before.Config.Previews != after.Config.Previews {
+		changes = append(changes, api.InputChange{Input: api.InputConfig, To: "the variables of all previews have changed"})
+	}
+	return append(changes, compareNamed(api.InputSetting, before.Settings, after.Settings)...), nil
+}
+
+func (p *planner) compareDomains() []api.InputChange {
+	before, after := map[string]string{}, map[string]string{}
+	collect := func(hosts map[string]string, resources []schema.Resource) {
+		for _, resource := range resources {
+			for _, route := range resource.Routes {
+				hosts[route.Host] = ""
+			}
+		}
+	}
+	for _, s := range p.steps {
+		if s.Kind == api.StepReplica && p.last[s.Node].Has(p.Module) {
+			collect(before, p.last[s.Node].ResourcesOf(p.Module))
+			collect(after, p.Targets[s.Node].State.ResourcesOf(p.Module))
+		}
+	}
+	if p.StopsOrStarts { // a stopped module has no containers, and so no routes
+		return nil
+	}
+	return compareNamed(api.InputDomain, before, after)
+}
+
+// compareNamed lists the names that are added, changed or removed, without their values.
+func compareNamed(input api.ReleaseInput, before, after map[string]string) (changes []api.InputChange) {
+	for _, name := range sortedKeys(after) {
+		if old, existed := before[name]; !existed {
+			changes = append(changes, api.InputChange{Input: input, Name: name, To: "added"})
+		} else if old != after[name] {
+			changes = append(changes, api.InputChange{Input: input, Name: name, To: "changed"})
+		}
+	}
+	for _, name := range sortedKeys(before) {
+		if _, stays := after[name]; !stays {
+			changes = append(changes, api.InputChange{Input: input, Name: name, To: "removed"})
+		}
+	}
+	return changes
+}
