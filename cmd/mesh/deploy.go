@@ -10,13 +10,16 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/reconcile/compose"
 )
 
 // deployOptions holds the flags of `mesh deploy`.
 type deployOptions struct {
+	command                                                   string // repeats the request, for hints
 	request                                                   api.DeployIn
 	noBuild, keepBuild, logs, detach, follow, cancel, replace bool
 }
@@ -40,7 +43,7 @@ func (a *app) deployCommand() *cobra.Command {
 		Example: "  mesh deploy shop --replicas 3 --heal\n  mesh deploy shop --batch 25% -y\n  mesh deploy shop --commit HEAD -y\n  mesh deploy shop --cancel",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			options.request.Module = args[0]
+			options.request.Module, options.command = args[0], repeatCommand(cmd, args[0])
 			if placement.anyGiven() {
 				place, err := placement.parse(cmd, args[0])
 				if err != nil {
@@ -108,16 +111,40 @@ func (o *deployOptions) check(cmd *cobra.Command) error {
 	return nil
 }
 
+// reasonFailedBefore is the [api.Blocked.Reason] of a version that only --retry releases.
+const reasonFailedBefore = "RolledBack"
+
+// repeatCommand returns a command line with the command's own flags that the user gave.
+func repeatCommand(cmd *cobra.Command, module string) string {
+	line := cmd.CommandPath() + " " + module
+	cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
+		if !flag.Changed {
+			return
+		}
+		values := []string{flag.Value.String()}
+		if list, ok := flag.Value.(pflag.SliceValue); ok {
+			values = list.GetSlice()
+		}
+		for _, value := range values {
+			if line += " --" + flag.Name; flag.NoOptDefVal == "" || value != flag.NoOptDefVal {
+				line += "=" + compose.QuoteGrant(value)
+			}
+		}
+	})
+	return line
+}
+
 // deployChange releases a change of a module's config, domains or routes, and no new code.
 func (a *app) deployChange(ctx context.Context, client *apiclient.Client, module string) error {
-	return a.deploy(ctx, client, deployOptions{request: api.DeployIn{Module: module, Build: api.DeployedBuild}})
+	request := api.DeployIn{Module: module, Build: api.DeployedBuild}
+	return a.deploy(ctx, client, deployOptions{command: "mesh deploy " + module + " --keep-build", request: request})
 }
 
 func (a *app) deploy(ctx context.Context, client *apiclient.Client, options deployOptions) error {
 	in := options.request
 	in.Review = !a.yes
 	if pinned := in.Place != nil && in.Place.At != ""; in.Build == api.NewestBuild && in.Commit == "" && !pinned {
-		uploaded, err := a.shipDirectory(ctx, client, in.Module, options.replace)
+		uploaded, err := a.shipDirectory(ctx, client, in.Module, options)
 		if err != nil {
 			return err
 		}
@@ -130,6 +157,14 @@ func (a *app) deploy(ctx context.Context, client *apiclient.Client, options depl
 	op, release, err := a.watchDeploy(ctx, client, op, &deployWatcher{operationWatcher: operationWatcher{detach: options.detach}, logs: options.logs})
 	if err != nil {
 		return err
+	}
+	if op.Error != nil && op.Plan != nil {
+		for i, blocked := range op.Plan.Blocked {
+			if blocked.Reason == reasonFailedBefore { // the controller's hint is for a plain deploy, which may release other code
+				op.Plan.Blocked[i].Remedy = "change its source or settings, or try it again: " + options.command + " --retry"
+				op.Error = op.Plan.Refusal()
+			}
+		}
 	}
 	var unshipped string
 	if op.State == api.OperationSucceeded && in.Snapshot == "" && in.Commit == "" && in.Build != api.DeployedBuild && len(op.Plan.Nodes) > 0 {

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
@@ -194,4 +195,13 @@ func TestDeployRefusesContradictoryFlags(t *testing.T) {
 	} {
 		o.run(strings.Fields("deploy shop -y " + flags)...).wantExit(exitUsage).wantStderr(want)
 	}
+}
+
+func TestDeployHintRepeatsTheRequest(t *testing.T) {
+	t.Parallel()
+	plan := api.ReleasePlan{Module: "shop", Blocked: []api.Blocked{{Reason: delivery.RolledBack, Remedy: "mesh deploy shop --retry"}}}
+	o := scriptedController(t,
+		respond(api.ConfigChange, api.Config{}), respond(api.OperationDeploy, api.Operation{State: api.OperationFailed, Plan: &plan, Error: plan.Refusal()}))
+	o.run("config", "set", "shop", "A=b", "--deploy", "-y").wantExit(exitBlocked).wantStderr("mesh deploy shop --keep-build --retry\n")
+	o.run("deploy", "shop", "--no-build", "--set", "a=b c", "-y").wantExit(exitBlocked).wantStderr("mesh deploy shop --no-build --set='a=b c' --retry\n")
 }

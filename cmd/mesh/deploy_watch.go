@@ -23,7 +23,7 @@ type deployWatcher struct {
 
 // watchDeploy follows a deploy or launch. It returns its release, or a stand-in if it has none.
 func (a *app) watchDeploy(ctx context.Context, client *apiclient.Client, op api.Operation, w *deployWatcher) (api.Operation, api.Release, error) {
-	w.resume = fmt.Sprintf("mesh deploy %s --follow follows it, and mesh deploy %[1]s --cancel cancels it", op.Module)
+	w.resume = fmt.Sprintf("to follow it: mesh deploy %s --follow; to cancel it: mesh deploy %[1]s --cancel", op.Module)
 	w.onChange = func(ctx context.Context, op api.Operation) error {
 		if len(op.Builds) > 0 && !w.built {
 			w.built = true

@@ -12,8 +12,8 @@ import (
 )
 
 // shipDirectory uploads the working directory's project, if that is the module and the module comes from a snapshot. Otherwise it
-// returns the zero value. Unless replace is set, it refuses a directory that lacks deployed work.
-func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, module string, replace bool) (none api.Snapshot, _ error) {
+// returns the zero value. Without --replace, it refuses a directory that lacks deployed work.
+func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, module string, options deployOptions) (none api.Snapshot, _ error) {
 	stored, err := api.SnapshotShow.Do(ctx, client, api.ModuleRef{Module: module})
 	if isMissingMethod(err, api.SnapshotShow) || hasErrorCode(err, api.CodeForbidden) {
 		return none, nil // the deploy ends with unshippedNote
@@ -39,9 +39,9 @@ func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, modul
 	switch loss, err := launcher.FindLoss(ctx, files, stored); {
 	case err != nil:
 		return none, err
-	case loss.Work != "" && !replace:
+	case loss.Work != "" && !options.replace:
 		return none, &exitError{code: exitFailed, message: "this directory lacks " + loss.Work + "; nothing was deployed", hints: []string{
-			loss.Remedy, "to drop that work instead: mesh deploy " + module + " --replace",
+			loss.Remedy, "to drop that work instead: " + options.command + " --replace",
 		}}
 	case loss.Work != "":
 		fmt.Fprintln(a.stderr, "warning: this drops "+loss.Work)

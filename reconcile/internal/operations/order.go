@@ -29,7 +29,7 @@ func admitDeploy(ctx context.Context, tx pgx.Tx, module string) (before baseline
 		if op.Kind == api.KindRemove {
 			return before, &api.Error{
 				Code: api.CodeConflict, Message: fmt.Sprintf("cannot deploy %s during %s, which %s started", module, op.Name(), op.By),
-				Remedy: "wait for it; mesh status " + module + " shows its progress",
+				Remedy: "wait for it, and check its progress with: mesh status " + module,
 			}
 		}
 	}

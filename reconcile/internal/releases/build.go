@@ -27,7 +27,7 @@ func (d *drafter) withChosenBuild(ctx context.Context, compose func() error) err
 		if d.release.Build != "" && a.At != "" && a.At != manifest.Digest {
 			return &api.Error{
 				Code: api.CodeBlocked, Message: module + " is pinned to " + api.Short(a.At) + " on " + a.Node + ", so it cannot get the requested build",
-				Remedy: unpinCommand(*a) + " removes the pin",
+				Remedy: "to remove the pin: " + unpinCommand(*a),
 			}
 		}
 		pins[a.Node], a.At = a.At, manifest.Digest
