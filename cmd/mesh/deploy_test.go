@@ -113,7 +113,7 @@ func TestDeployPrintsBuildAndFailedJobLog(t *testing.T) {
 	builds := []api.Build{{ID: "b", Module: "shop", State: "built", Ended: time.Now()}}
 	steps := []api.ReleaseStep{{Kind: api.StepJob, Node: "n1", Job: "shop/migrate", State: api.StepFailed, Run: "r"}}
 	m := stubController(t, map[string]func(int) (int, any){
-		api.SnapshotList.Path():    always(api.SnapshotListOut{}),
+		api.SnapshotShow.Path():    always(api.None{}),
 		api.BuildWatch.Path():      always(api.BuildWatchOut{Builds: builds}),
 		api.OperationDeploy.Path(): always(api.Operation{State: api.OperationFailed, Builds: []string{"b"}, Releases: []int64{7}}),
 		api.ReleaseWatch.Path(): func(call int) (int, any) {

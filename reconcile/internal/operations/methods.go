@@ -54,7 +54,7 @@ func (op *operation) visibleTo(caller extension.Caller, scope extension.Scope) a
 }
 
 func (s *service) watch(ctx context.Context, c *extension.MethodContext, in api.OperationWatchIn) (api.Operation, error) {
-	scope, err := authorizeByID(ctx, c, api.OperationWatch.Action, in.ID)
+	scope, err := authorizeByID(context.WithoutCancel(ctx), c, api.OperationWatch.Action, in.ID)
 	if err != nil {
 		return api.Operation{}, err
 	}
@@ -64,7 +64,7 @@ func (s *service) watch(ctx context.Context, c *extension.MethodContext, in api.
 		s.mu.Lock()
 		changed := s.changed
 		s.mu.Unlock()
-		op, err := load(ctx, c.Store, in.ID)
+		op, err := load(context.WithoutCancel(ctx), c.Store, in.ID) // a client that stops watching is no error
 		if err != nil {
 			return api.Operation{}, err
 		}
