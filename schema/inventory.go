@@ -21,12 +21,21 @@ type Volume struct {
 	// InUse reports whether a container, running or not, mounts the volume.
 	InUse bool `json:"inUse,omitempty"`
 	// OtherNames lists the names of a renamed volume besides the one that was last mounted. All lead to the same data.
-	OtherNames []string `json:"otherNames,omitempty"`
+	// It is a pointer so that Volume stays comparable.
+	OtherNames *[]string `json:"otherNames,omitempty"`
+}
+
+// Names returns v.Name, followed by v.OtherNames.
+func (v Volume) Names() []string {
+	if v.OtherNames == nil {
+		return []string{v.Name}
+	}
+	return append([]string{v.Name}, *v.OtherNames...)
 }
 
 // HasName reports whether a mount of the named volume gets v.
 func (v Volume) HasName(name string) bool {
-	return v.Name == name || slices.Contains(v.OtherNames, name)
+	return slices.Contains(v.Names(), name)
 }
 
 // InventoryReleases is a key in a report's inventory. Its value maps each module name to the digest of the

@@ -85,7 +85,7 @@ func (h *Host) setVolumeNames(v *schema.Volume, engineName string, keys []string
 	if err != nil {
 		h.log.Warn("failed to save a volume's name", "module", v.Module, "volume", v.Name, "error", err)
 	}
-	v.OtherNames = slices.DeleteFunc(names, func(name string) bool { return name == v.Name })
+	v.OtherNames = new(slices.DeleteFunc(names, func(name string) bool { return name == v.Name }))
 }
 
 // mountedVolumeName returns the name under which the last working version of a container mounts a volume, or "".
