@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -53,7 +54,29 @@ func resolvePaths(model map[string]any, dir string) error {
 		return value
 	}
 	replaceHome(model, false)
-	return paths.ResolveRelativePaths(model, dir, nil)
+	err := paths.ResolveRelativePaths(model, dir, nil)
+	restoreTreePaths(model)
+	return err
+}
+
+// restoreTreePaths undoes what compose-go does to a tree's paths on Windows. It joins them with backslashes, and joins a path
+// that it has already resolved to the directory again, because that has no drive letter.
+func restoreTreePaths(value any) any {
+	switch value := value.(type) {
+	case string:
+		if root := `\` + mountPoint[1:]; filepath.Separator != '/' && strings.HasPrefix(value, root) {
+			return filepath.ToSlash(value[strings.LastIndex(value, root):])
+		}
+	case []any:
+		for i := range value {
+			value[i] = restoreTreePaths(value[i])
+		}
+	case map[string]any:
+		for key := range value {
+			value[key] = restoreTreePaths(value[key])
+		}
+	}
+	return value
 }
 
 // mergeDocuments merges documents without validating them, and returns the result with absolute paths.

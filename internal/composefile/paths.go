@@ -76,8 +76,11 @@ func realPath(name string) string {
 }
 
 func absolutePath(dir, name string) string {
-	if filepath.IsAbs(name) {
+	if filepath.IsAbs(name) || strings.HasPrefix(name, "/") {
 		return name
+	}
+	if strings.HasPrefix(dir, mountPoint) { // a tree's paths have slashes on Windows too
+		return filepath.ToSlash(filepath.Join(dir, name))
 	}
 	return filepath.Join(dir, name)
 }
