@@ -28,7 +28,7 @@ func (a *app) buildsCommand() *cobra.Command {
 			if in.Limit < 1 {
 				return usageError("--limit %d: must be at least 1", in.Limit)
 			}
-			return callAndPrint(a, cmd, api.BuildList, in, func(list api.BuildListOut) { a.printBuilds(list.Builds) })
+			return callAndPrint(a, cmd, api.BuildList, in, a.printBuilds)
 		},
 	}
 	command.Flags().StringVar(&in.Module, "module", "", "list only builds of this module")
@@ -148,9 +148,9 @@ func (a *app) fetchAndPrintBuild(cmd *cobra.Command, id string, write func(api.B
 	return callAndPrint(a, cmd, api.BuildShow, api.BuildShowIn{ID: id}, func(out api.BuildShowOut) { write(out) })
 }
 
-func (a *app) printBuilds(builds []api.Build) {
-	rows := make([][]string, 0, len(builds))
-	for _, b := range builds {
+func (a *app) printBuilds(list api.BuildListOut) {
+	rows := make([][]string, 0, len(list.Builds))
+	for _, b := range list.Builds {
 		note := "-"
 		if b.Error != nil {
 			note = b.Error.Reason + ": " + firstLine(b.Error.Message)
@@ -158,7 +158,7 @@ func (a *app) printBuilds(builds []api.Build) {
 			note = b.DescribeState()
 		}
 		rows = append(rows, []string{
-			shortID(b.ID), displayNameForBuild(b), b.State, shortID(b.Digest), shortID(b.Commit), timeAgo(b.Requested),
+			shortID(b.ID), displayNameForBuild(b), b.State, shortID(b.Digest), shortCommit(b.Commit, list.Commits[b.Commit]), timeAgo(b.Requested),
 			formatElapsed(b.Started, b.Ended), orDash(b.Builder), note,
 		})
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -50,9 +51,12 @@ func (a *app) printReleases(out api.ReleaseListOut) {
 		if r.ID != 0 {
 			id = strconv.FormatInt(r.ID, 10)
 		}
-		rows[i] = []string{version, id, timeAgo(r.Created), startedBy(r), r.Kind, shortID(r.Manifest), r.State, cmp.Or(firstLine(r.Message), r.Reason, "-")}
+		rows[i] = []string{
+			version, id, timeAgo(r.Created), startedBy(r), r.Kind, shortID(r.Manifest), r.State,
+			orDash(fmt.Sprintf("%.64s", out.Commits[r.Manifest])), cmp.Or(firstLine(r.Message), r.Reason, "-"),
+		}
 	}
-	printTable(a.stdout, "this module has never been deployed", []string{"RELEASE", "ID", "STARTED", "BY", "KIND", "MANIFEST", "STATE", "NOTE"}, rows)
+	printTable(a.stdout, "this module has never been deployed", []string{"RELEASE", "ID", "STARTED", "BY", "KIND", "MANIFEST", "STATE", "COMMIT", "NOTE"}, rows)
 }
 
 // startedBy returns the operator who started a release, or "mesh" for an automatic one.

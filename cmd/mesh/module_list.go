@@ -64,12 +64,12 @@ func (a *app) printModuleSummaries(modules []api.ModuleSummary) {
 	for i, m := range modules {
 		var newest, deployed string
 		if m.Commit != nil {
-			newest = m.Commit.Hash
+			newest = shortCommit(m.Commit.Hash, *m.Commit)
 		}
 		if m.Deployed != nil {
-			deployed = m.Deployed.Commit.Hash
+			deployed = shortCommit(m.Deployed.Commit.Hash, m.Deployed.Commit)
 		}
-		rows[i] = []string{m.Module, m.Health, formatReady(m.Replicas), shortID(newest), shortID(deployed), orDash(firstLine(m.Summary))}
+		rows[i] = []string{m.Module, m.Health, formatReady(m.Replicas), orDash(newest), orDash(deployed), orDash(firstLine(m.Summary))}
 	}
 	printTable(a.stdout, "no modules", []string{"MODULE", "HEALTH", "READY", "NEWEST", "DEPLOYED", "NOTE"}, rows)
 }

@@ -137,8 +137,16 @@ func (a *app) printField(label, value string) {
 	}
 }
 
+// shortCommit abbreviates a commit's hash or, if it is a snapshot, that of its checkout.
+func shortCommit(hash string, description api.Commit) string {
+	if description.Head != "" {
+		return description.Label()
+	}
+	return shortID(hash)
+}
+
 func describeCommit(c api.Commit) string {
-	text := strings.TrimSpace(shortID(c.Hash) + " " + c.Subject)
+	text := strings.TrimSpace(shortCommit(c.Hash, c) + " " + c.Subject)
 	if c.Author != "" {
 		text += " (" + c.Author + ", " + timeAgo(c.At) + ")"
 	}

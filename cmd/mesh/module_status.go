@@ -16,10 +16,12 @@ import (
 // moduleStatusOutput is the JSON output of `mesh status MODULE`.
 type moduleStatusOutput struct {
 	api.ModuleReplicas
-	State   string           `json:"state"`
-	Health  api.ModuleHealth `json:"health"`
-	Source  api.ModuleStatus `json:"source"`
-	Release *api.Release     `json:"release,omitempty"` // the latest
+	State       string           `json:"state"`
+	Health      api.ModuleHealth `json:"health"`
+	Source      api.ModuleStatus `json:"source"`
+	Release     *api.Release     `json:"release,omitempty"` // the latest
+	Deployed    *api.Version     `json:"deployed,omitempty"`
+	newestBuild api.Commit
 }
 
 func (a *app) showModuleStatus(ctx context.Context, client *apiclient.Client, name string) error {
@@ -40,6 +42,8 @@ func (a *app) showModuleStatus(ctx context.Context, client *apiclient.Client, na
 	if len(history.Releases) > 0 && history.Releases[0].ID != 0 {
 		out.Release = &history.Releases[0]
 	}
+	detail, _ := api.ModuleShow.Do(ctx, client, api.ModuleRef{Module: name}) // an older controller or a narrower role shows no commit
+	out.Deployed, out.newestBuild = detail.Deployed, status.Commits[out.Source.BuiltFrom]
 	return a.printResult(out, func() { a.printModuleStatus(out) })
 }
 
@@ -49,8 +53,11 @@ func (a *app) printModuleStatus(out moduleStatusOutput) {
 	if next := out.Health.Next; next != "" && next != "mesh status "+out.Module {
 		fmt.Fprintln(a.stdout, "  next: "+next)
 	}
+	if out.Deployed != nil && out.Deployed.Commit.Hash != "" {
+		fmt.Fprintln(a.stdout, "  deployed: "+describeCommit(out.Deployed.Commit))
+	}
 	if out.Source.Digest != "" {
-		fmt.Fprintf(a.stdout, "  newest build: %s from commit %s\n", shortID(out.Source.Digest), shortID(out.Source.BuiltFrom))
+		fmt.Fprintf(a.stdout, "  newest build: %s from commit %s\n", shortID(out.Source.Digest), shortCommit(out.Source.BuiltFrom, out.newestBuild))
 	}
 	if out.Heal {
 		fmt.Fprintln(a.stdout, "  heal policy: on")

@@ -70,7 +70,8 @@ func (a *app) printStatus(status api.Status) {
 		if pin := commonPin(m, part.Nodes); pin != nil && pin.At != m.Digest {
 			m.Digest, m.BuiltFrom = pin.At, "" // the status has only the newest build's commit
 		}
-		rows = append(rows, []string{m.Module, health.State, ready, shortID(m.Digest), shortID(m.BuiltFrom), formatNodeNames(m.Nodes), healthNote(health)})
+		commit := shortCommit(m.BuiltFrom, status.Commits[m.BuiltFrom])
+		rows = append(rows, []string{m.Module, health.State, ready, shortID(m.Digest), commit, formatNodeNames(m.Nodes), healthNote(health)})
 	}
 	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "READY", "MANIFEST", "COMMIT", "NODES", "NOTE"}, rows)
 	fmt.Fprintln(a.stdout)

@@ -16,6 +16,8 @@ type Status struct {
 	Replicas []ModuleReplicas `json:"replicas,omitempty"`
 	// Health holds the verdict on each module, in the order of Modules. Older controllers omit it.
 	Health []ModuleHealth `json:"health,omitempty"`
+	// Commits describes the commits of the modules' newest builds, keyed by hash.
+	Commits map[string]Commit `json:"commits,omitempty"`
 	// Limited is set if the caller's role covers only part of the mesh. The lists omit the rest, and all builders.
 	Limited bool `json:"limited,omitempty"`
 }

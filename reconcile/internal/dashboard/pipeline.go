@@ -46,8 +46,8 @@ func isReleasing(m api.ModuleSummary) bool { return m.Release != nil && !m.Relea
 func commitStage(m api.ModuleSummary) stage {
 	s := stage{Name: "Commit", Tone: toneIdle, Title: "No commit"}
 	if c := m.Commit; c != nil {
-		s.Tone, s.Title = toneOK, cmp.Or(c.Subject, "Commit "+shortCommit(c.Hash))
-		s.Detail = joinDetails(shortCommit(c.Hash), c.Author)
+		s.Tone, s.Title = toneOK, cmp.Or(c.Subject, "Commit "+c.Label())
+		s.Detail = joinDetails(c.Label(), c.Author)
 		if !c.At.IsZero() {
 			s.Detail = joinDetails(s.Detail, ago(c.At))
 		}
@@ -94,7 +94,7 @@ func releaseStage(m api.ModuleSummary) stage {
 		s.URL = releaseURL(m.Module, release.ID)
 	}
 	if m.Deployed != nil {
-		s.Detail = "running " + cmp.Or(shortCommit(m.Deployed.Commit.Hash), api.Short(m.Deployed.Manifest))
+		s.Detail = "running " + cmp.Or(m.Deployed.Commit.Label(), api.Short(m.Deployed.Manifest))
 	}
 	switch {
 	case release.State == api.ReleaseRollingBack:

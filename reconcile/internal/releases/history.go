@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -44,10 +45,16 @@ SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases
 		slices.SortStableFunc(all, func(a, b api.Release) int { return b.Created.Compare(a.Created) })
 	}
 	out.Releases, out.More = all[min(len(all), in.Offset):min(len(all), end)], len(all) > end
+	var manifests []string
 	for i := range out.Releases {
-		limitRelease(c.Scope, &out.Releases[i])
+		if limitRelease(c.Scope, &out.Releases[i]); out.Releases[i].Manifest != "" {
+			manifests = append(manifests, out.Releases[i].Manifest)
+		}
 	}
-	return out, nil
+	if manifests != nil {
+		out.Commits, err = builds.CommitsOfManifests(ctx, c.Tx, manifests)
+	}
+	return out, err
 }
 
 // Newest returns the last release of each module that has one, with only its failed steps.

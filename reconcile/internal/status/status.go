@@ -87,15 +87,15 @@ func onModule[In any](module func(In) string) extension.Options {
 func (s *statusService) meshStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (api.Status, error) {
 	status := api.Status{Mesh: s.Mesh, Version: s.Version, Builders: []api.Builder{}, Limited: c.Scope.Limited}
 	var snap *snapshot
-	group, ctx := errgroup.WithContext(ctx)
+	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() (err error) {
-		snap, err = s.loadHealth(ctx, c.Context, delivery.NodeFilter{Scope: c.Scope})
+		snap, err = s.loadHealth(groupCtx, c.Context, delivery.NodeFilter{Scope: c.Scope})
 		return err
 	})
-	group.Go(func() error { return s.addSources(ctx, c, &status) })
+	group.Go(func() error { return s.addSources(groupCtx, c, &status) })
 	if !c.Scope.Limited {
 		group.Go(func() (err error) {
-			status.Builders, err = s.Builds.Builders(ctx, c.Store)
+			status.Builders, err = s.Builds.Builders(groupCtx, c.Store)
 			return err
 		})
 	}
@@ -103,14 +103,18 @@ func (s *statusService) meshStatus(ctx context.Context, c *extension.MethodConte
 		return api.Status{}, err
 	}
 	status.Nodes, status.Modules = delivery.APINodes(snap.replicas.nodes), snap.modules
+	var built []string
 	for _, module := range status.Modules {
+		built = append(built, module.BuiltFrom)
 		summary := snap.summarize(module)
 		status.Health = append(status.Health, verdict(summary))
 		if len(summary.Replicas.Nodes) > 0 || summary.Replicas.Stopped {
 			status.Replicas = append(status.Replicas, summary.Replicas)
 		}
 	}
-	return status, nil
+	var err error
+	status.Commits, err = builds.Commits(ctx, c.Store, distinctNonEmpty(built))
+	return status, err
 }
 
 // addSources fills in the parts of the status that describe repositories and builds.
