@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/protocol/configlimits"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/scaffold"
@@ -49,7 +50,10 @@ func propose(ctx context.Context, o Options, defaultName string) (p *proposal, e
 		}}
 	}
 	if p.Module.Compose != nil {
-		return p, completeCompose(ctx, p, o)
+		if err := completeCompose(ctx, p, o); err != nil {
+			return nil, err
+		}
+		return p, checkConfigLimits(p.Config)
 	}
 	if len(o.Plain) > 0 {
 		return nil, invalidOption(schema.OptionPlain, "%s applies only to a Compose project; use mesh config set --plain", o.Label(schema.OptionPlain))
@@ -58,7 +62,22 @@ func propose(ctx context.Context, o Options, defaultName string) (p *proposal, e
 		return nil, err
 	}
 	p.skipConflictingVariables(o)
-	return p, nil
+	return p, checkConfigLimits(p.Config)
+}
+
+func checkConfigLimits(config map[string]string) error {
+	var size int
+	for _, value := range config {
+		size += len(value)
+	}
+	if len(config) <= configlimits.MaxVariables && size <= configlimits.MaxBytes {
+		return nil
+	}
+	return &schema.LaunchError{
+		Message: fmt.Sprintf("the project has %d variables of %d KiB, but a config has at most %d variables and %d KiB",
+			len(config), size>>10, configlimits.MaxVariables, configlimits.MaxBytes>>10),
+		Hints: []string{"remove some from the env file, or give a large value as a file with mesh secret give"},
+	}
 }
 
 func readModuleProposal(ctx context.Context, o Options) (*proposal, error) {

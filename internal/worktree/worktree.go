@@ -67,8 +67,8 @@ func ListExported(ctx context.Context, dir string) (*Tree, error) {
 	return listDirectory(ctx, dir, false)
 }
 
-func listDirectory(ctx context.Context, dir string, ignoreWithoutGit bool) (*Tree, error) {
-	dir, err := filepath.Abs(dir)
+func listDirectory(ctx context.Context, given string, ignoreWithoutGit bool) (*Tree, error) {
+	dir, err := filepath.Abs(given)
 	if err == nil {
 		dir, err = filepath.EvalSymlinks(dir)
 	}
@@ -76,7 +76,10 @@ func listDirectory(ctx context.Context, dir string, ignoreWithoutGit bool) (*Tre
 		return nil, err
 	}
 	if inside, _ := Git(ctx, dir, "rev-parse", "--is-inside-work-tree"); inside == "true" {
-		return list(ctx, dir, gitProgram{dir}, ignoreWithoutGit)
+		return list(ctx, dir, gitProgram{filepath.Clean(given)}, ignoreWithoutGit)
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
 	}
 	return list(ctx, dir, openWithLibrary(dir), ignoreWithoutGit)
 }
