@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/configlimits"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -22,8 +23,8 @@ import (
 
 // The limits of a config. Every container of the module gets a copy in its node's declaration.
 const (
-	maxVariables    = 500
-	maxConfigBytes  = 256 << 10
+	maxVariables    = configlimits.MaxVariables
+	maxConfigBytes  = configlimits.MaxBytes
 	configRevisions = 200 // retained for each config
 )
 
