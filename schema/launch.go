@@ -30,6 +30,7 @@ type LaunchOption string
 const (
 	OptionRef        LaunchOption = "ref"
 	OptionCredential LaunchOption = "credential"
+	OptionHostKeys   LaunchOption = "host-keys"
 	OptionName       LaunchOption = "name"
 	OptionPort       LaunchOption = "port"
 	OptionHost       LaunchOption = "host"

@@ -15,14 +15,15 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/clone"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The limits of the copy of a project that is not read on the operator's machine.
+// The limits of a repository without [inspection.Request.BuildLimits].
 const (
-	maxRemoteProject = 1 << 30 // bytes, without binary files
-	maxRemoteFiles   = 200_000
+	maxRemoteProject = 100 << 20 // of the download, and of the files
+	maxRemoteFiles   = 20_000
 )
 
 // fetchFiles writes the files of a repository's commit to root, and downloads into its parent. It needs git only for a private
@@ -30,10 +31,10 @@ const (
 func (i Inspector) fetchFiles(ctx context.Context, in inspection.Request, root string) error {
 	request := clone.Request{
 		Repository: in.Repository, Ref: in.Ref, Credential: in.Credential, Directory: filepath.Dir(root),
-		Limit: cmp.Or(i.Limit, clone.DefaultLimit), Policy: i.Policy, AllowLocal: i.AllowPaths,
+		Limit: cmp.Or(i.Limit, clone.DefaultLimit), Policy: i.Policy,
 	}
-	if !i.Local && i.Policy == nil {
-		request.Policy = publicAddresses{}
+	if !in.BuildLimits {
+		request.Limit, request.Policy = min(request.Limit, maxRemoteProject), publicAddresses{i.Policy}
 	}
 	commit, err := clone.Get(ctx, request)
 	if err != nil {
@@ -51,7 +52,7 @@ func (i Inspector) fetchFiles(ctx context.Context, in inspection.Request, root s
 	entries = slices.DeleteFunc(entries, func(e archive.Entry) bool {
 		return e.Kind == archive.Link || slices.Contains(strings.Split(strings.ToLower(e.Name), "/"), ".git")
 	})
-	if !i.Local {
+	if !in.BuildLimits {
 		if err := shrinkCopy(ctx, entries); err != nil {
 			return err
 		}
@@ -77,7 +78,7 @@ func copyEntries(ctx context.Context, entries []archive.Entry, root string, limi
 
 const cloneItYourself = "clone it yourself and run mesh launch in the clone"
 
-var errTooLarge = &schema.LaunchError{Message: "the repository is too large to inspect", Hints: []string{cloneItYourself}}
+var errTooLarge = &schema.LaunchError{Message: "the repository is too large to inspect", Hints: []string{"run mesh launch with its URL"}}
 
 // shrinkCopy empties the binary files, such as images. They take most of the room, and only their names describe the project.
 func shrinkCopy(ctx context.Context, entries []archive.Entry) error {
@@ -115,8 +116,12 @@ func fetchError(err error) error {
 	failure := &schema.LaunchError{Message: err.Error(), Hints: []string{"check the URL, or " + cloneItYourself}}
 	if cause, ok := errors.AsType[*fault.Error](err); ok {
 		switch cause.Reason {
-		case clone.ReasonAuthentication, clone.ReasonHostKey:
-			failure.Option = schema.OptionCredential
+		case clone.ReasonAuthentication:
+			failure.Option, failure.Hints = schema.OptionCredential, []string{"use a credential that can read this repository and has not expired"}
+		case clone.ReasonHostKey:
+			failure.Option, failure.Hints = schema.OptionHostKeys, []string{cause.Remedy}
+		case string(git.RepositoryNotFound):
+			failure.Hints = []string{cause.Remedy}
 		case clone.ReasonRef:
 			failure.Option = schema.OptionRef
 		}
@@ -135,13 +140,18 @@ func cloneWithGit(ctx context.Context, in inspection.Request, root string) error
 }
 
 // publicAddresses implements [clone.AddressPolicy]. A repository's authors must not reach the builder's private networks.
-type publicAddresses struct{}
+type publicAddresses struct {
+	build clone.AddressPolicy // also applies; may be nil
+}
 
 var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
 
-func (publicAddresses) CheckAddress(_ context.Context, to netip.AddrPort) error {
+func (p publicAddresses) CheckAddress(ctx context.Context, to netip.AddrPort) error {
 	if address := to.Addr().Unmap(); !address.IsGlobalUnicast() || address.IsPrivate() || sharedAddressSpace.Contains(address) {
-		return errors.New("it is not public; " + cloneItYourself)
+		return errors.New("it is not public; to launch this repository, run mesh launch")
+	}
+	if p.build != nil {
+		return p.build.CheckAddress(ctx, to)
 	}
 	return nil
 }

@@ -16,12 +16,10 @@ import (
 // Inspector proposes modules for repositories, images and pasted Compose files.
 type Inspector struct {
 	Work  string // holds the temporary copies; "" for the system's default
-	Limit int64  // of a download, in bytes; 0 for [clone.DefaultLimit]
-	// Policy restricts the servers of submodules and Git LFS objects. nil allows public addresses.
+	Limit int64  // of a build's download, in bytes; 0 for [clone.DefaultLimit]
+	// Policy restricts the servers of a build's submodules and Git LFS objects. nil allows all.
 	Policy clone.AddressPolicy
-	// AllowPaths admits repositories on this machine.
-	AllowPaths bool
-	// Local is set if the operator runs this process, which may then run their git and reach their networks.
+	// Local is set if the operator runs this process, which may then run their git.
 	Local bool
 }
 

@@ -21,8 +21,9 @@ import (
 // launchOptions holds the arguments of `mesh launch`.
 type launchOptions struct {
 	launch.Options
-	typedName string
-	dryRun    bool
+	credentialFiles credentialFiles
+	typedName       string
+	dryRun          bool
 }
 
 var errNoLaunch = controllerTooOldError("mesh launch", "or use mesh module init, mesh repo add and mesh deploy")
@@ -59,13 +60,14 @@ func (a *app) launchCommand() *cobra.Command {
 			"has answered. Run it again to resume or to redeploy.\n\n" +
 			"A directory gets a module.json, and is uploaded as a snapshot unless the mesh can read its commit\n" +
 			"from its remote. The values of its .env file become the module's config. For a git URL without a\n" +
-			"module.json, the mesh keeps the generated file and follows the branch.\n\n" + exitHelp,
+			"module.json, the mesh keeps the generated file and follows the branch. For a private repository,\n" +
+			"the command asks for a token, or prints a deploy key if the URL uses SSH.\n\n" + exitHelp,
 		Example: "  mesh launch\n  mesh launch --with postgresql --host shop.example.org\n" +
 			"  mesh launch https://git.example.org/team/shop.git\n  mesh launch --image nginx:1.27 --name web",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Target, o.Host = cmp.Or(args...), strings.ToLower(o.Host)
-			if err := o.Check(); err != nil {
+			if err := cmp.Or(o.Check(), o.checkCredentialFlags()); err != nil {
 				return err
 			}
 			if info, err := os.Stat(a.contextFile(a.contextPath)); o.dryRun && (err != nil || info.IsDir()) {
@@ -86,6 +88,7 @@ func (a *app) launchCommand() *cobra.Command {
 	flags.StringArrayVar(&o.Grants, "grant", nil, "allow a Compose file this access to the node, which -y never does (see 'mesh module grant')")
 	flags.IntVar(&o.Replicas, "replicas", 0, "number of replicas (default: 1, or as many as it has)")
 	flags.BoolVar(&o.dryRun, "dry-run", false, "only show what was found; needs no mesh")
+	o.credentialFiles.addFlags(command)
 	addConfirmFlag(command, &o.typedName)
 	return command
 }
@@ -98,8 +101,9 @@ func (a *app) launch(ctx context.Context, client *apiclient.Client, o launchOpti
 		}
 	}
 	launcher := a.launcher(client)
-	plan, err := launcher.Plan(ctx, o.Options)
-	if isMissingMethod(err, api.SnapshotList) {
+	plan, err := a.planLaunch(ctx, launcher, o)
+	if isMissingMethod(err, api.SnapshotList) || isMissingMethod(err, api.LaunchCompare) ||
+		isMissingMethod(err, api.RepositoryInspect) || isMissingMethod(err, api.SnapshotInspect) {
 		return errNoLaunch
 	}
 	if err == nil {
@@ -111,7 +115,7 @@ func (a *app) launch(ctx context.Context, client *apiclient.Client, o launchOpti
 	name := plan.Module.Name
 	out := launchOutput{
 		Missing: plan.Missing, Grants: plan.Grants,
-		Module: name, Source: plan.Source.String(), URL: launch.ExpectedURL(ctx, launcher.API, plan.Module), Definition: plan.Module,
+		Module: name, Source: plan.Source.String(), URL: apiclient.ExpectedURL(ctx, launcher.API, plan.Module), Definition: plan.Module,
 		Config: append([]string{}, slices.Sorted(maps.Keys(plan.Config))...), Notes: append([]string{}, plan.Notes...),
 	}
 	a.withProgressOutput().printLaunchPlan(plan)
@@ -128,6 +132,7 @@ func (a *app) launch(ctx context.Context, client *apiclient.Client, o launchOpti
 		err = a.applyLaunch(ctx, client, plan, o)
 	}
 	if err == nil {
+		a.removeDeployKey(o.Target)
 		out.URL, err = a.awaitAnswer(ctx, client, plan.Module)
 	}
 	if err != nil {

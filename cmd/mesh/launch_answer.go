@@ -10,7 +10,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/dnscheck"
-	"github.com/mesh-control/mesh/internal/launch"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
@@ -19,12 +18,12 @@ import (
 // awaitAnswer returns a deployed module's URL once a request through an ingress has been answered. It returns "" for a module
 // without a route.
 func (a *app) awaitAnswer(ctx context.Context, client *apiclient.Client, module *schema.Module) (string, error) {
-	probe, err := a.launcher(client).NewProbe(ctx, module.Name, launch.ExpectedURL(ctx, client, module))
+	probe, err := apiclient.NewProbe(ctx, client, module.Name, apiclient.ExpectedURL(ctx, client, module), true)
 	if probe == nil {
 		return "", err
 	}
 	defer probe.Close()
-	ctx, cancel := context.WithTimeout(ctx, launch.AnswerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.AnswerTimeout)
 	defer cancel()
 	var failure error
 	for attempt := 0; ; attempt++ {

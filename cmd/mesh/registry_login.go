@@ -52,15 +52,20 @@ func (a *app) readPassword(ctx context.Context, file string) ([]byte, error) {
 	if file != "" || !a.isInteractive() {
 		return a.readSecretValue(ctx, file)
 	}
+	return a.promptSecret(ctx, "password")
+}
+
+// promptSecret reads a line from the terminal without echo.
+func (a *app) promptSecret(ctx context.Context, name string) ([]byte, error) {
 	fd := int(a.stdin.(*os.File).Fd())
 	state, err := term.GetState(fd)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = term.Restore(fd, state) }() // restore terminal echo even if the prompt is interrupted
-	fmt.Fprint(a.stderr, "password: ")
+	fmt.Fprint(a.stderr, name+": ")
 	defer fmt.Fprintln(a.stderr)
-	return readWithTimeout(ctx, a, "the password", func() ([]byte, error) { return term.ReadPassword(fd) })
+	return readWithTimeout(ctx, a, "the "+name, func() ([]byte, error) { return term.ReadPassword(fd) })
 }
 
 func (a *app) registryLogoutCommand() *cobra.Command {

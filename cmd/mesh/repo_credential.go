@@ -20,12 +20,21 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// credentialFiles holds the user name and file paths given to `mesh repo credential`. Secrets are read from
+// credentialFiles holds the user name and file paths given for a private repository. Secrets are read from
 // files because command-line arguments are visible to other users and saved in shell history.
 type credentialFiles struct {
 	user                       string
 	token                      string // "-" is standard input
 	key, passphrase, knownHost string
+}
+
+func (files *credentialFiles) addFlags(command *cobra.Command) {
+	flags := command.Flags()
+	flags.StringVar(&files.token, "token-file", "", "file with the token or password for an HTTP(S) repository; use - for standard input")
+	flags.StringVar(&files.user, "user", "", "user name to log in to the git server with (default: the user in the URL, or else \"git\")")
+	flags.StringVar(&files.key, "ssh-key", "", "file with the OpenSSH private key for an SSH repository")
+	flags.StringVar(&files.passphrase, "passphrase-file", "", "file with the passphrase of the private key")
+	flags.StringVar(&files.knownHost, "known-hosts", "", "known_hosts file with the git server's SSH host keys; a server with any other key is rejected")
 }
 
 func (a *app) repoCredentialCommand() *cobra.Command {
@@ -59,13 +68,8 @@ func (a *app) repoCredentialCommand() *cobra.Command {
 			}
 		},
 	}
-	flags := command.Flags()
-	flags.StringVar(&files.token, "token-file", "", "file with the token or password for an HTTP(S) repository; use - for standard input")
-	flags.StringVar(&files.user, "user", "", "user name to log in to the git server with (default: the user in the URL, or else \"git\")")
-	flags.StringVar(&files.key, "ssh-key", "", "file with the OpenSSH private key for an SSH repository")
-	flags.StringVar(&files.passphrase, "passphrase-file", "", "file with the passphrase of the private key")
-	flags.StringVar(&files.knownHost, "known-hosts", "", "known_hosts file with the git server's SSH host keys; a server with any other key is rejected")
-	flags.BoolVar(&remove, "remove", false, "remove the credential from the catalogue and all builders")
+	files.addFlags(command)
+	command.Flags().BoolVar(&remove, "remove", false, "remove the credential from the catalogue and all builders")
 	return command
 }
 
@@ -79,9 +83,7 @@ func (a *app) setRepositoryCredential(cmd *cobra.Command, url string, files cred
 		if err != nil {
 			return err
 		}
-		if strings.HasPrefix(url, "http://") {
-			fmt.Fprintf(a.stderr, "warning: %s uses plain HTTP, so the token is sent unencrypted\n", url)
-		}
+		a.warnOfPlainHTTP(url)
 		return a.printResult(out, func() {
 			fmt.Fprintf(a.stdout, "%s of %s is sealed to the catalogue; mesh repo show %s shows whether the server accepts it\n", out.Kind, url, url)
 		})

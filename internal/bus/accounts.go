@@ -54,12 +54,12 @@ func IsMachine(name string) bool {
 	return strings.HasPrefix(name, nodePrefix) || strings.HasPrefix(name, builderPrefix)
 }
 
-// BuilderAccount returns an account that can only consume build requests and publish build progress and
-// results.
+// BuilderAccount returns an account that can only consume build and inspection jobs, and publish build
+// progress and results.
 func BuilderAccount(node, password string) Account {
 	return Account{
 		Name: BuilderName(node), Password: password,
-		Configure: "^$", Write: "^" + Answers + "$", Read: "^" + Builds + "$",
+		Configure: "^$", Write: "^" + Answers + "$", Read: "^(" + Builds + "|" + regexp.QuoteMeta(Inspections) + ")$",
 		Topics: publishOnlyPermissions(`^build\.(result|progress\..+)$`),
 	}
 }

@@ -106,6 +106,26 @@ func (a Admin) DeleteAccount(ctx context.Context, name string) error {
 	return nil
 }
 
+// EnsurePermissions gives an existing account the permissions on queues and exchanges that account specifies. Its password
+// and connections are not affected.
+func (a Admin) EnsurePermissions(ctx context.Context, account Account) error {
+	type permissions struct {
+		Configure string `json:"configure"`
+		Write     string `json:"write"`
+		Read      string `json:"read"`
+	}
+	path, want := "/api/permissions/"+vhost+"/"+url.PathEscape(account.Name), permissions{account.Configure, account.Write, account.Read}
+	var got permissions
+	err := a.doRequest(ctx, http.MethodGet, path, nil, &got)
+	if err == nil && got != want {
+		err = a.doRequest(ctx, http.MethodPut, path, want, nil)
+	}
+	if err != nil && !errors.Is(err, ErrNotFound) { // a missing account is being replaced or deleted
+		return fmt.Errorf("update the permissions of broker account %s: %w", account.Name, err)
+	}
+	return nil
+}
+
 // AccountInfo is the broker's record of an account.
 type AccountInfo struct {
 	Name         string

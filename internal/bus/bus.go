@@ -194,8 +194,8 @@ func (c *Conn) State() State {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s.Started = slices.Clone(c.started)
-	for _, subscribed := range c.subscriptions {
-		if !subscribed {
+	for sub, subscribed := range c.subscriptions {
+		if !subscribed && !sub.optional {
 			s.Waiting++
 		}
 	}

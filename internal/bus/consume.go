@@ -52,6 +52,7 @@ func (e *handlerError) Unwrap() error { return e.err }
 type subscription struct {
 	queue             string
 	prefetch, workers int
+	optional          bool // the connection is ready without it
 }
 
 // Consume calls handle for each message in the queue, one at a time, until ctx is done. prefetch limits the
@@ -70,7 +71,16 @@ func (c *Conn) Consume(ctx context.Context, queue string, prefetch int, handle f
 // ConsumeConcurrently is like [Conn.Consume], with several calls to handle at a time. The messages of one sender
 // ([Delivery.UserID]) are still handled one at a time and in order.
 func (c *Conn) ConsumeConcurrently(ctx context.Context, queue string, prefetch, workers int, handle func(context.Context, Delivery) error) error {
-	sub := &subscription{queue: queue, prefetch: prefetch, workers: workers}
+	return c.consume(ctx, &subscription{queue: queue, prefetch: prefetch, workers: workers}, handle)
+}
+
+// ConsumeOptional is like [Conn.Consume] with a prefetch of 1, for a queue that an older controller does not provide.
+// [Conn.State] does not count it as waiting.
+func (c *Conn) ConsumeOptional(ctx context.Context, queue string, handle func(context.Context, Delivery) error) error {
+	return c.consume(ctx, &subscription{queue: queue, prefetch: 1, workers: 1, optional: true}, handle)
+}
+
+func (c *Conn) consume(ctx context.Context, sub *subscription, handle func(context.Context, Delivery) error) error {
 	c.setSubscribed(sub, false)
 	defer func() {
 		c.mu.Lock()
@@ -85,7 +95,7 @@ func (c *Conn) ConsumeConcurrently(ctx context.Context, queue string, prefetch, 
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("consume from queue %s: %w", queue, err)
+			return fmt.Errorf("consume from queue %s: %w", sub.queue, err)
 		}
 		start := time.Now()
 		err = c.runSubscription(ctx, s, sub, handle)
@@ -97,7 +107,7 @@ func (c *Conn) ConsumeConcurrently(ctx context.Context, queue string, prefetch, 
 			delay = firstBackoff
 		}
 		if cause := translateAMQPError(err); throttle.shouldLog(cause, time.Now()) {
-			c.log.Warn("subscription ended", "queue", queue, "error", cause, "retry", delay)
+			c.log.Warn("subscription ended", "queue", sub.queue, "error", cause, "retry", delay)
 		}
 		backoff.Sleep(ctx, delay)
 		delay = min(2*delay, c.config.MaxBackoff)

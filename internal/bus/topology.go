@@ -27,6 +27,11 @@ const (
 	Reports         = "reports"          // status reports from hosts; read by the controller
 )
 
+// Inspections is the queue of projects for any builder to read, and its routing key on the [Orders] exchange. It is separate
+// from [Builds], so that an operator does not wait for a build to end. The name is one that a controller's account from an
+// earlier release may declare.
+const Inspections = "node.any.inspect"
+
 // Fixed routing keys.
 const (
 	KeyBuildRequest = "build.request" // routing key on the Orders exchange
@@ -45,7 +50,7 @@ func KeyBuildProgress(id string) string { return "build.progress." + id }
 
 // KeyBuildCancelled returns the routing key that signals the cancellation of a build.
 //
-// The signal is a binding, not a message, because builders may read only the build queue. To cancel a build,
+// The signal is a binding, not a message, because builders may read only their jobs. To cancel a build,
 // the controller binds the [BuildsCancelled] queue to this key on the [Answers] exchange. To check for that
 // binding, the builder publishes to the key. If publishing succeeds, the build is cancelled. If it returns
 // [ErrUnrouted], the build is not cancelled.
@@ -106,6 +111,7 @@ func MeshTopology() Topology {
 			// broker can route the message, the build is cancelled. Nobody reads the test messages, so the
 			// queue discards them.
 			{Name: BuildsCancelled, Args: map[string]any{"x-max-length": int64(1), "x-overflow": "drop-head"}},
+			{Name: Inspections, Bindings: []Binding{{Orders, Inspections}}},
 			{Name: BuildResults, Bindings: []Binding{{Answers, KeyBuildResult}}},
 			{Name: Reports, Bindings: []Binding{{Answers, "report.#"}}},
 		},

@@ -47,7 +47,8 @@ func (f field) use() Use {
 
 // howToFix returns the remedy for a variable that decides what is built and has no value.
 func howToFix(name string) string {
-	return name + " decides what is built, so the config cannot set it; add it to compose.variables in module.json, as mesh launch --plain " + name + "=VALUE does"
+	return name + " decides what is built, so the config cannot set it; add it to compose.variables in module.json, " +
+		"as mesh launch --plain " + name + "=VALUE and the dashboard's Build variables do"
 }
 
 // deferredValue is a value that is not known before a release. While the project is converted, a placeholder stands for it.

@@ -71,7 +71,7 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 		primary, c.routes[service], written = service, routes, append(written, service)
 	}
 	if hints.Host != "" && primary == "" {
-		c.addError("services", "no service has a web port to serve %s; name one with --port", hints.Host)
+		c.addError("services", "no service has a web port to serve %s; pass the port that the web service listens on", hints.Host)
 	} else if hints.Host != "" {
 		routes := slices.Clone(c.routes[primary])
 		for i, route := range c.routes[primary] {

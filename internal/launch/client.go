@@ -2,6 +2,7 @@ package launch
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"strconv"
 
@@ -26,7 +27,9 @@ type Client struct {
 // Error is a failure that the operator can correct.
 type Error = schema.LaunchError
 
-func usageError(format string, args ...any) error { return invalidOption("", format, args...) }
+func usageError(format string, args ...any) error {
+	return &Error{Usage: true, Message: fmt.Sprintf(format, args...)}
+}
 
 func hasErrorCode(err error, code string) bool {
 	problem, ok := errors.AsType[*api.Error](err)

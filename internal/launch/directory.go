@@ -90,9 +90,6 @@ func splitComposePath(ctx context.Context, file string) (dir string, files []str
 // preferRemote switches the source to the directory's remote, if that has the same files. current is the repository of the
 // existing module, if any.
 func (s *Source) preferRemote(ctx context.Context, client api.Caller, current string) error {
-	if !s.checkout.Clean {
-		return nil
-	}
 	list, err := api.RepositoryList.Do(ctx, client, api.None{})
 	for _, r := range list.Repositories {
 		// On the first node, a clone's remote is a path, which the mesh knows under a URL.
@@ -103,7 +100,7 @@ func (s *Source) preferRemote(ctx context.Context, client api.Caller, current st
 	}
 	watched := slices.IndexFunc(list.Repositories, func(r api.Repository) bool { return isSameRepository(r.URL, s.checkout.Remote) })
 	switch {
-	case !s.checkout.Pushed || !isGitURL(s.checkout.Remote) || giturl.Redact(s.checkout.Remote) != s.checkout.Remote:
+	case !s.checkout.Pushed || !IsGitURL(s.checkout.Remote) || giturl.Redact(s.checkout.Remote) != s.checkout.Remote:
 	case watched < 0, list.Repositories[watched].Commit == "": // the mesh may be unable to read it
 		s.url, s.ref = s.checkout.Remote, s.checkout.Ref
 	case strings.TrimPrefix(list.Repositories[watched].Ref, "refs/heads/") == s.checkout.Ref:

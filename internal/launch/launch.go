@@ -19,15 +19,16 @@ func (c *Client) Plan(ctx context.Context, o Options) (*Plan, error) {
 		return nil, err
 	}
 	p.Grants = compose.NeededGrants(inspection.Manifest(p.Module))
+	if unused := without(o.Grants, p.Grants); len(unused) > 0 {
+		return nil, usageError("--grant %s: the project does not ask for that; --dry-run lists what it needs", unused[0])
+	}
+	p.Lacking, p.newGrants = without(p.Grants, o.Grants), o.Grants
 	if c.API != nil {
 		if err := p.compareWithMesh(ctx, c.API, replaceConfig); err != nil {
 			return nil, err
 		}
 	}
-	if err := p.reviewSnapshot(c.API != nil); err != nil {
-		return nil, err
-	}
-	return p, p.reviewComposeNeeds(ctx, c.API, o)
+	return p, p.reviewSnapshot(c.API != nil)
 }
 
 // Store gives the mesh a plan's source and config. It returns once the catalogue has read the module.

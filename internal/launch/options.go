@@ -1,8 +1,6 @@
 package launch
 
 import (
-	"fmt"
-
 	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -24,16 +22,12 @@ type Options struct {
 	AllowBuildArg func(name string) bool
 }
 
-func invalidOption(option schema.LaunchOption, format string, args ...any) error {
-	return &Error{Usage: true, Option: option, Message: fmt.Sprintf(format, args...)}
-}
-
 // Check validates the options without reading the project.
 func (o Options) Check() error {
 	switch {
 	case o.Image != "" && o.Target != "":
 		return usageError("give either --image or a project")
-	case o.Ref != "" && !isGitURL(o.Target):
+	case o.Ref != "" && !IsGitURL(o.Target):
 		return usageError("--ref needs a git URL")
 	case o.Replicas < 0:
 		return usageError("--replicas %d: launch at least one", o.Replicas)

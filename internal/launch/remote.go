@@ -3,7 +3,6 @@ package launch
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -20,7 +19,7 @@ var errNotRemote = usageError("the address must be that of a repository on a ser
 
 // readProject reads the project, and decides how it will run.
 func (c *Client) readProject(ctx context.Context, o Options) (*Plan, error) {
-	if readsFiles := o.EnvFile != "" || (o.Image+o.Compose == "" && !isGitURL(o.Target)); readsFiles && !c.Local {
+	if readsFiles := o.EnvFile != "" || (o.Image+o.Compose == "" && !IsGitURL(o.Target)); readsFiles && !c.Local {
 		return nil, errNotRemote
 	}
 	var err error
@@ -29,14 +28,14 @@ func (c *Client) readProject(ctx context.Context, o Options) (*Plan, error) {
 			return nil, usageError("%v", err)
 		}
 	}
-	if o.Image+o.Compose == "" && !isGitURL(o.Target) {
+	if o.Image+o.Compose == "" && !IsGitURL(o.Target) {
 		return c.planDirectory(ctx, o)
 	}
 	return c.planRemote(ctx, o)
 }
 
-// isGitURL reports whether an argument names a repository on a server.
-func isGitURL(arg string) bool {
+// IsGitURL reports whether an argument names a repository on a server.
+func IsGitURL(arg string) bool {
 	u, err := giturl.Parse(arg)
 	_, local := u.Local()
 	return (err == nil && !local) || strings.Contains(arg, "://")
@@ -60,96 +59,77 @@ func findWatched(ctx context.Context, client api.Caller, url string) (api.Reposi
 	return api.Repository{}, err
 }
 
-// planRemote plans a module for a git URL, an image or a pasted Compose file.
+// CredentialError reports that a git server refused the mesh.
+type CredentialError struct {
+	Repository string // in the spelling under which the mesh watches it
+	refusal    *Error
+}
+
+func (e *CredentialError) Error() string { return e.refusal.Message }
+func (e *CredentialError) Unwrap() error { return e.refusal }
+
+// planRemote plans a module for a git URL or an image.
 func (c *Client) planRemote(ctx context.Context, o Options) (*Plan, error) {
-	if strings.HasPrefix(o.Target, "file:") && !c.Local {
-		return nil, errNotRemote
+	in := api.InspectIn{Options: o.LaunchOptions, Repository: o.Target, Ref: o.Ref, Credential: o.Credential, Image: o.Image, Compose: o.Compose, BuildLimits: c.Local}
+	if o.Target != "" {
+		if _, err := giturl.Parse(o.Target); err != nil {
+			return nil, usageError("%v", err)
+		}
+		fmt.Fprintln(c.Log, "reading "+giturl.Redact(o.Target))
 	}
-	source := Source{url: o.Target, ref: o.Ref, credential: o.Credential}
-	watched, err := findWatched(ctx, c.API, o.Target)
-	if err != nil {
+	found, err := c.inspect(ctx, in)
+	if public := slices.DeleteFunc(found.BuildArgs, func(name string) bool { return o.AllowBuildArg == nil || !o.AllowBuildArg(name) }); len(public) > 0 {
+		in.Options.Plain = slices.Concat(o.Plain, public)
+		found, err = c.inspect(ctx, in)
+	}
+	switch {
+	case err != nil:
 		return nil, err
+	case found.Refusal != nil && found.Refusal.Option == schema.OptionCredential && c.API != nil:
+		return nil, &CredentialError{found.Repository, found.Refusal}
+	case found.Refusal != nil:
+		return nil, found.Refusal
+	}
+	source := Source{url: found.Repository, ref: found.Ref, credential: o.Credential, origin: found.Origin}
+	if source.url == "" {
+		source.files, err = snapshot.Of(found.Proposal.Snapshot)
+	}
+	return &Plan{Proposal: found.Proposal, Source: source}, err
+}
+
+// inspect has a builder read a project, which also shows whether the mesh can reach it.
+func (c *Client) inspect(ctx context.Context, in api.InspectIn) (api.Inspection, error) {
+	if c.Local && (c.API == nil || strings.HasPrefix(in.Repository, "file:")) {
+		return c.inspectLocally(ctx, in)
+	}
+	found, err := in.Await(ctx, c.API, func() { fmt.Fprintln(c.Log, "waiting for the builder to read it") })
+	if c.Local && hasErrorCode(err, api.CodeForbidden) && in.Repository != "" { // the operator may still launch a watched repository
+		return c.inspectLocally(ctx, in)
+	}
+	return found, err
+}
+
+// inspectLocally reads a project with the operator's own access.
+func (c *Client) inspectLocally(ctx context.Context, in api.InspectIn) (out api.Inspection, _ error) {
+	request := inspection.Request{
+		LaunchOptions: in.Options, Repository: in.Repository, Ref: in.Ref, Credential: in.Credential, Image: in.Image, BuildLimits: true,
+	}
+	watched, err := findWatched(ctx, c.API, in.Repository)
+	if err != nil {
+		return out, err
 	}
 	if watched.URL != "" {
-		if o.Ref != "" && o.Ref != watched.Ref {
-			return nil, &schema.LaunchError{Usage: true, Option: schema.OptionRef, Message: watched.URL + " is watched at another ref", Hints: []string{
-				"to switch it: mesh repo add " + watched.URL + " --ref " + o.Ref, "to run both, add --env NAME to that command",
-			}}
+		if err := request.Follow(watched.URL, watched.Ref); err != nil {
+			return out, err
 		}
-		if o.Credential != nil && strings.HasPrefix(watched.URL, "http://") && !strings.HasPrefix(o.Target, "http://") {
-			return nil, invalidOption(schema.OptionCredential, "the repository is watched as %s, so the credential would be sent unencrypted", watched.URL)
-		}
-		source.url, source.ref = watched.URL, watched.Ref
-	}
-	in := inspection.Request{LaunchOptions: o.LaunchOptions, Repository: source.url, Ref: source.ref, Credential: o.Credential, Image: o.Image, Compose: o.Compose}
-	if err := c.addStoredFacts(ctx, &in, watched.URL); err != nil {
-		return nil, err
-	}
-	work, err := c.createWorkDirectory()
-	if err != nil {
-		return nil, err
-	}
-	defer os.RemoveAll(work)
-	if source.url != "" {
-		fmt.Fprintln(c.Log, "reading "+giturl.Redact(source.url))
-	}
-	inspector := inspect.Inspector{Work: work, Local: c.Local}
-	if !c.Local {
-		inspector.Limit = 100 << 20
-	}
-	result := inspector.Inspect(ctx, in)
-	if public := slices.DeleteFunc(result.BuildArgs, func(name string) bool { return o.AllowBuildArg == nil || !o.AllowBuildArg(name) }); len(public) > 0 {
-		in.Plain = slices.Concat(in.Plain, public)
-		result = inspector.Inspect(ctx, in)
-	}
-	if result.Refusal != nil {
-		return nil, result.Refusal
-	}
-	if _, source.origin = in.Snapshot(); source.origin != "" {
-		source.files, err = snapshot.Of(result.Proposal.Snapshot)
-	}
-	return &Plan{Proposal: result.Proposal, Source: source}, err
-}
-
-// addStoredFacts completes a request with what the mesh knows of its source. repository is the watched one, if any.
-func (c *Client) addStoredFacts(ctx context.Context, in *inspection.Request, repository string) error {
-	if c.API == nil {
-		return nil
-	}
-	if module, origin := in.Snapshot(); origin != "" {
-		stored, err := FindSnapshot(ctx, c.API, module)
+		generated, err := api.RepositoryGenerated.Do(ctx, c.API, api.RepositoryRef{URL: watched.URL})
 		if err != nil {
-			return err
+			return out, err
 		}
-		if stored.Origin == origin {
-			repository = stored.Repository
-		}
-	} else if in.Credential == nil {
-		access, _ := api.RepositoryGitAccess.Do(ctx, c.API, api.None{}) // without it, the server's refusal is reported
-		if slices.ContainsFunc(access.Servers, func(server string) bool { return strings.HasPrefix(in.Repository, "https://"+server+"/") }) {
-			in.Credential = &access.Credential
-		}
+		request.Stored = generated.Files
 	}
-	if repository != "" {
-		generated, err := api.RepositoryGenerated.Do(ctx, c.API, api.RepositoryRef{URL: repository})
-		in.Stored = generated.Files
-		return err
-	}
-	if in.Image == "" {
-		return nil
-	}
-	settings, err := api.ImageInspect.Do(ctx, c.API, api.ImageRef{Name: in.Image})
-	in.Ports, in.Volumes = settings.Ports, settings.Volumes
-	return err
-}
-
-// sharedMemory is the only writable directory in the controller's container. An engine gives it 64 MiB.
-const sharedMemory = "/dev/shm"
-
-func (c *Client) createWorkDirectory() (string, error) {
-	dir, err := os.MkdirTemp("", "mesh-launch-")
-	if err != nil && !c.Local {
-		return os.MkdirTemp(sharedMemory, "mesh-launch-")
-	}
-	return dir, err
+	result := inspect.Inspector{Local: true}.Inspect(ctx, request)
+	out = api.Inspection{Proposal: result.Proposal, Refusal: result.Refusal, BuildArgs: result.BuildArgs, Repository: request.Repository, Ref: request.Ref}
+	_, out.Origin = request.Snapshot()
+	return out, ctx.Err()
 }

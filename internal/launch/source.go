@@ -8,8 +8,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/internal/launch/snapshot"
-	"github.com/mesh-control/mesh/internal/protocol/inspection"
-	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -37,54 +35,6 @@ func (s Source) String() string {
 		return repository + ", or a snapshot if the mesh cannot read that"
 	}
 	return repository
-}
-
-// compareWithMesh completes a plan with what the mesh already has under the module's name. Unless replaceConfig is set, the
-// variables that the config has keep their values: a laptop's .env must not undo a `mesh config set`.
-func (p *Plan) compareWithMesh(ctx context.Context, client api.Caller, replaceConfig bool) error {
-	name := p.Module.Name
-	stored, err := FindSnapshot(ctx, client, name)
-	if err != nil {
-		return err
-	}
-	modules, err := ListModulesByName(ctx, client)
-	if err != nil {
-		return err
-	}
-	existing, exists := modules[name]
-	p.Exists = exists
-	if p.Source.url == "" && stored.Origin != p.Source.origin {
-		if err := p.Source.preferRemote(ctx, client, existing.Repository); err != nil {
-			return err
-		}
-	}
-	switch {
-	case stored.Origin != "" && (stored.Origin != p.Source.origin || stored.Origin == inspection.PastedOrigin): // pasted files may have different authors
-		p.Replaces = "a snapshot of " + stored.Origin
-	case stored.Origin != "" && exists && existing.Repository != stored.Repository: // an earlier takeover was interrupted
-		p.Replaces = existing.Repository
-	case stored.Origin == "" && exists && !isSameRepository(existing.Repository, p.Source.url):
-		p.Replaces = existing.Repository
-		if isSameRepository(existing.Repository, p.Source.checkout.Remote) {
-			p.Notes = append(p.Notes, "this directory differs from its remote; to keep deploying from there, commit and push, then run mesh deploy")
-		}
-	}
-	if !exists || replaceConfig || len(p.Config) == 0 {
-		return nil
-	}
-	config, err := api.ConfigList.Do(ctx, client, api.ConfigRef{Module: name})
-	var kept []string
-	for _, v := range config.Variables {
-		if _, given := p.Config[v.Name]; given {
-			kept = append(kept, v.Name)
-			delete(p.Config, v.Name)
-		}
-	}
-	if len(kept) > 0 {
-		p.Notes = append(p.Notes, fmt.Sprintf("the config keeps its values of %s; to replace one: mesh config set %s NAME=VALUE, or NAME < FILE",
-			shortlist.Join(kept, ", ", 5), name))
-	}
-	return err
 }
 
 // useSource makes the plan's source that of its module.

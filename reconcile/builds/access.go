@@ -54,12 +54,19 @@ WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module 
 	}
 	return sealForEachBuilder(ctx, q, pki.BuildAccess, job.Repository, func(builder string) ([]byte, error) {
 		own := access
-		// Plain HTTP must not leave the private network.
-		if u, err := url.Parse(job.Repository); err == nil && u.Scheme != "http" && mesh.From(builder).Server(u.Host) != u.Host {
-			own.Servers = map[string]string{u.Host: mesh.From(builder).Server(u.Host)}
-		}
+		own.Servers = gitServerAddresses(job.Repository, mesh.From(builder).Server)
 		return json.Marshal(own)
 	})
+}
+
+// gitServerAddresses returns [schema.BuildAccess.Servers] for a repository. translate returns the address at which a builder
+// reaches a server.
+func gitServerAddresses(repository string, translate func(server string) string) map[string]string {
+	// Plain HTTP must not leave the private network.
+	if u, err := url.Parse(repository); err == nil && u.Scheme != "http" && translate(u.Host) != u.Host {
+		return map[string]string{u.Host: translate(u.Host)}
+	}
+	return nil
 }
 
 // sealToBuilders encrypts a repository's secret for each builder. The result is keyed by the builder's name.

@@ -53,6 +53,8 @@ type Builds struct {
 	stop     context.CancelFunc
 	unlisted unlistedConsumers
 
+	inspections sync.Map // *pendingInspection by job ID
+
 	mu      sync.Mutex
 	started map[string]bool // IDs of the builds that this process has marked as started
 }
@@ -79,7 +81,8 @@ func (b *Builds) Extension() extension.Extension {
 		References: listRegistryReferences,
 		Prune:      pruneLogs,
 		API: func(*extension.Context) []extension.Method {
-			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.apiMethodsForBuildSecrets(), snapshotMethods(), generatedFileMethods())
+			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.apiMethodsForBuildSecrets(), snapshotMethods(),
+				generatedFileMethods(), b.launchPlanMethods())
 		},
 		Reconcilers: []extension.Reconciler{
 			{Name: workPublish, ShardBy: extension.ShardNone, Run: b.publishJob},

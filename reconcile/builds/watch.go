@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -111,6 +112,10 @@ func (b *Builds) handleBuilderReply(ctx context.Context, d bus.Delivery) error {
 	}
 	if d.Key == bus.KeyBuildResult {
 		b.progress.notifyBuildEnded()
+		return nil
+	}
+	if d.Type == inspection.AnswerType {
+		b.recordInspectionAnswer(builder, d)
 		return nil
 	}
 	var progress schema.Progress

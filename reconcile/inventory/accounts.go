@@ -91,6 +91,9 @@ func (i *Inventory) syncAccounts(ctx context.Context, run *extension.Run, _ stri
 	for _, account := range wanted {
 		hash := onBroker[account.Name]
 		delete(onBroker, account.Name)
+		if hash != "" && account.Name == bus.BuilderName(account.Node) { // an account from an earlier release may not read inspections
+			problems = append(problems, i.config.Admin.EnsurePermissions(ctx, bus.BuilderAccount(account.Node, "")))
+		}
 		switch {
 		case hash == "" && account.Hash != nil:
 			problems = append(problems, i.recreateAccount(ctx, run, account.Name))

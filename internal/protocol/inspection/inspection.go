@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"path"
 	"regexp"
+	"strings"
 
 	"github.com/mesh-control/mesh/schema"
 )
@@ -16,6 +17,8 @@ type Request struct {
 	Repository string                       `json:"repository,omitempty"`
 	Ref        string                       `json:"ref,omitempty"`
 	Credential *schema.RepositoryCredential `json:"credential,omitempty"`
+	// BuildLimits gives the repository the size and network limits of a build, instead of the stricter default.
+	BuildLimits bool `json:"buildLimits,omitempty"`
 
 	Image   string   `json:"image,omitempty"`
 	Ports   []string `json:"ports,omitempty"`   // that the image exposes
@@ -51,4 +54,20 @@ func (r Request) Snapshot() (module, origin string) {
 		return r.Name, PastedOrigin
 	}
 	return "", ""
+}
+
+// Follow switches the request to the address and ref under which the mesh watches its repository.
+func (r *Request) Follow(address, ref string) error {
+	switch {
+	case r.Ref != "" && r.Ref != ref:
+		return &schema.LaunchError{Usage: true, Option: schema.OptionRef, Message: address + " is watched at another ref", Hints: []string{
+			"to switch it: mesh repo add " + address + " --ref " + r.Ref, "to run both, add --env NAME to that command",
+		}}
+	case r.Credential != nil && strings.HasPrefix(address, "http://") && !strings.HasPrefix(r.Repository, "http://"):
+		return &schema.LaunchError{
+			Usage: true, Option: schema.OptionCredential, Message: "the repository is watched as " + address + ", so the credential would be sent unencrypted",
+		}
+	}
+	r.Repository, r.Ref = address, ref
+	return nil
 }

@@ -21,13 +21,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// SSH serves Git repositories over SSH. It has two host keys of different types and accepts one client key.
+// SSH serves Git repositories over SSH. It has two host keys of different types and accepts its own client key.
 type SSH struct {
 	Root     string // directory of the repositories
 	Address  string // host:port
 	HostKeys []string
 	// Responses holds the output of commands other than git-upload-pack, by command line.
 	Responses sync.Map
+	// DeployKeys has further client keys to accept, as lines of authorized_keys without a comment or line break.
+	DeployKeys sync.Map
 
 	key      string // the client's private key, as PEM
 	listener net.Listener
@@ -47,7 +49,8 @@ func GitSSH(t testing.TB, root string) *SSH {
 	allowed, err := ssh.NewPublicKey(public)
 	must(t, err)
 	s.config = &ssh.ServerConfig{PublicKeyCallback: func(c ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
-		if c.User() != "git" || string(key.Marshal()) != string(allowed.Marshal()) {
+		_, isDeployKey := s.DeployKeys.Load(strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key))))
+		if c.User() != "git" || (!isDeployKey && string(key.Marshal()) != string(allowed.Marshal())) {
 			return nil, errors.New("unauthorised key")
 		}
 		return nil, nil

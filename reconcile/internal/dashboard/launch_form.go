@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -29,6 +28,12 @@ var (
 		Help: "NAME=value lines for a Compose file's image tags and build arguments. They are not secret.",
 	}
 )
+
+// launchLabels has the builder's messages name this form's fields, instead of the flags of `mesh launch`.
+var launchLabels = map[schema.LaunchOption]string{
+	schema.OptionName: "the field Name", schema.OptionPort: "the field Port", schema.OptionHost: "the field Host name",
+	schema.OptionWith: "a database option", schema.OptionPlain: "the build variable", schema.OptionVariables: "the field Variables",
+}
 
 func repositoryLaunchForm(r *request) (*form, error) {
 	if r.input.Has("url") {
@@ -106,7 +111,7 @@ var repeatableFields = []string{"url", "image", "ref", "name", "port", "host", "
 
 // launchOptions reads the fields that all sources share.
 func (r *request) launchOptions() (o launch.Options, err error) {
-	o.LaunchOptions = schema.LaunchOptions{Name: r.value("name"), Port: r.numberValue("port"), Host: strings.ToLower(r.value("host"))}
+	o.LaunchOptions = schema.LaunchOptions{Name: r.value("name"), Port: r.numberValue("port"), Host: strings.ToLower(r.value("host")), Labels: launchLabels}
 	for _, database := range launchDatabases {
 		if r.value(database.Value) != "" {
 			o.With = append(o.With, database.Value)
@@ -189,27 +194,14 @@ func (f launchFields) blame(err error) error {
 	case failure.Option == schema.OptionCredential:
 		return invalidField(f.credential, "%s", failure.Message)
 	}
-	return invalidField(string(failure.Option), "%s", inFormTerms(failure.Message))
+	return invalidField(string(failure.Option), "%s", failure.Message)
 }
 
 // explainLaunchError converts a [launch.Error] to an error that a page shows.
 func explainLaunchError(err error) error {
 	if failure, ok := errors.AsType[*launch.Error](err); ok {
 		remedy := strings.Join(slices.DeleteFunc(slices.Clone(failure.Hints), func(hint string) bool { return hint == "" }), "; ")
-		return &api.Error{Code: api.CodeInvalidInput, Message: inFormTerms(failure.Message), Remedy: inFormTerms(remedy)}
+		return &api.Error{Code: api.CodeInvalidInput, Message: failure.Message, Remedy: remedy}
 	}
 	return err
-}
-
-var (
-	commandTerm = regexp.MustCompile(`(mesh launch )?--(name|ref|port|host|plain|with)\b|run (mesh launch|the command) again|with mesh config set`)
-	formTerms   = map[string]string{
-		"--name": "Name", "--ref": "Branch or tag", "--port": "the option Port", "--host": "Host name", "--plain": "the build variable", "--with": "More options",
-		"run mesh launch again": "try again", "run the command again": "try again", "with mesh config set": "under Variables",
-	}
-)
-
-// inFormTerms replaces the flags of `mesh launch` in a message with the labels of their fields.
-func inFormTerms(message string) string {
-	return commandTerm.ReplaceAllStringFunc(message, func(term string) string { return formTerms[strings.TrimPrefix(term, "mesh launch ")] })
 }

@@ -7,18 +7,12 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/mesh-control/mesh/internal/launch"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
 )
-
-// inspectTimeout limits the wait for a turn to read a project, and then the reading.
-const inspectTimeout = 2 * time.Minute
-
-// inspecting admits one project at a time, because its copy is in the controller's memory.
-var inspecting = make(chan struct{}, 1)
 
 // launcher returns a client that may not read this machine's files.
 func (r *request) launcher() *launch.Client {
@@ -42,20 +36,6 @@ func (c launchCaller) Post(ctx context.Context, path string, body []byte) ([]byt
 	return out, err
 }
 
-func (r *request) inspect(o launch.Options) (*launch.Plan, error) {
-	select {
-	case inspecting <- struct{}{}:
-		defer func() { <-inspecting }()
-	case <-r.ctx.Done():
-		return nil, r.ctx.Err()
-	case <-time.After(inspectTimeout):
-		return nil, &api.Error{Code: api.CodeConflict, Message: "the controller is busy reading other projects", Remedy: "try again"}
-	}
-	ctx, cancel := context.WithTimeout(r.ctx, inspectTimeout)
-	defer cancel()
-	return r.launcher().Plan(ctx, o)
-}
-
 // otherRoutedContainers returns the containers with a route, except the one that the plan's address leads to.
 func otherRoutedContainers(module *schema.Module) (ids []string) {
 	for _, resource := range module.Resources {
@@ -69,11 +49,11 @@ func otherRoutedContainers(module *schema.Module) (ids []string) {
 // planLaunch shows what `mesh launch` finds. The action's permission covers reading the source: the same operator could have the
 // catalogue fetch any URL.
 func (r *request) planLaunch(o launch.Options, fields launchFields) (*plan, error) {
-	found, err := r.inspect(o)
+	found, err := r.launcher().Plan(r.ctx, o)
 	if err != nil {
 		return nil, fields.blame(err)
 	}
-	name, address := found.Module.Name, launch.ExpectedURL(r.ctx, r.launcher().API, found.Module)
+	name, address := found.Module.Name, apiclient.ExpectedURL(r.ctx, r.launcher().API, found.Module)
 	p := &plan{
 		Title: "Launch " + name, Verb: "Launch", Back: backToHome, Steps: launchSteps(found, o.Credential != nil), Questions: launchQuestions(found),
 		Facts: []fact{{"Found", found.Found}, {"Source", found.Source.String()}},
@@ -84,9 +64,7 @@ func (r *request) planLaunch(o launch.Options, fields launchFields) (*plan, erro
 	if others := otherRoutedContainers(found.Module); len(others) > 0 {
 		p.Facts = append(p.Facts, fact{"Also public", strings.Join(others, ", ") + ", each under a name of its own"})
 	}
-	for _, note := range found.Notes {
-		p.Notes = append(p.Notes, inFormTerms(note))
-	}
+	p.Notes = found.Notes
 	p.basis = []any{p.Facts, found.Exists, found.Replaces, found.Grants}
 	if o.Target != "" { // a repository can change before the confirmation. A pasted file cannot, and may have secrets
 		p.basis = []any{p.basis, found.Module}

@@ -103,6 +103,7 @@ func TestLaunchOfAPrivateRepositoryAsksForWhatItLacks(t *testing.T) {
 	t.Parallel()
 	m := reconciletest.New(t)
 	startCatalogue(m)
+	startInspector(m)
 	root, address := signIn(m, "root", admin), servePrivately(t, "canary-token")
 	review := func(token string) response {
 		return root.postPairs("/new", url.Values{}, "url", address, "name", "shop", "password", token, "variables", "KEY=canary-key")
@@ -144,7 +145,9 @@ func TestLaunchOfAPrivateRepositoryAsksForWhatItLacks(t *testing.T) {
 
 func TestRefusedLaunchMarksTheField(t *testing.T) {
 	t.Parallel()
-	root := signIn(reconciletest.Seeded(t, 1, 1), "root", admin)
+	m := reconciletest.New(t)
+	startInspector(m)
+	root := signIn(m, "root", admin)
 	for _, test := range []struct {
 		path, field, message string
 		input                []string
@@ -167,7 +170,8 @@ func TestRefusedLaunchMarksTheField(t *testing.T) {
 
 func TestLaunchNeedsThePermissionToGrant(t *testing.T) {
 	t.Parallel()
-	m := reconciletest.Seeded(t, 1, 1)
+	m := reconciletest.New(t)
+	startInspector(m)
 	newLink(m, "root", admin)
 	execSQL(m, `INSERT INTO mesh.roles (name, summary, actions) VALUES ('launcher', '', $1)`, []string{
 		"mesh:*:read", "mesh:repositories:*", "mesh:snapshots:write", "mesh:config:write", "mesh:builds:*", "mesh:reservations:write", "mesh:delivery:push",
@@ -266,6 +270,7 @@ func TestDeployBuildsIfNeeded(t *testing.T) {
 
 func TestLongBrowserShowsEachStepOfALaunch(t *testing.T) {
 	m := newRunningMesh(t)
+	startInspector(m.Mesh)
 	results, b := m.startHeldBuilder(), newBrowser(t, m.Handler())
 	b.visit(newLink(m.Mesh, "ops", admin))
 	b.follow("#confirm")

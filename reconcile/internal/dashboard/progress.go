@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/launch"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
 // deploymentProgress is what the page of a [deployment] shows. Only Activity and Error come from the controller's memory.
@@ -49,7 +49,7 @@ func serveProgress(r *request, w http.ResponseWriter) error {
 			}
 			if p.Answer = last; last.isFinal {
 				p.State = "succeeded"
-			} else if time.Since(p.Release.Finished) > launch.AnswerTimeout {
+			} else if time.Since(p.Release.Finished) > apiclient.AnswerTimeout {
 				p.State = "failed"
 			}
 		}
@@ -126,7 +126,7 @@ func (r *request) loadDeploymentBuild(p *deploymentProgress) error {
 
 // requestAnswer requests the module's page through an ingress.
 func (r *request) requestAnswer() (answer, error) {
-	probe, err := r.launcher().NewProbe(r.ctx, r.module(), r.Query("address"))
+	probe, err := apiclient.NewProbe(r.ctx, launchCaller{r}, r.module(), r.Query("address"), false)
 	switch {
 	case hasCode(err, api.CodeForbidden):
 		return answer{isFinal: true, Notes: []string{"Your role cannot read the routes, so the address was not checked."}}, nil

@@ -1,4 +1,4 @@
-package launch
+package apiclient
 
 import (
 	"context"
@@ -33,7 +33,7 @@ func TestProbeFollowsIngressesWhileRoutesChange(t *testing.T) {
 				Routes:    []api.Route{{Module: "shop", Port: 80, URL: url}},
 				Ingresses: []api.Ingress{{Address: ingress.Listener.Addr().String()}},
 			}
-			probe, err := (&Client{API: mesh, Local: true}).NewProbe(t.Context(), "shop", url)
+			probe, err := NewProbe(t.Context(), mesh, "shop", url, true)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -1,4 +1,4 @@
-package launch
+package apiclient
 
 import (
 	"cmp"
@@ -63,18 +63,18 @@ type Probe struct {
 }
 
 // NewProbe returns a probe for the route that has the expected URL, or else the module's first. The default is the module's own host
-// name. It returns nil for a module without a route.
-func (c *Client) NewProbe(ctx context.Context, module, expectedURL string) (*Probe, error) {
-	list, err := api.RouteList.Do(ctx, c.API, api.None{})
+// name. It returns nil for a module without a route. With tryDNS, the probe also connects to the route's host name.
+func NewProbe(ctx context.Context, caller api.Caller, module, expectedURL string, tryDNS bool) (*Probe, error) {
+	list, err := api.RouteList.Do(ctx, caller, api.None{})
 	routes := slices.DeleteFunc(list.Routes, func(r api.Route) bool { return r.Module != module || r.Port == 0 })
 	if err != nil || len(routes) == 0 {
 		return nil, err
 	}
 	if expectedURL == "" {
-		expectedURL = "https://" + defaultHost(ctx, c.API, module)
+		expectedURL = "https://" + defaultHost(ctx, caller, module)
 	}
 	route := routes[max(0, slices.IndexFunc(routes, func(r api.Route) bool { return strings.TrimSuffix("https://"+r.Host+r.Path, "/") == expectedURL }))]
-	ca, err := api.CertificateCA.Do(ctx, c.API, api.None{})
+	ca, err := api.CertificateCA.Do(ctx, caller, api.None{})
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func (c *Client) NewProbe(ctx context.Context, module, expectedURL string) (*Pro
 		roots = x509.NewCertPool()
 	}
 	roots.AppendCertsFromPEM([]byte(ca.PEM))
-	p := &Probe{URL: strings.TrimSuffix(route.URL, "/"), Route: route, caller: c.API, tls: &tls.Config{RootCAs: roots}, tryDNS: c.Local}
+	p := &Probe{URL: strings.TrimSuffix(route.URL, "/"), Route: route, caller: caller, tls: &tls.Config{RootCAs: roots}, tryDNS: tryDNS}
 	p.hidden = list.Limited && len(list.Ingresses) == 0
 	p.recordIngresses(list.Ingresses)
 	return p, nil
