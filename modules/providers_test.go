@@ -258,9 +258,12 @@ INSERT INTO t VALUES ('first', 'FIRST', 1, 0x00ff0a);`, "")
 		set: func(value string) string { return "UPDATE t SET value = '" + value + "'" },
 		get: "SELECT value FROM v", empty: "doesn't exist", denied: "ccess denied",
 	})
+	p.want(blog, "CREATE VIEW v AS SELECT value FROM t", "")
 	p.tool(p.tool("", "dump", "my-blog"), "stage", "my-blog", "r3")
+	p.want(blog, "DROP TABLE t", "") // the broken view must prevent neither a restore point nor the restore
+	p.tool("", "dump", "my-blog")
 	p.tool("", "swap", "my-blog", "r3")
-	p.want(blog, "SELECT value FROM t", "🐘")
+	p.want(blog, "SELECT value FROM v", "🐘")
 	for _, user := range []string{"root", "mysql", "mesh:my-blog"} { // these have no password, and are only for the socket
 		p.wantRefused(login{Grant: schema.Grant{User: user, Database: "my-blog"}}, "SELECT 1", "ccess denied")
 	}

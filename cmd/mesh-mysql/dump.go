@@ -20,27 +20,45 @@ const dumpTrailer = "-- End of Mesh's dump\n"
 // definer matches the definer of a view, trigger, routine or event. A row never matches, because its line breaks are escaped.
 var definer = regexp.MustCompile("^((?:/\\*!\\d+ CREATE\\*/ )?/\\*!\\d+ |CREATE )DEFINER=`[^`]*`@`[^`]*`")
 
-// Dump reads the InnoDB tables in one transaction.
+// Dump reads the InnoDB tables in one transaction. It omits broken views.
 func (t tool) Dump(ctx context.Context, database string, to io.Writer) error {
-	return t.writeDump(ctx, database, to, []string{"--single-transaction", "--hex-blob", "--dump-history", "--routines", "--events", "--", database})
+	_, broken, err := t.listViews(ctx, database)
+	if err != nil {
+		return err
+	}
+	args := append(ignoreTables(database, broken), "--single-transaction", "--hex-blob", "--dump-history", "--routines", "--events", "--", database)
+	return t.writeDump(ctx, database, to, args)
 }
 
-// dumpDefinitions writes everything in a database except its tables. It omits the views that are broken, which cannot be dumped.
+// listViews separates the views that use a missing table or column. Those have no columns, and can be neither dumped nor created.
+func (t tool) listViews(ctx context.Context, database string) (working, broken []string, err error) {
+	views, viewsErr := t.names(ctx, "TABLE_NAME", "information_schema.VIEWS WHERE "+equals("TABLE_SCHEMA", database))
+	withColumns, err := t.names(ctx, "TABLE_NAME", "information_schema.COLUMNS WHERE ORDINAL_POSITION = 1 AND "+equals("TABLE_SCHEMA", database))
+	for _, view := range views {
+		if slices.Contains(withColumns, view) {
+			working = append(working, view)
+		} else {
+			broken = append(broken, view)
+		}
+	}
+	return working, broken, errors.Join(viewsErr, err)
+}
+
+func ignoreTables(database string, tables []string) (args []string) {
+	for _, table := range tables {
+		args = append(args, "--ignore-table="+database+"."+table)
+	}
+	return args
+}
+
+// dumpDefinitions writes everything in a database except its tables and broken views.
 func (t tool) dumpDefinitions(ctx context.Context, database string, to io.Writer) error {
-	const workingViews = "information_schema.TABLES WHERE TABLE_TYPE = 'VIEW' AND TABLE_COMMENT = 'VIEW' AND "
-	views, err := t.names(ctx, "TABLE_NAME", workingViews+equals("TABLE_SCHEMA", database))
+	views, broken, err := t.listViews(ctx, database)
 	if err != nil {
 		return err
 	}
-	all, err := t.names(ctx, "TABLE_NAME", "information_schema.VIEWS WHERE "+equals("TABLE_SCHEMA", database))
-	if err != nil {
-		return err
-	}
-	programs := []string{"--no-data", "--no-create-info", "--skip-lock-tables", "--routines", "--events", "--add-drop-trigger"}
-	for _, view := range all {
-		programs = append(programs, "--ignore-table="+database+"."+view)
-	}
-	dumps := [][]string{append(programs, "--", database)}
+	programs := []string{"--no-data", "--no-create-info", "--skip-lock-tables", "--routines", "--events", "--add-drop-trigger", "--", database}
+	dumps := [][]string{append(ignoreTables(database, slices.Concat(views, broken)), programs...)}
 	if len(views) > 0 { // after the routines, which they may call
 		dumps = append(dumps, append([]string{"--no-data", "--skip-lock-tables", "--", database}, views...))
 	}
