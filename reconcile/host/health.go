@@ -46,7 +46,15 @@ func newProber(e *engine.Engine) *prober {
 }
 
 // runCheck runs a health check once. container is the container's id, or "" for a service.
+// A failure during a backup's pause does not count.
 func (p *prober) runCheck(ctx context.Context, health *healthCheck, container string) error {
+	if p.engine == nil {
+		return p.attemptCheck(ctx, health, container)
+	}
+	return p.engine.RetryAfterPause(ctx, func() error { return p.attemptCheck(ctx, health, container) })
+}
+
+func (p *prober) attemptCheck(ctx context.Context, health *healthCheck, container string) error {
 	timeout, caller := cmp.Or(seconds(health.Timeout), p.waits.ProbeTimeout), ctx
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

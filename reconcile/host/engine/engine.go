@@ -73,6 +73,7 @@ type Engine struct {
 	attaching sync.RWMutex
 	podman    atomic.Pointer[bool] // caches whether the engine is Podman; nil until the engine has responded
 	exits     *exitLog
+	lastPause atomic.Pointer[pause] // nil before the first
 }
 
 // Container is the result of inspecting a container.
@@ -196,6 +197,14 @@ func (e *Engine) List(ctx context.Context, labels map[string]string) ([]Containe
 
 // Inspect returns the container with the given id or name.
 func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
+	c, err := e.inspect(ctx, id)
+	if c.paused() && e.awaitResume(ctx, c.ID) {
+		return e.inspect(ctx, id)
+	}
+	return c, err
+}
+
+func (e *Engine) inspect(ctx context.Context, id string) (Container, error) {
 	found, err := e.cli.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
 	if err != nil {
 		return Container{}, wrapEngineError("inspect container", id, err)
@@ -269,13 +278,16 @@ func (e *Engine) Publishing(ctx context.Context, port int) (Container, bool) {
 	return Container{}, false
 }
 
-// Start starts a container. It succeeds if the container is already running.
+// Start starts a container, or resumes a paused one. It succeeds if the container is already running.
 func (e *Engine) Start(ctx context.Context, id string) error {
 	_, err := e.cli.ContainerStart(ctx, id, client.ContainerStartOptions{})
 	if err != nil {
 		if found := portInUsePattern.FindStringSubmatch(err.Error()); found != nil {
 			port, _ := strconv.Atoi(found[1])
 			return &PortTaken{Port: port}
+		}
+		if c, _ := e.Inspect(ctx, id); c.paused() {
+			return e.resume(ctx, id)
 		}
 	}
 	return wrapEngineError("start container", id, err)

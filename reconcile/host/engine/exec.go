@@ -197,6 +197,7 @@ func (e *Engine) awaitExit(ctx context.Context, exec string) (int, error) {
 // killExec kills a process that [Engine.RunProcess] started, and reports whether it succeeded. It sends signals
 // directly, because container engines have no API for this.
 func (e *Engine) killExec(exec, container string) bool {
+	e.awaitResume(context.Background(), container) // a paused parent cannot reap its children; see killTree
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	found, err := e.inspectExec(ctx, exec)

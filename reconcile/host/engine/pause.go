@@ -1,0 +1,175 @@
+package engine
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/moby/moby/client"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+)
+
+const (
+	// pauserName is argv[0] of the process that pauses containers. The host's own program runs as that process.
+	pauserName = "mesh-pauser"
+	// exitPauseExpired is the pauser's exit code if it has resumed the containers because of the limit.
+	exitPauseExpired = 3
+	// pauseCallTimeout bounds the pauser's attempts to pause or resume one container.
+	pauseCallTimeout = 30 * time.Second
+)
+
+func init() {
+	if len(os.Args) < 3 || os.Args[0] != pauserName {
+		return
+	}
+	switch expired, err := runPauser(os.Args[1], os.Args[2], os.Args[3:]); {
+	case err != nil:
+		fmt.Fprint(os.Stderr, err)
+		os.Exit(1)
+	case expired:
+		os.Exit(exitPauseExpired)
+	}
+	os.Exit(0)
+}
+
+// runPauser pauses containers and prints a line. It resumes them after limit, or when its input closes, as it does if the host dies.
+func runPauser(address, limit string, ids []string) (expired bool, err error) {
+	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	duration, err := time.ParseDuration(limit)
+	if err != nil {
+		return false, err
+	}
+	e, err := Open(address)
+	if err != nil {
+		return false, err
+	}
+	deadline := time.After(duration)
+	defer func() { err = errors.Join(err, e.resumeAll(ids)) }()
+	for _, id := range ids {
+		ctx, cancel := context.WithTimeout(context.Background(), pauseCallTimeout)
+		_, err := e.cli.ContainerPause(ctx, id, client.ContainerPauseOptions{})
+		if cancel(); err != nil {
+			return false, wrapEngineError("pause container", id, err)
+		}
+	}
+	fmt.Println()
+	released := make(chan struct{})
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		close(released)
+	}()
+	select {
+	case <-released:
+		return false, nil
+	case <-deadline:
+		return true, nil
+	}
+}
+
+func (e *Engine) resumeAll(ids []string) (err error) {
+	for _, id := range ids {
+		ctx, cancel := context.WithTimeout(context.Background(), pauseCallTimeout)
+		policy := backoff.Policy{Delay: conflictRetryDelay, Timeout: pauseCallTimeout}
+		err = errors.Join(err, backoff.Retry(ctx, policy, func() error { return e.resume(ctx, id) }))
+		cancel()
+	}
+	return err
+}
+
+// resume succeeds if the container is not paused afterwards.
+func (e *Engine) resume(ctx context.Context, id string) error {
+	_, err := e.cli.ContainerUnpause(ctx, id, client.ContainerUnpauseOptions{})
+	if err == nil {
+		return nil
+	}
+	if c, inspectErr := e.inspect(ctx, id); errors.Is(inspectErr, ErrNotFound) || (inspectErr == nil && !c.paused()) {
+		return nil
+	}
+	return wrapEngineError("resume container", id, err)
+}
+
+func (c Container) paused() bool { return c.Status == "paused" }
+
+// pause is one call of [Engine.WhilePaused].
+type pause struct {
+	ids   []string
+	ended context.Context
+}
+
+// WhilePaused calls do while the containers are paused. A separate process resumes them after limit at the latest, even if the
+// caller is killed or hangs. The error is then [context.DeadlineExceeded]. Calls must not overlap.
+//
+// [Engine.Inspect] waits for the end of the pause, so that no caller takes the containers for failed.
+func (e *Engine) WhilePaused(ctx context.Context, ids []string, limit time.Duration, do func(context.Context) error) error {
+	ended, end := context.WithCancel(context.Background())
+	defer end()
+	e.lastPause.Store(&pause{ids, ended})
+	var stderr bytes.Buffer
+	pauser := exec.Command("/proc/self/exe", append([]string{e.cli.DaemonHost(), limit.String()}, ids...)...)
+	pauser.Args[0], pauser.Stderr, pauser.SysProcAttr = pauserName, &stderr, &syscall.SysProcAttr{Setsid: true}
+	hold, inErr := pauser.StdinPipe()
+	paused, outErr := pauser.StdoutPipe()
+	if err := errors.Join(inErr, outErr); err != nil {
+		return err
+	}
+	if err := pauser.Start(); err != nil {
+		return fmt.Errorf("start the process that pauses containers: %w", err)
+	}
+	_, err := paused.Read(make([]byte, 1))
+	if err == nil {
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		err = do(ctx)
+	}
+	hold.Close()
+	switch exit := pauser.Wait(); {
+	case exit == nil:
+		return err
+	case pauser.ProcessState.ExitCode() == exitPauseExpired:
+		return context.DeadlineExceeded
+	default:
+		return errors.Join(fmt.Errorf("%s: %s", pauserName, cmp.Or(stderr.String(), exit.Error())), e.resumeAll(ids))
+	}
+}
+
+// awaitResume reports whether the last pause includes the container, once that pause has ended or ctx is done.
+func (e *Engine) awaitResume(ctx context.Context, id string) bool {
+	p := e.lastPause.Load()
+	if p == nil || !slices.Contains(p.ids, id) {
+		return false
+	}
+	p.wait(ctx)
+	return true
+}
+
+func (p *pause) wait(ctx context.Context) {
+	select {
+	case <-p.ended.Done():
+	case <-ctx.Done():
+	}
+}
+
+// RetryAfterPause calls check again if it has failed during [Engine.WhilePaused]. Any pause counts, because a check can depend on
+// another container.
+func (e *Engine) RetryAfterPause(ctx context.Context, check func() error) error {
+	for {
+		before := e.lastPause.Load()
+		wasPaused := before != nil && before.ended.Err() == nil
+		err := check()
+		after := e.lastPause.Load()
+		if overlapped := wasPaused || after != before; err == nil || !overlapped || ctx.Err() != nil {
+			return err
+		}
+		after.wait(ctx)
+	}
+}
