@@ -68,7 +68,7 @@ func TestBackupFetchExplainsRefusedKeyAndTimeout(t *testing.T) {
 func TestBackupScheduleChangesOnlyWhatIsGiven(t *testing.T) {
 	t.Parallel()
 	before := api.BackupPolicy{Schedule: "17 3 * * *", Keep: api.BackupRetention{Last: 3, Daily: 7}, Exclude: []string{"wiki"}}
-	want := api.BackupPolicy{Schedule: before.Schedule, Keep: api.BackupRetention{Last: 3, Weekly: 2}}
+	want := api.BackupPolicy{Schedule: before.Schedule, Keep: api.BackupRetention{Last: 3, Weekly: 2}, PauseSeconds: map[string]int{"shop": 60, "wiki": 0}}
 	o := scriptedController(t, respond(api.BackupStatusShow, api.BackupStatus{Location: "/mnt/backups", Policy: before}),
 		script(api.BackupPolicySet, func(_ context.Context, in api.BackupPolicy) (api.BackupPolicy, error) {
 			if !reflect.DeepEqual(in, want) {
@@ -76,7 +76,9 @@ func TestBackupScheduleChangesOnlyWhatIsGiven(t *testing.T) {
 			}
 			return in, nil
 		}))
-	o.run("backup", "schedule", "--keep-daily", "0", "--keep-weekly", "2", "--exclude=").wantExit(exitDone).wantStdout("3 last, 0 daily, 2 weekly")
+	o.run("backup", "schedule", "--keep-daily", "0", "--keep-weekly", "2", "--exclude=", "--pause", "shop=1m", "--pause", "wiki=off").
+		wantExit(exitDone).wantStdout("3 last, 0 daily, 2 weekly", "shop for at most 60s")
+	o.run("backup", "schedule", "--pause", "shop=500ms").wantExit(exitUsage).wantStderr("whole seconds")
 }
 
 func TestBackupRestoreStartsOnlyTheConfirmedBackup(t *testing.T) {
@@ -122,4 +124,14 @@ func TestBackupListPointsToTheBackupsOfModules(t *testing.T) {
 	t.Parallel()
 	o := scriptedController(t, respond(api.BackupShow, api.Backups{}))
 	o.run("backup", "ls").wantExit(exitDone).wantStderr("mesh backup ls MODULE")
+}
+
+func TestRestoreOfAPointReadsNoTargetAndPrintsTheUndo(t *testing.T) {
+	t.Parallel()
+	parts := []api.BackupPart{{Kind: api.PartVolume, Name: "files", Node: "n1", Live: api.LiveNoSpace}}
+	point := api.RestorePoint{DataBackup: api.DataBackup{ID: "first", Parts: parts}, Reason: "before the restore of old"}
+	run := api.BackupRun{Module: "shop", Kind: api.RunRestore, Backup: "first", State: api.RunFailed, DataInPlace: true, RestorePoint: "second"}
+	o := scriptedController(t, respond(api.BackupList, api.DataBackups{Points: []api.RestorePoint{point}}), respond(api.BackupRestore, run))
+	o.run("backup", "ls", "shop").wantExit(exitDone).wantStdout("may be inconsistent", "restore point before the restore of old")
+	o.run("backup", "restore", "shop", "first", "-y").wantExit(exitPartly).wantStderr("to undo: mesh backup restore shop second")
 }

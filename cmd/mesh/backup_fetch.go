@@ -75,7 +75,10 @@ func listedBackups(stored []backupstore.Backup) (list api.DataBackups) {
 	for _, index := range stored {
 		backup := api.DataBackup{ID: index.ID, Time: index.Time}
 		for _, part := range index.Parts {
-			backup.Parts = append(backup.Parts, api.BackupPart(part))
+			backup.Parts = append(backup.Parts, api.BackupPart{
+				Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,
+				Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Live: api.LiveCause(part.Live),
+			})
 		}
 		list.Backups = append(list.Backups, backup)
 	}

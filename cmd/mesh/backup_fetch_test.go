@@ -17,7 +17,10 @@ func TestListedBackupsLoseNoField(t *testing.T) {
 			t.Errorf("the example does not set %s", field.Name)
 		}
 	}
-	stored := backupstore.Backup{ID: want.ID, Time: want.Time, Parts: []backupstore.Part{backupstore.Part(part)}}
+	stored := backupstore.Backup{ID: want.ID, Time: want.Time, Parts: []backupstore.Part{{
+		Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,
+		Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Live: string(part.Live),
+	}}}
 	if got := listedBackups([]backupstore.Backup{stored, stored}).Backups; !reflect.DeepEqual(got, []api.DataBackup{want, want}) {
 		t.Errorf("backups = %+v, want twice %+v", got, want)
 	}

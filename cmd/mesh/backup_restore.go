@@ -29,7 +29,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		Use:   "restore MODULE [BACKUP] [--to NODE] [--from NODE] [--provider MODULE@NODE]",
 		Short: "Replace a module's data with a backup, on the same node or another",
 		Long: "Replace a module's volumes, directories and database with a backup, by default the newest. The module\n" +
-			"is stopped meanwhile. Its present data is deleted only after it has started again with the backup.\n" +
+			"is stopped meanwhile. Its present data goes into a restore point, which can undo the restore for seven days.\n" +
 			"With --to, a database whose server is unreachable moves to that node too.\n\n" + laterStepHelp + "\n\n" +
 			"To restore the mesh itself, use 'mesh backup fetch' and 'mesh-genesis restore'.",
 		Example: "  mesh backup restore shop\n  mesh backup restore shop 4xw2k7abcd --only database\n  mesh backup restore shop --to n3",
@@ -43,14 +43,12 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 	}
 	addDestinationFlags(command, &in.MoveIn)
 	command.Flags().StringVar(&in.Only, "only", "", "restore only the files or only the database")
+	command.Flags().BoolVar(&in.NoBackup, "no-backup", false, "write no restore point, so the restore cannot be undone")
 	return command
 }
 
 func (a *app) restoreData(ctx context.Context, client *apiclient.Client, in api.RestoreIn) error {
-	if err := a.refreshBackups(ctx, client, in.Module); err != nil {
-		return err
-	}
-	listed, err := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: in.Module})
+	backups, err := a.listRestorable(ctx, client, in)
 	if err != nil {
 		return err
 	}
@@ -61,13 +59,42 @@ func (a *app) restoreData(ctx context.Context, client *apiclient.Client, in api.
 		return err
 	}
 	title := "restore " + in.Module
-	for _, backup := range listed.Backups {
+	for _, backup := range backups {
 		if backup.ID == plan.Backup {
 			title += fmt.Sprintf(" from backup %s of %s", backup.ID, backup.Time.UTC().Format(time.RFC3339))
 		}
 	}
 	in.Backup, in.DryRun = plan.Backup, false
 	return a.confirmAndChangeData(ctx, client, plan, title, dryRun, func() (api.BackupRun, error) { return api.BackupRestore.Do(ctx, client, in) })
+}
+
+// listRestorable returns the restore point that the request names, or else reads the backups from the target.
+func (a *app) listRestorable(ctx context.Context, client *apiclient.Client, in api.RestoreIn) ([]api.DataBackup, error) {
+	listed, err := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: in.Module})
+	if err != nil {
+		return nil, err
+	}
+	for _, point := range listed.Points {
+		if point.ID == in.Backup {
+			return []api.DataBackup{point.DataBackup}, nil
+		}
+	}
+	if err := a.refreshBackups(ctx, client, in.Module); err != nil {
+		return nil, err
+	}
+	listed, err = api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: in.Module})
+	return listed.Backups, err
+}
+
+// printUndo names the run's restore point, and describes it if it can be listed.
+func (a *app) printUndo(ctx context.Context, client *apiclient.Client, run api.BackupRun) {
+	listed, _ := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: run.Module})
+	for _, point := range listed.Points {
+		if point.ID == run.RestorePoint {
+			fmt.Fprintf(a.stderr, "the replaced data (%s before compression) is kept until %s\n", backupSize(point.DataBackup), point.Expires.UTC().Format(time.RFC3339))
+		}
+	}
+	fmt.Fprintf(a.stderr, "to undo: mesh backup restore %s %s\n", run.Module, run.RestorePoint)
 }
 
 func (a *app) moveCommand() *cobra.Command {
@@ -123,6 +150,9 @@ func (a *app) confirmAndChangeData(
 		return err
 	}
 	run, err = a.awaitBackupRun(ctx, client, run)
+	if tookEffect := err == nil || run.PartlyFailed(); tookEffect && run.RestorePoint != "" {
+		defer a.printUndo(ctx, client, run)
+	}
 	if run.PartlyFailed() {
 		err = &exitError{code: exitPartly, message: describeBackupRun(run), hints: []string{"do not repeat the " + run.Kind + ": the data is in place"}}
 	}

@@ -32,7 +32,7 @@ func (a *app) withBackups(cmd *cobra.Command, fn func(ctx context.Context, clien
 	})
 }
 
-// awaitBackupRun prints a run's progress until it has ended, and returns an error if it has failed as a whole.
+// awaitBackupRun prints a run's progress until it has ended, and returns an error if it has failed.
 func (a *app) awaitBackupRun(ctx context.Context, client *apiclient.Client, run api.BackupRun) (api.BackupRun, error) {
 	printed, waiting := map[int]time.Time{}, ""
 	for {
@@ -77,17 +77,20 @@ func describeBackupRun(run api.BackupRun) string {
 }
 
 func (a *app) backupRunCommand() *cobra.Command {
-	return &cobra.Command{
+	var allowEmpty bool
+	command := &cobra.Command{
 		Use:     "run [MODULE]",
 		Short:   "Back up a module's data now, or everything that the schedule covers",
 		Example: "  mesh backup run\n  mesh backup run shop",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				return a.runBackups(ctx, client, api.BackupModuleIn{Module: strings.Join(args, "")})
+				return a.runBackups(ctx, client, api.BackupModuleIn{Module: strings.Join(args, ""), AllowEmpty: allowEmpty})
 			})
 		},
 	}
+	command.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept a volume or directory that has become empty since the last backup")
+	return command
 }
 
 func (a *app) runBackups(ctx context.Context, client *apiclient.Client, in api.BackupModuleIn) error {
@@ -107,7 +110,7 @@ func (a *app) runBackups(ctx context.Context, client *apiclient.Client, in api.B
 	err = a.printResult(out, func() {
 		for _, run := range out.Runs {
 			if run.State == api.RunSucceeded {
-				fmt.Fprintf(a.stdout, "wrote backup %s of %s\n", run.Backup, run.Module)
+				a.printWrittenBackup(run)
 			}
 		}
 	})
@@ -119,6 +122,16 @@ func (a *app) runBackups(ctx context.Context, client *apiclient.Client, in api.B
 		failed.code = exitPartly
 	}
 	return errors.Join(err, failed)
+}
+
+func (a *app) printWrittenBackup(run api.BackupRun) {
+	fmt.Fprintf(a.stdout, "wrote backup %s of %s\n", run.Backup, run.Module)
+	if run.PausedMillis > 0 {
+		fmt.Fprintf(a.stderr, "%s was paused for %s\n", run.Module, time.Duration(run.PausedMillis)*time.Millisecond)
+	}
+	if run.Message != "" {
+		fmt.Fprintln(a.stderr, "warning: "+run.Message)
+	}
 }
 
 func (a *app) backupCancelCommand() *cobra.Command {
@@ -213,14 +226,30 @@ func (a *app) listDataBackups(cmd *cobra.Command, module string, refresh bool) e
 }
 
 func (a *app) printDataBackups(out api.DataBackups) {
-	rows := make([][]string, 0, len(out.Backups))
+	var rows [][]string
 	for _, backup := range out.Backups {
-		var size int64
-		var parts []string
-		for _, part := range backup.Parts {
-			size, parts = size+part.Bytes, append(parts, part.String()+" on "+part.Node)
-		}
-		rows = append(rows, []string{backup.ID, backup.Time.UTC().Format(time.RFC3339), formatBytes(size), strings.Join(parts, ", ")})
+		rows = append(rows, backupRow(backup, ""))
+	}
+	for _, point := range out.Points {
+		rows = append(rows, backupRow(point.DataBackup, fmt.Sprintf(" (restore point %s, until %s)", point.Reason, point.Expires.UTC().Format(time.DateOnly))))
 	}
 	printTable(a.stdout, "no backups", []string{"BACKUP", "WRITTEN", "SIZE", "CONTENTS"}, rows)
+}
+
+func backupRow(backup api.DataBackup, note string) []string {
+	parts := make([]string, len(backup.Parts))
+	for i, part := range backup.Parts {
+		if parts[i] = part.String() + " on " + part.Node; part.Live != "" {
+			parts[i] += " (may be inconsistent)"
+		}
+	}
+	return []string{backup.ID, backup.Time.UTC().Format(time.RFC3339), backupSize(backup), strings.Join(parts, ", ") + note}
+}
+
+func backupSize(backup api.DataBackup) string {
+	var size int64
+	for _, part := range backup.Parts {
+		size += part.Bytes
+	}
+	return formatBytes(size)
 }

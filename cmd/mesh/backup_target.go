@@ -5,8 +5,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -140,13 +143,16 @@ func (a *app) removeBackupTarget(ctx context.Context, client *apiclient.Client) 
 
 func (a *app) backupScheduleCommand() *cobra.Command {
 	var given api.BackupPolicy
+	var pauses map[string]string
 	command := &cobra.Command{
 		Use:   "schedule [CRON|off] [--exclude MODULE]",
 		Short: "Set when backups are written, and how many are kept",
 		Long: "Change when backups are written, how many are kept, and which modules are skipped. Anything that you\n" +
-			"omit stays as it is. A backup is kept if any of the --keep flags selects it.",
-		Example: "  mesh backup schedule '0 */6 * * *' --keep-last 8 --keep-daily 14\n  mesh backup schedule --exclude 'shop-pr-*'",
-		Args:    cobra.MaximumNArgs(1),
+			"omit stays as it is. A backup is kept if any of the --keep flags selects it.\n\n" +
+			"Without a target, --exclude names the modules about whose missing backups mesh doctor does not warn.",
+		Example: "  mesh backup schedule '0 */6 * * *' --keep-last 8 --keep-daily 14\n  mesh backup schedule --exclude 'shop-pr-*'\n" +
+			"  mesh backup schedule --pause shop=30s",
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				status, err := api.BackupStatusShow.Do(ctx, client, api.None{})
@@ -154,8 +160,14 @@ func (a *app) backupScheduleCommand() *cobra.Command {
 					return err
 				}
 				policy := mergeBackupPolicy(cmd, args, status.Policy, given)
+				if err := setBackupPauses(&policy, pauses); err != nil {
+					return err
+				}
 				if status.Location == "" {
 					policy.Keep.Last = cmp.Or(policy.Keep.Last, 1) // so that the controller reports the missing target instead
+					return printCall(ctx, a, client, api.BackupPolicySet, policy, func(policy api.BackupPolicy) {
+						fmt.Fprintln(a.stdout, "no backup target; modules that need no backup: "+cmp.Or(strings.Join(policy.Exclude, ", "), "none"))
+					})
 				}
 				return printCall(ctx, a, client, api.BackupPolicySet, policy, a.printBackupPolicy)
 			})
@@ -168,7 +180,25 @@ func (a *app) backupScheduleCommand() *cobra.Command {
 	flags.IntVar(&given.Keep.Weekly, "keep-weekly", 0, "number of weeks whose last backup is kept; initially 4")
 	flags.IntVar(&given.Keep.Monthly, "keep-monthly", 0, "number of months whose last backup is kept; initially 6")
 	flags.StringSliceVar(&given.Exclude, "exclude", nil, "modules to skip, in whose names * matches any text; replaces the list, and --exclude= empties it")
+	flags.StringToStringVar(&pauses, "pause", nil, "how long a backup may pause a module, as `MODULE=DURATION` or MODULE=off; initially 10s")
 	return command
+}
+
+func setBackupPauses(policy *api.BackupPolicy, pauses map[string]string) error {
+	for module, text := range pauses {
+		if text == "off" {
+			text = "0"
+		}
+		limit, err := time.ParseDuration(text)
+		if valid := err == nil && limit%time.Second == 0; !valid {
+			return usageError("--pause %s=%s: expected whole seconds, such as 30s, or off", module, text)
+		}
+		if policy.PauseSeconds == nil {
+			policy.PauseSeconds = map[string]int{}
+		}
+		policy.PauseSeconds[module] = int(limit / time.Second)
+	}
+	return nil
 }
 
 // mergeBackupPolicy applies the arguments and the flags that were given.
@@ -200,6 +230,9 @@ func (a *app) printBackupPolicy(policy api.BackupPolicy) {
 	}
 	keep := policy.Keep
 	fmt.Fprintf(a.stdout, "schedule: %s\nkeep:     %d last, %d daily, %d weekly, %d monthly\n", schedule, keep.Last, keep.Daily, keep.Weekly, keep.Monthly)
+	for _, module := range slices.Sorted(maps.Keys(policy.PauseSeconds)) {
+		fmt.Fprintf(a.stdout, "pause:    %s for at most %ds\n", module, policy.PauseSeconds[module])
+	}
 	if len(policy.Exclude) > 0 {
 		fmt.Fprintf(a.stdout, "exclude:  %s\n", strings.Join(policy.Exclude, ", "))
 	}

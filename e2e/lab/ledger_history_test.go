@@ -292,7 +292,8 @@ func (s *session) isReported(w history.Write, sent time.Time) bool {
 			continue
 		}
 		// A backup has the ID of its run, and the writes from before that.
-		restored := run.Kind == api.RunRestore && run.State == api.RunSucceeded && sent.After(s.runs[run.Backup].Started.Add(-time.Second))
+		tookEffect := run.State == api.RunSucceeded || run.DataInPlace
+		restored := run.Kind == api.RunRestore && tookEffect && sent.After(s.runs[run.Backup].Started.Add(-time.Second))
 		kept := sent.After(run.Started) && strings.Contains(run.Message, "reverted")
 		if (sent.Before(run.Ended) && (restored || kept)) || (named && run.Kind == api.RunRestore && sent.After(run.Started)) {
 			return true

@@ -12,7 +12,8 @@ var (
 	BackupTargetSet = Call[BackupTargetIn, BackupRun]{"backups", "setTarget", "mesh:backups:configure", Mutation}
 	// BackupTargetRemove stops all backups. It deletes nothing at the target.
 	BackupTargetRemove = Call[None, None]{"backups", "removeTarget", "mesh:backups:configure", Mutation}
-	// BackupPolicySet replaces the schedule, the retention and the excluded modules.
+	// BackupPolicySet replaces the schedule, the retention and the excluded modules. Without a target, it accepts only
+	// the excluded modules, about whose missing backups the self-check then does not warn.
 	BackupPolicySet = Call[BackupPolicy, BackupPolicy]{"backups", "setPolicy", "mesh:backups:configure", Mutation}
 	// BackupStatusShow returns the target, the policy and the state of each module's backups.
 	BackupStatusShow = Call[None, BackupStatus]{"backups", "status", "mesh:backups:read", Query}
@@ -66,6 +67,9 @@ type BackupPolicy struct {
 	TimeZone string          `json:"timeZone,omitempty"` // of the schedule, such as Europe/Paris; the default is UTC
 	Keep     BackupRetention `json:"keep"`               // which backups to retain
 	Exclude  []string        `json:"exclude,omitempty"`  // patterns of the module names that the schedule skips, such as shop-pr-*
+	// PauseSeconds limits, by module, how long a backup pauses its containers. The default is 10, and 0 turns the pause off.
+	// A request without the field keeps the present limits.
+	PauseSeconds map[string]int `json:"pauseSeconds,omitzero"`
 }
 
 // BackupRetention selects the backups to keep. Periods are in UTC, and count only if they have a backup.
@@ -98,11 +102,21 @@ type BackupModuleIn struct {
 	// Module is a module's name, or "_mesh" for the mesh's own backups. Only [BackupStart] accepts none, and then backs up
 	// everything that the schedule covers.
 	Module string `json:"module,omitempty"`
+	// AllowEmpty lets [BackupStart] save a volume or path of the named module that has become empty since its last backup.
+	AllowEmpty bool `json:"allowEmpty,omitzero"`
 }
 
 // DataBackups lists backups, newest first.
 type DataBackups struct {
-	Backups []DataBackup `json:"backups"`
+	Backups []DataBackup   `json:"backups"`
+	Points  []RestorePoint `json:"points,omitempty"` // on the nodes, and restored only by their ID
+}
+
+// RestorePoint is a backup that Mesh wrote before it replaced data. It stays on the nodes that had the data.
+type RestorePoint struct {
+	DataBackup
+	Reason  string    `json:"reason"`  // the step that it precedes, for display
+	Expires time.Time `json:"expires"` // when it can no longer be restored
 }
 
 // DataBackup is a complete backup of one module.
@@ -130,6 +144,8 @@ type BackupPart struct {
 	Bytes    int64  `json:"bytes,omitempty"`    // before compression
 	// Extensions lists a database's PostgreSQL extensions that a superuser installed.
 	Extensions []string `json:"extensions,omitempty"`
+	// Live is set if the files changed while they were read: pauseOff, pauseExpired, noSpace, otherWriter or copyFailed.
+	Live LiveCause `json:"live,omitempty"`
 }
 
 // String describes the part for display.
@@ -169,6 +185,8 @@ type RestoreIn struct {
 	MoveIn
 	Backup string `json:"backup,omitempty"` // ID of the backup; the default is the newest
 	Only   string `json:"only,omitempty"`   // "files" or "database"; empty restores both
+	// NoBackup skips the restore point, so the restore cannot be undone.
+	NoBackup bool `json:"noBackup,omitzero"`
 }
 
 // AdoptIn chooses the copy of its data that a module is to use. No data is copied or deleted.
@@ -213,11 +231,19 @@ type BackupRun struct {
 	Steps   []BackupStep `json:"steps"` // a failure appends the steps that undo the run
 	Started time.Time    `json:"started"`
 	Ended   time.Time    `json:"ended,omitzero"`
+
+	// DataInPlace marks a failed restore or move that has taken effect. Repeating it would discard new writes.
+	DataInPlace bool `json:"dataInPlace,omitzero"`
+	// RestorePoint is the ID of the backup that undoes a restore.
+	RestorePoint string `json:"restorePoint,omitempty"`
+	// PausedMillis is the longest time for which a backup has paused a replica.
+	PausedMillis int64 `json:"pausedMillis,omitzero"`
 }
 
 // PartlyFailed reports whether a restore or move has taken effect, but a later step has failed.
 func (r BackupRun) PartlyFailed() bool {
-	return r.State == RunSucceeded && slices.ContainsFunc(r.Steps, func(s BackupStep) bool { return s.State == StepFailed })
+	hasFailedStep := slices.ContainsFunc(r.Steps, func(s BackupStep) bool { return s.State == StepFailed })
+	return r.DataInPlace || (r.State == RunSucceeded && hasFailedStep) // earlier releases report a success
 }
 
 // DescribeState returns the run's state for display.

@@ -16,6 +16,13 @@ const CapabilityKeepNew = "backups-keep-new"
 // CapabilityDatabaseTools is reported by a host that supports [BackupPart.Tool]. Other hosts refuse a command that sets it.
 const CapabilityDatabaseTools = "database-tools"
 
+// CapabilityRestorePoints is reported by a host that supports [BackupIn.Point], [BackupIn.PauseSeconds] and [api.BackupPart.Live].
+// Other hosts refuse a command that sets them.
+const CapabilityRestorePoints = "restore-points"
+
+// RestorePointLifetime is how long a host retains a restore point, at least.
+const RestorePointLifetime = 7 * 24 * time.Hour
+
 // The steps of backups and restores. Each can be repeated.
 var (
 	BackupPrepare = backupKind("backup.prepare") // create the repository, or check its password
@@ -48,6 +55,10 @@ type BackupIn struct {
 	// KeepNew means that the module has been started on the new data, and may have written to it. [RestoreRevert] then
 	// renames that data instead of deleting it. It requires [CapabilityKeepNew].
 	KeepNew bool `json:"keepNew,omitzero"`
+	// PauseSeconds is how long [BackupSave] may pause the module's containers, to save its files from one instant.
+	PauseSeconds int `json:"pauseSeconds,omitzero"`
+	// Point makes [BackupSave] and [RestoreStage] use the restore point with this ID on the node, instead of the target.
+	Point string `json:"point,omitempty"`
 }
 
 // BackupPart is a part of a module's data, and its place on the node that receives the command.
@@ -75,4 +86,8 @@ type BackupOut struct {
 
 	// Kept names the data that [RestoreRevert] renamed because of [BackupIn.KeepNew], such as "directory /path".
 	Kept []string `json:"kept,omitempty"`
+	// PausedMillis is how long [BackupSave] has paused the module.
+	PausedMillis int64 `json:"pausedMillis,omitzero"`
+	// Notes tell the operator what [RestoreStage] could not restore.
+	Notes []string `json:"notes,omitempty"`
 }

@@ -31,6 +31,7 @@ import (
 
 func TestMain(m *testing.M) {
 	extendTimeouts()
+	testenv.RunChildIfRequested(map[string]func(...string) error{"dieDuringPause": dieDuringPause})
 	if len(os.Args) > 1 && os.Args[1] == faultHostArg {
 		applyAndCrashAtFaultPoint(os.Args[2:])
 		return

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -181,6 +182,9 @@ type autoPruner struct {
 // pruneIfDue must be called after each reconcile pass. The outcome does not matter, because a failing module must not
 // fill the disk of the others.
 func (t *autoPruner) pruneIfDue(ctx context.Context, h *Host) {
+	if err := appdata.ExpirePoints(h.layout.State, time.Now()); err != nil {
+		h.log.Warn("failed to delete expired restore points", "error", err)
+	}
 	interval, d := cmp.Or(seconds(h.cfg.PruneSeconds), defaultPruneAfter), h.currentDeclaration()
 	if interval < 0 || d == nil || ctx.Err() != nil {
 		return

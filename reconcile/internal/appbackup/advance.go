@@ -35,8 +35,10 @@ func (s *service) advance(ctx context.Context, work *extension.Run, module strin
 		secret = pendingTarget
 	}
 	r, outcome := runner{service: s, c: work.Context}, extension.Done
-	if r.target, err = loadTarget(ctx, work.Context, secret); err != nil {
-		return "", err
+	if !seen.isLocal() {
+		if r.target, err = loadTarget(ctx, work.Context, secret); err != nil {
+			return "", err
+		}
 	}
 	err = work.Tx(ctx, func(tx pgx.Tx) (err error) {
 		if r.run, err = activeRun(ctx, tx, module, "FOR UPDATE"); r.run == nil {
@@ -122,6 +124,7 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	if r.Failure != "" {
 		r.State = api.RunFailed
 	} else if len(r.Warnings) > 0 {
+		r.State = api.RunFailed
 		done := "restored"
 		if r.Kind == api.RunMove {
 			done = "moved"
@@ -129,6 +132,10 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		r.Message = store.SanitizeText("the data is " + done + ", but a later step failed: " + strings.Join(r.Warnings, "; then "))
 	}
 	switch r.Kind {
+	case api.RunBackup:
+		if r.Failure == "" {
+			r.Message = api.DataBackup{ID: r.ID, Parts: r.Saved}.Inconsistency()
+		}
 	case api.RunScan:
 		return nil
 	case api.RunTarget:
@@ -174,5 +181,6 @@ func (r *run) outcomeEvent() extension.Event {
 	if r.State == api.RunSucceeded {
 		return extension.Event{Type: "backup.succeeded", Subject: subject, Data: data}
 	}
+	data["dataInPlace"] = r.status().DataInPlace
 	return extension.Event{Type: "backup.failed", Subject: subject, Data: data}
 }

@@ -36,8 +36,11 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	if err := r.chooseMember(ctx, tx, s); err != nil {
 		return err
 	}
-	in := command.BackupIn{Run: r.ID, Module: r.Module, Time: r.Started.UTC()}
+	in := command.BackupIn{Run: r.ID, Module: r.Module, Time: r.Started.UTC(), Point: s.Point}
 	if in.Parts, err = r.resolveParts(ctx, tx, *s); err != nil {
+		return err
+	}
+	if err := r.allowPause(ctx, tx, *s, &in); err != nil {
 		return err
 	}
 	if s.Action == command.RestoreRevert.Name && r.Exposed {
@@ -146,7 +149,7 @@ func (r runner) checkNothingVanished(ctx context.Context, tx pgx.Tx) error {
 			}
 		}
 	}
-	return nil
+	return r.checkNothingEmptied(earlier[0])
 }
 
 // seal encrypts the access to a step's node.
@@ -228,9 +231,15 @@ func unreachableError(node string) *api.Error {
 func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command.BackupOut) error {
 	switch s.Action {
 	case command.BackupSave.Name:
-		if !s.Precopy {
-			r.Saved = append(r.Saved, out.Parts...)
+		if s.Precopy {
+			return nil
 		}
+		r.Saved, r.LongestPause = append(r.Saved, out.Parts...), max(r.LongestPause, out.PausedMillis)
+		if s.writesPoint() {
+			return r.recordPoint(ctx, tx, "before the restore of "+r.Backup)
+		}
+	case command.RestoreStage.Name:
+		r.Notes = append(r.Notes, out.Notes...)
 	case command.BackupRecord.Name:
 		earlier, err := readBackups(ctx, tx, r.Module)
 		if err != nil {

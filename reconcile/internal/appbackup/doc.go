@@ -25,6 +25,12 @@
 //   - The target has the authoritative list of backups. The controller only caches it, and a restore reads it again.
 //     A mesh that was restored from an older backup therefore finds the newer ones.
 //
+// # Restore points
+//
+// A restore point is a backup in a restic repository on each node that has the data. It therefore needs no target, works when
+// the target is full, and is out of reach of the retention. Its only index is a row in the controller. A run writes one by
+// including its pointSteps.
+//
 // # Keys
 //
 // The CLI derives a secret from the recovery key with HMAC-SHA256, and the controller derives each repository's

@@ -395,7 +395,7 @@ func (h *session) isReported(module string, number int) bool {
 		}
 		// A run that the restore of the mesh has ended says that it may have taken effect.
 		abandoned := slices.ContainsFunc(run.Steps, func(s api.BackupStep) bool { return s.State == api.StepRunning })
-		mayHaveRestored := run.Kind == api.RunRestore && (run.State != api.RunFailed || abandoned)
+		mayHaveRestored := run.Kind == api.RunRestore && (run.State != api.RunFailed || run.DataInPlace || abandoned)
 		if mayHaveRestored && number >= h.writesIn(run.Backup) && number < h.swaps[run.ID] {
 			return true
 		}

@@ -89,7 +89,7 @@ func TestMoveNeedsEveryReplicaToStop(t *testing.T) {
 func TestMoveKeepsADatabaseThatHasServed(t *testing.T) {
 	m := newReplicatedMesh(t)
 	m.broken = "n3 start shop"
-	run := m.wantEnd(do(m, api.BackupMove, moveDatabase), api.RunSucceeded, "the data is moved", "could not deploy shop on n3", "run mesh start shop")
+	run := m.wantEnd(do(m, api.BackupMove, moveDatabase), api.RunFailed, "the data is moved", "could not deploy shop on n3", "run mesh start shop")
 	if !slices.ContainsFunc(run.Steps, func(s api.BackupStep) bool { return s.State == api.StepFailed }) {
 		t.Errorf("steps = %+v, want a failed one, which makes the CLI exit with 4", run.Steps)
 	}

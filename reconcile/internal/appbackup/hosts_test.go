@@ -61,7 +61,13 @@ type host struct {
 	data map[string][]int // by name, such as "database shop" or "volume shop/files"
 	jobs map[string]command.StartJobIn
 	// saves holds, by run, the number of writes before the host's last save.
-	saves map[string]int
+	saves  map[string]int
+	points map[string]string // by snapshot: the restore point on this host that has it
+
+	old          bool          // it lacks [command.CapabilityRestorePoints]
+	live         api.LiveCause // of each part that it saves
+	savedBytes   int64         // likewise
+	pauseSeconds int           // of its last save
 }
 
 func (h *host) connected() bool { return h.fault != poweredOff && h.fault != cutOff }
@@ -72,6 +78,7 @@ func (m *mesh) addHost(name string) {
 	h := &host{
 		mesh: m, name: name, sealingKey: private, opened: map[string][]byte{}, running: splice.Empty(name),
 		rejected: map[string]string{}, data: map[string][]int{}, jobs: map[string]command.StartJobIn{}, saves: map[string]int{},
+		points: map[string]string{},
 	}
 	m.hosts[name] = h
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
@@ -302,6 +309,9 @@ func (h *host) report() {
 			command.CapabilityDatabaseTools,
 		},
 	}
+	if !h.old {
+		r.Capabilities = append(r.Capabilities, command.CapabilityRestorePoints)
+	}
 	if r.Outcome = api.NodeApplied; r.Applied != r.Seen {
 		r.Outcome = api.NodeRolledBack
 	}
@@ -369,6 +379,12 @@ func (h *host) execute(c pendingCommand) {
 func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.BackupOut, err error) {
 	h.open(in.Access, &h.access)
 	for _, part := range in.Parts {
+		if h.old && (in.Point != "" || in.PauseSeconds != 0 || part.Live != "") {
+			return out, errors.New("unknown field")
+		}
+		if kind == command.RestoreStage.Name && h.points[part.Snapshot] != in.Point {
+			return out, errors.New("the snapshot is elsewhere")
+		}
 		name, server := part.String(), h
 		if part.Kind == api.PartVolume {
 			name = "volume " + in.Module + "/" + part.Name
@@ -386,6 +402,8 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 				continue
 			}
 			part.Snapshot, h.saves[in.Run] = strconv.Itoa(len(h.snapshots)), len(h.writes)
+			part.Live, part.Bytes = h.live, h.savedBytes
+			h.points[part.Snapshot], h.pauseSeconds = in.Point, in.PauseSeconds
 			h.snapshots[part.Snapshot] = append([]int{}, server.data[name]...)
 		}
 		if part.Snapshot == "" {

@@ -85,10 +85,19 @@ func validateRestore(in api.RestoreIn) error {
 
 // lockAndPlan returns a planner whose runs may be inserted in the call's transaction.
 func lockAndPlan(ctx context.Context, c *extension.MethodContext) (*planner, error) {
+	p, err := lockAndPlanLocally(ctx, c)
+	if err == nil && p.settings.Location == "" {
+		return nil, errNoTarget
+	}
+	return p, err
+}
+
+// lockAndPlanLocally is like lockAndPlan, for runs that need no target.
+func lockAndPlanLocally(ctx context.Context, c *extension.MethodContext) (*planner, error) {
 	if err := lockSettings(ctx, c.Tx); err != nil {
 		return nil, err
 	}
-	current, err := readSettings(ctx, c.Tx)
+	current, err := readOptionalSettings(ctx, c.Tx)
 	if err != nil {
 		return nil, err
 	}
@@ -100,11 +109,15 @@ func startBackups(ctx context.Context, c *extension.MethodContext, in api.Backup
 	if err != nil {
 		return out, err
 	}
+	if in.Module == "" && in.AllowEmpty {
+		return out, invalid("name the module whose data may be empty")
+	}
 	if in.Module == "" {
 		out.Runs, err = startScheduled(ctx, c.Context, c.Tx, p, c.Caller.Name)
 		return out, err
 	}
 	r := newRun(c.Context, in.Module, api.RunBackup, c.Caller.Name)
+	r.AllowEmpty = in.AllowEmpty
 	if r.Plan, err = p.planBackup(in.Module); err != nil {
 		return out, err
 	}
@@ -131,14 +144,30 @@ func startScan(ctx context.Context, c *extension.MethodContext, in api.BackupMod
 }
 
 func listBackups(ctx context.Context, c *extension.MethodContext, in api.BackupModuleIn) (out api.DataBackups, err error) {
-	if _, err := readSettings(ctx, c.Tx); err != nil {
+	points, err := readPoints(ctx, c.Tx, in.Module)
+	if err == nil && len(points) == 0 {
+		_, err = readSettings(ctx, c.Tx)
+	}
+	if err != nil {
 		return out, err
+	}
+	for _, point := range points {
+		out.Points = append(out.Points, point.RestorePoint)
 	}
 	out.Backups, err = readBackups(ctx, c.Tx, in.Module)
 	return out, err
 }
 
 func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, in api.RestoreIn) (api.BackupRun, error) {
+	r := newRun(c.Context, in.Module, api.RunRestore, c.Caller.Name)
+	points, err := readPoints(ctx, c.Tx, in.Module)
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	if i := slices.IndexFunc(points, func(point storedPoint) bool { return point.ID == in.Backup }); i >= 0 {
+		r.Backup, r.Request = in.Backup, &request{RestoreIn: in, Source: &points[i].DataBackup, Point: &points[i]}
+		return s.startChange(ctx, c, r)
+	}
 	if _, err := readSettings(ctx, c.Tx); err != nil {
 		return api.BackupRun{}, err
 	}
@@ -153,7 +182,6 @@ func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, 
 			Remedy: "mesh backup ls " + in.Module + " --refresh",
 		}
 	}
-	r := newRun(c.Context, in.Module, api.RunRestore, c.Caller.Name)
 	r.Backup, r.Request = backups[i].ID, &request{RestoreIn: in, Source: &backups[i]}
 	return s.startChange(ctx, c, r)
 }
@@ -169,7 +197,11 @@ func (s *service) startChange(ctx context.Context, c *extension.MethodContext, r
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
 		return api.BackupRun{}, err
 	}
-	p, err := lockAndPlan(ctx, c)
+	plan := lockAndPlan
+	if r.Request.Point != nil {
+		plan = lockAndPlanLocally
+	}
+	p, err := plan(ctx, c)
 	if err == nil {
 		err = moduledata.CheckNotHeld(ctx, c.Tx, r.Module)
 	}

@@ -218,6 +218,9 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 		default:
 			return nil, invalid("%s is not assigned to %s, where its files were; choose a node with --from %[2]s --to NODE", in.Module, part.Node)
 		}
+		if err := p.checkMounted(in.Module, node, part); err != nil {
+			return nil, err
+		}
 		c.transfers = append(c.transfers, transfer{part, node})
 	}
 	return p.planChange(ctx, c)

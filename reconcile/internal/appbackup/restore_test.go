@@ -14,8 +14,9 @@ const original = "postgres@n2 shop@n1 worker@n3 database@n2"
 // untilStart holds the steps of a restore in place, up to the start of the module.
 const untilStart = "n2 restore.stage, n1 restore.stage, n1 stop shop, n3 stop worker, n2 restore.swap, n1 restore.swap, n1 start shop, "
 
+// restore requests no restore point, whose steps have their own tests.
 func restore(to, only string) api.RestoreIn {
-	return api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", To: to}, Only: only}
+	return api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", To: to}, Only: only, NoBackup: true}
 }
 
 // kept returns the part of a run's message that names data which it has renamed.
@@ -38,8 +39,8 @@ func TestRestoreDeletesTheReplacedDataLast(t *testing.T) {
 		untilStart+"n1 restore.revert, n2 restore.revert, n1 start shop, n3 start worker")
 	m.broken = "n2 restore.commit" // the module may have accepted writes, so nothing is undone
 	run = m.finish(do(m, api.BackupRestore, restore("", "")))
-	if run.State != api.RunSucceeded || !strings.Contains(run.Message, "mesh_replaced_"+run.ID) {
-		t.Errorf("the run %s with the message %q, want a success that names the leftovers", run.State, run.Message)
+	if run.State != api.RunFailed || !run.DataInPlace || !strings.Contains(run.Message, "mesh_replaced_"+run.ID) {
+		t.Errorf("the run %s with the message %q, want a failure with the data in place that names the leftovers", run.State, run.Message)
 	}
 	if got, want := strings.Join(m.log, ", "), untilStart+"n3 start worker, n2 restore.commit, n1 restore.commit"; got != want {
 		t.Errorf("steps = %s, want %s", got, want)
@@ -164,7 +165,7 @@ func TestRestoreKeepsThePreviousDataUnlessAReplicaIsHealthy(t *testing.T) {
 	m.skip(time.Minute)
 	m.broken = "n1 start shop"
 	run := do(m, api.BackupRestore, restore("", ""))
-	if m.wantEnd(run, api.RunSucceeded, "a later step failed", "mesh_replaced_"+run.ID); m.hosts["n2"].data["replaced "+run.ID+" database shop"] == nil {
+	if m.wantEnd(run, api.RunFailed, "a later step failed", "mesh_replaced_"+run.ID); m.hosts["n2"].data["replaced "+run.ID+" database shop"] == nil {
 		t.Errorf("the hosts did %q, want the previous database to be kept", m.log)
 	}
 }

@@ -34,6 +34,10 @@ type progress struct {
 	Exposed bool `json:"exposed,omitempty"`
 	// Notes tell the operator about data that may hold writes which the module no longer has.
 	Notes []string `json:"notes,omitempty"`
+	// HasPoint is set once Saved is listed as a restore point, under the run's ID.
+	HasPoint     bool  `json:"hasPoint,omitempty"`
+	AllowEmpty   bool  `json:"allowEmpty,omitempty"`
+	LongestPause int64 `json:"longestPause,omitempty"` // in milliseconds
 }
 
 // The actions of steps, in addition to the names of [command.BackupKinds].
@@ -56,6 +60,8 @@ type step struct {
 	Volumes []string `json:"volumes,omitempty"`
 	// Precopy marks a save whose only purpose is to shorten the next one.
 	Precopy bool `json:"precopy,omitempty"`
+	// Point is the restore point that a save writes or a download reads, instead of the target.
+	Point string `json:"point,omitempty"`
 	// KeepAll marks an expiry that deletes only the remains of failed backups and of pre-copies.
 	KeepAll bool `json:"keepAll,omitempty"`
 	// Optional is set if the run continues when the step fails.
@@ -84,6 +90,9 @@ func (s step) String() string {
 		if len(s.Parts) == 0 {
 			return "open the target" + on
 		}
+		if s.Point != "" {
+			on = " to a restore point" + on
+		}
 		if s.Precopy {
 			return "pre-copy " + parts + on
 		}
@@ -98,6 +107,9 @@ func (s step) String() string {
 	case command.BackupScan.Name:
 		return "list the backups" + on
 	case command.RestoreStage.Name:
+		if s.Point != "" {
+			return "unpack " + parts + on
+		}
 		return "download " + parts + on
 	case command.RestoreSwap.Name:
 		return "replace " + parts + on
@@ -124,6 +136,10 @@ func newRun(c *extension.Context, module, kind, by string) *run {
 // status returns the run as the API shows it.
 func (r *run) status() api.BackupRun {
 	status := r.BackupRun
+	status.PausedMillis, status.DataInPlace = r.LongestPause, r.State == api.RunFailed && r.Failure == "" && len(r.Warnings) > 0
+	if r.HasPoint {
+		status.RestorePoint = r.ID
+	}
 	status.Steps = make([]api.BackupStep, len(r.Plan))
 	for i, s := range r.Plan {
 		status.Steps[i] = api.BackupStep{Description: s.String(), State: s.State}
@@ -145,9 +161,11 @@ func (r *run) currentStep() int {
 func (r *run) fail(i int, cause string) {
 	failed, undoing := &r.Plan[i], r.Failure != ""
 	failed.State, cause = api.StepFailed, failed.String()+": "+cause
+	if failed.writesPoint() && r.CancelledBy == "" {
+		cause += "; to replace the data without a way back, pass --no-backup"
+	}
 	switch {
 	case !undoing && failed.Optional && (r.Kind == api.RunRestore || r.Kind == api.RunMove):
-		// The state "failed" would invite a second restore, which discards what the module has written since.
 		r.Warnings = append(r.Warnings, cause+"; "+r.remedyAfterRestore(*failed))
 	case !undoing:
 		r.Failure = cause

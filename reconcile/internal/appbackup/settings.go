@@ -58,6 +58,15 @@ func readSettings(ctx context.Context, q extension.Queryer) (s settings, err err
 	return s, nil
 }
 
+// readOptionalSettings returns empty settings if there is no target.
+func readOptionalSettings(ctx context.Context, q extension.Queryer) (settings, error) {
+	s, err := readSettings(ctx, q)
+	if errors.Is(err, errNoTarget) {
+		return settings{}, nil
+	}
+	return s, err
+}
+
 func (s settings) excludes(module string) bool {
 	return slices.ContainsFunc(s.Policy.Exclude, func(pattern string) bool {
 		matched, _ := path.Match(pattern, module) // validated when it was stored
@@ -161,6 +170,9 @@ ON CONFLICT (one) DO UPDATE SET location = $1, recipient = $2, node = $3`,
 	if err != nil {
 		return fmt.Errorf("store the backup target: %w", err)
 	}
+	if err := storeExemptions(ctx, tx, nil); err != nil {
+		return err
+	}
 	return storeTarget(ctx, c, tx, currentTarget, in)
 }
 
@@ -184,6 +196,11 @@ func validatePolicy(in api.BackupPolicy) error {
 	if k.Last < 1 || min(k.Daily, k.Weekly, k.Monthly) < 0 || max(k.Last, k.Daily, k.Weekly, k.Monthly) > maxKept {
 		return fmt.Errorf("keep the last 1 to %d backups, and 0 to %[1]d daily, weekly and monthly ones", maxKept)
 	}
+	for module, seconds := range in.PauseSeconds {
+		if !moduleName.MatchString(module) || seconds < 0 || seconds > maxPauseSeconds {
+			return fmt.Errorf("pause of %.70q: expected a module's name, and 0 to %d seconds", module, maxPauseSeconds)
+		}
+	}
 	if len(in.Exclude) > maxPatterns {
 		return fmt.Errorf("exclude at most %d patterns", maxPatterns)
 	}
@@ -196,10 +213,19 @@ func validatePolicy(in api.BackupPolicy) error {
 }
 
 func setPolicy(ctx context.Context, c *extension.MethodContext, in api.BackupPolicy) (api.BackupPolicy, error) {
+	current, err := readOptionalSettings(ctx, c.Tx)
+	if err != nil {
+		return in, err
+	}
+	if in.PauseSeconds == nil {
+		in.PauseSeconds = current.Policy.PauseSeconds
+	}
 	updated, err := c.Tx.Exec(ctx, `UPDATE mesh.backup_settings SET policy = $1, next_at = $2, changed_at = mesh.mesh_now()`, in, nextBackup(in, c.Clock.Now()))
 	switch {
 	case err != nil:
 		return in, fmt.Errorf("store the backup policy: %w", err)
+	case updated.RowsAffected() == 0 && onlyExcludes(in):
+		return in, storeExemptions(ctx, c.Tx, in.Exclude)
 	case updated.RowsAffected() == 0:
 		return in, errNoTarget
 	}

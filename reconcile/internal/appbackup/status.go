@@ -26,7 +26,8 @@ func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	out := api.BackupStatus{Modules: []api.ModuleBackups{}}
 	current, err := readSettings(ctx, c.Tx)
 	if errors.Is(err, errNoTarget) {
-		return out, nil
+		out.Policy.Exclude, err = readExemptions(ctx, c.Tx)
+		return out, err
 	}
 	if err != nil {
 		return out, err
@@ -103,7 +104,7 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	current, err := readSettings(ctx, c.Store)
 	if errors.Is(err, errNoTarget) {
-		return nil, nil
+		return checkUnprotected(ctx, c.Store)
 	}
 	if err != nil {
 		return nil, err
@@ -146,7 +147,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	return findings, err
 }
 
-// checkCoverage reports data that is still there, but that its module's backups no longer include.
+// checkCoverage reports data that is still there, but that its module's newest backup lacks or holds inconsistently.
 func (p *planner) checkCoverage(ctx context.Context) (findings []api.Finding, err error) {
 	var newest map[string]api.DataBackup
 	err = p.q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(module, backups->0), '{}') FROM mesh.backup_lists WHERE backups <> '[]'`).Scan(&newest)
@@ -154,6 +155,7 @@ func (p *planner) checkCoverage(ctx context.Context) (findings []api.Finding, er
 		return nil, fmt.Errorf("read each module's newest backup: %w", err)
 	}
 	for _, module := range slices.Sorted(maps.Keys(newest)) {
+		findings = append(findings, p.checkConsistent(module, newest[module])...)
 		if uncovered := p.uncoveredData(module, newest[module]); len(uncovered) > 0 && len(p.deployed[module]) > 0 && !p.settings.excludes(module) {
 			findings = append(findings, api.Finding{
 				Check: "backup.uncovered", Severity: extension.SeverityWarning,

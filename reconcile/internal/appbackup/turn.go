@@ -21,6 +21,7 @@ import (
 type request struct {
 	api.RestoreIn
 	Source *api.DataBackup `json:"source,omitempty"` // nil for a move
+	Point  *storedPoint    `json:"point,omitempty"`  // set if Source is a restore point
 	// Nodes must report, or turn out to be unreachable, before the run begins.
 	Nodes []string `json:"nodes,omitempty"`
 }
@@ -34,8 +35,22 @@ func (p *planner) planRequest(ctx context.Context, r *run, in request) (err erro
 	} else {
 		r.Plan, err = p.planRestore(ctx, in.RestoreIn, *in.Source)
 	}
-	r.Notes = p.warnAboutLostNodes(r.Plan)
-	return err
+	if err != nil {
+		return err
+	}
+	if r.Notes = p.warnAboutLostNodes(r.Plan); in.Source == nil {
+		return nil
+	}
+	if warning := in.Source.Inconsistency(); warning != "" && in.Only != api.OnlyDatabase {
+		r.Notes = append(r.Notes, warning)
+	}
+	if !in.NoBackup {
+		p.addRestorePoint(r)
+	}
+	if in.Point != nil {
+		return r.stageFrom(*in.Point)
+	}
+	return nil
 }
 
 // modules returns the modules that the run stops, or whose data it replaces.
@@ -89,7 +104,7 @@ func (r runner) awaitTurn(ctx context.Context, tx pgx.Tx) (waiting bool, err err
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return false, err
 	}
-	current, err := readSettings(ctx, tx)
+	current, err := readOptionalSettings(ctx, tx)
 	if err != nil {
 		return false, err
 	}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"regexp"
 	"sync"
+	"time"
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
@@ -30,6 +31,10 @@ type Machine interface {
 	CheckNotRunning(ctx context.Context, module string) error
 	// LockUnused keeps the host from changing the machine until unlock is called. It fails if the module is running.
 	LockUnused(ctx context.Context, module string) (unlock func(), err error)
+	// WhilePaused calls do while the module's containers cannot write. After limit, they resume and it returns [context.DeadlineExceeded].
+	WhilePaused(ctx context.Context, module string, limit time.Duration, do func(context.Context) error) error
+	// RunsService reports whether the module has a process outside containers.
+	RunsService(module string) bool
 }
 
 // Runner runs the [command.BackupKinds].
@@ -38,6 +43,7 @@ type Runner struct {
 	SealingKey []byte
 	StateDir   string // the host's own, which is never backed up or replaced
 	CacheDir   string
+	StagingDir string // in StateDir; the host empties it when it starts
 	Machine    Machine
 	Log        *slog.Logger // may be nil
 
@@ -55,11 +61,13 @@ type task struct {
 	command.BackupIn
 	access command.BackupAccess
 	store  backupstore.Store
+	files  fileSet  // to save after the other parts
+	notes  []string // for the operator
 }
 
 // copier saves and replaces one part.
 type copier interface {
-	// save returns no snapshot if there is nothing to save.
+	// save returns no snapshot if there is nothing to save, or if it has added the part to the task's files.
 	save(ctx context.Context) (api.BackupPart, error)
 	stage(ctx context.Context) error
 	swap(ctx context.Context) error
@@ -99,6 +107,7 @@ func (r *Runner) Handle(ctx context.Context, order command.Order) (any, error) {
 	if err != nil {
 		return nil, addRemedy(err)
 	}
+	out.Notes = t.notes
 	return out, nil
 }
 
@@ -128,6 +137,9 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 		out.Kept, err = t.revertParts(ctx)
 		return out, err
 	}
+	if t.Point != "" {
+		return t.runOnPoint(ctx, kind)
+	}
 	if err := backupstore.CheckMounted(backupstore.Target(t.access.Target), kind != command.BackupPrepare.Name); err != nil {
 		return out, err
 	}
@@ -136,7 +148,7 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 	case command.BackupPrepare.Name:
 		err = t.store.Ensure(ctx)
 	case command.BackupSave.Name:
-		out.Parts, err = t.saveParts(ctx)
+		out, err = t.saveParts(ctx)
 	case command.BackupRecord.Name:
 		err = t.store.Record(ctx, t.Node, storedBackup(t.BackupIn))
 	case command.BackupExpire.Name:
@@ -154,18 +166,24 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 	return out, err
 }
 
-func (t *task) saveParts(ctx context.Context) (saved []api.BackupPart, err error) {
+func (t *task) saveParts(ctx context.Context) (out command.BackupOut, err error) {
 	if err := t.store.Ensure(ctx); err != nil {
-		return nil, err
+		return out, err
 	}
+	t.files = fileSet{task: t}
 	err = t.forEachPart(ctx, func(c copier, ctx context.Context) error { //nolint:revive // has the signature of copier's methods
 		part, err := c.save(ctx)
 		if part.Snapshot != "" {
-			saved = append(saved, part)
+			out.Parts = append(out.Parts, part)
 		}
 		return err
 	})
-	return saved, err
+	if err != nil {
+		return out, err
+	}
+	err = t.files.save(ctx)
+	out.Parts, out.PausedMillis = append(out.Parts, t.files.parts...), t.files.paused.Milliseconds()
+	return out, err
 }
 
 func (t *task) revertParts(ctx context.Context) (kept []string, err error) {

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mesh-control/mesh/internal/foundation"
 	"github.com/mesh-control/mesh/internal/pki"
@@ -33,7 +34,9 @@ type node struct {
 	others  map[string][]string // the paths of other modules, which are running
 	runner  *Runner
 	in      command.BackupIn
-	kept    []string // from the last command
+	kept    []string                    // from the last command
+	notes   []string                    // from the last command
+	pause   func(do func() error) error // replaces the pause of the containers
 }
 
 func newNode(t *testing.T, target string, parts ...command.BackupPart) *node {
@@ -45,7 +48,7 @@ func newNode(t *testing.T, target string, parts ...command.BackupPart) *node {
 	n.in = command.BackupIn{Run: "run", Module: api.MeshBackups, Parts: parts} // this module needs no second repository
 	n.in.Access, err = pki.Seal(public, "test", access)
 	n.must(err)
-	n.runner = &Runner{Node: "n1", SealingKey: private, StateDir: n.Path("/var/lib/host"), Machine: n}
+	n.runner = &Runner{Node: "n1", SealingKey: private, StateDir: n.Path("/var/lib/host"), StagingDir: n.Path("/var/lib/host/staging"), Machine: n}
 	return n
 }
 
@@ -71,6 +74,12 @@ func (n *node) Volume(_ context.Context, _, name string, create bool) (string, e
 func (n *node) PathsByModule() map[string][]string { return n.others }
 
 func (n *node) CheckNotRunning(context.Context, string) error { return errors.New("it is running") }
+
+func (n *node) RunsService(string) bool { return false }
+
+func (n *node) WhilePaused(ctx context.Context, _ string, _ time.Duration, do func(context.Context) error) error {
+	return n.pause(func() error { return do(ctx) })
+}
 
 func (n *node) LockUnused(context.Context, string) (func(), error) {
 	if n.running {
@@ -115,7 +124,7 @@ func (n *node) try(kind command.Kind) error {
 	n.must(err)
 	out, err := n.runner.Handle(n.Context(), command.Order{Kind: kind.Name, Payload: payload})
 	result, _ := out.(command.BackupOut)
-	n.kept = result.Kept
+	n.kept, n.notes = result.Kept, result.Notes
 	if err == nil && kind.Name == command.BackupSave.Name {
 		saved := result.Parts
 		n.in.Parts = n.in.Parts[:len(saved)]
@@ -180,6 +189,7 @@ func TestRestore(t *testing.T) {
 	newNode(t, target).do(command.BackupPrepare)
 	for name, test := range map[string]func(*testing.T, string){
 		"volume": testVolume, "path": testPath, "database": testDatabase, "extensions": testExtensions,
+		"instant": testInstant, "live files": testLiveFiles, "search path and settings": testSearchPathAndSettings,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

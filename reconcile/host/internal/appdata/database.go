@@ -85,7 +85,16 @@ func (d databaseCopier) exec(ctx context.Context, stdin io.Reader, stdout io.Wri
 
 // psql runs a script as the superuser, and returns its output.
 func (d databaseCopier) psql(ctx context.Context, database, script string, variables ...string) (string, error) {
-	program := []string{"psql", "--no-psqlrc", "--quiet", "--tuples-only", "--no-align", "--username=postgres", "--dbname=" + database}
+	return d.psqlAs(ctx, "postgres", database, script, variables...)
+}
+
+// psqlAsLoader runs a script in the new database, with its owner's permissions.
+func (d databaseCopier) psqlAsLoader(ctx context.Context, script string) (string, error) {
+	return d.psqlAs(ctx, d.restoredName(), d.restoredName(), script)
+}
+
+func (d databaseCopier) psqlAs(ctx context.Context, user, database, script string, variables ...string) (string, error) {
+	program := []string{"psql", "--no-psqlrc", "--quiet", "--tuples-only", "--no-align", "--username=" + user, "--dbname=" + database}
 	for _, variable := range append(variables, "ON_ERROR_STOP=1", "live="+d.part.Name, "restored="+d.restoredName(), "replaced=mesh_replaced_"+d.id) {
 		program = append(program, "--set="+variable)
 	}
@@ -110,6 +119,20 @@ func (d databaseCopier) save(ctx context.Context) (api.BackupPart, error) {
 // stage loads the dump into a new database. A dump contains the application's code, so it is loaded by a login that has
 // only the owner's permissions.
 func (d databaseCopier) stage(ctx context.Context) error {
+	err := d.createRestored(ctx, d.loadAtOnce)
+	if err != nil && ctx.Err() == nil {
+		err = d.createRestored(ctx, d.loadWithSearchPath)
+	}
+	if err != nil {
+		return err
+	}
+	if err := d.restoreSettings(ctx); err != nil {
+		d.notes = append(d.notes, fmt.Sprintf("any settings of %s are missing: %v", d.part, err))
+	}
+	return d.administer(ctx, `DROP ROLE :"restored";`)
+}
+
+func (d databaseCopier) createRestored(ctx context.Context, restore loader) error {
 	owner, err := d.psql(ctx, "postgres", createRestoredSQL)
 	if err != nil {
 		return err
@@ -118,24 +141,20 @@ func (d databaseCopier) stage(ctx context.Context) error {
 		return fmt.Errorf("it does not exist on this server; to create it, pass --provider %s@%s", d.part.Provider, d.Node)
 	}
 	if len(d.part.Extensions) > 0 {
-		err = d.loadWithExtensions(ctx, owner)
-	} else {
-		err = d.load(ctx, owner)
+		return d.loadWithExtensions(ctx, restore, owner)
 	}
-	if err != nil {
-		return err
-	}
-	_, err = d.psql(ctx, "postgres", `DROP ROLE :"restored";`)
-	return err
+	return d.load(ctx, restore, owner)
 }
 
 // load restores the dump as owner, and then gathers the statistics that a dump lacks.
-func (d databaseCopier) load(ctx context.Context, owner string, options ...string) error {
+func (d databaseCopier) load(ctx context.Context, restore loader, owner string, options ...string) error {
 	user, database := "--username="+d.restoredName(), "--dbname="+d.restoredName()
-	if err := d.pgRestore(ctx, true, append(options, "--exit-on-error", user, "--role="+owner, database)...); err != nil {
+	if err := restore(ctx, append(options, "--exit-on-error", user, "--role="+owner, database)...); err != nil {
 		return err
 	}
-	return d.exec(ctx, nil, io.Discard, "psql", "--no-psqlrc", user, database, "--command=ANALYZE")
+	// ANALYZE evaluates index expressions, which may need the application's search path. The data is complete without it.
+	_ = d.exec(ctx, nil, io.Discard, "psql", "--no-psqlrc", user, database, "--command=ANALYZE")
+	return nil
 }
 
 func (d databaseCopier) pgRestore(ctx context.Context, readAll bool, options ...string) error {

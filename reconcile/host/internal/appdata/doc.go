@@ -7,6 +7,12 @@
 // The host keeps no record: the names of the directories and databases show how far a swap has come. A new command
 // interrupts the module's previous one on that host, which is how a cancellation reaches restic.
 //
+// # Files
+//
+// A command saves all its volumes and paths from one instant. Idle files are uploaded in place, and then checked for changes.
+// Busy ones are copied on the node first, with a last pass while the module is paused; see package mirror. If that fails, they
+// are uploaded in place and marked, because a doubtful backup is better than none.
+//
 // # Databases
 //
 // A provider can bring its own tool for these steps; see package internal/protocol/databasetool. For PostgreSQL:
@@ -17,6 +23,5 @@
 //     databases, so grants and logins are unaffected.
 //   - A backup names the extensions that a superuser installed. If there are any, the host creates all schemas and
 //     extensions before the load, each as its former owner. Their order and schemas come from the dump.
-//   - ALTER DATABASE … SET is not restored. pg_restore applies it only with --create, to a database of the original
-//     name, which is still in use. Some settings also need a superuser, and could make the server load a library.
+//   - ALTER DATABASE … SET is restored with the owner's permissions too. Other settings could make the server load a library.
 package appdata

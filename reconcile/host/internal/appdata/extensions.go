@@ -36,15 +36,11 @@ FROM pg_extension e JOIN pg_class c ON c.oid = ANY (e.extconfig) WHERE pg_get_us
 
 // loadWithExtensions loads a dump with extensions that only a superuser may install. It first creates the dump's schemas
 // and extensions, in the dump's order, which has each extension after those that it requires.
-func (d databaseCopier) loadWithExtensions(ctx context.Context, owner string) error {
+func (d databaseCopier) loadWithExtensions(ctx context.Context, restore loader, owner string) error {
 	// pg_restore takes a selection of entries only from a file, and its input is the dump.
 	file := "/tmp/" + d.restoredName() + "-" + rand.Text()
 	list, output := file+".list", file+".out"
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-		defer cancel()
-		_ = d.exec(ctx, nil, io.Discard, "rm", "-f", list, output) // they are small, and go with the container
-	}()
+	defer d.removeFiles(ctx, list, output)
 	contents, err := d.readDump(ctx, output, "--list")
 	if err != nil {
 		return err
@@ -63,7 +59,7 @@ func (d databaseCopier) loadWithExtensions(ctx context.Context, owner string) er
 	if err := d.writeFile(ctx, list, rest); err != nil {
 		return err
 	}
-	if err := d.load(ctx, owner, "--use-list="+list); err != nil {
+	if err := d.load(ctx, restore, owner, "--use-list="+list); err != nil {
 		return err
 	}
 	_, err = d.psql(ctx, d.restoredName(), revokeConfigSQL, "owner="+owner)
@@ -105,8 +101,8 @@ func (d databaseCopier) installedBySuperuser(quotedExtension string) bool {
 
 // readDump returns what pg_restore prints from the start of the dump. The text goes through a file in the container,
 // because Podman can drop the end of the output of a program that leaves input unread.
-func (d databaseCopier) readDump(ctx context.Context, file, option string) (string, error) {
-	if err := d.pgRestore(ctx, false, option, "--file="+file); err != nil {
+func (d databaseCopier) readDump(ctx context.Context, file string, options ...string) (string, error) {
+	if err := d.pgRestore(ctx, false, append(options, "--file="+file)...); err != nil {
 		return "", err
 	}
 	var text strings.Builder
@@ -116,4 +112,10 @@ func (d databaseCopier) readDump(ctx context.Context, file, option string) (stri
 
 func (d databaseCopier) writeFile(ctx context.Context, name, text string) error {
 	return d.exec(ctx, strings.NewReader(text), io.Discard, "sh", "-c", `cat >"$0"`, name)
+}
+
+func (d databaseCopier) removeFiles(ctx context.Context, names ...string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
+	_ = d.exec(ctx, nil, io.Discard, append([]string{"rm", "-f"}, names...)...) // they are small, and go with the container
 }

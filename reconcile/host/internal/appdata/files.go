@@ -60,7 +60,12 @@ func (f fileCopier) save(ctx context.Context) (api.BackupPart, error) {
 	case !info.IsDir() && !info.Mode().IsRegular():
 		return part, nil
 	}
-	summary, err := f.backUp(ctx, path)
+	resource, isVM := f.vmOfVolume(path)
+	if !isVM {
+		f.files.parts, f.files.paths = append(f.files.parts, part), append(f.files.paths, path)
+		return api.BackupPart{}, nil
+	}
+	summary, err := f.backUpVM(ctx, resource, path)
 	part.Snapshot, part.Bytes = summary.Snapshot, summary.Bytes
 	return part, err
 }

@@ -10,7 +10,10 @@ import (
 func storedBackup(in command.BackupIn) backupstore.Backup {
 	backup := backupstore.Backup{ID: in.Run, Time: in.Time}
 	for _, part := range in.Parts {
-		backup.Parts = append(backup.Parts, backupstore.Part(part.BackupPart))
+		backup.Parts = append(backup.Parts, backupstore.Part{
+			Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,
+			Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Live: string(part.Live),
+		})
 	}
 	return backup
 }
@@ -20,7 +23,10 @@ func apiBackups(stored []backupstore.Backup) (backups []api.DataBackup) {
 	for _, index := range stored {
 		backup := api.DataBackup{ID: index.ID, Time: index.Time}
 		for _, part := range index.Parts {
-			backup.Parts = append(backup.Parts, api.BackupPart(part))
+			backup.Parts = append(backup.Parts, api.BackupPart{
+				Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,
+				Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Live: api.LiveCause(part.Live),
+			})
 		}
 		backups = append(backups, backup)
 	}

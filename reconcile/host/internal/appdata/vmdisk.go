@@ -14,14 +14,11 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// backUp writes a snapshot of the part, which is at path.
-func (f fileCopier) backUp(ctx context.Context, path string) (restic.Summary, error) {
+// vmOfVolume returns the VM whose disk is in the part, which is at path.
+func (f fileCopier) vmOfVolume(path string) (resource string, found bool) {
 	id, namedLikeVM := vm.OwnerOfVolume(f.part.Name)
 	hasDisk := exists(filepath.Join(path, vm.Disk)) || exists(filepath.Join(path, vm.DiskCopy))
-	if f.part.Kind != api.PartVolume || !namedLikeVM || !hasDisk {
-		return f.store.BackUpPath(ctx, f.labels(), path)
-	}
-	return f.backUpVM(ctx, f.Module+"/"+id, path)
+	return f.Module + "/" + id, f.part.Kind == api.PartVolume && namedLikeVM && hasDisk
 }
 
 // backUpVM saves a copy of a running guest's disk, or the disk itself if the VM is stopped. A disk that changes while it is

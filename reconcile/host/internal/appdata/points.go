@@ -1,0 +1,81 @@
+package appdata
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
+)
+
+const (
+	// pointsDirectory, in the host's state, has a directory MODULE.ID for each restore point. Each is a backup target of its own,
+	// so deleting a point needs neither restic nor free space.
+	pointsDirectory = "restore-points"
+	// pointPassword protects nothing: only root can read a point, and the same data is on the node in plain text.
+	pointPassword = "mesh"
+	// pointGrace lets a restore finish that has started just before its point expires.
+	pointGrace        = 6 * time.Hour
+	spacePollInterval = 100 * time.Millisecond
+)
+
+// runOnPoint saves parts to a restore point on this node, or stages them from one.
+func (t *task) runOnPoint(ctx context.Context, kind string) (out command.BackupOut, err error) {
+	if !namePattern.MatchString(t.Point) {
+		return out, command.Refuse(command.Malformed, "invalid restore point %q", t.Point)
+	}
+	dir := filepath.Join(t.StateDir, pointsDirectory, t.Module+"."+t.Point)
+	t.store = backupstore.Open(backupstore.Target{Location: dir}, t.Module, pointPassword, "")
+	switch kind {
+	case command.BackupSave.Name:
+		if out, err = t.savePoint(ctx, dir); err != nil {
+			err = errors.Join(err, os.RemoveAll(dir))
+		}
+		return out, err
+	case command.RestoreStage.Name:
+		if !exists(dir) {
+			return out, fmt.Errorf("restore point %s is not on %s; choose a backup from mesh backup ls %s", t.Point, t.Node, t.Module)
+		}
+		return out, t.forEachPart(ctx, copier.stage)
+	}
+	return out, command.Refuse(command.Malformed, "%s does not apply to a restore point", kind)
+}
+
+// savePoint watches the free space, because the size of a compressed dump is not known beforehand.
+func (t *task) savePoint(ctx context.Context, dir string) (out command.BackupOut, err error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return out, err
+	}
+	if err := mirror.CheckSpace(dir, 0); err != nil {
+		return out, err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		for backoff.Sleep(ctx, spacePollInterval) {
+			if err := mirror.CheckSpace(dir, 0); err != nil {
+				cancel(err)
+			}
+		}
+	}()
+	return t.saveParts(ctx)
+}
+
+// ExpirePoints deletes the restore points that the controller no longer lists. It needs no command, so a point also expires
+// if the mesh has forgotten it.
+func ExpirePoints(stateDir string, now time.Time) (failures error) {
+	dir := filepath.Join(stateDir, pointsDirectory)
+	points, _ := os.ReadDir(dir) // most nodes have none
+	for _, point := range points {
+		if info, err := point.Info(); err == nil && now.Sub(info.ModTime()) > command.RestorePointLifetime+pointGrace {
+			failures = errors.Join(failures, os.RemoveAll(filepath.Join(dir, point.Name())))
+		}
+	}
+	return failures
+}

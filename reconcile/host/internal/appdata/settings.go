@@ -1,0 +1,42 @@
+package appdata
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// databaseSetting matches ALTER DATABASE … SET as pg_dump prints it. Its groups are the setting's name and value.
+var databaseSetting = regexp.MustCompile(`(?m)^ALTER DATABASE ` + sqlName + ` SET "?([\w.]+)"? TO ((?:E?'[^']*'|, )+);$`)
+
+// restoreSettings applies the dump's database settings with the owner's permissions, and notes those that the server refuses.
+// pg_restore would apply them only to a database of the original name.
+func (d databaseCopier) restoreSettings(ctx context.Context) error {
+	file := "/tmp/" + d.restoredName() + "-" + rand.Text()
+	defer d.removeFiles(ctx, file)
+	header, err := d.readDump(ctx, file, "--create", "--schema-only", "--use-list=/dev/null")
+	if err != nil {
+		return err
+	}
+	script := settingsScript(d.restoredName(), header)
+	if script == "" {
+		return nil
+	}
+	refused, err := d.psqlAsLoader(ctx, "\\unset ON_ERROR_STOP\n"+script)
+	if names := strings.Fields(refused); len(names) > 0 {
+		d.notes = append(d.notes, fmt.Sprintf("the owner of %s cannot set %s; as the superuser, run ALTER DATABASE … SET again", d.part, strings.Join(names, ", ")))
+	}
+	return err
+}
+
+// settingsScript prints the name of each setting that fails. The statements are in hexadecimal, so psql interprets no value.
+func settingsScript(database, header string) string {
+	var script strings.Builder
+	for _, match := range databaseSetting.FindAllStringSubmatch(header, -1) {
+		statement := fmt.Sprintf(`ALTER DATABASE "%s" SET "%s" TO %s`, database, match[1], match[2])
+		fmt.Fprintf(&script, "SELECT convert_from(decode('%x', 'hex'), 'UTF8') \\gexec\n\\if :ERROR\n\\echo %s\n\\endif\n", statement, match[1])
+	}
+	return script.String()
+}

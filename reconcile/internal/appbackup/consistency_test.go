@@ -1,0 +1,74 @@
+package appbackup
+
+import (
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func TestInconsistentBackupIsReportedUntilThePauseIsOff(t *testing.T) {
+	m := newMesh(t)
+	n1 := m.hosts["n1"]
+	backUp := func(wantPause int) api.BackupRun {
+		t.Helper()
+		run := m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunSucceeded, "may be inconsistent")
+		if n1.pauseSeconds != wantPause {
+			t.Errorf("limit of the pause = %d, want %d", n1.pauseSeconds, wantPause)
+		}
+		return run
+	}
+	n1.live = api.LivePauseExpired
+	warning := "the files of backup " + backUp(10).ID + " from n1 may be inconsistent, because the pause reached its limit"
+	m.wantFindings("backup.inconsistent: shop: " + warning)
+	if plan := do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", DryRun: true}}); plan.Message != warning {
+		t.Errorf("warning of the restore = %q, want %q", plan.Message, warning)
+	}
+	policy := defaultPolicy
+	policy.PauseSeconds = map[string]int{"shop": 301}
+	wantError(m, api.BackupPolicySet, policy, "0 to 300 seconds")
+	policy.PauseSeconds["shop"] = 0
+	do(m, api.BackupPolicySet, policy)
+	do(m, api.BackupPolicySet, defaultPolicy) // as an earlier CLI sends it
+	backUp(0)
+	m.wantFindings()
+}
+
+func TestBackupRefusesAVolumeThatHasBecomeEmpty(t *testing.T) {
+	m := newMesh(t)
+	m.hosts["n1"].savedBytes = 100
+	m.backUp()
+	m.hosts["n1"].savedBytes = 0
+	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunFailed, "volume files on n1 has become empty", "--allow-empty")
+	wantError(m, api.BackupStart, api.BackupModuleIn{AllowEmpty: true}, "name the module")
+	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop", AllowEmpty: true}).Runs[0], api.RunSucceeded)
+	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunSucceeded)
+}
+
+func TestRestoreRefusesAVolumeThatIsNotMounted(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	m.stored["shop"][0].Parts[1].Name = "pages" // as an earlier version has named it
+	m.finish(do(m, api.BackupScan, api.BackupModuleIn{Module: "shop"}))
+	m.record(application("shop", "2", func(undeployed *schema.Manifest) {
+		undeployed.Resources[0].Mounts = []schema.Mount{{Volume: "pages", Target: "/data"}}
+	}))
+	wantError(m, api.BackupRestore, restoreOf(""), "stores no data in the backup's volume pages")
+	do(m, api.BackupRestore, restore("", api.OnlyDatabase))
+}
+
+func TestDoctorWarnsOfDataWithoutATargetUntilTheOperatorOptsOut(t *testing.T) {
+	m := newMesh(t)
+	const warning = "backup.none: the data of shop has no backup off its machine"
+	do(m, api.BackupTargetRemove, api.None{})
+	m.wantFindings(warning)
+	wantError(m, api.BackupPolicySet, defaultPolicy, "no backup target")
+	do(m, api.BackupPolicySet, api.BackupPolicy{Keep: api.BackupRetention{Last: 1}, Exclude: []string{"*"}})
+	m.wantFindings()
+	m.finish(do(m, api.BackupTargetSet, target))
+	if excluded := do(m, api.BackupStatusShow, api.None{}).Policy.Exclude; len(excluded) > 0 {
+		t.Errorf("a new target excludes %q, want nothing", excluded)
+	}
+	do(m, api.BackupTargetRemove, api.None{})
+	m.wantFindings(warning)
+}

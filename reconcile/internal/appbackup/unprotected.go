@@ -1,0 +1,64 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// maxNamedModules is how many modules a finding lists.
+const maxNamedModules = 10
+
+// checkUnprotected reports the modules that have data, in a mesh without a target.
+func checkUnprotected(ctx context.Context, q extension.Queryer) ([]api.Finding, error) {
+	exempt, err := readExemptions(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	p, err := newPlanner(ctx, q, settings{Policy: api.BackupPolicy{Exclude: exempt}})
+	if err != nil {
+		return nil, err
+	}
+	modules := slices.DeleteFunc(p.modulesWithData(), func(module string) bool {
+		return p.settings.excludes(module) || p.mesh.Environments[module].Preview
+	})
+	if len(modules) == 0 {
+		return nil, nil
+	}
+	names := strings.Join(modules[:min(len(modules), maxNamedModules)], ", ")
+	if more := len(modules) - maxNamedModules; more > 0 {
+		names += fmt.Sprintf(" and %d more", more)
+	}
+	return []api.Finding{{
+		Check: "backup.none", Severity: extension.SeverityWarning, Message: "the data of " + names + " has no backup off its machine",
+		Fix: "create a key with mesh backup key, and run " + errNoTarget.Remedy + "; or opt out with mesh backup schedule --exclude '*'",
+	}}, nil
+}
+
+func readExemptions(ctx context.Context, q extension.Queryer) (patterns []string, err error) {
+	if err := q.QueryRow(ctx, `SELECT ARRAY(SELECT pattern FROM mesh.backup_exemptions ORDER BY 1)`).Scan(&patterns); err != nil {
+		return nil, fmt.Errorf("list the modules that need no backup: %w", err)
+	}
+	return patterns, nil
+}
+
+func storeExemptions(ctx context.Context, tx pgx.Tx, patterns []string) error {
+	_, deleteErr := tx.Exec(ctx, `DELETE FROM mesh.backup_exemptions`)
+	_, err := tx.Exec(ctx, `INSERT INTO mesh.backup_exemptions SELECT unnest($1::text[]) ON CONFLICT DO NOTHING`, patterns)
+	if err := errors.Join(deleteErr, err); err != nil {
+		return fmt.Errorf("store the modules that need no backup: %w", err)
+	}
+	return nil
+}
+
+// onlyExcludes reports whether a policy has nothing that needs a target. The smallest valid retention counts as none.
+func onlyExcludes(policy api.BackupPolicy) bool {
+	return policy.Schedule+policy.TimeZone == "" && policy.Keep == api.BackupRetention{Last: 1} && len(policy.PauseSeconds) == 0
+}
