@@ -1,7 +1,7 @@
 version: "2"
 run:
   timeout: 20m
-  build-tags: [compat, ha, machines, packages, platforms]
+  build-tags: [compat, ha, machines, mutants, packages, platforms]
 linters:
   default: standard
   enable:

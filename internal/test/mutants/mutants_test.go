@@ -1,0 +1,105 @@
+package mutants
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+const (
+	checkout  = "../../.."
+	appbackup = "reconcile/internal/appbackup/"
+	appdata   = "reconcile/host/internal/appdata/"
+	mirror    = "reconcile/host/internal/mirror/"
+)
+
+// mutant is a safety check, the text that removes it, and the test that must then fail.
+type mutant struct {
+	name                 string
+	file, check, without string
+	pkg, test            string
+}
+
+var mutants = []mutant{
+	{
+		name: "a deploy does not wait for a move",
+		file: "reconcile/internal/releases/hold.go", check: "r.noteWait(hold, ahead)", without: "r.noteWait(nil, ahead)",
+		pkg: appbackup, test: "TestMoveRefusesOrQueuesEveryOtherChange",
+	},
+	{
+		name: "a restored mesh ignores a later move",
+		file: appbackup + "adopt.go", check: "r.Generation <= known[r.Module]", without: "true || r.Generation <= known[r.Module]",
+		pkg: appbackup, test: "TestRestoredMeshKeepsTheDataThatHasMoved",
+	},
+	{
+		name: "a restore delivers no data",
+		file: appbackup + "hosts_test.go", check: "h.data[staged] = slices.Clone(h.snapshots[snapshot])",
+		without: "h.data[staged] = slices.Clone(h.snapshots[snapshot]); if h.show(api.BackupRun{ID: in.Run}).Kind == api.RunRestore { h.data[staged] = []int{} }",
+		pkg:     appbackup, test: "TestHistory",
+	},
+	{
+		name: "a move ignores an unreachable replica",
+		file: appbackup + "plan.go", check: "p.checkReplicasReachable(p.affectedModules(c))", without: "error(nil)",
+		pkg: appbackup, test: "TestMoveNeedsEveryReplicaToStop",
+	},
+	{
+		name: "an undone move deletes new writes",
+		file: appbackup + "commands.go", check: "&& r.Exposed", without: "&& false",
+		pkg: appbackup, test: "TestUndoneMoveNamesTheWritesOfAnUnhealthyReplica",
+	},
+	{
+		name: "a backup accepts an emptied volume",
+		file: appbackup + "commands.go", check: "r.checkNothingEmptied(earlier[0])", without: "nil",
+		pkg: appbackup, test: "TestBackupRefusesAVolumeThatHasBecomeEmpty",
+	},
+	{
+		name: "a restore replaces an unmounted volume",
+		file: appbackup + "plan.go", check: "p.checkMounted(in.Module, node, part)", without: "error(nil)",
+		pkg: appbackup, test: "TestRestoreRefusesAVolumeThatIsNotMounted",
+	},
+	{
+		name: "a restore writes no restore point",
+		file: appbackup + "turn.go", check: "p.addRestorePoint(r)", without: "",
+		pkg: appbackup, test: "TestRestorePointUndoesARestoreWithoutATarget",
+	},
+	{
+		name: "a backup reads the live files",
+		file: appdata + "instant.go", check: "s.upload(ctx, s.Node, copies)", without: "s.upload(ctx, s.Node, s.paths[:len(copies)])",
+		pkg: appdata, test: "TestRestore/instant",
+	},
+	{
+		name: "a restore replaces a system directory",
+		file: appdata + "replaceable.go", check: "slices.Contains(systemDirectories, live)", without: "false",
+		pkg: appdata, test: "TestSystemDirectoryIsNotReplaceable",
+	},
+	{
+		name: "a copy trusts the times of a mapped file",
+		file: mirror + "mirror.go", check: "mappedInodes()", without: "nil",
+		pkg: mirror, test: "TestMirrorFindsWritesThatKeepTheModificationTime",
+	},
+	{
+		name: "a copy fills the disk",
+		file: mirror + "content.go", check: "CheckSpace(c.dir, 0)", without: "error(nil)",
+		pkg: mirror, test: "TestMirrorNeverFillsTheDisk",
+	},
+}
+
+// apply returns the mutant's file without the check.
+func (m mutant) apply(t *testing.T) []byte {
+	t.Helper()
+	source, err := os.ReadFile(filepath.Join(checkout, m.file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if count := bytes.Count(source, []byte(m.check)); count != 1 {
+		t.Fatalf("%s contains %q %d times, want once", m.file, m.check, count)
+	}
+	return bytes.Replace(source, []byte(m.check), []byte(m.without), 1)
+}
+
+func TestEachMutantMatchesTheSource(t *testing.T) {
+	for _, m := range mutants {
+		t.Run(m.name, func(t *testing.T) { m.apply(t) })
+	}
+}
