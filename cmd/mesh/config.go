@@ -42,8 +42,12 @@ func (a *app) configCommand() *cobra.Command {
 		Use: "import MODULE FILE", Short: "Set the variables of a .env file, read as Docker Compose does",
 		Example: "  mesh config import shop .env", Args: cobra.ExactArgs(2),
 	}, func(_ context.Context, args []string, in *api.ConfigChangeIn) (err error) {
-		if in.Set, err = composefile.ReadEnvFile(args[0]); err != nil {
+		var warnings []string
+		if in.Set, warnings, err = composefile.ReadEnvFile(args[0]); err != nil {
 			return usageError("%v", err)
+		}
+		for _, warning := range warnings {
+			fmt.Fprintln(a.stderr, "warning: "+warning)
 		}
 		return nil
 	})

@@ -17,7 +17,7 @@ import (
 )
 
 // serveWithTokens serves the fixture's repository as a catalogue does, with the secret that the controller pushes to it.
-func (p *pipelineFixture) serveWithTokens() catalogue.GitServer {
+func (p *pipelineFixture) serveWithTokens(repositories http.Handler) catalogue.GitServer {
 	p.t.Helper()
 	p.Hold(builtResult("catalogue", "1", func(m *schema.Manifest) {
 		m.OwnSecrets = map[string]schema.OwnSecret{"git-server": {Path: "/etc/mesh/catalogue/secrets/git-server.pem"}}
@@ -48,8 +48,10 @@ func (p *pipelineFixture) serveWithTokens() catalogue.GitServer {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	accepts := func(password string) bool { return secret.Accepts(password, time.Now()) }
-	server := &http.Server{Handler: gitserve.RequirePassword(accepts, &gitserve.Handler{Root: filepath.Dir(p.repo.Bare)}), ReadHeaderTimeout: time.Minute}
+	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		accepts := func(password string) bool { return secret.For(r.URL.Path).Accepts(password, time.Now()) }
+		gitserve.RequirePassword(accepts, repositories).ServeHTTP(w, r)
+	})}
 	listener = gitserve.AcceptTLS(server, listener, secret.Certificate)
 	go func() { _ = server.Serve(listener) }()
 	p.t.Cleanup(func() { _ = server.Close() })
@@ -58,7 +60,7 @@ func (p *pipelineFixture) serveWithTokens() catalogue.GitServer {
 
 func TestLongBuiltInGitServerNeedsNoManualCredential(t *testing.T) {
 	p := newPipelineFixture(t)
-	server := p.serveWithTokens()
+	server := p.serveWithTokens(&gitserve.Handler{Root: filepath.Dir(p.repo.Bare)})
 	p.startCatalogueWith(t.TempDir(), func(c *catalogue.Config) { c.GitServer = server })
 	p.startBuilder("n1")
 	url := "http://" + server.Addresses[0] + "/" + filepath.Base(p.repo.Bare) // as in a mesh that was tightened later

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/internal/launch/snapshot"
@@ -32,10 +31,11 @@ func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, modul
 		return none, nil
 	}
 	launcher := a.launcher(client)
-	files, err := a.packDirectory(ctx, filepath.Dir(local.file), newest)
+	files, err := a.packDirectory(ctx, filepath.Dir(local.file))
 	if err != nil {
 		return none, err
 	}
+	a.noteEditedEnvFile(ctx, client, local, newest.Stored)
 	switch loss, err := launcher.FindLoss(ctx, files, stored); {
 	case err != nil:
 		return none, err
@@ -54,8 +54,8 @@ func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, modul
 	return uploaded, err
 }
 
-// packDirectory prepares the successor of a snapshot, and names the local files that it will not ship.
-func (a *app) packDirectory(ctx context.Context, dir string, previous api.Snapshot) (*snapshot.Snapshot, error) {
+// packDirectory prepares a snapshot, and names the local files that it will not ship.
+func (a *app) packDirectory(ctx context.Context, dir string) (*snapshot.Snapshot, error) {
 	files, err := snapshot.List(ctx, dir, a.contextFile(a.contextPath))
 	if err != nil {
 		return nil, err
@@ -65,9 +65,6 @@ func (a *app) packDirectory(ctx context.Context, dir string, previous api.Snapsh
 	}
 	for _, note := range files.Notes {
 		fmt.Fprintln(a.stderr, "note: "+note)
-	}
-	if info, err := os.Stat(filepath.Join(dir, ".env")); err == nil && info.ModTime().After(previous.Stored) {
-		fmt.Fprintf(a.stderr, "note: .env has changed, but a deploy does not store it as config; to do so: mesh config import %s .env\n", previous.Module)
 	}
 	return files, nil
 }

@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/compose-spec/compose-go/v2/template"
 	"go.yaml.in/yaml/v4"
 )
 
@@ -37,18 +36,6 @@ func (b *sizeBudget) spend(size int, cause string) error {
 	return b.err
 }
 
-// substitute expands the variables in text, and charges their values to the budget.
-func (b *sizeBudget) substitute(text string, lookup template.Mapping) (string, error) {
-	result, err := template.Substitute(text, func(name string) (string, bool) {
-		value, set := lookup(name)
-		if b.spend(len(value), "${"+name+"}") != nil {
-			return "", true
-		}
-		return value, set
-	})
-	return result, cmp.Or(b.err, err)
-}
-
 // expandedSize returns the cost of a YAML tree with its aliases and port ranges expanded, up to just over the limit.
 func (p *project) expandedSize(n *yaml.Node) int {
 	n = cmp.Or(n.Alias, n)
@@ -60,7 +47,7 @@ func (p *project) expandedSize(n *yaml.Node) int {
 	for i, child := range n.Content {
 		size += p.expandedSize(child)
 		if n.Kind == yaml.MappingNode && i%2 == 1 && n.Content[i-1].Value == "ports" {
-			size += p.portRangesSize(child)
+			size += portRangesSize(child)
 		}
 		size = min(size, maxProjectSize+1)
 	}
@@ -70,9 +57,11 @@ func (p *project) expandedSize(n *yaml.Node) int {
 
 var containerPortRange = regexp.MustCompile(`(\d{1,5})-(\d{1,5})(/\w+)?$`)
 
-func (p *project) portRangesSize(ports *yaml.Node) (size int) {
-	for _, entry := range p.interpolatedStrings(ports, p.variables.values) {
-		if match := containerPortRange.FindStringSubmatch(entry); match != nil {
+// portRangesSize returns the cost of a port or a list of ports. One with variables is charged once they are replaced.
+func portRangesSize(ports *yaml.Node) (size int) {
+	ports = cmp.Or(ports.Alias, ports)
+	for _, entry := range append([]*yaml.Node{ports}, ports.Content...) {
+		if match := containerPortRange.FindStringSubmatch(cmp.Or(entry.Alias, entry).Value); match != nil {
 			first, _ := strconv.Atoi(match[1])
 			last, _ := strconv.Atoi(match[2])
 			size = min(size+max(0, last-first)*portCost, maxProjectSize+1)

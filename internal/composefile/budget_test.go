@@ -44,11 +44,21 @@ func TestImportOfLayeredProjects(t *testing.T) {
 			t.Errorf("%s: want %s in %s", key, want, got)
 		}
 	}
-	result, err := importComposeText(t, "include: [a30/c.yaml]", layeredIncludes(30, false))
-	must(t, err)
-	if got := len(result.Module.Resources); got != 2 {
-		t.Errorf("layered includes gave %d resources, want 2", got)
+	for _, withEnvFiles := range []bool{false, true} {
+		result, err := importComposeText(t, "include: [a30/c.yaml]", layeredIncludes(30, withEnvFiles))
+		must(t, err)
+		if got := len(result.Module.Resources); got != 2 {
+			t.Errorf("layered includes gave %d resources, want 2", got)
+		}
 	}
+}
+
+// Parsing the file again for each service would exceed the size limit.
+func TestExtendedFileIsReadOnce(t *testing.T) {
+	t.Parallel()
+	_, err := importComposeText(t, "services:\n"+numbered(50, "  s%[1]d: {extends: {file: base.yaml, service: app}}\n"),
+		tree{"base.yaml": composeFileWithService("") + "\nx-list: [" + strings.Repeat("a,", 5000) + "]"})
+	must(t, err)
 }
 
 func TestHooksDoNotCopyTheirService(t *testing.T) {
@@ -112,17 +122,15 @@ func TestImportLimitsExpansion(t *testing.T) {
 		"env_file":   {composeFileWithService("env_file: e"), tree{"e": doubling}, "/e" + tooLarge},
 		"label_file": {composeFileWithService("label_file: e"), tree{"e": doubling}, "/e" + tooLarge},
 
-		"repeated variable":       {composeFileWithService("user: " + strings.Repeat("$LARGE", 10_000)), tree{".env": large}, "${LARGE} expands the project"},
-		"variable passed through": {"services:\n" + numbered(100, "  s%[1]d: {image: a:1, environment: [LARGE]}\n"), tree{".env": large}, "LARGE expands the project"},
-		"aliases":                 {"x-0: &a0 [x]\n" + numbered(60, "x-%[1]d: &a%[1]d [*a%[2]d, *a%[2]d]\n") + app, nil, "an alias or port range in "},
-		"merges":                  {"x-0: &a0 {a: b}\n" + numbered(60, "x-%[1]d: &a%[1]d {a: {<<: *a%[2]d}, b: {<<: *a%[2]d}}\n") + app, nil, "an alias or port range in "},
-		"alias of its parent":     {"services: &a {<<: *a}", nil, "an alias or port range in "},
-		"port ranges":             {composeFileWithService("ports: [1-65535]"), nil, "an alias or port range in "},
+		"repeated variable":       {composeFileWithService("user: " + strings.Repeat("$LARGE", 10_000)), tree{".env": large}, "compose.yaml:1 expands the project"},
+		"variable passed through": {"services:\n" + numbered(100, "  s%[1]d: {image: a:1, environment: [LARGE]}\n"), tree{".env": large}, "${LARGE} expands the project"},
+		"aliases":                 {"x-0: &a0 [x]\n" + numbered(60, "x-%[1]d: &a%[1]d [*a%[2]d, *a%[2]d]\n") + app, nil, "compose.yaml expands the project"},
+		"merges":                  {"x-0: &a0 {a: b}\n" + numbered(60, "x-%[1]d: &a%[1]d {a: {<<: *a%[2]d}, b: {<<: *a%[2]d}}\n") + app, nil, "compose.yaml expands the project"},
+		"alias of its parent":     {"services: &a {<<: *a}", nil, "compose.yaml expands the project"},
+		"port ranges":             {composeFileWithService("ports: [1-65535]"), nil, "compose.yaml expands the project"},
 		"too many ports":          {composeFileWithService("ports: [1-4097]"), nil, "services.app.ports: has more than 4096 ports"},
-		"extends":                 {"services:\n" + extendsBase, tree{"base.yaml": composeFileWithService("command: [" + strings.Repeat("a,", 1000) + "]")}, ".extends expands the project"},
-		"chain of extends":        {extendsChain(100, 1000), nil, ".extends expands the project"},
-		"extends of a large file": {"services:\n" + extendsBase, tree{"base.yaml": app + "\nx-list: [" + strings.Repeat("a,", 5000) + "]"}, ".extends expands the project"},
-		"includes with variables": {"include: [a30/c.yaml]", layeredIncludes(30, true), " expands the project to more than 8 MiB"},
+		"extends":                 {"services:\n" + extendsBase, tree{"base.yaml": composeFileWithService("command: [" + strings.Repeat("a,", 1000) + "]")}, " expands the project to more than 8 MiB"},
+		"chain of extends":        {extendsChain(100, 1000), nil, " expands the project to more than 8 MiB"},
 		"replicas":                {"services:\n" + numbered(100, "  s%[1]d: {image: a:1, scale: 100}\n"), nil, "exceed the 256 KiB"},
 	} {
 		t.Run(name, func(t *testing.T) {

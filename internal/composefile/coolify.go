@@ -99,7 +99,7 @@ func (s *sourceProject) declareAddress(name, value string, f field) bool {
 	if value == "$"+name || value == "${"+name+"}" {
 		value = ""
 	}
-	return s.isCoolify && (value == "" || strings.HasPrefix(value, "/")) && s.addAddress(name, f, true, value)
+	return (value == "" || strings.HasPrefix(value, "/")) && s.addAddress(name, f, true, value)
 }
 
 // evaluateCoolifyVariable returns the placeholder for an address or generated secret. It gives another variable the
@@ -129,7 +129,7 @@ func (p *project) evaluateCoolifyVariable(x *schema.ConfigExpression, f field, u
 
 // takeCoolifyKey records a key of mapping that only Coolify knows, and reports whether it is one.
 func (p *project) takeCoolifyKey(f field, value, mapping *yaml.Node) bool {
-	switch s := p.source; {
+	switch s := &p.coolify; {
 	case !s.isCoolify:
 		return false
 	case f.is("services", "*", "exclude_from_hc"):

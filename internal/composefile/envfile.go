@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"strings"
 	"unicode/utf8"
@@ -12,6 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/sirupsen/logrus"
 
 	"github.com/mesh-control/mesh/internal/shortlist"
 )
@@ -42,6 +44,9 @@ func parseEnvFile(file string, text []byte, outer, fallback dotenv.LookupFn) (f 
 	if bytes.IndexByte(text, 0) >= 0 {
 		return envFile{}, fmt.Errorf("env file %s is UTF-16 or binary; save the file as UTF-8", file)
 	}
+	if !bytes.Contains(bytes.TrimRight(text, "\n"), []byte("\n")) { // the parser takes a lone CR for a space
+		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
+	}
 	f = envFile{path: file, text: text, outer: outer, fallback: fallback}
 	f.values, err = f.parse()
 	return f, err
@@ -50,6 +55,7 @@ func parseEnvFile(file string, text []byte, outer, fallback dotenv.LookupFn) (f 
 // parse returns the values in f.text. It stops expanding variables at the size limit, because each line can double
 // the size.
 func (f envFile) parse() (map[string]string, error) {
+	logrus.SetOutput(io.Discard) // compose-go logs the name of each unset variable, which may be the tail of a password
 	values, expanded, culprit := map[string]string{}, 0, ""
 	err := dotenv.ParseWithFormat(bytes.NewReader(f.text), f.path, values, func(name string) (value string, set bool) {
 		for _, lookup := range []dotenv.LookupFn{f.outer, types.Mapping(values).Resolve, f.fallback} {
@@ -108,9 +114,9 @@ func mappingSize(values map[string]string) (size int) {
 // optionalReference matches the start of a reference that allows for an unset variable, such as ${NAME:-default}.
 var optionalReference = regexp.MustCompile(`\$\{(\w+):?[-+]`)
 
-// warnOfAlteredDotEnvValues warns of the values in .env that lose text when they are parsed. It names only their
+// describeLosses returns warnings about the values that lose text when they are parsed. It names only their
 // keys: the usual cause is a password with a dollar sign.
-func (p *project) warnOfAlteredDotEnvValues(f envFile) error {
+func (f envFile) describeLosses() (warnings []string, _ error) {
 	optional := map[string]bool{}
 	for _, match := range optionalReference.FindAllSubmatch(f.text, -1) {
 		optional[string(match[1])] = true
@@ -135,11 +141,11 @@ func (p *project) warnOfAlteredDotEnvValues(f envFile) error {
 	}
 	const shown = 10
 	if len(unset) > 0 {
-		p.addWarning(".env", "a reference to an unset variable is dropped from %s; put a value with a literal $ in single quotes, "+
-			"or define the variable on an earlier line, since import does not read the shell's variables", shortlist.Join(unset, ", ", shown))
+		warnings = append(warnings, "a reference to an unset variable is dropped from "+shortlist.Join(unset, ", ", shown)+
+			"; put a value with a literal $ in single quotes, or define the variable on an earlier line, since the shell's variables are not read")
 	}
 	if len(invalid) > 0 {
-		p.addWarning(".env", "characters are lost from %s; save the file as UTF-8 and import again", shortlist.Join(invalid, ", ", shown))
+		warnings = append(warnings, "characters are lost from "+shortlist.Join(invalid, ", ", shown)+"; save the file as UTF-8")
 	}
-	return err
+	return warnings, err
 }

@@ -16,9 +16,6 @@ func (c *containerConverter) importEnvironment() {
 			fromShell = append(fromShell, name)
 			continue
 		}
-		if v := c.variables; v.passedThrough[name] && v.dotEnv[name] == *value && *value != "" {
-			c.warnOfInterpolatedVariable("", name, true)
-		}
 		c.resource.Env[name] = c.referToSecrets(*value)
 		if !c.placeholders.pattern.MatchString(*value) && variableLooksSecret(name, *value) {
 			c.addWarning(c.keyPath("environment."+name), "the value is readable in module.json; consider an own secret and ${secret.NAME}")

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"path"
 	"regexp"
@@ -15,8 +14,6 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
-	"github.com/sirupsen/logrus"
-	"go.yaml.in/yaml/v4"
 
 	"github.com/mesh-control/mesh/internal/modulecheck"
 	"github.com/mesh-control/mesh/schema"
@@ -49,13 +46,11 @@ type ConfigFile struct {
 // sourceProject holds the state that an expansion has in addition to an import's.
 type sourceProject struct {
 	sourceFiles
-	coolify
-	positions map[string]string // FILE:LINE by key path, such as services.web.ports
-	supplied  map[string]string // compose.env of module.json
-	errs      []string
-	marker    string // starts each placeholder
-	deferred  []deferredValue
-	result    Expansion
+	*parseState
+	supplied map[string]string // compose.env of module.json
+	marker   string            // starts each placeholder
+	deferred []deferredValue
+	result   Expansion
 }
 
 // Expand adds the services of module.Compose to a copy of module. dir is the module's directory in tree. An error lists
@@ -70,23 +65,18 @@ func Expand(ctx context.Context, tree Tree, dir string, module *schema.Module) (
 
 // expand calls prepare before it converts the services. With an error, it still returns the variables that it has found.
 func expand(ctx context.Context, tree Tree, dir string, module *schema.Module, prepare func(*converter)) (_ *Expansion, err error) {
-	logrus.SetOutput(io.Discard) // compose-go logs the unset variables of an env file
 	s := &sourceProject{
 		sourceFiles: sourceFiles{tree: tree, root: path.Join(treeRoot, dir)},
-		positions:   map[string]string{}, supplied: module.Compose.Env, marker: "v" + strings.ToLower(rand.Text()[:12]),
+		supplied:    module.Compose.Env, marker: "v" + strings.ToLower(rand.Text()[:12]),
 		result: Expansion{Built: &schema.BuiltCompose{EnvFiles: map[string][]string{}}},
 	}
 	s.inputs = mapStrings(module.Inputs, func(input string) string { return path.Join(treeRoot, input) })
 	files := mapStrings(module.Compose.Files, func(name string) string { return path.Join(s.root, name) })
-	s.positions[""] = files[0]
-	p := &project{
-		source: s, dir: path.Dir(files[0]), placeholders: newSecretPlaceholders(), budget: sizeBudget{limit: maxExpandedSize},
-		documents: map[string][]*yaml.Node{}, sizes: map[*yaml.Node]int{}, included: map[string]bool{},
-	}
+	p := newProject(s, path.Dir(files[0]))
+	p.source, p.budget.limit, s.parseState = s, maxExpandedSize, p.parseState
 	if err := p.loadSource(ctx, module, files); err != nil {
-		s.errs = append(s.errs, err.Error())
-	}
-	if len(s.errs) == 0 {
+		s.errs = []string{err.Error()}
+	} else {
 		newConverter(p).expandServices(ctx, module, prepare)
 	}
 	for _, failure := range p.failures {
@@ -108,12 +98,7 @@ func expand(ctx context.Context, tree Tree, dir string, module *schema.Module, p
 	return &s.result, nil
 }
 
-func (p *project) loadSource(ctx context.Context, module *schema.Module, files []string) (err error) {
-	defer func() { // compose-go panics on some values of the wrong type
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("%s: a Compose key has a value of the wrong type (%v); run `docker compose config` to find the key", files[0], cause)
-		}
-	}()
+func (p *project) loadSource(ctx context.Context, module *schema.Module, files []string) error {
 	fixed := types.Mapping{"PWD": p.dir}.Merge(module.Compose.Variables)
 	fixed["COMPOSE_PROJECT_NAME"], p.variables.values = module.Name, fixed
 	in, err := p.withEnvFiles(sourceScope{dir: p.dir, values: fixed}, nil)
@@ -121,17 +106,8 @@ func (p *project) loadSource(ctx context.Context, module *schema.Module, files [
 		return err
 	}
 	p.variables.values = in.values
-	for _, file := range files {
-		if _, err := p.readSourceDocuments(file); err != nil {
-			return err
-		}
-	}
-	details := types.ConfigDetails{WorkingDir: p.dir, Environment: types.Mapping{}}
-	if details.ConfigFiles, err = p.flattenFiles(ctx, files, in); err != nil || len(p.source.errs) > 0 {
+	if err := p.load(ctx, files, Options{Name: module.Name}); err != nil {
 		return err
-	}
-	if err := p.parseComposeFiles(ctx, details, Options{Name: module.Name}); err != nil {
-		return p.source.explainLoadError(err)
 	}
 	if len(p.Services)+len(p.DisabledServices) > maxServices {
 		return fmt.Errorf("%s: has more than %d services; split the project", p.source.locate("services"), maxServices)
@@ -148,16 +124,11 @@ func (p *project) loadSource(ctx context.Context, module *schema.Module, files [
 
 func (c *converter) expandServices(ctx context.Context, module *schema.Module, prepare func(*converter)) {
 	s := c.source
-	c.root = s.root
+	c.root, c.updatePolicy = s.root, module.Compose.Update
 	c.collectDeclaredRoutes()
-	for service, routes := range sortedByKey(module.Compose.Routes) {
-		c.routes[service] = routes
-		c.checkServiceExists("compose.routes", service)
-	}
-	if c.primary = module.Compose.Primary; c.primary != "" {
-		c.checkServiceExists("compose.primary", c.primary)
-	}
+	c.applyStoredRoutes(module.Compose)
 	prepare(c)
+	c.checkRoutedServicesExist(module.Compose)
 	for _, service := range c.services {
 		if ctx.Err() == nil && c.budget.err == nil {
 			c.convertServiceToContainers(ctx, service)
@@ -168,12 +139,6 @@ func (c *converter) expandServices(ctx context.Context, module *schema.Module, p
 	c.replacePlaceholders()
 	if len(c.failures)+len(s.errs) == 0 {
 		s.result.Module = c.mergeAndValidate(module)
-	}
-}
-
-func (c *converter) checkServiceExists(field, name string) {
-	if _, exists := c.AllServices()[name]; !exists {
-		c.addError("services", "%s in module.json names the service %q, which does not exist; correct or remove that entry", field, name)
 	}
 }
 
@@ -214,6 +179,7 @@ var (
 	composeKeys = map[string]string{
 		"env": "environment", "mounts": "volumes", "files": "volumes", "health": "healthcheck", "reference": "image", "after": "depends_on",
 		"capabilities": "cap_add", "drop-capabilities": "cap_drop", "security-options": "security_opt", "context": "build", "dockerfile": "build",
+		"update": "x-mesh-update",
 	}
 )
 
@@ -235,30 +201,4 @@ func (c *converter) composeKeyOf(field string) (keyPath string, isService bool) 
 		}
 	}
 	return "services", false
-}
-
-// locate returns the file and line of a key, or of the nearest key that contains it.
-func (s *sourceProject) locate(keyPath string) string {
-	for s.positions[keyPath] == "" {
-		keyPath = keyPath[:max(0, strings.LastIndexAny(keyPath, ".["))]
-	}
-	return s.positions[keyPath]
-}
-
-var (
-	validatedFile = regexp.MustCompile(`^validating [^:]*: `)
-	quotedKey     = regexp.MustCompile(`(?:\b((?:services|volumes|networks|secrets|configs)[.\[][\w.\[\]-]*)|service "([^"]+)"|^)` +
-		`(?:.*additional propert\w+ '([^']+)')?`)
-	keyInMessage = regexp.MustCompile(`\b(services|volumes|networks|secrets|configs)[.\[]|service "`)
-)
-
-// explainLoadError adds the position of the key that an error of compose-go names. Its errors have no field for it.
-func (s *sourceProject) explainLoadError(err error) error {
-	message := strings.Replace(validatedFile.ReplaceAllString(err.Error(), ""), " false schema", " is not a Compose key", 1)
-	match := quotedKey.FindStringSubmatch(message[append(keyInMessage.FindStringIndex(message), 0)[0]:])
-	keyPath := strings.NewReplacer("[", ".", "]", "").Replace(match[1])
-	if match[2] != "" {
-		keyPath = "services." + match[2]
-	}
-	return fmt.Errorf("%s: %s", s.locate(strings.Trim(keyPath+"."+match[3], ".")), message)
 }

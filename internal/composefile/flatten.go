@@ -20,10 +20,10 @@ import (
 // compose-go reads included and extended files from the machine's disk. The functions in this file turn a project into
 // documents without "include", "extends" and variables, which it only has to merge.
 
-// sourceScope is the context in which a Compose file is read from a tree.
+// sourceScope is the context in which a Compose file is read.
 type sourceScope struct {
 	dir     string        // base of relative paths
-	values  types.Mapping // the variables that the commit defines
+	values  types.Mapping // the variables that env files define
 	parents []string      // the includes and extensions that led here
 }
 
@@ -33,14 +33,14 @@ func forbidFileAccess(o *loader.Options) {
 	o.Interpolate.Substitute = func(text string, _ template.Mapping) (string, error) { return text, nil } // it still converts types
 }
 
-// resolvePaths makes a model's paths absolute. "~" is the home directory of root on the node.
-func resolvePaths(model map[string]any, dir string) error {
+// resolvePaths makes a model's paths absolute.
+func (p *project) resolvePaths(model map[string]any, dir string) error {
 	var replaceHome func(value any, isPath bool) any
 	replaceHome = func(value any, isPath bool) any {
 		switch value := value.(type) {
 		case string:
 			if rest, isHome := strings.CutPrefix(value, "~"); isHome && isPath {
-				return path.Join("/root", rest)
+				return path.Join(p.files.home(), rest)
 			}
 		case []any:
 			for i := range value {
@@ -80,13 +80,13 @@ func restoreTreePaths(value any) any {
 }
 
 // mergeDocuments merges documents without validating them, and returns the result with absolute paths.
-func mergeDocuments(ctx context.Context, files []types.ConfigFile, dir string, addDefaults bool) (*yaml.Node, error) {
+func (p *project) mergeDocuments(ctx context.Context, files []types.ConfigFile, dir string, addDefaults bool) (*yaml.Node, error) {
 	model, err := loader.LoadModelWithContext(ctx, types.ConfigDetails{WorkingDir: dir, ConfigFiles: files}, forbidFileAccess, func(o *loader.Options) {
 		o.SetProjectName("part", true)
 		o.SkipValidation, o.SkipNormalization, o.SkipDefaultValues = true, true, !addDefaults
 	})
 	if err == nil {
-		err = cmp.Or(ctx.Err(), resolvePaths(model, dir))
+		err = cmp.Or(ctx.Err(), p.resolvePaths(model, dir))
 	}
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (p *project) readSourceDocuments(file string) ([]*yaml.Node, error) {
 	if documents, known := p.documents[file]; known {
 		return documents, nil
 	}
-	text, err := p.source.read(file)
+	text, err := p.files.read(file)
 	if err != nil {
 		return nil, err
 	}
@@ -124,23 +124,27 @@ func (p *project) readSourceDocuments(file string) ([]*yaml.Node, error) {
 	if len(documents) == 0 {
 		return nil, fmt.Errorf("%s is empty", file)
 	}
-	p.source.scanForCoolify(text, documents)
+	if p.source != nil {
+		p.scanForCoolify(text, documents)
+	} else {
+		p.scanImportedFile(file, documents)
+	}
 	p.documents[file] = documents
 	return documents, nil
 }
 
 // withEnvFiles adds the variables of env files that the scope lacks. Without any, it uses a committed .env.
 func (p *project) withEnvFiles(in sourceScope, files []string) (sourceScope, error) {
-	if dotEnv := path.Join(in.dir, ".env"); len(files) == 0 && p.source.isFile(dotEnv) {
+	if dotEnv := absolutePath(in.dir, ".env"); len(files) == 0 && p.files.isFile(dotEnv) {
 		files = []string{dotEnv}
 	}
 	own := types.Mapping{}
 	for _, file := range slices.DeleteFunc(files, func(file string) bool { return file == "/dev/null" }) {
-		env, err := p.source.readEnvFile(file, in.values.Resolve, own.Resolve)
+		env, err := p.readEnvFile(file, in.values.Resolve, own.Resolve)
 		if err = cmp.Or(err, p.budget.spend(nodeCost+len(env.text)+mappingSize(env.values), file)); err != nil {
 			return in, err
 		}
-		own = types.Mapping(env.values).Merge(own)
+		own, p.variables.files = types.Mapping(env.values).Clone().Merge(own), append(p.variables.files, env)
 	}
 	in.values = in.values.Clone().Merge(own)
 	return in, p.budget.spend(mappingSize(in.values), "the variables of "+in.dir)
@@ -176,16 +180,19 @@ func (p *project) flattenDocument(ctx context.Context, file string, document *ya
 		return types.ConfigFile{}, err
 	}
 	flat := p.rewrite(document, field{file: file, values: in.values})
+	if p.budget.err != nil {
+		return types.ConfigFile{}, p.budget.err
+	}
 	services := cmp.Or(mappingValue(flat, "services"), &yaml.Node{})
 	for i := 1; services.Kind == yaml.MappingNode && i < len(services.Content); i += 2 {
 		name := services.Content[i-1].Value
 		extended, err := p.applyExtends(ctx, name, services.Content[i], file, in)
 		if err != nil {
-			return types.ConfigFile{}, fmt.Errorf("%s: services.%s.extends: %w", p.source.locate("services."+name+".extends"), name, err)
+			return types.ConfigFile{}, fmt.Errorf("%s: services.%s.extends: %w", p.locate("services."+name+".extends"), name, err)
 		}
 		services.Content[i] = extended
 	}
-	p.source.declareVolumes(flat)
+	p.declareVolumes(flat)
 	return configFile(file, flat)
 }
 
@@ -208,7 +215,7 @@ func (p *project) flattenInclude(ctx context.Context, item *yaml.Node, parent so
 	if slices.Contains(parent.parents, files[0]) {
 		return nil, fmt.Errorf("%s includes itself; remove one of the includes", files[0])
 	}
-	dir := append(scalarPaths(mappingValue(item, "project_directory"), parent.dir), path.Dir(files[0]))[0]
+	dir := append(scalarPaths(mappingValue(item, "project_directory"), parent.dir), absolutePath(files[0], ".."))[0]
 	envFiles := scalarPaths(mappingValue(item, "env_file"), parent.dir)
 	key := fmt.Sprintf("%q %q %q", dir, files, envFiles)
 	if p.included[key] {
@@ -223,7 +230,9 @@ func (p *project) flattenInclude(ctx context.Context, item *yaml.Node, parent so
 	if err != nil {
 		return nil, err
 	}
-	merged, err := mergeDocuments(ctx, flat, dir, true)
+	// compose-go refuses an empty result, as from a file that only includes projects which were already read.
+	flat = slices.Insert(flat, 0, types.ConfigFile{Filename: files[0], Content: []byte("services: {}")})
+	merged, err := p.mergeDocuments(ctx, flat, dir, true)
 	if err != nil {
 		return nil, err
 	}
@@ -239,7 +248,7 @@ func (p *project) applyExtends(ctx context.Context, name string, service *yaml.N
 	}
 	baseName, baseScope := cmp.Or(mappingValue(extends, "service"), extends).Value, in
 	for _, other := range scalarPaths(mappingValue(extends, "file"), in.dir) {
-		file, baseScope.dir = other, path.Dir(other)
+		file, baseScope.dir = other, absolutePath(other, "..")
 	}
 	if slices.Contains(in.parents, file+" "+baseName) {
 		return nil, fmt.Errorf("%s in %s extends itself; remove one of the extensions", baseName, file)
@@ -265,14 +274,14 @@ func (p *project) applyExtends(ctx context.Context, name string, service *yaml.N
 		return nil, err
 	}
 	if baseScope.dir != in.dir { // resolve its paths from its own directory
-		if base, err = mergeServices(ctx, baseScope.dir, base); err != nil {
+		if base, err = p.mergeServices(ctx, baseScope.dir, base); err != nil {
 			return nil, err
 		}
 	}
-	return mergeServices(ctx, in.dir, base, service)
+	return p.mergeServices(ctx, in.dir, base, service)
 }
 
-func mergeServices(ctx context.Context, dir string, services ...*yaml.Node) (*yaml.Node, error) {
+func (p *project) mergeServices(ctx context.Context, dir string, services ...*yaml.Node) (*yaml.Node, error) {
 	files := make([]types.ConfigFile, len(services))
 	for i, service := range services {
 		var err error
@@ -280,7 +289,7 @@ func mergeServices(ctx context.Context, dir string, services ...*yaml.Node) (*ya
 			return nil, err
 		}
 	}
-	merged, err := mergeDocuments(ctx, files, dir, false)
+	merged, err := p.mergeDocuments(ctx, files, dir, false)
 	return cmp.Or(mappingValue(mappingValue(merged, "services"), "service"), &yaml.Node{Kind: yaml.MappingNode}), err
 }
 

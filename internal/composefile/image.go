@@ -2,6 +2,7 @@ package composefile
 
 import (
 	"cmp"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -20,10 +21,14 @@ func (c *converter) importImage(s types.ServiceConfig) string {
 	if s.Build != nil {
 		artifact = c.convertBuildSectionToArtifact(where+".build", name, s.Build)
 	} else if strings.HasSuffix(artifact.Reference, ":latest") && !strings.HasSuffix(s.Image, ":latest") {
-		c.addWarning(where+".image", "%s has no tag, so the build pins the current :latest; prefer a version", s.Image)
+		c.addWarning(where+".image", "%s has no tag, so it means :latest, and an update can cross major versions; prefer a version", s.Image)
 	}
 	if s.Platform != "" && len(artifact.Platforms) == 0 {
 		artifact.Platforms = []string{canonicalPlatformName(s.Platform)}
+	}
+	artifact.Update = c.updatePolicy
+	if own, set := s.Extensions["x-mesh-update"]; set {
+		artifact.Update = schema.UpdatePolicy(fmt.Sprint(own)) // validated with the module
 	}
 	c.module.Artifacts[name] = artifact
 	return name

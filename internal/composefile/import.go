@@ -61,7 +61,7 @@ func Import(ctx context.Context, options Options) (*Result, error) {
 }
 
 func convertProject(ctx context.Context, options Options, placeholders *secretPlaceholders) (*Result, error) {
-	p, err := loadProject(ctx, options, placeholders)
+	p, err := loadLocalProject(ctx, options, placeholders)
 	if err != nil {
 		return nil, err
 	}
@@ -101,6 +101,8 @@ type converter struct {
 	routes  map[string][]schema.Route
 	primary string // the service that gets the module's own host name; empty to choose one
 	size    int    // of the resources, as JSON
+
+	updatePolicy schema.UpdatePolicy // of the services without their own
 
 	ids, secretNames, volumeNames, networkNames nameAllocator
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"go.yaml.in/yaml/v4"
+
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -26,7 +28,7 @@ func TestImport(t *testing.T) {
 		"date": {"x-e: &e {SINCE: 2024-03-05}\n" + composeFileWithService("environment: {<<: *e, UNSET: }, ports: !reset []"), nil,
 			[]string{`"env":{"SINCE":"2024-03-05"}`, "environment: not imported, as the values come from the shell: UNSET;"}},
 		"date in an included file": {"include: [b.yaml]", tree{"b.yaml": composeFileWithService("environment: {SINCE: 2024-03-05}")},
-			[]string{"b.yaml:1: SINCE: Compose reads 2024-03-05 as"}},
+			[]string{`"SINCE":"2024-03-05"`, "!Compose reads"}},
 		"numbers": {composeFileWithService("environment: {V: 1.10, N: 5}, cpus: 0.1"), nil,
 			[]string{"V: Compose reads 1.10 as 1.1; quote", "!N: Compose", `"cpus":0.1}`}},
 		"merged numbers": {"x-a: &a {V: 1.10}\nx-b: &b {<<: *a, MASK: 022}\nx-n: &n 2.50\n" + composeFileWithService("environment: {<<: [*b], N: *n}"), nil,
@@ -122,7 +124,7 @@ var refused = map[string]string{
 	composeFileWithService("profiles: [a]"):                                                    "no service is enabled",
 	composeFileWithService("user: '${WHO:?}'"):                                                 "set variables in .env",
 	composeFileWithService("env_file: wide.env"):                                               "wide.env is UTF-16",
-	composeFileWithService("extends: {file: compose.yaml, service: app}"):                      "Circular reference",
+	composeFileWithService("extends: {file: compose.yaml, service: app}"):                      "extends itself",
 	"services:\n  app:\n\timage: a:1\n":                                                        "line 3 is indented with a tab",
 	"services:\n  app:\n    image: a:1\n    \u00a0read_only: true\n":                           "line 4 has a no-break space",
 	"services:\n  app:\n    image:\u00a0a:1\n    read_only: true\n":                            "line 3 has a no-break space",
@@ -132,8 +134,8 @@ var refused = map[string]string{
 	"# caf\xe9\n" + composeFileWithService(""):                                                 "line 1 is not valid UTF-8",
 	composeFileWithService("volumes: ['d:/data']") + "volumes: {d: }":                          "Compose reads d: as a Windows drive",
 	composeFileWithService("volumes: ['d:/data:ro']") + "volumes: {d: }":                       "Compose reads d: as a Windows drive",
-	"web: {image: a:1}": "obsolete version 1 format",
-	"":                  "empty compose file",
+	"web: {image: a:1}": `must be indented under a "services:" line`,
+	"":                  "compose.yaml is empty",
 }
 
 func TestImportNamesTheCauseOfARefusal(t *testing.T) {
@@ -189,13 +191,16 @@ func FuzzParseYAML(f *testing.F) {
 	f.Add([]byte("environment: &a {<<: [*a, *a]}\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		documents, _ := parseYAML(text)
+		p := newProject(localFiles{}, "/")
+		p.variables.structural = map[string]bool{}
 		for _, document := range documents {
-			p := project{variables: variables{passedThrough: map[string]bool{}}}
-			p.scanKeyValueSections(document, "compose.yaml")
-			quoteDates(document)
-			if quoteDates(document) {
-				t.Error("a date is still unquoted")
+			if document.Kind != yaml.MappingNode || p.expandedSize(document) > maxProjectSize {
+				return
+			}
+			if flat := p.rewrite(document, field{}); p.budget.err == nil && flat.Kind != yaml.MappingNode {
+				t.Errorf("kind after rewriting = %v, want a mapping", flat.Kind)
 			}
 		}
+		p.scanImportedFile("compose.yaml", documents)
 	})
 }

@@ -120,7 +120,7 @@ const maxNesting = 8
 // interpolate replaces the variables in a value. compose-go cannot, because it would choose between a value and a default now.
 func (p *project) interpolate(text string, f field, use Use) string {
 	if len(f.expanding) > maxNesting {
-		p.source.addErrorAt(f, "variables are nested more than %d deep; simplify the default", maxNesting)
+		p.addErrorAt(f, "variables are nested more than %d deep; simplify the default", maxNesting)
 		return ""
 	}
 	isSplit := len(f.expanding) == 0 && (f.is("services", "*", "command") || f.is("services", "*", "entrypoint"))
@@ -140,7 +140,7 @@ func (p *project) interpolate(text string, f field, use Use) string {
 			out.WriteString(value)
 			text = after
 		case strings.HasPrefix(rest, "{"):
-			p.source.addErrorAt(f, `invalid variable; write ${NAME} or ${NAME:-default}, or "$$" for a literal "$"`)
+			p.addErrorAt(f, `invalid variable; write ${NAME} or ${NAME:-default}, or "$$" for a literal "$"`)
 			return ""
 		default:
 			out.WriteString("$")
@@ -172,7 +172,7 @@ func openQuoteAfter(quote rune, text string) rune {
 // variable with its name.
 func (p *project) interpolateEntry(name, text string, hasValue bool, f field) (value string, set bool) {
 	use := f.use()
-	if use == UseRunTime && p.source.declareAddress(name, text, f) {
+	if use == UseRunTime && p.isCoolify && p.source.declareAddress(name, text, f) {
 		return p.source.deferValue(deferredValue{address: name}), true
 	}
 	if hasValue {
@@ -181,7 +181,9 @@ func (p *project) interpolateEntry(name, text string, hasValue bool, f field) (v
 	if !configName.MatchString(name) {
 		return "", false
 	}
-	_, set = f.values[name]
+	if _, set = f.values[name]; !set && p.source == nil {
+		return "", false
+	}
 	return p.evaluate(schema.ConfigExpression{Name: name, Optional: use == UseRunTime}, f, use), set || use == UseRunTime
 }
 
@@ -190,6 +192,9 @@ var configName = regexp.MustCompile(`^[A-Za-z_][\w.-]*$`)
 // evaluate returns a variable's value, or a placeholder if the config can still change it.
 func (p *project) evaluate(x schema.ConfigExpression, f field, use Use) string {
 	s := p.source
+	if s == nil {
+		return p.evaluateNow(x, f, use)
+	}
 	value, set := f.values[x.Name]
 	switch _, isSupplied := s.supplied[x.Name]; {
 	case p.budget.spend(len(value)+len(s.defaults[x.Name]), f.position()) != nil:

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"go.yaml.in/yaml/v4"
 )
 
 // handledKeys lists the keys that the converter supports in each section of a Compose file. Any other key
@@ -87,4 +89,19 @@ func (p *project) warnOfUnsupportedKeys(value any, pattern, keyPath string) {
 			p.addWarning(at, "not imported: %s", cmp.Or(unsupportedKeyHints[key], "modules have no equivalent"))
 		}
 	}
+}
+
+// isVersion1 reports whether a document has the first Compose format, with its services at the top level.
+func isVersion1(document *yaml.Node) bool {
+	if document.Kind != yaml.MappingNode || mappingValue(document, "services") != nil {
+		return false
+	}
+	for i := 1; i < len(document.Content); i += 2 {
+		name, service := document.Content[i-1].Value, document.Content[i]
+		known := strings.HasPrefix(name, "x-") || name == "models" || slices.Contains(strings.Fields(handledKeys[""]), name)
+		if !known && cmp.Or(mappingValue(service, "image"), mappingValue(service, "build")) != nil {
+			return true
+		}
+	}
+	return false
 }

@@ -1,15 +1,15 @@
 package composefile
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
@@ -20,134 +20,101 @@ import (
 type project struct {
 	*types.Project
 	diagnostics
+	*parseState
+	files        fileReader
 	dir          string         // directory of the first Compose file, with symbolic links resolved
 	source       *sourceProject // nil for an import
 	repository   repository
 	variables    variables
 	placeholders *secretPlaceholders
 	budget       sizeBudget
-	documents    map[string][]*yaml.Node // the Compose files that were read, by real path
+	documents    map[string][]*yaml.Node // the Compose files that were read, by path
 	sizes        map[*yaml.Node]int      // results of expandedSize
-	included     map[string]bool         // the included projects that were checked
+	included     map[string]bool         // the included projects that were read
 	// parentPaths lists the paths that were written as "../x" in the Compose files. The import must tell them
 	// apart from absolute paths, which refer to files on the node. The loaded project no longer shows the
 	// difference, because the loader makes every path absolute.
 	parentPaths []string
 }
 
-func loadProject(ctx context.Context, options Options, placeholders *secretPlaceholders) (*project, error) {
-	logrus.SetOutput(io.Discard) // silence compose-go's log of unset variables; the import returns its own warnings for them
-	if err := checkFileTypeAndSize(options.Files[0]); err != nil {
-		return nil, err
-	}
-	dir, err := filepath.Abs(filepath.Dir(options.Files[0]))
-	if err != nil {
-		return nil, err
-	}
-	p := &project{
-		dir: realPath(dir), placeholders: placeholders,
+// fileReader reads a project from a commit or from the caller's machine.
+type fileReader interface {
+	isFile(name string) bool
+	read(name string) ([]byte, error)
+	home() string // the meaning of "~"
+}
+
+// parseState holds what reading the Compose files finds besides their content.
+type parseState struct {
+	coolify
+	positions map[string]string // FILE:LINE by key path, such as services.web.ports
+	errs      []string
+}
+
+func newProject(files fileReader, dir string) *project {
+	return &project{
+		parseState: &parseState{positions: map[string]string{}}, files: files, dir: dir, placeholders: newSecretPlaceholders(),
 		documents: map[string][]*yaml.Node{}, sizes: map[*yaml.Node]int{}, included: map[string]bool{},
 	}
-	p.repository = findGitWorkTreeRoot(ctx, p.dir)
-	if err := p.loadInterpolationVariables(options.Name); err != nil {
-		return nil, err
-	}
-	details := types.ConfigDetails{WorkingDir: p.dir, Environment: p.variables.values}
-	files, err := p.selectComposeFiles(options)
+}
+
+func (p *project) readEnvFile(name string, outer, fallback dotenv.LookupFn) (envFile, error) {
+	text, err := p.files.read(name)
 	if err != nil {
-		return nil, err
+		return envFile{}, err
 	}
-	for _, file := range files {
-		content, err := p.readCompose(file)
-		if err != nil {
-			return nil, err
-		}
-		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: file, Content: content})
-	}
-	if err := p.assignPlaceholders(ctx, options.Plain); err != nil {
-		return nil, err
-	}
-	p.declareRequiredVariables()
-	if err := p.parseComposeFiles(ctx, details, options); err != nil {
-		message := strings.Replace(err.Error(), " false schema", " is not a Compose key", 1)
-		if rest, namesFile := strings.CutPrefix(message, "validating "); namesFile {
-			return nil, errors.New(rest)
-		}
-		return nil, fmt.Errorf("%s: %s", options.Files[0], message)
-	}
-	return p, nil
+	return parseEnvFile(name, text, outer, fallback)
 }
 
-func (p *project) selectComposeFiles(options Options) ([]string, error) {
-	if options.NoOverride || len(options.Files) > 1 {
-		return options.Files, nil
-	}
-	if list := p.variables.values["COMPOSE_FILE"]; list != "" {
-		return p.filesFromComposeFileVariable(options.Files[0], list)
-	}
-	override := FindOverride(options.Files[0])
-	if override == "" {
-		return options.Files, nil
-	}
-	p.addWarning(filepath.Base(override), "merged, as by `docker compose up`; to leave it out, run mesh module import %s --no-override",
-		shellQuote(options.Files[0]))
-	return []string{options.Files[0], override}, nil
-}
-
-// filesFromComposeFileVariable returns the files in list, the value of COMPOSE_FILE, if it starts with first.
-// Otherwise the user has asked for another project, so it returns only first.
-func (p *project) filesFromComposeFileVariable(first, list string) ([]string, error) {
-	names := strings.Split(list, cmp.Or(p.variables.values["COMPOSE_PATH_SEPARATOR"], string(filepath.ListSeparator)))
-	names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
-	files := mapStrings(names, func(name string) string { return absolutePath(p.dir, name) })
-	if len(files) == 0 || realPath(files[0]) != realPath(filepath.Join(p.dir, filepath.Base(first))) {
-		p.addWarning(".env", "COMPOSE_FILE is not used, as its first entry is not %s; to import %s, name those files in `mesh module import`", first, list)
-		return []string{first}, nil
-	}
-	files[0] = first
-	for i, file := range files {
-		if !pathExists(file) {
-			return nil, fmt.Errorf("COMPOSE_FILE in .env lists %s, which does not exist; correct it, or import with --no-override", names[i])
-		}
-	}
-	if len(files) > 1 {
-		p.addWarning(".env", "COMPOSE_FILE adds %s, as in `docker compose up`; to leave that out, pass --no-override", strings.Join(names[1:], ", "))
-	}
-	return files, nil
-}
-
-func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDetails, options Options) (err error) {
-	// compose-go panics on some values of the wrong type, so convert its panic into an error.
-	defer func() {
+// load reads Compose files with the values in p.variables, and sets p.Project. Its error lists each mistake.
+func (p *project) load(ctx context.Context, files []string, options Options) (err error) {
+	defer func() { // compose-go panics on some values of the wrong type
 		if cause := recover(); cause != nil {
-			err = fmt.Errorf("a Compose key has a value of the wrong type (%v); run `docker compose config` to find the key", cause)
+			err = fmt.Errorf("%s: a Compose key has a value of the wrong type (%v); run `docker compose config` to find the key", files[0], cause)
 		}
 	}()
+	logrus.SetOutput(io.Discard) // the notes replace the log of compose-go
+	p.positions[""] = files[0]
+	for _, file := range files {
+		if _, err := p.readSourceDocuments(file); err != nil {
+			return err
+		}
+	}
+	details := types.ConfigDetails{WorkingDir: p.dir, Environment: types.Mapping{}}
+	if details.ConfigFiles, err = p.flattenFiles(ctx, files, sourceScope{dir: p.dir, values: p.variables.values}); err != nil {
+		if p.budget.err != nil {
+			return p.budget.err
+		}
+		p.errs = append(p.errs, err.Error())
+	}
+	if len(p.errs) > 0 {
+		return errors.New(strings.Join(p.errs, "\n"))
+	}
+	if err := p.parseComposeFiles(ctx, details, options); err != nil {
+		return p.explainLoadError(err)
+	}
+	return nil
+}
+
+func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDetails, options Options) error {
 	configure := func(o *loader.Options) {
 		o.SetProjectName(options.Name, true)
 		o.SkipResolveEnvironment, o.SkipResolveLabels, o.SkipNormalization = true, true, true
-		o.Interpolate.Substitute = p.interpolateVariables
-		if p.source != nil {
-			forbidFileAccess(o)
-		}
+		forbidFileAccess(o)
 		if o.Profiles = options.Profiles; len(o.Profiles) == 0 {
 			o.Profiles = mapStrings(strings.Split(p.variables.values["COMPOSE_PROFILES"], ","), strings.TrimSpace)
 		}
 	}
 	model, err := loader.LoadModelWithContext(ctx, details, configure)
 	if err != nil {
-		return cmp.Or(p.budget.err, err) // compose-go repeats the budget's error for every later value
+		return err
 	}
-	if p.source != nil {
-		if err := resolvePaths(model, p.dir); err != nil {
-			return err
-		}
+	if err := p.resolvePaths(model, p.dir); err != nil {
+		return err
 	}
 	if model, err = normalise(model, options.Name, details.Environment); err != nil {
 		return err
 	}
-	// Sort the warnings about variables, because compose-go interpolates in random map order.
-	slices.SortFunc(p.notes, func(a, b Note) int { return strings.Compare(a.Where+a.Message, b.Where+b.Message) })
 	p.warnOfUnsupportedKeys(model, "", "")
 	p.warnOfTruncatedCommands(model)
 	p.Project, err = p.modelToProject(model, loader.ToOptions(&details, []func(*loader.Options){configure}), details)
@@ -157,12 +124,6 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 	for _, profile := range options.Profiles {
 		if profile != "*" && !slices.Contains(p.Services.GetProfiles(), profile) {
 			return fmt.Errorf("no service has the profile %q", profile)
-		}
-	}
-	for _, s := range p.AllServices() {
-		p.placeholders.maskAll(s.Environment)
-		if s.Build != nil {
-			p.placeholders.maskAll(s.Build.Args)
 		}
 	}
 	return nil
@@ -181,4 +142,30 @@ func normalise(model map[string]any, name string, variables types.Mapping) (map[
 	}
 	model["name"] = name
 	return loader.Normalize(model, variables)
+}
+
+// locate returns the file and line of a key, or of the nearest key that contains it.
+func (s *parseState) locate(keyPath string) string {
+	for s.positions[keyPath] == "" {
+		keyPath = keyPath[:max(0, strings.LastIndexAny(keyPath, ".["))]
+	}
+	return s.positions[keyPath]
+}
+
+var (
+	validatedFile = regexp.MustCompile(`^validating [^:]*: `)
+	quotedKey     = regexp.MustCompile(`(?:\b((?:services|volumes|networks|secrets|configs)[.\[][\w.\[\]-]*)|service "([^"]+)"|^)` +
+		`(?:.*additional propert\w+ '([^']+)')?`)
+	keyInMessage = regexp.MustCompile(`\b(services|volumes|networks|secrets|configs)[.\[]|service "`)
+)
+
+// explainLoadError adds the position of the key that an error of compose-go names. Its errors have no field for it.
+func (s *parseState) explainLoadError(err error) error {
+	message := strings.Replace(validatedFile.ReplaceAllString(err.Error(), ""), " false schema", " is not a Compose key", 1)
+	match := quotedKey.FindStringSubmatch(message[append(keyInMessage.FindStringIndex(message), 0)[0]:])
+	keyPath := strings.NewReplacer("[", ".", "]", "").Replace(match[1])
+	if match[2] != "" {
+		keyPath = "services." + match[2]
+	}
+	return fmt.Errorf("%s: %s", s.locate(strings.Trim(keyPath+"."+match[3], ".")), message)
 }

@@ -48,15 +48,6 @@ func (s *secretPlaceholders) maskLookup(lookup dotenv.LookupFn) dotenv.LookupFn 
 	}
 }
 
-// maskAll masks the variables that a service lists without a value, which compose-go copies without interpolation.
-func (s *secretPlaceholders) maskAll(values types.MappingWithEquals) {
-	for name, value := range values {
-		if value != nil {
-			values[name] = new(s.mask(name, *value))
-		}
-	}
-}
-
 // replace replaces each placeholder in text.
 func (s *secretPlaceholders) replace(text string, replacement func(secretVariable) string) string {
 	return s.pattern.ReplaceAllStringFunc(text, func(placeholder string) string {

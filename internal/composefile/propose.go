@@ -53,6 +53,10 @@ func Propose(ctx context.Context, tree Tree, dir string, module *schema.Module, 
 // proposeRoutes adds the guessed and hinted routes to c and compose. Declared routes stay in the Compose file.
 func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 	var written []string
+	var orphaned []schema.Route
+	if hints.Port != 0 {
+		orphaned = c.takeOrphanedRoutes(compose)
+	}
 	if hints.GuessRoutes {
 		written = c.guessRoutes()
 	}
@@ -64,6 +68,9 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 			return
 		}
 		routes := slices.Clone(c.routes[service])
+		if len(routes) == 0 {
+			routes = orphaned
+		}
 		if len(routes) == 0 {
 			routes = []schema.Route{{}}
 		}

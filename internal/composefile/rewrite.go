@@ -3,6 +3,7 @@ package composefile
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,16 +47,13 @@ func (f field) inService(keys ...string) bool {
 // isIgnored reports whether a key has no effect on the module, so that its variables must not count.
 func (f field) isIgnored() bool {
 	last := f.keys[len(f.keys)-1]
-	if len(f.keys) == 1 {
-		return slices.Contains([]string{"name", "version", "include"}, last) || strings.HasPrefix(last, "x-")
-	}
-	return f.is("*", "*", "develop") // compose-go would look for its paths on this machine
+	return len(f.keys) == 1 && (slices.Contains([]string{"name", "version", "include"}, last) || strings.HasPrefix(last, "x-"))
 }
 
 // maxDepth is more than any Compose key needs.
 const maxDepth = 32
 
-func (s *sourceProject) addErrorAt(f field, format string, args ...any) {
+func (s *parseState) addErrorAt(f field, format string, args ...any) {
 	if len(s.errs) < schema.MaxErrors {
 		s.errs = appendUnique(s.errs, f.position()+": "+f.keyPath()+": "+fmt.Sprintf(format, args...))
 	}
@@ -65,17 +63,17 @@ func (s *sourceProject) addErrorAt(f field, format string, args ...any) {
 func (p *project) rewrite(n *yaml.Node, f field) *yaml.Node {
 	n, f.line = cmp.Or(n.Alias, n), cmp.Or(f.line, n.Line)
 	if keyPath := f.keyPath(); len(f.keys) > 0 && p.budget.spend(len(keyPath)+len(n.Value), f.position()) == nil {
-		if !f.inherited || p.source.positions[keyPath] == "" {
-			p.source.positions[keyPath] = f.position()
+		if !f.inherited || p.positions[keyPath] == "" {
+			p.positions[keyPath] = f.position()
 		}
 	}
 	if len(f.keys) > maxDepth {
-		p.source.addErrorAt(f, "is nested more than %d levels deep", maxDepth)
+		p.addErrorAt(f, "is nested more than %d levels deep", maxDepth)
 	}
 	if p.budget.spend(nodeCost/2, f.position()) != nil || len(f.keys) > maxDepth {
 		return stringNode("")
 	}
-	if p.source.isCoolify {
+	if p.isCoolify {
 		n = spliceMergedList(n)
 	}
 	out := &yaml.Node{Kind: n.Kind, Tag: n.Tag}
@@ -95,7 +93,7 @@ func (p *project) rewrite(n *yaml.Node, f field) *yaml.Node {
 // rewriteEntries adds a mapping's own entries to out, and then those that it merges with "<<".
 func (p *project) rewriteEntries(n *yaml.Node, f field, out *yaml.Node, seen map[string]bool) {
 	if n.Kind != yaml.MappingNode {
-		p.source.addErrorAt(f, `"<<" merges only mappings; write the entries as NAME: VALUE, or use the alias as the whole value`)
+		p.addErrorAt(f, `"<<" merges only mappings; write the entries as NAME: VALUE, or use the alias as the whole value`)
 		return
 	}
 	var merged []*yaml.Node
@@ -109,7 +107,9 @@ func (p *project) rewriteEntries(n *yaml.Node, f field, out *yaml.Node, seen map
 		case key.Value == "<<":
 			merged = append(merged, value)
 		case own[key.Value]:
-			p.source.addErrorAt(at, "is defined twice; remove one")
+			p.addErrorAt(at, "is defined twice; remove one")
+		case at.is("*", "*", "develop"): // compose-go would look for its paths on this machine
+			p.addWarning(at.keyPath(), "not imported: %s", unsupportedKeyHints[key.Value])
 		case !seen[key.Value] && !at.isIgnored() && !p.takeCoolifyKey(at, value, n):
 			out.Content = append(out.Content, stringNode(key.Value), p.rewrite(value, at))
 		}
@@ -144,6 +144,9 @@ func (p *project) rewriteScalar(n *yaml.Node, f field) *yaml.Node {
 	case isText:
 		out.Value = p.interpolate(n.Value, f, f.use())
 		p.checkShortSyntax(out, f)
+		if source, _, _ := strings.Cut(out.Value, ":"); f.inService("volumes") && strings.HasPrefix(path.Clean(source), "..") {
+			p.parentPaths = append(p.parentPaths, absolutePath(p.dir, source))
+		}
 	default:
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: n.Tag, Style: n.Style, Value: n.Value}
 	}
@@ -160,7 +163,7 @@ func (p *project) checkShortSyntax(n *yaml.Node, f field) {
 	var err error
 	switch {
 	case f.is("services", "*", "ports", "*"):
-		if p.budget.spend(p.portRangesSize(n), f.position()) == nil {
+		if p.budget.spend(portRangesSize(n), f.position()) == nil {
 			_, err = types.ParsePortConfig(n.Value)
 		}
 	case f.is("services", "*", "volumes", "*"):
@@ -169,11 +172,11 @@ func (p *project) checkShortSyntax(n *yaml.Node, f field) {
 	if err == nil {
 		return
 	}
-	for _, v := range p.source.result.Variables {
+	for _, v := range cmp.Or(p.source, &sourceProject{}).result.Variables {
 		if v.Where == f.position() && !v.HasDefault {
-			p.source.addErrorAt(f, "%v; %s", err, howToFix(v.Name))
+			p.addErrorAt(f, "%v; %s", err, howToFix(v.Name))
 			return
 		}
 	}
-	p.source.addErrorAt(f, "%v", err)
+	p.addErrorAt(f, "%v", err)
 }

@@ -154,11 +154,7 @@ func (c *containerConverter) importLabels() {
 			c.addWarning(c.keyPath("label_file"), "not imported: %s is outside the module's directory", displayPath(file))
 			continue
 		}
-		read := readEnvFile
-		if c.source != nil {
-			read = c.source.readEnvFile
-		}
-		env, err := read(file, labels.Resolve, noVariables)
+		env, err := c.readEnvFile(file, labels.Resolve, noVariables)
 		if err = cmp.Or(err, c.budget.spend(mappingSize(env.values), displayPath(file))); err != nil {
 			c.addError(c.keyPath("label_file"), "%v", err)
 			return

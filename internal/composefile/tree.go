@@ -10,8 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/compose-spec/compose-go/v2/dotenv"
 )
 
 // Tree holds the files of a commit. Names are clean, slash-separated paths from its root, which is ".". No method follows
@@ -153,13 +151,8 @@ func (s *sourceFiles) read(name string) ([]byte, error) {
 	return s.tree.Read(nameInTree(resolved))
 }
 
-func (s *sourceFiles) readEnvFile(name string, outer, fallback dotenv.LookupFn) (envFile, error) {
-	text, err := s.read(name)
-	if err != nil {
-		return envFile{}, err
-	}
-	return parseEnvFile(name, text, outer, fallback)
-}
+// home returns the home directory of root on the node.
+func (s *sourceFiles) home() string { return "/root" }
 
 var aboveTree = regexp.MustCompile(regexp.QuoteMeta(mountPoint) + `(/-)*`)
 

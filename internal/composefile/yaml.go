@@ -15,19 +15,6 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// readYAML returns a file's text and the root node of each document in it.
-func readYAML(file string) ([]byte, []*yaml.Node, error) {
-	text, err := readFileWithSizeLimit(file)
-	if err != nil {
-		return nil, nil, err
-	}
-	documents, err := parseYAML(text)
-	if err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", displayPath(file), err)
-	}
-	return text, documents, nil
-}
-
 func parseYAML(text []byte) ([]*yaml.Node, error) {
 	var documents []*yaml.Node
 	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
@@ -89,19 +76,6 @@ func describeInvisibleCharacter(text string) string {
 	return ""
 }
 
-// quoteDates turns unquoted dates into strings, and reports whether there were any. Otherwise compose-go
-// would rewrite 2024-03-05 as "2024-03-05 00:00:00 +0000 UTC".
-func quoteDates(n *yaml.Node) bool {
-	found := n.Kind == yaml.ScalarNode && n.ShortTag() == "!!timestamp"
-	if found {
-		n.Tag, n.Style = "!!str", yaml.DoubleQuotedStyle
-	}
-	for _, child := range n.Content {
-		found = quoteDates(child) || found
-	}
-	return found
-}
-
 func encodeYAML(documents []*yaml.Node) ([]byte, error) {
 	var text []byte
 	for _, document := range documents {
@@ -135,35 +109,6 @@ func walkYAMLKeyValuePairs(n *yaml.Node, yield func(key, value *yaml.Node) bool)
 		}
 	}
 	return true
-}
-
-// entriesThroughAliases iterates over a mapping's entries, including those that it merges with "<<". An alias
-// is replaced by its target. It skips the nodes in seen and adds the others, so each node is visited once.
-func entriesThroughAliases(n *yaml.Node, seen map[*yaml.Node]bool) iter.Seq2[*yaml.Node, *yaml.Node] {
-	return func(yield func(key, value *yaml.Node) bool) {
-		for queue := []*yaml.Node{n}; len(queue) > 0; queue = queue[1:] {
-			next := cmp.Or(queue[0].Alias, queue[0])
-			if seen[next] {
-				continue
-			}
-			seen[next] = true
-			if next.Kind == yaml.SequenceNode { // as in <<: [*a, *b]
-				queue = append(queue, next.Content...)
-				continue
-			}
-			for i := 1; i < len(next.Content); i += 2 {
-				switch key, value := next.Content[i-1], cmp.Or(next.Content[i].Alias, next.Content[i]); {
-				case key.Value == "<<":
-					queue = append(queue, value)
-				case !seen[value]:
-					seen[value] = true
-					if !yield(key, value) {
-						return
-					}
-				}
-			}
-		}
-	}
 }
 
 // mergedEntries iterates over a mapping's own entries, and then over those that it merges with "<<". An alias is

@@ -33,8 +33,9 @@ func (c *Client) planDirectory(ctx context.Context, o Options) (*Plan, error) {
 	if !info.IsDir() {
 		dir, composeFiles = splitComposePath(ctx, o.Target)
 	}
+	var warnings []string
 	if dotEnv := filepath.Join(dir, filepath.Dir(cmp.Or(composeFiles...)), ".env"); o.EnvFile == "" && fileExists(dotEnv) {
-		if o.Variables, err = composefile.ReadEnvFile(dotEnv); err != nil {
+		if o.Variables, warnings, err = composefile.ReadEnvFile(dotEnv); err != nil {
 			return nil, usageError("%v", err)
 		}
 	}
@@ -66,6 +67,7 @@ func (c *Client) planDirectory(ctx context.Context, o Options) (*Plan, error) {
 			"add it to .gitignore, or give it a name that ends in .env",
 		}}
 	}
+	p.Notes = append(warnings, p.Notes...)
 	plan := &Plan{Proposal: p, Source: Source{origin: origin, files: uploaded, checkout: snapshot.ReadCheckout(ctx, dir)}, LocalDir: dir}
 	plan.Source.checkout.Clean = plan.Source.checkout.Clean && len(p.Files) == 0
 	return plan, c.prepareSnapshot(ctx, plan)

@@ -22,16 +22,22 @@ func (c *Client) readProject(ctx context.Context, o Options) (*Plan, error) {
 	if readsFiles := o.EnvFile != "" || (o.Image+o.Compose == "" && !IsGitURL(o.Target)); readsFiles && !c.Local {
 		return nil, errNotRemote
 	}
+	var warnings []string
 	var err error
 	if o.EnvFile != "" {
-		if o.Variables, err = composefile.ReadEnvFile(o.EnvFile); err != nil {
+		if o.Variables, warnings, err = composefile.ReadEnvFile(o.EnvFile); err != nil {
 			return nil, usageError("%v", err)
 		}
 	}
+	planSource := c.planRemote
 	if o.Image+o.Compose == "" && !IsGitURL(o.Target) {
-		return c.planDirectory(ctx, o)
+		planSource = c.planDirectory
 	}
-	return c.planRemote(ctx, o)
+	plan, err := planSource(ctx, o)
+	if err == nil {
+		plan.Notes = append(warnings, plan.Notes...)
+	}
+	return plan, err
 }
 
 // IsGitURL reports whether an argument names a repository on a server.

@@ -19,7 +19,7 @@ import (
 // proposeCompose starts the proposal for a Compose project without a module.json.
 func proposeCompose(o Options) (*proposal, error) {
 	p := &proposal{}
-	p.Module = &schema.Module{Name: o.Name, Compose: &schema.Compose{}}
+	p.Module = &schema.Module{Name: o.Name, Compose: &schema.Compose{Update: schema.UpdateOnRequestWithData}}
 	for _, file := range o.ComposeFiles {
 		p.Module.Compose.Files = append(p.Module.Compose.Files, filepath.ToSlash(file))
 	}
@@ -183,7 +183,8 @@ func (p *proposal) addUncommittedFile(o Options, file composefile.ConfigFile) er
 	}
 	name := filepath.Join(o.Dir, file.Path)
 	if file.IsEnv {
-		values, err := composefile.ReadEnvFile(name)
+		values, warnings, err := composefile.ReadEnvFile(name)
+		p.Notes = append(p.Notes, warnings...)
 		for key, value := range values {
 			p.Config[file.Name+key] = value
 		}

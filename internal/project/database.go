@@ -44,7 +44,7 @@ func (p *proposal) addDatabases(module *schema.Module, o Options) {
 func expectedVariables(o Options) []string {
 	names := slices.Collect(maps.Keys(o.Variables))
 	for _, file := range []string{".env", ".env.example", ".env.sample"} {
-		values, _ := composefile.ReadEnvFile(filepath.Join(o.Dir, file)) // an example need not exist, or be valid
+		values, _, _ := composefile.ReadEnvFile(filepath.Join(o.Dir, file)) // an example need not exist, or be valid
 		names = slices.AppendSeq(names, maps.Keys(values))
 	}
 	return names
