@@ -119,7 +119,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Upstreams: func(ctx context.Context, q inventory.Queryer) (builds.Upstreams, error) {
 			return registriesExt.Client(ctx, q)
 		},
-		UpstreamInterval: config.UpstreamInterval, WebhookURL: routing.WebhookURL, Log: c.log,
+		UpstreamInterval: config.UpstreamInterval, Deployed: delivery.DeployedManifest, WebhookURL: routing.WebhookURL, Log: c.log,
 	})
 	deliveryExt := delivery.New(delivery.Config{
 		Bus: c.bus, Admin: config.Admin, Secrets: secretStore, Key: config.DeclarationKey, Epoch: config.Epoch, Log: c.log,

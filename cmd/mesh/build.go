@@ -52,6 +52,8 @@ func (a *app) buildCommand() *cobra.Command {
 		"branch, tag or full git ref to build (default: the ref that the mesh watches, or else the remote's HEAD)")
 	command.Flags().BoolVar(&in.Verify, "verify", false,
 		"build every artifact twice and report differences; fail if a stored archive or Go program is not what its source builds")
+	command.Flags().BoolVar(&in.UpdateImages, "update-images", false,
+		"also update the images that move only on request; release the result with mesh push, or mesh deploy --no-build")
 	command.Flags().BoolVar(&in.NoCache, "no-cache", false, "rebuild even if the source is unchanged, without cached layers and with empty cache mounts")
 	command.Flags().BoolVar(&logs, "logs", false, "print the full build log in addition to progress messages")
 	return command

@@ -10,10 +10,12 @@ import (
 	"io"
 	"log"
 	"maps"
+	"net/http"
 	"net/http/httptest"
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,16 +47,28 @@ import (
 // tagsFixture is a mesh with a real catalogue and builder, and an external registry on loopback.
 type tagsFixture struct {
 	*pipelineFixture
-	outside *httptest.Server
-	host    string // of the external registry
-	busybox v1.Image
+	outside  *httptest.Server
+	host     string // of the external registry
+	busybox  v1.Image
+	failWith atomic.Int32 // the status that the external registry returns, unless it is 0
 }
 
 func newTagsFixture(t *testing.T, pollEvery time.Duration) *tagsFixture {
 	store := registrytest.Start(t)
 	m := newMesh(t, func(c *reconcile.Config) { c.RegistryKey, c.UpstreamInterval = store.Key, pollEvery })
 	m.Uses(inventory.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
-	f := &tagsFixture{pipelineFixture: newPipelineOn(m, store), outside: httptest.NewServer(ociregistry.New(ociregistry.Logger(log.New(io.Discard, "", 0))))}
+	return newTagsFixtureOn(t, newPipelineOn(m, store))
+}
+
+func newTagsFixtureOn(t *testing.T, p *pipelineFixture) *tagsFixture {
+	f, images := &tagsFixture{pipelineFixture: p}, ociregistry.New(ociregistry.Logger(log.New(io.Discard, "", 0)))
+	f.outside = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if status := f.failWith.Load(); status != 0 && r.URL.Path != "/v2/" {
+			w.WriteHeader(int(status))
+			return
+		}
+		images.ServeHTTP(w, r)
+	}))
 	t.Cleanup(f.outside.Close)
 	f.host = f.outside.Listener.Addr().String()
 	image, err := carried.Busybox(t.Context(), t.TempDir())

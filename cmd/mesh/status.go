@@ -216,6 +216,7 @@ func (a *app) behindCommand() *cobra.Command {
 }
 
 func (a *app) printOutOfDateModulesAndNodes(behind api.BehindOut) {
+	defer a.printNewerImages(behind.Updatable)
 	defer a.printBrokenModules(behind.Broken)
 	defer a.printMeshJSONDifferences(behind.State)
 	a.warnIfCatalogueDown(behind.Catalogue)
@@ -250,6 +251,12 @@ func (a *app) printOutOfDateModulesAndNodes(behind api.BehindOut) {
 	printTable(a.stdout, "no node is behind", []string{"NODE", "WHY"}, rows)
 	if len(behind.Nodes) > 0 {
 		fmt.Fprintln(a.stderr, "mesh plan NODE shows what a push would change or hold back, and mesh push --behind sends it")
+	}
+}
+
+func (a *app) printNewerImages(modules []api.ModuleStatus) {
+	for _, m := range modules {
+		fmt.Fprintln(a.stdout, m.DescribeNewerImages())
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 )
 
 func (a *app) volumeCommand() *cobra.Command {
-	command := &cobra.Command{Use: "volume", Short: "List and delete the volumes that hold modules' persistent data"}
-	command.AddCommand(a.volumeListCommand(), a.volumeRemoveCommand())
+	command := &cobra.Command{Use: "volume", Short: "Manage the volumes that hold modules' persistent data"}
+	command.AddCommand(a.volumeListCommand(), a.volumeRenameCommand(), a.volumeCreateCommand(), a.volumeRemoveCommand())
 	return command
 }
 
@@ -43,6 +43,9 @@ func (a *app) printVolumes(out api.VolumeListOut) {
 			state = "superseded " + timeAgo(v.Superseded) + v.LaterUse.Describe()
 		} else if v.InUse {
 			state = "in use"
+		}
+		if v.OtherNames != nil {
+			state += ", also named " + strings.Join(*v.OtherNames, ", ")
 		}
 		rows = append(rows, []string{v.Module + "/" + v.Name, v.Node, state, timeAgo(v.Reported), orDash(v.Target), orDash(v.Path)})
 	}

@@ -64,7 +64,8 @@ func draftImageModule(ctx context.Context, o Options, in inspection.Request) err
 	if err != nil {
 		return err
 	}
-	p.Module.Artifacts = map[string]schema.Artifact{imageArtifact: {Kind: schema.KindUpstream, Reference: in.Image}}
+	artifact := schema.Artifact{Kind: schema.KindUpstream, Reference: in.Image, Update: schema.UpdateOnRequestWithData}
+	p.Module.Artifacts = map[string]schema.Artifact{imageArtifact: artifact}
 	_, err = WriteModuleFile(o.Dir, p.Module)
 	return err
 }

@@ -39,6 +39,8 @@ type Config struct {
 	// for changes every UpstreamInterval. A nil function disables the checks, and a zero interval the periodic ones.
 	Upstreams        func(context.Context, inventory.Queryer) (Upstreams, error)
 	UpstreamInterval time.Duration
+	// Deployed returns the digest of the manifest that a module runs, whose images a build keeps. If it is nil, the last build's are kept.
+	Deployed func(ctx context.Context, q inventory.Queryer, module string) (string, error)
 	// WebhookURL returns the URL at which the ingress accepts incoming webhooks, or "". It may be nil.
 	WebhookURL func(context.Context, extension.Queryer) (string, error)
 	Log        *slog.Logger
@@ -283,7 +285,7 @@ func (b *Builds) selfCheck(ctx context.Context, c *extension.Context) ([]api.Fin
 		})
 	}
 	for _, check := range []func(context.Context, inventory.Queryer) ([]api.Finding, error){
-		checkCatalogue, b.findUnbuildableModules, b.checkBuilders, findUnresolvableUpstreamTags,
+		checkCatalogue, b.findUnbuildableModules, b.checkBuilders, findUnresolvableUpstreamTags, findMovingImagesWithData,
 	} {
 		found, err := check(ctx, c.Store)
 		if err != nil {

@@ -30,8 +30,9 @@ const reasonOutdated = "BuilderOutdated"
 // build fails and tells the user to upgrade the builder.
 func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.Run, job *schema.Job, module *schema.Module) (bool, error) {
 	required, forLaunch := requiredBuilderFeatures(*job, module)
-	forMachines := module.MachineFields()
-	if len(required)+len(forLaunch)+len(forMachines) == 0 && job.Access == nil && len(job.Platforms) == 0 && job.Targets == nil && !usesToolchains(module) {
+	forMachines, forImages := module.MachineFields(), module.UpdateFields()
+	hasOptionalFields := job.Access != nil || len(job.Platforms) > 0 || job.Targets != nil || job.Images != nil || job.UpdateImages
+	if len(required)+len(forLaunch)+len(forMachines)+len(forImages) == 0 && !hasOptionalFields && !usesToolchains(module) {
 		return true, nil
 	}
 	builders, known, err := b.connectedBuilders(ctx)
@@ -44,6 +45,12 @@ func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.R
 	}
 	if lacking := builders.lacking(bus.FeatureMachines); len(lacking) > 0 && len(forMachines) > 0 {
 		outdated, required = lacking, forMachines
+	}
+	if lacking := builders.lacking(bus.FeatureImages); len(lacking) > 0 {
+		job.Images, job.UpdateImages = nil, false // such a builder always follows the tags
+		if len(forImages) > 0 {
+			outdated, required = lacking, forImages
+		}
 	}
 	if len(outdated) > 0 && len(required) == 0 {
 		job.Access, job.Platforms, outdated = nil, nil, nil

@@ -36,6 +36,7 @@ type moduleBuildState struct {
 	last                        *catalogue.BuildFacts
 	lastTargets                 []string // the platforms that the last build required, if it succeeded
 	nodes                       []string
+	newerImages                 []string        // see [api.ModuleStatus.NewerImages]
 	unneeded                    bool            // an optional provider that no module needs
 	targets                     *schema.Targets // nil if any builder's own platform is right
 }
@@ -124,6 +125,9 @@ func (b *Builds) fillIndex(ctx context.Context, q inventory.Queryer, index *modu
 		if m.repository == "" {
 			m.repository, m.path = source.Repository, source.Path
 		}
+	}
+	if err := markNewerImages(ctx, q, index, manifests, upstreams); err != nil {
+		return nil, err
 	}
 	if err := markChangedAddresses(ctx, q, index, manifests); err != nil {
 		return nil, err
@@ -255,7 +259,7 @@ func (b *Builds) moduleStatus(m *moduleBuildState) api.ModuleStatus {
 	status := api.ModuleStatus{
 		Module: m.name, Repository: m.repository, Path: m.path, Commit: m.source.Commit, Tree: m.source.Tree,
 		Error: m.problem, Nodes: m.nodes, Seen: m.seen, Published: m.recorded, Suspended: m.source.Suspended, Environment: m.environment,
-		Rivals: m.rivals,
+		Rivals: m.rivals, NewerImages: m.newerImages,
 	}
 	if m.manifest != nil {
 		status.Digest, status.BuiltFrom = m.manifest.Digest, m.manifest.Commit

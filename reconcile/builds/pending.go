@@ -67,14 +67,14 @@ func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Cont
 	var superseded []string
 	for _, other := range pending {
 		same := other.job.Verify == job.Verify && (other.job.NoCache || !job.NoCache) && other.job.Recipe == job.Recipe &&
-			slices.Equal(requiredPlatforms(other.job), requiredPlatforms(job.Job))
+			other.job.UpdateImages == job.UpdateImages && slices.Equal(requiredPlatforms(other.job), requiredPlatforms(job.Job))
 		current := other.started.IsZero() || (!job.seen.IsZero() && other.started.After(job.seen))
 		switch {
 		case same && current:
 			build, err := findBuild(ctx, tx, extension.Scope{}, other.id, false)
 			build.Joined = true
 			return build, err
-		case other.started.IsZero():
+		case other.started.IsZero() && other.job.UpdateImages == job.UpdateImages:
 			superseded = append(superseded, other.id)
 		}
 	}

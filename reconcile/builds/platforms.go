@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -107,7 +108,8 @@ func (m *moduleBuildState) defaultUpstreamPlatforms(nodePlatforms []string) (pla
 		}
 		platforms = append(platforms, nodePlatforms...)
 		built := m.artifacts[name]
-		if built.Upstream == nil || built.Upstream.Reference != artifact.Reference || len(m.manifest.Moved) > 0 {
+		isOwnTag := func(tag catalogue.Moved) bool { return tag.Reference == artifact.Reference }
+		if built.Upstream == nil || built.Upstream.Reference != artifact.Reference || slices.ContainsFunc(m.manifest.Moved, isOwnTag) {
 			continue
 		}
 		// Keep every platform that the mesh's copy of the upstream image already has. Dropping one would

@@ -23,7 +23,8 @@ func TestDefaultPlatforms(t *testing.T) {
 		"first build":          {nodes: one, want: one},
 		"named in module.json": {named: both, nodes: one},
 		"copied whole before":  {built: built("whole", both), nodes: one},
-		"tag moved":            {built: built("whole", both), moved: []catalogue.Moved{{}}, nodes: one, want: one},
+		"tag moved":            {built: built("whole", both), moved: []catalogue.Moved{{Reference: "db:1"}}, nodes: one, want: one},
+		"another tag moved":    {built: built("whole", both), moved: []catalogue.Moved{{Reference: "web:1"}}, nodes: one},
 		"node added":           {built: built("reduced", one), nodes: both, want: both, rebuild: true},
 		"node removed":         {built: built("reduced", both), nodes: one, want: both},
 	} {

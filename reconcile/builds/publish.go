@@ -61,6 +61,9 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	if job.URL, err = addressForBuild(ctx, run.Store, job, &module); err != nil {
 		return "", err
 	}
+	if job.Images, err = b.imagesForJob(ctx, run.Store, job, &module); err != nil {
+		return "", err
+	}
 	if ready, err := b.adaptJobToBuilderVersions(ctx, run, &job, &module); err != nil || !ready {
 		return extension.SyncAgain, err
 	}

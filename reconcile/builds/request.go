@@ -43,6 +43,8 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 		}
 	case in.Commit != "" && (len(in.Modules) != 1 || !api.IsCommitHash(in.Commit)):
 		return api.BuildRequestOut{}, invalidInputError("a commit needs its full hash, and exactly one module")
+	case in.UpdateImages && (in.Verify || in.Behind):
+		return api.BuildRequestOut{}, invalidInputError("--update-images cannot be combined with --verify or --behind")
 	case hasSource && in.Repository == "":
 		return api.BuildRequestOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "PATH and --ref need a repository URL", Remedy: "mesh build URL [PATH]"}
 	case in.Behind && len(in.Modules) > 0, hasSource && len(in.Modules) > 0, !in.Behind && !hasSource && len(in.Modules) == 0:
@@ -59,7 +61,7 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 	}
 	out := api.BuildRequestOut{Builds: []api.Build{}}
 	for _, job := range jobs {
-		job.Verify, job.NoCache = in.Verify, in.NoCache
+		job.Verify, job.NoCache, job.UpdateImages = in.Verify, in.NoCache, in.UpdateImages
 		if in.NoCache {
 			job.Current = nil
 		}

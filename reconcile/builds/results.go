@@ -161,7 +161,10 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 	if err := b.cancelOlderPendingBuilds(ctx, c, tx, result, requested); err != nil {
 		return err
 	}
-	return b.makeManifestCurrent(ctx, c, tx, result, requested)
+	if err := b.makeManifestCurrent(ctx, c, tx, result, requested); err != nil {
+		return err
+	}
+	return recordImages(ctx, tx, result, requested)
 }
 
 func storeBuildResult(ctx context.Context, tx pgx.Tx, builder string, result schema.Result) error {

@@ -102,7 +102,7 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 	if now == nil || !exists {
 		return nil, nil
 	}
-	wanted, busy, err := withoutBusyModules(in.busy, last.State, now.state())
+	wanted, busy, err := withoutBusyModules(in.heldOn(f.Name), last.State, now.state())
 	if err != nil {
 		return nil, err
 	}

@@ -198,12 +198,13 @@ func (d *Delivery) signAndOutline(p *nodePush, progress nodeProgress) (err error
 
 // pushInputs holds the stored state from which plans and pushes are computed.
 type pushInputs struct {
-	composed   map[string]*composedState
-	last       map[string]Pushed
-	rejections Rejections
-	busy       map[string]api.Blocked
-	conflicts  moduledata.Conflicts
-	silent     []string // the nodes that have not reported since the mesh was restored; read only if it matters
+	composed    map[string]*composedState
+	last        map[string]Pushed
+	rejections  Rejections
+	busy        map[string]api.Blocked
+	conflicts   moduledata.Conflicts
+	leftVolumes map[string]map[string]api.Blocked // by node and module
+	silent      []string                          // the nodes that have not reported since the mesh was restored; read only if it matters
 }
 
 func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lock bool) (in pushInputs, err error) {
@@ -214,6 +215,9 @@ func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lo
 		return in, err
 	}
 	if in.busy, err = readBusyModules(ctx, q); err != nil {
+		return in, err
+	}
+	if in.leftVolumes, err = in.findLeftVolumes(ctx, q); err != nil {
 		return in, err
 	}
 	if in.conflicts, err = moduledata.ReadConflicts(ctx, q); err != nil {
@@ -254,7 +258,7 @@ func (in pushInputs) checkPush(node, hash string, retry bool) (*nodePush, error)
 			p.next = p.next.WithAssignment(last.State, blocked.Module)
 		}
 	}
-	next, busy, err := withoutBusyModules(in.busy, last.State, p.next)
+	next, busy, err := withoutBusyModules(in.heldOn(node), last.State, p.next)
 	if err != nil {
 		return nil, err
 	}

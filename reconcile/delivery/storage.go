@@ -127,7 +127,7 @@ func (s moduleStorageChange) isMountDisposable(containerID string, mountIndex in
 // Data is hidden when a writable mount switches to a new volume or path.
 func (s moduleStorageChange) replacedStorageWarning(containerID string, mount schema.Mount) string {
 	here := func(v api.Volume) bool { return v.Node == s.after.Node && v.Module == s.module }
-	if moduleHasMount(s.before, s.module, mount) || s.describeMatchingVolume(func(v api.Volume) bool { return here(v) && v.Name == mount.Volume }) != "" {
+	if moduleHasMount(s.before, s.module, mount) || s.describeMatchingVolume(func(v api.Volume) bool { return here(v) && v.HasName(mount.Volume) }) != "" {
 		return ""
 	}
 	old := s.describeMatchingVolume(func(v api.Volume) bool {
@@ -163,7 +163,10 @@ func (s moduleStorageChange) replacedStorageWarning(containerID string, mount sc
 // orphanedImageVolumeWarning returns a warning if moving or renaming a container would leave its data behind,
 // and "" otherwise. It checks only volumes that the image declares with VOLUME.
 func (s moduleStorageChange) orphanedImageVolumeWarning(container schema.Resource) string {
-	known := func(v api.Volume) bool { return v.Node == s.after.Node && v.Resource == container.ID }
+	known := func(v api.Volume) bool {
+		renamed := slices.ContainsFunc(v.Names(), func(name string) bool { return strings.HasPrefix(v.Module+"/"+name, container.ID+":") })
+		return v.Node == s.after.Node && (v.Resource == container.ID || renamed)
+	}
 	if resourceByID(s.before, container.ID).ID != "" || slices.ContainsFunc(s.volumes, known) {
 		return ""
 	}
@@ -184,7 +187,12 @@ func (s moduleStorageChange) removedVolumeWarnings(container schema.Resource) []
 	var messages []string
 	for _, oldMount := range resourceByID(s.before, container.ID).Mounts {
 		replaced := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return m.Target == oldMount.Target || m.Volume == oldMount.Volume })
-		if oldMount.Volume != "" && !oldMount.ReadOnly && !replaced {
+		renamed := slices.ContainsFunc(s.volumes, func(v api.Volume) bool {
+			mounted := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return v.HasName(m.Volume) })
+			return v.Node == s.after.Node && v.Module == s.module && v.HasName(oldMount.Volume) &&
+				(mounted || v.HasName(path.Base(container.ID)+":"+path.Clean(oldMount.Target)))
+		})
+		if oldMount.Volume != "" && !oldMount.ReadOnly && !replaced && !renamed {
 			messages = append(messages, fmt.Sprintf("%s loses its mount at %s; the existing data stays in volume %s/%s",
 				container.ID, oldMount.Target, s.module, oldMount.Volume))
 		}

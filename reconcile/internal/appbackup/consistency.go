@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -84,8 +83,7 @@ func (p *planner) checkMounted(module, node string, part api.BackupPart) error {
 	if part.Kind != api.PartVolume || manifest.Module == "" { // resolvePath checks a path
 		return nil
 	}
-	resource, target, fromImage := strings.Cut(part.Name, ":") // the node may not have reported such a volume yet
-	if fromImage && usesImageVolume(manifest, schema.Volume{Module: module, Resource: module + "/" + resource, Target: target}) {
+	if imageVolumeName(manifest, schema.Volume{Name: part.Name}) != "" { // the node may not have reported such a volume yet
 		return nil
 	}
 	for _, mounted := range p.files(module, node, manifest) {

@@ -156,19 +156,25 @@ func (p *planner) files(module, node string, manifest schema.Manifest) (parts []
 		parts = append(parts, api.BackupPart{Kind: api.PartVolume, Name: name, Node: node})
 	}
 	for _, v := range p.volumes[module] {
-		if v.Node == node && usesImageVolume(manifest, v.Volume) {
-			parts = append(parts, api.BackupPart{Kind: api.PartVolume, Name: v.Name, Node: node})
+		if name := imageVolumeName(manifest, v.Volume); v.Node == node && name != "" && !slices.ContainsFunc(storage.Volumes, v.HasName) {
+			parts = append(parts, api.BackupPart{Kind: api.PartVolume, Name: name, Node: node})
 		}
 	}
 	return parts
 }
 
-// usesImageVolume reports whether a volume comes from the VOLUME instruction of one of the manifest's containers. It
+// imageVolumeName returns the name under which one of the manifest's containers gets a volume for a VOLUME, or "". It
 // does not depend on v.InUse, which is false while the module is stopped.
-func usesImageVolume(manifest schema.Manifest, v schema.Volume) bool {
-	return slices.ContainsFunc(manifest.Resources, func(r schema.Resource) bool {
-		return v.Resource == v.Module+"/"+r.ID && !slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return m.Target == v.Target })
-	})
+func imageVolumeName(manifest schema.Manifest, v schema.Volume) string {
+	for _, name := range v.Names() {
+		for _, r := range manifest.Resources {
+			target, isOwn := strings.CutPrefix(name, r.ID+":")
+			if isOwn && !slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return m.Target == target }) {
+				return name
+			}
+		}
+	}
+	return ""
 }
 
 // modulesWithData returns the sorted names of the deployed modules that have files or a database.

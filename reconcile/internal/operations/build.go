@@ -80,6 +80,10 @@ func (d *deploy) chooseBuilds(ctx context.Context, r *runner, stale bool) error 
 	if d.Commit, err = d.resolveCommit(ctx, r, module); err != nil {
 		return err
 	}
+	otherImages, err := d.movesKeptImage(ctx, r, module.Digest)
+	if err != nil {
+		return err
+	}
 	switch unwatched := module.State == catalogue.StateSuspended || module.State == catalogue.StateRemoved; {
 	case d.Commit != "" && (d.Commit != module.Commit || unwatched):
 		d.Unbuilt = []string{r.Module}
@@ -90,7 +94,7 @@ func (d *deploy) chooseBuilds(ctx context.Context, r *runner, stale bool) error 
 		}
 	case unwatched && !d.Request.UpdateImages:
 		r.note("warning: the source of %s is %s, so its last build is used", r.Module, module.State)
-	case stale, d.Request.UpdateImages, len(module.Reasons) > 0, module.Digest == "": // an optional provider is not behind before its first build
+	case stale, otherImages, d.Request.UpdateImages, len(module.Reasons) > 0, module.Digest == "": // an optional provider is not behind before its first build
 		d.Unbuilt = []string{r.Module}
 	default:
 		d.Manifest = module.Digest

@@ -119,6 +119,9 @@ func (d *deploy) plan(ctx context.Context, r *runner) error {
 	if err != nil {
 		return err
 	}
+	if err := d.checkImages(ctx, r, in.Manifest); err != nil {
+		return err
+	}
 	plan, err := api.ReleasePreview.Do(ctx, r.asRequester(), in)
 	if err != nil {
 		return err

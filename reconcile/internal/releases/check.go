@@ -121,12 +121,21 @@ func (p *planner) checkAnyReplicaReachable(ctx context.Context, q extension.Quer
 }
 
 // checkReplica keeps a deploy from repeating a failed version, a replica from switching to a database that no release
-// job has prepared, and an added replica from writing to another database than the running ones.
+// job has prepared, and an added replica from writing to another database than the running ones. It also keeps a replica from
+// starting on an empty volume in place of its data.
 func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
 	if p.WithData {
 		return nil, nil
 	}
 	next := p.Targets[node].State
+	leavesVolume, warnings, err := delivery.CheckVolumes(ctx, q, p.last[node], p.Module, next.Modules[p.Module])
+	if err != nil {
+		return nil, err
+	}
+	if leavesVolume != nil {
+		return leavesVolume, nil
+	}
+	p.Warnings = distinct(append(p.Warnings, warnings...))
 	if p.Kind == api.ReleaseDeploy && !p.Retry {
 		return delivery.FindRejection(ctx, q, p.last[node], next, p.Module)
 	}

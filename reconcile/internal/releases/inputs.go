@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -42,7 +43,7 @@ func (p *planner) describeInputs(ctx context.Context, q extension.Queryer, plan 
 	if from, to := strings.Join(sortedKeys(p.versions.Before), ", "), strings.Join(plan.Nodes, ", "); from != to {
 		plan.Inputs = append(plan.Inputs, api.InputChange{Input: api.InputPlacement, From: from, To: cmp.Or(to, "no node")})
 	}
-	return nil
+	return p.warnAboutBuildVariables(ctx, q, plan)
 }
 
 func (p *planner) compareVersions(
@@ -55,6 +56,11 @@ func (p *planner) compareVersions(
 	default:
 		changes = append(changes, api.InputChange{Input: api.InputSource, From: from.Label(), To: to.String()})
 	}
+	manifests, err := inventory.Documents(ctx, q, []string{before.Manifest, after.Manifest})
+	if err != nil {
+		return nil, err
+	}
+	changes = append(changes, compareImages(manifests[before.Manifest], manifests[after.Manifest])...)
 	oldConfig, err := secrets.VariableIDs(ctx, q, p.Module, before.Config.Own)
 	if err != nil {
 		return nil, err

@@ -159,6 +159,9 @@ func (s *statusService) listOutOfDateModulesAndNodes(ctx context.Context, c *ext
 		if len(module.Reasons) > 0 {
 			out.Modules = append(out.Modules, module)
 		}
+		if len(module.NewerImages) > 0 {
+			out.Updatable = append(out.Updatable, module)
+		}
 		if module.State == catalogue.StateInvalid || module.State == catalogue.StateConflict {
 			out.Broken = append(out.Broken, module)
 		}

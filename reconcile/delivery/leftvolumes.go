@@ -1,0 +1,154 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery/internal/volumes"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// volumeChange is a change of a module's manifest on a node that has volumes of it. Manifests are compared instead of
+// declarations, because a stopped module declares no containers.
+type volumeChange struct {
+	node, module  string
+	before, after string // manifest digests
+	existing      []schema.Volume
+	replaced      []volumes.Replacement
+}
+
+// readVolumeChanges compares what nodes run with next, which holds manifest digests by node and module.
+func readVolumeChanges(ctx context.Context, q inventory.Queryer, last map[string]Pushed, next map[string]map[string]string) ([]volumeChange, error) {
+	var reported map[string]json.RawMessage
+	err := q.QueryRow(ctx, `
+SELECT jsonb_object_agg(node, list) FROM mesh.reports, jsonb_extract_path(body, 'inventory', $2) list WHERE node = ANY($1) AND list <> '[]'`,
+		slices.Collect(maps.Keys(next)), schema.InventoryVolumes).Scan(&reported)
+	if err != nil {
+		return nil, fmt.Errorf("list the nodes' volumes: %w", err)
+	}
+	var changes []volumeChange
+	var digests []string
+	for node, list := range reported {
+		var all []schema.Volume
+		_ = json.Unmarshal(list, &all) // one node's malformed list must not stop the plans of all
+		for module, after := range next[node] {
+			c := volumeChange{node: node, module: module, after: after}
+			if c.existing = slices.DeleteFunc(slices.Clone(all), func(v schema.Volume) bool { return v.Module != module }); len(c.existing) == 0 {
+				continue
+			}
+			if c.before, err = lastManifestOn(ctx, q, last[node], module); err != nil {
+				return nil, err
+			}
+			if c.before != after {
+				changes, digests = append(changes, c), append(digests, c.before, after)
+			}
+		}
+	}
+	manifests, err := inventory.Documents(ctx, q, digests)
+	if err != nil {
+		return nil, err
+	}
+	facts, err := inventory.ImageFacts(ctx, q, digests)
+	for i, c := range changes {
+		changes[i].replaced = volumes.Replaced(
+			volumes.Version{Manifest: manifests[c.before], Images: facts[c.before]}, volumes.Version{Manifest: manifests[c.after], Images: facts[c.after]}, c.existing)
+	}
+	return changes, err
+}
+
+// lastManifestOn returns the manifest of a module that a node runs, or had before the module was removed from it.
+func lastManifestOn(ctx context.Context, q inventory.Queryer, last Pushed, module string) (digest string, err error) {
+	var running map[string]string
+	_ = json.Unmarshal(last.Report.Inventory[schema.InventoryReleases], &running) // an old host has no such entry
+	if digest = cmp.Or(running[module], last.Modules[module]); digest != "" {
+		return digest, nil
+	}
+	err = q.QueryRow(ctx, `
+SELECT coalesce((SELECT body->'modules'->>$2::text FROM mesh.declarations WHERE node = $1 AND body->'modules' ? $2 AND outcome = 'applied'
+  ORDER BY epoch DESC, generation DESC LIMIT 1), '')`, last.Node, module).Scan(&digest)
+	if err != nil {
+		return "", fmt.Errorf("look up the last manifest of module %s on node %s: %w", module, last.Node, err)
+	}
+	return digest, nil
+}
+
+// blocked returns the reason to hold the change back, or nil. Either remedy makes the new name exist on the node.
+func (c volumeChange) blocked() *api.Blocked {
+	var effects, renames, creates []string
+	quote := compose.QuoteGrant
+	for _, r := range c.replaced {
+		if r.Empty {
+			effects = append(effects, fmt.Sprintf("%s would start on an empty volume at %s, and leave its data in the volume %s",
+				r.New.Container, r.New.Target, r.Old.Volume))
+			renames = append(renames, "mesh volume rename "+quote(c.module+"/"+r.Old.Volume)+" "+quote(r.New.Volume))
+			creates = append(creates, "mesh volume create "+quote(c.module+"/"+r.New.Volume))
+		}
+	}
+	if len(effects) == 0 {
+		return nil
+	}
+	return &api.Blocked{
+		Module: c.module, Reason: compose.DataElsewhere, Message: strings.Join(effects, "; "),
+		Remedy: "to keep the data: " + strings.Join(renames, " && ") + "; to start empty: " + strings.Join(creates, " && "),
+	}
+}
+
+// CheckVolumes holds back a manifest that would leave a module's volume on a node behind and start on an empty one. It
+// only warns if the other volume exists.
+func CheckVolumes(ctx context.Context, q inventory.Queryer, last Pushed, module, manifest string) (_ *api.Blocked, warnings []string, _ error) {
+	changes, err := readVolumeChanges(ctx, q, map[string]Pushed{last.Node: last}, map[string]map[string]string{last.Node: {module: manifest}})
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(changes) == 0 {
+		return nil, nil, nil
+	}
+	for _, r := range changes[0].replaced {
+		if !r.Empty {
+			warnings = append(warnings, fmt.Sprintf("%s gets the volume %s at %s; its present data stays in the volume %s",
+				r.New.Container, r.New.Volume, r.New.Target, r.Old.Volume))
+		}
+	}
+	return changes[0].blocked(), warnings, nil
+}
+
+// findLeftVolumes is [CheckVolumes] for a push. It returns the reasons by node and module.
+func (in pushInputs) findLeftVolumes(ctx context.Context, q inventory.Queryer) (map[string]map[string]api.Blocked, error) {
+	next, held := map[string]map[string]string{}, map[string]map[string]api.Blocked{}
+	for node, composed := range in.composed {
+		if composed != nil && !maps.Equal(composed.declaration.Modules, in.last[node].Modules) {
+			next[node] = composed.declaration.Modules
+		}
+	}
+	if len(next) == 0 {
+		return held, nil
+	}
+	changes, err := readVolumeChanges(ctx, q, in.last, next)
+	for _, c := range changes {
+		if reason := c.blocked(); reason != nil {
+			if held[c.node] == nil {
+				held[c.node] = map[string]api.Blocked{}
+			}
+			held[c.node][c.module] = *reason
+		}
+	}
+	return held, err
+}
+
+// heldOn returns the modules that a push to a node must leave alone because of their data.
+func (in pushInputs) heldOn(node string) map[string]api.Blocked {
+	if len(in.leftVolumes[node]) == 0 {
+		return in.busy
+	}
+	held := maps.Clone(in.leftVolumes[node])
+	maps.Copy(held, in.busy)
+	return held
+}
