@@ -11,13 +11,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
 )
 
-// BenchmarkBackupPause measures the longest pause for 1 GiB, or 32 MiB with -short, while a container rewrites 1% of the files.
+// BenchmarkBackupPause measures the longest pause for 1 GiB, while a container rewrites 1% of the files.
 // The baseline is a plain copy of the volume.
 func BenchmarkBackupPause(b *testing.B) {
-	size := 1 << 30
-	if testing.Short() {
-		size = 32 << 20
-	}
+	const size = 1 << 30
 	for _, c := range []struct {
 		files  int
 		target time.Duration // 0 for none
