@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/schema"
 )
 
 func (a *app) cordonCommand() *cobra.Command {
@@ -81,6 +81,7 @@ func (a *app) uncordonNode(ctx context.Context, client *apiclient.Client, node s
 
 func (a *app) drainCommand() *cobra.Command {
 	var in api.NodeDrainIn
+	var cancel bool
 	command := &cobra.Command{
 		Use:   "drain NODE [--reason TEXT]",
 		Short: "Cordon a node (block new assignments) and remove its modules, to prepare for maintenance",
@@ -90,15 +91,22 @@ func (a *app) drainCommand() *cobra.Command {
 			"user-supplied secrets.\n\n" +
 			"A module stays on the node if the mesh or another node depends on it. Stateful modules scheduled\n" +
 			"by 'mesh place' also stay, unless you pass --relocate-stateful. The ingress stays to forward\n" +
-			"requests. If any other module stays, the exit code is 4.\n\n" + exitHelp,
+			"requests. If any other module stays, the exit code is 4.\n\n" +
+			"The controller finishes the drain even if this command ends. Repeat the command to follow it.\n\n" + exitHelp,
 		Example: "  mesh node drain n2 --reason \"kernel upgrade\"",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Node = args[0]
-			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.drainNode(ctx, client, in) })
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				if cancel {
+					return a.cancelUnfinished(ctx, client, api.KindDrain, api.OperationListIn{Node: in.Node})
+				}
+				return a.drainNode(ctx, client, in)
+			})
 		},
 	}
 	command.Flags().StringVar(&in.Reason, "reason", "", "why the node is drained; shown to other operators")
+	command.Flags().BoolVar(&cancel, "cancel", false, "stop the drain that is in progress; the node stays cordoned")
 	addRelocateFlag(command, &in.RelocateStateful)
 	return command
 }
@@ -123,11 +131,8 @@ func (a *app) drainNode(ctx context.Context, client *apiclient.Client, in api.No
 	if before, err = a.excludeUnpushableNodes(before, nil, false); err != nil {
 		return err
 	}
-	_, err = api.ReleaseList.Do(ctx, client, api.ReleaseListIn{Limit: 1})
-	canRelease := !errors.Is(explainMissingReleases(err), errNoReleases)
-	if canRelease { // the destinations get only the moved replicas
-		before.Nodes = slices.DeleteFunc(before.Nodes, func(n api.NodePlan) bool { return n.Node != in.Node })
-	}
+	// The destinations get only the moved replicas.
+	before.Nodes = slices.DeleteFunc(before.Nodes, func(n api.NodePlan) bool { return n.Node != in.Node })
 	err = a.confirmPlan(ctx, func() {
 		a.printDrainPlan(plan)
 		if slices.ContainsFunc(before.Nodes, func(n api.NodePlan) bool { return n.Behind }) {
@@ -139,47 +144,21 @@ func (a *app) drainNode(ctx context.Context, client *apiclient.Client, in api.No
 		return err
 	}
 	in.Modules = plan.Off()
-	if plan, err = api.NodeDrain.Do(ctx, client, in); err != nil {
-		return err
-	}
-	if err := a.deliverDrain(ctx, client, plan, canRelease); err != nil {
-		return err
-	}
-	stay := slices.DeleteFunc(plan.Modules, func(m api.DrainedModule) bool { return m.Stays == "" || m.Module == schema.IngressModule })
-	if len(stay) > 0 {
-		a.printError(fmt.Sprintf("%s could not be removed from %s", pluralize(len(stay), "module"), in.Node))
-		return silentExit(exitPartly)
-	}
-	return nil
-}
-
-// deliverDrain moves the replicas and then pushes the drained node. With a controller that cannot release single modules,
-// it pushes the destinations instead.
-func (a *app) deliverDrain(ctx context.Context, client *apiclient.Client, plan api.DrainPlan, canRelease bool) error {
-	nodes := plan.Involved()
-	if canRelease {
-		if err := a.evacuateReplicas(ctx, client, plan); err != nil {
-			fmt.Fprintf(a.stderr, "%s is cordoned, but not drained yet; mesh node drain %[1]s resumes\n", plan.Node)
-			return err
-		}
-		nodes = []string{plan.Node}
-	}
-	after, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: nodes})
+	op, err := startOperation(ctx, client, api.OperationDrain, in)
 	if err != nil {
 		return err
 	}
-	// A moved replica's new logins must exist by the time it starts.
-	slices.SortStableFunc(after.Nodes, func(x, y api.NodePlan) int { return countNewGrants(y) - countNewGrants(x) })
-	return a.pushWaves(ctx, client, after, 1, false)
-}
-
-func countNewGrants(plan api.NodePlan) (n int) {
-	for _, change := range plan.Changes {
-		if change.Action == "create" && strings.Contains(change.Resource, "/grant.") {
-			n++
+	op, err = a.watchOperation(ctx, client, op, &operationWatcher{resume: "repeat the command to follow it, or run mesh node drain " + in.Node + " --cancel"})
+	if op.Push != nil {
+		pushed := api.PushOut{Nodes: []api.NodePush{*op.Push}}
+		if err := a.printResult(pushed, func() { a.printPushResults(pushed.Nodes) }); err != nil {
+			return err
+		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			return &exitError{code: exitPartly, message: "timed out waiting for " + in.Node + "; an unreachable host applies the push when it reconnects"}
 		}
 	}
-	return n
+	return cmp.Or(err, operationError(op))
 }
 
 // printDrainPlan prints what the drain does to each module, and warns about modules that will run nowhere.

@@ -14,6 +14,7 @@ import (
 // shopMesh has the module shop, its database on n1, and three fake hosts that log the changes to shop.
 type shopMesh struct {
 	*mesh
+	nodes   []*reconciletest.Machine
 	mu      sync.Mutex
 	running map[string]map[string]string // by node and resource: shop's version, or "" for other resources
 	changes []string                     // such as "n2 +shop/run"
@@ -38,6 +39,7 @@ func newShopMesh(t *testing.T) *shopMesh {
 	for _, name := range []string{"n1", "n2", "n3"} {
 		node := m.Join(name, shopHostCapabilities...)
 		node.Listen(func(d schema.Declaration) { m.apply(node, d) })
+		m.nodes = append(m.nodes, node)
 	}
 	m.run("assign", "db", "--node", "n1").wantExit(exitDone)
 	return m

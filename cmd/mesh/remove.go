@@ -2,16 +2,15 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -19,6 +18,7 @@ import (
 func (a *app) removeCommand() *cobra.Command {
 	var in api.ModuleRemoveIn
 	var typed string
+	var cancel bool
 	command := &cobra.Command{
 		Use:     "rm MODULE [--delete-data]",
 		Aliases: []string{"destroy"},
@@ -26,18 +26,25 @@ func (a *app) removeCommand() *cobra.Command {
 		Long: "Remove a module's replicas, routes, jobs, secrets, config, builds and releases, and its snapshot or a\n" +
 			"repository that has nothing else. A module with volumes or databases is only taken off its nodes,\n" +
 			"because that data may need its secrets. --delete-data deletes those too, once you type the module's\n" +
-			"name. Backups, events and the audit log stay. Repeat the command if it was interrupted.",
+			"name. Backups, events and the audit log stay.\n\n" +
+			"The controller finishes the removal even if this command ends, and refuses deploys meanwhile. Repeat\n" +
+			"the command to follow it.",
 		Example: "  mesh rm shop\n  mesh rm shop --delete-data --confirm shop",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Module = args[0]
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				if cancel {
+					return a.cancelUnfinished(ctx, client, api.KindRemove, api.OperationListIn{Module: in.Module})
+				}
 				return a.removeModule(ctx, client, in, typed)
 			})
 		},
 	}
 	command.Flags().BoolVar(&in.DeleteData, "delete-data", false, "also delete its volumes and databases permanently")
 	command.Flags().BoolVar(&in.DryRun, "dry-run", false, "only list what would go and what would stay")
+	command.Flags().BoolVar(&cancel, "cancel", false, "stop the removal that is in progress; deleted data stays deleted")
+	command.MarkFlagsMutuallyExclusive("cancel", "dry-run")
 	addConfirmFlag(command, &typed)
 	return command
 }
@@ -64,11 +71,19 @@ func (a *app) removeModule(ctx context.Context, client *apiclient.Client, in api
 	if err != nil {
 		return err
 	}
-	last, err := a.awaitRemoval(ctx, client, in)
+	op, err := startOperation(ctx, client, api.OperationRemove, api.RemoveIn{Module: in.Module, DeleteData: in.DeleteData, Confirmed: plan.Removed})
 	if err != nil {
 		return err
 	}
-	plan.HasData, plan.Kept = last.HasData, last.Kept
+	w := &operationWatcher{resume: "repeat the command to follow it, or run mesh rm " + in.Module + " --cancel", observe: plan.WaitingFor != ""}
+	op, err = a.watchOperation(ctx, client, op, w)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return &exitError{code: exitPartly, message: strings.TrimSuffix(in.Module+" is not fully removed yet: "+op.Message, ": ")}
+	}
+	if err := cmp.Or(err, operationError(op)); err != nil {
+		return err
+	}
+	plan = *cmp.Or(op.Removal, &plan)
 	return a.printResult(plan, func() {
 		if plan.HasData && !in.DeleteData {
 			fmt.Fprintf(a.stdout, "%s no longer runs. Its data stays for mesh deploy %[1]s, until mesh rm %[1]s --delete-data\n", in.Module)
@@ -76,26 +91,6 @@ func (a *app) removeModule(ctx context.Context, client *apiclient.Client, in api
 			fmt.Fprintln(a.stdout, "removed "+in.Module)
 		}
 	})
-}
-
-// awaitRemoval repeats the request until the removal is complete, and prints what it waits for.
-func (a *app) awaitRemoval(ctx context.Context, client *apiclient.Client, in api.ModuleRemoveIn) (state api.ModuleRemoval, err error) {
-	for polls, printed := 0, ""; ; polls++ {
-		if state, err = api.ModuleRemove.Do(ctx, client, in); err != nil || state.WaitingFor == "" {
-			return state, err
-		}
-		in.Continued = true
-		if state.WaitingFor != printed {
-			polls, printed = 0, state.WaitingFor
-			fmt.Fprintf(a.stderr, "  %s  %s\n", time.Now().Format(time.TimeOnly), printed)
-		}
-		if !backoff.Sleep(ctx, backoff.Exponential(200*time.Millisecond, 5*time.Second, polls)) {
-			return state, &exitError{
-				code: exitPartly, message: in.Module + " is not fully removed: " + printed,
-				hints: []string{"repeat the command; if a node is lost, first run mesh node forget NODE"},
-			}
-		}
-	}
 }
 
 func (a *app) printRemoval(plan api.ModuleRemoval) {

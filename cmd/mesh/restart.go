@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,16 +15,20 @@ import (
 
 func (a *app) restartCommand() *cobra.Command {
 	var node string
+	var cancel bool
 	cmd := &cobra.Command{
 		Use:   "restart MODULE[/RESOURCE]",
 		Short: "Restart a module's containers and services",
 		Long: "Restart a module's containers and services one at a time, node by node. Each must be healthy\n" +
-			"before the next is restarted.\n\n" + exitHelp,
+			"before the next is restarted. The controller continues even if this command ends.\n\n" + exitHelp,
 		Example: "  mesh restart shop\n  mesh restart shop/server --node n1",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				target := a.parseResourceTarget(args[0], node)
+				if cancel {
+					return a.cancelUnfinished(ctx, client, api.KindRestart, api.OperationListIn{Module: target.Module, Node: node})
+				}
 				found, err := api.ResourceRunning.Do(ctx, client, target)
 				if err != nil {
 					return err
@@ -36,54 +41,37 @@ func (a *app) restartCommand() *cobra.Command {
 				if err := a.confirm(ctx, "restart this?"); err != nil {
 					return err
 				}
-				return a.restartOnNodes(ctx, client, target, found.Nodes)
+				return a.restart(ctx, client, target)
 			})
 		},
 	}
 	addSingleNodeFlag(cmd, &node, "restart only on this node")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop the restart that is in progress before its next node")
 	return cmd
 }
 
-// restartOnNodes restarts the target on each node in turn, and stops at the first failure.
-func (a *app) restartOnNodes(ctx context.Context, client *apiclient.Client, target api.Target, nodes []api.NodeResources) error {
-	all := api.CommandsOut{Commands: []api.Command{}}
-	code := exitDone
-	for i, n := range nodes {
-		target.Node = n.Node
-		submitted, err := api.ResourceRestart.Do(ctx, client, target)
-		if err != nil {
-			return err
-		}
-		err = a.awaitCommands(ctx, client, submitted, func(c api.Command) {
-			all.Commands = append(all.Commands, c)
-			if problem := commandError(c); problem != nil {
-				code = exitFailed
-				if len(c.Result) == 0 {
-					a.printError(problem.Error())
+func (a *app) restart(ctx context.Context, client *apiclient.Client, target api.Target) error {
+	op, err := startOperation(ctx, client, api.OperationRestart, target)
+	if err != nil {
+		return err
+	}
+	ended := api.CommandsOut{Commands: []api.Command{}}
+	op, err = a.watchOperation(ctx, client, op, &operationWatcher{
+		resume: "mesh restart " + target.Module + " --cancel stops it",
+		onChange: func(_ context.Context, op api.Operation) error {
+			for _, c := range op.Commands[min(len(ended.Commands), len(op.Commands)):] {
+				if c.Ended {
+					ended.Commands = append(ended.Commands, c)
+					a.printRestartResults(c)
 				}
 			}
-			a.printRestartResults(c)
-		})
-		if err != nil {
-			return err
-		}
-		if code == exitDone {
-			continue
-		}
-		if i > 0 {
-			code = exitPartly
-		}
-		for _, skipped := range nodes[i+1:] {
-			a.printError(skipped.Node + " was skipped")
-		}
-		break
+			return nil
+		},
+	})
+	if err != nil {
+		return err
 	}
-	if a.output == "json" {
-		if err := a.printResult(all, nil); err != nil {
-			return err
-		}
-	}
-	return silentExit(code)
+	return cmp.Or(a.printResult(ended, func() {}), operationError(op))
 }
 
 func (a *app) printRestartResults(c api.Command) {

@@ -120,7 +120,8 @@ const (
 
 // DeliveryWatchIn is a request to wait up to 10 s for the results of a push.
 type DeliveryWatchIn struct {
-	Generations map[string]int64 `json:"generations"` // by node name, the generation that the push returned
+	Generations map[string]int64 `json:"generations"`      // by node name, the generation that the push returned
+	NoWait      bool             `json:"noWait,omitempty"` // return the current states at once
 }
 
 // DeliveryWatchOut holds the current push status of each node.

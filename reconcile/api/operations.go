@@ -70,6 +70,21 @@ const (
 	DeployRelease OperationStep = "release"
 )
 
+// The steps of a removal, in order.
+const (
+	RemoveWait     OperationStep = "wait" // for the module's earlier releases and backups
+	RemoveUndeploy OperationStep = "undeploy"
+	RemoveData     OperationStep = "delete-data"
+	RemoveRecords  OperationStep = "forget"
+)
+
+// The steps of a drain, in order.
+const (
+	DrainCordon OperationStep = "cordon"
+	DrainMove   OperationStep = "move"
+	DrainPush   OperationStep = "push"
+)
+
 // Operation is the progress or result of a deploy, launch, removal, drain or restart. Only its requester, and callers who
 // may read the whole mesh, get its notes, plans, commands and the details of its error.
 type Operation struct {
@@ -95,6 +110,7 @@ type Operation struct {
 	Plan     *ReleasePlan   `json:"plan,omitempty"`     // of a deploy or launch, once the module is built
 	Removal  *ModuleRemoval `json:"removal,omitempty"`  // what a removal deletes and keeps
 	Drain    *DrainPlan     `json:"drain,omitempty"`    // what a drain does to each module
+	Push     *NodePush      `json:"push,omitempty"`     // the push that ends a drain
 	Commands []Command      `json:"commands,omitempty"` // of a restart
 }
 
@@ -166,6 +182,8 @@ type LaunchIn struct {
 type RemoveIn struct {
 	Module     string `json:"module"`
 	DeleteData bool   `json:"deleteData,omitempty"` // also delete its volumes and databases
+	// Confirmed is the [ModuleRemoval.Removed] of a dry run. If it is set, a removal that would remove anything else is refused.
+	Confirmed []string `json:"confirmed,omitempty"`
 }
 
 // OperationWatchIn is a request to wait up to 10 s until an operation is done or its revision exceeds After.

@@ -1,6 +1,7 @@
 package api
 
-// ModuleRemove takes the removal of a module as far as it can go. Repeat it until the response waits for nothing.
+// ModuleRemove describes the removal of a module, or starts or joins it like [OperationRemove]. Repeat it until the response
+// waits for nothing.
 var ModuleRemove = Call[ModuleRemoveIn, ModuleRemoval]{"modules", "remove", "mesh:modules:remove", Mutation}
 
 // ModuleRemoveIn selects a module to remove.
@@ -8,11 +9,11 @@ type ModuleRemoveIn struct {
 	Module     string `json:"module"`
 	DeleteData bool   `json:"deleteData,omitempty"` // also delete its volumes and databases
 	DryRun     bool   `json:"dryRun,omitempty"`     // only describe the removal
-	// Continued marks a repeated request. It is refused if the module has been deployed or assigned since the first.
+	// Continued marks a repeated request. It reports on the removal that the first one started.
 	Continued bool `json:"continued,omitempty"`
 }
 
-// ModuleRemoval describes what is left of a module before a call, for display.
+// ModuleRemoval describes what a removal deletes and keeps, for display.
 type ModuleRemoval struct {
 	Removed    []string `json:"removed"`              // what goes
 	Kept       []string `json:"kept"`                 // what stays

@@ -2,6 +2,8 @@ package delivery
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
@@ -9,13 +11,14 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// Reason codes for a module whose data is changing place.
+// Reason codes for a module whose data is changing place or being deleted.
 const (
-	dataBusy  = "DataBusy"
-	dataAhead = "DataAhead"
+	dataBusy    = "DataBusy"
+	dataAhead   = "DataAhead"
+	dataDeleted = "DataDeleted"
 )
 
-// readBusyModules returns why a push must leave alone each module that is being restored or moved, or is left incomplete.
+// readBusyModules returns why a push must leave alone each module that is being restored, moved or removed, or is left incomplete.
 func readBusyModules(ctx context.Context, q inventory.Queryer) (map[string]api.Blocked, error) {
 	incomplete, err := inventory.IncompleteData(ctx, q)
 	if err != nil {
@@ -28,6 +31,9 @@ func readBusyModules(ctx context.Context, q inventory.Queryer) (map[string]api.B
 	holds, err := moduledata.Holds(ctx, q)
 	for module, hold := range holds {
 		busy[module] = api.Blocked{Module: module, Reason: dataBusy, Message: hold.String() + " is in progress", Remedy: hold.Remedy()}
+		if hold.Kind == moduledata.UnfinishedRemoval {
+			busy[module] = api.Blocked{Module: module, Reason: dataDeleted, Message: "its removal did not finish", Remedy: hold.Remedy()}
+		}
 	}
 	return busy, err
 }
@@ -40,8 +46,17 @@ func withoutBusyModules(busy map[string]api.Blocked, last, next splice.State) (s
 	var blocked []api.Blocked
 	result := next
 	for _, module := range splice.Changed(last, next) {
-		if reason, isBusy := busy[module]; isBusy {
+		if reason, isBusy := busy[module]; isBusy && reason.Reason != dataDeleted {
 			result, blocked = result.WithConsumer(last, module), append(blocked, reason)
+		}
+	}
+	// After a restore of the mesh, even the last declaration can have a module whose data is partly deleted.
+	for _, module := range slices.Sorted(maps.Keys(busy)) {
+		if busy[module].Reason != dataDeleted {
+			continue
+		}
+		if without := result.WithConsumer(splice.Empty(next.Node), module); len(without.Resources) < len(result.Resources) {
+			result, blocked = without, append(blocked, busy[module])
 		}
 	}
 	if len(blocked) == 0 {

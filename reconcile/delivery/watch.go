@@ -56,8 +56,11 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 		if round == 0 {
 			before = states
 		}
-		if err != nil || out.Done || states != before || ctx.Err() != nil {
+		if err != nil {
 			return out, err
+		}
+		if out.Done || in.NoWait || states != before || ctx.Err() != nil {
+			return out, nil
 		}
 		poll := time.After(watchPollInterval)
 		pauseUntilApplied(ctx, c.Store, in.Generations, min(watchPauseFactor*time.Since(start), maxWatchPause))

@@ -157,3 +157,11 @@ ON CONFLICT (node, module) DO UPDATE SET settings = excluded.settings, bindings 
 	_, err = ChangeAssignments(ctx, c, tx, nil, remove)
 	return plan, err
 }
+
+// ForgetDrained deletes a module's drained assignments, so that uncordoning their nodes does not bring it back.
+func ForgetDrained(ctx context.Context, tx pgx.Tx, module string) error {
+	if _, err := tx.Exec(ctx, `DELETE FROM mesh.drained_assignments WHERE module = $1`, module); err != nil {
+		return fmt.Errorf("delete the drained assignments of %s: %w", module, err)
+	}
+	return nil
+}

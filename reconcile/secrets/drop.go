@@ -69,12 +69,23 @@ func dropDatabases(ctx context.Context, c *extension.MethodContext, in api.Datab
 	return out, nil
 }
 
-// dropDatabase does nothing if the database's node has left the mesh, or its provider cannot delete databases.
+// dropDatabase does nothing if there is no [DropCommand].
 func dropDatabase(ctx context.Context, c *extension.MethodContext, mesh compose.Mesh, d compose.Database) (deleted bool, err error) {
+	drop, err := DropCommand(ctx, c.Store, mesh, d)
+	if drop == nil {
+		return false, err
+	}
+	d.Node = drop.Node
+	return true, sendDrop(ctx, c, d, *drop)
+}
+
+// DropCommand returns the command that deletes a database, without its sender and deadline. It returns nil if the database's
+// node has left the mesh, or its provider cannot delete databases.
+func DropCommand(ctx context.Context, q extension.Queryer, mesh compose.Mesh, d compose.Database) (*extension.Command, error) {
 	if members := mesh.ProviderNodes(d.Node); d.Node == dbcluster.AllMembers && len(members) > 0 {
-		cluster, err := inventory.ReadCluster(ctx, c.Store)
+		cluster, err := inventory.ReadCluster(ctx, q)
 		if err != nil {
-			return false, err
+			return nil, err
 		}
 		d.Node = cmp.Or(cluster.Contact(""), members[0])
 	}
@@ -82,13 +93,15 @@ func dropDatabase(ctx context.Context, c *extension.MethodContext, mesh compose.
 	node := slices.IndexFunc(mesh.Nodes, func(n compose.Node) bool { return n.Name == d.Node })
 	switch {
 	case node < 0 || grants == "":
-		return false, nil
+		return nil, nil
 	case !slices.Contains(mesh.Nodes[node].Capabilities, schema.CapabilityReleases):
-		return false, &api.Error{
+		return nil, &api.Error{
 			Code: api.CodeUnsupported, Message: "mesh-host on " + d.Node + " is too old to drop databases", Remedy: compose.UpgradeHost(d.Node),
 		}
 	}
-	return true, sendDrop(ctx, c, d, grants)
+	return &extension.Command{
+		Node: d.Node, Kind: command.DropDatabase.Name, Payload: command.DropDatabaseIn{Grants: grants, Owner: d.Module, Database: d.Name},
+	}, nil
 }
 
 // supersededDatabases fails while one of them may be the module's only good copy.
@@ -124,14 +137,12 @@ func checkDroppable(mesh compose.Mesh, module string) error {
 }
 
 // sendDrop sends the command to the provider's host and waits for its result.
-func sendDrop(ctx context.Context, c *extension.MethodContext, d compose.Database, grants string) error {
+func sendDrop(ctx context.Context, c *extension.MethodContext, d compose.Database, drop extension.Command) error {
+	drop.NotAfter = c.Clock.Now().Add(dropTimeout)
+	drop.By = "extension secrets" // the caller's name in c.API, because only a command's sender may watch it
 	watch := api.CommandWatchIn{IDs: make([]string, 1)}
 	err := c.Transact(ctx, func(tx pgx.Tx) (err error) {
-		watch.IDs[0], err = c.Commands.Enqueue(ctx, tx, extension.Command{
-			Node: d.Node, Kind: command.DropDatabase.Name, NotAfter: c.Clock.Now().Add(dropTimeout),
-			Payload: command.DropDatabaseIn{Grants: grants, Owner: d.Module, Database: d.Name},
-			By:      "extension secrets", // the caller's name in c.API, because only a command's sender may watch it
-		})
+		watch.IDs[0], err = c.Commands.Enqueue(ctx, tx, drop)
 		return err
 	})
 	if err != nil {

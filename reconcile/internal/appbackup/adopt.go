@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -80,13 +79,22 @@ func without[T comparable](all, others []T) []T {
 	return slices.DeleteFunc(slices.Clone(all), func(item T) bool { return slices.Contains(others, item) })
 }
 
-// adopt ends a module's conflict, or accepts data that a restore or move has left incomplete.
+// adopt ends a module's conflict, or accepts data that a restore, move or removal has left incomplete.
 func (s *service) adopt(ctx context.Context, c *extension.MethodContext, in api.AdoptIn) (out api.AdoptOut, err error) {
-	if err := errors.Join(inventory.LockAssignments(ctx, c.Tx), moduledata.CheckNotHeld(ctx, c.Tx, in.Module)); err != nil {
+	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
 		return out, err
 	}
 	p, err := newPlanner(ctx, c.Tx, settings{})
 	if err != nil {
+		return out, err
+	}
+	if hold := p.removals[in.Module]; hold.Kind == moduledata.UnfinishedRemoval && !in.Older {
+		if out.Kept = "the data that its removal has left"; in.DryRun {
+			return out, nil
+		}
+		return out, moduledata.Release(ctx, c.Tx, hold.Run)
+	}
+	if err := moduledata.CheckNotHeld(ctx, c.Tx, in.Module); err != nil {
 		return out, err
 	}
 	if conflict := p.conflicts.Of(in.Module); conflict != nil {

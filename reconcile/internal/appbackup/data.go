@@ -35,6 +35,7 @@ type planner struct {
 	cluster     inventory.Cluster
 	conflicts   moduledata.Conflicts
 	incomplete  moduledata.Incomplete
+	removals    map[string]moduledata.Hold
 }
 
 func newPlanner(ctx context.Context, q extension.Queryer, s settings) (p *planner, err error) {
@@ -56,6 +57,9 @@ func newPlanner(ctx context.Context, q extension.Queryer, s settings) (p *planne
 		return nil, err
 	}
 	if p.incomplete, err = moduledata.ReadIncomplete(ctx, q); err != nil {
+		return nil, err
+	}
+	if p.removals, err = moduledata.Removals(ctx, q); err != nil {
 		return nil, err
 	}
 	if p.conflicts, err = moduledata.ReadConflicts(ctx, q); err != nil {

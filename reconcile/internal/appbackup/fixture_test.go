@@ -26,6 +26,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	storedoperations "github.com/mesh-control/mesh/reconcile/internal/operations"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
@@ -66,6 +67,7 @@ type mesh struct {
 	keep      api.BackupRetention         // of the last expiry
 	applied   map[string]bool             // the manifests that some host has applied
 	swaps     map[string]int              // by run: the number of writes before its last swap
+	deleted   []int                       // the writes that a host has deleted on command
 }
 
 func newEmptyMesh(t *testing.T) *mesh {
@@ -161,7 +163,8 @@ func (m *mesh) extensions() []extension.Extension {
 			Catalog: extension.Catalog{Actions: []string{api.BackupShow.Action, api.BackupWrite.Action}, ResourceTypes: []string{"module"}},
 		},
 		withoutBroker(deliveryExt.Extension()), {Name: "quorum"}, withoutBroker(dispatch.New(dispatch.Config{}).Extension()), jobs.Extension(),
-		routing.Extension("lab", routing.NewGateway()), releasesExt, removal.Extension(), {Name: "backup", Migrations: backup.Migrations()},
+		routing.Extension("lab", routing.NewGateway()), releasesExt, removal.Extension(), storedoperations.Extension(),
+		{Name: "backup", Migrations: backup.Migrations()},
 	}
 	for _, e := range others {
 		for i := range e.Reconcilers {
@@ -362,7 +365,7 @@ UPDATE mesh.reports SET received_at = mesh.mesh_now() WHERE node = ANY($1)`, con
 }
 
 func (m *mesh) runController() {
-	m.runDue(extension.PlaceKind, extension.ComposeKind, "capacity.heal", "release", "jobs.advance", workAdvance, workSweep)
+	m.runDue(extension.PlaceKind, extension.ComposeKind, "capacity.heal", "operation", "release", "jobs.advance", workAdvance, workSweep)
 }
 
 // until ticks until a condition holds.
@@ -377,14 +380,14 @@ func (m *mesh) until(description string, done func() bool) {
 	m.t.Fatalf("timed out waiting until %s; the hosts did: %s", description, strings.Join(m.log, ", "))
 }
 
-// settle ticks until all runs, releases and jobs have ended.
+// settle ticks until all runs, releases, jobs and operations have ended.
 func (m *mesh) settle() {
 	m.t.Helper()
 	m.tick()
 	m.until("everything has ended", func() (ended bool) {
 		m.check(m.Store.QueryRow(m.t.Context(), `
 SELECT NOT EXISTS (SELECT FROM mesh.backup_runs WHERE ended_at IS NULL UNION ALL SELECT FROM mesh.releases WHERE finished_at IS NULL
-  UNION ALL SELECT FROM mesh.job_runs WHERE ended_at IS NULL)`).Scan(&ended))
+  UNION ALL SELECT FROM mesh.job_runs WHERE ended_at IS NULL UNION ALL SELECT FROM mesh.operations WHERE finished_at IS NULL)`).Scan(&ended))
 		return ended
 	})
 }

@@ -39,26 +39,6 @@ func (h *session) addDomain(a history.Action) error {
 	})
 }
 
-// remove runs mesh rm without --delete-data, and gives up after a while.
-func (h *session) remove(a history.Action) error {
-	for range 1 + a.Ticks {
-		state, err := api.ModuleRemove.Do(h.t.Context(), h.mesh, api.ModuleRemoveIn{Module: a.Module})
-		if err != nil {
-			return err
-		}
-		if state.WaitingFor == "" {
-			for _, node := range nodeNames {
-				if host := h.hosts[node]; host.fault == "" && !host.changed && host.runs(a.Module) {
-					h.problems = append(h.problems, fmt.Sprintf("%s has been removed, but runs on %s", a.Module, node))
-				}
-			}
-			return nil
-		}
-		h.tick()
-	}
-	return nil
-}
-
 // placeIfRemoved gives a module without replicas the default placement, as mesh deploy does.
 func (h *session) placeIfRemoved(module string) error {
 	if h.firstReplica(module) != "" {

@@ -63,6 +63,7 @@ type session struct {
 	laterUse    map[string]bool          // by module and node: Mesh says that a superseded copy may have later writes
 	transcript  []string
 	problems    []string
+	removals    []removalRequest
 	providers
 }
 
@@ -232,6 +233,7 @@ var operations = map[string]func(*session, history.Action) error{
 		return try(h, api.BackupStart, api.BackupModuleIn{Module: a.Module})
 	},
 	"cancel the data": func(h *session, a history.Action) error {
+		h.cancelRemovals(a.Module)
 		return try(h, api.BackupCancel, api.BackupModuleIn{Module: a.Module})
 	},
 	"move the database": func(h *session, a history.Action) error {
@@ -271,6 +273,7 @@ var faults = map[string]func(*session, history.Action){
 	"the mesh is restored": func(h *session, _ history.Action) {
 		h.observe()
 		h.releases = nil
+		h.loseRemovals()
 		h.restoreMesh()
 	},
 }
@@ -287,6 +290,7 @@ func (h *session) breakOnly(node, fault string) {
 
 // observe records the results of runs, and checks those of releases.
 func (h *session) observe() {
+	h.observeRemovals()
 	runs, err := queryRuns(h.t.Context(), h.Store, `WHERE kind = ANY($1)`, []string{api.RunRestore, api.RunMove})
 	h.check(err)
 	for _, r := range runs {
@@ -297,6 +301,9 @@ func (h *session) observe() {
 		}
 	}
 	h.releases = slices.DeleteFunc(h.releases, func(id int64) bool {
+		if !h.hasRelease(id) {
+			return true
+		}
 		r := h.showRelease(id)
 		if r.Done() {
 			h.note("  the %s of %s %s: %s", r.Kind, r.Module, r.State, r.Message)
@@ -324,6 +331,7 @@ func (h *session) recover() {
 			h.must("adopt", try(h, api.BackupAdopt, api.AdoptIn{Module: module}))
 		}
 	}
+	h.finishRemovals()
 	for _, module := range history.Modules {
 		h.version++
 		h.build(module, "1."+strconv.Itoa(h.version))
@@ -386,7 +394,7 @@ func (h *session) writesIn(backup string) int {
 // isReported reports whether the operator has asked for the loss of a write, or has been told where to find it.
 func (h *session) isReported(module string, number int) bool {
 	w := h.writes[number]
-	if h.laterUse[module+" "+w.By] || h.laterUse[module+" "+w.Database] {
+	if h.laterUse[module+" "+w.By] || h.laterUse[module+" "+w.Database] || h.wasDeletedOnRequest(module, number) {
 		return true
 	}
 	for _, run := range h.runs {

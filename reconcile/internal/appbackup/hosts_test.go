@@ -354,6 +354,8 @@ func (h *host) execute(c pendingCommand) {
 	case datagate.Confirm.Name:
 		h.answers = append(h.answers, datagate.Answer{})
 		h.check(json.Unmarshal(c.Payload, &h.answers[len(h.answers)-1]))
+	case command.RemoveVolume.Name, command.DropDatabase.Name, command.PruneModule.Name:
+		state = h.deleteData(c)
 	case command.StopJob.Name:
 		var in command.StopJobIn
 		h.check(json.Unmarshal(c.Payload, &in))

@@ -78,6 +78,9 @@ func (p *planner) dataToSave(module string) ([]api.BackupPart, error) {
 	if len(p.incomplete[module]) > 0 { // so would the incomplete one
 		return nil, p.incomplete.Refusal(module)
 	}
+	if hold, held := p.removals[module]; held { // or a partly deleted one
+		return nil, &api.Error{Code: api.CodeConflict, Message: "cannot back up " + module + " during " + hold.String(), Remedy: hold.Remedy()}
+	}
 	parts := p.deployedData(module)
 	if len(parts) == 0 {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: module + " has no deployed volume, data directory or database", Remedy: "mesh backup status"}

@@ -87,7 +87,8 @@ func releaseAbandonedHolds(ctx context.Context, tx pgx.Tx) error {
 	return moduledata.Release(ctx, tx, ended...)
 }
 
-const abandonedHoldsSQL = `SELECT run FROM mesh.module_holds EXCEPT SELECT id FROM mesh.backup_runs WHERE ended_at IS NULL`
+const abandonedHoldsSQL = `
+SELECT run FROM mesh.module_holds WHERE kind IN ('restore', 'move') EXCEPT SELECT id FROM mesh.backup_runs WHERE ended_at IS NULL`
 
 // awaitTurn reports whether a restore or move must still wait before it changes anything. Once it need not, it is planned
 // again, because a deploy may have changed the module's data, or a node may have turned out to be lost.

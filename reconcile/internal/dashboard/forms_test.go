@@ -171,17 +171,16 @@ func TestRemovalNeedsTheNameTyped(t *testing.T) {
 	}
 }
 
-func TestRemovalStopsWhenTheModuleIsDeployedAgain(t *testing.T) {
+func TestRemovalRefusesADeploy(t *testing.T) {
 	t.Parallel()
 	m, root := newShop(t, 1)
 	returns := make(chan struct{})
 	m.locked(func() { m.onApply = func() { <-returns } }) // the node is slow to remove the replica
 	progress := root.open(root.submitWith(root.fill("/modules/shop/remove", "delete-data", "on"), "typed", "shop").location())
 	reconciletest.Until(t, "the module is unassigned", func() bool { return len(reconciletest.Do(m.Mesh, api.AssignmentList, api.None{}).Assignments) == 0 })
-	release := reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop", Place: &api.PlaceIn{Module: "shop"}})
-	progress.await("page", "was deployed or assigned again")
+	root.get("/modules/shop/deploy").wantStatus(http.StatusConflict).wantText("during the removal of shop")
 	close(returns)
-	m.awaitRelease(release)
+	progress.await("page", ">succeeded<")
 }
 
 func TestLongDrainMovesReplicasAndUncordonAllowsThemAgain(t *testing.T) {

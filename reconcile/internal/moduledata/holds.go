@@ -13,7 +13,7 @@ import (
 // Hold gives one run the exclusive right to change some modules.
 type Hold struct {
 	Run          string `json:"run"`
-	Kind         string `json:"kind"`          // [api.RunRestore] or [api.RunMove]
+	Kind         string `json:"kind"`          // [api.RunRestore], [api.RunMove], [Removal] or [UnfinishedRemoval]
 	Owner        string `json:"owner"`         // the module that the run was requested for
 	AfterRelease int64  `json:"after_release"` // releases with a higher ID wait for the hold
 }
@@ -22,7 +22,15 @@ type Hold struct {
 func (h Hold) String() string { return "the " + h.Kind + " of " + h.Owner }
 
 // Remedy tells an operator how to end the hold.
-func (h Hold) Remedy() string { return "wait for it, or run mesh backup cancel " + h.Owner }
+func (h Hold) Remedy() string {
+	switch h.Kind {
+	case Removal:
+		return "wait for it, or run mesh rm " + h.Owner + " --cancel"
+	case UnfinishedRemoval:
+		return fmt.Sprintf("its data may be partly deleted: finish with mesh rm %s --delete-data, or accept what is left with mesh backup adopt %[1]s", h.Owner)
+	}
+	return "wait for it, or run mesh backup cancel " + h.Owner
+}
 
 // Refusal returns the error for a request that would change a held module.
 func (h Hold) Refusal(module string) error {
@@ -59,7 +67,7 @@ func Release(ctx context.Context, tx pgx.Tx, runs ...string) error {
 func Holds(ctx context.Context, q extension.Queryer) (byModule map[string]Hold, err error) {
 	err = q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(module, to_jsonb(h)), '{}') FROM mesh.module_holds h`).Scan(&byModule)
 	if err != nil {
-		return nil, fmt.Errorf("list the modules that are being restored or moved: %w", err)
+		return nil, fmt.Errorf("list the modules that are being restored, moved or removed: %w", err)
 	}
 	return byModule, nil
 }

@@ -8,6 +8,9 @@
 // job or a change of assignment, calls [CheckNotHeld] and is refused. Anything else that changes where data lives must
 // take a hold too.
 //
+// A removal holds its module as well, but releases fail instead of waiting for it. If it ends while the data may be partly
+// deleted, its hold stays as an [UnfinishedRemoval].
+//
 // # Generations
 //
 // Each change of place raises the module's generation, which nodes report back; see package datageneration. After the mesh

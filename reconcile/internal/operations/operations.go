@@ -41,8 +41,11 @@ type kind struct {
 }
 
 var kinds = map[api.OperationKind]kind{
-	api.KindDeploy: {func() task { return &deploy{} }, api.OperationDeploy.Action},
-	api.KindLaunch: {func() task { return &launch{} }, api.OperationLaunch.Action},
+	api.KindDeploy:  {func() task { return &deploy{} }, api.OperationDeploy.Action},
+	api.KindLaunch:  {func() task { return &launch{} }, api.OperationLaunch.Action},
+	api.KindRemove:  {func() task { return &removalTask{} }, api.OperationRemove.Action},
+	api.KindDrain:   {func() task { return &drainTask{} }, api.OperationDrain.Action},
+	api.KindRestart: {func() task { return &restartTask{} }, api.OperationRestart.Action},
 }
 
 type service struct {
@@ -58,7 +61,7 @@ func Extension() extension.Extension {
 	s := &service{changed: make(chan struct{}), waits: map[string]bool{}}
 	return extension.Extension{
 		Name:         "operations",
-		Requires:     []string{"releases"},
+		Requires:     []string{"releases", "removal"},
 		Migrations:   extension.Migrations(migrations, "operations"),
 		API:          s.apiMethods,
 		Reconcilers:  []extension.Reconciler{{Name: workKind, ShardBy: extension.ShardNone, Run: s.reconcile}},
@@ -78,5 +81,11 @@ func (s *service) apiMethods(ext *extension.Context) []extension.Method {
 		extension.Handle(api.OperationList, extension.Options{
 			Filtered: true, Resources: extension.On("module", func(in api.OperationListIn) string { return in.Module }),
 		}, list),
+		extension.Handle(api.OperationRemove, extension.Options{Resources: extension.On("module", func(in api.RemoveIn) string { return in.Module })}, s.startRemoval),
+		extension.Handle(api.ModuleRemove, extension.Options{
+			LongPoll: true, Resources: extension.On("module", func(in api.ModuleRemoveIn) string { return in.Module }),
+		}, s.removeModule),
+		extension.Handle(api.OperationDrain, extension.Options{}, s.startDrain), // a drain can affect any module
+		extension.Handle(api.OperationRestart, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })}, s.startRestart),
 	}
 }

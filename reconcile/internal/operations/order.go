@@ -21,17 +21,15 @@ type baseline struct {
 
 // admitDeploy refuses a deploy during a removal. It locks the assignments.
 func admitDeploy(ctx context.Context, tx pgx.Tx, module string) (before baseline, _ error) {
-	unfinished, err := lockUnfinished(ctx, tx, module)
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return before, err
+	}
+	removals, err := moduledata.Removals(ctx, tx)
 	if err != nil {
 		return before, err
 	}
-	for _, op := range unfinished {
-		if op.Kind == api.KindRemove {
-			return before, &api.Error{
-				Code: api.CodeConflict, Message: fmt.Sprintf("cannot deploy %s during %s, which %s started", module, op.Name(), op.By),
-				Remedy: "wait for it, and check its progress with: mesh status " + module,
-			}
-		}
+	if hold, held := removals[module]; held {
+		return before, hold.Refusal(module)
 	}
 	err = tx.QueryRow(ctx, `
 SELECT coalesce(max(id), 0), EXISTS (SELECT FROM mesh.assignments WHERE module = $1) FROM mesh.releases WHERE module = $1`, module).

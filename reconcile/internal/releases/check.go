@@ -30,6 +30,9 @@ const (
 // planModule plans a drafted release of one module, and returns the reasons why it cannot start.
 func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
 	p.plan()
+	if err := p.checkNotRemoved(ctx, q); err != nil {
+		return nil, err
+	}
 	if err := p.formBatches(); err != nil {
 		return nil, err
 	}

@@ -10,10 +10,10 @@ import (
 )
 
 // holdOn returns the hold on a release's module that was taken before the release was requested, or nil. A push has none,
-// because it leaves out the modules that are held.
+// because it leaves out the modules that are held. No release waits for a removal; see [planner.checkNotRemoved].
 func holdOn(ctx context.Context, q extension.Queryer, r *release) (*moduledata.Hold, error) {
 	holds, err := moduledata.Holds(ctx, q)
-	if hold, held := holds[r.Module]; held && (r.ID == 0 || r.ID > hold.AfterRelease) {
+	if hold, held := holds[r.Module]; held && !hold.IsRemoval() && (r.ID == 0 || r.ID > hold.AfterRelease) {
 		return &hold, nil
 	}
 	return nil, err
@@ -62,4 +62,22 @@ func checkCancellable(ctx context.Context, q extension.Queryer, id int64) error 
 		return err
 	}
 	return &api.Error{Code: api.CodeConflict, Message: r.Name() + " is a step of " + hold.String(), Remedy: hold.Remedy()}
+}
+
+// checkNotRemoved refuses to deploy or start a module that is being removed, also as another module's provider.
+func (p *planner) checkNotRemoved(ctx context.Context, q extension.Queryer) error {
+	removals, err := moduledata.Removals(ctx, q)
+	if err != nil {
+		return err
+	}
+	if hold, held := removals[p.Module]; held && p.Kind != api.ReleaseScale {
+		return hold.Refusal(p.Module)
+	}
+	for _, s := range p.steps {
+		starts := s.Kind == api.StepReplica || (s.Install && !s.cleansUp())
+		if hold, held := removals[s.Module]; held && starts {
+			return hold.Refusal(s.Module)
+		}
+	}
+	return nil
 }

@@ -2,7 +2,6 @@ package removal
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"path"
@@ -15,69 +14,134 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
-// listData describes the volumes, directories and databases that --delete-data deletes.
-func listData(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, module string) (data []string, _ error) {
-	volumes, volumesErr := inventory.Volumes(ctx, tx, api.VolumeListIn{Module: module})
-	for _, v := range volumes {
-		data = append(data, "the volume "+v.Name+" on "+v.Node)
-	}
-	project, _ := directories(mesh, module)
-	for _, dir := range project {
-		data = append(data, "the path "+dir+" on its nodes")
-	}
-	for _, d := range mesh.Databases[module] {
-		data = append(data, "the "+d.Describe())
-	}
-	superseded, err := moduledata.Superseded(ctx, tx)
-	for _, d := range superseded {
-		if d.Module == module {
-			data = append(data, "the superseded database "+d.Name+" on "+d.Provider)
-		}
-	}
-	return data, errors.Join(volumesErr, err)
+// Plan is what a removal does. The same value is described to the operator, stored and run.
+type Plan struct {
+	Module     string   `json:"module"`
+	DeleteData bool     `json:"deleteData,omitempty"`
+	Data       []Data   `json:"data,omitempty"`      // in the order of deletion
+	HostPaths  []string `json:"hostPaths,omitempty"` // that the module has chosen; they stay, because they may hold anything
+
+	// The remaining fields are only displayed.
+	Running []string `json:"running,omitempty"` // replicas and routes
+	Records []string `json:"records,omitempty"` // see [Plan.KeepsRecords]
+	Source  []string `json:"source,omitempty"`  // if it stays regardless
 }
 
-func describe(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, in api.ModuleRemoveIn) (api.ModuleRemoval, error) {
-	withData, dataErr := listData(ctx, tx, mesh, in.Module)
-	nodes, nodesErr := DeployedNodes(ctx, tx, in.Module)
-	names, namesErr := secrets.OwnSecretNames(ctx, tx, in.Module)
-	source, err := builds.SourceOf(ctx, tx, in.Module)
-	_, paths := directories(mesh, in.Module)
-	plan := api.ModuleRemoval{Removed: []string{}, Kept: []string{}, HasData: len(withData)+len(paths) > 0}
+// NewPlan plans the removal of a module, or refuses it.
+func NewPlan(ctx context.Context, tx pgx.Tx, module string, deleteData bool) (*Plan, error) {
+	if err := inventory.RequireModule(ctx, tx, module); err != nil {
+		return nil, err
+	}
+	mesh, err := inventory.Mesh(ctx, tx)
+	if err != nil {
+		return nil, err
+	}
+	p := &Plan{Module: module, DeleteData: deleteData}
+	if err := p.Update(ctx, tx, mesh); err != nil {
+		return nil, err
+	}
+	if err := p.listRunning(ctx, tx, mesh); err != nil {
+		return nil, err
+	}
+	return p, p.listRecords(ctx, tx)
+}
+
+// Update appends the data that the plan lacks, such as that of a release that was still running. It fails if the module
+// cannot be removed.
+func (p *Plan) Update(ctx context.Context, q extension.Queryer, mesh compose.Mesh) error {
+	if err := checkRemovable(ctx, q, mesh, p.Module); err != nil {
+		return err
+	}
+	if err := p.addFiles(ctx, q, mesh); err != nil {
+		return err
+	}
+	if err := p.addDatabases(ctx, q, mesh); err != nil {
+		return err
+	}
+	for _, d := range p.Deletions() {
+		if _, err := d.DeleteCommand(ctx, q, mesh); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Deletions returns the data that the removal deletes.
+func (p *Plan) Deletions() []Data {
+	if !p.DeleteData {
+		return nil
+	}
+	return p.Data
+}
+
+func (p *Plan) hasData() bool { return len(p.Data)+len(p.HostPaths) > 0 }
+
+// KeepsRecords reports whether the module's secrets, builds and source stay. Data is often useless without the keys and
+// passwords that it was written with, so they stay together.
+func (p *Plan) KeepsRecords() bool { return p.hasData() && !p.DeleteData }
+
+// Describe returns the plan for display.
+func (p *Plan) Describe() api.ModuleRemoval {
+	var withData []string
+	for _, d := range p.Data {
+		withData = append(withData, d.String())
+	}
+	withData = append(withData, p.Records...)
+	out := api.ModuleRemoval{Removed: append([]string{}, p.Running...), Kept: []string{}, HasData: p.hasData()}
+	if p.KeepsRecords() {
+		out.Kept = withData
+	} else {
+		out.Removed = append(out.Removed, withData...)
+	}
+	for _, dir := range p.HostPaths {
+		out.Kept = append(out.Kept, "the path "+dir+" on its nodes, until you delete it there")
+	}
+	out.Kept = append(out.Kept, p.Source...)
+	return out
+}
+
+func (p *Plan) listRunning(ctx context.Context, q extension.Queryer, mesh compose.Mesh) error {
+	nodes, err := DeployedNodes(ctx, q, p.Module)
+	if err != nil {
+		return err
+	}
 	for _, node := range nodes {
-		plan.Removed = append(plan.Removed, "the replica and its jobs on "+node)
+		p.Running = append(p.Running, "the replica and its jobs on "+node)
 	}
 	for _, host := range slices.Sorted(maps.Keys(mesh.HostNames)) {
 		name := mesh.HostNames[host]
-		if name.Owner == in.Module || slices.ContainsFunc(name.Claims, func(c compose.RouteClaim) bool { return c.Module == in.Module }) {
-			plan.Removed = append(plan.Removed, "the routes of "+host)
+		if name.Owner == p.Module || slices.ContainsFunc(name.Claims, func(c compose.RouteClaim) bool { return c.Module == p.Module }) {
+			p.Running = append(p.Running, "the routes of "+host)
 		}
 	}
-	for _, dir := range paths {
-		plan.Kept = append(plan.Kept, "the path "+dir+" on its nodes, until you delete it there")
+	return nil
+}
+
+func (p *Plan) listRecords(ctx context.Context, tx pgx.Tx) error {
+	p.Records = []string{"its builds and releases"}
+	names, err := secrets.OwnSecretNames(ctx, tx, p.Module)
+	if err != nil {
+		return err
 	}
-	// Data is often useless without the keys and passwords that it was written with, so they stay together.
-	withData = append(withData, "its builds and releases")
 	if len(names) > 0 {
-		withData = append(withData, "its secrets and config: "+strings.Join(names, ", "))
+		p.Records = append(p.Records, "its secrets and config: "+strings.Join(names, ", "))
+	}
+	source, err := builds.SourceOf(ctx, tx, p.Module)
+	if err != nil {
+		return err
 	}
 	switch {
 	case source.Shared:
-		plan.Kept = append(plan.Kept, fmt.Sprintf("%s in %s; the module is listed until you delete that file", path.Join(source.Path, "module.json"), source.URL))
+		p.Source = []string{fmt.Sprintf("%s in %s; the module is listed until you delete that file", path.Join(source.Path, "module.json"), source.URL)}
 	case upload.ModuleOf(source.URL) != "":
-		withData = append(withData, "its snapshot")
+		p.Records = append(p.Records, "its snapshot")
 	case source.URL != "":
-		withData = append(withData, "the watch on "+source.URL+", with its credential and build secrets")
+		p.Records = append(p.Records, "the watch on "+source.URL+", with its credential and build secrets")
 	}
-	if plan.HasData && !in.DeleteData {
-		plan.Kept = append(withData, plan.Kept...)
-	} else {
-		plan.Removed = append(plan.Removed, withData...)
-	}
-	return plan, errors.Join(dataErr, nodesErr, namesErr, err)
+	return nil
 }

@@ -3,6 +3,8 @@ package removal
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -50,15 +52,11 @@ func checkSecretRemovable(ctx context.Context, tx pgx.Tx, in api.SecretRemoveIn)
 			return inUse
 		}
 	}
-	var digests []string
-	err = tx.QueryRow(ctx, `
-SELECT ARRAY(SELECT DISTINCT d.digest FROM mesh.nodes n, LATERAL (
-  SELECT body->'modules'->>$1::text AS digest FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d
-WHERE d.digest IS NOT NULL)`, in.Module).Scan(&digests)
+	digests, err := deployedDigests(ctx, tx, in.Module)
 	if err != nil {
-		return fmt.Errorf("list the deployed versions of %s: %w", in.Module, err)
+		return err
 	}
-	deployed, err := inventory.Documents(ctx, tx, digests)
+	deployed, err := inventory.Documents(ctx, tx, slices.Collect(maps.Values(digests)))
 	for _, document := range deployed {
 		if _, declared := document.OwnSecrets[in.Name]; declared {
 			return inUse

@@ -1,23 +1,15 @@
-// Package removal removes modules, for mesh rm and for environments that have been removed.
-//
-// A removal has no record of its own. Each step looks at what is left, does what it can, and returns a [PendingError] if it
-// must be called again. An interrupted removal is therefore resumed by repeating it.
 package removal
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
-	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -27,30 +19,23 @@ type PendingError string
 // Error implements error.
 func (e PendingError) Error() string { return string(e) }
 
-// Steps removes one module.
+// Steps removes one module. Each step looks at what is left, and returns a [PendingError] if it must be called again.
 type Steps struct {
 	*extension.Context
 	Tx     func(context.Context, func(pgx.Tx) error) error
 	Module string
-	// Continued means that the module has been unassigned before. Any assignment is then a later decision, which must stay.
-	Continued bool
 }
-
-var errAssignedAgain = errors.New("the module has been assigned again")
 
 // Undeploy unassigns the module and releases that change alone. It is pending until no declaration has the module.
 func (s Steps) Undeploy(ctx context.Context, reason string) error {
 	if err := s.unassign(ctx); err != nil {
 		return err
 	}
-	active, err := api.ReleaseList.Do(ctx, s.API, api.ReleaseListIn{Module: s.Module, Active: true})
-	if err != nil {
+	if err := s.AwaitReleases(ctx); err != nil {
 		return err
 	}
-	if len(active.Releases) > 0 {
-		return PendingError(active.Releases[0].Name() + " has not finished")
-	}
-	if needed, err := s.needsRelease(ctx); err != nil || !needed {
+	needed, err := s.needsRelease(ctx)
+	if !needed {
 		return err
 	}
 	release, err := api.ReleaseStart.Do(ctx, s.API, api.ReleaseIn{Module: s.Module, Kind: api.ReleaseScale, Reason: reason})
@@ -60,10 +45,26 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 	return PendingError(release.Name() + " has not finished")
 }
 
+// AwaitReleases is pending while the module has an unfinished release.
+func (s Steps) AwaitReleases(ctx context.Context) error {
+	active, err := api.ReleaseList.Do(ctx, s.API, api.ReleaseListIn{Module: s.Module, Active: true})
+	if err != nil {
+		return err
+	}
+	if len(active.Releases) > 0 {
+		return PendingError(active.Releases[0].Name() + " has not finished")
+	}
+	return nil
+}
+
 // needsRelease reports whether a node has the module, or a failed deploy may have left it a login.
 func (s Steps) needsRelease(ctx context.Context) (bool, error) {
-	if nodes, err := DeployedNodes(ctx, s.Store, s.Module); err != nil || len(nodes) > 0 {
-		return true, err
+	nodes, err := DeployedNodes(ctx, s.Store, s.Module)
+	if err != nil {
+		return false, err
+	}
+	if len(nodes) > 0 {
+		return true, nil
 	}
 	last, err := api.ReleaseList.Do(ctx, s.API, api.ReleaseListIn{Module: s.Module, Limit: 1})
 	return slices.ContainsFunc(last.Releases, func(r api.Release) bool { return r.Kind == api.ReleaseDeploy && r.State != api.ReleaseSucceeded }), err
@@ -89,21 +90,18 @@ func (s Steps) unassign(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.Continued && len(placed.Reservations) > 0 {
-		return errAssignedAgain
-	}
 	for _, reservation := range placed.Reservations {
 		if _, err := api.ReservationRelease.Do(ctx, s.API, api.ReservationRef{ID: reservation.ID}); err != nil {
 			return err
 		}
 	}
 	return s.Tx(ctx, func(tx pgx.Tx) error {
-		assignments, err := inventory.AssignmentsTo(ctx, tx, s.Module)
-		if err != nil || len(assignments) == 0 {
+		if err := inventory.ForgetDrained(ctx, tx, s.Module); err != nil {
 			return err
 		}
-		if s.Continued {
-			return errAssignedAgain
+		assignments, err := inventory.AssignmentsTo(ctx, tx, s.Module)
+		if len(assignments) == 0 {
+			return err
 		}
 		var removals []api.UnassignIn
 		for _, a := range assignments {
@@ -114,8 +112,8 @@ func (s Steps) unassign(ctx context.Context) error {
 	})
 }
 
-// DeleteData deletes the undeployed module's volumes and databases, also the superseded ones. It is pending until the nodes
-// report no volume.
+// DeleteData deletes the volumes and databases of an environment's undeployed module, also the superseded ones. It is pending
+// until the nodes report no volume.
 func (s Steps) DeleteData(ctx context.Context) error {
 	volumes, err := inventory.Volumes(ctx, s.Store, api.VolumeListIn{Module: s.Module})
 	if err != nil {
@@ -141,12 +139,4 @@ func (s Steps) DeleteData(ctx context.Context) error {
 	}
 	_, err = api.DatabaseDrop.Do(ctx, s.API, api.DatabaseDropIn{Module: s.Module, Superseded: true})
 	return err
-}
-
-// Forget deletes the records that a later module of the same name must not inherit, except the secrets and builds.
-func Forget(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
-	return errors.Join(
-		inventory.LockAssignments(ctx, tx), moduledata.ForgetPlace(ctx, tx, module), inventory.SetStopped(ctx, c, tx, module, false),
-		inventory.ForgetManifest(ctx, tx, module), inventory.ForgetDomains(ctx, c, tx, module), delivery.ForgetRejections(ctx, tx, module),
-		releases.ForgetModule(ctx, tx, module), jobs.ForgetModule(ctx, tx, module), inventory.ForgetPasswords(ctx, tx, module))
 }

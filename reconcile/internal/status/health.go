@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -19,6 +20,7 @@ type assessment struct {
 	*api.ModuleSummary
 	source    api.ModuleStatus
 	schedules []jobs.Schedule
+	removal   moduledata.Hold // zero unless the module is being removed
 	// deployments holds the module's state on its nodes, except on lost nodes whose replicas were replaced.
 	deployments []deployment
 }
@@ -30,8 +32,8 @@ type deployment struct {
 }
 
 // assess sets the fields of summary that interpret the others. nodes are those that have the module.
-func assess(summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delivery.ObservedNode, schedules []jobs.Schedule) {
-	a := assessment{ModuleSummary: summary, source: source, schedules: schedules}
+func assess(summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delivery.ObservedNode, schedules []jobs.Schedule, removal moduledata.Hold) {
+	a := assessment{ModuleSummary: summary, source: source, schedules: schedules, removal: removal}
 	lost := map[string]bool{}
 	for _, replica := range summary.Replicas.Nodes {
 		lost[replica.Node] = a.wasReplaced(replica)
@@ -46,7 +48,7 @@ func assess(summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delive
 	})
 	// The first check that applies sets the health. Work in progress may be the fix for an earlier failure.
 	for _, check := range []func() bool{
-		a.releasing, a.replicasFail, a.building, a.sourceFails, a.deployFails, a.jobFails, a.starting, a.idle, a.behind,
+		a.removing, a.releasing, a.replicasFail, a.building, a.sourceFails, a.deployFails, a.jobFails, a.starting, a.idle, a.behind,
 	} {
 		if check() {
 			return
@@ -96,6 +98,17 @@ func (a assessment) sourceState(otherwise string) string {
 		return otherwise
 	}
 	return a.source.State
+}
+
+func (a assessment) removing() bool {
+	switch a.removal.Kind {
+	case moduledata.Removal:
+		return a.set(api.HealthProgressing, api.ModulePending, "it is being removed", "mesh status "+a.Module)
+	case moduledata.UnfinishedRemoval:
+		p := api.Problem{Stage: api.StageRelease, Message: "its removal did not finish", Cause: a.removal.Remedy()}
+		return a.problem(api.ModuleBlocked, p, "mesh rm "+a.Module+" --delete-data")
+	}
+	return false
 }
 
 // releasing leaves a failure of the replicas visible, because the release may not fix it.

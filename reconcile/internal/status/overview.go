@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -30,6 +31,7 @@ type snapshot struct {
 	builds    map[string]*api.Build
 	releases  map[string]*api.Release
 	schedules map[string][]jobs.Schedule
+	removals  map[string]moduledata.Hold
 	routes    map[string][]api.Route
 	manifests map[string]schema.Manifest // by digest
 	commits   map[string]api.Commit      // by hash
@@ -84,6 +86,9 @@ func (s *statusService) loadModuleHistory(ctx context.Context, q extension.Query
 		return err
 	}
 	if snap.releases, err = releases.Newest(ctx, q, filter.Scope, known); err != nil {
+		return err
+	}
+	if snap.removals, err = moduledata.Removals(ctx, q); err != nil {
 		return err
 	}
 	schedules, err := jobs.Schedules(ctx, q)
@@ -142,7 +147,7 @@ func (snap *snapshot) summarize(module api.ModuleStatus) api.ModuleSummary {
 	if digest := commonManifest(summary.Replicas.Nodes); digest != "" {
 		summary.Deployed = &api.Version{Manifest: digest, Commit: snap.commit(snap.manifests[digest].Source.Commit)}
 	}
-	assess(&summary, module, snap.replicas.nodesOf[name], snap.schedules[name])
+	assess(&summary, module, snap.replicas.nodesOf[name], snap.schedules[name], snap.removals[name])
 	return summary
 }
 

@@ -10,37 +10,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-// evacuateReplicas releases each scheduled module that still runs on a drained node. A release prepares the providers and
-// starts the replacement before it removes the old replica.
-//
-// It goes by what the node runs rather than by the plan, so that repeating a failed or interrupted drain resumes it.
-func (a *app) evacuateReplicas(ctx context.Context, client *apiclient.Client, plan api.DrainPlan) error {
-	shown, err := api.NodeShow.Do(ctx, client, api.NodeRef{Node: plan.Node})
-	if err != nil {
-		return err
-	}
-	confirmed := a.withProgressOutput()
-	confirmed.yes = true
-	for _, module := range shown.Node.Modules {
-		if module.Told == "" {
-			continue
-		}
-		list, err := api.ReservationList.Do(ctx, client, api.ReservationListIn{Module: module.Module})
-		if err != nil {
-			return err
-		}
-		nodes := plan.Evacuation(module.Module, list.Reservations)
-		if nodes == nil {
-			continue
-		}
-		in := api.ReleaseIn{Module: module.Module, Kind: api.ReleaseScale, Nodes: nodes, Retry: true, Reason: "drain " + plan.Node}
-		if err := confirmed.release(ctx, client, in, "", false); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // startWaitingReplicas deploys the replicas that were waiting for a node and that the scheduler has now placed on it.
 func (a *app) startWaitingReplicas(ctx context.Context, client *apiclient.Client, node string, waiting []api.Reservation) error {
 	if len(waiting) == 0 {

@@ -1,0 +1,36 @@
+package moduledata
+
+import (
+	"context"
+	"fmt"
+	"maps"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// The values of [Hold.Kind] for a removal.
+const (
+	Removal = "removal"
+	// UnfinishedRemoval belongs to no run. It lasts until another removal takes over, or an operator accepts the remaining data.
+	UnfinishedRemoval = "unfinished removal"
+)
+
+// IsRemoval reports whether the hold is that of a running or unfinished removal.
+func (h Hold) IsRemoval() bool { return h.Kind == Removal || h.Kind == UnfinishedRemoval }
+
+// Removals returns the holds of removals, by module.
+func Removals(ctx context.Context, q extension.Queryer) (map[string]Hold, error) {
+	holds, err := Holds(ctx, q)
+	maps.DeleteFunc(holds, func(_ string, h Hold) bool { return !h.IsRemoval() })
+	return holds, err
+}
+
+// LeaveUnfinished turns the hold of a removal into an [UnfinishedRemoval].
+func LeaveUnfinished(ctx context.Context, tx pgx.Tx, run string) error {
+	if _, err := tx.Exec(ctx, `UPDATE mesh.module_holds SET kind = $2, run = 'after ' || run WHERE run = $1`, run, UnfinishedRemoval); err != nil {
+		return fmt.Errorf("record that a removal is unfinished: %w", err)
+	}
+	return nil
+}
