@@ -186,8 +186,7 @@ func (d dailyTasks) operate() {
 		d.confirm()
 	}
 	d.open("/journal/restart")
-	d.follow("#confirm")
-	d.await("The restart succeeded")
+	d.confirm()
 	d.open("/journal/logs")
 	d.await("started as")
 	d.open("/journal/jobs", "/jobs/run")

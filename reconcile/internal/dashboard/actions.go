@@ -20,6 +20,7 @@ var actions = []action{
 	{"/modules/{module}/cancel-build", calls(api.BuildCancel), nil, planCancelBuild},
 	{"/modules/{module}/cancel-release", calls(api.ReleaseCancel), nil, planCancelRelease},
 	{"/modules/{module}/remove", calls(api.ModuleRemove), removeForm, planRemove},
+	{"/modules/{module}/cancel-removal", calls(api.ModuleRemove), nil, planCancelRemoval},
 	{"/modules/{module}/jobs/run", calls(api.JobStart), nil, planRunJob},
 	{"/modules/{module}/runs/{run}/cancel", calls(api.JobCancel), nil, planCancelJob},
 

@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"sync"
 
 	"github.com/mesh-control/mesh/internal/dnscheck"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -26,7 +25,6 @@ type Config struct {
 type server struct {
 	Config
 	submissions submissions
-	tasks       sync.Map // from ID to *task
 	dns         dnsCache
 }
 
@@ -59,6 +57,7 @@ func routes() []route {
 		{pattern: "GET /people", serve: live(peoplePage)},
 		{pattern: "GET /nodes", serve: live(nodesPage)},
 		{pattern: "GET /nodes/{node}", serve: live(nodePage)},
+		{pattern: "GET /nodes/{node}/pushes/{generation}", serve: live(pushPage)},
 		{pattern: "GET /machines", serve: live(machinesPage)},
 		{pattern: "GET /sandboxes", serve: live(sandboxesPage)},
 		{pattern: "GET /builds", serve: live(buildsPage)},
@@ -67,7 +66,7 @@ func routes() []route {
 		{pattern: "GET /events", serve: live(eventsPage)},
 		{pattern: "GET /audit", serve: live(auditPage)},
 		{pattern: "GET /approvals", serve: live(approvalsPage)},
-		{pattern: "GET /tasks/{task}", serve: live(taskPage)},
+		{pattern: "GET /operations/{operation}", serve: live(operationPage)},
 		{pattern: "GET " + sessionPath, serve: streamSession},
 
 		{pattern: "GET /signin", serve: showSignIn, public: true},

@@ -33,22 +33,22 @@
 // # Plans
 //
 // action.go ties each change to the plan that the operator saw. The form carries a hash of the plan's steps and of
-// what they depend on. Confirming plans again, and applies only if the hashes match. A release then passes the API's
-// own plan hash, which is checked in the transaction that starts it.
+// what they depend on. Confirming plans again, and applies only if the hashes match. A release is identified by the
+// API's own plan hash instead of its steps, and that hash is checked again in the transaction that starts it.
 //
 // The form also carries a random token, and the controller remembers each token's result for an hour. API idempotency
-// keys do not suffice: starting a release accepts none, and a restart is one call per node. Another controller does
+// keys do not suffice: starting a release accepts none. Another controller does
 // not know the token. There, a repeated build or release is stale because its hash covers the module's newest one,
 // but a repeated restart runs again.
 //
-// # Forms and tasks
+// # Forms and operations
 //
 // An action with a form (form.go) posts it to get its plan, so no input is in a URL. The plan's page carries the input to the
 // confirmation encrypted under the session's key (form_seal.go), which works on any controller and stores nothing. A secret
 // field is never filled in again.
 //
-// A change for which the CLI makes several calls, such as a drain, runs as a task (task.go) in one controller's memory.
-// Like the CLI's command, it resumes when it is started again.
+// Every confirmation starts something that the controller stores: a build, a release, a push or an operation. The progress pages
+// (operation.go, progress.go) only read it, so they work on any controller and in any session.
 //
 // # Checking a change
 //

@@ -69,7 +69,7 @@ func toneOf(state string) tone {
 		return toneOK
 	case "problem", "failed", "partly failed", "failing", "refused", "rolled-back", "silent", "unreachable", "cloned", "timed-out", "forbidden", "blocked", "unresolved":
 		return toneBad
-	case "behind", "pending", "unplaced", "deferred", "suspended", "never-heard", "unknown", "drifted", "ambiguous":
+	case "behind", "pending", "unplaced", "deferred", "suspended", "never-heard", "unknown", "drifted", "ambiguous", "overruled":
 		return toneWarning
 	case "progressing", "queued", "starting", "started", "pushed", "rolling-back", "cancelling", "begun", "installing":
 		return toneBusy

@@ -165,13 +165,13 @@ func TestRemovalNeedsTheNameTyped(t *testing.T) {
 
 	progress := root.submitWith(plan, "typed", "shop").wantStatus(http.StatusSeeOther).location()
 	root.open(progress).await("page", ">succeeded<")
-	signIn(m.Mesh, "other", admin).get(progress).wantStatus(http.StatusNotFound)
+	signIn(m.Mesh, "other", api.Grant{Role: "admin", Scope: "module/docs"}).get(progress).wantStatus(http.StatusForbidden)
 	if left := reconciletest.Do(m.Mesh, api.AssignmentList, api.None{}).Assignments; len(left) != 0 {
 		t.Errorf("assignments = %+v, want none", left)
 	}
 }
 
-func TestRemovalRefusesADeploy(t *testing.T) {
+func TestRemovalRefusesADeployUntilItIsCancelled(t *testing.T) {
 	t.Parallel()
 	m, root := newShop(t, 1)
 	returns := make(chan struct{})
@@ -179,8 +179,10 @@ func TestRemovalRefusesADeploy(t *testing.T) {
 	progress := root.open(root.submitWith(root.fill("/modules/shop/remove", "delete-data", "on"), "typed", "shop").location())
 	reconciletest.Until(t, "the module is unassigned", func() bool { return len(reconciletest.Do(m.Mesh, api.AssignmentList, api.None{}).Assignments) == 0 })
 	root.get("/modules/shop/deploy").wantStatus(http.StatusConflict).wantText("during the removal of shop")
+	root.confirm(root.get("/modules/shop/cancel-removal")).wantText("no data was deleted")
+	progress.await("page", ">cancelled<")
 	close(returns)
-	progress.await("page", ">succeeded<")
+	root.finish(root.get("/modules/shop/deploy"))
 }
 
 func TestLongDrainMovesReplicasAndUncordonAllowsThemAgain(t *testing.T) {

@@ -86,9 +86,12 @@ func (r *request) planLaunch(o launch.Options, fields launchFields) (*plan, erro
 			found.Supply(variable, p.answers.Get(variableQuestion+variable))
 		}
 		found.AllowLacking() // each has a required checkbox
-		return r.startDeployment(deployment{
-			module: name, retry: true, launch: found, address: address, again: r.relaunchURL(),
-		})
+		in, err := r.launcher().Prepare(r.ctx, found)
+		if err != nil {
+			return "", explainLaunchError(err)
+		}
+		location, err := startOperation(r, api.OperationLaunch, in)
+		return location + "&" + url.Values{"again": {r.relaunchURL()}, "address": {address}}.Encode(), err
 	}
 	return p, nil
 }

@@ -245,11 +245,11 @@ func TestDeployBuildsIfNeeded(t *testing.T) {
 	restarted.get(progress).wantText("shop is deployed", "deploy shop on ", `id="build"`)
 
 	result, progress = deploy("broken")
-	restarted.get(progress).wantText("No release has started", "Try again").wantNoText("succeeded")
+	restarted.get(progress).wantText("This continues").wantNoText("succeeded")
 	result.Outcome, result.Manifest, result.Digest = schema.OutcomeFailed, nil, ""
 	result.Error = &schema.BuildError{Reason: "CompileFailed", Message: "undefined: greet"}
 	results <- result
-	root.open(progress).await("page", "so nothing was deployed")
+	root.open(progress).await("page", "nothing was deployed")
 	root.get(progress).wantText("undefined: greet").wantNoText(`id="release"`)
 
 	result, progress = deploy("crashing", crashes("panic: no key"))
@@ -264,7 +264,7 @@ func TestDeployBuildsIfNeeded(t *testing.T) {
 	result, progress = deploy("overruled")
 	m.awaitRelease(reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback}))
 	results <- result
-	root.open(progress).await("page", "rolled back during the build")
+	root.open(progress).await("page", "overruled by the rollback")
 	wantDeployed("first")
 }
 

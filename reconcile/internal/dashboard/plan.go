@@ -31,6 +31,8 @@ type plan struct {
 
 	// basis holds what the plan depends on besides its steps. It must not include a secret, because its hash is shown.
 	basis any
+	// basisSuffices leaves the steps out of the hash. Those of a release come and go as other modules change.
+	basisSuffices bool
 	// apply makes the change, and returns the page that shows its progress.
 	apply func(*request) (location string, err error)
 	// issue replaces apply in a plan that creates a credential.
@@ -57,7 +59,11 @@ func (p *plan) Applicable() bool { return len(p.Blocked) == 0 && p.Nothing == ""
 
 // Hash identifies the plan.
 func (p *plan) Hash() string {
-	text, _ := json.Marshal([]any{p.Steps, p.basis}) // both hold only plain data
+	identity := []any{p.basis}
+	if !p.basisSuffices {
+		identity = append(identity, p.Steps)
+	}
+	text, _ := json.Marshal(identity) // both hold only plain data
 	return schema.Digest(text)
 }
 

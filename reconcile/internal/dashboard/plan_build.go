@@ -42,22 +42,29 @@ func buildSteps(m moduleHeader) []planStep {
 	}
 }
 
+const releaseDetail = "Providers start first, then release jobs, then one replica at a time. A failure restores the previous release."
+
 // planBuildAndDeploy cannot list the steps of the release, which depend on the build.
 func planBuildAndDeploy(r *request, m moduleHeader, in api.ReleaseIn) *plan {
 	commit, nodes := *cmp.Or(m.Commit, &api.Commit{}), "one replica"
 	if in.Place == nil {
 		nodes = "its " + count(m.Replicas.Wanted, "replica")
 	}
+	deploy, steps, label := api.DeployIn{Module: m.Module, Retry: in.Retry}, buildSteps(m), "Last seen commit"
+	if r.Query("build") == "" && commit.Hash != "" {
+		deploy.Commit, label, steps[0].Title = commit.Hash, "", "fetch commit "+commit.Label()
+	}
 	p := &plan{
-		Title: "Deploy " + m.Module, Verb: "Build and deploy", Back: backToModule(m), To: api.Version{Commit: commit}, ToLabel: "Last seen commit",
-		Steps: append(buildSteps(m), planStep{Title: "release that build on " + nodes, Detail: releaseDetail}),
+		Title: "Deploy " + m.Module, Verb: "Build and deploy", Back: backToModule(m), To: api.Version{Commit: commit}, ToLabel: label,
+		Steps: append(steps, planStep{Title: "release that build on " + nodes, Detail: releaseDetail}),
 		Instead: allowedLinks(
 			link{Label: "Only build", URL: moduleURL(m.Module) + "/build", allowed: true},
+			link{Label: "Deploy the head of the branch", URL: r.Link("build", "yes"), allowed: deploy.Commit != ""},
 			link{Label: "Deploy the last build", URL: r.Link("build", "no"), allowed: m.Manifest != ""},
 		),
 		basis: []any{commit.Hash, cmp.Or(m.Build, &api.Build{}).ID, cmp.Or(m.Release, &api.Release{}).ID},
 		apply: func(r *request) (string, error) {
-			return r.startDeployment(deployment{module: m.Module, retry: in.Retry, forceBuild: r.Query("build") == "yes"})
+			return startOperation(r, api.OperationDeploy, deploy)
 		},
 	}
 	if failsAt(m.ModuleSummary, api.StageBuild) {

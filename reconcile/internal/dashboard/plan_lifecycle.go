@@ -24,7 +24,7 @@ func planApply(r *request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := r.planRelease(m, api.ReleaseIn{Module: m.Module}, "Deploy")
+	p, err := r.planRelease(m, api.ReleaseIn{Module: m.Module, KeepBuild: true}, "Deploy")
 	if err != nil || r.Query("saved") == "" {
 		return p, err
 	}

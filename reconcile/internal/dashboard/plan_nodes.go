@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/schema"
 )
 
 var backToNodes = link{Label: "Nodes", URL: "/nodes"}
@@ -93,14 +93,6 @@ func (p *plan) addPush(pending api.NodePlan, title string) {
 	}
 }
 
-// heldBackError reports the modules that a push left unchanged, if there are any.
-func heldBackError(node string, held []api.Blocked) error {
-	if len(held) == 0 {
-		return nil
-	}
-	return &api.Error{Code: api.CodeBlocked, Message: "the push held back " + count(len(held), "module") + " on " + node, Remedy: api.Messages(held)}
-}
-
 func planPush(r *request) (*plan, error) {
 	node := r.backToNode()
 	pending, err := r.planOfNode(node.Label)
@@ -119,33 +111,19 @@ func planPush(r *request) (*plan, error) {
 		}
 	}
 	p.apply = func(r *request) (string, error) {
-		return r.startTask(p.Title, node, func(r *request, t *task) error { return r.push(t, pending) }), nil
+		pushed, err := call(r, api.DeliveryPush, api.PushIn{Plans: map[string]string{pending.Node: pending.Hash}})
+		if err != nil {
+			return "", err
+		}
+		if generation := pushed.Nodes[0].Generation; generation > 0 {
+			return node.URL + "/pushes/" + strconv.FormatInt(generation, 10), nil
+		}
+		if failure := pushError(pushed.Nodes[0]); failure != nil {
+			return "", failure
+		}
+		return node.URL, nil
 	}
 	return p, err
-}
-
-// push sends a node its plan, and waits until it is applied.
-func (r *request) push(t *task, pending api.NodePlan) error {
-	t.begin("push "+pending.Node, "")
-	pushed, err := call(r, api.DeliveryPush, api.PushIn{Plans: map[string]string{pending.Node: pending.Hash}})
-	if err != nil {
-		return err
-	}
-	result := pushed.Nodes[0]
-	if result.Generation > 0 {
-		err = r.poll(func() (bool, error) {
-			out, err := call(r, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{result.Node: pushed.Nodes[0].Generation}})
-			if out.Done {
-				result = out.Nodes[0]
-			}
-			return out.Done, err
-		})
-	}
-	if err != nil || result.State == api.NodeApplied {
-		return cmp.Or(err, heldBackError(pending.Node, pending.Blocked))
-	}
-	cause := cmp.Or(result.Message, api.Messages(result.Blocked))
-	return &api.Error{Code: api.CodeBlocked, Message: "the push to " + result.Node + " ended as " + result.State, Remedy: cause}
 }
 
 func planDrain(r *request) (*plan, error) {
@@ -162,62 +140,7 @@ func planDrain(r *request) (*plan, error) {
 	}
 	p.addPush(pending, "push "+node.Label+", with any pending changes")
 	p.apply = func(r *request) (string, error) {
-		drained, err := call(r, api.NodeDrain, api.NodeDrainIn{Node: node.Label, Modules: preview.Off()})
-		if err != nil {
-			return "", err
-		}
-		return r.startTask(p.Title, node, func(r *request, t *task) error { return r.deliverDrain(t, drained) }), nil
+		return startOperation(r, api.OperationDrain, api.NodeDrainIn{Node: node.Label, Modules: preview.Off()})
 	}
 	return p, err
-}
-
-// deliverDrain moves the replicas and then pushes the node, like `mesh node drain`.
-func (r *request) deliverDrain(t *task, drained api.DrainPlan) error {
-	t.begin("cordon "+drained.Node, "")
-	shown, err := call(r, api.NodeShow, api.NodeRef{Node: drained.Node})
-	if err != nil {
-		return err
-	}
-	for _, on := range shown.Node.Modules {
-		if on.Told == "" {
-			continue
-		}
-		if err := r.evacuate(t, drained, on.Module); err != nil {
-			return err
-		}
-	}
-	pending, err := r.planOfNode(drained.Node)
-	if err == nil && pending.Behind {
-		err = r.push(t, pending)
-	}
-	err = cmp.Or(err, heldBackError(drained.Node, pending.Blocked))
-	for _, m := range drained.Modules {
-		if err == nil && m.Stays != "" && m.Module != schema.IngressModule {
-			t.begin("remove "+m.Module, "")
-			err = &api.Error{Code: api.CodeBlocked, Message: m.Module + " could not be removed from " + drained.Node, Remedy: m.Stays}
-		}
-	}
-	return err
-}
-
-// evacuate moves a module's replica off the drained node, if the scheduler placed it.
-func (r *request) evacuate(t *task, drained api.DrainPlan, module string) error {
-	list, err := call(r, api.ReservationList, api.ReservationListIn{Module: module})
-	nodes := drained.Evacuation(module, list.Reservations)
-	if err != nil || nodes == nil {
-		return err
-	}
-	release, err := call(r, api.ReleaseStart, api.ReleaseIn{Module: module, Kind: api.ReleaseScale, Nodes: nodes, Retry: true, Reason: "drain " + drained.Node})
-	if err != nil {
-		return err
-	}
-	t.begin("move "+module, releaseURL(module, release.ID))
-	err = r.poll(func() (done bool, err error) {
-		release, err = call(r, api.ReleaseWatch, api.ReleaseWatchIn{ID: release.ID, After: release.Revision})
-		return release.Done(), err
-	})
-	if err == nil && release.State != api.ReleaseSucceeded {
-		err = &api.Error{Code: api.CodeBlocked, Message: module + " was not moved, so " + drained.Node + " is cordoned but not drained", Remedy: release.Message}
-	}
-	return err
 }

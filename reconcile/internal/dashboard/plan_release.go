@@ -13,7 +13,7 @@ import (
 // maxReplicas limits the number in the scale form.
 const maxReplicas = 10_000
 
-// planDeploy builds first if the module needs it. The parameter build, yes or no, overrides that.
+// planDeploy builds first if the module needs it. The parameter build overrides that: yes for the head of the branch, or no.
 func planDeploy(r *request) (*plan, error) {
 	m, err := r.loadModule("")
 	if err != nil {
@@ -40,7 +40,7 @@ func planDeploy(r *request) (*plan, error) {
 	if !m.Built {
 		p.Warnings = append(p.Warnings, api.PlanWarning{Message: "the newest commit is not built, so this plan uses the last build"})
 	}
-	p.Instead = allowedLinks(link{Label: "Build the newest commit first", URL: r.Link("build", "yes"), allowed: canBuild && (!m.Built || p.Nothing != "")})
+	p.Instead = allowedLinks(link{Label: "Build the newest commit first", URL: r.Link("build", "yes"), allowed: canBuild && (!m.Built || !p.Applicable())})
 	failedBefore := slices.ContainsFunc(p.Blocked, func(b api.Blocked) bool { return b.Reason == delivery.RolledBack })
 	if rolledBack := len(p.Blocked) == 0 && p.To.Manifest != m.Manifest; !in.Retry && (failedBefore || rolledBack) {
 		p.Instead = append(p.Instead, link{Label: "Try the newest build again", URL: r.Link("retry", "1")})
@@ -137,7 +137,7 @@ func (r *request) planRelease(m moduleHeader, in api.ReleaseIn, verb string) (*p
 		Title: verb + " " + m.Module, Verb: verb, Back: backToModule(m), From: m.Version(preview.Previous), To: m.Version(preview.Manifest),
 		Warnings: preview.Warnings, Blocked: distinctMessages(preview.Blocked),
 		// The API's hash covers the result. The newest release is added, so that no plan can be applied twice.
-		basis: []any{preview.Hash, cmp.Or(m.Release, &api.Release{}).ID},
+		basis: []any{preview.Hash, cmp.Or(m.Release, &api.Release{}).ID}, basisSuffices: true,
 		apply: func(r *request) (string, error) {
 			in.Hash = preview.Hash
 			release, err := call(r, api.ReleaseStart, in)

@@ -1,10 +1,6 @@
 package dashboard
 
-import (
-	"time"
-
-	"github.com/mesh-control/mesh/reconcile/api"
-)
+import "github.com/mesh-control/mesh/reconcile/api"
 
 func removeForm(r *request) (*form, error) {
 	m, err := r.loadModule("")
@@ -30,32 +26,25 @@ func planRemove(r *request) (*plan, error) {
 		p.warn("the volumes and databases below are deleted permanently", "only a backup can bring them back")
 	}
 	p.apply = func(r *request) (string, error) {
-		return r.startTask(p.Title, backToHome, func(r *request, t *task) error { return r.remove(t, in) }), nil
+		return startOperation(r, api.OperationRemove, api.RemoveIn{Module: in.Module, DeleteData: in.DeleteData, Confirmed: preview.Removed})
 	}
 	return p, err
 }
 
-// removalStallLimit ends a removal that waits for a lost node. It would otherwise continue long after the operator expects it.
-const removalStallLimit = 3 * time.Minute
-
-// remove repeats the request until nothing is left, like `mesh rm`.
-func (r *request) remove(t *task, in api.ModuleRemoveIn) error {
-	t.begin("start the removal", "")
-	waitingFor, since := "", time.Now()
-	return r.poll(func() (bool, error) {
-		state, err := call(r, api.ModuleRemove, in)
-		in.Continued = true
-		switch {
-		case err != nil || state.WaitingFor == "":
-			return true, err
-		case state.WaitingFor != waitingFor:
-			waitingFor, since = state.WaitingFor, time.Now()
-			t.begin("wait while "+waitingFor, "")
-		case time.Since(since) > removalStallLimit:
-			return false, &api.Error{
-				Code: api.CodeBlocked, Message: in.Module + " is not fully removed: " + waitingFor, Remedy: "if a node is lost, first run mesh node forget NODE",
-			}
+func planCancelRemoval(r *request) (*plan, error) {
+	m, err := r.loadModule("")
+	if err != nil {
+		return nil, err
+	}
+	title := "Cancel the removal of " + m.Module
+	active, err := call(r, api.OperationList, api.OperationListIn{Module: m.Module, Active: true})
+	for _, op := range active.Operations {
+		if op.Kind == api.KindRemove {
+			p := callPlan(title, "Cancel the removal", link{Label: "Removal", URL: operationURL(op)}, api.OperationCancel, api.OperationCancelIn{ID: op.ID},
+				planStep{Title: "stop " + op.Name(), Detail: "Deleted data stays deleted, and the module does not start again by itself."})
+			p.basis = op.ID
+			return p, nil
 		}
-		return false, nil
-	})
+	}
+	return &plan{Title: title, Back: backToModule(m), Nothing: "no removal is in progress"}, err
 }

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -9,16 +10,19 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
-// deploymentProgress is what the page of a [deployment] shows. Only Activity and Error come from the controller's memory.
+// deploymentProgress is what the page of a deploy or launch shows.
 type deploymentProgress struct {
 	Module   string
 	Exists   bool
 	Stopped  bool
-	State    string    // running, succeeded, failed or unknown
-	Activity *taskStep // what the task is doing, or failed at
+	State    string        // that of the operation, unless the module has yet to answer; unknown if there is none
+	Activity *progressStep // the current or failed step, before the release
 	Error    *api.Error
+	Notes    []string
+	finished time.Time
 	Build    *api.Build
 	Log      string
 	Release  *api.Release
@@ -41,16 +45,18 @@ func serveProgress(r *request, w http.ResponseWriter) error {
 	var last answer // a stream stops asking once it has one
 	return live(func(r *request) (page, error) {
 		p, err := r.loadDeployment()
-		if err == nil && p.Release != nil && p.Release.State == api.ReleaseSucceeded {
+		if err == nil && p.State == string(api.OperationSucceeded) {
 			if p.Stopped {
 				last = answer{isFinal: true, Notes: []string{"It is stopped, and runs this version once you start it."}}
 			} else if !last.isFinal {
 				last, err = r.requestAnswer()
 			}
-			if p.Answer = last; last.isFinal {
-				p.State = "succeeded"
-			} else if time.Since(p.Release.Finished) > apiclient.AnswerTimeout {
-				p.State = "failed"
+			switch p.Answer = last; {
+			case last.isFinal:
+			case time.Since(p.finished) > apiclient.AnswerTimeout:
+				p.State = string(api.OperationFailed)
+			default:
+				p.State = string(api.OperationRunning)
 			}
 		}
 		return page{template: "progress", Title: "Deploy " + p.Module, Data: p}, err
@@ -58,30 +64,56 @@ func serveProgress(r *request, w http.ResponseWriter) error {
 }
 
 func (r *request) loadDeployment() (p deploymentProgress, err error) {
-	// The task is read first. If it has ended, the stored records are then complete.
-	running, isKnown := r.findTask(r.Query("task"))
-	isKnown = isKnown && running.Back.Label == r.module()
-	p = deploymentProgress{Module: r.module(), State: "running", Again: r.againURL()}
+	p = deploymentProgress{Module: r.module(), State: "unknown", Again: r.againURL()}
+	op, err := r.findDeploy()
+	if err != nil {
+		return p, err
+	}
 	m, err := call(r, api.ModuleShow, api.ModuleRef{Module: p.Module})
-	p.Stopped = m.Replicas.Stopped
-	if p.Exists = err == nil; err != nil && (!hasCode(err, api.CodeNotFound) || r.Query("again") == "") { // a launch starts without a module
+	p.Exists, p.Stopped = err == nil, m.Replicas.Stopped
+	if op == nil {
 		return p, err
 	}
-	if p.Release, err = r.findDeploymentRelease(); err != nil {
+	if err != nil && !hasCode(err, api.CodeNotFound) { // a launch starts without a module, and a removal can overrule a deploy
 		return p, err
 	}
-	if isKnown && (!running.Ended || running.Error != nil) {
-		if p.Release, p.Error = nil, running.Error; len(running.Steps) > 0 {
-			p.Activity = &running.Steps[len(running.Steps)-1]
+	p.State, p.Error, p.Notes, p.finished = string(op.State), op.Error, op.Notes, op.Finished
+	if err := r.loadDeploymentBuild(&p, op.Builds); err != nil {
+		return p, err
+	}
+	if len(op.Releases) > 0 {
+		return p, r.loadDeploymentRelease(&p, op.Releases[0])
+	}
+	if op.State != api.OperationSucceeded {
+		p.Activity = &progressStep{link{Label: cmp.Or(op.Message, stepLabels[op.Step])}, progressTone(p.State)}
+		if op.Step == api.DeployBuild && p.Build != nil {
+			p.Activity.link = link{Label: "building " + cmp.Or(p.Build.Module, p.Module), URL: "/builds/" + p.Build.ID}
 		}
 	}
-	switch {
-	case p.Error != nil, p.Release != nil && p.Release.Done() && p.Release.State != api.ReleaseSucceeded:
-		p.State = "failed"
-	case p.Release == nil && (!isKnown || running.Ended):
-		p.State = "unknown"
+	return p, nil
+}
+
+// findDeploy returns the operation in the URL, or else the module's newest deploy or launch, or nil.
+func (r *request) findDeploy() (*api.Operation, error) {
+	id, err := r.id("operation")
+	if err != nil {
+		return nil, err
 	}
-	return p, r.loadDeploymentBuild(&p)
+	if id == 0 {
+		list, err := callIfAllowed(r, api.OperationList, api.OperationListIn{Module: r.module()})
+		if i := slices.IndexFunc(list.Operations, isDeploy); i >= 0 {
+			return &list.Operations[i], nil
+		}
+		return nil, err
+	}
+	op, err := call(r, api.OperationWatch, api.OperationWatchIn{ID: id})
+	if err != nil {
+		return nil, err
+	}
+	if op.Module != r.module() || !isDeploy(op) {
+		return nil, errNoPage
+	}
+	return &op, nil
 }
 
 // againURL returns the action that repeats a deployment, if the operator may use it.
@@ -97,31 +129,41 @@ func (r *request) againURL() string {
 	return ""
 }
 
-func (r *request) findDeploymentRelease() (*api.Release, error) {
-	releases, err := r.recentReleases(r.module())
-	for _, listed := range releases {
-		if listed.Reason == deploymentReason(r.Query("id")) {
-			release, err := call(r, api.ReleaseWatch, api.ReleaseWatchIn{ID: listed.ID, After: -1})
-			return &release, err
-		}
-	}
-	return nil, err
-}
-
-// loadDeploymentBuild finds the newest build between the start of the deployment and its release.
-func (r *request) loadDeploymentBuild(p *deploymentProgress) error {
-	builds, err := r.recentBuilds(p.Module)
-	i := slices.IndexFunc(builds, func(b api.Build) bool {
-		return b.ID == r.Query("built") || p.Release == nil || !b.Requested.After(p.Release.Created)
-	})
-	if i < 0 || builds[i].ID == r.Query("built") {
+func (r *request) loadDeploymentRelease(p *deploymentProgress, id int64) error {
+	release, err := callIfAllowed(r, api.ReleaseWatch, api.ReleaseWatchIn{ID: id, After: -1})
+	if err != nil && !hasCode(err, api.CodeNotFound) { // a removal deletes releases and builds
 		return err
 	}
-	shown, err := call(r, api.BuildShow, api.BuildShowIn{ID: builds[i].ID})
-	if p.Build, p.Log = &shown.Build, shown.Log; err == nil && !p.Build.Started.IsZero() && p.Build.Ended.IsZero() {
+	if release.Module == p.Module {
+		if p.Release = &release; p.Error != nil && p.Error.Reason == api.ReasonReleaseFailed {
+			p.Error = nil // the release shows its own cause
+		}
+	}
+	return nil
+}
+
+// loadDeploymentBuild shows the first build that is running or has failed, or else the first.
+func (r *request) loadDeploymentBuild(p *deploymentProgress, ids []string) (err error) {
+	for _, id := range ids {
+		shown, err := callIfAllowed(r, api.BuildShow, api.BuildShowIn{ID: id})
+		if err != nil && !hasCode(err, api.CodeNotFound) {
+			return err
+		}
+		if shown.Build.ID == "" {
+			continue
+		}
+		if p.Build == nil || (isBuilt(*p.Build) && !isBuilt(shown.Build)) {
+			p.Build, p.Log = &shown.Build, shown.Log
+		}
+	}
+	if p.Build != nil && !p.Build.Started.IsZero() && p.Build.Ended.IsZero() {
 		p.Log, _, err = r.readBuildProgress(p.Build.ID)
 	}
 	return err
+}
+
+func isBuilt(b api.Build) bool {
+	return b.State == string(schema.OutcomeBuilt) || b.State == string(schema.OutcomeUnchanged)
 }
 
 // requestAnswer requests the module's page through an ingress.

@@ -36,13 +36,15 @@ func TestLongActionsAndLogsReachTheReplicas(t *testing.T) {
 		})
 	}
 	restart := root.get("/modules/shop/restart").wantText("restart shop on n3")
-	root.submit(restart).wantStatus(http.StatusSeeOther)
-	root.submit(restart).wantStatus(http.StatusSeeOther)
+	root.finish(restart)
+	root.finish(restart)
 	wantRestarts("n1 n2 n3")
 	m.locked(func() { m.stuck = "n2" })
 	restart = root.get("/modules/shop/restart")
 	for range 2 {
-		root.submit(restart).wantStatus(http.StatusConflict).wantText("failed on n2: shop/run: unhealthy", "1 node skipped")
+		progress := root.submit(restart).wantStatus(http.StatusSeeOther).location()
+		root.open(progress).await("page", ">failed<")
+		root.get(progress).wantText("failed on n2: shop/run: unhealthy", "n3 was skipped", "Try again")
 	}
 	wantRestarts("n1 n2")
 
@@ -64,23 +66,41 @@ func TestLongActionsAndLogsReachTheReplicas(t *testing.T) {
 	root.get("/modules/shop/releases/" + strconv.FormatInt(start.ID, 10)).wantText("<h3>start shop on n1")
 }
 
-func TestRestartReportsAStoppingControllerAsAnInterruption(t *testing.T) {
+func TestRestartContinuesOnTheNextController(t *testing.T) {
 	m := newRunningMesh(t)
 	m.Hold(m.commit("shop", "Open the shop", 0))
 	m.deploy("shop", 3)
 	root := signIn(m.Mesh, "root", admin)
-	responded := make(chan struct{})
-	defer close(responded)
+	reached, replaced := make(chan struct{}), make(chan struct{})
 	m.locked(func() {
 		m.onRestart = func(node string) {
 			if node == "n2" {
-				m.Host.Leave()
-				<-responded
+				close(reached)
+				<-replaced
 			}
 		}
 	})
-	root.submit(root.get("/modules/shop/restart")).wantStatus(http.StatusServiceUnavailable).
-		wantText("interrupted at n2", "1 node restarted before it, and 1 node skipped").wantNoText("failed on")
+	progress := root.submit(root.get("/modules/shop/restart")).wantStatus(http.StatusSeeOther).location()
+	<-reached
+	m.Stop()
+	m.Start()
+	close(replaced)
+	reconciletest.Until(t, "the controller is ready", m.Host.Ready)
+	(&client{t, m.Handler(), root.cookies}).open(progress).await("page", ">succeeded<")
+	m.locked(func() {
+		if got, want := strings.Join(m.restarted, " "), "n1 n2 n3"; got != want {
+			t.Errorf("restarted nodes = %q, want %q", got, want)
+		}
+	})
+}
+
+func TestPushShowsItsProgress(t *testing.T) {
+	m := newRunningMesh(t)
+	m.Hold(m.commit("shop", "Open the shop", 0))
+	reconciletest.Do(m.Mesh, api.AssignmentAdd, api.AssignIn{Module: "shop", Node: "n1"})
+	root := signIn(m.Mesh, "root", admin)
+	root.finish(root.get("/nodes/n1/push"))
+	root.get("/modules/shop").wantText("1/1 ready")
 }
 
 func TestDeployerMayScaleButNotPlace(t *testing.T) {

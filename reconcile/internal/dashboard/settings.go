@@ -145,7 +145,7 @@ func planSettings(r *request) (*plan, error) {
 	if len(changes) == 0 {
 		return &plan{Title: "Change the settings of " + m.Module, Back: r.backToTab("Settings"), Nothing: "no setting has a new value"}, nil
 	}
-	p, err := r.planRelease(m, api.ReleaseIn{Module: m.Module, Place: place}, "Deploy")
+	p, err := r.planRelease(m, api.ReleaseIn{Module: m.Module, Place: place, KeepBuild: true}, "Deploy")
 	if err == nil {
 		p.Steps, p.Nothing = append(changes, p.Steps...), ""
 	}
