@@ -144,6 +144,11 @@ func (r *request) planRelease(m moduleHeader, in api.ReleaseIn, verb string) (*p
 			return releaseURL(m.Module, release.ID), err
 		},
 	}
+	for _, change := range preview.Inputs {
+		if change.Input != api.InputSource { // From and To show that
+			p.Facts = append(p.Facts, fact{"Changes", change.String()})
+		}
+	}
 	for _, step := range api.LabelSteps(preview.Steps, in.Kind, in.Reason) {
 		p.Steps = append(p.Steps, planStep{Title: step.String(), Changes: step.Changes})
 	}
