@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -69,7 +71,10 @@ var neverLinks = []struct {
 		"github.com/jackc/pgx/v5", "github.com/rabbitmq/amqp091-go", "github.com/moby/moby", module + "registry",
 	}, "the command line speaks HTTPS to the controller only"},
 	{"cmd/mesh-controller", []string{module + "builder/engine", module + "builder/internal", module + "reconcile/host", "github.com/moby/moby"},
-		"the controller neither builds nor uses a container engine; it only reads a project, to plan a launch"},
+		"the controller neither builds nor uses a container engine"},
+	{"cmd/mesh-controller", []string{
+		module + "builder/clone", module + "builder/inspect", module + "builder/plan", module + "internal/project", module + "internal/scaffold",
+	}, "the controller holds the mesh's keys, so a builder fetches and reads projects"},
 }
 
 type goPackage struct {
@@ -154,15 +159,32 @@ func meshDependencies(p goPackage, patterns ...string) (found []string) {
 	return found
 }
 
-// The top-level internal directory is shared by all components, so it must not depend on any of them. Package launch is a client
-// of the components, which the CLI and the dashboard share.
+// The top-level internal directory is shared by all components, so it must not depend on any of them.
 func TestSharedPackagesLinkNoComponent(t *testing.T) {
 	for name, p := range listPackages(t) {
-		if !matchesPattern(name, "internal/") || matchesAny(name, []string{"internal/test/", "internal/launch/"}) {
+		if !matchesPattern(name, "internal/") || matchesPattern(name, "internal/test/") {
 			continue
 		}
 		if found := meshDependencies(p, "reconcile/", "builder/", "registry/", "catalogue/", "genesis/", "controller/"); found != nil {
 			t.Errorf("%s links %q; pass in what it needs, or move that into internal/", name, found)
+		}
+	}
+}
+
+// The controller links the packages that fetch repositories and load Compose files, but only to validate an operator's input.
+func TestControllerNeitherFetchesNorLoadsProjects(t *testing.T) {
+	all, allowed := listPackages(t), []string{"git.CheckCredential", "composefile.ParseEnvFile"}
+	use := regexp.MustCompile(`\b(git|composefile)\.[A-Z]\w*`)
+	for _, name := range meshDependencies(all["cmd/mesh-controller"], "reconcile/", "controller/") {
+		if slices.Contains(all[name].Imports, module+"catalogue/source") {
+			t.Errorf("%s imports catalogue/source, which fetches repositories", name)
+		}
+		for _, file := range all[name].GoFiles {
+			for _, used := range use.FindAllString(golden.Read(t, filepath.Join(name, file)), -1) {
+				if !slices.Contains(allowed, used) {
+					t.Errorf("%s/%s uses %s, want only %q; send a builder an inspection job instead", name, file, used, allowed)
+				}
+			}
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/launch"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -30,7 +30,7 @@ var errNoLaunch = controllerTooOldError("mesh launch", "or use mesh module init,
 
 // launcher returns the client of package launch. client may be nil.
 func (a *app) launcher(client *apiclient.Client) *launch.Client {
-	launcher := &launch.Client{Log: a.stderr, Local: true, PrivateFile: a.contextFile(a.contextPath), OnSlowPoll: a.warnOfSlowPoll}
+	launcher := &launch.Client{Log: a.stderr, PrivateFile: a.contextFile(a.contextPath), OnSlowPoll: a.warnOfSlowPoll}
 	if client != nil {
 		launcher.API = client
 	}

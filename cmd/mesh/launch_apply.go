@@ -7,7 +7,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/launch"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"

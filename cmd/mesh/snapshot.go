@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/mesh-control/mesh/internal/launch/snapshot"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/launch/snapshot"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )

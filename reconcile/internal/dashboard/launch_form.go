@@ -7,7 +7,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/giturl"
-	"github.com/mesh-control/mesh/internal/launch"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -110,21 +109,21 @@ var backToHome = link{Label: "Modules", URL: "/"}
 var repeatableFields = []string{"url", "image", "ref", "name", "port", "host", "postgresql", "mysql", "redis"}
 
 // launchOptions reads the fields that all sources share.
-func (r *request) launchOptions() (o launch.Options, err error) {
-	o.LaunchOptions = schema.LaunchOptions{Name: r.value("name"), Port: r.numberValue("port"), Host: strings.ToLower(r.value("host")), Labels: launchLabels}
+func (r *request) launchOptions() (o api.InspectIn, err error) {
+	o.Options = schema.LaunchOptions{Name: r.value("name"), Port: r.numberValue("port"), Host: strings.ToLower(r.value("host")), Labels: launchLabels}
 	for _, database := range launchDatabases {
 		if r.value(database.Value) != "" {
-			o.With = append(o.With, database.Value)
+			o.Options.With = append(o.Options.With, database.Value)
 		}
 	}
 	for line := range strings.Lines(r.value("plain")) {
 		if line = strings.TrimSpace(line); strings.Contains(line, "=") {
-			o.Plain = append(o.Plain, line)
+			o.Options.Plain = append(o.Options.Plain, line)
 		} else if line != "" {
 			return o, invalidField("plain", "write each line as NAME=value")
 		}
 	}
-	if o.Variables, err = composefile.ParseEnvFile("Variables", []byte(r.value("variables"))); err != nil {
+	if o.Options.Variables, err = composefile.ParseEnvFile("Variables", []byte(r.value("variables"))); err != nil {
 		return o, invalidField("variables", "%v", err)
 	}
 	return o, nil
@@ -135,8 +134,8 @@ func planRepositoryLaunch(r *request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.Target, o.Ref = r.value("url"), r.value("ref")
-	address, err := giturl.Parse(o.Target)
+	o.Repository, o.Ref = r.value("url"), r.value("ref")
+	address, err := giturl.Parse(o.Repository)
 	if refusal, ok := errors.AsType[*giturl.Error](err); ok { // its address may have a token
 		return nil, invalidField("url", "%s; write it as https://HOST/PATH or git@HOST:PATH, and enter any token under More options", refusal.Problem)
 	}
@@ -158,7 +157,7 @@ func planRepositoryLaunch(r *request) (*plan, error) {
 		return nil, invalidField("key", "a key needs an SSH URL, such as git@HOST:PATH")
 	}
 	p, err := r.planLaunch(o, launchFields{source: "url", credential: credentialField})
-	if err == nil && o.Credential != nil && strings.HasPrefix(o.Target, "http://") {
+	if err == nil && o.Credential != nil && strings.HasPrefix(o.Repository, "http://") {
 		p.warn("the repository uses plain HTTP, so the token is sent unencrypted", "")
 	}
 	return p, err
@@ -187,21 +186,15 @@ type launchFields struct{ source, credential string }
 
 // blame attributes a refused launch to a field.
 func (f launchFields) blame(err error) error {
-	failure, ok := errors.AsType[*launch.Error](err)
+	refusal, ok := errors.AsType[*schema.LaunchError](err)
 	switch {
-	case !ok || failure.Option == "":
-		return inField(f.source, explainLaunchError(err))
-	case failure.Option == schema.OptionCredential:
-		return invalidField(f.credential, "%s", failure.Message)
+	case !ok:
+		return inField(f.source, err)
+	case refusal.Option == schema.OptionCredential:
+		return invalidField(f.credential, "%s", refusal.Message)
+	case refusal.Option != "":
+		return invalidField(string(refusal.Option), "%s", refusal.Message)
 	}
-	return invalidField(string(failure.Option), "%s", failure.Message)
-}
-
-// explainLaunchError converts a [launch.Error] to an error that a page shows.
-func explainLaunchError(err error) error {
-	if failure, ok := errors.AsType[*launch.Error](err); ok {
-		remedy := strings.Join(slices.DeleteFunc(slices.Clone(failure.Hints), func(hint string) bool { return hint == "" }), "; ")
-		return &api.Error{Code: api.CodeInvalidInput, Message: failure.Message, Remedy: remedy}
-	}
-	return err
+	hints := slices.DeleteFunc(refusal.Hints, func(hint string) bool { return hint == "" })
+	return inField(f.source, &api.Error{Code: api.CodeInvalidInput, Message: refusal.Message, Remedy: strings.Join(hints, "; ")})
 }

@@ -2,24 +2,17 @@ package dashboard
 
 import (
 	"context"
-	"io"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/launch"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// launcher returns a client that may not read this machine's files.
-func (r *request) launcher() *launch.Client {
-	return &launch.Client{API: launchCaller{r}, Log: io.Discard}
-}
-
-// launchCaller gives package launch the behaviour of [call] and [callIfAllowed]: a call outlives the page, and a refused one is
+// launchCaller gives helpers that make several calls the behaviour of [call] and [callIfAllowed]: a call outlives the page, and a refused one is
 // not repeated.
 type launchCaller struct{ r *request }
 
@@ -48,15 +41,15 @@ func otherRoutedContainers(module *schema.Module) (ids []string) {
 
 // planLaunch shows what `mesh launch` finds. The action's permission covers reading the source: the same operator could have the
 // catalogue fetch any URL.
-func (r *request) planLaunch(o launch.Options, fields launchFields) (*plan, error) {
-	found, err := r.launcher().Plan(r.ctx, o)
+func (r *request) planLaunch(o api.InspectIn, fields launchFields) (*plan, error) {
+	found, err := r.draftLaunch(o)
 	if err != nil {
 		return nil, fields.blame(err)
 	}
-	name, address := found.Module.Name, apiclient.ExpectedURL(r.ctx, r.launcher().API, found.Module)
+	name, address := found.Module.Name, apiclient.ExpectedURL(r.ctx, launchCaller{r}, found.Module)
 	p := &plan{
 		Title: "Launch " + name, Verb: "Launch", Back: backToHome, Steps: launchSteps(found, o.Credential != nil), Questions: launchQuestions(found),
-		Facts: []fact{{"Found", found.Found}, {"Source", found.Source.String()}},
+		Facts: []fact{{"Found", found.Found}, {"Source", found.describeSource()}},
 	}
 	if address != "" {
 		p.Facts = append(p.Facts, fact{"Address", address})
@@ -65,8 +58,8 @@ func (r *request) planLaunch(o launch.Options, fields launchFields) (*plan, erro
 		p.Facts = append(p.Facts, fact{"Also public", strings.Join(others, ", ") + ", each under a name of its own"})
 	}
 	p.Notes = found.Notes
-	p.basis = []any{p.Facts, found.Exists, found.Replaces, found.Grants}
-	if o.Target != "" { // a repository can change before the confirmation. A pasted file cannot, and may have secrets
+	p.basis = []any{p.Facts, found.Exists, found.Replaces, found.grants}
+	if o.Repository != "" { // a repository can change before the confirmation. A pasted file cannot, and may have secrets
 		p.basis = []any{p.basis, found.Module}
 	}
 	if found.Replaces != "" {
@@ -82,13 +75,9 @@ func (r *request) planLaunch(o launch.Options, fields launchFields) (*plan, erro
 	}
 	p.Blocked = launchObstacles(found, access)
 	p.apply = func(r *request) (string, error) {
-		for _, variable := range found.Missing {
-			found.Supply(variable, p.answers.Get(variableQuestion+variable))
-		}
-		found.AllowLacking() // each has a required checkbox
-		in, err := r.launcher().Prepare(r.ctx, found)
+		in, err := found.prepare(r, p.answers)
 		if err != nil {
-			return "", explainLaunchError(err)
+			return "", err
 		}
 		location, err := startOperation(r, api.OperationLaunch, in)
 		return location + "&" + url.Values{"again": {r.relaunchURL()}, "address": {address}}.Encode(), err
@@ -96,7 +85,7 @@ func (r *request) planLaunch(o launch.Options, fields launchFields) (*plan, erro
 	return p, nil
 }
 
-func launchSteps(found *launch.Plan, hasCredential bool) []planStep {
+func launchSteps(found *launchDraft, hasCredential bool) []planStep {
 	source := planStep{Title: "add the source"}
 	if len(found.Files) > 0 {
 		source.Detail = "The mesh generates and stores " + strings.Join(slices.Sorted(maps.Keys(found.Files)), " and ") + "."
@@ -118,7 +107,7 @@ func launchSteps(found *launch.Plan, hasCredential bool) []planStep {
 // The prefixes of the names of a launch's questions.
 const variableQuestion, grantQuestion = "variable-", "grant-"
 
-func launchQuestions(found *launch.Plan) (questions []field) {
+func launchQuestions(found *launchDraft) (questions []field) {
 	for _, name := range found.Missing {
 		questions = append(questions, field{Name: variableQuestion + name, Label: name, Required: true, Secret: true, Help: "The Compose file requires a value."})
 	}
@@ -132,8 +121,8 @@ func launchQuestions(found *launch.Plan) (questions []field) {
 }
 
 // launchObstacles lists the permissions that the operator lacks, so that a launch does not stop halfway.
-func launchObstacles(found *launch.Plan, access api.AccessOut) (blocked []api.Blocked) {
-	for _, action := range append(found.Actions(), api.BuildRequest.Action, api.PlacementPut.Action, api.ReleaseStart.Action) {
+func launchObstacles(found *launchDraft, access api.AccessOut) (blocked []api.Blocked) {
+	for _, action := range found.actions() {
 		switch {
 		case access.Allows(action):
 		case action == api.ModuleGrantChange.Action && len(found.Lacking) > 0:

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/launch/snapshot"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/launch/snapshot"
 	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -131,17 +131,4 @@ func (c *Client) PutSnapshot(ctx context.Context, module, origin string, files *
 	}
 	part.Data, part.Last = left, true
 	return api.SnapshotPut.Do(ctx, c.API, part)
-}
-
-// UploadSnapshot is like [Client.PutSnapshot], but returns the snapshot's repository once the catalogue has read it.
-func (c *Client) UploadSnapshot(ctx context.Context, module, origin string, files *snapshot.Snapshot) (api.Repository, error) {
-	stored, err := c.PutSnapshot(ctx, module, origin, files)
-	var repository api.Repository
-	if err == nil {
-		repository, err = FindRepository(ctx, c.API, stored.Repository)
-	}
-	if err != nil {
-		return repository, err
-	}
-	return c.readRepository(ctx, repository)
 }

@@ -12,10 +12,10 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/inspect"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/launch/snapshot"
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/giturl"
-	"github.com/mesh-control/mesh/internal/launch/snapshot"
 	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/internal/scaffold"
 	"github.com/mesh-control/mesh/internal/worktree"

@@ -27,7 +27,7 @@ func (p *Plan) compareWithMesh(ctx context.Context, client api.Caller, replaceCo
 	if err != nil {
 		return err
 	}
-	p.Exists, p.Replaces, p.Lacking = found.Exists, found.Replaces, found.Lacking
+	p.Replaces, p.Lacking = found.Replaces, found.Lacking
 	p.staleGrants, p.Missing = without(found.Stale, p.newGrants), without(p.Missing, found.Set)
 	if p.Replaces != "" && isSameRepository(found.Repository, p.Source.checkout.Remote) {
 		p.Notes = append(p.Notes, "this directory differs from its remote; to keep deploying from there, commit and push, then run mesh deploy")

@@ -130,15 +130,3 @@ func FindRepository(ctx context.Context, client api.Caller, url string) (api.Rep
 	return api.Repository{}, &api.Error{Code: api.CodeNotFound, Message: "repository " + url + " is not watched",
 		Remedy: "mesh repo ls lists the watched repositories"}
 }
-
-// readRepository has the catalogue poll a repository, and waits longer than usual, because a first read can be slow.
-func (c *Client) readRepository(ctx context.Context, r api.Repository) (api.Repository, error) {
-	polled, err := c.RefreshRepositories(ctx, []api.Repository{r})
-	for polls := 0; err == nil && len(polled) == 1 && polled[0].Pending && polls < maxDiscoveryPolls; polls++ {
-		polled, err = c.AwaitRefresh(ctx, []api.Repository{r})
-	}
-	if err != nil || len(polled) == 0 {
-		return r, err
-	}
-	return polled[0], nil
-}

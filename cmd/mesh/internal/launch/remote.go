@@ -7,38 +7,12 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/inspect"
-	"github.com/mesh-control/mesh/internal/composefile"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/launch/snapshot"
 	"github.com/mesh-control/mesh/internal/giturl"
-	"github.com/mesh-control/mesh/internal/launch/snapshot"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
-
-var errNotRemote = usageError("the address must be that of a repository on a server, such as https://git.example.org/team/shop.git")
-
-// readProject reads the project, and decides how it will run.
-func (c *Client) readProject(ctx context.Context, o Options) (*Plan, error) {
-	if readsFiles := o.EnvFile != "" || (o.Image+o.Compose == "" && !IsGitURL(o.Target)); readsFiles && !c.Local {
-		return nil, errNotRemote
-	}
-	var warnings []string
-	var err error
-	if o.EnvFile != "" {
-		if o.Variables, warnings, err = composefile.ReadEnvFile(o.EnvFile); err != nil {
-			return nil, usageError("%v", err)
-		}
-	}
-	planSource := c.planRemote
-	if o.Image+o.Compose == "" && !IsGitURL(o.Target) {
-		planSource = c.planDirectory
-	}
-	plan, err := planSource(ctx, o)
-	if err == nil {
-		plan.Notes = append(warnings, plan.Notes...)
-	}
-	return plan, err
-}
 
 // IsGitURL reports whether an argument names a repository on a server.
 func IsGitURL(arg string) bool {
@@ -76,7 +50,10 @@ func (e *CredentialError) Unwrap() error { return e.refusal }
 
 // planRemote plans a module for a git URL or an image.
 func (c *Client) planRemote(ctx context.Context, o Options) (*Plan, error) {
-	in := api.InspectIn{Options: o.LaunchOptions, Repository: o.Target, Ref: o.Ref, Credential: o.Credential, Image: o.Image, Compose: o.Compose, BuildLimits: c.Local}
+	if err := checkUTF8(o.Variables); err != nil {
+		return nil, err
+	}
+	in := api.InspectIn{Options: o.LaunchOptions, Repository: o.Target, Ref: o.Ref, Credential: o.Credential, Image: o.Image, BuildLimits: true}
 	if o.Target != "" {
 		if _, err := giturl.Parse(o.Target); err != nil {
 			return nil, usageError("%v", err)
@@ -105,11 +82,11 @@ func (c *Client) planRemote(ctx context.Context, o Options) (*Plan, error) {
 
 // inspect has a builder read a project, which also shows whether the mesh can reach it.
 func (c *Client) inspect(ctx context.Context, in api.InspectIn) (api.Inspection, error) {
-	if c.Local && (c.API == nil || strings.HasPrefix(in.Repository, "file:")) {
+	if c.API == nil || strings.HasPrefix(in.Repository, "file:") {
 		return c.inspectLocally(ctx, in)
 	}
 	found, err := in.Await(ctx, c.API, func() { fmt.Fprintln(c.Log, "waiting for the builder to read it") })
-	if c.Local && hasErrorCode(err, api.CodeForbidden) && in.Repository != "" { // the operator may still launch a watched repository
+	if hasErrorCode(err, api.CodeForbidden) && in.Repository != "" { // the operator may still launch a watched repository
 		return c.inspectLocally(ctx, in)
 	}
 	return found, err

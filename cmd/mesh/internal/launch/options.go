@@ -5,12 +5,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Options holds what the operator has specified. At most one of Target, Image and Compose is set.
+// Options holds what the operator has specified. At most one of Target and Image is set.
 type Options struct {
 	schema.LaunchOptions
-	Target  string // a git URL, a directory or a Compose file's path
-	Image   string
-	Compose string // the text of a Compose file
+	Target string // a git URL, a directory or a Compose file's path
+	Image  string
 
 	Ref        string                       // of a git URL
 	Credential *schema.RepositoryCredential // of a git URL; the mesh stores it

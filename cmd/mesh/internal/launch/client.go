@@ -12,12 +12,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Client plans and applies launches as one operator.
+// Client plans and prepares launches as one operator.
 type Client struct {
 	API api.Caller // nil in a dry run without a mesh
 	Log io.Writer  // receives progress and warnings
-	// Local is set if the operator runs this process, which may then read their files and run their git.
-	Local bool
 	// PrivateFile is never uploaded.
 	PrivateFile string
 	// OnSlowPoll is called with the repositories whose poll has exceeded [RefreshTimeout]. It may be nil.

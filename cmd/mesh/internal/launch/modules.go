@@ -1,0 +1,33 @@
+package launch
+
+import (
+	"context"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// ListModulesByName returns the modules that the operator may read.
+func ListModulesByName(ctx context.Context, client api.Caller) (map[string]api.ModuleStatus, error) {
+	list, err := api.ModuleList.Do(ctx, client, api.None{})
+	modules := map[string]api.ModuleStatus{}
+	for _, module := range list.Modules {
+		modules[module.Module] = module
+	}
+	return modules, err
+}
+
+// NoModuleError returns the error for an unknown module.
+func NoModuleError(name string) error {
+	return &api.Error{
+		Code: api.CodeNotFound, Message: "there is no module " + name,
+		Remedy: "mesh status lists the modules and repositories; mesh repo add URL adds a repository",
+	}
+}
+
+// ChangeGrants adds and revokes grants, if there are any. The catalogue must know the module, but it need not have been built.
+func ChangeGrants(ctx context.Context, client api.Caller, in api.ModuleGrantIn) (err error) {
+	if len(in.Grant)+len(in.Revoke) > 0 {
+		_, err = api.ModuleGrantChange.Do(ctx, client, in)
+	}
+	return err
+}
