@@ -131,7 +131,7 @@ func (f *environmentFixture) deployPreview() {
 	f.run("repo", "auto", f.url, "deploy", "--env", "previews").wantExit(exitDone).wantStdout("each branch to its own preview")
 	f.await("the preview waits for a node", func() bool {
 		var waiting bool
-		err := f.Pool.QueryRow(f.t.Context(), `SELECT error LIKE 'no node fits%' FROM mesh.automatic_attempts WHERE action = 'deploy'`).Scan(&waiting)
+		err := f.Pool.QueryRow(f.t.Context(), `SELECT error LIKE '%no node fits%' FROM mesh.automatic_attempts WHERE action = 'deploy'`).Scan(&waiting)
 		return err == nil && waiting
 	})
 	f.run("node", "uncordon", "n2", "-y").wantExit(exitDone)

@@ -64,7 +64,7 @@ func (r *runner) awaitRelease(ctx context.Context) error {
 func (r *runner) wakeAfterRelease(ctx context.Context, release api.Release) {
 	r.wakeAfter(ctx, release.Name(), func(ctx context.Context, client api.Caller) (err error) {
 		for err == nil && ctx.Err() == nil && !release.Done() {
-			release, err = api.ReleaseWatch.Do(ctx, client, api.ReleaseWatchIn{ID: release.ID, After: release.Revision})
+			release, err = api.ReleaseWatch.Do(context.WithoutCancel(ctx), client, api.ReleaseWatchIn{ID: release.ID, After: release.Revision})
 		}
 		return err
 	})
