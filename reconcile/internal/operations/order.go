@@ -67,8 +67,8 @@ JOIN mesh.declarations previous ON (previous.node, previous.epoch, previous.gene
 WHERE a.module = $1 AND d.rolled_back_to IS NOT NULL AND d.pushed_at > $3 AND d.body->'modules'->>$1 <> previous.body->'modules'->>$1
 UNION ALL
 SELECT 'the ' || (status->>'kind'), status->>'by' FROM mesh.operations
-WHERE module = $1 AND id > $4 AND $5 <> '' AND task->>'manifest' <> $5
-  AND (status->>'state' = 'succeeded' OR (finished_at IS NULL AND status ? 'applying'))
+WHERE module = $1 AND id > $4 AND $5 <> '' AND task->>'manifest' NOT IN ('', $5)
+  AND (status->>'state' = 'succeeded' OR (finished_at IS NULL AND status @> '{"applying": true}'))
 LIMIT 1`
 
 func (d *deploy) checkNoLaterVersion(ctx context.Context, q extension.Queryer, op *operation) error {
@@ -93,7 +93,7 @@ func awaitTurn(ctx context.Context, r *runner) error {
 		return r.wait("waiting for " + hold.String())
 	}
 	earlier, err := query(ctx, r.Store, `
-finished_at IS NULL AND module = $1 AND id < $2 AND status->>'state' = $3 AND status->>'step' IN ($4, $5) AND NOT status ? 'applying'`,
+finished_at IS NULL AND module = $1 AND id < $2 AND status->>'state' = $3 AND status->>'step' IN ($4, $5) AND NOT status @> '{"applying": true}'`,
 		r.Module, r.ID, api.OperationRunning, api.DeployPlan, api.DeployRelease)
 	if err != nil {
 		return err
