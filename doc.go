@@ -21,8 +21,9 @@
 //
 // Pushed. "mesh push" checks that the declaration still matches the plan shown, then signs and
 // stores it with the next generation number. A reconciler publishes it until the host
-// acknowledges it. "mesh deploy" instead starts a release, which sends one module's changes the
-// same way: providers first, then release jobs, then one replica at a time.
+// acknowledges it. "mesh deploy" instead starts an operation, in which the controller polls, builds
+// and releases one module. The release sends its changes the same way: providers first, then
+// release jobs, then one replica at a time.
 //
 // Applied. The host verifies the signature, node, epoch and generation, and saves the declaration
 // to disk. It fetches the artifacts, updates each module's resources in order, and rolls back a
@@ -113,8 +114,9 @@ var _ = []any{
 	compose.Compose,  // computes the declaration
 
 	// Pushed: the controller signs the declaration and sends it to the node.
-	api.DeliveryPush.Path, // called by "mesh push"
-	api.ReleaseStart.Path, // called by "mesh deploy"
+	api.DeliveryPush.Path,    // called by "mesh push"
+	api.OperationDeploy.Path, // called by "mesh deploy"
+	api.ReleaseStart.Path,
 	delivery.Sign,
 	delivery.Record,
 
