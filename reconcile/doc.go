@@ -33,6 +33,7 @@
 //   - Scheduling, healing: placement, capacity
 //   - Build queue, platforms: builds
 //   - Declarations, databases, pushes: compose, delivery, rollout, internal/releases, internal/splice, internal/removal
+//   - Deploys, launches, removals, drains, restarts: internal/operations
 //   - Commands, jobs, streams: dispatch, internal/jobs, internal/streams
 //   - Sandboxes, bare metal: internal/sandboxes, internal/machines
 //   - Routes, certificates: internal/routing, internal/dns01
