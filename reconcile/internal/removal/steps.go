@@ -86,6 +86,9 @@ SELECT ARRAY(SELECT name FROM mesh.nodes n WHERE true IN (
 
 // unassign ends the module's placements and manual assignments.
 func (s Steps) unassign(ctx context.Context) error {
+	if err := s.Tx(ctx, func(tx pgx.Tx) error { return inventory.RecordHomes(ctx, tx, s.Module) }); err != nil {
+		return err
+	}
 	placed, err := api.ReservationList.Do(ctx, s.API, api.ReservationListIn{Module: s.Module})
 	if err != nil {
 		return err
