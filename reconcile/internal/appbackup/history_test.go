@@ -384,8 +384,10 @@ func (h *session) checkWrites() {
 func (h *session) writesIn(backup string) int {
 	count := len(h.writes)
 	for _, host := range h.hosts {
-		if before, saved := host.saves[backup]; saved {
-			count = min(count, before)
+		for part, before := range host.saves {
+			if part.run == backup {
+				count = min(count, before)
+			}
 		}
 	}
 	return count

@@ -60,8 +60,8 @@ type host struct {
 
 	data map[string][]int // by name, such as "database shop" or "volume shop/files"
 	jobs map[string]command.StartJobIn
-	// saves holds, by run, the number of writes before the host's last save.
-	saves  map[string]int
+	// saves holds the number of writes before the host's last save of each part.
+	saves  map[savedPart]int
 	points map[string]string // by snapshot: the restore point on this host that has it
 
 	old          bool          // it lacks [command.CapabilityRestorePoints]
@@ -70,6 +70,8 @@ type host struct {
 	pauseSeconds int           // of its last save
 }
 
+type savedPart struct{ run, name string }
+
 func (h *host) connected() bool { return h.fault != poweredOff && h.fault != cutOff }
 
 func (m *mesh) addHost(name string) {
@@ -77,7 +79,7 @@ func (m *mesh) addHost(name string) {
 	m.check(err)
 	h := &host{
 		mesh: m, name: name, sealingKey: private, opened: map[string][]byte{}, running: splice.Empty(name),
-		rejected: map[string]string{}, data: map[string][]int{}, jobs: map[string]command.StartJobIn{}, saves: map[string]int{},
+		rejected: map[string]string{}, data: map[string][]int{}, jobs: map[string]command.StartJobIn{}, saves: map[savedPart]int{},
 		points: map[string]string{},
 	}
 	m.hosts[name] = h
@@ -403,7 +405,7 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 			if part.Name == h.missing || (server.data[name] == nil && part.Kind != api.PartMesh) {
 				continue
 			}
-			part.Snapshot, h.saves[in.Run] = strconv.Itoa(len(h.snapshots)), len(h.writes)
+			part.Snapshot, h.saves[savedPart{in.Run, name}] = strconv.Itoa(len(h.snapshots)), len(h.writes)
 			part.Live, part.Bytes = h.live, h.savedBytes
 			h.points[part.Snapshot], h.pauseSeconds = in.Point, in.PauseSeconds
 			h.snapshots[part.Snapshot] = append([]int{}, server.data[name]...)
