@@ -1,0 +1,90 @@
+package deploy
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+)
+
+const modules = 20
+
+// benchmarkTwentyModules deploys all modules at once, first alone and then while one more hangs in its health check.
+func benchmarkTwentyModules(b *testing.B, baseline, current *mesh) {
+	const tolerance = 1.25 // for noise
+	for b.Loop() {
+		for _, m := range []*mesh{current, baseline} {
+			_, launchFailures := m.runOnAllSites(b, "launch")
+			alone, failures := m.runOnAllSites(b, "deploy")
+			finish := m.startHangingLaunch(b)
+			beside, moreFailures := m.runOnAllSites(b, "deploy")
+			failures = slices.Concat(launchFailures, failures, moreFailures)
+			if err := finish(); err != nil {
+				failures = append(failures, err)
+			}
+			b.ReportMetric(alone.Seconds(), "s-all-"+m.version)
+			b.ReportMetric(beside.Seconds(), "s-all-beside-a-hanging-check-"+m.version)
+			b.ReportMetric(float64(len(failures)), "failures-"+m.version)
+			if m == current && len(failures) > 0 {
+				b.Fatalf("%d commands failed, the first with: %v", len(failures), failures[0])
+			}
+			if m == current && beside.Seconds() > tolerance*alone.Seconds() {
+				b.Errorf("the deploys took %s beside a hanging check, and %s without one", beside, alone)
+			}
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+}
+
+// runOnAllSites edits every site, runs a command for each at once, and waits for the last.
+func (m *mesh) runOnAllSites(b *testing.B, command string) (took time.Duration, failures []error) {
+	pages, running, start := map[string]string{}, map[string]<-chan error{}, time.Now()
+	for i := range modules {
+		site := fmt.Sprint("site-", i)
+		pages[site] = m.editPage(b, site)
+		running[site] = m.start(command, site)
+	}
+	for site, done := range running {
+		if err := <-done; err != nil {
+			failures = append(failures, err)
+		} else {
+			m.wantPage(b, site, pages[site])
+		}
+	}
+	return time.Since(start), failures
+}
+
+const hangingModule = `{
+  "name": "hanging",
+  "artifacts": {"server": {"kind": "bundle", "path": ".", "language": "static"}},
+  "resources": [{
+    "id": "server", "type": "container", "artifact": "server", "routes": [{"port": 8080}],
+    "health": {"http": %q, "timeout": 30, "window": 900}
+  }]
+}`
+
+// startHangingLaunch returns once a module hangs in its health check. finish lets the check pass, and waits for the launch.
+func (m *mesh) startHangingLaunch(b *testing.B) (finish func() error) {
+	checked, released := make(chan struct{}), make(chan struct{})
+	noteCheck, release := sync.OnceFunc(func() { close(checked) }), sync.OnceFunc(func() { close(released) })
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		noteCheck()
+		<-released
+	}))
+	b.Cleanup(func() { release(); server.Close() })
+	m.editPage(b, "hanging")
+	m.writeFile(b, "hanging", "module.json", fmt.Sprintf(hangingModule, server.URL))
+	done := m.start("launch", "hanging")
+	select {
+	case <-checked:
+	case err := <-done:
+		b.Fatalf("the launch ended before its health check: %v", err)
+	}
+	return func() error {
+		release()
+		return <-done
+	}
+}
