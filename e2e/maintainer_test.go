@@ -1,0 +1,7 @@
+package e2e
+
+import "testing"
+
+func TestLongMaintainerDeploysAndConfiguresOneModule(t *testing.T) {
+	meshWithIngress(t).runScript("maintainer")
+}
