@@ -130,7 +130,7 @@ func TestLongRenamedVolumeHoldsTheModuleBack(t *testing.T) {
 
 	useVolume("content")
 	held := f.deploy()
-	f.run("push", "n2", "-y").wantStdout("mesh volume rename shop/pages content")
+	f.run("push", "n2", "-y").wantStdout("shop is held back").wantStderr("mesh volume rename shop/pages content")
 	f.run("volume", "rename", "shop/pages", "../x").wantStderr("is not a volume")
 	f.followHint(held, "to keep the data")
 	f.shell("web", "touch /data/tuesday", "")
@@ -147,6 +147,6 @@ func TestLongRenamedVolumeHoldsTheModuleBack(t *testing.T) {
 	f.deploy().wantExit(exitDone).wantStdout("its present data stays in the volume content")
 	f.shell("web", "ls /data", "")
 	f.run("volume", "rename", "shop/content", "fresh").wantStderr("already has another volume fresh")
-	f.run("rm", "shop", "--delete-data", "-y").wantExit(exitDone)
+	f.run("rm", "shop", "--delete-data", "--confirm", "shop", "-y").wantExit(exitDone)
 	f.run("volume", "ls").wantStdout("no volumes")
 }

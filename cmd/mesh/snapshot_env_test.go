@@ -39,5 +39,5 @@ func TestLongEnvFileEditsAreNamed(t *testing.T) {
 	write(".env", "TAG=2\nADDED=1\n")
 	p.run("deploy", "shop", "-y").wantExit(exitDone).wantStderr("including ADDED,", "mesh config import shop .env", "mesh launch --plain TAG")
 	p.run("launch", "--plain", "TAG", "-y").wantExit(exitDone)
-	p.run("module", "show", "shop", "-o", "json").wantStdout("tiny:2")
+	p.run("module", "show", "shop", "--source").wantStdout(`"TAG": "2"`)
 }

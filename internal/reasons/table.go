@@ -139,8 +139,8 @@ var HeldBack = Group{
 		{"Unresolved", "a requirement has no provider", "build and assign a provider; mesh graph MODULE"},
 		{"Ambiguous", "a requirement has several providers", "mesh assign MODULE --node NODE --bind PROVISION=MODULE@NODE"},
 		{
-			"DataElsewhere", "the module would start empty, because its database is on another provider or it was renamed",
-			"restore that provider, or mesh database use MODULE --provider MODULE@NODE --empty; after a rename, mesh module accept MODULE",
+			"DataElsewhere", "the module would start empty, because its database is on another provider, or it or a volume was renamed",
+			"restore that provider, or mesh database use MODULE --provider MODULE@NODE --empty; after a rename, mesh module accept MODULE or mesh volume rename",
 		},
 		{"RepositoryChanged", "the module would get the data and secrets of another repository's module", "mesh module accept MODULE, or rename it"},
 		{"DatabaseAmbiguous", "the module has several databases, and none belongs to this replica", "mesh database use MODULE NAME"},

@@ -21,6 +21,7 @@ import (
 type volumeChange struct {
 	node, module  string
 	before, after string // manifest digests
+	was, will     volumes.Version
 	existing      []schema.Volume
 	replaced      []volumes.Replacement
 }
@@ -58,8 +59,9 @@ SELECT jsonb_object_agg(node, list) FROM mesh.reports, jsonb_extract_path(body, 
 	}
 	facts, err := inventory.ImageFacts(ctx, q, digests)
 	for i, c := range changes {
-		changes[i].replaced = volumes.Replaced(
-			volumes.Version{Manifest: manifests[c.before], Images: facts[c.before]}, volumes.Version{Manifest: manifests[c.after], Images: facts[c.after]}, c.existing)
+		changes[i].was = volumes.Version{Manifest: manifests[c.before], Images: facts[c.before]}
+		changes[i].will = volumes.Version{Manifest: manifests[c.after], Images: facts[c.after]}
+		changes[i].replaced = volumes.Replaced(changes[i].was, changes[i].will, c.existing)
 	}
 	return changes, err
 }
@@ -80,8 +82,16 @@ SELECT coalesce((SELECT body->'modules'->>$2::text FROM mesh.declarations WHERE 
 	return digest, nil
 }
 
-// blocked returns the reason to hold the change back, or nil. Either remedy makes the new name exist on the node.
+// blocked returns the reason to hold the change back, or nil.
 func (c volumeChange) blocked() *api.Blocked {
+	if added, other, found := volumes.Reused(c.was, c.will, c.existing); found {
+		return &api.Blocked{
+			Module: c.module, Reason: compose.DataElsewhere,
+			Message: fmt.Sprintf("%s would get the data of the volume %s at %s, because %s is another name of it since a rename",
+				added.Container, other.Volume, added.Target, added.Volume),
+			Remedy: "mount a volume with an unused name there",
+		}
+	}
 	var effects, renames, creates []string
 	quote := compose.QuoteGrant
 	for _, r := range c.replaced {

@@ -69,6 +69,29 @@ func Replaced(before, after Version, existing []schema.Volume) (found []Replacem
 	return found
 }
 
+// Reused returns a new mount that would share a renamed volume with another, because it has one of its other names.
+func Reused(before, after Version, existing []schema.Volume) (added, other Mount, found bool) {
+	was := before.mounts(existing, nil)
+	will := after.mounts(existing, was)
+	for _, v := range existing {
+		users := slices.DeleteFunc(slices.Clone(will), func(m Mount) bool { return !v.HasName(m.Volume) })
+		for _, added := range users {
+			hadIt := slices.ContainsFunc(was, func(m Mount) bool {
+				return v.HasName(m.Volume) && m.Container == added.Container && m.Target == added.Target
+			})
+			for _, other := range users {
+				movedPath := added.isOfImage() && other.isOfImage() && added.Container == other.Container // both may be inferred
+				if !hadIt && other.Volume != added.Volume && !movedPath {
+					return added, other, true
+				}
+			}
+		}
+	}
+	return added, other, false
+}
+
+func (m Mount) isOfImage() bool { return m.Volume == m.Container+":"+m.Target }
+
 func overlap(a, b string) bool {
 	return strings.HasPrefix(a+"/", b+"/") || strings.HasPrefix(b+"/", a+"/")
 }
@@ -112,7 +135,7 @@ func inferImageVolumes(container, image string, existing []schema.Volume, earlie
 		}
 	}
 	for _, m := range earlier {
-		if m.image == image && m.Volume == m.Container+":"+m.Target && !slices.Contains(paths, m.Target) {
+		if m.image == image && m.isOfImage() && !slices.Contains(paths, m.Target) {
 			paths = append(paths, m.Target)
 		}
 	}

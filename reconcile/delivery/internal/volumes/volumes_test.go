@@ -69,3 +69,20 @@ func TestReplacedPairsOldAndNewVolumes(t *testing.T) {
 		})
 	}
 }
+
+func TestReusedFindsAnotherNameOfARenamedVolume(t *testing.T) {
+	for name, tt := range map[string]struct{ before, after, current, earlier, want string }{
+		"service with the old name":  {"legacy 17 /pg", "legacy 17 /pg, db 18 /pg", "legacy:/pg", "db:/pg", "db:/pg"},
+		"volume with the old name":   {"a a z=/x", "a a z=/x x=/y", "z", "x", "x"},
+		"shared under one name":      {"a a z=/x", "a a z=/x, b b z=/y", "z", "x", ""},
+		"renamed in one of two":      {"a a x=/x, b b x=/y", "a a z=/x, b b x=/y", "x", "z", ""},
+		"rollback to an older build": {"db 18 /pg", "db 17 ?", "db:/pg", "db:/pg/data", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got, _, _ := Reused(parseVersion(tt.before), parseVersion(tt.after), []schema.Volume{{Name: tt.current, OtherNames: &[]string{tt.earlier}}})
+			if got.Volume != tt.want {
+				t.Errorf("reused name = %q, want %q", got.Volume, tt.want)
+			}
+		})
+	}
+}
