@@ -19,6 +19,7 @@ var needsMoreThanTheModule = map[string]string{
 	api.AssignmentRemove.Path():  "chooses a node",
 	api.VolumeRemove.Path():      "chooses a node",
 	api.NodeDrain.Path():         "chooses a node",
+	api.OperationDrain.Path():    "chooses a node",
 	api.NodeDrainPreview.Path():  "describes a node",
 	api.BackupMove.Path():        "chooses a node or a provider",
 	api.BackupAdopt.Path():       "chooses a node or a provider",
