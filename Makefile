@@ -88,8 +88,9 @@ test-packages: deps ## Install and upgrade a mesh from the packages, on lab mach
 	@PACKAGES=./e2e/release TEST_LOG=.cache/test-packages.json scripts/test -tags packages -timeout 1h
 
 .PHONY: test-platforms
-test-platforms: ## Test on Debian 13, under systemd in QEMU, and an arm64 build under emulation
+test-platforms: ## Test on Debian 13, under systemd in QEMU, an arm64 build under emulation, and the Windows CLI under Wine
 	@scripts/deps platforms
+	@PACKAGES=./e2e TEST_LOG=.cache/test-windows.json scripts/test -tags platforms -timeout 1h -run TestWindowsCLI
 	@PACKAGES=./builder TEST_LOG=.cache/test-arm64.json scripts/test -tags platforms -run TestARM64
 	@PACKAGES=./e2e/platforms TEST_LOG=.cache/test-platforms.json scripts/test -tags platforms -timeout 2h
 
@@ -97,6 +98,10 @@ test-platforms: ## Test on Debian 13, under systemd in QEMU, and an arm64 build 
 test-machines: ## Test cloud-init joins, virtual machines and network installation with QEMU guests (ONLY=name selects tests)
 	@scripts/deps machines
 	@PACKAGES=./e2e/machines TEST_LOG=.cache/test-machines.json scripts/test -tags machines -parallel 16 -timeout 2h -run 'Test.*$(ONLY)'
+
+.PHONY: test-mutants
+test-mutants: deps ## Remove each listed safety check in turn, and require a test to fail
+	@PACKAGES=./internal/test/mutants TEST_LOG=.cache/test-mutants.json scripts/test -tags mutants -timeout 1h -v
 
 .PHONY: race
 race: deps ## Run all tests under the race detector, including the programs that they start
