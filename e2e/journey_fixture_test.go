@@ -28,17 +28,17 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// journeyCompose takes the image, and the names of the web service and its volume.
+// journeyCompose takes the images' repository, and the names of the web service and its volume.
 const journeyCompose = `services:
   %[2]s:
-    image: %[1]s
+    image: %[1]s:web
     command: /site/start
     stop_signal: SIGKILL
     environment: {GREETING: "${GREETING:-0}", DATABASE_URL: "${DATABASE_URL}"}
     ports: ["8000:8000"]
     volumes: ["./site:/site:ro", "./data:/data", "%[3]s:/files"]
   worker:
-    image: %[1]s
+    image: %[1]s:worker
     command: sleep 1000000
     stop_signal: SIGKILL
 volumes:
@@ -94,16 +94,16 @@ func (c *checkout) save(image string) {
 	}
 }
 
-// movingTag is a tag in a registry on loopback. Its images have a shell, psql and sqlite3, and a number in /image.
-type movingTag struct {
-	name.Tag
+// movingTags are the tags web and worker in a registry on loopback. Their images have a shell, psql and sqlite3, and a number in /image.
+type movingTags struct {
+	name.Repository
 	tools v1.Image
 }
 
-func newMovingTag(l testMesh) movingTag {
+func newMovingTags(l testMesh) movingTags {
 	server := httptest.NewServer(ociregistry.New(ociregistry.Logger(log.New(io.Discard, "", 0))))
 	l.t.Cleanup(server.Close)
-	tag, err := name.NewTag(server.Listener.Addr().String() + "/tools:latest")
+	repository, err := name.NewRepository(server.Listener.Addr().String() + "/tools")
 	mustSucceed(l.t, err)
 	psql := l.mustRun("sh", "-c", "ls /usr/lib/postgresql/*/bin/psql | tail -n 1")
 	sources := map[string]string{"bin/sh": "/bin/busybox", "bin/psql": psql, "bin/sqlite3": "/usr/bin/sqlite3"}
@@ -117,11 +117,13 @@ func newMovingTag(l testMesh) movingTag {
 	}
 	base, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{Type: "layers"}})
 	mustSucceed(l.t, err)
-	return movingTag{tag, withExecutables(l.t, base, files)}
+	return movingTags{repository, withExecutables(l.t, base, files)}
 }
 
-func (m movingTag) moveTo(t testing.TB, number int) {
-	mustSucceed(t, remote.Write(m.Tag, withExecutables(t, m.tools, map[string][]byte{"image": []byte(strconv.Itoa(number))})))
+func (m movingTags) moveTo(t testing.TB, number int) {
+	image := withExecutables(t, m.tools, map[string][]byte{"image": []byte(strconv.Itoa(number))})
+	mustSucceed(t, remote.Write(m.Tag("web"), image))
+	mustSucceed(t, remote.Write(m.Tag("worker"), image))
 }
 
 func withExecutables(t testing.TB, base v1.Image, files map[string][]byte) v1.Image {

@@ -24,7 +24,7 @@ type inputs struct {
 type journeyModel struct {
 	deployed inputs
 	releases map[int64]inputs // by version
-	tag      int              // the image that the registry's tag points at
+	tag      int              // the image that the registry's tags point at
 	greeting int              // in the config, deployed or not
 	stopped  bool
 	volumes  []string // the names that lead to the volume

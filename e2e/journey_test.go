@@ -30,7 +30,7 @@ type journey struct {
 	model  journeyModel
 	random *random.Rand
 	module string
-	image  movingTag
+	image  movingTags
 	origin revision // the head of the shared branch
 	serial int
 
@@ -40,7 +40,7 @@ type journey struct {
 func newJourney(t *testing.T) *journey {
 	l := meshWithIngress(t)
 	j := &journey{
-		testMesh: l, random: testenv.Rand(t), module: "journey-" + strings.ToLower(rand.Text()[:4]), image: newMovingTag(l),
+		testMesh: l, random: testenv.Rand(t), module: "journey-" + strings.ToLower(rand.Text()[:4]), image: newMovingTags(l),
 		origin: revision{service: "web", volume: "files"},
 	}
 	j.image.moveTo(t, j.model.tag)
