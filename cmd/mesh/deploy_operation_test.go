@@ -73,17 +73,7 @@ func TestDeployChangesOnlyWhatItNames(t *testing.T) {
 		}
 	})
 	m.scenario(t, "an automatic deploy builds a dependency", func(t *testing.T) {
-		m.Source("clock", "1")
-		m.execSQL(`
-INSERT INTO catalogue.repositories (url, ref, state) VALUES ('https://forge.example/clock.git', '', 'ok');
-UPDATE catalogue.sources SET repository_id = (SELECT max(id) FROM catalogue.repositories) WHERE module = 'clock'`)
-		for _, module := range []schema.Module{
-			{Name: "clock", Provides: []schema.Provision{clockProvision}}, {Name: "shop", Requires: []schema.Requirement{{Name: clockProvision.Name}}},
-		} {
-			document, _ := json.Marshal(module)
-			m.execSQL(`UPDATE catalogue.sources SET document = '` + string(document) + `' WHERE module = '` + module.Name + `'`)
-		}
-		m.needsClock.Store(true)
+		m.requireClock()
 		version := m.commit()
 		reconciletest.Do(m.Mesh, api.RepositoryAuto, api.RepositoryAutoIn{URL: repository, Mode: api.AutoDeploy})
 		m.awaitOperation("the automatic deploy has started", func(op api.Operation) bool { return op.By != "anna" })
@@ -204,4 +194,19 @@ func TestDeployHintRepeatsTheRequest(t *testing.T) {
 		respond(api.ConfigChange, api.Config{}), respond(api.OperationDeploy, api.Operation{State: api.OperationFailed, Plan: &plan, Error: plan.Refusal()}))
 	o.run("config", "set", "shop", "A=b", "--deploy", "-y").wantExit(exitBlocked).wantStderr("mesh deploy shop --keep-build --retry\n")
 	o.run("deploy", "shop", "--no-build", "--set", "a=b c", "-y").wantExit(exitBlocked).wantStderr("mesh deploy shop --no-build --set='a=b c' --retry\n")
+}
+
+// requireClock makes new commits of shop require a provider that is in another repository and has not been built.
+func (m *buildingMesh) requireClock() {
+	m.Source("clock", "1")
+	m.execSQL(`
+INSERT INTO catalogue.repositories (url, ref, state) VALUES ('https://forge.example/clock.git', '', 'ok');
+UPDATE catalogue.sources SET repository_id = (SELECT max(id) FROM catalogue.repositories) WHERE module = 'clock'`)
+	for _, module := range []schema.Module{
+		{Name: "clock", Provides: []schema.Provision{clockProvision}}, {Name: "shop", Requires: []schema.Requirement{{Name: clockProvision.Name}}},
+	} {
+		document, _ := json.Marshal(module)
+		m.execSQL(`UPDATE catalogue.sources SET document = '` + string(document) + `' WHERE module = '` + module.Name + `'`)
+	}
+	m.needsClock.Store(true)
 }
