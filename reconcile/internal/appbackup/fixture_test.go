@@ -9,11 +9,13 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -68,6 +70,8 @@ type mesh struct {
 	applied   map[string]bool             // the manifests that some host has applied
 	swaps     map[string]int              // by run: the number of writes before its last swap
 	deleted   []int                       // the writes that a host has deleted on command
+
+	slowToCompose bool // a step of an operation times out waiting for the declarations
 }
 
 func newEmptyMesh(t *testing.T) *mesh {
@@ -163,7 +167,7 @@ func (m *mesh) extensions() []extension.Extension {
 			Catalog: extension.Catalog{Actions: []string{api.BackupShow.Action, api.BackupWrite.Action}, ResourceTypes: []string{"module"}},
 		},
 		withoutBroker(deliveryExt.Extension()), {Name: "quorum"}, withoutBroker(dispatch.New(dispatch.Config{}).Extension()), jobs.Extension(),
-		routing.Extension("lab", routing.NewGateway()), releasesExt, removal.Extension(), storedoperations.Extension(),
+		routing.Extension("lab", routing.NewGateway()), releasesExt, removal.Extension(), m.operationsExtension(),
 		{Name: "backup", Migrations: backup.Migrations()},
 	}
 	for _, e := range others {
@@ -175,6 +179,25 @@ func (m *mesh) extensions() []extension.Extension {
 		Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
 		MeshBackup: func(context.Context, *extension.Context, string) (api.File, error) { return nil, nil },
 	}))
+}
+
+// operationsExtension composes declarations beside a running step, which can change assignments and then wait for a worker.
+func (m *mesh) operationsExtension() extension.Extension {
+	e := storedoperations.Extension()
+	advance := e.Reconcilers[0].Run
+	e.Reconcilers[0].Run = func(ctx context.Context, run *extension.Run, key string) (string, error) {
+		var worker sync.WaitGroup
+		defer worker.Wait()
+		running, stop := context.WithCancel(ctx)
+		defer stop()
+		worker.Go(func() {
+			for !m.slowToCompose && backoff.Sleep(running, 100*time.Millisecond) {
+				m.compose()
+			}
+		})
+		return advance(ctx, run, key)
+	}
+	return e
 }
 
 // withoutBroker relies on runDue, which leaves out the work that would publish messages.

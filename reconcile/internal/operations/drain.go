@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -72,6 +73,9 @@ func (t *drainTask) advance(ctx context.Context, r *runner) error {
 		}
 	}
 	if err := t.push(ctx, r); err != nil {
+		return err
+	}
+	if err := checkPushWasCurrent(ctx, r); err != nil {
 		return err
 	}
 	return checkNoneStays(*r.Drain)
@@ -175,6 +179,26 @@ func (t *drainTask) sendPush(ctx context.Context, r *runner) error {
 		return err
 	}
 	r.Push, t.Generation, t.HeldBack = &pushed.Nodes[0], pushed.Nodes[0].Generation, plan.Nodes[0].Blocked
+	return nil
+}
+
+// checkPushWasCurrent repeats the push if it still had a drained module. A plan waits only briefly for a busy controller to
+// compose the declaration.
+func checkPushWasCurrent(ctx context.Context, r *runner) error {
+	assigned, err := inventory.AssignmentsOf(ctx, r.Store, r.Node)
+	if err != nil {
+		return err
+	}
+	for _, module := range r.Drain.Off() {
+		nodes, err := removal.DeployedNodes(ctx, r.Store, module)
+		if err != nil {
+			return err
+		}
+		if slices.Contains(nodes, r.Node) && !slices.ContainsFunc(assigned, func(a api.Assignment) bool { return a.Module == module }) {
+			r.Push = nil
+			return r.wait("waiting for a declaration without " + module)
+		}
+	}
 	return nil
 }
 

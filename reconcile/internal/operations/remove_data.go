@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -128,6 +129,7 @@ func (t *removalTask) awaitDeletion(ctx context.Context, r *runner, d removal.Da
 	wasMissing := d.Kind == removal.Volume && sent.Reason == command.NotRunning && !reported
 	switch {
 	case !sent.Ended:
+		return r.wait(strings.TrimSuffix("deleting "+d.String()+": "+sent.Note, ": "))
 	case sent.State == command.StateSucceeded && reported:
 		return r.wait(fmt.Sprintf("node %s still has its volume %s", d.Node, d.Name))
 	case sent.State == command.StateSucceeded, wasMissing:
