@@ -7,7 +7,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// Execute consumes the node's commands, and publishes the handler's response to each.
+// Execute consumes the node's commands, and publishes the handler's response to each, signed as a host's is.
 func (n *Machine) Execute(handler func(command.Order) command.Answer) {
 	n.m.T.Helper()
 	if err := bus.DeclareNode(n.m.T.Context(), n.m.AdminConn(), n.Name); err != nil {
@@ -19,6 +19,14 @@ func (n *Machine) Execute(handler func(command.Order) command.Answer) {
 			n.m.T.Errorf("decode a command for node %s: %v", n.Name, err)
 			return
 		}
-		n.m.Publish(n.conn, bus.Message{Exchange: bus.Answers, Key: bus.KeyReport(n.Name) + "." + command.Topic}, handler(order))
+		body, err := json.Marshal(handler(order))
+		if err != nil {
+			n.m.T.Errorf("encode a response of node %s: %v", n.Name, err)
+			return
+		}
+		n.m.Publish(n.conn, bus.Message{
+			Exchange: bus.Answers, Key: bus.KeyReport(n.Name) + "." + command.Topic,
+			Headers: map[string]any{command.SignatureHeader: command.Attest(n.Identity, n.Name, body)},
+		}, json.RawMessage(body))
 	})
 }

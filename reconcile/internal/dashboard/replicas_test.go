@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -66,17 +67,20 @@ func TestLongActionsAndLogsReachTheReplicas(t *testing.T) {
 	root.get("/modules/shop/releases/" + strconv.FormatInt(start.ID, 10)).wantText("<h3>start shop on n1")
 }
 
-func TestRestartContinuesOnTheNextController(t *testing.T) {
+func TestLongRestartContinuesOnTheNextController(t *testing.T) {
 	m := newRunningMesh(t)
 	m.Hold(m.commit("shop", "Open the shop", 0))
 	m.deploy("shop", 3)
 	root := signIn(m.Mesh, "root", admin)
 	reached, replaced := make(chan struct{}), make(chan struct{})
+	pause := sync.OnceFunc(func() { // the next controller sends the same command again
+		close(reached)
+		<-replaced
+	})
 	m.locked(func() {
 		m.onRestart = func(node string) {
 			if node == "n2" {
-				close(reached)
-				<-replaced
+				pause()
 			}
 		}
 	})
@@ -87,11 +91,10 @@ func TestRestartContinuesOnTheNextController(t *testing.T) {
 	close(replaced)
 	reconciletest.Until(t, "the controller is ready", m.Host.Ready)
 	(&client{t, m.Handler(), root.cookies}).open(progress).await("page", ">succeeded<")
-	m.locked(func() {
-		if got, want := strings.Join(m.restarted, " "), "n1 n2 n3"; got != want {
-			t.Errorf("restarted nodes = %q, want %q", got, want)
-		}
-	})
+	commanded := queryValue[string](m.Mesh, `SELECT string_agg(node, ' ' ORDER BY asked_at) FROM mesh.commands WHERE kind = 'resource.restart'`)
+	if want := "n1 n2 n3"; commanded != want {
+		t.Errorf("nodes of the commands = %q, want %q", commanded, want)
+	}
 }
 
 func TestPushShowsItsProgress(t *testing.T) {
