@@ -139,6 +139,10 @@ func (r *request) planRelease(m moduleHeader, in api.ReleaseIn, verb string) (*p
 		// The API's hash covers the result. The newest release is added, so that no plan can be applied twice.
 		basis: []any{preview.Hash, cmp.Or(m.Release, &api.Release{}).ID}, basisSuffices: true,
 		apply: func(r *request) (string, error) {
+			movesImage := slices.ContainsFunc(preview.Inputs, func(c api.InputChange) bool { return c.Input == api.InputImage })
+			if movesImage && preview.Kind == api.ReleaseDeploy && !in.KeepBuild { // the operation checks whether that image may move
+				return startOperation(r, api.OperationDeploy, api.DeployIn{Module: m.Module, Build: api.LastBuild, Retry: in.Retry})
+			}
 			in.Hash = preview.Hash
 			release, err := call(r, api.ReleaseStart, in)
 			return releaseURL(m.Module, release.ID), err
@@ -153,7 +157,8 @@ func (r *request) planRelease(m moduleHeader, in api.ReleaseIn, verb string) (*p
 		p.Steps = append(p.Steps, planStep{Title: step.String(), Changes: step.Changes})
 	}
 	p.explainUnplaced(preview)
-	if len(p.Steps)+len(p.Blocked) == 0 && in.Stopped == nil {
+	placesAgain := in.Place != nil && !m.Placed // as after a cancelled removal
+	if len(p.Steps)+len(p.Blocked) == 0 && in.Stopped == nil && !placesAgain {
 		p.Nothing = m.Module + " is up to date"
 	}
 	return p, nil
