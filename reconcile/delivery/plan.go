@@ -169,7 +169,7 @@ func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *a
 		return err
 	}
 	databases, err := secrets.DatabaseChanges(ctx, p.q, before, after)
-	plan.Warnings = slices.Concat(plan.Warnings, empty, databases)
+	plan.Warnings = slices.Concat(plan.Warnings, empty, databases, syncedDataWarnings(last.Report, before, after))
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/mountdata"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -32,7 +33,7 @@ func (h *Host) detectCapabilities(ctx context.Context) []string {
 		schema.CapabilityPasswords, schema.CapabilityCommandSecrets,
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
 		command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
-		command.CapabilityRestorePoints,
+		command.CapabilityRestorePoints, mountdata.Capability,
 	}
 	if h.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, h.waits.ProbeTimeout)
