@@ -60,6 +60,12 @@ func (f *shopImagesFixture) shell(service, script, want string) {
 	}
 }
 
+// deleteShop also deletes the volumes, which would otherwise stay in the shared engine.
+func (f *shopImagesFixture) deleteShop() {
+	f.run("rm", "shop", "--delete-data", "--confirm", "shop", "-y").wantExit(exitDone)
+	f.run("volume", "ls").wantStdout("no volumes")
+}
+
 // followHint runs the commands that a held-back deploy prints after label.
 func (f *shopImagesFixture) followHint(held result, label string) {
 	f.t.Helper()
@@ -74,6 +80,7 @@ func (f *shopImagesFixture) followHint(held result, label string) {
 
 func TestLongImageWithDataMovesOnlyOnRequest(t *testing.T) {
 	f := newShopImagesFixture(t)
+	defer f.deleteShop()
 	const compose = "services: {web: {image: 'HUB/web:${TAG}', env_file: .env}, db: {image: HUB/db:latest}}"
 	f.publish("web:1", "one")
 	f.publish("db:latest", "17", "/pg/data")
@@ -118,6 +125,7 @@ func TestLongImageWithDataMovesOnlyOnRequest(t *testing.T) {
 
 func TestLongRenamedVolumeHoldsTheModuleBack(t *testing.T) {
 	f := newShopImagesFixture(t)
+	defer f.deleteShop()
 	useVolume := func(name string) {
 		f.edit("services: {web: {image: HUB/web:1, volumes: ['" + name + ":/data']}}\nvolumes: {" + name + ": }")
 	}
@@ -147,6 +155,4 @@ func TestLongRenamedVolumeHoldsTheModuleBack(t *testing.T) {
 	f.deploy().wantExit(exitDone).wantStdout("its present data stays in the volume content")
 	f.shell("web", "ls /data", "")
 	f.run("volume", "rename", "shop/content", "fresh").wantStderr("already has another volume fresh")
-	f.run("rm", "shop", "--delete-data", "--confirm", "shop", "-y").wantExit(exitDone)
-	f.run("volume", "ls").wantStdout("no volumes")
 }
