@@ -29,6 +29,8 @@ type plan struct {
 	Questions []field
 	answers   url.Values
 
+	changesImage bool // the release replaces an image that the mesh has not built
+
 	// basis holds what the plan depends on besides its steps. It must not include a secret, because its hash is shown.
 	basis any
 	// basisSuffices leaves the steps out of the hash. Those of a release come and go as other modules change.

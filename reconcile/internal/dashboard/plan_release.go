@@ -37,6 +37,10 @@ func planDeploy(r *request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The last build may hold an update of images that was declined. An operation builds again without it.
+	if p.changesImage && m.Deployed != nil && canBuild && r.Query("build") == "" {
+		return planBuildAndDeploy(r, m, in), nil
+	}
 	if !m.Built {
 		p.Warnings = append(p.Warnings, api.PlanWarning{Message: "the newest commit is not built, so this plan uses the last build"})
 	}
@@ -139,16 +143,13 @@ func (r *request) planRelease(m moduleHeader, in api.ReleaseIn, verb string) (*p
 		// The API's hash covers the result. The newest release is added, so that no plan can be applied twice.
 		basis: []any{preview.Hash, cmp.Or(m.Release, &api.Release{}).ID}, basisSuffices: true,
 		apply: func(r *request) (string, error) {
-			movesImage := slices.ContainsFunc(preview.Inputs, func(c api.InputChange) bool { return c.Input == api.InputImage })
-			if movesImage && preview.Kind == api.ReleaseDeploy && !in.KeepBuild { // the operation checks whether that image may move
-				return startOperation(r, api.OperationDeploy, api.DeployIn{Module: m.Module, Build: api.LastBuild, Retry: in.Retry})
-			}
 			in.Hash = preview.Hash
 			release, err := call(r, api.ReleaseStart, in)
 			return releaseURL(m.Module, release.ID), err
 		},
 	}
 	for _, change := range preview.Inputs {
+		p.changesImage = p.changesImage || change.Input == api.InputImage
 		if change.Input != api.InputSource { // From and To show that
 			p.Facts = append(p.Facts, fact{"Changes", change.String()})
 		}
