@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/apidoc"
+	"github.com/mesh-control/mesh/schema"
 )
 
 type jsonSchema = map[string]any
@@ -31,6 +32,8 @@ func (s *schemas) schemaFor(t reflect.Type) jsonSchema {
 		return jsonSchema{"type": "string", "format": "date-time"}
 	case reflect.TypeFor[json.RawMessage](), reflect.TypeFor[any]():
 		return jsonSchema{}
+	case reflect.TypeFor[schema.Module](): // it has a JSON Schema and a reference page of its own
+		return jsonSchema{"type": "object", "title": "module.json"}
 	case reflect.TypeFor[[]byte]():
 		return jsonSchema{"type": "string", "contentEncoding": "base64"}
 	}
@@ -87,12 +90,12 @@ func (s *schemas) schemaForStruct(t reflect.Type) jsonSchema {
 			required = append(required, f.name)
 		}
 	}
-	schema := jsonSchema{"type": "object", "properties": properties, "additionalProperties": false}
-	describe(schema, s.docs.Descriptions[schemaName(t)])
+	object := jsonSchema{"type": "object", "properties": properties, "additionalProperties": false}
+	describe(object, s.docs.Descriptions[schemaName(t)])
 	if len(required) > 0 {
-		schema["required"] = required
+		object["required"] = required
 	}
-	return schema
+	return object
 }
 
 // isRequired reports whether f is in every response, or in every request that the controller accepts. The
