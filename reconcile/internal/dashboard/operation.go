@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"cmp"
+	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -136,4 +137,10 @@ func pushError(push api.NodePush) *api.Error {
 		return nil
 	}
 	return failure
+}
+
+// redirectTask serves the links to an earlier release's progress pages. Its tasks were in memory, and ended with that controller.
+func redirectTask(r *request, w http.ResponseWriter) error {
+	r.redirect(w, "/")
+	return nil
 }
