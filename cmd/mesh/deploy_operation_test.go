@@ -26,12 +26,16 @@ func TestDeployChangesOnlyWhatItNames(t *testing.T) {
 		m.execSQL(`INSERT INTO catalogue.commits (hash, subject, author, committed_at) VALUES ('` + hex40("shop"+built) + `', 'Add a basket', 'anna', now())`)
 		m.change("deploy shop", "n2="+built).wantStdout("source: " + hex40("shop" + deployed)[:7] + " → " + hex40("shop" + built)[:7] + " Add a basket")
 	})
-	m.scenario(t, "a later rollback overrules, and its build is kept", func(*testing.T) {
+	m.scenario(t, "a later rollback overrules, and its build is kept", func(t *testing.T) {
 		good, _, newest := m.deployNew(), m.deployNew(), m.commit()
 		resume := m.pauseAt(api.DeployBuild)
 		_, exited := m.startDeploy(api.DeployBuild)
 		m.change("rollback shop", "n2="+good)
 		(<-exited).wantExit(exitFailed).wantStderr("overruled by the rollback", "anna")
+		var cancelled int
+		if err := m.Pool.QueryRow(t.Context(), `SELECT count(cancelled_at) FROM mesh.builds`).Scan(&cancelled); cancelled != 1 {
+			t.Errorf("cancelled builds = %d (%v), want that of the overruled deploy", cancelled, err)
+		}
 		m.change("config set shop B=1 --deploy", "n2="+good)
 		resume()
 		m.change("build shop", "n2="+good)
@@ -72,11 +76,36 @@ func TestDeployChangesOnlyWhatItNames(t *testing.T) {
 			t.Errorf("state = %s, want overruled", op.State)
 		}
 	})
+	m.scenario(t, "a later release by an older client overrules", func(*testing.T) {
+		m.commit()
+		reconciletest.Do(m.Mesh, api.OperationDeploy, api.DeployIn{Module: "shop", Review: true})
+		m.awaitOperation("the plan is ready", func(op api.Operation) bool { return op.State == api.OperationConfirming })
+		newer := m.commit()
+		m.Hold(shopBuild(newer))
+		reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop"})
+		m.wantResult(api.OperationOverruled, newer)
+	})
+	m.scenario(t, "a maintainer deploys only commits of the watched branch", func(t *testing.T) {
+		deployed, tested, _ := m.deployNew(), m.commit(), m.commit()
+		reconciletest.Do(m.Mesh, api.OperatorAdd, api.OperatorAddIn{Name: "ci", Grants: []api.Grant{{Role: "maintainer", Scope: "module/shop"}}})
+		deploy := func() {
+			if _, err := api.OperationDeploy.Do(t.Context(), m.As("ci"), api.DeployIn{Module: "shop", Commit: hex40("shop" + tested)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		deploy()
+		if op := m.wantResult(api.OperationFailed, deployed); op.Error.Code != api.CodeForbidden || len(op.Builds) > 0 {
+			t.Errorf("error = %v, builds = %v, want a refusal before any build", op.Error, op.Builds)
+		}
+		m.execSQL(`INSERT INTO catalogue.changes (kind, subject, data) VALUES ('sources', '` + repository + `', '{"commit": "` + hex40("shop"+tested) + `"}')`)
+		deploy()
+		m.wantResult(api.OperationSucceeded, tested)
+	})
 	m.scenario(t, "an automatic deploy builds a dependency", func(t *testing.T) {
 		m.requireClock()
 		version := m.commit()
 		reconciletest.Do(m.Mesh, api.RepositoryAuto, api.RepositoryAutoIn{URL: repository, Mode: api.AutoDeploy})
-		m.awaitOperation("the automatic deploy has started", func(op api.Operation) bool { return op.By != "anna" })
+		m.awaitOperation("the automatic deploy has started", func(op api.Operation) bool { return op.By == "extension environments" })
 		if op := m.wantResult(api.OperationSucceeded, version); len(op.Builds) != 2 {
 			t.Errorf("builds = %v, want those of shop and clock", op.Builds)
 		}

@@ -3,6 +3,7 @@ package operations
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/mesh-control/mesh/catalogue"
@@ -148,14 +149,18 @@ func findSnapshot(ctx context.Context, r *runner) (api.Snapshot, error) {
 	return api.Snapshot{}, cmp.Or[error](err, &api.Error{Code: api.CodeNotFound, Message: r.Module + " has no snapshot", Remedy: "mesh launch uploads one"})
 }
 
-// authorizeCommit guards the commits other than the head of the watched ref, which may be on a branch that nobody has reviewed.
-// The requester must be allowed to build any ref, or to upload any source for the module.
+// authorizeCommit guards a commit that the catalogue has not seen on the watched ref. It may be on a branch that nobody has
+// reviewed, and its build would get the build secrets, so the requester must be allowed to build any ref.
 func authorizeCommit(ctx context.Context, r *runner, module api.ModuleStatus, commit string) error {
-	repositories, err := builds.Repositories(ctx, r.Store)
+	var seen bool
+	err := r.Store.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM catalogue.repositories WHERE url = $1 AND commit = $2)
+  OR EXISTS (SELECT FROM catalogue.changes WHERE kind = 'sources' AND subject = $1 AND $2 IN (data->>'commit', data->>'from'))`,
+		catalogue.SourceKey(module.Repository, module.Environment), commit).Scan(&seen)
 	if err != nil {
-		return err
+		return fmt.Errorf("look up commit %s: %w", commit, err)
 	}
-	if slices.ContainsFunc(repositories, func(w api.Repository) bool { return w.URL == module.Repository && w.Commit == commit }) {
+	if seen {
 		return nil
 	}
 	caller, err := r.requester.current(ctx, r.Store)
@@ -165,7 +170,31 @@ func authorizeCommit(ctx context.Context, r *runner, module api.ModuleStatus, co
 	if err := r.IAM.Decide(ctx, caller, api.BuildRequest.Action); !hasErrorCode(err, api.CodeForbidden) {
 		return err
 	}
-	return r.authorize(ctx, api.SnapshotPut.Action)
+	return &api.Error{
+		Code: api.CodeForbidden,
+		Message: fmt.Sprintf("the mesh has not seen commit %s at the head of the watched branch, and %s lacks permission %s on the whole mesh",
+			api.Short(commit), r.By, api.BuildRequest.Action),
+		Remedy: "deploy the branch's newest commit, or ask an administrator",
+	}
+}
+
+// cancelBuilds stops the builds of an overruled deploy, unless a later operation waits for them. A new manifest would end the
+// rollback's pin, and the next push would release it.
+func cancelBuilds(ctx context.Context, r *runner) error {
+	for _, id := range r.Builds {
+		waiting, err := query(ctx, r.Store, `finished_at IS NULL AND (id > $1 OR module <> $2) AND status->'builds' ? $3`, r.ID, r.Module, id)
+		if err != nil {
+			return err
+		}
+		if len(waiting) > 0 {
+			continue
+		}
+		_, err = api.BuildCancel.Do(ctx, r.API, api.BuildCancelIn{ID: id})
+		if ended := hasErrorCode(err, api.CodeConflict) || hasErrorCode(err, api.CodeNotFound); err != nil && !ended {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *deploy) build(ctx context.Context, r *runner) error {

@@ -89,7 +89,11 @@ func (d *deploy) advance(ctx context.Context, r *runner) error {
 // runStages resumes at the operation's current step.
 func (d *deploy) runStages(ctx context.Context, r *runner, stages []stage) error {
 	if !r.Applying {
-		if err := d.checkNotOverruled(ctx, r.Store, r.operation); err != nil {
+		err := d.checkNotOverruled(ctx, r.Store, r.operation)
+		if hasErrorCode(err, api.CodeConflict) && r.Step == api.DeployBuild {
+			return cmp.Or(cancelBuilds(ctx, r), err)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -156,8 +160,8 @@ func (d *deploy) releaseRequest(ctx context.Context, r *runner) (api.ReleaseIn, 
 	if err != nil {
 		return in, err
 	}
-	namesSource := d.Request.Commit != "" || d.Request.Snapshot != ""
-	if !namesSource && slices.ContainsFunc(assignments, func(a api.Assignment) bool { return a.At != "" }) {
+	namesBuild := d.Request.Commit != "" || d.Request.Snapshot != "" || d.Request.UpdateImages
+	if !namesBuild && slices.ContainsFunc(assignments, func(a api.Assignment) bool { return a.At != "" }) {
 		in.Manifest = "" // the pins decide
 	}
 	if d.Request.Place != nil || len(assignments) == 0 {

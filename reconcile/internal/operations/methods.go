@@ -133,11 +133,6 @@ func (s *service) cancel(ctx context.Context, c *extension.MethodContext, in api
 		if op.CancelledBy != "" || (in.UnlessApplying && op.Applying) {
 			return nil
 		}
-		if t, ok := op.task.(guardedTask); ok {
-			if err := t.checkCancellable(op); err != nil {
-				return err
-			}
-		}
 		op.CancelledBy = c.Caller.Name
 		if len(op.Releases) > 0 {
 			return s.save(ctx, tx, op) // see cancelRelease

@@ -24,11 +24,6 @@ type task interface {
 	advance(ctx context.Context, r *runner) error
 }
 
-// guardedTask is a task that cannot always be cancelled.
-type guardedTask interface {
-	checkCancellable(op *operation) error
-}
-
 // cleanedTask is a task that holds something. cleanUp runs in the transaction that ends the operation, with any result.
 type cleanedTask interface {
 	cleanUp(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation) error

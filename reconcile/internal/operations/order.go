@@ -57,7 +57,7 @@ func (d *deploy) checkNotOverruled(ctx context.Context, q extension.Queryer, op 
 }
 
 // laterVersionSQL finds a rollback of module $1 after release $2, a rollback of a node that changed the module after the time $3,
-// or a deploy after operation $4 that has built and released another manifest than $5.
+// a deploy after operation $4 that has built and released another manifest than $5, or any later release of a newer manifest.
 const laterVersionSQL = `
 SELECT 'the rollback (v' || coalesce(status->>'version', '?') || ')', status->>'by' FROM mesh.releases
 WHERE module = $1 AND id > $2 AND status->>'kind' = 'rollback'
@@ -69,6 +69,13 @@ UNION ALL
 SELECT 'the ' || (status->>'kind'), status->>'by' FROM mesh.operations
 WHERE module = $1 AND id > $4 AND $5 <> '' AND task->>'manifest' NOT IN ('', $5)
   AND (status->>'state' = 'succeeded' OR (finished_at IS NULL AND status @> '{"applying": true}'))
+UNION ALL
+SELECT 'the deploy', r.status->>'by' FROM mesh.releases r
+JOIN mesh.manifest_documents released ON (released.module, released.digest) = ($1, r.status->>'manifest')
+JOIN mesh.manifest_documents own ON (own.module, own.digest) = ($1, $5)
+WHERE r.module = $1 AND r.id > $2 AND r.status->>'state' = 'succeeded' AND released.recorded_at > own.recorded_at
+  AND released.digest IS DISTINCT FROM r.status->>'previous'
+  AND NOT EXISTS (SELECT FROM mesh.operations WHERE module = $1 AND id < $4 AND status->'releases' @> to_jsonb(r.id))
 LIMIT 1`
 
 func (d *deploy) checkNoLaterVersion(ctx context.Context, q extension.Queryer, op *operation) error {
