@@ -12,19 +12,13 @@ import (
 
 const modules = 20
 
-// benchmarkTwentyModules deploys all modules at once, first alone and then while one more hangs in its health check.
 func benchmarkTwentyModules(b *testing.B, baseline, current *mesh) {
 	const tolerance = 1.25 // for noise
 	for b.Loop() {
 		for _, m := range []*mesh{current, baseline} {
 			_, launchFailures := m.runOnAllSites(b, "launch")
-			alone, failures := m.runOnAllSites(b, "deploy")
-			finish := m.startHangingLaunch(b)
-			beside, moreFailures := m.runOnAllSites(b, "deploy")
-			failures = slices.Concat(launchFailures, failures, moreFailures)
-			if err := finish(); err != nil {
-				failures = append(failures, err)
-			}
+			alone, beside, failures := m.timeConcurrentDeploys(b)
+			failures = append(failures, launchFailures...)
 			b.ReportMetric(alone.Seconds(), "s-all-"+m.version)
 			b.ReportMetric(beside.Seconds(), "s-all-beside-a-hanging-check-"+m.version)
 			b.ReportMetric(float64(len(failures)), "failures-"+m.version)
@@ -37,6 +31,26 @@ func benchmarkTwentyModules(b *testing.B, baseline, current *mesh) {
 		}
 	}
 	b.ReportMetric(0, "ns/op")
+}
+
+// timeConcurrentDeploys deploys all modules at once, alternately alone and while one more hangs in its health check.
+// It returns the fastest round of each kind, which other load on the machine has affected least.
+func (m *mesh) timeConcurrentDeploys(b *testing.B) (alone, beside time.Duration, failures []error) {
+	t := timings{}
+	deployAll := func(kind string) {
+		took, failed := m.runOnAllSites(b, "deploy")
+		t[kind], failures = append(t[kind], took), append(failures, failed...)
+	}
+	for range 2 {
+		deployAll("alone")
+		finish := m.startHangingLaunch(b)
+		deployAll("beside")
+		if err := finish(); err != nil {
+			failures = append(failures, err)
+		}
+	}
+	b.Logf("%s: %v alone, %v beside a hanging check, %d failures", m.version, t["alone"], t["beside"], len(failures))
+	return slices.Min(t["alone"]), slices.Min(t["beside"]), failures
 }
 
 // runOnAllSites edits every site, runs a command for each at once, and waits for the last.
