@@ -20,7 +20,8 @@ func planDeploy(r *request) (*plan, error) {
 		return nil, err
 	}
 	in := api.ReleaseIn{Module: m.Module, Retry: r.Query("retry") != ""}
-	if len(m.Replicas.Nodes) == 0 && !m.Placed {
+	onlyLeaving := m.Replicas.Wanted == 0 && !m.Replicas.Stopped // its replicas are no longer assigned
+	if (len(m.Replicas.Nodes) == 0 || onlyLeaving) && !m.Placed {
 		in.Place = &api.PlaceIn{Module: m.Module} // like `mesh deploy`, start with one replica
 	}
 	if in.Place != nil && !r.CanAnywhere(api.PlacementPut.Action) {
