@@ -24,6 +24,7 @@ type inputs struct {
 type journeyModel struct {
 	deployed inputs
 	releases map[int64]inputs // by version
+	uploads  []inputs         // of every deploy that may have built, released or not
 	tag      int              // the image that the registry's tags point at
 	greeting int              // in the config, deployed or not
 	stopped  bool
@@ -40,13 +41,19 @@ const (
 	retryFlag     = "--retry"
 )
 
-// afterDeploy returns the inputs after a deploy from a checkout. Only the service without data follows its tag unasked.
-func (m *journeyModel) afterDeploy(from *checkout, flags ...string) inputs {
+// noteDeploy returns the inputs after a deploy from a checkout. Only the service without data follows its tag unasked.
+func (m *journeyModel) noteDeploy(from *checkout, flags ...string) inputs {
 	next := inputs{revision: from.revision, deployedBy: from.operator, webImage: m.deployed.webImage, workerImage: m.tag, greeting: m.greeting}
 	if slices.Contains(flags, "--update-images") {
 		next.webImage = m.tag
 	}
+	m.uploads = append(m.uploads, next)
 	return next
+}
+
+// mayReuse reports whether unchanged source may have a build with that worker image. Mesh reuses it until it has polled the tag.
+func (m *journeyModel) mayReuse(source revision, workerImage int) bool {
+	return slices.ContainsFunc(m.uploads, func(earlier inputs) bool { return earlier.revision == source && earlier.workerImage == workerImage })
 }
 
 // afterReconfiguring returns the inputs after a command with --deploy.

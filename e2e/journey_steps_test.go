@@ -46,7 +46,7 @@ func (j *journey) launch() {
 	j.model = journeyModel{
 		tag: j.model.tag, seed: seed, releases: map[int64]inputs{}, hosts: []string{j.module + ".localhost"}, volumes: []string{j.owner.volume},
 	}
-	j.expect(j.model.afterDeploy(j.owner, "--update-images"))
+	j.expect(j.model.noteDeploy(j.owner, "--update-images"))
 }
 
 func (j *journey) edit(c *checkout) {
@@ -75,7 +75,7 @@ func (j *journey) runLocally(c *checkout) (row int) {
 }
 
 func (j *journey) deploy(c *checkout, flags ...string) {
-	next := j.model.afterDeploy(c, flags...)
+	next := j.model.noteDeploy(c, flags...)
 	var required []string
 	if j.model.dropsWork(c) {
 		required = append(required, replaceFlag)
@@ -84,12 +84,17 @@ func (j *journey) deploy(c *checkout, flags ...string) {
 		required = append(required, renameCommand)
 		j.model.volumes = append(j.model.volumes, next.volume)
 	}
-	j.release(c, strings.Join(append([]string{"mesh deploy"}, flags...), " "), next, required...)
+	j.followHints(c, strings.Join(append([]string{"mesh deploy"}, flags...), " "), required...)
+	if image := j.workerImage(); len(flags) == 0 && j.model.mayReuse(next.revision, image) {
+		next.workerImage = image
+	}
+	j.expect(next)
 }
 
 // buildOnly leaves a newer build behind, by not confirming its plan.
 func (j *journey) buildOnly(c *checkout) {
 	j.edit(c)
+	j.model.noteDeploy(c)
 	before := j.lastBuild()
 	if _, err := c.try("mesh deploy " + replaceFlag); err == nil {
 		j.t.Fatal("the deploy succeeded without a confirmation")
@@ -126,13 +131,14 @@ func (j *journey) addDomain(c *checkout) {
 
 // rollBack returns to one of the last releases that had other source.
 func (j *journey) rollBack(c *checkout) {
-	if len(j.rollbackTargets()) == 0 {
+	for len(j.rollbackTargets()) == 0 {
 		j.commit(c)
 		j.deploy(c)
 	}
 	version := choose(j, j.rollbackTargets()...)
 	next := j.model.releases[version]
-	j.release(c, fmt.Sprintf("mesh rollback %s --to v%d", j.module, version), next)
+	j.followHints(c, fmt.Sprintf("mesh rollback %s --to v%d", j.module, version))
+	j.expect(next)
 	j.model.greeting = next.greeting
 }
 
@@ -146,6 +152,7 @@ func (j *journey) duringBuild(c *checkout, interfere func(deploy *exec.Cmd)) (ou
 	j.commit(c)
 	j.deploy(c)
 	j.commit(c)
+	j.model.noteDeploy(c)
 	var out bytes.Buffer
 	deploy, before := c.command("exec mesh deploy -y"), j.lastBuild()
 	deploy.Stdout, deploy.Stderr = &out, &out
@@ -187,7 +194,7 @@ func (j *journey) killClient(c *checkout) {
 		mustSucceed(j.t, deploy.Process.Kill())
 	})
 	j.waitFor("the deploy finishes without its client", func() bool { last := j.lastRelease(); return last.ID != before.ID && last.Done() })
-	j.expect(j.model.afterDeploy(c))
+	j.expect(j.model.noteDeploy(c))
 }
 
 // stopAndStart has a newer build waiting, which neither command may release.

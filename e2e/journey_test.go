@@ -105,9 +105,15 @@ func (j *journey) check() {
 	if want := j.model.page(); page != want {
 		j.t.Fatalf("the application reports:\n%s\nwant:\n%s", page, want)
 	}
-	if got, want := j.mustRun("mesh", "exec", j.module+"/worker", "--", "cat", "/image"), j.model.deployed.workerImage; got != strconv.Itoa(want) {
-		j.t.Fatalf("the worker runs image %s, want %d", got, want)
+	if got, want := j.workerImage(), j.model.deployed.workerImage; got != want {
+		j.t.Fatalf("the worker runs image %d, want %d", got, want)
 	}
+}
+
+func (j *journey) workerImage() int {
+	image, err := strconv.Atoi(j.mustRun("mesh", "exec", j.module+"/worker", "--", "cat", "/image"))
+	mustSucceed(j.t, err)
+	return image
 }
 
 func (j *journey) lastRelease() api.Release {
@@ -128,8 +134,8 @@ func (j *journey) expect(next inputs) {
 
 var hintedCommand = regexp.MustCompile(`\bmesh [a-z][^;,()\n]*`)
 
-// release runs a command that leads to next. Mesh must refuse it once for each required remedy, and hint at that remedy.
-func (j *journey) release(c *checkout, line string, next inputs, required ...string) {
+// followHints runs a command until it succeeds. Mesh must refuse it once for each required remedy, and hint at that remedy.
+func (j *journey) followHints(c *checkout, line string, required ...string) {
 	j.t.Helper()
 	unused := append([]string{retryFlag}, required...) // a version that was rolled back may need --retry
 	for {
@@ -155,7 +161,6 @@ func (j *journey) release(c *checkout, line string, next inputs, required ...str
 			j.t.Fatalf("the command succeeded, want a refusal until %s", remedy)
 		}
 	}
-	j.expect(next)
 }
 
 // findHint returns the first command in the output that contains one of the remedies.
