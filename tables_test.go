@@ -46,7 +46,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},
 	{"reconcile/internal/appbackup", "commands data_generations declarations module_holds node_health nodes releases stopped_modules"},
 	{"reconcile/internal/status", "assignments backup_lists declarations nodes reports"},
-	{"reconcile/internal/removal", "declarations nodes"},
+	{"reconcile/internal/removal", "declarations nodes restore_points"},
 	{"reconcile/internal/operations", "assignments backup_runs commands declarations manifest_documents operators releases catalogue.changes catalogue.repositories"},
 	{"reconcile/internal/environments", "assignments manifests suspended_modules catalogue.repositories catalogue.sources"},
 	{"reconcile/internal/monitoring", "assignments declarations manifests nodes reports reservations"},

@@ -292,7 +292,7 @@ package schema
 	// A persistent directory that also receives the files, and that containers may write to. As with `git pull`, an update
 	// adds, changes or removes only the files that changed in the archive, and a rollback reverses that. Files that a
 	// container created or changed, or that were there before, are kept. If a file changed in both places, the push fails and
-	// names it: move the node's copy away, or commit it.
+	// names it: move the node's copy away, or commit it. Databases and a snapshot's data are copied only once.
 	"sync-to"?: #MachinePath
 }
 

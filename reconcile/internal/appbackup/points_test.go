@@ -1,6 +1,7 @@
 package appbackup
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -62,4 +63,14 @@ func TestRestoreOnAnOlderHostWarnsThatItIsFinal(t *testing.T) {
 	m.hosts["n1"].report()
 	m.wantEnd(do(m, api.BackupRestore, restoreOf("")), api.RunSucceeded, "cannot be undone, because mesh-host on n1 is too old")
 	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunSucceeded)
+}
+
+func TestRemovalNamesTheRestorePointsThatStay(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	m.wantEnd(do(m, api.BackupRestore, restoreOf("")), api.RunSucceeded)
+	kept := do(m, api.ModuleRemove, api.ModuleRemoveIn{Module: "shop", DryRun: true}).Kept
+	if want := "its restore points until they expire; mesh backup ls shop lists them"; !slices.Contains(kept, want) {
+		t.Errorf("kept = %q, want it to include %q", kept, want)
+	}
 }

@@ -30,6 +30,7 @@ type Plan struct {
 	Running []string `json:"running,omitempty"` // replicas and routes
 	Records []string `json:"records,omitempty"` // see [Plan.KeepsRecords]
 	Source  []string `json:"source,omitempty"`  // if it stays regardless
+	Points  int      `json:"points,omitempty"`  // restore points, which stay like backups
 }
 
 // NewPlan plans the removal of a module, or refuses it.
@@ -47,6 +48,10 @@ func NewPlan(ctx context.Context, tx pgx.Tx, module string, deleteData bool) (*P
 	}
 	if err := p.listRunning(ctx, tx, mesh); err != nil {
 		return nil, err
+	}
+	err = tx.QueryRow(ctx, `SELECT count(*) FROM mesh.restore_points WHERE module = $1 AND expires_at > mesh.mesh_now()`, module).Scan(&p.Points)
+	if err != nil {
+		return nil, fmt.Errorf("count the restore points of %s: %w", module, err)
 	}
 	return p, p.listRecords(ctx, tx)
 }
@@ -100,6 +105,9 @@ func (p *Plan) Describe() api.ModuleRemoval {
 	}
 	for _, dir := range p.HostPaths {
 		out.Kept = append(out.Kept, "the path "+dir+" on its nodes, until you delete it there")
+	}
+	if p.Points > 0 {
+		out.Kept = append(out.Kept, "its restore points until they expire; mesh backup ls "+p.Module+" lists them")
 	}
 	out.Kept = append(out.Kept, p.Source...)
 	return out
