@@ -121,6 +121,10 @@ func TestLongImageWithDataMovesOnlyOnRequest(t *testing.T) {
 	f.followHint(f.deploy(), "to keep the data")
 	f.deploy().wantExit(exitDone)
 	f.shell("sql", "ls /pg/data; cat /patch-level", "later orders 17")
+
+	f.deleteShop() // a new module of that name inherits no image
+	f.run("launch", f.repo.URL(), "--name", "shop", "-y", "--env-file", writeTempFile(t, "TAG=1")).wantExit(exitDone)
+	f.shell("sql", "cat /patch-level", "18")
 }
 
 func TestLongRenamedVolumeHoldsTheModuleBack(t *testing.T) {
