@@ -69,7 +69,8 @@ type Blocked struct {
 	Reason  string `json:"reason"` // code from docs/reference/reasons.md
 	Message string `json:"message"`
 	Remedy  string `json:"remedy,omitempty"`
-	Set     string `json:"set,omitempty"` // the argument of --set in Remedy, if a setting must change
+	Set     string `json:"set,omitempty"`    // the argument of --set in Remedy, if a setting must change
+	Volume  string `json:"volume,omitempty"` // the first of the module's own volumes that is the cause, if any
 }
 
 // Messages joins the messages in blocked into one line.

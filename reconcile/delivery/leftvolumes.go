@@ -86,16 +86,17 @@ SELECT coalesce((SELECT body->'modules'->>$2::text FROM mesh.declarations WHERE 
 func (c volumeChange) blocked() *api.Blocked {
 	if added, other, found := volumes.Reused(c.was, c.will, c.existing); found {
 		return &api.Blocked{
-			Module: c.module, Reason: compose.DataElsewhere,
+			Module: c.module, Reason: compose.DataElsewhere, Volume: other.Volume,
 			Message: fmt.Sprintf("%s would get the data of the volume %s at %s, because %s is another name of it since a rename",
 				added.Container, other.Volume, added.Target, added.Volume),
 			Remedy: "mount a volume with an unused name there",
 		}
 	}
-	var effects, renames, creates []string
+	var left, effects, renames, creates []string
 	quote := compose.QuoteGrant
 	for _, r := range c.replaced {
 		if r.Empty {
+			left = append(left, r.Old.Volume)
 			effects = append(effects, fmt.Sprintf("%s would start on an empty volume at %s, and leave its data in the volume %s",
 				r.New.Container, r.New.Target, r.Old.Volume))
 			renames = append(renames, "mesh volume rename "+quote(c.module+"/"+r.Old.Volume)+" "+quote(r.New.Volume))
@@ -106,7 +107,7 @@ func (c volumeChange) blocked() *api.Blocked {
 		return nil
 	}
 	return &api.Blocked{
-		Module: c.module, Reason: compose.DataElsewhere, Message: strings.Join(effects, "; "),
+		Module: c.module, Reason: compose.DataElsewhere, Volume: left[0], Message: strings.Join(effects, "; "),
 		Remedy: "to keep the data: " + strings.Join(renames, " && ") + "; to start empty: " + strings.Join(creates, " && "),
 	}
 }

@@ -138,6 +138,8 @@ func LimitBlocked(scope extension.Scope, blocked []api.Blocked) {
 		message := anonymousMessages[b.Reason]
 		if !scope.Module(b.Module) {
 			b.Module, message = "", "a dependency is held back"
+		} else if b.Volume != "" {
+			continue
 		}
 		if scope.Limited && message != "" {
 			blocked[i] = api.Blocked{Module: b.Module, Reason: b.Reason, Message: message, Remedy: "ask an administrator, who can see the details"}
