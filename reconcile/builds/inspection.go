@@ -22,9 +22,17 @@ func (b *Builds) launchPlanMethods() []extension.Method {
 			LongPoll: true, Secret: true, Validate: extension.Valid(validateSnapshotInspection), Resources: extension.On("module", inspectedModule),
 		}, b.inspectProject),
 		extension.Handle(api.LaunchCompare, extension.Options{
-			LongPoll: true, Resources: extension.On("module", func(in api.LaunchCompareIn) string { return in.Module }),
+			LongPoll: true, Validate: extension.Valid(validateComparison),
+			Resources: extension.On("module", func(in api.LaunchCompareIn) string { return in.Module }),
 		}, compareLaunch),
 	}
+}
+
+func validateComparison(in api.LaunchCompareIn) error {
+	if in.Module == "" {
+		return errors.New("a comparison needs a module")
+	}
+	return nil
 }
 
 func inspectedModule(in api.InspectIn) string {
