@@ -17,8 +17,8 @@ func (a *app) volumeRenameCommand() *cobra.Command {
 	var in api.VolumeRenameIn
 	command := &cobra.Command{
 		Use:   "rename MODULE/NAME NEW [--node NODE]",
-		Short: "Give a volume the name that the next release mounts, so that it keeps the data",
-		Long: "Give a volume the name that the next release mounts, so that it keeps the data. Nothing is copied or\n" +
+		Short: "Add a name to a volume, so that a release that mounts the new name keeps the data",
+		Long: "Add a name to a volume, so that a release that mounts the new name keeps the data. Nothing is copied or\n" +
 			"stopped. The old name keeps working, so a rollback gets the same data.\n\n" +
 			"The volume for an image's VOLUME is named CONTAINER:/PATH.",
 		Example: "  mesh volume rename notes/pages content\n  mesh volume rename shop/db:/data cache:/data",
