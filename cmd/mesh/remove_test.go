@@ -67,7 +67,7 @@ func TestRemoveRefusesChangesUntilItIsCancelled(t *testing.T) {
 	m.change("deploy shop --no-build", "n2=1")
 	m.allowDrops()
 	m.locked(func() { m.off = "n2" })
-	removal := m.start(t, "has not finished", "rm", "shop", "--delete-data", "--confirm", "shop")
+	removal := m.start(t, "waiting for shop v", "rm", "shop", "--delete-data", "--confirm", "shop")
 	m.run("status", "shop").wantStdout("it is being removed")
 	for _, again := range []string{"assign shop --node n3", "place shop", "deploy shop --no-build -y"} {
 		m.run(strings.Fields(again)...).wantExit(exitFailed).wantStderr("during the removal of shop", "mesh rm shop --cancel")
@@ -105,9 +105,9 @@ func TestRemoveContinuesWithoutItsClientAtEachStep(t *testing.T) {
 		message string
 		finish  func()
 	}{
-		{"shop v2 has not finished", m.powerOn},
+		{"waiting for shop v2 to finish", m.powerOn},
 		{"deleting the volume uploads on n4", func() { close(proceed) }},
-		{"n4 still has its volume uploads", func() { reportVolumes(`[]`) }},
+		{"waiting for node n4 to report its volume uploads", func() { reportVolumes(`[]`) }},
 	} {
 		removal := m.start(t, step.message, "rm", "shop", "--delete-data", "--confirm", "shop")
 		removal.interrupt()

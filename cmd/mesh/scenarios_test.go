@@ -84,7 +84,7 @@ var scenarios = []struct {
 		name: "a removal refuses a later deploy", manual: true, want: outcome{failure: "during the removal of shop"},
 		play: func(m *buildingMesh, e entryPoint) pendingRequest {
 			m.locked(func() { m.off = "n2" })
-			removal := m.start(m.t, "has not finished", "rm", "shop", "-y")
+			removal := m.start(m.t, "waiting for shop v", "rm", "shop", "-y")
 			request := e.deploy(m.commit())
 			request.result()
 			m.powerOn()

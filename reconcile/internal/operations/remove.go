@@ -108,7 +108,7 @@ func (t *removalTask) awaitTurn(ctx context.Context, r *runner) error {
 		return fmt.Errorf("check for a running backup of %s: %w", r.Module, err)
 	}
 	if backingUp {
-		return r.wait("its backup has not finished; mesh backup cancel " + r.Module + " stops it")
+		return r.wait("waiting for its backup to finish; mesh backup cancel " + r.Module + " stops it")
 	}
 	return t.updatePlan(ctx, r)
 }
@@ -129,7 +129,7 @@ func (t *removalTask) undeploy(ctx context.Context, r *runner) error {
 		return err
 	}
 	if !release.Done() {
-		return r.wait(release.Name() + " has not finished")
+		return r.wait("waiting for " + release.Name() + " to finish")
 	}
 	nodes, err := removal.DeployedNodes(ctx, r.Store, r.Module)
 	if err != nil {

@@ -109,7 +109,7 @@ func (t *removalTask) awaitNodes(ctx context.Context, r *runner, mesh compose.Me
 	volumes, err := inventory.Volumes(ctx, r.Store, api.VolumeListIn{Module: r.Module})
 	for _, v := range volumes {
 		if v.InUse {
-			return r.wait(fmt.Sprintf("node %s still uses its volume %s; mesh node show %[1]s", v.Node, v.Name))
+			return r.wait(fmt.Sprintf("waiting for node %s to stop using its volume %s; mesh node show %[1]s", v.Node, v.Name))
 		}
 	}
 	return err
@@ -131,7 +131,7 @@ func (t *removalTask) awaitDeletion(ctx context.Context, r *runner, d removal.Da
 	case !sent.Ended:
 		return r.wait(strings.TrimSuffix("deleting "+d.String()+": "+sent.Note, ": "))
 	case sent.State == command.StateSucceeded && reported:
-		return r.wait(fmt.Sprintf("node %s still has its volume %s", d.Node, d.Name))
+		return r.wait(fmt.Sprintf("waiting for node %s to report its volume %s as deleted", d.Node, d.Name))
 	case sent.State == command.StateSucceeded, wasMissing:
 		return nil
 	case sent.State != command.StateFailed:

@@ -42,7 +42,7 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 	if err != nil {
 		return err
 	}
-	return PendingError(release.Name() + " has not finished")
+	return PendingError("waiting for " + release.Name() + " to finish")
 }
 
 // AwaitReleases is pending while the module has an unfinished release.
@@ -52,7 +52,7 @@ func (s Steps) AwaitReleases(ctx context.Context) error {
 		return err
 	}
 	if len(active.Releases) > 0 {
-		return PendingError(active.Releases[0].Name() + " has not finished")
+		return PendingError("waiting for " + active.Releases[0].Name() + " to finish")
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func (s Steps) DeleteData(ctx context.Context) error {
 		}
 	}
 	if len(volumes) > 0 {
-		return PendingError(fmt.Sprintf("node %s still has its volume %s", volumes[0].Node, volumes[0].Name))
+		return PendingError(fmt.Sprintf("waiting for node %s to report its volume %s as deleted", volumes[0].Node, volumes[0].Name))
 	}
 	if _, err := api.DatabaseDrop.Do(ctx, s.API, api.DatabaseDropIn{Module: s.Module}); err != nil {
 		return err
