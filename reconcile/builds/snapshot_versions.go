@@ -27,7 +27,7 @@ type pushedManifests interface {
 	PushedManifests(ctx context.Context, q extension.Queryer, module string) ([]string, error)
 }
 
-// deployedCommits returns the commits of a module that the nodes were last sent.
+// deployedCommits returns the commits of a module that the nodes were last sent, or else the last one that ran.
 func deployedCommits(ctx context.Context, c *extension.MethodContext, module string) (commits []string, _ error) {
 	declarations, ok := c.Declarations.(pushedManifests)
 	if !ok { // a controller without delivery deploys nothing

@@ -7,8 +7,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// PushedManifests returns the digests of a module's manifests in the nodes' last declarations. Package builds calls it through
-// [extension.Ports.Declarations].
+// PushedManifests returns the digests of a module's manifests in the nodes' last declarations. If there are none, as after
+// a removal that kept the data, it returns the last one that ran. Package builds calls it through [extension.Ports.Declarations].
 func (*Delivery) PushedManifests(ctx context.Context, q extension.Queryer, module string) (digests []string, err error) {
 	err = q.QueryRow(ctx, `
 SELECT ARRAY(SELECT DISTINCT last.manifest FROM mesh.assignments a, LATERAL (
@@ -17,5 +17,12 @@ WHERE a.module = $1 AND last.manifest IS NOT NULL)`, module).Scan(&digests)
 	if err != nil {
 		return nil, fmt.Errorf("list the pushed manifests of %s: %w", module, err)
 	}
-	return digests, nil
+	if len(digests) > 0 {
+		return digests, nil
+	}
+	last, err := DeployedManifest(ctx, q, module)
+	if last == "" {
+		return nil, err
+	}
+	return []string{last}, nil
 }
