@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -35,6 +36,7 @@ type moduleDetails struct {
 	summary          api.ModuleSummary
 	node             string                  // the requested node, or ""
 	faults           map[string]schema.Fault // the causes of the module's failures, by node
+	commits          map[string]api.Commit   // by hash
 	catalogue        api.Catalogue
 	repository       *api.Repository // nil if the catalogue does not watch the module's repository
 	last             *api.Build      // nil if no build was ever requested
@@ -52,7 +54,13 @@ func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.Meth
 	if len(snap.modules) == 0 {
 		return d, unknownModuleError(in.Module)
 	}
+	if err := addVolumeHolds(ctx, c.Store, snap.replicas.nodes, in.Module); err != nil {
+		return d, err
+	}
 	d.module, d.summary, d.last = snap.modules[0], snap.summarize(snap.modules[0]), snap.builds[in.Module]
+	if d.commits, err = builds.Commits(ctx, c.Store, []string{d.module.Commit, d.module.BuiltFrom}); err != nil {
+		return d, err
+	}
 	if d.catalogue, err = builds.Catalogue(ctx, c.Store); err != nil {
 		return d, err
 	}
@@ -71,6 +79,9 @@ func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.Meth
 		if nodes, err = delivery.Observe(ctx, c.Store, delivery.NodeFilter{Names: []string{in.Node}, Scope: c.Scope}, c.Clock.Now()); err != nil {
 			return d, err
 		}
+		if err := addVolumeHolds(ctx, c.Store, nodes, in.Module); err != nil {
+			return d, err
+		}
 	}
 	for _, node := range nodes {
 		on := node.On(in.Module)
@@ -87,6 +98,42 @@ func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.Meth
 		err = api.NoNode(in.Node)
 	}
 	return d, err
+}
+
+// addVolumeHolds marks a module as held back on the nodes where its pending manifest would leave a volume behind. Such holds
+// are not stored, because only planning finds them.
+func addVolumeHolds(ctx context.Context, q extension.Queryer, nodes []delivery.ObservedNode, module string) error {
+	pending := map[string]*api.NodeModule{}
+	for i := range nodes {
+		if on := nodes[i].On(module); on != nil && on.Declared != "" && on.Declared != on.Told {
+			pending[nodes[i].Name] = on
+		}
+	}
+	if len(pending) == 0 {
+		return nil
+	}
+	pushed, err := delivery.ReadPushedToAll(ctx, q, slices.Collect(maps.Keys(pending)))
+	if err != nil {
+		return err
+	}
+	for node, on := range pending {
+		held, _, err := delivery.CheckVolumes(ctx, q, pushed[node], module, on.Declared)
+		if err != nil {
+			return err
+		}
+		if held != nil {
+			on.Blocked = append(on.Blocked, *held)
+		}
+	}
+	return nil
+}
+
+// nameCommit returns hash, or the commit of its checkout if it is a snapshot.
+func (d moduleDetails) nameCommit(hash string) string {
+	if commit := d.commits[hash]; commit.Head != "" {
+		return commit.Label()
+	}
+	return hash
 }
 
 // explanation accumulates the output of `mesh why`. Only the first suggested command is kept, because the
@@ -136,7 +183,7 @@ func (d moduleDetails) explain() api.WhyOut {
 func (d moduleDetails) addModuleSourceFacts(e *explanation) {
 	m := d.module
 	if m.Commit != "" || m.Error != "" {
-		fact := api.Fact{Fact: "seen", At: m.Seen, Message: strings.TrimSpace(m.Repository+" "+m.Path) + " at commit " + m.Commit}
+		fact := api.Fact{Fact: "seen", At: m.Seen, Message: strings.TrimSpace(m.Repository+" "+m.Path) + " at commit " + d.nameCommit(m.Commit)}
 		if m.Error != "" {
 			fact.Message, fact.Reason = m.Error, m.State
 			if m.State != catalogue.StateInvalid && m.State != catalogue.StateRemoved {
@@ -194,7 +241,7 @@ func (d moduleDetails) explainBuild(e *explanation) {
 		e.addFact(fact, next)
 	}
 	if m := d.module; m.Digest != "" {
-		e.addFact(api.Fact{Fact: "published", At: m.Published, Message: "manifest " + m.Digest + " from commit " + m.BuiltFrom}, "")
+		e.addFact(api.Fact{Fact: "published", At: m.Published, Message: "manifest " + m.Digest + " from commit " + d.nameCommit(m.BuiltFrom)}, "")
 	}
 }
 
