@@ -85,6 +85,9 @@ func (a *app) deployCommand() *cobra.Command {
 func (o *deployOptions) check(cmd *cobra.Command) error {
 	in := &o.request
 	exclusive := slices.DeleteFunc([]string{"commit", "no-build", "keep-build", "replace", "follow", "cancel"}, func(name string) bool {
+		if name == "replace" && cmd.Flags().Changed("commit") { // the commit may be uploaded from this directory
+			return true
+		}
 		return !cmd.Flags().Changed(name) || cmd.Flag(name).Value.String() == "false"
 	})
 	switch {
@@ -143,12 +146,14 @@ func (a *app) deployChange(ctx context.Context, client *apiclient.Client, module
 func (a *app) deploy(ctx context.Context, client *apiclient.Client, options deployOptions) error {
 	in := options.request
 	in.Review = !a.yes
-	if pinned := in.Place != nil && in.Place.At != ""; in.Build == api.NewestBuild && in.Commit == "" && !pinned {
+	if pinned := in.Place != nil && in.Place.At != ""; in.Build == api.NewestBuild && !pinned {
 		uploaded, err := a.shipDirectory(ctx, client, in.Module, options)
 		if err != nil {
 			return err
 		}
-		in.Snapshot = uploaded.Digest
+		if uploaded.Digest != "" {
+			in.Snapshot, in.Commit = uploaded.Digest, ""
+		}
 	}
 	op, err := startOperation(ctx, client, api.OperationDeploy, in)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 )
 
 // shipDirectory uploads the working directory's project, if that is the module and the module comes from a snapshot. Otherwise it
-// returns the zero value. Without --replace, it refuses a directory that lacks deployed work.
+// returns the zero value. Without --replace, it refuses a directory that lacks deployed work. With --commit, it uploads only
+// a checkout of that commit.
 func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, module string, options deployOptions) (none api.Snapshot, _ error) {
 	stored, err := api.SnapshotShow.Do(ctx, client, api.ModuleRef{Module: module})
 	if isMissingMethod(err, api.SnapshotShow) || hasErrorCode(err, api.CodeForbidden) {
@@ -25,6 +26,10 @@ func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, modul
 	if err != nil { // it may be this module's
 		return none, &exitError{code: exitFailed, message: "this project's module.json is invalid; nothing was deployed", hints: []string{"mesh module check"}}
 	}
+	commit := options.request.Commit
+	if local.name != module && commit != "" {
+		return none, nil
+	}
 	if local.name != module {
 		fmt.Fprintf(a.stderr, "note: this deploys the snapshot that %s uploaded %s; run it in the project's directory to upload that\n",
 			newest.By, timeAgo(newest.Stored))
@@ -34,6 +39,16 @@ func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, modul
 	files, err := a.packDirectory(ctx, filepath.Dir(local.file))
 	if err != nil {
 		return none, err
+	}
+	switch {
+	case commit == "":
+	case files.Checkout.Head != commit:
+		return none, nil // the controller refuses it, unless it is the snapshot's own hash
+	case files.Checkout.Dirty:
+		return none, &exitError{
+			code: exitFailed, message: module + " comes from snapshots, and this directory has uncommitted edits; nothing was deployed",
+			hints: []string{"commit or stash the edits, or leave out --commit to deploy them too"},
+		}
 	}
 	a.noteEditedEnvFile(ctx, client, local, newest.Stored)
 	switch loss, err := launcher.FindLoss(ctx, files, stored); {

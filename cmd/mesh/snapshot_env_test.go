@@ -1,28 +1,13 @@
 package main
 
 import (
-	"net/http"
 	"os"
 	"strings"
 	"testing"
-
-	"github.com/mesh-control/mesh/catalogue"
-	"github.com/mesh-control/mesh/registry/registrytest"
 )
 
 func TestLongEnvFileEditsAreNamed(t *testing.T) {
-	p := newPipelineOn(newMesh(t), registrytest.Start(t))
-	p.importEmptyImage("docker.io/library/tiny:1")
-	p.importEmptyImage("docker.io/library/tiny:2")
-	snapshots := http.NewServeMux()
-	server := p.serveWithTokens(snapshots)
-	service, _ := p.startCatalogueWith(t.TempDir(), func(c *catalogue.Config) { c.GitServer = server })
-	snapshots.HandleFunc("/", service.ServeSnapshot)
-	p.run("node", "cordon", "first").wantExit(exitDone)
-	p.startBuilder("n1")
-	p.run("node", "cordon", "n1").wantExit(exitDone)
-	p.runContainerHost("n2")
-	t.Chdir(t.TempDir())
+	p := newSnapshotPipeline(t)
 	write := func(name, text string) {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -75,7 +75,7 @@ func (d *deploy) chooseBuilds(ctx context.Context, r *runner, stale bool) error 
 	if !known {
 		return &api.Error{
 			Code: api.CodeNotFound, Message: "there is no module " + r.Module,
-			Remedy: "mesh status lists the modules and repositories; mesh repo add URL adds a repository",
+			Remedy: "mesh status lists the modules; mesh launch creates one from a directory or a git URL",
 		}
 	}
 	if d.Commit, err = d.resolveCommit(ctx, r, module); err != nil {
@@ -118,7 +118,7 @@ func (d *deploy) resolveCommit(ctx context.Context, r *runner, module api.Module
 	case isSnapshot:
 		return "", &api.Error{
 			Code: api.CodeConflict, Message: r.Module + " comes from snapshots, so the mesh cannot fetch commit " + api.Short(commit),
-			Remedy: "check the commit out, and run mesh deploy in that directory",
+			Remedy: "check the commit out, and run mesh deploy in that directory; add --replace if it is older than the deployed commit",
 		}
 	default:
 		return commit, authorizeCommit(ctx, r, module, commit)

@@ -20,7 +20,7 @@ func ListModulesByName(ctx context.Context, client api.Caller) (map[string]api.M
 func NoModuleError(name string) error {
 	return &api.Error{
 		Code: api.CodeNotFound, Message: "there is no module " + name,
-		Remedy: "mesh status lists the modules and repositories; mesh repo add URL adds a repository",
+		Remedy: "mesh status lists the modules; mesh launch creates one from a directory or a git URL",
 	}
 }
 
