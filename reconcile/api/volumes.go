@@ -14,9 +14,9 @@ var (
 	// VolumeRemove asks a host to delete a volume permanently.
 	VolumeRemove = Call[VolumeRemoveIn, CommandsOut]{"volumes", "remove", "mesh:volumes:remove", Mutation}
 	// VolumeCreate asks hosts to create an empty volume, so that a release may start on it and leave another behind.
-	VolumeCreate = Call[VolumeCreateIn, CommandsOut]{"volumes", "create", "mesh:delivery:push", Mutation}
+	VolumeCreate = Call[VolumeCreateIn, CommandsOut]{"volumes", "create", "mesh:volumes:write", Mutation}
 	// VolumeRename asks hosts to give a volume another name. The old name keeps working.
-	VolumeRename = Call[VolumeRenameIn, CommandsOut]{"volumes", "rename", "mesh:delivery:push", Mutation}
+	VolumeRename = Call[VolumeRenameIn, CommandsOut]{"volumes", "rename", "mesh:volumes:write", Mutation}
 
 	// NodeDrainPreview previews a drain like [NodeDrainPlan], but also takes the options in [NodeDrainIn]
 	// into account.

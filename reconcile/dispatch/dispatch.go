@@ -57,7 +57,7 @@ func (d *Dispatch) Extension() extension.Extension {
 		Catalog: extension.Catalog{Actions: []string{
 			api.ResourceLogs.Action, api.ResourceRestart.Action, api.ResourceExec.Action, api.ResourceRunning.Action,
 			api.NodePrune.Action, api.NodeCollect.Action, api.NodeUpgrade.Action,
-			api.CommandWatch.Action, api.CommandCancel.Action, api.VolumeList.Action, api.VolumeRemove.Action,
+			api.CommandWatch.Action, api.CommandCancel.Action, api.VolumeList.Action, api.VolumeCreate.Action, api.VolumeRemove.Action,
 		}},
 	}
 }

@@ -22,12 +22,12 @@ var builtInRoles = []api.Role{
 	}},
 	{Name: "deployer", Summary: "build, assign, push and restart modules", BuiltIn: true, Actions: []string{
 		"mesh:*:read", "mesh:repositories:refresh", "mesh:builds:*", "mesh:assignments:write", "mesh:delivery:push", "mesh:rollouts:write",
-		"mesh:nodes:cordon", "mesh:resources:logs", "mesh:resources:restart", "mesh:commands:cancel", "mesh:jobs:*",
+		"mesh:nodes:cordon", "mesh:resources:logs", "mesh:resources:restart", "mesh:commands:cancel", "mesh:jobs:*", "mesh:volumes:write",
 	}},
 	{Name: "maintainer", Summary: "upload, deploy and configure modules; limit it with --on module/NAME", BuiltIn: true, Actions: []string{
 		"mesh:*:read", "mesh:repositories:refresh", "mesh:snapshots:write", "mesh:builds:*", "mesh:reservations:write", "mesh:delivery:push",
 		"mesh:config:write", "mesh:secrets:give", "mesh:domains:write", "mesh:routes:protect",
-		"mesh:resources:logs", "mesh:resources:restart", "mesh:commands:cancel", "mesh:jobs:*", "mesh:backups:run",
+		"mesh:resources:logs", "mesh:resources:restart", "mesh:commands:cancel", "mesh:jobs:*", "mesh:volumes:write", "mesh:backups:run",
 	}},
 	{Name: api.RoleMetricsScraper, Summary: "read Prometheus metrics and targets", Actions: []string{api.MonitoringCA.Action}, BuiltIn: true},
 }
