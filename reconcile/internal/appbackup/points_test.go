@@ -66,7 +66,7 @@ func TestRestoreOnAnOlderHostWarnsThatItIsFinal(t *testing.T) {
 }
 
 func TestRemovalNamesTheRestorePointsThatStay(t *testing.T) {
-	m := newMesh(t)
+	m := newRemovableMesh(t)
 	m.backUp()
 	m.wantEnd(do(m, api.BackupRestore, restoreOf("")), api.RunSucceeded)
 	kept := do(m, api.ModuleRemove, api.ModuleRemoveIn{Module: "shop", DryRun: true}).Kept
