@@ -50,12 +50,6 @@ func silentExit(code int) error {
 	return &exitError{code: code}
 }
 
-// isSilentExit reports whether err only carries the exit code of a failure that was already printed.
-func isSilentExit(err error) bool {
-	var exit *exitError
-	return errors.As(err, &exit) && exit.message == ""
-}
-
 // hasErrorCode reports whether the controller returned an error with the given code.
 func hasErrorCode(err error, code string) bool {
 	var problem *api.Error

@@ -77,7 +77,8 @@ func operationPage(r *request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
-	p, title := operationProgress{Operation: op, Back: link{Label: op.Module, URL: moduleURL(op.Module)}}, ""
+	var title string
+	p := operationProgress{Operation: op, Back: link{Label: op.Module, URL: moduleURL(op.Module)}}
 	switch op.Kind {
 	case api.KindRemove:
 		title, p.Again, p.Cancel, p.Back = "Remove "+op.Module, p.Back.URL+"/remove", p.Back.URL+"/cancel-removal", backToHome

@@ -65,7 +65,7 @@ func (t *restartTask) listNodes(ctx context.Context, r *runner) error {
 }
 
 func (t *restartTask) restartOn(ctx context.Context, r *runner, index int, node string) error {
-	if index == len(r.Operation.Commands) {
+	if index == len(r.Commands) {
 		if err := r.saveProgress(ctx); err != nil { // fails if the operation was cancelled
 			return err
 		}
@@ -75,9 +75,9 @@ func (t *restartTask) restartOn(ctx context.Context, r *runner, index int, node 
 		if err != nil {
 			return err
 		}
-		r.Operation.Commands = append(r.Operation.Commands, sent.Commands...)
+		r.Commands = append(r.Commands, sent.Commands...)
 	}
-	sent := &r.Operation.Commands[index]
+	sent := &r.Commands[index]
 	if !sent.Ended {
 		// No state has this token, so the call does not wait.
 		now, err := api.CommandWatch.Do(ctx, r.asRequester(), api.CommandWatchIn{IDs: []string{sent.ID}, Known: "none"})
