@@ -76,17 +76,11 @@ func validateDeploy(in api.DeployIn) error {
 	return cmp.Or(err, inventory.CheckReason(in.Reason))
 }
 
-// stage is a step and the function that runs it.
-type stage struct {
-	step api.OperationStep
-	run  func(context.Context, *runner) error
-}
-
 func (d *deploy) advance(ctx context.Context, r *runner) error {
 	return d.runStages(ctx, r, []stage{{api.DeployPoll, d.pollSource}, {api.DeployBuild, d.build}, {api.DeployPlan, d.plan}, {api.DeployRelease, d.release}})
 }
 
-// runStages resumes at the operation's current step.
+// runStages resumes the deploy, unless a later request has overruled it.
 func (d *deploy) runStages(ctx context.Context, r *runner, stages []stage) error {
 	if !r.Applying {
 		err := d.checkNotOverruled(ctx, r.Store, r.operation)
@@ -97,21 +91,7 @@ func (d *deploy) runStages(ctx context.Context, r *runner, stages []stage) error
 			return err
 		}
 	}
-	current := slices.IndexFunc(stages, func(s stage) bool { return s.step == r.Step })
-	if current < 0 {
-		return unknownTask{}.advance(ctx, r)
-	}
-	for i, s := range stages[current:] {
-		if i > 0 {
-			if err := r.enter(ctx, s.step); err != nil {
-				return err
-			}
-		}
-		if err := s.run(ctx, r); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.resume(ctx, stages, func() {})
 }
 
 // plan waits for the module's earlier changes, so that it starts from their result.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -52,22 +51,7 @@ func (t *removalTask) runSteps(ctx context.Context, r *runner) error {
 		{api.RemoveWait, t.awaitTurn}, {api.RemoveUndeploy, t.undeploy}, {api.RemoveData, t.deleteData},
 		{api.RemoveRecords, t.cancelBuild}, // cleanUp then deletes the records
 	}
-	current := slices.IndexFunc(stages, func(s stage) bool { return s.step == r.Step })
-	if current < 0 {
-		return unknownTask{}.advance(ctx, r)
-	}
-	for i, s := range stages[current:] {
-		if i > 0 {
-			r.Applying = true
-			if err := r.enter(ctx, s.step); err != nil {
-				return err
-			}
-		}
-		if err := s.run(ctx, r); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.resume(ctx, stages, func() { r.Applying = true })
 }
 
 // checkStillHeld fails after a cancellation, or after the rollback to a controller that ends such holds. The module may have
