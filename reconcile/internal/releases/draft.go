@@ -82,7 +82,7 @@ func (d *drafter) chooseNodes(ctx context.Context) ([]string, error) {
 	leaving := slices.DeleteFunc(sortedKeys(deployed), func(node string) bool { return slices.Contains(assigned, node) || excluded(node) })
 	assigned = slices.DeleteFunc(assigned, excluded)
 	if len(assignments)+len(deployed) == 0 {
-		return nodesWithLogins(ctx, d.tx, r.Module)
+		return NodesWithLogins(ctx, d.tx, r.Module)
 	}
 	if r.Kind == api.ReleaseScale && len(assigned) > 0 {
 		err = d.pinDeployedVersion(ctx, deployed, assigned, leaving)
@@ -91,8 +91,8 @@ func (d *drafter) chooseNodes(ctx context.Context) ([]string, error) {
 	return append(assigned, leaving...), err
 }
 
-// nodesWithLogins returns the nodes for which a provider has a login of a module. A failed first deploy leaves some.
-func nodesWithLogins(ctx context.Context, q extension.Queryer, module string) (nodes []string, err error) {
+// NodesWithLogins returns the nodes for which a provider has a login of a module. A failed first deploy leaves some.
+func NodesWithLogins(ctx context.Context, q extension.Queryer, module string) (nodes []string, err error) {
 	err = q.QueryRow(ctx, `
 SELECT ARRAY(SELECT name FROM mesh.nodes WHERE name IN (
   SELECT split_part(login, '.', 3) FROM (`+lastPushedSQL+`) d, jsonb_array_elements(body->'resources') r, split_part(r->>'id', '/grant.', 2) login

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -57,7 +58,7 @@ func (s Steps) AwaitReleases(ctx context.Context) error {
 	return nil
 }
 
-// needsRelease reports whether a node has the module, or a failed deploy may have left it a login.
+// needsRelease reports whether a node has the module, or a failed deploy or a drain may have left it a login.
 func (s Steps) needsRelease(ctx context.Context) (bool, error) {
 	nodes, err := DeployedNodes(ctx, s.Store, s.Module)
 	if err != nil {
@@ -66,8 +67,16 @@ func (s Steps) needsRelease(ctx context.Context) (bool, error) {
 	if len(nodes) > 0 {
 		return true, nil
 	}
+	logins, err := releases.NodesWithLogins(ctx, s.Store, s.Module)
+	if err != nil {
+		return false, err
+	}
 	last, err := api.ReleaseList.Do(ctx, s.API, api.ReleaseListIn{Module: s.Module, Limit: 1})
-	return slices.ContainsFunc(last.Releases, func(r api.Release) bool { return r.Kind == api.ReleaseDeploy && r.State != api.ReleaseSucceeded }), err
+	return slices.ContainsFunc(last.Releases, func(r api.Release) bool {
+		failedDeploy := r.Kind == api.ReleaseDeploy && r.State != api.ReleaseSucceeded
+		triedToRevoke := r.Kind == api.ReleaseScale
+		return failedDeploy || (len(logins) > 0 && !triedToRevoke)
+	}), err
 }
 
 // DeployedNodes returns the nodes whose last declaration has a module.
