@@ -159,6 +159,8 @@ func (d dailyTasks) configure() {
 	d.follow("#deploy")
 	d.open("/journal/settings", "/secrets/set")
 	d.review("value", "canary-1")
+	d.await("it changes no container") // only the undeployed build has the secret
+	d.open("/journal/deploy")
 	d.confirm()
 	d.wantAnswer("journal.localhost", "two hello 8")
 
