@@ -140,38 +140,46 @@ func dieDuringPause(args ...string) error {
 	return e.WhilePaused(context.Background(), args[1:], time.Hour, func(context.Context) error { return syscall.Kill(os.Getpid(), syscall.SIGKILL) })
 }
 
+// Each case pauses a container of its own. After a short pause, Docker can report a container as paused once more, and refuses to
+// pause it meanwhile.
 func TestNothingStaysPausedOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
-		n.mustApply(n.appContainer("shop/server", "idle"))
-		before := n.inspectContainer("shop/server")
-		resumed := func() bool {
-			now, err := n.engineClient().ContainerInspect(t.Context(), before.ID, client.ContainerInspectOptions{})
-			check(t, err)
-			return now.Container.State.Status == "running" && now.Container.State.Pid == before.PID
+		n.mustApply(n.appContainer("shop/killed", "idle"), n.appContainer("shop/hung", "idle"), n.appContainer("shop/checked", "idle"),
+			n.appContainer("shop/orphan", "idle"))
+		awaitResume := func(description string, before engine.Container) {
+			eventually(t, description, func() bool {
+				now, err := n.engineClient().ContainerInspect(t.Context(), before.ID, client.ContainerInspectOptions{})
+				check(t, err)
+				return now.Container.State.Status == "running" && now.Container.State.Pid == before.PID
+			})
 		}
-		output, err := testenv.Child(t, "dieDuringPause", n.config.Engine, before.ID).CombinedOutput()
-		assertEqual(t, "end of the host", fmt.Sprint(err, string(output)), "signal: killed")
-		eventually(t, "the container resumes after the host's death", resumed)
+		orphan := n.inspectContainer("shop/orphan")
+		_, err := n.engineClient().ContainerPause(t.Context(), orphan.ID, client.ContainerPauseOptions{}) // as if the pauser had died too
+		check(t, err)
+		n.converge()
+		awaitResume("the pass has resumed the container", orphan)
 
-		err = n.engine.WhilePaused(t.Context(), []string{before.ID}, 100*time.Millisecond, func(context.Context) error {
-			eventually(t, "the container resumes although the host hangs", resumed)
+		killed := n.inspectContainer("shop/killed")
+		output, err := testenv.Child(t, "dieDuringPause", n.config.Engine, killed.ID).CombinedOutput()
+		assertEqual(t, "end of the host", fmt.Sprint(err, string(output)), "signal: killed")
+		awaitResume("the container resumes after the host's death", killed)
+
+		hung := n.inspectContainer("shop/hung")
+		err = n.engine.WhilePaused(t.Context(), []string{hung.ID}, 100*time.Millisecond, func(context.Context) error {
+			awaitResume("the container resumes although the host hangs", hung)
 			return nil
 		})
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("error after the limit = %v, want %v", err, context.DeadlineExceeded)
 		}
 
-		checks := 0
+		checked, checks := n.inspectContainer("shop/checked"), 0
 		check(t, n.engine.RetryAfterPause(t.Context(), func() error {
 			if checks++; checks > 1 {
 				return nil
 			}
-			return n.engine.WhilePaused(t.Context(), []string{before.ID}, time.Hour, func(context.Context) error { return errors.New("no response") })
+			return n.engine.WhilePaused(t.Context(), []string{checked.ID}, time.Hour, func(context.Context) error { return errors.New("no response") })
 		}))
-
-		_, err = n.engineClient().ContainerPause(t.Context(), before.ID, client.ContainerPauseOptions{}) // as if the pauser had died too
-		check(t, err)
-		n.converge()
-		assertEqual(t, "the next pass has resumed the container", resumed(), true)
+		assertEqual(t, "status after a short pause", n.inspectContainer("shop/checked").Status, "running")
 	})
 }

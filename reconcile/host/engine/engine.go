@@ -199,7 +199,7 @@ func (e *Engine) List(ctx context.Context, labels map[string]string) ([]Containe
 func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	c, err := e.inspect(ctx, id)
 	if c.paused() && e.awaitResume(ctx, c.ID) {
-		return e.inspect(ctx, id)
+		return e.inspectResumed(ctx, id)
 	}
 	return c, err
 }
@@ -287,7 +287,7 @@ func (e *Engine) Start(ctx context.Context, id string) error {
 			return &PortTaken{Port: port}
 		}
 		if c, _ := e.Inspect(ctx, id); c.paused() {
-			return e.resume(ctx, id)
+			return e.resumeAll([]string{id})
 		}
 	}
 	return wrapEngineError("start container", id, err)

@@ -26,6 +26,8 @@ const (
 	exitPauseExpired = 3
 	// pauseCallTimeout bounds the pauser's attempts to pause or resume one container.
 	pauseCallTimeout = 30 * time.Second
+	// lateEventTimeout bounds the wait for Docker to process the runtime's events of a pause that has ended.
+	lateEventTimeout = 2 * time.Second
 )
 
 func init() {
@@ -150,6 +152,20 @@ func (e *Engine) awaitResume(ctx context.Context, id string) bool {
 	}
 	p.wait(ctx)
 	return true
+}
+
+// inspectResumed inspects a container whose pause has ended. Docker processes the runtime's events asynchronously, so after a short
+// pause it can report the container as paused once more.
+func (e *Engine) inspectResumed(ctx context.Context, id string) (Container, error) {
+	for deadline := time.Now().Add(lateEventTimeout); ; time.Sleep(conflictRetryDelay) {
+		c, err := e.inspect(ctx, id)
+		if err != nil {
+			return Container{}, err
+		}
+		if !c.paused() || time.Now().After(deadline) {
+			return c, nil
+		}
+	}
 }
 
 func (p *pause) wait(ctx context.Context) {
