@@ -95,6 +95,7 @@ type ModuleBackups struct {
 	Count     int        `json:"count"`           // number of backups
 	Newest    time.Time  `json:"newest,omitzero"` // time of the newest backup
 	LastRun   *BackupRun `json:"lastRun,omitempty"`
+	LastTrial *BackupRun `json:"lastTrial,omitempty"` // the last trial restore
 }
 
 // BackupModuleIn names a module, or [MeshBackups].
@@ -185,6 +186,8 @@ type RestoreIn struct {
 	MoveIn
 	Backup string `json:"backup,omitempty"` // ID of the backup; the default is the newest
 	Only   string `json:"only,omitempty"`   // "files" or "database"; empty restores both
+	// FromModule restores a backup of this other module, without its config and secrets. The caller needs the permission on both.
+	FromModule string `json:"fromModule,omitempty"`
 	// NoBackup skips the restore point, so the restore cannot be undone.
 	NoBackup bool `json:"noBackup,omitzero"`
 }
@@ -210,6 +213,7 @@ const (
 	RunScan    = "scan"
 	RunRestore = "restore"
 	RunMove    = "move"
+	RunTrial   = "trial"
 )
 
 // The states of a [BackupRun].
@@ -223,7 +227,7 @@ const (
 type BackupRun struct {
 	ID      string       `json:"id"`
 	Module  string       `json:"module"`
-	Kind    string       `json:"kind"` // target, backup, scan, restore or move
+	Kind    string       `json:"kind"` // target, backup, scan, trial, restore or move
 	By      string       `json:"by"`
 	Backup  string       `json:"backup,omitempty"` // ID of the backup that it writes or restores
 	State   string       `json:"state"`            // running, succeeded or failed
@@ -236,6 +240,8 @@ type BackupRun struct {
 	DataInPlace bool `json:"dataInPlace,omitzero"`
 	// RestorePoint is the ID of the backup that undoes a restore.
 	RestorePoint string `json:"restorePoint,omitempty"`
+	// Skipped marks a failed trial that has found no fault in the backup, but could not check all of it.
+	Skipped bool `json:"skipped,omitzero"`
 	// PausedMillis is the longest time for which a backup has paused a replica.
 	PausedMillis int64 `json:"pausedMillis,omitzero"`
 }
@@ -250,6 +256,9 @@ func (r BackupRun) PartlyFailed() bool {
 func (r BackupRun) DescribeState() string {
 	if r.PartlyFailed() {
 		return "partly failed"
+	}
+	if r.Skipped {
+		return "skipped"
 	}
 	return r.State
 }
