@@ -125,6 +125,8 @@ type DataBackup struct {
 	ID    string       `json:"id"`
 	Time  time.Time    `json:"time"` // when the backup was taken
 	Parts []BackupPart `json:"parts"`
+	// Version is nil if the backup has only data, as those of earlier releases do.
+	Version *BackupVersion `json:"version,omitempty"`
 }
 
 // The kinds of [BackupPart].
@@ -173,6 +175,10 @@ type MoveIn struct {
 	From     string `json:"from,omitempty"`     // selects the replica, if there are several
 	Provider string `json:"provider,omitempty"` // new provider of the database, as module@node
 	DryRun   bool   `json:"dryRun,omitempty"`   // only return the steps
+	// Secrets is required if the dry run has returned [BackupRun.Secrets].
+	Secrets *ResealedSecrets `json:"secrets,omitempty"`
+	// NewSecrets lets a node that cannot open the data's generated secrets use other values.
+	NewSecrets bool `json:"newSecrets,omitzero"`
 }
 
 // Values of [RestoreIn.Only].
@@ -188,6 +194,8 @@ type RestoreIn struct {
 	Only   string `json:"only,omitempty"`   // "files" or "database"; empty restores both
 	// FromModule restores a backup of this other module, without its config and secrets. The caller needs the permission on both.
 	FromModule string `json:"fromModule,omitempty"`
+	// WithVersion also returns to the backup's build, settings, config, secrets and domains. A removed module always does.
+	WithVersion bool `json:"withVersion,omitzero"`
 	// NoBackup skips the restore point, so the restore cannot be undone.
 	NoBackup bool `json:"noBackup,omitzero"`
 }
@@ -242,6 +250,10 @@ type BackupRun struct {
 	RestorePoint string `json:"restorePoint,omitempty"`
 	// Skipped marks a failed trial that has found no fault in the backup, but could not check all of it.
 	Skipped bool `json:"skipped,omitzero"`
+	// WithVersion marks a restore that also changes the module's version, as its undo must.
+	WithVersion bool `json:"withVersion,omitzero"`
+	// Secrets lists, in a dry run, those that a client must seal again; see [MoveIn.Secrets].
+	Secrets []EscrowedSecret `json:"secrets,omitempty"`
 	// PausedMillis is the longest time for which a backup has paused a replica.
 	PausedMillis int64 `json:"pausedMillis,omitzero"`
 }
