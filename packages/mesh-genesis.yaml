@@ -15,7 +15,7 @@ description: |
 homepage: https://github.com/mesh-control/mesh
 license: Apache-2.0
 depends: ["mesh (= ${VERSION})", ca-certificates]
-recommends: [docker.io | docker-ce | podman, runc | crun | containerd.io, restic]
+recommends: [docker.io | docker-ce | podman, runc | crun | containerd.io, restic, sqlite3]
 deb:
   compression: zstd
 contents:

@@ -13,7 +13,7 @@ description: |
   command that "mesh node invite" prints.
 homepage: https://github.com/mesh-control/mesh
 license: Apache-2.0
-recommends: [docker.io | docker-ce | podman, restic]
+recommends: [docker.io | docker-ce | podman, restic, sqlite3]
 contents:
   - { src: mesh/mesh-host, dst: /usr/bin/mesh-host, file_info: { mode: 0755 } }
   - { src: packages/mesh-host.service, dst: /usr/lib/systemd/system/mesh-host.service }

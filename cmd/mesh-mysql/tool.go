@@ -123,6 +123,9 @@ func (t tool) Commit(ctx context.Context, r provider.Restore) error {
 }
 
 func (t tool) Revert(ctx context.Context, r provider.Restore, keep string) (string, error) {
+	if err := os.RemoveAll(t.trialDirectory(r)); err != nil {
+		return "", err
+	}
 	if t.has(r, definitionsFile) {
 		if err := t.removeNewContent(ctx, r, keep); err != nil {
 			return "", err

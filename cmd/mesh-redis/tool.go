@@ -77,6 +77,11 @@ func (t tool) Stage(ctx context.Context, r provider.Restore, from io.Reader) err
 	return provider.Rename(partial, d.path(staged(r)))
 }
 
+// Try relies on redis-check-rdb, which loads every key as the server does, but needs memory for only one.
+func (t tool) Try(ctx context.Context, r provider.Restore, from io.Reader) error {
+	return t.Stage(ctx, r, from)
+}
+
 func (t tool) Swap(ctx context.Context, r provider.Restore) error {
 	d, err := openDatabase(t.data, r.Database)
 	switch {

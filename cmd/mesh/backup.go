@@ -44,7 +44,7 @@ func (a *app) backupCommand() *cobra.Command {
 	command.Flags().BoolVar(&images, "images", false,
 		"also back up the images of deployed and pinned modules, and the imported images listed by 'mesh registry mappings'")
 	command.AddCommand(a.backupKeyCommand(), a.backupVerifyCommand(), a.backupListCommand(), a.backupTargetCommand(), a.backupScheduleCommand(),
-		a.backupStatusCommand(), a.backupRunCommand(), a.backupCancelCommand(), a.backupRestoreCommand(), a.backupAdoptCommand(),
+		a.backupStatusCommand(), a.backupRunCommand(), a.backupTrialCommand(), a.backupCancelCommand(), a.backupRestoreCommand(), a.backupAdoptCommand(),
 		a.backupFetchCommand(), a.backupPasswordCommand())
 	return command
 }

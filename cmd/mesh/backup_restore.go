@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,8 +33,9 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			"is stopped meanwhile. Its present data goes into a restore point, which can undo the restore for seven days.\n" +
 			"With --to, a database whose server is unreachable moves to that node too.\n\n" + laterStepHelp + "\n\n" +
 			"To restore the mesh itself, use 'mesh backup fetch' and 'mesh-genesis restore'.",
-		Example: "  mesh backup restore shop\n  mesh backup restore shop 4xw2k7abcd --only database\n  mesh backup restore shop --to n3",
-		Args:    cobra.RangeArgs(1, 2),
+		Example: "  mesh backup restore shop\n  mesh backup restore shop 4xw2k7abcd --only database\n  mesh backup restore shop --to n3\n" +
+			"  mesh backup restore shop-staging --from-module shop",
+		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if in.Module = args[0]; len(args) > 1 {
 				in.Backup = args[1]
@@ -43,6 +45,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 	}
 	addDestinationFlags(command, &in.MoveIn)
 	command.Flags().StringVar(&in.Only, "only", "", "restore only the files or only the database")
+	command.Flags().StringVar(&in.FromModule, "from-module", "", "restore a backup of this other module, without its config and secrets")
 	command.Flags().BoolVar(&in.NoBackup, "no-backup", false, "write no restore point, so the restore cannot be undone")
 	return command
 }
@@ -64,12 +67,16 @@ func (a *app) restoreData(ctx context.Context, client *apiclient.Client, in api.
 			title += fmt.Sprintf(" from backup %s of %s", backup.ID, backup.Time.UTC().Format(time.RFC3339))
 		}
 	}
+	if in.FromModule != "" {
+		title += ", with the data of " + in.FromModule
+	}
 	in.Backup, in.DryRun = plan.Backup, false
 	return a.confirmAndChangeData(ctx, client, plan, title, dryRun, func() (api.BackupRun, error) { return api.BackupRestore.Do(ctx, client, in) })
 }
 
 // listRestorable returns the restore point that the request names, or else reads the backups from the target.
 func (a *app) listRestorable(ctx context.Context, client *apiclient.Client, in api.RestoreIn) ([]api.DataBackup, error) {
+	in.Module = cmp.Or(in.FromModule, in.Module)
 	listed, err := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: in.Module})
 	if err != nil {
 		return nil, err

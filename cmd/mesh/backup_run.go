@@ -191,9 +191,9 @@ func (a *app) printBackupStatus(status api.BackupStatus) {
 		if run := m.LastRun; run != nil {
 			last = strings.TrimSuffix(run.Kind+" "+run.DescribeState()+": "+cmp.Or(run.Message, runningStep(*run)), ": ")
 		}
-		rows = append(rows, []string{m.Module, scheduled, strconv.Itoa(m.Count), timeAgoOrDash(m.Newest), last})
+		rows = append(rows, []string{m.Module, scheduled, strconv.Itoa(m.Count), timeAgoOrDash(m.Newest), describeLastTrial(m.LastTrial), last})
 	}
-	printTable(a.stdout, "no modules", []string{"MODULE", "SCHEDULED", "BACKUPS", "NEWEST", "LAST RUN"}, rows)
+	printTable(a.stdout, "no modules", []string{"MODULE", "SCHEDULED", "BACKUPS", "NEWEST", "TRIAL", "LAST RUN"}, rows)
 }
 
 func runningStep(run api.BackupRun) string {

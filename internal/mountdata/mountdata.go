@@ -3,7 +3,6 @@
 package mountdata
 
 import (
-	"bytes"
 	"path"
 	"slices"
 	"strings"
@@ -27,7 +26,7 @@ func IsDatabaseFile(name string, header []byte) bool {
 	extension := strings.ToLower(path.Ext(name))
 	isText := len(header) > 0 && !slices.Contains(header, 0)
 	isRedis := extension == ".rdb" || extension == ".aof"
-	return isRedis || bytes.HasPrefix(header, []byte("SQLite format 3\x00")) || (!isText && slices.Contains(databaseExtensions, extension))
+	return isRedis || IsSQLite(header) || (!isText && slices.Contains(databaseExtensions, extension))
 }
 
 // JournalSuffixes end the names of the files that belong to a database file. Beside another copy of it, they corrupt that copy.

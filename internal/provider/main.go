@@ -40,6 +40,7 @@ type Server interface {
 type Tool interface {
 	Dump(ctx context.Context, database string, to io.Writer) error
 	Stage(ctx context.Context, r Restore, from io.Reader) error
+	Try(ctx context.Context, r Restore, from io.Reader) error
 	Swap(ctx context.Context, r Restore) error
 	Commit(ctx context.Context, r Restore) error
 	// Revert retains the new content under the name keep, unless that is empty, and returns a description of its place.
@@ -113,7 +114,7 @@ func (p Program) serve(ctx context.Context, data string, args []string) error {
 }
 
 func runTool(ctx context.Context, tool Tool, args []string) error {
-	usage := errors.New("usage: serve --grants DIR | check | dump DATABASE | stage|swap|commit DATABASE ID | revert DATABASE ID [KEEP]")
+	usage := errors.New("usage: serve --grants DIR | check | dump DATABASE | try|stage|swap|commit DATABASE ID | revert DATABASE ID [KEEP]")
 	if len(args) < 2 || slices.ContainsFunc(args, func(name string) bool { return !grants.Identifier.MatchString(name) }) {
 		return usage
 	}
@@ -130,6 +131,8 @@ func runTool(ctx context.Context, tool Tool, args []string) error {
 	switch r := (Restore{Database: args[1], ID: args[2]}); args[0] {
 	case databasetool.Stage:
 		return tool.Stage(ctx, r, os.Stdin)
+	case databasetool.Try:
+		return tool.Try(ctx, r, os.Stdin)
 	case databasetool.Swap:
 		return tool.Swap(ctx, r)
 	case databasetool.Commit:

@@ -37,7 +37,10 @@ var (
 )
 
 // BackupKinds lists the commands for backups and restores.
-var BackupKinds = []Kind{BackupPrepare, BackupSave, BackupRecord, BackupExpire, BackupScan, RestoreStage, RestoreSwap, RestoreCommit, RestoreRevert}
+var BackupKinds = []Kind{
+	BackupPrepare, BackupSave, BackupRecord, BackupExpire, BackupScan, RestoreStage, RestoreSwap, RestoreCommit, RestoreRevert,
+	RestoreTrial,
+}
 
 func backupKind(name string) Kind {
 	return Kind{Name: name, Lane: LaneBackup, RetrySafe: true, Attested: true, Timeout: 24 * time.Hour, Payload: BackupIn{}}
@@ -57,6 +60,8 @@ type BackupIn struct {
 	KeepNew bool `json:"keepNew,omitzero"`
 	// PauseSeconds is how long [BackupSave] may pause the module's containers, to save its files from one instant.
 	PauseSeconds int `json:"pauseSeconds,omitzero"`
+	// FromModule makes [RestoreStage] read this other module's backup or point. Access is then for that module.
+	FromModule string `json:"fromModule,omitempty"`
 	// Point makes [BackupSave] and [RestoreStage] use the restore point with this ID on the node, instead of the target.
 	Point string `json:"point,omitempty"`
 }
@@ -88,6 +93,8 @@ type BackupOut struct {
 	Kept []string `json:"kept,omitempty"`
 	// PausedMillis is how long [BackupSave] has paused the module.
 	PausedMillis int64 `json:"pausedMillis,omitzero"`
+	// Trial is the result of [RestoreTrial].
+	Trial TrialOut `json:"trial,omitzero"`
 	// Notes tell the operator what [RestoreStage] could not restore.
 	Notes []string `json:"notes,omitempty"`
 }

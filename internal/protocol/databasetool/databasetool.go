@@ -9,7 +9,14 @@
 //   - commit DATABASE ID: Delete the old content.
 //   - revert DATABASE ID [KEEP]: Return to the old content, and delete the copy. With KEEP, retain swapped-in content
 //     under that name and print its place.
+//
+// A tool whose container sets [TryVariable] also accepts:
+//
+//   - try DATABASE ID: Check that a copy from standard input can be loaded, and leave the database unchanged. A revert follows.
 package databasetool
+
+// TryVariable is set to 1 in the container if the tool supports [Try].
+const TryVariable = "MESH_DATABASE_TRY"
 
 // Variable is the environment variable of the container that names the tool.
 const Variable = "MESH_DATABASE_TOOL"
@@ -20,6 +27,7 @@ const (
 	Stage  = "stage"  // store such a copy from standard input, and leave the database unchanged
 	Swap   = "swap"   // replace the database's content with the copy, and retain the old content
 	Commit = "commit" // delete the old content
+	Try    = "try"    // check that a copy from standard input can be loaded
 	// Revert returns to the old content, and deletes the copy. With a fourth argument, it retains the swapped-in content under
 	// that name, and prints where that is.
 	Revert = "revert"

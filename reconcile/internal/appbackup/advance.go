@@ -136,6 +136,8 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		if r.Failure == "" {
 			r.Message = api.DataBackup{ID: r.ID, Parts: r.Saved}.Inconsistency()
 		}
+	case api.RunTrial:
+		r.concludeTrial()
 	case api.RunScan:
 		return nil
 	case api.RunTarget:
@@ -180,6 +182,9 @@ func (r *run) outcomeEvent() extension.Event {
 	data := map[string]any{"run": r.ID, "kind": r.Kind, "backup": r.Backup, "by": r.By, "message": r.Message}
 	if r.State == api.RunSucceeded {
 		return extension.Event{Type: "backup.succeeded", Subject: subject, Data: data}
+	}
+	if r.status().Skipped {
+		return extension.Event{Type: "backup.skipped", Subject: subject, Data: data}
 	}
 	data["dataInPlace"] = r.status().DataInPlace
 	return extension.Event{Type: "backup.failed", Subject: subject, Data: data}

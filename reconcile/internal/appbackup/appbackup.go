@@ -51,6 +51,7 @@ func Extension(config Config) extension.Extension {
 		Catalog:      extension.Catalog{Actions: []string{api.BackupTargetSet.Action, api.BackupStart.Action, api.BackupRestore.Action}},
 		Reconcilers: []extension.Reconciler{
 			{Name: workAdvance, ShardBy: extension.ShardNone, Run: s.advance},
+			{Name: workTrials, ShardBy: extension.ShardNone, Run: startDueTrial, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Minute}}},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: sweep, Periodic: []extension.Periodic{{Key: "all", Every: 20 * time.Second}}},
 		},
 		StatusHandlers: []extension.StatusHandler{detectConflicts, handleReturn},
@@ -79,9 +80,10 @@ DELETE FROM mesh.backup_runs WHERE id IN (
 func abandonRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
 	_, pauseErr := tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = NULL`)
 	_, err := tx.Exec(ctx, `
-WITH forgotten AS (DELETE FROM mesh.backup_runs WHERE ended_at IS NULL AND kind = $1)
-UPDATE mesh.backup_runs SET state = $2, message = $3, ended_at = mesh.mesh_now() WHERE ended_at IS NULL AND kind <> $1`,
-		api.RunBackup, api.RunFailed, "the mesh was restored from a backup taken during the run, which may have taken effect; check with mesh doctor")
+WITH forgotten AS (DELETE FROM mesh.backup_runs WHERE ended_at IS NULL AND kind = ANY($1))
+UPDATE mesh.backup_runs SET state = $2, message = $3, ended_at = mesh.mesh_now() WHERE ended_at IS NULL AND kind <> ALL($1)`,
+		[]string{api.RunBackup, api.RunTrial},
+		api.RunFailed, "the mesh was restored from a backup taken during the run, which may have taken effect; check with mesh doctor")
 	if err := errors.Join(pauseErr, err); err != nil {
 		return fmt.Errorf("end backup runs after the restore: %w", err)
 	}

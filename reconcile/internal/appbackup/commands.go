@@ -36,7 +36,7 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	if err := r.chooseMember(ctx, tx, s); err != nil {
 		return err
 	}
-	in := command.BackupIn{Run: r.ID, Module: r.Module, Time: r.Started.UTC(), Point: s.Point}
+	in := command.BackupIn{Run: r.ID, Module: r.Module, Time: r.Started.UTC(), Point: s.Point, FromModule: s.FromModule}
 	if in.Parts, err = r.resolveParts(ctx, tx, *s); err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 		}
 		in.Keep = current.Policy.Keep
 	}
-	access := command.BackupAccess{Target: r.target.Target, Password: backupstore.Password(r.target.Secret, r.Module)}
+	access := command.BackupAccess{Target: r.target.Target, Password: backupstore.Password(r.target.Secret, cmp.Or(s.FromModule, r.Module))}
 	if r.Module == api.MeshBackups && s.Action == command.BackupSave.Name {
 		vantage, err := inventory.VantageOf(ctx, tx, s.Node)
 		if err != nil {
@@ -105,7 +105,7 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 			part.Provider = planned.Provider
 		}
 		if part.Kind == api.PartPath {
-			if part.Path, err = resolvePath(ctx, tx, r.Module, s.Node, part.Name); err != nil {
+			if part.Path, err = resolvePath(ctx, tx, r.Module, s.Node, part.Name); err != nil && r.Kind != api.RunTrial { // a trial needs no place
 				return nil, err
 			}
 		}
@@ -238,6 +238,8 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 		if s.writesPoint() {
 			return r.recordPoint(ctx, tx, "before the restore of "+r.Backup)
 		}
+	case command.RestoreTrial.Name:
+		r.recordTrial(out)
 	case command.RestoreStage.Name:
 		r.Notes = append(r.Notes, out.Notes...)
 	case command.BackupRecord.Name:

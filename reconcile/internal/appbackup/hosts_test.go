@@ -64,10 +64,11 @@ type host struct {
 	saves  map[savedPart]int
 	points map[string]string // by snapshot: the restore point on this host that has it
 
-	old          bool          // it lacks [command.CapabilityRestorePoints]
-	live         api.LiveCause // of each part that it saves
-	savedBytes   int64         // likewise
-	pauseSeconds int           // of its last save
+	old          bool             // it lacks [command.CapabilityRestorePoints]
+	live         api.LiveCause    // of each part that it saves
+	savedBytes   int64            // likewise
+	trial        command.TrialOut // the result of each trial
+	pauseSeconds int              // of its last save
 }
 
 type savedPart struct{ run, name string }
@@ -312,7 +313,7 @@ func (h *host) report() {
 		},
 	}
 	if !h.old {
-		r.Capabilities = append(r.Capabilities, command.CapabilityRestorePoints)
+		r.Capabilities = append(r.Capabilities, command.CapabilityRestorePoints, command.CapabilityTrials)
 	}
 	if r.Outcome = api.NodeApplied; r.Applied != r.Seen {
 		r.Outcome = api.NodeRolledBack
@@ -418,6 +419,8 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 	switch kind {
 	case command.BackupRecord.Name:
 		h.stored[in.Module] = slices.Insert(h.stored[in.Module], 0, api.DataBackup{ID: in.Run, Time: in.Time, Parts: out.Parts})
+	case command.RestoreTrial.Name:
+		out.Trial = h.trial
 	case command.BackupExpire.Name:
 		h.keep = in.Keep
 	}

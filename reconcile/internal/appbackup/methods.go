@@ -35,9 +35,12 @@ func (s *service) apiMethods(*extension.Context) []extension.Method {
 		extension.Handle(api.BackupStatusShow, extension.Options{}, showStatus),
 		extension.Handle(api.BackupStart, extension.Options{Resources: onModule.Resources}, startBackups),
 		extension.Handle(api.BackupScan, onModule, startScan),
+		extension.Handle(api.BackupTrial, extension.Options{
+			Resources: extension.On("module", func(in api.ModuleRef) string { return in.Module }), Validate: extension.Valid(validateTrial),
+		}, requestTrial),
 		extension.Handle(api.BackupList, onModule, listBackups),
 		extension.Handle(api.BackupRestore, extension.Options{
-			Filtered: true, Resources: extension.On("module", func(in api.RestoreIn) string { return in.Module }), Validate: extension.Valid(validateRestore),
+			Filtered: true, Resources: extension.OnEach("module", restoreModules), Validate: extension.Valid(validateRestore),
 		}, s.startRestore),
 		extension.Handle(api.BackupMove, extension.Options{Validate: extension.Valid(validateMove)}, s.startMove),
 		extension.Handle(api.BackupAdopt, extension.Options{}, s.adopt),
@@ -79,6 +82,9 @@ func validateRestore(in api.RestoreIn) error {
 	}
 	if in.Only == api.OnlyDatabase && in.To != "" {
 		return errors.New("--to would move the module without its files; choose the database's server with --provider")
+	}
+	if err := validateFromModule(in); err != nil {
+		return err
 	}
 	return validateDestination(in.MoveIn)
 }
@@ -160,7 +166,7 @@ func listBackups(ctx context.Context, c *extension.MethodContext, in api.BackupM
 
 func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, in api.RestoreIn) (api.BackupRun, error) {
 	r := newRun(c.Context, in.Module, api.RunRestore, c.Caller.Name)
-	points, err := readPoints(ctx, c.Tx, in.Module)
+	points, err := readPoints(ctx, c.Tx, backupOwner(in))
 	if err != nil {
 		return api.BackupRun{}, err
 	}
@@ -171,15 +177,15 @@ func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, 
 	if _, err := readSettings(ctx, c.Tx); err != nil {
 		return api.BackupRun{}, err
 	}
-	backups, err := readBackups(ctx, c.Tx, in.Module)
+	backups, err := readBackups(ctx, c.Tx, backupOwner(in))
 	if err != nil {
 		return api.BackupRun{}, err
 	}
 	i := slices.IndexFunc(backups, func(b api.DataBackup) bool { return in.Backup == "" || b.ID == in.Backup })
 	if i < 0 {
 		return api.BackupRun{}, &api.Error{
-			Code: api.CodeNotFound, Message: strings.TrimSpace(fmt.Sprintf("%s has no backup %.70s", in.Module, in.Backup)),
-			Remedy: "mesh backup ls " + in.Module + " --refresh",
+			Code: api.CodeNotFound, Message: strings.TrimSpace(fmt.Sprintf("%s has no backup %.70s", backupOwner(in), in.Backup)),
+			Remedy: "mesh backup ls " + backupOwner(in) + " --refresh",
 		}
 	}
 	r.Backup, r.Request = backups[i].ID, &request{RestoreIn: in, Source: &backups[i]}

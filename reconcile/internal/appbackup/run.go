@@ -34,6 +34,8 @@ type progress struct {
 	Exposed bool `json:"exposed,omitempty"`
 	// Notes tell the operator about data that may hold writes which the module no longer has.
 	Notes []string `json:"notes,omitempty"`
+	// Trial collects the problems of a trial restore.
+	Trial command.TrialOut `json:"trial,omitzero"`
 	// HasPoint is set once Saved is listed as a restore point, under the run's ID.
 	HasPoint     bool  `json:"hasPoint,omitempty"`
 	AllowEmpty   bool  `json:"allowEmpty,omitempty"`
@@ -62,6 +64,8 @@ type step struct {
 	Precopy bool `json:"precopy,omitempty"`
 	// Point is the restore point that a save writes or a download reads, instead of the target.
 	Point string `json:"point,omitempty"`
+	// FromModule is set if a download reads another module's backup.
+	FromModule string `json:"fromModule,omitempty"`
 	// KeepAll marks an expiry that deletes only the remains of failed backups and of pre-copies.
 	KeepAll bool `json:"keepAll,omitempty"`
 	// Optional is set if the run continues when the step fails.
@@ -111,6 +115,11 @@ func (s step) String() string {
 			return "unpack " + parts + on
 		}
 		return "download " + parts + on
+	case command.RestoreTrial.Name:
+		if len(s.Parts) == 0 {
+			return "stop the trial" + on
+		}
+		return "try " + parts + on
 	case command.RestoreSwap.Name:
 		return "replace " + parts + on
 	case command.RestoreCommit.Name:
@@ -140,6 +149,7 @@ func (r *run) status() api.BackupRun {
 	if r.HasPoint {
 		status.RestorePoint = r.ID
 	}
+	status.Skipped = r.Kind == api.RunTrial && r.State == api.RunFailed && len(r.Trial.Failed) == 0
 	status.Steps = make([]api.BackupStep, len(r.Plan))
 	for i, s := range r.Plan {
 		status.Steps[i] = api.BackupStep{Description: s.String(), State: s.State}
@@ -267,6 +277,11 @@ func (r *run) inProgressError() error {
 
 // insert stores a new run and schedules it. The caller has called lockSettings.
 func (r *run) insert(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
+	if r.Kind != api.RunTrial {
+		if err := endTrials(ctx, c, tx, r.Module); err != nil {
+			return err
+		}
+	}
 	active, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL AND (module = $1 OR kind = $2)`, r.Module, api.RunTarget)
 	if err != nil {
 		return err

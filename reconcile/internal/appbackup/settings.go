@@ -93,8 +93,11 @@ func lockSettings(ctx context.Context, tx pgx.Tx) error {
 }
 
 // lockIdle takes the lock, and fails if any run is in progress, because all its steps must use the same target.
-func lockIdle(ctx context.Context, tx pgx.Tx) error {
+func lockIdle(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	if err := lockSettings(ctx, tx); err != nil {
+		return err
+	}
+	if err := endTrials(ctx, c, tx, ""); err != nil {
 		return err
 	}
 	active, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL LIMIT 1`)
@@ -112,7 +115,7 @@ func validateTarget(in api.BackupTargetIn) error {
 }
 
 func setTarget(ctx context.Context, c *extension.MethodContext, in api.BackupTargetIn) (api.BackupRun, error) {
-	if err := lockIdle(ctx, c.Tx); err != nil {
+	if err := lockIdle(ctx, c.Context, c.Tx); err != nil {
 		return api.BackupRun{}, err
 	}
 	switch recipient, err := backup.Recipient(ctx, c.Tx); {
@@ -177,7 +180,7 @@ ON CONFLICT (one) DO UPDATE SET location = $1, recipient = $2, node = $3`,
 }
 
 func removeTarget(ctx context.Context, c *extension.MethodContext, _ api.None) (none api.None, err error) {
-	if err := lockIdle(ctx, c.Tx); err != nil {
+	if err := lockIdle(ctx, c.Context, c.Tx); err != nil {
 		return none, err
 	}
 	if _, err := c.Tx.Exec(ctx, `WITH lists AS (DELETE FROM mesh.backup_lists) DELETE FROM mesh.backup_settings`); err != nil {

@@ -63,6 +63,9 @@ SELECT module, jsonb_array_length(backups), (backups->0->>'time')::timestamptz F
 	if err != nil {
 		return nil, fmt.Errorf("count the backups: %w", err)
 	}
+	if err := addLastTrials(ctx, p.q, byModule); err != nil {
+		return nil, err
+	}
 	last, err := queryRuns(ctx, p.q, `WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = ANY($1) GROUP BY module)`, kinds)
 	for _, r := range last {
 		if m, ok := byModule[r.Module]; ok {
@@ -135,6 +138,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	findings = append(findings, uncovered...)
 	modules, err := p.summarise(ctx, api.RunBackup)
 	for _, m := range modules {
+		findings = append(findings, p.checkTrial(m)...)
 		switch due := missedTime(current, m, c.Clock.Now()); {
 		case !m.Scheduled:
 		case m.LastRun != nil && m.LastRun.State == api.RunFailed:

@@ -30,15 +30,18 @@ func (p *planner) planRequest(ctx context.Context, r *run, in request) (err erro
 	if conflict := p.conflicts.Of(r.Module); conflict != nil {
 		return conflict.Refusal()
 	}
+	var omitted []string
 	if in.Source == nil {
 		r.Plan, err = p.planMove(ctx, in.MoveIn)
+	} else if in.FromModule != "" {
+		r.Plan, omitted, err = p.planFromModule(ctx, in.RestoreIn, *in.Source)
 	} else {
 		r.Plan, err = p.planRestore(ctx, in.RestoreIn, *in.Source)
 	}
 	if err != nil {
 		return err
 	}
-	if r.Notes = p.warnAboutLostNodes(r.Plan); in.Source == nil {
+	if r.Notes = append(omitted, p.warnAboutLostNodes(r.Plan)...); in.Source == nil {
 		return nil
 	}
 	if warning := in.Source.Inconsistency(); warning != "" && in.Only != api.OnlyDatabase {

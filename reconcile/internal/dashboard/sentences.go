@@ -23,10 +23,13 @@ var sentences = map[string]string{
 	"backup.failed kind=backup":  "The backup of {@} failed",
 	"backup.failed kind=move":    "The move of the data of {@} failed",
 	"backup.failed kind=restore": "The restore of {@}[ from backup {backup}] failed",
+	"backup.failed kind=trial":   "The trial restore of {@}[ from backup {backup}] failed",
+	"backup.skipped":             "The trial restore of {@} was skipped",
 	"backup.superseded":          "Node {node} is back, with an old copy of the data of {@}",
 
 	"backup.succeeded":              "A backup task for {@} succeeded",
 	"backup.succeeded kind=backup":  "A backup of {@} was written[ as {backup}]",
+	"backup.succeeded kind=trial":   "The trial restore of {@}[ from backup {backup}] succeeded",
 	"backup.succeeded kind=move":    "The data of {@} was moved[ by {by}]",
 	"backup.succeeded kind=restore": "The data of {@} was restored[ from backup {backup}][ by {by}]",
 

@@ -1,6 +1,7 @@
 package appdata
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,7 +86,7 @@ func (r *Runner) Handle(ctx context.Context, order command.Order) (any, error) {
 	if err := command.Decode(order.Payload, &t.BackupIn); err != nil {
 		return nil, err
 	}
-	if !namePattern.MatchString(t.Module) || !namePattern.MatchString(t.Run) {
+	if !namePattern.MatchString(t.Module) || !namePattern.MatchString(t.backupOwner()) || !namePattern.MatchString(t.Run) {
 		return nil, command.Refuse(command.Malformed, "invalid module %q or run %q", t.Module, t.Run)
 	}
 	access, err := pki.Open(r.SealingKey, t.Access) // the command's signature binds it to this node and purpose
@@ -95,7 +96,7 @@ func (r *Runner) Handle(ctx context.Context, order command.Order) (any, error) {
 	if err != nil {
 		return nil, command.Refuse(command.Malformed, "unseal the access to the backup target: %v", err)
 	}
-	t.store = backupstore.Open(backupstore.Target(t.access.Target), t.Module, t.access.Password, r.CacheDir)
+	t.store = backupstore.Open(backupstore.Target(t.access.Target), t.backupOwner(), t.access.Password, r.CacheDir)
 	if r.Log != nil {
 		t.store.OnRetry = func(warning string) {
 			r.Log.Warn("a request to the backup target failed", "module", t.Module, "error", warning)
@@ -110,6 +111,9 @@ func (r *Runner) Handle(ctx context.Context, order command.Order) (any, error) {
 	out.Notes = t.notes
 	return out, nil
 }
+
+// backupOwner returns the module whose repository or restore point the command uses.
+func (t *task) backupOwner() string { return cmp.Or(t.FromModule, t.Module) }
 
 // supersede interrupts the module's previous command and waits for it. The controller sends one at a time, so it has
 // given up on any that is still running.
@@ -159,6 +163,8 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 		}
 	case command.RestoreStage.Name:
 		err = t.forEachPart(ctx, copier.stage)
+	case command.RestoreTrial.Name:
+		out.Trial, err = t.tryParts(ctx)
 	default:
 		err = command.Refuse(command.UnknownKind, "unknown command %s", kind)
 	}

@@ -8,10 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
 )
 
 const (
@@ -30,8 +28,8 @@ func (t *task) runOnPoint(ctx context.Context, kind string) (out command.BackupO
 	if !namePattern.MatchString(t.Point) {
 		return out, command.Refuse(command.Malformed, "invalid restore point %q", t.Point)
 	}
-	dir := filepath.Join(t.StateDir, pointsDirectory, t.Module+"."+t.Point)
-	t.store = backupstore.Open(backupstore.Target{Location: dir}, t.Module, pointPassword, "")
+	dir := filepath.Join(t.StateDir, pointsDirectory, t.backupOwner()+"."+t.Point)
+	t.store = backupstore.Open(backupstore.Target{Location: dir}, t.backupOwner(), pointPassword, "")
 	switch kind {
 	case command.BackupSave.Name:
 		if out, err = t.savePoint(ctx, dir); err != nil {
@@ -52,19 +50,11 @@ func (t *task) savePoint(ctx context.Context, dir string) (out command.BackupOut
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return out, err
 	}
-	if err := mirror.CheckSpace(dir, 0); err != nil {
-		return out, err
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go func() {
-		for backoff.Sleep(ctx, spacePollInterval) {
-			if err := mirror.CheckSpace(dir, 0); err != nil {
-				cancel(err)
-			}
-		}
-	}()
-	return t.saveParts(ctx)
+	err = whileSpaceLasts(ctx, dir, 0, func(ctx context.Context) (err error) {
+		out, err = t.saveParts(ctx)
+		return err
+	})
+	return out, err
 }
 
 // ExpirePoints deletes the restore points that the controller no longer lists. It needs no command, so a point also expires

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -92,7 +91,7 @@ func (g *dataGuard) unitOf(name string) (unit string, isData bool) {
 	}); found {
 		return dir, true
 	}
-	if database := mountdata.WithoutJournalSuffix(name); isDatabase(g.source, database) || isDatabase(g.target.Root, database) {
+	if database := mountdata.WithoutJournalSuffix(name); mountdata.IsDatabase(g.source, database) || mountdata.IsDatabase(g.target.Root, database) {
 		return database, true
 	}
 	return name, g.listed[name]
@@ -117,21 +116,4 @@ func (g *dataGuard) isMissing(unit string) bool {
 		_, err := g.target.Lstat(unit + suffix)
 		return !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENAMETOOLONG)
 	})
-}
-
-func isDatabase(root *os.Root, name string) bool {
-	info, err := root.Lstat(name)
-	if err != nil {
-		return false
-	}
-	if !info.Mode().IsRegular() {
-		return false
-	}
-	file, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // see fingerprint, which also reports the error
-	if err != nil {
-		return false
-	}
-	defer file.Close()
-	header, _ := io.ReadAll(io.NewSectionReader(file, 0, mountdata.HeaderBytes)) // fails at once for a pipe
-	return mountdata.IsDatabaseFile(name, header)
 }

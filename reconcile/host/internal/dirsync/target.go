@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // temporaryName is the name that a file is written under before it is renamed into place.
@@ -97,20 +99,7 @@ func (t *targetDir) writeEntry(source *os.Root, name, sum string) error {
 }
 
 func (t *targetDir) makeDirectory(name string) error {
-	if _, err := t.Stat(name); name == "." || !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := t.makeDirectory(path.Dir(name)); err != nil {
-		return err
-	}
-	if err := t.Mkdir(name, 0o755); err != nil {
-		return err
-	}
-	dir, err := t.OpenFile(name, os.O_RDONLY|syscall.O_DIRECTORY, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Chmod(0o755), dir.Chown(t.uid, t.gid), dir.Close())
+	return files.MakeDirectoryIn(t.Root, name, 0o755, files.Owner{UID: t.uid, GID: t.gid})
 }
 
 func (t *targetDir) copyFile(source *os.Root, name, to string) error {

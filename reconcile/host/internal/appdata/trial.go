@@ -1,0 +1,111 @@
+package appdata
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/databasetool"
+	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
+)
+
+const (
+	// loadFactor estimates the size of a loaded dump, with its indexes and log.
+	loadFactor = 3
+	// trialCleanupTimeout limits the deletion of a scratch database, which also follows an interruption.
+	trialCleanupTimeout = time.Minute
+)
+
+// errNotChecked marks a problem of the node, which says nothing about the backup.
+var errNotChecked = errors.New("not checked")
+
+// tryParts restores one part at a time, so the node needs room only for the largest.
+func (t *task) tryParts(ctx context.Context) (out command.TrialOut, _ error) {
+	id := fmt.Sprintf("trial_%.5x", sha256.Sum256([]byte(t.Module))) // constant, so that a trial deletes the remains of a killed one
+	for _, part := range t.Parts {
+		try := t.tryFiles
+		if part.Kind == api.PartDatabase {
+			try = t.tryDatabase
+		}
+		err := try(ctx, part, id)
+		switch problem := fmt.Sprintf("%s on %s: %v", part, t.Node, err); {
+		case ctx.Err() != nil:
+			return out, context.Cause(ctx)
+		case err == nil:
+		case errors.Is(err, mirror.ErrNoSpace), errors.Is(err, restic.ErrFull), errors.Is(err, restic.ErrNotInstalled), errors.Is(err, errNotChecked),
+			command.ReasonOf(err) == command.NotRunning:
+			out.Skipped = append(out.Skipped, problem)
+		default:
+			out.Failed = append(out.Failed, problem)
+		}
+	}
+	return out, nil
+}
+
+func (t *task) tryFiles(ctx context.Context, part command.BackupPart, id string) error {
+	scratch := filepath.Join(t.StagingDir, id)
+	if live, _ := (fileCopier{task: t, part: part}).locate(ctx, false); live != "" { // the module may no longer have the part
+		if parent := filepath.Dir(live); !mirror.SameFileSystem(parent, t.StateDir) && files.FreeSpace(parent) > files.FreeSpace(t.StateDir) {
+			scratch = filepath.Join(parent, ".mesh-"+id)
+		}
+	}
+	if err := errors.Join(os.RemoveAll(scratch), os.MkdirAll(scratch, 0o700)); err != nil {
+		return fmt.Errorf("%w: %w", errNotChecked, err)
+	}
+	defer os.RemoveAll(scratch)
+	return whileSpaceLasts(ctx, scratch, part.Bytes, func(ctx context.Context) error {
+		restored := filepath.Join(scratch, "restored")
+		if err := t.store.Restore(ctx, part.Snapshot, restored); err != nil {
+			return err
+		}
+		notes, err := checkSQLiteFiles(ctx, restored, filepath.Join(scratch, "sqlite"))
+		t.notes = append(t.notes, notes...)
+		return err
+	})
+}
+
+func (t *task) tryDatabase(ctx context.Context, part command.BackupPart, id string) error {
+	database := databaseCopier{task: t, part: part.BackupPart, id: id}
+	load, remove := database.stage, func(ctx context.Context) error { return database.administer(ctx, dropRestoredSQL) }
+	if tool := (toolCopier{database, part.Tool}); part.Tool != "" {
+		load = func(ctx context.Context) error {
+			return tool.pipeDump(ctx, true, part.Tool, databasetool.Try, part.Name, tool.restoreID())
+		}
+		remove = func(ctx context.Context) error {
+			return tool.exec(ctx, nil, io.Discard, part.Tool, databasetool.Revert, part.Name, tool.restoreID())
+		}
+	}
+	if err := remove(ctx); err != nil {
+		return fmt.Errorf("%w: %w", errNotChecked, err)
+	}
+	err := whileSpaceLasts(ctx, t.providerDirectory(part.Provider), loadFactor*part.Bytes, load)
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), trialCleanupTimeout)
+	defer cancel()
+	if removeErr := remove(cleanup); removeErr != nil { // the server has failed, which explains a failed load too
+		return fmt.Errorf("%w: delete the scratch database: %w", errNotChecked, removeErr)
+	}
+	return err
+}
+
+// providerDirectory returns a provider's directory named data, or else the one with the least free space.
+func (t *task) providerDirectory(provider string) string {
+	fullest := t.StateDir
+	for _, dir := range t.Machine.PathsByModule()[provider] {
+		if filepath.Base(dir) == "data" {
+			return dir
+		}
+		if files.TotalSpace(dir) > 0 && files.FreeSpace(dir) < files.FreeSpace(fullest) {
+			fullest = dir
+		}
+	}
+	return fullest
+}
