@@ -130,7 +130,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	backupExt := backup.New(backup.Config{
 		Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client,
 	})
-	releasesExt := releases.Extension(deliveryExt)
+	releasesExt := releases.Extension(deliveryExt, appbackup.Points{})
 	c.signIn, c.gateway = signin.New(), routing.NewGateway()
 	c.endpoints = endpoints.New(endpoints.Config{Address: config.Address, Broker: config.ownBroker(), Admin: config.Admin, ReaddressBuilder: buildsExt.Readdress})
 	c.streams = streams.New(streams.Config{
@@ -163,9 +163,9 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	return extension.New(extension.Config{
 		Store: c.pool, Log: c.log, ID: c.id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
 		Extensions: slices.Concat(builtIn, []extension.Extension{
-			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(), c.monitoring.Extension(),
+			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(appbackup.Points{}), c.monitoring.Extension(),
 			sandboxes.Extension(), machines.Extension(),
-			removal.Extension(), operations.Extension(), exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
+			removal.Extension(), operations.Extension(appbackup.Points{}), exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
 		Parts:   slices.Concat(config.Scheduler.pluginsAsExtensionParts(), config.Parts), Table: iamActionsByRoute(),

@@ -45,7 +45,7 @@ func (a *app) backupCommand() *cobra.Command {
 		"also back up the images of deployed and pinned modules, and the imported images listed by 'mesh registry mappings'")
 	command.AddCommand(a.backupKeyCommand(), a.backupVerifyCommand(), a.backupListCommand(), a.backupTargetCommand(), a.backupScheduleCommand(),
 		a.backupStatusCommand(), a.backupRunCommand(), a.backupTrialCommand(), a.backupCancelCommand(), a.backupRestoreCommand(), a.backupAdoptCommand(),
-		a.backupFetchCommand(), a.backupPasswordCommand())
+		a.backupEraseCommand(), a.backupFetchCommand(), a.backupPasswordCommand())
 	return command
 }
 

@@ -87,10 +87,11 @@ func (a *app) databaseUseCommand() *cobra.Command {
 
 func (a *app) databaseDropCommand() *cobra.Command {
 	var in api.DatabaseDropIn
+	var noBackup bool
 	command := &cobra.Command{
 		Use:   "drop MODULE [--superseded]",
-		Short: "Delete an unassigned module's databases, or those that a module has left, permanently",
-		Long: "Delete an unassigned module's databases permanently. With --superseded, delete instead the databases that\n" +
+		Short: "Delete an unassigned module's databases, or those that a module has left",
+		Long: "Delete an unassigned module's databases, after writing a restore point. With --superseded, delete those that\n" +
 			"a move, a restore or 'mesh database use' has left behind; the module keeps running.\n\n" +
 			"Their roles are deleted too. The command is refused while any replica, even a stopped one, has a\n" +
 			"login, so run 'mesh deploy MODULE --replicas 0' first. The provider must be running: if the module\n" +
@@ -99,14 +100,17 @@ func (a *app) databaseDropCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Module = args[0]
-			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.dropDatabases(ctx, client, in) })
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.dropDatabases(ctx, client, in, noBackup)
+			})
 		},
 	}
 	command.Flags().BoolVar(&in.Superseded, "superseded", false, "delete only the databases that 'mesh database ls' lists as superseded")
+	addNoBackupFlag(command, &noBackup)
 	return command
 }
 
-func (a *app) dropDatabases(ctx context.Context, client *apiclient.Client, in api.DatabaseDropIn) error {
+func (a *app) dropDatabases(ctx context.Context, client *apiclient.Client, in api.DatabaseDropIn, noBackup bool) error {
 	kind := "database"
 	if in.Superseded {
 		kind = "superseded database"
@@ -120,10 +124,10 @@ func (a *app) dropDatabases(ctx context.Context, client *apiclient.Client, in ap
 			}
 		}
 	}
-	if err := a.confirm(ctx, "permanently delete the "+kind+"s of "+in.Module+"?"); err != nil {
+	if err := a.confirm(ctx, deletionVerb(noBackup)+"the "+kind+"s of "+in.Module+"?"); err != nil {
 		return err
 	}
-	out, err := api.DatabaseDrop.Do(ctx, client, in)
+	out, err := a.saveAndDropDatabases(ctx, client, in, noBackup)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -22,6 +23,7 @@ type deployOptions struct {
 	command                                                   string // repeats the request, for hints
 	request                                                   api.DeployIn
 	noBuild, keepBuild, logs, detach, follow, cancel, replace bool
+	backupTimeout                                             time.Duration
 }
 
 func (a *app) deployCommand() *cobra.Command {
@@ -73,6 +75,8 @@ func (a *app) deployCommand() *cobra.Command {
 	flags.BoolVar(&options.keepBuild, "keep-build", false, "release pending config, domains and settings with the build that is already deployed")
 	flags.StringVar(&options.request.Commit, "commit", "", "deploy this commit instead of the newest: a full hash, or a revision of the local checkout")
 	flags.BoolVar(&options.request.UpdateImages, "update-images", false, "also update the outside images that move only on request")
+	addNoBackupFlag(command, &options.request.NoBackup)
+	flags.DurationVar(&options.backupTimeout, "backup-timeout", 0, "require the restore point, and allow it this long; by default, the deploy continues without it after 30s")
 	flags.BoolVar(&options.follow, "follow", false, "start nothing; print the progress and result of the module's last deploy")
 	flags.BoolVar(&options.replace, "replace", false, "deploy this directory even if it lacks the deployed commit or edits")
 	flags.BoolVar(&options.logs, "logs", false, "print the full build log in addition to progress messages")
@@ -90,11 +94,16 @@ func (o *deployOptions) check(cmd *cobra.Command) error {
 		}
 		return !cmd.Flags().Changed(name) || cmd.Flag(name).Value.String() == "false"
 	})
+	in.BackupSeconds = int(o.backupTimeout / time.Second)
 	switch {
 	case len(exclusive) > 1:
 		return usageError("--%s cannot be combined with --%s", exclusive[0], exclusive[1])
 	case (o.cancel || o.follow) && (in.Place != nil || in.Retry || in.Batch != ""):
 		return usageError("--%s cannot be combined with --retry, --batch or placement flags", exclusive[0])
+	case cmd.Flags().Changed("backup-timeout") && (in.BackupSeconds < 1 || in.NoBackup):
+		return usageError("--backup-timeout must be at least 1s, and cannot be combined with --no-backup")
+	case (o.cancel || o.follow) && (in.NoBackup || in.BackupSeconds > 0):
+		return usageError("--%s cannot be combined with --no-backup or --backup-timeout", exclusive[0])
 	case in.UpdateImages && (o.cancel || o.follow || o.noBuild || o.keepBuild):
 		return usageError("--%s cannot be combined with --update-images", exclusive[0])
 	case o.noBuild:

@@ -69,7 +69,7 @@ func (a *app) envRemoveCommand() *cobra.Command {
 			in.Name = args[0]
 			data := "keep the data"
 			if in.DeleteData {
-				data = "permanently delete their volumes, databases and secrets"
+				data = deletionVerb(in.NoBackup || in.Name == api.Previews) + "their volumes, databases and secrets"
 			} else if in.Name == api.Previews {
 				data = "delete their data after the grace period"
 			}
@@ -77,16 +77,33 @@ func (a *app) envRemoveCommand() *cobra.Command {
 				if err := a.confirm(ctx, "remove the modules of "+in.Name+" from all nodes, and "+data+"?"); err != nil {
 					return err
 				}
-				if _, err := api.EnvironmentRemove.Do(ctx, client, in); err != nil {
-					return err
-				}
-				return a.printDone("removing %s; mesh env ls and mesh status show the progress", in.Name)
+				return a.removeEnvironment(ctx, client, in)
 			})
 		},
 	}
 	command.Flags().StringVar(&in.URL, "repo", "", envRepoUsage)
 	command.Flags().BoolVar(&in.DeleteData, "delete-data", false, "also delete volumes, databases and secrets, without a grace period")
+	addNoBackupFlag(command, &in.NoBackup)
 	return command
+}
+
+func (a *app) removeEnvironment(ctx context.Context, client *apiclient.Client, in api.EnvironmentRemoveIn) error {
+	if _, err := api.EnvironmentRemove.Do(ctx, client, in); err != nil {
+		return err
+	}
+	if in.DeleteData {
+		points, err := a.awaitEnvironmentPoints(ctx, client, in.Name)
+		if err != nil {
+			return err
+		}
+		for _, point := range points {
+			a.printDeletedPoints(ctx, client, point)
+		}
+		if len(points) > 0 {
+			return a.printDone("removed %s", in.Name)
+		}
+	}
+	return a.printDone("removing %s; mesh env ls and mesh status show the progress", in.Name)
 }
 
 func (a *app) printEnvironments(all []api.Environment) {

@@ -46,7 +46,7 @@ func (a *app) announceLocalModule(local localModule) {
 }
 
 // destructiveCommands never default to the local module: an empty variable in a script must not delete or replace data.
-var destructiveCommands = []string{"mesh rm", "mesh secret rm", "mesh route unprotect", "mesh database drop", "mesh backup restore"}
+var destructiveCommands = []string{"mesh rm", "mesh secret rm", "mesh route unprotect", "mesh database drop", "mesh backup restore", "mesh backup erase"}
 
 // defaultToLocalModule lets each command whose first argument is a module omit it inside a module's directory. The name is
 // inserted only into arguments that could not have worked without it.

@@ -198,6 +198,7 @@ func describeRelease(release api.Release) string {
 
 // reportRelease prints a release's result and returns an error that carries the exit code.
 func (a *app) reportRelease(release api.Release) error {
+	defer a.printUndoCommands(release.UndoCommands()...)
 	for _, warning := range release.Warnings {
 		fmt.Fprintln(a.stderr, "warning: "+warning)
 	}

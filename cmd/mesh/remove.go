@@ -26,7 +26,7 @@ func (a *app) removeCommand() *cobra.Command {
 		Long: "Remove a module's replicas, routes, jobs, secrets, config, builds and releases, and its snapshot or a\n" +
 			"repository that has nothing else. A module with volumes or databases is only taken off its nodes,\n" +
 			"because that data may need its secrets. --delete-data deletes those too, once you type the module's\n" +
-			"name. Backups, events and the audit log stay.\n\n" +
+			"name, and prints the command that undoes that for seven days. Backups, events and the audit log stay.\n\n" +
 			"The controller finishes the removal even if this command ends, and refuses deploys meanwhile. Repeat\n" +
 			"the command to follow it.",
 		Example: "  mesh rm shop\n  mesh rm shop --delete-data --confirm shop",
@@ -41,7 +41,8 @@ func (a *app) removeCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&in.DeleteData, "delete-data", false, "also delete its volumes and databases permanently")
+	command.Flags().BoolVar(&in.DeleteData, "delete-data", false, "also delete its volumes and databases")
+	addNoBackupFlag(command, &in.NoBackup)
 	command.Flags().BoolVar(&in.DryRun, "dry-run", false, "only list what would go and what would stay")
 	command.Flags().BoolVar(&cancel, "cancel", false, "stop the removal that is in progress; deleted data stays deleted")
 	command.MarkFlagsMutuallyExclusive("cancel", "dry-run")
@@ -64,14 +65,14 @@ func (a *app) removeModule(ctx context.Context, client *apiclient.Client, in api
 	}
 	a.withProgressOutput().printRemoval(plan)
 	if in.DeleteData {
-		err = a.confirmByName(ctx, in.Module, typed, "permanently delete "+in.Module+" and its data")
+		err = a.confirmByName(ctx, in.Module, typed, deletionVerb(in.NoBackup)+in.Module+" and its data")
 	} else if typed != in.Module {
 		err = a.confirm(ctx, "remove "+in.Module+"?")
 	}
 	if err != nil {
 		return err
 	}
-	op, err := startOperation(ctx, client, api.OperationRemove, api.RemoveIn{Module: in.Module, DeleteData: in.DeleteData, Confirmed: plan.Removed})
+	op, err := startOperation(ctx, client, api.OperationRemove, api.RemoveIn{Module: in.Module, DeleteData: in.DeleteData, NoBackup: in.NoBackup, Confirmed: plan.Removed})
 	if err != nil {
 		return err
 	}
@@ -84,6 +85,9 @@ func (a *app) removeModule(ctx context.Context, client *apiclient.Client, in api
 		return err
 	}
 	plan = *cmp.Or(op.Removal, &plan)
+	if plan.Undo != "" {
+		defer a.printUndoCommands(plan.Undo)
+	}
 	return a.printResult(plan, func() {
 		if plan.HasData && !in.DeleteData {
 			fmt.Fprintf(a.stdout, "%s no longer runs. Its data stays for mesh deploy %[1]s, until mesh rm %[1]s --delete-data\n", in.Module)

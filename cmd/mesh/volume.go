@@ -56,10 +56,11 @@ func (a *app) printVolumes(out api.VolumeListOut) {
 }
 
 func (a *app) volumeRemoveCommand() *cobra.Command {
+	var noBackup bool
 	var node string
 	command := &cobra.Command{
 		Use:     "rm MODULE/NAME [--node NODE]",
-		Short:   "Delete an unused volume and its data permanently",
+		Short:   "Save an unused volume to a restore point, and delete it",
 		Example: "  mesh volume rm shop/uploads --node n1",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -67,24 +68,38 @@ func (a *app) volumeRemoveCommand() *cobra.Command {
 			if target.Module == "" || target.Resource == "" {
 				return usageError("%q is not MODULE/NAME; mesh volume ls lists the volumes", args[0])
 			}
-			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				return a.removeVolume(ctx, client, api.VolumeRemoveIn{Module: target.Module, Name: target.Resource, Node: node, Within: target.Within})
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.removeVolume(ctx, client, api.VolumeRemoveIn{Module: target.Module, Name: target.Resource, Node: node, Within: target.Within}, noBackup)
 			})
 		},
 	}
 	addSingleNodeFlag(command, &node, "node to delete the volume from; required if the volume exists on several nodes")
+	addNoBackupFlag(command, &noBackup)
 	return command
 }
 
-func (a *app) removeVolume(ctx context.Context, client *apiclient.Client, in api.VolumeRemoveIn) (err error) {
+func (a *app) removeVolume(ctx context.Context, client *apiclient.Client, in api.VolumeRemoveIn, noBackup bool) (err error) {
 	if in.Node == "" {
 		if in.Node, err = findNodeWithVolume(ctx, client, in.Module, in.Name); err != nil {
 			return err
 		}
 	}
 	volume := fmt.Sprintf("volume %s/%s on %s", in.Module, in.Name, in.Node)
-	if err := a.confirm(ctx, "permanently delete "+volume+"?"); err != nil {
+	if err := a.confirm(ctx, deletionVerb(noBackup)+volume+"?"); err != nil {
 		return err
+	}
+	if !noBackup {
+		run, err := api.VolumeRemoveWithBackup.Do(ctx, client, in)
+		if isMissingMethod(err, api.VolumeRemoveWithBackup) {
+			return errNoRestorePoints
+		}
+		if err != nil {
+			return err
+		}
+		if err := a.awaitDeletion(ctx, client, run); err != nil {
+			return err
+		}
+		return a.printDone("deleted %s", volume)
 	}
 	submitted, err := api.VolumeRemove.Do(ctx, client, in)
 	if err != nil {

@@ -83,6 +83,7 @@ func (a *app) printDeferredPushProblems(ctx context.Context, client *apiclient.C
 	if err != nil {
 		return // the operator may be limited to some nodes, whose results already give the cause
 	}
+	defer a.printUndoCommands(release.UndoCommands()...)
 	for _, warning := range release.Warnings {
 		fmt.Fprintln(a.stderr, "warning:", warning)
 	}

@@ -113,11 +113,17 @@ type DataBackups struct {
 	Points  []RestorePoint `json:"points,omitempty"` // on the nodes, and restored only by their ID
 }
 
-// RestorePoint is a backup that Mesh wrote before it replaced data. It stays on the nodes that had the data.
+// RestorePoint is a backup that Mesh wrote before it changed or deleted data. It stays on the nodes that had the data.
 type RestorePoint struct {
 	DataBackup
 	Reason  string    `json:"reason"`  // the step that it precedes, for display
 	Expires time.Time `json:"expires"` // when it can no longer be restored
+	// Undo is the command that restores the point.
+	Undo string `json:"undo,omitempty"`
+	// Routine marks the point of a deploy, which a node deletes early if it needs the space.
+	Routine bool `json:"routine,omitzero"`
+	// Leftover marks a point with one volume or database that the module did not use.
+	Leftover bool `json:"leftover,omitzero"`
 }
 
 // DataBackup is a complete backup of one module.
@@ -216,12 +222,14 @@ type AdoptOut struct {
 
 // The kinds of [BackupRun].
 const (
-	RunTarget  = "target"
-	RunBackup  = "backup"
-	RunScan    = "scan"
-	RunRestore = "restore"
-	RunMove    = "move"
-	RunTrial   = "trial"
+	RunTarget   = "target"
+	RunBackup   = "backup"
+	RunScan     = "scan"
+	RunRestore  = "restore"
+	RunMove     = "move"
+	RunPoint    = "point"    // writes a restore point for another operation
+	RunDeletion = "deletion" // writes a restore point, and deletes a volume or databases
+	RunTrial    = "trial"
 )
 
 // The states of a [BackupRun].
@@ -235,7 +243,7 @@ const (
 type BackupRun struct {
 	ID      string       `json:"id"`
 	Module  string       `json:"module"`
-	Kind    string       `json:"kind"` // target, backup, scan, trial, restore or move
+	Kind    string       `json:"kind"` // target, backup, scan, point, deletion, trial, restore or move
 	By      string       `json:"by"`
 	Backup  string       `json:"backup,omitempty"` // ID of the backup that it writes or restores
 	State   string       `json:"state"`            // running, succeeded or failed
@@ -246,7 +254,7 @@ type BackupRun struct {
 
 	// DataInPlace marks a failed restore or move that has taken effect. Repeating it would discard new writes.
 	DataInPlace bool `json:"dataInPlace,omitzero"`
-	// RestorePoint is the ID of the backup that undoes a restore.
+	// RestorePoint is the ID of the backup that undoes the run.
 	RestorePoint string `json:"restorePoint,omitempty"`
 	// Skipped marks a failed trial that has found no fault in the backup, but could not check all of it.
 	Skipped bool `json:"skipped,omitzero"`

@@ -12,7 +12,7 @@ var (
 	DatabaseList = Call[None, DatabaseListOut]{"databases", "list", "mesh:databases:read", Query}
 	// DatabaseUse selects the database that a module uses.
 	DatabaseUse = Call[DatabaseUseIn, DatabaseUseOut]{"databases", "use", "mesh:databases:use", Mutation}
-	// DatabaseDrop returns when the providers have deleted the data. It is safe to repeat.
+	// DatabaseDrop returns when the providers have deleted the data permanently. It is safe to repeat. See also [DatabaseDropWithBackup].
 	DatabaseDrop = Call[DatabaseDropIn, DatabaseDropOut]{"databases", "drop", "mesh:databases:drop", Mutation}
 )
 
@@ -101,6 +101,8 @@ type DatabaseDropIn struct {
 	Module string `json:"module"` // a module whose databases no assigned module uses
 	// Superseded selects the databases that the module has left instead. The module may then be assigned.
 	Superseded bool `json:"superseded,omitempty"`
+	// DryRun only checks the request.
+	DryRun bool `json:"dryRun,omitzero"`
 }
 
 // DatabaseDropOut describes the result of [DatabaseDrop].

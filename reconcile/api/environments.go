@@ -59,6 +59,8 @@ type EnvironmentRemoveIn struct {
 	URL        string `json:"url,omitempty"`        // needed only if several repositories have an environment of this name
 	Name       string `json:"name"`                 // name of the environment, or "previews" for the preview rule
 	DeleteData bool   `json:"deleteData,omitempty"` // also delete volumes, databases and secrets, without a grace period
+	// NoBackup skips the restore point, so the deletion cannot be undone.
+	NoBackup bool `json:"noBackup,omitzero"`
 }
 
 // RepositoryAutoIn sets the policy for new commits of a repository, or of one of its environments.
@@ -89,6 +91,10 @@ type Environment struct {
 	Removed bool     `json:"removed,omitempty"` // the environment was removed, but its data may remain
 	// DeleteAfter is the time at which a removed environment's data is deleted, or nil if it is retained.
 	DeleteAfter *time.Time `json:"deleteAfter,omitempty"`
+	// RestorePoints names the points that are written before its data is deleted.
+	RestorePoints []BackupRunRef `json:"restorePoints,omitempty"`
+	// BackupFailure is why one of them failed. The data then stays until the removal is requested again.
+	BackupFailure string `json:"backupFailure,omitempty"`
 }
 
 // EnvironmentListOut lists environments, sorted by URL and name.

@@ -155,6 +155,9 @@ type DeployIn struct {
 	Retry        bool        `json:"retry,omitempty"`        // see [ReleaseIn.Retry]
 	Reason       string      `json:"reason,omitempty"`       // see [ReleaseIn.Reason]
 	Review       bool        `json:"review,omitempty"`       // wait for [OperationConfirm] before releasing
+
+	NoBackup      bool `json:"noBackup,omitzero"`      // see [ReleaseIn.NoBackup]
+	BackupSeconds int  `json:"backupSeconds,omitzero"` // see [ReleaseIn.BackupSeconds]
 }
 
 // LaunchIn is a request to launch a module. Set either Repository or Snapshot.
@@ -184,6 +187,8 @@ type RemoveIn struct {
 	DeleteData bool   `json:"deleteData,omitempty"` // also delete its volumes and databases
 	// Confirmed is the [ModuleRemoval.Removed] of a dry run. If it is set, a removal that would remove anything else is refused.
 	Confirmed []string `json:"confirmed,omitempty"`
+	// NoBackup skips the restore point, so the deletion cannot be undone.
+	NoBackup bool `json:"noBackup,omitzero"`
 }
 
 // OperationWatchIn is a request to wait up to 10 s until an operation is done or its revision exceeds After.

@@ -62,6 +62,11 @@ type ReleaseIn struct {
 	// Hash is the hash of the reviewed plan. If it is set and outdated, the start fails with a conflict.
 	Hash   string `json:"hash,omitempty"`
 	Reason string `json:"reason,omitempty"` // shown in the history, such as "drain n2"; at most 500 bytes
+	// NoBackup skips the restore point, so a release job or a new outside image cannot be undone.
+	NoBackup bool `json:"noBackup,omitzero"`
+	// BackupSeconds is how long that restore point may take. If it is set, the release fails without the point. By default, it
+	// continues with a warning after 30 seconds.
+	BackupSeconds int `json:"backupSeconds,omitzero"`
 }
 
 // BatchSize returns [ReleaseIn.Batch] as a number, for a module with the given number of replicas.
@@ -107,6 +112,7 @@ type ReleasePlan struct {
 // The kinds of [ReleaseStep], in the order in which they run.
 const (
 	StepProvider = "provider" // start a dependency, or give a provider its new grants
+	StepSave     = "save"     // write a restore point
 	StepJob      = "job"      // run a release job
 	StepReplica  = "replica"  // add or update a replica
 	StepPush     = "push"     // push a whole node
@@ -121,7 +127,7 @@ const (
 	StepRunning  = "running"
 	StepDone     = "done"
 	StepFailed   = "failed"
-	StepSkipped  = "skipped"  // an earlier step failed
+	StepSkipped  = "skipped"  // an earlier step failed, or a restore point could not be written
 	StepDeferred = "deferred" // the node is unreachable, and applies the step when it returns
 )
 
@@ -140,6 +146,10 @@ type ReleaseStep struct {
 	Fault schema.Fault `json:"fault,omitzero"`
 	// Batch is the same for the replicas that are replaced or restored together; see [ReleaseIn.Batch]. The first is 1.
 	Batch int `json:"batch,omitempty"`
+	// RestorePoint is the ID of the restore point that the step writes.
+	RestorePoint string `json:"restorePoint,omitempty"`
+	// Undo is the command that returns to that point.
+	Undo string `json:"undo,omitempty"`
 }
 
 // String describes the step for display.
@@ -148,6 +158,8 @@ func (s ReleaseStep) String() string {
 	switch s.Kind {
 	case StepProvider:
 		return "prepare " + s.Module + " on " + s.Node
+	case StepSave:
+		return "save the data of " + s.Module + " to a restore point"
 	case StepJob:
 		return "run " + s.Job + " on " + s.Node
 	case StepReplica:

@@ -11,6 +11,8 @@ type ModuleRemoveIn struct {
 	DryRun     bool   `json:"dryRun,omitempty"`     // only describe the removal
 	// Continued marks a repeated request. It reports on the removal that the first one started.
 	Continued bool `json:"continued,omitempty"`
+	// NoBackup skips the restore point, so the deletion cannot be undone.
+	NoBackup bool `json:"noBackup,omitzero"`
 }
 
 // ModuleRemoval describes what a removal deletes and keeps, for display.
@@ -19,4 +21,6 @@ type ModuleRemoval struct {
 	Kept       []string `json:"kept"`                 // what stays
 	HasData    bool     `json:"hasData,omitempty"`    // it has a volume or a database
 	WaitingFor string   `json:"waitingFor,omitempty"` // why the removal is not complete
+	// Undo is the command that brings the module back, once its data has been saved.
+	Undo string `json:"undo,omitempty"`
 }

@@ -11,7 +11,7 @@ import (
 var (
 	// VolumeList lists the modules' volumes.
 	VolumeList = Call[VolumeListIn, VolumeListOut]{"volumes", "list", "mesh:volumes:read", Query}
-	// VolumeRemove asks a host to delete a volume permanently.
+	// VolumeRemove asks a host to delete a volume permanently. See also [VolumeRemoveWithBackup].
 	VolumeRemove = Call[VolumeRemoveIn, CommandsOut]{"volumes", "remove", "mesh:volumes:remove", Mutation}
 	// VolumeCreate asks hosts to create an empty volume, so that a release may start on it and leave another behind.
 	VolumeCreate = Call[VolumeCreateIn, CommandsOut]{"volumes", "create", "mesh:volumes:write", Mutation}
@@ -56,6 +56,8 @@ type VolumeRemoveIn struct {
 	Name   string `json:"name"` // name of the volume within its module
 	Node   string `json:"node"`
 	Within int    `json:"within,omitempty"` // seconds within which the host must start the deletion; see [Target.Within]
+	// DryRun only checks the request.
+	DryRun bool `json:"dryRun,omitzero"`
 }
 
 // VolumeCreateIn names a volume to create.

@@ -54,7 +54,7 @@ func PutEnvironment(ctx context.Context, tx pgx.Tx, in api.EnvironmentIn) (none 
 			Code: api.CodeConflict, Message: "environment " + in.Name + " is being deleted", Remedy: "try again when mesh env ls no longer lists it",
 		}
 	}
-	return findEnvironment(ctx, tx, in.URL, in.Name)
+	return FindEnvironment(ctx, tx, in.URL, in.Name)
 }
 
 func checkEnvironment(in api.EnvironmentIn) error {
@@ -109,7 +109,8 @@ func matchingEnvironments(ctx context.Context, q inventory.Queryer, url, name st
 	return slices.DeleteFunc(all, func(e api.Environment) bool { return e.Name != name || (url != "" && e.URL != url) }), err
 }
 
-func findEnvironment(ctx context.Context, q inventory.Queryer, url, name string) (none api.Environment, _ error) {
+// FindEnvironment returns the environment with a name. url may be empty if only one repository has that name.
+func FindEnvironment(ctx context.Context, q inventory.Queryer, url, name string) (none api.Environment, _ error) {
 	switch found, err := matchingEnvironments(ctx, q, url, name); {
 	case err != nil:
 		return none, err
@@ -130,7 +131,7 @@ func configurableID(ctx context.Context, q inventory.Queryer, url, environment s
 	if environment == "" {
 		return requireWatchedRepositoryID(ctx, q, url)
 	}
-	found, err := findEnvironment(ctx, q, url, environment)
+	found, err := FindEnvironment(ctx, q, url, environment)
 	switch {
 	case found.Preview:
 		err = invalidInputError("a repository's previews are configured together: use %q instead of %q", api.Previews, environment)
@@ -158,7 +159,7 @@ func AllowEnvironment(ctx context.Context, c *extension.Context, tx pgx.Tx, in a
 	if err := inventory.InvalidateAll(ctx, c, tx); err != nil {
 		return none, err
 	}
-	return findEnvironment(ctx, tx, in.URL, in.Name)
+	return FindEnvironment(ctx, tx, in.URL, in.Name)
 }
 
 // SetAuto sets the policy for new commits of a repository or environment.
@@ -182,7 +183,7 @@ func SetAuto(ctx context.Context, tx pgx.Tx, in api.RepositoryAutoIn) error {
 // RemoveEnvironment marks an environment as removed and revokes its build secrets. The controller then removes
 // its modules from all nodes.
 func RemoveEnvironment(ctx context.Context, tx pgx.Tx, in api.EnvironmentRemoveIn) error {
-	found, err := findEnvironment(ctx, tx, in.URL, in.Name)
+	found, err := FindEnvironment(ctx, tx, in.URL, in.Name)
 	if err != nil {
 		return err
 	}

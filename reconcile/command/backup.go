@@ -64,6 +64,8 @@ type BackupIn struct {
 	FromModule string `json:"fromModule,omitempty"`
 	// Point makes [BackupSave] and [RestoreStage] use the restore point with this ID on the node, instead of the target.
 	Point string `json:"point,omitempty"`
+	// Routine lets the host evict that point when it needs the space. It requires [CapabilityRestorePoints].
+	Routine bool `json:"routine,omitzero"`
 }
 
 // BackupPart is a part of a module's data, and its place on the node that receives the command.
@@ -97,4 +99,6 @@ type BackupOut struct {
 	Trial TrialOut `json:"trial,omitzero"`
 	// Notes tell the operator what [RestoreStage] could not restore.
 	Notes []string `json:"notes,omitempty"`
+	// Evicted lists the IDs of the routine restore points that [BackupSave] has deleted, of any module.
+	Evicted []string `json:"evicted,omitempty"`
 }

@@ -40,6 +40,9 @@ func removeVolume(ctx context.Context, c *extension.MethodContext, in api.Volume
 	if err := checkVolumeRemovable(ctx, c, in); err != nil {
 		return api.CommandsOut{}, err
 	}
+	if in.DryRun {
+		return api.CommandsOut{}, nil
+	}
 	out, err := enqueueCommandPerNode(ctx, c, command.RemoveVolume, in.Within, map[string]any{in.Node: command.RemoveVolumeIn{Module: in.Module, Name: in.Name}})
 	if err != nil {
 		return out, err

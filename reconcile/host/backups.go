@@ -24,7 +24,7 @@ func (h *Host) backupHandlers(machine *commands.Machine) (handlers []commands.Ha
 	for _, kind := range command.BackupKinds {
 		handlers = append(handlers, commands.Handler{Kind: kind, Do: runner.Handle})
 	}
-	return handlers
+	return append(handlers, commands.Handler{Kind: command.ErasePoint, Do: runner.HandleErase})
 }
 
 // dataMachine implements [appdata.Machine].

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -150,27 +149,13 @@ func pruneArchiveVersions(name string, keep []string, out *command.PruneOut) err
 		return err
 	}
 	for _, version := range old {
-		size := directorySize(version)
+		size := files.DirectorySize(version)
 		if err := os.RemoveAll(version); err != nil {
 			return err
 		}
 		out.Versions, out.Freed = append(out.Versions, version), out.Freed+size
 	}
 	return nil
-}
-
-// directorySize returns the total size of the regular files under dir.
-func directorySize(dir string) int64 {
-	var size int64
-	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
-		if err == nil && entry.Type().IsRegular() {
-			if info, err := entry.Info(); err == nil {
-				size += info.Size()
-			}
-		}
-		return nil
-	})
-	return size
 }
 
 // autoPruner prunes every Config.PruneSeconds, and retains what the node has needed since the previous time.

@@ -15,19 +15,20 @@ import (
 // needsMoreThanTheModule lists the methods that name a module but refuse its administrator, with the reason.
 // docs/operations/access-control.md lists their commands.
 var needsMoreThanTheModule = map[string]string{
-	api.AssignmentAdd.Path():     "chooses a node",
-	api.AssignmentRemove.Path():  "chooses a node",
-	api.VolumeRemove.Path():      "chooses a node",
-	api.NodeDrain.Path():         "chooses a node",
-	api.OperationDrain.Path():    "chooses a node",
-	api.NodeDrainPreview.Path():  "describes a node",
-	api.BackupMove.Path():        "chooses a node or a provider",
-	api.BackupAdopt.Path():       "chooses a node or a provider",
-	api.PlacementPut.Path():      "chooses a pool",
-	api.PlacementExplain.Path():  "describes the nodes of a pool",
-	api.ReservationCreate.Path(): "chooses a pool",
-	api.ModuleGrantChange.Path(): "gives root on a node",
-	api.RouteShare.Path():        "opens another module's host name",
+	api.AssignmentAdd.Path():          "chooses a node",
+	api.AssignmentRemove.Path():       "chooses a node",
+	api.VolumeRemove.Path():           "chooses a node",
+	api.VolumeRemoveWithBackup.Path(): "chooses a node",
+	api.NodeDrain.Path():              "chooses a node",
+	api.OperationDrain.Path():         "chooses a node",
+	api.NodeDrainPreview.Path():       "describes a node",
+	api.BackupMove.Path():             "chooses a node or a provider",
+	api.BackupAdopt.Path():            "chooses a node or a provider",
+	api.PlacementPut.Path():           "chooses a pool",
+	api.PlacementExplain.Path():       "describes the nodes of a pool",
+	api.ReservationCreate.Path():      "chooses a pool",
+	api.ModuleGrantChange.Path():      "gives root on a node",
+	api.RouteShare.Path():             "opens another module's host name",
 }
 
 func TestMethodsThatNameAModuleAdmitItsAdministrator(t *testing.T) {

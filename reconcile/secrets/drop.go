@@ -44,7 +44,7 @@ func dropDatabases(ctx context.Context, c *extension.MethodContext, in api.Datab
 		return out, err
 	}
 	for _, d := range databases {
-		deleted, err := dropDatabase(ctx, c, mesh, d)
+		deleted, err := dropDatabase(ctx, c, mesh, d, in.DryRun)
 		if err != nil {
 			return out, err
 		}
@@ -52,6 +52,9 @@ func dropDatabases(ctx context.Context, c *extension.MethodContext, in api.Datab
 			out.Dropped = append(out.Dropped, describeDatabase(d))
 		} else {
 			out.Skipped = append(out.Skipped, describeDatabase(d))
+		}
+		if in.DryRun {
+			continue
 		}
 		err = c.Transact(ctx, func(tx pgx.Tx) error {
 			if in.Superseded { // also if it was skipped, because Mesh will never be able to delete it
@@ -70,10 +73,13 @@ func dropDatabases(ctx context.Context, c *extension.MethodContext, in api.Datab
 }
 
 // dropDatabase does nothing if there is no [DropCommand].
-func dropDatabase(ctx context.Context, c *extension.MethodContext, mesh compose.Mesh, d compose.Database) (deleted bool, err error) {
+func dropDatabase(ctx context.Context, c *extension.MethodContext, mesh compose.Mesh, d compose.Database, dryRun bool) (deleted bool, err error) {
 	drop, err := DropCommand(ctx, c.Store, mesh, d)
 	if drop == nil {
 		return false, err
+	}
+	if dryRun {
+		return true, nil
 	}
 	d.Node = drop.Node
 	return true, sendDrop(ctx, c, d, *drop)

@@ -94,6 +94,8 @@ func (r runner) advanceStep(ctx context.Context, tx pgx.Tx, s *step) error {
 		return r.checkReleases(ctx, tx, s)
 	case s.Node == "":
 		return r.startReleases(ctx, tx, s)
+	case s.Command == "" && s.Action == actionDelete:
+		return r.sendDeletion(ctx, tx, s)
 	case s.Command == "":
 		return r.sendCommand(ctx, tx, s)
 	}
@@ -140,6 +142,10 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		r.concludeTrial()
 	case api.RunScan:
 		return nil
+	case api.RunPoint:
+		return r.finishPoint(ctx, tx)
+	case api.RunDeletion:
+		return errors.Join(r.finishPoint(ctx, tx), moduledata.Release(ctx, tx, r.ID))
 	case api.RunTarget:
 		if r.Failure == "" {
 			if err := adoptTarget(ctx, r.c, tx, r.target); err != nil {
@@ -163,7 +169,7 @@ func (r runner) finishChange(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 	missing := incomplete[r.Module]
-	if r.revertFailed() || r.leftWithoutData() {
+	if (r.revertFailed() && !r.replacesUnusedVolume()) || r.leftWithoutData() {
 		missing = append(missing, r.replacedKinds()...)
 		if err := setMissing(ctx, r.c, tx, r.Module, missing); err != nil {
 			return err

@@ -36,7 +36,7 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	if err := r.chooseMember(ctx, tx, s); err != nil {
 		return err
 	}
-	in := command.BackupIn{Run: r.ID, Module: r.Module, Time: r.Started.UTC(), Point: s.Point, FromModule: s.FromModule}
+	in := command.BackupIn{Run: r.ID, Module: r.Module, Time: r.Started.UTC(), Point: s.Point, FromModule: s.FromModule, Routine: r.isRoutine()}
 	if in.Parts, err = r.resolveParts(ctx, tx, *s); err != nil {
 		return err
 	}
@@ -75,9 +75,14 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	s.State = api.StepRunning
 	s.Command, err = r.c.Commands.Enqueue(ctx, tx, extension.Command{
 		Node: s.host(), Kind: s.Action, Payload: in, By: r.By, NotAfter: r.c.Clock.Now().Add(acceptTimeout),
-		Key: fmt.Sprintf("%s:%s:%s.%d%s", workAdvance, r.Module, r.ID, r.currentStep(), s.Member),
+		Key: r.commandKey(*s),
 	})
 	return err
+}
+
+// commandKey makes the result of the current step wake the run.
+func (r *run) commandKey(s step) string {
+	return fmt.Sprintf("%s:%s:%s.%d%s", workAdvance, r.slot(), r.ID, r.currentStep(), s.Member)
 }
 
 // resolveParts completes a step's parts with their snapshots, and their paths on the step's node.
@@ -104,7 +109,9 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 			part.BackupPart = r.Saved[i]
 			part.Provider = planned.Provider
 		}
-		if part.Kind == api.PartPath {
+		if r.Saving != nil && isProjectPath(r.Module, part.Name) { // the module may have left the node
+			part.Path = part.Name
+		} else if part.Kind == api.PartPath {
 			if part.Path, err = resolvePath(ctx, tx, r.Module, s.Node, part.Name); err != nil && r.Kind != api.RunTrial { // a trial needs no place
 				return nil, err
 			}
@@ -199,6 +206,9 @@ func (r runner) checkCommand(ctx context.Context, tx pgx.Tx, s *step) error {
 		return r.checkReachable(ctx, tx, s)
 	case state != command.StateSucceeded:
 		return failure(cmp.Or(message, state))
+	case s.Action == actionDelete:
+		s.State = api.StepDone
+		return s.Deleted.Forget(ctx, tx)
 	}
 	var out command.BackupOut
 	if err := json.Unmarshal(result, &out); err != nil {
@@ -231,6 +241,9 @@ func unreachableError(node string) *api.Error {
 func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command.BackupOut) error {
 	switch s.Action {
 	case command.BackupSave.Name:
+		if err := r.forgetEvicted(ctx, tx, s.host(), out.Evicted); err != nil {
+			return err
+		}
 		if s.Precopy {
 			return nil
 		}

@@ -150,7 +150,7 @@ func (m *mesh) extensions() []extension.Extension {
 	m.check(err)
 	secretStore := secrets.New(secrets.Config{Mesh: "lab", Key: make([]byte, 32)})
 	deliveryExt := delivery.New(delivery.Config{Secrets: secretStore, Key: ed25519.NewKeyFromSeed(make([]byte, 32)), Epoch: m.epoch})
-	releasesExt := releases.Extension(deliveryExt)
+	releasesExt := releases.Extension(deliveryExt, Points{})
 	advanceRelease := releasesExt.Reconcilers[0].Run
 	releasesExt.Reconcilers[0].Run = func(ctx context.Context, run *extension.Run, key string) (string, error) {
 		m.compose() // the release would wait for a worker to do so
@@ -183,7 +183,7 @@ func (m *mesh) extensions() []extension.Extension {
 
 // operationsExtension composes declarations beside a running step, which can change assignments and then wait for a worker.
 func (m *mesh) operationsExtension() extension.Extension {
-	e := storedoperations.Extension()
+	e := storedoperations.Extension(Points{})
 	advance := e.Reconcilers[0].Run
 	e.Reconcilers[0].Run = func(ctx context.Context, run *extension.Run, key string) (string, error) {
 		var worker sync.WaitGroup

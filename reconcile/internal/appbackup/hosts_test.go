@@ -68,6 +68,7 @@ type host struct {
 	live         api.LiveCause    // of each part that it saves
 	savedBytes   int64            // likewise
 	trial        command.TrialOut // the result of each trial
+	evicted      []string         // the points that it reports as evicted
 	pauseSeconds int              // of its last save
 }
 
@@ -359,6 +360,10 @@ func (h *host) execute(c pendingCommand) {
 		h.check(json.Unmarshal(c.Payload, &h.answers[len(h.answers)-1]))
 	case command.RemoveVolume.Name, command.DropDatabase.Name, command.PruneModule.Name:
 		state = h.deleteData(c)
+	case command.ErasePoint.Name:
+		var in command.ErasePointIn
+		h.check(json.Unmarshal(c.Payload, &in))
+		maps.DeleteFunc(h.points, func(_, point string) bool { return point == in.Point })
 	case command.StopJob.Name:
 		var in command.StopJobIn
 		h.check(json.Unmarshal(c.Payload, &in))
@@ -374,7 +379,7 @@ func (h *host) execute(c pendingCommand) {
 			state = command.StateFailed
 		}
 		h.inTx(func(ctx context.Context, tx pgx.Tx) error {
-			return h.Context().Work.EnqueueMany(ctx, tx, workAdvance, []string{in.Module})
+			return h.Context().Work.EnqueueMany(ctx, tx, workAdvance, strings.Split(c.Key, ":")[1:2])
 		})
 	}
 	h.exec(`UPDATE mesh.commands SET state = $2, result = $3, message = 'it is broken', ended_at = mesh.mesh_now() WHERE id = $1`, c.ID, state, result)
@@ -424,7 +429,7 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 	case command.BackupExpire.Name:
 		h.keep = in.Keep
 	}
-	out.Backups = h.stored[in.Module]
+	out.Backups, out.Evicted = h.stored[in.Module], h.evicted
 	return out, nil
 }
 

@@ -28,7 +28,7 @@ func (s *service) apiMethods(*extension.Context) []extension.Method {
 		Validate:  extension.Valid(func(in api.BackupModuleIn) error { return validateSubject(in.Module) }),
 	}
 	// A move can assign any node, so it needs the permission for the whole mesh. For a restore, see [run.authorize].
-	return []extension.Method{
+	return append(deletionMethods(),
 		extension.Handle(api.BackupTargetSet, extension.Options{Validate: extension.Valid(validateTarget)}, setTarget),
 		extension.Handle(api.BackupTargetRemove, extension.Options{}, removeTarget),
 		extension.Handle(api.BackupPolicySet, extension.Options{Validate: extension.Valid(validatePolicy)}, setPolicy),
@@ -47,7 +47,7 @@ func (s *service) apiMethods(*extension.Context) []extension.Method {
 		extension.Handle(api.BackupRunShow, extension.Options{Resources: extension.On("module", func(in api.BackupRunRef) string { return in.Module })}, showRun),
 		extension.Handle(api.BackupCancel, extension.Options{Filtered: true, Resources: onModule.Resources, Validate: onModule.Validate}, cancelRun),
 		extension.Handle(api.BackupDownload, extension.Options{Open: true, LongPoll: true}, s.download),
-	}
+	)
 }
 
 func validateSubject(module string) error {

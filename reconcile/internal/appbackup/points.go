@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -13,12 +14,35 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 )
 
 // storedPoint is a row of mesh.restore_points.
 type storedPoint struct {
 	api.RestorePoint
 	Member string `json:"member,omitempty"`
+	Module string `json:"-"`
+}
+
+// directory returns the ID under which the nodes have the point. The leftovers that a run saves share its directory.
+func (p storedPoint) directory() string {
+	if !p.Leftover {
+		return p.ID
+	}
+	id, _, _ := strings.Cut(p.ID, "-")
+	return id
+}
+
+// hosts returns the nodes that have the point's parts.
+func (p storedPoint) hosts() (nodes []string) {
+	for _, part := range p.Parts {
+		if part.Node == dbcluster.AllMembers {
+			part.Node = p.Member
+		}
+		nodes = append(nodes, part.Node)
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
 }
 
 // pointSteps returns the steps that write the run's restore point. They need no target.
@@ -41,14 +65,9 @@ func (p *planner) addRestorePoint(r *run) {
 	if len(parts) == 0 {
 		return
 	}
-	for _, node := range p.mesh.Nodes {
-		involved := slices.ContainsFunc(parts, func(part api.BackupPart) bool {
-			return part.Node == node.Name || (part.Node == dbcluster.AllMembers && slices.Contains(p.assigned[dbcluster.Module], node.Name))
-		})
-		if involved && !slices.Contains(node.Capabilities, command.CapabilityRestorePoints) {
-			r.Notes = append(r.Notes, fmt.Sprintf("the restore cannot be undone, because mesh-host on %s is too old; %s upgrades it", node.Name, compose.UpgradeHost(node.Name)))
-			return
-		}
+	if node := p.nodeWithoutPoints(parts); node != "" {
+		r.Notes = append(r.Notes, fmt.Sprintf("the restore cannot be undone, because mesh-host on %s is too old; %s upgrades it", node, compose.UpgradeHost(node)))
+		return
 	}
 	swap := slices.IndexFunc(r.Plan, func(s step) bool { return s.Action == command.RestoreSwap.Name })
 	r.Plan = slices.Insert(r.Plan, swap, r.pointSteps(parts, false)...)
@@ -95,16 +114,16 @@ func (r *run) stageFrom(point storedPoint) error {
 				}
 			}
 		}
-		if r.Plan[i].Point = point.ID; s.Node == dbcluster.AllMembers {
+		if r.Plan[i].Point = point.directory(); s.Node == dbcluster.AllMembers {
 			r.Plan[i].Member = point.Member
 		}
 	}
 	return nil
 }
 
-// isLocal reports whether the run restores a point, and so needs no target.
+// isLocal reports whether the run only writes or restores a point, and so needs no target.
 func (r *run) isLocal() bool {
-	return slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == command.RestoreStage.Name && s.Point != "" })
+	return r.Saving != nil || slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == command.RestoreStage.Name && s.Point != "" })
 }
 
 // recordPoint lists the run's restore point once its last step is done.
@@ -118,31 +137,65 @@ func (r runner) recordPoint(ctx context.Context, tx pgx.Tx, reason string) error
 			member = cmp.Or(s.Member, member)
 		}
 	}
-	if len(r.Saved) == 0 {
-		return nil
-	}
-	point := api.RestorePoint{
-		DataBackup: api.DataBackup{ID: r.ID, Time: r.c.Clock.Now().UTC(), Parts: r.Saved},
-		Reason:     reason, Expires: r.Started.Add(command.RestorePointLifetime).UTC(),
-	}
-	_, err := tx.Exec(ctx, `
+	for _, point := range r.splitPoints(*cmp.Or(r.Saving, &restorepoint.Request{Reason: reason})) {
+		point.Time, point.Expires = r.c.Clock.Now().UTC(), r.Started.Add(command.RestorePointLifetime).UTC()
+		_, err := tx.Exec(ctx, `
 WITH expired AS (DELETE FROM mesh.restore_points WHERE expires_at <= mesh.mesh_now())
-INSERT INTO mesh.restore_points (id, module, point, member, expires_at) VALUES ($1, $2, $3, $4, $5)`, r.ID, r.Module, point, member, point.Expires)
-	if err != nil {
-		return fmt.Errorf("store the restore point of %s: %w", r.Module, err)
+INSERT INTO mesh.restore_points (id, module, point, member, expires_at) VALUES ($1, $2, $3, $4, $5)`, point.ID, r.Module, point, member, point.Expires)
+		if err != nil {
+			return fmt.Errorf("store the restore point of %s: %w", r.Module, err)
+		}
+		r.HasPoint = true
 	}
-	r.HasPoint = true
 	return nil
+}
+
+// splitPoints returns a point with the data that the module used, and one for each leftover, which a restore must not mix with
+// that data. The first has the run's ID.
+func (r *run) splitPoints(in restorepoint.Request) (points []api.RestorePoint) {
+	add := func(parts []api.BackupPart, leftover bool, flags string) {
+		id := r.ID
+		if len(points) > 0 {
+			id = fmt.Sprintf("%s-%d", r.ID, len(points))
+		}
+		points = append(points, api.RestorePoint{
+			DataBackup: api.DataBackup{ID: id, Parts: parts}, Reason: in.Reason, Routine: r.isRoutine(), Leftover: leftover,
+			Undo: "mesh backup restore " + r.Module + " " + id + flags,
+		})
+	}
+	isLeftover := func(part api.BackupPart) bool { return indexOfPart(in.Leftovers, part) >= 0 }
+	switch used := slices.DeleteFunc(slices.Clone(r.Saved), isLeftover); {
+	case len(used) == 0:
+	case in.WithVersion:
+		add(used, false, " --with-version")
+	default:
+		add(used, false, "")
+	}
+	for _, part := range r.Saved {
+		switch {
+		case !isLeftover(part):
+		case isFile(part):
+			add([]api.BackupPart{part}, true, "")
+		default: // a provider creates a database only for a module that uses it
+			add([]api.BackupPart{part}, true, " --provider "+dbcluster.Argument(part.Provider+"@"+part.Node))
+		}
+	}
+	return points
 }
 
 // readPoints returns a module's restore points, newest first.
 func readPoints(ctx context.Context, q extension.Queryer, module string) ([]storedPoint, error) {
-	rows, err := q.Query(ctx, `SELECT point, member FROM mesh.restore_points WHERE module = $1 AND expires_at > mesh.mesh_now() ORDER BY expires_at DESC`, module)
+	return queryPoints(ctx, q, `module = $1`, module)
+}
+
+func queryPoints(ctx context.Context, q extension.Queryer, condition string, arg any) ([]storedPoint, error) {
+	rows, err := q.Query(ctx, `
+SELECT point, member, module FROM mesh.restore_points WHERE `+condition+` AND expires_at > mesh.mesh_now() ORDER BY expires_at DESC, id`, arg)
 	if err != nil {
-		return nil, fmt.Errorf("list the restore points of %s: %w", module, err)
+		return nil, fmt.Errorf("list restore points: %w", err)
 	}
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (point storedPoint, err error) {
-		err = row.Scan(&point.RestorePoint, &point.Member)
+		err = row.Scan(&point.RestorePoint, &point.Member, &point.Module)
 		return point, err
 	})
 }

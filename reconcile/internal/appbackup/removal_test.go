@@ -107,7 +107,7 @@ func TestRemovalSurvivesAControllerRestartAtEachStep(t *testing.T) {
 	})
 	m.finishOperation(op, api.OperationSucceeded)
 	m.wantShopData()
-	if got, want := strings.Join(m.log, ", "), "n1 stop shop, n1 volume.remove, n1 volume.remove, n2 database.drop"; got != want {
+	if got, want := strings.Join(m.log, ", "), "n1 stop shop, n2 backup.save, n1 backup.save, n1 volume.remove, n1 volume.remove, n2 database.drop"; got != want {
 		t.Errorf("the hosts did %q, want %q", got, want)
 	}
 }
@@ -178,8 +178,8 @@ func TestLongRemovalDeletesNothingWhileANodeIsUnreachable(t *testing.T) {
 		},
 		"the node is forgotten": func(m *mesh, op api.Operation) {
 			do(m, api.NodeForget, api.NodeRef{Node: "n1"})
-			if notes := m.finishOperation(op, api.OperationSucceeded).Notes; len(notes) != 2 {
-				m.t.Errorf("notes = %q, want one for each volume that stays", notes)
+			if notes := m.finishOperation(op, api.OperationSucceeded).Notes; len(notes) != 3 {
+				m.t.Errorf("notes = %q, want one for the restore point, and one for each volume that stays", notes)
 			}
 			m.wantShopData("volume shop/cache", "volume shop/files")
 		},

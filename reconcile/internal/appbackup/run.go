@@ -14,6 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/removal"
+	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 )
 
 // run is a row of mesh.backup_runs.
@@ -40,6 +42,8 @@ type progress struct {
 	HasPoint     bool  `json:"hasPoint,omitempty"`
 	AllowEmpty   bool  `json:"allowEmpty,omitempty"`
 	LongestPause int64 `json:"longestPause,omitempty"` // in milliseconds
+	// Saving describes the restore point of a run, except that of an ordinary restore.
+	Saving *restorepoint.Request `json:"saving,omitempty"`
 }
 
 // The actions of steps, in addition to the names of [command.BackupKinds].
@@ -66,6 +70,8 @@ type step struct {
 	Point string `json:"point,omitempty"`
 	// FromModule is set if a download reads another module's backup.
 	FromModule string `json:"fromModule,omitempty"`
+	// Deleted is the data that an actionDelete deletes.
+	Deleted removal.Data `json:"deleted,omitzero"`
 	// KeepAll marks an expiry that deletes only the remains of failed backups and of pre-copies.
 	KeepAll bool `json:"keepAll,omitempty"`
 	// Optional is set if the run continues when the step fails.
@@ -126,15 +132,19 @@ func (s step) String() string {
 		return "delete the replaced data" + on
 	case command.RestoreRevert.Name:
 		return "return to the previous data" + on
+	case actionDelete:
+		return "delete " + s.Deleted.String()
 	case actionRelocate:
 		return s.Move.String()
 	}
 	return s.Action + " " + strings.Join(s.Modules, ", ")
 }
 
+func newRunID() string { return strings.ToLower(rand.Text()[:10]) }
+
 func newRun(c *extension.Context, module, kind, by string) *run {
 	r := &run{BackupRun: api.BackupRun{
-		ID: strings.ToLower(rand.Text()[:10]), Module: module, Kind: kind, By: by, State: api.RunRunning, Started: c.Clock.Now().UTC(),
+		ID: newRunID(), Module: module, Kind: kind, By: by, State: api.RunRunning, Started: c.Clock.Now().UTC(),
 	}}
 	if kind == api.RunBackup || kind == api.RunMove {
 		r.Backup = r.ID
@@ -171,7 +181,11 @@ func (r *run) currentStep() int {
 func (r *run) fail(i int, cause string) {
 	failed, undoing := &r.Plan[i], r.Failure != ""
 	failed.State, cause = api.StepFailed, failed.String()+": "+cause
-	if failed.writesPoint() && r.CancelledBy == "" {
+	switch {
+	case !failed.writesPoint(), r.CancelledBy != "":
+	case r.Kind == api.RunDeletion:
+		cause += "; " + restorepoint.NoBackupRemedy
+	case r.Kind == api.RunRestore:
 		cause += "; to replace the data without a way back, pass --no-backup"
 	}
 	switch {
@@ -277,12 +291,12 @@ func (r *run) inProgressError() error {
 
 // insert stores a new run and schedules it. The caller has called lockSettings.
 func (r *run) insert(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
-	if r.Kind != api.RunTrial {
+	if r.Kind != api.RunTrial && !r.isRoutine() {
 		if err := endTrials(ctx, c, tx, r.Module); err != nil {
 			return err
 		}
 	}
-	active, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL AND (module = $1 OR kind = $2)`, r.Module, api.RunTarget)
+	active, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL AND (module = $1 OR kind = $2)`, r.slot(), api.RunTarget)
 	if err != nil {
 		return err
 	}
@@ -291,11 +305,11 @@ func (r *run) insert(ctx context.Context, c *extension.Context, tx pgx.Tx) error
 	}
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.backup_runs (id, module, kind, requested_by, backup, state, message, progress, started_at) VALUES ($1, $2, $3, $4, $5, $6, '', $7, $8)`,
-		r.ID, r.Module, r.Kind, r.By, r.Backup, r.State, r.progress, r.Started)
+		r.ID, r.slot(), r.Kind, r.By, r.Backup, r.State, r.progress, r.Started)
 	if err != nil {
 		return fmt.Errorf("store the %s run of %s: %w", r.Kind, r.Module, err)
 	}
-	return c.Work.Enqueue(ctx, tx, workAdvance, r.Module, time.Time{})
+	return c.Work.Enqueue(ctx, tx, workAdvance, r.slot(), time.Time{})
 }
 
 func (r *run) save(ctx context.Context, tx pgx.Tx) error {
@@ -318,6 +332,7 @@ SELECT id, module, kind, requested_by, backup, state, message, progress, started
 		var r run
 		var ended *time.Time
 		err := row.Scan(&r.ID, &r.Module, &r.Kind, &r.By, &r.Backup, &r.State, &r.Message, &r.progress, &r.Started, &ended)
+		r.Module = strings.TrimSuffix(r.Module, deploySlot)
 		if ended != nil {
 			r.Ended = *ended
 		}

@@ -30,6 +30,9 @@ func (p *planner) planRequest(ctx context.Context, r *run, in request) (err erro
 	if conflict := p.conflicts.Of(r.Module); conflict != nil {
 		return conflict.Refusal()
 	}
+	if r.Saving = nil; p.restoresUnusedVolume(in) {
+		return p.planUnusedVolume(ctx, r, in)
+	}
 	var omitted []string
 	if in.Source == nil {
 		r.Plan, err = p.planMove(ctx, in.MoveIn)
@@ -91,7 +94,7 @@ func releaseAbandonedHolds(ctx context.Context, tx pgx.Tx) error {
 }
 
 const abandonedHoldsSQL = `
-SELECT run FROM mesh.module_holds WHERE kind IN ('restore', 'move') EXCEPT SELECT id FROM mesh.backup_runs WHERE ended_at IS NULL`
+SELECT run FROM mesh.module_holds WHERE kind IN ('restore', 'move', 'deletion') EXCEPT SELECT id FROM mesh.backup_runs WHERE ended_at IS NULL`
 
 // awaitTurn reports whether a restore or move must still wait before it changes anything. Once it need not, it is planned
 // again, because a deploy may have changed the module's data, or a node may have turned out to be lost.

@@ -7,11 +7,14 @@ func removeForm(r *request) (*form, error) {
 	return &form{Title: "Remove " + m.Module, Back: backToModule(m), Fields: []field{{
 		Name: "delete-data", Label: "Also delete its volumes and databases", Kind: fieldCheckbox,
 		Help: "Otherwise they stay, and the next deploy of the module uses them again.",
+	}, {
+		Name: "no-backup", Label: "Write no restore point (--no-backup)", Kind: fieldCheckbox,
+		Help: "Otherwise the deletion can be undone for seven days.",
 	}}}, err
 }
 
 func planRemove(r *request) (*plan, error) {
-	in := api.ModuleRemoveIn{Module: r.module(), DeleteData: r.value("delete-data") != ""}
+	in := api.ModuleRemoveIn{Module: r.module(), DeleteData: r.value("delete-data") != "", NoBackup: r.value("no-backup") != ""}
 	dryRun := in
 	dryRun.DryRun = true
 	preview, err := call(r, api.ModuleRemove, dryRun)
@@ -22,11 +25,11 @@ func planRemove(r *request) (*plan, error) {
 	for _, item := range preview.Kept {
 		p.Steps = append(p.Steps, planStep{Title: "keep " + item})
 	}
-	if in.DeleteData && preview.HasData {
+	if in.NoBackup && preview.HasData {
 		p.warn("the volumes and databases below are deleted permanently", "only a backup can bring them back")
 	}
 	p.apply = func(r *request) (string, error) {
-		return startOperation(r, api.OperationRemove, api.RemoveIn{Module: in.Module, DeleteData: in.DeleteData, Confirmed: preview.Removed})
+		return startOperation(r, api.OperationRemove, api.RemoveIn{Module: in.Module, DeleteData: in.DeleteData, NoBackup: in.NoBackup, Confirmed: preview.Removed})
 	}
 	return p, err
 }

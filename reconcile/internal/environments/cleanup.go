@@ -17,7 +17,7 @@ import (
 )
 
 // cleanUp removes the modules of removed environments from all nodes, and deletes their data when that is due.
-func cleanUp(ctx context.Context, run *extension.Run, _ string) (string, error) {
+func (s service) cleanUp(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	all, err := inventory.Environments(ctx, run.Store)
 	if err != nil || len(all) == 0 {
 		return extension.Done, err
@@ -32,7 +32,7 @@ func cleanUp(ctx context.Context, run *extension.Run, _ string) (string, error) 
 			continue
 		}
 		removed = append(removed, e.Modules...)
-		if err := cleanUpEnvironment(ctx, tried, e); err != nil {
+		if err := s.cleanUpEnvironment(ctx, tried, e); err != nil {
 			return "", fmt.Errorf("remove environment %s of %s: %w", e.Name, e.URL, err)
 		}
 	}
@@ -42,14 +42,17 @@ func cleanUp(ctx context.Context, run *extension.Run, _ string) (string, error) 
 	return extension.SyncAgain, nil
 }
 
-func cleanUpEnvironment(ctx context.Context, tried attempts, e api.Environment) error {
+func (s service) cleanUpEnvironment(ctx context.Context, tried attempts, e api.Environment) error {
 	run := tried.run
 	done, err := tryEachModule(ctx, tried, e, actionRemove, removeModule)
 	if err != nil || !done || e.DeleteAfter == nil || e.DeleteAfter.After(run.Clock.Now()) {
 		return err
 	}
-	var deleting bool // false if the branch has just returned
+	var deleting bool // false if the data is not saved yet, or the branch has just returned
 	err = run.Tx(ctx, func(tx pgx.Tx) error {
+		if saved, err := s.saveData(ctx, run.Context, tx, e); !saved {
+			return err
+		}
 		return tx.QueryRow(ctx, `SELECT catalogue.request_start_deleting_environment($1)`, e.ID).Scan(&deleting)
 	})
 	if err != nil || !deleting {
@@ -58,7 +61,7 @@ func cleanUpEnvironment(ctx context.Context, tried attempts, e api.Environment) 
 	if done, err = tryEachModule(ctx, tried, e, actionDelete, deleteData); err != nil || !done {
 		return err
 	}
-	return run.Tx(ctx, func(tx pgx.Tx) error { return forgetEnvironment(ctx, run.Context, tx, e) })
+	return run.Tx(ctx, func(tx pgx.Tx) error { return s.forgetEnvironment(ctx, run.Context, tx, e) })
 }
 
 type moduleAction func(ctx context.Context, run *extension.Run, module string) error
@@ -105,9 +108,15 @@ func deleteData(ctx context.Context, run *extension.Run, module string) error {
 }
 
 // forgetEnvironment deletes the records of an environment whose data is gone, which frees its names.
-func forgetEnvironment(ctx context.Context, c *extension.Context, tx pgx.Tx, e api.Environment) error {
+func (s service) forgetEnvironment(ctx context.Context, c *extension.Context, tx pgx.Tx, e api.Environment) error {
 	for _, module := range e.Modules {
-		if err := errors.Join(removal.Forget(ctx, c, tx, module), builds.ForgetBuilds(ctx, tx, module)); err != nil {
+		if err := errors.Join(removal.Forget(ctx, c, tx, module), builds.ForgetBuilds(ctx, tx, module), forgetPoint(ctx, tx, module)); err != nil {
+			return err
+		}
+		if !e.Preview {
+			continue
+		}
+		if err := s.points.Erase(ctx, c, tx, module, "the controller"); err != nil { // such as that of an import
 			return err
 		}
 	}

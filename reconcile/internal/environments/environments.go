@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -27,16 +28,17 @@ const (
 )
 
 // Extension returns the extension for the controller to register.
-func Extension() extension.Extension {
+func Extension(points restorepoint.Service) extension.Extension {
+	s := service{points}
 	periodic := []extension.Periodic{{Key: workKey, Every: idleInterval}}
 	return extension.Extension{
 		Name:       "environments",
 		Requires:   []string{"builds", "capacity", "delivery"},
 		Migrations: extension.Migrations(migrations, "environments"),
-		API:        methods,
+		API:        s.methods,
 		Reconcilers: []extension.Reconciler{
 			{Name: workAuto, ShardBy: extension.ShardNone, Run: applyPolicies, Periodic: periodic},
-			{Name: workCleanup, ShardBy: extension.ShardNone, Run: cleanUp, Periodic: periodic},
+			{Name: workCleanup, ShardBy: extension.ShardNone, Run: s.cleanUp, Periodic: periodic},
 		},
 		Catalog: extension.Catalog{Actions: []string{
 			api.EnvironmentPut.Action, api.EnvironmentList.Action, api.EnvironmentAllow.Action, api.EnvironmentRemove.Action,
@@ -46,17 +48,20 @@ func Extension() extension.Extension {
 	}
 }
 
-func methods(*extension.Context) []extension.Method {
+func (s service) methods(*extension.Context) []extension.Method {
 	type mc = extension.MethodContext
 	plain := extension.Options{}
 	return []extension.Method{
 		extension.Handle(api.EnvironmentList, extension.Options{Filtered: true}, func(ctx context.Context, c *mc, _ api.None) (api.EnvironmentListOut, error) {
 			all, err := inventory.Environments(ctx, c.Tx)
+			if err != nil {
+				return api.EnvironmentListOut{}, err
+			}
 			for i := range all {
 				all[i].Modules = slices.DeleteFunc(all[i].Modules, func(module string) bool { return !c.Scope.Module(module) })
 			}
 			all = slices.DeleteFunc(all, func(e api.Environment) bool { return c.Scope.Limited && len(e.Modules) == 0 })
-			return api.EnvironmentListOut{Environments: all}, err
+			return api.EnvironmentListOut{Environments: all}, describePoints(ctx, c.Tx, all)
 		}),
 		extension.Handle(api.EnvironmentPut, plain, func(ctx context.Context, c *mc, in api.EnvironmentIn) (api.Environment, error) {
 			environment, err := builds.PutEnvironment(ctx, c.Tx, in)
@@ -68,12 +73,7 @@ func methods(*extension.Context) []extension.Method {
 		extension.Handle(api.EnvironmentAllow, plain, func(ctx context.Context, c *mc, in api.EnvironmentAllowIn) (api.Environment, error) {
 			return builds.AllowEnvironment(ctx, c.Context, c.Tx, in)
 		}),
-		extension.Handle(api.EnvironmentRemove, plain, func(ctx context.Context, c *mc, in api.EnvironmentRemoveIn) (none api.None, _ error) {
-			if err := builds.RemoveEnvironment(ctx, c.Tx, in); err != nil {
-				return none, err
-			}
-			return none, wake(ctx, c)
-		}),
+		extension.Handle(api.EnvironmentRemove, plain, s.remove),
 		extension.Handle(api.RepositoryAuto, plain, func(ctx context.Context, c *mc, in api.RepositoryAutoIn) (none api.None, _ error) {
 			if err := builds.SetAuto(ctx, c.Tx, in); err != nil {
 				return none, err
@@ -93,8 +93,17 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	if err != nil {
 		return nil, err
 	}
+	if err := describePoints(ctx, c.Store, all); err != nil {
+		return nil, err
+	}
 	findings, err := findFailingActions(ctx, c.Store)
 	for _, e := range all {
+		if e.BackupFailure != "" {
+			findings = append(findings, api.Finding{
+				Check: "auto." + actionDelete, Severity: extension.SeverityWarning, Message: e.BackupFailure,
+				Fix: "mesh env rm " + e.Name + " --delete-data; " + restorepoint.NoBackupRemedy,
+			})
+		}
 		if e.Message != "" {
 			findings = append(findings, api.Finding{
 				Check: "environment.source", Severity: extension.SeverityWarning, Message: e.Name + " of " + e.URL + ": " + e.Message,

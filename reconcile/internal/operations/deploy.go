@@ -135,6 +135,7 @@ func (d *deploy) releaseRequest(ctx context.Context, r *runner) (api.ReleaseIn, 
 	in := api.ReleaseIn{
 		Module: r.Module, Manifest: d.Manifest, KeepBuild: d.Request.Build == api.DeployedBuild,
 		Batch: d.Request.Batch, Retry: d.Request.Retry, Reason: d.Request.Reason,
+		NoBackup: d.Request.NoBackup, BackupSeconds: d.Request.BackupSeconds,
 	}
 	assignments, err := inventory.AssignmentsTo(ctx, r.Store, r.Module)
 	if err != nil {

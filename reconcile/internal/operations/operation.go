@@ -148,6 +148,9 @@ func (s *service) finish(ctx context.Context, tx pgx.Tx, op *operation, state ap
 			return err
 		}
 	}
+	if err := s.cancelPoint(ctx, tx, op); err != nil {
+		return err
+	}
 	return s.save(ctx, tx, op)
 }
 

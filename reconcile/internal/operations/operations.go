@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 )
 
 //go:embed migrations/*.sql
@@ -44,7 +45,8 @@ var kinds = map[api.OperationKind]kind{
 }
 
 type service struct {
-	ext *extension.Context
+	ext    *extension.Context
+	points restorepoint.Service
 
 	mu      sync.Mutex
 	changed chan struct{}   // closed when this controller changes an operation
@@ -52,8 +54,8 @@ type service struct {
 }
 
 // Extension returns the extension to register with the controller.
-func Extension() extension.Extension {
-	s := &service{changed: make(chan struct{}), waits: map[string]bool{}}
+func Extension(points restorepoint.Service) extension.Extension {
+	s := &service{points: points, changed: make(chan struct{}), waits: map[string]bool{}}
 	return extension.Extension{
 		Name:         "operations",
 		Requires:     []string{"releases", "removal"},

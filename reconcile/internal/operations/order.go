@@ -96,7 +96,7 @@ func awaitTurn(ctx context.Context, r *runner) error {
 	if err != nil {
 		return err
 	}
-	if hold := holds[r.Module]; hold.Kind == api.RunRestore || hold.Kind == api.RunMove {
+	if hold, held := holds[r.Module]; held && !hold.IsRemoval() {
 		return r.wait("waiting for " + hold.String())
 	}
 	earlier, err := query(ctx, r.Store, `

@@ -26,7 +26,8 @@ type removalTask struct {
 	Current  deletion      `json:"current,omitzero"`   // the progress of the next one
 	Polled   bool          `json:"polled,omitempty"`   // a client of [api.ModuleRemove] has yet to get the result
 
-	CancelledBuild string `json:"cancelledBuild,omitempty"`
+	CancelledBuild string        `json:"cancelledBuild,omitempty"`
+	Point          *removalPoint `json:"point,omitempty"`
 }
 
 // holder returns the operation's name in a [moduledata.Hold].
@@ -94,7 +95,10 @@ func (t *removalTask) awaitTurn(ctx context.Context, r *runner) error {
 	if backingUp {
 		return r.wait("waiting for its backup to finish; mesh backup cancel " + r.Module + " stops it")
 	}
-	return t.updatePlan(ctx, r)
+	if err := t.updatePlan(ctx, r); err != nil {
+		return err
+	}
+	return t.planPoint(ctx, r)
 }
 
 func (t *removalTask) undeploy(ctx context.Context, r *runner) error {

@@ -39,6 +39,9 @@ func (t *removalTask) deleteData(ctx context.Context, r *runner) error {
 	if err := t.updatePlan(ctx, r); err != nil {
 		return err
 	}
+	if err := t.saveData(ctx, r); err != nil {
+		return err
+	}
 	for _, d := range t.Plan.Deletions()[t.Deleted:] {
 		step := t.awaitDeletion
 		if t.Current.Command == "" {
@@ -81,12 +84,7 @@ func (t *removalTask) sendDeletion(ctx context.Context, r *runner, d removal.Dat
 		if t.Current.Command, err = r.Context.Commands.Enqueue(ctx, tx, *order); err != nil {
 			return err
 		}
-		if d.Kind != removal.Volume {
-			return nil
-		}
-		return r.Events.Publish(ctx, tx, extension.Event{
-			Type: "volume.remove", Subject: r.subject(), Data: map[string]any{"by": r.By, "node": d.Node, "volume": d.Name},
-		})
+		return d.Announce(ctx, r.Context, tx, r.By)
 	})
 	return cmp.Or(err, errWaiting)
 }

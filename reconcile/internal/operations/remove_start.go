@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
+	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -35,7 +36,7 @@ func (s *service) startOrJoinRemoval(ctx context.Context, c *extension.MethodCon
 	if last != nil && !last.Done() {
 		return last, nil
 	}
-	plan, unfinished, err := planRemoval(ctx, c.Tx, in)
+	plan, unfinished, err := s.planRemoval(ctx, c.Tx, in)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +64,10 @@ func (s *service) startOrJoinRemoval(ctx context.Context, c *extension.MethodCon
 }
 
 // planRemoval refuses a module that is held, unless the removal completes an unfinished one. It then returns that hold's run.
-func planRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (plan *removal.Plan, unfinished string, err error) {
+func (s *service) planRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (plan *removal.Plan, unfinished string, err error) {
+	if in.NoBackup && !in.DeleteData {
+		return nil, "", &api.Error{Code: api.CodeInvalidInput, Message: "--no-backup requires --delete-data"}
+	}
 	holds, err := moduledata.Holds(ctx, tx)
 	if err != nil {
 		return nil, "", err
@@ -72,15 +76,21 @@ func planRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (plan *removal
 	if completes := hold.Kind == moduledata.UnfinishedRemoval && in.DeleteData; held && !completes {
 		return nil, "", hold.Refusal(in.Module)
 	}
-	plan, err = removal.NewPlan(ctx, tx, in.Module, in.DeleteData)
-	return plan, hold.Run, err
+	if plan, err = removal.NewPlan(ctx, tx, in.Module, in.DeleteData); err != nil {
+		return nil, "", err
+	}
+	// The point of an unfinished removal has the complete data.
+	if plan.NoBackup = in.NoBackup; len(plan.Deletions()) > 0 && !in.NoBackup && !held {
+		plan.Saves, err = s.points.CheckRemoval(ctx, tx, in.Module)
+	}
+	return plan, hold.Run, restorepoint.OfferNoBackup(err)
 }
 
 // lastRemoval returns a module's newest removal with the same choice about its data, or nil.
 func lastRemoval(ctx context.Context, q extension.Queryer, in api.RemoveIn) (*operation, error) {
 	found, err := query(ctx, q, `module = $1 AND status->>'kind' = $2 ORDER BY id DESC`, in.Module, api.KindRemove)
 	for _, op := range found {
-		if op.task.(*removalTask).Plan.DeleteData == in.DeleteData {
+		if plan := op.task.(*removalTask).Plan; plan.DeleteData == in.DeleteData && plan.NoBackup == in.NoBackup {
 			return op, nil
 		}
 	}
@@ -89,7 +99,7 @@ func lastRemoval(ctx context.Context, q extension.Queryer, in api.RemoveIn) (*op
 
 // removeModule serves dry runs, and clients that poll instead of watching an operation.
 func (s *service) removeModule(ctx context.Context, c *extension.MethodContext, in api.ModuleRemoveIn) (out api.ModuleRemoval, err error) {
-	request := api.RemoveIn{Module: in.Module, DeleteData: in.DeleteData}
+	request := api.RemoveIn{Module: in.Module, DeleteData: in.DeleteData, NoBackup: in.NoBackup}
 	var op *operation
 	err = c.Transact(ctx, func(tx pgx.Tx) (err error) {
 		if op, err = lastRemoval(ctx, tx, request); err != nil {
@@ -98,7 +108,7 @@ func (s *service) removeModule(ctx context.Context, c *extension.MethodContext, 
 		switch {
 		case op != nil && !op.Done():
 		case in.DryRun:
-			plan, _, err := planRemoval(ctx, tx, request)
+			plan, _, err := s.planRemoval(ctx, tx, request)
 			if err != nil {
 				return err
 			}

@@ -142,6 +142,11 @@ func (s *service) cancel(ctx context.Context, tx pgx.Tx, id int64, by string) (a
 				return err
 			}
 		}
+		if save := r.findStep(api.StepSave, api.StepRunning); save != nil {
+			if err := s.points.Cancel(ctx, s.ext, tx, save.RestorePoint, by); err != nil {
+				return err
+			}
+		}
 		r.CancelledBy = by
 		if err := r.fail(ctx, describeCancellation(by)); err != nil {
 			return err

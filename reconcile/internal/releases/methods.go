@@ -21,6 +21,7 @@ const (
 	watchTimeout      = 10 * time.Second
 	watchPollInterval = 250 * time.Millisecond // to notice changes that another controller made
 	draftAttempts     = 3
+	maxBackupSeconds  = 24 * 60 * 60
 )
 
 // errDryRun aborts a transaction that was run only to compute a plan.
@@ -60,6 +61,8 @@ func validateRequest(in api.ReleaseIn) error {
 		return errors.New(`"toVersion" must be at least 1`)
 	case (in.Manifest != "" || in.KeepBuild) && cmp.Or(in.Kind, api.ReleaseDeploy) != api.ReleaseDeploy, in.Manifest != "" && in.KeepBuild:
 		return errors.New(`"manifest" and "keepBuild" require the kind deploy, and cannot be combined`)
+	case in.BackupSeconds < 0, in.BackupSeconds > maxBackupSeconds, in.BackupSeconds > 0 && in.NoBackup:
+		return errors.New(`"backupSeconds" must be between a second and a day, and cannot be combined with "noBackup"`)
 	case len(in.Nodes) > 0 && in.Kind != api.ReleaseScale:
 		return errors.New(`"nodes" requires the kind scale`)
 	}
@@ -72,6 +75,11 @@ func (s *service) preview(ctx context.Context, c *extension.MethodContext, in ap
 		return plan, err
 	}
 	err = s.withDraft(ctx, c, in, func(tx pgx.Tx, d drafted) (err error) {
+		if len(d.blocked) == 0 {
+			if err := d.planPoints(ctx, tx, s.points); err != nil {
+				return err
+			}
+		}
 		plan, err = d.describe(ctx, tx, d.blocked)
 		plan.Placed = d.placed
 		limitPlan(c.Scope, &plan)

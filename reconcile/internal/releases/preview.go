@@ -38,7 +38,7 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		return plan, err
 	}
 	for _, s := range p.steps {
-		if s.Kind != api.StepJob {
+		if s.Kind != api.StepJob && s.Kind != api.StepSave {
 			update, err := delivery.DescribeUpdate(ctx, q, p.last[s.Node], p.apply(s, p.last[s.Node].State))
 			if err != nil {
 				return plan, err
@@ -80,7 +80,7 @@ func (p *planner) warnings() []api.PlanWarning {
 		warn("the rollback also restores that release's config, which later deploys keep", "mesh config ls "+p.Module)
 	}
 	for _, s := range p.steps {
-		if !p.reachable(s.Node) {
+		if s.Kind != api.StepSave && !p.reachable(s.Node) {
 			warn(s.Node+" is unreachable, and applies its changes when it returns", "")
 		}
 	}

@@ -31,7 +31,11 @@ func (s *service) startPush(ctx context.Context, tx pgx.Tx, push delivery.Push) 
 		if err != nil {
 			return "", err
 		}
-		if p.plan(); !slices.ContainsFunc(p.steps, p.defersPush) {
+		p.plan()
+		if err := p.planPoints(ctx, tx, s.points); err != nil {
+			return "", err
+		}
+		if !slices.ContainsFunc(p.steps, p.defersPush) {
 			return "", nil
 		}
 	}

@@ -43,6 +43,9 @@ type progress struct {
 	Failure string            `json:"failure,omitempty"`
 	// RoutingSince is when the release began to wait for the ingresses; zero if it is not waiting.
 	RoutingSince time.Time `json:"routingSince,omitzero"`
+
+	NoBackup      bool `json:"noBackup,omitempty"`      // see [api.ReleaseIn.NoBackup]
+	BackupSeconds int  `json:"backupSeconds,omitempty"` // see [api.ReleaseIn.BackupSeconds]
 }
 
 // target is the state from which a release copies changes to a node.
@@ -101,6 +104,8 @@ type step struct {
 	// Together and Alone override whether the step runs at the same time as its neighbours; see [planner.orderMembers].
 	Together bool `json:"together,omitempty"`
 	Alone    bool `json:"alone,omitempty"`
+	// Save is set if the step writes a restore point.
+	Save *plannedPoint `json:"save,omitempty"`
 	// Before holds the module and grants that the step replaced.
 	Before           splice.State `json:"before,omitzero"`
 	Deadline         time.Time    `json:"deadline,omitzero"`
@@ -128,6 +133,7 @@ func newRelease(in api.ReleaseIn, by string) *release {
 		progress: progress{Retry: in.Retry, Only: in.Nodes, Batch: in.Batch, Build: in.Manifest, KeepBuild: in.KeepBuild, StopsOrStarts: in.Stopped != nil},
 		locks:    []string{in.Module},
 	}
+	r.NoBackup, r.BackupSeconds = in.NoBackup, in.BackupSeconds
 	if in.Place != nil {
 		r.Settings = append(sortedKeys(in.Place.Settings), in.Place.Unset...)
 	}

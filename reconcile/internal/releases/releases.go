@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -25,6 +26,7 @@ const workKind = "release"
 
 type service struct {
 	delivery *delivery.Delivery
+	points   restorepoint.Service
 	ext      *extension.Context
 	started  time.Time
 
@@ -33,8 +35,8 @@ type service struct {
 }
 
 // Extension returns the extension to register with the controller.
-func Extension(d *delivery.Delivery) extension.Extension {
-	s := &service{delivery: d, started: time.Now(), changed: make(chan struct{})}
+func Extension(d *delivery.Delivery, points restorepoint.Service) extension.Extension {
+	s := &service{delivery: d, points: points, started: time.Now(), changed: make(chan struct{})}
 	return extension.Extension{
 		Name:           "releases",
 		Requires:       []string{"delivery"},

@@ -171,6 +171,9 @@ func (r *runner) plan(ctx context.Context, tx pgx.Tx, sections map[string]extens
 	if r.Requested != "" && r.Requested != r.Manifest {
 		return &api.Error{Code: api.CodeConflict, Message: r.Module + " changed while the release was waiting", Remedy: "mesh deploy " + r.Module}
 	}
+	if err := p.planPoints(ctx, tx, r.points); err != nil {
+		return err
+	}
 	r.Plan = p.steps
 	return nil
 }

@@ -30,6 +30,9 @@ func (r *runner) advanceStep(ctx context.Context, s *step) error {
 	if !s.open() {
 		return nil
 	}
+	if s.Save != nil {
+		return r.advancePoint(ctx, s)
+	}
 	starting := s.State == api.StepPending
 	failure, err := r.attempt(ctx, func(tx pgx.Tx) error {
 		s.State, s.Message = api.StepRunning, ""

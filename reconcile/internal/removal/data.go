@@ -76,6 +76,16 @@ func (d Data) DeleteCommand(ctx context.Context, q extension.Queryer, mesh compo
 	return &extension.Command{Node: d.Node, Kind: command.RemoveProject.Name, Payload: command.ModuleIn{Module: d.Module}}, nil
 }
 
+// Announce publishes the event for a deletion that has been sent. Only volumes have one.
+func (d Data) Announce(ctx context.Context, c *extension.Context, tx pgx.Tx, by string) error {
+	if d.Kind != Volume {
+		return nil
+	}
+	return c.Events.Publish(ctx, tx, extension.Event{
+		Type: "volume.remove", Subject: extension.Resource{Type: "module", ID: d.Module}, Data: map[string]any{"by": by, "node": d.Node, "volume": d.Name},
+	})
+}
+
 // Forget deletes the controller's record of the data. Only databases have one.
 func (d Data) Forget(ctx context.Context, tx pgx.Tx) error {
 	switch d.Kind {

@@ -23,6 +23,7 @@ import (
 type Plan struct {
 	Module     string   `json:"module"`
 	DeleteData bool     `json:"deleteData,omitempty"`
+	NoBackup   bool     `json:"noBackup,omitempty"`
 	Data       []Data   `json:"data,omitempty"`      // in the order of deletion
 	HostPaths  []string `json:"hostPaths,omitempty"` // that the module has chosen; they stay, because they may hold anything
 
@@ -31,6 +32,8 @@ type Plan struct {
 	Records []string `json:"records,omitempty"` // see [Plan.KeepsRecords]
 	Source  []string `json:"source,omitempty"`  // if it stays regardless
 	Points  int      `json:"points,omitempty"`  // restore points, which stay like backups
+	Saves   bool     `json:"saves,omitempty"`   // a restore point precedes the deletions
+	Undo    string   `json:"undo,omitempty"`    // the command that restores it
 }
 
 // NewPlan plans the removal of a module, or refuses it.
@@ -97,7 +100,7 @@ func (p *Plan) Describe() api.ModuleRemoval {
 		withData = append(withData, d.String())
 	}
 	withData = append(withData, p.Records...)
-	out := api.ModuleRemoval{Removed: append([]string{}, p.Running...), Kept: []string{}, HasData: p.hasData()}
+	out := api.ModuleRemoval{Removed: append([]string{}, p.Running...), Kept: []string{}, HasData: p.hasData(), Undo: p.Undo}
 	if p.KeepsRecords() {
 		out.Kept = withData
 	} else {
@@ -105,6 +108,9 @@ func (p *Plan) Describe() api.ModuleRemoval {
 	}
 	for _, dir := range p.HostPaths {
 		out.Kept = append(out.Kept, "the path "+dir+" on its nodes, until you delete it there")
+	}
+	if p.Saves {
+		out.Kept = append(out.Kept, "a restore point with its data, version and secrets, for seven days")
 	}
 	if p.Points > 0 {
 		out.Kept = append(out.Kept, "its restore points until they expire; mesh backup ls "+p.Module+" lists them")

@@ -6,18 +6,36 @@ package restorepoint
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // ErrBusy means that another backup, restore or move is in progress. The caller tries again later.
 var ErrBusy = errors.New("another backup is in progress")
+
+// TimedOut takes the place of the operator who cancels a point that has exceeded its budget.
+const TimedOut = "its timeout"
+
+// NoBackupRemedy is the way out of a deletion that cannot write its point.
+const NoBackupRemedy = "to delete the data without a way back, pass --no-backup"
+
+// OfferNoBackup adds [NoBackupRemedy] to an [api.Error], and returns any other error unchanged.
+func OfferNoBackup(err error) error {
+	refusal, ok := errors.AsType[*api.Error](err)
+	if !ok {
+		return err
+	}
+	extended := *refusal
+	extended.Remedy = strings.TrimSpace(refusal.Remedy + "\n" + NoBackupRemedy)
+	return &extended
+}
 
 // Service writes and erases restore points.
 type Service interface {
@@ -31,13 +49,16 @@ type Service interface {
 	Erase(ctx context.Context, c *extension.Context, tx pgx.Tx, module, by string) error
 	// PlanDeploy returns a point for each module whose data a deploy can change.
 	PlanDeploy(ctx context.Context, q extension.Queryer, in Deploy) ([]Planned, error)
-	// PlanRemoval returns the request that saves all of a module's data, or an [api.Error] if a node cannot. Call it before the
-	// module leaves its nodes, and start the request afterwards.
+	// CheckRemoval reports whether a module has data to save, and returns an [api.Error] if its hosts or providers cannot.
+	CheckRemoval(ctx context.Context, q extension.Queryer, module string) (saves bool, err error)
+	// PlanRemoval records a module's version, and returns the request that saves all its data. Call it before the module leaves
+	// its nodes, and start the request afterwards.
 	PlanRemoval(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) (Request, error)
 }
 
 // Request describes a point to write.
 type Request struct {
+	ID     string `json:"id,omitempty"` // by default a new one
 	Module string `json:"module"`
 	By     string `json:"by,omitempty"`
 	Reason string `json:"reason"` // such as "before the release job shop/migrate"
@@ -45,10 +66,14 @@ type Request struct {
 	Parts []api.BackupPart `json:"parts,omitempty"`
 	Only  string           `json:"only,omitempty"` // [api.OnlyFiles] or [api.OnlyDatabase]
 	Node  string           `json:"node,omitempty"`
-	// Budget marks the point of a deploy. It fails after this time, can be evicted, and is restored with its version.
+	// Leftovers are volumes and databases that the module does not use. Each is listed as a point of its own.
+	Leftovers []api.BackupPart `json:"leftovers,omitempty"`
+	// Budget marks the point of a deploy, which can be evicted. The release cancels it after this time.
 	Budget time.Duration `json:"budget,omitempty"`
-	// Removal is what [Service.PlanRemoval] has recorded about the module.
-	Removal json.RawMessage `json:"removal,omitempty"`
+	// WithVersion is set if undoing the step also needs the module's present version.
+	WithVersion bool `json:"withVersion,omitempty"`
+	// Removal selects all that a removal deletes, instead of Parts and Leftovers.
+	Removal bool `json:"removal,omitempty"`
 	// WakeKind and WakeKey, if set, name the work to run when the point is done.
 	WakeKind string `json:"wakeKind,omitempty"`
 	WakeKey  string `json:"wakeKey,omitempty"`
@@ -63,14 +88,25 @@ type Status struct {
 	Undo string
 	// Kept describes the space that the point uses, and its expiry.
 	Kept string
+	// Inconsistency is the warning for files that are not from one instant.
+	Inconsistency string
 }
 
 // Deploy describes a module's next version.
 type Deploy struct {
 	Module   string
-	Manifest string   // digest
+	Manifest schema.Manifest
+	NewImage bool     // an outside image changes
 	Jobs     []string // the release jobs that will run, as MODULE/JOB
 	Budget   time.Duration
+}
+
+// Change names the step of the deploy that can change data.
+func (d Deploy) Change() string {
+	if len(d.Jobs) > 0 {
+		return "the release job " + d.Jobs[0]
+	}
+	return "the change of an outside image of " + d.Module
 }
 
 // Planned is a point that a deploy needs.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"regexp"
+	"slices"
 	"sync"
 	"time"
 
@@ -48,12 +49,13 @@ type Runner struct {
 	Machine    Machine
 	Log        *slog.Logger // may be nil
 
-	active sync.Map // maps a module to its *activeCommand
+	active sync.Map // maps a commandSlot to its *activeCommand
 }
 
 type activeCommand struct {
 	cancel context.CancelCauseFunc
 	done   chan struct{}
+	point  string // that it writes or reads
 }
 
 // task is one command, with its access unsealed.
@@ -102,7 +104,7 @@ func (r *Runner) Handle(ctx context.Context, order command.Order) (any, error) {
 			r.Log.Warn("a request to the backup target failed", "module", t.Module, "error", warning)
 		}
 	}
-	ctx, done := r.supersede(ctx, t.Module)
+	ctx, done := r.supersede(ctx, commandSlot(t.Module, t.Routine), t.Point)
 	defer done()
 	out, err := t.run(ctx, order.Kind)
 	if err != nil {
@@ -117,16 +119,16 @@ func (t *task) backupOwner() string { return cmp.Or(t.FromModule, t.Module) }
 
 // supersede interrupts the module's previous command and waits for it. The controller sends one at a time, so it has
 // given up on any that is still running.
-func (r *Runner) supersede(ctx context.Context, module string) (_ context.Context, done func()) {
+func (r *Runner) supersede(ctx context.Context, slot, point string) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	current := &activeCommand{cancel, make(chan struct{})}
-	if previous, found := r.active.Swap(module, current); found {
+	current := &activeCommand{cancel, make(chan struct{}), point}
+	if previous, found := r.active.Swap(slot, current); found {
 		previous.(*activeCommand).cancel(errors.New("a later command arrived"))
 		<-previous.(*activeCommand).done
 	}
 	return ctx, func() {
 		cancel(nil)
-		r.active.CompareAndDelete(module, current)
+		r.active.CompareAndDelete(slot, current)
 		close(current.done)
 	}
 }
@@ -173,8 +175,11 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 }
 
 func (t *task) saveParts(ctx context.Context) (out command.BackupOut, err error) {
-	if err := t.store.Ensure(ctx); err != nil {
-		return out, err
+	hasFiles := slices.ContainsFunc(t.Parts, func(part command.BackupPart) bool { return part.Kind != api.PartDatabase })
+	if t.Point == "" || hasFiles { // see saveDumpFile
+		if err := t.store.Ensure(ctx); err != nil {
+			return out, err
+		}
 	}
 	t.files = fileSet{task: t}
 	err = t.forEachPart(ctx, func(c copier, ctx context.Context) error { //nolint:revive // has the signature of copier's methods
@@ -230,6 +235,9 @@ func (t *task) forEachPart(ctx context.Context, do func(copier, context.Context)
 func (t *task) labels() restic.Labels { return backupstore.PartLabels(t.Node, t.Run) }
 
 func (t *task) saveStream(ctx context.Context, part api.BackupPart, write func(context.Context, io.Writer) error) (api.BackupPart, error) {
+	if t.Point != "" {
+		return t.saveDumpFile(ctx, part, write)
+	}
 	summary, err := t.store.BackUpStream(ctx, t.labels(), backupstore.StreamName(part.Kind), write)
 	part.Snapshot, part.Bytes = summary.Snapshot, summary.Bytes
 	return part, err

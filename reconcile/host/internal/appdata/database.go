@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -108,6 +107,9 @@ func (d databaseCopier) psqlAs(ctx context.Context, user, database, script strin
 func (d databaseCopier) save(ctx context.Context) (api.BackupPart, error) {
 	extensions, err := d.psql(ctx, d.part.Name, listExtensionsSQL)
 	if err != nil {
+		if d.Point != "" && d.isMissing(ctx) {
+			err = nil
+		}
 		return d.part, err
 	}
 	d.part.Extensions = strings.Fields(extensions)
@@ -167,7 +169,7 @@ func (d databaseCopier) pipeDump(ctx context.Context, readAll bool, program ...s
 	download, stop := context.WithCancel(ctx)
 	dumped := make(chan error, 1)
 	go func() {
-		err := d.store.Dump(download, d.part.Snapshot, backupstore.StreamName(d.part.Kind), writer)
+		err := d.copyDump(download, d.part, writer)
 		writer.CloseWithError(err)
 		dumped <- err
 	}()

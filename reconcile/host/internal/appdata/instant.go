@@ -184,7 +184,7 @@ func (s *fileSet) copyDirectory(path string) string {
 	if mirror.SameFileSystem(parent, s.StateDir) {
 		parent = s.StagingDir
 	}
-	return filepath.Join(parent, fmt.Sprintf(".mesh-backup-%s-%.6x", s.Module, sha256.Sum256([]byte(path))))
+	return filepath.Join(parent, fmt.Sprintf(".mesh-backup-%s-%.6x", commandSlot(s.Module, s.Routine), sha256.Sum256([]byte(path))))
 }
 
 func (s *fileSet) removeCopies() {

@@ -28,13 +28,17 @@ func (t *task) runOnPoint(ctx context.Context, kind string) (out command.BackupO
 	if !namePattern.MatchString(t.Point) {
 		return out, command.Refuse(command.Malformed, "invalid restore point %q", t.Point)
 	}
-	dir := filepath.Join(t.StateDir, pointsDirectory, t.backupOwner()+"."+t.Point)
+	dir := t.pointDirectory(t.backupOwner(), t.Point)
 	t.store = backupstore.Open(backupstore.Target{Location: dir}, t.backupOwner(), pointPassword, "")
 	switch kind {
 	case command.BackupSave.Name:
 		if out, err = t.savePoint(ctx, dir); err != nil {
-			err = errors.Join(err, os.RemoveAll(dir))
+			return out, errors.Join(err, os.RemoveAll(dir))
 		}
+		if t.Routine {
+			err = os.WriteFile(filepath.Join(dir, routineMarker), nil, 0o600)
+		}
+		out.Evicted = t.evictPoints(t.pointsLimit())
 		return out, err
 	case command.RestoreStage.Name:
 		if !exists(dir) {

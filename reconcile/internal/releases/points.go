@@ -1,0 +1,216 @@
+package releases
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// planPoints inserts a restore point before each module's release jobs, or before its first replica with a new outside image.
+func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points restorepoint.Service) error {
+	if p.Kind == api.ReleaseRollback {
+		return p.namePointBeforeJobs(ctx, q, points)
+	}
+	if p.Kind == api.ReleaseScale || p.WithData || p.NoBackup {
+		return nil
+	}
+	for _, module := range p.locks {
+		deploy, first, err := p.describeDeploy(ctx, q, module)
+		if err != nil {
+			return err
+		}
+		if len(deploy.Jobs) == 0 && !deploy.NewImage {
+			continue
+		}
+		planned, err := points.PlanDeploy(ctx, q, deploy)
+		if err != nil {
+			return err
+		}
+		for _, point := range planned {
+			s := newStep(api.StepSave, point.Parts[0].Node, point.Module)
+			s.Save = &plannedPoint{Planned: point, Change: deploy.Change(), Shared: point.Module != module}
+			if point.Obstacle != "" && !p.requiresPoint() {
+				p.Warnings = distinct(append(p.Warnings, s.Save.describeLoss(point.Obstacle)))
+			} else {
+				p.steps = slices.Insert(p.steps, first, s)
+			}
+		}
+	}
+	return nil
+}
+
+// plannedPoint is the input of a step that writes a restore point.
+type plannedPoint struct {
+	restorepoint.Planned
+	Change string `json:"change"`           // that it precedes, for display
+	Shared bool   `json:"shared,omitempty"` // the data belongs to another module, which the operator may not be allowed to read
+}
+
+func (p plannedPoint) describeLoss(cause string) string {
+	if p.Shared {
+		return p.Change + " cannot be undone: the shared database gets no restore point; mesh backup status shows its owner's backups"
+	}
+	return fmt.Sprintf("%s cannot be undone: %s; %s", p.Change, cause, p.Fallback)
+}
+
+// requiresPoint reports whether the release fails without its restore point.
+func (r *release) requiresPoint() bool { return r.BackupSeconds > 0 }
+
+// describeDeploy also returns the index of the first step that can change the module's data. It reads nothing for a stateless module.
+func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, module string) (deploy restorepoint.Deploy, first int, err error) {
+	deploy = restorepoint.Deploy{Module: module, Budget: cmp.Or(time.Duration(p.BackupSeconds)*time.Second, api.DefaultBackupTimeout)}
+	var next string
+	var previous []string
+	for _, s := range p.steps {
+		t := p.Targets[s.Node]
+		isJob := s.Kind == api.StepJob && s.Module == module
+		replaces := (s.Kind == api.StepReplica || s.Kind == api.StepPush) && t.changes(module) && t.State.Has(module)
+		if (!isJob && !replaces) || p.last[s.Node].Restored || !p.mayHaveData(module, s.Node) {
+			continue
+		}
+		if next = t.State.Modules[module]; isJob {
+			deploy.Jobs = append(deploy.Jobs, s.Job)
+		} else if last := p.last[s.Node].Modules[module]; last != next && !slices.Contains(previous, last) {
+			previous = append(previous, last)
+		}
+	}
+	if len(deploy.Jobs)+len(previous) == 0 {
+		return deploy, 0, nil
+	}
+	if !p.isPush() && len(p.versions.Before) == 0 { // it may return to the data that it has left
+		last, err := lastVersions(ctx, q, module)
+		if err != nil {
+			return deploy, 0, err
+		}
+		previous = []string{last.pick().Manifest}
+	}
+	documents, err := inventory.Documents(ctx, q, append(previous, next))
+	deploy.Manifest = documents[next]
+	deploy.NewImage = slices.ContainsFunc(previous, func(digest string) bool {
+		return digest != "" && hasNewOutsideImage(documents[digest], deploy.Manifest)
+	})
+	first = slices.IndexFunc(p.steps, func(s step) bool {
+		return s.Kind == api.StepPush || (s.Module == module && (s.Kind == api.StepJob || s.Kind == api.StepReplica))
+	})
+	return deploy, first, err
+}
+
+// mayHaveData decides from the states that the planner has already read. A push has only their outlines.
+func (p *planner) mayHaveData(module, node string) bool {
+	t := p.Targets[node]
+	hasLogin := slices.ContainsFunc(t.Providers[module], func(used provider) bool { return used.Grants })
+	hasFiles := func(r schema.Resource) bool {
+		return r.Type == schema.TypeDirectory || slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly && !m.Disposable })
+	}
+	return p.isPush() || hasLogin || slices.ContainsFunc(t.State.ResourcesOf(module), hasFiles) || reportsVolume(p.last[node].Report, module)
+}
+
+// reportsVolume finds the volumes for an image's VOLUME, which no manifest lists.
+func reportsVolume(report schema.Report, module string) bool {
+	var volumes []schema.Volume
+	_ = json.Unmarshal(report.Inventory[schema.InventoryVolumes], &volumes) // a node may report none
+	return slices.ContainsFunc(volumes, func(v schema.Volume) bool { return v.Module == module })
+}
+
+// hasNewOutsideImage includes base images, because a Dockerfile may only add a plugin to an application that migrates its data.
+func hasNewOutsideImage(before, after schema.Manifest) bool {
+	return len(compareImages(before, after)) > 0
+}
+
+// advancePoint starts or checks a restore point. If there can be none, the release continues with a warning, unless it requires one.
+func (r *runner) advancePoint(ctx context.Context, s *step) error {
+	s.State, s.Deadline = api.StepRunning, cmp.Or(s.Deadline, r.now.Add(s.Save.Budget))
+	status, err := r.pollPoint(ctx, s)
+	if err != nil {
+		return err
+	}
+	if !status.Done && r.now.After(s.Deadline) {
+		status.Failure = fmt.Sprintf("its restore point exceeded the --backup-timeout of %s", s.Save.Budget)
+		if err := r.points.Cancel(ctx, r.ext, r.tx, s.RestorePoint, restorepoint.TimedOut); err != nil {
+			return err
+		}
+	}
+	switch {
+	case status.Failure != "" && r.requiresPoint():
+		s.State, s.RestorePoint, s.Message = api.StepFailed, "", status.Failure+"; to deploy without a way back, pass --no-backup instead"
+	case status.Failure != "":
+		s.State, s.RestorePoint, s.Message = api.StepSkipped, "", status.Failure
+		r.Warnings = append(r.Warnings, s.Save.describeLoss(status.Failure))
+	case status.Done:
+		s.State, s.Undo, s.Message = api.StepDone, status.Undo, status.Inconsistency
+	default:
+		s.Message = status.Progress
+	}
+	return nil
+}
+
+func (r *runner) pollPoint(ctx context.Context, s *step) (status restorepoint.Status, err error) {
+	if s.RestorePoint != "" {
+		return r.points.Status(ctx, r.tx, s.RestorePoint)
+	}
+	request := s.Save.Request
+	request.By, request.WakeKind, request.WakeKey = r.By, workKind, r.key()
+	status.Failure, err = r.attempt(ctx, func(tx pgx.Tx) (err error) {
+		s.RestorePoint, err = r.points.Start(ctx, r.ext, tx, request)
+		return err
+	})
+	if errors.Is(err, restorepoint.ErrBusy) {
+		return restorepoint.Status{Progress: err.Error()}, nil
+	}
+	if s.RestorePoint == "" {
+		status.Done = true
+		return status, err
+	}
+	return r.points.Status(ctx, r.tx, s.RestorePoint)
+}
+
+// namePointBeforeJobs names the restore point from before the first release job that a rollback crosses.
+func (p *planner) namePointBeforeJobs(ctx context.Context, q extension.Queryer, points restorepoint.Service) error {
+	var later []api.Release
+	err := q.QueryRow(ctx, `
+SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases WHERE $1 = ANY(locks) AND status->'steps' @> '[{"kind": "job"}]' AND id > (
+  SELECT coalesce(max(id), 0) FROM mesh.releases, jsonb_each(nullif(versions->'after', 'null')) AS deployed
+  WHERE module = $1 AND status->>'state' = 'succeeded' AND deployed.value = $2) ORDER BY id))`, p.Module, p.versions.After.pick()).Scan(&later)
+	if err != nil {
+		return fmt.Errorf("list the release jobs that the rollback of %s crosses: %w", p.Module, err)
+	}
+	for _, crossed := range later {
+		job := slices.IndexFunc(crossed.Steps, func(s api.ReleaseStep) bool { return s.Module == p.Module && s.Run != "" })
+		save := slices.IndexFunc(crossed.Steps, func(s api.ReleaseStep) bool { return s.Module == p.Module && s.RestorePoint != "" })
+		if job < 0 || save < 0 {
+			continue
+		}
+		status, err := points.Status(ctx, q, crossed.Steps[save].RestorePoint)
+		if err != nil {
+			return err
+		}
+		if status.Undo != "" {
+			p.Warnings = distinct(append(p.Warnings, fmt.Sprintf("the data stays as it is; to return to that from before %s ran for %s: %s",
+				crossed.Steps[job].Job, crossed.Name(), status.Undo)))
+			return nil
+		}
+	}
+	return nil
+}
+
+// LastManifests returns, by node, the manifests that a module had before it lost its last replica. The node is "" if it is unknown.
+func LastManifests(ctx context.Context, q extension.Queryer, module string) (map[string]string, error) {
+	last, err := lastVersions(ctx, q, module)
+	digests := map[string]string{}
+	for node, version := range last {
+		digests[node] = version.Manifest
+	}
+	return digests, err
+}
