@@ -135,7 +135,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	c.endpoints = endpoints.New(endpoints.Config{Address: config.Address, Broker: config.ownBroker(), Admin: config.Admin, ReaddressBuilder: buildsExt.Readdress})
 	c.streams = streams.New(streams.Config{
 		Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate), RecheckInterval: config.StreamRecheckInterval,
-		Key: config.DeclarationKey,
+		Key: config.DeclarationKey, FindDatabase: appbackup.FindDatabase,
 	})
 	c.monitoring = newMonitoring(config, c.pool)
 	// Order matters: an extension may read data written by those before it. Keep this order in sync with

@@ -11,11 +11,12 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/dbdump"
 	"github.com/mesh-control/mesh/internal/provider"
 )
 
 // dumpTrailer is the last line of a complete dump.
-const dumpTrailer = "-- End of Mesh's dump\n"
+const dumpTrailer = dbdump.MySQLTrailer
 
 // definer matches the definer of a view, trigger, routine or event. A row never matches, because its line breaks are escaped.
 var definer = regexp.MustCompile("^((?:/\\*!\\d+ CREATE\\*/ )?/\\*!\\d+ |CREATE )DEFINER=`[^`]*`@`[^`]*`")

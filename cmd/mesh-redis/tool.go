@@ -44,6 +44,10 @@ func (t tool) Dump(ctx context.Context, name string, to io.Writer) error {
 	})
 }
 
+func (t tool) Size(ctx context.Context, name string) (int64, error) {
+	return files.TreeSize(ctx, database{data: t.data, name: name}.path("live"))
+}
+
 // Stage makes the dump the base of an append-only file, because the server loads nothing else.
 func (t tool) Stage(ctx context.Context, r provider.Restore, from io.Reader) error {
 	d, err := openDatabase(t.data, r.Database)

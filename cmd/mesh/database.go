@@ -17,6 +17,7 @@ import (
 func (a *app) databaseCommand() *cobra.Command {
 	command := &cobra.Command{Use: "database", Short: "Manage the databases that providers store for modules"}
 	command.AddCommand(a.databaseListCommand(), a.databaseUseCommand(), a.databaseDropCommand())
+	command.AddCommand(a.databaseShellCommand(), a.databaseURLCommand(), a.databaseExportCommand(), a.databaseImportCommand())
 	return command
 }
 

@@ -106,7 +106,7 @@ func closeListeners(ports []forwardedPort) {
 	}
 }
 
-// forwardPorts serves the listeners until ctx is done or the session ends. The failure of one connection is only printed.
+// forwardPorts prints the ports, and serves them.
 func (a *app) forwardPorts(ctx context.Context, session *stream.Session, target string, ports []forwardedPort) error {
 	err := a.printResult(map[string]any{"ports": ports}, func() {
 		for _, port := range ports {
@@ -116,6 +116,11 @@ func (a *app) forwardPorts(ctx context.Context, session *stream.Session, target 
 	if err != nil {
 		return err
 	}
+	return a.servePorts(ctx, session, ports)
+}
+
+// servePorts serves the listeners until ctx is done or the session ends. The failure of one connection is only printed.
+func (a *app) servePorts(ctx context.Context, session *stream.Session, ports []forwardedPort) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()

@@ -39,6 +39,8 @@ type Server interface {
 // Tool implements the commands of package [databasetool]. It runs in another process than the [Server].
 type Tool interface {
 	Dump(ctx context.Context, database string, to io.Writer) error
+	// Size returns the number of bytes that a database uses on disk.
+	Size(ctx context.Context, database string) (int64, error)
 	Stage(ctx context.Context, r Restore, from io.Reader) error
 	Try(ctx context.Context, r Restore, from io.Reader) error
 	Swap(ctx context.Context, r Restore) error
@@ -114,12 +116,19 @@ func (p Program) serve(ctx context.Context, data string, args []string) error {
 }
 
 func runTool(ctx context.Context, tool Tool, args []string) error {
-	usage := errors.New("usage: serve --grants DIR | check | dump DATABASE | try|stage|swap|commit DATABASE ID | revert DATABASE ID [KEEP]")
+	usage := errors.New("usage: serve --grants DIR | check | dump|size DATABASE | try|stage|swap|commit DATABASE ID | revert DATABASE ID [KEEP]")
 	if len(args) < 2 || slices.ContainsFunc(args, func(name string) bool { return !grants.Identifier.MatchString(name) }) {
 		return usage
 	}
 	if args[0] == databasetool.Dump && len(args) == 2 {
 		return tool.Dump(ctx, args[1], os.Stdout)
+	}
+	if args[0] == databasetool.Size && len(args) == 2 {
+		size, err := tool.Size(ctx, args[1])
+		if err == nil {
+			fmt.Println(size)
+		}
+		return err
 	}
 	keep := ""
 	if args[0] == databasetool.Revert && len(args) == 4 {

@@ -64,6 +64,8 @@ type BackupIn struct {
 	FromModule string `json:"fromModule,omitempty"`
 	// Point makes [BackupSave] and [RestoreStage] use the restore point with this ID on the node, instead of the target.
 	Point string `json:"point,omitempty"`
+	// Upload makes [RestoreStage] read the [api.DumpUpload] with this ID, which the later steps delete. It requires [CapabilityImports].
+	Upload string `json:"upload,omitempty"`
 	// Routine lets the host evict that point when it needs the space. It requires [CapabilityRestorePoints].
 	Routine bool `json:"routine,omitzero"`
 }

@@ -34,4 +34,6 @@ type TunnelGrant struct {
 
 	Ports   []uint16 `json:"ports,omitempty"`
 	Service bool     `json:"service,omitempty"` // Resource is a service, not a container
+
+	Database *DatabaseGrant `json:"database,omitempty"` // for [TunnelDatabase]
 }

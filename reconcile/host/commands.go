@@ -34,7 +34,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	runner = openCommandRunner(ctx, commands.Config{
 		Dir: h.layout.statePath("commands"), Node: h.cfg.Node, Key: ed25519.PublicKey(h.cfg.DeclarationKey),
 		Epoch: func() int64 { return h.snapshotState().Epoch },
-		Handlers: append(slices.Concat(machine.Handlers(), h.backupHandlers(machine), h.vmHandlers(jobs, tunnels), h.siteHandlers()),
+		Handlers: append(slices.Concat(machine.Handlers(), h.backupHandlers(machine), h.databaseHandlers(machine, tunnels), h.vmHandlers(jobs, tunnels), h.siteHandlers()),
 			commands.Handler{Kind: command.Restart, Do: h.handleRestart},
 			commands.Handler{Kind: command.Prune, Do: func(ctx context.Context, _ command.Order) (any, error) { return h.Prune(ctx) }},
 			commands.Handler{Kind: command.PruneModule, Do: h.handlePruneModule, RefusedWith: command.Prune.Name},

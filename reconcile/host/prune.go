@@ -170,6 +170,9 @@ func (t *autoPruner) pruneIfDue(ctx context.Context, h *Host) {
 	if err := appdata.ExpirePoints(h.layout.State, time.Now()); err != nil {
 		h.log.Warn("failed to delete expired restore points", "error", err)
 	}
+	if err := appdata.ExpireUploads(h.layout.State, time.Now()); err != nil {
+		h.log.Warn("failed to delete unused database dumps", "error", err)
+	}
 	interval, d := cmp.Or(seconds(h.cfg.PruneSeconds), defaultPruneAfter), h.currentDeclaration()
 	if interval < 0 || d == nil || ctx.Err() != nil {
 		return

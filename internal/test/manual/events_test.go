@@ -58,6 +58,8 @@ var eventTypes = []struct{ name, subjects, fields, when string }{
 	{"resource.exec", "module/NAME", "by node resource program stream",
 		"An operator requests `mesh exec`. Arguments are not included, and `stream` only if it is streamed."},
 	{"resource.port-forward", "module/NAME", "by node resource ports stream", "An operator requests `mesh port-forward`."},
+	{"database.opened", "module/NAME", "by node resource operation stream",
+		"An operator requests `mesh database shell`, `url`, `export` or `import`. `resource` is the provision."},
 	{"ssh.signed", "module/NAME node/NAME", "by principal serial expires", "An SSH certificate is signed."},
 	{"resource.ssh", "module/NAME", "stream by node resource principal", "An operator opens a stream to the SSH server of a VM."},
 	{"resource.console", "module/NAME", "stream by node resource principal", "An operator opens the console of a VM."},

@@ -35,7 +35,7 @@ func (s *service) advance(ctx context.Context, work *extension.Run, module strin
 		secret = pendingTarget
 	}
 	r, outcome := runner{service: s, c: work.Context}, extension.Done
-	if !seen.isLocal() {
+	if !seen.isLocal() && seen.Upload == nil {
 		if r.target, err = loadTarget(ctx, work.Context, secret); err != nil {
 			return "", err
 		}

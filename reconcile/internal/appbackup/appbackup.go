@@ -46,7 +46,7 @@ func Extension(config Config) extension.Extension {
 		Name:         "data-backups",
 		Requires:     []string{"inventory", "secrets", "commands", "jobs", "releases", "backup"},
 		Migrations:   extension.Migrations(migrationFiles, "data-backups"),
-		CommandKinds: append([]command.Kind{command.ErasePoint, datagate.Confirm}, command.BackupKinds...),
+		CommandKinds: append([]command.Kind{command.ErasePoint, datagate.Confirm, command.MeasureData}, command.BackupKinds...),
 		API:          s.apiMethods,
 		Catalog:      extension.Catalog{Actions: []string{api.BackupTargetSet.Action, api.BackupStart.Action, api.BackupRestore.Action}},
 		Reconcilers: []extension.Reconciler{

@@ -36,7 +36,7 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	if err := r.chooseMember(ctx, tx, s); err != nil {
 		return err
 	}
-	in := command.BackupIn{Run: r.ID, Module: r.Module, Time: r.Started.UTC(), Point: s.Point, FromModule: s.FromModule, Routine: r.isRoutine()}
+	in := command.BackupIn{Run: r.ID, Module: r.Module, Time: r.Started.UTC(), Point: s.Point, Upload: r.uploadFor(*s), FromModule: s.FromModule, Routine: r.isRoutine()}
 	if in.Parts, err = r.resolveParts(ctx, tx, *s); err != nil {
 		return err
 	}
@@ -249,7 +249,7 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 		}
 		r.Saved, r.LongestPause = append(r.Saved, out.Parts...), max(r.LongestPause, out.PausedMillis)
 		if s.writesPoint() {
-			return r.recordPoint(ctx, tx, "before the restore of "+r.Backup)
+			return r.recordPoint(ctx, tx, "before the restore of "+cmp.Or(r.Backup, "an imported dump"))
 		}
 	case command.RestoreTrial.Name:
 		r.recordTrial(out)

@@ -42,6 +42,8 @@ func (s *service) apiMethods(*extension.Context) []extension.Method {
 		extension.Handle(api.BackupRestore, extension.Options{
 			Filtered: true, Resources: extension.OnEach("module", restoreModules), Validate: extension.Valid(validateRestore),
 		}, s.startRestore),
+		s.importMethod(),
+		extension.Handle(api.BackupSizes, extension.Options{LongPoll: true, Resources: onModule.Resources, Validate: onModule.Validate}, showSizes),
 		extension.Handle(api.BackupMove, extension.Options{Validate: extension.Valid(validateMove)}, s.startMove),
 		extension.Handle(api.BackupAdopt, extension.Options{}, s.adopt),
 		extension.Handle(api.BackupRunShow, extension.Options{Resources: extension.On("module", func(in api.BackupRunRef) string { return in.Module })}, showRun),
@@ -204,7 +206,7 @@ func (s *service) startChange(ctx context.Context, c *extension.MethodContext, r
 		return api.BackupRun{}, err
 	}
 	plan := lockAndPlan
-	if r.Request.Point != nil {
+	if r.Request.Point != nil || r.Upload != nil {
 		plan = lockAndPlanLocally
 	}
 	p, err := plan(ctx, c)

@@ -32,6 +32,8 @@ type progress struct {
 	CancelledBy string           `json:"cancelledBy,omitempty"`
 	// Request is set until a restore or move has its turn, and is then planned again.
 	Request *request `json:"request,omitempty"`
+	// Upload is set if the restore is an import.
+	Upload *api.DumpUpload `json:"upload,omitempty"`
 	// Exposed is set once a replica may have written to the new data, so that undoing the run must not delete it.
 	Exposed bool `json:"exposed,omitempty"`
 	// Notes tell the operator about data that may hold writes which the module no longer has.
@@ -72,6 +74,8 @@ type step struct {
 	FromModule string `json:"fromModule,omitempty"`
 	// Deleted is the data that an actionDelete deletes.
 	Deleted removal.Data `json:"deleted,omitzero"`
+	// Imports marks a download that reads the run's upload.
+	Imports bool `json:"imports,omitempty"`
 	// KeepAll marks an expiry that deletes only the remains of failed backups and of pre-copies.
 	KeepAll bool `json:"keepAll,omitempty"`
 	// Optional is set if the run continues when the step fails.
@@ -117,6 +121,9 @@ func (s step) String() string {
 	case command.BackupScan.Name:
 		return "list the backups" + on
 	case command.RestoreStage.Name:
+		if s.Imports {
+			return "stage the dump beside " + parts + on
+		}
 		if s.Point != "" {
 			return "unpack " + parts + on
 		}

@@ -53,6 +53,9 @@ func (p *planner) planRequest(ctx context.Context, r *run, in request) (err erro
 	if !in.NoBackup {
 		p.addRestorePoint(r)
 	}
+	if r.Upload != nil {
+		return p.stageUpload(r)
+	}
 	if in.Point != nil {
 		return r.stageFrom(*in.Point)
 	}

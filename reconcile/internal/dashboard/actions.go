@@ -38,7 +38,8 @@ var actions = []action{
 
 	{"/modules/{module}/backups/start", calls(api.BackupStart), nil, planBackup},
 	{"/modules/{module}/backups/scan", calls(api.BackupScan), nil, planScanBackups},
-	{"/modules/{module}/backups/restore", calls(api.BackupRestore).onWholeMesh(), nil, planRestore},
+	{"/modules/{module}/backups/restore", calls(api.BackupRestore), nil, planRestore},
+	{"/modules/{module}/backups/copy", calls(api.BackupRestore), copyDataForm, planCopyData},
 	{"/backups/{module}/{backupRun}/cancel", calls(api.BackupCancel).onWholeMesh(), nil, planCancelBackupRun},
 	{"/backups/start", calls(api.BackupStart), nil, planBackup},
 	{"/backups/key", calls(api.BackupKey), nil, planRecoveryKey},

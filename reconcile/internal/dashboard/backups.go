@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // dataPage shows a module's databases, volumes and backups.
@@ -30,6 +32,10 @@ func dataPage(r *request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
+	sizes, err := call(r, api.BackupSizes, api.BackupModuleIn{Module: header.Module})
+	if err != nil {
+		return page{}, err
+	}
 	var summary api.ModuleBackups
 	if i := slices.IndexFunc(status.Modules, func(m api.ModuleBackups) bool { return m.Module == header.Module }); i >= 0 {
 		summary = status.Modules[i]
@@ -38,13 +44,60 @@ func dataPage(r *request) (page, error) {
 	owned := slices.DeleteFunc(append(databases.Databases, databases.Superseded...), func(d api.Database) bool { return d.Module != header.Module })
 	return page{template: "data", Title: "Data of " + header.Module, Data: struct {
 		moduleHeader
-		Databases []api.Database
-		Volumes   []api.Volume
+		Databases []databaseRow
+		Volumes   []volumeRow
+		Points    []api.RestorePoint
 		NoTarget  bool
 		LastRun   *api.BackupRun
 		Backups   []api.DataBackup
 		Pager     pager
-	}{header, owned, volumes.Volumes, !hasTarget, summary.LastRun, backups, pages}}, err
+	}{header, databaseRows(owned, sizes.Parts), volumeRows(volumes.Volumes, sizes.Parts), list.Points, !hasTarget, summary.LastRun, backups, pages}}, err
+}
+
+// databaseRow and volumeRow have a Size if the module uses them.
+type (
+	databaseRow struct {
+		api.Database
+		Size *api.DataSize
+	}
+	volumeRow struct {
+		api.Volume
+		Size *api.DataSize
+	}
+)
+
+// databaseRows merges two lists, because an operator who is limited to the module gets only the sizes.
+func databaseRows(listed []api.Database, sizes []api.DataSize) (rows []databaseRow) {
+	for _, size := range sizes {
+		if size.Kind != api.PartDatabase {
+			continue
+		}
+		row := databaseRow{api.Database{Name: size.Name, Provision: size.Provision, Provider: dbcluster.Argument(size.Provider + "@" + size.Node)}, &size}
+		rows, listed = append(rows, row), slices.DeleteFunc(listed, func(d api.Database) bool {
+			return d.Name == row.Name && dbcluster.Argument(d.Provider) == row.Provider
+		})
+	}
+	for _, d := range listed {
+		rows = append(rows, databaseRow{Database: d})
+	}
+	return rows
+}
+
+// volumeRows is like databaseRows, and includes the module's data directories.
+func volumeRows(listed []api.Volume, sizes []api.DataSize) (rows []volumeRow) {
+	for _, v := range listed {
+		rows = append(rows, volumeRow{Volume: v})
+	}
+	for _, size := range sizes {
+		switch i := slices.IndexFunc(listed, func(v api.Volume) bool { return v.Node == size.Node && v.HasName(size.Name) }); {
+		case size.Kind == api.PartDatabase:
+		case i >= 0:
+			rows[i].Size = &size
+		default:
+			rows = append(rows, volumeRow{api.Volume{Volume: schema.Volume{Name: size.Name, InUse: true}, Node: size.Node}, &size})
+		}
+	}
+	return rows
 }
 
 // listBackups lists the backups of the module in the path.

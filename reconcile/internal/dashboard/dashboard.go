@@ -34,6 +34,7 @@ type route struct {
 	serve   func(*request, http.ResponseWriter) error
 	public  bool // served without a session
 	large   bool // accepts a form of up to maxLargeFormBytes
+	upload  bool // streams a multipart form of any size
 }
 
 func routes() []route {
@@ -43,6 +44,10 @@ func routes() []route {
 		{pattern: "GET /modules/{module}/releases", serve: live(releasesPage)},
 		{pattern: "GET /modules/{module}/releases/{release}", serve: live(releasePage)},
 		{pattern: "GET /modules/{module}/progress", serve: serveProgress},
+		{pattern: "GET /modules/{module}/database/export", serve: showExport},
+		{pattern: "POST /modules/{module}/database/export", serve: serveExport},
+		{pattern: "GET /modules/{module}/database/import", serve: showImport},
+		{pattern: "POST /modules/{module}/database/import", serve: serveImport, upload: true},
 		{pattern: "GET /modules/{module}/jobs", serve: live(jobsPage)},
 		{pattern: "GET /modules/{module}/runs/{run}", serve: live(runPage)},
 		{pattern: "GET /modules/{module}/metrics", serve: live(metricsPage)},

@@ -69,6 +69,9 @@ func planScanBackups(r *request) (*plan, error) {
 
 func planRestore(r *request) (*plan, error) {
 	list, _, err := r.listBackups()
+	for _, point := range list.Points {
+		list.Backups = append(list.Backups, point.DataBackup)
+	}
 	p := &plan{Title: "Restore " + r.module(), Verb: "Restore", Back: r.backToTab("Data"), TypedName: r.module()}
 	i := slices.IndexFunc(list.Backups, func(b api.DataBackup) bool { return b.ID == r.Query("backup") })
 	if i < 0 {

@@ -55,7 +55,9 @@ func (r *request) prepare(w http.ResponseWriter, route route) error {
 	if route.large {
 		bodyLimit, valueLimit = maxLargeFormBytes, maxLargeFormBytes
 	}
-	r.http.Body = http.MaxBytesReader(w, r.http.Body, int64(bodyLimit))
+	if !route.upload { // ParseForm does not read a multipart form
+		r.http.Body = http.MaxBytesReader(w, r.http.Body, int64(bodyLimit))
+	}
 	if err := r.http.ParseForm(); err != nil { // the error may quote a secret
 		return invalidInput("the address or form is malformed, or the form is too large: the limit is %s", formatBytes(int64(bodyLimit)))
 	}

@@ -36,6 +36,7 @@ type Config struct {
 	Key ed25519.PrivateKey
 	// RecheckInterval is how often the token and permission of each stream are checked. 0 means 20 seconds.
 	RecheckInterval time.Duration
+	FindDatabase    DatabaseFinder
 }
 
 // Streams holds the streams of one controller process.
@@ -60,15 +61,16 @@ func (t *Streams) Extension() extension.Extension {
 	return extension.Extension{
 		Name:         "tunnels",
 		Requires:     []string{"inventory", "commands", "iam"},
-		CommandKinds: []command.Kind{command.TunnelExec, command.TunnelForward, command.TunnelSSH},
+		CommandKinds: []command.Kind{command.TunnelExec, command.TunnelForward, command.TunnelDatabase, command.TunnelSSH},
 		Migrations:   extension.Migrations(migrationFiles, "tunnels"),
 		Section:      t.declareAuthority,
 		Catalog: extension.Catalog{Actions: []string{
+			api.TunnelDatabase.Action, api.TunnelExport.Action, api.TunnelImport.Action,
 			api.TunnelExec.Action, api.TunnelForward.Action, api.TunnelSSH.Action, api.TunnelSSHNode.Action, api.NodeSSHAccess.Action,
 		}},
 		API: func(host *extension.Context) []extension.Method {
 			t.host = host
-			return slices.Concat(t.apiMethods(), t.vmMethods(), t.nodeMethods())
+			return slices.Concat(t.apiMethods(), t.databaseMethods(), t.vmMethods(), t.nodeMethods())
 		},
 		Stop: t.stop,
 	}

@@ -134,6 +134,14 @@ func (r *Runner) supersede(ctx context.Context, slot, point string) (_ context.C
 }
 
 func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err error) {
+	if t.Upload != "" {
+		if err := t.useUpload(ctx, kind); err != nil {
+			return out, err
+		}
+		if kind == command.RestoreStage.Name {
+			return out, nil
+		}
+	}
 	switch kind {
 	case command.RestoreSwap.Name:
 		return out, t.forEachPart(ctx, copier.swap)
@@ -210,7 +218,7 @@ func (t *task) revertParts(ctx context.Context) (kept []string, err error) {
 
 func (t *task) forEachPart(ctx context.Context, do func(copier, context.Context) error) error {
 	for i, part := range t.Parts {
-		id := fmt.Sprintf("%s_%d", t.Run, i)
+		id := t.partID(i)
 		var c copier
 		switch part.Kind {
 		case api.PartVolume, api.PartPath:
@@ -231,6 +239,8 @@ func (t *task) forEachPart(ctx context.Context, do func(copier, context.Context)
 	}
 	return nil
 }
+
+func (t *task) partID(index int) string { return fmt.Sprintf("%s_%d", t.Run, index) }
 
 func (t *task) labels() restic.Labels { return backupstore.PartLabels(t.Node, t.Run) }
 

@@ -20,6 +20,10 @@ func (d databaseCopier) restoreSettings(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return d.applySettings(ctx, header)
+}
+
+func (d databaseCopier) applySettings(ctx context.Context, header string) error {
 	script := settingsScript(d.restoredName(), header)
 	if script == "" {
 		return nil

@@ -1,0 +1,230 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/dbdump"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+const dumpProgressInterval = 2 * time.Second
+
+// dumpMeter counts the bytes that are written to it.
+type dumpMeter struct{ atomic.Int64 }
+
+func (m *dumpMeter) Write(p []byte) (int, error) {
+	m.Add(int64(len(p)))
+	return len(p), nil
+}
+
+// report prints the count until stop is called. total is 0 if it is unknown.
+func (m *dumpMeter) report(ctx context.Context, to io.Writer, verb string, total int64) (stop func()) {
+	var of string
+	if total > 0 {
+		of = " of " + formatBytes(total)
+	}
+	return inBackground(ctx, func(ctx context.Context) {
+		for backoff.Sleep(ctx, dumpProgressInterval) {
+			fmt.Fprintf(to, "  %s  %s %s%s\n", time.Now().Format(time.TimeOnly), verb, formatBytes(m.Load()), of)
+		}
+	})
+}
+
+// inBackground starts work. stop cancels it and waits for it.
+func inBackground(ctx context.Context, work func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { work(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+func (a *app) databaseExportCommand() *cobra.Command {
+	var ref api.DatabaseRef
+	command := &cobra.Command{
+		Use:   "export MODULE [FILE]",
+		Short: "Write a dump of a module's database",
+		Long: "Write a dump of a module's database to FILE, or else to standard output. The module keeps running. The dump\n" +
+			"is in pg_dump's custom format, SQL for MySQL, or an RDB file for Redis. FILE is replaced only by a complete dump.",
+		Example: "  mesh database export shop > shop.dump\n  mesh database export shop shop.rdb --provision redis",
+		Args:    cobra.RangeArgs(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ref.Module = args[0]
+			toFile := len(args) > 1 && args[1] != "-"
+			if _, isTerminal := a.stdout.(sanitizingWriter); !toFile && (isTerminal || a.output == "json") {
+				return usageError("name a file for the dump, as in mesh database export %s %[1]s.dump", ref.Module)
+			}
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				if toFile {
+					return a.exportToFile(ctx, client, ref, args[1])
+				}
+				_, err := a.exportDatabase(ctx, client, ref, a.stdout)
+				return err
+			})
+		},
+	}
+	addProvisionFlag(command, &ref)
+	return command
+}
+
+func (a *app) exportToFile(ctx context.Context, client *apiclient.Client, ref api.DatabaseRef, name string) error {
+	if info, err := os.Lstat(name); err == nil && !info.Mode().IsRegular() {
+		return usageError("%s is not a regular file; name another, or redirect the output", name)
+	}
+	partial, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".partial-*")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(partial.Name())
+	size, err := a.exportDatabase(ctx, client, ref, partial)
+	if err := cmp.Or(err, partial.Sync(), partial.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(partial.Name(), name); err != nil {
+		return err
+	}
+	return a.printResult(map[string]any{"file": name, "bytes": size}, func() {})
+}
+
+func (a *app) exportDatabase(ctx context.Context, client *apiclient.Client, ref api.DatabaseRef, to io.Writer) (size int64, err error) {
+	session, err := openStream(ctx, a, client, api.TunnelExport, ref)
+	if err != nil {
+		return 0, streamError(err)
+	}
+	defer session.Close()
+	var meter dumpMeter
+	var head headBuffer
+	stop := meter.report(ctx, a.stderr, ref.Module+": received", 0)
+	_, err = session.Exec(ctx, stream.Size{}, nil, io.MultiWriter(to, &meter, &head), io.Discard)
+	if stop(); err != nil {
+		return 0, streamError(err)
+	}
+	fmt.Fprintf(a.stderr, "exported the %s database of %s: %s\n", cmp.Or(ref.Provision, dbdump.Detect(head).Provision, "default"), ref.Module, formatBytes(meter.Load()))
+	return meter.Load(), nil
+}
+
+func (a *app) databaseImportCommand() *cobra.Command {
+	var in api.DatabaseImportIn
+	command := &cobra.Command{
+		Use:   "import MODULE FILE",
+		Short: "Replace a module's database with a dump",
+		Long: "Replace a module's database with a dump from pg_dump (plain, custom or tar), mysqldump or Redis, which may be\n" +
+			"compressed with gzip. The FILE - is standard input. The node checks the dump before the module stops, and loads\n" +
+			"it with the module's permissions. The present data goes into a restore point, which can undo the import.\n\n" + laterStepHelp,
+		Example: "  mesh database import shop shop.dump\n  mesh database import shop - -y < shop.sql.gz",
+		Args:    cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in.Module = args[0]
+			dump := dumpSource{name: "standard input", Reader: bufio.NewReaderSize(a.stdin, dbdump.HeadBytes)}
+			if args[1] != "-" {
+				file, err := os.Open(args[1])
+				if err != nil {
+					return err
+				}
+				defer file.Close()
+				if info, err := file.Stat(); err == nil {
+					dump.size = info.Size()
+				}
+				dump.name = args[1]
+				dump.Reset(file)
+			}
+			head, err := readWithTimeout(cmd.Context(), a, "the dump", func() ([]byte, error) { return dump.Peek(dbdump.HeadBytes) })
+			if err != nil && !errors.Is(err, io.EOF) {
+				return err
+			}
+			in.Provision = cmp.Or(in.Provision, dbdump.Detect(head).Provision)
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.importDatabase(ctx, client, in, dump)
+			})
+		},
+	}
+	flags := command.Flags()
+	flags.StringVar(&in.Provision, "provision", "", "postgresql, mysql or redis (default: that of the dump, or the first of these that the module has)")
+	flags.BoolVar(&in.NoBackup, "no-backup", false, "write no restore point, so the import cannot be undone")
+	flags.BoolVar(&in.DryRun, "dry-run", false, "print the steps, and change nothing")
+	return command
+}
+
+type dumpSource struct {
+	*bufio.Reader
+	name string
+	size int64 // 0 for a pipe
+}
+
+func (a *app) importDatabase(ctx context.Context, client *apiclient.Client, in api.DatabaseImportIn, dump dumpSource) error {
+	rehearsal := in
+	rehearsal.DryRun = true
+	plan, err := api.BackupImport.Do(ctx, client, rehearsal)
+	if _, missing := errorSubject(err, api.ReasonUnknownMethod); missing {
+		return controllerTooOldError("imports", "mesh port-forward connects your own client to the server")
+	}
+	if err != nil {
+		return err
+	}
+	stopFollowing := func() {}
+	defer func() { stopFollowing() }()
+	return a.confirmAndChangeData(ctx, client, plan, "import "+dump.name+" into "+in.Module, in.DryRun, func() (_ api.BackupRun, err error) {
+		if in.Upload, err = a.uploadDump(ctx, client, in.DatabaseRef, dump); err != nil {
+			if exit, ok := errors.AsType[*exitError](err); ok {
+				exit.hints = append(exit.hints, "nothing was changed")
+			}
+			return api.BackupRun{}, err
+		}
+		for _, note := range in.Upload.Notes {
+			fmt.Fprintln(a.stderr, "note: "+note)
+		}
+		in.Upload.Notes = nil // the run's message would repeat them
+		stopFollowing = inBackground(ctx, func(ctx context.Context) { a.followImport(ctx, client, in) })
+		return api.BackupImport.Do(ctx, client, in)
+	})
+}
+
+func (a *app) uploadDump(ctx context.Context, client *apiclient.Client, ref api.DatabaseRef, dump dumpSource) (upload api.DumpUpload, err error) {
+	session, err := openStream(ctx, a, client, api.TunnelImport, api.TunnelImportIn{DatabaseRef: ref})
+	if err != nil {
+		return upload, streamError(err)
+	}
+	defer session.Close()
+	var meter dumpMeter
+	defer meter.report(ctx, a.stderr, ref.Module+": sent", dump.size)()
+	err = execForJSON(ctx, session, io.TeeReader(dump, &meter), &upload)
+	return upload, err
+}
+
+// followImport prints how much of the dump the server has read. It ignores errors, because the import does not depend on it.
+func (a *app) followImport(ctx context.Context, client *apiclient.Client, in api.DatabaseImportIn) {
+	if !backoff.Sleep(ctx, dumpProgressInterval) {
+		return
+	}
+	session, err := openStream(ctx, a, client, api.TunnelImport, api.TunnelImportIn{DatabaseRef: in.DatabaseRef, Follow: in.Upload.ID})
+	if err != nil {
+		return
+	}
+	defer session.Close()
+	reader, writer := io.Pipe()
+	defer reader.Close()
+	go func() {
+		_, err := session.Exec(ctx, stream.Size{}, nil, writer, io.Discard)
+		writer.CloseWithError(err)
+	}()
+	for lines := bufio.NewScanner(reader); lines.Scan(); {
+		fmt.Fprintf(a.stderr, "  %s  %s: the server has read %s%% of the dump\n", time.Now().Format(time.TimeOnly), in.Module, lines.Text())
+	}
+}

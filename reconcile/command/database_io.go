@@ -1,0 +1,40 @@
+package command
+
+import "time"
+
+// CapabilityImports is reported by a host that supports [TunnelDatabase], [MeasureData] and [BackupIn.Upload].
+const CapabilityImports = "database-imports"
+
+var (
+	// TunnelDatabase has a host connect to a controller and serve [TunnelGrant.Database].
+	TunnelDatabase = Kind{Name: "tunnel.database", Lane: LaneStream, Attested: true, Timeout: time.Minute, Payload: TunnelIn{}}
+	// MeasureData returns a [BackupOut] with the parts whose size the host could read.
+	MeasureData = Kind{Name: "data.measure", Lane: LaneBulk, Attested: true, Timeout: time.Minute, Payload: MeasureDataIn{}}
+)
+
+// The values of [DatabaseGrant.Operation].
+const (
+	DatabaseConnect = "connect"
+	DatabaseExport  = "export"
+	DatabaseUpload  = "upload"
+	DatabaseFollow  = "follow"
+)
+
+// DatabaseGrant allows one operation on one database.
+type DatabaseGrant struct {
+	Operation  string     `json:"operation"`
+	Module     string     `json:"module"`
+	Provision  string     `json:"provision"`
+	Part       BackupPart `json:"part"`
+	Host       string     `json:"host"` // with Port, where the module's containers connect
+	Port       uint16     `json:"port"`
+	Grants     string     `json:"grants"`               // the provider's directory of logins
+	Extensions []string   `json:"extensions,omitempty"` // that the superuser may install
+	Upload     string     `json:"upload,omitempty"`     // for [DatabaseFollow]
+}
+
+// MeasureDataIn is the payload of [MeasureData].
+type MeasureDataIn struct {
+	Module string       `json:"module"`
+	Parts  []BackupPart `json:"parts"`
+}

@@ -1,0 +1,67 @@
+package appdata
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/mesh-control/mesh/internal/protocol/databasetool"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
+	"github.com/mesh-control/mesh/internal/provider/grants"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+// databaseStream serves an operator's stream to one database.
+type databaseStream struct {
+	databaseCopier
+	grant command.DatabaseGrant
+}
+
+func (r *Runner) openDatabase(module string, part command.BackupPart) databaseCopier {
+	return databaseCopier{task: &task{Runner: r, BackupIn: command.BackupIn{Module: module}}, part: part.BackupPart}
+}
+
+// ServeDatabase is the program of a [command.TunnelDatabase]. It changes no database, so it can run beside the module's commands.
+func (r *Runner) ServeDatabase(ctx context.Context, grant command.DatabaseGrant, stdio stream.Stdio) error {
+	d := databaseStream{r.openDatabase(grant.Module, grant.Part), grant}
+	switch grant.Operation {
+	case command.DatabaseConnect:
+		return d.printLogin(stdio.Stdout)
+	case command.DatabaseExport:
+		return d.export(ctx, stdio.Stdout)
+	case command.DatabaseUpload:
+		return d.receive(ctx, stdio.Stdin, stdio.Stdout)
+	case command.DatabaseFollow:
+		return d.follow(ctx, stdio.Stdout)
+	}
+	return command.Refuse(command.Malformed, "this host does not support the operation %q; upgrade it", grant.Operation)
+}
+
+// logins returns the provider's grants for the database. The error may concern another module's.
+func (d databaseStream) logins() ([]grants.Grant, error) {
+	all, _, err := grants.Read(d.Machine.Path(d.grant.Grants))
+	return slices.DeleteFunc(all, func(g grants.Grant) bool { return g.Database != d.part.Name }), err
+}
+
+func (d databaseStream) printLogin(to io.Writer) error {
+	logins, err := d.logins()
+	for _, g := range slices.Backward(logins) {
+		if g.Consumer == d.Module {
+			return json.NewEncoder(to).Encode(api.DatabaseLogin{
+				Provision: d.grant.Provision, Database: g.Database, User: g.User, Password: g.Password, Port: d.grant.Port,
+			})
+		}
+	}
+	return errors.Join(fmt.Errorf("no replica of %s has a login for the %s; run mesh deploy %[1]s", d.Module, d.part), err)
+}
+
+func (d databaseStream) export(ctx context.Context, to io.Writer) error {
+	if tool := d.grant.Part.Tool; tool != "" {
+		return d.exec(ctx, nil, to, tool, databasetool.Dump, d.part.Name)
+	}
+	return d.exec(ctx, nil, to, "pg_dump", "--username=postgres", "--format=custom", "--lock-wait-timeout=10min", "--dbname="+d.part.Name)
+}

@@ -1,0 +1,173 @@
+package appdata
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/dbdump"
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/databasetool"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+// importPlan is what an import does besides running its script.
+type importPlan struct {
+	Extensions []plannedExtension `json:"extensions"`
+	Settings   string             `json:"settings"`
+	Notes      []string           `json:"notes"`
+}
+
+type plannedExtension struct {
+	dbdump.Extension
+	Trusted bool `json:"trusted"` // the database's owner can install it
+}
+
+const (
+	availableExtensionsSQL = `
+SELECT name, trusted OR NOT superuser FROM pg_available_extension_versions JOIN pg_available_extensions USING (name) WHERE version = default_version;`
+	// createExtensionSQL runs before any code of the dump exists, so an extension's script cannot call it as the superuser.
+	createExtensionSQL = `
+SELECT format('CREATE SCHEMA %I AUTHORIZATION %I', :'schema', :'owner') WHERE :'schema' <> '' AND to_regnamespace(quote_ident(:'schema')) IS NULL \gexec
+SET search_path = public;
+\if :trusted
+SET ROLE :"owner";
+\endif
+SELECT concat('CREATE EXTENSION IF NOT EXISTS ', quote_ident(:'name'), ' SCHEMA ' || quote_ident(nullif(:'schema', '')), ' CASCADE') \gexec`
+	// configureLoaderSQL makes the loader's sessions act as the owner, as the module's do.
+	configureLoaderSQL = `
+ALTER ROLE :"restored" SET role = :'owner';
+ALTER ROLE :"restored" SET client_min_messages = error;`
+)
+
+// planImport chooses the extensions to install, from those that the dump creates and those that the database's modules require.
+func (d databaseStream) planImport(ctx context.Context, summary dbdump.Summary) (importPlan, error) {
+	plan := importPlan{Settings: summary.Settings, Notes: summary.Notes}
+	if d.grant.Part.Tool != "" {
+		return plan, nil
+	}
+	logins, _ := d.logins() // the provisioner installs any that are missed, only later
+	for _, login := range logins {
+		for name := range strings.FieldsSeq(strings.ReplaceAll(login.Wishes["extensions"], ",", " ")) {
+			if !slices.ContainsFunc(summary.Extensions, func(e dbdump.Extension) bool { return e.Name == name }) {
+				summary.Extensions = append(summary.Extensions, dbdump.Extension{Name: name})
+			}
+		}
+	}
+	rows, err := d.psql(ctx, "postgres", availableExtensionsSQL)
+	if err != nil {
+		return plan, fmt.Errorf("list the server's extensions: %w", err)
+	}
+	available := strings.Split(rows, "\n")
+	for _, e := range summary.Extensions {
+		switch trusted := slices.Contains(available, e.Name+"|t"); {
+		case !trusted && !slices.Contains(available, e.Name+"|f"):
+			plan.Notes = append(plan.Notes, fmt.Sprintf("skipped the extension %s, which the image of %s lacks", e.Name, d.part.Provider))
+		case trusted || slices.Contains(d.grant.Extensions, e.Name):
+			plan.Extensions = append(plan.Extensions, plannedExtension{e, trusted})
+		default:
+			plan.Notes = append(plan.Notes, fmt.Sprintf(`skipped the extension %s, which the setting "extensions" of %s does not allow`, e.Name, d.part.Provider))
+		}
+	}
+	return plan, nil
+}
+
+// useUpload stages a database from the command's upload. For any other command, the upload has been used, and is deleted.
+func (t *task) useUpload(ctx context.Context, kind string) error {
+	if len(t.Parts) != 1 {
+		return command.Refuse(command.Malformed, "an import has one database, got %d", len(t.Parts))
+	}
+	d := databaseCopier{task: t, part: t.Parts[0].BackupPart, id: t.partID(0)}
+	dir, err := d.uploadDirectory(t.Upload)
+	if err != nil {
+		return err
+	}
+	if kind != command.RestoreStage.Name {
+		os.RemoveAll(dir) // a failure must not prevent a revert, and the upload expires anyway
+		return nil
+	}
+	var plan importPlan
+	script, err := openScript(dir)
+	if err == nil {
+		defer script.file.Close()
+		err = files.ReadJSON(filepath.Join(dir, uploadPlan), &plan)
+	}
+	if err != nil {
+		return fmt.Errorf("the dump is no longer on %s; repeat the import: %w", t.Node, err)
+	}
+	if tool := t.Parts[0].Tool; tool != "" {
+		err = d.exec(ctx, script, io.Discard, tool, databasetool.Stage, d.part.Name, toolCopier{d, tool}.restoreID())
+	} else {
+		err = d.loadScript(ctx, plan, script)
+	}
+	return err
+}
+
+// loadScript loads a converted dump into a new PostgreSQL database.
+func (d databaseCopier) loadScript(ctx context.Context, plan importPlan, script io.Reader) error {
+	owner, err := d.psql(ctx, "postgres", createRestoredSQL)
+	if err != nil {
+		return err
+	}
+	if owner == "" {
+		return errors.New("the database does not exist yet; run mesh deploy " + d.Module)
+	}
+	restored := d.restoredName()
+	for _, e := range plan.Extensions {
+		_, err := d.psql(ctx, restored, createExtensionSQL, "owner="+owner, "name="+e.Name, "schema="+e.Schema, "trusted="+strconv.FormatBool(e.Trusted))
+		if err != nil {
+			return fmt.Errorf("install the extension %s: %w", e.Name, err)
+		}
+	}
+	if _, err := d.psql(ctx, restored, configureLoaderSQL+grantConfigSQL, "owner="+owner); err != nil {
+		return err
+	}
+	err = d.exec(ctx, script, io.Discard, "psql", "--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--username="+restored, "--dbname="+restored, "--file=-")
+	if err != nil {
+		return err
+	}
+	_, _ = d.psqlAsLoader(ctx, "RESET search_path; ANALYZE;") // the data is complete without statistics
+	if _, err := d.psql(ctx, restored, revokeConfigSQL, "owner="+owner); err != nil {
+		return err
+	}
+	if err := d.applySettings(ctx, plan.Settings); err != nil {
+		return err
+	}
+	return d.administer(ctx, `DROP ROLE :"restored";`)
+}
+
+// scriptReader records how much of an upload has been read.
+type scriptReader struct {
+	file                *os.File
+	size, read, percent int64
+}
+
+func openScript(dir string) (*scriptReader, error) {
+	name := filepath.Join(dir, uploadScript)
+	info, err := os.Stat(name)
+	if err != nil {
+		return nil, err
+	}
+	file, err := os.Open(name)
+	return &scriptReader{file: file, size: max(1, info.Size())}, err
+}
+
+func (r *scriptReader) Read(p []byte) (int, error) {
+	n, err := r.file.Read(p)
+	r.read += int64(n)
+	if percent := 100 * r.read / r.size; percent > r.percent {
+		dir := filepath.Dir(r.file.Name())
+		if err := files.CheckFreeSpace(dir, r.size/100); err != nil { // a full disk would stop the server for every module
+			return 0, err
+		}
+		r.percent = percent
+		_ = os.WriteFile(filepath.Join(dir, uploadProgress), fmt.Appendln(nil, percent), 0o600) // only for display
+	}
+	return n, err
+}

@@ -1,0 +1,55 @@
+package appdata
+
+import (
+	"context"
+	"strconv"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/databasetool"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+// Measure handles [command.MeasureData].
+func (r *Runner) Measure(ctx context.Context, order command.Order) (any, error) {
+	var in command.MeasureDataIn
+	if err := command.Decode(order.Payload, &in); err != nil {
+		return nil, err
+	}
+	var out command.BackupOut
+	for _, part := range in.Parts {
+		if size, err := r.measurePart(ctx, in.Module, part); err == nil { // a server may be stopped, or its tool too old
+			part.Bytes = size
+			out.Parts = append(out.Parts, part.BackupPart)
+		}
+	}
+	return out, nil
+}
+
+func (r *Runner) measurePart(ctx context.Context, module string, part command.BackupPart) (int64, error) {
+	switch part.Kind {
+	case api.PartPath:
+		return files.TreeSize(ctx, r.Machine.Path(part.Path))
+	case api.PartVolume:
+		dir, err := r.Machine.Volume(ctx, module, part.Name, false)
+		if err != nil {
+			return 0, err
+		}
+		return files.TreeSize(ctx, dir)
+	}
+	size, err := r.openDatabase(module, part).printedSize(ctx, part.Tool)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.ParseInt(size, 10, 64)
+}
+
+func (d databaseCopier) printedSize(ctx context.Context, tool string) (string, error) {
+	if tool == "" {
+		return d.psql(ctx, "postgres", `SELECT pg_database_size(:'live');`)
+	}
+	var out strings.Builder
+	err := d.exec(ctx, nil, &out, tool, databasetool.Size, d.part.Name)
+	return strings.TrimSpace(out.String()), err
+}
