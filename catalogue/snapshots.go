@@ -1,7 +1,6 @@
 package catalogue
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -21,32 +20,13 @@ import (
 
 // ReadSnapshot returns a reader of a stored archive, which loads one part at a time. It ends at the first missing part.
 func ReadSnapshot(ctx context.Context, q rowQueryer, module, digest string) io.Reader {
-	return &partReader{load: func(position int) (data []byte, err error) {
+	return upload.Join(func(position int) (data []byte, err error) {
 		err = q.QueryRow(ctx, `SELECT data FROM catalogue.snapshot_parts WHERE (module, digest, position) = ($1, $2, $3)`, module, digest, position).Scan(&data)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil, io.EOF
 		}
 		return data, err
-	}}
-}
-
-type partReader struct {
-	load func(position int) ([]byte, error)
-	next int
-	part bytes.Reader
-}
-
-// Read implements io.Reader.
-func (r *partReader) Read(p []byte) (int, error) {
-	for r.part.Len() == 0 {
-		data, err := r.load(r.next)
-		if err != nil {
-			return 0, err
-		}
-		r.part.Reset(data)
-		r.next++
-	}
-	return r.part.Read(p)
+	})
 }
 
 // snapshotCache holds the repositories that have been created from snapshots, as MODULE.git in one directory.

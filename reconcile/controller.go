@@ -73,6 +73,7 @@ type Controller struct {
 	gateway    *routing.Gateway
 
 	streams *streams.Streams
+	backups appbackup.Config
 }
 
 // shutdownTimeout is how long in-flight calls may run once the controller is stopping.
@@ -130,7 +131,8 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	backupExt := backup.New(backup.Config{
 		Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client,
 	})
-	releasesExt := releases.Extension(deliveryExt, appbackup.Points{})
+	points := appbackup.Points{Config: &c.backups}
+	releasesExt := releases.Extension(deliveryExt, points)
 	c.signIn, c.gateway = signin.New(), routing.NewGateway()
 	c.endpoints = endpoints.New(endpoints.Config{Address: config.Address, Broker: config.ownBroker(), Admin: config.Admin, ReaddressBuilder: buildsExt.Readdress})
 	c.streams = streams.New(streams.Config{
@@ -138,6 +140,11 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Key: config.DeclarationKey, FindDatabase: appbackup.FindDatabase,
 	})
 	c.monitoring = newMonitoring(config, c.pool)
+	c.backups = appbackup.Config{
+		Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate),
+		MeshBackup: backupExt.Prepare, Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
+		Placements: capacityExt.Placements, Registry: registriesExt.ModuleClient, Secrets: secretStore,
+	}
 	// Order matters: an extension may read data written by those before it. Keep this order in sync with
 	// docs/development/plugins.md.
 	builtIn := []extension.Extension{
@@ -148,10 +155,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), c.streams.Extension(), jobs.Extension(),
 		routing.Extension(config.Mesh, c.gateway), releasesExt, history.Extension(history.Default), state.Extension(),
 		backupExt.Extension(),
-		appbackup.Extension(appbackup.Config{
-			Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate),
-			MeshBackup: backupExt.Prepare, Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
-		}),
+		appbackup.Extension(c.backups),
 		controlplane.Extension(controlplane.Config{
 			Secrets: secretStore, Installation: backupExt.Installation, ReplaceInstallation: backupExt.ReplaceInstallation, SetEndpoints: c.endpoints.Set,
 			IssueBuilder: buildsExt.IssueBuilder, IssueRegistry: registriesExt.IssueRegistry,
@@ -163,9 +167,9 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	return extension.New(extension.Config{
 		Store: c.pool, Log: c.log, ID: c.id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
 		Extensions: slices.Concat(builtIn, []extension.Extension{
-			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(appbackup.Points{}), c.monitoring.Extension(),
+			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(points), c.monitoring.Extension(),
 			sandboxes.Extension(), machines.Extension(),
-			removal.Extension(), operations.Extension(appbackup.Points{}), exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
+			removal.Extension(), operations.Extension(points), exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
 		Parts:   slices.Concat(config.Scheduler.pluginsAsExtensionParts(), config.Parts), Table: iamActionsByRoute(),
@@ -193,7 +197,7 @@ func (c *Controller) Handler() http.Handler {
 	operators := extension.Operators{Store: c.pool}
 	methods := c.endpoints.Handler(c.withConsumerReadiness(c.Host.Handler(operators)))
 	all := c.streams.Handler(c.Host, operators, c.monitoring.Handler(c.Host, operators, dashboard.New(pages, methods)))
-	return c.gateway.Handler(c.Host, all, map[string]http.Handler{
+	return c.gateway.Handler(c.Host, appbackup.Handler(c.backups, c.Host, all), map[string]http.Handler{
 		api.ServiceDashboard: dashboard.New(pages, http.NotFoundHandler()), api.ServiceAPI: all,
 		api.ServiceMetrics: c.monitoring.PublicHandler(c.Host, operators, methods),
 	})

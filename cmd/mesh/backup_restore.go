@@ -26,11 +26,13 @@ const laterStepHelp = "Exit code 4 means that the data is in place but a later s
 
 func (a *app) backupRestoreCommand() *cobra.Command {
 	var in api.RestoreIn
+	var keyFile string
 	command := &cobra.Command{
 		Use:   "restore MODULE [BACKUP] [--to NODE] [--from NODE] [--provider MODULE@NODE]",
 		Short: "Replace a module's data with a backup, on the same node or another",
 		Long: "Replace a module's volumes, directories and database with a backup, by default the newest. The module\n" +
 			"is stopped meanwhile. Its present data goes into a restore point, which can undo the restore for seven days.\n" +
+			"Generated secrets return with the data. A module that has been removed is recreated with the backup's version.\n" +
 			"With --to, a database whose server is unreachable moves to that node too.\n\n" + laterStepHelp + "\n\n" +
 			"To restore the mesh itself, use 'mesh backup fetch' and 'mesh-genesis restore'.",
 		Example: "  mesh backup restore shop\n  mesh backup restore shop 4xw2k7abcd --only database\n  mesh backup restore shop --to n3\n" +
@@ -40,17 +42,21 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			if in.Module = args[0]; len(args) > 1 {
 				in.Backup = args[1]
 			}
-			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.restoreData(ctx, client, in) })
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.restoreData(ctx, client, in, keyFile)
+			})
 		},
 	}
 	addDestinationFlags(command, &in.MoveIn)
+	addSecretFlags(command, &in.MoveIn, &keyFile)
+	command.Flags().BoolVar(&in.WithVersion, "with-version", false, "also return to the backup's build, settings, config, secrets and domains")
 	command.Flags().StringVar(&in.Only, "only", "", "restore only the files or only the database")
 	command.Flags().StringVar(&in.FromModule, "from-module", "", "restore a backup of this other module, without its config and secrets")
 	command.Flags().BoolVar(&in.NoBackup, "no-backup", false, "write no restore point, so the restore cannot be undone")
 	return command
 }
 
-func (a *app) restoreData(ctx context.Context, client *apiclient.Client, in api.RestoreIn) error {
+func (a *app) restoreData(ctx context.Context, client *apiclient.Client, in api.RestoreIn, keyFile string) error {
 	backups, err := a.listRestorable(ctx, client, in)
 	if err != nil {
 		return err
@@ -59,6 +65,9 @@ func (a *app) restoreData(ctx context.Context, client *apiclient.Client, in api.
 	in.DryRun = true
 	plan, err := api.BackupRestore.Do(ctx, client, in)
 	if err != nil {
+		return err
+	}
+	if err := a.resealSecrets(plan, keyFile, &in.MoveIn); err != nil {
 		return err
 	}
 	title := "restore " + in.Module
@@ -101,11 +110,16 @@ func (a *app) printUndo(ctx context.Context, client *apiclient.Client, run api.B
 			fmt.Fprintf(a.stderr, "the replaced data (%s before compression) is kept until %s\n", backupSize(point.DataBackup), point.Expires.UTC().Format(time.RFC3339))
 		}
 	}
-	fmt.Fprintf(a.stderr, "to undo: mesh backup restore %s %s\n", run.Module, run.RestorePoint)
+	undo := "mesh backup restore " + run.Module + " " + run.RestorePoint
+	if run.WithVersion {
+		undo += " --with-version"
+	}
+	fmt.Fprintln(a.stderr, "to undo: "+undo)
 }
 
 func (a *app) moveCommand() *cobra.Command {
 	var in api.MoveIn
+	var keyFile string
 	command := &cobra.Command{
 		Use:   "move MODULE [--to NODE] [--from NODE] [--provider MODULE@NODE]",
 		Short: "Move a module to another node together with its data",
@@ -123,6 +137,9 @@ func (a *app) moveCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if err := a.resealSecrets(plan, keyFile, &in); err != nil {
+					return err
+				}
 				return a.confirmAndChangeData(ctx, client, plan, "move "+in.Module, in.DryRun, func() (api.BackupRun, error) {
 					return api.BackupMove.Do(ctx, client, in)
 				})
@@ -130,6 +147,7 @@ func (a *app) moveCommand() *cobra.Command {
 		},
 	}
 	addDestinationFlags(command, &in)
+	addSecretFlags(command, &in, &keyFile)
 	return command
 }
 

@@ -243,6 +243,9 @@ func backupRow(backup api.DataBackup, note string) []string {
 			parts[i] += " (may be inconsistent)"
 		}
 	}
+	if backup.Version != nil {
+		parts = append(parts, "build "+api.Short(backup.Version.Manifest))
+	}
 	return []string{backup.ID, backup.Time.UTC().Format(time.RFC3339), backupSize(backup), strings.Join(parts, ", ") + note}
 }
 

@@ -57,9 +57,9 @@ func (r Repository) Ensure(ctx context.Context) error {
 	return err
 }
 
-// Snapshots lists the snapshots that have a tag. Like all reads it takes no lock, so it works on a full or read-only
-// repository. If some snapshots cannot be read, it returns the others together with [ErrUnreadable].
-func (r Repository) Snapshots(ctx context.Context, tag string) (snapshots []Snapshot, err error) {
+// Snapshots lists the snapshots that have one of the tags. Like all reads it takes no lock, so it works on a full or
+// read-only repository. If some snapshots cannot be read, it returns the others together with [ErrUnreadable].
+func (r Repository) Snapshots(ctx context.Context, tags ...string) (snapshots []Snapshot, err error) {
 	var out bytes.Buffer
 	var unreadable error
 	onError := func(line string) bool { // restic only warns, in words that depend on its version
@@ -68,7 +68,11 @@ func (r Repository) Snapshots(ctx context.Context, tag string) (snapshots []Snap
 		}
 		return true
 	}
-	if err := r.run(ctx, call{args: []string{"snapshots", "--no-lock", "--json", "--tag", tag}, stdout: &out, onError: onError, failFast: true}); err != nil {
+	args := []string{"snapshots", "--no-lock", "--json"}
+	for _, tag := range tags {
+		args = append(args, "--tag", tag)
+	}
+	if err := r.run(ctx, call{args: args, stdout: &out, onError: onError, failFast: true}); err != nil {
 		return nil, err
 	}
 	if err := json.Unmarshal(out.Bytes(), &snapshots); err != nil {

@@ -22,3 +22,11 @@ type EscrowedSecret struct {
 type ResealedSecrets struct {
 	Sealed []schema.Sealed `json:"sealed"` // one for each escrowed secret
 }
+
+// Refusal returns the error for a request that does not seal the secret again.
+func (s EscrowedSecret) Refusal(module string) *Error {
+	return &Error{
+		Code: CodeBlocked, Message: "the data of " + module + " may need its secret " + s.Name + ", which " + s.Node + " cannot open",
+		Remedy: "pass the recovery key with --key-file; or, if the data does not depend on the secret, pass --new-secrets",
+	}
+}

@@ -40,6 +40,7 @@ var (
 var BackupKinds = []Kind{
 	BackupPrepare, BackupSave, BackupRecord, BackupExpire, BackupScan, RestoreStage, RestoreSwap, RestoreCommit, RestoreRevert,
 	RestoreTrial,
+	BackupEscrow, RestoreVersion,
 }
 
 func backupKind(name string) Kind {
@@ -62,6 +63,8 @@ type BackupIn struct {
 	PauseSeconds int `json:"pauseSeconds,omitzero"`
 	// FromModule makes [RestoreStage] read this other module's backup or point. Access is then for that module.
 	FromModule string `json:"fromModule,omitempty"`
+	// Version requires [CapabilityBackupVersions].
+	Version *BackupVersion `json:"version,omitempty"`
 	// Point makes [BackupSave] and [RestoreStage] use the restore point with this ID on the node, instead of the target.
 	Point string `json:"point,omitempty"`
 	// Upload makes [RestoreStage] read the [api.DumpUpload] with this ID, which the later steps delete. It requires [CapabilityImports].
@@ -82,7 +85,7 @@ type BackupAccess struct {
 	Target   api.BackupTarget `json:"target"`
 	Password string           `json:"password"`
 
-	// These fields are set only to save an [api.PartMesh].
+	// These fields are set only to save an [api.PartMesh], and with [BackupIn.Version].
 	Controller  string `json:"controller,omitempty"`  // host:port
 	Fingerprint string `json:"fingerprint,omitempty"` // of the controller's CA
 	Ticket      string `json:"ticket,omitempty"`
@@ -99,6 +102,8 @@ type BackupOut struct {
 	PausedMillis int64 `json:"pausedMillis,omitzero"`
 	// Trial is the result of [RestoreTrial].
 	Trial TrialOut `json:"trial,omitzero"`
+	// Escrowed holds, by name, the secrets that [BackupEscrow] has encrypted.
+	Escrowed map[string][]byte `json:"escrowed,omitempty"`
 	// Notes tell the operator what [RestoreStage] could not restore.
 	Notes []string `json:"notes,omitempty"`
 	// Evicted lists the IDs of the routine restore points that [BackupSave] has deleted, of any module.

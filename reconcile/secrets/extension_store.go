@@ -39,6 +39,11 @@ func (s *Secrets) Put(ctx context.Context, tx pgx.Tx, secret extension.Secret, v
 
 // Resolve returns the plaintext of a secret stored with [Secrets.Put]. It implements [extension.Secrets].
 func (s *Secrets) Resolve(ctx context.Context, secret extension.Secret) ([]byte, error) {
+	return s.ResolveIn(ctx, s.host.Store, secret)
+}
+
+// ResolveIn is like [Secrets.Resolve], for a caller that has a transaction.
+func (s *Secrets) ResolveIn(ctx context.Context, q extension.Queryer, secret extension.Secret) ([]byte, error) {
 	missing := &api.Error{Code: api.CodeNotFound, Message: "there is no secret " + secret.Name}
 	if secret.Store != "" {
 		store, err := s.lookupExternalStore(secret)
@@ -52,7 +57,7 @@ func (s *Secrets) Resolve(ctx context.Context, secret extension.Secret) ([]byte,
 		return value, err
 	}
 	var sealed []byte
-	err := s.host.Store.QueryRow(ctx, `SELECT value FROM mesh.kept_secrets WHERE name = $1`, secret.Name).Scan(&sealed)
+	err := q.QueryRow(ctx, `SELECT value FROM mesh.kept_secrets WHERE name = $1`, secret.Name).Scan(&sealed)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, missing
 	}

@@ -61,7 +61,7 @@ func (s Store) List(ctx context.Context) ([]Backup, error) {
 // Expire deletes the backups that keep does not select, and whatever failed backups have left behind. It returns the
 // remaining backups. It deletes nothing while a snapshot is unreadable, because that backup would look incomplete.
 func (s Store) Expire(ctx context.Context, keep Retention) ([]Backup, error) {
-	snapshots, err := s.Snapshots(ctx, meshTag)
+	snapshots, err := s.Snapshots(ctx, meshTag, versionTag)
 	if err != nil {
 		return nil, err
 	}
@@ -70,9 +70,11 @@ func (s Store) Expire(ctx context.Context, keep Retention) ([]Backup, error) {
 		return nil, err
 	}
 	kept := retain(all, keep)
+	versions := versionSnapshots(snapshots, kept)
 	var expired []string
 	for _, snapshot := range snapshots {
-		if !slices.ContainsFunc(kept, func(backup Backup) bool { return belongsTo(snapshot, backup) }) {
+		isKeptVersion := slices.ContainsFunc(versions, func(id string) bool { return strings.HasPrefix(snapshot.ID, id) })
+		if !isKeptVersion && !slices.ContainsFunc(kept, func(backup Backup) bool { return belongsTo(snapshot, backup) }) {
 			expired = append(expired, snapshot.ID)
 		}
 	}

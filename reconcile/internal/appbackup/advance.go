@@ -63,11 +63,12 @@ func (r runner) advanceSteps(ctx context.Context, tx pgx.Tx) error {
 	}
 	for i := r.currentStep(); i >= 0; i = r.currentStep() {
 		s := r.Plan[i] // a copy, so that a refusal leaves no trace of a rolled-back start
+		version := r.Version
 		err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return r.advanceStep(ctx, tx, &s) })
 		var refusal *api.Error
 		switch {
 		case errors.As(err, &refusal): // trying again would not help
-			r.Plan[i].Optional = s.Optional
+			r.Plan[i].Optional, r.Version = s.Optional, version
 			r.fail(i, describeRefusal(refusal))
 		case err != nil:
 			return err
@@ -137,10 +138,12 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	case api.RunBackup:
 		if r.Failure == "" {
 			r.Message = api.DataBackup{ID: r.ID, Parts: r.Saved}.Inconsistency()
+			r.addToMessage(r.Notes)
 		}
 	case api.RunTrial:
 		r.concludeTrial()
 	case api.RunScan:
+		r.addToMessage(r.Notes)
 		return nil
 	case api.RunPoint:
 		return r.finishPoint(ctx, tx)
@@ -163,6 +166,9 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 
 // finishChange ends the hold of a restore or move, and adds to its message what the operator must know or do.
 func (r runner) finishChange(ctx context.Context, tx pgx.Tx) error {
+	if err := r.syncSecrets(ctx, tx); err != nil { // a module that stays stopped has had no release for that
+		return err
+	}
 	stopped, stoppedErr := inventory.Stopped(ctx, tx)
 	incomplete, err := moduledata.ReadIncomplete(ctx, tx)
 	if err := errors.Join(stoppedErr, err); err != nil {
@@ -179,8 +185,12 @@ func (r runner) finishChange(ctx context.Context, tx pgx.Tx) error {
 	if slices.Contains(stopped, r.Module) {
 		advice = append(advice, r.stoppedAdvice(len(missing) > 0))
 	}
-	r.Message = strings.Trim(r.Message+"; "+store.SanitizeText(strings.Join(advice, "; ")), "; ")
+	r.addToMessage(advice)
 	return moduledata.Release(ctx, tx, r.ID)
+}
+
+func (r *run) addToMessage(notes []string) {
+	r.Message = strings.Trim(r.Message+"; "+store.SanitizeText(strings.Join(notes, "; ")), "; ")
 }
 
 func (r *run) outcomeEvent() extension.Event {

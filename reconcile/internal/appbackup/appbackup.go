@@ -13,6 +13,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/datagate"
+	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/registry"
 )
 
 //go:embed migrations/*.sql
@@ -35,6 +37,11 @@ type Config struct {
 	Releases extension.Workflows
 	// MoveReplica moves a replica that the scheduler has placed.
 	MoveReplica func(ctx context.Context, tx pgx.Tx, module, from, to string) error
+	// Placements lists the modules whose nodes the scheduler chooses.
+	Placements func(ctx context.Context, q extension.Queryer) ([]api.PlaceIn, error)
+	// Registry returns a client that may push. The caller closes it.
+	Registry func(ctx context.Context, q extension.Queryer) (*registry.Client, error)
+	Secrets  *secrets.Secrets
 }
 
 type service struct{ Config }
@@ -55,7 +62,7 @@ func Extension(config Config) extension.Extension {
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: sweep, Periodic: []extension.Periodic{{Key: "all", Every: 20 * time.Second}}},
 		},
 		StatusHandlers: []extension.StatusHandler{detectConflicts, handleReturn},
-		SelfCheck:      selfCheck, AfterRestore: abandonRuns, Prune: pruneRuns,
+		SelfCheck:      selfCheck, AfterRestore: abandonRuns, Prune: pruneRuns, References: listReferences,
 	}
 }
 
@@ -72,7 +79,7 @@ DELETE FROM mesh.backup_runs WHERE id IN (
 	if err != nil {
 		return false, fmt.Errorf("delete old backup runs: %w", err)
 	}
-	return deleted.RowsAffected() == int64(limits.Batch), nil
+	return deleted.RowsAffected() == int64(limits.Batch), deleteUnusedVersions(ctx, tx)
 }
 
 // abandonRuns ends the runs that were active when the mesh was backed up, which include that backup itself. It also pauses

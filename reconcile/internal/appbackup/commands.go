@@ -61,8 +61,14 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 		in.Keep = current.Policy.Keep
 	}
 	access := command.BackupAccess{Target: r.target.Target, Password: backupstore.Password(r.target.Secret, cmp.Or(s.FromModule, r.Module))}
-	if r.Module == api.MeshBackups && s.Action == command.BackupSave.Name {
-		vantage, err := inventory.VantageOf(ctx, tx, s.Node)
+	if in.Version, err = r.versionPayload(ctx, tx, *s); err != nil {
+		return err
+	}
+	if in.Version != nil {
+		s.Objects = in.Version.Objects
+	}
+	if in.Version != nil || (r.Module == api.MeshBackups && s.Action == command.BackupSave.Name) {
+		vantage, err := inventory.VantageOf(ctx, tx, s.host())
 		if err != nil {
 			return err
 		}
@@ -255,7 +261,11 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 		r.recordTrial(out)
 	case command.RestoreStage.Name:
 		r.Notes = append(r.Notes, out.Notes...)
+	case command.BackupEscrow.Name:
+		r.note(out.Notes...)
+		return r.recordEscrowed(ctx, tx, s.Node, out.Escrowed)
 	case command.BackupRecord.Name:
+		r.note(out.Notes...)
 		earlier, err := readBackups(ctx, tx, r.Module)
 		if err != nil {
 			return err
@@ -270,6 +280,7 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 			r.Notes = append(r.Notes, fmt.Sprintf("writes to the new data are kept in %s on %s", strings.Join(out.Kept, ", "), s.host()))
 		}
 	case command.BackupExpire.Name, command.BackupScan.Name:
+		r.note(out.Notes...)
 		return storeBackups(ctx, tx, r.Module, out.Backups)
 	}
 	return nil

@@ -80,7 +80,7 @@ func (r *run) checkNothingEmptied(previous api.DataBackup) error {
 // checkMounted refuses to restore a volume that the module would not see. It may also hold the only copy of later writes.
 func (p *planner) checkMounted(module, node string, part api.BackupPart) error {
 	manifest := p.manifestOn(module, node)
-	if part.Kind != api.PartVolume || manifest.Module == "" { // resolvePath checks a path
+	if part.Kind != api.PartVolume || manifest.Module == "" || p.restoresVersion { // resolvePath checks a path
 		return nil
 	}
 	if imageVolumeName(manifest, schema.Volume{Name: part.Name}) != "" { // the node may not have reported such a volume yet
@@ -94,6 +94,6 @@ func (p *planner) checkMounted(module, node string, part api.BackupPart) error {
 	}
 	return &api.Error{
 		Code: api.CodeBlocked, Message: fmt.Sprintf("the version of %s on %s stores no data in the backup's %s", module, node, part),
-		Remedy: "first return to the backup's version with mesh rollback " + module + ", or choose another backup",
+		Remedy: "return to the backup's version with --with-version or mesh rollback " + module + ", or choose another backup",
 	}
 }

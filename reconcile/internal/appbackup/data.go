@@ -36,6 +36,8 @@ type planner struct {
 	conflicts   moduledata.Conflicts
 	incomplete  moduledata.Incomplete
 	removals    map[string]moduledata.Hold
+	// restoresVersion is set while planning for the version of a backup, which has all of that backup's data.
+	restoresVersion bool
 }
 
 func newPlanner(ctx context.Context, q extension.Queryer, s settings) (p *planner, err error) {

@@ -71,6 +71,9 @@ type mesh struct {
 	swaps     map[string]int              // by run: the number of writes before its last swap
 	deleted   []int                       // the writes that a host has deleted on command
 
+	records       map[string][]byte // the versions at the target, by their path at the controller
+	config        Config
+	registryLost  bool // the registry has no content
 	slowToCompose bool // a step of an operation times out waiting for the declarations
 }
 
@@ -150,7 +153,7 @@ func (m *mesh) extensions() []extension.Extension {
 	m.check(err)
 	secretStore := secrets.New(secrets.Config{Mesh: "lab", Key: make([]byte, 32)})
 	deliveryExt := delivery.New(delivery.Config{Secrets: secretStore, Key: ed25519.NewKeyFromSeed(make([]byte, 32)), Epoch: m.epoch})
-	releasesExt := releases.Extension(deliveryExt, Points{})
+	releasesExt := releases.Extension(deliveryExt, Points{&m.config})
 	advanceRelease := releasesExt.Reconcilers[0].Run
 	releasesExt.Reconcilers[0].Run = func(ctx context.Context, run *extension.Run, key string) (string, error) {
 		m.compose() // the release would wait for a worker to do so
@@ -175,15 +178,17 @@ func (m *mesh) extensions() []extension.Extension {
 			e.Reconcilers[i].Periodic = nil // the clock would stop at each of their times
 		}
 	}
-	return append(others, Extension(Config{
+	m.config = Config{
 		Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
+		Placements: capacityExt.Placements, Secrets: secretStore, Registry: m.registryClient,
 		MeshBackup: func(context.Context, *extension.Context, string) (api.File, error) { return nil, nil },
-	}))
+	}
+	return append(others, Extension(m.config))
 }
 
 // operationsExtension composes declarations beside a running step, which can change assignments and then wait for a worker.
 func (m *mesh) operationsExtension() extension.Extension {
-	e := storedoperations.Extension(Points{})
+	e := storedoperations.Extension(Points{&m.config})
 	advance := e.Reconcilers[0].Run
 	e.Reconcilers[0].Run = func(ctx context.Context, run *extension.Run, key string) (string, error) {
 		var worker sync.WaitGroup

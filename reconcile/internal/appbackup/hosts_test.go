@@ -314,7 +314,7 @@ func (h *host) report() {
 		},
 	}
 	if !h.old {
-		r.Capabilities = append(r.Capabilities, command.CapabilityRestorePoints, command.CapabilityTrials)
+		r.Capabilities = append(r.Capabilities, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityTrials)
 	}
 	if r.Outcome = api.NodeApplied; r.Applied != r.Seen {
 		r.Outcome = api.NodeRolledBack
@@ -388,6 +388,9 @@ func (h *host) execute(c pendingCommand) {
 // runBackupCommand does to the lists of writes what package appdata does to databases and files.
 func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.BackupOut, err error) {
 	h.open(in.Access, &h.access)
+	if in.Version != nil {
+		out.Escrowed = h.copyVersion(kind, in)
+	}
 	for _, part := range in.Parts {
 		if h.old && (in.Point != "" || in.PauseSeconds != 0 || part.Live != "") {
 			return out, errors.New("unknown field")

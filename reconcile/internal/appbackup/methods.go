@@ -38,7 +38,7 @@ func (s *service) apiMethods(*extension.Context) []extension.Method {
 		extension.Handle(api.BackupTrial, extension.Options{
 			Resources: extension.On("module", func(in api.ModuleRef) string { return in.Module }), Validate: extension.Valid(validateTrial),
 		}, requestTrial),
-		extension.Handle(api.BackupList, onModule, listBackups),
+		extension.Handle(api.BackupList, onModule, listWithVersions),
 		extension.Handle(api.BackupRestore, extension.Options{
 			Filtered: true, Resources: extension.OnEach("module", restoreModules), Validate: extension.Valid(validateRestore),
 		}, s.startRestore),
@@ -81,6 +81,9 @@ func validateMove(in api.MoveIn) error {
 func validateRestore(in api.RestoreIn) error {
 	if in.Only != "" && in.Only != api.OnlyFiles && in.Only != api.OnlyDatabase {
 		return fmt.Errorf("only %.20q: expected %s or %s", in.Only, api.OnlyFiles, api.OnlyDatabase)
+	}
+	if in.WithVersion && in.FromModule != "" {
+		return errors.New("--from-module copies only data, so it cannot be combined with --with-version")
 	}
 	if in.Only == api.OnlyDatabase && in.To != "" {
 		return errors.New("--to would move the module without its files; choose the database's server with --provider")
@@ -214,7 +217,7 @@ func (s *service) startChange(ctx context.Context, c *extension.MethodContext, r
 		err = moduledata.CheckNotHeld(ctx, c.Tx, r.Module)
 	}
 	if err == nil {
-		err = p.planRequest(ctx, r, *r.Request)
+		err = s.planWithVersion(ctx, c.Tx, p, r)
 	}
 	if err == nil {
 		err = r.authorize(c)

@@ -54,6 +54,7 @@ func (p *planner) planBackup(module string) ([]step, error) {
 		return nil, err
 	}
 	steps, expire := backupSteps(parts, false)
+	steps = slices.Insert(steps, len(steps)-1, p.escrowSteps(module)...) // before the record
 	return append(steps, expire), nil
 }
 

@@ -70,7 +70,7 @@ func erasePoints(ctx context.Context, c *extension.Context, tx pgx.Tx, module st
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.restore_points WHERE id = ANY($1)`, ids); err != nil {
 		return fmt.Errorf("delete the restore points of %s: %w", module, err)
 	}
-	return nil
+	return eraseVersions(ctx, tx, module)
 }
 
 // eraseOnNodes does not wait. The command stays valid until the host would delete the point by itself.

@@ -37,9 +37,10 @@ func (Points) CheckRemoval(ctx context.Context, q extension.Queryer, module stri
 }
 
 // PlanRemoval implements [restorepoint.Service].
-func (Points) PlanRemoval(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) (restorepoint.Request, error) {
+func (p Points) PlanRemoval(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) (restorepoint.Request, error) {
 	in := restorepoint.Request{ID: newRunID(), Module: module, Reason: "before the removal", Removal: true}
-	return in, nil
+	s := service{Config: *p.Config}
+	return in, s.captureVersion(ctx, tx, module, in.ID)
 }
 
 // selectRemovedData selects all that a removal deletes, except disposable volumes.

@@ -21,7 +21,10 @@ import (
 )
 
 // Points implements [restorepoint.Service]. Each point is written by a run with the same ID.
-type Points struct{}
+type Points struct {
+	// Config is the extension's. It is a pointer because it refers to the releases, which need a Points first.
+	Config *Config
+}
 
 // deploySlot follows the module's name in the row of a deploy's run. Such a run thus neither waits for the module's backup nor
 // makes the schedule skip it. It cannot overlap a restore or move, because those wait for the release.

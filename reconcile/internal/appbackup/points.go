@@ -123,7 +123,8 @@ func (r *run) stageFrom(point storedPoint) error {
 
 // isLocal reports whether the run only writes or restores a point, and so needs no target.
 func (r *run) isLocal() bool {
-	return r.Saving != nil || slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == command.RestoreStage.Name && s.Point != "" })
+	stagesPoint := func(s step) bool { return s.Action == command.RestoreStage.Name && s.Point != "" }
+	return r.Saving != nil || r.Version.Local || slices.ContainsFunc(r.Plan, stagesPoint)
 }
 
 // recordPoint lists the run's restore point once its last step is done.
@@ -166,7 +167,7 @@ func (r *run) splitPoints(in restorepoint.Request) (points []api.RestorePoint) {
 	isLeftover := func(part api.BackupPart) bool { return indexOfPart(in.Leftovers, part) >= 0 }
 	switch used := slices.DeleteFunc(slices.Clone(r.Saved), isLeftover); {
 	case len(used) == 0:
-	case in.WithVersion:
+	case in.WithVersion, r.Version.Whole:
 		add(used, false, " --with-version")
 	default:
 		add(used, false, "")

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/reconcile/secrets"
@@ -169,10 +170,16 @@ func (p *planner) relocationStep(c change, modules []string, then ...step) []ste
 	return []step{s}
 }
 
-func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx, planned step) error {
+func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx, planned step) (err error) {
 	m := planned.Move
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return err
+	}
+	var recreated *moduleversion.Record
+	if planned.Recreate != nil {
+		if recreated, err = s.recreateRecords(ctx, c, tx, planned); err != nil {
+			return err
+		}
 	}
 	if !m.Back { // first, so that the new place is not declared before it has the data
 		if err := setMissing(ctx, c, tx, m.Module, planned.Missing); err != nil {
@@ -182,6 +189,11 @@ func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx,
 	for _, d := range m.databases() {
 		in := api.DatabaseUseIn{Module: m.Module, Provision: d.Provision, Provider: d.Provider, Name: d.Database, Empty: !m.Back}
 		if _, err := secrets.UseDatabase(ctx, c, tx, in); err != nil {
+			return err
+		}
+	}
+	if recreated != nil {
+		if err := planned.Recreate.assign(ctx, c, tx, recreated, m); err != nil {
 			return err
 		}
 	}

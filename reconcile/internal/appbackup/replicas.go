@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -25,13 +26,20 @@ func (r runner) startReleases(ctx context.Context, tx pgx.Tx, s *step) error {
 			}
 		}
 	}
+	if err := r.prepareRelease(ctx, tx, *s); err != nil {
+		return err
+	}
 	for _, module := range s.Modules {
 		if err := inventory.SetStopped(ctx, r.c, tx, module, s.Action != actionStart); err != nil {
 			return err
 		}
-		id, err := r.Releases.Start(ctx, tx, api.WorkflowRelease, api.ReleaseWorkflow{
+		in := releases.Restore{ReleaseWorkflow: api.ReleaseWorkflow{
 			Module: module, Kind: api.ReleaseScale, By: r.By, Reason: s.Action + " for the " + r.Kind + " of " + r.Module, WithData: true,
-		})
+		}}
+		if module == r.Module {
+			in.Versions = r.Version.Pinned
+		}
+		id, err := r.Releases.Start(ctx, tx, api.WorkflowRelease, in)
 		if err != nil {
 			return err
 		}

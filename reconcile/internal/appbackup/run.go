@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -33,7 +34,8 @@ type progress struct {
 	// Request is set until a restore or move has its turn, and is then planned again.
 	Request *request `json:"request,omitempty"`
 	// Upload is set if the restore is an import.
-	Upload *api.DumpUpload `json:"upload,omitempty"`
+	Upload  *api.DumpUpload `json:"upload,omitempty"`
+	Version versionChange   `json:"version,omitzero"`
 	// Exposed is set once a replica may have written to the new data, so that undoing the run must not delete it.
 	Exposed bool `json:"exposed,omitempty"`
 	// Notes tell the operator about data that may hold writes which the module no longer has.
@@ -66,6 +68,12 @@ type step struct {
 	Missing []string `json:"missing,omitempty"`
 	// Volumes names those that a relocation takes along.
 	Volumes []string `json:"volumes,omitempty"`
+	// Recreate is set if a relocation brings back a removed module.
+	Recreate *recreation `json:"recreate,omitempty"`
+	// Version describes the one that the step restores.
+	Version string `json:"version,omitempty"`
+	// Objects names the images and source that the step copies.
+	Objects []string `json:"objects,omitempty"`
 	// Precopy marks a save whose only purpose is to shorten the next one.
 	Precopy bool `json:"precopy,omitempty"`
 	// Point is the restore point that a save writes or a download reads, instead of the target.
@@ -141,7 +149,18 @@ func (s step) String() string {
 		return "return to the previous data" + on
 	case actionDelete:
 		return "delete " + s.Deleted.String()
+	case command.BackupEscrow.Name:
+		return "encrypt the secrets to the recovery key" + on
+	case command.RestoreVersion.Name:
+		return "download the version" + on
+	case actionVersion:
+		return "return to " + s.Version + ", with its settings, config, secrets and domains"
+	case actionUndoVersion:
+		return "return to the previous version"
 	case actionRelocate:
+		if s.Recreate != nil {
+			return fmt.Sprintf("recreate %s on %s, stopped, from %s", s.Move.Module, strings.Join(slices.Sorted(maps.Keys(s.Recreate.Origins)), ", "), s.Version)
+		}
 		return s.Move.String()
 	}
 	return s.Action + " " + strings.Join(s.Modules, ", ")
@@ -162,6 +181,7 @@ func newRun(c *extension.Context, module, kind, by string) *run {
 // status returns the run as the API shows it.
 func (r *run) status() api.BackupRun {
 	status := r.BackupRun
+	status.WithVersion = r.Version.Whole
 	status.PausedMillis, status.DataInPlace = r.LongestPause, r.State == api.RunFailed && r.Failure == "" && len(r.Warnings) > 0
 	if r.HasPoint {
 		status.RestorePoint = r.ID

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 )
@@ -24,6 +25,8 @@ type request struct {
 	Point  *storedPoint    `json:"point,omitempty"`  // set if Source is a restore point
 	// Nodes must report, or turn out to be unreachable, before the run begins.
 	Nodes []string `json:"nodes,omitempty"`
+
+	version *moduleversion.Record // to restore with the data; set only while the run is planned
 }
 
 func (p *planner) planRequest(ctx context.Context, r *run, in request) (err error) {
@@ -39,7 +42,7 @@ func (p *planner) planRequest(ctx context.Context, r *run, in request) (err erro
 	} else if in.FromModule != "" {
 		r.Plan, omitted, err = p.planFromModule(ctx, in.RestoreIn, *in.Source)
 	} else {
-		r.Plan, err = p.planRestore(ctx, in.RestoreIn, *in.Source)
+		r.Plan, err = p.planRestoreOfVersion(ctx, r, in)
 	}
 	if err != nil {
 		return err
@@ -122,7 +125,7 @@ func (r runner) awaitTurn(ctx context.Context, tx pgx.Tx) (waiting bool, err err
 	if err != nil {
 		return false, err
 	}
-	if err = p.planRequest(ctx, r.run, *r.Request); err == nil {
+	if err = r.planWithVersion(ctx, tx, p, r.run); err == nil {
 		err = r.rehearseRelocation(ctx, r.c, tx, r.Plan)
 	}
 	if refusal := (*api.Error)(nil); errors.As(err, &refusal) {

@@ -107,6 +107,9 @@ SELECT ARRAY(SELECT name FROM mesh.nodes WHERE name IN (
 // the settings of the one that it replaces.
 func (d *drafter) pinDeployedVersion(ctx context.Context, deployed versions, assigned, leaving []string) error {
 	module := d.release.Module
+	if len(d.release.Restored) > 0 {
+		deployed = d.release.Restored
+	}
 	stopped, err := inventory.Stopped(ctx, d.tx)
 	if err == nil && len(deployed) == 0 {
 		deployed, err = lastVersions(ctx, d.tx, module)

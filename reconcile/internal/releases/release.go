@@ -29,8 +29,9 @@ type progress struct {
 	Build     string   `json:"build,omitempty"`     // see [api.ReleaseIn.Manifest]
 	KeepBuild bool     `json:"keepBuild,omitempty"` // see [api.ReleaseIn.KeepBuild]
 	// StopsOrStarts is set if the request stopped or started the module.
-	StopsOrStarts bool `json:"stopsOrStarts,omitempty"`
-	WithData      bool `json:"withData,omitempty"` // see [api.ReleaseWorkflow.WithData]
+	StopsOrStarts bool     `json:"stopsOrStarts,omitempty"`
+	WithData      bool     `json:"withData,omitempty"` // see [api.ReleaseWorkflow.WithData]
+	Restored      versions `json:"restored,omitempty"` // see [Restore.Versions]
 	// Settings names the settings that the request changed. A failure restores them.
 	Settings []string `json:"settings,omitempty"`
 	// ReplacedConfig is the revision of the config that was current before a rollback's request. A failure restores it.

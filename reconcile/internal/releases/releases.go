@@ -54,7 +54,7 @@ func Extension(d *delivery.Delivery, points restorepoint.Service) extension.Exte
 // AcceptsInput identifies the workflows of this extension, so that a plugin can implement [extension.Workflows] too.
 func (s *service) AcceptsInput(input any) bool {
 	switch input.(type) {
-	case delivery.Push, api.ReleaseWorkflow:
+	case delivery.Push, api.ReleaseWorkflow, Restore:
 		return true
 	}
 	return false
@@ -68,7 +68,10 @@ func (s *service) Start(ctx context.Context, tx pgx.Tx, kind string, input any) 
 	if push, ok := input.(delivery.Push); ok && kind == delivery.WorkflowPush {
 		return s.startPush(ctx, tx, push)
 	}
-	in, ok := input.(api.ReleaseWorkflow)
+	in, ok := input.(Restore)
+	if !ok {
+		in.ReleaseWorkflow, ok = input.(api.ReleaseWorkflow)
+	}
 	if !ok || kind != api.WorkflowRelease || in.Kind == api.ReleaseRollback {
 		return "", fmt.Errorf("start workflow %q: unsupported kind or input (%T)", kind, input)
 	}
@@ -77,7 +80,7 @@ func (s *service) Start(ctx context.Context, tx pgx.Tx, kind string, input any) 
 		return "", fmt.Errorf("start a release of %s: %w", in.Module, err)
 	}
 	r := newRelease(request, in.By)
-	r.WithData = in.WithData
+	r.WithData, r.Restored = in.WithData, in.Versions
 	if err := s.insert(ctx, tx, r); err != nil {
 		return "", err
 	}

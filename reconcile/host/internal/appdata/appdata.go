@@ -143,6 +143,9 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 		}
 	}
 	switch kind {
+	case command.BackupEscrow.Name:
+		out.Escrowed, err = t.escrowSecrets()
+		return out, err
 	case command.RestoreSwap.Name:
 		return out, t.forEachPart(ctx, copier.swap)
 	case command.RestoreCommit.Name:
@@ -162,14 +165,21 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 	case command.BackupPrepare.Name:
 		err = t.store.Ensure(ctx)
 	case command.BackupSave.Name:
-		out, err = t.saveParts(ctx)
+		if out, err = t.saveParts(ctx); err == nil {
+			t.saveVersion(ctx)
+		}
+	case command.RestoreVersion.Name:
+		err = t.sendObjects(ctx)
 	case command.BackupRecord.Name:
+		t.saveVersion(ctx)
 		err = t.store.Record(ctx, t.Node, storedBackup(t.BackupIn))
 	case command.BackupExpire.Name:
 		stored, err = t.store.Expire(ctx, backupstore.Retention(t.Keep))
 	case command.BackupScan.Name:
 		if stored, err = t.store.List(ctx); errors.Is(err, restic.ErrNoRepository) {
 			err = fmt.Errorf("the target has no backup of %s, or is not mounted: %w", t.Module, err)
+		} else if err == nil {
+			err = t.sendRecords(ctx, stored)
 		}
 	case command.RestoreStage.Name:
 		err = t.forEachPart(ctx, copier.stage)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -40,12 +41,20 @@ func (m meshCopier) download(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+m.access.Controller+api.BackupDownload.Path(), bytes.NewReader(body))
+	return m.callController(ctx, http.MethodPost, api.BackupDownload.Path(), bytes.NewReader(body), w)
+}
+
+// callController sends a request with the command's ticket, and copies the response to w.
+func (t *task) callController(ctx context.Context, method, path string, body io.Reader, w io.Writer) error {
+	request, err := http.NewRequestWithContext(ctx, method, "https://"+t.access.Controller+path, body)
 	if err != nil {
 		return err
 	}
-	request.Header.Set("Content-Type", "application/json")
-	config := pki.ClientConfig(m.access.Fingerprint)
+	if method == http.MethodPost {
+		request.Header.Set("Content-Type", "application/json")
+	}
+	request.Header.Set(backupstore.TicketHeader, t.access.Ticket)
+	config := pki.ClientConfig(t.access.Fingerprint)
 	config.ServerName = pki.ControllerName
 	transport := &http.Transport{
 		TLSClientConfig: config, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSHandshakeTimeout: dialTimeout, DisableKeepAlives: true,

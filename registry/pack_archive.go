@@ -1,6 +1,4 @@
-// Package imagetar writes registry content to a tar archive, and loads it again. The same content always gives the same bytes,
-// so restic stores it once.
-package imagetar
+package registry
 
 import (
 	"archive/tar"
@@ -9,17 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-
-	"github.com/mesh-control/mesh/registry"
 )
 
-// pieceRecord is the PAX record that has an entry's [registry.Piece] as JSON.
+// pieceRecord is the PAX record that has an entry's [Piece] as JSON.
 const pieceRecord = "MESH.piece"
 
-// Write archives everything that export gives to the packer.
-func Write(w io.Writer, client *registry.Client, export func(*registry.Packer) error) error {
+// WriteArchive writes a tar archive of everything that export gives to the packer. The same content always gives the same bytes.
+func (c *Client) WriteArchive(w io.Writer, export func(*Packer) error) error {
 	archive := tar.NewWriter(w)
-	err := export(client.NewPacker(func(piece registry.Piece, content io.Reader) error {
+	err := export(c.NewPacker(func(piece Piece, content io.Reader) error {
 		description, err := json.Marshal(piece)
 		if err != nil {
 			return err
@@ -41,8 +37,8 @@ func Write(w io.Writer, client *registry.Client, export func(*registry.Packer) e
 	return archive.Close()
 }
 
-// Load uploads an archive's content to a registry, which verifies its digests. It fails at the first piece that allowed refuses.
-func Load(ctx context.Context, r io.Reader, client *registry.Client, allowed func(registry.Piece) bool) error {
+// LoadArchive uploads an archive's content to the registry, which verifies its digests. It fails at the first piece that allowed refuses.
+func (c *Client) LoadArchive(ctx context.Context, r io.Reader, allowed func(Piece) bool) error {
 	archive := tar.NewReader(r)
 	for {
 		header, err := archive.Next()
@@ -52,7 +48,7 @@ func Load(ctx context.Context, r io.Reader, client *registry.Client, allowed fun
 		if err != nil {
 			return fmt.Errorf("read the archive of images: %w", err)
 		}
-		var piece registry.Piece
+		var piece Piece
 		if err := json.Unmarshal([]byte(header.PAXRecords[pieceRecord]), &piece); err != nil {
 			return fmt.Errorf("read %.200q in the archive of images: %w", header.Name, err)
 		}
@@ -60,7 +56,7 @@ func Load(ctx context.Context, r io.Reader, client *registry.Client, allowed fun
 			return fmt.Errorf("the archive of images has the unexpected entry %.200q", header.Name)
 		}
 		var opened bool
-		err = client.Unpack(ctx, piece, func() (io.ReadCloser, error) {
+		err = c.Unpack(ctx, piece, func() (io.ReadCloser, error) {
 			if opened { // a stream cannot be read again
 				return nil, errors.New("the registry interrupted the upload; repeat the command")
 			}

@@ -1,0 +1,138 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
+	"github.com/mesh-control/mesh/reconcile/internal/routing"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
+)
+
+// captureVersion records a module's deployed or last version under the ID of a backup or restore point, unless that has one.
+func (s *service) captureVersion(ctx context.Context, tx pgx.Tx, module, id string) error {
+	record, err := s.readVersion(ctx, tx, module, id)
+	if err != nil {
+		return err
+	}
+	if record != nil {
+		return nil
+	}
+	if record, err = s.describeVersion(ctx, tx, module); record == nil {
+		return err
+	}
+	if err := s.addSurroundings(ctx, tx, record); err != nil {
+		return err
+	}
+	if record.Source, err = builds.ExportSource(ctx, tx, module, record.Manifests[record.Manifest].Source.Commit); err != nil {
+		return err
+	}
+	if digest := record.Source.Snapshot.Digest; digest != "" {
+		err := storeSource(ctx, tx, module, digest, catalogue.ReadSnapshot(ctx, tx, module, digest))
+		if errors.Is(err, upload.ErrDamaged) { // it was removed meanwhile
+			record.Source = moduleversion.Source{}
+		} else if err != nil {
+			return err
+		}
+	}
+	return s.storeVersion(ctx, tx, id, record)
+}
+
+// describeVersion returns a module's manifests, settings, config and secrets. It is nil if no version of it is retained.
+func (s *service) describeVersion(ctx context.Context, tx pgx.Tx, module string) (*moduleversion.Record, error) {
+	deployed, common, err := releases.LastDeployed(ctx, tx, module)
+	if len(deployed) == 0 {
+		return nil, err
+	}
+	record := &moduleversion.Record{Module: module, Manifest: common.Manifest, Replicas: map[string]moduleversion.Replica{}}
+	var digests []string
+	for _, version := range deployed {
+		digests = append(digests, version.Manifest)
+	}
+	if record.Manifests, err = inventory.Documents(ctx, tx, digests); err != nil {
+		return nil, err
+	}
+	for node, version := range deployed {
+		manifest, retained := record.Manifests[version.Manifest]
+		if !retained {
+			return nil, nil
+		}
+		replica := moduleversion.Replica{Manifest: version.Manifest, Settings: version.Settings, Bindings: version.Bindings}
+		if len(secrets.NodeSecretNames(manifest)) > 0 {
+			pushed, err := delivery.ReadPushedToAll(ctx, tx, []string{node})
+			if err != nil {
+				return nil, err
+			}
+			if replica.Secrets, err = secrets.ExportNodeSecrets(ctx, tx, manifest, node, pushed[node].ResourcesOf(module)); err != nil {
+				return nil, err
+			}
+			if err := s.addEscrowed(ctx, tx, module, replica.Secrets); err != nil {
+				return nil, err
+			}
+		}
+		record.Replicas[node] = replica
+	}
+	if err := s.Secrets.ExportVersion(ctx, tx, record, common.Config.Own); err != nil {
+		return nil, err
+	}
+	return record, nil
+}
+
+// addEscrowed gives secrets the copies for the recovery key that the newest backup has of the same values.
+func (s *service) addEscrowed(ctx context.Context, tx pgx.Tx, module string, current map[string]moduleversion.NodeSecret) error {
+	backups, err := readBackups(ctx, tx, module)
+	if len(backups) == 0 {
+		return err
+	}
+	newest, err := s.readVersion(ctx, tx, module, backups[0].ID)
+	if newest == nil {
+		return err
+	}
+	for _, replica := range newest.Replicas {
+		for name, secret := range current {
+			if earlier := replica.Secrets[name]; earlier.ValueID() == secret.ValueID() {
+				secret.Escrowed = earlier.Escrowed
+				current[name] = secret
+			}
+		}
+	}
+	return nil
+}
+
+// addSurroundings adds what a removal deletes, apart from the version itself.
+func (s *service) addSurroundings(ctx context.Context, tx pgx.Tx, record *moduleversion.Record) error {
+	module := record.Module
+	p, err := newPlanner(ctx, tx, settings{})
+	if err != nil {
+		return err
+	}
+	record.Domains, record.Grants, record.Shares = p.mesh.Domains[module], p.mesh.Granted[module], p.mesh.Shares[module]
+	record.Data = slices.DeleteFunc(p.deployedData(module), func(part api.BackupPart) bool { return isFile(part) && !p.hasVolume(module, part.Node, part) })
+	placements, err := s.Placements(ctx, tx)
+	if err != nil {
+		return err
+	}
+	for _, in := range placements {
+		if in.Module == module {
+			record.Placements = append(record.Placements, moduleversion.Placement{PlaceIn: in, Nodes: slices.Sorted(maps.Keys(in.PerNode))})
+		}
+	}
+	record.Passwords, err = routing.ExportPasswords(ctx, s.Secrets, tx, module)
+	return err
+}
+
+// hasVolume reports whether a part is a volume that exists on a node.
+func (p *planner) hasVolume(module, node string, part api.BackupPart) bool {
+	return part.Kind == api.PartVolume && slices.ContainsFunc(p.volumes[module], func(v api.Volume) bool { return v.Node == node && v.HasName(part.Name) })
+}

@@ -1,0 +1,225 @@
+package appbackup
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// The actions that release a stopped module with another version.
+const (
+	actionVersion     = "version"
+	actionUndoVersion = "undo-version"
+)
+
+// versionChange is the part of a restore or move that concerns the module's version and secrets.
+type versionChange struct {
+	Whole     bool              `json:"whole,omitempty"`     // the module gets the backup's version
+	Recreates bool              `json:"recreates,omitempty"` // implies Whole
+	Local     bool              `json:"local,omitempty"`     // the backup is a restore point
+	Origins   map[string]string `json:"origins,omitempty"`   // by node: the backup's replica that it continues
+	Secrets   secretChange      `json:"secrets,omitzero"`
+	// Pinned holds, by node, the versions that the run's releases give the module, once it has changed them.
+	Pinned map[string]splice.Version `json:"pinned,omitempty"`
+	Before replacedVersion           `json:"before,omitzero"`
+}
+
+// planWithVersion plans a restore or move, including what happens to the module's version and secrets.
+func (s *service) planWithVersion(ctx context.Context, tx pgx.Tx, p *planner, r *run) (err error) {
+	in := *r.Request
+	if onlyData := in.FromModule != "" || r.Upload != nil || (in.Point != nil && in.Point.Leftover); onlyData {
+		if in.WithVersion {
+			return noVersionError(r.Module, r.Backup)
+		}
+		return p.planRequest(ctx, r, in)
+	}
+	var record *moduleversion.Record
+	if in.Source != nil {
+		record, err = s.readVersion(ctx, tx, r.Module, in.Source.ID)
+	} else if len(p.nodeSecretNames(r.Module)) > 0 {
+		record, err = s.describeVersion(ctx, tx, r.Module)
+	}
+	if err != nil {
+		return err
+	}
+	_, exists := p.mesh.Manifests[r.Module]
+	r.Version = versionChange{Whole: in.WithVersion, Local: in.Point != nil}
+	switch {
+	case record == nil && in.Source != nil && (in.WithVersion || !exists):
+		return noVersionError(r.Module, in.Source.ID)
+	case record == nil:
+		return p.planRequest(ctx, r, in)
+	}
+	if r.Version.Recreates, err = p.mustRecreate(ctx, in); err != nil {
+		return err
+	}
+	if r.Version.Whole = in.WithVersion || r.Version.Recreates; r.Version.Whole {
+		in.version = record
+	}
+	if err := p.planRequest(ctx, r, in); err != nil {
+		return err
+	}
+	if !r.Version.Recreates {
+		r.Version.Origins = p.originsOf(r)
+	}
+	if r.Version.Whole {
+		if err := s.addVersionSteps(ctx, tx, p, r, record); err != nil {
+			return err
+		}
+	}
+	return s.planSecrets(ctx, tx, p, r, record)
+}
+
+// mustRecreate reports whether a restore is of a module that has been removed. One that has only lost its nodes keeps its
+// version, if the request says where it goes.
+func (p *planner) mustRecreate(ctx context.Context, in request) (bool, error) {
+	if in.Source == nil || len(p.deployed[in.Module]) > 0 {
+		return false, nil
+	}
+	last, _, err := releases.LastDeployed(ctx, p.q, in.Module)
+	if err != nil {
+		return false, err
+	}
+	if _, exists := p.mesh.Manifests[in.Module]; !exists || in.WithVersion || len(last) == 0 {
+		return true, nil
+	}
+	needsReplica := slices.ContainsFunc(in.Source.Parts, func(part api.BackupPart) bool { return isFile(part) || p.hasLostDatabase(in.Module, part) })
+	return needsReplica && len(p.assigned[in.Module]) == 0 && in.To+in.Provider+in.Only == "", nil
+}
+
+// planRestoreOfVersion plans the steps for a restore's data, as the version that will run on it needs them.
+func (p *planner) planRestoreOfVersion(ctx context.Context, r *run, in request) ([]step, error) {
+	if in.version == nil {
+		return p.planRestore(ctx, in.RestoreIn, *in.Source)
+	}
+	after := *p
+	after.restoresVersion = true
+	after.mesh.Manifests = maps.Clone(p.mesh.Manifests)
+	after.mesh.Manifests[in.Module] = compose.Manifest{Digest: in.version.Manifest, Document: in.version.Manifests[in.version.Manifest]}
+	if r.Version.Recreates {
+		return after.planRecreation(ctx, r, in)
+	}
+	return after.planRestore(ctx, in.RestoreIn, *in.Source)
+}
+
+// originsOf returns, for each node that has the module after a run, the node whose replica it continues.
+func (p *planner) originsOf(r *run) map[string]string {
+	origins := map[string]string{}
+	for _, node := range p.assigned[r.Module] {
+		origins[node] = node
+	}
+	for _, s := range r.Plan {
+		if s.Move.To != "" {
+			delete(origins, s.Move.From)
+			origins[s.Move.To] = s.Move.From
+		}
+		for _, part := range s.Parts {
+			if s.Action == command.RestoreSwap.Name && isFile(part) {
+				origins[s.Node] = part.Node
+			}
+		}
+	}
+	return origins
+}
+
+// addVersionSteps makes a restore change the version while the module is stopped. The data is downloaded after that, because
+// only the restored version has its paths.
+func (s *service) addVersionSteps(ctx context.Context, tx pgx.Tx, p *planner, r *run, record *moduleversion.Record) error {
+	if !r.Version.Recreates {
+		inserted := p.pointForUnmounted(r)
+		inserted = append(inserted, step{
+			Action: actionVersion, Modules: []string{r.Module}, Version: describeBuild(record.Manifest, record.Manifests[record.Manifest]),
+			Undo: releaseStep(actionUndoVersion, []string{r.Module}),
+		})
+		r.Plan = slices.DeleteFunc(r.Plan, func(s step) bool {
+			if s.Action == command.RestoreStage.Name {
+				inserted = append(inserted, s)
+			}
+			return s.Action == command.RestoreStage.Name
+		})
+		r.Plan = slices.Insert(r.Plan, slices.IndexFunc(r.Plan, func(s step) bool { return s.Action == command.RestoreSwap.Name }), inserted...)
+	} else if len(record.Grants) > 0 {
+		r.note(fmt.Sprintf("%s gets its grants %q again", r.Module, record.Grants))
+	}
+	download, err := s.planVersionDownload(ctx, tx, p, r, record)
+	r.Plan = append(download, r.Plan...)
+	return err
+}
+
+// pointForUnmounted adds to a restore's point the volumes that it replaces, and that only the restored version mounts.
+func (p *planner) pointForUnmounted(r *run) []step {
+	if r.Request.NoBackup {
+		return nil
+	}
+	var saved, unsaved []api.BackupPart
+	for _, s := range r.Plan {
+		if s.writesPoint() {
+			saved = append(saved, s.Parts...)
+		}
+		for _, part := range s.Parts {
+			present := api.BackupPart{Kind: part.Kind, Name: part.Name, Node: s.Node}
+			if s.Action == command.RestoreSwap.Name && p.hasVolume(r.Module, s.Node, present) && indexOfPart(saved, present) < 0 && p.canCopyVersions(s.Node) {
+				unsaved = append(unsaved, present)
+			}
+		}
+	}
+	return r.pointSteps(unsaved, false)
+}
+
+func describeBuild(digest string, manifest schema.Manifest) string {
+	if manifest.Source.Commit == "" {
+		return "build " + api.Short(digest)
+	}
+	return fmt.Sprintf("build %s of commit %.12s", api.Short(digest), manifest.Source.Commit)
+}
+
+// planVersionDownload returns the step that gets from the target what the mesh no longer has of a version, if anything.
+func (s *service) planVersionDownload(ctx context.Context, tx pgx.Tx, p *planner, r *run, record *moduleversion.Record) ([]step, error) {
+	objects, err := s.missingImages(ctx, tx, record)
+	switch {
+	case err != nil:
+		return nil, err
+	case r.Version.Local && len(objects) > 0:
+		return nil, &api.Error{
+			Code: api.CodeBlocked, Message: "the registry lacks the images of restore point " + r.Backup,
+			Remedy: "deploy the module, and then restore without --with-version; or choose a backup from mesh backup ls " + r.Module,
+		}
+	case r.Version.Local:
+		return nil, nil
+	}
+	if digest := record.Source.Snapshot.Digest; digest != "" {
+		retained, err := builds.SnapshotCommit(ctx, tx, r.Module, digest)
+		if err != nil {
+			return nil, err
+		}
+		if retained == "" {
+			objects = append(objects, backupstore.SourcePrefix+digest)
+		}
+	}
+	if len(objects) == 0 {
+		return nil, nil
+	}
+	node, err := p.anyNode(r.Module)
+	if err != nil {
+		return nil, err
+	}
+	if !p.canCopyVersions(node) {
+		return nil, &api.Error{
+			Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old to download a version", Remedy: "upgrade it: " + compose.UpgradeHost(node),
+		}
+	}
+	return []step{{Action: command.RestoreVersion.Name, Node: node, Objects: objects}}, nil
+}

@@ -1,0 +1,202 @@
+package appbackup
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// secretChange lists the secrets that follow a run's data. It has no plaintext.
+type secretChange struct {
+	Shared  []string        `json:"shared,omitempty"` // names in the backup's version
+	Carried []carriedSecret `json:"carried,omitempty"`
+	Applied bool            `json:"applied,omitempty"`
+}
+
+// carriedSecret is a value for one node, and the one that it replaces there, if any.
+type carriedSecret struct {
+	Node     string                   `json:"node"`
+	Name     string                   `json:"name"`
+	Value    moduleversion.NodeSecret `json:"value"`
+	Replaced moduleversion.NodeSecret `json:"replaced,omitzero"`
+}
+
+// nodeSecretNames returns the secrets of which a module's deployed versions, or else its newest, have a value for each node.
+func (p *planner) nodeSecretNames(module string) (names []string) {
+	if len(p.deployed[module]) == 0 {
+		return secrets.NodeSecretNames(p.mesh.Manifests[module].Document)
+	}
+	for _, manifest := range p.deployed[module] {
+		names = append(names, secrets.NodeSecretNames(manifest)...)
+	}
+	return names
+}
+
+// restoresSecret reports whether a secret returns to the backup's value although the module has a usable one. Data may be
+// encrypted with a generated secret, whereas a given one belongs to the version.
+func (r *run) restoresSecret(given bool) bool {
+	return r.Version.Whole || (!given && r.Kind == api.RunRestore && r.Request.Only == "")
+}
+
+// planSecrets chooses the secrets that follow the data.
+func (s *service) planSecrets(ctx context.Context, tx pgx.Tx, p *planner, r *run, record *moduleversion.Record) error {
+	for _, secret := range record.Shared {
+		same, err := s.Secrets.HasShared(ctx, tx, r.Module, secret)
+		if err != nil {
+			return err
+		}
+		if !same && r.restoresSecret(secret.Given) {
+			r.Version.Secrets.Shared = append(r.Version.Secrets.Shared, secret.Name)
+			r.noteEarlierSecret(secret.Name)
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(r.Version.Origins)) {
+		replica := r.replicaWithSecrets(record, node)
+		current, err := secrets.ExportNodeSecrets(ctx, tx, record.Manifests[replica.Manifest], node, nil)
+		if err != nil {
+			return err
+		}
+		for _, name := range slices.Sorted(maps.Keys(replica.Secrets)) {
+			if !r.Version.Whole && !slices.Contains(p.nodeSecretNames(r.Module), name) {
+				continue
+			}
+			carried := carriedSecret{Node: node, Name: name, Value: replica.Secrets[name], Replaced: current[name]}
+			if err := s.planNodeSecret(ctx, tx, r, carried, slices.Contains(p.assigned[r.Module], node)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// replicaWithSecrets returns the backup's replica whose secrets a node gets, or none. An only replica continues the backup's
+// only one, even if no files connect them.
+func (r *run) replicaWithSecrets(record *moduleversion.Record, node string) moduleversion.Replica {
+	if len(record.Replicas) == 1 && len(r.Version.Origins) == 1 {
+		return slices.Collect(maps.Values(record.Replicas))[0]
+	}
+	return record.Replicas[r.Version.Origins[node]]
+}
+
+func (r *run) noteEarlierSecret(name string) {
+	if !r.Version.Recreates {
+		r.note("the backup has another value of secret " + name + ", which is restored with the data")
+	}
+}
+
+// planNodeSecret adds a secret to the run, unless the node's present value will do. stays is set if the node already has the module.
+func (s *service) planNodeSecret(ctx context.Context, tx pgx.Tx, r *run, c carriedSecret, stays bool) error {
+	reseal, err := s.Secrets.ResealRequest(ctx, tx, c.Node, r.Module, c.Name, c.Value)
+	if err != nil {
+		return err
+	}
+	in, fingerprint := r.Request, pki.KeyFingerprint(reseal.SealingKey)
+	hasValue, canOpen := c.Replaced.Sealed.Recipient == fingerprint, c.Value.Sealed.Recipient == fingerprint
+	keepsValue := (stays || c.Value.Given) && !r.restoresSecret(c.Value.Given)
+	resealed, isResealed := findSealed(in.Secrets, reseal.Info)
+	switch {
+	case hasValue && (keepsValue || c.Replaced.ValueID() == c.Value.ValueID()):
+		return nil
+	case canOpen:
+	case isResealed && resealed.Recipient == fingerprint:
+		c.Value.Sealed = resealed
+	case in.NewSecrets, c.Value.Given && (hasValue || len(reseal.Encrypted) == 0): // an operator can give it again
+		r.note(fmt.Sprintf("%s does not get the data's value of secret %s", c.Node, c.Name))
+		return nil
+	case in.DryRun && len(reseal.Encrypted) > 0:
+		r.BackupRun.Secrets = append(r.BackupRun.Secrets, reseal)
+		return nil
+	default:
+		return r.lockedSecretError(reseal)
+	}
+	if hasValue && stays {
+		r.noteEarlierSecret(c.Name)
+	}
+	c.Value.Escrowed = nil
+	r.Version.Secrets.Carried = append(r.Version.Secrets.Carried, c)
+	return nil
+}
+
+func findSealed(resealed *api.ResealedSecrets, info string) (schema.Sealed, bool) {
+	if resealed != nil {
+		if i := slices.IndexFunc(resealed.Sealed, func(sealed schema.Sealed) bool { return sealed.Info == info }); i >= 0 {
+			return resealed.Sealed[i], true
+		}
+	}
+	return schema.Sealed{}, false
+}
+
+func (r *run) lockedSecretError(secret api.EscrowedSecret) error {
+	refusal := secret.Refusal(r.Module)
+	switch {
+	case len(secret.Encrypted) > 0:
+	case r.Kind == api.RunMove:
+		refusal.Remedy = "run mesh backup run " + r.Module + ", and then " + refusal.Remedy
+	default:
+		refusal.Message += ", and the backup has no copy for the recovery key"
+		refusal.Remedy = "choose another backup; or, if the data does not depend on the secret, pass --new-secrets"
+	}
+	return refusal
+}
+
+// syncSecrets gives the module the secrets of the data that it has: the run's, or after its undo the previous ones.
+func (r runner) syncSecrets(ctx context.Context, tx pgx.Tx) error {
+	change := &r.Version.Secrets
+	staysChanged := change.Applied && (r.revertFailed() || r.Version.Recreates)
+	apply := r.Failure == "" || staysChanged
+	if apply == change.Applied || len(change.Shared)+len(change.Carried) == 0 {
+		return nil
+	}
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return err
+	}
+	source := r.ID
+	if apply {
+		if err := r.captureOrWarn(ctx, tx); err != nil { // for the undo, if the run writes no restore point
+			return err
+		}
+		source = r.Backup
+	}
+	if err := r.importShared(ctx, tx, source); err != nil {
+		return err
+	}
+	for _, c := range change.Carried {
+		if !apply {
+			c.Value = c.Replaced
+		}
+		if c.Value.Sealed.Recipient == "" {
+			continue
+		}
+		if err := secrets.ImportNodeSecret(ctx, tx, c.Node, r.Module, c.Name, c.Value); err != nil {
+			return err
+		}
+	}
+	change.Applied = apply
+	return inventory.InvalidateUsers(ctx, r.c, tx, r.Module)
+}
+
+// importShared gives the run's shared secrets the values that they have in a backup.
+func (r runner) importShared(ctx context.Context, tx pgx.Tx, backup string) error {
+	record, err := r.readVersion(ctx, tx, r.Module, backup)
+	if record == nil {
+		return err
+	}
+	for _, secret := range record.Shared {
+		if slices.Contains(r.Version.Secrets.Shared, secret.Name) {
+			if err := r.service.Secrets.ImportShared(ctx, tx, r.Module, secret); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

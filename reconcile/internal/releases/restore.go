@@ -1,0 +1,33 @@
+package releases
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+)
+
+// Restore is the input of an [api.WorkflowRelease] that stops or starts a module for a restore or move.
+type Restore struct {
+	api.ReleaseWorkflow
+	// Versions replaces, by node, the versions that are deployed. Nil keeps those.
+	Versions map[string]splice.Version
+}
+
+// LastDeployed returns the versions that a module has on its nodes, or had before it left them, and the most common one.
+func LastDeployed(ctx context.Context, q extension.Queryer, module string) (byNode map[string]splice.Version, common splice.Version, _ error) {
+	all, err := deployedVersions(ctx, q, module)
+	if err == nil && len(all) == 0 {
+		all, err = lastVersions(ctx, q, module)
+	}
+	return all, all.pick(), err
+}
+
+// AssignVersions gives a module's assignments other manifests and settings, by node. As after a rollback, the pins last
+// until the next build.
+func AssignVersions(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, byNode map[string]splice.Version) error {
+	return assignVersions(ctx, c, tx, module, byNode)
+}
