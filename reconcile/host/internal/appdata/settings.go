@@ -11,16 +11,24 @@ import (
 // databaseSetting matches ALTER DATABASE … SET as pg_dump prints it. Its groups are the setting's name and value.
 var databaseSetting = regexp.MustCompile(`(?m)^ALTER DATABASE ` + sqlName + ` SET "?([\w.]+)"? TO ((?:E?'[^']*'|, )+);$`)
 
-// restoreSettings applies the dump's database settings with the owner's permissions, and notes those that the server refuses.
+// restoreSettings applies the dump's database settings and grants with the owner's permissions, and notes those that the server refuses.
 // pg_restore would apply them only to a database of the original name.
 func (d databaseCopier) restoreSettings(ctx context.Context) error {
 	file := "/tmp/" + d.restoredName() + "-" + rand.Text()
 	defer d.removeFiles(ctx, file)
-	header, err := d.readDump(ctx, file, "--create", "--schema-only", "--use-list=/dev/null")
-	if err != nil {
+	if err := d.pipeDump(ctx, false, "pg_restore", "--no-owner", "--create", "--schema-only", "--file="+file); err != nil {
 		return err
 	}
-	return d.applySettings(ctx, header)
+	var script strings.Builder
+	if err := d.exec(ctx, nil, &script, "cat", file); err != nil {
+		return err
+	}
+	if d.FromModule == "" { // another module's readers get no access
+		if err := d.applyPrivileges(ctx, entriesOfType(script.String(), "ACL")); err != nil {
+			return err
+		}
+	}
+	return d.applySettings(ctx, entriesOfType(script.String(), "DATABASE PROPERTIES"))
 }
 
 func (d databaseCopier) applySettings(ctx context.Context, header string) error {
@@ -35,12 +43,12 @@ func (d databaseCopier) applySettings(ctx context.Context, header string) error 
 	return err
 }
 
-// settingsScript prints the name of each setting that fails. The statements are in hexadecimal, so psql interprets no value.
+// settingsScript prints the name of each setting that fails.
 func settingsScript(database, header string) string {
 	var script strings.Builder
 	for _, match := range databaseSetting.FindAllStringSubmatch(header, -1) {
 		statement := fmt.Sprintf(`ALTER DATABASE "%s" SET "%s" TO %s`, database, match[1], match[2])
-		fmt.Fprintf(&script, "SELECT convert_from(decode('%x', 'hex'), 'UTF8') \\gexec\n\\if :ERROR\n\\echo %s\n\\endif\n", statement, match[1])
+		script.WriteString(tryStatement(statement, match[1]))
 	}
 	return script.String()
 }
