@@ -27,8 +27,17 @@ func recordHandovers(ctx context.Context, tx pgx.Tx, next schema.Manifest, built
 		return err
 	}
 	replaced, err := listReplacedModules(ctx, tx, next.Module)
-	if isNew := !builtBefore && len(replaced) == 0; err != nil || isNew {
+	if err != nil {
 		return err
+	}
+	var relaunched []string
+	if !builtBefore {
+		if relaunched, err = listModulesOfSameDirectory(ctx, tx, next.Module); err != nil {
+			return err
+		}
+		if len(replaced)+len(relaunched) == 0 {
+			return nil
+		}
 	}
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return err
@@ -47,7 +56,17 @@ func recordHandovers(ctx context.Context, tx pgx.Tx, next schema.Manifest, built
 			return err
 		}
 	}
+	renamed := relaunched
 	for _, previous := range replaced {
+		same, err := isSameRepository(ctx, tx, mesh.DataRepository(previous), next.Source.Repository)
+		if err != nil {
+			return err
+		}
+		if same {
+			renamed = append(renamed, previous)
+		}
+	}
+	for _, previous := range renamed {
 		if err := recordRename(ctx, tx, mesh, previous, next); err != nil {
 			return err
 		}
@@ -79,9 +98,6 @@ func recordRename(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, previous st
 	if !built || mesh.Environments[previous].Preview { // a preview's data is disposable
 		return nil
 	}
-	if same, err := isSameRepository(ctx, tx, mesh.DataRepository(previous), next.Source.Repository); err != nil || !same {
-		return err
-	}
 	data, err := describeVolumesAndSecrets(ctx, tx, previous)
 	if err != nil {
 		return err
@@ -104,6 +120,25 @@ SELECT ARRAY(SELECT gone.module FROM catalogue.sources s JOIN catalogue.sources 
 		return nil, fmt.Errorf("list the modules that %s replaces: %w", module, err)
 	}
 	return names, nil
+}
+
+// listModulesOfSameDirectory returns the other modules that were launched from the directory of a module's snapshot. Each snapshot
+// is a repository of its own. Only a directory has a checkout: an image can be launched under many names.
+func listModulesOfSameDirectory(ctx context.Context, tx pgx.Tx, module string) (names []string, _ error) {
+	own, err := newestSnapshot(ctx, tx, module)
+	if err != nil {
+		return nil, err
+	}
+	if own.Checkout == nil {
+		return nil, nil
+	}
+	all, err := listSnapshots(ctx, tx, "")
+	for _, other := range all {
+		if other.Module != module && other.Origin == own.Origin {
+			names = append(names, other.Module)
+		}
+	}
+	return names, err
 }
 
 // isSameRepository reports whether two URLs name one repository. The installer rewrites the URLs of the built-in git

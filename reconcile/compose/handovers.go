@@ -75,6 +75,8 @@ func (m Mesh) checkRename(h Handover, manifest Manifest) []api.Blocked {
 	}
 	accept := "mesh module accept " + h.Module
 	remedy := "to keep all data, restore the name " + h.Previous + " in module.json; "
+	remedy += fmt.Sprintf("to copy its files and databases: mesh backup run %[1]s && mesh stop %[1]s && mesh backup run %[1]s && "+
+		"%[2]s && mesh deploy %[3]s && mesh backup restore %[3]s --from-module %[1]s; ", h.Previous, accept, h.Module)
 	if shareFlags != "" {
 		remedy += "to keep the database: " + accept + shareFlags + "; "
 	}
