@@ -74,7 +74,7 @@ func (a *app) rootCommand() *cobra.Command {
 		a.auditCommand(), a.exportCommand(), a.capacityCommand(), a.topCommand(), a.monitoringCommand(), a.releaseHistoryCommand())
 	add("change", a.deployCommand(), a.scaleCommand(), a.stopCommand(), a.startCommand(),
 		a.buildCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(), a.pushCommand(), a.rollbackCommand(),
-		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.portForwardCommand(),
+		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.copyCommand(), a.portForwardCommand(),
 		a.volumeCommand(), a.moveCommand(), a.runJobCommand(), a.jobCommand(),
 		a.launchCommand(), a.configCommand(), a.domainCommand(), a.removeCommand(),
 		a.secretCommand(), a.routeCommand(), a.certCommand(), a.databaseCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),

@@ -40,7 +40,6 @@ var guesses = map[string]string{
 	"mesh details":        "mesh status shows what is healthy, and mesh ps lists the containers",
 	"mesh open":           "mesh route ls lists the addresses of modules, and mesh dashboard opens the dashboard",
 	"mesh whoami":         "Mesh has no such command; mesh operator ls lists the operators, and the file that --context names holds your token",
-	"mesh cp":             "Mesh has no such command; mesh exec MODULE -- cat PATH > FILE copies a file from a container",
 	"mesh pg":             "mesh database ls lists the databases, and mesh database shell MODULE opens a prompt",
 	"mesh psql":           "mesh database ls lists the databases, and mesh database shell MODULE opens a prompt",
 	"mesh module create":  "mesh launch deploys a directory, repository or image as a new module",

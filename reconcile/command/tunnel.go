@@ -32,6 +32,8 @@ type TunnelGrant struct {
 	Terminal string   `json:"terminal,omitempty"` // value of TERM; empty for no terminal
 	Seconds  int      `json:"seconds,omitempty"`  // timeout of the program; 0 for none
 
+	Copy *FileCopy `json:"copy,omitempty"`
+
 	Ports   []uint16 `json:"ports,omitempty"`
 	Service bool     `json:"service,omitempty"` // Resource is a service, not a container
 

@@ -48,6 +48,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			commands.Handler{Kind: datagate.Confirm, Do: h.handleConfirmation},
 			commands.Handler{Kind: command.TunnelExec, Do: tunnels.Open, RefusedWith: command.Exec.Name},
 			commands.Handler{Kind: command.TunnelForward, Do: tunnels.Open, RefusedWith: command.Exec.Name},
+			commands.Handler{Kind: command.TunnelCopy, Do: tunnels.CopyHandler(dataMachine{h, machine}.copyFiles), RefusedWith: command.Exec.Name},
 			commands.Handler{Kind: command.Collect, Do: collect},
 			commands.Handler{Kind: command.PartitionGPU, Do: h.handlePartitionGPU},
 			commands.Handler{Kind: command.Upgrade, Do: h.prepareUpgrade, Leave: h.requestRestart, Back: h.verifyUpgrade},

@@ -33,7 +33,7 @@ func (h *Host) detectCapabilities(ctx context.Context) []string {
 		schema.CapabilityPasswords, schema.CapabilityCommandSecrets,
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
 		command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
-		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, command.CapabilityTrials,
+		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, command.CapabilityTrials, command.CapabilityCopy,
 	}
 	if h.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, h.waits.ProbeTimeout)

@@ -57,6 +57,7 @@ var eventTypes = []struct{ name, subjects, fields, when string }{
 	{"reservation.ended", "reservation/ID", "module reason nodes", "The reservation is released or expires."},
 	{"resource.exec", "module/NAME", "by node resource program stream",
 		"An operator requests `mesh exec`. Arguments are not included, and `stream` only if it is streamed."},
+	{"resource.copy", "module/NAME", "by node resource path upload stream", "An operator requests `mesh cp`."},
 	{"resource.port-forward", "module/NAME", "by node resource ports stream", "An operator requests `mesh port-forward`."},
 	{"database.opened", "module/NAME", "by node resource operation stream",
 		"An operator requests `mesh database shell`, `url`, `export` or `import`. `resource` is the provision."},

@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "a copy replaces files without --overwrite",
+		file: "internal/protocol/filecopy/receive.go", check: "&& !r.Overwrite", without: "&& false",
+		pkg: "internal/protocol/filecopy/", test: "TestReceive",
+	},
+	{
+		name: "a restore reads another module without permission",
+		file: appbackup + "from_module.go", check: "{in.Module, backupOwner(in)}", without: "{in.Module}",
+		pkg: appbackup, test: "TestRestoreFromAnotherModule",
+	},
+	{
 		name: "a deploy does not wait for a move",
 		file: "reconcile/internal/releases/hold.go", check: "r.noteWait(hold, ahead)", without: "r.noteWait(nil, ahead)",
 		pkg: appbackup, test: "TestMoveRefusesOrQueuesEveryOtherChange",

@@ -60,7 +60,7 @@ if ! has dockerd && [ ! -S $socket ]; then
     packages='docker.io apparmor' # Docker starts no container if the kernel has AppArmor and its tools are missing
   fi
 fi
-has restic || packages="$packages restic"
+has restic || packages="$packages restic sqlite3"
 has curl || packages="$packages curl"
 if [ -n "$packages" ]; then
   has apt-get || fail "this machine has no apt-get; use an image of Debian or Ubuntu, or one that has: $packages"

@@ -85,6 +85,7 @@ var sentences = map[string]string{
 	"reservation.pending":   "Reservation {@}[ for {module}] is waiting for a node",
 	"database.opened":       "A database of {@} was opened[ to {operation}][ by {by}]",
 	"resource.console":      "The console of {@}[ on {node}] was opened[ by {by}]",
+	"resource.copy":         "A copy of files to or from {@}[ ({path})][ on {node}] was requested[ by {by}]",
 	"resource.exec":         "A command[ ({program})] was requested in {@}[ on {node}][ by {by}]",
 	"resource.port-forward": "Port forwarding to {@}[ ({ports})][ on {node}] was requested[ by {by}]",
 	"resource.repaired":     "Node {@} repaired[ {resource}]",

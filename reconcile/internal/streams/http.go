@@ -16,7 +16,7 @@ import (
 const maxRequestBytes = 8 << 20
 
 // clientPaths are those of the methods that open a stream.
-var clientPaths = []string{api.TunnelExec.Path(), api.TunnelForward.Path(), api.TunnelSSH.Path(), api.TunnelSSHNode.Path(), api.TunnelConsole.Path(),
+var clientPaths = []string{api.TunnelExec.Path(), api.TunnelCopy.Path(), api.TunnelForward.Path(), api.TunnelSSH.Path(), api.TunnelSSHNode.Path(), api.TunnelConsole.Path(),
 	api.TunnelDatabase.Path(), api.TunnelExport.Path(), api.TunnelImport.Path()}
 
 // Handler serves both ends of streams, and passes all other requests to next.

@@ -42,6 +42,7 @@ func (t *Streams) apiMethods() []extension.Method {
 		extension.Handle(api.TunnelForward, extension.Options{
 			Resources: extension.On("module", func(in api.TunnelForwardIn) string { return in.Module }), Validate: extension.Valid(validateForward), Secret: true,
 		}, t.requestForward),
+		t.copyMethod(),
 	}
 }
 
@@ -121,28 +122,41 @@ func (r request) subject() extension.Resource {
 
 // start asks the node's host to connect to the stream that [Streams.Handler] put in ctx.
 func (t *Streams) start(ctx context.Context, c *extension.MethodContext, r request) (*session, error) {
+	s, grant, err := t.reserve(ctx, c, r)
+	if err != nil {
+		return nil, err
+	}
+	return s, t.callHost(ctx, c.Tx, s, grant)
+}
+
+// reserve admits the stream, and returns the grant for [Streams.callHost].
+func (t *Streams) reserve(ctx context.Context, c *extension.MethodContext, r request) (_ *session, grant schema.Sealed, _ error) {
 	s, ok := ctx.Value(streamKey{}).(*session)
 	if !ok {
-		return nil, &api.Error{
+		return nil, grant, &api.Error{
 			Code: api.CodeInvalidInput, Message: "this method opens a stream, and requires the header Upgrade: " + stream.Protocol,
 			Remedy: "use mesh exec or mesh port-forward",
 		}
 	}
 	grant, err := t.sealGrant(ctx, c.Tx, r, s.ticket)
 	if err != nil {
-		return nil, err
+		return nil, grant, err
 	}
 	if err := t.admit(s); err != nil {
-		return nil, err
+		return nil, grant, err
 	}
 	s.request, s.hostWait = r, maxHostWait
 	if r.within > 0 && r.within < int(maxHostWait/time.Second) {
 		s.hostWait = time.Duration(r.within) * time.Second
 	}
-	s.id, err = c.Commands.Enqueue(ctx, c.Tx, extension.Command{
-		Node: r.node, Kind: r.kind.Name, Payload: command.TunnelIn{Grant: grant}, By: s.operator, NotAfter: c.Clock.Now().Add(s.hostWait),
+	return s, grant, nil
+}
+
+func (t *Streams) callHost(ctx context.Context, tx pgx.Tx, s *session, grant schema.Sealed) (err error) {
+	s.id, err = t.host.Commands.Enqueue(ctx, tx, extension.Command{
+		Node: s.node, Kind: s.kind.Name, Payload: command.TunnelIn{Grant: grant}, By: s.operator, NotAfter: t.host.Clock.Now().Add(s.hostWait),
 	})
-	return s, err
+	return err
 }
 
 // sealGrant completes the request's grant and encrypts it to the node. It fails if the node cannot open streams.

@@ -44,6 +44,8 @@ type session struct {
 	request
 	id       string // of the command to the host
 	hostWait time.Duration
+	// prepare, if not nil, runs once the client is connected, and must call [Streams.callHost] unless it fails.
+	prepare func(context.Context, *stream.Relay) error
 }
 
 // streamKey is the context key of the stream that an API call opens.
@@ -75,6 +77,12 @@ func (t *Streams) relay(ctx context.Context, host *extension.Host, s *session, c
 	context.AfterFunc(running, func() { end(errShutdown) })
 	relay, ctx := stream.NewRelay(ctx, client)
 
+	if s.prepare != nil {
+		if err := s.prepare(ctx, relay); err != nil {
+			relay.Close(cmp.Or(context.Cause(ctx), err))
+			return
+		}
+	}
 	var watching sync.WaitGroup
 	watching.Go(func() { end(t.recheck(ctx, s)) })
 	waitCtx, stopWaiting := context.WithCancel(ctx)

@@ -11,9 +11,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 )
 
 //go:embed migrations/*.sql
@@ -34,6 +37,9 @@ type Config struct {
 	Fingerprint string // of the CA that issued the controller's certificate
 	// Key signs SSH certificates. It must be the key that signs declarations, which hosts tell their VMs to trust.
 	Key ed25519.PrivateKey
+	// PlanCopy locates the files of a `mesh cp`, and Points saves those that it may replace.
+	PlanCopy func(context.Context, pgx.Tx, api.TunnelCopyIn) (node string, _ command.TunnelGrant, _ error)
+	Points   restorepoint.Service
 	// RecheckInterval is how often the token and permission of each stream are checked. 0 means 20 seconds.
 	RecheckInterval time.Duration
 	FindDatabase    DatabaseFinder
@@ -61,12 +67,12 @@ func (t *Streams) Extension() extension.Extension {
 	return extension.Extension{
 		Name:         "tunnels",
 		Requires:     []string{"inventory", "commands", "iam"},
-		CommandKinds: []command.Kind{command.TunnelExec, command.TunnelForward, command.TunnelDatabase, command.TunnelSSH},
+		CommandKinds: []command.Kind{command.TunnelExec, command.TunnelCopy, command.TunnelForward, command.TunnelDatabase, command.TunnelSSH},
 		Migrations:   extension.Migrations(migrationFiles, "tunnels"),
 		Section:      t.declareAuthority,
 		Catalog: extension.Catalog{Actions: []string{
 			api.TunnelDatabase.Action, api.TunnelExport.Action, api.TunnelImport.Action,
-			api.TunnelExec.Action, api.TunnelForward.Action, api.TunnelSSH.Action, api.TunnelSSHNode.Action, api.NodeSSHAccess.Action,
+			api.TunnelExec.Action, api.TunnelCopy.Action, api.TunnelForward.Action, api.TunnelSSH.Action, api.TunnelSSHNode.Action, api.NodeSSHAccess.Action,
 		}},
 		API: func(host *extension.Context) []extension.Method {
 			t.host = host

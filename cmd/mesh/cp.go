@@ -1,0 +1,187 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/filecopy"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func (a *app) copyCommand() *cobra.Command {
+	var in api.TunnelCopyIn
+	command := &cobra.Command{
+		Use:   "cp SOURCE DESTINATION",
+		Short: "Copy files to or from a module",
+		Long: "Copy a file, or the contents of a directory, to or from a module. One argument is MODULE[/RESOURCE]:/PATH,\n" +
+			"with the path as the container sees it. A destination in a module must be in a volume or data directory.\n\n" +
+			"If a file already exists, nothing is copied unless you pass --overwrite. In a module, that first writes\n" +
+			"a restore point.",
+		Example: "  mesh cp ./uploads shop:/app/uploads\n  mesh cp shop/worker:/tmp/report.csv .",
+		Args:    cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			from, to := splitModulePath(args[0]), splitModulePath(args[1])
+			remote, local, transfer := from, args[1], a.downloadFiles
+			if in.Upload = to != nil; in.Upload {
+				remote, local, transfer = to, args[0], a.uploadFiles
+			}
+			if (from == nil) == (to == nil) || local == "" || local == "-" {
+				return usageError("expected one MODULE:/PATH and one local path; start a local path that has a colon with ./")
+			}
+			in.Target, in.Path = a.parseResourceTarget(remote[1], in.Node), remote[2]
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				result, err := transfer(ctx, client, in, local)
+				return a.printCopyResult(in.Module, args[1], result, err)
+			})
+		},
+	}
+	addSingleNodeFlag(command, &in.Node, "node of the replica, if the module has several")
+	command.Flags().BoolVar(&in.Overwrite, "overwrite", false, "replace the files that already exist")
+	command.Flags().BoolVar(&in.NoBackup, "no-backup", false, "write no restore point, so --overwrite cannot be undone")
+	return command
+}
+
+var modulePathPattern = regexp.MustCompile(`(?s)^([a-z][a-z0-9-]*(?:/[\w.-]+)?):(.*)$`)
+
+// splitModulePath returns the groups of modulePathPattern, or nil for a local path.
+func splitModulePath(arg string) []string {
+	if filepath.VolumeName(arg) != "" {
+		return nil
+	}
+	return modulePathPattern.FindStringSubmatch(arg)
+}
+
+func (a *app) printCopyResult(module, destination string, result filecopy.Result, err error) error {
+	if result.RestorePoint != "" {
+		defer fmt.Fprintf(a.stderr, "to undo: mesh backup restore %s %s\n", module, result.RestorePoint)
+	}
+	if err != nil {
+		if result.Files > 0 {
+			fmt.Fprintln(a.stderr, "the complete files stay; to repeat the copy, pass --overwrite")
+		}
+		return streamError(err)
+	}
+	return a.printResult(result, func() {
+		fmt.Fprintf(a.stdout, "copied %s to %s (files: %d, replaced: %d)\n", formatBytes(result.Bytes), destination, result.Files, result.Replaced)
+	})
+}
+
+func (a *app) openCopy(ctx context.Context, client *apiclient.Client, in api.TunnelCopyIn) (*stream.Session, error) {
+	conn, err := client.Upgrade(ctx, api.TunnelCopy.Path(), in)
+	if err != nil {
+		return nil, err
+	}
+	return stream.Open(ctx, conn, func(note string) { fmt.Fprintln(a.stderr, "waiting for "+note) })
+}
+
+func (a *app) uploadFiles(ctx context.Context, client *apiclient.Client, in api.TunnelCopyIn, local string) (result filecopy.Result, _ error) {
+	if _, err := os.Stat(local); err != nil {
+		return result, usageError("%v", err)
+	}
+	root, name, err := openLocalPath(local)
+	if err != nil {
+		return result, err
+	}
+	defer root.Close()
+	source, err := filecopy.List(root, name, filepath.Base(local))
+	if err == nil {
+		err = source.CheckComplete()
+	}
+	if err != nil {
+		return result, fmt.Errorf("read %s: %w", local, err)
+	}
+	for _, warning := range source.Warnings(false) {
+		fmt.Fprintln(a.stderr, "warning: "+warning)
+	}
+	session, err := a.openCopy(ctx, client, in)
+	if err != nil {
+		return result, err
+	}
+	defer session.Close()
+	reader, writer := io.Pipe()
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		writer.CloseWithError(source.Send(writer, a.copyProgress()))
+	}()
+	var results headBuffer
+	_, err = session.Exec(ctx, stream.Size{}, reader, &results, io.Discard)
+	reader.Close()
+	<-sent
+	for line := range bytes.Lines(results) {
+		result = filecopy.Result{}
+		err = cmp.Or(err, json.Unmarshal(line, &result))
+	}
+	return result, err
+}
+
+func (a *app) downloadFiles(ctx context.Context, client *apiclient.Client, in api.TunnelCopyIn, local string) (result filecopy.Result, _ error) {
+	root, name, err := openLocalPath(local)
+	if err != nil {
+		return result, err
+	}
+	defer root.Close()
+	session, err := a.openCopy(ctx, client, in)
+	if err != nil {
+		return result, err
+	}
+	defer session.Close()
+	reader, writer := io.Pipe()
+	defer reader.Close()
+	go func() {
+		_, err := session.Exec(ctx, stream.Size{}, nil, writer, a.stderr)
+		writer.CloseWithError(err)
+	}()
+	result, err = filecopy.Receive(reader, filecopy.Destination{
+		Root: root, Path: name, Directory: os.IsPathSeparator(local[len(local)-1]), Overwrite: in.Overwrite, Owner: files.KeepOwner, Progress: a.copyProgress(),
+	})
+	if err == nil {
+		_, err = io.Copy(io.Discard, reader) // returns the host's error, if any
+	}
+	return result, err
+}
+
+// openLocalPath opens the innermost directory of a path that exists, and returns the path's name in it.
+func openLocalPath(local string) (_ *os.Root, name string, _ error) {
+	if resolved, err := filepath.EvalSymlinks(local); err == nil {
+		local = resolved
+	}
+	name = "."
+	for dir := filepath.Clean(local); ; dir = filepath.Dir(dir) {
+		switch info, err := os.Stat(dir); {
+		case errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir):
+		case err != nil:
+			return nil, "", err
+		case info.IsDir():
+			root, err := os.OpenRoot(dir)
+			return root, filepath.ToSlash(name), err
+		}
+		name = filepath.Join(filepath.Base(dir), name)
+	}
+}
+
+func (a *app) copyProgress() filecopy.Progress {
+	const interval = 2 * time.Second
+	printed := time.Now()
+	return func(done, total int64) {
+		if time.Since(printed) >= interval {
+			printed = time.Now()
+			fmt.Fprintf(a.stderr, "  %s of %s\n", formatBytes(done), formatBytes(total))
+		}
+	}
+}

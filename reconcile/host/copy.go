@@ -1,0 +1,203 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/filecopy"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// fileTransfer is one `mesh cp`. The host reads and writes the files itself, so the image needs no program.
+type fileTransfer struct {
+	command.FileCopy
+	machine   dataMachine
+	module    string
+	container *os.Root // its file system; nil unless it runs
+	inUse     bool     // some container of the module runs
+	fileMount bool     // the data is a single file
+}
+
+func (m dataMachine) copyFiles(ctx context.Context, grant command.TunnelGrant, stdio stream.Stdio) error {
+	t := &fileTransfer{FileCopy: *grant.Copy, machine: m, module: schema.ModuleOf(grant.Resource)}
+	t.inUse = m.CheckNotRunning(ctx, t.module) != nil
+	var err error
+	if t.container, err = m.openContainer(ctx, grant.Resource); err == nil {
+		defer t.container.Close()
+	} else if t.Within == "" {
+		return fmt.Errorf("%s is outside the module's data, so it exists only in a running container: %w", t.Path, err)
+	}
+	if !t.Upload && t.container != nil && (t.Within == "" || len(t.Covered) > 0) {
+		return t.send(t.container, path.Join(".", t.Path), stdio)
+	}
+	data, err := t.openData(ctx)
+	if err != nil {
+		return err
+	}
+	defer data.Close()
+	switch {
+	case t.Upload:
+		return t.receive(data, stdio)
+	case len(t.Covered) > 0:
+		fmt.Fprintf(stdio.Stderr, "warning: the copy lacks the other mounts below %s; copy each by itself\n", t.Path)
+	}
+	return t.send(data, t.Within, stdio)
+}
+
+func (m dataMachine) openContainer(ctx context.Context, resource string) (*os.Root, error) {
+	c, err := m.containers.RunningContainer(ctx, resource)
+	if err != nil {
+		return nil, err
+	}
+	root, err := os.OpenRoot(fmt.Sprintf("/proc/%d/root", c.PID))
+	if err != nil {
+		return nil, err
+	}
+	if !engine.InContainer(c.PID, c.ID) {
+		root.Close()
+		return nil, fmt.Errorf("the host cannot see the processes of %s", resource)
+	}
+	return root, nil
+}
+
+// openData opens the directory in which the path has the name t.Within.
+func (t *fileTransfer) openData(ctx context.Context) (*os.Root, error) {
+	if t.Volume != "" {
+		dir, err := t.machine.Volume(ctx, t.module, t.Volume, false)
+		if dir == "" {
+			return nil, cmp.Or(err, fmt.Errorf("volume %s does not exist yet; first run mesh start %s", t.Volume, t.module))
+		}
+		return os.OpenRoot(dir)
+	}
+	source := t.machine.Path(t.Source)
+	if info, _ := os.Stat(source); info != nil && !info.IsDir() {
+		source, t.Within, t.fileMount = filepath.Dir(source), path.Join(filepath.Base(source), t.Within), true
+	}
+	return os.OpenRoot(source)
+}
+
+func (t *fileTransfer) send(root *os.Root, name string, stdio stream.Stdio) error {
+	if t.Path == "/" || isWithinDir(t.Path, "/proc") || isWithinDir(t.Path, "/sys") {
+		return fmt.Errorf("%s includes the kernel's files; choose another directory, or read one with mesh exec", t.Path)
+	}
+	source, err := filecopy.List(root, name, path.Base(t.Path))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s has no %s", t.module, t.Path)
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", t.Path, err)
+	}
+	if err := source.CheckComplete(); err != nil {
+		return err
+	}
+	for _, warning := range source.Warnings(t.inUse) {
+		fmt.Fprintln(stdio.Stderr, "warning: "+warning)
+	}
+	return source.Send(stdio.Stdout, nil)
+}
+
+// receive writes a [filecopy.Result] first and last, so that the client learns of the restore point even if the stream breaks.
+func (t *fileTransfer) receive(data *os.Root, stdio stream.Stdio) error {
+	if t.fileMount && t.inUse {
+		return fmt.Errorf("%s is mounted by itself, so the container would not see a new file; first run mesh stop %s", t.Path, t.module)
+	}
+	results := json.NewEncoder(stdio.Stdout)
+	if err := results.Encode(filecopy.Result{RestorePoint: t.RestorePoint}); err != nil {
+		return err
+	}
+	dir, err := data.Open(".")
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	undisturbed := t.watchData(data)
+	result, err := filecopy.Receive(stdio.Stdin, filecopy.Destination{
+		Root: data, Path: t.Within, Directory: t.Directory, Overwrite: t.Overwrite, InUse: t.inUse, Owner: t.chooseOwner(data), CheckPath: t.checkVisible,
+		CheckRoom: func(size int64) error { return cmp.Or(undisturbed(), files.CheckFreeSpace(data.Name(), size)) },
+	})
+	if err == nil || result.Files > 0 {
+		result.RestorePoint = t.RestorePoint
+	}
+	return cmp.Or(err, os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd()))), undisturbed(), results.Encode(result))
+}
+
+func (t *fileTransfer) checkVisible(name string) error {
+	if slices.Contains(t.Covered, name) {
+		return fmt.Errorf("%s is another mount; copy to it separately", name)
+	}
+	return nil
+}
+
+// watchData returns a function that fails once the module has been stopped, started, moved or restored. It may then lack the
+// files, or have opened a database among them.
+func (t *fileTransfer) watchData(data *os.Root) func() error {
+	type state struct{ assigned, started bool }
+	read := func() state {
+		d := t.machine.currentDeclaration()
+		if d == nil {
+			return state{}
+		}
+		return state{d.Modules[t.module] != "", slices.ContainsFunc(d.Resources, func(r schema.Resource) bool {
+			return r.Type == schema.TypeContainer && schema.ModuleOf(r.ID) == t.module
+		})}
+	}
+	before := read()
+	opened, _ := data.Stat(".")
+	return func() error {
+		if present, _ := os.Stat(data.Name()); read() != before || !os.SameFile(opened, present) {
+			return fmt.Errorf("%s was stopped, started, moved or restored during the copy; repeat it with --overwrite", t.module)
+		}
+		return nil
+	}
+}
+
+// chooseOwner returns the first that is not root of the container's user, the destination's owner, and the user of a worker
+// process, as PHP-FPM has.
+func (t *fileTransfer) chooseOwner(data *os.Root) files.Owner {
+	candidates := []files.Owner{t.processOwner("proc/1/status")}
+	for name := t.Within; ; name = path.Dir(name) {
+		if info, err := data.Stat(name); err == nil {
+			stat := info.Sys().(*syscall.Stat_t)
+			candidates = append(candidates, files.Owner{UID: int(stat.Uid), GID: int(stat.Gid)})
+		}
+		if name == "." {
+			break
+		}
+	}
+	if t.container != nil {
+		processes, _ := fs.Glob(t.container.FS(), "proc/[0-9]*/status") // fails only for an invalid pattern
+		for _, status := range processes {
+			candidates = append(candidates, t.processOwner(status))
+		}
+	}
+	return candidates[max(0, slices.IndexFunc(candidates, func(o files.Owner) bool { return o.UID != 0 }))]
+}
+
+// processOwner returns the effective IDs in a status file of the container's /proc, or root if the process has ended.
+func (t *fileTransfer) processOwner(status string) (owner files.Owner) {
+	if t.container == nil {
+		return owner
+	}
+	text, _ := t.container.ReadFile(status)
+	for line := range strings.Lines(string(text)) {
+		_, _ = fmt.Sscanf(line, "Uid: %d %d", new(int), &owner.UID)
+		_, _ = fmt.Sscanf(line, "Gid: %d %d", new(int), &owner.GID)
+	}
+	return owner
+}

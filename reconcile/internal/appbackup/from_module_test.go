@@ -1,0 +1,49 @@
+package appbackup
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+func TestRestoreFromAnotherModule(t *testing.T) {
+	m := newMesh(t)
+	m.serving = true
+	m.tick()
+	m.serving = false
+	m.backUp()
+	m.record(application("staging", "1", withVolume))
+	m.assignAndDeploy(api.AssignIn{Module: "staging"}, "n4")
+	into := func(module string) api.RestoreIn {
+		return api.RestoreIn{MoveIn: api.MoveIn{Module: module}, FromModule: "shop"}
+	}
+	wantError(m, api.BackupRestore, into("worker"), "no place") // it shares the database of shop
+	wantError(m, api.BackupRestore, into("unknown"), "not deployed")
+
+	for operator, modules := range map[string][]string{"source": {"shop"}, "destination": {"staging"}, "both": {"shop", "staging"}} {
+		m.exec(`INSERT INTO mesh.operators (name, token_sha256, actions) VALUES ($1, sha256($2), '{}')`, operator, []byte(operator))
+		m.exec(`INSERT INTO mesh.grants (operator, role, scope, granted_by) SELECT $1, 'admin', 'module/' || unnest($2::text[]), ''`, operator, modules)
+	}
+	for _, operator := range []string{"source", "destination"} {
+		if _, err := api.BackupRestore.Do(t.Context(), m.As(extension.Caller{Name: operator}), into("staging")); !strings.Contains(fmt.Sprint(err), "lacks permission") {
+			t.Fatalf("restore by the administrator of the %s: error = %v, want a lack of permission", operator, err)
+		}
+	}
+	run, err := api.BackupRestore.Do(t.Context(), m.As(extension.Caller{Name: "both"}), into("staging"))
+	m.check(err)
+	if run = m.wantEnd(run, api.RunSucceeded); run.RestorePoint == "" || slices.Contains(m.log, "n1 stop shop") {
+		t.Errorf("restore point = %q after %q, want one, and shop left running", run.RestorePoint, m.log)
+	}
+	for name, copies := range map[string][2][]int{
+		"database": {m.hosts["n2"].data["database staging"], m.hosts["n2"].data["database shop"]},
+		"volume":   {m.hosts["n4"].data["volume staging/files"], m.hosts["n1"].data["volume shop/files"]},
+	} {
+		if len(copies[0]) == 0 || !slices.Equal(copies[0], copies[1]) {
+			t.Errorf("%s of staging = %v, want the writes of shop, %v", name, copies[0], copies[1])
+		}
+	}
+}
