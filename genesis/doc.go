@@ -23,7 +23,8 @@
 // and on unprivileged ports; they then have no images to verify, and the proof phase reports that.
 //
 // [Restorer.Restore] runs the same phases, but loads the keys, the built modules and the database
-// from a backup.
+// from a backup. From a backup target, it also loads all images and hosted repositories, and then watches the
+// controller recover the modules; see package reconcile/internal/appbackup.
 //
 // This package holds the options and connects the phases. The packages under internal do the work, and
 // none of them depends on [Installer].

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
@@ -29,7 +30,12 @@ type Restorer struct {
 	// Plugins configures how the data of controller plugins is restored. It is needed only if the backup
 	// lacks a plugin's database migrations.
 	Plugins reconcile.PluginOptions
+	// From is a backup target to use instead of File. The restore then also recovers the modules of the lost nodes.
+	From     string
+	BackupID string   // selects one of the mesh's backups at From; the default is the newest
+	Lost     []string // the nodes that were lost besides the first
 
+	target       *backupTarget // nil without From
 	backup       archive.Summary
 	installation backup.Installation
 	state        restoreState
@@ -39,6 +45,11 @@ type Restorer struct {
 type restoreState struct {
 	Backup string `json:"backup"` // backup ID
 	Epoch  int64  `json:"epoch"`
+
+	Began      time.Time `json:"began,omitzero"`
+	OldAddress string    `json:"oldAddress,omitempty"`
+	AtTarget   string    `json:"atTarget,omitempty"` // the backup's ID at the target
+	Recovers   bool      `json:"recovers,omitempty"` // the target has what a recovery of the modules needs
 }
 
 // Restore verifies the whole backup before it changes anything, then runs the restore phases. It is safe to
@@ -47,6 +58,23 @@ func (r *Restorer) Restore(ctx context.Context) error {
 	if err := r.resolveInstallDir(); err != nil {
 		return err
 	}
+	switch {
+	case (r.File == "") == (r.From == ""):
+		return errors.New("restore: pass either --from TARGET or --file BACKUP")
+	case r.From != "":
+		return r.restoreFromTarget(ctx)
+	case r.BackupID != "" || len(r.Lost) > 0:
+		return errors.New("restore: --backup and --lost require --from")
+	}
+	if err := r.restoreMesh(ctx); err != nil {
+		return err
+	}
+	r.printRemainingSteps(ctx)
+	return nil
+}
+
+// restoreMesh restores the control plane.
+func (r *Restorer) restoreMesh(ctx context.Context) error {
 	started := time.Now()
 	if err := r.checkBackupAndTarget(ctx); err != nil {
 		return err
@@ -73,13 +101,7 @@ func (r *Restorer) Restore(ctx context.Context) error {
 		return err
 	}
 	defer r.servers.StopBootstrapRegistry()
-	if err = journal.Run(ctx, r.layout(), r.Out, r.phases()); err == nil {
-		r.printRestoreSummary()
-		if err := r.printMissingArtifacts(ctx); err != nil {
-			fmt.Fprintf(r.Out, "warning: could not check for missing images (run mesh doctor): %v\n", err)
-		}
-	}
-	return err
+	return journal.Run(ctx, r.layout(), r.Out, r.phases())
 }
 
 // RestorePhases returns the names of the restore phases, in order.
@@ -93,11 +115,11 @@ func (r *Restorer) phases() []journal.Phase {
 		{Name: "registry", Run: r.ensureRegistry},
 		{Name: "carry", Run: r.importShippedImagesAndGoModules},
 		{Name: "modules", Run: r.restoreArtifacts},
-		{Name: "source", Run: r.fetchSource},
+		{Name: "source", Run: r.withoutGitHost(r.fetchSource)},
 		{Name: "foundation", Run: r.startFoundation},
 		{Name: "database", Run: r.restoreDatabase},
 		{Name: "hand-over", Run: r.resumeControlPlane},
-		{Name: "watch", Run: r.waitForCatalogueToReadSource},
+		{Name: "watch", Run: r.withoutGitHost(r.waitForCatalogueToReadSource)},
 		{Name: "builder", Run: r.awaitBuilder},
 		{Name: "init build", Run: r.rebuildOwnModules},
 		{Name: "proof", Run: r.verifyImagesAfterHostReport},
@@ -107,6 +129,7 @@ func (r *Restorer) phases() []journal.Phase {
 // checkBackupAndTarget verifies the backup file. It also checks that the target directory holds no other
 // installation and that the ports of the restored mesh are free.
 func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
+	r.state = restoreState{}
 	err := r.withBackupFile(func(file *os.File) error {
 		var err error
 		r.backup, err = archive.Verify(contextReader{ctx, file}, r.Key)
@@ -125,9 +148,17 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w; nothing was changed", r.File, err)
+		return fmt.Errorf("%s: %w; nothing was changed", cmp.Or(r.From, r.File), err)
+	}
+	for _, node := range r.Lost {
+		if !slices.Contains(r.backup.Nodes, node) {
+			return fmt.Errorf("restore: --lost %s: the backup has only the nodes %s. Nothing was changed", node, strings.Join(r.backup.Nodes, ", "))
+		}
 	}
 	if err := files.ReadJSON(r.layout().RestoreStateFile(), &r.state); err == nil && r.state.Backup == r.backup.ID {
+		if r.state.Recovers && r.target == nil {
+			return fmt.Errorf("restore: the restore in %s began with --from: repeat that command", r.Dir)
+		}
 		return nil
 	}
 	// Reject a directory that holds another installation. A journal file alone is allowed: it is left by a
@@ -179,7 +210,7 @@ func (r *Restorer) portsRecordedInBackup() []int {
 // containers or processes.
 func (r *Restorer) writeRestoreState() error {
 	if r.state.Backup == "" {
-		r.state = restoreState{Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now())}
+		r.state = r.newRestoreState()
 		if err := fsutil.WriteJSON(r.layout().RestoreStateFile(), r.state); err != nil {
 			return err
 		}
@@ -197,6 +228,12 @@ func (r *Restorer) writeRestoreState() error {
 
 // withBackupFile calls fn with the open backup file.
 func (r *Restorer) withBackupFile(fn func(*os.File) error) error {
+	if r.target != nil {
+		if _, err := r.target.state.Seek(0, io.SeekStart); err != nil {
+			return err
+		}
+		return fn(r.target.state)
+	}
 	file, err := os.Open(r.File)
 	if err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -109,6 +110,11 @@ func (r *Restorer) restoreArtifacts(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if r.state.Recovers {
+		if err := errors.Join(r.restoreCatalogueKey(ctx), r.restoreRepositories(ctx), r.restoreImages(ctx, client)); err != nil {
+			return "", err
+		}
+	}
 	for _, release := range r.backup.Releases {
 		if !release.Current {
 			continue
@@ -154,6 +160,9 @@ func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
 		input, err := r.collectRestoredControllerInput(ctx)
 		if err != nil {
 			return "", err
+		}
+		if r.state.Recovers {
+			ctx = recovery.Request(ctx)
 		}
 		first, err := reconcile.Resume(ctx, input)
 		if err != nil {

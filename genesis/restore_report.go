@@ -10,10 +10,18 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
+
+func (r *Restorer) printRemainingSteps(ctx context.Context) {
+	r.printRestoreSummary()
+	if err := r.printMissingArtifacts(ctx); err != nil {
+		fmt.Fprintf(r.Out, "warning: could not check for missing images (run mesh doctor): %v\n", err)
+	}
+}
 
 // printRestoreSummary lists the restored data and the steps that remain for the operator.
 func (r *Restorer) printRestoreSummary() {
@@ -29,7 +37,8 @@ func (r *Restorer) printRestoreSummary() {
 	}
 	served := map[string]bool{}
 	for _, m := range slices.Concat(r.backup.Rebuilt, r.backup.Included) {
-		if rest, ok := strings.CutPrefix(m.Repository, r.gitURLAtBackupTime()+"/"); ok && rest != "mesh.git" {
+		isSnapshot := strings.HasPrefix(m.Repository, r.gitURLAtBackupTime()+upload.PathPrefix) // the database has those
+		if rest, ok := strings.CutPrefix(m.Repository, r.gitURLAtBackupTime()+"/"); ok && rest != "mesh.git" && !isSnapshot {
 			served[rest] = true
 		}
 	}

@@ -143,6 +143,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	c.monitoring = newMonitoring(config, c.pool)
 	c.backups = appbackup.Config{
 		Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate),
+		MeshImages: backupExt.WriteImages, Delivery: deliveryExt, ReaddressBuilder: buildsExt.Readdress,
 		MeshBackup: backupExt.Prepare, Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
 		Placements: capacityExt.Placements, Registry: registriesExt.ModuleClient, Secrets: secretStore,
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
@@ -70,6 +71,9 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 		return AdoptOutput{}, err
 	}
 	if err := in.reinstateNode(ctx, tx); err != nil {
+		return AdoptOutput{}, err
+	}
+	if err := appbackup.PrepareRecovery(ctx, c, tx, in.Backup); err != nil {
 		return AdoptOutput{}, err
 	}
 	if err := in.recordRestoreAndRunHooks(ctx, tx); err != nil {

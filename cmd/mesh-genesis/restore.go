@@ -13,13 +13,16 @@ func restoreCommand() *cobra.Command {
 	r := &genesis.Restorer{Installer: genesis.Installer{Out: os.Stdout, Marks: true}}
 	var key string
 	cmd := &cobra.Command{
-		Use:   "restore --dir DIR --file BACKUP --key-file KEY",
+		Use:   "restore --dir DIR (--from TARGET | --file BACKUP) --key-file KEY",
 		Short: "Restore a mesh from a backup onto a fresh machine",
 		Long: "Restore a mesh from a backup onto a fresh machine.\n\n" +
+			"With --from, the command also brings back each module of the lost first node, with its deployed\n" +
+			"version and its data, and resumes the backups. It builds nothing and runs no release job. For an S3\n" +
+			"target, pass --s3-credentials-file. See docs/operations/recovery.md.\n\n" +
 			"The key, the whole file, the directory and the ports are checked before anything changes. To resume\n" +
 			"an interrupted restore, run the command again with the same file. The mesh and its first node keep\n" +
 			"their names, even if that node had been removed. Releases that were unfinished at the backup are\n" +
-			"marked as failed. See docs/operations/backup.md for what a backup excludes.\n\n" +
+			"marked as failed. See docs/operations/backup.md for what --file leaves out.\n\n" +
 			"A mesh on external servers uses those that the backup names, unless you pass others. The database\n" +
 			"must be empty.\n\n" +
 			"If the backup lacks a plugin's migrations, the command stops and asks for --plugin-migrations or\n" +
@@ -27,8 +30,9 @@ func restoreCommand() *cobra.Command {
 			"supply its DDL as NNNN_slug.func.sql, which may be empty. The first release's backups cover only the\n" +
 			"schemas mesh and catalogue, and have no migration checksums. A wrong file is therefore detected only\n" +
 			"when the controller starts: uninstall, then restore with the right one.",
-		Example: "  mesh-genesis restore --dir /srv/mesh --file mesh.backup --key-file recovery.key",
-		Args:    cobra.NoArgs,
+		Example: "  mesh-genesis restore --dir /srv/mesh --from /mnt/backups --key-file recovery.key --address 10.0.0.7\n" +
+			"  mesh-genesis restore --dir /srv/mesh --file mesh.backup --key-file recovery.key",
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
 			if r.Key, err = archive.ReadKeyFile(key, cmd.InOrStdin()); err != nil {
@@ -43,6 +47,9 @@ func restoreCommand() *cobra.Command {
 	}
 	cmd.Flags().Lookup("address").Usage = "IP address at which containers and other machines reach this machine " +
 		"(default: the address saved in the backup, if this machine has that address)"
+	cmd.Flags().StringVar(&r.From, "from", "", "backup target: the directory or S3 URL that 'mesh backup target' was given")
+	cmd.Flags().StringVar(&r.BackupID, "backup", "", "`ID` of the mesh's backup at the target, from 'mesh backup fetch' (default: the newest)")
+	cmd.Flags().StringSliceVar(&r.Lost, "lost", nil, "another `NODE` that was lost, whose replacement gets its modules and data; may be repeated")
 	cmd.Flags().StringVar(&r.File, "file", "", "backup file written by 'mesh backup'")
 	cmd.Flags().StringVar(&key, "key-file", "", "file with the recovery key from 'mesh backup key'; use - for standard input")
 	cmd.Flags().StringToStringVar(&r.Plugins.Migrations, "plugin-migrations", nil,
@@ -50,7 +57,7 @@ func restoreCommand() *cobra.Command {
 	cmd.Flags().Lookup("plugin-migrations").DefValue = "" // hides "(default [])"
 	cmd.Flags().StringSliceVar(&r.Plugins.Discard, "discard-plugin", nil,
 		"name of a controller `PLUGIN` whose database tables should not be restored; may be repeated")
-	_ = cmd.MarkFlagRequired("file")
+	cmd.MarkFlagsOneRequired("from", "file")
 	_ = cmd.MarkFlagRequired("key-file")
 	return cmd
 }

@@ -21,8 +21,9 @@ func (a *app) backupFetchCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "fetch DIRECTORY|S3_URL --key-file KEY [-o FILE]",
 		Short: "Copy the mesh's own backup from a target to a file, without a running mesh",
-		Long: "Download the mesh's own backup from a target, for 'mesh-genesis restore'. This needs restic on this\n" +
-			"machine, and no mesh. Without -o, the command lists the backups.",
+		Long: "Download the mesh's own backup from a target, without its images and repositories. This needs restic\n" +
+			"on this machine, and no mesh. Without -o, the command lists the backups. To recover a mesh, use\n" +
+			"'mesh-genesis restore --from' instead.",
 		Example: "  mesh backup fetch /mnt/backups --key-file recovery.key -o mesh.backup",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -61,7 +62,7 @@ func (a *app) fetchFromTarget(ctx context.Context, store backupstore.Store, id, 
 		a.printDataBackups(listedBackups(backups))
 		return nil
 	}
-	i := slices.IndexFunc(backups, func(b backupstore.Backup) bool { return len(b.Parts) == 1 && (id == "" || b.ID == id) })
+	i := slices.IndexFunc(backups, func(b backupstore.Backup) bool { return len(b.Parts) > 0 && (id == "" || b.ID == id) })
 	if i < 0 {
 		return &exitError{code: exitFailed, message: "the target has no such backup of the mesh", hints: []string{"omit -o to list the backups"}}
 	}

@@ -26,13 +26,15 @@ const commandTimeout = 25 * time.Minute
 
 var shared labtest.Shared
 
-func TestMain(m *testing.M) { shared.Main(m) }
+func TestMain(m *testing.M) { labtest.Main(m, &shared, &recoveryLab) }
 
 // releaseURL is where the lab's git machine serves the release's files.
 const releaseURL = "http://git:8000/release"
 
-// setUpLab starts four machines without internet access. Their programs come from the release's tarball.
-func setUpLab(ctx context.Context) error {
+func setUpLab(ctx context.Context) error { return startLab(ctx, &shared, "release", 4) }
+
+// startLab starts machines without internet access. Their programs come from the release's tarball.
+func startLab(ctx context.Context, shared *labtest.Shared, name string, machines int) error {
 	work, err := os.MkdirTemp("/var/tmp", "release-")
 	if err != nil {
 		return err
@@ -51,7 +53,7 @@ func setUpLab(ctx context.Context) error {
 		return err
 	}
 	shared.Lab, err = lab.Up(ctx, lab.Config{
-		Name: fmt.Sprintf("release-%d", os.Getpid()), Machines: 4, Programs: programs, Checkout: "../..", Owned: true, Out: &shared.Output,
+		Name: fmt.Sprintf("%s-%d", name, os.Getpid()), Machines: machines, Programs: programs, Checkout: "../..", Owned: true, Out: &shared.Output,
 	})
 	if err != nil {
 		return err

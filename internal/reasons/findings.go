@@ -29,6 +29,7 @@ var Findings = Group{
 		{"backup.key", "the recovery key was replaced, and the target still needs the old one", "choose an empty target"},
 		{"backup.paused", "the mesh was restored; the schedule waits, so that backups of empty modules do not displace good ones",
 			"restore the data that was lost, then mesh backup schedule CRON"},
+		{"backup.recovery", "a node or module is not back after mesh-genesis restore --from", "follow the message; repeat that command for a failed step"},
 		{"backup.ahead", "error: a module's data moved after the backup that the mesh was restored from", "mesh backup adopt MODULE"},
 		{"backup.incomplete", "error: a restore or move has left a module's data incomplete", "mesh backup restore MODULE"},
 		{"databases.cluster", "postgres-cluster accepts no writes, or the next failure would stop them", "mesh database ls"},

@@ -2,14 +2,61 @@ package backup
 
 import (
 	"context"
+	"fmt"
+	"io"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/registry"
 )
 
 // Prepare returns the file that [api.BackupWrite] would stream to the named operator.
 func (b *Backup) Prepare(ctx context.Context, c *extension.Context, by string) (api.File, error) {
 	return b.prepareBackup(ctx, &extension.MethodContext{Context: c, Caller: extension.Caller{Name: by}}, false)
+}
+
+// WriteImages writes the imported images, and each module's newest, deployed, pinned and rollback versions, as a tar archive. It is
+// not encrypted, so that a backup target can store unchanged images once. A version that the registry lacks is skipped.
+func (b *Backup) WriteImages(ctx context.Context, q extension.Queryer, w io.Writer) error {
+	client, err := b.config.Registry(ctx, q)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	rows, err := q.Query(ctx, `SELECT module, digest FROM (`+releasesSQL+`) used UNION SELECT module, digest FROM mesh.manifests ORDER BY 1, 2`)
+	if err != nil {
+		return fmt.Errorf("list the module versions to back up: %w", err)
+	}
+	versions, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct{ Module, Digest string }])
+	if err != nil {
+		return fmt.Errorf("list the module versions to back up: %w", err)
+	}
+	mappings, err := client.Mappings(ctx)
+	if err != nil {
+		return err
+	}
+	return client.WriteArchive(w, func(packer *registry.Packer) error {
+		for _, mapping := range mappings {
+			if err := packer.Mapping(ctx, mapping.Name); err != nil {
+				return err
+			}
+		}
+		for _, v := range versions {
+			missing, err := client.MissingContent(ctx, registry.ManifestRepository(v.Module), v.Digest)
+			if err != nil {
+				return err
+			}
+			if len(missing) > 0 {
+				continue
+			}
+			if err := packer.Module(ctx, v.Module, v.Digest); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // Recipient returns the public recovery key, or "" if the mesh has none.

@@ -89,6 +89,8 @@ type BackupAccess struct {
 	Controller  string `json:"controller,omitempty"`  // host:port
 	Fingerprint string `json:"fingerprint,omitempty"` // of the controller's CA
 	Ticket      string `json:"ticket,omitempty"`
+	// Recipient is the public recovery key. It is set only to save the catalogue's key, and requires [CapabilityRestorePoints].
+	Recipient string `json:"recipient,omitempty"`
 }
 
 // BackupOut is the result of the [BackupKinds].

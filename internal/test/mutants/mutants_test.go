@@ -69,6 +69,16 @@ var mutants = []mutant{
 		pkg: appbackup, test: "TestRestoreRefusesAVolumeThatIsNotMounted",
 	},
 	{
+		name: "a recovery starts a module without its data",
+		file: appbackup + "recovery_loss.go", check: "inventory.SetStopped(ctx, c, tx, user, true)", without: "error(nil)",
+		pkg: appbackup, test: "TestRecoveryReturnsDeployedVersionsWithTheirData",
+	},
+	{
+		name: "a recovery replaces the data of a node that has survived",
+		file: appbackup + "recovery_nodes.go", check: "node.Lost && last.Restored && hasSurvived(last)", without: "false",
+		pkg: appbackup, test: "TestRecoveryRestoresOnlyTheNodesThatAreLost",
+	},
+	{
 		name: "a restore writes no restore point",
 		file: appbackup + "turn.go", check: "p.addRestorePoint(r)", without: "",
 		pkg: appbackup, test: "TestRestorePointUndoesARestoreWithoutATarget",

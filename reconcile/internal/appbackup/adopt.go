@@ -137,7 +137,10 @@ func (s *service) chooseCopy(
 		}
 	}
 	if !in.Older {
-		return out, s.assignTo(ctx, c, kept, left)
+		if err := s.assignTo(ctx, c, kept, left); err != nil {
+			return out, err
+		}
+		return out, reassessLoss(ctx, c.Context, c.Tx, in.Module)
 	}
 	_, err = moduledata.SetMissing(ctx, c.Tx, in.Module, p.incomplete[in.Module])
 	return out, err

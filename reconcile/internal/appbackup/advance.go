@@ -138,7 +138,7 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	case api.RunBackup:
 		if r.Failure == "" {
 			r.Message = api.DataBackup{ID: r.ID, Parts: r.Saved}.Inconsistency()
-			r.addToMessage(r.Notes)
+			r.addToMessage(append(r.Notes, r.describeMeshGaps()))
 		}
 	case api.RunTrial:
 		r.concludeTrial()

@@ -5,12 +5,14 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/datagate"
 	"github.com/mesh-control/mesh/reconcile/secrets"
@@ -24,6 +26,7 @@ var migrationFiles embed.FS
 const (
 	workAdvance = "backups.advance" // keyed by module
 	workSweep   = "backups.sweep"
+	workRecover = "backups.recover"
 )
 
 // Config holds the extension's dependencies.
@@ -33,6 +36,11 @@ type Config struct {
 	Address, Fingerprint string
 	// MeshBackup returns that backup.
 	MeshBackup func(ctx context.Context, c *extension.Context, by string) (api.File, error)
+	// MeshImages writes the images that belong to it.
+	MeshImages func(ctx context.Context, q extension.Queryer, w io.Writer) error
+	// Delivery and ReaddressBuilder let a recovery tell the nodes the mesh's new address.
+	Delivery         *delivery.Delivery
+	ReaddressBuilder func(ctx context.Context, tx pgx.Tx, node string) error
 	// Releases starts and aborts the built-in releases.
 	Releases extension.Workflows
 	// MoveReplica moves a replica that the scheduler has placed.
@@ -58,6 +66,7 @@ func Extension(config Config) extension.Extension {
 		Catalog:      extension.Catalog{Actions: []string{api.BackupTargetSet.Action, api.BackupStart.Action, api.BackupRestore.Action}},
 		Reconcilers: []extension.Reconciler{
 			{Name: workAdvance, ShardBy: extension.ShardNone, Run: s.advance},
+			{Name: workRecover, ShardBy: extension.ShardNone, Run: s.advanceRecovery},
 			{Name: workTrials, ShardBy: extension.ShardNone, Run: startDueTrial, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Minute}}},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: sweep, Periodic: []extension.Periodic{{Key: "all", Every: 20 * time.Second}}},
 		},

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -74,6 +76,9 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 		}
 		access.Controller, access.Fingerprint, access.Ticket = vantage.Server(r.Address), r.Fingerprint, rand.Text()
 		s.TicketDigest = schema.Digest([]byte(access.Ticket))
+	}
+	if hasMeshPart(s.Parts, recovery.PartCredentials) {
+		access.Recipient = r.target.Recipient
 	}
 	if in.Access, err = r.seal(ctx, tx, *s, access); err != nil {
 		return err
@@ -152,7 +157,7 @@ func indexOfPart(parts []api.BackupPart, part api.BackupPart) int {
 // Such backups would make the complete ones expire.
 func (r runner) checkNothingVanished(ctx context.Context, tx pgx.Tx) error {
 	earlier, err := readBackups(ctx, tx, r.Module)
-	if len(earlier) == 0 {
+	if len(earlier) == 0 || r.Module == api.MeshBackups { // its state is worth recording without the other parts
 		return err
 	}
 	for _, s := range r.Plan {
@@ -294,6 +299,9 @@ func (s *service) download(ctx context.Context, c *extension.MethodContext, in a
 	}
 	if r == nil || r.currentStep() < 0 || r.Plan[r.currentStep()].TicketDigest != schema.Digest([]byte(in.Ticket)) {
 		return nil, &api.Error{Code: api.CodeUnauthenticated, Message: "the ticket is unknown, or its backup has ended"}
+	}
+	if hasMeshPart(r.Plan[r.currentStep()].Parts, recovery.PartImages) {
+		return func(ctx context.Context, w io.Writer) error { return s.MeshImages(ctx, c.Store, w) }, nil
 	}
 	return s.MeshBackup(ctx, c.Context, r.By)
 }

@@ -181,6 +181,7 @@ func (m *mesh) extensions() []extension.Extension {
 	m.config = Config{
 		Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
 		Placements: capacityExt.Placements, Secrets: secretStore, Registry: m.registryClient,
+		Delivery:   deliveryExt,
 		MeshBackup: func(context.Context, *extension.Context, string) (api.File, error) { return nil, nil },
 	}
 	return append(others, Extension(m.config))
@@ -393,7 +394,7 @@ UPDATE mesh.reports SET received_at = mesh.mesh_now() WHERE node = ANY($1)`, con
 }
 
 func (m *mesh) runController() {
-	m.runDue(extension.PlaceKind, extension.ComposeKind, "capacity.heal", "operation", "release", "jobs.advance", workAdvance, workSweep)
+	m.runDue(extension.PlaceKind, extension.ComposeKind, "capacity.heal", "operation", "release", "jobs.advance", workAdvance, workSweep, workRecover)
 }
 
 // until ticks until a condition holds.

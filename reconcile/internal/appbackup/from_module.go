@@ -57,7 +57,7 @@ func (p *planner) planFromModule(ctx context.Context, in api.RestoreIn, backup a
 	if len(parts) == 0 {
 		return nil, nil, invalid("%s has no place for the data of backup %s, which contains %s", in.Module, backup.ID, api.DescribeParts(backup.Parts))
 	}
-	if steps, err = p.planRestore(ctx, in, api.DataBackup{ID: backup.ID, Parts: parts}); err != nil {
+	if steps, err = p.planRestore(ctx, in, api.DataBackup{ID: backup.ID, Parts: parts}, false); err != nil {
 		return nil, nil, err
 	}
 	for i, s := range steps {

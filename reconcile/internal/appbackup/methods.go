@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -63,7 +64,7 @@ func validateDestination(in api.MoveIn) error {
 	provider, node, _ := strings.Cut(in.Provider, "@")
 	switch {
 	case in.Module == api.MeshBackups:
-		return errors.New("to restore the mesh itself, use mesh backup fetch and mesh-genesis restore")
+		return errors.New("to restore the mesh itself, use mesh-genesis restore --from TARGET")
 	case dbcluster.Argument(in.Provider) == dbcluster.Module:
 	case in.Provider != "" && (!moduleName.MatchString(provider) || !moduleName.MatchString(node)):
 		return fmt.Errorf("provider %.130q: expected MODULE@NODE, such as postgres@n2, or postgres-cluster", in.Provider)
@@ -79,6 +80,9 @@ func validateMove(in api.MoveIn) error {
 }
 
 func validateRestore(in api.RestoreIn) error {
+	if isRecovery(in) {
+		return validateRecovery(in)
+	}
 	if in.Only != "" && in.Only != api.OnlyFiles && in.Only != api.OnlyDatabase {
 		return fmt.Errorf("only %.20q: expected %s or %s", in.Only, api.OnlyFiles, api.OnlyDatabase)
 	}
@@ -170,6 +174,9 @@ func listBackups(ctx context.Context, c *extension.MethodContext, in api.BackupM
 }
 
 func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, in api.RestoreIn) (api.BackupRun, error) {
+	if isRecovery(in) {
+		return startRecovery(ctx, c, in)
+	}
 	r := newRun(c.Context, in.Module, api.RunRestore, c.Caller.Name)
 	points, err := readPoints(ctx, c.Tx, backupOwner(in))
 	if err != nil {
@@ -240,6 +247,9 @@ func (s *service) startChange(ctx context.Context, c *extension.MethodContext, r
 }
 
 func showRun(ctx context.Context, c *extension.MethodContext, in api.BackupRunRef) (api.BackupRun, error) {
+	if in.Module == api.MeshBackups && in.ID == recovery.Run {
+		return showRecovery(ctx, c.Tx)
+	}
 	runs, err := queryRuns(ctx, c.Tx, `WHERE module = $1 AND id = $2`, in.Module, in.ID)
 	if err != nil {
 		return api.BackupRun{}, err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
@@ -55,6 +56,9 @@ func (p *planner) planBackup(module string) ([]step, error) {
 	}
 	steps, expire := backupSteps(parts, false)
 	steps = slices.Insert(steps, len(steps)-1, p.escrowSteps(module)...) // before the record
+	if module == api.MeshBackups {
+		steps = slices.Insert(steps, 1, p.recoverySteps(parts[0].Node)...)
+	}
 	return append(steps, expire), nil
 }
 
@@ -65,7 +69,7 @@ func (p *planner) dataToSave(module string) ([]api.BackupPart, error) {
 		if err != nil { // the step waits for the node, and reports the problem
 			node = p.settings.Node
 		}
-		return []api.BackupPart{{Kind: api.PartMesh, Name: "state", Node: node}}, nil
+		return []api.BackupPart{{Kind: api.PartMesh, Name: recovery.PartState, Node: node}}, nil
 	}
 	if servesDatabases(p.mesh.Manifests[module].Document) {
 		return nil, &api.Error{
@@ -168,7 +172,7 @@ func (p *planner) checkReplicasReachable(modules []string) error {
 	return nil
 }
 
-func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.DataBackup) (_ []step, err error) {
+func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.DataBackup, newServers bool) (_ []step, err error) {
 	var files, databases []api.BackupPart
 	var origins []string
 	for _, part := range backup.Parts {
@@ -203,6 +207,11 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 	}
 	if err := p.relocateLostDatabases(in.MoveIn, databases, &c.move); err != nil {
 		return nil, err
+	}
+	if newServers {
+		if err := p.createOnNewServers(in.Module, databases, &c.move); err != nil {
+			return nil, err
+		}
 	}
 	for _, part := range databases {
 		t, err := p.databaseDestination(in.Module, part, databases, c.move)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -18,18 +19,24 @@ const scheduleCaller = "the schedule"
 // sweep has the active runs checked for unreachable nodes, and starts the backups that are due.
 func sweep(ctx context.Context, work *extension.Run, _ string) (string, error) {
 	var active []string
-	var due, abandoned bool
+	var due, abandoned, recovering bool
 	err := work.Store.QueryRow(ctx, `
 SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
   EXISTS (SELECT FROM mesh.backup_settings WHERE next_at <= mesh.mesh_now()),
-  EXISTS (`+abandonedHoldsSQL+`) OR EXISTS (`+runningIncompleteSQL+`)`).Scan(&active, &due, &abandoned)
+  EXISTS (`+abandonedHoldsSQL+`) OR EXISTS (`+runningIncompleteSQL+`),
+  EXISTS (SELECT FROM mesh.recovery WHERE active)`).Scan(&active, &due, &abandoned, &recovering)
 	if err != nil {
 		return "", fmt.Errorf("check for active and due backups: %w", err)
 	}
-	if len(active) == 0 && !due && !abandoned {
+	if len(active) == 0 && !due && !abandoned && !recovering {
 		return extension.Done, nil
 	}
 	return extension.Done, work.Tx(ctx, func(tx pgx.Tx) error {
+		if recovering {
+			if err := work.Work.Enqueue(ctx, tx, workRecover, "all", time.Time{}); err != nil {
+				return err
+			}
+		}
 		if abandoned {
 			if err := errors.Join(releaseAbandonedHolds(ctx, tx), completeRunningModules(ctx, work.Context, tx)); err != nil {
 				return err

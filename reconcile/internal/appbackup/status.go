@@ -85,6 +85,11 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	if err != nil {
 		return nil, err
 	}
+	unrecovered, err := checkRecovery(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
+	findings = append(findings, unrecovered...)
 	incomplete, incompleteErr := moduledata.ReadIncomplete(ctx, c.Store)
 	holds, err := moduledata.Holds(ctx, c.Store)
 	conflicts, conflictsErr := moduledata.ReadConflicts(ctx, c.Store)

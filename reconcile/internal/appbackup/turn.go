@@ -25,6 +25,8 @@ type request struct {
 	Point  *storedPoint    `json:"point,omitempty"`  // set if Source is a restore point
 	// Nodes must report, or turn out to be unreachable, before the run begins.
 	Nodes []string `json:"nodes,omitempty"`
+	// NewServers is set if the nodes of the databases have new machines, on which the restore must first create them.
+	NewServers bool `json:"newServers,omitempty"`
 
 	version *moduleversion.Record // to restore with the data; set only while the run is planned
 }

@@ -103,7 +103,7 @@ func (p *planner) mustRecreate(ctx context.Context, in request) (bool, error) {
 // planRestoreOfVersion plans the steps for a restore's data, as the version that will run on it needs them.
 func (p *planner) planRestoreOfVersion(ctx context.Context, r *run, in request) ([]step, error) {
 	if in.version == nil {
-		return p.planRestore(ctx, in.RestoreIn, *in.Source)
+		return p.planRestore(ctx, in.RestoreIn, *in.Source, in.NewServers)
 	}
 	after := *p
 	after.restoresVersion = true
@@ -112,7 +112,7 @@ func (p *planner) planRestoreOfVersion(ctx context.Context, r *run, in request) 
 	if r.Version.Recreates {
 		return after.planRecreation(ctx, r, in)
 	}
-	return after.planRestore(ctx, in.RestoreIn, *in.Source)
+	return after.planRestore(ctx, in.RestoreIn, *in.Source, in.NewServers)
 }
 
 // originsOf returns, for each node that has the module after a run, the node whose replica it continues.

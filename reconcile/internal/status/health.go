@@ -48,7 +48,7 @@ func assess(summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delive
 	})
 	// The first check that applies sets the health. Work in progress may be the fix for an earlier failure.
 	for _, check := range []func() bool{
-		a.removing, a.releasing, a.replicasFail, a.building, a.sourceFails, a.deployFails, a.jobFails, a.starting, a.idle, a.behind,
+		a.removing, a.releasing, a.replicasFail, a.building, a.sourceFails, a.deployFails, a.jobFails, a.ahead, a.starting, a.idle, a.behind,
 	} {
 		if check() {
 			return
@@ -328,6 +328,16 @@ func (a assessment) behind() bool {
 		return a.set(api.HealthBehind, api.ModuleOK, pins, "mesh why "+a.Module)
 	}
 	return (undeployed || !a.Current) && a.set(api.HealthBehind, api.ModulePending, "built, not deployed", deploy)
+}
+
+// ahead reports a version that was deployed after the backup that the mesh was restored from. A deploy could replace it with an older one.
+func (a assessment) ahead() bool {
+	for _, d := range a.deployments {
+		if d.node.Report.Seen > d.node.Pushed && d.Running != "" && d.Running != d.Declared {
+			return a.set(api.HealthBehind, api.ModulePending, d.node.Name+" runs a version that the mesh has no record of deploying", "mesh plan "+d.node.Name)
+		}
+	}
+	return false
 }
 
 // describePins describes the pins that keep nodes from the newest build, or returns "".

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -21,13 +22,19 @@ const dialTimeout = 20 * time.Second
 
 var errRestoreMesh = errors.New("only mesh-genesis restore can restore the mesh")
 
-// meshCopier stores the mesh's own backup, which the controller has encrypted to the recovery key.
+// meshCopier stores a part of the mesh's own backup. The step's ticket selects the one that the controller sends.
 type meshCopier struct {
 	*task
 	part api.BackupPart
 }
 
 func (m meshCopier) save(ctx context.Context) (api.BackupPart, error) {
+	switch m.part.Name {
+	case recovery.PartCredentials:
+		return m.saveCatalogueKey(ctx)
+	case recovery.PartRepositories:
+		return m.saveRepositories(ctx)
+	}
 	return m.saveStream(ctx, m.part, func(ctx context.Context, w io.Writer) error {
 		if err := m.download(ctx, w); err != nil {
 			return fmt.Errorf("download from the controller at %s: %w", m.access.Controller, err)

@@ -1,0 +1,251 @@
+//go:build packages
+
+package release
+
+import (
+	"bufio"
+	"context"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+	"golang.org/x/sys/unix"
+
+	"github.com/mesh-control/mesh/internal/lab/labtest"
+	"github.com/mesh-control/mesh/internal/test/testenv"
+)
+
+const (
+	recoveryPage  = "operations/recovery.md"
+	s3Address     = "127.0.0.1:9000"
+	s3Target      = "http://" + s3Address + "/backups"
+	fromDirectory = "mesh-genesis restore --dir /srv/mesh --from /mnt/backups"
+	fromS3        = "mesh-genesis restore --dir /srv/mesh --from https://"
+
+	hashCatalogueKey = "sha256sum /srv/mesh/node/var/lib/mesh/catalogue/key"
+)
+
+var (
+	bank       = recordsApp{"bank", onGitHost, "postgresql", 8081}
+	rolledBack = recordsApp{"orders", onGitHost, "postgresql", 8082}
+	notes      = recordsApp{"notes", hosted, "volume", 8083}
+	sixApps    = []recordsApp{bank, rolledBack, notes, {"wiki", onGitHost, "mysql", 8084}, {"kv", onGitHost, "redis", 8085}, {"site", snapshot, "", 8086}}
+
+	remote = recordsApp{"remote", onGitHost, "postgresql", 8087} // on n2, with its database on n1
+	edge   = recordsApp{"edge", onGitHost, "", 8088}             // on n3, and updated after the backup
+)
+
+// recoveryLab is separate from the others, because its git host is turned off.
+var recoveryLab labtest.Shared
+
+// lostMesh is what remains of a mesh whose first machine was destroyed.
+type lostMesh struct {
+	saved        string // has the directories alone and joined, each with a target and the keys
+	s3           http.Handler
+	pages        map[recordsApp]string // at the time of the backups
+	catalogueKey string
+}
+
+func TestRecoverLostFirstMachine(t *testing.T) {
+	lost := installAndLoseMesh(t)
+	t.Run("Directory", func(t *testing.T) {
+		m := lost.newMachine(t, "m4", "alone")
+		m.mustFail("mesh-genesis restore --dir /srv/mesh --from /srv --key-file /srv/saved/recovery.key", "nothing was changed")
+		for _, interruptAt := range []string{" modules ", "download"} {
+			m.recoverMesh(fromDirectory, func(line string) bool { return strings.Contains(line, interruptAt) })
+		}
+		m.recoverMesh(fromDirectory, nil)
+		lost.checkRecovered(m)
+
+		m.recoverMesh(fromDirectory, nil)
+		if page := notes.request(m, ""); !strings.Contains(page, "recovered") {
+			t.Errorf("repeating the command has discarded a write:\n%s", page)
+		}
+		m.shell(`. /srv/mesh/addresses.sh; git clone -q "$repositories/notes.git" /srv/apps/notes`)
+		notes.push(m, "2")
+		t.Log(m.shell("mesh deploy notes --yes; mesh backup run"))
+	})
+	t.Run("S3", func(t *testing.T) {
+		m := lost.newMachine(t, "m5", "alone")
+		m.shell("rm -r /srv/saved/backups")
+		m.serveOnLoopback(lost.s3)
+		m.recoverMesh(fromS3, nil)
+		lost.checkRecovered(m)
+	})
+	t.Run("SurvivingNode", func(t *testing.T) {
+		m, n2, n3 := lost.newMachine(t, "m6", "joined"), recoveryMachine(t, "m2"), recoveryMachine(t, "m3")
+		before, previous := n3.containerIDs(edge.name)[edge.name], ""
+		m.recoverMesh(fromDirectory, func(line string) bool {
+			if survivor, named := map[string]machine{"run on n2:": n2, "run on n3:": n3}[previous]; named {
+				survivor.shell(line)
+			}
+			previous = line
+			return false
+		})
+		lost.checkRecovered(m)
+		lost.checkPage(n2, remote)
+		lost.checkPage(n3, edge)
+		if after := n3.containerIDs(edge.name)[edge.name]; after != before {
+			t.Errorf("the container of edge = %s, want %s as before", after, before)
+		}
+		if status := m.shell("mesh status edge || true"); strings.Contains(status, "mesh deploy edge") || !strings.Contains(status, "mesh plan n3") {
+			t.Errorf("the status offers the older build of edge, or does not point to the plan:\n%s", status)
+		}
+	})
+}
+
+func recoveryMachine(t *testing.T, name string) machine {
+	t.Helper()
+	recoveryLab.Require(t, commandTimeout, func(ctx context.Context) error { return startLab(ctx, &recoveryLab, "recover", 6) })
+	m, err := recoveryLab.Lab.Machine(name)
+	must(t, err)
+	return machine{m, t}
+}
+
+// installAndLoseMesh installs one mesh for all the variants. It is backed up to both targets, and again after two nodes have joined.
+func installAndLoseMesh(t *testing.T) lostMesh {
+	m, git := recoveryMachine(t, "m1"), recoveryMachine(t, "git")
+	defer m.logStateIfFailed()
+	bucket := s3mem.New()
+	must(t, bucket.CreateBucket("backups"))
+	lost := lostMesh{saved: t.TempDir(), s3: gofakes3.New(bucket).Server(), pages: map[recordsApp]string{}}
+	for _, name := range []string{"m1", "m4", "m5", "m6"} { // the git machine serves the release too
+		recoveryMachine(t, name).shell("rm /usr/local/bin/mesh /usr/local/bin/mesh-*")
+		recoveryMachine(t, name).runDocumented(installPage, downloadCommand)
+	}
+	m.shareGoCache()
+	m.runDocumented(installPage, installCommand)
+	for _, app := range sixApps {
+		app.launch(m, git, "n1")
+	}
+	rolledBack.push(m, "2")
+	m.shell("mesh deploy orders --yes; mesh rollback orders --yes")
+	bank.push(m, "undeployed")
+	for _, app := range sixApps {
+		lost.pages[app] = app.request(m, "saved")
+	}
+	lost.catalogueKey = m.shell(hashCatalogueKey)
+
+	m.serveOnLoopback(lost.s3)
+	t.Log(m.shell(`mkdir -p /srv/saved/backups; cd /srv/saved; mesh backup key >recovery.key
+printf 'AWS_ACCESS_KEY_ID=access\nAWS_SECRET_ACCESS_KEY=secret\n' >s3.env
+mesh backup target "$1" --key-file recovery.key --s3-credentials-file s3.env; mesh backup run
+mesh backup target /srv/saved/backups --key-file recovery.key; mesh backup run; du -sm backups`, s3Target))
+	copyDirectory(t, m.Path("/srv/saved"), lost.saved+"/alone")
+
+	n2, n3 := recoveryMachine(t, "m2"), recoveryMachine(t, "m3")
+	n2.shell(m.shell("mesh node invite n2 2>/dev/null"))
+	n3.shell(m.shell("mesh node invite n3 2>/dev/null"))
+	remote.launch(m, git, "n2")
+	edge.launch(m, git, "n3")
+	lost.pages[remote] = remote.request(n2, "saved")
+	t.Log(m.shell("mesh backup run remote; mesh backup run _mesh; du -sm /srv/saved/backups"))
+	copyDirectory(t, m.Path("/srv/saved"), lost.saved+"/joined")
+	edge.push(m, "2")
+	m.shell("mesh deploy edge --yes")
+	lost.pages[edge] = edge.request(n3, "")
+
+	must(t, m.CutPower(t.Context()))
+	must(t, git.CutPower(t.Context()))
+	return lost
+}
+
+func copyDirectory(t *testing.T, from, to string) {
+	t.Helper()
+	must(t, run(exec.CommandContext(t.Context(), "cp", "-a", from, to)))
+}
+
+// newMachine returns a machine that has only the packages, the keys and a target. It is turned off after the test.
+func (l lostMesh) newMachine(t *testing.T, name, saved string) machine {
+	m := recoveryMachine(t, name)
+	copyDirectory(t, l.saved+"/"+saved, m.Path("/srv/saved"))
+	t.Cleanup(func() {
+		m.logStateIfFailed()
+		must(t, m.Kill())
+	})
+	return m
+}
+
+func (m machine) logStateIfFailed() {
+	if m.t.Failed() {
+		const script = `for command in status doctor "node show n1" "logs controller --tail 30"; do mesh --timeout 20s $command; done`
+		out, _ := m.Command(context.Background(), "sh", "-c", script).CombinedOutput()
+		m.t.Logf("%s", out)
+	}
+}
+
+// serveOnLoopback serves a handler at s3Address in the machine's network namespace.
+func (m machine) serveOnLoopback(handler http.Handler) {
+	namespace, err := os.Open(m.Path("/proc/1/ns/net"))
+	must(m.t, err)
+	defer namespace.Close()
+	var listener net.Listener
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		runtime.LockOSThread() // never unlocked, so no other goroutine runs in that namespace
+		if err = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET); err == nil {
+			listener, err = net.Listen("tcp", s3Address)
+		}
+	}()
+	<-done
+	must(m.t, err)
+	server := &http.Server{Handler: handler}
+	go server.Serve(listener)
+	m.t.Cleanup(func() { server.Close() })
+}
+
+// recoverMesh runs the documented command, which must succeed. If kill returns true for a line of its output, it is killed instead.
+func (m machine) recoverMesh(prefix string, kill func(line string) bool) {
+	m.t.Helper()
+	block, err := testenv.CodeBlockFrom("../../docs/"+recoveryPage, prefix)
+	must(m.t, err)
+	block = strings.NewReplacer("/mnt/backups", "/srv/saved/backups", "https://s3.example.com/backups", s3Target, "10.0.0.7", m.Address).Replace(block)
+	ctx, cancel := context.WithTimeout(m.t.Context(), commandTimeout)
+	defer cancel()
+	cmd := m.Command(ctx, "sh", "-ec", "exec 2>&1; cd /srv/saved; "+block)
+	out, err := cmd.StdoutPipe()
+	must(m.t, err)
+	must(m.t, cmd.Start())
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		m.t.Log(lines.Text())
+		if strings.Contains(lines.Text(), "modules built") {
+			m.t.Error("the installer has built modules")
+		}
+		if kill != nil && kill(lines.Text()) {
+			must(m.t, m.Signal(ctx, "KILL", "mesh-genesis"))
+			_ = cmd.Wait()
+			return
+		}
+	}
+	must(m.t, cmd.Wait())
+}
+
+// checkPage checks an application's version, key and records, which include the runs of its release job, and that it can write.
+func (l lostMesh) checkPage(m machine, app recordsApp) {
+	m.t.Helper()
+	if got := app.request(m, ""); got != l.pages[app] {
+		m.t.Errorf("the page of %s:\n%s\nwant:\n%s", app.name, got, l.pages[app])
+	}
+	app.request(m, "recovered")
+}
+
+func (l lostMesh) checkRecovered(m machine) {
+	m.t.Helper()
+	for _, app := range sixApps {
+		l.checkPage(m, app)
+	}
+	if got := m.shell(hashCatalogueKey); got != l.catalogueKey {
+		m.t.Errorf("the key of the git credentials has the digest %s, want %s", got, l.catalogueKey)
+	}
+	if status := m.shell("mesh backup status --json"); !strings.Contains(status, `"next"`) {
+		m.t.Errorf("no backup is scheduled:\n%s", status)
+	}
+	m.t.Log(m.shell("mesh status || true; mesh doctor || true; mesh plan || true"))
+}

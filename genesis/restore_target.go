@@ -1,0 +1,230 @@
+package genesis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mesh-control/mesh/catalogue/source/gitserve"
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/internal/recovery"
+	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/registry"
+)
+
+// progressInterval is the time between the lines that a long download prints.
+const progressInterval = 10 * time.Second
+
+// backupTarget reads the mesh's own backups at a target.
+type backupTarget struct {
+	backupstore.Target
+	store backupstore.Store
+	// backups holds the one to restore, followed by the older ones.
+	backups []backupstore.Backup
+	state   *os.File // the downloaded [recovery.PartState]
+}
+
+// openTarget validates r.From. The S3 options describe that bucket, and also the registry's if they name one.
+func (r *Restorer) openTarget() error {
+	target, options := backupstore.Target{Location: r.From}, r.External
+	if !backupstore.IsDirectory(r.From) {
+		target.Region = options.S3Region
+		if options.S3CredentialsFile != "" {
+			text, err := os.ReadFile(options.S3CredentialsFile)
+			if err == nil {
+				target.AccessKey, target.SecretKey, err = external.ParseS3Credentials(string(text))
+			}
+			if err != nil {
+				return fmt.Errorf("--s3-credentials-file: %w", err)
+			}
+		}
+		if options.S3CA != "" {
+			text, err := os.ReadFile(options.S3CA)
+			if err != nil {
+				return fmt.Errorf("--s3-ca: %w", err)
+			}
+			target.CA = string(text)
+		}
+		if options.S3 == "" {
+			r.External.S3Region, r.External.S3CredentialsFile, r.External.S3CA = "", "", ""
+		}
+	}
+	if err := backupstore.CheckTarget(target); err != nil {
+		return fmt.Errorf("--from: %w", err)
+	}
+	r.target = &backupTarget{Target: target, store: backupstore.Open(target, api.MeshBackups, backupstore.Password(r.Key.TargetSecret(), api.MeshBackups), "")}
+	r.target.store.OnRetry = func(warning string) { fmt.Fprintln(r.Out, "      warning:", warning) }
+	return nil
+}
+
+// downloadState chooses a backup, and downloads its state to a file that disappears with this process. An interrupted restore
+// keeps its backup, even if there is a newer one.
+func (r *Restorer) downloadState(ctx context.Context) error {
+	t := r.target
+	backups, err := t.store.List(ctx)
+	switch {
+	case errors.Is(err, restic.ErrWrongPassword):
+		return fmt.Errorf("%w; pass the key that mesh backup target was given", err)
+	case errors.Is(err, restic.ErrNoAccess):
+		return fmt.Errorf("%w; pass a key for the bucket in --s3-credentials-file", err)
+	case errors.Is(err, restic.ErrNoRepository):
+		return fmt.Errorf("%w; mount the target, and pass the location that mesh backup target was given", err)
+	case err != nil:
+		return err
+	}
+	id := cmp.Or(r.BackupID, r.state.AtTarget)
+	i := slices.IndexFunc(backups, func(b backupstore.Backup) bool { return len(b.Parts) > 0 && b.ID == cmp.Or(id, b.ID) })
+	if i < 0 {
+		return fmt.Errorf("the target has no backup %s; mesh backup fetch lists them", cmp.Or(id, "of the mesh"))
+	}
+	t.backups = backups[i:]
+	if t.state, err = os.CreateTemp(fsutil.NearestExistingPath(r.Dir), ".mesh-backup-"); err != nil {
+		return err
+	}
+	if err := os.Remove(t.state.Name()); err != nil {
+		return err
+	}
+	return r.readPart(ctx, recovery.PartState, func(content io.Reader) error {
+		_, err := io.Copy(t.state, content)
+		return err
+	})
+}
+
+// find returns the newest backup that has a part, or nil. A failed step leaves a backup without it.
+func (t *backupTarget) find(name string) (*backupstore.Backup, backupstore.Part) {
+	for _, b := range t.backups {
+		if i := slices.IndexFunc(b.Parts, func(part backupstore.Part) bool { return part.Name == name }); i >= 0 {
+			return &b, b.Parts[i]
+		}
+	}
+	return nil, backupstore.Part{}
+}
+
+// choosePart returns a part without a snapshot if the target has none. It warns unless the part is from the chosen backup.
+func (r *Restorer) choosePart(name string) backupstore.Part {
+	from, part := r.target.find(name)
+	switch {
+	case from == nil:
+		fmt.Fprintf(r.Out, "      warning: the backup has no %s; see docs/operations/backup.md#restore-the-mesh\n", name)
+	case from.ID != r.target.backups[0].ID:
+		fmt.Fprintf(r.Out, "      warning: the backup has no %s, so they are those of %s\n", name, from.Time.UTC().Format(time.RFC3339))
+	}
+	return part
+}
+
+// readPart calls read with the content of a part, if the target has it.
+func (r *Restorer) readPart(ctx context.Context, name string, read func(io.Reader) error) error {
+	part := r.choosePart(name)
+	if part.Snapshot == "" {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	reader, writer := io.Pipe()
+	var download sync.WaitGroup
+	download.Go(func() {
+		writer.CloseWithError(r.target.store.Dump(ctx, part.Snapshot, backupstore.StreamName(part.Kind), writer))
+	})
+	err := read(&progressReader{Reader: reader, out: r.Out, part: part, printed: time.Now()})
+	if err == nil {
+		_, err = io.Copy(io.Discard, reader) // returns restic's error, if any
+	}
+	reader.Close()
+	cancel()
+	download.Wait()
+	if err != nil {
+		return fmt.Errorf("restore the backup's %s: %w", name, err)
+	}
+	return nil
+}
+
+type progressReader struct {
+	io.Reader
+	out     io.Writer
+	part    backupstore.Part
+	read    int64
+	printed time.Time
+}
+
+func (p *progressReader) Read(buffer []byte) (int, error) {
+	n, err := p.Reader.Read(buffer)
+	if p.read += int64(n); time.Since(p.printed) > progressInterval {
+		p.printed = time.Now()
+		fmt.Fprintf(p.out, "      %s: %d of %d MiB\n", p.part.Name, p.read>>20, p.part.Bytes>>20)
+	}
+	return n, err
+}
+
+// restoreImages loads the images at the target, and adds the builds that thereby need no repetition to the backup's summary.
+func (r *Restorer) restoreImages(ctx context.Context, client *registry.Client) error {
+	err := r.readPart(ctx, recovery.PartImages, func(content io.Reader) error {
+		return client.LoadArchive(ctx, content, func(registry.Piece) bool { return true })
+	})
+	if err != nil {
+		return err
+	}
+	for _, m := range r.backup.Rebuilt {
+		missing, err := client.MissingContent(ctx, registry.ManifestRepository(m.Module), m.Digest)
+		if err != nil {
+			return err
+		}
+		if len(missing) == 0 {
+			r.backup.Releases = append(r.backup.Releases, archive.Release{Module: m.Module, Digest: m.Digest, Current: true})
+		}
+	}
+	return nil
+}
+
+func (r *Restorer) restoreCatalogueKey(ctx context.Context) error {
+	return r.readPart(ctx, recovery.PartCredentials, func(content io.Reader) error {
+		entries, err := archive.Open(content, r.Key)
+		if err != nil {
+			return err
+		}
+		defer entries.Close()
+		if _, _, err := entries.Next(); err != nil {
+			return err
+		}
+		key, err := io.ReadAll(entries)
+		if err != nil {
+			return err
+		}
+		return fsutil.WriteFile(r.layout().NodePath(recovery.CatalogueKey), key, 0o600)
+	})
+}
+
+// restoreRepositories puts each hosted repository in place atomically, unless an earlier run has.
+func (r *Restorer) restoreRepositories(ctx context.Context) error {
+	part := r.choosePart(recovery.PartRepositories)
+	if part.Snapshot == "" {
+		return nil
+	}
+	dir := r.layout().NodePath(layout.Repositories)
+	staging := dir + ".restore"
+	defer os.RemoveAll(staging)
+	if err := errors.Join(os.RemoveAll(staging), r.target.store.Restore(ctx, part.Snapshot, staging)); err != nil {
+		return fmt.Errorf("restore the hosted repositories: %w", err)
+	}
+	restored := filepath.Join(staging, filepath.Base(dir))
+	entries, err := os.ReadDir(restored)
+	for _, entry := range entries {
+		switch from, to := filepath.Join(restored, entry.Name()), filepath.Join(dir, entry.Name()); {
+		case !fsutil.Exists(to):
+			err = errors.Join(err, os.Rename(from, to))
+		case entry.Name() == gitserve.GoProxy: // it has the installer's modules, but not those that users have published
+			err = errors.Join(err, fsutil.CopyChangedFiles(from, to))
+		}
+	}
+	return err
+}

@@ -1,0 +1,32 @@
+// Package recovery defines what the installer, the controller and the hosts share to recover a mesh from its backup target.
+// Package reconcile/internal/appbackup has the sequence.
+package recovery
+
+import "context"
+
+// Run is the ID and the kind under which the backup API shows a recovery.
+const Run = "recovery"
+
+// The names of the parts of the mesh's own backup. Earlier releases wrote only PartState.
+const (
+	PartState        = "state"        // the file that mesh backup -o writes
+	PartImages       = "images"       // an archive of registry content, which restic can deduplicate
+	PartRepositories = "repositories" // the directory [Repositories]
+	PartCredentials  = "credentials"  // the file [CatalogueKey], in an archive that is encrypted to the recovery key
+)
+
+// Paths on a node with the catalogue.
+const (
+	Repositories = "/var/lib/mesh/repositories"
+	CatalogueKey = "/var/lib/mesh/catalogue/key" // git credentials and incoming webhook secrets are sealed to it
+)
+
+type requestedKey struct{}
+
+// Request returns a context in which the restore of a mesh also prepares the recovery of its modules.
+func Request(ctx context.Context) context.Context {
+	return context.WithValue(ctx, requestedKey{}, true)
+}
+
+// IsRequested reports whether ctx comes from [Request].
+func IsRequested(ctx context.Context) bool { return ctx.Value(requestedKey{}) != nil }

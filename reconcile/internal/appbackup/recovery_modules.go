@@ -1,0 +1,361 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// advanceModule takes a module through the scan of its backups, their restore, and its start. It decides from the state of the
+// data, so it also continues after an operator has restored or adopted that.
+func (r recoverer) advanceModule(ctx context.Context, tx pgx.Tx, module string, m *recoveredModule) error {
+	if m.Locked = nil; m.Run != "" {
+		return m.followRun(ctx, tx)
+	}
+	if m.Release != "" && m.State != api.StepFailed {
+		return m.followRelease(ctx, tx)
+	}
+	if len(r.p.assigned[module]) == 0 {
+		m.set(api.StepDone, "is not assigned to any node; mesh backup restore "+module+" --to NODE restores any data")
+		return nil
+	}
+	lacksData := len(r.p.incomplete[module]) > 0
+	if m.State == api.StepFailed && lacksData {
+		return nil
+	}
+	obstacle, err := r.moduleObstacle(ctx, tx, module, lacksData || m.Start)
+	if err != nil {
+		return err
+	}
+	switch {
+	case obstacle.State != "" && m.Release != "":
+		return nil
+	case obstacle.State != "":
+		m.recoveryStep = obstacle
+		return nil
+	case !lacksData:
+		return r.startModule(ctx, tx, module, m)
+	case m.Scanned:
+		return r.restoreModule(ctx, tx, module, m)
+	}
+	scan, err := startScan(ctx, r.methodContext(tx), api.BackupModuleIn{Module: module})
+	if err == nil {
+		m.Run = scan.ID
+		m.set(api.StepRunning, "list the backups")
+	}
+	return err
+}
+
+func (r recoverer) methodContext(tx pgx.Tx) *extension.MethodContext {
+	return &extension.MethodContext{Context: r.c, Tx: tx, Caller: extension.Caller{Name: r.By}}
+}
+
+// moduleObstacle returns the state in which a module must wait, or the zero value. A release needs all the nodes that have the
+// module or its databases, whereas a module that was only sent to the lost nodes needs no other.
+func (r recoverer) moduleObstacle(ctx context.Context, tx pgx.Tx, module string, needsRelease bool) (none recoveryStep, _ error) {
+	needed := map[string][]string{} // modules by node
+	for _, node := range r.p.assigned[module] {
+		needed[node] = []string{module}
+	}
+	for _, d := range r.usedDatabases(module) {
+		for _, node := range r.p.mesh.ProviderNodes(d.Node) {
+			needed[node] = append(needed[node], d.Provider)
+		}
+	}
+	users := []string{module}
+	if slices.Contains(r.p.incomplete[module], api.OnlyDatabase) {
+		users = append(users, r.p.sharers(module)...)
+	}
+	for _, user := range users[1:] {
+		for _, node := range r.p.assigned[user] {
+			needed[node] = append(needed[node], user)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(needed)) {
+		if node := r.Nodes[name]; node == nil || (!node.Lost && !needsRelease) {
+			continue
+		}
+		obstacle, err := r.awaitNode(ctx, tx, name, needed[name])
+		if err != nil {
+			return none, err
+		}
+		if obstacle != none {
+			return obstacle, nil
+		}
+	}
+	for _, owner := range slices.Sorted(maps.Values(r.p.mesh.Shares[module])) {
+		if slices.Contains(r.p.incomplete[owner], api.OnlyDatabase) {
+			return recoveryStep{api.StepDeferred, "waiting for the database of " + owner}, nil
+		}
+	}
+	return awaitOtherRuns(ctx, tx, users)
+}
+
+// awaitNode waits until a node has reported the outcome of each of the modules. A restore would otherwise race its provider's start.
+func (r recoverer) awaitNode(ctx context.Context, tx pgx.Tx, name string, modules []string) (none recoveryStep, _ error) {
+	if conflicts := r.p.conflicts.On(name); len(conflicts) > 0 {
+		return recoveryStep{api.StepDeferred, conflicts[0].String() + "; " + conflicts[0].Remedy()}, nil
+	}
+	if r.Nodes[name].State != api.StepDone || slices.Contains(r.p.unreachable, name) {
+		return recoveryStep{api.StepDeferred, "waiting for node " + name}, nil
+	}
+	last, err := delivery.ReadPushed(ctx, tx, name)
+	if err != nil {
+		return none, err
+	}
+	for _, module := range modules {
+		blocked, isBlocked := r.blocked[module]
+		unsent := slices.Contains(r.Nodes[name].Unsent, module)
+		switch outcome, _ := last.Outcome(module); {
+		case unsent && isBlocked:
+			return recoveryStep{api.StepDeferred, blocked.Message + "; " + blocked.Remedy}, nil
+		case unsent:
+			return recoveryStep{api.StepDeferred, "waiting for the other members of postgres-cluster"}, nil
+		case last.Has(module) && outcome == "":
+			return recoveryStep{api.StepRunning, "waiting for " + name + " to apply " + module}, nil
+		}
+	}
+	return none, nil
+}
+
+func awaitOtherRuns(ctx context.Context, tx pgx.Tx, modules []string) (none recoveryStep, _ error) {
+	holds, err := moduledata.Holds(ctx, tx)
+	if err != nil {
+		return none, err
+	}
+	for _, module := range modules {
+		if hold, held := holds[module]; held {
+			return recoveryStep{api.StepDeferred, "waiting for " + hold.String()}, nil
+		}
+	}
+	active, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL AND (module = $1 OR kind = $2)`, modules[0], api.RunTarget)
+	if len(active) > 0 {
+		return recoveryStep{api.StepRunning, "waiting for the " + active[0].Kind + " run " + active[0].ID}, err
+	}
+	return none, err
+}
+
+func (m *recoveredModule) followRun(ctx context.Context, tx pgx.Tx) error {
+	runs, err := queryRuns(ctx, tx, `WHERE id = $1`, m.Run)
+	if err != nil {
+		return err
+	}
+	if len(runs) == 0 {
+		m.Run = ""
+		return nil
+	}
+	run := runs[0]
+	if i := run.currentStep(); i >= 0 {
+		m.set(api.StepRunning, run.Plan[i].String())
+		return nil
+	}
+	m.Run, m.Scanned = "", true
+	switch {
+	case run.Failure != "" && run.Kind == api.RunScan:
+		return failure(run.Failure + "; " + adviseEmptyStart(run.Module))
+	case run.Failure != "":
+		return failure(run.Failure)
+	}
+	if run.Kind == api.RunRestore {
+		m.Backup = run.Backup
+	}
+	m.Notes = slices.Concat(m.Notes, run.Notes, run.Warnings)
+	return nil
+}
+
+func adviseEmptyStart(module string) string {
+	return fmt.Sprintf("to start without the data, run mesh database use %s --empty if it has a database, and then mesh backup adopt %[1]s", module)
+}
+
+// restoreModule restores the missing parts of a module's newest backup to where they were.
+func (r recoverer) restoreModule(ctx context.Context, tx pgx.Tx, module string, m *recoveredModule) error {
+	backups, err := readBackups(ctx, tx, module)
+	if err != nil {
+		return err
+	}
+	if len(backups) == 0 {
+		return failure("it has no backup; " + adviseEmptyStart(module))
+	}
+	source := backups[0]
+	isNewer := source.Time.Truncate(time.Second).After(r.BackupTime)
+	if isNewer || slices.Contains(r.Changing, module) { // every move writes a backup
+		silent, err := r.silentSurvivor(ctx, tx)
+		if err != nil {
+			return err
+		}
+		if silent != "" {
+			m.set(api.StepDeferred, "waiting for node "+silent+", to which it may have moved after the mesh's backup")
+			return nil
+		}
+	}
+	source.Parts = slices.DeleteFunc(r.lostParts(r.p, source.Parts), func(part api.BackupPart) bool {
+		return !slices.Contains(r.p.incomplete[module], dataKind(part))
+	})
+	if len(source.Parts) == 0 {
+		return failure(fmt.Sprintf("its newest backup has only %s; restore it with mesh backup restore %s, or %s",
+			describeWithNodes(backups[0].Parts), module, adviseEmptyStart(module)))
+	}
+	versions, err := readSummaries(ctx, tx, module)
+	if err != nil {
+		return err
+	}
+	in := api.RestoreIn{MoveIn: api.MoveIn{Module: module, Secrets: &api.ResealedSecrets{Sealed: r.Resealed}}, Backup: source.ID}
+	// Data that has survived may have been migrated since, so it keeps its version.
+	if version := versions[source.ID]; version != nil && len(source.Parts) == len(backups[0].Parts) {
+		in.WithVersion = isNewer || !r.ran(module, version.Manifest)
+	}
+	return r.startRun(ctx, tx, m, request{RestoreIn: in, Source: &source, NewServers: true})
+}
+
+// startRun starts a module's restore, unless a dry run shows that it needs the recovery key.
+func (r recoverer) startRun(ctx context.Context, tx pgx.Tx, m *recoveredModule, in request) error {
+	start := func(in request, dryRun bool) (api.BackupRun, error) {
+		restore := newRun(r.c, in.Module, api.RunRestore, r.By)
+		restore.Backup, restore.Request, in.DryRun = in.Backup, &in, dryRun
+		return r.startChange(ctx, r.methodContext(tx), restore)
+	}
+	planned, err := start(in, true)
+	if err != nil {
+		return err
+	}
+	if m.Locked = planned.Secrets; len(m.Locked) > 0 {
+		m.set(api.StepDeferred, "waiting for mesh-genesis restore to open its secrets with the recovery key")
+		return nil
+	}
+	started, err := start(in, false)
+	if err != nil {
+		return err
+	}
+	m.Run = started.ID
+	m.set(api.StepRunning, "restore backup "+in.Backup)
+	return nil
+}
+
+// ran reports whether a node ran a build of a module at the time of the mesh's backup.
+func (r *recoveryState) ran(module, manifest string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(r.Nodes)), func(n *recoveredNode) bool { return n.Versions[module].Manifest == manifest })
+}
+
+// silentSurvivor returns a node that is not known to be lost and has not reported, or "".
+func (r *recoveryState) silentSurvivor(ctx context.Context, q extension.Queryer) (string, error) {
+	all, err := delivery.ReadPushedToAll(ctx, q, slices.Collect(maps.Keys(r.Nodes)))
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if !r.Nodes[name].Lost && !hasReported(all[name]) {
+			return name, err
+		}
+	}
+	return "", err
+}
+
+// createOnNewServers makes a restore create the databases of its dumps again, on the new machines of their nodes.
+func (p *planner) createOnNewServers(module string, dumps []api.BackupPart, m *relocation) error {
+	for _, dump := range dumps {
+		move, err := p.planDatabaseMove(module, dump.Provider+"@"+dump.Node)
+		if err != nil {
+			return err
+		}
+		m.Module = module
+		m.addDatabase(move)
+	}
+	return nil
+}
+
+// startModule starts a module that has its data, unless it runs or an operator had stopped it.
+func (r recoverer) startModule(ctx context.Context, tx pgx.Tx, module string, m *recoveredModule) error {
+	unapplied, err := r.findUnapplied(ctx, tx, module)
+	if err != nil {
+		return err
+	}
+	if !m.Start && len(unapplied) == 0 {
+		return m.finish(ctx, tx, module)
+	}
+	if m.Release != "" { // it has failed, and no operator has started the module since
+		return nil
+	}
+	release := api.ReleaseWorkflow{Module: module, Kind: api.ReleaseScale, By: r.By, Reason: "start after the recovery", WithData: true, Nodes: unapplied}
+	if m.Start {
+		release.Nodes = nil
+		if err := inventory.SetStopped(ctx, r.c, tx, module, false); err != nil {
+			return err
+		}
+	}
+	if m.Release, err = r.Releases.Start(ctx, tx, api.WorkflowRelease, release); err != nil {
+		return err
+	}
+	m.Start, m.DoneBefore = false, r.count(api.StepDone)
+	m.set(api.StepRunning, "start")
+	return nil
+}
+
+// findUnapplied returns the recovered nodes on which a module has failed, or lacks its workloads although it is not stopped.
+func (r recoverer) findUnapplied(ctx context.Context, tx pgx.Tx, module string) (nodes []string, _ error) {
+	stopped, err := inventory.Stopped(ctx, tx)
+	if err != nil {
+		return nil, err
+	}
+	all, err := delivery.ReadPushedToAll(ctx, tx, r.p.assigned[module])
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		last := all[name]
+		outcome, _ := last.Outcome(module)
+		idle := hasWorkloads(r.p.manifestOn(module, name).Resources) && !hasWorkloads(last.ResourcesOf(module)) && !slices.Contains(stopped, module)
+		if last.Has(module) && !last.Restored && (idle || api.ApplyFailed(outcome)) {
+			nodes = append(nodes, name)
+		}
+	}
+	return nodes, err
+}
+
+func hasWorkloads(resources []schema.Resource) bool {
+	return len(compose.WithoutWorkloads(resources)) < len(resources)
+}
+
+func (r *recoveryState) mayStartAgain(m *recoveredModule) bool {
+	return m.State == api.StepFailed && m.Release != "" && r.count(api.StepDone) > m.DoneBefore
+}
+
+func (m *recoveredModule) followRelease(ctx context.Context, tx pgx.Tx) error {
+	var release *api.Release
+	if err := tx.QueryRow(ctx, `SELECT (SELECT status FROM mesh.releases WHERE id = $1::text::bigint)`, m.Release).Scan(&release); err != nil {
+		return fmt.Errorf("read release %s: %w", m.Release, err)
+	}
+	switch {
+	case release == nil: // the module has been removed
+		m.Release = ""
+	case release.State == api.ReleaseSucceeded:
+		return m.finish(ctx, tx, release.Module)
+	case release.Done():
+		return failure(release.Message)
+	}
+	return nil
+}
+
+func (m *recoveredModule) finish(ctx context.Context, tx pgx.Tx, module string) error {
+	stopped, stoppedErr := inventory.Stopped(ctx, tx)
+	backups, err := readBackups(ctx, tx, module)
+	if err := errors.Join(stoppedErr, err); err != nil {
+		return err
+	}
+	message := "running"
+	if slices.Contains(stopped, module) {
+		message = "stopped as before"
+	}
+	if i := slices.IndexFunc(backups, func(b api.DataBackup) bool { return b.ID == m.Backup }); i >= 0 {
+		message += ", with its data of " + backups[i].Time.UTC().Format(time.RFC3339)
+	}
+	m.set(api.StepDone, strings.Join(append([]string{message}, m.Notes...), "; "))
+	return nil
+}

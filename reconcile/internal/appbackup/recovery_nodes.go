@@ -1,0 +1,290 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// recoverer advances the recovery within one transaction.
+type recoverer struct {
+	*service
+	*recoveryState
+	c        *extension.Context
+	p        *planner
+	sections map[string]extension.Section
+	blocked  map[string]api.Blocked // by module: why a lost node cannot be sent it
+}
+
+// advanceRecovery runs every second while a step is in progress. The sweep wakes it while steps are deferred or have failed.
+func (s *service) advanceRecovery(ctx context.Context, work *extension.Run, _ string) (string, error) {
+	seen, err := readRecovery(ctx, work.Store)
+	if errors.Is(err, errNoRecovery) {
+		return extension.Done, nil
+	}
+	if err != nil {
+		return "", err
+	}
+	if !seen.isActive() {
+		return extension.Done, nil
+	}
+	r, outcome := recoverer{service: s, c: work.Context, blocked: map[string]api.Blocked{}}, extension.Done
+	if r.sections, err = seen.collectSections(ctx, work.Context); err != nil {
+		return "", err
+	}
+	err = work.Tx(ctx, func(tx pgx.Tx) (err error) {
+		if err := inventory.LockAssignments(ctx, tx); err != nil {
+			return err
+		}
+		if r.recoveryState, err = readRecovery(ctx, tx); err != nil {
+			return err
+		}
+		before := r.steps()
+		if err := r.advanceAll(ctx, tx); err != nil {
+			return fmt.Errorf("advance the recovery: %w", err)
+		}
+		if r.isWorking() || !slices.Equal(before, r.steps()) {
+			outcome = extension.SyncAgain
+		}
+		return r.save(ctx, tx)
+	})
+	return outcome, err
+}
+
+// collectSections returns the extensions' additions to the declarations that remain to be sent.
+func (r *recoveryState) collectSections(ctx context.Context, c *extension.Context) (map[string]extension.Section, error) {
+	var labels map[string]map[string]string
+	err := c.Store.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(name, labels), '{}') FROM mesh.nodes`).Scan(&labels)
+	if err != nil {
+		return nil, fmt.Errorf("read the nodes' labels: %w", err)
+	}
+	sections := map[string]extension.Section{}
+	for name := range labels {
+		if node := r.Nodes[name]; node == nil || node.isFinished() {
+			continue
+		}
+		if sections[name], err = c.Sections(ctx, extension.Node{Name: name, Labels: labels[name]}); err != nil {
+			return nil, err
+		}
+	}
+	return sections, nil
+}
+
+func (n *recoveredNode) isFinished() bool { return n.State == api.StepDone && len(n.Unsent) == 0 }
+
+func (r recoverer) advanceAll(ctx context.Context, tx pgx.Tx) error {
+	current, err := readOptionalSettings(ctx, tx)
+	if err != nil {
+		return err
+	}
+	if r.p, err = newPlanner(ctx, tx, current); err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Nodes)) {
+		if node := r.Nodes[name]; !node.isFinished() {
+			if err := node.attempt(ctx, tx, func(tx pgx.Tx) error { return r.advanceNode(ctx, tx, name, node) }); err != nil {
+				return err
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Modules)) {
+		if m := r.Modules[name]; m.State != api.StepDone {
+			if err := m.attempt(ctx, tx, func(tx pgx.Tx) error { return r.advanceModule(ctx, tx, name, m) }); err != nil {
+				return err
+			}
+		}
+	}
+	for _, m := range r.Modules {
+		if r.mayStartAgain(m) {
+			m.recoveryStep, m.Release = recoveryStep{State: api.StepPending}, ""
+		}
+	}
+	if r.Scheduled || r.isWorking() {
+		return nil
+	}
+	r.Scheduled = true // the schedule skips the modules whose data is still incomplete
+	_, err = tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = $1, changed_at = mesh.mesh_now()`, nextBackup(current.Policy, r.c.Clock.Now()))
+	return err
+}
+
+// attempt runs fn in a savepoint. An [api.Error] fails the step.
+func (s *recoveryStep) attempt(ctx context.Context, tx pgx.Tx, fn func(pgx.Tx) error) error {
+	err := pgx.BeginFunc(ctx, tx, fn)
+	if refusal, refused := errors.AsType[*api.Error](err); refused {
+		s.set(api.StepFailed, describeRefusal(refusal))
+		return nil
+	}
+	return err
+}
+
+func (r recoverer) advanceNode(ctx context.Context, tx pgx.Tx, name string, node *recoveredNode) error {
+	if !slices.ContainsFunc(r.p.mesh.Nodes, func(n compose.Node) bool { return n.Name == name }) {
+		node.Unsent = nil
+		node.set(api.StepDone, "has been removed")
+		return nil
+	}
+	last, err := delivery.ReadPushed(ctx, tx, name)
+	if err != nil {
+		return err
+	}
+	if node.Lost && last.Restored && hasSurvived(last) { // the operator was mistaken, and no backup may replace its data
+		if err := r.withdrawLoss(ctx, r.c, tx, r.p, name); err != nil {
+			return err
+		}
+	}
+	switch obstacle := r.nodeObstacle(name, node, last); {
+	case name == r.FirstNode && !hasReported(last):
+		node.set(api.StepRunning, "waiting for its first report")
+	case obstacle != "":
+		node.set(api.StepDeferred, obstacle)
+	case node.Lost:
+		return r.reinstall(ctx, tx, node, last)
+	default:
+		if last.Restored {
+			if _, err := r.send(ctx, tx, last, last.State, slices.Collect(maps.Keys(node.Versions))); err != nil {
+				return err
+			}
+		}
+		node.set(api.StepDone, "has reconnected")
+	}
+	return nil
+}
+
+// nodeObstacle returns why a node cannot be sent a declaration, with the remedy, or "".
+func (r recoverer) nodeObstacle(name string, node *recoveredNode, last delivery.Pushed) string {
+	switch conflicts := r.p.conflicts.On(name); {
+	case !hasReported(last) && node.Lost:
+		return "is lost; join another machine with the line from mesh node invite " + name + " --rejoin"
+	case !hasReported(last):
+		return "has not reported; if the mesh has a new address, run the line from mesh node invite " + name + " --rejoin there"
+	case len(conflicts) > 0:
+		return conflicts[0].String() + "; " + conflicts[0].Remedy()
+	case !node.Lost && !last.Restored:
+	case last.Suspended != "":
+		return "is " + last.Suspended + "; mesh node resume " + name
+	case node.Lost:
+	case last.Report.Seen > last.Generation && last.Report.AppliedHash != last.Hash:
+		return fmt.Sprintf("keeps running changes that the backup lacks; repeat them, compare with mesh plan %s, and run mesh push %[1]s", name)
+	case !hasSurvived(last) && len(last.Resources) > 0:
+		return "is a new machine; to restore its data, repeat mesh-genesis restore with --lost " + name
+	}
+	return ""
+}
+
+// reinstall sends a lost node's new machine the modules that it ran. Those without their data are stopped, so they get no container.
+func (r recoverer) reinstall(ctx context.Context, tx pgx.Tx, node *recoveredNode, last delivery.Pushed) error {
+	base := last.State
+	if last.Restored { // its secrets are sealed to the old machine
+		base = splice.Empty(last.Node)
+	}
+	unsent := slices.DeleteFunc(slices.Clone(node.Unsent), func(module string) bool {
+		return base.Has(module) || !slices.Contains(r.p.assigned[module], last.Node) // an operator has deployed or removed it
+	})
+	ready := slices.DeleteFunc(slices.Clone(unsent), func(module string) bool { return r.awaitedMember(module) != "" })
+	if len(ready) > 0 || node.State != api.StepDone {
+		sent, err := r.send(ctx, tx, last, base, ready)
+		if err != nil {
+			return err
+		}
+		unsent = without(unsent, sent)
+	}
+	node.Unsent = unsent
+	node.set(api.StepDone, "has been replaced")
+	return nil
+}
+
+// awaitedMember returns a member of postgres-cluster that must learn the new addresses before a module can become healthy, or "".
+func (r recoverer) awaitedMember(module string) string {
+	inCluster := func(d api.BackupPart) bool { return d.Node == dbcluster.AllMembers }
+	if module != dbcluster.Module && module != dbcluster.Proxy && !slices.ContainsFunc(r.usedDatabases(module), inCluster) {
+		return ""
+	}
+	for _, member := range r.p.assigned[dbcluster.Module] {
+		if node := r.Nodes[member]; node != nil && node.State != api.StepDone {
+			return member
+		}
+	}
+	return ""
+}
+
+func (r recoverer) usedDatabases(module string) []api.BackupPart {
+	databases := r.p.databases(module)
+	for _, provision := range slices.Sorted(maps.Keys(r.p.mesh.Shares[module])) {
+		databases = append(databases, r.p.withProvision(r.p.databases(r.p.mesh.Shares[module][provision]), provision)...)
+	}
+	return databases
+}
+
+// send pushes base with the given modules at their backed-up versions, composed for the present addresses and keys. Unlike a push,
+// it deploys no pending change and runs no release job. It returns the modules that could be composed.
+func (r recoverer) send(ctx context.Context, tx pgx.Tx, last delivery.Pushed, base splice.State, modules []string) (sent []string, _ error) {
+	node, versions := r.Nodes[last.Node], map[string]splice.Version{}
+	for _, module := range modules {
+		versions[module] = node.Versions[module]
+	}
+	if last.Restored && slices.Contains(modules, "builder") {
+		if err := r.ReaddressBuilder(ctx, tx, last.Node); err != nil {
+			return nil, err
+		}
+	}
+	draft, err := r.Delivery.ComposeDraft(ctx, r.c, tx, last.Node, r.sections[last.Node], versions)
+	if err != nil {
+		return nil, err
+	}
+	sent = slices.DeleteFunc(slices.Clone(modules), func(module string) bool { return !draft.Has(module) })
+	for _, b := range draft.Blocked {
+		sent, r.blocked[b.Module] = without(sent, []string{b.Module}), b
+	}
+	if len(sent) == 0 && node.State == api.StepDone {
+		return nil, nil
+	}
+	next := draft.State
+	for _, module := range without(slices.AppendSeq(slices.Collect(maps.Keys(base.Modules)), maps.Keys(draft.Modules)), sent) {
+		next = next.WithModule(base, module)
+	}
+	_, err = r.Delivery.Send(ctx, r.c, tx, delivery.Update{
+		Node: last.Node, By: r.By, Order: draft.State,
+		Edit: func(delivery.Pushed) (splice.State, error) { return r.withValidGrants(next, base), nil },
+	})
+	if err != nil {
+		return nil, err
+	}
+	return sent, r.c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, append(draft.Stale, last.Node))
+}
+
+// withValidGrants returns next with the grants of base, and the new ones of the replicas that ran. A new machine's first declaration
+// has none for a lost database: its provider would refuse them until the restore has created it.
+func (r recoverer) withValidGrants(next, base splice.State) splice.State {
+	neverRan := next.Grants(func(g schema.GrantID) bool {
+		return r.Nodes[g.Node] == nil || r.Nodes[g.Node].Versions[g.Consumer].Manifest == ""
+	})
+	dropped := base.Grants(func(g schema.GrantID) bool {
+		_, composed := next.Resource(g.String())
+		return !composed
+	})
+	next = next.WithGrants(base, append(neverRan, dropped...))
+	node := r.Nodes[next.Node]
+	if !node.Lost {
+		return next
+	}
+	if node.State != api.StepDone {
+		base = splice.State{}
+	}
+	return next.WithGrants(base, next.Grants(func(g schema.GrantID) bool {
+		isServed := func(d api.BackupPart) bool { return d.Provider == g.Provider }
+		return slices.ContainsFunc(r.lostParts(r.p, r.usedDatabases(g.Consumer)), isServed)
+	}))
+}
