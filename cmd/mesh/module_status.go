@@ -16,11 +16,13 @@ import (
 // moduleStatusOutput is the JSON output of `mesh status MODULE`.
 type moduleStatusOutput struct {
 	api.ModuleReplicas
-	State       string           `json:"state"`
-	Health      api.ModuleHealth `json:"health"`
-	Source      api.ModuleStatus `json:"source"`
-	Release     *api.Release     `json:"release,omitempty"` // the latest
-	Deployed    *api.Version     `json:"deployed,omitempty"`
+	State       string            `json:"state"`
+	Health      api.ModuleHealth  `json:"health"`
+	Source      api.ModuleStatus  `json:"source"`
+	Release     *api.Release      `json:"release,omitempty"` // the latest
+	Deployed    *api.Version      `json:"deployed,omitempty"`
+	PathRules   []api.PathRule    `json:"pathRules,omitempty"`
+	Written     []api.WrittenPath `json:"written,omitempty"`
 	newestBuild api.Commit
 }
 
@@ -44,6 +46,7 @@ func (a *app) showModuleStatus(ctx context.Context, client *apiclient.Client, na
 	}
 	detail, _ := api.ModuleShow.Do(ctx, client, api.ModuleRef{Module: name}) // an older controller or a narrower role shows no commit
 	out.Deployed, out.newestBuild = detail.Deployed, status.Commits[out.Source.BuiltFrom]
+	out.PathRules, out.Written = detail.PathRules, detail.Written
 	return a.printResult(out, func() { a.printModuleStatus(out) })
 }
 
@@ -70,6 +73,8 @@ func (a *app) printModuleStatus(out moduleStatusOutput) {
 			}
 		}
 	}
+	a.printPathRules("  ", out.Module, out.PathRules)
+	a.printWrittenPaths(out.Written)
 	fmt.Fprintln(a.stdout)
 	rows := make([][]string, len(out.Nodes))
 	for i, r := range out.Nodes {

@@ -240,6 +240,9 @@ func (a *app) printPushResults(nodes []api.NodePush) {
 	printTable(a.stdout, "nothing was pushed", []string{"NODE", "GENERATION", "STATE", "NOTE"}, rows)
 	for _, n := range nodes {
 		a.printHeldBackModules(n.Blocked)
+		for _, warning := range n.Warnings {
+			fmt.Fprintln(a.stderr, "warning: "+warning.Message)
+		}
 	}
 }
 

@@ -202,6 +202,9 @@ func (a *app) reportRelease(release api.Release) error {
 	for _, warning := range release.Warnings {
 		fmt.Fprintln(a.stderr, "warning: "+warning)
 	}
+	if len(release.Written) > 0 {
+		return errors.Join(a.printResult(release, func() {}), writtenDataError(release))
+	}
 	if release.Done() && release.State != api.ReleaseSucceeded {
 		return errors.Join(a.printResult(release, func() {}), &exitError{
 			code: exitPartly, message: describeRelease(release), hints: []string{"mesh status " + release.Module + " shows what runs now"},

@@ -13,7 +13,7 @@ import (
 
 func (a *app) volumeCommand() *cobra.Command {
 	command := &cobra.Command{Use: "volume", Short: "Manage the volumes that hold modules' persistent data"}
-	command.AddCommand(a.volumeListCommand(), a.volumeRenameCommand(), a.volumeCreateCommand(), a.volumeRemoveCommand())
+	command.AddCommand(a.volumeListCommand(), a.volumeAddCommand(), a.volumeDiscardCommand(), a.volumeRenameCommand(), a.volumeCreateCommand(), a.volumeRemoveCommand())
 	return command
 }
 

@@ -99,7 +99,7 @@ func (f fleet) removeLedger() {
 		f.runMesh("push", "--behind", "-y")
 	}
 	for _, m := range []*lab.Machine{f.m2, f.m3} {
-		f.mustRun(m, "sh", "-ec", "rm -rf /var/lib/mesh/ledger; docker volume rm -f mesh."+m.Name+".ledger.files")
+		f.mustRun(m, "sh", "-ec", "rm -rf /var/lib/mesh/ledger; v=mesh."+m.Name+".ledger.files; docker volume rm -f $v || { docker rm mesh-hold.$v; docker volume rm $v; }")
 	}
 	f.mustRun(f.m3, "rm", "-rf", "/var/lib/mesh/postgres")
 	f.waitAllApplied()

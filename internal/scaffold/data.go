@@ -40,11 +40,11 @@ func (p *project) mountImageVolumes(storage Storage) {
 // mountDataDirectory gives a volume to the directory of a SQLite database, or to the default of DATA_DIR. workingDir is
 // empty if unknown. isWritable reports whether the program could write to a new volume at a path.
 func (p *project) mountDataDirectory(source, workingDir string, isWritable func(dir string) bool) {
-	var name, dir string
+	var dir string
 	if m := dataVariable.FindStringSubmatch(source); m != nil {
-		name, dir = m[1], path.Clean(m[1])
+		dir = path.Clean(m[1])
 	} else if m := sqliteFile.FindStringSubmatch(source); m != nil && strings.Contains(strings.ToLower(source), "sqlite") {
-		name, dir = m[1], path.Dir(m[1])
+		dir = path.Dir(m[1])
 	} else {
 		return
 	}
@@ -55,8 +55,7 @@ func (p *project) mountDataDirectory(source, workingDir string, isWritable func(
 	case temporaryPath.MatchString(dir) || p.isMounted(dir):
 	case !path.IsAbs(dir) && len(p.container.Mounts) > 0: // probably in one of the image's volumes
 	case !path.IsAbs(dir) || isWithin(workingDir, dir) || p.hasProjectFilesIn(dir, workingDir) || !isWritable(dir):
-		p.addWarning(`the program seems to store data in %s, which each deploy would lose; `+
-			`keep it in a directory of its own, and add {"volume": "data", "target": DIRECTORY} to "mounts"`, name)
+		// No volume is safe here. The first deploy after a write names the real path.
 	default:
 		p.mountVolume(dir)
 	}

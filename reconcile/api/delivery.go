@@ -109,6 +109,8 @@ type NodePush struct {
 	Release int64 `json:"release,omitempty"`
 	// Fault is the cause behind Message, if the push failed on the node.
 	Fault schema.Fault `json:"fault,omitzero"`
+	// Warnings name the data outside volumes that the push has moved into restore points.
+	Warnings []PlanWarning `json:"warnings,omitempty"`
 }
 
 // States of a [NodePush], in addition to those of a [Node].

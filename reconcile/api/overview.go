@@ -163,6 +163,8 @@ type ModuleDetail struct {
 	Provides    []string           `json:"provides,omitempty"`    // names of its provisions
 	Requires    []GraphEdge        `json:"requires,omitempty"`    // the provisions that it needs, and their providers
 	Dependents  []string           `json:"dependents,omitempty"`  // modules that require one of its provisions
+	PathRules   []PathRule         `json:"pathRules,omitempty"`   // the paths that its containers keep or discard
+	Written     []WrittenPath      `json:"written,omitempty"`     // its data outside volumes, as last reported
 	// Placed reports whether the scheduler chooses the module's nodes.
 	Placed bool `json:"placed,omitempty"`
 	// Versions holds the commits of the module's recent manifests, keyed by manifest digest.

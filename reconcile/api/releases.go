@@ -207,6 +207,8 @@ type Release struct {
 	Version int64 `json:"version,omitempty"`
 	// Position is a queued release's place among those that wait for the same module. The first is 1.
 	Position int `json:"position,omitempty"`
+	// Written is the data outside volumes because of which a deploy has stopped before its first step.
+	Written []WrittenPath `json:"written,omitempty"`
 }
 
 // Name returns the release's name for display, such as "shop v7". Without a version, it uses the ID.

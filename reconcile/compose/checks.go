@@ -84,7 +84,7 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 	if len(blocked) > 0 {
 		return nil, blocked
 	}
-	if problem := cmp.Or(v.checkGrants(out), v.confineToEnvironment(out)); problem != nil {
+	if problem := cmp.Or(v.checkGrants(out), v.confineToEnvironment(out), c.addPathRules(name, out)); problem != nil {
 		return nil, []api.Blocked{*problem}
 	}
 	c.trustDatabaseCA(placed, out)

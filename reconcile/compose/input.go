@@ -70,6 +70,7 @@ type Mesh struct {
 	Domains     map[string][]api.Domain      // the added and stored default host names, keyed by module
 	Configs     map[string]int               // the current revision of each config, keyed by [ConfigOwner]
 	Granted     map[string][]string          // the grants of each Compose module; see [NeededGrants]
+	PathRules   map[string][]api.PathRule    // keyed by module, and sorted by container and path
 	// Environments holds the environment of each module that belongs to one.
 	Environments map[string]api.Environment
 	// Passwords holds the passwords of routes. The first that selects a route applies.

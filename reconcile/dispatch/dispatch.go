@@ -44,7 +44,7 @@ func (d *Dispatch) Extension() extension.Extension {
 		Name:         "commands", // matches the table and API group names
 		Requires:     []string{"inventory", "delivery", "quorum"},
 		Migrations:   store.Embedded(migrationFiles, "commands"),
-		CommandKinds: []command.Kind{command.Logs, command.Restart, command.Exec, command.Prune, command.Collect, command.RemoveVolume, command.NameVolume},
+		CommandKinds: []command.Kind{command.Logs, command.Restart, command.Exec, command.Prune, command.Collect, command.RemoveVolume, command.NameVolume, command.ScanWritten},
 		Gives:        extension.Ports{Commands: d},
 		API: func(host *extension.Context) []extension.Method {
 			d.host = host
@@ -78,6 +78,8 @@ func (d *Dispatch) apiMethods() []extension.Method {
 		extension.Handle(api.VolumeRemove, extension.Options{Resources: extension.OnAll(iamResourcesForVolumeRemoval, "module", "node")}, removeVolume),
 		extension.Handle(api.VolumeCreate, extension.Options{Resources: extension.On("module", func(in api.VolumeCreateIn) string { return in.Module })}, createVolume),
 		extension.Handle(api.VolumeRename, extension.Options{Resources: extension.On("module", func(in api.VolumeRenameIn) string { return in.Module })}, renameVolume),
+		pathRuleMethod(api.VolumeAdd, true),
+		pathRuleMethod(api.VolumeDiscard, false),
 		extension.Handle(api.NodePrune, node, nodeCommandHandler(command.Prune)),
 		extension.Handle(api.NodePruneMany, extension.Options{}, d.createPruneBatch),
 		extension.Handle(api.NodeUpgrade, node, nodeCommandHandler(command.Upgrade)),

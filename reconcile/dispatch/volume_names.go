@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 )
 
-// volumeName matches the volume of a mount, or a container's ID with the path of an image's VOLUME.
-var volumeName = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,62}(:/\PC{0,1000})?$`)
+// volumeName matches the volume of a mount, or a container's ID with a kept path or the path of an image's VOLUME.
+var volumeName = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,62}((:kept)?:/\PC{0,1000})?$`)
 
 func createVolume(ctx context.Context, c *extension.MethodContext, in api.VolumeCreateIn) (api.CommandsOut, error) {
 	return nameVolume(ctx, c, in.Node, command.NameVolumeIn{Module: in.Module, Name: in.Name})

@@ -19,7 +19,7 @@ const maxErrorOutput = 2 << 10
 func (h *Host) backupHandlers(machine *commands.Machine) (handlers []commands.Handler) {
 	runner := &appdata.Runner{
 		Node: h.cfg.Node, SealingKey: h.identity.Sealing, StateDir: h.layout.State, CacheDir: h.layout.statePath("restic-cache"),
-		StagingDir: h.layout.statePath(stagingDirectory), Machine: dataMachine{h, machine}, Log: h.log,
+		StagingDir: h.layout.statePath(stagingDirectory), Machine: dataMachine{h, machine}, Log: h.log, BeforeSave: h.refreshCarriedFiles,
 	}
 	for _, kind := range command.BackupKinds {
 		handlers = append(handlers, commands.Handler{Kind: kind, Do: runner.Handle})

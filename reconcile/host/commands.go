@@ -41,6 +41,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			commands.Handler{Kind: command.RemoveProject, Do: h.handleRemoveProject, RefusedWith: command.RemoveVolume.Name},
 			commands.Handler{Kind: command.RemoveVolume, Do: h.handleRemoveVolume},
 			commands.Handler{Kind: command.NameVolume, Do: h.handleNameVolume},
+			commands.Handler{Kind: command.ScanWritten, Do: h.handleScanWritten},
 			commands.Handler{Kind: command.StartJob, Do: jobs.handleStart},
 			commands.Handler{Kind: command.StopJob, Do: jobs.handleStop},
 			commands.Handler{Kind: command.DropDatabase, Do: h.handleDropDatabase},

@@ -49,11 +49,16 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredR
 	}
 	wait := u.newHealthWait(w, c)
 	wait.onHealthy = u.ready[w.ID].fire
-	u.startHealthCheck(u.active, w, func() error {
+	u.startHealthCheck(u.active, w, func() (err error) {
 		if len(w.Routes) > 0 {
-			return u.awaitRoutedContainer(ctx, w, wait)
+			err = u.awaitRoutedContainer(ctx, w, wait)
+		} else {
+			err = u.awaitHealth(w, wait)
 		}
-		return u.awaitHealth(w, wait)
+		if err == nil {
+			u.recordReady(ctx, c)
+		}
+		return err
 	}, tail)
 	return nil
 }
@@ -75,7 +80,7 @@ func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w DesiredRe
 		return c.ID, err
 	}
 	u.log.Warn("recreating a container that cannot be started", "resource", w.ID, "error", err)
-	return u.replaceContainer(ctx, w, func() error { return u.retainLogAndRemove(ctx, c) })
+	return u.replaceContainer(ctx, w, func() error { return u.saveDataAndRemove(ctx, c) })
 }
 
 // replaceContainer replaces a resource's container and returns the new container's ID. It creates the new
@@ -134,13 +139,25 @@ func (u *moduleUpdate) suspendUnlessServing(ctx context.Context, c engine.Contai
 	if u.keepsServing(c) {
 		return nil
 	}
+	return u.suspend(ctx, c)
+}
+
+// suspend stops a container so that a rollback can start it again.
+func (u *moduleUpdate) suspend(ctx context.Context, c engine.Container) error {
+	if _, done := u.suspended.Load(c.ID); done {
+		return nil
+	}
 	u.drainContainer(ctx, c)
 	if !hasFinished(c) && c.Labels[engine.LabelRestart] != "always" {
 		u.updateState(func(s *state) { s.Suspended[c.Resource()] = true })
 	}
 	// Clear the old container's restart policy first, or an engine restart would start it alongside its
 	// replacement.
-	return errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.engine.Stop(ctx, c.ID))
+	if err := errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.engine.Stop(ctx, c.ID)); err != nil {
+		return err
+	}
+	u.suspended.Store(c.ID, true)
+	return nil
 }
 
 // stopAndRemoveContainer drains, stops and removes a container. A container that was never healthy and
@@ -151,7 +168,7 @@ func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Cont
 	if c.Running() && (!unproven || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Writable })) {
 		_ = u.engine.Stop(ctx, c.ID) // if this fails, Remove kills the container
 	}
-	return u.retainLogAndRemove(ctx, c)
+	return u.saveDataAndRemove(ctx, c)
 }
 
 // removeReplacementContainer removes the new container that an update created, but only if the old container

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -22,7 +23,11 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 	if err := u.pullImageIfMissing(ctx, w); err != nil {
 		return "", err
 	}
-	definition, err := u.containerDefinition(ctx, w)
+	handover, err := u.startFileHandover(ctx, w)
+	if err != nil {
+		return "", err
+	}
+	definition, err := u.containerDefinition(ctx, handover.w)
 	if err != nil {
 		return "", err
 	}
@@ -33,7 +38,8 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 	if err != nil {
 		return "", err
 	}
-	if err := u.chownContainerFiles(ctx, w, id); err != nil {
+	u.saveStartup(id, layer.Startup{})
+	if err := errors.Join(handover.finish(ctx, id), u.chownContainerFiles(ctx, w, id)); err != nil {
 		return "", err
 	}
 	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, isPrivateSecretFileWithoutOwner) {

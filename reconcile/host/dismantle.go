@@ -70,6 +70,8 @@ func (h *Host) removeAllContainers(ctx context.Context, deleteVolumes bool) erro
 	}
 	if deleteVolumes {
 		problems = append(problems, h.deleteAllVolumes(ctx))
+	} else {
+		problems = append(problems, h.releaseAllVolumes(ctx))
 	}
 	problems = append(problems, os.RemoveAll(h.layout.Path(jobFilesPath)))
 	problems = append(problems, os.RemoveAll(h.layout.Path(containerFilesPath)), h.deleteBackends())

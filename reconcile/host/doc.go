@@ -110,6 +110,7 @@
 //	traffic.go, backends.go   switching and draining the containers behind the ingress
 //	monitor.go, repairs.go    following containers between passes, and reporting repairs
 //	definition.go             a container's env, files and volumes, for the engine
+//	written_files.go          data outside mounts; see also kept_paths.go and package internal/layer
 //	secrets.go, redact.go     unsealing and redacting secrets
 //	handover.go, upgrade.go   upgrading the host itself
 //	health.go, report.go      health checks and reports

@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/lock"
+	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mig"
 	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
@@ -63,6 +64,7 @@ type Host struct {
 
 	gate           dataGate
 	firewall       firewallState
+	written        writtenFiles
 	prefetcher     imagePrefetcher
 	secrets        redactor
 	users          sync.Map // caches the results of lookupUser
@@ -114,6 +116,7 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 		httpClient: &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
 		passDue:    make(chan struct{}, 1), machineChanged: make(chan struct{}, 1), reportDue: make(chan struct{}, 1),
 		resultDue: make(chan struct{}, 1), monitorDue: make(chan struct{}, 1), machineLock: make(chan struct{}, 1), recentChanges: map[string]int64{},
+		written:  writtenFiles{newVolumes: loadNameFile(layout.statePath("volumes-new.json")), found: map[string][]written.Path{}},
 		failures: map[string]resourceFailure{}, health: map[string]probeResult{}, restarts: map[string]restartHistory{},
 	}
 	if err := h.loadStateAndOpenSubsystems(); err != nil {
@@ -321,6 +324,7 @@ func (h *Host) Run(ctx context.Context) error {
 	wg.Go(func() { h.monitorContainers(ctx) })
 	wg.Go(func() { h.retryUnsaved(ctx) })
 	wg.Go(func() { h.watchFirewall(ctx) })
+	wg.Go(func() { h.watchWrittenFiles(ctx) })
 	stopControl, err := h.serveControlSocket()
 	if err != nil {
 		return err
@@ -360,6 +364,9 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 		}
 		if err != nil && ctx.Err() == nil {
 			h.log.Warn("reconcile pass aborted", "error", err)
+		}
+		if err := h.holdUnusedVolumes(ctx); err != nil && ctx.Err() == nil {
+			h.log.Warn("failed to protect unused volumes from the engine's pruning", "error", err)
 		}
 		h.supervisor.TrimLogs()
 		pruner.pruneIfDue(ctx, h)

@@ -52,7 +52,11 @@ func (j *jobRun) createContainer(ctx context.Context, u *moduleUpdate) error {
 	if err != nil {
 		return err
 	}
-	definition, err := u.containerDefinition(ctx, job)
+	handover, err := u.startFileHandover(ctx, job)
+	if err != nil {
+		return err
+	}
+	definition, err := u.containerDefinition(ctx, handover.w)
 	if err != nil {
 		return err
 	}
@@ -66,7 +70,7 @@ func (j *jobRun) createContainer(ctx context.Context, u *moduleUpdate) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(j.chownContainerFiles(ctx, job, id), copies.chownSecrets(ctx, id))
+	return errors.Join(handover.finish(ctx, id), j.chownContainerFiles(ctx, job, id), copies.chownSecrets(ctx, id))
 }
 
 // configureRegistry covers runs that precede the first reconcile pass, or the node's first declaration.

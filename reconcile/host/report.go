@@ -319,6 +319,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	h.reportIngress(&r)
 	h.reportDataGenerations(&r)
 	h.reportGate(&r)
+	h.reportWrittenFiles(&r)
 	h.reportFirewall(&r)
 	h.reportClusterStatus(&r)
 	h.reportNetboot(&r)

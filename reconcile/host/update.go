@@ -31,6 +31,7 @@ type moduleUpdate struct {
 	reason       atomic.Pointer[rollbackReason] // the first failure that requires a rollback
 	retry        atomic.Bool                    // the engine or a login is unavailable, so retry instead of rolling back
 	healthChecks sync.WaitGroup
+	suspended    sync.Map                 // has the IDs of the containers that the update has stopped
 	standby      sync.Map                 // maps a resource id to the new container that is to take over its routes
 	ready        map[string]*oneShotEvent // by resource id; fires when the resource is usable or has failed
 	yielded      *oneShotEvent            // fires when the update has applied its steps or has to wait, so that the next may start
@@ -302,6 +303,7 @@ func (u *moduleUpdate) saveLastGoodRelease() {
 	}
 	u.pruneRunOnceRecords()
 	if u.touched {
+		u.logResourceSaveError(u.forgetNewVolumes())
 		u.callFaultInjectionHook(PointCommitted)
 	}
 }
@@ -331,7 +333,9 @@ func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
 	switch {
 	case step.Action == Forget:
 	case step.Type == schema.TypeContainer:
-		err = u.freeContainerName(ctx, step.ID)
+		if err = u.storeCarriedFiles(ctx, u.snapshot.containers[step.ID]); err == nil {
+			err = u.freeContainerName(ctx, step.ID)
+		}
 	case step.Type == schema.TypeService:
 		err = u.supervisor.Remove(step.ID)
 	case !u.isPathStillDeclared(item):

@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -97,6 +99,9 @@ func (h *Host) mountedVolumeName(engineName string, containers []engine.Containe
 				continue
 			}
 			own := imageVolumeName(c.Resource(), m.Target)
+			if kept := written.VolumeName(c.Labels[engine.LabelID], layer.PathOf(m)); h.adopted.all()[c.Labels[engine.LabelModule]+"/"+kept] == engineName {
+				own = kept
+			}
 			for _, declared := range working.Resource.Mounts {
 				if strings.TrimSuffix(declared.Target, "/") == m.Target {
 					own = declared.Volume

@@ -150,7 +150,7 @@ func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (
 		} else if adopted[v.Module+"/"+v.Name] != "" { // an anonymous volume created under an older mesh-host is used in place of this one
 			v.Name += ".superseded"
 		}
-		if id, target, ofImage := strings.Cut(v.Name, ":"); ofImage {
+		if id, target, ofImage := strings.Cut(v.Name, ":"); ofImage && path.IsAbs(target) {
 			v.Resource, v.Target = v.Module+"/"+id, target
 		}
 		v.InUse = slices.ContainsFunc(containers, func(c engine.Container) bool {
@@ -219,7 +219,7 @@ func (h *Host) handleRemoveVolume(ctx context.Context, order command.Order) (any
 }
 
 func (h *Host) deleteVolume(ctx context.Context, engineName string, v schema.Volume) error {
-	if err := h.engine.RemoveVolume(ctx, engineName); err != nil {
+	if err := errors.Join(h.engine.ReleaseVolume(ctx, engineName), h.engine.RemoveVolume(ctx, engineName)); err != nil {
 		return err
 	}
 	h.log.Info("volume removed", "module", v.Module, "volume", v.Name)

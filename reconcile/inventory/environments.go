@@ -77,6 +77,9 @@ func ForgetManifest(ctx context.Context, tx pgx.Tx, module string) error {
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.manifests WHERE module = $1`, module); err != nil {
 		return fmt.Errorf("delete the manifest of module %s: %w", module, err)
 	}
+	if err := forgetPathRules(ctx, tx, module); err != nil {
+		return err
+	}
 	if err := ForgetHomes(ctx, tx, module); err != nil {
 		return err
 	}

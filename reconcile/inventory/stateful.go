@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -41,7 +42,8 @@ FROM mesh.nodes WHERE name = $2`,
 		named := slices.ContainsFunc(documents[digest].Resources, func(r schema.Resource) bool {
 			return slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return m.Volume == volume.Name })
 		})
-		if volume.InUse && !named {
+		_, _, isKept := written.ParseVolumeName(volume.Name) // unused while the module is stopped
+		if (volume.InUse || (isKept && volume.Superseded.IsZero())) && !named {
 			data = append(data, "volume "+volume.Name)
 		}
 	}

@@ -53,6 +53,7 @@ func (r runner) startReleases(ctx context.Context, tx pgx.Tx, s *step) error {
 func (r runner) checkReleases(ctx context.Context, tx pgx.Tx, s *step) (err error) {
 	var steps []api.ReleaseStep
 	var failed error
+	var notes []string
 	for _, id := range s.Releases {
 		var release api.Release
 		switch err := tx.QueryRow(ctx, `SELECT status FROM mesh.releases WHERE id = $1::text::bigint`, id).Scan(&release); {
@@ -63,8 +64,13 @@ func (r runner) checkReleases(ctx context.Context, tx pgx.Tx, s *step) (err erro
 		case release.State != api.ReleaseSucceeded:
 			failed = failure(release.Message)
 		}
-		steps = append(steps, release.Steps...)
+		saved, err := releases.DescribeWrittenPoints(ctx, tx, release)
+		if err != nil {
+			return err
+		}
+		steps, notes = append(steps, release.Steps...), append(notes, saved...)
 	}
+	r.Notes = append(r.Notes, notes...)
 	switch {
 	case s.Action == actionStart:
 		err = r.checkStart(ctx, tx, s, steps, failed)

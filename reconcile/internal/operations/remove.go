@@ -108,7 +108,9 @@ func (t *removalTask) undeploy(ctx context.Context, r *runner) error {
 			started = id
 			return checkStillHeld(ctx, tx, r.operation)
 		})
-		err := r.removalSteps().Undeploy(recording, "mesh rm by "+r.By) // repeating it finds the release
+		steps := r.removalSteps()
+		steps.NoBackup = t.Plan.NoBackup
+		err := steps.Undeploy(recording, "mesh rm by "+r.By) // repeating it finds the release
 		t.Release = started
 		return err
 	}
@@ -128,7 +130,11 @@ func (t *removalTask) undeploy(ctx context.Context, r *runner) error {
 			Code: api.CodeConflict, Message: release.Name() + " did not take the module off " + nodes[0], Remedy: "mesh history " + r.Module + " shows why",
 		}
 	}
-	return nil
+	saved, err := releases.DescribeWrittenPoints(ctx, r.Store, release)
+	for _, note := range saved {
+		r.note("%s, once the module is deployed again", note)
+	}
+	return err
 }
 
 // updatePlan includes data that has appeared since the request. A later module of the same name must not inherit part of the

@@ -135,6 +135,11 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 	if err != nil {
 		return nil, err
 	}
+	if leavesVolume == nil {
+		if leavesVolume, err = p.checkKeptVolumes(ctx, q, node); err != nil {
+			return nil, err
+		}
+	}
 	if leavesVolume != nil {
 		return leavesVolume, nil
 	}

@@ -42,6 +42,7 @@ type progress struct {
 	Targets map[string]target `json:"targets"`
 	Plan    []step            `json:"plan"`
 	Failure string            `json:"failure,omitempty"`
+	Scans   scans             `json:"scans,omitzero"`
 	// RoutingSince is when the release began to wait for the ingresses; zero if it is not waiting.
 	RoutingSince time.Time `json:"routingSince,omitzero"`
 

@@ -112,6 +112,11 @@ func (r *runner) advance(ctx context.Context, sections map[string]extension.Sect
 			return err
 		}
 	}
+	if waiting, err := r.awaitScans(ctx); err != nil {
+		return err
+	} else if waiting {
+		return nil
+	}
 	for {
 		current := r.currentSteps()
 		removalIsNext := len(current) > 0 && current[0].Kind == api.StepRemove && current[0].State == api.StepPending
@@ -172,6 +177,9 @@ func (r *runner) plan(ctx context.Context, tx pgx.Tx, sections map[string]extens
 		return &api.Error{Code: api.CodeConflict, Message: r.Module + " changed while the release was waiting", Remedy: "mesh deploy " + r.Module}
 	}
 	if err := p.planPoints(ctx, tx, r.points); err != nil {
+		return err
+	}
+	if err := r.startScans(ctx, tx, p); err != nil {
 		return err
 	}
 	r.Plan = p.steps
@@ -268,6 +276,11 @@ func (r *runner) finish(ctx context.Context) error {
 	if job := r.findStep(api.StepJob, api.StepSkipped); job != nil && r.committed() { // see lacksLoginUntilPushed
 		r.Message += "\nthe release job " + job.Job + " has not run; run it with mesh run " + job.Job
 	}
+	saved, err := DescribeWrittenPoints(ctx, r.tx, r.status())
+	if err != nil {
+		return err
+	}
+	r.Warnings = append(r.Warnings, saved...)
 	if r.Failure != "" {
 		if err := r.undoRequest(ctx); err != nil {
 			return err

@@ -25,6 +25,8 @@ type Steps struct {
 	*extension.Context
 	Tx     func(context.Context, func(pgx.Tx) error) error
 	Module string
+	// NoBackup lets [Steps.Undeploy] delete the files outside volumes without a restore point.
+	NoBackup bool
 }
 
 // Undeploy unassigns the module and releases that change alone. It is pending until no declaration has the module.
@@ -39,7 +41,7 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 	if !needed {
 		return err
 	}
-	release, err := api.ReleaseStart.Do(ctx, s.API, api.ReleaseIn{Module: s.Module, Kind: api.ReleaseScale, Reason: reason})
+	release, err := api.ReleaseStart.Do(ctx, s.API, api.ReleaseIn{Module: s.Module, Kind: api.ReleaseScale, Reason: reason, NoBackup: s.NoBackup})
 	if err != nil {
 		return err
 	}

@@ -40,6 +40,11 @@ func (s *statusService) showModule(ctx context.Context, c *extension.MethodConte
 	if err != nil {
 		return detail, err
 	}
+	paths, err := inventory.ReadPaths(ctx, c.Store, in.Module)
+	if err != nil {
+		return detail, err
+	}
+	detail.PathRules, detail.Written = paths.Rules, paths.Written
 	detail.Settings = describeSettings(manifest.Settings, assignments)
 	return detail, s.addDependencies(ctx, c, &detail)
 }

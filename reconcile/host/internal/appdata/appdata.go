@@ -48,6 +48,8 @@ type Runner struct {
 	StagingDir string // in StateDir; the host empties it when it starts
 	Machine    Machine
 	Log        *slog.Logger // may be nil
+	// BeforeSave, if set, brings the files of a command's parts up to date.
+	BeforeSave func(context.Context, command.BackupIn) error
 
 	active sync.Map // maps a commandSlot to its *activeCommand
 }
@@ -196,6 +198,11 @@ func (t *task) saveParts(ctx context.Context) (out command.BackupOut, err error)
 	hasFiles := slices.ContainsFunc(t.Parts, func(part command.BackupPart) bool { return part.Kind != api.PartDatabase })
 	if t.Point == "" || hasFiles { // see saveDumpFile
 		if err := t.store.Ensure(ctx); err != nil {
+			return out, err
+		}
+	}
+	if t.BeforeSave != nil {
+		if err := t.BeforeSave(ctx, t.BackupIn); err != nil {
 			return out, err
 		}
 	}

@@ -98,7 +98,7 @@ func (f fileCopier) stage(ctx context.Context) error {
 			return err
 		}
 		download := filepath.Join(s.dir, "download")
-		if err := f.store.Restore(ctx, f.part.Snapshot, download); err != nil {
+		if err := f.downloadFiles(ctx, f.part.Snapshot, download); err != nil {
 			return err
 		}
 		entries, err := os.ReadDir(download)

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"path"
 	"strconv"
 	"strings"
 	"syscall"
@@ -76,6 +77,11 @@ func main() {
 		return
 	case "append": // append FILE TEXT [WAITFILE CODE]: appends a line, then optionally waits for WAITFILE and exits with CODE
 		appendLine(os.Args[2:])
+	case "replace": // replace FILE TEXT: writes the file by a rename, with \0 for a zero byte
+		must(os.MkdirAll(path.Dir(os.Args[2]), 0o755))
+		must(os.WriteFile(os.Args[2]+"~", []byte(strings.ReplaceAll(os.Args[3], `\0`, "\x00")), 0o644))
+		must(os.Rename(os.Args[2]+"~", os.Args[2]))
+		return
 	case "require": // require FILE TEXT: fails unless the file starts with the text
 		if data, _ := os.ReadFile(os.Args[2]); !strings.HasPrefix(string(data), os.Args[3]) {
 			must(fmt.Errorf("bad configuration: %s", data))

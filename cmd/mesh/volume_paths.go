@@ -1,0 +1,74 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+)
+
+func (a *app) volumeAddCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "add MODULE[/RESOURCE] PATH...",
+		Short: "Keep the files that a container writes at a path, from the next deploy on",
+		Long: "Keep the files that a container writes at a path. The next deploy stops the container and copies them into\n" +
+			"a volume. PATH is a directory or a file, and may be beside code: new versions of the code still arrive.\n\n" +
+			"The mesh stores the choice, so it also applies to rollbacks and to deploys from other checkouts.",
+		Example: "  mesh volume add notes /app/uploads\n  mesh volume add shop/web /app/db.sqlite3 /app/media",
+		Args:    cobra.MinimumNArgs(2),
+		RunE:    a.setPathRules(api.VolumeAdd),
+	}
+}
+
+func (a *app) volumeDiscardCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "discard MODULE[/RESOURCE] PATH...",
+		Short: "Let deploys delete the files that a container writes at a path",
+		Long: "Let deploys delete the files that a container writes at a path, without a question or a restore point.\n" +
+			"The path / covers everything outside volumes. If the path was kept, its volume stays until mesh volume rm.",
+		Example: "  mesh volume discard shop /app/thumbnails",
+		Args:    cobra.MinimumNArgs(2),
+		RunE:    a.setPathRules(api.VolumeDiscard),
+	}
+}
+
+func (a *app) setPathRules(method api.Call[api.PathRulesIn, api.PathRulesOut]) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		in := api.PathRulesIn{Paths: args[1:]}
+		if in.Module, in.Container, _ = strings.Cut(args[0], "/"); in.Module == "" {
+			return usageError("%q is not a module; name the module before the paths", args[0])
+		}
+		return callAndPrint(a, cmd, method, in, func(out api.PathRulesOut) {
+			a.printPathRules("", in.Module, out.Rules)
+			fmt.Fprintf(a.stdout, "this applies from the next deploy: repeat the command that was stopped, or run mesh deploy %s --keep-build\n", in.Module)
+		})
+	}
+}
+
+func (a *app) printPathRules(indent, module string, rules []api.PathRule) {
+	for _, rule := range rules {
+		verb := "discards"
+		if rule.Keep {
+			verb = "keeps"
+		}
+		fmt.Fprintf(a.stdout, "%s%s/%s %s %s\n", indent, module, rule.Container, verb, rule.Path)
+	}
+}
+
+// writtenDataError is a refusal, because the release has changed nothing.
+func writtenDataError(release api.Release) error {
+	lines, count := compose.DescribeWritten(release.Written), len(release.Written)
+	return &exitError{
+		code: exitBlocked, hints: lines[count:],
+		message: release.Module + " was not deployed, because that would delete data outside its volumes:\n  " + strings.Join(lines[:count], "\n  "),
+	}
+}
+
+func (a *app) printWrittenPaths(paths []api.WrittenPath) {
+	if len(paths) > 0 {
+		fmt.Fprintln(a.stdout, "  data outside volumes, which no backup has:\n    "+strings.Join(compose.DescribeWritten(paths), "\n    "))
+	}
+}

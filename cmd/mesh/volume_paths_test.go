@@ -1,0 +1,139 @@
+package main
+
+import (
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// startWritingHost plays a host on which the containers have written data at these paths.
+func (m *mesh) startWritingHost(node string, paths ...written.Path) {
+	capabilities := []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, written.Capability}
+	n := m.Join(node, capabilities...)
+	section, _ := json.Marshal(written.Report{Paths: paths})
+	n.Listen(func(d schema.Declaration) {
+		n.Report(func(r *schema.Report) {
+			reconciletest.Applied(r, d)
+			r.Capabilities, r.Inventory = capabilities, map[string]json.RawMessage{written.InventoryKey: section}
+		})
+	})
+	n.Execute(func(order command.Order) command.Answer {
+		var in written.ScanIn
+		json.Unmarshal(order.Payload, &in)
+		result, _ := json.Marshal(slices.DeleteFunc(slices.Clone(paths), func(p written.Path) bool {
+			settled, replaced := in.Containers[p.Resource]
+			return !replaced || written.Covers(settled, p.Path)
+		}))
+		return command.Answer{ID: order.ID, State: command.StateSucceeded, Result: result}
+	})
+}
+
+func TestDeployStopsForDataOutsideVolumes(t *testing.T) {
+	m := newMesh(t)
+	m.startWritingHost("n1",
+		written.Path{Resource: "notes/run", Path: "/app/my uploads", Files: 2, Bytes: 12}, written.Path{Resource: "notes/run", Path: "/app/thumbnails", Files: 1},
+		written.Path{Resource: "older/run", Path: "/app/uploads", Files: 2}, written.Path{Resource: "older/run", Path: "/app/a.db", Files: 1, Database: true})
+	for _, module := range []string{"notes", "older"} {
+		m.Hold(builtResult(module, "1", nil))
+		m.run("assign", module, "--node", "n1").wantExit(exitDone)
+		m.run("deploy", module, "--no-build", "-y").wantExit(exitDone)
+	}
+	const paths = " notes/run '/app/my uploads' /app/thumbnails"
+	m.run("status", "notes").wantStdout("/app/my uploads in notes/run on n1: 2 files, 12B", "mesh volume add"+paths)
+	before := m.Node("n1").Pushed
+	m.run("config", "set", "notes", "A=b", "--deploy", "-y").wantExit(exitBlocked).wantStderr("mesh volume add"+paths, "mesh volume discard"+paths)
+	m.run("volume", "add", "notes", "/app/my uploads/").wantExit(exitDone).wantStdout("notes/run keeps /app/my uploads")
+	m.run("deploy", "notes", "--keep-build", "--no-backup", "-y").wantExit(exitBlocked).wantStderr("mesh volume add notes/run /app/thumbnails")
+	if after := m.Node("n1").Pushed; after != before {
+		t.Errorf("generation after the stopped deploys = %d, want %d", after, before)
+	}
+	m.run("volume", "discard", "notes/run", "/app/thumbnails").wantExit(exitDone)
+	m.run("deploy", "notes", "--keep-build", "-y").wantExit(exitDone)
+	if status := m.run("status", "notes").wantStdout("notes/run discards /app/thumbnails").stdout; strings.Contains(status, "outside volumes") {
+		t.Errorf("status = %q, want no data outside volumes", status)
+	}
+
+	if _, err := m.Pool.Exec(t.Context(), `INSERT INTO mesh.unchecked_modules VALUES ('older')`); err != nil {
+		t.Fatal(err)
+	}
+	m.run("config", "set", "older", "A=b", "--deploy", "-y").wantExit(exitBlocked).wantStderr("/app/a.db in older/run on n1: a database")
+	m.run("volume", "add", "older", "/app/a.db").wantExit(exitDone)
+	m.run("deploy", "older", "--keep-build", "-y").wantExit(exitDone)
+
+	m.run("volume", "add", "notes", "uploads").wantStderr("not an absolute path")
+	m.run("volume", "add", "notes", "/").wantStderr("cannot be kept")
+	m.run("volume", "add", "notes/web", "/a").wantStderr("containers: notes/run")
+	m.run("volume", "add", "missing", "/a").wantStderr("unknown or has no container")
+	m.run("volume", "discard", "notes", "/app/my uploads/a").wantStderr("kept as a whole")
+	m.Join("n2", schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases)
+	m.run("assign", "notes", "--node", "n2")
+	m.run("volume", "add", "notes", "/a").wantStderr("mesh-host on n2 is too old")
+	m.run("plan", "n2").wantStdout("too old to keep /app/my uploads")
+}
+
+func TestLongWrittenFilesAreKeptOrSaved(t *testing.T) {
+	c := newHostFixture(t)
+	build := func(version, container string) {
+		c.Hold(builtResult("notes", version, func(m *schema.Manifest) {
+			m.Resources = []schema.Resource{{ID: container, Type: schema.TypeContainer, Image: c.image, Command: []string{"idle", version}, Networks: []string{"none"}}}
+		}))
+	}
+	write := func(name, text string) {
+		c.run("exec", "notes", "--", "/app", "replace", name, text).wantExit(exitDone)
+	}
+	want := func(name, text string) {
+		t.Helper()
+		c.run("exec", "notes", "--", "/app", "cat", name).wantStdout(text)
+	}
+	follow := func(output, pattern string) string {
+		t.Helper()
+		hint := regexp.MustCompile(`mesh (` + pattern + `[^;\n]*)`).FindStringSubmatch(output)
+		if hint == nil {
+			t.Fatalf("output = %q, want the hint mesh %s", output, pattern)
+		}
+		result := c.run(append(strings.Fields(hint[1]), "-y")...).wantExit(exitDone)
+		return result.stdout + result.stderr
+	}
+	deploy := []string{"deploy", "notes", "--no-build", "-y"}
+	build("1", "web")
+	c.run("assign", "notes", "--node", "n2").wantExit(exitDone)
+	c.run(deploy...).wantExit(exitDone)
+	write("/uploads/1.txt", "first note")
+	follow(c.run("config", "set", "notes", "A=b", "--deploy", "-y").wantExit(exitBlocked).stderr, "volume add notes/web /uploads")
+	c.run(deploy...).wantExit(exitDone)
+	want("/uploads/1.txt", "first note")
+
+	write("/db.json", "before the rollback")
+	rollback := c.run("rollback", "notes", "-y").wantExit(exitDone).stderr
+	want("/uploads/1.txt", "first note")
+	follow(rollback, "backup restore")
+	want("/db.json", "before the rollback")
+	write("/db.json", "before the second restore")
+	follow(follow(rollback, "backup restore"), "backup restore")
+	want("/db.json", "before the second restore")
+
+	write("/other.json", "before the push")
+	build("2", "web")
+	c.run("push", "n2", "-y").wantExit(exitDone).wantStderr("(/other.json), which is now only in a restore point")
+	c.run("backup", "ls", "notes").wantStdout("files outside volumes")
+	c.run("backup", "erase", "notes", "-y").wantExit(exitDone)
+
+	build("3", "server")
+	for range 2 {
+		follow(c.run(deploy...).wantExit(exitBlocked).stderr, "volume rename")
+	}
+	c.run(deploy...).wantExit(exitDone)
+	want("/uploads/1.txt", "first note")
+	want("/db.json", "before the second restore")
+
+	write("/other.json", "before the removal")
+	c.run("rm", "notes", "--delete-data", "--no-backup", "-y").wantExit(exitDone)
+	c.run("backup", "erase", "notes", "-y").wantStderr("notes has no restore point")
+}

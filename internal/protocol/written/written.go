@@ -1,0 +1,147 @@
+// Package written defines how the controller and the hosts describe files that a container writes outside its mounts.
+//
+// An operator's rules travel in a label of the container, so a change of them replaces it. A kept path lives in a volume whose
+// name contains the container and the path. A host uses every such volume that exists, with or without a rule. Backups,
+// restores, moves and rollbacks therefore need to know nothing about rules.
+package written
+
+import (
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/shortlist"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	// Capability is reported by a host that honours [Label] and responds to a [ScanIn].
+	Capability = "written-files"
+	// Label is the label of a container or job that holds its [Rules] as JSON.
+	Label = "mesh.paths"
+	// InventoryKey is the key in a report's inventory for a [Report].
+	InventoryKey = "written"
+	// SnapshotPrefix, followed by the index of one of a [Point]'s paths, identifies its files in a restore.
+	SnapshotPrefix = "written-"
+
+	volumeInfix   = ":kept:"
+	maxPathLength = 1000
+)
+
+// Rules are an operator's decisions about the paths of one container.
+type Rules struct {
+	Keep    []string `json:"keep,omitempty"`
+	Discard []string `json:"discard,omitempty"`
+	// Container is set for a job, which gets the kept paths of that container.
+	Container string `json:"container,omitempty"`
+}
+
+// RulesOf returns the rules in a container's labels.
+func RulesOf(labels map[string]string) (rules Rules) {
+	_ = json.Unmarshal([]byte(labels[Label]), &rules) // most containers have none
+	return rules
+}
+
+// String returns the value of [Label].
+func (r Rules) String() string {
+	text, _ := json.Marshal(r) // strings always encode
+	return string(text)
+}
+
+// CheckKeepable returns an error unless a volume can hold the path.
+func CheckKeepable(name string) error {
+	if err := CheckPath(name); err != nil {
+		return err
+	}
+	if name == "/" || Covers([]string{"/dev", "/proc", "/sys", "/.mesh"}, name) {
+		return fmt.Errorf("%s cannot be kept in a volume", name)
+	}
+	return nil
+}
+
+// CheckPath returns an error unless a rule can name the path.
+func CheckPath(name string) error {
+	if !path.IsAbs(name) || path.Clean(name) != name || len(name) > maxPathLength || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
+		return fmt.Errorf("%.100q is not an absolute path in the container, such as /app/uploads", name)
+	}
+	return nil
+}
+
+// Within reports whether name is dir or below it.
+func Within(name, dir string) bool {
+	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
+}
+
+// Covers reports whether name is within one of the paths, or is the journal of one.
+func Covers(paths []string, name string) bool {
+	return slices.ContainsFunc(paths, func(p string) bool { return Within(name, p) || mountdata.WithoutJournalSuffix(name) == p })
+}
+
+// VolumeName returns the name of the volume for a kept path. container is an ID within the module.
+func VolumeName(container, kept string) string { return container + volumeInfix + kept }
+
+// ParseVolumeName is the inverse of [VolumeName].
+func ParseVolumeName(name string) (container, kept string, ok bool) {
+	container, kept, ok = strings.Cut(name, volumeInfix)
+	return container, kept, ok && !strings.Contains(container, ":")
+}
+
+// Path is a file or directory whose data would be lost with its container.
+type Path struct {
+	Resource string `json:"resource"`
+	Path     string `json:"path"`
+	Files    int    `json:"files"`
+	Bytes    int64  `json:"bytes"`
+	Database bool   `json:"database,omitzero"`
+}
+
+// ScanIn asks a host for the [Path] list of a module.
+type ScanIn struct {
+	Module string `json:"module"`
+	// Containers maps the resources that a release replaces or removes to the paths that it keeps or discards.
+	Containers map[string][]string `json:"containers"`
+	// NoPoint makes the host write no [Point] for these containers during the release.
+	NoPoint bool `json:"noPoint,omitzero"`
+}
+
+// Point is a restore point that a host has written by itself, because it had to remove a container with data.
+type Point struct {
+	ID         string    `json:"id"`
+	Module     string    `json:"module"`
+	Epoch      int64     `json:"epoch"`
+	Generation int64     `json:"generation"` // of the declaration that the host was applying
+	Time       time.Time `json:"time"`
+	Paths      []Path    `json:"paths"`
+	Failure    string    `json:"failure,omitempty"` // set if nothing could be saved
+}
+
+// Describe tells an operator what became of the files.
+func (p Point) Describe(node string) string {
+	var names []string
+	for _, saved := range p.Paths {
+		names = append(names, saved.Path)
+	}
+	text := fmt.Sprintf("%s had data outside its volumes on %s (%s)", p.Module, node, shortlist.Join(names, ", ", 5))
+	if p.Failure != "" {
+		return text + ", which is lost because it could not be saved: " + p.Failure
+	}
+	return fmt.Sprintf("%s, which is now only in a restore point; to get it back and keep it: mesh backup restore %s %s", text, p.Module, p.ID)
+}
+
+// Report is a host's last knowledge of the written files.
+type Report struct {
+	Paths  []Path  `json:"paths,omitempty"`
+	Points []Point `json:"points,omitempty"`
+}
+
+// ReportOf returns the section of a node's report.
+func ReportOf(r schema.Report) (section Report) {
+	_ = json.Unmarshal(r.Inventory[InventoryKey], &section) // absent if there is nothing to report
+	return section
+}

@@ -1,0 +1,126 @@
+package dispatch
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// maxPathRules bounds the label that carries a module's rules.
+const maxPathRules = 100
+
+func pathRuleMethod(call api.Call[api.PathRulesIn, api.PathRulesOut], keep bool) extension.Method {
+	options := extension.Options{Resources: extension.On("module", func(in api.PathRulesIn) string { return in.Module })}
+	return extension.Handle(call, options, func(ctx context.Context, c *extension.MethodContext, in api.PathRulesIn) (api.PathRulesOut, error) {
+		return setPathRules(ctx, c, in, keep)
+	})
+}
+
+func setPathRules(ctx context.Context, c *extension.MethodContext, in api.PathRulesIn, keep bool) (out api.PathRulesOut, _ error) {
+	if len(in.Paths) == 0 || len(in.Paths) > maxPathRules {
+		return out, &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("expected 1 to %d paths", maxPathRules)}
+	}
+	if ownmodules.Has(in.Module) {
+		return out, &api.Error{Code: api.CodeInvalidInput, Message: in.Module + " is part of Mesh, and declares all of its data"}
+	}
+	if err := moduledata.CheckNotHeld(ctx, c.Tx, in.Module); err != nil {
+		return out, err
+	}
+	container, err := findRuleContainer(ctx, c.Tx, in, keep)
+	if err != nil {
+		return out, err
+	}
+	for _, name := range in.Paths {
+		rule := api.PathRule{Container: path.Base(container.ID), Path: path.Clean(name), Keep: keep}
+		if err := checkPathRule(container, rule); err != nil {
+			return out, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "mesh status " + in.Module + " lists the paths with data"}
+		}
+		if err := inventory.SetPathRule(ctx, c.Context, c.Tx, in.Module, rule); err != nil {
+			return out, err
+		}
+	}
+	paths, err := inventory.ReadPaths(ctx, c.Tx, in.Module)
+	if len(paths.Rules) > maxPathRules {
+		return out, &api.Error{
+			Code: api.CodeInvalidInput, Message: fmt.Sprintf("a module can keep or discard at most %d paths", maxPathRules), Remedy: "name their directory instead",
+		}
+	}
+	return api.PathRulesOut{Rules: paths.Rules}, err
+}
+
+func checkPathRule(container schema.Resource, rule api.PathRule) error {
+	for _, m := range container.Mounts {
+		if written.Within(rule.Path, m.Target) {
+			return fmt.Errorf("%s is in the mount at %s, which module.json or the Compose file specifies", rule.Path, m.Target)
+		}
+	}
+	for _, kept := range written.RulesOf(container.Labels).Keep {
+		if kept != rule.Path && written.Within(rule.Path, kept) {
+			return fmt.Errorf("%s is in %s, which is kept as a whole", rule.Path, kept)
+		}
+	}
+	if !rule.Keep {
+		return written.CheckPath(rule.Path)
+	}
+	for _, entry := range container.Tmpfs {
+		if target, _, _ := strings.Cut(entry, ":"); written.Within(rule.Path, target) {
+			return fmt.Errorf("%s is in the tmpfs at %s, whose files cannot be kept", rule.Path, target)
+		}
+	}
+	if container.ReadOnly && !slices.ContainsFunc(container.Files, func(f schema.ContainerFile) bool { return f.Target == rule.Path }) {
+		return fmt.Errorf(`the container is read-only; to make %s writable, add a volume to its "mounts"`, rule.Path)
+	}
+	return written.CheckKeepable(rule.Path)
+}
+
+// findRuleContainer prefers a container that is deployed to one of the newest build.
+func findRuleContainer(ctx context.Context, q extension.Queryer, in api.PathRulesIn, keep bool) (none schema.Resource, _ error) {
+	assignments, err := inventory.AssignmentsTo(ctx, q, in.Module)
+	if err != nil {
+		return none, err
+	}
+	var resources []schema.Resource
+	for _, a := range assignments {
+		last, err := delivery.ReadPushed(ctx, q, a.Node)
+		if err != nil {
+			return none, err
+		}
+		if keep && last.Report.Node != "" && !slices.Contains(last.Report.Capabilities, written.Capability) {
+			return none, &api.Error{
+				Code: api.CodeUnsupported, Message: "mesh-host on " + a.Node + " is too old to keep paths", Remedy: "upgrade it: " + compose.UpgradeHost(a.Node),
+			}
+		}
+		resources = append(resources, last.ResourcesOf(in.Module)...)
+	}
+	manifests, err := inventory.Manifests(ctx, q)
+	if err != nil {
+		return none, err
+	}
+	var names []string
+	containers := slices.DeleteFunc(append(resources, manifests[in.Module].Document.Resources...), func(r schema.Resource) bool { return r.Type != schema.TypeContainer })
+	for _, r := range containers {
+		if path.Base(r.ID) == in.Container {
+			return r, nil
+		}
+		names = append(names, in.Module+"/"+path.Base(r.ID))
+	}
+	switch names = slices.Compact(slices.Sorted(slices.Values(names))); {
+	case len(names) == 0:
+		return none, &api.Error{Code: api.CodeNotFound, Message: "module " + in.Module + " is unknown or has no container", Remedy: "mesh status"}
+	case len(names) > 1 || in.Container != "":
+		return none, &api.Error{Code: api.CodeInvalidInput, Message: "name one of the module's containers: " + strings.Join(names, ", ")}
+	}
+	return containers[0], nil
+}

@@ -1,0 +1,15 @@
+// Package layer finds the data among the files that a container has written outside its mounts, and copies such files between
+// containers and volumes.
+//
+// # Kept paths
+//
+// The volume of a kept directory holds the files that containers have written there. If the image has no files in that
+// directory, the volume is mounted on it. Otherwise it would cover code, so the files are carried: the host copies them out of
+// each container that it stops, and into the next. A single file is always carried, because a mounted one cannot be replaced
+// by a rename. The choice is made for each new container, and the volume looks the same either way.
+//
+// A carried SQLite database stays in the volume, and the container gets a link to it. SQLite resolves the link, so its journals
+// are in the volume too. If the application replaces the link with a file, that file is carried.
+//
+// Containers can write to these volumes, so every access goes through an [os.Root].
+package layer

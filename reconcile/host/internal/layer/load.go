@@ -1,0 +1,176 @@
+package layer
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mesh-control/mesh/internal/mountdata"
+)
+
+// placeholders make git store an empty directory.
+var placeholders = []string{".gitkeep", ".keep", ".gitignore"}
+
+// PrepareMount reports whether the volume can be mounted on its path without covering a file of the image. If so, it adds the
+// image's empty directories. It returns false for a path that does not exist yet, which may become a file.
+func (v Volume) PrepareMount(image Opener) (bool, error) {
+	if v.holdsFile() {
+		return false, nil
+	}
+	var dirs []*tar.Header
+	err := image.forEachEntry(v.Path, func(name string, h *tar.Header, _ io.Reader) error {
+		if h.Name = name; h.Typeflag == tar.TypeDir {
+			dirs = append(dirs, h)
+		} else if !slices.Contains(placeholders, path.Base(name)) {
+			return fs.ErrExist
+		}
+		return nil
+	})
+	if errors.Is(err, fs.ErrExist) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	if v.IsEmpty() { // the engine copies the directories
+		return len(dirs) > 0, nil
+	}
+	root, err := os.OpenRoot(v.Dir)
+	if err != nil {
+		return false, err
+	}
+	defer root.Close()
+	for _, h := range dirs {
+		if _, missing := root.Lstat(h.Name); errors.Is(missing, fs.ErrNotExist) {
+			err = errors.Join(err, extract(root, h.Name, h, nil))
+		}
+	}
+	return true, err
+}
+
+// Pack writes the archive that carries the volume's files into a container. The container's mounted files cannot be replaced,
+// so Pack overwrites their sources on the node. mounted maps their targets to those.
+func (v Volume) Pack(w io.Writer, mounted map[string]string) error {
+	root, err := os.OpenRoot(v.Dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	archive, isFile, linked := tar.NewWriter(w), v.holdsFile(), map[string]bool{}
+	err = walk(root, ".", func(name string, h *tar.Header, content *io.SectionReader) error {
+		target := path.Join(v.Path, name)
+		if isFile {
+			target = path.Join(path.Dir(v.Path), path.Base(name))
+		}
+		header, _ := mountdata.ReadHeader(root, name)
+		switch h.Name = strings.TrimPrefix(target, "/"); {
+		case isFile && path.Dir(name) != fileDirectory, name == partialFile, linked[mountdata.WithoutJournalSuffix(name)]:
+			return nil
+		case mounted[target] != "":
+			return overwrite(mounted[target], content)
+		case mountdata.IsSQLite(header):
+			h.Typeflag, h.Size, h.Linkname, linked[name] = tar.TypeSymlink, 0, path.Join(v.CarriedTarget(), name), true
+		}
+		if err := archive.WriteHeader(h); err != nil {
+			return err
+		}
+		_, err := io.CopyN(archive, content, h.Size)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return archive.Close()
+}
+
+func overwrite(name string, content io.Reader) error {
+	file, err := os.OpenFile(name, os.O_WRONLY|os.O_TRUNC, 0)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, content)
+	return errors.Join(err, file.Sync(), file.Close())
+}
+
+// walk visits directories, files and links in the order of their names, so a database precedes its journals.
+func walk(root *os.Root, name string, visit func(string, *tar.Header, *io.SectionReader) error) error {
+	info, err := root.Lstat(name)
+	if errors.Is(err, fs.ErrNotExist) { // the journal of a running container
+		return nil
+	} else if err != nil {
+		return err
+	}
+	var link string
+	var content io.ReaderAt = bytes.NewReader(nil)
+	switch {
+	case info.Mode().IsRegular():
+		file, err := root.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		defer file.Close()
+		content = file
+	case info.Mode()&fs.ModeSymlink != 0:
+		if link, err = root.Readlink(name); err != nil {
+			return err
+		}
+	case !info.IsDir():
+		return nil
+	}
+	h, err := tar.FileInfoHeader(info, link)
+	if err != nil {
+		return err
+	}
+	h.Uname, h.Gname = "", "" // the node's names mean nothing in a container
+	if err := visit(name, h, io.NewSectionReader(content, 0, h.Size)); err != nil {
+		return err
+	}
+	if !info.IsDir() {
+		return nil
+	}
+	children, err := readNames(root, name)
+	for _, child := range children {
+		if err := walk(root, child, visit); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// CopyTree copies a directory with its owners, modes and times.
+func CopyTree(from, to string) error {
+	source, err := os.OpenRoot(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	if err := os.MkdirAll(to, 0o700); err != nil {
+		return err
+	}
+	target, err := os.OpenRoot(to)
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+	return walk(source, ".", func(name string, h *tar.Header, content *io.SectionReader) error {
+		return extract(target, name, h, content)
+	})
+}
+
+// ReadHeader returns the first bytes of a container's file, or nil.
+func (open Opener) ReadHeader(name string) (header []byte) {
+	_ = open.forEachEntry(name, func(_ string, _ *tar.Header, content io.Reader) error {
+		header, _ = io.ReadAll(io.LimitReader(content, mountdata.HeaderBytes))
+		return fs.SkipAll
+	})
+	return header
+}

@@ -1,0 +1,254 @@
+package layer
+
+import (
+	"archive/tar"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+)
+
+const (
+	// fileDirectory, in the volume of a kept file, holds that file and its journals.
+	fileDirectory = ".mesh-file"
+	partialFile   = ".mesh-partial"
+
+	carriedPrefix, carriedSuffix = "/.mesh", ".kept"
+)
+
+// compiledCode would cover the next version's code if it were carried.
+var compiledCode = regexp.MustCompile(`(^|/)(__pycache__|\.next)(/|$)`)
+
+// Volume is a directory on the node that holds the files of a path in a container.
+type Volume struct{ Path, Dir string }
+
+// CarriedTarget returns where a container mounts the volume if its files are carried.
+func (v Volume) CarriedTarget() string { return carriedPrefix + v.Path + carriedSuffix }
+
+// PathOf returns the path whose files a mounted volume holds.
+func PathOf(m engine.Mount) string {
+	if rest, carried := strings.CutPrefix(m.Target, carriedPrefix); carried {
+		return strings.TrimSuffix(rest, carriedSuffix)
+	}
+	return m.Target
+}
+
+// Carried returns the volumes whose files a container carries.
+func Carried(c engine.Container) (volumes []Volume) {
+	for _, m := range c.Mounts {
+		v := Volume{Path: PathOf(m), Dir: m.Source}
+		if m.Volume != "" && v.CarriedTarget() == m.Target {
+			volumes = append(volumes, v)
+		}
+	}
+	return volumes
+}
+
+// IsEmpty reports whether the volume is known to have no content.
+func (v Volume) IsEmpty() bool {
+	dir, err := os.Open(v.Dir)
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+	_, err = dir.Readdirnames(1)
+	return errors.Is(err, io.EOF)
+}
+
+func (v Volume) holdsFile() bool {
+	_, err := os.Lstat(path.Join(v.Dir, fileDirectory))
+	return err == nil
+}
+
+// Opener is [engine.Engine.OpenPath] for one container.
+type Opener func(name string) (io.ReadCloser, error)
+
+// forEachEntry calls do for the entries below name, with names relative to it. A missing path has none.
+func (open Opener) forEachEntry(name string, do func(relative string, h *tar.Header, content io.Reader) error) error {
+	stream, err := open(name)
+	if errors.Is(err, engine.ErrNotFound) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer stream.Close()
+	relative := func(name string) string {
+		_, rest, _ := strings.Cut(strings.TrimPrefix(name, "/"), "/")
+		return path.Clean(rest)
+	}
+	for archive := tar.NewReader(stream); ; {
+		h, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("read %s: %w", name, err)
+		}
+		if h.Typeflag == tar.TypeLink {
+			h.Linkname = relative(h.Linkname)
+		}
+		if err := do(relative(h.Name), h, archive); err != nil {
+			return err
+		}
+	}
+}
+
+// Replace makes the volume hold exactly what a stopped or paused container has written at the path. It can be repeated.
+func (v Volume) Replace(l engine.Layer, open Opener) error { return v.store(l, open, true) }
+
+// Merge is like [Volume.Replace], but leaves the volume's other files alone.
+func (v Volume) Merge(l engine.Layer, open Opener) error { return v.store(l, open, false) }
+
+// storer copies one container's files into a volume.
+type storer struct {
+	Volume
+	root    *os.Root
+	layer   engine.Layer
+	changes map[string]engine.Change
+	present map[string]bool // the names in the volume that the container still has
+	isFile  bool
+}
+
+func (v Volume) store(l engine.Layer, open Opener, deleteOthers bool) error {
+	root, err := os.OpenRoot(v.Dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	s := &storer{Volume: v, root: root, layer: l, changes: map[string]engine.Change{}, present: map[string]bool{".": true}}
+	for _, c := range l.Changes {
+		s.changes[c.Path] = c
+	}
+	for _, suffix := range append([]string{""}, mountdata.JournalSuffixes...) {
+		source := v.Path + suffix
+		if suffix != "" && (!s.isFile || s.changes[source].Path == "") {
+			continue
+		}
+		err := open.forEachEntry(source, func(name string, h *tar.Header, content io.Reader) error {
+			return s.storeEntry(path.Join(source, name), name, h, content)
+		})
+		if err != nil {
+			return fmt.Errorf("copy %s out of the container: %w", source, err)
+		}
+	}
+	if err := s.deleteStale(".", deleteOthers); err != nil {
+		return err
+	}
+	dir, err := root.Open(".")
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd())))
+}
+
+func (s *storer) storeEntry(source, name string, h *tar.Header, content io.Reader) error {
+	if name == "." && h.Typeflag != tar.TypeDir {
+		name, s.isFile, s.present[fileDirectory] = path.Join(fileDirectory, path.Base(source)), true, true
+		// SQLite creates its journals here, as whichever user the application has.
+		if err := errors.Join(s.root.MkdirAll(fileDirectory, 0o777), s.root.Chmod(fileDirectory, 0o777), s.root.Chmod(".", 0o755)); err != nil {
+			return err
+		}
+	}
+	if linked, ok := strings.CutPrefix(h.Linkname, s.CarriedTarget()+"/"); ok && h.Typeflag == tar.TypeSymlink {
+		for _, suffix := range mountdata.JournalSuffixes {
+			s.markPresent(linked + suffix)
+		}
+		if s.markPresent(linked); linked == name {
+			return nil
+		}
+	}
+	change, changed := s.changes[source]
+	_, missing := s.root.Lstat(name)
+	isOwn := changed && (h.Typeflag == tar.TypeDir || isWritten(change, s.layer) || missing == nil) // a carried file keeps its old time
+	if name != "." && (!isOwn || compiledCode.MatchString(name)) {
+		return nil
+	}
+	s.markPresent(name)
+	return extract(s.root, name, h, content)
+}
+
+func (s *storer) markPresent(name string) {
+	for ; !s.present[name]; name = path.Dir(name) {
+		s.present[name] = true
+	}
+}
+
+// deleteStale always deletes the journals of an earlier copy of a database, which would corrupt the new one.
+func (s *storer) deleteStale(dir string, all bool) error {
+	names, err := readNames(s.root, dir)
+	for _, name := range names {
+		if info, statErr := s.root.Lstat(name); statErr == nil && info.IsDir() && s.present[name] {
+			err = errors.Join(err, s.deleteStale(name, all))
+		} else if !s.present[name] && (all || s.present[mountdata.WithoutJournalSuffix(name)]) {
+			err = errors.Join(err, s.root.RemoveAll(name))
+		}
+	}
+	return err
+}
+
+// readNames returns the sorted paths of a directory's entries. Unlike package fs, it accepts names that are not UTF-8.
+func readNames(root *os.Root, dir string) ([]string, error) {
+	file, err := root.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	names, err := file.Readdirnames(0)
+	for i, name := range names {
+		names[i] = path.Join(dir, name)
+	}
+	slices.Sort(names)
+	return names, err
+}
+
+// extract creates one entry of an archive. A file replaces its predecessor atomically.
+func extract(root *os.Root, name string, h *tar.Header, content io.Reader) (err error) {
+	mode := h.FileInfo().Mode() &^ fs.ModeSetuid
+	if old, err := root.Lstat(name); err == nil && old.IsDir() != mode.IsDir() {
+		if err := root.RemoveAll(name); err != nil {
+			return err
+		}
+	}
+	if mode.IsDir() {
+		return errors.Join(root.MkdirAll(name, 0o700), root.Lchown(name, h.Uid, h.Gid), root.Chmod(name, mode))
+	}
+	if err := errors.Join(root.MkdirAll(path.Dir(name), 0o755), root.RemoveAll(partialFile)); err != nil {
+		return err
+	}
+	defer func() { _ = root.Remove(partialFile) }()
+	switch h.Typeflag {
+	case tar.TypeReg:
+		if err = writeNew(root, partialFile, content); err == nil {
+			err = errors.Join(root.Lchown(partialFile, h.Uid, h.Gid), root.Chmod(partialFile, mode), root.Chtimes(partialFile, h.ModTime, h.ModTime))
+		}
+	case tar.TypeSymlink:
+		err = errors.Join(root.Symlink(h.Linkname, partialFile), root.Lchown(partialFile, h.Uid, h.Gid))
+	case tar.TypeLink:
+		err = root.Link(h.Linkname, partialFile)
+	default: // pipes and devices hold no data
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return root.Rename(partialFile, name)
+}
+
+func writeNew(root *os.Root, name string, content io.Reader) error {
+	file, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, content)
+	return errors.Join(err, file.Close())
+}

@@ -1,0 +1,114 @@
+package layer
+
+import (
+	"archive/tar"
+	"bytes"
+	"io"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+)
+
+// tree maps a container's paths to their content, to "/" for a directory, or to "->TARGET" for a link.
+type tree map[string]string
+
+func (files tree) open(root string) (io.ReadCloser, error) {
+	if _, exists := files[root]; !exists {
+		return nil, engine.ErrNotFound
+	}
+	var out bytes.Buffer
+	archive := tar.NewWriter(&out)
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		h := tar.Header{Name: path.Base(root) + strings.TrimPrefix(name, root), Mode: 0o750, Uid: os.Getuid(), Gid: os.Getgid()}
+		switch link, isLink := strings.CutPrefix(files[name], "->"); {
+		case !written.Within(name, root):
+			continue
+		case isLink:
+			h.Typeflag, h.Linkname = tar.TypeSymlink, link
+		case files[name] == "/":
+			h.Typeflag = tar.TypeDir
+		default:
+			h.Size = int64(len(files[name]))
+		}
+		archive.WriteHeader(&h)
+		io.WriteString(archive, files[name][:h.Size])
+	}
+	return io.NopCloser(&out), archive.Close()
+}
+
+// carry stores the changed files of a container, and checks what the next one gets.
+func carry(t *testing.T, v Volume, container tree, changed string, want tree) {
+	t.Helper()
+	if err := v.Replace(added(changed, later), container.open); err != nil {
+		t.Fatal(err)
+	}
+	var out bytes.Buffer
+	if err := v.Pack(&out, nil); err != nil {
+		t.Fatal(err)
+	}
+	got, archive := tree{}, tar.NewReader(&out)
+	for h, err := archive.Next(); err == nil; h, err = archive.Next() {
+		content, _ := io.ReadAll(archive)
+		got["/"+h.Name] = map[byte]string{tar.TypeReg: string(content), tar.TypeDir: "/", tar.TypeSymlink: "->" + h.Linkname}[h.Typeflag]
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("the next container gets %q, want %q", got, want)
+	}
+}
+
+func TestCarriedDirectoryHasNoCodeAndNoDeletedFile(t *testing.T) {
+	v := Volume{Path: "/app", Dir: t.TempDir()}
+	carry(t, v, tree{"/app": "/", "/app/main.py": "code", "/app/__pycache__/m": "code", "/app/a": "1", "/app/\xe9": "2"}, "/app/a /app/\xe9 /app/__pycache__/m",
+		tree{"/app": "/", "/app/a": "1", "/app/\xe9": "2"})
+	carry(t, v, tree{"/app": "/", "/app/main.py": "code", "/app/a": "3"}, "/app/a", tree{"/app": "/", "/app/a": "3"})
+}
+
+func TestCarriedSQLiteStaysInTheVolumeWithItsJournal(t *testing.T) {
+	v := Volume{Path: "/app/db", Dir: t.TempDir()}
+	linked := tree{"/app/db": "->/.mesh/app/db.kept/.mesh-file/db"}
+	for i, step := range []struct {
+		container tree
+		wantWAL   string
+	}{
+		{tree{"/app/db": sqliteHeader, "/app/db-wal": "rows"}, "rows"},
+		{linked, "rows"},
+		{tree{"/app/db": sqliteHeader + "renamed over the link"}, ""},
+	} {
+		carry(t, v, step.container, strings.Join(slices.Collect(maps.Keys(step.container)), " "), linked)
+		if got, _ := os.ReadFile(v.Dir + "/.mesh-file/db-wal"); string(got) != step.wantWAL {
+			t.Errorf("step %d: journal = %q, want %q", i, got, step.wantWAL)
+		}
+	}
+}
+
+func TestPrepareMountNeverCoversAFileOfTheImage(t *testing.T) {
+	for _, c := range []struct {
+		image tree
+		want  bool
+	}{
+		{tree{"/data": "/", "/data/a": "/", "/data/a/.gitkeep": ""}, true},
+		{tree{"/data": "/", "/data/a": "/", "/data/a/index.php": "code"}, false},
+		{tree{"/data": "a file"}, false},
+		{tree{}, false},
+	} {
+		if got, err := (Volume{Path: "/data", Dir: t.TempDir()}).PrepareMount(c.image.open); err != nil || got != c.want {
+			t.Errorf("PrepareMount(%q) = %t, %v, want %t", c.image, got, err, c.want)
+		}
+	}
+}
+
+func TestStoreFollowsNoLinkOutOfTheVolume(t *testing.T) {
+	v, outside := Volume{Path: "/app/db", Dir: t.TempDir()}, Volume{Dir: t.TempDir()}
+	if err := os.Symlink(outside.Dir, path.Join(v.Dir, fileDirectory)); err != nil {
+		t.Fatal(err)
+	}
+	if err := v.Replace(added("/app/db", later), tree{"/app/db": "text"}.open); err == nil || !outside.IsEmpty() {
+		t.Errorf("error = %v, other directory is empty = %t; want an error and true", err, outside.IsEmpty())
+	}
+}

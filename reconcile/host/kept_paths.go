@@ -1,0 +1,305 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// fileHandover brings the files of kept paths and of new volumes into a container that is being created. See package layer.
+type fileHandover struct {
+	*moduleUpdate
+	w        DesiredResource
+	old      engine.Container  // the predecessor; zero if there is none
+	declared []schema.Mount    // with the image's volumes
+	dirs     map[string]string // of the module's volumes, by each of their names
+	carried  []layer.Volume
+	taken    []string // the predecessor's paths that have been copied
+}
+
+// startFileHandover stops the predecessor if its files must be copied. Create the container from the result's w, which has
+// the mounts of the kept paths, and then call finish.
+func (u *moduleUpdate) startFileHandover(ctx context.Context, w DesiredResource) (*fileHandover, error) {
+	t := &fileHandover{moduleUpdate: u, w: w, old: u.snapshot.containers[w.ID]}
+	if t.old.ID == "" {
+		t.old = u.snapshot.previous[w.ID]
+	}
+	image, err := u.engine.InspectImage(ctx, u.store.engineImageName(w.Image))
+	if err != nil {
+		return nil, err
+	}
+	t.declared = slices.Concat(w.Mounts, imageVolumeMounts(w.Resource, image))
+	if err := t.locateVolumes(ctx); err != nil {
+		return nil, err
+	}
+	kept := t.keptMounts()
+	if err := t.recordNewVolumes(slices.Concat(t.declared, kept)); err != nil {
+		return nil, err
+	}
+	if err := u.storeCarriedFiles(ctx, t.old); err != nil {
+		return nil, err
+	}
+	if len(kept) == 0 {
+		return t, nil
+	}
+	return t, t.addKeptMounts(ctx, kept)
+}
+
+func (t *fileHandover) locateVolumes(ctx context.Context) error {
+	volumes, err := t.listVolumes(ctx, nil)
+	t.dirs = map[string]string{}
+	for _, v := range volumes {
+		for _, name := range v.Names() {
+			if v.Module == schema.ModuleOf(t.w.ID) {
+				t.dirs[name] = v.Path
+			}
+		}
+	}
+	return err
+}
+
+// keptMounts returns the container's kept volumes that exist, and those that its rules add.
+func (t *fileHandover) keptMounts() (kept []schema.Mount) {
+	rules := written.RulesOf(t.w.Labels)
+	owner := cmp.Or(rules.Container, path.Base(t.w.ID))
+	for _, name := range slices.Sorted(maps.Keys(t.dirs)) {
+		container, target, ok := written.ParseVolumeName(name)
+		isDeclared := slices.ContainsFunc(t.w.Mounts, func(m schema.Mount) bool { return path.Clean(m.Target) == target })
+		if ok && container == owner && !isDeclared && !slices.Contains(rules.Discard, target) && written.CheckKeepable(target) == nil {
+			kept = append(kept, schema.Mount{Volume: name, Target: target})
+		}
+	}
+	for _, target := range rules.Keep {
+		covered := slices.ContainsFunc(slices.Concat(t.declared, kept), func(m schema.Mount) bool { return written.Within(target, m.Target) })
+		if !covered && written.CheckKeepable(target) == nil {
+			kept = append(kept, schema.Mount{Volume: written.VolumeName(owner, target), Target: target})
+		}
+	}
+	return kept
+}
+
+// recordNewVolumes notes the volumes that no working version has used yet. Only those may be overwritten with a predecessor's
+// files, even if a release job or a failed attempt has written to them.
+func (t *fileHandover) recordNewVolumes(mounts []schema.Mount) error {
+	if t.releases.get(schema.ModuleOf(t.w.ID)) == nil && t.old.ID == "" {
+		return nil
+	}
+	return t.written.newVolumes.updateAndSaveNames(func(names map[string]string) {
+		for _, m := range mounts {
+			if m.Volume != "" && t.dirs[m.Volume] == "" {
+				names[schema.ModuleOf(t.w.ID)+"/"+m.Volume] = m.Target
+			}
+		}
+	})
+}
+
+func (u *moduleUpdate) forgetNewVolumes() error {
+	return u.written.newVolumes.updateAndSaveNames(func(names map[string]string) {
+		maps.DeleteFunc(names, func(key, _ string) bool { return strings.HasPrefix(key, u.module+"/") })
+	})
+}
+
+func (t *fileHandover) addKeptMounts(ctx context.Context, kept []schema.Mount) error {
+	for _, m := range kept {
+		if _, err := t.ensureVolume(ctx, schema.ModuleOf(t.w.ID), m.Volume); err != nil {
+			return err
+		}
+	}
+	if err := t.locateVolumes(ctx); err != nil {
+		return err
+	}
+	probe, err := t.createProbe(ctx)
+	if err != nil {
+		return err
+	}
+	for i, m := range kept {
+		if kept[i].Target, err = t.prepareKeptVolume(ctx, m, probe); err != nil {
+			err = fmt.Errorf("keep %s: %w", m.Target, err)
+			break
+		}
+	}
+	t.w.Mounts = slices.Concat(t.w.Mounts, kept)
+	return errors.Join(err, t.engine.RemoveWithVolumes(ctx, probe))
+}
+
+// createProbe creates a container through which the image's files can be read. It has the name and labels of the container to
+// come, so it is cleaned up like that one if the host is killed.
+func (t *fileHandover) createProbe(ctx context.Context) (string, error) {
+	d := engine.Definition{
+		Name: engine.NextName(t.cfg.Node, t.w.ID), Image: t.store.engineImageName(t.w.Image), Labels: t.ownerLabels(),
+		Resource: schema.Resource{Entrypoint: []string{"/none"}, Restart: "no", Networks: []string{"none"}}, Networks: map[string]string{"none": "none"},
+	}
+	d.Labels[engine.LabelModule], d.Labels[engine.LabelID], _ = strings.Cut(t.w.ID, "/")
+	if t.w.run != "" {
+		d.Name, d.Labels[engine.LabelRun] = engine.RunName(t.cfg.Node, t.w.ID, t.w.run), t.w.run
+	}
+	return t.engine.Create(ctx, d)
+}
+
+// prepareKeptVolume returns the target at which to mount it.
+func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, probe string) (string, error) {
+	if t.old.ID != "" { // two containers must not write to one volume
+		if err := t.suspend(ctx, t.old); err != nil {
+			return "", err
+		}
+	}
+	if err := t.fill(ctx, m, layer.Volume.Replace); err != nil {
+		return "", err
+	}
+	v := layer.Volume{Path: m.Target, Dir: t.dirs[m.Volume]}
+	mountable, err := v.PrepareMount(t.opener(ctx, probe))
+	if err != nil {
+		return "", err
+	}
+	hasFile := slices.ContainsFunc(t.w.Files, func(f schema.ContainerFile) bool { return written.Within(f.Target, v.Path) })
+	isImageVolume := slices.ContainsFunc(t.declared, func(other schema.Mount) bool { return other.Target == v.Path })
+	if (mountable && !hasFile) || isImageVolume {
+		return v.Path, nil
+	}
+	t.carried = append(t.carried, v)
+	return v.CarriedTarget(), nil
+}
+
+// fill copies what the predecessor has written at a mount's target into the volume, unless that has data of its own.
+func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(layer.Volume, engine.Layer, layer.Opener) error) error {
+	v := layer.Volume{Path: path.Clean(m.Target), Dir: t.dirs[m.Volume]}
+	isNew := t.written.newVolumes.all()[t.module+"/"+m.Volume] != ""
+	if t.old.ID == "" || v.Dir == "" || written.Covers(mountedPaths(t.old, t.mountedFiles(t.old)), v.Path) || (!isNew && !v.IsEmpty()) {
+		return nil
+	}
+	if slices.Contains(layer.Carried(t.old), v) {
+		return nil
+	}
+	if err := t.suspend(ctx, t.old); err != nil {
+		return err
+	}
+	changes, err := t.readLayerAt(ctx, t.old, v.Path)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(changes.Changes, func(c engine.Change) bool { return written.Within(c.Path, v.Path) }) {
+		return nil
+	}
+	t.taken = append(t.taken, v.Path)
+	return store(v, changes, t.opener(ctx, t.old.ID))
+}
+
+// finish completes the files of the new container, which has not started.
+func (t *fileHandover) finish(ctx context.Context, id string) error {
+	for _, m := range t.declared {
+		if t.old.ID == "" || m.Volume == "" || m.ReadOnly || m.Disposable {
+			continue
+		}
+		if t.dirs[m.Volume] == "" {
+			if err := t.locateVolumes(ctx); err != nil {
+				return err
+			}
+		}
+		if err := t.fill(ctx, m, layer.Volume.Merge); err != nil {
+			return fmt.Errorf("fill the volume %s: %w", m.Volume, err)
+		}
+	}
+	for _, v := range t.carried {
+		if err := t.carryInto(ctx, id, v); err != nil {
+			return fmt.Errorf("copy the kept path %s into the new container: %w", v.Path, err)
+		}
+	}
+	if t.old.ID != "" {
+		t.written.taken.Store(t.old.ID, t.taken)
+	}
+	return nil
+}
+
+func (t *fileHandover) carryInto(ctx context.Context, id string, v layer.Volume) error {
+	if v.IsEmpty() {
+		return nil
+	}
+	mounted := map[string]string{}
+	for i, f := range t.w.Files {
+		mounted[path.Clean(f.Target)] = t.containerFileSourcePath(t.w, i)
+	}
+	if mounted[v.Path] != "" { // this also works with a read-only root
+		return v.Pack(io.Discard, mounted)
+	}
+	reader, writer := io.Pipe()
+	packed := make(chan error, 1)
+	go func() {
+		err := v.Pack(writer, mounted)
+		writer.CloseWithError(err)
+		packed <- err
+	}()
+	err := t.engine.Unpack(ctx, id, reader)
+	reader.Close()
+	return cmp.Or(err, <-packed)
+}
+
+// storeCarriedFiles stops a container that carries files, and copies them into their volumes.
+func (u *moduleUpdate) storeCarriedFiles(ctx context.Context, c engine.Container) error {
+	if len(layer.Carried(c)) == 0 {
+		return nil
+	}
+	if err := u.suspend(ctx, c); err != nil {
+		return err
+	}
+	return u.copyCarriedFiles(ctx, c)
+}
+
+func (h *Host) copyCarriedFiles(ctx context.Context, c engine.Container) error {
+	for _, v := range layer.Carried(c) {
+		changes, err := h.readLayerAt(ctx, c, v.Path)
+		if err == nil {
+			err = v.Replace(changes, h.opener(ctx, c.ID))
+		}
+		if err != nil {
+			return fmt.Errorf("store the kept path %s of %s: %w", v.Path, c.Resource(), err)
+		}
+	}
+	return nil
+}
+
+// refreshCarriedFiles brings the volumes of carried files up to date before a backup reads them.
+func (h *Host) refreshCarriedFiles(ctx context.Context, in command.BackupIn) error {
+	isKept := func(part command.BackupPart) bool {
+		_, _, ok := written.ParseVolumeName(part.Name)
+		return ok
+	}
+	if h.engine == nil || !slices.ContainsFunc(in.Parts, isKept) {
+		return nil
+	}
+	unlock, err := h.lockMachine(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	containers, err := h.currentContainers(ctx, in.Module)
+	if err != nil {
+		return err
+	}
+	for _, c := range containers {
+		store := func(ctx context.Context) error { return h.copyCarriedFiles(ctx, c) }
+		pauses := len(layer.Carried(c)) > 0 && c.Running() && in.PauseSeconds > 0
+		if pauses && h.engine.WhilePaused(ctx, []string{c.ID}, seconds(in.PauseSeconds), store) == nil {
+			continue
+		}
+		if err := store(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *Host) opener(ctx context.Context, id string) layer.Opener {
+	return func(name string) (io.ReadCloser, error) { return h.engine.OpenPath(ctx, id, name) }
+}

@@ -1,0 +1,286 @@
+package host
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/clock"
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
+	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	// startupDirectory, in the host's state, has a [layer.Startup] for each container.
+	startupDirectory = "startups"
+	// assumedStartup stands in for the record of a container that an older host has created.
+	assumedStartup = 10 * time.Second
+	// fileClockLag is how far the times of files can be behind the clock.
+	fileClockLag = 20 * time.Millisecond
+	// The pause between two scans for the report is at least scanInterval, and scanPauseFactor times the duration of the first.
+	scanInterval    = 30 * time.Second
+	scanPauseFactor = 200
+	// noPointTimeout ends the effect of [written.ScanIn.NoPoint] if its release never arrives.
+	noPointTimeout = 15 * time.Minute
+	// maxHeaders bounds the files of a container that are opened to recognise a database.
+	maxHeaders = 8
+	// maxListed bounds the paths of a container and the failed points in a message.
+	maxListed = 20
+)
+
+// writtenFiles is the host's knowledge of the data that containers have outside their mounts.
+type writtenFiles struct {
+	newVolumes *nameFile // see [fileHandover.recordNewVolumes]
+	taken      sync.Map  // maps a container's ID to the paths that were copied for its successor
+	noPoint    sync.Map  // maps a container's ID to the time until which it needs no restore point
+
+	mu     sync.Mutex
+	found  map[string][]written.Path // by container ID
+	failed []written.Point           // in memory, because the disk may be full
+}
+
+func (h *Host) startupFile(id string) string {
+	return filepath.Join(h.layout.statePath(startupDirectory), id)
+}
+
+// saveStartup does not sync, because a lost record only makes the host guess.
+func (h *Host) saveStartup(id string, startup layer.Startup) {
+	text, err := json.Marshal(startup)
+	name := h.startupFile(id)
+	if err := errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, text, 0o600)); err != nil {
+		h.log.Warn("failed to record the start of a container", "error", err)
+	}
+}
+
+// recordReady ends a container's startup, the first time that it passes its health check.
+func (h *Host) recordReady(ctx context.Context, c engine.Container) {
+	var startup layer.Startup
+	if files.ReadJSON(h.startupFile(c.ID), &startup) != nil || !startup.Ready.IsZero() {
+		return
+	}
+	startup.Ready = time.Now().Add(-fileClockLag)
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // the time alone is enough for most containers
+	defer cancel()
+	if changes, err := h.readLayer(ctx, c, layer.IsDisposable); err == nil {
+		startup.Learn(changes)
+	}
+	h.saveStartup(c.ID, startup)
+}
+
+// mountedFiles maps the targets of a container's writable "files" to their sources. They are replaced with the container.
+func (h *Host) mountedFiles(c engine.Container) map[string]string {
+	sources := map[string]string{}
+	for _, m := range c.Mounts {
+		if m.Writable && isWithinDir(m.Source, h.layout.Path(containerFilesPath)) {
+			sources[m.Target] = m.Source
+		}
+	}
+	return sources
+}
+
+func mountedPaths(c engine.Container, except map[string]string) (targets []string) {
+	for _, m := range c.Mounts {
+		if except[m.Target] == "" {
+			targets = append(targets, m.Target)
+		}
+	}
+	return targets
+}
+
+// readLayer lists what would be deleted with a container.
+func (h *Host) readLayer(ctx context.Context, c engine.Container, skip func(string) bool) (engine.Layer, error) {
+	changes, err := h.engine.ReadLayer(ctx, c.ID, func(name string) bool {
+		return skip(name) || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return written.Within(name, m.Target) })
+	})
+	for target, source := range h.mountedFiles(c) {
+		if info, err := os.Stat(source); err == nil && !skip(target) {
+			changes.Changes = append(changes.Changes, engine.Change{Path: target, Size: info.Size(), Modified: info.ModTime()})
+		}
+	}
+	return changes, err
+}
+
+func (h *Host) readLayerAt(ctx context.Context, c engine.Container, dir string) (engine.Layer, error) {
+	return h.readLayer(ctx, c, func(name string) bool { return !written.Within(dir, name) && !written.Covers([]string{dir}, name) })
+}
+
+// findData returns the data that would be lost with a container, apart from the settled paths.
+func (h *Host) findData(ctx context.Context, c engine.Container, settled []string) ([]written.Path, error) {
+	survey := layer.Survey{Started: c.Started, Single: slices.Collect(maps.Keys(h.mountedFiles(c)))}
+	recorded := files.ReadJSON(h.startupFile(c.ID), &survey.Startup) == nil
+	neverServed := c.Started.IsZero() || (recorded && survey.Startup.Ready.IsZero()) || (!recorded && hasFinished(c))
+	if neverServed || ownmodules.Has(c.Labels[engine.LabelModule]) {
+		return nil, nil
+	}
+	for _, v := range layer.Carried(c) {
+		settled = append(slices.Clip(settled), v.Path)
+	}
+	var err error
+	survey.Layer, err = h.readLayer(ctx, c, func(name string) bool { return written.Covers(settled, name) || layer.IsDisposable(name) })
+	if err != nil {
+		return nil, err
+	}
+	if !recorded {
+		survey.Startup.Ready = survey.Created.Add(assumedStartup)
+	}
+	opened := 0
+	survey.Header = func(name string) []byte {
+		if opened++; opened > maxHeaders {
+			return nil
+		}
+		return h.opener(ctx, c.ID).ReadHeader(name)
+	}
+	paths := survey.FindData()
+	for i := range paths {
+		paths[i].Resource = c.Resource()
+	}
+	return paths, nil
+}
+
+// currentContainers omits jobs, and the temporary containers of an update. An empty module selects all.
+func (h *Host) currentContainers(ctx context.Context, module string) ([]engine.Container, error) {
+	if h.engine == nil {
+		return nil, nil
+	}
+	labels := h.ownerLabels()
+	if module != "" {
+		labels[engine.LabelModule] = module
+	}
+	all, err := h.engine.List(ctx, labels)
+	return slices.DeleteFunc(all, func(c engine.Container) bool { return c.IsJob() || c.Next || c.Previous }), err
+}
+
+func (h *Host) handleScanWritten(ctx context.Context, order command.Order) (any, error) {
+	var in written.ScanIn
+	if err := command.Decode(order.Payload, &in); err != nil {
+		return nil, err
+	}
+	containers, err := h.currentContainers(ctx, in.Module)
+	if err != nil {
+		return nil, err
+	}
+	all := []written.Path{}
+	for _, c := range containers {
+		settled, affected := in.Containers[c.Resource()]
+		if h.written.noPoint.Delete(c.ID); !affected {
+			continue
+		}
+		if in.NoPoint {
+			h.written.noPoint.Store(c.ID, time.Now().Add(noPointTimeout))
+		}
+		paths, err := h.findData(ctx, c, settled)
+		if err != nil {
+			return nil, err
+		}
+		if all = append(all, paths...); len(paths) > 0 {
+			h.setFoundData(c.ID, paths)
+		}
+	}
+	return all, nil
+}
+
+func (h *Host) setFoundData(id string, paths []written.Path) {
+	paths = paths[:min(len(paths), maxListed)]
+	h.written.mu.Lock()
+	defer h.written.mu.Unlock()
+	if len(paths) != len(h.written.found[id]) {
+		trySignal(h.reportDue)
+	}
+	if h.written.found[id] = paths; len(paths) == 0 {
+		delete(h.written.found, id)
+	}
+}
+
+// watchWrittenFiles scans all containers for the report, until ctx is done.
+func (h *Host) watchWrittenFiles(ctx context.Context) {
+	for pause := scanInterval; backoff.Sleep(ctx, pause); {
+		containers, err := h.currentContainers(ctx, "")
+		if err != nil {
+			continue // the passes report the engine's failure
+		}
+		started := time.Now()
+		for _, c := range containers {
+			if paths, err := h.findData(ctx, c, written.RulesOf(c.Labels).Discard); err == nil {
+				h.setFoundData(c.ID, paths)
+			}
+		}
+		h.written.mu.Lock()
+		maps.DeleteFunc(h.written.found, func(id string, _ []written.Path) bool {
+			return !slices.ContainsFunc(containers, func(c engine.Container) bool { return c.ID == id })
+		})
+		h.written.mu.Unlock()
+		pause = max(scanInterval, scanPauseFactor*time.Since(started))
+	}
+}
+
+func (h *Host) reportWrittenFiles(r *schema.Report) {
+	h.written.mu.Lock()
+	defer h.written.mu.Unlock()
+	section := written.Report{Points: append(appdata.ListWrittenPoints(h.layout.State), h.written.failed...)}
+	for _, id := range slices.Sorted(maps.Keys(h.written.found)) {
+		section.Paths = append(section.Paths, h.written.found[id]...)
+	}
+	if len(section.Paths)+len(section.Points) > 0 {
+		setInventory(r, written.InventoryKey, section)
+	}
+}
+
+// saveDataAndRemove removes a container, and first saves its data in a restore point. A failure to save is reported but
+// prevents nothing, because a rollback must work on a full disk.
+func (u *moduleUpdate) saveDataAndRemove(ctx context.Context, c engine.Container) error {
+	if until, skip := u.written.noPoint.Load(c.ID); !skip || time.Now().After(until.(time.Time)) {
+		u.saveData(ctx, c)
+	}
+	if err := u.retainLogAndRemove(ctx, c); err != nil {
+		return err
+	}
+	u.written.noPoint.Delete(c.ID)
+	u.written.taken.Delete(c.ID)
+	u.setFoundData(c.ID, nil)
+	_ = os.Remove(u.startupFile(c.ID)) // an older host has written none
+	return nil
+}
+
+func (u *moduleUpdate) saveData(ctx context.Context, c engine.Container) {
+	settled := written.RulesOf(c.Labels).Discard
+	if successor, declared := findResourceByID(u.resources, c.Resource()); declared {
+		settled = written.RulesOf(successor.Labels).Discard
+		if taken, found := u.written.taken.Load(c.ID); found {
+			settled = append(settled, taken.([]string)...)
+		}
+	}
+	point := written.Point{Module: u.module, Epoch: u.declaration.Epoch, Generation: u.declaration.Generation, Time: clock.Now().UTC()}
+	var err error
+	if point.Paths, err = u.findData(ctx, c, settled); len(point.Paths) > 0 {
+		err = appdata.SaveWrittenPoint(u.layout.State, point, func(v layer.Volume) error {
+			changes, err := u.readLayerAt(ctx, c, v.Path)
+			if err != nil {
+				return err
+			}
+			return v.Replace(changes, u.opener(ctx, c.ID))
+		})
+	}
+	if err == nil || errors.Is(err, engine.ErrNotFound) {
+		return
+	}
+	u.log.Error("failed to save the files that a container has written", "resource", c.Resource(), "error", err)
+	if len(point.Paths) > 0 {
+		point.Failure, point.Paths = err.Error(), point.Paths[:min(len(point.Paths), maxListed)]
+		u.written.mu.Lock()
+		defer u.written.mu.Unlock()
+		u.written.failed = append(u.written.failed[max(0, len(u.written.failed)-maxListed):], point)
+	}
+}

@@ -1,0 +1,220 @@
+package releases
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// scanTimeout is how long a release waits for the hosts' scans. It then continues, because a host also saves the data by itself.
+const scanTimeout = 30 * time.Second
+
+// scans are the commands that ask for the data which the release's containers have written outside their mounts.
+type scans struct {
+	Commands map[string]string `json:"commands,omitempty"` // by node
+	Deadline time.Time         `json:"deadline,omitzero"`
+}
+
+// commandOutcomes is implemented by the built-in command queue.
+type commandOutcomes interface {
+	Status(ctx context.Context, q extension.Queryer, id, requester string) (api.Command, error)
+}
+
+// startScans asks all nodes at once, before the first step. Their reports would miss the latest writes.
+func (r *runner) startScans(ctx context.Context, tx pgx.Tx, p *planner) error {
+	_, supported := r.ext.Commands.(commandOutcomes)
+	if !supported || ownmodules.Has(r.Module) || (r.Kind != api.ReleaseDeploy && !r.NoBackup) {
+		return nil
+	}
+	started := scans{Commands: map[string]string{}, Deadline: r.now.Add(scanTimeout)}
+	for _, s := range p.steps {
+		last := p.last[s.Node]
+		if (s.Kind != api.StepReplica && s.Kind != api.StepRemove) || !p.reachable(s.Node) || !slices.Contains(last.Report.Capabilities, written.Capability) {
+			continue
+		}
+		in := written.ScanIn{Module: r.Module, Containers: replacedContainers(last.State, r.Targets[s.Node].State, r.Module), NoPoint: r.NoBackup}
+		if len(in.Containers) == 0 {
+			continue
+		}
+		id, err := r.ext.Commands.Enqueue(ctx, tx, extension.Command{
+			Node: s.Node, Kind: command.ScanWritten.Name, Payload: in, By: r.By, NotAfter: started.Deadline,
+			Key: workKind + ":" + r.key() + ":" + rand.Text(), // a release's ID is reused after its module's removal
+		})
+		if err != nil {
+			return err
+		}
+		started.Commands[s.Node] = id
+	}
+	r.Scans = started
+	return nil
+}
+
+// replacedContainers returns the value of [written.ScanIn.Containers].
+func replacedContainers(last, next splice.State, module string) map[string][]string {
+	replaced := map[string][]string{}
+	for _, old := range last.ResourcesOf(module) {
+		envChanges := slices.ContainsFunc(next.ResourcesOf(module), func(file schema.Resource) bool {
+			return slices.Contains(old.EnvFiles, file.Path) && !splice.SameResource(last, next, file.ID)
+		})
+		if old.Type != schema.TypeContainer || (!envChanges && splice.SameResource(last, next, old.ID)) {
+			continue
+		}
+		successor, _ := next.Resource(old.ID)
+		rules := written.RulesOf(successor.Labels)
+		replaced[old.ID] = slices.Concat(rules.Keep, rules.Discard)
+		for _, m := range successor.Mounts {
+			if m.Volume != "" && !m.ReadOnly {
+				replaced[old.ID] = append(replaced[old.ID], path.Clean(m.Target))
+			}
+		}
+	}
+	return replaced
+}
+
+// awaitScans reports whether a host has yet to respond. It fails a deploy that would delete data.
+func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
+	outcomes, supported := r.ext.Commands.(commandOutcomes)
+	if !supported || r.Failure != "" {
+		return false, nil
+	}
+	var found []api.WrittenPath
+	var warnings []string
+	for _, node := range sortedKeys(r.Scans.Commands) {
+		scan, err := outcomes.Status(ctx, r.tx, r.Scans.Commands[node], r.By)
+		if err != nil {
+			return false, err
+		}
+		if !scan.Ended && r.now.Before(r.Scans.Deadline) && !slices.Contains(r.unreachable, node) {
+			return true, nil
+		}
+		var paths []api.WrittenPath
+		if scan.State != command.StateSucceeded || json.Unmarshal(scan.Result, &paths) != nil {
+			warnings = append(warnings, fmt.Sprintf("%s was not checked for data outside volumes: %s", node, cmp.Or(scan.Message, "it has not responded")))
+		}
+		for _, p := range paths {
+			p.Node = node
+			found = append(found, p)
+		}
+	}
+	r.Scans, r.Warnings = scans{}, append(r.Warnings, warnings...)
+	if len(found) == 0 || r.Kind != api.ReleaseDeploy {
+		return false, nil
+	}
+	return false, r.stopForData(ctx, found)
+}
+
+func (r *runner) stopForData(ctx context.Context, found []api.WrittenPath) error {
+	known, err := inventory.ReadPaths(ctx, r.tx, r.Module)
+	if err != nil {
+		return err
+	}
+	mesh, err := inventory.MeshOf(ctx, r.tx, found[0].Node)
+	if err != nil {
+		return err
+	}
+	found = slices.DeleteFunc(found, func(p api.WrittenPath) bool {
+		_, stays := r.Targets[p.Node].State.Resource(p.Resource)
+		return !stays && known.Covers(p) // no new container carries the rule; the files go into a restore point
+	})
+	hasDatabase := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return p.Database })
+	if len(found) == 0 || mesh.Environments[r.Module].Preview || (known.Unchecked && !hasDatabase) {
+		return nil
+	}
+	r.Written = found
+	r.skipRemaining("nothing was changed, because the deploy would delete data outside volumes\n  " + strings.Join(compose.DescribeWritten(found), "\n  "))
+	return nil
+}
+
+// DescribeWrittenPoints names the restore points that hosts have written during a release.
+func DescribeWrittenPoints(ctx context.Context, q extension.Queryer, r api.Release) (notes []string, _ error) {
+	since := map[string]int64{}
+	for _, s := range r.Steps {
+		if s.Generation > 0 && s.Module == r.Module {
+			since[s.Node] = cmp.Or(since[s.Node], s.Generation)
+		}
+	}
+	points, err := inventory.WrittenPoints(ctx, q, since)
+	for _, node := range sortedKeys(points) {
+		for _, point := range points[node] {
+			if point.Module == r.Module {
+				notes = append(notes, point.Describe(node))
+			}
+		}
+	}
+	return notes, err
+}
+
+// checkKeptVolumes holds back a deploy that would leave a kept path's data behind, because it renames the container or mounts
+// something else there.
+func (p *planner) checkKeptVolumes(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
+	var volumes []schema.Volume
+	_ = json.Unmarshal(p.last[node].Report.Inventory[schema.InventoryVolumes], &volumes) // an old host reports none
+	volumes = slices.DeleteFunc(volumes, func(v schema.Volume) bool {
+		_, _, isKept := written.ParseVolumeName(v.Name)
+		return v.Module != p.Module || !isKept
+	})
+	before, after := p.last[node].Modules[p.Module], p.Targets[node].State.Modules[p.Module]
+	if len(volumes) == 0 || p.Kind != api.ReleaseDeploy || before == after {
+		return nil, nil
+	}
+	manifests, err := inventory.Documents(ctx, q, []string{before, after}) // a stopped module declares no containers
+	if err != nil {
+		return nil, err
+	}
+	known, err := inventory.ReadPaths(ctx, q, p.Module)
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range volumes {
+		container, kept, _ := written.ParseVolumeName(v.Name)
+		name, replaced := successorVolume(manifests[before], manifests[after], container, kept)
+		if !replaced || v.HasName(name) || slices.Contains(known.Rules, api.PathRule{Container: container, Path: kept}) {
+			continue
+		}
+		remedy := fmt.Sprintf("to start without it: mesh volume discard %s/%s %s", p.Module, container, compose.QuoteGrant(kept))
+		if name != "" {
+			remedy = fmt.Sprintf("to keep the data: mesh volume rename %s %s; %s", compose.QuoteGrant(p.Module+"/"+v.Name), compose.QuoteGrant(name), remedy)
+		}
+		return &api.Blocked{
+			Module: p.Module, Reason: compose.DataElsewhere, Volume: v.Name, Remedy: remedy,
+			Message: fmt.Sprintf("the new version would not get the data that %s keeps at %s", container, kept),
+		}, nil
+	}
+	return nil, nil
+}
+
+// successorVolume returns the volume that a new version would use in place of a kept path's. It is "" for a path on the node.
+func successorVolume(before, after schema.Manifest, container, kept string) (name string, replaced bool) {
+	has := func(m schema.Manifest, id string) bool {
+		return slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.ID == id })
+	}
+	for _, r := range after.Resources {
+		renamed := r.Type == schema.TypeContainer && has(before, container) && !has(after, container) && !has(before, r.ID)
+		if r.ID != container && !renamed {
+			continue
+		}
+		if i := slices.IndexFunc(r.Mounts, func(m schema.Mount) bool { return path.Clean(m.Target) == kept }); i >= 0 {
+			return r.Mounts[i].Volume, true
+		}
+		return written.VolumeName(r.ID, kept), renamed
+	}
+	return "", false
+}

@@ -1,0 +1,98 @@
+package inventory
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// pathRulesSQL selects the value of [compose.Mesh.PathRules].
+const pathRulesSQL = `(SELECT jsonb_object_agg(module, rules) FROM (
+  SELECT module, jsonb_agg(to_jsonb(r) ORDER BY container, path COLLATE "C") AS rules FROM mesh.path_rules r GROUP BY 1) p)`
+
+// Paths is what the mesh knows about the files that a module writes outside its mounts.
+type Paths struct {
+	Rules []api.PathRule
+	// Unchecked is set for a module that is older than the check for such files. Only a database stops its deploys.
+	Unchecked bool
+	// Written is from the nodes' last reports.
+	Written []api.WrittenPath
+}
+
+// Covers reports whether a rule keeps or discards a path of the module.
+func (p Paths) Covers(found api.WrittenPath) bool {
+	return slices.ContainsFunc(p.Rules, func(r api.PathRule) bool {
+		return r.Container == path.Base(found.Resource) && written.Within(found.Path, r.Path)
+	})
+}
+
+// WrittenPoints returns, by node, the restore points that each host has written by itself since a generation.
+func WrittenPoints(ctx context.Context, q Queryer, since map[string]int64) (map[string][]written.Point, error) {
+	var reports []schema.Report
+	err := q.QueryRow(ctx, `
+SELECT jsonb_agg(jsonb_build_object('node', node, 'epoch', epoch, 'inventory', jsonb_build_object($2::text, section)))
+FROM mesh.reports, jsonb_extract_path(body, 'inventory', $2) section WHERE node = ANY($1) AND section ? 'points'`,
+		slices.Collect(maps.Keys(since)), written.InventoryKey).Scan(&reports)
+	if err != nil {
+		return nil, fmt.Errorf("list the restore points that hosts have written: %w", err)
+	}
+	points := map[string][]written.Point{}
+	for _, r := range reports {
+		points[r.Node] = slices.DeleteFunc(written.ReportOf(r).Points, func(p written.Point) bool { return p.Epoch != r.Epoch || p.Generation < since[r.Node] })
+	}
+	return points, nil
+}
+
+// ReadPaths returns a module's rules, and the data that they do not cover.
+func ReadPaths(ctx context.Context, q Queryer, module string) (p Paths, _ error) {
+	var reported map[string]json.RawMessage
+	err := q.QueryRow(ctx, `
+SELECT `+pathRulesSQL+`->$1::text, EXISTS (SELECT FROM mesh.unchecked_modules WHERE module = $1),
+  (SELECT jsonb_object_agg(node, body->'inventory'->$2::text) FROM mesh.reports JOIN mesh.assignments USING (node) WHERE module = $1)`,
+		module, written.InventoryKey).Scan(&p.Rules, &p.Unchecked, &reported)
+	if err != nil {
+		return p, fmt.Errorf("read the kept and discarded paths of %s: %w", module, err)
+	}
+	for _, node := range slices.Sorted(maps.Keys(reported)) {
+		var section struct{ Paths []api.WrittenPath }
+		_ = json.Unmarshal(reported[node], &section) // one node's malformed list must not hide the others
+		for _, found := range section.Paths {
+			if found.Node = node; schema.ModuleOf(found.Resource) == module && !p.Covers(found) {
+				p.Written = append(p.Written, found)
+			}
+		}
+	}
+	return p, nil
+}
+
+// SetPathRule adds or replaces a rule, without pushing.
+func SetPathRule(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, rule api.PathRule) error {
+	if err := lockModules(ctx, tx, module); err != nil {
+		return err
+	}
+	_, err := tx.Exec(ctx, `
+INSERT INTO mesh.path_rules (module, container, path, keep) VALUES ($1, $2, $3, $4) ON CONFLICT (module, container, path) DO UPDATE SET keep = $4`,
+		module, rule.Container, rule.Path, rule.Keep)
+	if err != nil {
+		return fmt.Errorf("store the rule for %s in %s: %w", rule.Path, module, err)
+	}
+	return scheduleRecomposeByQuery(ctx, c, tx, `SELECT node FROM mesh.assignments WHERE module = $1`, module)
+}
+
+func forgetPathRules(ctx context.Context, tx pgx.Tx, module string) error {
+	_, err := tx.Exec(ctx, `WITH rules AS (DELETE FROM mesh.path_rules WHERE module = $1) DELETE FROM mesh.unchecked_modules WHERE module = $1`, module)
+	if err != nil {
+		return fmt.Errorf("delete the kept and discarded paths of %s: %w", module, err)
+	}
+	return nil
+}
