@@ -172,6 +172,7 @@ func (m *mesh) extensions() []extension.Extension {
 		withoutBroker(deliveryExt.Extension()), {Name: "quorum"}, withoutBroker(dispatch.New(dispatch.Config{}).Extension()), jobs.Extension(),
 		routing.Extension("lab", routing.NewGateway()), releasesExt, removal.Extension(), m.operationsExtension(),
 		{Name: "backup", Migrations: backup.Migrations()},
+		{Name: "streams", Catalog: extension.Catalog{Actions: []string{api.TunnelImport.Action}}},
 	}
 	for _, e := range others {
 		for i := range e.Reconcilers {
