@@ -136,7 +136,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	c.signIn, c.gateway = signin.New(), routing.NewGateway()
 	c.endpoints = endpoints.New(endpoints.Config{Address: config.Address, Broker: config.ownBroker(), Admin: config.Admin, ReaddressBuilder: buildsExt.Readdress})
 	c.streams = streams.New(streams.Config{
-		PlanCopy: appbackup.PlanCopy, Points: appbackup.Points{},
+		PlanCopy: appbackup.PlanCopy, Points: points,
 		Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate), RecheckInterval: config.StreamRecheckInterval,
 		Key: config.DeclarationKey, FindDatabase: appbackup.FindDatabase,
 	})

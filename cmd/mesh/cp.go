@@ -176,10 +176,9 @@ func openLocalPath(local string) (_ *os.Root, name string, _ error) {
 }
 
 func (a *app) copyProgress() filecopy.Progress {
-	const interval = 2 * time.Second
 	printed := time.Now()
 	return func(done, total int64) {
-		if time.Since(printed) >= interval {
+		if time.Since(printed) >= progressInterval {
 			printed = time.Now()
 			fmt.Fprintf(a.stderr, "  %s of %s\n", formatBytes(done), formatBytes(total))
 		}
