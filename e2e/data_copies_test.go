@@ -91,6 +91,17 @@ func TestLongCopyFilesInAndOut(t *testing.T) {
 	p.wantOutput(list, 0, "^/data/killed/a\n$")
 }
 
+func TestLongCopyReachesAKeptFile(t *testing.T) {
+	p := sharedMesh(t).launchWithVolume("ledger", "")
+	p.run("sed -i s/1234/0/g module.json; mesh deploy ledger -y; mesh exec ledger -- sh -c 'echo first >/bin/state'")
+	p.run("mesh volume add ledger /bin/state -y; mesh deploy ledger -y; mesh exec ledger -- sh -c 'echo second >/bin/state'")
+	p.wantOutput("mesh cp ledger:/bin/state .; cat state", 0, "second")
+	const upload = "echo third >state; mesh cp state ledger:/bin/state --overwrite --no-backup"
+	p.wantOutput(upload, 1, "mesh stop ledger")
+	p.run("mesh stop ledger -y; %s; mesh start ledger -y", upload)
+	p.wantOutput("mesh exec ledger -- cat /bin/state", 0, "third")
+}
+
 func TestLongTrialRestoreAndCopyToAnotherModule(t *testing.T) {
 	l := sharedMesh(t)
 	const databases = "--with postgresql,mysql,redis"

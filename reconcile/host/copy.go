@@ -19,8 +19,11 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/protocol/filecopy"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -83,6 +86,11 @@ func (t *fileTransfer) openData(ctx context.Context) (*os.Root, error) {
 		if dir == "" {
 			return nil, cmp.Or(err, fmt.Errorf("volume %s does not exist yet; first run mesh start %s", t.Volume, t.module))
 		}
+		if _, kept, ok := written.ParseVolumeName(t.Volume); ok {
+			if err := t.prepareKeptPath(ctx, layer.Volume{Path: kept, Dir: dir}); err != nil {
+				return nil, err
+			}
+		}
 		return os.OpenRoot(dir)
 	}
 	source := t.machine.Path(t.Source)
@@ -90,6 +98,23 @@ func (t *fileTransfer) openData(ctx context.Context) (*os.Root, error) {
 		source, t.Within, t.fileMount = filepath.Dir(source), path.Join(filepath.Base(source), t.Within), true
 	}
 	return os.OpenRoot(source)
+}
+
+// prepareKeptPath allows for a volume that is not mounted on its path. A container then has its own copy of the files, which
+// replaces the volume's when it stops.
+func (t *fileTransfer) prepareKeptPath(ctx context.Context, v layer.Volume) error {
+	containers, err := t.machine.currentContainers(ctx, t.module)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(containers, func(c engine.Container) bool { return slices.Contains(layer.Carried(c), v) }) {
+		if t.Upload {
+			return fmt.Errorf("%s gets the files of %s only when it starts; first run mesh stop %[1]s", t.module, v.Path)
+		}
+		err = t.machine.refreshCarriedFiles(ctx, command.BackupIn{Module: t.module, Parts: []command.BackupPart{{BackupPart: api.BackupPart{Name: t.Volume}}}})
+	}
+	t.Within = v.Locate(t.Within)
+	return err
 }
 
 func (t *fileTransfer) send(root *os.Root, name string, stdio stream.Stdio) error {
