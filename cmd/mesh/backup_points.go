@@ -80,6 +80,9 @@ func (a *app) awaitEnvironmentPoints(ctx context.Context, client *apiclient.Clie
 			listed, err = api.EnvironmentList.Do(ctx, client, api.None{})
 			return err
 		})
+		if hasErrorCode(err, api.CodeForbidden) { // the removal has started nonetheless
+			return nil, nil
+		}
 		if err != nil {
 			return nil, err
 		}

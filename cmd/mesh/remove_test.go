@@ -21,7 +21,9 @@ func TestRemoveKeepsDataUntilItsNameIsTyped(t *testing.T) {
 	m.run("rm", "db", "-y").wantStderr("is used by shop")
 	m.run("rm", "shop", "--delete-data", "--confirm", "shop").wantExit(exitFailed).wantStderr("the provider cannot delete the database")
 	m.allowDrops()
-	m.run("rm", "shop", "--delete-data", "-y").wantExit(exitUsage).wantStderr("--confirm shop")
+	m.run("rm", "shop", "--delete-data", "--confirm", "shop").wantExit(exitFailed).wantStderr("the provider cannot back up the database", "--no-backup")
+	m.run("rm", "shop", "--no-backup", "-y").wantStderr("--no-backup requires --delete-data")
+	m.run("rm", "shop", "--delete-data", "--no-backup", "-y").wantExit(exitUsage).wantStderr("--confirm shop")
 	m.change("rm shop --dry-run", "n2=kept").wantStdout("removes the replica and its jobs on n2")
 }
 
@@ -67,7 +69,7 @@ func TestRemoveRefusesChangesUntilItIsCancelled(t *testing.T) {
 	m.change("deploy shop --no-build", "n2=1")
 	m.allowDrops()
 	m.locked(func() { m.off = "n2" })
-	removal := m.start(t, "waiting for shop v", "rm", "shop", "--delete-data", "--confirm", "shop")
+	removal := m.start(t, "waiting for shop v", "rm", "shop", "--delete-data", "--no-backup", "--confirm", "shop")
 	m.run("status", "shop").wantStdout("it is being removed")
 	for _, again := range []string{"assign shop --node n3", "place shop", "deploy shop --no-build -y"} {
 		m.run(strings.Fields(again)...).wantExit(exitFailed).wantStderr("during the removal of shop", "mesh rm shop --cancel")
@@ -109,7 +111,7 @@ func TestRemoveContinuesWithoutItsClientAtEachStep(t *testing.T) {
 		{"deleting the volume uploads on n4", func() { close(proceed) }},
 		{"waiting for node n4 to report its volume uploads", func() { reportVolumes(`[]`) }},
 	} {
-		removal := m.start(t, step.message, "rm", "shop", "--delete-data", "--confirm", "shop")
+		removal := m.start(t, step.message, "rm", "shop", "--delete-data", "--no-backup", "--confirm", "shop")
 		removal.interrupt()
 		removal.wait().wantStderr("the removal of shop continues")
 		m.run("deploy", "shop", "--no-build", "-y").wantExit(exitFailed).wantStderr("during the removal of shop")

@@ -41,7 +41,7 @@ func openCLI(m *buildingMesh) entryPoint {
 			return m.request("deploy", "shop", "-y", "--commit", hex40("shop"+version))
 		},
 		remove: func(module string, deleteData bool) pendingRequest {
-			return m.request("rm", module, "--confirm", module, "--delete-data="+strconv.FormatBool(deleteData))
+			return m.request("rm", module, "--confirm", module, "--delete-data="+strconv.FormatBool(deleteData), "--no-backup="+strconv.FormatBool(deleteData))
 		},
 	}
 }
@@ -102,6 +102,7 @@ func openDashboard(m *buildingMesh) entryPoint {
 			form := url.Values{}
 			if deleteData {
 				form.Set("delete-data", "on")
+				form.Set("no-backup", "on") // the simulated provider cannot dump a database
 			}
 			return u.follow(u.confirm(u.send("/modules/"+module+"/remove", form), module))
 		},

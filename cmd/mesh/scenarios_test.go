@@ -74,7 +74,7 @@ var scenarios = []struct {
 		play: func(m *buildingMesh, e entryPoint) pendingRequest {
 			request, resume := m.deployUntilBuild(e)
 			m.allowDrops()
-			removal := m.start(m.t, "is being cancelled", "rm", "shop", "--delete-data", "--confirm", "shop")
+			removal := m.start(m.t, "is being cancelled", "rm", "shop", "--delete-data", "--no-backup", "--confirm", "shop")
 			resume()
 			removal.wait().wantExit(exitDone)
 			return request

@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "a removal ignores the failure of its restore point",
+		file: "reconcile/internal/operations/remove_point.go", check: `case status.Failure != "":`, without: "case false:",
+		pkg: appbackup, test: "TestRemovalDeletesOnlyWhatItHasSaved",
+	},
+	{
+		name: "a deploy evicts the restore point of a removal",
+		file: appdata + "point_eviction.go", check: "return !p.routine", without: "return false",
+		pkg: appdata, test: "TestEvictionTakesOnlyRoutinePoints",
+	},
+	{
 		name: "a copy replaces files without --overwrite",
 		file: "internal/protocol/filecopy/receive.go", check: "&& !r.Overwrite", without: "&& false",
 		pkg: "internal/protocol/filecopy/", test: "TestReceive",

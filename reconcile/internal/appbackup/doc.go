@@ -27,9 +27,10 @@
 //
 // # Restore points
 //
-// A restore point is a backup in a restic repository on each node that has the data. It therefore needs no target, works when
+// A restore point is a backup on each node that has the data. It therefore needs no target, works when
 // the target is full, and is out of reach of the retention. Its only index is a row in the controller. A run writes one by
-// including its pointSteps.
+// including its pointSteps, and other extensions request one through [Points]. Only a host knows its disk, so it chooses the points
+// to evict, and reports them in the result of the save.
 //
 // # Recovery
 //

@@ -15,7 +15,7 @@ func TestDeployWaitsWhileAMoveLoadsTheDatabase(t *testing.T) {
 	m.record(application("shop", "2", withJobs))
 	deploy := do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop"})
 	m.wantEnd(run, api.RunSucceeded)
-	if r := m.finishRelease(deploy); r.State != api.ReleaseSucceeded || r.Steps[0].Job != "shop/migrate" {
+	if r := m.finishRelease(deploy); r.State != api.ReleaseSucceeded || r.Steps[1].Job != "shop/migrate" {
 		t.Errorf("deploy = %+v, want a success that starts with the migration", r)
 	}
 	m.wantNoLostWrites()

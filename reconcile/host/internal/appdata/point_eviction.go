@@ -83,7 +83,7 @@ func (t *task) evictPoints(limit int64) (evicted []string) {
 		if total <= limit && mirror.CheckSpace(t.StateDir, own) == nil {
 			break
 		}
-		if p.id != t.Point && t.commandOnPoint(p.module, p.id) == nil && os.RemoveAll(t.pointDirectory(p.module, p.id)) == nil {
+		if p.id != t.Point && t.commandOnPoint(p.id) == nil && os.RemoveAll(t.pointDirectory(p.module, p.id)) == nil {
 			total, evicted = total-p.bytes, append(evicted, p.id)
 		}
 	}
@@ -93,9 +93,9 @@ func (t *task) evictPoints(limit int64) (evicted []string) {
 func (r *Runner) pointsLimit() int64 { return files.TotalSpace(r.StateDir) / 100 * pointsDiskPercent }
 
 // commandOnPoint returns the command that is writing or reading a point, or nil.
-func (r *Runner) commandOnPoint(module, id string) *activeCommand {
-	for _, routine := range []bool{false, true} {
-		if active, found := r.active.Load(commandSlot(module, routine)); found && active.(*activeCommand).point == id {
+func (r *Runner) commandOnPoint(id string) *activeCommand {
+	for _, active := range r.active.Range {
+		if active.(*activeCommand).point == id {
 			return active.(*activeCommand)
 		}
 	}
@@ -111,7 +111,7 @@ func (r *Runner) HandleErase(_ context.Context, order command.Order) (any, error
 	if !namePattern.MatchString(in.Module) || !namePattern.MatchString(in.Point) {
 		return nil, command.Refuse(command.Malformed, "invalid module %q or restore point %q", in.Module, in.Point)
 	}
-	if active := r.commandOnPoint(in.Module, in.Point); active != nil {
+	if active := r.commandOnPoint(in.Point); active != nil {
 		active.cancel(errors.New("the restore point was erased"))
 		<-active.done
 	}

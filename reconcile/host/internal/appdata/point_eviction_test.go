@@ -1,0 +1,81 @@
+package appdata
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+func TestEvictionTakesOnlyRoutinePoints(t *testing.T) {
+	n := newNode(t, "")
+	for i, name := range []string{"shop.removal", "wiki.only", "shop.read", "shop.first", "shop.second", "shop.new"} {
+		dir := filepath.Join(n.runner.StateDir, pointsDirectory, name)
+		n.must(os.MkdirAll(dir, 0o700))
+		n.must(os.WriteFile(filepath.Join(dir, "dump-1"), make([]byte, 10), 0o600))
+		if name != "shop.removal" {
+			n.must(os.WriteFile(filepath.Join(dir, routineMarker), nil, 0o600))
+		}
+		n.must(os.Chtimes(dir, time.Time{}, time.Unix(int64(i+1), 0)))
+	}
+	_, done := n.runner.supersede(t.Context(), "shop-staging", "read")
+	defer done()
+	save := task{Runner: n.runner, BackupIn: command.BackupIn{Module: "shop", Point: "new"}}
+	for _, step := range []struct {
+		limit int64
+		want  []string
+	}{{60, nil}, {50, []string{"first"}}, {0, []string{"second", "only"}}, {0, nil}} {
+		if got := save.evictPoints(step.limit); !slices.Equal(got, step.want) {
+			t.Errorf("evicted for %d bytes = %q, want %q", step.limit, got, step.want)
+		}
+	}
+}
+
+func TestEraseInterruptsOnlyTheCommandOnItsPoint(t *testing.T) {
+	n := newNode(t, "")
+	erase := func(point string) error {
+		payload, err := json.Marshal(command.ErasePointIn{Module: "shop", Point: point})
+		n.must(err)
+		_, err = n.runner.HandleErase(t.Context(), command.Order{Payload: payload})
+		return err
+	}
+	dir := n.runner.pointDirectory("shop", "late")
+	n.must(os.MkdirAll(dir, 0o700))
+	backup, endBackup := n.runner.supersede(t.Context(), commandSlot("shop", false), "")
+	defer endBackup()
+	context.AfterFunc(n.runner.supersede(t.Context(), commandSlot("shop", true), "late"))
+	if n.must(erase("late")); exists(dir) || backup.Err() != nil {
+		t.Errorf("point exists = %t and backup = %v, want only the point to end", exists(dir), backup.Err())
+	}
+	if err := erase("a/../b"); command.ReasonOf(err) != command.Malformed {
+		t.Errorf("error = %v, want a malformed command", err)
+	}
+}
+
+func TestDamagedDumpOfARestorePointIsRefused(t *testing.T) {
+	n := newNode(t, "")
+	point, dir := task{Runner: n.runner, BackupIn: command.BackupIn{Module: "shop", Point: "p"}}, n.runner.pointDirectory("shop", "p")
+	n.must(os.MkdirAll(dir, 0o700))
+	part, err := point.saveStream(t.Context(), api.BackupPart{Kind: api.PartDatabase}, func(_ context.Context, w io.Writer) error {
+		_, err := io.WriteString(w, "rows")
+		return err
+	})
+	n.must(err)
+	var read strings.Builder
+	if n.must(point.copyDump(t.Context(), part, &read)); read.String() != "rows" || part.Bytes != 4 {
+		t.Errorf("dump = %q of %d bytes, want rows", &read, part.Bytes)
+	}
+	n.must(os.Truncate(filepath.Join(dir, dumpSnapshot.FindStringSubmatch(part.Snapshot)[1]), 3))
+	if err := point.copyDump(t.Context(), part, io.Discard); !strings.Contains(fmt.Sprint(err), "is damaged") {
+		t.Errorf("error = %v, want the damage", err)
+	}
+}

@@ -1,0 +1,172 @@
+package appbackup
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
+	"github.com/mesh-control/mesh/schema"
+)
+
+var deployShop = api.ReleaseIn{Module: "shop"}
+
+// wantLog compares what the hosts have done since the last call.
+func (m *mesh) wantLog(want string) {
+	m.t.Helper()
+	if got := strings.Join(m.log, ", "); got != want {
+		m.t.Errorf("the hosts did %q, want %q", got, want)
+	}
+	m.log = nil
+}
+
+func (m *mesh) wantPlanWarning(in api.ReleaseIn, want string) {
+	m.t.Helper()
+	if got := fmt.Sprint(do(m, api.ReleasePreview, in).Warnings); !strings.Contains(got, want) {
+		m.t.Errorf("warnings = %s, want %q", got, want)
+	}
+}
+
+// wantPoints compares the contents of shop's restore points, newest first.
+func (m *mesh) wantPoints(want ...string) []storedPoint {
+	m.t.Helper()
+	points, err := readPoints(m.t.Context(), m.Store, "shop")
+	m.check(err)
+	var got []string
+	for _, point := range points {
+		got = append(got, describeWithNodes(point.Parts))
+	}
+	if !slices.Equal(got, want) {
+		m.t.Fatalf("restore points = %q, want %q", got, want)
+	}
+	return points
+}
+
+func withOutsideImage(tag string) func(*schema.Manifest) {
+	return func(m *schema.Manifest) {
+		m.Artifacts = map[string]schema.Built{"image": {Upstream: &schema.BuiltUpstream{Reference: "wiki:" + tag, Digest: schema.Digest([]byte(tag))}}}
+	}
+}
+
+func TestReleaseJobFollowsARestorePoint(t *testing.T) {
+	m := newRemovableMesh(t)
+	do(m, api.BackupTargetRemove, api.None{})
+	m.serving = false
+	before := slices.Clone(m.hosts["n2"].data["database shop"])
+	m.record(application("shop", "2", withVolume, withJobs))
+	release := m.finishRelease(do(m, api.ReleaseStart, deployShop))
+	m.wantLog("n2 backup.save, n1 shop/migrate, n1 start shop")
+	point := m.wantPoints("database shop of n2")[0]
+	undo := "mesh backup restore shop " + point.ID + " --with-version"
+	if got := release.UndoCommands(); !slices.Equal(got, []string{undo}) {
+		t.Errorf("commands = %q, want %q", got, undo)
+	}
+	m.wantPlanWarning(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback}, "before shop/migrate ran for shop v2: "+undo)
+
+	m.record(application("shop", "3", withVolume, withJobs))
+	m.release(api.ReleaseIn{Module: "shop", NoBackup: true})
+	m.wantLog("n1 shop/migrate, n1 start shop")
+	m.wantPlanWarning(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback, ToVersion: 1}, undo)
+	if got := fmt.Sprint(do(m, api.ReleasePreview, api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback}).Warnings); strings.Contains(got, undo) {
+		t.Errorf("warnings of a rollback to v2 = %s, want no point from before v2", got)
+	}
+	m.wantEnd(do(m, api.BackupRestore, restoreOf(point.ID)), api.RunSucceeded)
+	if got := m.hosts["n2"].data["database shop"]; !slices.Equal(got, before) {
+		t.Errorf("rows = %v, want %v", got, before)
+	}
+}
+
+func TestNewOutsideImageFollowsARestorePointBesideABackup(t *testing.T) {
+	const all = "database shop of n2, volume files of n1"
+	m := newRemovableMesh(t)
+	m.record(application("shop", "2", withVolume, withOutsideImage("1")))
+	backup := do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0]
+	m.release(deployShop)
+	m.wantEnd(backup, api.RunSucceeded)
+	m.record(application("shop", "3", withVolume, withOutsideImage("1")))
+	m.release(deployShop)
+	first := m.wantPoints(all)[0]
+
+	m.hosts["n1"].evicted = []string{first.ID}
+	m.record(application("shop", "4", withVolume, withOutsideImage("2")))
+	m.pushBehind()
+	m.settle()
+	if m.wantPoints(all)[0].ID == first.ID {
+		t.Error("the evicted point is listed, want that of the push")
+	}
+	if m.hosts["n2"].points[first.Parts[0].Snapshot] != "" {
+		t.Error("n2 has its part of the point that n1 has evicted")
+	}
+}
+
+func TestDeployWithoutItsRestorePoint(t *testing.T) {
+	m := newRemovableMesh(t)
+	m.hosts["n2"].savedBytes = 1e9
+	m.backUp()
+	fallback := "; the newest backup of shop is " + m.stored["shop"][0].ID
+	m.record(application("shop", "2", withVolume, withJobs))
+
+	m.broken = "n2 backup.save"
+	if r := m.finishRelease(do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop", BackupSeconds: 600})); !strings.Contains(r.Message, "--no-backup") {
+		t.Errorf("release that requires its point = %s: %s, want a failure with the way out", r.State, r.Message)
+	}
+	m.wantLog("n2 backup.save")
+
+	m.setFault("n2", frozen)
+	late := m.finishRelease(do(m, api.ReleaseStart, deployShop))
+	if want := "cannot be undone: its restore point exceeded the --backup-timeout of 30s" + fallback; late.State != api.ReleaseSucceeded ||
+		!strings.Contains(fmt.Sprint(late.Warnings), want) {
+		t.Errorf("release = %s with %q, want a success with %q", late.State, late.Warnings, want)
+	}
+	m.setFault("n2", "")
+	m.wantPoints()
+	m.record(application("shop", "3", withVolume, withJobs))
+	m.wantPlanWarning(deployShop, "its last restore point exceeded")
+
+	m.hosts["n2"].savedBytes, m.log = 1e11, nil
+	m.skip(time.Minute)
+	m.backUp()
+	m.wantPlanWarning(deployShop, "cannot be undone: saving 100GB would exceed")
+	m.hosts["n2"].old = true
+	m.hosts["n2"].report()
+	m.wantPlanWarning(deployShop, "the release job shop/migrate cannot be undone: mesh-host on n2 is too old")
+}
+
+func TestLongReleaseJobSavesTheDatabaseThatItShares(t *testing.T) {
+	m := newMesh(t)
+	m.record(application("worker", "2", withJobs))
+	m.release(api.ReleaseIn{Module: "worker"})
+	if point := m.wantPoints("database shop of n2")[0]; point.Undo != "mesh backup restore shop "+point.ID {
+		t.Errorf("command = %q, want one that keeps the version of shop", point.Undo)
+	}
+}
+
+func TestLongCancelledDeployStopsItsRestorePoint(t *testing.T) {
+	m := newRemovableMesh(t)
+	m.record(application("shop", "2", withVolume, withJobs))
+	m.setFault("n2", frozen)
+	release := do(m, api.ReleaseStart, deployShop)
+	m.tick()
+	do(m, api.ReleaseCancel, api.ReleaseRef{ID: release.ID})
+	m.settle()
+	m.wantLog("")
+	m.setFault("n2", "")
+	m.release(deployShop)
+	m.wantLog("n2 backup.save, n1 shop/migrate, n1 start shop")
+}
+
+func TestJobsCanChange(t *testing.T) {
+	in := restorepoint.Deploy{Module: "shop", Jobs: []string{"shop/migrate"}, Manifest: schema.Manifest{Resources: []schema.Resource{
+		{ID: "migrate", Image: "app", Mounts: []schema.Mount{{Volume: "sqlite"}, {Volume: "uploads", ReadOnly: true}, {Source: "/srv/shop/db"}}},
+		{ID: "web", Image: "app", Mounts: []schema.Mount{{Volume: "sqlite"}, {Volume: "uploads"}, {Source: "/srv/shop"}}},
+		{ID: "db", Image: "postgres", Mounts: []schema.Mount{{Volume: "tables"}}},
+	}}}
+	for name, want := range map[string]bool{"sqlite": true, "uploads": false, "tables": true, "name-before-a-rename": true, "/srv/shop": true} {
+		if got := jobsCanChange(in, api.BackupPart{Name: name}); got != want {
+			t.Errorf("jobsCanChange(%s) = %t, want %t", name, got, want)
+		}
+	}
+}
