@@ -60,6 +60,14 @@ func (Points) Erase(ctx context.Context, c *extension.Context, tx pgx.Tx, module
 }
 
 func erasePoints(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, points []storedPoint, by string) error {
+	if err := deletePoints(ctx, c, tx, module, points, by); err != nil {
+		return err
+	}
+	return eraseVersions(ctx, tx, module)
+}
+
+// deletePoints leaves the versions to expire, because a removal may have recorded one for a point that is not written yet.
+func deletePoints(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, points []storedPoint, by string) error {
 	var ids []string
 	for _, point := range points {
 		if err := eraseOnNodes(ctx, c, tx, command.ErasePointIn{Module: module, Point: point.directory()}, point.hosts(), by); err != nil {
@@ -70,7 +78,7 @@ func erasePoints(ctx context.Context, c *extension.Context, tx pgx.Tx, module st
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.restore_points WHERE id = ANY($1)`, ids); err != nil {
 		return fmt.Errorf("delete the restore points of %s: %w", module, err)
 	}
-	return eraseVersions(ctx, tx, module)
+	return nil
 }
 
 // eraseOnNodes does not wait. The command stays valid until the host would delete the point by itself.
@@ -100,7 +108,7 @@ func (r runner) forgetEvicted(ctx context.Context, tx pgx.Tx, node string, ids [
 		if !point.Routine || !slices.Contains(point.hosts(), node) {
 			continue
 		}
-		if err := erasePoints(ctx, r.c, tx, point.Module, []storedPoint{point}, "the controller"); err != nil {
+		if err := deletePoints(ctx, r.c, tx, point.Module, []storedPoint{point}, "the controller"); err != nil {
 			return err
 		}
 	}

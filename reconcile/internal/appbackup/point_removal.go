@@ -116,9 +116,13 @@ func (p *planner) lastFiles(ctx context.Context, module string) (parts []api.Bac
 	if len(p.deployed[module]) > 0 {
 		return slices.DeleteFunc(p.deployedData(module), func(part api.BackupPart) bool { return !isFile(part) }), true, nil
 	}
-	digests, err := releases.LastManifests(ctx, p.q, module)
+	last, _, err := releases.LastDeployed(ctx, p.q, module)
 	if err != nil {
 		return nil, false, err
+	}
+	digests := map[string]string{} // by node, which is "" if it is unknown
+	for node, version := range last {
+		digests[node] = version.Manifest
 	}
 	if hasRun = len(digests) > 0; !hasRun {
 		digests[""] = p.mesh.Manifests[module].Digest

@@ -204,13 +204,3 @@ SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases WHERE $1 = ANY(locks) AND
 	}
 	return nil
 }
-
-// LastManifests returns, by node, the manifests that a module had before it lost its last replica. The node is "" if it is unknown.
-func LastManifests(ctx context.Context, q extension.Queryer, module string) (map[string]string, error) {
-	last, err := lastVersions(ctx, q, module)
-	digests := map[string]string{}
-	for node, version := range last {
-		digests[node] = version.Manifest
-	}
-	return digests, err
-}
