@@ -111,7 +111,7 @@ func (t *fileTransfer) prepareKeptPath(ctx context.Context, v layer.Volume) erro
 		if t.Upload {
 			return fmt.Errorf("%s gets the files of %s only when it starts; first run mesh stop %[1]s", t.module, v.Path)
 		}
-		err = t.machine.refreshCarriedFiles(ctx, command.BackupIn{Module: t.module, Parts: []command.BackupPart{{BackupPart: api.BackupPart{Name: t.Volume}}}})
+		_, err = t.machine.refreshCarriedFiles(ctx, command.BackupIn{Module: t.module, Parts: []command.BackupPart{{BackupPart: api.BackupPart{Name: t.Volume}}}})
 	}
 	t.Within = v.Locate(t.Within)
 	return err

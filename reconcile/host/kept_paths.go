@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
@@ -189,7 +190,7 @@ func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(laye
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(changes.Changes, func(c engine.Change) bool { return written.Within(c.Path, v.Path) }) {
+	if !slices.ContainsFunc(changes.Changes, func(c engine.Change) bool { return written.Covers([]string{v.Path}, c.Path) }) {
 		return nil
 	}
 	t.taken = append(t.taken, v.Path)
@@ -269,35 +270,41 @@ func (h *Host) copyCarriedFiles(ctx context.Context, c engine.Container) error {
 	return nil
 }
 
-// refreshCarriedFiles brings the volumes of carried files up to date before a backup reads them.
-func (h *Host) refreshCarriedFiles(ctx context.Context, in command.BackupIn) error {
+// refreshCarriedFiles brings the volumes of carried files up to date before a backup reads them. It returns the cause
+// if it has copied from a running container.
+func (h *Host) refreshCarriedFiles(ctx context.Context, in command.BackupIn) (live api.LiveCause, _ error) {
 	isKept := func(part command.BackupPart) bool {
 		_, _, ok := written.ParseVolumeName(part.Name)
 		return ok
 	}
 	if h.engine == nil || !slices.ContainsFunc(in.Parts, isKept) {
-		return nil
+		return live, nil
 	}
 	unlock, err := h.lockMachine(ctx)
 	if err != nil {
-		return err
+		return live, err
 	}
 	defer unlock()
 	containers, err := h.currentContainers(ctx, in.Module)
 	if err != nil {
-		return err
+		return live, err
 	}
 	for _, c := range containers {
 		store := func(ctx context.Context) error { return h.copyCarriedFiles(ctx, c) }
-		pauses := len(layer.Carried(c)) > 0 && c.Running() && in.PauseSeconds > 0
-		if pauses && h.engine.WhilePaused(ctx, []string{c.ID}, seconds(in.PauseSeconds), store) == nil {
+		switch {
+		case len(layer.Carried(c)) == 0 || !c.Running():
+		case in.PauseSeconds <= 0:
+			live = api.LivePauseOff
+		case h.engine.WhilePaused(ctx, []string{c.ID}, seconds(in.PauseSeconds), store) == nil:
 			continue
+		default:
+			live = api.LivePauseExpired
 		}
 		if err := store(ctx); err != nil {
-			return err
+			return live, err
 		}
 	}
-	return nil
+	return live, nil
 }
 
 func (h *Host) opener(ctx context.Context, id string) layer.Opener {

@@ -107,7 +107,7 @@ func (h *Host) readLayer(ctx context.Context, c engine.Container, skip func(stri
 	})
 	for target, source := range h.mountedFiles(c) {
 		if info, err := os.Stat(source); err == nil && !skip(target) {
-			changes.Changes = append(changes.Changes, engine.Change{Path: target, Size: info.Size(), Modified: info.ModTime()})
+			changes.Changes = append(changes.Changes, engine.Change{Path: target, Size: info.Size(), Modified: info.ModTime(), Source: source})
 		}
 	}
 	return changes, err

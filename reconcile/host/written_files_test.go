@@ -61,7 +61,7 @@ func TestLongKeptPathsSurviveEveryReplacementOnEachEngine(t *testing.T) {
 
 		broken := expectExit(version("broken", keep...))
 		broken.Command, broken.Restart = []string{"exit", "1"}, "no"
-		n.applyExpecting(host.OutcomeRolledBack, "m/web", broken)
+		n.applyExpecting(host.OutcomeRolledBack, "exited with code 1", broken)
 		writeAndCheck("a failed update")
 		n.crashHostDuringApply(host.PointSetAside, n.nextDeclaration(version("second", keep...)))
 		n.mustApply(version("second", keep...))

@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "a deploy deletes data outside volumes",
+		file: "reconcile/internal/releases/written.go", check: "r.stopForData(ctx, found)", without: "nil",
+		pkg: "cmd/mesh/", test: "TestDeployStopsForDataOutsideVolumes",
+	},
+	{
+		name: "a kept database loses its journal",
+		file: "reconcile/host/internal/layer/store.go", check: "s.markPresent(linked + suffix)", without: "_ = suffix",
+		pkg: "reconcile/host/internal/layer/", test: "TestCarriedSQLiteStaysInTheVolumeWithItsJournal",
+	},
+	{
 		name: "a removal ignores the failure of its restore point",
 		file: "reconcile/internal/operations/remove_point.go", check: `case status.Failure != "":`, without: "case false:",
 		pkg: appbackup, test: "TestRemovalDeletesOnlyWhatItHasSaved",

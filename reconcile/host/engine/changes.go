@@ -23,6 +23,7 @@ type Change struct {
 	Mode     fs.FileMode
 	Size     int64
 	Modified time.Time
+	Source   string // set by callers for a file that is mounted from the node, which Podman cannot copy
 }
 
 // Layer is the writable layer of a container.

@@ -48,8 +48,8 @@ type Runner struct {
 	StagingDir string // in StateDir; the host empties it when it starts
 	Machine    Machine
 	Log        *slog.Logger // may be nil
-	// BeforeSave, if set, brings the files of a command's parts up to date.
-	BeforeSave func(context.Context, command.BackupIn) error
+	// BeforeSave, if set, brings the files of a command's parts up to date. It returns why they are not from one instant, if so.
+	BeforeSave func(context.Context, command.BackupIn) (api.LiveCause, error)
 
 	active sync.Map // maps a commandSlot to its *activeCommand
 }
@@ -201,8 +201,9 @@ func (t *task) saveParts(ctx context.Context) (out command.BackupOut, err error)
 			return out, err
 		}
 	}
+	var live api.LiveCause
 	if t.BeforeSave != nil {
-		if err := t.BeforeSave(ctx, t.BackupIn); err != nil {
+		if live, err = t.BeforeSave(ctx, t.BackupIn); err != nil {
 			return out, err
 		}
 	}
@@ -216,6 +217,9 @@ func (t *task) saveParts(ctx context.Context) (out command.BackupOut, err error)
 	})
 	if err != nil {
 		return out, err
+	}
+	for i := range t.files.parts {
+		t.files.parts[i].Live = live
 	}
 	err = t.files.save(ctx)
 	out.Parts, out.PausedMillis = append(out.Parts, t.files.parts...), t.files.paused.Milliseconds()

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
@@ -128,16 +129,12 @@ func (v Volume) store(l engine.Layer, open Opener, deleteOthers bool) error {
 	for _, c := range l.Changes {
 		s.changes[c.Path] = c
 	}
-	for _, suffix := range append([]string{""}, mountdata.JournalSuffixes...) {
-		source := v.Path + suffix
-		if suffix != "" && (!s.isFile || s.changes[source].Path == "") {
-			continue
-		}
-		err := open.forEachEntry(source, func(name string, h *tar.Header, content io.Reader) error {
-			return s.storeEntry(path.Join(source, name), name, h, content)
-		})
-		if err != nil {
-			return fmt.Errorf("copy %s out of the container: %w", source, err)
+	if err := s.storeArchives(open); err != nil {
+		return err
+	}
+	for _, c := range l.Changes {
+		if err := s.storeMountedFile(c); err != nil {
+			return err
 		}
 	}
 	if err := s.deleteStale(".", deleteOthers); err != nil {
@@ -149,6 +146,40 @@ func (v Volume) store(l engine.Layer, open Opener, deleteOthers bool) error {
 	}
 	defer dir.Close()
 	return os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd())))
+}
+
+func (s *storer) storeArchives(open Opener) error {
+	for _, suffix := range append([]string{""}, mountdata.JournalSuffixes...) {
+		source := s.Path + suffix
+		lacksJournal := suffix != "" && (!s.isFile || s.changes[source].Path == "")
+		if lacksJournal || s.changes[source].Source != "" {
+			continue
+		}
+		err := open.forEachEntry(source, func(name string, h *tar.Header, content io.Reader) error {
+			if s.changes[path.Join(source, name)].Source != "" {
+				return nil
+			}
+			return s.storeEntry(path.Join(source, name), name, h, content)
+		})
+		if err != nil {
+			return fmt.Errorf("copy %s out of the container: %w", source, err)
+		}
+	}
+	return nil
+}
+
+func (s *storer) storeMountedFile(c engine.Change) error {
+	if c.Source == "" || !written.Within(c.Path, s.Path) {
+		return nil
+	}
+	dir, err := os.OpenRoot(path.Dir(c.Source))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return walk(dir, path.Base(c.Source), func(_ string, h *tar.Header, content *io.SectionReader) error {
+		return s.storeEntry(c.Path, path.Join(".", strings.TrimPrefix(c.Path, s.Path)), h, content)
+	})
 }
 
 func (s *storer) storeEntry(source, name string, h *tar.Header, content io.Reader) error {
@@ -170,7 +201,8 @@ func (s *storer) storeEntry(source, name string, h *tar.Header, content io.Reade
 	change, changed := s.changes[source]
 	_, missing := s.root.Lstat(name)
 	isOwn := changed && (h.Typeflag == tar.TypeDir || isWritten(change, s.layer) || missing == nil) // a carried file keeps its old time
-	if name != "." && (!isOwn || compiledCode.MatchString(name)) {
+	hasJournal := slices.ContainsFunc(mountdata.JournalSuffixes, func(suffix string) bool { return s.changes[source+suffix].Added })
+	if name != "." && ((!isOwn && !hasJournal) || compiledCode.MatchString(name)) {
 		return nil
 	}
 	s.markPresent(name)

@@ -87,6 +87,10 @@ func TestCarriedSQLiteStaysInTheVolumeWithItsJournal(t *testing.T) {
 	}
 }
 
+func TestDatabaseOfTheImageIsStoredWithItsNewJournal(t *testing.T) {
+	carry(t, Volume{Path: "/db", Dir: t.TempDir()}, tree{"/db": sqliteHeader, "/db-wal": "rows"}, "/db-wal", tree{"/db": "->/.mesh/db.kept/.mesh-file/db"})
+}
+
 func TestPrepareMountNeverCoversAFileOfTheImage(t *testing.T) {
 	for _, c := range []struct {
 		image tree
