@@ -161,7 +161,7 @@ func (s *service) recreateRecords(ctx context.Context, c *extension.Context, tx 
 	if err := inventory.RestoreGrants(ctx, tx, record.Module, record.Grants); err != nil {
 		return nil, err
 	}
-	if err := routing.ImportPasswords(ctx, c, tx, record.Passwords); err != nil {
+	if err := routing.ImportPasswords(ctx, c, s.Secrets, tx, record.Passwords); err != nil {
 		return nil, err
 	}
 	return record, inventory.SetShares(ctx, c, tx, record.Module, record.Shares)

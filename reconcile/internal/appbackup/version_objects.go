@@ -158,8 +158,13 @@ func (o object) read(ctx context.Context, r io.Reader) error {
 
 // recordCipher has a key that no node can derive, so a node can neither read a record at the target nor forge one.
 func (o object) recordCipher(ctx context.Context) (cipher.AEAD, error) {
-	target, err := loadTarget(ctx, o.c, currentTarget)
+	// The server's context does not add this extension's name to that of a secret.
+	value, err := o.Secrets.Resolve(ctx, extension.Secret{Name: "data-backups/" + currentTarget.Name})
 	if err != nil {
+		return nil, err
+	}
+	var target api.BackupTargetIn
+	if err := json.Unmarshal(value, &target); err != nil {
 		return nil, err
 	}
 	key, err := hkdf.Key(sha256.New, []byte(target.Secret), nil, "mesh-backup-version/1 "+o.module+" "+o.name, 32)

@@ -29,6 +29,7 @@ func newVersionedMesh(t *testing.T) (m *mesh, backup string) {
 	m = newEmptyMesh(t)
 	m.record(application("shop", "1", withVolume, withJobs, withSecrets))
 	m.setColour("red")
+	do(m, api.RouteProtect, api.RouteProtectIn{RouteSelector: api.RouteSelector{Target: "shop"}, User: "team", Password: "a long password"})
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
 		return inventory.AddDomain(ctx, m.Context(), tx, shopDomain)
 	})
@@ -74,6 +75,8 @@ func TestRestoreWithVersionIsAtomicAndCanBeUndone(t *testing.T) {
 	m.setColour("blue")
 	do(m, api.DomainRemove, shopDomain)
 	m.release(api.ReleaseIn{Module: "shop"})
+	m.pushBehind() // the nodes without modules
+	m.settle()
 	second := m.shopOn("n1")
 	if second.own == first.own || second.shared == first.shared {
 		t.Fatalf("second version = %+v, want other secrets than %+v", second, first)
@@ -133,6 +136,9 @@ func TestRestoreRecreatesARemovedModuleFromTheTarget(t *testing.T) {
 		n2 restore.swap, n1 restore.swap, n1 start shop, n2 restore.commit, n1 restore.commit`)
 	m.wantShop("after the restore", "n1", want)
 	m.wantNoLostWrites()
+	if passwords, err := inventory.RoutePasswords(t.Context(), m.Store); len(passwords) != 1 {
+		t.Errorf("route passwords = %+v, %v; want that of shop", passwords, err)
+	}
 
 	m.finishOperation(do(m, api.OperationRemove, removeWithData), api.OperationSucceeded)
 	m.broken = "n1 restore.stage"

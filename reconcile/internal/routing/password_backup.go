@@ -14,6 +14,11 @@ import (
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
+// storedPassword is like passwordSecret, with the prefix that this extension's own context adds.
+func storedPassword(id string) extension.Secret {
+	return extension.Secret{Name: "ingress/" + passwordSecret(id).Name}
+}
+
 // ExportPasswords returns the passwords of a module's routes, for a backup.
 func ExportPasswords(ctx context.Context, store *secrets.Secrets, q extension.Queryer, module string) (passwords []moduleversion.Password, _ error) {
 	err := q.QueryRow(ctx, `
@@ -23,7 +28,7 @@ FROM mesh.route_passwords WHERE target = $1 AND NOT previews AND NOT removed`, m
 		return nil, fmt.Errorf("list the passwords of %s: %w", module, err)
 	}
 	for i, p := range passwords {
-		if passwords[i].Hash, err = store.ResolveIn(ctx, q, passwordSecret(p.ID)); err != nil {
+		if passwords[i].Hash, err = store.ResolveIn(ctx, q, storedPassword(p.ID)); err != nil {
 			return nil, err
 		}
 	}
@@ -31,7 +36,7 @@ FROM mesh.route_passwords WHERE target = $1 AND NOT previews AND NOT removed`, m
 }
 
 // ImportPasswords protects the routes of a recreated module as they were. It replaces no password.
-func ImportPasswords(ctx context.Context, c *extension.Context, tx pgx.Tx, passwords []moduleversion.Password) error {
+func ImportPasswords(ctx context.Context, c *extension.Context, store *secrets.Secrets, tx pgx.Tx, passwords []moduleversion.Password) error {
 	current, err := inventory.RoutePasswords(ctx, tx)
 	if err != nil {
 		return err
@@ -44,7 +49,7 @@ func ImportPasswords(ctx context.Context, c *extension.Context, tx pgx.Tx, passw
 		if err != nil {
 			return err
 		}
-		if err := c.Secrets.Put(ctx, tx, passwordSecret(stored.ID), p.Hash); err != nil {
+		if err := store.Put(ctx, tx, storedPassword(stored.ID), p.Hash); err != nil {
 			return err
 		}
 	}
