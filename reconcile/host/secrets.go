@@ -25,13 +25,13 @@ func isSecretFile(r schema.Resource) bool {
 // unseal decrypts one of a resource's secrets and registers it for log redaction. It rejects a secret that
 // was sealed for a different mesh, node or module.
 func (h *Host) unseal(resource string, sealed schema.Sealed) ([]byte, error) {
-	fields := strings.Split(sealed.Info, "\n")
-	forThisNode := len(fields) == 7 && fields[2] == h.cfg.Node && (h.cfg.Mesh == "" || fields[1] == h.cfg.Mesh)
+	info, valid := pki.ParseSealInfo(sealed.Info)
+	forThisNode := valid && info.Node == h.cfg.Node && (h.cfg.Mesh == "" || info.Mesh == h.cfg.Mesh)
 	if !forThisNode {
 		return nil, fmt.Errorf("%w: it was sealed for another node or mesh", pki.ErrOpen)
 	}
-	if fields[4] != schema.ModuleOf(resource) {
-		return nil, fmt.Errorf("%w: it was sealed for module %q", pki.ErrOpen, fields[4])
+	if info.Module != schema.ModuleOf(resource) {
+		return nil, fmt.Errorf("%w: it was sealed for module %q", pki.ErrOpen, info.Module)
 	}
 	value, err := pki.Open(h.identity.Sealing, sealed)
 	if err == nil {
