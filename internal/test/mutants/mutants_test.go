@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "a host encrypts secrets to any key",
+		file: "reconcile/host/internal/appdata/escrow.go", check: "t.pinRecipient(t.Version.Recipient)", without: "error(nil)",
+		pkg: "reconcile/host/internal/appdata/", test: "TestEscrowEncryptsOnlyOwnSecretsToThePinnedKey",
+	},
+	{
+		name: "a failed restore keeps the backup's version",
+		file: appbackup + "version_apply.go", check: "return r.undoVersion(ctx, tx)", without: "return nil",
+		pkg: appbackup, test: "TestRestoreWithVersionIsAtomicAndCanBeUndone",
+	},
+	{
 		name: "a deploy deletes data outside volumes",
 		file: "reconcile/internal/releases/written.go", check: "r.stopForData(ctx, found)", without: "nil",
 		pkg: "cmd/mesh/", test: "TestDeployStopsForDataOutsideVolumes",

@@ -44,6 +44,16 @@
 //   - A module's restore begins once its nodes have reported on its providers. It is an ordinary run, of only the lost parts.
 //   - The controller cannot open another lost node's secrets, so the installer seals them again for the new machine.
 //
+// # Versions
+//
+// A run's first save captures the module's version; see package moduleversion. The controller stores that record under the
+// run's ID, and a host copies it to the target with the images and source, through [Handler]. A scan returns the records that
+// the controller lacks, so a restore is always planned with its record. The index does not mention them, and earlier releases
+// ignore their snapshots.
+//
+// A version changes in a release of the stopped module, before the swap. Secrets change before the first release that is no
+// mere stop, and change back before the first such release of an undo.
+//
 // # Keys
 //
 // The CLI derives a secret from the recovery key with HMAC-SHA256, and the controller derives each repository's
