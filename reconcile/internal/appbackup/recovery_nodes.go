@@ -176,7 +176,7 @@ func (r recoverer) nodeObstacle(name string, node *recoveredNode, last delivery.
 	case last.Suspended != "":
 		return "is " + last.Suspended + "; mesh node resume " + name
 	case node.Lost:
-	case last.Report.Seen > last.Generation && last.Report.AppliedHash != last.Hash:
+	case last.Report.Seen > last.Generation:
 		return fmt.Sprintf("keeps running changes that the backup lacks; repeat them, compare with mesh plan %s, and run mesh push %[1]s", name)
 	case !hasSurvived(last) && len(last.Resources) > 0:
 		return "is a new machine; to restore its data, repeat mesh-genesis restore with --lost " + name

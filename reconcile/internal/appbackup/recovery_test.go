@@ -161,7 +161,7 @@ func TestRecoveryKeepsDataThatMovedAfterTheBackup(t *testing.T) {
 	m.wantNoLostWrites()
 }
 
-func TestRecoveryReplacesAMemberOfTheCluster(t *testing.T) {
+func TestLongRecoveryReplacesAMemberOfTheCluster(t *testing.T) {
 	m := newClusterMesh(t)
 	m.backUpForRecovery()("n3")
 	m.setFault("n4", cutOff)
