@@ -46,8 +46,8 @@ func (t tool) exists(ctx context.Context, database string) (bool, error) {
 }
 
 // Size reads the database's directory, in whose name MariaDB encodes punctuation. The server's statistics lag behind.
-func (t tool) Size(ctx context.Context, database string) (int64, error) {
-	return files.TreeSize(ctx, filepath.Join(t.serverDirectory(), strings.NewReplacer("-", "@002d", ".", "@002e").Replace(database)))
+func (t tool) Size(_ context.Context, database string) (int64, error) {
+	return files.DirectorySize(filepath.Join(t.serverDirectory(), strings.NewReplacer("-", "@002d", ".", "@002e").Replace(database))), nil
 }
 
 func (t tool) Stage(ctx context.Context, r provider.Restore, from io.Reader) error {

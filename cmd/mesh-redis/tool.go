@@ -44,8 +44,8 @@ func (t tool) Dump(ctx context.Context, name string, to io.Writer) error {
 	})
 }
 
-func (t tool) Size(ctx context.Context, name string) (int64, error) {
-	return files.TreeSize(ctx, database{data: t.data, name: name}.path("live"))
+func (t tool) Size(_ context.Context, name string) (int64, error) {
+	return files.DirectorySize(database{data: t.data, name: name}.path("live")), nil
 }
 
 // Stage makes the dump the base of an append-only file, because the server loads nothing else.

@@ -1,6 +1,7 @@
 package dbdump
 
 import (
+	"archive/tar"
 	"bufio"
 	"bytes"
 	"compress/gzip"
@@ -120,6 +121,25 @@ func Open(dump io.Reader, provision string) (io.Reader, Format, error) {
 		return nil, format, errors.New("the dump is not an RDB file; write one with redis-cli --rdb FILE")
 	}
 	return content, format, nil
+}
+
+// CopyArchive copies an archive, and fails if a tar file is cut. pg_restore would not always notice that.
+func (f Format) CopyArchive(to io.Writer, archive io.Reader) error {
+	if f.Archive == "tar" {
+		entries, last := tar.NewReader(io.TeeReader(archive, to)), ""
+		entry, err := entries.Next()
+		for ; err == nil; entry, err = entries.Next() {
+			last = entry.Name
+		}
+		if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+			return err
+		}
+		if !errors.Is(err, io.EOF) || last != "restore.sql" {
+			return truncated("the tar file does not end with a complete restore.sql")
+		}
+	}
+	_, err := io.Copy(to, archive)
+	return err
 }
 
 // stickyReader repeats its first error, which a [bufio.Reader] reports only once.

@@ -18,6 +18,7 @@ const (
 
 var (
 	myVersionMark    = regexp.MustCompile(`/\*M?!\d*|\*/`)
+	myInvisible      = regexp.MustCompile(`/\*!80023 INVISIBLE`)
 	myDefiner        = regexp.MustCompile(`(?i)\bDEFINER\s*=\s*` + myAccount + `@` + myAccount)
 	myNewCollation   = regexp.MustCompile(`\butf8mb4_(?:[a-z_]{2,10}_)?0900_(ai_ci|as_ci|as_cs|bin)(?:_ks)?\b`)
 	myCollate        = regexp.MustCompile(`(?i)\bCOLLATE[\s=]+(\w+)`)
@@ -83,6 +84,9 @@ func (c *mysqlConverter) convert(s statement) error {
 	}
 	if hasPrefixFold(s.code, "INSERT ") || hasPrefixFold(s.code, "REPLACE ") {
 		return c.write(s)
+	}
+	for _, at := range myInvisible.FindAllIndex(s.code, -1) {
+		copy(s.text[at[0]:], "/*!50000") // MariaDB has the feature, but ignores comments for MySQL 8
 	}
 	for _, mark := range myVersionMark.FindAll(s.code, -1) {
 		blank(mark)

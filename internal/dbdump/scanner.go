@@ -268,7 +268,7 @@ type script struct {
 	lines int // that are complete
 }
 
-func newScript(to io.Writer) *script { return &script{out: bufio.NewWriterSize(to, pieceBytes)} }
+func newScript(to io.Writer) *script { return &script{out: bufio.NewWriterSize(to, HeadBytes)} }
 
 func (s *script) Write(p []byte) (int, error) {
 	s.lines += bytes.Count(p, []byte("\n"))

@@ -39,10 +39,10 @@ func enqueueContainerExec(ctx context.Context, c *extension.MethodContext, in ap
 	return out, publishCommandEvent(ctx, c, "resource.exec", target, in.Command[0][:min(len(in.Command[0]), 200)])
 }
 
-// FindContainer returns the node and resource ID of the only container that matches t. If there are none or several,
-// the error tells the user what to choose.
+// FindContainer returns the node and resource ID of the only container that matches t, or of the only one with a port
+// or route. Otherwise the error tells the user what to choose.
 func FindContainer(ctx context.Context, q extension.Queryer, t api.Target) (node, resource string, err error) {
-	found, err := findTargetResources(ctx, q, t)
+	found, err := findPreferredResources(ctx, q, t)
 	if err != nil {
 		return "", "", err
 	}
@@ -51,7 +51,7 @@ func FindContainer(ctx context.Context, q extension.Queryer, t api.Target) (node
 
 // FindResource is like [FindContainer], but also accepts a service if no container matches.
 func FindResource(ctx context.Context, q extension.Queryer, t api.Target) (string, api.RunningResource, error) {
-	found, err := findTargetResources(ctx, q, t)
+	found, err := findPreferredResources(ctx, q, t)
 	if err != nil {
 		return "", api.RunningResource{}, err
 	}
@@ -61,6 +61,30 @@ func FindResource(ctx context.Context, q extension.Queryer, t api.Target) (strin
 	}
 	node, id, err := selectSingleResource(found, kind)
 	return node, api.RunningResource{ID: id, Type: kind}, err
+}
+
+// findPreferredResources narrows the resources on a single node to its only container with a port or route, if it has one.
+func findPreferredResources(ctx context.Context, q extension.Queryer, t api.Target) ([]api.NodeResources, error) {
+	found, err := findTargetResources(ctx, q, t)
+	if err != nil {
+		return nil, err
+	}
+	containers := resourcesOfType(found[0], schema.TypeContainer)
+	if len(found) > 1 || len(containers) < 2 {
+		return found, nil
+	}
+	var serving []string
+	err = q.QueryRow(ctx, `
+SELECT array_agg(r->>'id') FROM (SELECT body FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1) d,
+  jsonb_array_elements(d.body->'resources') r
+WHERE r->>'id' = ANY($2) AND coalesce(r->'ports'->0, r->'routes'->0) IS NOT NULL`, found[0].Node, resourceIDs(containers)).Scan(&serving)
+	if err != nil {
+		return nil, fmt.Errorf("find the container of %s that has a port: %w", t.Module, err)
+	}
+	if len(serving) == 1 {
+		found[0].Resources = slices.DeleteFunc(containers, func(r api.RunningResource) bool { return r.ID != serving[0] })
+	}
+	return found, nil
 }
 
 // selectSingleContainer returns the only container among the matched resources, or an error if there are none

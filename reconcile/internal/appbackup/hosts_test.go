@@ -314,7 +314,7 @@ func (h *host) report() {
 		},
 	}
 	if !h.old {
-		r.Capabilities = append(r.Capabilities, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityTrials)
+		r.Capabilities = append(r.Capabilities, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityImports, command.CapabilityTrials)
 	}
 	if r.Outcome = api.NodeApplied; r.Applied != r.Seen {
 		r.Outcome = api.NodeRolledBack
@@ -392,6 +392,7 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 		out.Escrowed = h.copyVersion(kind, in)
 	}
 	for _, part := range in.Parts {
+		part.Snapshot = cmp.Or(in.Upload, part.Snapshot)
 		if h.old && (in.Point != "" || in.PauseSeconds != 0 || part.Live != "") {
 			return out, errors.New("unknown field")
 		}

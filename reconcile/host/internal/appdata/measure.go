@@ -30,13 +30,13 @@ func (r *Runner) Measure(ctx context.Context, order command.Order) (any, error) 
 func (r *Runner) measurePart(ctx context.Context, module string, part command.BackupPart) (int64, error) {
 	switch part.Kind {
 	case api.PartPath:
-		return files.TreeSize(ctx, r.Machine.Path(part.Path))
+		return files.DirectorySize(r.Machine.Path(part.Path)), nil
 	case api.PartVolume:
 		dir, err := r.Machine.Volume(ctx, module, part.Name, false)
 		if err != nil {
 			return 0, err
 		}
-		return files.TreeSize(ctx, dir)
+		return files.DirectorySize(dir), nil
 	}
 	size, err := r.openDatabase(module, part).printedSize(ctx, part.Tool)
 	if err != nil {

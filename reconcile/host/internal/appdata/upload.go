@@ -118,8 +118,7 @@ func (d databaseStream) convertArchive(ctx context.Context, script io.Writer, ar
 	input, feed := io.Pipe()
 	defer input.Close()
 	go func() {
-		_, err := io.Copy(feed, archive)
-		feed.CloseWithError(err)
+		feed.CloseWithError(format.CopyArchive(feed, archive))
 	}()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -130,7 +129,7 @@ func (d databaseStream) convertArchive(ctx context.Context, script io.Writer, ar
 		if err != nil {
 			err = fmt.Errorf("read the archive, which may be truncated or damaged: %w", err)
 		} else {
-			_, err = io.Copy(io.Discard, input) // gzip's checksum comes last
+			_, err = io.Copy(io.Discard, input) // the archive's end may still be missing
 		}
 		output.CloseWithError(err)
 	}()

@@ -1,0 +1,35 @@
+package appbackup
+
+import (
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+func TestImportIsARestoreWithAPointAndNeedsNoTarget(t *testing.T) {
+	m := newMesh(t)
+	do(m, api.BackupTargetRemove, api.None{})
+	in := api.DatabaseImportIn{DatabaseRef: api.DatabaseRef{Module: "worker"}, Upload: api.DumpUpload{ID: "dump", Node: "n1"}}
+	wantError(m, api.BackupImport, in, "run the command for shop")
+	in.Module = "shop"
+	wantError(m, api.BackupImport, in, "no longer has the database")
+	in.Upload.Node, m.snapshots["dump"] = "n2", []int{}
+
+	m.serving, m.log = true, nil
+	m.tick()
+	wrong := do(m, api.BackupImport, in)
+	wantError(m, api.BackupImport, in, "restore")
+	m.untilLogged("n2 restore.swap")
+	m.serving = false
+	m.wantRun(wrong, "", `n2 restore.stage, n1 stop shop, n3 stop worker, n2 backup.save, n2 restore.swap, n1 start shop, n3 start worker, n2 restore.commit`)
+	if len(m.lostWrites("shop", func(int) bool { return false })) == 0 {
+		t.Fatal("the import has discarded no write, want some")
+	}
+	m.wantEnd(do(m, api.BackupRestore, restoreOf(m.show(wrong).RestorePoint)), api.RunSucceeded)
+	m.serving = true
+	m.wantNoLostWrites()
+
+	m.hosts["n2"].old = true
+	m.hosts["n2"].report()
+	wantError(m, api.BackupImport, in, "too old")
+}
