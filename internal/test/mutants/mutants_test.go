@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "an import accepts a truncated dump",
+		file: "internal/dbdump/postgres.go", check: "case c.marked && !c.complete:", without: "case false:",
+		pkg: "internal/dbdump/", test: "TestConvertRefusesADumpThatIsCutAtAnyLine",
+	},
+	{
+		name: "an import runs as the superuser",
+		file: appdata + "import.go", check: `"--username="+restored`, without: `"--username=postgres"`,
+		pkg: appdata, test: "TestImportLoadsAForeignDumpWithTheOwnersPermissions",
+	},
+	{
 		name: "a host encrypts secrets to any key",
 		file: "reconcile/host/internal/appdata/escrow.go", check: "t.pinRecipient(t.Version.Recipient)", without: "error(nil)",
 		pkg: "reconcile/host/internal/appdata/", test: "TestEscrowEncryptsOnlyOwnSecretsToThePinnedKey",

@@ -24,4 +24,9 @@
 //   - A backup names the extensions that a superuser installed. If there are any, the host creates all schemas and
 //     extensions before the load, each as its former owner. Their order and schemas come from the dump.
 //   - ALTER DATABASE … SET is restored with the owner's permissions too. Other settings could make the server load a library.
+//
+// # Imports
+//
+// A dump arrives on a stream before its restore starts, and is stored as package internal/dbdump has converted it. A slow or broken
+// upload therefore holds no module, and staging can be repeated without the client.
 package appdata
