@@ -133,6 +133,8 @@ func TestLongWrittenFilesAreKeptOrSaved(t *testing.T) {
 	want("/uploads/1.txt", "first note")
 	want("/db.json", "before the second restore")
 
+	c.run("status", "notes").wantStdout("notes/web keeps /db.json", "notes/server keeps /uploads")
+
 	write("/other.json", "before the removal")
 	c.run("rm", "notes", "--delete-data", "--no-backup", "-y").wantExit(exitDone)
 	c.run("backup", "erase", "notes", "-y").wantStderr("notes has no restore point")

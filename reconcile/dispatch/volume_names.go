@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 // volumeName matches the volume of a mount, or a container's ID with a kept path or the path of an image's VOLUME.
@@ -70,7 +71,7 @@ func nameVolume(ctx context.Context, c *extension.MethodContext, node string, in
 		return out, &api.Error{Code: api.CodeNotFound, Message: message, Remedy: "mesh volume ls " + in.Module}
 	}
 	if len(payloads) == 0 {
-		return out, nil
+		return out, inventory.KeepPathOfVolume(ctx, c.Context, c.Tx, in.Module, in.Name)
 	}
 	return enqueueCommandPerNode(ctx, c, command.NameVolume, 0, payloads)
 }

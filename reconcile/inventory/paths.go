@@ -89,6 +89,14 @@ INSERT INTO mesh.path_rules (module, container, path, keep) VALUES ($1, $2, $3, 
 	return scheduleRecomposeByQuery(ctx, c, tx, `SELECT node FROM mesh.assignments WHERE module = $1`, module)
 }
 
+// KeepPathOfVolume adds the rule that belongs to the volume of a kept path. It ignores other volumes.
+func KeepPathOfVolume(ctx context.Context, c *extension.Context, tx pgx.Tx, module, volume string) error {
+	if container, kept, ok := written.ParseVolumeName(volume); ok && written.CheckKeepable(kept) == nil {
+		return SetPathRule(ctx, c, tx, module, api.PathRule{Container: container, Path: kept, Keep: true})
+	}
+	return nil
+}
+
 func forgetPathRules(ctx context.Context, tx pgx.Tx, module string) error {
 	_, err := tx.Exec(ctx, `WITH rules AS (DELETE FROM mesh.path_rules WHERE module = $1) DELETE FROM mesh.unchecked_modules WHERE module = $1`, module)
 	if err != nil {

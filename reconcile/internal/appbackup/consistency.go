@@ -84,7 +84,7 @@ func (p *planner) checkMounted(module, node string, part api.BackupPart) error {
 		return nil
 	}
 	if imageVolumeName(manifest, schema.Volume{Name: part.Name}) != "" { // the node may not have reported such a volume yet
-		return p.checkNotDiscarded(module, part)
+		return p.checkCanKeep(module, node, part)
 	}
 	for _, mounted := range p.files(module, node, manifest) {
 		renamed := func(v api.Volume) bool { return v.Node == node && v.HasName(mounted.Name) && v.HasName(part.Name) }

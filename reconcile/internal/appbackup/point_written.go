@@ -74,14 +74,35 @@ func addWrittenPoint(ctx context.Context, c *extension.Context, tx pgx.Tx, node 
 	return nil
 }
 
-// checkNotDiscarded refuses to restore a kept path that the container would no longer get.
-func (p *planner) checkNotDiscarded(module string, part api.BackupPart) error {
+// checkCanKeep refuses to restore a kept path that the container would not get.
+func (p *planner) checkCanKeep(module, node string, part api.BackupPart) error {
 	container, kept, ok := written.ParseVolumeName(part.Name)
-	if !ok || !slices.Contains(p.mesh.PathRules[module], api.PathRule{Container: container, Path: kept}) {
-		return nil
+	switch {
+	case !ok:
+	case slices.ContainsFunc(p.mesh.Nodes, func(n compose.Node) bool {
+		return n.Name == node && !slices.Contains(n.Capabilities, written.Capability)
+	}):
+		return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old to keep " + kept, Remedy: "upgrade it: " + compose.UpgradeHost(node)}
+	case slices.Contains(p.mesh.PathRules[module], api.PathRule{Container: container, Path: kept}):
+		return &api.Error{
+			Code: api.CodeBlocked, Message: fmt.Sprintf("%s discards %s, so it would not see the restored files", module, kept),
+			Remedy: fmt.Sprintf("first run mesh volume add %s/%s %s", module, container, compose.QuoteGrant(kept)),
+		}
 	}
-	return &api.Error{
-		Code: api.CodeBlocked, Message: fmt.Sprintf("%s discards %s, so it would not see the restored files", module, kept),
-		Remedy: fmt.Sprintf("first run mesh volume add %s/%s %s", module, container, compose.QuoteGrant(kept)),
+	return nil
+}
+
+// keepRestoredPaths adds the rules that a removed module, a copy or a point of written files lacks. Jobs and new replicas need them.
+func (r runner) keepRestoredPaths(ctx context.Context, tx pgx.Tx) error {
+	for _, s := range r.Plan {
+		if r.Kind != api.RunRestore || s.Action != command.RestoreSwap.Name {
+			continue
+		}
+		for _, part := range s.Parts {
+			if err := inventory.KeepPathOfVolume(ctx, r.c, tx, r.Module, part.Name); err != nil {
+				return err
+			}
+		}
 	}
+	return nil
 }

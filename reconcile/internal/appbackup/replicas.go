@@ -26,6 +26,9 @@ func (r runner) startReleases(ctx context.Context, tx pgx.Tx, s *step) error {
 			}
 		}
 	}
+	if err := r.keepRestoredPaths(ctx, tx); err != nil {
+		return err
+	}
 	if err := r.prepareRelease(ctx, tx, *s); err != nil {
 		return err
 	}

@@ -87,7 +87,11 @@ func removeModule(ctx context.Context, run *extension.Run, module string) error 
 	if err != nil {
 		return err
 	}
-	return removal.Steps{Context: run.Context, Tx: run.Tx, Module: module}.Undeploy(ctx, "its environment was removed")
+	points, err := readPoints(ctx, run.Store)
+	if err != nil {
+		return err
+	}
+	return removal.Steps{Context: run.Context, Tx: run.Tx, Module: module, NoBackup: points[module].Skipped}.Undeploy(ctx, "its environment was removed")
 }
 
 // deleteData deletes a module's volumes, databases and secrets. It returns an error until the nodes report no volume.

@@ -24,6 +24,7 @@ type modulePoint struct {
 	Request restorepoint.Request `json:"request"`
 	Started bool                 `json:"started,omitempty"`
 	Saved   bool                 `json:"saved,omitempty"`
+	Skipped bool                 `json:"skipped,omitempty"` // by --no-backup, which also covers the files outside volumes
 	Failure string               `json:"failure,omitempty"`
 }
 
@@ -66,13 +67,17 @@ func (s service) remove(ctx context.Context, c *extension.MethodContext, in api.
 	for _, module := range e.Modules {
 		point, planned := earlier[module]
 		continues := point.Failure == "" && !in.NoBackup
-		if e.Removed && planned && (continues || !in.DeleteData) {
+		if e.Removed && planned && !point.Skipped && (continues || !in.DeleteData) {
 			continue
 		}
 		if err := errors.Join(s.points.Cancel(ctx, c.Context, c.Tx, point.Request.ID, c.Caller.Name), forgetPoint(ctx, c.Tx, module)); err != nil {
 			return none, err
 		}
-		if in.DeleteData && !in.NoBackup && !e.Preview {
+		if in.NoBackup {
+			if err := (modulePoint{Request: restorepoint.Request{Module: module}, Skipped: true}).store(ctx, c.Tx); err != nil {
+				return none, err
+			}
+		} else if in.DeleteData && !e.Preview {
 			if err := s.planPoint(ctx, c, module); err != nil {
 				return none, restorepoint.OfferNoBackup(err)
 			}
@@ -107,7 +112,7 @@ func (s service) saveData(ctx context.Context, c *extension.Context, tx pgx.Tx, 
 	saved = true
 	for _, module := range e.Modules {
 		point, planned := points[module]
-		if !planned || point.Saved {
+		if !planned || point.Saved || point.Skipped {
 			continue
 		}
 		if point.Failure == "" {
@@ -154,7 +159,7 @@ func describePoints(ctx context.Context, q extension.Queryer, all []api.Environm
 	points, err := readPoints(ctx, q)
 	for _, module := range slices.Sorted(maps.Keys(points)) {
 		i := slices.IndexFunc(all, func(e api.Environment) bool { return e.Removed && slices.Contains(e.Modules, module) })
-		if i < 0 {
+		if i < 0 || points[module].Skipped {
 			continue
 		}
 		all[i].RestorePoints = append(all[i].RestorePoints, api.BackupRunRef{Module: module, ID: points[module].Request.ID})
