@@ -127,7 +127,8 @@ func (v Version) mounts(existing []schema.Volume, earlier []Mount) (all []Mount)
 func inferImageVolumes(container, image string, existing []schema.Volume, earlier []Mount) (paths []string) {
 	for _, v := range existing {
 		for _, name := range v.Names() {
-			if target, ok := strings.CutPrefix(name, container+":"); ok && v.InUse {
+			target, ok := strings.CutPrefix(name, container+":")
+			if ok = ok && path.IsAbs(target); ok && v.InUse { // a kept path has another name
 				paths = slices.Insert(paths, 0, target) // preferred to one that an earlier release left behind
 			} else if ok {
 				paths = append(paths, target)
