@@ -32,12 +32,15 @@ type journeyModel struct {
 	hosts    []string
 	writes   []int // acknowledged
 	seed     int   // a row of the local SQLite file, which only the launch copies
+
+	unkeptFiles bool // a container has data outside its volumes
 }
 
 // The remedies that the hint of a refusal can contain.
 const (
 	replaceFlag   = "--replace"
 	renameCommand = "mesh volume rename"
+	keepCommand   = "mesh volume add"
 	retryFlag     = "--retry"
 )
 

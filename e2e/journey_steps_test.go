@@ -12,11 +12,14 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// journeySteps has a step for each command that changes a module. A step gets the checkout of one of the two people.
-var journeySteps = []struct {
+// A journeyStep gets the checkout of one of the two people.
+type journeyStep struct {
 	name string
 	take func(*journey, *checkout)
-}{
+}
+
+// journeySteps and dataSteps have a step for each command that changes a module.
+var journeySteps = []journeyStep{
 	{"edit", (*journey).edit},
 	{"commit", (*journey).commit},
 	{"deploy", func(j *journey, c *checkout) { j.deploy(c) }},
@@ -31,7 +34,7 @@ var journeySteps = []struct {
 	{"roll back", (*journey).rollBack},
 	{"roll back during a deploy", (*journey).rollBackDuringDeploy},
 	{"kill the client", (*journey).killClient},
-	{"move the tag", func(j *journey, _ *checkout) { j.model.tag = j.nextNumber(); j.image.moveTo(j.t, j.model.tag) }},
+	{"move the tag", (*journey).moveTag},
 	{"update images", func(j *journey, c *checkout) { j.deploy(c, "--update-images") }},
 	{"rename the service", func(j *journey, c *checkout) { j.origin.service = fmt.Sprint("web", j.nextNumber()); j.commit(c) }},
 	{"rename the volume", func(j *journey, c *checkout) { j.origin.volume = fmt.Sprint("files", j.nextNumber()); j.commit(c) }},
@@ -52,6 +55,11 @@ func (j *journey) launch() {
 func (j *journey) edit(c *checkout) {
 	c.draft = j.nextNumber()
 	c.save(j.image.String())
+}
+
+func (j *journey) moveTag(*checkout) {
+	j.model.tag = j.nextNumber()
+	j.image.moveTo(j.t, j.model.tag)
 }
 
 // pull discards the checkout's edit.
@@ -79,6 +87,9 @@ func (j *journey) deploy(c *checkout, flags ...string) {
 	var required []string
 	if j.model.dropsWork(c) {
 		required = append(required, replaceFlag)
+	}
+	if j.model.unkeptFiles {
+		required = append(required, keepCommand)
 	}
 	if j.model.leavesVolume(next) {
 		required = append(required, renameCommand)

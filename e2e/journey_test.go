@@ -21,9 +21,14 @@ import (
 //  1. Exit code 0 means that the predicted commit, images and config serve. A refusal has changed nothing.
 //  2. Every acknowledged write is readable, unless the step asked to delete it.
 //  3. The hint of a refusal works, and keeps rule 2.
-func TestJourney(t *testing.T) { newJourney(t).play(len(journeySteps)) }
+func TestJourney(t *testing.T) { newJourney(t).play(journeySteps, len(journeySteps)) }
 
-func TestSoakJourney(t *testing.T) { newJourney(t).play(testenv.Scale(3*len(journeySteps), 500)) }
+func TestLongJourneyUndoesMistakes(t *testing.T) { newJourney(t).play(dataSteps, len(dataSteps)) }
+
+func TestSoakJourney(t *testing.T) {
+	kinds := slices.Concat(journeySteps, dataSteps)
+	newJourney(t).play(kinds, testenv.Scale(3*len(kinds), 500))
+}
 
 type journey struct {
 	testMesh
@@ -64,13 +69,13 @@ func (j *journey) invite(operator, repository string) *checkout {
 }
 
 // play takes the steps in a random order. Each kind occurs before any repeats, so that a short journey has them all.
-func (j *journey) play(steps int) {
+func (j *journey) play(kinds []journeyStep, steps int) {
 	var order []int
 	for i := range steps {
 		if len(order) == 0 {
-			order = j.random.Perm(len(journeySteps))
+			order = j.random.Perm(len(kinds))
 		}
-		step := journeySteps[order[0]]
+		step := kinds[order[0]]
 		order = order[1:]
 		j.t.Logf("step %d: %s", i+1, step.name)
 		step.take(j, choose(j, j.owner, j.teammate))
@@ -148,7 +153,7 @@ func (j *journey) followHints(c *checkout, line string, required ...string) {
 		switch remedy {
 		case "":
 			j.t.Fatalf("the command failed with %v; want success, or a hint with one of %v", err, unused)
-		case renameCommand:
+		case renameCommand, keepCommand:
 			c.run("%s", hint)
 			j.check()
 		default:
