@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
@@ -19,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/appbackup"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
@@ -176,6 +178,14 @@ func (in ResumeInput) recordControlPlaneDeclaration(ctx context.Context, tx pgx.
 		if inBackup(b.Module) {
 			out.Blocked = append(out.Blocked, b)
 		}
+	}
+	if recovery.IsRequested(ctx) { // a grant could create an empty database, which a replica on a surviving node would serve
+		state := splice.State{Declaration: declaration}
+		state, err = state.WithGrants(splice.State{}, state.Grants(func(g schema.GrantID) bool { return !inBackup(g.Consumer) })).Arranged()
+		if err != nil {
+			return out, err
+		}
+		declaration = state.Declaration
 	}
 	if declaration, err = filterModules(declaration, inBackup); err != nil {
 		return out, err
