@@ -45,6 +45,9 @@ func (r runner) applyVersion(ctx context.Context, tx pgx.Tx) error {
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return err
 	}
+	if err := r.captureOrWarn(ctx, tx); err != nil { // a recreation writes its restore point after this step
+		return err
+	}
 	record, err := r.requireVersion(ctx, tx, r.Module, r.Backup)
 	if err != nil {
 		return err
