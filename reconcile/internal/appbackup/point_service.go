@@ -159,6 +159,12 @@ func (r *run) pointHosts() (nodes []string) {
 	return nodes
 }
 
+// Count implements [restorepoint.Service].
+func (Points) Count(ctx context.Context, q extension.Queryer, module string) (int, error) {
+	points, err := readPoints(ctx, q, module)
+	return len(points), err
+}
+
 // Cancel implements [restorepoint.Service].
 func (Points) Cancel(ctx context.Context, c *extension.Context, tx pgx.Tx, id, by string) error {
 	runs, err := queryRuns(ctx, tx, `WHERE id = $1 AND ended_at IS NULL FOR UPDATE`, id)

@@ -79,6 +79,9 @@ func (s *service) planRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (
 	if plan, err = removal.NewPlan(ctx, tx, in.Module, in.DeleteData); err != nil {
 		return nil, "", err
 	}
+	if plan.Points, err = s.points.Count(ctx, tx, in.Module); err != nil {
+		return nil, "", err
+	}
 	// The point of an unfinished removal has the complete data.
 	if plan.NoBackup = in.NoBackup; len(plan.Deletions()) > 0 && !in.NoBackup && !held {
 		plan.Saves, err = s.points.CheckRemoval(ctx, tx, in.Module)

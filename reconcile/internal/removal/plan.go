@@ -52,10 +52,6 @@ func NewPlan(ctx context.Context, tx pgx.Tx, module string, deleteData bool) (*P
 	if err := p.listRunning(ctx, tx, mesh); err != nil {
 		return nil, err
 	}
-	err = tx.QueryRow(ctx, `SELECT count(*) FROM mesh.restore_points WHERE module = $1 AND expires_at > mesh.mesh_now()`, module).Scan(&p.Points)
-	if err != nil {
-		return nil, fmt.Errorf("count the restore points of %s: %w", module, err)
-	}
 	return p, p.listRecords(ctx, tx)
 }
 

@@ -45,6 +45,8 @@ type Service interface {
 	Status(ctx context.Context, q extension.Queryer, id string) (Status, error)
 	// Cancel abandons a point, unless it is done.
 	Cancel(ctx context.Context, c *extension.Context, tx pgx.Tx, id, by string) error
+	// Count returns the number of a module's points.
+	Count(ctx context.Context, q extension.Queryer, module string) (int, error)
 	// Erase deletes all points of a module.
 	Erase(ctx context.Context, c *extension.Context, tx pgx.Tx, module, by string) error
 	// PlanDeploy returns a point for each module whose data a deploy can change.
