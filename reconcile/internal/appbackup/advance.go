@@ -47,7 +47,7 @@ func (s *service) advance(ctx context.Context, work *extension.Run, module strin
 		if err := r.advanceSteps(moduledata.AsHolder(ctx, r.ID), tx); err != nil {
 			return fmt.Errorf("advance the %s of %s: %w", r.Kind, module, err)
 		}
-		if i := r.currentStep(); i >= 0 && (r.Request != nil || len(r.Plan[i].Releases) > 0) {
+		if i := r.currentStep(); i >= 0 && (r.Request != nil || len(r.Plan[i].Releases) > 0 || r.Plan[i].Action == actionEnvironment) {
 			outcome = extension.SyncAgain
 		}
 		return r.save(ctx, tx)
@@ -93,6 +93,8 @@ func (r runner) advanceStep(ctx context.Context, tx pgx.Tx, s *step) error {
 		return failure("cancelled by " + r.CancelledBy)
 	case len(s.Releases) > 0:
 		return r.checkReleases(ctx, tx, s)
+	case s.Action == actionEnvironment:
+		return r.restoreEnvironment(ctx, tx, s)
 	case s.Node == "":
 		return r.startReleases(ctx, tx, s)
 	case s.Command == "" && s.Action == actionDelete:

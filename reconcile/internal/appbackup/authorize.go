@@ -16,6 +16,8 @@ func (r *run) authorize(c *extension.MethodContext) error {
 		return nil
 	case r.Kind == api.RunMove, slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == actionRelocate }):
 		reason = "moves the module or its database"
+	case slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == actionEnvironment }):
+		reason = "adds an environment"
 	case len(slices.DeleteFunc(r.modules(), c.Scope.Module)) > 0:
 		reason = "stops another module that uses the data"
 	default:

@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 )
@@ -80,6 +81,8 @@ type step struct {
 	Point string `json:"point,omitempty"`
 	// FromModule is set if a download reads another module's backup.
 	FromModule string `json:"fromModule,omitempty"`
+	// Environment is the one that an actionEnvironment adds.
+	Environment *moduleversion.Environment `json:"environment,omitempty"`
 	// Deleted is the data that an actionDelete deletes.
 	Deleted removal.Data `json:"deleted,omitzero"`
 	// Imports marks a download that reads the run's upload.
@@ -147,6 +150,8 @@ func (s step) String() string {
 		return "delete the replaced data" + on
 	case command.RestoreRevert.Name:
 		return "return to the previous data" + on
+	case actionEnvironment:
+		return describeEnvironmentStep(s.Environment)
 	case actionDelete:
 		return "delete " + s.Deleted.String()
 	case command.BackupEscrow.Name:

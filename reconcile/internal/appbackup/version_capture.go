@@ -35,6 +35,9 @@ func (s *service) captureVersion(ctx context.Context, tx pgx.Tx, module, id stri
 	if err := s.addSurroundings(ctx, tx, record); err != nil {
 		return err
 	}
+	if err := recordEnvironment(ctx, tx, record); err != nil {
+		return err
+	}
 	if record.Source, err = builds.ExportSource(ctx, tx, module, record.Manifests[record.Manifest].Source.Commit); err != nil {
 		return err
 	}

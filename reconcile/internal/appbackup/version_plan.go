@@ -155,8 +155,11 @@ func (s *service) addVersionSteps(ctx context.Context, tx pgx.Tx, p *planner, r 
 		r.note(fmt.Sprintf("%s gets its grants %q again", r.Module, record.Grants))
 	}
 	download, err := s.planVersionDownload(ctx, tx, p, r, record)
+	if err != nil {
+		return err
+	}
 	r.Plan = append(download, r.Plan...)
-	return err
+	return p.planEnvironment(ctx, r, record.Environment)
 }
 
 // pointForUnmounted adds to a restore's point the volumes that it replaces, and that only the restored version mounts.

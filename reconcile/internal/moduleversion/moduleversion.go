@@ -31,6 +31,16 @@ type Record struct {
 	Grants     []string          `json:"grants,omitempty"`
 	Shares     map[string]string `json:"shares,omitempty"`
 	Data       []api.BackupPart  `json:"data,omitempty"` // the volumes and databases that it had
+
+	Environment *Environment `json:"environment,omitempty"`
+}
+
+// Environment is the named environment that a module belongs to.
+type Environment struct {
+	URL   string   `json:"url"`
+	Name  string   `json:"name"`
+	Ref   string   `json:"ref,omitempty"`
+	Allow []string `json:"allow,omitempty"`
 }
 
 // Replica is the module on one node.
