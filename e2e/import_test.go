@@ -198,4 +198,18 @@ func TestLongBrowserImportsAndExportsOnTheDataTab(t *testing.T) {
 	d.fill("typed", "annals")
 	d.confirm()
 	o.want(o.postgres("TABLE earlier"), "7")
+
+	staging, key := newDataOwner(t, "annals-copy"), filepath.Join(t.TempDir(), "key")
+	defer staging.remove()
+	o.mustRun("sh", "-c", "mesh backup key --replace >"+key)
+	o.mustRun("mesh", "backup", "target", t.TempDir(), "--key-file", key)
+	defer o.mustRun("mesh", "backup", "target", "--remove", "-y")
+	o.mustRun("mesh", "backup", "run", "annals")
+	d.do(chromedp.Navigate(d.read(`location.origin`) + "/modules/annals-copy/data"))
+	d.follow(`a[href$="/backups/copy"]`)
+	d.fill("source", "annals")
+	d.follow("#review")
+	d.fill("typed", "annals-copy")
+	d.confirm()
+	o.want(staging.postgres("TABLE earlier"), "7")
 }

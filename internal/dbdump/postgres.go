@@ -26,7 +26,7 @@ const (
 
 var (
 	// pgCopy is matched against a statement's text. No setting changes how the server parses such a statement.
-	pgCopy       = sqlPattern(`COPY ` + pgName + `(?:\.` + pgName + `)?(?:\s*\(` + pgName + `(?:,\s*` + pgName + `)*\))? FROM stdin\s*$`)
+	pgCopy       = sqlPattern(`COPY\s+` + pgName + `(?:\.` + pgName + `)?(?:\s*\(` + pgName + `(?:,\s*` + pgName + `)*\))? FROM stdin\s*$`)
 	pgOtherCopy  = sqlPattern(`COPY\b`)
 	pgExtension  = sqlPattern(`CREATE EXTENSION (?:IF NOT EXISTS )?(` + pgName + `)(?:.* SCHEMA (` + pgName + `))?`)
 	pgSchema     = sqlPattern(`CREATE SCHEMA (` + pgName + `)(?: AUTHORIZATION ` + pgName + `)?\s*$`)

@@ -21,7 +21,7 @@ SET @@SESSION.SQL_LOG_BIN= 0;
 -- GTID state at the beginning of the backup 
 --
 
-SET @@GLOBAL.GTID_PURGED=/*!80000 '+'*/ '7a044d05-03f6-11f2-83b4-02fc00000001:1-7';
+SET @@GLOBAL.GTID_PURGED=/*!80000 '+'*/ '7a044d05-03f6-11f2-83b4-02fc00000001:1-15';
 
 --
 -- Current Database: `blog`
@@ -29,7 +29,7 @@ SET @@GLOBAL.GTID_PURGED=/*!80000 '+'*/ '7a044d05-03f6-11f2-83b4-02fc00000001:1-
 
 /*!40000 DROP DATABASE IF EXISTS `blog`*/;
 
-CREATE DATABASE /*!32312 IF NOT EXISTS*/ `blog` /*!40100 DEFAULT CHARACTER SET utf8mb3 */ /*!80016 DEFAULT ENCRYPTION='N' */;
+CREATE DATABASE /*!32312 IF NOT EXISTS*/ `blog` /*!40100 DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_ai_ci */ /*!80016 DEFAULT ENCRYPTION='N' */;
 
 USE `blog`;
 
@@ -50,7 +50,7 @@ CREATE TABLE `posts` (
   `secret` int DEFAULT NULL /*!80023 INVISIBLE */,
   PRIMARY KEY (`id`),
   CONSTRAINT `titled` CHECK ((`title` <> _utf8mb4''))
-) ENGINE=InnoDB AUTO_INCREMENT=3 DEFAULT CHARSET=utf8mb3;
+) ENGINE=InnoDB AUTO_INCREMENT=3 DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_0900_ai_ci;
 /*!40101 SET character_set_client = @saved_cs_client */;
 
 --
@@ -106,7 +106,7 @@ DELIMITER ;;
 /*!50003 SET sql_mode              = 'ONLY_FULL_GROUP_BY,STRICT_TRANS_TABLES,NO_ZERO_IN_DATE,NO_ZERO_DATE,ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION' */ ;;
 /*!50003 SET @saved_time_zone      = @@time_zone */ ;;
 /*!50003 SET time_zone             = 'SYSTEM' */ ;;
-/*!50106 CREATE*/ /*!50117 DEFINER=`root`@`localhost`*/ /*!50106 EVENT `tidy` ON SCHEDULE EVERY 1 DAY STARTS '2026-12-30 02:12:46' ON COMPLETION NOT PRESERVE ENABLE DO DELETE FROM posts WHERE id < 0 */ ;;
+/*!50106 CREATE*/ /*!50117 DEFINER=`root`@`localhost`*/ /*!50106 EVENT `tidy` ON SCHEDULE EVERY 1 DAY STARTS '2026-12-30 02:16:21' ON COMPLETION NOT PRESERVE ENABLE DO DELETE FROM posts WHERE id < 0 */ ;;
 /*!50003 SET time_zone             = @saved_time_zone */ ;;
 /*!50003 SET sql_mode              = @saved_sql_mode */ ;;
 /*!50003 SET character_set_client  = @saved_cs_client */ ;;
@@ -171,4 +171,4 @@ SET @@SESSION.SQL_LOG_BIN = @MYSQLDUMP_TEMP_LOG_BIN;
 /*!40101 SET COLLATION_CONNECTION=@OLD_COLLATION_CONNECTION */;
 /*!40111 SET SQL_NOTES=@OLD_SQL_NOTES */;
 
--- Dump completed on 2026-12-30  2:12:46
+-- Dump completed on 2026-12-30  2:16:22
