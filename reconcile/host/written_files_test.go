@@ -81,6 +81,20 @@ func TestLongKeptPathsSurviveEveryReplacementOnEachEngine(t *testing.T) {
 	})
 }
 
+func TestLongKeptDirectoryDoesNotCoverTheImageOnEachEngine(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, n *node) {
+		for i, version := range []string{"1", "2", "3"} {
+			n.image = n.pushOCILayout("modules/m/v"+version, n.buildImageLayout(map[string]string{"app*": appBinary(t), "site/code": version, "node": n.name}))
+			n.mustApply(n.writer(version, "/site"))
+			if i == 0 {
+				n.execApp("m/web", "replace", "/site/db", `SQLite format 3\0`)
+			}
+			n.writeInContainer(version, "/site/db", "/site/page")
+		}
+		assertEqual(t, "files", n.execApp("m/web", "cat", "/site/code", "/site/db", "/site/page"), "3SQLite format 3\x001\n2\n3\n1\n2\n3\n")
+	})
+}
+
 func TestLongUnsavedFilesDoNotFailAnUpdateOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.mustApply(n.writer("1"))

@@ -140,7 +140,7 @@ func (e *Engine) diff(ctx context.Context, id string, skip func(string) bool) (c
 			calls++
 			stat, err := e.cli.ContainerStatPath(ctx, id, client.ContainerStatPathOptions{Path: item.Path})
 			if err = wrapEngineError("inspect the container's", item.Path, err); errors.Is(err, ErrNotFound) {
-				continue
+				stat.Stat.Mode = fs.ModeIrregular // just deleted, or a link that Podman cannot follow
 			} else if err != nil {
 				return nil, err
 			}
