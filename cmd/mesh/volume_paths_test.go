@@ -15,7 +15,7 @@ import (
 
 // startWritingHost plays a host on which the containers have written data at these paths.
 func (m *mesh) startWritingHost(node string, paths ...written.Path) {
-	capabilities := []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, written.Capability}
+	capabilities := []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, schema.CapabilityWrittenFiles}
 	n := m.Join(node, capabilities...)
 	section, _ := json.Marshal(written.Report{Paths: paths})
 	n.Listen(func(d schema.Declaration) {

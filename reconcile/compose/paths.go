@@ -9,7 +9,6 @@ import (
 
 	"github.com/docker/go-units"
 
-	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -19,7 +18,7 @@ func (c *composer) addPathRules(module string, resources []schema.Resource) *api
 	if len(c.input.Mesh.PathRules[module]) == 0 {
 		return nil
 	}
-	byContainer := map[string]written.Rules{}
+	byContainer := map[string]schema.PathRules{}
 	for _, rule := range c.input.Mesh.PathRules[module] {
 		rules := byContainer[module+"/"+rule.Container]
 		if rule.Keep {
@@ -34,10 +33,10 @@ func (c *composer) addPathRules(module string, resources []schema.Resource) *api
 		owner := slices.IndexFunc(resources, func(other schema.Resource) bool { return other.Image == r.Image && len(byContainer[other.ID].Keep) > 0 })
 		switch {
 		case r.Type == schema.TypeJob && owner >= 0:
-			rules = written.Rules{Container: path.Base(resources[owner].ID), Discard: byContainer[resources[owner].ID].Discard}
+			rules = schema.PathRules{Container: path.Base(resources[owner].ID), Discard: byContainer[resources[owner].ID].Discard}
 		case r.Type != schema.TypeContainer || !found:
 			continue
-		case len(rules.Keep) > 0 && !slices.Contains(c.node.Capabilities, written.Capability):
+		case len(rules.Keep) > 0 && !slices.Contains(c.node.Capabilities, schema.CapabilityWrittenFiles):
 			return &api.Blocked{
 				Module: module, Reason: SchemaTooNew, Message: fmt.Sprintf("mesh-host on %s is too old to keep %s", c.node.Name, rules.Keep[0]),
 				Remedy: "upgrade the host, then push again: " + UpgradeHost(c.node.Name),
@@ -45,7 +44,7 @@ func (c *composer) addPathRules(module string, resources []schema.Resource) *api
 		}
 		resources[i].Labels = map[string]string{}
 		maps.Copy(resources[i].Labels, r.Labels)
-		resources[i].Labels[written.Label] = rules.String()
+		resources[i].Labels[schema.LabelPaths] = rules.String()
 	}
 	return nil
 }

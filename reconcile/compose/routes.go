@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -237,7 +236,7 @@ func stopFirstReason(r schema.Resource) string {
 		return "uses the node's network"
 	case slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly }):
 		return "has a writable mount"
-	case len(written.RulesOf(r.Labels).Keep) > 0:
+	case len(schema.PathRulesOf(r.Labels).Keep) > 0:
 		return "keeps files in a volume"
 	}
 	return ""

@@ -66,7 +66,7 @@ func checkPathRule(container schema.Resource, rule api.PathRule) error {
 			return fmt.Errorf("%s is in the mount at %s, which module.json or the Compose file specifies", rule.Path, m.Target)
 		}
 	}
-	for _, kept := range written.RulesOf(container.Labels).Keep {
+	for _, kept := range schema.PathRulesOf(container.Labels).Keep {
 		if kept != rule.Path && written.Within(rule.Path, kept) {
 			return fmt.Errorf("%s is in %s, which is kept as a whole", rule.Path, kept)
 		}
@@ -97,7 +97,7 @@ func findRuleContainer(ctx context.Context, q extension.Queryer, in api.PathRule
 		if err != nil {
 			return none, err
 		}
-		if keep && last.Report.Node != "" && !slices.Contains(last.Report.Capabilities, written.Capability) {
+		if keep && last.Report.Node != "" && !slices.Contains(last.Report.Capabilities, schema.CapabilityWrittenFiles) {
 			return none, &api.Error{
 				Code: api.CodeUnsupported, Message: "mesh-host on " + a.Node + " is too old to keep paths", Remedy: "upgrade it: " + compose.UpgradeHost(a.Node),
 			}

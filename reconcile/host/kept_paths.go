@@ -73,7 +73,7 @@ func (t *fileHandover) locateVolumes(ctx context.Context) error {
 
 // keptMounts returns the container's kept volumes that exist, and those that its rules add.
 func (t *fileHandover) keptMounts() (kept []schema.Mount) {
-	rules := written.RulesOf(t.w.Labels)
+	rules := schema.PathRulesOf(t.w.Labels)
 	owner := cmp.Or(rules.Container, path.Base(t.w.ID))
 	for _, name := range slices.Sorted(maps.Keys(t.dirs)) {
 		container, target, ok := written.ParseVolumeName(name)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/mountdata"
-	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -34,7 +33,7 @@ func (h *Host) detectCapabilities(ctx context.Context) []string {
 		schema.CapabilityPasswords, schema.CapabilityCommandSecrets,
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
 		command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
-		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, written.Capability, command.CapabilityTrials, command.CapabilityCopy,
+		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, schema.CapabilityWrittenFiles, command.CapabilityTrials, command.CapabilityCopy,
 	}
 	if h.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, h.waits.ProbeTimeout)

@@ -213,7 +213,7 @@ func (h *Host) watchWrittenFiles(ctx context.Context) {
 		}
 		started := time.Now()
 		for _, c := range containers {
-			if paths, err := h.findData(ctx, c, written.RulesOf(c.Labels).Discard); err == nil {
+			if paths, err := h.findData(ctx, c, schema.PathRulesOf(c.Labels).Discard); err == nil {
 				h.setFoundData(c.ID, paths)
 			}
 		}
@@ -255,9 +255,9 @@ func (u *moduleUpdate) saveDataAndRemove(ctx context.Context, c engine.Container
 }
 
 func (u *moduleUpdate) saveData(ctx context.Context, c engine.Container) {
-	settled := written.RulesOf(c.Labels).Discard
+	settled := schema.PathRulesOf(c.Labels).Discard
 	if successor, declared := findResourceByID(u.resources, c.Resource()); declared {
-		settled = written.RulesOf(successor.Labels).Discard
+		settled = schema.PathRulesOf(successor.Labels).Discard
 		if taken, found := u.written.taken.Load(c.ID); found {
 			settled = append(settled, taken.([]string)...)
 		}

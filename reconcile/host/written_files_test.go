@@ -17,7 +17,7 @@ import (
 // writer returns a version of a container that keeps the given paths.
 func (n *node) writer(version string, keep ...string) schema.Resource {
 	r := n.appContainer("m/web", "idle", version)
-	r.Labels = map[string]string{written.Label: written.Rules{Keep: keep}.String()}
+	r.Labels = map[string]string{schema.LabelPaths: schema.PathRules{Keep: keep}.String()}
 	return r
 }
 
@@ -75,7 +75,7 @@ func TestLongKeptPathsSurviveEveryReplacementOnEachEngine(t *testing.T) {
 		assertEqual(t, "restore points", n.writtenPoints(), nil)
 
 		job := n.newJobRun("run", "append", "/state/db", "migrated", "/app", "0")
-		job.Job.Labels = map[string]string{written.Label: written.Rules{Container: "web"}.String()}
+		job.Job.Labels = map[string]string{schema.LabelPaths: schema.PathRules{Container: "web"}.String()}
 		n.runJob(job, api.JobSucceeded)
 		assertContains(t, "database after a job", n.execApp("m/web", "cat", "/state/db"), lines+"migrated\n")
 	})

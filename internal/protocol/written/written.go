@@ -21,10 +21,6 @@ import (
 )
 
 const (
-	// Capability is reported by a host that honours [Label] and responds to a [ScanIn].
-	Capability = "written-files"
-	// Label is the label of a container or job that holds its [Rules] as JSON.
-	Label = "mesh.paths"
 	// InventoryKey is the key in a report's inventory for a [Report].
 	InventoryKey = "written"
 	// SnapshotPrefix, followed by the index of one of a [Point]'s paths, identifies its files in a restore.
@@ -33,26 +29,6 @@ const (
 	volumeInfix   = ":kept:"
 	maxPathLength = 1000
 )
-
-// Rules are an operator's decisions about the paths of one container.
-type Rules struct {
-	Keep    []string `json:"keep,omitempty"`
-	Discard []string `json:"discard,omitempty"`
-	// Container is set for a job, which gets the kept paths of that container.
-	Container string `json:"container,omitempty"`
-}
-
-// RulesOf returns the rules in a container's labels.
-func RulesOf(labels map[string]string) (rules Rules) {
-	_ = json.Unmarshal([]byte(labels[Label]), &rules) // most containers have none
-	return rules
-}
-
-// String returns the value of [Label].
-func (r Rules) String() string {
-	text, _ := json.Marshal(r) // strings always encode
-	return string(text)
-}
 
 // CheckKeepable returns an error unless a volume can hold the path.
 func CheckKeepable(name string) error {

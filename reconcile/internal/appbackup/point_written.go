@@ -80,7 +80,7 @@ func (p *planner) checkCanKeep(module, node string, part api.BackupPart) error {
 	switch {
 	case !ok:
 	case slices.ContainsFunc(p.mesh.Nodes, func(n compose.Node) bool {
-		return n.Name == node && !slices.Contains(n.Capabilities, written.Capability)
+		return n.Name == node && !slices.Contains(n.Capabilities, schema.CapabilityWrittenFiles)
 	}):
 		return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old to keep " + kept, Remedy: "upgrade it: " + compose.UpgradeHost(node)}
 	case slices.Contains(p.mesh.PathRules[module], api.PathRule{Container: container, Path: kept}):

@@ -47,7 +47,7 @@ func (r *runner) startScans(ctx context.Context, tx pgx.Tx, p *planner) error {
 	started := scans{Commands: map[string]string{}, Deadline: r.now.Add(scanTimeout)}
 	for _, s := range p.steps {
 		last := p.last[s.Node]
-		if (s.Kind != api.StepReplica && s.Kind != api.StepRemove) || !p.reachable(s.Node) || !slices.Contains(last.Report.Capabilities, written.Capability) {
+		if (s.Kind != api.StepReplica && s.Kind != api.StepRemove) || !p.reachable(s.Node) || !slices.Contains(last.Report.Capabilities, schema.CapabilityWrittenFiles) {
 			continue
 		}
 		in := written.ScanIn{Module: r.Module, Containers: replacedContainers(last.State, r.Targets[s.Node].State, r.Module), NoPoint: r.NoBackup}
@@ -78,7 +78,7 @@ func replacedContainers(last, next splice.State, module string) map[string][]str
 			continue
 		}
 		successor, _ := next.Resource(old.ID)
-		rules := written.RulesOf(successor.Labels)
+		rules := schema.PathRulesOf(successor.Labels)
 		replaced[old.ID] = slices.Concat(rules.Keep, rules.Discard)
 		for _, m := range successor.Mounts {
 			if m.Volume != "" && !m.ReadOnly {
