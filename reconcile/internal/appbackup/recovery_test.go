@@ -10,10 +10,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -172,4 +174,49 @@ func TestLongRecoveryReplacesAMemberOfTheCluster(t *testing.T) {
 	m.wantNotLogged("restore.", "migrate", "stop shop")
 	m.serving = true
 	m.wantNoLostWrites()
+}
+
+func TestRecoveryGivesAReplacedNodeTheVersionAndSecretsOfItsData(t *testing.T) {
+	m, _ := newVersionedMesh(t)
+	lose := m.backUpForRecovery()
+	m.record(application("shop", "2", withVolume, withJobs, withSecrets))
+	m.setColour("blue")
+	m.release(api.ReleaseIn{Module: "shop"})
+	m.wantSuccess(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
+	want := m.shopOn("n1")
+	lose("n2")
+	do(m, api.BackupRestore, recoverLost("n2,n1"))
+
+	private, public, err := pki.NewSealingKey()
+	m.check(err)
+	m.wipe("n1")
+	m.hosts["n1"].sealingKey = private
+	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		return inventory.Rejoin(ctx, m.Context(), tx, api.NodeAddIn{Name: "n1", Address: "10.0.0.1", Identity: make([]byte, 32), SealingKey: public})
+	})
+	m.wantRecovery(api.RunRunning, "deferred shop: waiting for mesh-genesis restore to open its secrets")
+	run, in := do(m, api.BackupRunShow, api.BackupRunRef{Module: api.MeshBackups, ID: recovery.Run}), recoverLost("n2")
+	in.Secrets, err = recoveryKey.Reseal(run.Module, run.Secrets)
+	m.check(err)
+	do(m, api.BackupRestore, in)
+	m.wantRecovery(api.RunSucceeded, "done shop: running, with its data")
+	m.wantShop("after the recovery", "n1", want)
+	m.wantNotLogged("migrate")
+}
+
+func TestMeshBackupRecordsItsStateWhenTheImagesFail(t *testing.T) {
+	m := newEmptyMesh(t)
+	in := api.BackupModuleIn{Module: api.MeshBackups}
+	m.wantSuccess(do(m, api.BackupStart, in).Runs[0])
+	run := do(m, api.BackupStart, in).Runs[0]
+	m.tick()
+	m.broken = "backup.save"
+	m.wantEnd(run, api.RunFailed, "back up mesh images")
+	var got []string
+	for _, backup := range do(m, api.BackupList, in).Backups {
+		got = append(got, api.DescribeParts(backup.Parts))
+	}
+	if want := []string{"mesh state", "mesh state, mesh images"}; !slices.Equal(got, want) {
+		t.Errorf("backups = %q, want %q", got, want)
+	}
 }
