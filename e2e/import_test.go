@@ -102,6 +102,10 @@ func (o dataOwner) importPostgreSQL() {
 	o.fails(`printf 'PGDMP\001\077\000' | mesh database import depot - -y`, "pg_restore --file")
 	o.fails(`(printf '%s\n' '\i more.sql'; seq 3000000) | mesh database import depot - -y`, "client command")
 	o.fails(`(echo 'COPY missing FROM stdin;'; seq 3000000; printf '%s\n' '\.') | mesh database import depot - -y`, `relation "missing" does not exist`)
+	o.succeeds("mesh database import depot postgres17.sql --dry-run", "pg_stat_statements")
+	if left := o.mustRun("find", nodePath("/var/lib"), "-maxdepth", "4", "-path", "*/database-uploads/*"); left != "" {
+		o.t.Errorf("uploads = %s, want none", left)
+	}
 	if got := o.listContainers(o.name)[0].ID; got != running {
 		o.t.Errorf("container after the refused imports = %s, want %s", got, running)
 	}
@@ -150,11 +154,15 @@ func (o dataOwner) useURL() {
 	stdout, err := tunnel.StdoutPipe()
 	mustSucceed(o.t, err)
 	mustSucceed(o.t, tunnel.Start())
-	defer tunnel.Wait()
 	defer tunnel.Process.Kill()
 	address, err := bufio.NewReader(stdout).ReadString('\n')
 	mustSucceed(o.t, err)
 	o.want(o.mustRun("psql", "-XAt", strings.TrimSpace(address), "-c", "SELECT count(*) FROM orders"), "4")
+
+	ended := make(chan error, 1)
+	go func() { ended <- tunnel.Wait() }()
+	o.succeeds("mesh database import depot depot.dump -y")
+	o.waitFor("the import has closed the tunnel", func() bool { return len(ended) > 0 })
 }
 
 func TestLongBrowserImportsAndExportsOnTheDataTab(t *testing.T) {

@@ -22,7 +22,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-const dumpProgressInterval = 2 * time.Second
+const (
+	dumpProgressInterval = 2 * time.Second
+	discardTimeout       = 30 * time.Second
+)
 
 // dumpMeter counts the bytes that are written to it.
 type dumpMeter struct{ atomic.Int64 }
@@ -158,7 +161,7 @@ func (a *app) databaseImportCommand() *cobra.Command {
 	flags := command.Flags()
 	flags.StringVar(&in.Provision, "provision", "", "postgresql, mysql or redis (default: that of the dump, or the first of these that the module has)")
 	flags.BoolVar(&in.NoBackup, "no-backup", false, "write no restore point, so the import cannot be undone")
-	flags.BoolVar(&in.DryRun, "dry-run", false, "print the steps, and change nothing")
+	flags.BoolVar(&in.DryRun, "dry-run", false, "upload and check the dump, print the steps, and change nothing")
 	return command
 }
 
@@ -178,22 +181,54 @@ func (a *app) importDatabase(ctx context.Context, client *apiclient.Client, in a
 	if err != nil {
 		return err
 	}
-	stopFollowing := func() {}
-	defer func() { stopFollowing() }()
-	return a.confirmAndChangeData(ctx, client, plan, "import "+dump.name+" into "+in.Module, in.DryRun, func() (_ api.BackupRun, err error) {
-		if in.Upload, err = a.uploadDump(ctx, client, in.DatabaseRef, dump); err != nil {
-			if exit, ok := errors.AsType[*exitError](err); ok {
-				exit.hints = append(exit.hints, "nothing was changed")
-			}
-			return api.BackupRun{}, err
+	title := "import " + dump.name + " into " + in.Module
+	if cannotAsk := !a.yes && !a.isInteractive(); cannotAsk && !in.DryRun {
+		return a.confirm(ctx, title+"?") // fails, before a long upload
+	}
+	if in.Upload, err = a.uploadDump(ctx, client, in.DatabaseRef, dump); err != nil {
+		if exit, ok := errors.AsType[*exitError](err); ok {
+			exit.hints = append(exit.hints, "nothing was changed")
 		}
-		for _, note := range in.Upload.Notes {
-			fmt.Fprintln(a.stderr, "note: "+note)
+		return err
+	}
+	for _, note := range in.Upload.Notes {
+		fmt.Fprintln(a.stderr, "note: "+note)
+	}
+	in.Upload.Notes = nil // the run's message would repeat them
+	cleanUp := func() { a.discardUpload(ctx, client, in) }
+	defer func() { cleanUp() }()
+	return a.confirmAndChangeData(ctx, client, plan, title, in.DryRun, func() (api.BackupRun, error) {
+		run, err := a.startImport(ctx, client, in, rehearsal)
+		if err == nil {
+			cleanUp = inBackground(ctx, func(ctx context.Context) { a.followImport(ctx, client, in) })
 		}
-		in.Upload.Notes = nil // the run's message would repeat them
-		stopFollowing = inBackground(ctx, func(ctx context.Context) { a.followImport(ctx, client, in) })
-		return api.BackupImport.Do(ctx, client, in)
+		return run, err
 	})
+}
+
+// startImport waits for a backup that has started during the upload. That is the only conflict that a dry run does not have.
+func (a *app) startImport(ctx context.Context, client *apiclient.Client, in, rehearsal api.DatabaseImportIn) (api.BackupRun, error) {
+	for {
+		run, err := api.BackupImport.Do(ctx, client, in)
+		if !hasErrorCode(err, api.CodeConflict) {
+			return run, err
+		}
+		if _, err := api.BackupImport.Do(ctx, client, rehearsal); err != nil {
+			return run, err
+		}
+		fmt.Fprintf(a.stderr, "  %s  %s: waiting: %v\n", time.Now().Format(time.TimeOnly), in.Module, err)
+		backoff.Sleep(ctx, stillRunningInterval)
+	}
+}
+
+// discardUpload ignores errors, because an upload also expires.
+func (a *app) discardUpload(ctx context.Context, client *apiclient.Client, in api.DatabaseImportIn) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), discardTimeout)
+	defer cancel()
+	if session, err := openStream(ctx, a, client, api.TunnelImport, api.TunnelImportIn{DatabaseRef: in.DatabaseRef, Discard: in.Upload.ID}); err == nil {
+		defer session.Close()
+		_, _ = session.Exec(ctx, stream.Size{}, nil, io.Discard, io.Discard)
+	}
 }
 
 func (a *app) uploadDump(ctx context.Context, client *apiclient.Client, ref api.DatabaseRef, dump dumpSource) (upload api.DumpUpload, err error) {

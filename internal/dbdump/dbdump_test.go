@@ -72,7 +72,7 @@ func TestConvertPostgreSQLSplitsAndSkips(t *testing.T) {
 		byteOrderMark + "\\restrict k\r\nSELECT 1;\r\n\\unrestrict k": "SELECT 1",
 		"DROP TABLE t; CREATE TABLE t (); DROP TABLE t;":              "CREATE TABLE t ()|DROP TABLE t",
 		"INSERT INTO t VALUES (1); INSERT INTO t VALUES (2); END;":    "INSERT INTO t VALUES (1);\nINSERT INTO t VALUES (2)|END",
-		"CREATE POLICY p ON t TO a; CREATE POLICY q ON t TO shop;":    "CREATE POLICY q ON t TO shop",
+		"CREATE POLICY p ON t TO a; CREATE POLICY q ON t TO a, shop;": "CREATE POLICY q ON t TO shop",
 		"COPY t (a) FROM stdin;\n" + long + "\\.\n\\q\n\\.\nEND;":     "COPY t (a) FROM stdin|END",
 		"SELECT '" + long + "'; END;":                                 "SELECT '" + long + "'|END",
 	} {
@@ -118,6 +118,7 @@ func TestConvertRefusesWithTheCause(t *testing.T) {
 		{PostgreSQL, "COPY t FROM stdin; END;\n\\.\n", "text after COPY"},
 		{PostgreSQL, zipped[:len(zipped)-1], "truncated"},
 		{PostgreSQL, fixture(t, "mysql8.sql"), "this is a mysql dump"},
+		{PostgreSQL, "ALTER TABLE ONLY public.t FORCE ROW LEVEL SECURITY; CREATE POLICY p ON public.t FOR SELECT TO a;", "table t forces row security"},
 		{PostgreSQL, "PK\x03\x04", "zip format"},
 		{MySQL, "-- nothing\n", "no statements"},
 		{MySQL, "source more.sql;", "client command"},

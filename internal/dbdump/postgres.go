@@ -26,18 +26,17 @@ const (
 
 var (
 	// pgCopy is matched against a statement's text. No setting changes how the server parses such a statement.
-	pgCopy       = sqlPattern(`COPY\s+` + pgName + `(?:\.` + pgName + `)?(?:\s*\(` + pgName + `(?:,\s*` + pgName + `)*\))? FROM stdin\s*$`)
-	pgOtherCopy  = sqlPattern(`COPY\b`)
-	pgExtension  = sqlPattern(`CREATE EXTENSION (?:IF NOT EXISTS )?(` + pgName + `)(?:.* SCHEMA (` + pgName + `))?`)
-	pgSchema     = sqlPattern(`CREATE SCHEMA (` + pgName + `)(?: AUTHORIZATION ` + pgName + `)?\s*$`)
-	pgSetting    = sqlPattern(`ALTER DATABASE ` + pgName + ` SET `)
-	pgSession    = sqlPattern(`SET |SELECT pg_catalog\.set_config\(`)
-	pgStrings    = sqlPattern(`SET standard_conforming_strings\s*=\s*'?(on|off)`)
-	pgClean      = sqlPattern(`DROP |ALTER (?:FOREIGN )?(?:TABLE|DOMAIN) .* DROP |SELECT pg_catalog\.lo_unlink\(`)
-	pgCleanView  = sqlPattern(`CREATE OR REPLACE VIEW `)
-	pgRolePolicy = sqlPattern(`CREATE POLICY (` + pgName + `) ON [^(]* TO (` + pgName + `(?:, ` + pgName + `)*)`)
-	pgHarmless   = regexp.MustCompile(`^\\(?:(?:un)?restrict \w+|encoding SQL_ASCII|set ON_ERROR_STOP \w+)$`)
-	pgConnect    = regexp.MustCompile(`^\\c(?:onnect)? ([^\\]+)$`)
+	pgCopy      = sqlPattern(`COPY\s+` + pgName + `(?:\.` + pgName + `)?(?:\s*\(` + pgName + `(?:,\s*` + pgName + `)*\))? FROM stdin\s*$`)
+	pgOtherCopy = sqlPattern(`COPY\b`)
+	pgExtension = sqlPattern(`CREATE EXTENSION (?:IF NOT EXISTS )?(` + pgName + `)(?:.* SCHEMA (` + pgName + `))?`)
+	pgSchema    = sqlPattern(`CREATE SCHEMA (` + pgName + `)(?: AUTHORIZATION ` + pgName + `)?\s*$`)
+	pgSetting   = sqlPattern(`ALTER DATABASE ` + pgName + ` SET `)
+	pgSession   = sqlPattern(`SET |SELECT pg_catalog\.set_config\(`)
+	pgStrings   = sqlPattern(`SET standard_conforming_strings\s*=\s*'?(on|off)`)
+	pgClean     = sqlPattern(`DROP |ALTER (?:FOREIGN )?(?:TABLE|DOMAIN) .* DROP |SELECT pg_catalog\.lo_unlink\(`)
+	pgCleanView = sqlPattern(`CREATE OR REPLACE VIEW `)
+	pgHarmless  = regexp.MustCompile(`^\\(?:(?:un)?restrict \w+|encoding SQL_ASCII|set ON_ERROR_STOP \w+)$`)
+	pgConnect   = regexp.MustCompile(`^\\c(?:onnect)? ([^\\]+)$`)
 
 	pgSkips = []skipRule{
 		{sqlPattern(`ALTER .* OWNER TO ` + pgName + `\s*$|GRANT |REVOKE |ALTER DEFAULT PRIVILEGES |(?:RE)?SET (?:SESSION AUTHORIZATION|ROLE)\b`), noteOwners},
@@ -60,6 +59,9 @@ type postgresConverter struct {
 	database                  string // from \connect
 	started                   bool   // a statement has created something
 
+	// By table: whether its policies apply to its owner, and whether one has been skipped.
+	forced, lostPolicy map[string]bool
+
 	encoder io.WriteCloser // of the current batch, or nil
 	batched int
 }
@@ -67,7 +69,7 @@ type postgresConverter struct {
 // ConvertPostgreSQL writes a script for psql, which must run it with ON_ERROR_STOP as the role owner. After an error, the script
 // is incomplete.
 func ConvertPostgreSQL(to io.Writer, dump io.Reader, owner string) (Summary, error) {
-	c := &postgresConverter{script: newScript(to), owner: owner}
+	c := &postgresConverter{script: newScript(to), owner: owner, forced: map[string]bool{}, lostPolicy: map[string]bool{}}
 	c.scanner = newScanner(dump, false, c.readComment)
 	switch err := c.forEach(c.convert); {
 	case err != nil:
@@ -116,6 +118,13 @@ func (c *postgresConverter) convert(s statement) error {
 	case c.omits(s):
 		return c.copyStatement(io.Discard, s)
 	}
+	keep, err := c.convertPolicy(&s)
+	if err != nil {
+		return err
+	}
+	if !keep {
+		return c.copyStatement(io.Discard, s)
+	}
 	c.started = c.started || !pgSession.Match(s.code)
 	if match := pgStrings.FindSubmatch(s.text); match != nil {
 		c.backslashes = hasPrefixFold(match[1], "off")
@@ -152,10 +161,6 @@ func (c *postgresConverter) omits(s statement) bool {
 	}
 	if pgSetting.Match(s.code) {
 		c.Settings += string(s.text) + ";\n"
-		return true
-	}
-	if match := pgRolePolicy.FindSubmatch(s.code); match != nil && !slices.Contains([]string{c.owner, "public", "current_user"}, unquote(match[2])) {
-		c.note(fmt.Sprintf("skipped the policy %.70s, which is for the role %.70s", match[1], match[2]))
 		return true
 	}
 	// The first statements of pg_dump --clean would fail in an empty database.

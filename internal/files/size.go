@@ -1,20 +1,26 @@
 package files
 
 import (
+	"context"
 	"io/fs"
 	"path/filepath"
 )
 
 // DirectorySize returns the total size of the regular files under dir.
 func DirectorySize(dir string) int64 {
-	var size int64
-	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
+	size, _ := DirectorySizeContext(context.Background(), dir)
+	return size
+}
+
+// DirectorySizeContext is like [DirectorySize], but fails when ctx is done.
+func DirectorySizeContext(ctx context.Context, dir string) (size int64, _ error) {
+	err := filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {
 			if info, err := entry.Info(); err == nil {
 				size += info.Size()
 			}
 		}
-		return nil
+		return ctx.Err()
 	})
-	return size
+	return size, err
 }

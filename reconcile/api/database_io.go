@@ -37,6 +37,8 @@ type TunnelImportIn struct {
 	DatabaseRef
 	// Follow is the ID of an earlier upload. The program then prints a line whenever more of it has been read, with the percentage.
 	Follow string `json:"follow,omitempty"`
+	// Discard is the ID of an earlier upload, which the program then deletes.
+	Discard string `json:"discard,omitempty"`
 }
 
 // DumpUpload is a checked dump on a node. The node deletes it after its import, or after six hours.

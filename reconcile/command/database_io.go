@@ -9,7 +9,7 @@ var (
 	// TunnelDatabase has a host connect to a controller and serve [TunnelGrant.Database].
 	TunnelDatabase = Kind{Name: "tunnel.database", Lane: LaneStream, Attested: true, Timeout: time.Minute, Payload: TunnelIn{}}
 	// MeasureData returns a [BackupOut] with the parts whose size the host could read.
-	MeasureData = Kind{Name: "data.measure", Lane: LaneBulk, Attested: true, Timeout: time.Minute, Payload: MeasureDataIn{}}
+	MeasureData = Kind{Name: "data.measure", Lane: LaneBulk, Attested: true, Timeout: 20 * time.Second, Payload: MeasureDataIn{}}
 )
 
 // The values of [DatabaseGrant.Operation].
@@ -18,6 +18,7 @@ const (
 	DatabaseExport  = "export"
 	DatabaseUpload  = "upload"
 	DatabaseFollow  = "follow"
+	DatabaseDiscard = "discard"
 )
 
 // DatabaseGrant allows one operation on one database.
@@ -30,7 +31,7 @@ type DatabaseGrant struct {
 	Port       uint16     `json:"port"`
 	Grants     string     `json:"grants"`               // the provider's directory of logins
 	Extensions []string   `json:"extensions,omitempty"` // that the superuser may install
-	Upload     string     `json:"upload,omitempty"`     // for [DatabaseFollow]
+	Upload     string     `json:"upload,omitempty"`     // for [DatabaseFollow] and [DatabaseDiscard]
 }
 
 // MeasureDataIn is the payload of [MeasureData].

@@ -39,8 +39,8 @@ func enqueueContainerExec(ctx context.Context, c *extension.MethodContext, in ap
 	return out, publishCommandEvent(ctx, c, "resource.exec", target, in.Command[0][:min(len(in.Command[0]), 200)])
 }
 
-// FindContainer returns the node and resource ID of the only container that matches t, or of the only one with a port
-// or route. Otherwise the error tells the user what to choose.
+// FindContainer returns the node and resource ID of the only container that matches t, or of the main one.
+// Otherwise the error tells the user what to choose.
 func FindContainer(ctx context.Context, q extension.Queryer, t api.Target) (node, resource string, err error) {
 	found, err := findPreferredResources(ctx, q, t)
 	if err != nil {
@@ -63,7 +63,8 @@ func FindResource(ctx context.Context, q extension.Queryer, t api.Target) (strin
 	return node, api.RunningResource{ID: id, Type: kind}, err
 }
 
-// findPreferredResources narrows the resources on a single node to its only container with a port or route, if it has one.
+// findPreferredResources narrows the resources on a single node to the module's main container: the only one that has a route, or is
+// named server and has a port. A port alone would select the database of a Compose project.
 func findPreferredResources(ctx context.Context, q extension.Queryer, t api.Target) ([]api.NodeResources, error) {
 	found, err := findTargetResources(ctx, q, t)
 	if err != nil {
@@ -77,9 +78,10 @@ func findPreferredResources(ctx context.Context, q extension.Queryer, t api.Targ
 	err = q.QueryRow(ctx, `
 SELECT array_agg(r->>'id') FROM (SELECT body FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1) d,
   jsonb_array_elements(d.body->'resources') r
-WHERE r->>'id' = ANY($2) AND coalesce(r->'ports'->0, r->'routes'->0) IS NOT NULL`, found[0].Node, resourceIDs(containers)).Scan(&serving)
+WHERE r->>'id' = ANY($2) AND (r->'routes'->0 IS NOT NULL OR (r->>'id' LIKE '%/server' AND r->'ports'->0 IS NOT NULL))`,
+		found[0].Node, resourceIDs(containers)).Scan(&serving)
 	if err != nil {
-		return nil, fmt.Errorf("find the container of %s that has a port: %w", t.Module, err)
+		return nil, fmt.Errorf("find the main container of %s: %w", t.Module, err)
 	}
 	if len(serving) == 1 {
 		found[0].Resources = slices.DeleteFunc(containers, func(r api.RunningResource) bool { return r.ID != serving[0] })

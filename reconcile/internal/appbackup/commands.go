@@ -260,7 +260,7 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 		}
 		r.Saved, r.LongestPause = append(r.Saved, out.Parts...), max(r.LongestPause, out.PausedMillis)
 		if s.writesPoint() {
-			return r.recordPoint(ctx, tx, "before the restore of "+cmp.Or(r.Backup, "an imported dump"))
+			return r.recordPoint(ctx, tx, r.restoreReason())
 		}
 	case command.RestoreTrial.Name:
 		r.recordTrial(out)

@@ -73,3 +73,11 @@ func (r *run) uploadFor(s step) string {
 	}
 	return r.Upload.ID
 }
+
+// restoreReason describes the point that a restore writes.
+func (r *run) restoreReason() string {
+	if r.Upload != nil {
+		return "before an import"
+	}
+	return "before the restore of " + r.Backup
+}

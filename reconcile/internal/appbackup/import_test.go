@@ -33,3 +33,17 @@ func TestImportIsARestoreWithAPointAndNeedsNoTarget(t *testing.T) {
 	m.hosts["n2"].report()
 	wantError(m, api.BackupImport, in, "too old")
 }
+
+func TestLongImportIntoAClusterUsesTheMemberThatHasTheDump(t *testing.T) {
+	m := newClusterMesh(t)
+	m.snapshots["dump"] = []int{}
+	for _, member := range []string{"n3", "n4"} {
+		run := do(m, api.BackupImport, api.DatabaseImportIn{DatabaseRef: api.DatabaseRef{Module: "shop"}, Upload: api.DumpUpload{ID: "dump", Node: member}})
+		m.log = nil
+		m.untilLogged(member + " restore.stage")
+		do(m, api.BackupCancel, api.BackupModuleIn{Module: "shop"})
+		m.wantEnd(run, api.RunFailed, "cancelled")
+	}
+	m.serving = true
+	m.wantNoLostWrites()
+}

@@ -32,8 +32,8 @@ func showSizes(ctx context.Context, c *extension.MethodContext, in api.BackupMod
 		}
 		s.Member = node.Name
 		sizes, err := readSizes(ctx, c, in.Module, s)
-		if err != nil {
-			return out, err
+		if err != nil { // the list is useful without sizes
+			c.Log.Warn("failed to measure a module's data", "module", in.Module, "node", node.Name, "error", err)
 		}
 		measured = append(measured, sizes...)
 	}

@@ -120,7 +120,7 @@ func serveImport(r *request, w http.ResponseWriter) error {
 func (r *request) importDump() (api.BackupRun, error) {
 	fields, dump, err := r.readUpload("dump")
 	if err != nil {
-		return api.BackupRun{}, invalidInput("the form has no dump; choose a file")
+		return api.BackupRun{}, invalidInput("read the dump from the form: %v; choose the file again", err)
 	}
 	if strings.TrimSpace(fields.Get("typed")) != r.module() {
 		return api.BackupRun{}, errWrongName

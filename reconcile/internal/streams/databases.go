@@ -1,11 +1,16 @@
 package streams
 
 import (
+	"cmp"
 	"context"
+	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 )
 
 // DatabaseFinder returns the grant for an operation on a module's database, and the node that can serve it.
@@ -31,11 +36,18 @@ func (t *Streams) requestImport(ctx context.Context, c *extension.MethodContext,
 	operation := command.DatabaseUpload
 	if in.Follow != "" {
 		operation = command.DatabaseFollow
+	} else if in.Discard != "" {
+		operation = command.DatabaseDiscard
 	}
-	return api.None{}, t.connectToDatabase(ctx, c, in.DatabaseRef, api.TunnelImport.Action, operation, in.Follow)
+	return api.None{}, t.connectToDatabase(ctx, c, in.DatabaseRef, api.TunnelImport.Action, operation, cmp.Or(in.Follow, in.Discard))
 }
 
 func (t *Streams) connectToDatabase(ctx context.Context, c *extension.MethodContext, ref api.DatabaseRef, action, operation, upload string) error {
+	if operation == command.DatabaseConnect || operation == command.DatabaseUpload {
+		if err := moduledata.CheckNotHeld(ctx, c.Tx, ref.Module); err != nil {
+			return err
+		}
+	}
 	database, node, err := t.config.FindDatabase(ctx, c.Tx, ref, operation)
 	if err != nil {
 		return err
@@ -48,4 +60,18 @@ func (t *Streams) connectToDatabase(ctx context.Context, c *extension.MethodCont
 		return err
 	}
 	return s.publishEvent(ctx, c.Events, c.Tx, "database.opened", map[string]any{"operation": operation})
+}
+
+const holdPollInterval = 250 * time.Millisecond
+
+// awaitHold returns why a client's connection to a database must end. Like the module's replicas, the client must not write between
+// the dump and the swap of a restore or move.
+func (t *Streams) awaitHold(ctx context.Context, module string) error {
+	for backoff.Sleep(ctx, holdPollInterval) {
+		holds, _ := moduledata.Holds(ctx, t.host.Store) // recheck ends the stream if the store stays unavailable
+		if hold, held := holds[module]; held {
+			return stream.Errorf(command.Refused, "the connection was closed for %s; connect again afterwards", hold)
+		}
+	}
+	return context.Cause(ctx)
 }

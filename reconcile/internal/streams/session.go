@@ -85,6 +85,9 @@ func (t *Streams) relay(ctx context.Context, host *extension.Host, s *session, c
 	}
 	var watching sync.WaitGroup
 	watching.Go(func() { end(t.recheck(ctx, s)) })
+	if database := s.grant.Database; database != nil && database.Operation == command.DatabaseConnect {
+		watching.Go(func() { end(t.awaitHold(ctx, database.Module)) })
+	}
 	waitCtx, stopWaiting := context.WithCancel(ctx)
 	waited := make(chan struct{})
 	go func() {

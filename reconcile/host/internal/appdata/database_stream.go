@@ -35,6 +35,8 @@ func (r *Runner) ServeDatabase(ctx context.Context, grant command.DatabaseGrant,
 		return d.export(ctx, stdio.Stdout)
 	case command.DatabaseUpload:
 		return d.receive(ctx, stdio.Stdin, stdio.Stdout)
+	case command.DatabaseDiscard:
+		return d.discard()
 	case command.DatabaseFollow:
 		return d.follow(ctx, stdio.Stdout)
 	}

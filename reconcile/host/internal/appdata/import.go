@@ -101,12 +101,13 @@ func (t *task) useUpload(ctx context.Context, kind string) error {
 	if err != nil {
 		return fmt.Errorf("the dump is no longer on %s; repeat the import: %w", t.Node, err)
 	}
-	if tool := t.Parts[0].Tool; tool != "" {
-		err = d.exec(ctx, script, io.Discard, tool, databasetool.Stage, d.part.Name, toolCopier{d, tool}.restoreID())
-	} else {
-		err = d.loadScript(ctx, plan, script)
-	}
-	return err
+	// A full disk would stop the server for every module. MySQL loads later, during the swap, and relies on the estimate.
+	return whileSpaceLasts(ctx, t.providerDirectory(d.part.Provider), loadFactor*script.size, func(ctx context.Context) error {
+		if tool := t.Parts[0].Tool; tool != "" {
+			return d.exec(ctx, script, io.Discard, tool, databasetool.Stage, d.part.Name, toolCopier{d, tool}.restoreID())
+		}
+		return d.loadScript(ctx, plan, script)
+	})
 }
 
 // loadScript loads a converted dump into a new PostgreSQL database.
@@ -163,9 +164,6 @@ func (r *scriptReader) Read(p []byte) (int, error) {
 	r.read += int64(n)
 	if percent := 100 * r.read / r.size; percent > r.percent {
 		dir := filepath.Dir(r.file.Name())
-		if err := files.CheckFreeSpace(dir, r.size/100); err != nil { // a full disk would stop the server for every module
-			return 0, err
-		}
 		r.percent = percent
 		_ = os.WriteFile(filepath.Join(dir, uploadProgress), fmt.Appendln(nil, percent), 0o600) // only for display
 	}

@@ -30,13 +30,13 @@ func (r *Runner) Measure(ctx context.Context, order command.Order) (any, error) 
 func (r *Runner) measurePart(ctx context.Context, module string, part command.BackupPart) (int64, error) {
 	switch part.Kind {
 	case api.PartPath:
-		return files.DirectorySize(r.Machine.Path(part.Path)), nil
+		return files.DirectorySizeContext(ctx, r.Machine.Path(part.Path))
 	case api.PartVolume:
 		dir, err := r.Machine.Volume(ctx, module, part.Name, false)
 		if err != nil {
 			return 0, err
 		}
-		return files.DirectorySize(dir), nil
+		return files.DirectorySizeContext(ctx, dir)
 	}
 	size, err := r.openDatabase(module, part).printedSize(ctx, part.Tool)
 	if err != nil {

@@ -149,6 +149,14 @@ func (d databaseStream) checkArchiveVersion(ctx context.Context, format dbdump.F
 	return nil
 }
 
+func (d databaseStream) discard() error {
+	dir, err := d.uploadDirectory(d.grant.Upload)
+	if err != nil {
+		return err
+	}
+	return os.RemoveAll(dir)
+}
+
 // follow prints an import's progress until its upload is deleted.
 func (d databaseStream) follow(ctx context.Context, to io.Writer) error {
 	dir, err := d.uploadDirectory(d.grant.Upload)
