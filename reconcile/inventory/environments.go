@@ -26,7 +26,8 @@ SELECT e.id, parent.url, e.environment, e.ref, e.rule_id IS NOT NULL,
   NOT e.removed AND NOT e.suspended AND coalesce(e.refresh_requested > e.last_checked, true),
   ARRAY(SELECT s.module FROM catalogue.sources s LEFT JOIN mesh.manifests m USING (module)
     WHERE s.repository_id = e.id AND s.holder AND (m.module IS NULL OR m.document->'source'->>'environment' = e.environment) ORDER BY 1),
-  policy.allow, policy.auto, e.preview_limit, e.preview_grace, e.removed, e.delete_after
+  policy.allow, policy.auto, e.preview_limit, e.preview_grace, e.removed, e.delete_after,
+  NULL::jsonb, '' -- package environments adds the state of the restore points
 FROM catalogue.repositories e
 JOIN catalogue.repositories parent ON parent.id = e.parent_id
 JOIN catalogue.repositories policy ON policy.id = coalesce(e.rule_id, e.id)
