@@ -19,8 +19,8 @@ func addNoBackupFlag(command *cobra.Command, value *bool) {
 }
 
 // deletionVerb starts the question before a deletion.
-func deletionVerb(noBackup bool) string {
-	if noBackup {
+func deletionVerb(permanent bool) string {
+	if permanent {
 		return "permanently delete "
 	}
 	return "delete "
@@ -49,6 +49,9 @@ func (a *app) saveAndDropDatabases(ctx context.Context, client *apiclient.Client
 	if isMissingMethod(err, api.DatabaseDropWithBackup) {
 		return out.DatabaseDropOut, errNoRestorePoints
 	}
+	if err != nil {
+		return out.DatabaseDropOut, err
+	}
 	if out.Run != nil {
 		err = a.awaitDeletion(ctx, client, *out.Run)
 	}
@@ -57,7 +60,10 @@ func (a *app) saveAndDropDatabases(ctx context.Context, client *apiclient.Client
 
 // printDeletedPoints prints the restore points that a run has written before it deleted data.
 func (a *app) printDeletedPoints(ctx context.Context, client *apiclient.Client, run api.BackupRunRef) {
-	listed, _ := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: run.Module}) // it fails if there are none
+	listed, err := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: run.Module})
+	if hasErrorCode(err, api.CodeForbidden) { // it also fails if there are no points
+		a.printUndoCommands("mesh backup restore " + run.Module + " " + run.ID)
+	}
 	for _, point := range listed.Points {
 		if !strings.HasPrefix(point.ID, run.ID) {
 			continue
@@ -70,6 +76,15 @@ func (a *app) printDeletedPoints(ctx context.Context, client *apiclient.Client, 
 			a.printUndoCommands(point.Undo)
 		}
 	}
+}
+
+// savesEnvironment reports whether the controller writes restore points before it deletes an environment's data.
+func savesEnvironment(ctx context.Context, client *apiclient.Client, in api.EnvironmentRemoveIn) bool {
+	if in.NoBackup || in.Name == api.Previews || strings.HasPrefix(in.Name, "preview-") {
+		return false
+	}
+	_, err := api.BackupErase.Do(ctx, client, api.BackupEraseIn{Module: api.MeshBackups, DryRun: true})
+	return !isMissingMethod(err, api.BackupErase)
 }
 
 // awaitEnvironmentPoints waits until a removed environment's data is saved and deleted, if it has any to save.

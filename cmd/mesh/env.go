@@ -69,11 +69,14 @@ func (a *app) envRemoveCommand() *cobra.Command {
 			in.Name = args[0]
 			data := "keep the data"
 			if in.DeleteData {
-				data = deletionVerb(in.NoBackup || in.Name == api.Previews) + "their volumes, databases and secrets"
+				data = "delete their volumes, databases and secrets"
 			} else if in.Name == api.Previews {
 				data = "delete their data after the grace period"
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				if in.DeleteData && !a.yes && !savesEnvironment(ctx, client, in) {
+					data = "permanently " + data
+				}
 				if err := a.confirm(ctx, "remove the modules of "+in.Name+" from all nodes, and "+data+"?"); err != nil {
 					return err
 				}

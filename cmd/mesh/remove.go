@@ -26,7 +26,8 @@ func (a *app) removeCommand() *cobra.Command {
 		Long: "Remove a module's replicas, routes, jobs, secrets, config, builds and releases, and its snapshot or a\n" +
 			"repository that has nothing else. A module with volumes or databases is only taken off its nodes,\n" +
 			"because that data may need its secrets. --delete-data deletes those too, once you type the module's\n" +
-			"name, and prints the command that undoes that for seven days. Backups, events and the audit log stay.\n\n" +
+			"name. It first saves any such data, and prints the command that undoes the removal.\n" +
+			"Backups, events and the audit log stay.\n\n" +
 			"The controller finishes the removal even if this command ends, and refuses deploys meanwhile. Repeat\n" +
 			"the command to follow it.",
 		Example: "  mesh rm shop\n  mesh rm shop --delete-data --confirm shop",
@@ -65,7 +66,7 @@ func (a *app) removeModule(ctx context.Context, client *apiclient.Client, in api
 	}
 	a.withProgressOutput().printRemoval(plan)
 	if in.DeleteData {
-		err = a.confirmByName(ctx, in.Module, typed, deletionVerb(in.NoBackup)+in.Module+" and its data")
+		err = a.confirmByName(ctx, in.Module, typed, deletionVerb(!plan.Saves)+in.Module+" and its data")
 	} else if typed != in.Module {
 		err = a.confirm(ctx, "remove "+in.Module+"?")
 	}

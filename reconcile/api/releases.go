@@ -65,7 +65,7 @@ type ReleaseIn struct {
 	// NoBackup skips the restore point, so a release job or a new outside image cannot be undone.
 	NoBackup bool `json:"noBackup,omitzero"`
 	// BackupSeconds is how long that restore point may take. If it is set, the release fails without the point. By default, it
-	// continues with a warning after 30 seconds.
+	// continues with a warning after 30 seconds, or if a node has no room for it.
 	BackupSeconds int `json:"backupSeconds,omitzero"`
 }
 

@@ -21,6 +21,8 @@ type ModuleRemoval struct {
 	Kept       []string `json:"kept"`                 // what stays
 	HasData    bool     `json:"hasData,omitempty"`    // it has a volume or a database
 	WaitingFor string   `json:"waitingFor,omitempty"` // why the removal is not complete
+	// Saves is set if a restore point precedes the deletion. Otherwise it is permanent.
+	Saves bool `json:"saves,omitzero"`
 	// Undo is the command that brings the module back, once its data has been saved.
 	Undo string `json:"undo,omitempty"`
 }

@@ -203,11 +203,11 @@ func hostTooOldError(node string) error {
 }
 
 func (r runner) checkCommand(ctx context.Context, tx pgx.Tx, s *step) error {
-	var state, message string
+	var state, reason, message string
 	var ended bool
 	var result []byte
-	err := tx.QueryRow(ctx, `SELECT state, ended_at IS NOT NULL, message, result FROM mesh.commands WHERE id = $1`, s.Command).
-		Scan(&state, &ended, &message, &result)
+	err := tx.QueryRow(ctx, `SELECT state, ended_at IS NOT NULL, reason, message, result FROM mesh.commands WHERE id = $1`, s.Command).
+		Scan(&state, &ended, &reason, &message, &result)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return failure("the node was removed")
@@ -216,6 +216,7 @@ func (r runner) checkCommand(ctx context.Context, tx pgx.Tx, s *step) error {
 	case !ended:
 		return r.checkReachable(ctx, tx, s)
 	case state != command.StateSucceeded:
+		r.Refused = reason == command.Refused
 		return failure(cmp.Or(message, state))
 	case s.Action == actionDelete:
 		s.State = api.StepDone

@@ -33,6 +33,9 @@ func TestRemovalDeletesOnlyWhatItHasSaved(t *testing.T) {
 	if want := "mesh backup restore shop " + point.ID; op.Removal.Undo != want {
 		t.Errorf("command = %q, want %q", op.Removal.Undo, want)
 	}
+	if want := op.Removal.Undo + "-1"; !strings.Contains(strings.Join(op.Notes, "\n"), want) {
+		t.Errorf("notes = %q, want %q for the volume on n3", op.Notes, want)
+	}
 	for _, part := range point.Parts {
 		if got := len(m.snapshots[part.Snapshot]); got != len(m.writes) {
 			t.Errorf("the point has %d writes to the %s, want %d", got, part, len(m.writes))

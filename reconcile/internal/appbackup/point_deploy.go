@@ -19,8 +19,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// fastSaveRate is optimistic, so that a plan gives up only on data that clearly exceeds the budget.
-const fastSaveRate = 200 * units.MB // per second
+// The range of plausible speeds, in bytes per second. A plan gives up only on data that clearly exceeds the budget.
+const (
+	slowSaveRate = 10 * units.MB
+	fastSaveRate = 200 * units.MB
+)
 
 // PlanDeploy implements [restorepoint.Service].
 func (Points) PlanDeploy(ctx context.Context, q extension.Queryer, in restorepoint.Deploy) (planned []restorepoint.Planned, err error) {
@@ -58,15 +61,21 @@ func (p *planner) dataThatDeployCanChange(ctx context.Context, in restorepoint.D
 		data[owner] = append(data[owner], p.withProvision(p.databases(owner), provision)...)
 	}
 	files, hasRun, err := p.lastFiles(ctx, in.Module)
+	if err != nil {
+		return nil, err
+	}
 	if !hasRun {
-		return data, err
+		return data, nil
 	}
 	files = slices.DeleteFunc(files, func(part api.BackupPart) bool {
 		unresolvable := part.Kind == api.PartPath && len(p.deployed[in.Module]) == 0 && !isProjectPath(in.Module, part.Name)
 		return unresolvable || (!in.NewImage && !jobsCanChange(in, part))
 	})
-	data[in.Module] = append(p.databases(in.Module), files...)
-	return data, err
+	for _, required := range in.Manifest.Requires {
+		data[in.Module] = append(data[in.Module], p.withProvision(p.databases(in.Module), required.Name)...)
+	}
+	data[in.Module] = append(data[in.Module], files...)
+	return data, nil
 }
 
 // jobsCanChange is false for files that no release job mounts, and only containers with such a job's image do. Another image
@@ -158,10 +167,16 @@ func (p *planner) predictObstacle(ctx context.Context, in restorepoint.Request, 
 	if float64(total) > in.Budget.Seconds()*fastSaveRate {
 		return fmt.Sprintf("saving %s would exceed the --backup-timeout of %s", units.HumanSize(float64(total)), in.Budget), nil
 	}
+	if total > 0 && float64(total) < in.Budget.Seconds()*slowSaveRate { // any timeout had another cause
+		return "", nil
+	}
 	// After a day, another attempt is worth the wait: a lock or a busy disk may have caused the last timeout.
 	last, err := queryRuns(ctx, p.q, `WHERE module = $1 AND ended_at > mesh.mesh_now() - interval '1 day' ORDER BY position DESC LIMIT 1`, in.Module+deploySlot)
+	if err != nil {
+		return "", err
+	}
 	if len(last) > 0 && last[0].CancelledBy == restorepoint.TimedOut && last[0].Saving.Budget >= in.Budget {
 		return fmt.Sprintf("its last restore point exceeded the --backup-timeout of %s", last[0].Saving.Budget), nil
 	}
-	return "", err
+	return "", nil
 }

@@ -70,9 +70,7 @@ func TestReleaseJobFollowsARestorePoint(t *testing.T) {
 	m.release(api.ReleaseIn{Module: "shop", NoBackup: true})
 	m.wantLog("n1 shop/migrate, n1 start shop")
 	m.wantPlanWarning(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback, ToVersion: 1}, undo)
-	if got := fmt.Sprint(do(m, api.ReleasePreview, api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback}).Warnings); strings.Contains(got, undo) {
-		t.Errorf("warnings of a rollback to v2 = %s, want no point from before v2", got)
-	}
+	m.wantPlanWarning(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback}, "no restore point has the data from before shop/migrate ran for shop v3")
 	m.wantEnd(do(m, api.BackupRestore, restoreOf(point.ID)), api.RunSucceeded)
 	if got := m.hosts["n2"].data["database shop"]; !slices.Equal(got, before) {
 		t.Errorf("rows = %v, want %v", got, before)
@@ -110,12 +108,15 @@ func TestDeployWithoutItsRestorePoint(t *testing.T) {
 	m.record(application("shop", "2", withVolume, withJobs))
 
 	m.broken = "n2 backup.save"
-	if r := m.finishRelease(do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop", BackupSeconds: 600})); !strings.Contains(r.Message, "--no-backup") {
-		t.Errorf("release that requires its point = %s: %s, want a failure with the way out", r.State, r.Message)
+	if r := m.finishRelease(do(m, api.ReleaseStart, deployShop)); !strings.Contains(r.Message, "--no-backup") {
+		t.Errorf("release after a failed dump = %s: %s, want a failure with the way out", r.State, r.Message)
 	}
 	m.wantLog("n2 backup.save")
 
 	m.setFault("n2", frozen)
+	if r := m.finishRelease(do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop", BackupSeconds: 1})); r.State != api.ReleaseFailed {
+		t.Errorf("release that requires its point = %s, want a failure", r.State)
+	}
 	late := m.finishRelease(do(m, api.ReleaseStart, deployShop))
 	if want := "cannot be undone: its restore point exceeded the --backup-timeout of 30s" + fallback; late.State != api.ReleaseSucceeded ||
 		!strings.Contains(fmt.Sprint(late.Warnings), want) {

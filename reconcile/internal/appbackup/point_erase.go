@@ -85,6 +85,9 @@ func deletePoints(ctx context.Context, c *extension.Context, tx pgx.Tx, module s
 func eraseOnNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, in command.ErasePointIn, hosts []string, by string) error {
 	for _, node := range hosts {
 		supported, err := hasCapability(ctx, tx, node, command.CapabilityRestorePoints)
+		if err != nil {
+			return err
+		}
 		if supported { // otherwise the node has left the mesh
 			_, err = c.Commands.Enqueue(ctx, tx, extension.Command{
 				Node: node, Kind: command.ErasePoint.Name, Payload: in, By: by, NotAfter: c.Clock.Now().Add(command.RestorePointLifetime),
@@ -104,6 +107,9 @@ func (r runner) forgetEvicted(ctx context.Context, tx pgx.Tx, node string, ids [
 		return nil
 	}
 	points, err := queryPoints(ctx, tx, `id = ANY($1)`, ids)
+	if err != nil {
+		return err
+	}
 	for _, point := range points {
 		if !point.Routine || !slices.Contains(point.hosts(), node) {
 			continue
@@ -112,5 +118,5 @@ func (r runner) forgetEvicted(ctx context.Context, tx pgx.Tx, node string, ids [
 			return err
 		}
 	}
-	return err
+	return nil
 }

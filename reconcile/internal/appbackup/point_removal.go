@@ -57,6 +57,9 @@ func (p *planner) selectRemovedData(ctx context.Context, in *restorepoint.Reques
 		return err
 	}
 	files, _, err := p.lastFiles(ctx, in.Module)
+	if err != nil {
+		return err
+	}
 	for _, part := range files {
 		if part.Kind == api.PartVolume || isProjectPath(in.Module, part.Name) { // other paths stay
 			in.Parts = append(in.Parts, part)
@@ -68,7 +71,7 @@ func (p *planner) selectRemovedData(ctx context.Context, in *restorepoint.Reques
 			in.Leftovers = append(in.Leftovers, api.BackupPart{Kind: api.PartVolume, Name: v.Name, Node: v.Node})
 		}
 	}
-	return err
+	return nil
 }
 
 func isProjectPath(module, name string) bool {
@@ -128,6 +131,9 @@ func (p *planner) lastFiles(ctx context.Context, module string) (parts []api.Bac
 		digests[""] = p.mesh.Manifests[module].Digest
 	}
 	documents, err := inventory.Documents(ctx, p.q, slices.Collect(maps.Values(digests)))
+	if err != nil {
+		return nil, false, err
+	}
 	for _, node := range p.mesh.Nodes {
 		digest, ranHere := digests[node.Name]
 		if !ranHere {
@@ -140,5 +146,5 @@ func (p *planner) lastFiles(ctx context.Context, module string) (parts []api.Bac
 			}
 		}
 	}
-	return parts, hasRun, err
+	return parts, hasRun, nil
 }

@@ -130,16 +130,24 @@ func (Points) Status(ctx context.Context, q extension.Queryer, id string) (statu
 	case api.RunRunning:
 		return restorepoint.Status{Progress: r.Plan[max(0, r.currentStep())].String()}, nil
 	case api.RunFailed:
-		return restorepoint.Status{Done: true, Failure: r.Message}, nil
+		return restorepoint.Status{Done: true, Failure: r.Message, Impossible: r.Refused}, nil
 	}
 	points, err := readPoints(ctx, q, r.Module)
+	if err != nil {
+		return status, err
+	}
 	if i := slices.IndexFunc(points, func(point storedPoint) bool { return point.ID == id }); i >= 0 {
 		status.Undo, status.Inconsistency = points[i].Undo, points[i].Inconsistency()
 		status.Kept = fmt.Sprintf("a restore point of up to %s stays on %s until %s",
 			units.HumanSize(float64(totalBytes(r.Saved))), strings.Join(r.pointHosts(), ", "), points[i].Expires.Format(time.RFC3339))
 	}
+	for _, point := range points {
+		if point.directory() == id && point.ID != id {
+			status.Leftovers = append(status.Leftovers, "the unused "+describeWithNodes(point.Parts)+" has its own restore point: "+point.Undo)
+		}
+	}
 	status.Done = true
-	return status, err
+	return status, nil
 }
 
 func totalBytes(parts []api.BackupPart) (total int64) {
@@ -168,8 +176,11 @@ func (Points) Count(ctx context.Context, q extension.Queryer, module string) (in
 // Cancel implements [restorepoint.Service].
 func (Points) Cancel(ctx context.Context, c *extension.Context, tx pgx.Tx, id, by string) error {
 	runs, err := queryRuns(ctx, tx, `WHERE id = $1 AND ended_at IS NULL FOR UPDATE`, id)
-	if len(runs) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(runs) == 0 {
+		return nil
 	}
 	r := runs[0]
 	r.CancelledBy = by

@@ -25,7 +25,7 @@ func planRemove(r *request) (*plan, error) {
 	for _, item := range preview.Kept {
 		p.Steps = append(p.Steps, planStep{Title: "keep " + item})
 	}
-	if in.NoBackup && preview.HasData {
+	if in.DeleteData && !preview.Saves && preview.HasData {
 		p.warn("the volumes and databases below are deleted permanently", "only a backup can bring them back")
 	}
 	p.apply = func(r *request) (string, error) {

@@ -50,8 +50,10 @@ func (s service) cleanUpEnvironment(ctx context.Context, tried attempts, e api.E
 	}
 	var deleting bool // false if the data is not saved yet, or the branch has just returned
 	err = run.Tx(ctx, func(tx pgx.Tx) error {
-		if saved, err := s.saveData(ctx, run.Context, tx, e); !saved {
+		if saved, err := s.saveData(ctx, run.Context, tx, e); err != nil {
 			return err
+		} else if !saved {
+			return nil
 		}
 		return tx.QueryRow(ctx, `SELECT catalogue.request_start_deleting_environment($1)`, e.ID).Scan(&deleting)
 	})

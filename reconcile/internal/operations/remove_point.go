@@ -16,7 +16,6 @@ import (
 type removalPoint struct {
 	Request restorepoint.Request `json:"request"`
 	ID      string               `json:"id,omitempty"` // once it has started
-
 }
 
 // planPoint records the module's version while it is still deployed.
@@ -53,6 +52,7 @@ func (t *removalTask) saveData(ctx context.Context, r *runner) error {
 		return r.wait(status.Progress)
 	case status.Undo != t.Plan.Undo:
 		r.note("%s; mesh backup erase %s deletes it now", status.Kept, r.Module)
+		r.Notes = append(r.Notes, status.Leftovers...)
 		t.Plan.Undo, r.Removal.Undo = status.Undo, status.Undo
 	}
 	return nil

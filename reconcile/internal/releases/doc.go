@@ -36,8 +36,8 @@
 // run for a rotated secret, an added replica or a rollback. The later waves of a push skip them, unless they switch
 // databases. --retry runs them again if no node kept the version.
 //
-// A restore point precedes the jobs, or else the first replica with a new outside image. A point that fails or is late only adds
-// a warning, because the deploy may be the repair. A request can require it instead.
+// A restore point precedes the jobs, or else the first replica with a new outside image. A point that is late or impossible only
+// adds a warning, unless the request requires it. Any other failure stops a deploy, but no push, which may be the repair.
 //
 // # Failures
 //

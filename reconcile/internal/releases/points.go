@@ -137,14 +137,15 @@ func (r *runner) advancePoint(ctx context.Context, s *step) error {
 		return err
 	}
 	if !status.Done && r.now.After(s.Deadline) {
+		status.Impossible = true
 		status.Failure = fmt.Sprintf("its restore point exceeded the --backup-timeout of %s", s.Save.Budget)
 		if err := r.points.Cancel(ctx, r.ext, r.tx, s.RestorePoint, restorepoint.TimedOut); err != nil {
 			return err
 		}
 	}
-	switch {
-	case status.Failure != "" && r.requiresPoint():
-		s.State, s.RestorePoint, s.Message = api.StepFailed, "", status.Failure+"; to deploy without a way back, pass --no-backup instead"
+	switch tolerated := !r.requiresPoint() && (status.Impossible || r.Kind == api.ReleasePush); {
+	case status.Failure != "" && !tolerated:
+		s.State, s.RestorePoint, s.Message = api.StepFailed, "", status.Failure+"; to deploy without a way back, run mesh deploy "+r.Module+" --no-backup"
 	case status.Failure != "":
 		s.State, s.RestorePoint, s.Message = api.StepSkipped, "", status.Failure
 		r.Warnings = append(r.Warnings, s.Save.describeLoss(status.Failure))
@@ -170,7 +171,7 @@ func (r *runner) pollPoint(ctx context.Context, s *step) (status restorepoint.St
 		return restorepoint.Status{Progress: err.Error()}, nil
 	}
 	if s.RestorePoint == "" {
-		status.Done = true
+		status.Done, status.Impossible = true, true
 		return status, err
 	}
 	return r.points.Status(ctx, r.tx, s.RestorePoint)
@@ -188,19 +189,24 @@ SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases WHERE $1 = ANY(locks) AND
 	}
 	for _, crossed := range later {
 		job := slices.IndexFunc(crossed.Steps, func(s api.ReleaseStep) bool { return s.Module == p.Module && s.Run != "" })
-		save := slices.IndexFunc(crossed.Steps, func(s api.ReleaseStep) bool { return s.Module == p.Module && s.RestorePoint != "" })
-		if job < 0 || save < 0 {
+		save := slices.IndexFunc(crossed.Steps, func(s api.ReleaseStep) bool { return s.Module == p.Module && s.Kind == api.StepSave })
+		if job < 0 {
 			continue
 		}
-		status, err := points.Status(ctx, q, crossed.Steps[save].RestorePoint)
-		if err != nil {
-			return err
+		var status restorepoint.Status
+		if save >= 0 {
+			if status, err = points.Status(ctx, q, crossed.Steps[save].RestorePoint); err != nil {
+				return err
+			}
 		}
+		data := fmt.Sprintf("the data from before %s ran for %s", crossed.Steps[job].Job, crossed.Name())
+		savedShared := save < 0 && len(crossed.UndoCommands()) > 0
 		if status.Undo != "" {
-			p.Warnings = distinct(append(p.Warnings, fmt.Sprintf("the data stays as it is; to return to that from before %s ran for %s: %s",
-				crossed.Steps[job].Job, crossed.Name(), status.Undo)))
-			return nil
+			p.Warnings = append(p.Warnings, "a rollback restores no data; to restore "+data+": "+status.Undo)
+		} else if !savedShared && p.mayHaveData(p.Module, crossed.Steps[job].Node) {
+			p.Warnings = append(p.Warnings, "no restore point has "+data+"; mesh backup ls "+p.Module+" lists the backups")
 		}
+		break
 	}
 	return nil
 }

@@ -96,7 +96,7 @@ func (p *Plan) Describe() api.ModuleRemoval {
 		withData = append(withData, d.String())
 	}
 	withData = append(withData, p.Records...)
-	out := api.ModuleRemoval{Removed: append([]string{}, p.Running...), Kept: []string{}, HasData: p.hasData(), Undo: p.Undo}
+	out := api.ModuleRemoval{Removed: append([]string{}, p.Running...), Kept: []string{}, HasData: p.hasData(), Saves: p.Saves, Undo: p.Undo}
 	if p.KeepsRecords() {
 		out.Kept = withData
 	} else {
@@ -106,7 +106,7 @@ func (p *Plan) Describe() api.ModuleRemoval {
 		out.Kept = append(out.Kept, "the path "+dir+" on its nodes, until you delete it there")
 	}
 	if p.Saves {
-		out.Kept = append(out.Kept, "a restore point with its data, version and secrets, for seven days")
+		out.Kept = append(out.Kept, "a restore point of its data for seven days")
 	}
 	if p.Points > 0 {
 		out.Kept = append(out.Kept, "its restore points until they expire; mesh backup ls "+p.Module+" lists them")

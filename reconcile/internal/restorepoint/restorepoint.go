@@ -86,8 +86,12 @@ type Status struct {
 	Done     bool
 	Progress string // the current step, for display
 	Failure  string // why a point that is done was not written
+	// Impossible marks a failure that another attempt would repeat: the node lacks the space or restic, or refuses backups.
+	Impossible bool
 	// Undo is the command that restores the point. It is empty if the data did not exist, or the point no longer does.
 	Undo string
+	// Leftovers describes the further points that were written with it, and their commands.
+	Leftovers []string
 	// Kept describes the space that the point uses, and its expiry.
 	Kept string
 	// Inconsistency is the warning for files that are not from one instant.

@@ -51,7 +51,8 @@ type Runner struct {
 	// BeforeSave, if set, brings the files of a command's parts up to date. It returns why they are not from one instant, if so.
 	BeforeSave func(context.Context, command.BackupIn) (api.LiveCause, error)
 
-	active sync.Map // maps a commandSlot to its *activeCommand
+	active  sync.Map // maps a commandSlot to its *activeCommand
+	evicted sync.Map // has the IDs of the evicted points that no result has reported yet
 }
 
 type activeCommand struct {

@@ -7,15 +7,17 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
 )
 
 const (
-	// pointsDiskPercent is the share of the disk above which routine points are evicted.
+	// pointsDiskPercent is the share of the disk that routine points may take.
 	pointsDiskPercent = 10
 	// routineMarker is a file in each complete point that may be evicted.
 	routineMarker = "routine"
@@ -54,11 +56,10 @@ func (r *Runner) listPoints() (points []localPoint) {
 	return points
 }
 
-// evictionOrder returns the routine points, oldest first, except that each module's newest follows all the others.
-func evictionOrder(points []localPoint) []localPoint {
+// evictionOrder returns the routine points, oldest first. newest has the last of each module, and older the others.
+func evictionOrder(points []localPoint) (older, newest []localPoint) {
 	routine := slices.DeleteFunc(slices.Clone(points), func(p localPoint) bool { return !p.routine })
 	slices.SortStableFunc(routine, func(a, b localPoint) int { return a.written.Compare(b.written) })
-	var older, newest []localPoint
 	for i, p := range routine {
 		if slices.ContainsFunc(routine[i+1:], func(later localPoint) bool { return later.module == p.module }) {
 			older = append(older, p)
@@ -66,28 +67,79 @@ func evictionOrder(points []localPoint) []localPoint {
 			newest = append(newest, p)
 		}
 	}
-	return append(older, newest...)
+	return older, newest
 }
 
-// evictPoints deletes routine points until all points fit in limit bytes, and the disk has room for another like the task's own.
-// It returns their IDs.
-func (t *task) evictPoints(limit int64) (evicted []string) {
+// saveAndEvict writes a point. If the disk is full, it tries once more without the routine points that are not a module's newest.
+func (t *task) saveAndEvict(ctx context.Context, dir string) (command.BackupOut, error) {
+	isFull := func(err error) bool {
+		return errors.Is(err, mirror.ErrNoSpace) || errors.Is(err, restic.ErrFull) || errors.Is(err, syscall.ENOSPC)
+	}
+	out, err := t.savePoint(ctx, dir)
+	if isFull(err) && t.evictOlderPoints() {
+		out, err = t.savePoint(ctx, dir)
+	}
+	switch {
+	case isFull(err), errors.Is(err, restic.ErrNotInstalled):
+		return out, command.Refuse(command.Refused, "%v", err)
+	case err != nil:
+		return out, err
+	case t.Routine:
+		if err := os.WriteFile(filepath.Join(dir, routineMarker), nil, 0o600); err != nil {
+			return out, err
+		}
+	}
+	t.evictPoints(t.pointsLimit())
+	out.Evicted = t.takeEvicted()
+	return out, nil
+}
+
+func (r *Runner) takeEvicted() (ids []string) {
+	for id := range r.evicted.Range {
+		r.evicted.Delete(id)
+		ids = append(ids, id.(string))
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// evict deletes a point unless it is in use, and reports whether it has.
+func (t *task) evict(p localPoint) bool {
+	if p.id == t.Point || t.commandOnPoint(p.id) != nil || os.RemoveAll(t.pointDirectory(p.module, p.id)) != nil {
+		return false
+	}
+	t.evicted.Store(p.id, nil)
+	return true
+}
+
+func (t *task) evictOlderPoints() (freed bool) {
+	older, _ := evictionOrder(t.listPoints())
+	for _, p := range older {
+		freed = t.evict(p) || freed
+	}
+	return freed
+}
+
+// evictPoints deletes routine points until they fit in limit bytes, and the disk has room for another like the task's own.
+func (t *task) evictPoints(limit int64) {
 	points := t.listPoints()
 	var total, own int64
 	for _, p := range points {
-		if total += p.bytes; p.id == t.Point {
+		if p.routine {
+			total += p.bytes
+		}
+		if p.id == t.Point {
 			own = p.bytes
 		}
 	}
-	for _, p := range evictionOrder(points) {
+	for _, p := range slices.Concat(evictionOrder(points)) {
 		if total <= limit && mirror.CheckSpace(t.StateDir, own) == nil {
 			break
 		}
-		if p.id != t.Point && t.commandOnPoint(p.id) == nil && os.RemoveAll(t.pointDirectory(p.module, p.id)) == nil {
-			total, evicted = total-p.bytes, append(evicted, p.id)
+		if t.evict(p) {
+			total -= p.bytes
 		}
 	}
-	return evicted
 }
 
 func (r *Runner) pointsLimit() int64 { return files.TotalSpace(r.StateDir) / 100 * pointsDiskPercent }

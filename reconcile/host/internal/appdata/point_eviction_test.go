@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
@@ -33,10 +34,28 @@ func TestEvictionTakesOnlyRoutinePoints(t *testing.T) {
 	for _, step := range []struct {
 		limit int64
 		want  []string
-	}{{60, nil}, {50, []string{"first"}}, {0, []string{"second", "only"}}, {0, nil}} {
-		if got := save.evictPoints(step.limit); !slices.Equal(got, step.want) {
+	}{{50, nil}, {40, []string{"first"}}, {30, []string{"second"}}, {0, []string{"only"}}, {0, nil}} {
+		save.evictPoints(step.limit)
+		if got := save.takeEvicted(); !slices.Equal(got, step.want) {
 			t.Errorf("evicted for %d bytes = %q, want %q", step.limit, got, step.want)
 		}
+	}
+}
+
+func TestFullDiskEvictsOnlyOlderPoints(t *testing.T) {
+	n := newNode(t, "", volumePart("data"))
+	n.in.Point, n.runner.StateDir = "point", testenv.SmallDisk(t)
+	for i, id := range []string{"older", "newest"} {
+		dir := n.runner.pointDirectory("shop", id)
+		n.must(os.MkdirAll(dir, 0o700))
+		n.must(os.WriteFile(filepath.Join(dir, routineMarker), nil, 0o600))
+		n.must(os.Chtimes(dir, time.Time{}, time.Unix(int64(i+1), 0)))
+	}
+	if err := n.try(command.BackupSave); command.ReasonOf(err) != command.Refused {
+		t.Errorf("error = %v, want a refusal", err)
+	}
+	if got := n.runner.takeEvicted(); !slices.Equal(got, []string{"older"}) {
+		t.Errorf("evicted = %q, want only the older point", got)
 	}
 }
 

@@ -32,14 +32,7 @@ func (t *task) runOnPoint(ctx context.Context, kind string) (out command.BackupO
 	t.store = backupstore.Open(backupstore.Target{Location: dir}, t.backupOwner(), pointPassword, "")
 	switch kind {
 	case command.BackupSave.Name:
-		if out, err = t.savePoint(ctx, dir); err != nil {
-			return out, errors.Join(err, os.RemoveAll(dir))
-		}
-		if t.Routine {
-			err = os.WriteFile(filepath.Join(dir, routineMarker), nil, 0o600)
-		}
-		out.Evicted = t.evictPoints(t.pointsLimit())
-		return out, err
+		return t.saveAndEvict(ctx, dir)
 	case command.RestoreStage.Name:
 		if !exists(dir) {
 			return out, fmt.Errorf("restore point %s is not on %s; choose a backup from mesh backup ls %s", t.Point, t.Node, t.Module)
@@ -58,7 +51,10 @@ func (t *task) savePoint(ctx context.Context, dir string) (out command.BackupOut
 		out, err = t.saveParts(ctx)
 		return err
 	})
-	return out, err
+	if err != nil {
+		return out, errors.Join(err, os.RemoveAll(dir))
+	}
+	return out, nil
 }
 
 // ExpirePoints deletes the restore points that the controller no longer lists. It needs no command, so a point also expires
