@@ -35,7 +35,8 @@ var (
 	bank       = recordsApp{"bank", onGitHost, "postgresql", 8081}
 	rolledBack = recordsApp{"orders", onGitHost, "postgresql", 8082}
 	notes      = recordsApp{"notes", hosted, "volume", 8083}
-	sixApps    = []recordsApp{bank, rolledBack, notes, {"wiki", onGitHost, "mysql", 8084}, {"kv", onGitHost, "redis", 8085}, {"site", snapshot, "", 8086}}
+	private    = recordsApp{"kv", onGitHost, "redis", 8085} // its repository has a credential
+	sixApps    = []recordsApp{bank, rolledBack, notes, {"wiki", onGitHost, "mysql", 8084}, private, {"site", snapshot, "", 8086}}
 
 	remote = recordsApp{"remote", onGitHost, "postgresql", 8087} // on n2, with its database on n1
 	edge   = recordsApp{"edge", onGitHost, "", 8088}             // on n3, and updated after the backup
@@ -97,6 +98,16 @@ func TestRecoverLostFirstMachine(t *testing.T) {
 		if status := m.shell("mesh status edge || true"); strings.Contains(status, "mesh deploy edge") || !strings.Contains(status, "mesh plan n3") {
 			t.Errorf("the status offers the older build of edge, or does not point to the plan:\n%s", status)
 		}
+
+		// The catalogue and the builder refuse to fetch a repository whose credential they cannot decrypt.
+		git := recoveryMachine(t, "git")
+		must(t, git.Start(t.Context()))
+		m.shell(`git clone -q "http://$1/kv.git" /srv/apps/kv`, git.Address)
+		private.push(m, "2")
+		m.shell("mesh deploy kv --yes")
+		if page := private.request(m, ""); !strings.HasPrefix(page, "version 2") {
+			t.Errorf("the page after a deploy from the git host:\n%s\nwant version 2", page)
+		}
 	})
 }
 
@@ -130,6 +141,7 @@ func installAndLoseMesh(t *testing.T) lostMesh {
 	for _, app := range sixApps {
 		lost.pages[app] = app.request(m, "saved")
 	}
+	m.shell(`echo token | mesh repo credential "http://$1/kv.git" --token-file -`, git.Address)
 	lost.catalogueKey = m.shell(hashCatalogueKey)
 
 	m.serveOnLoopback(lost.s3)
@@ -152,7 +164,7 @@ mesh backup target /srv/saved/backups --key-file recovery.key; mesh backup run; 
 	lost.pages[edge] = edge.request(n3, "")
 
 	must(t, m.CutPower(t.Context()))
-	must(t, git.CutPower(t.Context()))
+	must(t, git.Kill())
 	return lost
 }
 
