@@ -46,6 +46,7 @@ type restoreState struct {
 	Backup string `json:"backup"` // backup ID
 	Epoch  int64  `json:"epoch"`
 
+	BackupTime time.Time `json:"backupTime,omitzero"`
 	Began      time.Time `json:"began,omitzero"`
 	OldAddress string    `json:"oldAddress,omitempty"`
 	AtTarget   string    `json:"atTarget,omitempty"` // the backup's ID at the target

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -32,7 +34,9 @@ func (r *Restorer) restoreFromTarget(ctx context.Context) error {
 	if err := r.openTarget(); err != nil {
 		return err
 	}
-	_ = files.ReadJSON(r.layout().RestoreStateFile(), &r.state) // exists only after an earlier run
+	if err := files.ReadJSON(r.layout().RestoreStateFile(), &r.state); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
 	restored := r.state.Recovers && cmp.Or(r.BackupID, r.state.AtTarget) == r.state.AtTarget
 	if restored {
 		var err error
@@ -41,8 +45,12 @@ func (r *Restorer) restoreFromTarget(ctx context.Context) error {
 		}
 	}
 	if restored {
+		address := r.Address
 		if err := r.loadInstallation(); err != nil {
 			return err
+		}
+		if address != "" && address != r.Address {
+			return fmt.Errorf("the mesh in %s is already restored at %s: omit --address, or first run mesh-genesis uninstall", r.Dir, r.Address)
 		}
 		return r.recoverModules(ctx)
 	}
@@ -84,23 +92,32 @@ func (r *Restorer) recoverModules(ctx context.Context) error {
 	for _, s := range run.Steps {
 		fmt.Fprintf(r.Out, "%-9s %s\n", s.State, s.Description)
 	}
+	fmt.Fprintf(r.Out, "\nthe mesh is as of %s; for a module that was launched later, run mesh backup restore MODULE\n", r.state.BackupTime.UTC().Format(time.RFC3339))
 	if run.State != api.RunSucceeded {
 		return fmt.Errorf("%s; deferred steps continue by themselves, and the same command repeats the failed ones", run.Message)
 	}
-	fmt.Fprintf(r.Out, "\nthe modules are recovered, and backups go to %s again\nexport MESH_CONTEXT=%s\n", r.From, r.layout().OperatorFile())
+	if slices.ContainsFunc(run.Steps, func(s api.BackupStep) bool { return s.State == api.StepDeferred }) {
+		fmt.Fprintln(r.Out, "the deferred nodes still need the commands above")
+	}
+	fmt.Fprintf(r.Out, "the lost modules are recovered, and backups go to %s again\nexport MESH_CONTEXT=%s\n", r.From, r.layout().OperatorFile())
 	return nil
 }
 
 // useTarget gives the mesh the target's present location and credentials. A recovery that is in progress already has them.
 func (r *Restorer) useTarget(ctx context.Context, client *apiclient.Client) error {
+	backups, keyErr := api.BackupShow.Do(ctx, client, api.None{})
 	status, err := api.BackupStatusShow.Do(ctx, client, api.None{})
-	if err != nil {
+	if err := errors.Join(keyErr, err); err != nil {
 		return err
+	}
+	if backups.Key == nil || backups.Key.Recipient != r.Key.Recipient() {
+		return errors.New("--key-file is not this mesh's recovery key")
 	}
 	run, err := api.BackupTargetSet.Do(ctx, client, api.BackupTargetIn{
 		Target: api.BackupTarget(r.target.Target), Secret: r.Key.TargetSecret(), Recipient: r.Key.Recipient(), Node: r.Node,
 	})
 	if refusal, refused := errors.AsType[*api.Error](err); refused && refusal.Code == api.CodeConflict && status.Location == r.From {
+		fmt.Fprintln(r.Out, "      the target keeps its earlier credentials, because "+refusal.Message)
 		return nil
 	}
 	for err == nil && run.State == api.RunRunning {
@@ -178,6 +195,9 @@ func (r *Restorer) resealSecrets(ctx context.Context, client *apiclient.Client, 
 	if len(run.Secrets) == 0 {
 		return nil
 	}
+	for _, secret := range run.Secrets {
+		fmt.Fprintf(r.Out, "      %s: secret %s goes to %s, whose key is %s\n", run.Module, secret.Name, secret.Node, pki.KeyFingerprint(secret.SealingKey))
+	}
 	resealed, err := r.Key.Reseal(run.Module, run.Secrets)
 	if err != nil {
 		return err
@@ -196,13 +216,15 @@ func (r *Restorer) withoutGitHost(run func(context.Context) (string, error)) fun
 		if !r.state.Recovers || !r.services.HasSource() || ctx.Err() != nil {
 			return "", err
 		}
-		return fmt.Sprintf("skipped: %v; run mesh-genesis install when the git host is back", err), nil
+		return fmt.Sprintf("skipped: %v; if the git host is down, run mesh-genesis install when it is back", err), nil
 	}
 }
 
 // newRestoreState returns the state of a restore that begins now.
 func (r *Restorer) newRestoreState() restoreState {
-	state := restoreState{Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now()), Began: time.Now(), OldAddress: r.backup.Address}
+	state := restoreState{
+		Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now()), BackupTime: r.backup.Made, Began: time.Now(), OldAddress: r.backup.Address,
+	}
 	if r.target != nil {
 		withImages, _ := r.target.find(recovery.PartImages)
 		state.AtTarget, state.Recovers = r.target.backups[0].ID, withImages != nil

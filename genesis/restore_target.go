@@ -218,6 +218,9 @@ func (r *Restorer) restoreRepositories(ctx context.Context) error {
 	}
 	restored := filepath.Join(staging, filepath.Base(dir))
 	entries, err := os.ReadDir(restored)
+	if err != nil {
+		return err
+	}
 	for _, entry := range entries {
 		switch from, to := filepath.Join(restored, entry.Name()), filepath.Join(dir, entry.Name()); {
 		case !fsutil.Exists(to):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -19,25 +20,31 @@ func (b *Backup) Prepare(ctx context.Context, c *extension.Context, by string) (
 
 // WriteImages writes the imported images, and each module's newest, deployed, pinned and rollback versions, as a tar archive. It is
 // not encrypted, so that a backup target can store unchanged images once. A version that the registry lacks is skipped.
-func (b *Backup) WriteImages(ctx context.Context, q extension.Queryer, w io.Writer) error {
+// The result names the modules of which that was a deployed or pinned one.
+func (b *Backup) WriteImages(ctx context.Context, q extension.Queryer, w io.Writer) (lacking []string, _ error) {
 	client, err := b.config.Registry(ctx, q)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer client.Close()
-	rows, err := q.Query(ctx, `SELECT module, digest FROM (`+releasesSQL+`) used UNION SELECT module, digest FROM mesh.manifests ORDER BY 1, 2`)
+	rows, err := q.Query(ctx, `
+SELECT module, digest, required IS TRUE FROM (`+releasesSQL+`) used (module, digest, newest, required)
+FULL JOIN mesh.manifests USING (module, digest) ORDER BY 1, 2`)
 	if err != nil {
-		return fmt.Errorf("list the module versions to back up: %w", err)
+		return nil, fmt.Errorf("list the module versions to back up: %w", err)
 	}
-	versions, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct{ Module, Digest string }])
+	versions, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct {
+		Module, Digest string
+		Required       bool
+	}])
 	if err != nil {
-		return fmt.Errorf("list the module versions to back up: %w", err)
+		return nil, fmt.Errorf("list the module versions to back up: %w", err)
 	}
 	mappings, err := client.Mappings(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return client.WriteArchive(w, func(packer *registry.Packer) error {
+	err = client.WriteArchive(w, func(packer *registry.Packer) error {
 		for _, mapping := range mappings {
 			if err := packer.Mapping(ctx, mapping.Name); err != nil {
 				return err
@@ -49,6 +56,9 @@ func (b *Backup) WriteImages(ctx context.Context, q extension.Queryer, w io.Writ
 				return err
 			}
 			if len(missing) > 0 {
+				if v.Required {
+					lacking = append(lacking, v.Module)
+				}
 				continue
 			}
 			if err := packer.Module(ctx, v.Module, v.Digest); err != nil {
@@ -57,6 +67,7 @@ func (b *Backup) WriteImages(ctx context.Context, q extension.Queryer, w io.Writ
 		}
 		return nil
 	})
+	return slices.Compact(lacking), err
 }
 
 // Recipient returns the public recovery key, or "" if the mesh has none.

@@ -140,7 +140,7 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	case api.RunBackup:
 		if r.Failure == "" {
 			r.Message = api.DataBackup{ID: r.ID, Parts: r.Saved}.Inconsistency()
-			r.addToMessage(append(r.Notes, r.describeMeshGaps()))
+			r.addToMessage(slices.Concat(r.Notes, r.meshGaps()))
 		}
 	case api.RunTrial:
 		r.concludeTrial()

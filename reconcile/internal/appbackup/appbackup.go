@@ -37,7 +37,7 @@ type Config struct {
 	// MeshBackup returns that backup.
 	MeshBackup func(ctx context.Context, c *extension.Context, by string) (api.File, error)
 	// MeshImages writes the images that belong to it.
-	MeshImages func(ctx context.Context, q extension.Queryer, w io.Writer) error
+	MeshImages func(ctx context.Context, q extension.Queryer, w io.Writer) (lacking []string, _ error)
 	// Delivery and ReaddressBuilder let a recovery tell the nodes the mesh's new address.
 	Delivery         *delivery.Delivery
 	ReaddressBuilder func(ctx context.Context, tx pgx.Tx, node string) error

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"slices"
 	"strings"
@@ -53,7 +52,7 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 			r.Notes = append(r.Notes, "anything that was written to the new data on "+s.Node+" is discarded, because its host is too old to keep it")
 		}
 	}
-	if s.KeepAll {
+	if s.KeepAll || r.isPartialMeshBackup() {
 		in.Keep = api.BackupRetention{Last: math.MaxInt32}
 	} else if s.Action == command.BackupExpire.Name {
 		current, err := readSettings(ctx, tx)
@@ -302,7 +301,7 @@ func (s *service) download(ctx context.Context, c *extension.MethodContext, in a
 		return nil, &api.Error{Code: api.CodeUnauthenticated, Message: "the ticket is unknown, or its backup has ended"}
 	}
 	if hasMeshPart(r.Plan[r.currentStep()].Parts, recovery.PartImages) {
-		return func(ctx context.Context, w io.Writer) error { return s.MeshImages(ctx, c.Store, w) }, nil
+		return s.meshImages(c.Context), nil
 	}
 	return s.MeshBackup(ctx, c.Context, r.By)
 }

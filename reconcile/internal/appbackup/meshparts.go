@@ -1,53 +1,88 @@
 package appbackup
 
 import (
+	"context"
+	"io"
 	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
 // recoverySteps returns the steps that add to the mesh's own backup what a recovery needs. node saves the state, and they follow
-// that, so they include everything that it refers to. If one fails, the run fails but records the other parts.
+// that, so they include everything that it refers to. If one fails, the run fails but records the other parts. Those of an old host
+// are skipped.
 func (p *planner) recoverySteps(node string) (steps []step) {
 	add := func(node string, names ...string) {
-		supports := func(n compose.Node) bool {
-			return n.Name == node && slices.Contains(n.Capabilities, command.CapabilityRestorePoints)
-		}
 		s := step{Action: command.BackupSave.Name, Node: node, Optional: true}
 		for _, name := range names {
 			s.Parts = append(s.Parts, api.BackupPart{Kind: api.PartMesh, Name: name, Node: node})
 		}
-		if slices.ContainsFunc(p.mesh.Nodes, supports) {
-			steps = append(steps, s)
+		if p.checkCapability(node, command.CapabilityRestorePoints) != nil {
+			s.State = api.StepSkipped
 		}
+		steps = append(steps, s)
 	}
 	add(node, recovery.PartImages)
-	add(p.catalogueNode(), recovery.PartCredentials, recovery.PartRepositories)
+	if node := p.catalogueNode(); node != "" {
+		add(node, recovery.PartCredentials, recovery.PartRepositories)
+	}
 	return steps
 }
 
-// catalogueNode returns a reachable node with the catalogue, or "". A mesh with several hosts no repositories.
-func (p *planner) catalogueNode() string {
+// catalogueNode returns a node with the catalogue, preferably a reachable one. A mesh with several hosts no repositories.
+func (p *planner) catalogueNode() (found string) {
 	for _, node := range append([]string{p.settings.Node}, p.assigned["catalogue"]...) {
-		if _, deployed := p.deployed["catalogue"][node]; deployed && p.checkNodes(node) == nil {
-			return node
+		if _, deployed := p.deployed["catalogue"][node]; deployed && p.checkNodes(found) != nil {
+			found = node
 		}
 	}
-	return ""
+	return found
 }
 
 func hasMeshPart(parts []api.BackupPart, name string) bool {
 	return slices.ContainsFunc(parts, func(part api.BackupPart) bool { return part.Kind == api.PartMesh && part.Name == name })
 }
 
-// describeMeshGaps warns about a backup of the mesh from which the modules cannot be recovered.
-func (r *run) describeMeshGaps() string {
-	if r.Module != api.MeshBackups || hasMeshPart(r.Saved, recovery.PartImages) {
-		return ""
+// meshImages returns the images for the mesh's backup in progress, and notes there the deployed versions that are missing.
+func (s *service) meshImages(c *extension.Context) api.File {
+	return func(ctx context.Context, w io.Writer) error {
+		lacking, err := s.MeshImages(ctx, c.Store, w)
+		if err != nil {
+			return err
+		}
+		if len(lacking) == 0 {
+			return nil
+		}
+		return c.Transact(ctx, func(tx pgx.Tx) error {
+			r, err := activeRun(ctx, tx, api.MeshBackups, "FOR UPDATE")
+			if r == nil {
+				return err
+			}
+			r.note("it lacks the deployed images of " + strings.Join(lacking, ", ") + ", because the registry does; build and deploy those modules")
+			return r.save(ctx, tx)
+		})
 	}
-	node := r.Plan[0].Node
-	return "it lacks the images, repositories and git credentials, because mesh-host on " + node + " is too old; " + compose.UpgradeHost(node) + " upgrades it"
+}
+
+// meshGaps describes the parts of the mesh's backup that were skipped.
+func (r *run) meshGaps() (gaps []string) {
+	for _, s := range r.Plan {
+		if r.Module == api.MeshBackups && s.State == api.StepSkipped {
+			gaps = append(gaps, "it lacks the "+api.DescribeParts(s.Parts)+", because mesh-host on "+s.Node+" is too old; "+compose.UpgradeHost(s.Node)+" upgrades it")
+		}
+	}
+	return gaps
+}
+
+// isPartialMeshBackup reports whether the run lacks something that a recovery needs, and so must not make the complete backups expire.
+func (r *run) isPartialMeshBackup() bool {
+	failed := func(s step) bool { return s.Optional && s.State == api.StepFailed }
+	return r.Module == api.MeshBackups && (len(r.Notes) > 0 || slices.ContainsFunc(r.Plan, failed))
 }

@@ -19,6 +19,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// stallTimeout is how long a step counts as running while it only waits for a host.
+const stallTimeout = 15 * time.Minute
+
 // recoveryState is the row of mesh.recovery.
 type recoveryState struct {
 	By         string                      `json:"by,omitempty"` // empty until it is started
@@ -59,6 +62,9 @@ type recoveredModule struct {
 	// DoneBefore counts the steps that were done when that release began. A failed start is repeated once more are, because the
 	// module may depend on one of them.
 	DoneBefore int `json:"doneBefore,omitempty"`
+
+	Awaited      recoveryStep `json:"awaited,omitzero"` // its last obstacle
+	AwaitedSince time.Time    `json:"awaitedSince,omitzero"`
 }
 
 var errNoRecovery = &api.Error{
@@ -124,6 +130,11 @@ func (r *recoveryState) status() api.BackupRun {
 		}
 		if state := r.Modules[name].State; state != api.StepDone {
 			left, deferred = append(left, name), deferred || state == api.StepDeferred
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Nodes)) {
+		if r.Nodes[name].State == api.StepFailed {
+			left = append(left, "node "+name)
 		}
 	}
 	if len(left) > 0 {

@@ -117,7 +117,7 @@ func hasReported(last delivery.Pushed) bool {
 
 // hasSurvived reports whether a node's machine is known to be the one that ran its modules.
 func hasSurvived(last delivery.Pushed) bool {
-	return hasReported(last) && len(last.Report.Resources) > 0
+	return hasReported(last) && (last.Report.Seen > 0 || len(last.Report.Resources) > 0)
 }
 
 // nameAsLost accepts an operator's word that a node is lost, unless the node contradicts it.
@@ -156,8 +156,8 @@ func (r *recoveryState) markLost(ctx context.Context, c *extension.Context, tx p
 			r.reopen(module)
 		}
 	}
-	for _, module := range p.modulesWithData() {
-		lost := slices.DeleteFunc(r.lostParts(p, p.deployedData(module)), func(part api.BackupPart) bool {
+	for _, module := range slices.Sorted(maps.Keys(p.mesh.Manifests)) {
+		lost := slices.DeleteFunc(r.lostParts(p, p.ownedData(module)), func(part api.BackupPart) bool {
 			return !slices.Contains(p.mesh.ProviderNodes(part.Node), name)
 		})
 		if len(lost) == 0 || p.removals[module].Run != "" {
@@ -168,6 +168,14 @@ func (r *recoveryState) markLost(ctx context.Context, c *extension.Context, tx p
 		}
 	}
 	return nil
+}
+
+// ownedData returns a module's deployed data, or the databases and volumes that it has left if it has no replica.
+func (p *planner) ownedData(module string) []api.BackupPart {
+	if len(p.deployed[module]) > 0 {
+		return p.deployedData(module)
+	}
+	return p.presentData(module)
 }
 
 // lostParts returns those of the parts that were on lost nodes. A cluster's database is lost with its last member.
@@ -199,7 +207,7 @@ func (r *recoveryState) stopWithoutData(ctx context.Context, c *extension.Contex
 			continue
 		}
 		m := r.reopen(user)
-		m.Start = m.Start || !slices.Contains(stopped, user)
+		m.Start = m.Start || (len(p.deployed[user]) > 0 && !slices.Contains(stopped, user))
 		if err := inventory.SetStopped(ctx, c, tx, user, true); err != nil {
 			return err
 		}
@@ -243,7 +251,7 @@ func (p *planner) assignedData(module string) []api.BackupPart {
 // withdrawLoss completes the data that counts as missing only because a node was named as lost.
 func (r *recoveryState) withdrawLoss(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, name string) error {
 	lostKinds := func(module string) (kinds []string) {
-		for _, part := range r.lostParts(p, append(p.deployedData(module), p.assignedData(module)...)) {
+		for _, part := range r.lostParts(p, append(p.ownedData(module), p.assignedData(module)...)) {
 			kinds = append(kinds, dataKind(part))
 		}
 		return kinds

@@ -29,11 +29,13 @@ func (r recoverer) advanceModule(ctx context.Context, tx pgx.Tx, module string, 
 	if m.Release != "" && m.State != api.StepFailed {
 		return m.followRelease(ctx, tx)
 	}
-	if len(r.p.assigned[module]) == 0 {
-		m.set(api.StepDone, "is not assigned to any node; mesh backup restore "+module+" --to NODE restores any data")
+	lacksData := len(r.p.incomplete[module]) > 0
+	if len(r.p.assigned[module]) == 0 || !r.ran(module, func(digest string) bool { return digest != "" }) {
+		if m.set(api.StepDone, "has no replica"); lacksData {
+			m.Message += ", so its lost data is not restored; mesh backup restore " + module + " --to NODE does that, with --provider for a database"
+		}
 		return nil
 	}
-	lacksData := len(r.p.incomplete[module]) > 0
 	if m.State == api.StepFailed && lacksData {
 		return nil
 	}
@@ -45,7 +47,7 @@ func (r recoverer) advanceModule(ctx context.Context, tx pgx.Tx, module string, 
 	case obstacle.State != "" && m.Release != "":
 		return nil
 	case obstacle.State != "":
-		m.recoveryStep = obstacle
+		m.await(obstacle, r.c.Clock.Now())
 		return nil
 	case !lacksData:
 		return r.startModule(ctx, tx, module, m)
@@ -53,11 +55,22 @@ func (r recoverer) advanceModule(ctx context.Context, tx pgx.Tx, module string, 
 		return r.restoreModule(ctx, tx, module, m)
 	}
 	scan, err := startScan(ctx, r.methodContext(tx), api.BackupModuleIn{Module: module})
-	if err == nil {
-		m.Run = scan.ID
-		m.set(api.StepRunning, "list the backups")
+	if err != nil {
+		return err
 	}
-	return err
+	m.Run = scan.ID
+	m.set(api.StepRunning, "list the backups")
+	return nil
+}
+
+// await shows an obstacle. One that outlasts [stallTimeout] is deferred, so that it keeps neither the installer nor the backups waiting.
+func (m *recoveredModule) await(obstacle recoveryStep, now time.Time) {
+	if m.recoveryStep = obstacle; m.Awaited != obstacle {
+		m.Awaited, m.AwaitedSince = obstacle, now
+	}
+	if obstacle.State == api.StepRunning && now.Sub(m.AwaitedSince) > stallTimeout {
+		m.set(api.StepDeferred, obstacle.Message+"; see mesh status")
+	}
 }
 
 func (r recoverer) methodContext(tx pgx.Tx) *extension.MethodContext {
@@ -143,10 +156,13 @@ func awaitOtherRuns(ctx context.Context, tx pgx.Tx, modules []string) (none reco
 		}
 	}
 	active, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL AND (module = $1 OR kind = $2)`, modules[0], api.RunTarget)
-	if len(active) > 0 {
-		return recoveryStep{api.StepRunning, "waiting for the " + active[0].Kind + " run " + active[0].ID}, err
+	if err != nil {
+		return none, err
 	}
-	return none, err
+	if len(active) > 0 {
+		return recoveryStep{api.StepRunning, "waiting for the " + active[0].Kind + " run " + active[0].ID}, nil
+	}
+	return none, nil
 }
 
 func (m *recoveredModule) followRun(ctx context.Context, tx pgx.Tx) error {
@@ -209,16 +225,35 @@ func (r recoverer) restoreModule(ctx context.Context, tx pgx.Tx, module string, 
 		return failure(fmt.Sprintf("its newest backup has only %s; restore it with mesh backup restore %s, or %s",
 			describeWithNodes(backups[0].Parts), module, adviseEmptyStart(module)))
 	}
-	versions, err := readSummaries(ctx, tx, module)
-	if err != nil {
-		return err
+	m.Notes = nil
+	for _, part := range r.lostParts(r.p, r.p.deployedData(module)) {
+		if indexOfPart(backups[0].Parts, part) < 0 {
+			m.Notes = append(m.Notes, fmt.Sprintf("the backup lacks the %s of %s", part, part.Node))
+		}
 	}
 	in := api.RestoreIn{MoveIn: api.MoveIn{Module: module, Secrets: &api.ResealedSecrets{Sealed: r.Resealed}}, Backup: source.ID}
-	// Data that has survived may have been migrated since, so it keeps its version.
-	if version := versions[source.ID]; version != nil && len(source.Parts) == len(backups[0].Parts) {
-		in.WithVersion = isNewer || !r.ran(module, version.Manifest)
+	if len(source.Parts) == len(backups[0].Parts) { // data that has survived may have been migrated since, so it keeps its version
+		if in.WithVersion, err = r.needsVersion(ctx, tx, in, isNewer); err != nil {
+			return err
+		}
+	}
+	if in.WithVersion {
+		m.Notes = append(m.Notes, "its build, config and secrets are from that time too")
 	}
 	return r.startRun(ctx, tx, m, request{RestoreIn: in, Source: &source, NewServers: true})
+}
+
+// needsVersion reports whether the mesh's backup may lack the version that wrote a module's backup, or its images.
+func (r recoverer) needsVersion(ctx context.Context, tx pgx.Tx, in api.RestoreIn, isNewer bool) (bool, error) {
+	record, err := r.readVersion(ctx, tx, in.Module, in.Backup)
+	if record == nil {
+		return false, err
+	}
+	if isNewer || !r.ran(in.Module, func(digest string) bool { return digest == record.Manifest }) {
+		return true, nil
+	}
+	missing, err := r.missingImages(ctx, tx, record)
+	return len(missing) > 0, err
 }
 
 // startRun starts a module's restore, unless a dry run shows that it needs the recovery key.
@@ -245,20 +280,23 @@ func (r recoverer) startRun(ctx context.Context, tx pgx.Tx, m *recoveredModule, 
 	return nil
 }
 
-// ran reports whether a node ran a build of a module at the time of the mesh's backup.
-func (r *recoveryState) ran(module, manifest string) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(r.Nodes)), func(n *recoveredNode) bool { return n.Versions[module].Manifest == manifest })
+// ran reports whether a node ran a matching build of a module at the time of the mesh's backup.
+func (r *recoveryState) ran(module string, matches func(digest string) bool) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(r.Nodes)), func(n *recoveredNode) bool { return matches(n.Versions[module].Manifest) })
 }
 
 // silentSurvivor returns a node that is not known to be lost and has not reported, or "".
 func (r *recoveryState) silentSurvivor(ctx context.Context, q extension.Queryer) (string, error) {
 	all, err := delivery.ReadPushedToAll(ctx, q, slices.Collect(maps.Keys(r.Nodes)))
+	if err != nil {
+		return "", err
+	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if !r.Nodes[name].Lost && !hasReported(all[name]) {
-			return name, err
+			return name, nil
 		}
 	}
-	return "", err
+	return "", nil
 }
 
 // createOnNewServers makes a restore create the databases of its dumps again, on the new machines of their nodes.
@@ -308,6 +346,9 @@ func (r recoverer) findUnapplied(ctx context.Context, tx pgx.Tx, module string) 
 		return nil, err
 	}
 	all, err := delivery.ReadPushedToAll(ctx, tx, r.p.assigned[module])
+	if err != nil {
+		return nil, err
+	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		last := all[name]
 		outcome, _ := last.Outcome(module)
@@ -316,7 +357,7 @@ func (r recoverer) findUnapplied(ctx context.Context, tx pgx.Tx, module string) 
 			nodes = append(nodes, name)
 		}
 	}
-	return nodes, err
+	return nodes, nil
 }
 
 func hasWorkloads(resources []schema.Resource) bool {

@@ -146,12 +146,14 @@ func (r recoverer) advanceNode(ctx context.Context, tx pgx.Tx, name string, node
 		}
 	}
 	switch obstacle := r.nodeObstacle(name, node, last); {
-	case name == r.FirstNode && !hasReported(last):
+	case name == r.FirstNode && !hasReported(last) && r.c.Clock.Now().Sub(r.Started) < stallTimeout:
 		node.set(api.StepRunning, "waiting for its first report")
 	case obstacle != "":
 		node.set(api.StepDeferred, obstacle)
 	case node.Lost:
 		return r.reinstall(ctx, tx, node, last)
+	case last.Restored && !hasSurvived(last) && len(last.Resources) > 0:
+		return failure("is a new machine; to restore its data, repeat mesh-genesis restore with --lost " + name)
 	default:
 		if last.Restored {
 			if _, err := r.send(ctx, tx, last, last.State, slices.Collect(maps.Keys(node.Versions))); err != nil {
@@ -166,6 +168,8 @@ func (r recoverer) advanceNode(ctx context.Context, tx pgx.Tx, name string, node
 // nodeObstacle returns why a node cannot be sent a declaration, with the remedy, or "".
 func (r recoverer) nodeObstacle(name string, node *recoveredNode, last delivery.Pushed) string {
 	switch conflicts := r.p.conflicts.On(name); {
+	case !hasReported(last) && name == r.FirstNode:
+		return "has not reported; see mesh-genesis status there"
 	case !hasReported(last) && node.Lost:
 		return "is lost; join another machine with the line from mesh node invite " + name + " --rejoin"
 	case !hasReported(last):
@@ -178,8 +182,6 @@ func (r recoverer) nodeObstacle(name string, node *recoveredNode, last delivery.
 	case node.Lost:
 	case last.Report.Seen > last.Generation:
 		return fmt.Sprintf("keeps running changes that the backup lacks; repeat them, compare with mesh plan %s, and run mesh push %[1]s", name)
-	case !hasSurvived(last) && len(last.Resources) > 0:
-		return "is a new machine; to restore its data, repeat mesh-genesis restore with --lost " + name
 	}
 	return ""
 }

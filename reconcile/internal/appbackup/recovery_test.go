@@ -3,6 +3,7 @@ package appbackup
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -88,6 +89,10 @@ func TestRecoveryReturnsDeployedVersionsWithTheirData(t *testing.T) {
 	m.assignAndDeploy(api.AssignIn{Module: "worker", Shares: map[string]string{postgresProvision: "shop"}}, "n3")
 	m.assignAndDeploy(api.AssignIn{Module: "site"}, "n2", "n3")
 	m.assignAndDeploy(api.AssignIn{Module: "unsaved"}, "n2")
+	m.record(application("idle", "1", withoutDatabase, withVolume))
+	m.assignAndDeploy(api.AssignIn{Module: "idle"}, "n2")
+	do(m, api.AssignmentRemove, api.UnassignIn{Module: "idle", Node: "n2"})
+	m.release(api.ReleaseIn{Module: "idle", Kind: api.ReleaseScale})
 	m.record(application("shop", "never deployed", withVolume, withJobs))
 	m.record(application("site", "never deployed", withoutDatabase))
 	wantError(m, api.BackupRestore, recoverLost("n2"), "was not restored from its backup target")
@@ -119,7 +124,7 @@ func TestRecoveryReturnsDeployedVersionsWithTheirData(t *testing.T) {
 	}
 	m.serving = true
 	m.wantNoLostWrites()
-	m.wantFindings()
+	m.wantFindings("backup.incomplete: a restore or move has left the files of idle incomplete")
 }
 
 func TestRecoveryRestoresOnlyTheNodesThatAreLost(t *testing.T) {
@@ -219,4 +224,10 @@ func TestMeshBackupRecordsItsStateWhenTheImagesFail(t *testing.T) {
 	if want := []string{"mesh state", "mesh state, mesh images"}; !slices.Equal(got, want) {
 		t.Errorf("backups = %q, want %q", got, want)
 	}
+	if m.keep.Last != math.MaxInt32 {
+		t.Errorf("retention = %+v, want every backup kept", m.keep)
+	}
+	m.hosts["n1"].old = true
+	m.hosts["n1"].report()
+	m.wantEnd(do(m, api.BackupStart, in).Runs[0], api.RunSucceeded, "it lacks the mesh images")
 }

@@ -151,6 +151,8 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 		case due != nil:
 			warn("backup.missed", fmt.Sprintf("%s has missed the backup that was due at %s", displayName(m.Module), due.UTC().Format(time.RFC3339)),
 				"mesh backup status; mesh backup run "+m.Module)
+		case m.Module == api.MeshBackups && m.LastRun != nil && m.LastRun.Message != "":
+			warn("backup.uncovered", "the last backup of the mesh is incomplete: "+m.LastRun.Message, "then run mesh backup run "+m.Module)
 		}
 	}
 	return findings, err
