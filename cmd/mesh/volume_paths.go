@@ -43,7 +43,7 @@ func (a *app) setPathRules(method api.Call[api.PathRulesIn, api.PathRulesOut]) f
 		}
 		return callAndPrint(a, cmd, method, in, func(out api.PathRulesOut) {
 			a.printPathRules("", in.Module, out.Rules)
-			fmt.Fprintf(a.stdout, "this applies from the next deploy: repeat the command that was stopped, or run mesh deploy %s --keep-build\n", in.Module)
+			fmt.Fprintf(a.stdout, "this applies from the next deploy; to apply it now: mesh deploy %s --keep-build\n", in.Module)
 		})
 	}
 }
@@ -51,7 +51,9 @@ func (a *app) setPathRules(method api.Call[api.PathRulesIn, api.PathRulesOut]) f
 func (a *app) printPathRules(indent, module string, rules []api.PathRule) {
 	for _, rule := range rules {
 		verb := "discards"
-		if rule.Keep {
+		if rule.Pending {
+			verb = "needs a deploy to keep"
+		} else if rule.Keep {
 			verb = "keeps"
 		}
 		fmt.Fprintf(a.stdout, "%s%s/%s %s %s\n", indent, module, rule.Container, verb, rule.Path)

@@ -49,7 +49,7 @@ func TestDeployStopsForDataOutsideVolumes(t *testing.T) {
 	m.run("status", "notes").wantStdout("/app/my uploads in notes/run on n1: 2 files, 12B", "mesh volume add"+paths)
 	before := m.Node("n1").Pushed
 	m.run("config", "set", "notes", "A=b", "--deploy", "-y").wantExit(exitBlocked).wantStderr("mesh volume add"+paths, "mesh volume discard"+paths)
-	m.run("volume", "add", "notes", "/app/my uploads/").wantExit(exitDone).wantStdout("notes/run keeps /app/my uploads")
+	m.run("volume", "add", "notes", "/app/my uploads/").wantExit(exitDone).wantStdout("notes/run needs a deploy to keep /app/my uploads")
 	m.run("deploy", "notes", "--keep-build", "--no-backup", "-y").wantExit(exitBlocked).wantStderr("mesh volume add notes/run /app/thumbnails")
 	if after := m.Node("n1").Pushed; after != before {
 		t.Errorf("generation after the stopped deploys = %d, want %d", after, before)
@@ -65,6 +65,12 @@ func TestDeployStopsForDataOutsideVolumes(t *testing.T) {
 	}
 	m.run("config", "set", "older", "A=b", "--deploy", "-y").wantExit(exitBlocked).wantStderr("/app/a.db in older/run on n1: a database")
 	m.run("volume", "add", "older", "/app/a.db").wantExit(exitDone)
+	m.Hold(builtResult("older", "2", func(manifest *schema.Manifest) {
+		job := manifest.Resources[0]
+		job.ID, job.Type, job.When = "migrate", schema.TypeJob, schema.WhenRelease
+		manifest.Resources = append(manifest.Resources, job)
+	}))
+	m.run("deploy", "older", "--no-build", "-y").wantExit(exitBlocked).wantStderr("first run mesh deploy older --keep-build")
 	m.run("deploy", "older", "--keep-build", "-y").wantExit(exitDone)
 
 	m.run("volume", "add", "notes", "uploads").wantStderr("not an absolute path")
@@ -83,6 +89,7 @@ func TestLongWrittenFilesAreKeptOrSaved(t *testing.T) {
 	build := func(version, container string) {
 		c.Hold(builtResult("notes", version, func(m *schema.Manifest) {
 			m.Resources = []schema.Resource{{ID: container, Type: schema.TypeContainer, Image: c.image, Command: []string{"idle", version}, Networks: []string{"none"}}}
+			m.Resources[0].Files = []schema.ContainerFile{{Target: "/etc/app.conf", Content: new("port 80\n"), Mode: "0644"}}
 		}))
 	}
 	write := func(name, text string) {
@@ -111,6 +118,8 @@ func TestLongWrittenFilesAreKeptOrSaved(t *testing.T) {
 	want("/uploads/1.txt", "first note")
 
 	write("/db.json", "before the rollback")
+	c.run("config", "set", "notes", "A=c").wantExit(exitDone)
+	c.run(append(deploy, "--no-backup")...).wantExit(exitBlocked)
 	rollback := c.run("rollback", "notes", "-y").wantExit(exitDone).stderr
 	want("/uploads/1.txt", "first note")
 	follow(rollback, "backup restore")
@@ -135,7 +144,13 @@ func TestLongWrittenFilesAreKeptOrSaved(t *testing.T) {
 
 	c.run("status", "notes").wantStdout("notes/web keeps /db.json", "notes/server keeps /uploads")
 
+	c.run("exec", "notes", "--", "/app", "append", "/etc/app.conf", "user ada", "/app", "0").wantExit(exitDone)
+	build("4", "server")
+	follow(c.run(deploy...).wantExit(exitBlocked).stderr, "volume add notes/server /etc/app.conf")
+	c.run(deploy...).wantExit(exitDone)
+	want("/etc/app.conf", "user ada")
+
 	write("/other.json", "before the removal")
-	c.run("rm", "notes", "--delete-data", "--no-backup", "-y").wantExit(exitDone)
+	c.run("rm", "notes", "--delete-data", "--no-backup", "--confirm", "notes", "-y").wantExit(exitDone)
 	c.run("backup", "erase", "notes", "-y").wantStderr("notes has no restore point")
 }

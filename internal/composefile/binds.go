@@ -71,7 +71,7 @@ func (c *containerConverter) importMountedFile(ctx context.Context, source strin
 	if !readOnly {
 		mode |= 0o200
 		c.addWarning(c.keyPath("volumes"), "%s is imported as configuration, which each new container gets from the release; "+
-			"if writes must persist, the next deploy after one offers to keep them", relative)
+			"if writes must persist, keep it with mesh volume add", relative)
 	}
 	file.Mode = cmp.Or(file.Mode, fmt.Sprintf("%04o", mode))
 	if c.repository.hasCommittableContent(ctx, source) && !c.placeholders.hasSecretFrom(source) {

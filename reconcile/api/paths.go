@@ -25,6 +25,8 @@ type PathRule struct {
 	Container string `json:"container"` // its ID within the module
 	Path      string `json:"path"`      // a file or directory in the container
 	Keep      bool   `json:"keep"`      // false if the files are discarded
+	// Pending is set if a node reports that the files to keep are not in a volume yet.
+	Pending bool `json:"pending,omitzero"`
 }
 
 // WrittenPath is data that a container has written outside its volumes, and that no [PathRule] covers.

@@ -52,12 +52,15 @@ func setPathRules(ctx context.Context, c *extension.MethodContext, in api.PathRu
 		}
 	}
 	paths, err := inventory.ReadPaths(ctx, c.Tx, in.Module)
+	if err != nil {
+		return out, err
+	}
 	if len(paths.Rules) > maxPathRules {
 		return out, &api.Error{
 			Code: api.CodeInvalidInput, Message: fmt.Sprintf("a module can keep or discard at most %d paths", maxPathRules), Remedy: "name their directory instead",
 		}
 	}
-	return api.PathRulesOut{Rules: paths.Rules}, err
+	return api.PathRulesOut{Rules: paths.Rules}, nil
 }
 
 func checkPathRule(container schema.Resource, rule api.PathRule) error {

@@ -66,6 +66,12 @@ func (h *Host) removeAllContainers(ctx context.Context, deleteVolumes bool) erro
 	}
 	for _, c := range found {
 		_ = h.engine.Stop(ctx, c.ID) // if the graceful stop fails, the forced removal below kills the container
+		if !deleteVolumes && !c.IsJob() && !c.Next && !c.Previous {
+			if err := h.copyCarriedFiles(ctx, c); err != nil {
+				problems = append(problems, err)
+				continue
+			}
+		}
 		problems = append(problems, remove(ctx, c.ID))
 	}
 	if deleteVolumes {

@@ -344,6 +344,7 @@ func (h *Host) Run(ctx context.Context) error {
 func (h *Host) reconcileLoop(ctx context.Context) error {
 	retry := h.waits.FirstRetry
 	var pruner autoPruner
+	releasedVolumes := map[string]bool{}
 	defer h.prefetcher.stopStalePrefetch(nil)
 	for ctx.Err() == nil {
 		if h.restarting.Load() {
@@ -365,7 +366,7 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			h.log.Warn("reconcile pass aborted", "error", err)
 		}
-		if err := h.holdUnusedVolumes(ctx); err != nil && ctx.Err() == nil {
+		if err := h.holdUnusedVolumes(ctx, releasedVolumes); err != nil && ctx.Err() == nil {
 			h.log.Warn("failed to protect unused volumes from the engine's pruning", "error", err)
 		}
 		h.supervisor.TrimLogs()

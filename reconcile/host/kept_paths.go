@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
+	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -193,6 +194,13 @@ func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(laye
 	if !slices.ContainsFunc(changes.Changes, func(c engine.Change) bool { return written.Covers([]string{v.Path}, c.Path) }) {
 		return nil
 	}
+	var size int64
+	for _, c := range changes.Changes {
+		size += c.Size
+	}
+	if err := mirror.CheckSpace(v.Dir, size); err != nil {
+		return faultError{err, schema.Fault{Reason: schema.FaultDiskFull}}
+	}
 	t.taken = append(t.taken, v.Path)
 	return store(v, changes, t.opener(ctx, t.old.ID))
 }
@@ -254,7 +262,11 @@ func (u *moduleUpdate) storeCarriedFiles(ctx context.Context, c engine.Container
 	if err := u.suspend(ctx, c); err != nil {
 		return err
 	}
-	return u.copyCarriedFiles(ctx, c)
+	err := u.copyCarriedFiles(ctx, c)
+	if isRemoved := len(u.resources) == 0; isRemoved && u.skipsPoint(c) && faultOf(err).Reason == schema.FaultDiskFull {
+		return nil // mesh rm --no-backup must work on a full disk
+	}
+	return err
 }
 
 func (h *Host) copyCarriedFiles(ctx context.Context, c engine.Container) error {

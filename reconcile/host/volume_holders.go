@@ -8,12 +8,13 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// holdUnusedVolumes protects the volumes of stopped and unassigned modules from `docker volume prune`.
-func (h *Host) holdUnusedVolumes(ctx context.Context) error {
+// holdUnusedVolumes protects the volumes of stopped and unassigned modules from `docker volume prune`. released has the
+// paths of the volumes that are known to have no holder.
+func (h *Host) holdUnusedVolumes(ctx context.Context, released map[string]bool) error {
 	h.mu.Lock()
-	unused := slices.DeleteFunc(slices.Clone(h.volumes), func(v schema.Volume) bool { return v.InUse })
+	due := slices.DeleteFunc(slices.Clone(h.volumes), func(v schema.Volume) bool { return v.InUse && released[v.Path] })
 	h.mu.Unlock()
-	if len(unused) == 0 {
+	if len(due) == 0 {
 		return nil
 	}
 	done, err := h.lockMachine(ctx) // the engine would recreate a volume that a command has just deleted
@@ -23,7 +24,12 @@ func (h *Host) holdUnusedVolumes(ctx context.Context) error {
 	defer done()
 	volumes, err := h.listVolumes(ctx, nil)
 	for engineName, v := range volumes {
-		if slices.ContainsFunc(unused, func(other schema.Volume) bool { return other.Path == v.Path }) {
+		switch i := slices.IndexFunc(due, func(other schema.Volume) bool { return other.Path == v.Path }); {
+		case i < 0:
+		case due[i].InUse:
+			released[v.Path] = h.engine.ReleaseVolume(ctx, engineName) == nil
+		default:
+			delete(released, v.Path)
 			err = errors.Join(err, h.engine.HoldVolume(ctx, engineName))
 		}
 	}

@@ -28,6 +28,8 @@ const (
 	startupDirectory = "startups"
 	// assumedStartup stands in for the record of a container that an older host has created.
 	assumedStartup = 10 * time.Second
+	// maxStartup is the age from which a container may have data although it has never passed its health check.
+	maxStartup = 5 * time.Minute
 	// fileClockLag is how far the times of files can be behind the clock.
 	fileClockLag = 20 * time.Millisecond
 	// The pause between two scans for the report is at least scanInterval, and scanPauseFactor times the duration of the first.
@@ -71,7 +73,9 @@ func (h *Host) recordReady(ctx context.Context, c engine.Container) {
 	if files.ReadJSON(h.startupFile(c.ID), &startup) != nil || !startup.Ready.IsZero() {
 		return
 	}
-	startup.Ready = time.Now().Add(-fileClockLag)
+	if startup.Ready = time.Now().Add(-fileClockLag); time.Since(c.Started) > maxStartup {
+		startup.Ready = c.Started.Add(maxStartup)
+	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // the time alone is enough for most containers
 	defer cancel()
 	if changes, err := h.readLayer(ctx, c, layer.IsDisposable); err == nil {
@@ -101,12 +105,12 @@ func mountedPaths(c engine.Container, except map[string]string) (targets []strin
 }
 
 // readLayer lists what would be deleted with a container.
-func (h *Host) readLayer(ctx context.Context, c engine.Container, skip func(string) bool) (engine.Layer, error) {
-	changes, err := h.engine.ReadLayer(ctx, c.ID, func(name string) bool {
-		return skip(name) || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return written.Within(name, m.Target) })
+func (h *Host) readLayer(ctx context.Context, c engine.Container, skip func(name, workingDir string) bool) (engine.Layer, error) {
+	changes, err := h.engine.ReadLayer(ctx, c.ID, func(name, workingDir string) bool {
+		return skip(name, workingDir) || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return written.Within(name, m.Target) })
 	})
 	for target, source := range h.mountedFiles(c) {
-		if info, err := os.Stat(source); err == nil && !skip(target) {
+		if info, err := os.Stat(source); err == nil && !skip(target, changes.WorkingDir) {
 			changes.Changes = append(changes.Changes, engine.Change{Path: target, Size: info.Size(), Modified: info.ModTime(), Source: source})
 		}
 	}
@@ -114,14 +118,15 @@ func (h *Host) readLayer(ctx context.Context, c engine.Container, skip func(stri
 }
 
 func (h *Host) readLayerAt(ctx context.Context, c engine.Container, dir string) (engine.Layer, error) {
-	return h.readLayer(ctx, c, func(name string) bool { return !written.Within(dir, name) && !written.Covers([]string{dir}, name) })
+	return h.readLayer(ctx, c, func(name, _ string) bool { return !written.Within(dir, name) && !written.Covers([]string{dir}, name) })
 }
 
 // findData returns the data that would be lost with a container, apart from the settled paths.
 func (h *Host) findData(ctx context.Context, c engine.Container, settled []string) ([]written.Path, error) {
 	survey := layer.Survey{Started: c.Started, Single: slices.Collect(maps.Keys(h.mountedFiles(c)))}
 	recorded := files.ReadJSON(h.startupFile(c.ID), &survey.Startup) == nil
-	neverServed := c.Started.IsZero() || (recorded && survey.Startup.Ready.IsZero()) || (!recorded && hasFinished(c))
+	starting := recorded && time.Since(c.Started) < maxStartup
+	neverServed := c.Started.IsZero() || (survey.Startup.Ready.IsZero() && (starting || hasFinished(c)))
 	if neverServed || ownmodules.Has(c.Labels[engine.LabelModule]) {
 		return nil, nil
 	}
@@ -129,11 +134,11 @@ func (h *Host) findData(ctx context.Context, c engine.Container, settled []strin
 		settled = append(slices.Clip(settled), v.Path)
 	}
 	var err error
-	survey.Layer, err = h.readLayer(ctx, c, func(name string) bool { return written.Covers(settled, name) || layer.IsDisposable(name) })
+	survey.Layer, err = h.readLayer(ctx, c, func(name, dir string) bool { return written.Covers(settled, name) || layer.IsDisposable(name, dir) })
 	if err != nil {
 		return nil, err
 	}
-	if !recorded {
+	if survey.Startup.Ready.IsZero() {
 		survey.Startup.Ready = survey.Created.Add(assumedStartup)
 	}
 	opened := 0
@@ -241,7 +246,7 @@ func (h *Host) reportWrittenFiles(r *schema.Report) {
 // saveDataAndRemove removes a container, and first saves its data in a restore point. A failure to save is reported but
 // prevents nothing, because a rollback must work on a full disk.
 func (u *moduleUpdate) saveDataAndRemove(ctx context.Context, c engine.Container) error {
-	if until, skip := u.written.noPoint.Load(c.ID); !skip || time.Now().After(until.(time.Time)) {
+	if !u.skipsPoint(c) {
 		u.saveData(ctx, c)
 	}
 	if err := u.retainLogAndRemove(ctx, c); err != nil {
@@ -254,6 +259,11 @@ func (u *moduleUpdate) saveDataAndRemove(ctx context.Context, c engine.Container
 	return nil
 }
 
+func (h *Host) skipsPoint(c engine.Container) bool {
+	until, found := h.written.noPoint.Load(c.ID)
+	return found && time.Now().Before(until.(time.Time))
+}
+
 func (u *moduleUpdate) saveData(ctx context.Context, c engine.Container) {
 	settled := schema.PathRulesOf(c.Labels).Discard
 	if successor, declared := findResourceByID(u.resources, c.Resource()); declared {
@@ -264,7 +274,7 @@ func (u *moduleUpdate) saveData(ctx context.Context, c engine.Container) {
 	}
 	point := written.Point{Module: u.module, Epoch: u.declaration.Epoch, Generation: u.declaration.Generation, Time: clock.Now().UTC()}
 	var err error
-	if point.Paths, err = u.findData(ctx, c, settled); len(point.Paths) > 0 {
+	if point.Paths, err = u.findData(ctx, c, settled); err == nil && len(point.Paths) > 0 {
 		err = appdata.SaveWrittenPoint(u.layout.State, point, func(v layer.Volume) error {
 			changes, err := u.readLayerAt(ctx, c, v.Path)
 			if err != nil {

@@ -67,6 +67,9 @@ SELECT `+pathRulesSQL+`->$1::text, EXISTS (SELECT FROM mesh.unchecked_modules WH
 		var section struct{ Paths []api.WrittenPath }
 		_ = json.Unmarshal(reported[node], &section) // one node's malformed list must not hide the others
 		for _, found := range section.Paths {
+			for i, r := range p.Rules {
+				p.Rules[i].Pending = r.Pending || (r.Keep && found.Resource == module+"/"+r.Container && written.Within(found.Path, r.Path))
+			}
 			if found.Node = node; schema.ModuleOf(found.Resource) == module && !p.Covers(found) {
 				p.Written = append(p.Written, found)
 			}

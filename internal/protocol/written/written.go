@@ -82,7 +82,7 @@ type ScanIn struct {
 	Module string `json:"module"`
 	// Containers maps the resources that a release replaces or removes to the paths that it keeps or discards.
 	Containers map[string][]string `json:"containers"`
-	// NoPoint makes the host write no [Point] for these containers during the release.
+	// NoPoint makes the host write no [Point] for these containers until the module's next scan.
 	NoPoint bool `json:"noPoint,omitzero"`
 }
 

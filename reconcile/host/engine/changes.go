@@ -39,7 +39,7 @@ const maxStatCalls = 200
 // ReadLayer lists a container's changes, except the paths for which skip is true. It must then be true for all paths below too.
 //
 // The engine's own comparison reads the whole image, which takes seconds. On overlayfs, ReadLayer lists the upper directory instead.
-func (e *Engine) ReadLayer(ctx context.Context, id string, skip func(name string) bool) (layer Layer, err error) {
+func (e *Engine) ReadLayer(ctx context.Context, id string, skip func(name, workingDir string) bool) (layer Layer, err error) {
 	found, err := e.cli.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
 	if err != nil {
 		return layer, wrapEngineError("inspect container", id, err)
@@ -48,10 +48,11 @@ func (e *Engine) ReadLayer(ctx context.Context, id string, skip func(name string
 	if config := found.Container.Config; config != nil {
 		layer.WorkingDir = config.WorkingDir
 	}
+	skipName := func(name string) bool { return skip(name, layer.WorkingDir) }
 	if upper, lower := overlayDirectories(found.Container); upper != "" {
-		layer.Changes, err = walkUpperDirectory(ctx, upper, lower, skip)
+		layer.Changes, err = walkUpperDirectory(ctx, upper, lower, skipName)
 	} else {
-		layer.Changes, err = e.diff(ctx, id, skip)
+		layer.Changes, err = e.diff(ctx, id, skipName)
 	}
 	return layer, err
 }

@@ -39,7 +39,7 @@ func TestLongReadLayerAgreesWithTheDiffOnEachEngine(t *testing.T) {
 		archive.Write([]byte("text"))
 		id, skip := holderPrefix+volume, func(name string) bool { return !strings.HasPrefix(name, "/notes") }
 		unpackErr := errors.Join(archive.Close(), e.Unpack(ctx, id, &content))
-		layer, layerErr := e.ReadLayer(ctx, id, skip)
+		layer, layerErr := e.ReadLayer(ctx, id, func(name, _ string) bool { return skip(name) })
 		compared, diffErr := e.diff(ctx, id, skip)
 		if err := errors.Join(unpackErr, layerErr, diffErr); err != nil {
 			t.Fatal(err)

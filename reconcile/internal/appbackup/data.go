@@ -162,6 +162,9 @@ func (p *planner) files(module, node string, manifest schema.Manifest) (parts []
 		parts = append(parts, api.BackupPart{Kind: api.PartVolume, Name: name, Node: node})
 	}
 	for _, v := range p.volumes[module] {
+		if !v.InUse && p.discards(module, v.Name) {
+			continue
+		}
 		if name := imageVolumeName(manifest, v.Volume); v.Node == node && name != "" && !slices.ContainsFunc(storage.Volumes, v.HasName) {
 			parts = append(parts, api.BackupPart{Kind: api.PartVolume, Name: name, Node: node})
 		}

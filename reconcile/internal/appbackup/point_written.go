@@ -74,6 +74,12 @@ func addWrittenPoint(ctx context.Context, c *extension.Context, tx pgx.Tx, node 
 	return nil
 }
 
+// discards reports whether a volume belongs to a path that is no longer kept.
+func (p *planner) discards(module, volume string) bool {
+	container, kept, ok := written.ParseVolumeName(volume)
+	return ok && slices.Contains(p.mesh.PathRules[module], api.PathRule{Container: container, Path: kept})
+}
+
 // checkCanKeep refuses to restore a kept path that the container would not get.
 func (p *planner) checkCanKeep(module, node string, part api.BackupPart) error {
 	container, kept, ok := written.ParseVolumeName(part.Name)
@@ -83,7 +89,7 @@ func (p *planner) checkCanKeep(module, node string, part api.BackupPart) error {
 		return n.Name == node && !slices.Contains(n.Capabilities, schema.CapabilityWrittenFiles)
 	}):
 		return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old to keep " + kept, Remedy: "upgrade it: " + compose.UpgradeHost(node)}
-	case slices.Contains(p.mesh.PathRules[module], api.PathRule{Container: container, Path: kept}):
+	case p.discards(module, part.Name):
 		return &api.Error{
 			Code: api.CodeBlocked, Message: fmt.Sprintf("%s discards %s, so it would not see the restored files", module, kept),
 			Remedy: fmt.Sprintf("first run mesh volume add %s/%s %s", module, container, compose.QuoteGrant(kept)),

@@ -1,6 +1,7 @@
 package releases
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -135,7 +136,7 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 	if err != nil {
 		return nil, err
 	}
-	if leavesVolume == nil {
+	if leavesVolume = cmp.Or(leavesVolume, p.checkKeptBeforeJobs(node)); leavesVolume == nil {
 		if leavesVolume, err = p.checkKeptVolumes(ctx, q, node); err != nil {
 			return nil, err
 		}

@@ -276,6 +276,9 @@ func (r *runner) finish(ctx context.Context) error {
 	if job := r.findStep(api.StepJob, api.StepSkipped); job != nil && r.committed() { // see lacksLoginUntilPushed
 		r.Message += "\nthe release job " + job.Job + " has not run; run it with mesh run " + job.Job
 	}
+	if err := r.revokeNoPoint(ctx); err != nil {
+		return err
+	}
 	saved, err := DescribeWrittenPoints(ctx, r.tx, r.status())
 	if err != nil {
 		return err

@@ -18,19 +18,21 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// scanTimeout is how long a release waits for the hosts' scans. It then continues, because a host also saves the data by itself.
+// scanTimeout is how long a release waits for a host to accept a scan. It then continues, because the host saves the data by itself.
 const scanTimeout = 30 * time.Second
 
 // scans are the commands that ask for the data which the release's containers have written outside their mounts.
 type scans struct {
 	Commands map[string]string `json:"commands,omitempty"` // by node
 	Deadline time.Time         `json:"deadline,omitzero"`
+	Done     bool              `json:"done,omitempty"`
 }
 
 // commandOutcomes is implemented by the built-in command queue.
@@ -50,7 +52,7 @@ func (r *runner) startScans(ctx context.Context, tx pgx.Tx, p *planner) error {
 		if (s.Kind != api.StepReplica && s.Kind != api.StepRemove) || !p.reachable(s.Node) || !slices.Contains(last.Report.Capabilities, schema.CapabilityWrittenFiles) {
 			continue
 		}
-		in := written.ScanIn{Module: r.Module, Containers: replacedContainers(last.State, r.Targets[s.Node].State, r.Module), NoPoint: r.NoBackup}
+		in := written.ScanIn{Module: r.Module, Containers: p.replacedContainers(s.Node), NoPoint: r.NoBackup}
 		if len(in.Containers) == 0 {
 			continue
 		}
@@ -68,7 +70,8 @@ func (r *runner) startScans(ctx context.Context, tx pgx.Tx, p *planner) error {
 }
 
 // replacedContainers returns the value of [written.ScanIn.Containers].
-func replacedContainers(last, next splice.State, module string) map[string][]string {
+func (p *planner) replacedContainers(node string) map[string][]string {
+	last, next, module := p.last[node].State, p.Targets[node].State, p.Module
 	replaced := map[string][]string{}
 	for _, old := range last.ResourcesOf(module) {
 		envChanges := slices.ContainsFunc(next.ResourcesOf(module), func(file schema.Resource) bool {
@@ -81,7 +84,7 @@ func replacedContainers(last, next splice.State, module string) map[string][]str
 		rules := schema.PathRulesOf(successor.Labels)
 		replaced[old.ID] = slices.Concat(rules.Keep, rules.Discard)
 		for _, m := range successor.Mounts {
-			if m.Volume != "" && !m.ReadOnly {
+			if m.Volume != "" && !m.ReadOnly && (m.Disposable || !p.migrates(node)) {
 				replaced[old.ID] = append(replaced[old.ID], path.Clean(m.Target))
 			}
 		}
@@ -89,10 +92,52 @@ func replacedContainers(last, next splice.State, module string) map[string][]str
 	return replaced
 }
 
+// migrates reports whether a release job of a new build precedes the replica on a node. It cannot see files that are still in
+// the old container.
+func (p *planner) migrates(node string) bool {
+	hasJob := slices.ContainsFunc(p.steps, func(s step) bool { return s.Kind == api.StepJob && s.Module == p.Module })
+	return hasJob && p.last[node].Modules[p.Module] != p.Targets[node].State.Modules[p.Module]
+}
+
+// checkKeptBeforeJobs holds back a migration until the kept paths are in their volumes.
+func (p *planner) checkKeptBeforeJobs(node string) *api.Blocked {
+	for _, next := range p.Targets[node].State.ResourcesOf(p.Module) {
+		for _, kept := range schema.PathRulesOf(next.Labels).Keep {
+			if old, runs := p.last[node].Resource(next.ID); runs && p.migrates(node) && !written.Covers(schema.PathRulesOf(old.Labels).Keep, kept) {
+				return &api.Blocked{
+					Module: p.Module, Reason: compose.DataElsewhere, Message: "its release job would not see " + kept + ", which is not in a volume yet",
+					Remedy: "first run mesh deploy " + p.Module + " --keep-build",
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// revokeNoPoint keeps the --no-backup of a failed release from applying to the next change.
+func (r *runner) revokeNoPoint(ctx context.Context) error {
+	if !r.NoBackup || r.Failure == "" {
+		return nil
+	}
+	existing, err := delivery.ReadPushedToAll(ctx, r.tx, sortedKeys(r.Scans.Commands))
+	if err != nil {
+		return err
+	}
+	for _, node := range sortedKeys(existing) {
+		_, err := r.ext.Commands.Enqueue(ctx, r.tx, extension.Command{
+			Node: node, Kind: command.ScanWritten.Name, Payload: written.ScanIn{Module: r.Module}, By: r.By, NotAfter: r.now.Add(stepTimeout),
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // awaitScans reports whether a host has yet to respond. It fails a deploy that would delete data.
 func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 	outcomes, supported := r.ext.Commands.(commandOutcomes)
-	if !supported || r.Failure != "" {
+	if !supported || r.Scans.Done || r.Failure != "" {
 		return false, nil
 	}
 	var found []api.WrittenPath
@@ -102,8 +147,13 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 		if err != nil {
 			return false, err
 		}
-		if !scan.Ended && r.now.Before(r.Scans.Deadline) && !slices.Contains(r.unreachable, node) {
+		if !scan.Ended && (scan.State == command.StateAccepted || r.now.Before(r.Scans.Deadline)) && !slices.Contains(r.unreachable, node) {
 			return true, nil
+		}
+		if scan.State == command.StateTimedOut && r.Kind == api.ReleaseDeploy {
+			r.skipRemaining("nothing was changed, because " + node + " could not list the files outside volumes in time; " +
+				"name their directory in mesh volume add or mesh volume discard")
+			return false, nil
 		}
 		var paths []api.WrittenPath
 		if scan.State != command.StateSucceeded || json.Unmarshal(scan.Result, &paths) != nil {
@@ -114,7 +164,7 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 			found = append(found, p)
 		}
 	}
-	r.Scans, r.Warnings = scans{}, append(r.Warnings, warnings...)
+	r.Scans.Done, r.Warnings = true, append(r.Warnings, warnings...)
 	if len(found) == 0 || r.Kind != api.ReleaseDeploy {
 		return false, nil
 	}

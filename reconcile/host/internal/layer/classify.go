@@ -17,7 +17,7 @@ var (
 	// disposableTrees hold the state of the system, its package managers and common servers.
 	disposableTrees = regexp.MustCompile(`^/(dev|proc|sys|run|tmp|bin|sbin|lib|lib64|\.mesh|var/(run|lock|tmp|log|cache)|` +
 		`var/lib/(apt|dpkg|rpm|dnf|ucf|systemd|logrotate|nginx|apache2|php|varnish)|` +
-		`usr/(local/)?(bin|sbin|lib|lib64|libexec|include|share/(doc|man|info|locale)|tomcat/work)|` +
+		`usr/(local/)?(bin|sbin|lib|lib64|libexec|include|share/(doc|man|info|locale))|` +
 		`etc/(hosts|hostname|resolv\.conf|mtab|ssl/certs|alternatives|apk))(/|$)`)
 	// disposableDirectories may be anywhere.
 	disposableDirectories = regexp.MustCompile(`(?i)/(([\w.-]*[._-])?(caches?|te?mp)|_?logs?|(flask_)?sessions?|__pycache__|node_modules|site-packages|` +
@@ -36,10 +36,21 @@ const (
 	restartWindow = time.Minute
 	// maxLooseFiles is the number of single files in one directory above which the directory is named instead.
 	maxLooseFiles = 5
+	// tomcatHome has compiled pages in its directory "work".
+	tomcatHome = "/usr/local/tomcat"
 )
 
 // IsDisposable reports whether a path and everything below it is a cache, a log or temporary.
-func IsDisposable(name string) bool {
+// The place of the application itself counts for nothing, and some frameworks have their database in its tmp directory.
+func IsDisposable(name, workingDir string) bool {
+	own := path.Join("/", workingDir)
+	switch {
+	case sharedDirectory.MatchString(own) || own == "/tmp":
+	case written.Within(own, name), name == own+"/tmp", path.Dir(name) == own+"/tmp" && hasDatabaseName(name):
+		return false
+	case written.Within(name, own):
+		return disposableDirectories.MatchString(strings.TrimPrefix(name, own)) || (own == tomcatHome && written.Within(name, own+"/work"))
+	}
 	return disposableTrees.MatchString(name) || disposableDirectories.MatchString(name)
 }
 
@@ -97,7 +108,7 @@ func (s Survey) FindData() (paths []written.Path) {
 		switch {
 		case c.Mode.IsDir():
 			addedDirs[c.Path] = c.Added
-		case !c.Mode.IsRegular(), c.Size == 0, !isWritten(c, s.Layer), IsDisposable(c.Path), s.Startup.explains(c, s.Started):
+		case !c.Mode.IsRegular(), c.Size == 0, !isWritten(c, s.Layer), IsDisposable(c.Path, s.WorkingDir), s.Startup.explains(c, s.Started):
 		case !disposableFiles.MatchString(c.Path) || isWriteAheadLog(c.Path):
 			c.Path = mountdata.WithoutJournalSuffix(c.Path)
 			data = append(data, c)

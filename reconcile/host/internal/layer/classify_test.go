@@ -46,6 +46,7 @@ func TestFindDataNamesThePathsToKeep(t *testing.T) {
 		"/app/notes/ /app/notes/2026/ /app/notes/2026/a.txt": "/app/notes",
 		"/app/db.json /app/server.log":                       "/app/db.json",
 		"/app/db.sqlite3-wal /app/db.sqlite3-shm":            "/app/db.sqlite3 (database)",
+		"/app/tmp/db.sqlite3 /app/tmp/upload-1":              "/app/tmp/db.sqlite3 (database)",
 		"/app/state":                                         "/app/state (database)",
 		"/app/database/database.sqlite":                      "/app/database/database.sqlite (database)",
 		"/app/level/ /app/level/000003.log":                  "/app/level (database)",
@@ -63,6 +64,15 @@ func TestFindDataNamesThePathsToKeep(t *testing.T) {
 	} {
 		if got := describeData(Survey{Layer: added(paths, later), Startup: Startup{Ready: ready}}); got != want {
 			t.Errorf("data among %q = %q, want %q", paths, got, want)
+		}
+	}
+}
+
+func TestWorkingDirectoryIsNeverDisposable(t *testing.T) {
+	const own = "/usr/lib/node_modules/page-cache"
+	for name, want := range map[string]bool{"/usr/lib": false, own + "/data/a": false, own + "/cache/a": true, "/usr/lib/other": true} {
+		if got := IsDisposable(name, own); got != want {
+			t.Errorf("IsDisposable(%q) = %t, want %t", name, got, want)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package layer
 
 import (
 	"archive/tar"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -23,6 +24,7 @@ const (
 	// fileDirectory, in the volume of a kept file, holds that file and its journals.
 	fileDirectory = ".mesh-file"
 	partialFile   = ".mesh-partial"
+	blockSize     = 1 << 20
 
 	carriedPrefix, carriedSuffix = "/.mesh", ".kept"
 )
@@ -202,14 +204,42 @@ func (s *storer) storeEntry(source, name string, h *tar.Header, content io.Reade
 		}
 	}
 	change, changed := s.changes[source]
-	_, missing := s.root.Lstat(name)
+	old, missing := s.root.Lstat(name)
 	isOwn := changed && (h.Typeflag == tar.TypeDir || isWritten(change, s.layer) || missing == nil) // a carried file keeps its old time
 	hasJournal := slices.ContainsFunc(mountdata.JournalSuffixes, func(suffix string) bool { return s.changes[source+suffix].Added })
 	if name != "." && ((!isOwn && !hasJournal) || compiledCode.MatchString(name)) {
 		return nil
 	}
 	s.markPresent(name)
+	// A file that was carried in and not written since needs no space. Such a file is older than its container.
+	untouched := missing == nil && change.Modified.Before(s.layer.Created) && change.Modified.Equal(old.ModTime())
+	if untouched && h.Typeflag == tar.TypeReg && old.Mode() == h.FileInfo().Mode() && old.Size() == h.Size {
+		return s.refresh(name, h, content)
+	}
 	return extract(s.root, name, h, content)
+}
+
+// refresh writes only the blocks that differ. They do if a rename has replaced the file with one of the same size and time.
+func (s *storer) refresh(name string, h *tar.Header, content io.Reader) (err error) {
+	file, err := s.root.OpenFile(name, os.O_RDWR|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	want, have := make([]byte, min(h.Size, blockSize)), make([]byte, min(h.Size, blockSize))
+	for offset := int64(0); offset < h.Size; offset += blockSize {
+		n, err := io.ReadFull(content, want[:min(blockSize, h.Size-offset)])
+		if err != nil {
+			return err
+		}
+		if read, _ := file.ReadAt(have[:n], offset); bytes.Equal(have[:read], want[:n]) {
+			continue
+		}
+		if _, err := file.WriteAt(want[:n], offset); err != nil {
+			return err
+		}
+	}
+	return file.Chown(h.Uid, h.Gid)
 }
 
 func (s *storer) markPresent(name string) {

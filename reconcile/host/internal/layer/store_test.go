@@ -15,6 +15,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
+// longAgo is the time of all files, so that only their content shows a change.
+var longAgo = created.AddDate(-1, 0, 0)
+
 // tree maps a container's paths to their content, to "/" for a directory, or to "->TARGET" for a link.
 type tree map[string]string
 
@@ -25,7 +28,7 @@ func (files tree) open(root string) (io.ReadCloser, error) {
 	var out bytes.Buffer
 	archive := tar.NewWriter(&out)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		h := tar.Header{Name: path.Base(root) + strings.TrimPrefix(name, root), Mode: 0o750, Uid: os.Getuid(), Gid: os.Getgid()}
+		h := tar.Header{Name: path.Base(root) + strings.TrimPrefix(name, root), Mode: 0o750, ModTime: longAgo, Uid: os.Getuid(), Gid: os.Getgid()}
 		switch link, isLink := strings.CutPrefix(files[name], "->"); {
 		case !written.Within(name, root):
 			continue
@@ -45,7 +48,7 @@ func (files tree) open(root string) (io.ReadCloser, error) {
 // carry stores the changed files of a container, and checks what the next one gets.
 func carry(t *testing.T, v Volume, container tree, changed string, want tree) {
 	t.Helper()
-	if err := v.Replace(added(changed, later), container.open); err != nil {
+	if err := v.Replace(added(changed, longAgo), container.open); err != nil {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
