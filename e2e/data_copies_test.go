@@ -81,10 +81,10 @@ func TestLongCopyFilesInAndOut(t *testing.T) {
 	p.run("mesh stop album -y; sqlite3 app.db 'INSERT INTO t VALUES (1)'; mesh cp app.db album:/data/photos/ --overwrite")
 	p.run("mesh cp album:/data/photos/app.db copy.db; cmp app.db copy.db; mesh start album -y; mesh exec album -- sh -c 'test -w /data/photos/app.db'")
 
-	p.run("mkdir killed; touch killed/a; truncate -s 500M killed/b")
+	p.run("mkdir killed; touch killed/a; truncate -s 2G killed/b")
 	upload := p.command("exec mesh cp killed album:/data/killed")
 	mustSucceed(t, upload.Start())
-	const list = "mesh exec album -- busybox find /data/killed -type f ! -size 512000k"
+	const list = "mesh exec album -- busybox find /data/killed -type f"
 	l.waitFor("the first file has arrived", func() bool { out, _ := p.try(list); return strings.Contains(out, "killed/a") })
 	upload.Process.Kill()
 	upload.Wait()
@@ -92,66 +92,66 @@ func TestLongCopyFilesInAndOut(t *testing.T) {
 }
 
 func TestLongCopyReachesAKeptFile(t *testing.T) {
-	p := sharedMesh(t).launchWithVolume("ledger", "")
-	p.run("sed -i s/1234/0/g module.json; mesh deploy ledger -y; mesh exec ledger -- sh -c 'echo first >/bin/state'")
-	p.run("mesh volume add ledger /bin/state -y; mesh deploy ledger -y; mesh exec ledger -- sh -c 'echo second >/bin/state'")
-	p.wantOutput("mesh cp ledger:/bin/state .; cat state", 0, "second")
-	const upload = "echo third >state; mesh cp state ledger:/bin/state --overwrite --no-backup"
-	p.wantOutput(upload, 1, "mesh stop ledger")
-	p.run("mesh stop ledger -y; %s; mesh start ledger -y", upload)
-	p.wantOutput("mesh exec ledger -- cat /bin/state", 0, "third")
+	p := sharedMesh(t).launchWithVolume("tally", "")
+	p.run("sed -i s/1234/0/g module.json; mesh deploy tally -y; mesh exec tally -- sh -c 'echo first >/usr/state'")
+	p.run("mesh volume add tally /usr/state -y; mesh deploy tally -y; mesh exec tally -- sh -c 'echo second >/usr/state'")
+	p.wantOutput("mesh cp tally:/usr/state .; cat state", 0, "second")
+	const upload = "echo third >state; mesh cp state tally:/usr/state --overwrite --no-backup"
+	p.wantOutput(upload, 1, "mesh stop tally")
+	p.run("mesh stop tally -y; %s; mesh start tally -y", upload)
+	p.wantOutput("mesh exec tally -- cat /usr/state", 0, "third")
 }
 
 func TestLongTrialRestoreAndCopyToAnotherModule(t *testing.T) {
 	l := sharedMesh(t)
 	const databases = "--with postgresql,mysql,redis"
-	p, staging := l.launchWithVolume("orders", databases), l.launchWithVolume("orders-staging", databases)
+	p, staging := l.launchWithVolume("invoices", databases), l.launchWithVolume("invoices-staging", databases)
 	target := p.useTemporaryTarget()
 	psql := func(of dataProject, script string) string {
 		return l.mustRun("psql", "-qAt", of.variable("DATABASE_URL"), "-c", script)
 	}
 	p.store("saved")
 	psql(p, "CREATE TABLE t AS SELECT 1 AS n")
-	p.run("sqlite3 app.db 'CREATE TABLE t (a); INSERT INTO t VALUES (1)'; mesh cp app.db orders:/data; mesh backup run orders")
+	p.run("sqlite3 app.db 'CREATE TABLE t (a); INSERT INTO t VALUES (1)'; mesh cp app.db invoices:/data; mesh backup run invoices")
 	p.store("later")
-	p.wantOutput("mesh backup trial orders", 0, "can be restored")
-	p.wantOutput("mesh backup status", 0, `orders .* \d{4}-\d\d-\d\d succeeded`)
+	p.wantOutput("mesh backup trial invoices", 0, "can be restored")
+	p.wantOutput("mesh backup status", 0, `invoices .* \d{4}-\d\d-\d\d succeeded`)
 
 	staging.store("staged")
-	undo := p.wantOutput("mesh backup restore orders-staging --from-module orders -y", 0, "to undo: (.*)")
+	undo := p.wantOutput("mesh backup restore invoices-staging --from-module invoices -y", 0, "to undo: (.*)")
 	staging.wantValue("saved")
 	psql(staging, "INSERT INTO t SELECT * FROM t")
-	p.run("mesh cp orders-staging:/data/app.db staged.db; cmp app.db staged.db; %s -y", undo)
+	p.run("mesh cp invoices-staging:/data/app.db staged.db; cmp app.db staged.db; %s -y", undo)
 	staging.wantValue("staged")
 	p.wantValue("later")
 
 	// Each server accepts a row that it would refuse to load.
 	psql(p, `CREATE FUNCTION ok(int) RETURNS bool RETURN true; ALTER TABLE t ADD CHECK (ok(n)); CREATE OR REPLACE FUNCTION ok(int) RETURNS bool RETURN false`)
 	p.mysql("CREATE TABLE c (n int CHECK (n > 0)); SET check_constraint_checks = 0; INSERT INTO c VALUES (0)")
-	p.run("head -c 5000 app.db >torn.db; mesh cp torn.db orders:/data; mesh backup run orders")
-	failure := p.wantOutput("mesh backup trial orders", 1, "trial of orders failed.*")
+	p.run("head -c 5000 app.db >torn.db; mesh cp torn.db invoices:/data; mesh backup run invoices")
+	failure := p.wantOutput("mesh backup trial invoices", 1, "trial of invoices failed.*")
 	for _, cause := range []string{"violates check constraint", "CONSTRAINT `c.n` failed", "torn.db: it is damaged"} {
 		if !strings.Contains(failure, cause) {
 			t.Errorf("failure = %s, want it to include %s", failure, cause)
 		}
 	}
-	p.wantOutput("mesh doctor || true", 0, "trial restore of backup .* of orders failed")
+	p.wantOutput("mesh doctor || true", 0, "trial restore of backup .* of invoices failed")
 	p.wantOutput("mesh events --type backup.failed", 0, "trial")
 	if left := psql(p, "SELECT datname FROM pg_database WHERE datname LIKE '%trial%'"); left != "" {
 		t.Errorf("the trial has left the database %s", left)
 	}
 	p.wantOutput("find "+nodePath("/var/lib/mesh")+" -ignore_readdir_race -maxdepth 5 -name '*trial_*'", 0, "^$")
-	p.wantOutput(fmt.Sprintf("mv %s %[1]s.away; trap 'mv %[1]s.away %[1]s' EXIT; mesh backup trial orders", target), 4, "skipped")
+	p.wantOutput(fmt.Sprintf("mv %s %[1]s.away; trap 'mv %[1]s.away %[1]s' EXIT; mesh backup trial invoices", target), 4, "skipped")
 }
 
 func TestLongDataFollowsARenamedDirectory(t *testing.T) {
 	p := sharedMesh(t).launchWithVolume("memos", "")
 	p.useTemporaryTarget()
-	p.run("echo kept >memo; mesh cp memo memos:/data; sed -i s/memos/diary/ module.json")
-	p.deleteAtCleanup("diary")
-	steps := p.wantOutput("mesh launch -y", 5, "to copy its files and databases: ([^;\n]*)")
+	p.run("echo kept >memo; mesh cp memo memos:/data; sed -i s/memos/jottings/ module.json")
+	p.deleteAtCleanup("jottings")
+	steps := p.wantOutput("mesh launch -y", 5, "to copy its files and databases[^:]*: ([^;\n]*)")
 	for step := range strings.SplitSeq(steps, " && ") {
 		p.run("%s -y", step)
 	}
-	p.wantOutput("mesh exec diary -- cat /data/memo", 0, "kept")
+	p.wantOutput("mesh exec jottings -- cat /data/memo", 0, "kept")
 }

@@ -99,9 +99,6 @@ func (a *app) uploadFiles(ctx context.Context, client *apiclient.Client, in api.
 	}
 	defer root.Close()
 	source, err := filecopy.List(root, name, filepath.Base(local))
-	if err == nil {
-		err = source.CheckComplete()
-	}
 	if err != nil {
 		return result, fmt.Errorf("read %s: %w", local, err)
 	}

@@ -75,16 +75,27 @@ func (m Mesh) checkRename(h Handover, manifest Manifest) []api.Blocked {
 	}
 	accept := "mesh module accept " + h.Module
 	remedy := "to keep all data, restore the name " + h.Previous + " in module.json; "
-	remedy += fmt.Sprintf("to copy its files and databases: mesh backup run %[1]s && mesh stop %[1]s && mesh backup run %[1]s && "+
-		"%[2]s && mesh deploy %[3]s && mesh backup restore %[3]s --from-module %[1]s; ", h.Previous, accept, h.Module)
+	remedy += m.copyRemedy(h)
 	if shareFlags != "" {
 		remedy += "to keep the database: " + accept + shareFlags + "; "
 	}
 	return []api.Blocked{{
 		Module: h.Module, Reason: DataElsewhere,
 		Message: "it replaces the module " + h.Previous + ", and would start WITHOUT its " + strings.Join(left, ", "),
-		Remedy:  remedy + "to start empty: " + accept,
+		Remedy:  remedy + "to run both, or to start empty: " + accept,
 	}}
+}
+
+// copyRemedy returns the commands that copy a renamed module's data, or "" if it declares none. The first backup shows that the
+// target works before anything stops.
+func (m Mesh) copyRemedy(h Handover) string {
+	storage := LocalStorage(m.Manifests[h.Previous].Document)
+	if len(storage.Volumes)+len(storage.Paths)+len(m.Databases[h.Previous]) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("to copy its files and databases through the backup target, WITHOUT the config, secrets and generated passwords that they may need: "+
+		"mesh backup run %[1]s && mesh stop %[1]s && mesh backup run %[1]s && "+
+		"mesh module accept %[2]s && mesh deploy %[2]s && mesh backup restore %[2]s --from-module %[1]s; ", h.Previous, h.Module)
 }
 
 // IsForeign reports whether the module is held back because its name's data belongs to another repository.

@@ -35,7 +35,11 @@ type fileTransfer struct {
 	container *os.Root // its file system; nil unless it runs
 	inUse     bool     // some container of the module runs
 	fileMount bool     // the data is a single file
+	undecided bool     // the data is a kept path that can still become a file or a directory
+	carried   bool     // the running container has its own copy of the data
 }
+
+var errNoLongerKept = errors.New("the running version does not keep this path, so a deploy could lose the files; run mesh volume add, and deploy")
 
 func (m dataMachine) copyFiles(ctx context.Context, grant command.TunnelGrant, stdio stream.Stdio) error {
 	t := &fileTransfer{FileCopy: *grant.Copy, machine: m, module: schema.ModuleOf(grant.Resource)}
@@ -50,6 +54,9 @@ func (m dataMachine) copyFiles(ctx context.Context, grant command.TunnelGrant, s
 		return t.send(t.container, path.Join(".", t.Path), stdio)
 	}
 	data, err := t.openData(ctx)
+	if errors.Is(err, errNoLongerKept) && !t.Upload {
+		return t.send(t.container, path.Join(".", t.Path), stdio)
+	}
 	if err != nil {
 		return err
 	}
@@ -57,6 +64,8 @@ func (m dataMachine) copyFiles(ctx context.Context, grant command.TunnelGrant, s
 	switch {
 	case t.Upload:
 		return t.receive(data, stdio)
+	case t.carried && t.Within == ".":
+		fmt.Fprintf(stdio.Stderr, "note: the copy has the files that %s has written, and not those of its image\n", t.module)
 	case len(t.Covered) > 0:
 		fmt.Fprintf(stdio.Stderr, "warning: the copy lacks the other mounts below %s; copy each by itself\n", t.Path)
 	}
@@ -83,8 +92,11 @@ func (m dataMachine) openContainer(ctx context.Context, resource string) (*os.Ro
 func (t *fileTransfer) openData(ctx context.Context) (*os.Root, error) {
 	if t.Volume != "" {
 		dir, err := t.machine.Volume(ctx, t.module, t.Volume, false)
+		if err != nil {
+			return nil, err
+		}
 		if dir == "" {
-			return nil, cmp.Or(err, fmt.Errorf("volume %s does not exist yet; first run mesh start %s", t.Volume, t.module))
+			return nil, fmt.Errorf("volume %s does not exist yet; first run mesh start %s", t.Volume, t.module)
 		}
 		if _, kept, ok := written.ParseVolumeName(t.Volume); ok {
 			if err := t.prepareKeptPath(ctx, layer.Volume{Path: kept, Dir: dir}); err != nil {
@@ -107,7 +119,16 @@ func (t *fileTransfer) prepareKeptPath(ctx context.Context, v layer.Volume) erro
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(containers, func(c engine.Container) bool { return slices.Contains(layer.Carried(c), v) }) {
+	var mounted bool
+	for _, c := range containers {
+		mounted = mounted || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Source == v.Dir })
+		t.carried = t.carried || slices.Contains(layer.Carried(c), v)
+	}
+	if !mounted && t.container != nil {
+		return errNoLongerKept
+	}
+	t.undecided = !mounted && v.IsEmpty() && t.Within == "." && !t.Directory
+	if t.carried {
 		if t.Upload {
 			return fmt.Errorf("%s gets the files of %s only when it starts; first run mesh stop %[1]s", t.module, v.Path)
 		}
@@ -128,9 +149,6 @@ func (t *fileTransfer) send(root *os.Root, name string, stdio stream.Stdio) erro
 	if err != nil {
 		return fmt.Errorf("read %s: %w", t.Path, err)
 	}
-	if err := source.CheckComplete(); err != nil {
-		return err
-	}
 	for _, warning := range source.Warnings(t.inUse) {
 		fmt.Fprintln(stdio.Stderr, "warning: "+warning)
 	}
@@ -141,6 +159,9 @@ func (t *fileTransfer) send(root *os.Root, name string, stdio stream.Stdio) erro
 func (t *fileTransfer) receive(data *os.Root, stdio stream.Stdio) error {
 	if t.fileMount && t.inUse {
 		return fmt.Errorf("%s is mounted by itself, so the container would not see a new file; first run mesh stop %s", t.Path, t.module)
+	}
+	if t.undecided {
+		return fmt.Errorf("%s has no content yet; for a directory, end the path with a slash; for a file, let %s create it first", t.Path, t.module)
 	}
 	results := json.NewEncoder(stdio.Stdout)
 	if err := results.Encode(filecopy.Result{RestorePoint: t.RestorePoint}); err != nil {
@@ -163,6 +184,9 @@ func (t *fileTransfer) receive(data *os.Root, stdio stream.Stdio) error {
 }
 
 func (t *fileTransfer) checkVisible(name string) error {
+	if t.fileMount && name != t.Within {
+		return fmt.Errorf("only %s is mounted, so its journal has no place; first close or checkpoint the database", t.Path)
+	}
 	if slices.Contains(t.Covered, name) {
 		return fmt.Errorf("%s is another mount; copy to it separately", name)
 	}

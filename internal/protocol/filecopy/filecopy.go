@@ -16,7 +16,10 @@ import (
 	"io"
 	"path"
 	"path/filepath"
+	"slices"
 	"strconv"
+
+	"github.com/mesh-control/mesh/internal/mountdata"
 )
 
 // The PAX records of the first entry, which is the copied file or directory itself, under the name ".".
@@ -25,6 +28,9 @@ const (
 	recordEntries = "MESH.entries"
 	recordBytes   = "MESH.bytes"
 )
+
+// typeDeleted, in the second half, marks a file that was deleted after it had been listed.
+const typeDeleted = 'D'
 
 // Both ends hold the list in memory. These limits allow for about half a million files.
 const (
@@ -57,6 +63,11 @@ type list struct {
 	entries []entry
 	bytes   int64
 	memory  int
+}
+
+// isJournal reports whether an entry accompanies a single database file. Its name is then only the suffix.
+func (l *list) isJournal(name string) bool {
+	return l.entries[0].kind == tar.TypeReg && slices.Contains(mountdata.JournalSuffixes, name)
 }
 
 func (l *list) add(e entry) error {
@@ -101,7 +112,8 @@ func readList(archive *tar.Reader) (l list, _ error) {
 			return l, err
 		}
 		supported := h.Typeflag == tar.TypeReg || h.Typeflag == tar.TypeDir || h.Typeflag == tar.TypeSymlink
-		if !supported || !isValidName(h.Name) || kinds[h.Name] != 0 || kinds[path.Dir(h.Name)] != tar.TypeDir {
+		hasPlace := kinds[path.Dir(h.Name)] == tar.TypeDir || (l.isJournal(h.Name) && h.Typeflag == tar.TypeReg)
+		if !supported || !isValidName(h.Name) || kinds[h.Name] != 0 || !hasPlace {
 			return l, fmt.Errorf("cannot create %.200q here", h.Name)
 		}
 		kinds[h.Name] = h.Typeflag

@@ -95,7 +95,8 @@ func TestReceive(t *testing.T) {
 			source: tree{"a": "new", "a-wal": "new"}, to: overwrite, before: tree{"to/a": sqlite, "to/a-wal": "old", "to/a-shm": "old"},
 			after: tree{"to/a": "new", "to/a-wal": "new"},
 		},
-		"a full disk": {source: one, to: Destination{CheckRoom: func(size int64) error { return fmt.Errorf("%d needed", size) }}, refusal: "3 needed"},
+		"a database brings its journal": {source: tree{"a": sqlite, "a-wal": "1", "b": ""}, at: "a", after: tree{"to": sqlite, "to-wal": "1"}},
+		"a full disk":                   {source: one, to: Destination{CheckRoom: func(size int64) error { return fmt.Errorf("%d needed", size) }}, refusal: "3 needed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c.to.Root, c.to.Path, c.to.Owner = c.before.create(t), "to", files.Owner{UID: os.Getuid(), GID: os.Getgid()}
@@ -126,12 +127,15 @@ func TestInterruptedCopyLeavesNoPartialFile(t *testing.T) {
 	}
 }
 
-func TestDatabaseIsNotSentWithoutItsJournal(t *testing.T) {
-	source, err := List(tree{"a": sqlite, "a-wal": "writes"}.create(t), "a", "a")
+func TestReceiveOmitsAFileThatIsDeletedMeanwhile(t *testing.T) {
+	from, to := tree{"a": "1", "b": "2"}.create(t), tree{}.create(t)
+	source, err := List(from, ".", "from")
 	must(t, err)
-	if err := source.CheckComplete(); !strings.Contains(fmt.Sprint(err), "a-wal") {
-		t.Errorf("error = %v, want it to name the journal", err)
-	}
+	var stream bytes.Buffer
+	must(t, errors.Join(from.Remove("a"), source.Send(&stream, nil)))
+	_, err = Receive(&stream, Destination{Root: to, Path: ".", Owner: files.KeepOwner})
+	must(t, err)
+	wantTree(t, to, tree{"b": "2"})
 }
 
 func FuzzReceiveStaysInItsDestination(f *testing.F) {

@@ -55,6 +55,9 @@ func Receive(from io.Reader, to Destination) (Result, error) {
 		} else {
 			r.dir, file.name = path.Dir(to.Path), path.Base(to.Path)
 		}
+		for i := 1; i < len(r.entries); i++ {
+			r.entries[i].name = file.name + r.entries[i].name
+		}
 	}
 	if err := r.checkEntries(); err != nil {
 		return Result{}, err
@@ -140,6 +143,9 @@ func (r *receiver) writeEntries(archive *tar.Reader, received *meter) error {
 		default:
 			err = r.writeFile(root, e, archive, received)
 		}
+		if errors.Is(err, errDeleted) {
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("write %s: %w", e.name, err)
 		}
@@ -176,10 +182,15 @@ func (r *receiver) writeLink(root *os.Root, e entry) error {
 	return root.Lchown(e.name, r.Owner.UID, r.Owner.GID)
 }
 
+var errDeleted = errors.New("the source has been deleted")
+
 func (r *receiver) writeFile(root *os.Root, e entry, archive *tar.Reader, received *meter) error {
 	header, err := nextHeader(archive)
 	if err != nil {
 		return err
+	}
+	if header.Typeflag == typeDeleted {
+		return errDeleted
 	}
 	if err := r.checkRoom(header.Size); err != nil {
 		return err

@@ -30,7 +30,7 @@ type Source struct {
 }
 
 // List reads the entries at a path in root. It follows a symbolic link only at the path itself. A file that is copied into a
-// directory gets the given name.
+// directory gets the given name. A database includes its journals, which may have its latest writes.
 func List(root *os.Root, at, name string) (*Source, error) {
 	info, err := root.Stat(at)
 	if err != nil {
@@ -40,7 +40,15 @@ func List(root *os.Root, at, name string) (*Source, error) {
 		return nil, fmt.Errorf("%s is neither a file nor a directory", name)
 	}
 	s := &Source{root: root, path: at, list: list{name: name}}
-	return s, s.add(".", info)
+	if err := s.add(".", info); err != nil {
+		return nil, err
+	}
+	for _, suffix := range mountdata.JournalSuffixes {
+		if journal, _ := root.Lstat(at + suffix); journal != nil && journal.Mode().IsRegular() && mountdata.IsDatabase(root, at) {
+			err = errors.Join(err, s.add(suffix, journal))
+		}
+	}
+	return s, err
 }
 
 func (s *Source) add(name string, info fs.FileInfo) error {
@@ -93,13 +101,26 @@ func (s *Source) addChildren(name string) error {
 
 // open does not block if the entry has been replaced with a pipe.
 func (s *Source) open(name string) (*os.File, error) {
-	return s.root.OpenFile(path.Join(s.path, name), os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	file := path.Join(s.path, name)
+	if s.list.isJournal(name) {
+		file = s.path + name
+	}
+	return s.root.OpenFile(file, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 }
 
 // Warnings describes what the copy will lack. inUse means that an application may be writing to the files.
 func (s *Source) Warnings(inUse bool) (warnings []string) {
 	if len(s.special) > 0 {
 		warnings = append(warnings, "sockets, pipes and devices are not copied: "+shortlist.Join(s.special, ", ", maxNamed))
+	}
+	var absolute []string
+	for _, e := range s.list.entries {
+		if path.IsAbs(e.link) {
+			absolute = append(absolute, e.name)
+		}
+	}
+	if len(absolute) > 0 {
+		warnings = append(warnings, "these are links to absolute paths, whose content is not copied: "+shortlist.Join(absolute, ", ", maxNamed))
 	}
 	isDatabase := func(e entry) bool {
 		return slices.Contains(mountdata.ServerFiles, path.Base(e.name)) || mountdata.IsDatabase(s.root, path.Join(s.path, e.name))
@@ -108,17 +129,6 @@ func (s *Source) Warnings(inUse bool) (warnings []string) {
 		warnings = append(warnings, "the copy of a database that is in use can be inconsistent; stop the module first")
 	}
 	return warnings
-}
-
-// CheckComplete refuses a single database file whose journal has content, because the file alone lacks those writes.
-func (s *Source) CheckComplete() error {
-	for _, suffix := range mountdata.JournalSuffixes {
-		header, _ := mountdata.ReadHeader(s.root, s.path+suffix)
-		if suffix != "-shm" && len(header) > 0 && mountdata.IsDatabase(s.root, s.path) {
-			return fmt.Errorf("%s is incomplete without %[1]s%s; copy their directory", s.list.name, suffix)
-		}
-	}
-	return nil
 }
 
 // Send writes the stream that [Receive] reads. progress may be nil.
@@ -143,8 +153,8 @@ var errChanged = errors.New("it has changed during the copy; try again")
 
 func (s *Source) sendFile(archive *tar.Writer, name string, sent *meter) error {
 	file, err := s.open(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return errChanged
+	if errors.Is(err, fs.ErrNotExist) && name != "." {
+		return archive.WriteHeader(&tar.Header{Name: name, Typeflag: typeDeleted})
 	}
 	if err != nil {
 		return err

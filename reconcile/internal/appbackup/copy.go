@@ -27,7 +27,7 @@ func PlanCopy(ctx context.Context, tx pgx.Tx, in api.TunnelCopyIn) (node string,
 	if node, err = p.chooseReplica(in.Target); err != nil {
 		return "", grant, err
 	}
-	if err := cmp.Or(p.checkNodes(node), p.checkCapability(node, command.CapabilityCopy), moduledata.CheckNotHeld(ctx, tx, in.Module)); err != nil {
+	if err := cmp.Or(p.checkNodes(node), p.checkCapability(node, command.CapabilityCopy, "to copy files"), moduledata.CheckNotHeld(ctx, tx, in.Module)); err != nil {
 		return "", grant, err
 	}
 	manifest := p.deployed[in.Module][node]

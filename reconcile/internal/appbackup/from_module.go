@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -31,8 +32,8 @@ func validateFromModule(in api.RestoreIn) error {
 		return errors.New("--from-module names the module itself; omit it")
 	case in.WithVersion:
 		return errors.New("--from-module copies only data, so it cannot be combined with --with-version")
-	case in.To != "" || in.Provider != "":
-		return errors.New("--from-module replaces the data where it is; use mesh move instead of --to or --provider")
+	case in.Provider != "":
+		return errors.New("--from-module replaces the data where it is; use mesh move instead of --provider")
 	}
 	return nil
 }
@@ -41,6 +42,9 @@ func validateFromModule(in api.RestoreIn) error {
 func (p *planner) planFromModule(ctx context.Context, in api.RestoreIn, backup api.DataBackup) (steps []step, notes []string, err error) {
 	if len(p.deployed[in.Module]) == 0 {
 		return nil, nil, &api.Error{Code: api.CodeNotFound, Message: in.Module + " is not deployed", Remedy: "first run mesh deploy " + in.Module}
+	}
+	if in.To != "" && !slices.Contains(p.assigned[in.Module], in.To) {
+		return nil, nil, invalid("%s has no replica on %s; omit --to, and use mesh move afterwards", in.Module, in.To)
 	}
 	var parts []api.BackupPart
 	for _, part := range backup.Parts {
@@ -65,6 +69,9 @@ func (p *planner) planFromModule(ctx context.Context, in api.RestoreIn, backup a
 			continue
 		}
 		steps[i].FromModule = in.FromModule
+		if !slices.ContainsFunc(backup.Parts, func(part api.BackupPart) bool { return part.Node == s.Node }) {
+			notes = append(notes, fmt.Sprintf("%s receives the password of all backups of %s", s.Node, in.FromModule))
+		}
 		if err := cmp.Or(p.checkSupportsTrials(s.Node), p.checkSourceUntouched(ctx, in, s)); err != nil {
 			return nil, nil, err
 		}
@@ -76,6 +83,9 @@ func (p *planner) planFromModule(ctx context.Context, in api.RestoreIn, backup a
 func (p *planner) counterpart(in api.RestoreIn, part api.BackupPart) (_ api.BackupPart, found bool) {
 	if !isFile(part) {
 		return part, len(p.withProvision(p.databases(in.Module), p.provisionOf(part.Provider, part.Node))) > 0
+	}
+	if _, _, kept := written.ParseVolumeName(part.Name); kept { // it needs no mount, and planRestore reports any obstacle
+		return part, true
 	}
 	names := []string{part.Name}
 	if part.Kind == api.PartPath { // as in /var/lib/mesh/shop/project/data

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestRestoreFromAnotherModule(t *testing.T) {
@@ -44,6 +45,25 @@ func TestRestoreFromAnotherModule(t *testing.T) {
 	} {
 		if len(copies[0]) == 0 || !slices.Equal(copies[0], copies[1]) {
 			t.Errorf("%s of staging = %v, want the writes of shop, %v", name, copies[0], copies[1])
+		}
+	}
+}
+
+func TestRestoreFromAnotherModuleMatchesPathsAndSparesSharedOnes(t *testing.T) {
+	m := newEmptyMesh(t)
+	for _, module := range []string{"shop", "staging"} {
+		m.record(application(module, "1", func(manifest *schema.Manifest) {
+			manifest.Resources[0].Mounts = []schema.Mount{{Source: "/srv/" + module + "/data", Target: "/data"}, {Source: "/srv/common", Target: "/common"}}
+		}))
+		m.assignAndDeploy(api.AssignIn{Module: module}, "n1")
+	}
+	p, err := newPlanner(t.Context(), m.Store, settings{})
+	m.check(err)
+	for name, want := range map[string]string{"/srv/shop/data": "replace path /srv/staging/data", "/srv/common": "shop also uses"} {
+		backup := api.DataBackup{Parts: []api.BackupPart{{Kind: api.PartPath, Name: name, Node: "n1"}}}
+		got := fmt.Sprint(p.planFromModule(t.Context(), api.RestoreIn{MoveIn: api.MoveIn{Module: "staging"}, FromModule: "shop"}, backup))
+		if !strings.Contains(got, want) {
+			t.Errorf("plan for %s = %s, want %q", name, got, want)
 		}
 	}
 }

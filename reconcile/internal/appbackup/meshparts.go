@@ -24,7 +24,7 @@ func (p *planner) recoverySteps(node string) (steps []step) {
 		for _, name := range names {
 			s.Parts = append(s.Parts, api.BackupPart{Kind: api.PartMesh, Name: name, Node: node})
 		}
-		if p.checkCapability(node, command.CapabilityRestorePoints) != nil {
+		if p.checkCapability(node, command.CapabilityRestorePoints, "to back up images and repositories") != nil {
 			s.State = api.StepSkipped
 		}
 		steps = append(steps, s)

@@ -227,7 +227,7 @@ func (r *run) fail(i int, cause string) {
 		r.Warnings = append(r.Warnings, cause+"; "+r.remedyAfterRestore(*failed))
 	case !undoing:
 		r.Failure = cause
-	case failed.Action != command.BackupExpire.Name: // it often fails for the same reason
+	case failed.Action != command.BackupExpire.Name && failed.Action != command.RestoreTrial.Name: // it often fails for the same reason
 		r.Failure += "; then " + cause
 	}
 	if failed.Optional {

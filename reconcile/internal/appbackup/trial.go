@@ -91,6 +91,13 @@ func (p *planner) startTrial(ctx context.Context, c *extension.Context, tx pgx.T
 	}
 	r := newRun(c, module, api.RunTrial, by)
 	r.Backup = backups[0].ID
+	switch doubt := backups[0].Inconsistency(); { // no check can rule it out
+	case doubt == "":
+	case p.settings.pauseSeconds(module) == 0:
+		r.Notes = []string{doubt}
+	default:
+		r.Trial.Skipped = []string{doubt}
+	}
 	var transfers []transfer
 	for _, part := range backups[0].Parts {
 		t, err := p.placeTrial(module, part)
@@ -142,14 +149,14 @@ func (p *planner) checkSupportsTrials(name string) error {
 	if name == dbcluster.AllMembers {
 		name = p.cluster.Contact("")
 	}
-	return p.checkCapability(name, command.CapabilityTrials)
+	return p.checkCapability(name, command.CapabilityTrials, "for trial restores and --from-module")
 }
 
-func (p *planner) checkCapability(node, capability string) error {
+func (p *planner) checkCapability(node, capability, purpose string) error {
 	if slices.ContainsFunc(p.mesh.Nodes, func(n compose.Node) bool { return n.Name == node && slices.Contains(n.Capabilities, capability) }) {
 		return nil
 	}
-	return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old for this", Remedy: "upgrade it: " + compose.UpgradeHost(node)}
+	return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old " + purpose, Remedy: "upgrade it: " + compose.UpgradeHost(node)}
 }
 
 func (r *run) recordTrial(out command.BackupOut) {

@@ -74,6 +74,9 @@ func TestTrialDisturbsNothingAndYieldsToARestore(t *testing.T) {
 	if trial = m.show(trial); !trial.Skipped {
 		t.Errorf("interrupted trial = %+v, want it skipped", trial)
 	}
+	m.hosts["n1"].live = api.LiveNoSpace
+	m.finish(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
+	m.wantEnd(do(m, api.BackupTrial, shop), api.RunFailed, "inconsistent")
 	m.hosts["n1"].old = true
 	m.hosts["n1"].report()
 	m.wantEnd(do(m, api.BackupTrial, shop), api.RunFailed, "mesh-host on n1 is too old")

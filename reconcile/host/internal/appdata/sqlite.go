@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -30,9 +32,12 @@ var errNeedsApplication = errors.New("the check needs a collation, function or e
 
 // checkSQLiteFiles checks each SQLite database of a restored snapshot. It moves them to workDir, which it deletes.
 func checkSQLiteFiles(ctx context.Context, restored, workDir string) (notes []string, _ error) {
-	names, err := findSQLiteFiles(restored)
+	names, hasServer, err := findDatabases(restored)
 	if err != nil {
 		return nil, err
+	}
+	if hasServer {
+		notes = append(notes, "the files of a database server were downloaded, but not opened")
 	}
 	var unchecked []string
 	for _, name := range names {
@@ -50,20 +55,22 @@ func checkSQLiteFiles(ctx context.Context, restored, workDir string) (notes []st
 	return notes, nil
 }
 
-func findSQLiteFiles(dir string) (names []string, _ error) {
+// findDatabases lists the SQLite files, and reports whether there is a server's data directory too.
+func findDatabases(dir string) (names []string, hasServer bool, _ error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	defer root.Close()
 	err = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		name := strings.TrimPrefix(path, dir+"/")
+		hasServer = hasServer || slices.Contains(mountdata.ServerFiles, filepath.Base(name))
 		if header, _ := mountdata.ReadHeader(root, name); mountdata.IsSQLite(header) {
 			names = append(names, name)
 		}
 		return err
 	})
-	return names, err
+	return names, hasServer, err
 }
 
 // checkSQLiteFile lets SQLite recover a database from its journal, as the application would, and then check it.
@@ -84,7 +91,7 @@ func checkSQLiteFile(ctx context.Context, file, workDir string) error {
 	case err != nil:
 		return err
 	case code == 0 && out == "ok":
-		return nil
+		return checkWholePages(ctx, database)
 	case code == 0, code == sqliteCorrupt, code == sqliteNotDatabase:
 		return fmt.Errorf("it is damaged: %s", out)
 	}
@@ -98,6 +105,20 @@ func checkSQLiteFile(ctx context.Context, file, workDir string) error {
 		return fmt.Errorf("it is damaged: %s", out)
 	}
 	return errNeedsApplication
+}
+
+// checkWholePages finds a file that ends within its last page. SQLite reads the rest as zeros, which can pass its check.
+func checkWholePages(ctx context.Context, database string) error {
+	out, _, err := runSQLite(ctx, database, "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")
+	expected, parseErr := strconv.ParseInt(out, 10, 64)
+	info, statErr := os.Stat(database)
+	if err := errors.Join(err, parseErr, statErr); err != nil {
+		return fmt.Errorf("%w: %w", errNotChecked, err)
+	}
+	if info.Size() < expected {
+		return fmt.Errorf("it is damaged: it has %d of %d bytes", info.Size(), expected)
+	}
+	return nil
 }
 
 // runSQLite returns the start of the shell's output, and its exit code.

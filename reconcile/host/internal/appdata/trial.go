@@ -42,13 +42,22 @@ func (t *task) tryParts(ctx context.Context) (out command.TrialOut, _ error) {
 			return out, context.Cause(ctx)
 		case err == nil:
 		case errors.Is(err, mirror.ErrNoSpace), errors.Is(err, restic.ErrFull), errors.Is(err, restic.ErrNotInstalled), errors.Is(err, errNotChecked),
-			command.ReasonOf(err) == command.NotRunning:
+			command.ReasonOf(err) == command.NotRunning, t.isTargetUnavailable(ctx):
 			out.Skipped = append(out.Skipped, problem)
 		default:
 			out.Failed = append(out.Failed, problem)
 		}
 	}
 	return out, nil
+}
+
+// isTargetUnavailable reports whether the node cannot reach the target, or is refused by it.
+func (t *task) isTargetUnavailable(ctx context.Context) bool {
+	if t.store.Probe == nil {
+		return false
+	}
+	err := t.store.Probe(ctx)
+	return err != nil && !errors.Is(err, restic.ErrNoRepository)
 }
 
 func (t *task) tryFiles(ctx context.Context, part command.BackupPart, id string) error {

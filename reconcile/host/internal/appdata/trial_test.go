@@ -20,8 +20,11 @@ func TestSQLiteCheckTellsDamageFromAMissingCollation(t *testing.T) {
 		return `sqlite3 app '.dbconfig defensive off' "PRAGMA writable_schema = ON; UPDATE sqlite_master SET sql = 'CREATE INDEX i ON t (` + index + `)' WHERE name = 'i'"`
 	}
 	for change, want := range map[string]string{
-		"true":                       "[] <nil>",
-		"truncate -s 5000 app":       "app: it is damaged",
+		"true":                 "[] <nil>",
+		"truncate -s 5000 app": "app: it is damaged",
+		"sqlite3 one 'CREATE TABLE t (a); INSERT INTO t VALUES (1)'; truncate -s 5000 one":                             "one: it is damaged",
+		"sqlite3 app '.dbconfig no_ckpt_on_close on' 'PRAGMA journal_mode = WAL; CREATE TABLE u (a)'; test -s app-wal": "[] <nil>",
+		"touch PG_VERSION":           "not opened",
 		redefine("b"):                "missing from index",
 		redefine("a COLLATE custom"): "only the schema of app",
 	} {
