@@ -162,12 +162,12 @@ func TestLongPrintedCommandUndoesARemoval(t *testing.T) {
 
 	a.run("mesh backup ls $APP; mesh backup erase $APP -y")
 	a.waitFor("the node has no restore point", func() bool {
-		return a.mustRun("find", nodePath("/var/lib/mesh/host/restore-points"), "-maxdepth", "1", "-name", a.name+".*") == ""
+		return a.mustRun("find", nodePath("/state/restore-points"), "-maxdepth", "1", "-name", a.name+".*") == ""
 	})
 }
 
 func TestLongPrintedCommandUndoesTheRemovalOfAnEnvironment(t *testing.T) {
-	newUndoneApp(sharedMesh(t), "diary").runScript("undo_environment")
+	newUndoneApp(sharedMesh(t), "memoir").runScript("undo_environment")
 }
 
 // timeDeploys returns the medians of deploys of a new config, by default and with --no-backup.

@@ -194,7 +194,7 @@ func (r runner) finishPoint(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	if r.Saving.WakeKind == "" {
+	if r.Saving == nil || r.Saving.WakeKind == "" {
 		return nil
 	}
 	return r.c.Work.Enqueue(ctx, tx, r.Saving.WakeKind, r.Saving.WakeKey, time.Time{})
