@@ -96,7 +96,7 @@ func launchKeeper(t *testing.T) keeper {
 
 func TestLongBackupRestoresTheVersionWithTheData(t *testing.T) {
 	k := launchKeeper(t)
-	unpin := "rm -f " + nodePath("/var/lib/mesh/host/recovery-key.pub") // other tests have other recovery keys
+	unpin := "rm -f " + nodePath("/state/recovery-key.pub") // other tests have other recovery keys
 	defer k.shell("%s; mesh rm keeper --delete-data --no-backup --confirm keeper || true; mesh backup target --remove -y", unpin)
 	const remove = "mesh rm keeper --delete-data --confirm keeper"
 

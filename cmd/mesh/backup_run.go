@@ -245,6 +245,9 @@ func backupRow(backup api.DataBackup, note string) []string {
 	}
 	if backup.Version != nil {
 		parts = append(parts, "build "+api.Short(backup.Version.Manifest))
+		if backup.Version.Gaps != "" {
+			note += " (" + backup.Version.Gaps + ")"
+		}
 	}
 	return []string{backup.ID, backup.Time.UTC().Format(time.RFC3339), backupSize(backup), strings.Join(parts, ", ") + note}
 }

@@ -6,6 +6,7 @@ import "github.com/mesh-control/mesh/schema"
 type BackupVersion struct {
 	Manifest string `json:"manifest"`         // digest
 	Commit   string `json:"commit,omitempty"` // that it was built from
+	Gaps     string `json:"gaps,omitempty"`   // what the backup lacks of the version, for display
 }
 
 // EscrowedSecret is a secret that must follow its data to a node which cannot open it. A client decrypts it with the recovery
@@ -27,6 +28,7 @@ type ResealedSecrets struct {
 func (s EscrowedSecret) Refusal(module string) *Error {
 	return &Error{
 		Code: CodeBlocked, Message: "the data of " + module + " may need its secret " + s.Name + ", which " + s.Node + " cannot open",
-		Remedy: "pass the recovery key with --key-file; or, if the data does not depend on the secret, pass --new-secrets",
+		Remedy: "pass the recovery key with --key-file; or, if the data does not depend on the secret, pass --new-secrets; " +
+			"upgrade the mesh command if it lacks them",
 	}
 }

@@ -17,8 +17,11 @@ import (
 // ExportSource describes the source of a module's commit, for a backup.
 func ExportSource(ctx context.Context, q inventory.Queryer, module, commit string) (out moduleversion.Source, _ error) {
 	source, err := SourceOf(ctx, q, module)
-	if source.URL == "" {
+	if err != nil {
 		return out, err
+	}
+	if source.URL == "" {
+		return out, nil
 	}
 	if upload.ModuleOf(source.URL) == module {
 		out.Snapshot, err = exportSnapshot(ctx, q, module, commit)

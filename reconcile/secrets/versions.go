@@ -20,17 +20,17 @@ import (
 
 // ExportVersion adds to a backup's record a revision of the module's config, and its shared secrets as they were last pushed.
 func (s *Secrets) ExportVersion(ctx context.Context, q extension.Queryer, record *moduleversion.Record, revision int) error {
-	config, err := readConfig(ctx, q, record.Module, revision)
+	current, err := inventory.CurrentConfig(ctx, q, record.Module)
 	if err != nil {
 		return err
 	}
-	record.Config = map[string]moduleversion.Variable{}
-	for name, v := range config {
-		value, err := s.openVariable(record.Module, name, v)
-		if err != nil {
-			return &api.Error{Code: api.CodeConflict, Message: err.Error()}
+	if record.Config, err = s.exportConfig(ctx, q, record.Module, revision); err != nil {
+		return err
+	}
+	if current != revision {
+		if record.Undeployed, err = s.exportConfig(ctx, q, record.Module, current); err != nil {
+			return err
 		}
-		record.Config[name] = moduleversion.Variable{Value: value, Plain: v.Plain}
 	}
 	declared := record.Manifests[record.Manifest].OwnSecrets
 	for _, name := range slices.Sorted(maps.Keys(declared)) {
@@ -46,6 +46,22 @@ func (s *Secrets) ExportVersion(ctx context.Context, q extension.Queryer, record
 		}
 	}
 	return nil
+}
+
+func (s *Secrets) exportConfig(ctx context.Context, q extension.Queryer, module string, revision int) (map[string]moduleversion.Variable, error) {
+	config, err := readConfig(ctx, q, module, revision)
+	if err != nil {
+		return nil, err
+	}
+	variables := map[string]moduleversion.Variable{}
+	for name, v := range config {
+		value, err := s.openVariable(module, name, v)
+		if err != nil {
+			return nil, &api.Error{Code: api.CodeConflict, Message: err.Error()}
+		}
+		variables[name] = moduleversion.Variable{Value: value, Plain: v.Plain}
+	}
+	return variables, nil
 }
 
 func originOf(given bool) string {
@@ -73,19 +89,19 @@ SELECT (SELECT value FROM mesh.shared_secrets WHERE (module, name, origin) = ($1
 }
 
 // ImportConfig makes a backup's config the current one. The caller holds [inventory.LockAssignments], and recomposes the nodes.
-func (s *Secrets) ImportConfig(ctx context.Context, c *extension.Context, tx pgx.Tx, record *moduleversion.Record) error {
-	revision, err := inventory.CurrentConfig(ctx, tx, record.Module)
+func (s *Secrets) ImportConfig(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, variables map[string]moduleversion.Variable) error {
+	revision, err := inventory.CurrentConfig(ctx, tx, module)
 	if err != nil {
 		return err
 	}
-	current, err := readConfig(ctx, tx, record.Module, revision)
+	current, err := readConfig(ctx, tx, module, revision)
 	if err != nil {
 		return err
 	}
-	config, changed := storedConfig{}, len(current) != len(record.Config)
-	for name, v := range record.Config {
+	config, changed := storedConfig{}, len(current) != len(variables)
+	for name, v := range variables {
 		config[name] = current[name] // an equal value keeps its ID
-		in := api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: record.Module}, Set: map[string]string{name: v.Value}, Plain: v.Plain}
+		in := api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: module}, Set: map[string]string{name: v.Value}, Plain: v.Plain}
 		edited, err := s.editConfig(config, in, c.Clock.Now().UTC())
 		if err != nil {
 			return err
@@ -95,7 +111,7 @@ func (s *Secrets) ImportConfig(ctx context.Context, c *extension.Context, tx pgx
 	if !changed {
 		return nil
 	}
-	return storeConfig(ctx, tx, record.Module, config)
+	return storeConfig(ctx, tx, module, config)
 }
 
 // HasShared reports whether a module already runs with a backup's value of a shared secret.

@@ -52,7 +52,7 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 			r.Notes = append(r.Notes, "anything that was written to the new data on "+s.Node+" is discarded, because its host is too old to keep it")
 		}
 	}
-	if s.KeepAll || r.isPartialMeshBackup() {
+	if s.KeepAll || r.Version.KeepsEarlier || r.isPartialMeshBackup() {
 		in.Keep = api.BackupRetention{Last: math.MaxInt32}
 	} else if s.Action == command.BackupExpire.Name {
 		current, err := readSettings(ctx, tx)
@@ -267,12 +267,15 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 	case command.RestoreStage.Name:
 		r.Notes = append(r.Notes, out.Notes...)
 	case command.BackupEscrow.Name:
-		r.note(out.Notes...)
+		r.noteGaps(out.Notes...)
 		return r.recordEscrowed(ctx, tx, s.Node, out.Escrowed)
 	case command.BackupRecord.Name:
 		r.note(out.Notes...)
 		earlier, err := readBackups(ctx, tx, r.Module)
 		if err != nil {
+			return err
+		}
+		if err := r.recordGaps(ctx, tx, earlier, out.Notes); err != nil {
 			return err
 		}
 		return storeBackups(ctx, tx, r.Module, slices.Insert(earlier, 0, api.DataBackup{ID: r.ID, Time: r.Started, Parts: r.Saved}))

@@ -230,6 +230,9 @@ func (s *service) startChange(ctx context.Context, c *extension.MethodContext, r
 		err = r.authorize(c)
 	}
 	if err == nil {
+		err = r.authorizeVersion(ctx, c)
+	}
+	if err == nil {
 		err = s.rehearseRelocation(ctx, c.Context, c.Tx, r.Plan)
 	}
 	if err != nil {

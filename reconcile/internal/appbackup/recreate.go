@@ -104,8 +104,8 @@ func (p *planner) chooseOrigins(in request) (map[string]string, error) {
 func (p *planner) checkNothingLacking(in request) error {
 	for _, part := range in.version.Data {
 		exists := p.hasVolume(in.Module, part.Node, part) || (!isFile(part) && !p.hasLostDatabase(in.Module, part))
-		hasKind := slices.ContainsFunc(in.Source.Parts, func(saved api.BackupPart) bool { return saved.Kind == part.Kind })
-		if in.Point != nil && !exists && !hasKind {
+		saved := indexOfPart(in.Source.Parts, part) >= 0
+		if in.Point != nil && !exists && !saved {
 			return &api.Error{
 				Code: api.CodeBlocked, Message: fmt.Sprintf("restore point %s lacks the deleted %s of %s", in.Source.ID, part, in.Module),
 				Remedy: "first restore the point of its removal, or a backup; mesh backup ls " + in.Module + " lists them",
@@ -160,6 +160,11 @@ func (s *service) recreateRecords(ctx context.Context, c *extension.Context, tx 
 	}
 	if err := inventory.RestoreGrants(ctx, tx, record.Module, record.Grants); err != nil {
 		return nil, err
+	}
+	for _, rule := range record.PathRules {
+		if err := inventory.SetPathRule(ctx, c, tx, record.Module, rule); err != nil {
+			return nil, err
+		}
 	}
 	if err := routing.ImportPasswords(ctx, c, s.Secrets, tx, record.Passwords); err != nil {
 		return nil, err

@@ -215,6 +215,11 @@ func (r *run) currentStep() int {
 func (r *run) fail(i int, cause string) {
 	failed, undoing := &r.Plan[i], r.Failure != ""
 	failed.State, cause = api.StepFailed, failed.String()+": "+cause
+	if failed.Action == command.BackupEscrow.Name { // the data has been saved, and is worth recording
+		failed.State = api.StepSkipped
+		r.noteGaps(cause)
+		return
+	}
 	switch {
 	case !failed.writesPoint(), r.CancelledBy != "":
 	case r.Kind == api.RunDeletion:

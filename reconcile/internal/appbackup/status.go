@@ -165,6 +165,9 @@ func (p *planner) checkCoverage(ctx context.Context) (findings []api.Finding, er
 	if err != nil {
 		return nil, fmt.Errorf("read each module's newest backup: %w", err)
 	}
+	if findings, err = p.checkVersionsComplete(ctx); err != nil {
+		return nil, err
+	}
 	for _, module := range slices.Sorted(maps.Keys(newest)) {
 		findings = append(findings, p.checkConsistent(module, newest[module])...)
 		if uncovered := p.uncoveredData(module, newest[module]); len(uncovered) > 0 && len(p.deployed[module]) > 0 && !p.settings.excludes(module) {

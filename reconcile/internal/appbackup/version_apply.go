@@ -62,12 +62,14 @@ func (r runner) applyVersion(ctx context.Context, tx pgx.Tx) error {
 	if err := storeManifests(ctx, tx, record); err != nil {
 		return err
 	}
-	if err := r.service.Secrets.ImportConfig(ctx, r.c, tx, record); err != nil {
+	if err := r.importConfig(ctx, tx, record.Config); err != nil {
 		return err
 	}
-	config := common.Config
-	if config.Own, err = inventory.CurrentConfig(ctx, tx, r.Module); err != nil {
-		return err
+	config := api.ConfigRevision{Own: r.Version.Config, Previews: common.Config.Previews}
+	if record.Undeployed != nil && r.Version.Undoes {
+		if err := r.importConfig(ctx, tx, record.Undeployed); err != nil {
+			return err
+		}
 	}
 	r.Version.Pinned = map[string]splice.Version{}
 	for _, a := range assignments {
@@ -87,6 +89,14 @@ func (r runner) applyVersion(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 	return inventory.InvalidateUsers(ctx, r.c, tx, r.Module)
+}
+
+func (r runner) importConfig(ctx context.Context, tx pgx.Tx, variables map[string]moduleversion.Variable) (err error) {
+	if err := r.service.Secrets.ImportConfig(ctx, r.c, tx, r.Module, variables); err != nil {
+		return err
+	}
+	r.Version.Config, err = inventory.CurrentConfig(ctx, tx, r.Module)
+	return err
 }
 
 // storeManifests makes a version's builds known. They replace no newer build.
@@ -177,7 +187,7 @@ func (r runner) undoVersion(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	if len(before.Assignments) > 0 && config == r.Version.Pinned[before.Assignments[0].Node].Config.Own {
+	if config == r.Version.Config {
 		if err := inventory.SelectConfig(ctx, tx, r.Module, before.Config); err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
@@ -29,10 +30,14 @@ func (s *service) captureVersion(ctx context.Context, tx pgx.Tx, module, id stri
 	if record != nil {
 		return nil
 	}
-	if record, err = s.describeVersion(ctx, tx, module); record == nil {
+	record, err = s.describeVersion(ctx, tx, module)
+	if err != nil {
 		return err
 	}
-	if err := s.addSurroundings(ctx, tx, record); err != nil {
+	if record == nil {
+		return nil
+	}
+	if err := s.addRemovalRecords(ctx, tx, record); err != nil {
 		return err
 	}
 	if err := recordEnvironment(ctx, tx, record); err != nil {
@@ -52,11 +57,14 @@ func (s *service) captureVersion(ctx context.Context, tx pgx.Tx, module, id stri
 	return s.storeVersion(ctx, tx, id, record)
 }
 
-// describeVersion returns a module's manifests, settings, config and secrets. It is nil if no version of it is retained.
+// describeVersion returns a module's manifests, settings, config and secrets. It is nil if the module has no build.
 func (s *service) describeVersion(ctx context.Context, tx pgx.Tx, module string) (*moduleversion.Record, error) {
-	deployed, common, err := releases.LastDeployed(ctx, tx, module)
-	if len(deployed) == 0 {
+	deployed, common, err := versionsToRecord(ctx, tx, module)
+	if err != nil {
 		return nil, err
+	}
+	if len(deployed) == 0 {
+		return nil, nil
 	}
 	record := &moduleversion.Record{Module: module, Manifest: common.Manifest, Replicas: map[string]moduleversion.Replica{}}
 	var digests []string
@@ -69,7 +77,7 @@ func (s *service) describeVersion(ctx context.Context, tx pgx.Tx, module string)
 	for node, version := range deployed {
 		manifest, retained := record.Manifests[version.Manifest]
 		if !retained {
-			return nil, nil
+			return nil, failure("the registry no longer retains the build of " + module + " that ran last")
 		}
 		replica := moduleversion.Replica{Manifest: version.Manifest, Settings: version.Settings, Bindings: version.Bindings}
 		if len(secrets.NodeSecretNames(manifest)) > 0 {
@@ -92,15 +100,58 @@ func (s *service) describeVersion(ctx context.Context, tx pgx.Tx, module string)
 	return record, nil
 }
 
+// versionsToRecord is like [releases.LastDeployed]. If no deploy has succeeded, the data can only be from the newest build. If the
+// nodes are unknown, they are those that have the module or its volumes.
+func versionsToRecord(ctx context.Context, tx pgx.Tx, module string) (map[string]splice.Version, splice.Version, error) {
+	deployed, common, err := releases.LastDeployed(ctx, tx, module)
+	if err != nil {
+		return nil, common, err
+	}
+	if _, lacksNodes := deployed[""]; len(deployed) > 0 && !lacksNodes {
+		return deployed, common, nil
+	}
+	p, err := newPlanner(ctx, tx, settings{})
+	if err != nil {
+		return nil, common, err
+	}
+	if len(deployed) == 0 {
+		common = splice.Version{Manifest: p.mesh.Manifests[module].Digest, Config: api.ConfigRevision{Own: p.mesh.Configs[module]}}
+	}
+	if common.Manifest == "" {
+		return nil, common, nil
+	}
+	deployed = map[string]splice.Version{}
+	for _, v := range p.volumes[module] {
+		if v.Superseded.IsZero() {
+			deployed[v.Node] = common
+		}
+	}
+	for _, a := range p.mesh.Assignments {
+		if a.Module == module {
+			deployed[a.Node] = splice.Version{Manifest: common.Manifest, Settings: a.Settings, Bindings: a.Bindings}
+		}
+	}
+	if len(deployed) == 0 {
+		deployed[""] = common
+	}
+	return deployed, common, nil
+}
+
 // addEscrowed gives secrets the copies for the recovery key that the newest backup has of the same values.
 func (s *service) addEscrowed(ctx context.Context, tx pgx.Tx, module string, current map[string]moduleversion.NodeSecret) error {
 	backups, err := readBackups(ctx, tx, module)
-	if len(backups) == 0 {
+	if err != nil {
 		return err
 	}
+	if len(backups) == 0 {
+		return nil
+	}
 	newest, err := s.readVersion(ctx, tx, module, backups[0].ID)
-	if newest == nil {
+	if err != nil {
 		return err
+	}
+	if newest == nil {
+		return nil
 	}
 	for _, replica := range newest.Replicas {
 		for name, secret := range current {
@@ -113,14 +164,15 @@ func (s *service) addEscrowed(ctx context.Context, tx pgx.Tx, module string, cur
 	return nil
 }
 
-// addSurroundings adds what a removal deletes, apart from the version itself.
-func (s *service) addSurroundings(ctx context.Context, tx pgx.Tx, record *moduleversion.Record) error {
+// addRemovalRecords adds what a removal deletes, apart from the version itself.
+func (s *service) addRemovalRecords(ctx context.Context, tx pgx.Tx, record *moduleversion.Record) error {
 	module := record.Module
 	p, err := newPlanner(ctx, tx, settings{})
 	if err != nil {
 		return err
 	}
 	record.Domains, record.Grants, record.Shares = p.mesh.Domains[module], p.mesh.Granted[module], p.mesh.Shares[module]
+	record.PathRules = p.mesh.PathRules[module]
 	record.Data = slices.DeleteFunc(p.deployedData(module), func(part api.BackupPart) bool { return isFile(part) && !p.hasVolume(module, part.Node, part) })
 	placements, err := s.Placements(ctx, tx)
 	if err != nil {

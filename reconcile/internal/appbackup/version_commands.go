@@ -58,11 +58,15 @@ func (r runner) versionPayload(ctx context.Context, tx pgx.Tx, s step) (*command
 	default:
 		return nil, nil
 	}
-	if supported, err := hasCapability(ctx, tx, s.host(), command.CapabilityBackupVersions); !supported {
-		if s.Action == command.BackupRecord.Name {
-			r.note("the backup lacks the module's images, because mesh-host on " + s.host() + " is too old; " + compose.UpgradeHost(s.host()) + " upgrades it")
-		}
+	supported, err := hasCapability(ctx, tx, s.host(), command.CapabilityBackupVersions)
+	if err != nil {
 		return nil, err
+	}
+	if !supported {
+		if s.Action == command.BackupRecord.Name {
+			r.noteGaps("the backup lacks the module's images, because mesh-host on " + s.host() + " is too old; " + compose.UpgradeHost(s.host()) + " upgrades it")
+		}
+		return nil, nil
 	}
 	if s.Action == command.BackupScan.Name {
 		known, err := readSummaries(ctx, tx, r.Module)
@@ -112,8 +116,11 @@ func (r *run) note(notes ...string) {
 // recordEscrowed adds a host's copies for the recovery key to the run's version.
 func (r runner) recordEscrowed(ctx context.Context, tx pgx.Tx, node string, escrowed map[string][]byte) error {
 	record, err := r.readVersion(ctx, tx, r.Module, r.ID)
-	if record == nil {
+	if err != nil {
 		return err
+	}
+	if record == nil {
+		return nil
 	}
 	for name, secret := range record.Replicas[node].Secrets {
 		secret.Escrowed = escrowed[name]

@@ -150,10 +150,13 @@ func (o object) read(ctx context.Context, r io.Reader) error {
 		return err
 	}
 	missing, err := client.MissingContent(ctx, repository, strings.TrimPrefix(o.name, backupstore.ImagesPrefix))
+	if err != nil {
+		return err
+	}
 	if len(missing) > 0 {
 		return fmt.Errorf("the backup lacks %s", strings.Join(missing, ", "))
 	}
-	return err
+	return nil
 }
 
 // recordCipher has a key that no node can derive, so a node can neither read a record at the target nor forge one.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -13,6 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
@@ -35,6 +38,15 @@ type versionChange struct {
 	// Pinned holds, by node, the versions that the run's releases give the module, once it has changed them.
 	Pinned map[string]splice.Version `json:"pinned,omitempty"`
 	Before replacedVersion           `json:"before,omitzero"`
+	Config int                       `json:"config,omitempty"` // the revision that the run has made the current one
+	// Undoes is set if the config that was waiting for a deploy returns too. In a deploy's point, it is part of what is undone.
+	Undoes bool `json:"undoes,omitempty"`
+
+	// These two fields concern the backup that the run writes; see recordGaps.
+	Gaps         []string `json:"gaps,omitempty"`
+	KeepsEarlier bool     `json:"keepsEarlier,omitempty"`
+
+	permissions []string // that the requester needs besides that of a restore; set only while the run is planned
 }
 
 // planWithVersion plans a restore or move, including what happens to the module's version and secrets.
@@ -56,7 +68,7 @@ func (s *service) planWithVersion(ctx context.Context, tx pgx.Tx, p *planner, r 
 		return err
 	}
 	_, exists := p.mesh.Manifests[r.Module]
-	r.Version = versionChange{Whole: in.WithVersion, Local: in.Point != nil}
+	r.Version = versionChange{Whole: in.WithVersion, Local: in.Point != nil, Undoes: in.Point != nil && !in.Point.Routine}
 	switch {
 	case record == nil && in.Source != nil && (in.WithVersion || !exists):
 		return noVersionError(r.Module, in.Source.ID)
@@ -138,6 +150,10 @@ func (p *planner) originsOf(r *run) map[string]string {
 // addVersionSteps makes a restore change the version while the module is stopped. The data is downloaded after that, because
 // only the restored version has its paths.
 func (s *service) addVersionSteps(ctx context.Context, tx pgx.Tx, p *planner, r *run, record *moduleversion.Record) error {
+	r.Version.permissions = []string{api.ReleaseStart.Action, api.ConfigChange.Action}
+	if p.replacesUnsavedPath(r) {
+		r.keepReplacedData()
+	}
 	if !r.Version.Recreates {
 		inserted := p.pointForUnmounted(r)
 		inserted = append(inserted, step{
@@ -151,8 +167,9 @@ func (s *service) addVersionSteps(ctx context.Context, tx pgx.Tx, p *planner, r 
 			return s.Action == command.RestoreStage.Name
 		})
 		r.Plan = slices.Insert(r.Plan, slices.IndexFunc(r.Plan, func(s step) bool { return s.Action == command.RestoreSwap.Name }), inserted...)
-	} else if len(record.Grants) > 0 {
-		r.note(fmt.Sprintf("%s gets its grants %q again", r.Module, record.Grants))
+	} else if grants := without(record.Grants, p.mesh.Granted[r.Module]); len(grants) > 0 {
+		r.Version.permissions = append(r.Version.permissions, api.ModuleGrantChange.Action)
+		r.note(fmt.Sprintf("%s gets its grants %q again", r.Module, grants))
 	}
 	download, err := s.planVersionDownload(ctx, tx, p, r, record)
 	if err != nil {
@@ -160,6 +177,35 @@ func (s *service) addVersionSteps(ctx context.Context, tx pgx.Tx, p *planner, r 
 	}
 	r.Plan = append(download, r.Plan...)
 	return p.planEnvironment(ctx, r, record.Environment)
+}
+
+// replacesUnsavedPath reports whether a restore overwrites a directory that its point cannot have, because only the restored
+// version or its settings name it.
+func (p *planner) replacesUnsavedPath(r *run) bool {
+	if r.Request.NoBackup || slices.Contains(p.incomplete[r.Module], api.OnlyFiles) {
+		return false
+	}
+	_, exists := p.mesh.Manifests[r.Module]
+	return slices.ContainsFunc(r.Plan, func(s step) bool {
+		return s.Action == command.RestoreSwap.Name && slices.ContainsFunc(s.Parts, func(part api.BackupPart) bool {
+			part.Node = s.Node
+			saved := indexOfPart(p.deployedData(r.Module), part) >= 0 && !strings.Contains(part.Name, "${")
+			deleted := !exists && isProjectPath(r.Module, part.Name)
+			return part.Kind == api.PartPath && !saved && !deleted
+		})
+	})
+}
+
+// authorizeVersion requires the permissions for what a restore changes besides the data.
+func (r *run) authorizeVersion(ctx context.Context, c *extension.MethodContext) error {
+	if r.Request.NewServers { // a recovery, which the controller runs by itself
+		return nil
+	}
+	actions := r.Version.permissions
+	if slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == actionEnvironment }) {
+		actions = append(actions, api.EnvironmentAllow.Action)
+	}
+	return iam.RequireAlso(ctx, c, actions...)
 }
 
 // pointForUnmounted adds to a restore's point the volumes that it replaces, and that only the restored version mounts.

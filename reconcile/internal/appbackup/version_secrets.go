@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
@@ -42,10 +43,37 @@ func (p *planner) nodeSecretNames(module string) (names []string) {
 	return names
 }
 
-// restoresSecret reports whether a secret returns to the backup's value although the module has a usable one. Data may be
-// encrypted with a generated secret, whereas a given one belongs to the version.
-func (r *run) restoresSecret(given bool) bool {
-	return r.Version.Whole || (!given && r.Kind == api.RunRestore && r.Request.Only == "")
+// restoresSecret reports whether a secret returns to the backup's value although the module has a usable one. node is empty for
+// a shared secret. A given secret belongs to the version. A generated one may encrypt any of the data that the node uses, so it
+// stays if some of that stays.
+func (p *planner) restoresSecret(r *run, node string, given bool) bool {
+	if r.Version.Whole || given || r.Kind != api.RunRestore {
+		return r.Version.Whole
+	}
+	return !slices.ContainsFunc(p.deployedData(r.Module), func(part api.BackupPart) bool {
+		_, keepsReplica := r.Version.Origins[part.Node]
+		unaffected := isFile(part) && (!keepsReplica || (node != "" && node != part.Node))
+		return !unaffected && !p.hasReplacement(r, part)
+	})
+}
+
+// hasReplacement reports whether a run gives the module other data in place of a part.
+func (p *planner) hasReplacement(r *run, part api.BackupPart) bool {
+	return slices.ContainsFunc(r.Plan, func(s step) bool {
+		return s.Action == command.RestoreSwap.Name && slices.ContainsFunc(s.Parts, func(other api.BackupPart) bool {
+			if isFile(part) {
+				return s.Node == part.Node && other.String() == part.String()
+			}
+			return !isFile(other) && p.provisionOf(other.Provider, s.Node) == p.provisionOf(part.Provider, part.Node)
+		})
+	})
+}
+
+// noteKeptSecret warns that a restore's data was written with another value of a generated secret.
+func (r *run) noteKeptSecret(name string, given bool) {
+	if !given && r.Kind == api.RunRestore {
+		r.note("secret " + name + " keeps its present value, because some data is not restored; --with-version returns to the backup's")
+	}
 }
 
 // planSecrets chooses the secrets that follow the data.
@@ -55,9 +83,11 @@ func (s *service) planSecrets(ctx context.Context, tx pgx.Tx, p *planner, r *run
 		if err != nil {
 			return err
 		}
-		if !same && r.restoresSecret(secret.Given) {
+		if !same && p.restoresSecret(r, "", secret.Given) {
 			r.Version.Secrets.Shared = append(r.Version.Secrets.Shared, secret.Name)
 			r.noteEarlierSecret(secret.Name)
+		} else if !same {
+			r.noteKeptSecret(secret.Name, secret.Given)
 		}
 	}
 	for _, node := range slices.Sorted(maps.Keys(r.Version.Origins)) {
@@ -71,7 +101,7 @@ func (s *service) planSecrets(ctx context.Context, tx pgx.Tx, p *planner, r *run
 				continue
 			}
 			carried := carriedSecret{Node: node, Name: name, Value: replica.Secrets[name], Replaced: current[name]}
-			if err := s.planNodeSecret(ctx, tx, r, carried, slices.Contains(p.assigned[r.Module], node)); err != nil {
+			if err := s.planNodeSecret(ctx, tx, p, r, carried); err != nil {
 				return err
 			}
 		}
@@ -94,24 +124,29 @@ func (r *run) noteEarlierSecret(name string) {
 	}
 }
 
-// planNodeSecret adds a secret to the run, unless the node's present value will do. stays is set if the node already has the module.
-func (s *service) planNodeSecret(ctx context.Context, tx pgx.Tx, r *run, c carriedSecret, stays bool) error {
+// planNodeSecret adds a secret to the run, unless the node's present value will do.
+func (s *service) planNodeSecret(ctx context.Context, tx pgx.Tx, p *planner, r *run, c carriedSecret) error {
 	reseal, err := s.Secrets.ResealRequest(ctx, tx, c.Node, r.Module, c.Name, c.Value)
 	if err != nil {
 		return err
 	}
 	in, fingerprint := r.Request, pki.KeyFingerprint(reseal.SealingKey)
 	hasValue, canOpen := c.Replaced.Sealed.Recipient == fingerprint, c.Value.Sealed.Recipient == fingerprint
-	keepsValue := (stays || c.Value.Given) && !r.restoresSecret(c.Value.Given)
+	sealedFor, _ := pki.ParseSealInfo(c.Value.Sealed.Info)
+	isNewMachine := sealedFor.Node == c.Node && !canOpen // its value is as new as that of another node
+	stays := slices.Contains(p.assigned[r.Module], c.Node) && (!isNewMachine || r.Kind == api.RunMove)
 	resealed, isResealed := findSealed(in.Secrets, reseal.Info)
 	switch {
-	case hasValue && (keepsValue || c.Replaced.ValueID() == c.Value.ValueID()):
+	case hasValue && c.Replaced.ValueID() == c.Value.ValueID():
+		return nil
+	case hasValue && (stays || c.Value.Given) && !p.restoresSecret(r, c.Node, c.Value.Given):
+		r.noteKeptSecret(c.Name, c.Value.Given)
 		return nil
 	case canOpen:
 	case isResealed && resealed.Recipient == fingerprint:
 		c.Value.Sealed = resealed
 	case in.NewSecrets, c.Value.Given && (hasValue || len(reseal.Encrypted) == 0): // an operator can give it again
-		r.note(fmt.Sprintf("%s does not get the data's value of secret %s", c.Node, c.Name))
+		r.note(fmt.Sprintf("secret %s is not restored on %s; mesh secret ls shows whether it has a value there", c.Name, c.Node))
 		return nil
 	case in.DryRun && len(reseal.Encrypted) > 0:
 		r.BackupRun.Secrets = append(r.BackupRun.Secrets, reseal)
@@ -141,7 +176,7 @@ func (r *run) lockedSecretError(secret api.EscrowedSecret) error {
 	switch {
 	case len(secret.Encrypted) > 0:
 	case r.Kind == api.RunMove:
-		refusal.Remedy = "run mesh backup run " + r.Module + ", and then " + refusal.Remedy
+		refusal.Remedy = "run mesh backup run " + r.Module + ", upgrade any host that it calls too old, and then " + refusal.Remedy
 	default:
 		refusal.Message += ", and the backup has no copy for the recovery key"
 		refusal.Remedy = "choose another backup; or, if the data does not depend on the secret, pass --new-secrets"
@@ -188,8 +223,11 @@ func (r runner) syncSecrets(ctx context.Context, tx pgx.Tx) error {
 // importShared gives the run's shared secrets the values that they have in a backup.
 func (r runner) importShared(ctx context.Context, tx pgx.Tx, backup string) error {
 	record, err := r.readVersion(ctx, tx, r.Module, backup)
-	if record == nil {
+	if err != nil {
 		return err
+	}
+	if record == nil {
+		return nil
 	}
 	for _, secret := range record.Shared {
 		if slices.Contains(r.Version.Secrets.Shared, secret.Name) {

@@ -26,7 +26,7 @@ func (s *service) storeVersion(ctx context.Context, tx pgx.Tx, id string, record
 	if err != nil {
 		return err
 	}
-	summary := api.BackupVersion{Manifest: record.Manifest, Commit: record.Manifests[record.Manifest].Source.Commit}
+	summary := api.BackupVersion{Manifest: record.Manifest, Commit: record.Manifests[record.Manifest].Source.Commit, Gaps: record.Gaps}
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.backup_versions (module, id, summary, manifests, source) VALUES ($1, $2, $3, $4, $5)
 ON CONFLICT (module, id) DO UPDATE SET summary = $3, manifests = $4, source = $5`, record.Module, id, summary, record.Manifests, record.Source.Snapshot.Digest)

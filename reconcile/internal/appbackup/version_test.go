@@ -13,6 +13,8 @@ import (
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
@@ -90,6 +92,11 @@ func TestRestoreWithVersionIsAtomicAndCanBeUndone(t *testing.T) {
 		t.Fatalf("pushed after a failed restore = %+v, want no node to be behind", pushed)
 	}
 
+	restorer := m.As(extension.Caller{Name: "restorer", Actions: []string{api.BackupRestore.Action}})
+	if _, err := api.BackupRestore.Do(t.Context(), restorer, in); !strings.Contains(fmt.Sprint(err), api.ReleaseStart.Action) {
+		t.Errorf("error without the permission to deploy = %v, want it named", err)
+	}
+	m.setColour("undeployed")
 	restored := m.wantEnd(do(m, api.BackupRestore, in), api.RunSucceeded)
 	m.wantShop("after the restore", "n1", first)
 	if log := strings.Join(m.log, ", "); strings.Contains(log, "migrate") {
@@ -106,7 +113,15 @@ func TestRestoreWithVersionIsAtomicAndCanBeUndone(t *testing.T) {
 	in.Backup, second.domains = restored.RestorePoint, first.domains
 	m.wantEnd(do(m, api.BackupRestore, in), api.RunSucceeded)
 	m.wantShop("after the undo", "n1", second)
+	if got := do(m, api.ConfigList, api.ConfigRef{Module: "shop"}).Variables[0].Value; got != "undeployed" {
+		t.Errorf("config for the next deploy after the undo = %q, want undeployed", got)
+	}
 
+	partial := restoreOf(backup)
+	partial.Only, partial.DryRun = api.OnlyDatabase, true
+	if got := do(m, api.BackupRestore, partial).Message; strings.Count(got, "keeps its present value") != 2 {
+		t.Errorf("warning of a partial restore = %q, want both secrets to stay", got)
+	}
 	m.wantEnd(do(m, api.BackupRestore, restoreOf(backup)), api.RunSucceeded, "another value of secret shared")
 	second.own, second.shared = first.own, first.shared
 	m.wantShop("after a restore of only the data", "n1", second)
@@ -171,5 +186,29 @@ func TestSecretsFollowTheDataToAnotherNode(t *testing.T) {
 	restore.To, restore.DryRun = "n4", false
 	wantError(m, api.BackupRestore, restore, "secret own, which n4 cannot open")
 	restore.NewSecrets = true
-	m.wantEnd(do(m, api.BackupRestore, restore), api.RunSucceeded, "n4 does not get the data's value of secret own")
+	m.wantEnd(do(m, api.BackupRestore, restore), api.RunSucceeded, "secret own is not restored on n4")
+}
+
+func TestBackupWithoutItsSecretsIsReportedAndExpiresNothing(t *testing.T) {
+	m, _ := newVersionedMesh(t)
+	m.broken = "n1 backup.escrow"
+	const gap = "encrypt the secrets to the recovery key on n1: it is broken"
+	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunSucceeded, gap)
+	m.wantFindings("backup.uncovered: the last backup of shop is incomplete: " + gap)
+	if m.keep.Last <= maxKept {
+		t.Errorf("retention = %+v, want all backups kept", m.keep)
+	}
+}
+
+func TestRestoreWithVersionKeepsADirectoryThatItsPointLacks(t *testing.T) {
+	swap := step{Action: command.RestoreSwap.Name, Node: "n1", Parts: []api.BackupPart{{Kind: api.PartPath, Name: "/srv/old"}}}
+	r := &run{BackupRun: api.BackupRun{Module: "shop"}, progress: progress{Request: &request{}, Plan: []step{swap}}}
+	for deployed, want := range map[string]bool{"/srv/old": false, "/srv/new": true} {
+		manifest := application("shop", "2")
+		manifest.Resources[0].Mounts = []schema.Mount{{Source: deployed, Target: "/data"}}
+		p := planner{deployed: map[string]map[string]schema.Manifest{"shop": {"n1": manifest}}}
+		if got := p.replacesUnsavedPath(r); got != want {
+			t.Errorf("with %s deployed, replacesUnsavedPath = %t, want %t", deployed, got, want)
+		}
+	}
 }

@@ -24,10 +24,14 @@ type Record struct {
 	Shared    []SharedSecret             `json:"shared,omitempty"`
 	Domains   []api.Domain               `json:"domains,omitempty"`
 	Source    Source                     `json:"source,omitzero"`
+	Gaps      string                     `json:"gaps,omitempty"` // see [api.BackupVersion.Gaps]
+	// Undeployed is the config that the next deploy would have used, if that is another.
+	Undeployed map[string]Variable `json:"undeployed,omitzero"`
 
 	// The other fields are used only to recreate a removed module.
 	Placements []Placement       `json:"placements,omitempty"`
 	Passwords  []Password        `json:"passwords,omitempty"`
+	PathRules  []api.PathRule    `json:"pathRules,omitempty"`
 	Grants     []string          `json:"grants,omitempty"`
 	Shares     map[string]string `json:"shares,omitempty"`
 	Data       []api.BackupPart  `json:"data,omitempty"` // the volumes and databases that it had
