@@ -125,7 +125,7 @@ func (o dataOwner) importMySQL() {
 	o.succeeds("mesh database import depot mysql8.sql -y", "replaced the collation utf8mb4_0900_ai_ci", "definers")
 	o.want(o.mysql("INSERT INTO posts (title) VALUES ('third'); CREATE TABLE later (title text); SELECT 1 FROM later JOIN posts USING (title);"+read), rows)
 	o.succeeds("mesh database shell depot --provision mysql -- -e 'SELECT * FROM titles'", "Zoé")
-	o.succeeds("mesh database export depot depot.sql --provision mysql --json", `"bytes"`)
+	o.succeeds("mesh database export depot depot.sql --provision mysql -o json", `"bytes"`)
 	o.fails("head -n -1 mysql8.sql | mesh database import depot - -y", "truncated")
 	o.fails("echo 'CREATE TABLE `t` (a nonsense);' | mesh database import depot - -y", "nonsense")
 	o.want(o.mysql(read), rows)

@@ -113,7 +113,7 @@ func (a *app) databaseShellCommand() *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if ref.Module = args[0]; a.output == "json" {
-				return usageError("the client's output is not JSON; mesh database url %s --json prints the login", ref.Module)
+				return usageError("the client's output is not JSON; mesh database url %s -o json prints the login", ref.Module)
 			}
 			return a.withDatabaseTunnel(cmd, ref, 0, func(ctx context.Context, tunnel databaseTunnel) error {
 				return a.runDatabaseClient(ctx, tunnel, args[1:])
