@@ -79,6 +79,10 @@ func (l testMesh) joinNodeWithEngine(name string) string {
 	l.t.Helper()
 	host, root := filepath.Join(shared.bin, "mesh-host"), l.t.TempDir()
 	l.t.Cleanup(func() {
+		if l.t.Failed() {
+			log, _ := os.ReadFile(filepath.Join(root, "state", "host.log"))
+			l.t.Logf("log of %s:\n%s", name, log)
+		}
 		cleanup := exec.Command("sh", "-c", host+" stop --root "+root+" && docker ps -aq --filter label=mesh.node="+name+" | xargs -r docker rm -f")
 		cleanup.Env = commandEnvironment()
 		if out, err := cleanup.CombinedOutput(); err != nil {
