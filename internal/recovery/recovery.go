@@ -2,7 +2,12 @@
 // Package reconcile/internal/appbackup has the sequence.
 package recovery
 
-import "context"
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/mesh-control/mesh/schema"
+)
 
 // Run is the ID and the kind under which the backup API shows a recovery.
 const Run = "recovery"
@@ -20,6 +25,18 @@ const (
 	Repositories = "/var/lib/mesh/repositories"
 	CatalogueKey = "/var/lib/mesh/catalogue/key" // git credentials and incoming webhook secrets are sealed to it
 )
+
+// InventoryKey is the key, in a report's inventory, of the generation that a host still runs after it has rejoined a restored mesh.
+// Joining starts the new epoch, in which the host has seen none.
+const InventoryKey = "earlierGeneration"
+
+// RunningGeneration returns the generation of a host's last declaration, in any epoch. It is 0 if the host has none, or has rejoined
+// and is too old to report it.
+func RunningGeneration(report schema.Report) int64 {
+	generation := report.Seen
+	_ = json.Unmarshal(report.Inventory[InventoryKey], &generation) // absent from most reports
+	return generation
+}
 
 type requestedKey struct{}
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/clock"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -315,6 +316,9 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	setInventory(&r, schema.InventoryModules, h.moduleStatuses())
 	if len(h.state.Repairs) > 0 {
 		setInventory(&r, schema.InventoryRepairs, h.state.Repairs)
+	}
+	if d := h.declaration; d != nil && d.Epoch < h.state.Epoch {
+		setInventory(&r, recovery.InventoryKey, d.Generation)
 	}
 	h.reportIngress(&r)
 	h.reportDataGenerations(&r)

@@ -117,7 +117,7 @@ func hasReported(last delivery.Pushed) bool {
 
 // hasSurvived reports whether a node's machine is known to be the one that ran its modules.
 func hasSurvived(last delivery.Pushed) bool {
-	return hasReported(last) && (last.Report.Seen > 0 || len(last.Report.Resources) > 0)
+	return hasReported(last) && (recovery.RunningGeneration(last.Report) > 0 || len(last.Report.Resources) > 0)
 }
 
 // nameAsLost accepts an operator's word that a node is lost, unless the node contradicts it.

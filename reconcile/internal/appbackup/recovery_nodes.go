@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -180,7 +181,9 @@ func (r recoverer) nodeObstacle(name string, node *recoveredNode, last delivery.
 	case last.Suspended != "":
 		return "is " + last.Suspended + "; mesh node resume " + name
 	case node.Lost:
-	case last.Report.Seen > last.Generation:
+	case recovery.RunningGeneration(last.Report) == 0 && hasSurvived(last):
+		return fmt.Sprintf("has a host that is too old to report changes after the backup; compare with mesh plan %s, and run mesh push %[1]s", name)
+	case recovery.RunningGeneration(last.Report) > last.Generation:
 		return fmt.Sprintf("keeps running changes that the backup lacks; repeat them, compare with mesh plan %s, and run mesh push %[1]s", name)
 	}
 	return ""

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -333,7 +334,7 @@ func (a assessment) behind() bool {
 // ahead reports a version that was deployed after the backup that the mesh was restored from. A deploy could replace it with an older one.
 func (a assessment) ahead() bool {
 	for _, d := range a.deployments {
-		if d.node.Report.Seen > d.node.Pushed && d.Running != "" && d.Running != d.Declared {
+		if d.Running != "" && d.Running != d.Declared && recovery.RunningGeneration(d.node.Report) > d.node.Pushed {
 			return a.set(api.HealthBehind, api.ModulePending, d.node.Name+" runs a version that the mesh has no record of deploying", "mesh plan "+d.node.Name)
 		}
 	}
