@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -18,7 +19,9 @@ import (
 const silentSinceRestore = "the node has not reported since the mesh was restored, and may have newer data"
 
 // aheadOfBackup reports whether the node has received pushes that the restored mesh has forgotten.
-func (p Pushed) aheadOfBackup() bool { return p.Restored && p.Report.Seen > p.Generation }
+func (p Pushed) aheadOfBackup() bool {
+	return p.Restored && recovery.RunningGeneration(p.Report) > p.Generation
+}
 
 // moduleThatLeft names a module or a database that those pushes have removed from the node, or "".
 func (p Pushed) moduleThatLeft() string {

@@ -11,6 +11,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -125,7 +126,8 @@ var briefReportSQL = `(
 func readPushed(ctx context.Context, q inventory.Queryer, nodes []string, reportSQL string) (map[string]Pushed, error) {
 	all, err := readByNode(ctx, q, `
 SELECT n.name, d.body, coalesce(d.assignments, '[]'), `+reportSQL+`,
-  coalesce(CASE WHEN s.pushed > 0 THEN s.pushed_hash = '' ELSE r.seen > 0 AND r.epoch < (SELECT max(epoch) FROM mesh.restores) END, false),
+  coalesce(CASE WHEN s.pushed > 0 THEN s.pushed_hash = ''
+    ELSE (r.seen > 0 AND r.epoch < (SELECT max(epoch) FROM mesh.restores)) OR r.body->'inventory' ? '`+recovery.InventoryKey+`' END, false),
   coalesce(x.suspended_by, ''), x.suspended_at, coalesce(x.reason, '')
 FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
 LEFT JOIN LATERAL (SELECT body, assignments FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d ON true

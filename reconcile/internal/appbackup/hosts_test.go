@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/clusterstatus"
 	"github.com/mesh-control/mesh/internal/protocol/datageneration"
+	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -45,6 +46,7 @@ type host struct {
 	sealingKey []byte
 	opened     map[string][]byte // caches plaintexts, which every write needs
 	fault      string
+	joinedIn   int64 // the epoch in which it has rejoined
 
 	declared schema.Declaration
 	running  splice.State
@@ -341,6 +343,10 @@ func (h *host) report() {
 	}
 	if h.runs(dbcluster.Module) {
 		r.Inventory[clusterstatus.InventoryKey], _ = json.Marshal(h.clusterStatus())
+	}
+	if h.declared.Epoch < h.joinedIn {
+		r.Epoch, r.Seen, r.Applied, r.Outcome = h.joinedIn, 0, 0, ""
+		r.Inventory[recovery.InventoryKey], _ = json.Marshal(h.declared.Generation)
 	}
 	h.inTx(func(ctx context.Context, tx pgx.Tx) error { return inventory.Report(ctx, h.Context(), tx, r) })
 	h.changed = false

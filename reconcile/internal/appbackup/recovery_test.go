@@ -155,6 +155,9 @@ func TestRecoveryKeepsDataThatMovedAfterTheBackup(t *testing.T) {
 	m.serving = true
 	m.wantSuccess(do(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n4"}))
 	lose("n1")
+	for _, node := range nodeNames[1:] { // as they do for a new address
+		m.hosts[node].joinedIn = m.epoch
+	}
 	m.setFault("n4", cutOff)
 	do(m, api.BackupRestore, recoverLost("n1"))
 	m.wantRecovery(api.RunRunning, "deferred shop")
