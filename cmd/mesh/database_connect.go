@@ -88,7 +88,7 @@ func (a *app) databaseURLCommand() *cobra.Command {
 					return err
 				}
 				fmt.Fprintln(a.stderr, "the URL works until you press Ctrl-C")
-				return a.servePorts(ctx, tunnel.session, tunnel.ports)
+				return a.servePorts(ctx, tunnel.session, tunnel.ports, a.printError)
 			})
 		},
 	}
@@ -172,7 +172,10 @@ func (a *app) runDatabaseClient(parent context.Context, tunnel databaseTunnel, a
 		defer cancel()
 	}
 	served := make(chan error, 1)
-	go func() { served <- a.servePorts(ctx, tunnel.session, tunnel.ports) }()
+	var warning string // printed only if the client fails: a server often resets the connection of a client that quits
+	go func() {
+		served <- a.servePorts(ctx, tunnel.session, tunnel.ports, func(text string, _ ...string) { warning = text })
+	}()
 
 	process := exec.CommandContext(ctx, program, append(client.args, args...)...)
 	process.Env = append(os.Environ(), client.passwordVariable+"="+tunnel.Password)
@@ -181,6 +184,12 @@ func (a *app) runDatabaseClient(parent context.Context, tunnel databaseTunnel, a
 	stop()
 	if broken := <-served; !errors.Is(broken, context.Canceled) {
 		return broken
+	}
+	if err == nil {
+		return nil
+	}
+	if warning != "" {
+		a.printError(warning)
 	}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
 		return silentExit(exit.ExitCode())

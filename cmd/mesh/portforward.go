@@ -116,11 +116,11 @@ func (a *app) forwardPorts(ctx context.Context, session *stream.Session, target 
 	if err != nil {
 		return err
 	}
-	return a.servePorts(ctx, session, ports)
+	return a.servePorts(ctx, session, ports, a.printError)
 }
 
-// servePorts serves the listeners until ctx is done or the session ends. The failure of one connection is only printed.
-func (a *app) servePorts(ctx context.Context, session *stream.Session, ports []forwardedPort) error {
+// servePorts serves the listeners until ctx is done or the session ends. The failure of one connection only goes to warn.
+func (a *app) servePorts(ctx context.Context, session *stream.Session, ports []forwardedPort, warn func(string, ...string)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -131,7 +131,7 @@ func (a *app) servePorts(ctx context.Context, session *stream.Session, ports []f
 		if ctx.Err() == nil && session.Err() == nil {
 			printing.Lock()
 			defer printing.Unlock()
-			a.printError(port.Local + ": " + err.Error())
+			warn(port.Local + ": " + err.Error())
 		}
 	}
 	for _, port := range ports {
