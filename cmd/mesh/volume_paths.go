@@ -13,7 +13,7 @@ import (
 func (a *app) volumeAddCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "add MODULE[/RESOURCE] PATH...",
-		Short: "Keep the files that a container writes at a path, from the next deploy on",
+		Short: "Add a volume for the files that a container writes at a path",
 		Long: "Keep the files that a container writes at a path. The next deploy stops the container and copies them into\n" +
 			"a volume. PATH is a directory or a file, and may be beside code: new versions of the code still arrive.\n\n" +
 			"The mesh stores the choice, so it also applies to rollbacks and to deploys from other checkouts.",
@@ -26,7 +26,7 @@ func (a *app) volumeAddCommand() *cobra.Command {
 func (a *app) volumeDiscardCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "discard MODULE[/RESOURCE] PATH...",
-		Short: "Let deploys delete the files that a container writes at a path",
+		Short: "Allow deploys to delete the files that a container writes at a path",
 		Long: "Let deploys delete the files that a container writes at a path, without a question or a restore point.\n" +
 			"The path / covers everything outside volumes. If the path was kept, its volume stays until mesh volume rm.",
 		Example: "  mesh volume discard shop /app/thumbnails",

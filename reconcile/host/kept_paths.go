@@ -152,6 +152,10 @@ func (t *fileHandover) createProbe(ctx context.Context) (string, error) {
 
 // prepareKeptVolume returns the target at which to mount it.
 func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, probe string) (string, error) {
+	if link, target := t.engine.FindLink(ctx, probe, m.Target); link != "" { // the container's changes have the real path
+		return "", fmt.Errorf("%s is a link in the image; run mesh volume discard for this path, and mesh volume add for %s",
+			link, target+strings.TrimPrefix(m.Target, link))
+	}
 	if t.old.ID != "" { // two containers must not write to one volume
 		if err := t.suspend(ctx, t.old); err != nil {
 			return "", err

@@ -163,3 +163,14 @@ func (e *Engine) Unpack(ctx context.Context, id string, archive io.Reader) error
 	_, err := e.cli.CopyToContainer(ctx, id, client.CopyToContainerOptions{DestinationPath: "/", Content: archive})
 	return wrapEngineError("copy files into container", id, err)
 }
+
+// FindLink returns the symbolic link that a path in a container is or passes through, and its target. Both are "" if there is none.
+func (e *Engine) FindLink(ctx context.Context, id, name string) (link, target string) {
+	for ; name != filepath.Dir(name); name = filepath.Dir(name) {
+		found, err := e.cli.ContainerStatPath(ctx, id, client.ContainerStatPathOptions{Path: name})
+		if err == nil && found.Stat.Mode&fs.ModeSymlink != 0 {
+			link, target = name, found.Stat.LinkTarget
+		}
+	}
+	return link, target
+}

@@ -37,12 +37,18 @@ func TestLongReadLayerAgreesWithTheDiffOnEachEngine(t *testing.T) {
 		archive := tar.NewWriter(&content)
 		archive.WriteHeader(&tar.Header{Name: "notes/a", Mode: 0o644, Size: 4, ModTime: time.Unix(1000, 0)})
 		archive.Write([]byte("text"))
+		archive.WriteHeader(&tar.Header{Name: "current", Typeflag: tar.TypeSymlink, Linkname: "notes"})
 		id, skip := holderPrefix+volume, func(name string) bool { return !strings.HasPrefix(name, "/notes") }
 		unpackErr := errors.Join(archive.Close(), e.Unpack(ctx, id, &content))
 		layer, layerErr := e.ReadLayer(ctx, id, func(name, _ string) bool { return skip(name) })
 		compared, diffErr := e.diff(ctx, id, skip)
 		if err := errors.Join(unpackErr, layerErr, diffErr); err != nil {
 			t.Fatal(err)
+		}
+		for name, want := range map[string]string{"/current/new": "/current/notes", "/notes/a": ""} {
+			if link, target := e.FindLink(ctx, id, name); link+target != want {
+				t.Errorf("FindLink(%q) = %q, %q, want together %q", name, link, target, want)
+			}
 		}
 		for name, changes := range map[string][]Change{"ReadLayer": layer.Changes, "diff": compared} {
 			var got []string
