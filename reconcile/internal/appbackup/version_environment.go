@@ -22,10 +22,13 @@ func recordEnvironment(ctx context.Context, q extension.Queryer, record *modulev
 		return nil
 	}
 	all, err := inventory.EnvironmentsByModule(ctx, q)
+	if err != nil {
+		return err
+	}
 	if e, found := all[record.Module]; found && !e.Preview {
 		record.Environment = &moduleversion.Environment{URL: e.URL, Name: e.Name, Ref: e.Ref, Allow: e.Allow}
 	}
-	return err
+	return nil
 }
 
 // planEnvironment starts a restore by adding the module's environment, if that has been removed. No node gets the module otherwise.
@@ -34,11 +37,14 @@ func (p *planner) planEnvironment(ctx context.Context, r *run, e *moduleversion.
 		return nil
 	}
 	all, err := inventory.Environments(ctx, p.q)
+	if err != nil {
+		return err
+	}
 	if !slices.ContainsFunc(all, func(other api.Environment) bool { return other.URL == e.URL && other.Name == e.Name && !other.Removed }) {
 		r.Plan = slices.Insert(r.Plan, 0, step{Action: actionEnvironment, Environment: e})
 		r.note("the environment " + e.Name + " returns without its build secrets and automatic deploys; see mesh repo --help")
 	}
-	return err
+	return nil
 }
 
 const actionEnvironment = "environment"
