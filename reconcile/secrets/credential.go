@@ -70,6 +70,9 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient rec
 	if err != nil {
 		return nil, err
 	}
+	if binding.Access.Create, err = currentCreatePolicy(ctx, tx, binding); err != nil {
+		return nil, err
+	}
 	after := credentialRow{provider: binding.Module, providerNode: binding.Node, variant: variant, version: max(before.version, last) + 1}
 	if err := s.sealNewLogin(&after, recipient, provider, consumer, binding); err != nil {
 		return nil, err
@@ -82,6 +85,25 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient rec
 		changed = append(changed, before.providerNode)
 	}
 	return changed, recordLogin(ctx, tx, consumer, recipient.node, binding.Provision, binding.Access)
+}
+
+// currentCreatePolicy returns whether a new login may create its database. The binding can come from a reading of the mesh that
+// precedes the choice of an empty database. The provider would refuse such a login, and no later composition would replace it.
+func currentCreatePolicy(ctx context.Context, tx pgx.Tx, b compose.Binding) (string, error) {
+	if b.Access.Create != schema.CreateNever {
+		return b.Access.Create, nil
+	}
+	var awaitsCreation bool
+	err := tx.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM mesh.databases WHERE (module, provision, provider, node, name) = ($1, $2, $3, $4, $5) AND chosen AND NOT created)`,
+		b.Access.Owner, b.Provision, b.Module, b.Node, b.Access.Database).Scan(&awaitsCreation)
+	if err != nil {
+		return "", fmt.Errorf("check whether database %s exists: %w", b.Access.Database, err)
+	}
+	if awaitsCreation {
+		return schema.CreateAlways, nil
+	}
+	return schema.CreateNever, nil
 }
 
 // sealNewLogin generates a password, and sets the row's credential and grant. Each version of a shared login

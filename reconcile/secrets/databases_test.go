@@ -88,7 +88,16 @@ func TestLostProviderIsNotReplaced(t *testing.T) {
 	m.rejoin("n1") // the new machine may have an empty disk
 	m.compose("n2")
 	m.wantGrants("n1", "web_n2_2:never")
+	var stale compose.Mesh
+	m.inTx(func(tx pgx.Tx) (err error) {
+		stale, err = inventory.Mesh(t.Context(), tx)
+		return err
+	})
 	call(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Empty: true})
+	m.inTx(func(tx pgx.Tx) error { // a composition that has read the mesh before the choice
+		_, err := m.store.Ensure(t.Context(), tx, stale, "n2")
+		return err
+	})
 	m.compose("n2")
 	m.wantGrants("n1", "web_n2_3:always")
 
