@@ -120,11 +120,13 @@ func (r *Restorer) useTarget(ctx context.Context, client *apiclient.Client) erro
 		fmt.Fprintln(r.Out, "      the target keeps its earlier credentials, because "+refusal.Message)
 		return nil
 	}
-	for err == nil && run.State == api.RunRunning {
-		run, err = pollRun(ctx, client, run)
-	}
 	if err != nil {
 		return err
+	}
+	for run.State == api.RunRunning {
+		if run, err = pollRun(ctx, client, run); err != nil {
+			return err
+		}
 	}
 	if run.State != api.RunSucceeded {
 		return errors.New(run.Message)

@@ -58,7 +58,7 @@ func TestRecoverLostFirstMachine(t *testing.T) {
 	t.Run("Directory", func(t *testing.T) {
 		m := lost.newMachine(t, "m4", "alone")
 		m.mustFail("mesh-genesis restore --dir /srv/mesh --from /srv --key-file /srv/saved/recovery.key", "nothing was changed")
-		for _, interruptAt := range []string{" modules ", "download"} {
+		for _, interruptAt := range []string{" modules ", ": download "} {
 			m.recoverMesh(fromDirectory, func(line string) bool { return strings.Contains(line, interruptAt) })
 		}
 		m.recoverMesh(fromDirectory, nil)
@@ -70,7 +70,7 @@ func TestRecoverLostFirstMachine(t *testing.T) {
 		}
 		m.shell(`. /srv/mesh/addresses.sh; git clone -q "$repositories/notes.git" /srv/apps/notes`)
 		notes.push(m, "2")
-		t.Log(m.shell("mesh deploy notes --yes; mesh backup run"))
+		t.Log(m.shell("mesh deploy notes --yes; mesh backup run notes"))
 	})
 	t.Run("S3", func(t *testing.T) {
 		m := lost.newMachine(t, "m5", "alone")
@@ -126,10 +126,7 @@ func installAndLoseMesh(t *testing.T) lostMesh {
 	bucket := s3mem.New()
 	must(t, bucket.CreateBucket("backups"))
 	lost := lostMesh{saved: t.TempDir(), s3: gofakes3.New(bucket).Server(), pages: map[recordsApp]string{}}
-	for _, name := range []string{"m1", "m4", "m5", "m6"} { // the git machine serves the release too
-		recoveryMachine(t, name).shell("rm /usr/local/bin/mesh /usr/local/bin/mesh-*")
-		recoveryMachine(t, name).runDocumented(installPage, downloadCommand)
-	}
+	installPackages(t, "m1", "m4", "m5", "m6") // now, because the git machine serves the release too
 	m.shareGoCache()
 	m.runDocumented(installPage, installCommand)
 	for _, app := range sixApps {
@@ -147,7 +144,7 @@ func installAndLoseMesh(t *testing.T) lostMesh {
 	m.serveOnLoopback(lost.s3)
 	t.Log(m.shell(`mkdir -p /srv/saved/backups; cd /srv/saved; mesh backup key >recovery.key
 printf 'AWS_ACCESS_KEY_ID=access\nAWS_SECRET_ACCESS_KEY=secret\n' >s3.env
-mesh backup target "$1" --key-file recovery.key --s3-credentials-file s3.env; mesh backup run
+mesh backup target "$1" --key-file recovery.key --s3-credentials-file s3.env; mesh backup schedule '0 0 29 2 *'; mesh backup run
 mesh backup target /srv/saved/backups --key-file recovery.key; mesh backup run; du -sm backups`, s3Target))
 	copyDirectory(t, m.Path("/srv/saved"), lost.saved+"/alone")
 
@@ -166,6 +163,20 @@ mesh backup target /srv/saved/backups --key-file recovery.key; mesh backup run; 
 	must(t, m.CutPower(t.Context()))
 	must(t, git.Kill())
 	return lost
+}
+
+// installPackages replaces the lab's programs on several machines at once.
+func installPackages(t *testing.T, names ...string) {
+	download, err := testenv.CodeBlockFrom("../../docs/"+installPage, downloadCommand)
+	must(t, err)
+	results := make(chan error, len(names))
+	for _, name := range names {
+		cmd := recoveryMachine(t, name).Command(t.Context(), "sh", "-ec", "rm /usr/local/bin/mesh /usr/local/bin/mesh-*; RELEASE="+releaseURL+"\n"+download)
+		go func() { results <- run(cmd) }()
+	}
+	for range names {
+		must(t, <-results)
+	}
 }
 
 func copyDirectory(t *testing.T, from, to string) {
@@ -256,8 +267,7 @@ func (l lostMesh) checkRecovered(m machine) {
 	if got := m.shell(hashCatalogueKey); got != l.catalogueKey {
 		m.t.Errorf("the key of the git credentials has the digest %s, want %s", got, l.catalogueKey)
 	}
-	if status := m.shell("mesh backup status --json"); !strings.Contains(status, `"next"`) {
+	if status := m.shell("mesh backup status"); !strings.Contains(status, "\nnext: ") {
 		m.t.Errorf("no backup is scheduled:\n%s", status)
 	}
-	m.t.Log(m.shell("mesh status || true; mesh doctor || true; mesh plan || true"))
 }

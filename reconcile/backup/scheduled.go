@@ -67,7 +67,10 @@ FULL JOIN mesh.manifests USING (module, digest) ORDER BY 1, 2`)
 		}
 		return nil
 	})
-	return slices.Compact(lacking), err
+	if err != nil {
+		return nil, err
+	}
+	return slices.Compact(lacking), nil
 }
 
 // Recipient returns the public recovery key, or "" if the mesh has none.

@@ -62,8 +62,11 @@ func (s *service) meshImages(c *extension.Context) api.File {
 		}
 		return c.Transact(ctx, func(tx pgx.Tx) error {
 			r, err := activeRun(ctx, tx, api.MeshBackups, "FOR UPDATE")
-			if r == nil {
+			if err != nil {
 				return err
+			}
+			if r == nil {
+				return nil
 			}
 			r.note("it lacks the deployed images of " + strings.Join(lacking, ", ") + ", because the registry does; build and deploy those modules")
 			return r.save(ctx, tx)

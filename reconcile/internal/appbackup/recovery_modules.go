@@ -246,14 +246,20 @@ func (r recoverer) restoreModule(ctx context.Context, tx pgx.Tx, module string, 
 // needsVersion reports whether the mesh's backup may lack the version that wrote a module's backup, or its images.
 func (r recoverer) needsVersion(ctx context.Context, tx pgx.Tx, in api.RestoreIn, isNewer bool) (bool, error) {
 	record, err := r.readVersion(ctx, tx, in.Module, in.Backup)
-	if record == nil {
+	if err != nil {
 		return false, err
+	}
+	if record == nil {
+		return false, nil
 	}
 	if isNewer || !r.ran(in.Module, func(digest string) bool { return digest == record.Manifest }) {
 		return true, nil
 	}
 	missing, err := r.missingImages(ctx, tx, record)
-	return len(missing) > 0, err
+	if err != nil {
+		return false, err
+	}
+	return len(missing) > 0, nil
 }
 
 // startRun starts a module's restore, unless a dry run shows that it needs the recovery key.

@@ -62,7 +62,10 @@ func (s *service) advanceRecovery(ctx context.Context, work *extension.Run, _ st
 		}
 		return r.save(ctx, tx)
 	})
-	return outcome, err
+	if err != nil {
+		return "", err
+	}
+	return outcome, nil
 }
 
 // collectSections returns the extensions' additions to the declarations that remain to be sent.
