@@ -14,10 +14,13 @@ func warnAboutWrittenPoints(ctx context.Context, q inventory.Queryer, pushes []a
 		since[push.Node] = push.Generation
 	}
 	points, err := inventory.WrittenPoints(ctx, q, since)
+	if err != nil {
+		return err
+	}
 	for i, push := range pushes {
 		for _, point := range points[push.Node] {
 			pushes[i].Warnings = append(pushes[i].Warnings, api.PlanWarning{Module: point.Module, Message: point.Describe(push.Node)})
 		}
 	}
-	return err
+	return nil
 }

@@ -61,6 +61,9 @@ func (u *moduleUpdate) startFileHandover(ctx context.Context, w DesiredResource)
 
 func (t *fileHandover) locateVolumes(ctx context.Context) error {
 	volumes, err := t.listVolumes(ctx, nil)
+	if err != nil {
+		return err
+	}
 	t.dirs = map[string]string{}
 	for _, v := range volumes {
 		for _, name := range v.Names() {
@@ -69,7 +72,7 @@ func (t *fileHandover) locateVolumes(ctx context.Context) error {
 			}
 		}
 	}
-	return err
+	return nil
 }
 
 // keptMounts returns the container's kept volumes that exist, and those that its rules add.

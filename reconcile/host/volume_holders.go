@@ -23,6 +23,9 @@ func (h *Host) holdUnusedVolumes(ctx context.Context, released map[string]bool) 
 	}
 	defer done()
 	volumes, err := h.listVolumes(ctx, nil)
+	if err != nil {
+		return err
+	}
 	for engineName, v := range volumes {
 		switch i := slices.IndexFunc(due, func(other schema.Volume) bool { return other.Path == v.Path }); {
 		case i < 0:
@@ -38,6 +41,9 @@ func (h *Host) holdUnusedVolumes(ctx context.Context, released map[string]bool) 
 
 func (h *Host) releaseAllVolumes(ctx context.Context) error {
 	volumes, err := h.listVolumes(ctx, nil)
+	if err != nil {
+		return err
+	}
 	for engineName := range volumes {
 		err = errors.Join(err, h.engine.ReleaseVolume(ctx, engineName))
 	}

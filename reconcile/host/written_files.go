@@ -109,12 +109,15 @@ func (h *Host) readLayer(ctx context.Context, c engine.Container, skip func(name
 	changes, err := h.engine.ReadLayer(ctx, c.ID, func(name, workingDir string) bool {
 		return skip(name, workingDir) || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return written.Within(name, m.Target) })
 	})
+	if err != nil {
+		return changes, err
+	}
 	for target, source := range h.mountedFiles(c) {
 		if info, err := os.Stat(source); err == nil && !skip(target, changes.WorkingDir) {
 			changes.Changes = append(changes.Changes, engine.Change{Path: target, Size: info.Size(), Modified: info.ModTime(), Source: source})
 		}
 	}
-	return changes, err
+	return changes, nil
 }
 
 func (h *Host) readLayerAt(ctx context.Context, c engine.Container, dir string) (engine.Layer, error) {
@@ -165,7 +168,10 @@ func (h *Host) currentContainers(ctx context.Context, module string) ([]engine.C
 		labels[engine.LabelModule] = module
 	}
 	all, err := h.engine.List(ctx, labels)
-	return slices.DeleteFunc(all, func(c engine.Container) bool { return c.IsJob() || c.Next || c.Previous }), err
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(all, func(c engine.Container) bool { return c.IsJob() || c.Next || c.Previous }), nil
 }
 
 func (h *Host) handleScanWritten(ctx context.Context, order command.Order) (any, error) {

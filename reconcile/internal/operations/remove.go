@@ -131,10 +131,13 @@ func (t *removalTask) undeploy(ctx context.Context, r *runner) error {
 		}
 	}
 	saved, err := releases.DescribeWrittenPoints(ctx, r.Store, release)
+	if err != nil {
+		return err
+	}
 	for _, note := range saved {
 		r.note("%s, once the module is deployed again", note)
 	}
-	return err
+	return nil
 }
 
 // updatePlan includes data that has appeared since the request. A later module of the same name must not inherit part of the

@@ -202,6 +202,9 @@ func DescribeWrittenPoints(ctx context.Context, q extension.Queryer, r api.Relea
 		}
 	}
 	points, err := inventory.WrittenPoints(ctx, q, since)
+	if err != nil {
+		return nil, err
+	}
 	for _, node := range sortedKeys(points) {
 		for _, point := range points[node] {
 			if point.Module == r.Module {
@@ -209,7 +212,7 @@ func DescribeWrittenPoints(ctx context.Context, q extension.Queryer, r api.Relea
 			}
 		}
 	}
-	return notes, err
+	return notes, nil
 }
 
 // checkKeptVolumes holds back a deploy that would leave a kept path's data behind, because it renames the container or mounts

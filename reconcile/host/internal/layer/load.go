@@ -138,12 +138,15 @@ func walk(root *os.Root, name string, visit func(string, *tar.Header, *io.Sectio
 		return nil
 	}
 	children, err := readNames(root, name)
+	if err != nil {
+		return err
+	}
 	for _, child := range children {
 		if err := walk(root, child, visit); err != nil {
 			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // CopyTree copies a directory with its owners, modes and times.

@@ -251,6 +251,9 @@ func (s *storer) markPresent(name string) {
 // deleteStale always deletes the journals of an earlier copy of a database, which would corrupt the new one.
 func (s *storer) deleteStale(dir string, all bool) error {
 	names, err := readNames(s.root, dir)
+	if err != nil {
+		return err
+	}
 	for _, name := range names {
 		if info, statErr := s.root.Lstat(name); statErr == nil && info.IsDir() && s.present[name] {
 			err = errors.Join(err, s.deleteStale(name, all))
@@ -269,11 +272,14 @@ func readNames(root *os.Root, dir string) ([]string, error) {
 	}
 	defer file.Close()
 	names, err := file.Readdirnames(0)
+	if err != nil {
+		return nil, err
+	}
 	for i, name := range names {
 		names[i] = path.Join(dir, name)
 	}
 	slices.Sort(names)
-	return names, err
+	return names, nil
 }
 
 // extract creates one entry of an archive. A file replaces its predecessor atomically.
