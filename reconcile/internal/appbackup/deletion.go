@@ -69,13 +69,19 @@ func startDatabaseDrop(ctx context.Context, c *extension.MethodContext, in api.D
 	}
 	run, err := startDeletion(ctx, c, data, in.DryRun, func(p *planner, point *restorepoint.Request) (err error) {
 		point.Reason = "before mesh database drop"
-		if point.Parts, err = p.droppedParts(ctx, databases); in.Superseded {
+		if point.Parts, err = p.droppedParts(ctx, databases); err != nil {
+			return err
+		}
+		if in.Superseded {
 			point.Parts, point.Leftovers = nil, point.Parts
 		}
-		return err
+		return nil
 	})
+	if err != nil {
+		return out, err
+	}
 	out.Run = &run
-	return out, err
+	return out, nil
 }
 
 // startDeletion starts a run that saves and deletes unused data. Its hold keeps the module from using that data in between.
@@ -109,7 +115,10 @@ func startDeletion(
 		}
 		return r.takeHold(ctx, tx, p)
 	})
-	return r.status(), err
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	return r.status(), nil
 }
 
 func (r runner) sendDeletion(ctx context.Context, tx pgx.Tx, s *step) error {

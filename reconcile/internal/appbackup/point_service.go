@@ -170,7 +170,10 @@ func (r *run) pointHosts() (nodes []string) {
 // Count implements [restorepoint.Service].
 func (Points) Count(ctx context.Context, q extension.Queryer, module string) (int, error) {
 	points, err := readPoints(ctx, q, module)
-	return len(points), err
+	if err != nil {
+		return 0, err
+	}
+	return len(points), nil
 }
 
 // Cancel implements [restorepoint.Service].

@@ -131,8 +131,11 @@ func (s service) saveData(ctx context.Context, c *extension.Context, tx pgx.Tx, 
 func (s service) advancePoint(ctx context.Context, c *extension.Context, tx pgx.Tx, point *modulePoint) error {
 	if point.Started {
 		status, err := s.points.Status(ctx, tx, point.Request.ID)
+		if err != nil {
+			return err
+		}
 		point.Saved, point.Failure = status.Done && status.Failure == "", status.Failure
-		return err
+		return nil
 	}
 	volumes, err := inventory.Volumes(ctx, tx, api.VolumeListIn{Module: point.Request.Module})
 	if err != nil {
@@ -157,6 +160,9 @@ func (s service) advancePoint(ctx context.Context, c *extension.Context, tx pgx.
 // describePoints adds to removed environments the state of their restore points.
 func describePoints(ctx context.Context, q extension.Queryer, all []api.Environment) error {
 	points, err := readPoints(ctx, q)
+	if err != nil {
+		return err
+	}
 	for _, module := range slices.Sorted(maps.Keys(points)) {
 		i := slices.IndexFunc(all, func(e api.Environment) bool { return e.Removed && slices.Contains(e.Modules, module) })
 		if i < 0 || points[module].Skipped {
@@ -167,5 +173,5 @@ func describePoints(ctx context.Context, q extension.Queryer, all []api.Environm
 			all[i].BackupFailure = "cannot write a restore point of " + module + ": " + failure
 		}
 	}
-	return err
+	return nil
 }

@@ -25,9 +25,12 @@ func (t *removalTask) planPoint(ctx context.Context, r *runner) error {
 	}
 	return r.commit(ctx, func(tx pgx.Tx) error {
 		request, err := r.service.points.PlanRemoval(ctx, r.Context, tx, r.Module)
+		if err != nil {
+			return restorepoint.OfferNoBackup(err)
+		}
 		request.By, request.WakeKind, request.WakeKey = r.By, workKind, r.key()
 		t.Point = &removalPoint{Request: request}
-		return restorepoint.OfferNoBackup(err)
+		return nil
 	})
 }
 

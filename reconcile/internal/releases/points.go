@@ -97,6 +97,9 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 		previous = []string{last.pick().Manifest}
 	}
 	documents, err := inventory.Documents(ctx, q, append(previous, next))
+	if err != nil {
+		return deploy, 0, err
+	}
 	deploy.Manifest = documents[next]
 	deploy.NewImage = slices.ContainsFunc(previous, func(digest string) bool {
 		return digest != "" && hasNewOutsideImage(documents[digest], deploy.Manifest)
@@ -104,7 +107,7 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 	first = slices.IndexFunc(p.steps, func(s step) bool {
 		return s.Kind == api.StepPush || (s.Module == module && (s.Kind == api.StepJob || s.Kind == api.StepReplica))
 	})
-	return deploy, first, err
+	return deploy, first, nil
 }
 
 // mayHaveData decides from the states that the planner has already read. A push has only their outlines.
@@ -170,9 +173,12 @@ func (r *runner) pollPoint(ctx context.Context, s *step) (status restorepoint.St
 	if errors.Is(err, restorepoint.ErrBusy) {
 		return restorepoint.Status{Progress: err.Error()}, nil
 	}
+	if err != nil {
+		return status, err
+	}
 	if s.RestorePoint == "" {
 		status.Done, status.Impossible = true, true
-		return status, err
+		return status, nil
 	}
 	return r.points.Status(ctx, r.tx, s.RestorePoint)
 }
