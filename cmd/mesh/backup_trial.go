@@ -35,7 +35,7 @@ func (a *app) tryBackup(ctx context.Context, client *apiclient.Client, module st
 	if err != nil {
 		return err
 	}
-	if run, err = a.awaitBackupRun(ctx, client, run); run.Skipped {
+	if run, err = a.awaitBackupRun(ctx, client, run); err != nil && run.Skipped {
 		err = &exitError{code: exitPartly, message: describeBackupRun(run)}
 	}
 	return errors.Join(a.printResult(run, func() {

@@ -133,12 +133,15 @@ func listModulesOfSameDirectory(ctx context.Context, tx pgx.Tx, module string) (
 		return nil, nil
 	}
 	all, err := listSnapshots(ctx, tx, "")
+	if err != nil {
+		return nil, err
+	}
 	for _, other := range all {
 		if other.Module != module && other.Origin == own.Origin {
 			names = append(names, other.Module)
 		}
 	}
-	return names, err
+	return names, nil
 }
 
 // isSameRepository reports whether two URLs name one repository. The installer rewrites the URLs of the built-in git

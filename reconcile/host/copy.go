@@ -133,9 +133,12 @@ func (t *fileTransfer) prepareKeptPath(ctx context.Context, v layer.Volume) erro
 			return fmt.Errorf("%s gets the files of %s only when it starts; first run mesh stop %[1]s", t.module, v.Path)
 		}
 		_, err = t.machine.refreshCarriedFiles(ctx, command.BackupIn{Module: t.module, Parts: []command.BackupPart{{BackupPart: api.BackupPart{Name: t.Volume}}}})
+		if err != nil {
+			return err
+		}
 	}
 	t.Within = v.Locate(t.Within)
-	return err
+	return nil
 }
 
 func (t *fileTransfer) send(root *os.Root, name string, stdio stream.Stdio) error {

@@ -206,6 +206,9 @@ func addLastTrials(ctx context.Context, q extension.Queryer, byModule map[string
 	trials, err := queryRuns(ctx, q, `
 WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = $1 AND ended_at IS NOT NULL
   GROUP BY module, state, progress->'trial'->'failed' IS NULL) ORDER BY position`, api.RunTrial)
+	if err != nil {
+		return err
+	}
 	for _, r := range trials {
 		m, listed := byModule[r.Module]
 		trial := r.status()
@@ -215,7 +218,7 @@ WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = $1 AN
 			byModule[r.Module] = m
 		}
 	}
-	return err
+	return nil
 }
 
 // checkTrial reports a trial that has failed or was skipped.

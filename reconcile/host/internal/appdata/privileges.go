@@ -41,6 +41,9 @@ func (d databaseCopier) applyPrivileges(ctx context.Context, entries string) err
 		return nil
 	}
 	out, err := d.psqlAsLoader(ctx, "\\unset ON_ERROR_STOP\n"+script.String())
+	if err != nil {
+		return err
+	}
 	var failed []string
 	for number := range strings.FieldsSeq(out) {
 		if i, err := strconv.Atoi(number); err == nil && i >= 0 && i < len(statements) {
@@ -50,7 +53,7 @@ func (d databaseCopier) applyPrivileges(ctx context.Context, entries string) err
 	if len(failed) > 0 {
 		d.notes = append(d.notes, fmt.Sprintf("%s lacks these permissions; as the superuser, create any missing role and run: %s", d.part, shortlist.Join(failed, "; ", 10)))
 	}
-	return err
+	return nil
 }
 
 // tryStatement returns a script that prints label if the statement fails. The statement is in hexadecimal, so psql interprets none of it.
