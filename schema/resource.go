@@ -184,6 +184,6 @@ type Health struct {
 // Info makes decryption fail, so one secret cannot be substituted for another.
 type Sealed struct {
 	Recipient string `json:"recipient"` // fingerprint of the sealing key, sha256:<hex>
-	Info      string `json:"info"`
-	Data      []byte `json:"data"` // the HPKE encapsulated key, followed by the ciphertext
+	Info      string `json:"info"`      // identifies the secret and its version
+	Data      []byte `json:"data"`      // the HPKE encapsulated key, followed by the ciphertext
 }
