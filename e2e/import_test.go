@@ -103,7 +103,7 @@ func (o dataOwner) importPostgreSQL() {
 	o.fails(`(printf '%s\n' '\i more.sql'; seq 3000000) | mesh database import depot - -y`, "client command")
 	o.fails(`(echo 'COPY missing FROM stdin;'; seq 3000000; printf '%s\n' '\.') | mesh database import depot - -y`, `relation "missing" does not exist`)
 	o.succeeds("mesh database import depot postgres17.sql --dry-run", "pg_stat_statements")
-	if left := o.mustRun("find", nodePath("/var/lib"), "-maxdepth", "4", "-path", "*/database-uploads/*"); left != "" {
+	if left := o.mustRun("ls", nodePath("/state/database-uploads")); left != "" {
 		o.t.Errorf("uploads = %s, want none", left)
 	}
 	if got := o.listContainers(o.name)[0].ID; got != running {

@@ -240,7 +240,10 @@ func (a *app) uploadDump(ctx context.Context, client *apiclient.Client, ref api.
 	var meter dumpMeter
 	defer meter.report(ctx, a.stderr, ref.Module+": sent", dump.size)()
 	err = execForJSON(ctx, session, io.TeeReader(dump, &meter), &upload)
-	return upload, err
+	if err != nil {
+		return api.DumpUpload{}, err
+	}
+	return upload, nil
 }
 
 // followImport prints how much of the dump the server has read. It ignores errors, because the import does not depend on it.

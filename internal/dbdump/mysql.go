@@ -119,8 +119,10 @@ func (c *mysqlConverter) convert(s statement) error {
 }
 
 func (c *mysqlConverter) write(s statement) error {
-	err := c.copyStatement(c.script, s)
-	fmt.Fprint(c.script, c.delimiter)
+	if err := c.copyStatement(c.script, s); err != nil {
+		return err
+	}
+	_, err := fmt.Fprint(c.script, c.delimiter)
 	return err
 }
 

@@ -184,12 +184,14 @@ func (c *postgresConverter) addToBatch(s statement) error {
 		fmt.Fprint(c.script, encodedStart)
 		c.encoder = base64.NewEncoder(base64.StdEncoding, c.script)
 	}
-	err := c.copyStatement(c.encoder, s)
+	if err := c.copyStatement(c.encoder, s); err != nil {
+		return err
+	}
 	fmt.Fprint(c.encoder, ";\n")
 	if c.batched += len(s.text); c.batched > batchBytes {
 		c.endBatch()
 	}
-	return err
+	return nil
 }
 
 func (c *postgresConverter) endBatch() {

@@ -156,7 +156,10 @@ func openScript(dir string) (*scriptReader, error) {
 		return nil, err
 	}
 	file, err := os.Open(name)
-	return &scriptReader{file: file, size: max(1, info.Size())}, err
+	if err != nil {
+		return nil, err
+	}
+	return &scriptReader{file: file, size: max(1, info.Size())}, nil
 }
 
 func (r *scriptReader) Read(p []byte) (int, error) {

@@ -51,5 +51,8 @@ func (d databaseCopier) printedSize(ctx context.Context, tool string) (string, e
 	}
 	var out strings.Builder
 	err := d.exec(ctx, nil, &out, tool, databasetool.Size, d.part.Name)
-	return strings.TrimSpace(out.String()), err
+	if err != nil {
+		return "", err
+	}
+	return strings.TrimSpace(out.String()), nil
 }

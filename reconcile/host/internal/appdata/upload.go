@@ -2,7 +2,6 @@ package appdata
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -138,8 +137,11 @@ func (d databaseStream) convertArchive(ctx context.Context, script io.Writer, ar
 
 func (d databaseStream) checkArchiveVersion(ctx context.Context, format dbdump.Format) error {
 	text, err := d.psql(ctx, "postgres", `SELECT current_setting('server_version_num')::int / 10000;`)
-	major, parseErr := strconv.Atoi(text)
-	if err := cmp.Or(err, parseErr); err != nil {
+	if err != nil {
+		return err
+	}
+	major, err := strconv.Atoi(text)
+	if err != nil {
 		return fmt.Errorf("read the server's version: %w", err)
 	}
 	if major < format.MinVersion {
