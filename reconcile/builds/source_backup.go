@@ -41,10 +41,14 @@ func ExportSource(ctx context.Context, q inventory.Queryer, module, commit strin
 
 // exportSnapshot falls back to the newest snapshot, which is the only one that earlier releases retained.
 func exportSnapshot(ctx context.Context, q inventory.Queryer, module, commit string) (s moduleversion.Snapshot, _ error) {
-	if supported, err := hasTable(ctx, q, snapshotVersionsTable); !supported {
+	supported, err := hasTable(ctx, q, snapshotVersionsTable)
+	if err != nil {
 		return s, err
 	}
-	err := q.QueryRow(ctx, `
+	if !supported {
+		return s, nil
+	}
+	err = q.QueryRow(ctx, `
 SELECT commit, digest, origin, stored_by, stored_at, checkout FROM catalogue.snapshot_versions WHERE (module, commit) = ($1, $2) AND retained
 UNION ALL SELECT '', digest, origin, stored_by, stored_at, NULL FROM catalogue.snapshots WHERE module = $1 ORDER BY 1 DESC LIMIT 1`, module, commit).
 		Scan(&s.Commit, &s.Digest, &s.Origin, &s.By, &s.Stored, (*[]byte)(&s.Checkout))

@@ -117,7 +117,10 @@ func (s *Secrets) ImportConfig(ctx context.Context, c *extension.Context, tx pgx
 // HasShared reports whether a module already runs with a backup's value of a shared secret.
 func (s *Secrets) HasShared(ctx context.Context, q extension.Queryer, module string, secret moduleversion.SharedSecret) (bool, error) {
 	value, err := s.pushedValue(ctx, q, sharedKey{module, secret.Name, originOf(secret.Given)})
-	return bytes.Equal(value, secret.Value), err
+	if err != nil {
+		return false, err
+	}
+	return bytes.Equal(value, secret.Value), nil
 }
 
 // ImportShared makes a backup's value the only version of a shared secret, so that the next start of any kind uses it.
@@ -193,6 +196,9 @@ func (s *Secrets) ResealRequest(ctx context.Context, tx pgx.Tx, node, module, na
 	if errors.Is(err, ErrNoNode) {
 		err = api.NoNode(node)
 	}
+	if err != nil {
+		return api.EscrowedSecret{}, err
+	}
 	info := pki.SealInfo(s.config.Mesh, node, r.fingerprint, module, "secret."+name, secret.ValueID())
-	return api.EscrowedSecret{Name: name, Encrypted: secret.Escrowed, Node: node, SealingKey: r.key, Info: info}, err
+	return api.EscrowedSecret{Name: name, Encrypted: secret.Escrowed, Node: node, SealingKey: r.key, Info: info}, nil
 }

@@ -30,8 +30,10 @@ func Encrypt(recipient, module, name string, value []byte) ([]byte, error) {
 	if _, err := w.Write(append(header(module, name), value...)); err != nil {
 		return nil, err
 	}
-	err = w.Close()
-	return out.Bytes(), err
+	if err := w.Close(); err != nil {
+		return nil, err
+	}
+	return out.Bytes(), nil
 }
 
 // Decrypt returns the value that [Encrypt] has encrypted for the same module and name.

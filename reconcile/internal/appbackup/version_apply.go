@@ -154,10 +154,13 @@ func (r runner) restoreSource(ctx context.Context, tx pgx.Tx, source moduleversi
 	}
 	_, err = r.tryToRestore(ctx, tx, "the source", func(tx pgx.Tx) error {
 		added, err := builds.ImportSource(ctx, tx, r.Module, source, readSource(ctx, tx, r.Module, source.Snapshot.Digest))
+		if err != nil {
+			return err
+		}
 		if added {
 			r.note(source.URL + " is watched again, without its credentials and automatic deploys; see mesh repo --help")
 		}
-		return err
+		return nil
 	})
 	return err
 }

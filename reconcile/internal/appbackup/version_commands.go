@@ -70,7 +70,10 @@ func (r runner) versionPayload(ctx context.Context, tx pgx.Tx, s step) (*command
 	}
 	if s.Action == command.BackupScan.Name {
 		known, err := readSummaries(ctx, tx, r.Module)
-		return &command.BackupVersion{Known: slices.Sorted(maps.Keys(known))}, err
+		if err != nil {
+			return nil, err
+		}
+		return &command.BackupVersion{Known: slices.Sorted(maps.Keys(known))}, nil
 	}
 	record, err := r.readVersion(ctx, tx, r.Module, r.ID)
 	switch {

@@ -42,19 +42,25 @@ func (s *service) readVersion(ctx context.Context, q extension.Queryer, module, 
 	if missing, ok := errors.AsType[*api.Error](err); ok && missing.Code == api.CodeNotFound {
 		return nil, nil
 	}
-	if err == nil {
-		err = json.Unmarshal(encoded, &record)
+	if err != nil {
+		return nil, err
 	}
-	return record, err
+	if err := json.Unmarshal(encoded, &record); err != nil {
+		return nil, fmt.Errorf("decode the version of backup %s: %w", id, err)
+	}
+	return record, nil
 }
 
 // requireVersion is like readVersion, but refuses a backup without one.
 func (s *service) requireVersion(ctx context.Context, q extension.Queryer, module, id string) (*moduleversion.Record, error) {
 	record, err := s.readVersion(ctx, q, module, id)
-	if err == nil && record == nil {
-		err = noVersionError(module, id)
+	if err != nil {
+		return nil, err
 	}
-	return record, err
+	if record == nil {
+		return nil, noVersionError(module, id)
+	}
+	return record, nil
 }
 
 func noVersionError(module, id string) error {
@@ -79,13 +85,16 @@ func listWithVersions(ctx context.Context, c *extension.MethodContext, in api.Ba
 		return out, err
 	}
 	summaries, err := readSummaries(ctx, c.Tx, in.Module)
+	if err != nil {
+		return out, err
+	}
 	for i, backup := range out.Backups {
 		out.Backups[i].Version = summaries[backup.ID]
 	}
 	for i, point := range out.Points {
 		out.Points[i].Version = summaries[point.ID]
 	}
-	return out, err
+	return out, nil
 }
 
 // versionInUseSQL holds for a version v whose images and source must stay in the mesh. Those of the others are at the target.

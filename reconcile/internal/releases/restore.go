@@ -20,10 +20,15 @@ type Restore struct {
 // LastDeployed returns the versions that a module has on its nodes, or had before it left them, and the most common one.
 func LastDeployed(ctx context.Context, q extension.Queryer, module string) (byNode map[string]splice.Version, common splice.Version, _ error) {
 	all, err := deployedVersions(ctx, q, module)
-	if err == nil && len(all) == 0 {
-		all, err = lastVersions(ctx, q, module)
+	if err != nil {
+		return nil, common, err
 	}
-	return all, all.pick(), err
+	if len(all) == 0 {
+		if all, err = lastVersions(ctx, q, module); err != nil {
+			return nil, common, err
+		}
+	}
+	return all, all.pick(), nil
 }
 
 // AssignVersions gives a module's assignments other manifests and settings, by node. As after a rollback, the pins last
