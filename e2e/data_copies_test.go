@@ -146,7 +146,9 @@ func TestLongTrialRestoreAndCopyToAnotherModule(t *testing.T) {
 
 func TestLongDataFollowsARenamedDirectory(t *testing.T) {
 	p := sharedMesh(t).launchWithVolume("memos", "")
+	p.wantOutput("mesh launch -y", 0, "warning: the data of memos has no backup")
 	p.useTemporaryTarget()
+	p.wantOutput("mesh launch -y 2>&1 | grep -c 'has no backup'", 1, "^0")
 	p.run("echo kept >memo; mesh cp memo memos:/data; sed -i s/memos/jottings/ module.json")
 	p.deleteAtCleanup("jottings")
 	steps := p.wantOutput("mesh launch -y", 5, "to copy its files and databases[^:]*: ([^;\n]*)")

@@ -138,6 +138,7 @@ func (a *app) launch(ctx context.Context, client *apiclient.Client, o launchOpti
 	if err != nil {
 		return err
 	}
+	a.warnIfUnprotected(ctx, client, name)
 	out.Live = out.URL != ""
 	return a.printResult(out, func() { fmt.Fprintln(a.stdout, cmp.Or(out.URL, name+" runs, and has no route")) })
 }

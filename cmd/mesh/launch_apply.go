@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
@@ -55,6 +56,17 @@ func (a *app) runLaunch(ctx context.Context, client *apiclient.Client, in api.La
 	progress := *a
 	progress.output, progress.stdout = "table", a.stderr
 	return progress.watchDeploy(ctx, client, op, &deployWatcher{hidePlan: true})
+}
+
+// warnIfUnprotected warns about a module that has data, in a mesh without a backup target.
+func (a *app) warnIfUnprotected(ctx context.Context, client *apiclient.Client, module string) {
+	status, err := api.BackupStatusShow.Do(ctx, client, api.None{})
+	if err != nil { // an operator who may not read the status cannot set a target either
+		return
+	}
+	if slices.Contains(status.Unprotected, module) {
+		fmt.Fprintf(a.stderr, "warning: the data of %s has no backup off its machine; mesh doctor shows how to set one up, or to opt out\n", module)
+	}
 }
 
 // launchHints returns the commands that address the fault of a release.

@@ -86,6 +86,8 @@ type BackupStatus struct {
 	Policy   BackupPolicy    `json:"policy"`
 	Next     time.Time       `json:"next,omitzero"` // the next scheduled backup
 	Modules  []ModuleBackups `json:"modules"`
+	// Unprotected lists the modules that have data and are not excluded, while there is no target.
+	Unprotected []string `json:"unprotected,omitempty"`
 }
 
 // ModuleBackups summarises the backups of a module, or of [MeshBackups].

@@ -62,6 +62,9 @@ func TestDoctorWarnsOfDataWithoutATargetUntilTheOperatorOptsOut(t *testing.T) {
 	const warning = "backup.none: the data of shop has no backup off its machine"
 	do(m, api.BackupTargetRemove, api.None{})
 	m.wantFindings(warning)
+	if got := do(m, api.BackupStatusShow, api.None{}).Unprotected; len(got) != 1 || got[0] != "shop" {
+		t.Errorf("unprotected modules = %q, want shop", got)
+	}
 	wantError(m, api.BackupPolicySet, defaultPolicy, "no backup target")
 	do(m, api.BackupPolicySet, api.BackupPolicy{Keep: api.BackupRetention{Last: 1}, Exclude: []string{"*"}})
 	m.wantFindings()

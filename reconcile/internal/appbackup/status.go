@@ -26,6 +26,9 @@ func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	out := api.BackupStatus{Modules: []api.ModuleBackups{}}
 	current, err := readSettings(ctx, c.Tx)
 	if errors.Is(err, errNoTarget) {
+		if out.Unprotected, err = listUnprotected(ctx, c.Tx); err != nil {
+			return out, err
+		}
 		out.Policy.Exclude, err = readExemptions(ctx, c.Tx)
 		return out, err
 	}

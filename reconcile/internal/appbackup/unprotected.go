@@ -16,8 +16,8 @@ import (
 // maxNamedModules is how many modules a finding lists.
 const maxNamedModules = 10
 
-// checkUnprotected reports the modules that have data, in a mesh without a target.
-func checkUnprotected(ctx context.Context, q extension.Queryer) ([]api.Finding, error) {
+// listUnprotected returns the modules that need a backup, in a mesh without a target.
+func listUnprotected(ctx context.Context, q extension.Queryer) ([]string, error) {
 	exempt, err := readExemptions(ctx, q)
 	if err != nil {
 		return nil, err
@@ -26,9 +26,17 @@ func checkUnprotected(ctx context.Context, q extension.Queryer) ([]api.Finding, 
 	if err != nil {
 		return nil, err
 	}
-	modules := slices.DeleteFunc(p.modulesWithData(), func(module string) bool {
+	return slices.DeleteFunc(p.modulesWithData(), func(module string) bool {
 		return p.settings.excludes(module) || p.mesh.Environments[module].Preview
-	})
+	}), nil
+}
+
+// checkUnprotected reports the modules that have data, in a mesh without a target.
+func checkUnprotected(ctx context.Context, q extension.Queryer) ([]api.Finding, error) {
+	modules, err := listUnprotected(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	if len(modules) == 0 {
 		return nil, nil
 	}
