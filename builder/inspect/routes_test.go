@@ -64,10 +64,10 @@ func TestDraftKeepsData(t *testing.T) {
 			`{"volume":"data","target":"/srv/data"} {"volume":"data_2","target":"/var/data"} !/tmp !/old`},
 		"VOLUME with the program": {files{"Dockerfile": "FROM a\nWORKDIR /app\nCOPY . .\nVOLUME /app\n"}, "!mounts hide"},
 		"SQLite":                  {nodeServer(opens), `{"volume":"data","target":"/app/data"}`},
-		"SQLite beside the code":  {nodeServer(`require("sqlite3").open("app.db")`), "!mounts lose"},
-		"SQLite beside a schema":  {files{"app.py": `sqlite3.connect("db/app.sqlite3")`, "db/schema.sql": ""}, "!mounts lose"},
+		"SQLite beside the code":  {nodeServer(`require("sqlite3").open("app.db")`), "!mounts"},
+		"SQLite beside a schema":  {files{"app.py": `sqlite3.connect("db/app.sqlite3")`, "db/schema.sql": ""}, "!mounts"},
 		"SQLite in an image":      {files{"Dockerfile": "FROM a\nWORKDIR /srv\n", "package.json": "{}", "a.js": opens}, `"target":"/srv/data"`},
-		"SQLite without root":     {files{"Dockerfile": "FROM a\nWORKDIR /srv\nUSER app\n", "package.json": "{}", "a.js": opens}, "!mounts lose"},
+		"SQLite without root":     {files{"Dockerfile": "FROM a\nWORKDIR /srv\nUSER app\n", "package.json": "{}", "a.js": opens}, "!mounts"},
 		"DATA_DIR":                {files{"app.py": `os.environ.get("DATA_DIR", "/data")`}, `"target":"/data"`},
 	}.run(t, scaffold.Options{})
 }
