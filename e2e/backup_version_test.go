@@ -74,11 +74,11 @@ func (k keeper) undoOf(command string) string {
 	return found[len(found)-1] + " -y"
 }
 
-func (k keeper) backUp() api.DataBackup {
+func (k keeper) backUp() *api.BackupVersion {
 	k.shell("mesh backup run keeper")
 	var listed api.DataBackups
 	k.runMeshJSON(&listed, "backup", "ls", "keeper")
-	return listed.Backups[0]
+	return listed.Versions[listed.Backups[0].ID]
 }
 
 func launchKeeper(t *testing.T) keeper {
@@ -114,7 +114,7 @@ func TestLongBackupRestoresTheVersionWithTheData(t *testing.T) {
 	t.Log("back up twice, which stores the images and the source once")
 	k.shell("%s; mesh backup key --replace 2>/dev/null >%s; mesh backup target %s --key-file %[2]s", unpin, k.key, k.target)
 	k.backUp()
-	backup := k.backUp()
+	version := k.backUp()
 	k.wantOutput(fmt.Sprintf(`mesh backup password keeper --key-file %s | restic -r %s/modules/keeper snapshots --json |
   grep -Eo '/(images|source)-' | sort | tr -d '\n' | sed 's/.*/<&>/'`, k.key, k.target), "</images-/source->")
 
@@ -123,7 +123,7 @@ func TestLongBackupRestoresTheVersionWithTheData(t *testing.T) {
 	k.write("tuesday")
 	undo = k.undoOf("mesh backup restore keeper --with-version -y")
 	k.want("one", "red", "monday")
-	k.wantOutput("mesh status keeper", backup.Version.Commit[:7])
+	k.wantOutput("mesh status keeper", version.Commit[:7])
 	k.shell("mesh history keeper; mesh config set keeper COLOUR=green --deploy -y")
 	k.want("one", "green", "monday")
 	k.shell("%s", undo)

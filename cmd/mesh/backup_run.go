@@ -228,25 +228,25 @@ func (a *app) listDataBackups(cmd *cobra.Command, module string, refresh bool) e
 func (a *app) printDataBackups(out api.DataBackups) {
 	var rows [][]string
 	for _, backup := range out.Backups {
-		rows = append(rows, backupRow(backup, ""))
+		rows = append(rows, backupRow(backup, out.Versions[backup.ID], ""))
 	}
 	for _, point := range out.Points {
-		rows = append(rows, backupRow(point.DataBackup, fmt.Sprintf(" (restore point %s, until %s)", point.Reason, point.Expires.UTC().Format(time.DateOnly))))
+		rows = append(rows, backupRow(point.DataBackup, out.Versions[point.ID], fmt.Sprintf(" (restore point %s, until %s)", point.Reason, point.Expires.UTC().Format(time.DateOnly))))
 	}
 	printTable(a.stdout, "no backups", []string{"BACKUP", "WRITTEN", "SIZE", "CONTENTS"}, rows)
 }
 
-func backupRow(backup api.DataBackup, note string) []string {
+func backupRow(backup api.DataBackup, version *api.BackupVersion, note string) []string {
 	parts := make([]string, len(backup.Parts))
 	for i, part := range backup.Parts {
 		if parts[i] = part.String() + " on " + part.Node; part.Live != "" {
 			parts[i] += " (may be inconsistent)"
 		}
 	}
-	if backup.Version != nil {
-		parts = append(parts, "build "+api.Short(backup.Version.Manifest))
-		if backup.Version.Gaps != "" {
-			note += " (" + backup.Version.Gaps + ")"
+	if version != nil {
+		parts = append(parts, "build "+api.Short(version.Manifest))
+		if version.Gaps != "" {
+			note += " (" + version.Gaps + ")"
 		}
 	}
 	return []string{backup.ID, backup.Time.UTC().Format(time.RFC3339), backupSize(backup), strings.Join(parts, ", ") + note}

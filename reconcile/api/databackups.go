@@ -113,6 +113,8 @@ type BackupModuleIn struct {
 type DataBackups struct {
 	Backups []DataBackup   `json:"backups"`
 	Points  []RestorePoint `json:"points,omitempty"` // on the nodes, and restored only by their ID
+	// Versions is keyed by the ID of a backup or restore point. It lacks those that have only data, as in earlier releases.
+	Versions map[string]*BackupVersion `json:"versions,omitempty"`
 }
 
 // RestorePoint is a backup that Mesh wrote before it changed or deleted data. It stays on the nodes that had the data.
@@ -133,8 +135,6 @@ type DataBackup struct {
 	ID    string       `json:"id"`
 	Time  time.Time    `json:"time"` // when the backup was taken
 	Parts []BackupPart `json:"parts"`
-	// Version is nil if the backup has only data, as those of earlier releases do.
-	Version *BackupVersion `json:"version,omitempty"`
 }
 
 // The kinds of [BackupPart].

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 
 	"github.com/jackc/pgx/v5"
 
@@ -88,12 +89,14 @@ func listWithVersions(ctx context.Context, c *extension.MethodContext, in api.Ba
 	if err != nil {
 		return out, err
 	}
-	for i, backup := range out.Backups {
-		out.Backups[i].Version = summaries[backup.ID]
+	out.Versions = map[string]*api.BackupVersion{}
+	for _, backup := range out.Backups {
+		out.Versions[backup.ID] = summaries[backup.ID]
 	}
-	for i, point := range out.Points {
-		out.Points[i].Version = summaries[point.ID]
+	for _, point := range out.Points {
+		out.Versions[point.ID] = summaries[point.ID]
 	}
+	maps.DeleteFunc(out.Versions, func(_ string, version *api.BackupVersion) bool { return version == nil })
 	return out, nil
 }
 
