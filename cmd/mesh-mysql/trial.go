@@ -66,6 +66,6 @@ func (s *server) startTemporary(ctx context.Context) (stop func(), _ error) {
 	}
 	return func() {
 		cancel()
-		<-exited
+		<-exited //nolint:errcheck // the error only reports the cancellation
 	}, nil
 }

@@ -237,11 +237,13 @@ func (a *app) printDataBackups(out api.DataBackups) {
 }
 
 func backupRow(backup api.DataBackup, version *api.BackupVersion, note string) []string {
-	parts := make([]string, len(backup.Parts))
-	for i, part := range backup.Parts {
-		if parts[i] = part.String() + " on " + part.Node; part.Live != "" {
-			parts[i] += " (may be inconsistent)"
+	var parts []string
+	for _, part := range backup.Parts {
+		text := part.String() + " on " + part.Node
+		if part.Live != "" {
+			text += " (may be inconsistent)"
 		}
+		parts = append(parts, text)
 	}
 	if version != nil {
 		parts = append(parts, "build "+api.Short(version.Manifest))

@@ -49,7 +49,7 @@ func (p *planner) planRequest(ctx context.Context, r *run, in request) (err erro
 	if err != nil {
 		return err
 	}
-	if r.Notes = append(omitted, p.warnAboutLostNodes(r.Plan)...); in.Source == nil {
+	if r.Notes = slices.Concat(omitted, p.warnAboutLostNodes(r.Plan)); in.Source == nil {
 		return nil
 	}
 	if warning := in.Source.Inconsistency(); warning != "" && in.Only != api.OnlyDatabase {

@@ -149,7 +149,7 @@ func (s *service) planNodeSecret(ctx context.Context, tx pgx.Tx, p *planner, r *
 		r.note(fmt.Sprintf("secret %s is not restored on %s; mesh secret ls shows whether it has a value there", c.Name, c.Node))
 		return nil
 	case in.DryRun && len(reseal.Encrypted) > 0:
-		r.BackupRun.Secrets = append(r.BackupRun.Secrets, reseal)
+		r.Secrets = append(r.Secrets, reseal)
 		return nil
 	default:
 		return r.lockedSecretError(reseal)
