@@ -155,6 +155,8 @@ type BackupPart struct {
 	Bytes    int64  `json:"bytes,omitempty"`    // before compression
 	// Extensions lists a database's PostgreSQL extensions that a superuser installed.
 	Extensions []string `json:"extensions,omitempty"`
+	// Roles lists the PostgreSQL roles, other than Mesh's, that a database's grants and policies name.
+	Roles []string `json:"roles,omitempty"`
 	// Live is set if the files changed while they were read: pauseOff, pauseExpired, noSpace, otherWriter or copyFailed.
 	Live LiveCause `json:"live,omitempty"`
 }

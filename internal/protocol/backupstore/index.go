@@ -18,6 +18,7 @@ type Part struct {
 	Snapshot   string   `json:"snapshot,omitempty"`   // restic's ID
 	Bytes      int64    `json:"bytes,omitempty"`      // before compression
 	Extensions []string `json:"extensions,omitempty"` // a database's PostgreSQL extensions that a superuser installed
+	Roles      []string `json:"roles,omitempty"`      // the PostgreSQL roles that its grants and policies name
 	Live       string   `json:"live,omitempty"`       // why the files are not from one instant
 }
 

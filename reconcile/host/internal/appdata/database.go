@@ -113,6 +113,9 @@ func (d databaseCopier) save(ctx context.Context) (api.BackupPart, error) {
 		return d.part, err
 	}
 	d.part.Extensions = strings.Fields(extensions)
+	if d.part.Roles, err = d.listRoles(ctx); err != nil {
+		return d.part, err
+	}
 	return d.saveStream(ctx, d.part, func(ctx context.Context, w io.Writer) error {
 		return d.exec(ctx, nil, w, "pg_dump", "--username=postgres", "--format=custom", "--compress=0", "--lock-wait-timeout=10min", "--dbname="+d.part.Name)
 	})
@@ -121,6 +124,9 @@ func (d databaseCopier) save(ctx context.Context) (api.BackupPart, error) {
 // stage loads the dump into a new database. A dump contains the application's code, so it is loaded by a login that has
 // only the owner's permissions.
 func (d databaseCopier) stage(ctx context.Context) error {
+	if err := d.createRoles(ctx); err != nil {
+		return err
+	}
 	err := d.createRestored(ctx, d.loadAtOnce)
 	if err != nil && ctx.Err() == nil {
 		err = d.createRestored(ctx, d.loadWithSearchPath)
