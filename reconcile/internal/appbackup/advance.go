@@ -159,7 +159,7 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		}
 		return r.c.Secrets.Delete(ctx, tx, pendingTarget)
 	case api.RunRestore, api.RunMove:
-		if err := errors.Join(r.finishPoint(ctx, tx), r.finishChange(ctx, tx)); err != nil {
+		if err := errors.Join(r.finishPoint(ctx, tx), r.finishChange(ctx, tx), r.resumeSchedule(ctx, tx)); err != nil {
 			return err
 		}
 	}

@@ -28,7 +28,10 @@ func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from 
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.recovery`); err != nil {
 			return fmt.Errorf("delete the record of an earlier recovery: %w", err)
 		}
-		return nil
+		return awaitDataOf(ctx, tx, from.Node)
+	}
+	if err := awaitedData(nil).save(ctx, tx); err != nil { // a recovery resumes the schedule itself
+		return err
 	}
 	holds, err := moduledata.Holds(ctx, tx)
 	if err != nil {

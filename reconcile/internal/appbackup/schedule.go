@@ -22,7 +22,7 @@ func sweep(ctx context.Context, work *extension.Run, _ string) (string, error) {
 	var due, abandoned, recovering bool
 	err := work.Store.QueryRow(ctx, `
 SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
-  EXISTS (SELECT FROM mesh.backup_settings WHERE next_at <= mesh.mesh_now()),
+  EXISTS (SELECT FROM mesh.backup_settings WHERE coalesce(next_at <= mesh.mesh_now(), awaited IS NOT NULL AND policy->>'schedule' <> '')),
   EXISTS (`+abandonedHoldsSQL+`) OR EXISTS (`+runningIncompleteSQL+`),
   EXISTS (SELECT FROM mesh.recovery WHERE active)`).Scan(&active, &due, &abandoned, &recovering)
 	if err != nil {
@@ -62,9 +62,16 @@ func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	if errors.Is(err, errNoTarget) {
 		return nil
 	}
-	if err != nil || current.Next == nil || current.Next.After(c.Clock.Now()) {
+	if err != nil {
 		return err
 	}
+	if current.Next == nil && current.Awaited != nil {
+		return advanceSchedule(ctx, c, tx, current.Policy)
+	}
+	if current.Next == nil || current.Next.After(c.Clock.Now()) {
+		return nil
+	}
+	current.Policy.Exclude = append(current.Policy.Exclude, current.Awaited.modules()...)
 	p, err := newPlanner(ctx, tx, current)
 	if err != nil {
 		return err
@@ -72,7 +79,11 @@ func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	if _, err := startScheduled(ctx, c, tx, p, scheduleCaller); err != nil {
 		return err
 	}
-	if _, err := tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = $1`, nextBackup(current.Policy, c.Clock.Now())); err != nil {
+	return advanceSchedule(ctx, c, tx, current.Policy)
+}
+
+func advanceSchedule(ctx context.Context, c *extension.Context, tx pgx.Tx, policy api.BackupPolicy) error {
+	if _, err := tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = $1`, nextBackup(policy, c.Clock.Now())); err != nil {
 		return fmt.Errorf("advance the backup schedule: %w", err)
 	}
 	return nil

@@ -39,6 +39,7 @@ type settings struct {
 	Policy                    api.BackupPolicy
 	Changed                   time.Time
 	Next                      *time.Time
+	Awaited                   awaitedData
 }
 
 var errNoTarget = &api.Error{
@@ -47,8 +48,8 @@ var errNoTarget = &api.Error{
 
 // readSettings returns errNoTarget if there are none.
 func readSettings(ctx context.Context, q extension.Queryer) (s settings, err error) {
-	err = q.QueryRow(ctx, `SELECT location, recipient, node, policy, changed_at, next_at FROM mesh.backup_settings`).
-		Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy, &s.Changed, &s.Next)
+	err = q.QueryRow(ctx, `SELECT location, recipient, node, policy, changed_at, next_at, awaited FROM mesh.backup_settings`).
+		Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy, &s.Changed, &s.Next, &s.Awaited)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return s, errNoTarget
@@ -223,7 +224,8 @@ func setPolicy(ctx context.Context, c *extension.MethodContext, in api.BackupPol
 	if in.PauseSeconds == nil {
 		in.PauseSeconds = current.Policy.PauseSeconds
 	}
-	updated, err := c.Tx.Exec(ctx, `UPDATE mesh.backup_settings SET policy = $1, next_at = $2, changed_at = mesh.mesh_now()`, in, nextBackup(in, c.Clock.Now()))
+	updated, err := c.Tx.Exec(ctx, `UPDATE mesh.backup_settings SET policy = $1, next_at = $2, awaited = NULL, changed_at = mesh.mesh_now()`,
+		in, nextBackup(in, c.Clock.Now()))
 	switch {
 	case err != nil:
 		return in, fmt.Errorf("store the backup policy: %w", err)

@@ -1,0 +1,39 @@
+package appbackup
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+func TestScheduleResumesForEachModuleAfterARestoreFromAFile(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: "n1"})
+	})
+	m.inTx(func(ctx context.Context, tx pgx.Tx) error { return abandonRuns(ctx, nil, tx, extension.Restore{}) })
+	m.skip(time.Hour)
+	wantNextDay := func(want string) {
+		t.Helper()
+		if m.skip(24 * time.Hour); m.finishAll() != want {
+			t.Fatalf("backups = %s, want %s", m.finishAll(), want)
+		}
+	}
+	wantNextDay("_mesh=1 shop=1")
+
+	otherData := restoreOf("")
+	otherData.Only = api.OnlyDatabase
+	m.wantSuccess(do(m, api.BackupRestore, otherData))
+	m.wantFindings("backup.paused: scheduled backups of shop wait for the data that was lost with the first machine")
+
+	m.wantSuccess(do(m, api.BackupRestore, restoreOf("")))
+	m.wantFindings()
+	wantNextDay("_mesh=2 shop=2")
+}
