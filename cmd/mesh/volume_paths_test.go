@@ -84,6 +84,26 @@ func TestDeployStopsForDataOutsideVolumes(t *testing.T) {
 	m.run("plan", "n2").wantStdout("too old to keep /app/my uploads")
 }
 
+func TestDeployWarnsOfAHostThatCannotFindData(t *testing.T) {
+	m := newMesh(t)
+	capabilities := []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases}
+	n := m.Join("n1", capabilities...)
+	n.Listen(func(d schema.Declaration) {
+		n.Report(func(r *schema.Report) {
+			reconciletest.Applied(r, d)
+			r.Capabilities = capabilities
+		})
+	})
+	m.Hold(builtResult("notes", "1", nil))
+	m.run("assign", "notes", "--node", "n1").wantExit(exitDone)
+	m.run("deploy", "notes", "--no-build", "-y").wantExit(exitDone)
+	m.Hold(builtResult("notes", "2", nil))
+	result := m.run("deploy", "notes", "--no-build", "-y").wantExit(exitDone)
+	if got, want := result.stdout+result.stderr, "mesh-host on n1 is too old to save data outside volumes"; !strings.Contains(got, want) {
+		t.Errorf("output = %q, want %q", got, want)
+	}
+}
+
 func TestLongWrittenFilesAreKeptOrSaved(t *testing.T) {
 	c := newHostFixture(t)
 	build := func(version, container string) {

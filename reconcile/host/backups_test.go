@@ -123,7 +123,7 @@ func TestLongPauseFailsNoRequestAndNoHealthCheck(t *testing.T) {
 	defer s.startLoad()()
 	check(t, s.host.DataMachine().WhilePaused(t.Context(), "shop", time.Minute, func(context.Context) error {
 		assertEqual(t, "status", s.inspectContainer(web.ID).Status, "paused")
-		time.Sleep(5 * time.Second)
+		time.Sleep(5 * time.Second) // the pause must span several health checks
 		return nil
 	}))
 	assertEqual(t, "response", s.response(), "1")

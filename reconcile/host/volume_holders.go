@@ -9,7 +9,7 @@ import (
 )
 
 // holdUnusedVolumes protects the volumes of stopped and unassigned modules from `docker volume prune`. released has the
-// paths of the volumes that are known to have no holder.
+// paths of the volumes that are known to have no holder. The others are checked each time, because `docker container prune` deletes holders.
 func (h *Host) holdUnusedVolumes(ctx context.Context, released map[string]bool) error {
 	h.mu.Lock()
 	due := slices.DeleteFunc(slices.Clone(h.volumes), func(v schema.Volume) bool { return v.InUse && released[v.Path] })

@@ -26,7 +26,7 @@ import (
 const (
 	// startupDirectory, in the host's state, has a [layer.Startup] for each container.
 	startupDirectory = "startups"
-	// assumedStartup stands in for the record of a container that an older host has created.
+	// assumedStartup is the startup time of a container whose start an older host did not record.
 	assumedStartup = 10 * time.Second
 	// maxStartup is the age from which a container may have data although it has never passed its health check.
 	maxStartup = 5 * time.Minute
@@ -293,10 +293,8 @@ func (u *moduleUpdate) saveData(ctx context.Context, c engine.Container) {
 		return
 	}
 	u.log.Error("failed to save the files that a container has written", "resource", c.Resource(), "error", err)
-	if len(point.Paths) > 0 {
-		point.Failure, point.Paths = err.Error(), point.Paths[:min(len(point.Paths), maxListed)]
-		u.written.mu.Lock()
-		defer u.written.mu.Unlock()
-		u.written.failed = append(u.written.failed[max(0, len(u.written.failed)-maxListed):], point)
-	}
+	point.Failure, point.Paths = err.Error(), point.Paths[:min(len(point.Paths), maxListed)]
+	u.written.mu.Lock()
+	defer u.written.mu.Unlock()
+	u.written.failed = append(u.written.failed[max(0, len(u.written.failed)-maxListed):], point)
 }

@@ -99,6 +99,9 @@ type Point struct {
 
 // Describe tells an operator what became of the files.
 func (p Point) Describe(node string) string {
+	if len(p.Paths) == 0 {
+		return fmt.Sprintf("any data that %s had outside its volumes on %s is lost, because its files could not be listed: %s", p.Module, node, p.Failure)
+	}
 	var names []string
 	for _, saved := range p.Paths {
 		names = append(names, saved.Path)

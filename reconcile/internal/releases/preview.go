@@ -49,7 +49,7 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		}
 		plan.Steps = append(plan.Steps, s.ReleaseStep)
 	}
-	plan.Warnings = distinct(append(plan.Warnings, p.warnings()...))
+	plan.Warnings = distinct(slices.Concat(plan.Warnings, p.warnings(), p.warnOfUnscannedNodes()))
 	hold, err := holdOn(ctx, q, p.release)
 	if hold != nil {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: "the release waits for " + hold.String() + ", and is then planned again"})

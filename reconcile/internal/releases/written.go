@@ -69,6 +69,19 @@ func (r *runner) startScans(ctx context.Context, tx pgx.Tx, p *planner) error {
 	return nil
 }
 
+// warnOfUnscannedNodes names the hosts that would delete data outside volumes without noticing it.
+func (p *planner) warnOfUnscannedNodes() (warnings []api.PlanWarning) {
+	for _, node := range sortedKeys(p.Targets) {
+		report := p.last[node].Report
+		if report.Node != "" && !slices.Contains(report.Capabilities, schema.CapabilityWrittenFiles) && !ownmodules.Has(p.Module) && len(p.replacedContainers(node)) > 0 {
+			warnings = append(warnings, api.PlanWarning{
+				Module: p.Module, Message: fmt.Sprintf("mesh-host on %s is too old to save data outside volumes; %s upgrades it", node, compose.UpgradeHost(node)),
+			})
+		}
+	}
+	return warnings
+}
+
 // replacedContainers returns the value of [written.ScanIn.Containers].
 func (p *planner) replacedContainers(node string) map[string][]string {
 	last, next, module := p.last[node].State, p.Targets[node].State, p.Module
