@@ -61,7 +61,7 @@ func BenchmarkImport(b *testing.B) {
 	processes["cli"] = []string{strconv.Itoa(cli.Process.Pid)}
 	done, private, resident := make(chan error, 1), map[string]float64{}, map[string]float64{}
 	go func() { done <- cli.Wait() }()
-	for ; len(done) == 0; time.Sleep(20 * time.Millisecond) {
+	for ; len(done) == 0; time.Sleep(20 * time.Millisecond) { // the kernel records no peak of private memory, so sample it
 		for name, pids := range processes {
 			for _, pid := range pids {
 				private[name], resident[name] = max(private[name], statusMB(pid, "RssAnon")), max(resident[name], statusMB(pid, "VmRSS"))
