@@ -200,7 +200,7 @@ func TestLongWebExampleUsesProvisionedDatabase(t *testing.T) {
 	database, http8080 := testenv.FreePort(t), testenv.FreePort(t)
 	ports := map[int]int{5432: database, 8080: http8080}
 	values := map[string]string{
-		"node.address": n.address, "node.name": "n1", "max_connections": "20", "extensions": "",
+		"node.address": n.address, "node.name": "n1", "max_connections": "20", "database_connections": "0", "extensions": "",
 		"secret.superuser.path": postgres.OwnSecrets["superuser"].Path, "secret.postgresql.path": web.Secrets["postgresql"],
 		"tls": "required", "secret.tls.path": postgres.OwnSecrets["tls"].Path,
 	}

@@ -63,6 +63,7 @@ func (s *server) Serve(ctx context.Context) error {
 	cmd := serverCommand(ctx, "mariadbd", s.serverDirectory(), "--socket="+s.socket(), "--pid-file=mariadb.pid",
 		"--bind-address="+s.address, "--port="+strconv.Itoa(s.port),
 		"--max-connections="+strconv.Itoa(s.maxConnections), "--innodb-buffer-pool-size="+strconv.Itoa(s.bufferPool)+"M",
+		"--max-user-connections="+strconv.Itoa(s.maxConnections/2),
 		"--character-set-server=utf8mb4", "--max-allowed-packet=64M", "--innodb-flush-log-at-trx-commit=1",
 		"--log-warnings=1",                // omits the health check's connections
 		"--max-connect-errors=4294967295") // otherwise those would block the node's address

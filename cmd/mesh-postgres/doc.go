@@ -30,6 +30,13 @@
 //   - Dropping is a command that expires. In a declaration it would need a push, and a rollback could repeat it on
 //     new data.
 //
+// # Connection limits
+//
+// Each database may have half of the server's connections. Limits that add up to the server's would be too small with many modules, and
+// two halves fill it. So each pass counts the connections, and lowers the limit if the modules would not fit beside the control plane's
+// reserve. Only while they occupy that reserve does it close connections, of the largest users. PostgreSQL's reserved_connections needs
+// version 16 and a restart, and would not protect a third module.
+//
 // # In a cluster
 //
 // Each member of postgres-cluster runs a provisioner, and all of them work on the leader. A member's grants may be outdated: its node

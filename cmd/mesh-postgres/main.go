@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -16,7 +17,7 @@ import (
 type options struct {
 	host, user, passwordFile, socket, grants string
 	tls, tlsFile, data, extensions, member   string
-	port                                     int
+	port, databaseConnections                int
 	interval                                 time.Duration
 }
 
@@ -35,6 +36,7 @@ func main() {
 	flag.StringVar(&o.data, "data", "", "the server's data directory, in which --tls is applied")
 	flag.StringVar(&o.extensions, "extensions", "", "extensions that consumers may require, separated by commas")
 	flag.StringVar(&o.member, "member", "", "this node, if it is a member of postgres-cluster; --host is then the directory of its socket")
+	flag.IntVar(&o.databaseConnections, "database-connections", 0, "connection limit of each database; 0 is half of the server's")
 	flag.DurationVar(&o.interval, "interval", 2*time.Second, "how often to reconcile PostgreSQL's roles and databases with the grant files")
 	check := flag.Bool("check", false, "connect to PostgreSQL as the provisioner does, and exit")
 	flag.Parse()
@@ -55,5 +57,12 @@ func main() {
 	}
 	log := slog.New(slog.NewJSONHandler(os.Stderr, nil))
 	var last appliedState
-	grants.Watch(ctx, o.grants, o.interval, log, func() error { return reconcileGrants(ctx, o, &last, log) })
+	limits := limiter{options: o, log: log}
+	grants.Watch(ctx, o.grants, o.interval, log, func() error {
+		err := reconcileGrants(ctx, o, &last, log)
+		if limitErr := limits.enforce(ctx); !errors.Is(err, grants.ErrUnreachable) {
+			err = errors.Join(err, limitErr)
+		}
+		return err
+	})
 }

@@ -33,6 +33,7 @@ var Findings = Group{
 		{"backup.ahead", "error: a module's data moved after the backup that the mesh was restored from", "mesh backup adopt MODULE"},
 		{"backup.incomplete", "error: a restore or move has left a module's data incomplete", "mesh backup restore MODULE"},
 		{"databases.cluster", "postgres-cluster accepts no writes, or the next failure would stop them", "mesh database ls"},
+		{"databases.connections", "a module uses at least 80% of the connections that its PostgreSQL database may have", "fix its leak, or raise the limit"},
 		{"databases.superseded", "a database that a module has left still exists", "mesh database drop MODULE --superseded"},
 		{"volumes.superseded", "a volume that a restore or move has left behind still exists", "mesh volume rm MODULE/NAME --node NODE"},
 		{"certificate.acme", "an ACME order failed; an error without a valid ACME certificate", "mesh cert ls"},

@@ -43,6 +43,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 			})
 		}
 		findings = append(findings, f.diskFindings()...)
+		findings = append(findings, f.connectionFindings()...)
 		state := f.overallState(c.Clock.Now())
 		switch state {
 		case api.NodeCloned:

@@ -326,6 +326,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	h.reportWrittenFiles(&r)
 	h.reportFirewall(&r)
 	h.reportClusterStatus(&r)
+	h.reportDatabaseConnections(&r)
 	h.reportNetboot(&r)
 	if images != nil {
 		setInventory(&r, schema.InventoryImages, images)

@@ -9,9 +9,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/mesh-control/mesh/internal/protocol/connlimits"
 )
 
-const receiptsDirectory = "receipts"
+// ReceiptsDirectory is the only part of the grants directory that a provider writes.
+const ReceiptsDirectory = "receipts"
 
 // refusalError is an error that retrying cannot resolve.
 type refusalError string
@@ -43,7 +46,7 @@ func (f File) Respond(result error) error {
 
 func (f File) receipt(refusal string) (path string, text []byte) {
 	text, _ = json.Marshal(map[string]string{"digest": f.digest, "error": refusal}) // cannot fail for strings
-	return filepath.Join(filepath.Dir(f.path), receiptsDirectory, filepath.Base(f.path)), text
+	return filepath.Join(filepath.Dir(f.path), ReceiptsDirectory, filepath.Base(f.path)), text
 }
 
 // hasReceipt reports whether the last response to this request was the given refusal, or success if that is empty.
@@ -64,8 +67,11 @@ func (f File) writeReceipt(refusal string) error {
 // RemoveStaleReceipts deletes the receipts of removed files, so that the host waits if one returns.
 func RemoveStaleReceipts(grants string) error {
 	var problems []error
-	receipts, _ := filepath.Glob(filepath.Join(grants, receiptsDirectory, "*"))
+	receipts, _ := filepath.Glob(filepath.Join(grants, ReceiptsDirectory, "*"))
 	for _, receipt := range receipts {
+		if filepath.Base(receipt) == connlimits.File {
+			continue
+		}
 		if _, err := os.Stat(filepath.Join(grants, filepath.Base(receipt))); errors.Is(err, fs.ErrNotExist) {
 			problems = append(problems, os.Remove(receipt))
 		}
