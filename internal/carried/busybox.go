@@ -73,7 +73,7 @@ func (t imageFiles) addShell(ctx context.Context) error {
 func (t imageFiles) addBusybox(ctx context.Context, busyboxPath string) error {
 	lister := busyboxPath
 	if t.system.arch() != runtime.GOARCH {
-		lister = "busybox" // this machine's has the same commands, because it comes from the same apt sources
+		lister = "busybox" // this machine's has nearly the same commands, even in another Debian release
 	}
 	list, err := commandOutput(ctx, lister, "--list")
 	if err != nil {

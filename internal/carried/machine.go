@@ -170,4 +170,5 @@ func CheckPackages(withBroker bool) error {
 	return nil
 }
 
-func skipNone(string) bool { return false }
+// isTimeZoneVariant matches the directories of /usr/share/zoneinfo that repeat all zones.
+func isTimeZoneVariant(base string) bool { return base == "posix" || base == "right" }

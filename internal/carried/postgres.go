@@ -55,10 +55,10 @@ func (s System) postgresImageFiles(ctx context.Context, majorVersion string) (im
 		"/usr/share/zoneinfo", "/usr/lib/locale/C.utf8"} {
 		found, err := t.addLocalDir(root, func(base string) bool {
 			switch base {
-			case "bitcode", "pgxs", "man", "posix", "right":
+			case "bitcode", "pgxs", "man":
 				return true
 			}
-			return strings.HasPrefix(base, "llvmjit")
+			return strings.HasPrefix(base, "llvmjit") || isTimeZoneVariant(base)
 		})
 		if err != nil {
 			return t, err

@@ -18,7 +18,7 @@ type providerImage struct {
 	pkg      string   // the Debian package whose version is the image's tag
 	programs []string // all must be installed
 	links    map[string]string
-	data     []string // those that exist are included
+	optional []string // files and directories that are included if they exist
 }
 
 var providerImages = []providerImage{
@@ -28,8 +28,12 @@ var providerImages = []providerImage{
 	},
 	{
 		module: "mesh-mysql", account: "mysql", pkg: "mariadb-server-core",
-		programs: []string{"/usr/sbin/mariadbd", "/usr/bin/mariadb", "/usr/bin/mariadb-dump", "/usr/bin/mariadb-install-db", "/usr/bin/my_print_defaults"},
-		data:     []string{"/usr/share/mysql", "/usr/share/mariadb"}, // on Debian 12 and 13
+		programs: []string{
+			"/usr/sbin/mariadbd", "/usr/bin/mariadb", "/usr/bin/mariadb-dump", "/usr/bin/mariadb-install-db", "/usr/bin/my_print_defaults",
+			"/usr/bin/mariadb-upgrade", "/usr/bin/mariadb-check",
+		},
+		// The first is Debian 12's name for the second.
+		optional: []string{"/usr/share/mysql", "/usr/share/mariadb", "/usr/share/zoneinfo", "/usr/bin/mariadb-tzinfo-to-sql"},
 	},
 }
 
@@ -91,13 +95,15 @@ func (s System) providerImageFiles(ctx context.Context, p providerImage) (imageF
 	for name, to := range p.links {
 		t.addLink(name, to)
 	}
-	for _, dir := range p.data {
+	for _, dir := range p.optional {
 		if !s.has(dir) {
 			continue
 		}
-		if _, err := t.addLocalDir(dir, skipNone); err != nil {
+		found, err := t.addLocalDir(dir, isTimeZoneVariant)
+		if err != nil {
 			return t, err
 		}
+		linked = append(linked, found...)
 	}
 	if err := t.addSharedLibraries(ctx, linked); err != nil {
 		return t, err
