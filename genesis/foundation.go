@@ -115,6 +115,9 @@ func (in *Installer) ensureRegistry(ctx context.Context) (string, error) {
 			if err := in.servers.WaitReady(ctx); err != nil {
 				return "", err
 			}
+			if in.layout().HandedOver() {
+				in.authenticate(ctx)
+			}
 			return "using the foundation's registry at " + in.servers.PublishURL(), nil
 		}
 	}

@@ -16,12 +16,10 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/genesis/internal/source"
-	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -33,6 +31,8 @@ func (in *Installer) handOverToController(ctx context.Context) (string, error) {
 		if err := in.seedDatabaseAndStartController(ctx); err != nil {
 			return "", err
 		}
+	} else {
+		in.authenticate(ctx) // the first token may have been replaced
 	}
 	if err := in.storeInstallationFilesInDatabase(ctx); err != nil {
 		return "", err
@@ -199,14 +199,6 @@ func (in *Installer) controlPlaneSecrets(config reconcile.Config) ([]reconcile.G
 		{Module: "catalogue", Name: "database", Value: credential(in.servers.CatalogueDatabase())},
 	}
 	return secrets, errors.Join(problems...)
-}
-
-func (in *Installer) apiClient() *apiclient.Client {
-	var operator apiclient.ContextFile
-	_ = files.ReadJSON(in.layout().OperatorFile(), &operator) // the CLI records any other controllers there
-	return apiclient.New(apiclient.ContextFile{
-		Mesh: in.Mesh, URL: in.controllerURL(), Addresses: operator.Addresses, Fingerprint: pki.Fingerprint(in.keys.CA.Cert), Token: in.keys.Token,
-	})
 }
 
 // assignBuilder deploys the builder on this node: it creates the builder's account, assigns the module and

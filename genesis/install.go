@@ -62,6 +62,8 @@ type Installer struct {
 
 	services  external.Services // the saved external servers with External applied; set by resolveExternal
 	restoring bool
+	repairing bool
+	ownToken  string // of the installer's own operator; set by registerIdentity
 
 	ports   ports.Set
 	keys    *keys.Set
@@ -86,7 +88,7 @@ func (in *Installer) Install(ctx context.Context) error {
 	if fsutil.Exists(in.layout().MoveStateFile()) {
 		return fmt.Errorf("a move is unfinished in %s: run mesh-genesis move again", in.Dir)
 	}
-	if err := errors.Join(in.applyDefaults(), in.chooseFoundation(), in.checkPrivateRange(), in.checkDomain()); err != nil {
+	if err := errors.Join(in.checkNoAddressChange(), in.applyDefaults(), in.chooseFoundation(), in.checkPrivateRange(), in.checkDomain()); err != nil {
 		return err
 	}
 	if err := in.preflightNewInstallation(ctx); err != nil {
@@ -130,7 +132,7 @@ func (in *Installer) installKeysAndPrograms(context.Context) (string, error) {
 			return "", err
 		}
 	}
-	if err := k.WriteOperatorContext(in.Mesh, in.controllerURL(), in.publicController()); err != nil {
+	if err := in.writeOperatorContext(); err != nil {
 		return "", err
 	}
 	for _, program := range layout.Programs {

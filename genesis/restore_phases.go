@@ -58,7 +58,7 @@ func (r *Restorer) restoreDatabase(ctx context.Context) (string, error) {
 			if err := r.restoreDatabaseRows(ctx, tx, entries); err != nil {
 				return err
 			}
-			return r.rewriteGitURLs(ctx, tx)
+			return r.rewriteGitURLs(ctx, tx, r.backup.Address)
 		})
 	})
 	return fmt.Sprintf("%d nodes, %d modules", len(r.backup.Nodes), len(r.backup.Held)+len(r.backup.Rebuilt)+len(r.backup.Included)), err
@@ -78,8 +78,8 @@ func (r *Restorer) restoreDatabaseRows(ctx context.Context, tx pgx.Tx, entries *
 }
 
 // rewriteGitURLs moves the repositories on the built-in git server to its new address.
-func (r *Restorer) rewriteGitURLs(ctx context.Context, tx pgx.Tx) error {
-	from, to := r.gitURLAtBackupTime(), r.gitServerURL()
+func (in *Installer) rewriteGitURLs(ctx context.Context, tx pgx.Tx, oldAddress string) error {
+	from, to := in.gitServerURLAt(oldAddress), in.gitServerURL()
 	snapshots := func(server string) string {
 		return strings.Replace(server, "http://", "https://", 1) + upload.PathPrefix
 	}

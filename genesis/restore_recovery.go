@@ -52,6 +52,7 @@ func (r *Restorer) restoreFromTarget(ctx context.Context) error {
 		if address != "" && address != r.Address {
 			return fmt.Errorf("the mesh in %s is already restored at %s: omit --address, or first run mesh-genesis uninstall", r.Dir, r.Address)
 		}
+		r.authenticate(ctx)
 		return r.recoverModules(ctx)
 	}
 	err := r.downloadState(ctx)

@@ -3,6 +3,7 @@ package genesis
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"go/version"
 	"os/exec"
@@ -50,7 +51,7 @@ func (in *Installer) ApplyUpgrade(ctx context.Context) error {
 	client := in.apiClient()
 	defer client.Close()
 	run := func(ctx context.Context, args ...string) error {
-		cmd := exec.CommandContext(ctx, cli, append(args, "--yes", "--context", in.layout().OperatorFile())...)
+		cmd := exec.CommandContext(ctx, cli, append(args, "--yes", "--context", in.installerContextFile())...)
 		cmd.Stdout, cmd.Stderr = in.Out, in.Out
 		return cmd.Run()
 	}
@@ -80,11 +81,14 @@ func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) e
 		return err
 	}
 	defer unlock()
-	if err := in.loadInstallation(); err != nil {
+	if err := errors.Join(in.checkNoAddressChange(), in.loadInstallation()); err != nil {
 		return err
 	}
 	if err := in.servers.UpdateLaunchers(); err != nil {
 		return err
+	}
+	if !in.repairing { // a repair first makes sure that the database's address leads to this machine
+		in.authenticate(ctx)
 	}
 	for _, p := range phases {
 		note, err := p.Run(ctx)

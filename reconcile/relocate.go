@@ -35,7 +35,8 @@ func Relocate(ctx context.Context, in RelocateInput) (out AdoptOutput, err error
 			if err := in.recordServers(ctx, tx); err != nil {
 				return err
 			}
-			if out, err = in.recordDeclaration(ctx, tx); err != nil {
+			changed := []string{compose.FoundationModule, "broker", "controller", "catalogue"}
+			if out, err = in.Config.recordChangedModules(ctx, tx, in.Node, changed, nil); err != nil {
 				return err
 			}
 			if err := inventory.InvalidateAll(ctx, c, tx); err != nil {
@@ -81,31 +82,36 @@ func (c Config) configureNode(ctx context.Context, tx pgx.Tx, node string, setti
 	return nil
 }
 
-func (in RelocateInput) recordDeclaration(ctx context.Context, tx pgx.Tx) (out AdoptOutput, err error) {
-	pushed, err := delivery.LastPushed(ctx, tx, in.Node)
+// recordChangedModules signs and stores a node's last declaration with the changed modules composed again. adjust is optional.
+func (c Config) recordChangedModules(
+	ctx context.Context, tx pgx.Tx, node string, changed []string, adjust func(next *splice.State, wanted splice.State),
+) (out AdoptOutput, err error) {
+	pushed, err := delivery.LastPushed(ctx, tx, node)
 	if err != nil {
 		return out, err
 	}
 	if pushed == nil {
-		return out, api.NoNode(in.Node)
+		return out, api.NoNode(node)
 	}
-	if _, err := delivery.Compose(ctx, tx, in.Config.newSecretStore(), extension.Section{}, in.Node); err != nil {
+	if _, err := delivery.Compose(ctx, tx, c.newSecretStore(), extension.Section{}, node); err != nil {
 		return out, err
 	}
-	composed, blocked, err := delivery.Composed(ctx, tx, in.Node)
+	composed, blocked, err := delivery.Composed(ctx, tx, node)
 	if err != nil {
 		return out, err
 	}
-	changed := []string{compose.FoundationModule, "broker", "controller", "catalogue"}
 	out.Blocked = slices.DeleteFunc(blocked, func(b api.Blocked) bool { return !slices.Contains(changed, b.Module) })
 	next, wanted := splice.State{Declaration: *pushed}, splice.State{Declaration: composed}
 	for _, module := range changed {
 		next = next.WithModule(wanted, module)
 	}
+	if adjust != nil {
+		adjust(&next, wanted)
+	}
 	if next, err = next.Arranged(wanted); err != nil {
 		return out, err
 	}
-	if out.Declaration, err = delivery.Sign(in.Config.DeclarationKey, pushed.Epoch, next.Declaration, pushed.Generation+1); err != nil {
+	if out.Declaration, err = delivery.Sign(c.DeclarationKey, pushed.Epoch, next.Declaration, pushed.Generation+1); err != nil {
 		return out, err
 	}
 	return out, delivery.Record(ctx, tx, out.Declaration, adoptedBy)

@@ -151,10 +151,13 @@ func (in ResumeInput) recordRestoreTarget(ctx context.Context, tx pgx.Tx) error 
 	if err := in.Config.configureNode(ctx, tx, node, in.Settings, in.Given); err != nil {
 		return err
 	}
-	secretStore := in.Config.newSecretStore()
+	return in.Config.readdressBuilder(ctx, tx, node)
+}
+
+func (c Config) readdressBuilder(ctx context.Context, tx pgx.Tx, node string) error {
 	buildsExt := builds.New(builds.Config{
-		Admin: in.Config.Admin, Secrets: secretStore, BrokerAddress: in.Config.brokerAddress(), Fingerprint: strings.Join(in.Config.Broker.Fingerprints, " "),
-		BrokerCA: in.Config.Broker.CA,
+		Admin: c.Admin, Secrets: c.newSecretStore(), BrokerAddress: c.brokerAddress(), Fingerprint: strings.Join(c.Broker.Fingerprints, " "),
+		BrokerCA: c.Broker.CA,
 	})
 	return buildsExt.Readdress(ctx, tx, node)
 }

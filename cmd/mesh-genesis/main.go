@@ -36,7 +36,7 @@ func rootCommand() *cobra.Command {
 		SilenceErrors: true,
 	}
 	root.AddCommand(preflightCommand(), installCommand(), upgradeCommand(), statusCommand(), verifyCommand(), renewCommand(),
-		uninstallCommand(), restoreCommand(), moveCommand(), assembleSourceCommand())
+		uninstallCommand(), restoreCommand(), moveCommand(), repairCommand(), assembleSourceCommand())
 	for _, cmd := range root.Commands() {
 		cmd.Args = checkRequiredFlags
 	}

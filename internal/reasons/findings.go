@@ -14,6 +14,7 @@ var Findings = Group{
 		{"delivery.failing", "error: a resource is unhealthy", "mesh node show NODE"},
 		{"delivery.silent", "a node has not reported for 90 seconds; hosts send a heartbeat every 15",
 			"check that mesh-host is running on the node and can reach the broker"},
+		{"node.address", "error: the first node's machine has lost the mesh's address", "mesh-genesis repair --dir DIR on that machine"},
 		{"node.cloned", "error: two machines share one identity", "mesh node invite NODE --rejoin"},
 		{"broker.connection", "error: the controller cannot use the broker", "check the broker's log"},
 		{"catalogue.silent", "error: the catalogue is not polling repositories", "mesh logs catalogue"},

@@ -44,6 +44,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 		}
 		findings = append(findings, f.diskFindings()...)
 		findings = append(findings, f.connectionFindings()...)
+		findings = append(findings, f.addressFindings()...)
 		state := f.overallState(c.Clock.Now())
 		switch state {
 		case api.NodeCloned:

@@ -48,7 +48,10 @@ SELECT name, actions FROM mesh.operators WHERE token_sha256 = $1 AND coalesce(ex
 }
 
 func unauthenticatedError(message string) error {
-	return &api.Error{Code: api.CodeUnauthenticated, Message: message, Remedy: "use the operator token from your context file"}
+	return &api.Error{
+		Code: api.CodeUnauthenticated, Message: message,
+		Remedy: "use the operator token from your context file; if none works, run mesh-genesis repair as root on the first node",
+	}
 }
 
 // TokenHash returns the hash under which an operator's token is stored.

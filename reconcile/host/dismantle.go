@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/lostaddress"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -29,6 +30,7 @@ func (h *Host) removeWorkloads(ctx context.Context, deleteVolumes bool) error {
 		problems = append(problems, h.removeAllContainers(ctx, deleteVolumes))
 	}
 	problems = append(problems, h.firewallChain().Remove(ctx))
+	problems = append(problems, lostaddress.Release(h.cfg.Address))
 	for id, o := range h.owned.all() {
 		if o.Type == schema.TypeContainer || o.Type == schema.TypeService {
 			problems = append(problems, h.owned.remove(id))

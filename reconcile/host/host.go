@@ -64,6 +64,7 @@ type Host struct {
 
 	gate           dataGate
 	firewall       firewallState
+	addressLost    atomic.Bool
 	written        writtenFiles
 	prefetcher     imagePrefetcher
 	secrets        redactor
@@ -323,6 +324,7 @@ func (h *Host) Run(ctx context.Context) error {
 	wg.Go(func() { h.watchEngineEvents(ctx) })
 	wg.Go(func() { h.monitorContainers(ctx) })
 	wg.Go(func() { h.retryUnsaved(ctx) })
+	wg.Go(func() { h.watchAddress(ctx) })
 	wg.Go(func() { h.watchFirewall(ctx) })
 	wg.Go(func() { h.watchWrittenFiles(ctx) })
 	stopControl, err := h.serveControlSocket()

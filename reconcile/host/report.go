@@ -325,6 +325,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	h.reportGate(&r)
 	h.reportWrittenFiles(&r)
 	h.reportFirewall(&r)
+	h.reportLostAddress(&r)
 	h.reportClusterStatus(&r)
 	h.reportDatabaseConnections(&r)
 	h.reportNetboot(&r)

@@ -13,7 +13,6 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
 // Set holds the keys and passwords that the installer generates.
@@ -25,7 +24,7 @@ type Set struct {
 	Declaration                    ed25519.PrivateKey
 	Registry                       ed25519.PrivateKey
 	InitBuilder                    ed25519.PrivateKey // signs the provenance of the modules that the installer builds
-	Token                          string             // the operator's API token
+	Token                          string             // the first operator's initial API token
 	ControllerRole                 string             // the controller's PostgreSQL password
 	CatalogueRole                  string             // the catalogue's PostgreSQL password
 	Superuser                      string             // the PostgreSQL superuser's password
@@ -161,13 +160,6 @@ func ensurePassword(path string) error {
 	random := make([]byte, 32)
 	_, _ = rand.Read(random) // never fails
 	return fsutil.WriteFile(path, []byte(base64.RawURLEncoding.EncodeToString(random)), 0o600)
-}
-
-// WriteOperatorContext writes the operator's CLI context file.
-func (k *Set) WriteOperatorContext(mesh, url, addresses string) error {
-	return fsutil.WriteJSON(k.layout.OperatorFile(), apiclient.ContextFile{
-		Mesh: mesh, URL: url, Addresses: addresses, Fingerprint: pki.Fingerprint(k.CA.Cert), Token: k.Token,
-	})
 }
 
 // PublicPEM returns the public key in PEM format.

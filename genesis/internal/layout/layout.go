@@ -79,6 +79,9 @@ func (l Layout) RestoreStateFile() string { return l.Path("genesis", "restore.js
 // MoveStateFile returns the path of the file that exists while the mesh is moving to external servers.
 func (l Layout) MoveStateFile() string { return l.Path("genesis", "move.json") }
 
+// AddressChangeFile returns the path of the file that exists while a repair is changing the mesh's address.
+func (l Layout) AddressChangeFile() string { return l.Path("genesis", "address-change.json") }
+
 // HandOverFile returns the path of the file that records that the controller has taken over from the
 // installer. Once it exists, the mesh builds and pushes its own modules and the installer no longer does.
 func (l Layout) HandOverFile() string { return l.Path("genesis", "adopted.json") }

@@ -55,7 +55,19 @@ func (t Target) checkAddress() Check {
 // t.Address. The change is refused because the running servers would keep listening on the old address.
 func (t Target) checkAddressChange() (Check, bool) {
 	existing, err := host.LoadConfig(t.Layout.Host().ConfigFile())
-	if err != nil || existing.Address == "" || existing.Address == t.Address || host.Running(t.Layout.Host()) == 0 {
+	if err != nil || existing.Address == "" {
+		return Check{}, false
+	}
+	installed, repair := t.Layout.HandedOver(), "mesh-genesis repair --dir "+t.Layout.Dir
+	switch {
+	case installed && existing.Address != t.Address:
+		return Check{
+			Level: Fail, Message: fmt.Sprintf("the mesh in %s is installed at %s, not at %s", t.Layout.Dir, existing.Address, t.Address),
+			Fix: "omit --address, or move the mesh with: " + repair + " --address " + t.Address,
+		}, true
+	case installed && !ports.IsLocalAddress(t.Address):
+		return Check{Level: Fail, Message: "this machine has lost the mesh's address " + t.Address, Fix: "run: " + repair}, true
+	case existing.Address == t.Address || host.Running(t.Layout.Host()) == 0:
 		return Check{}, false
 	}
 	return Check{

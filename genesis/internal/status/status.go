@@ -2,6 +2,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,7 +53,7 @@ func Print(ctx context.Context, dir string, installPhases, restorePhases []strin
 	report, hostErr := localnode.Report(ctx, l.Host())
 	printHostStatus(out, l, config, report, hostErr)
 	printURLAndPaths(out, l, config)
-	fmt.Fprintln(out, "\nnext: "+nextStepAdvice(l, verb, statuses, report, hostErr))
+	fmt.Fprintln(out, "\nnext: "+cmp.Or(repairAdvice(l, config.Address), nextStepAdvice(l, verb, statuses, report, hostErr)))
 	return nil
 }
 

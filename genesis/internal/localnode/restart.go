@@ -1,0 +1,40 @@
+package localnode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/host"
+)
+
+// EnsureRunning starts the host with its present configuration, unless it runs.
+func (h Host) EnsureRunning(ctx context.Context) error {
+	if _, err := Report(ctx, h.Layout.Host()); !errors.Is(err, host.ErrNotRunning) {
+		return err
+	}
+	return h.runProgram(ctx, "mesh-host", "run", "--root", h.Layout.NodeRoot(), "--detach")
+}
+
+// Readdress restarts the host with another address for the node, and for a broker on it. Containers and services keep running.
+func (h Host) Readdress(ctx context.Context, from, to string) error {
+	file := h.Layout.Host().ConfigFile()
+	config, err := host.LoadConfig(file)
+	if err != nil {
+		return err
+	}
+	if config.Address == to {
+		return h.EnsureRunning(ctx)
+	}
+	if config.Address = to; config.Broker != nil {
+		config.Broker.URL = strings.Replace(config.Broker.URL, "@"+from+":", "@"+to+":", 1)
+	}
+	if err := h.runProgram(ctx, "mesh-host", "stop", "--root", h.Layout.NodeRoot()); err != nil {
+		return err
+	}
+	if err := host.SaveConfig(file, config); err != nil {
+		return fmt.Errorf("write mesh-host configuration: %w", err)
+	}
+	return h.EnsureRunning(ctx)
+}
