@@ -7,6 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/net/publicsuffix"
+
+	"github.com/mesh-control/mesh/internal/cloudflare"
 	"github.com/mesh-control/mesh/internal/shortlist"
 )
 
@@ -34,6 +37,16 @@ func Describe(ctx context.Context, resolver Resolver, host string, ingresses []s
 		return "does not resolve; point it at " + wanted
 	case slices.ContainsFunc(addresses, func(address string) bool { return slices.Contains(ingresses, address) }):
 		return "points at an ingress"
+	case slices.ContainsFunc(addresses, cloudflare.Owns):
+		return describeCloudflare(host, wanted)
 	}
 	return "points at " + shortlist.Join(addresses, ", ", 3) + ", which must forward to " + wanted
+}
+
+func describeCloudflare(host, wanted string) string {
+	text := "points at Cloudflare's proxy, which must forward to " + wanted + "; the ingress needs the setting trusted-proxies=cloudflare"
+	if zone, _ := publicsuffix.EffectiveTLDPlusOne(host); zone != "" && strings.Count(strings.TrimSuffix(host, zone), ".") > 1 {
+		text += ". Cloudflare's free certificate covers only one level below " + zone
+	}
+	return text
 }
