@@ -229,6 +229,7 @@ func (c *Controller) Serve(ctx context.Context) error {
 			}
 		})
 	}
+	serving.Go(func() { _ = c.server.ServeTLS(c.gateway.Listener(), "", "") }) // ends only with the server
 	if err = c.Start(ctx); err == nil {
 		select {
 		case <-ctx.Done():

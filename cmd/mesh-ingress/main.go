@@ -18,6 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/cloudflare"
 	"github.com/mesh-control/mesh/internal/ingress"
 	"github.com/mesh-control/mesh/internal/ingress/control"
 	"github.com/mesh-control/mesh/internal/listen"
@@ -61,10 +62,11 @@ func rootCommand() *cobra.Command {
 	flags.StringVar(&o.HTTPS, "https", ":443", "host:port for HTTPS and for other nodes")
 	flags.StringVar(&o.Metrics, "metrics", "", "host:port for /metrics, /healthz and /readyz")
 	o.metricsAuth.AddFlags(flags)
-	flags.StringVar(&o.trustedProxies, "trusted-proxies", "", "comma-separated addresses or networks whose X-Forwarded-For, -Proto and -Port are accepted")
+	flags.StringVar(&o.trustedProxies, "trusted-proxies", "", "comma-separated addresses or networks whose X-Forwarded-For, -Proto and -Port are accepted, or cloudflare")
 	flags.StringVar(&o.trustedHeaders, "trusted-headers", "", "comma-separated further X-Forwarded headers that the trusted proxies always set")
 	flags.StringVar(&o.proxyProtocol, "proxy-protocol", "", "comma-separated addresses or networks that may send a PROXY protocol header")
 	flags.BoolVar(&o.AllowHTTP, "allow-http", false, "serve routes over HTTP instead of redirecting to HTTPS")
+	flags.BoolVar(&o.PassController, "pass-controller", false, "relay the TLS connections of the CLI and of joining nodes to a controller")
 	flags.BoolVar(&o.Compress, "compress", true, "compress text responses with zstd or gzip")
 	flags.BoolVar(&o.accessLog, "access-log", true, "print a JSON line for each request")
 	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log at debug level, which includes failed TLS handshakes")
@@ -123,7 +125,9 @@ func tuneCollector() (ballast []byte) {
 func parseNetworks(list string) ([]netip.Prefix, error) {
 	var networks []netip.Prefix
 	for text := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
-		if address, err := netip.ParseAddr(text); err == nil {
+		if text == "cloudflare" {
+			networks = append(networks, cloudflare.Networks()...)
+		} else if address, err := netip.ParseAddr(text); err == nil {
 			networks = append(networks, netip.PrefixFrom(address, address.BitLen()))
 		} else if network, err := netip.ParsePrefix(text); err == nil {
 			networks = append(networks, network)

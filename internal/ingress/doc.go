@@ -26,6 +26,11 @@
 // The price is a round trip and a backend connection for each request; see docs/reference/performance.md. A peer
 // never forwards again, so there are no loops.
 //
+// # The controller's API
+//
+// With [Config.PassController], a TLS connection for the controller's server name is not decrypted (passthrough.go). It
+// travels through a tunnel, whose mutual TLS lets the controller trust the client address that the ingress reports.
+//
 // # Speed
 //
 // Package net/http parses and formats every message. The ingress saves the work around that: pool.go sends ordinary

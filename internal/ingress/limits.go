@@ -21,6 +21,8 @@ const (
 	maxBatch        = 12 << 10 // bytes of HTTP/2 frames that may wait for more
 	tunnelWindow    = 256 << 10
 
+	maxPassedThrough = 1024 // connections to controllers
+
 	clientIdleTimeout  = 3 * time.Minute
 	backendDialTimeout = 5 * time.Second
 	// A POST fails if the backend closes an idle connection just as it is reused, so the ingress must close first.

@@ -35,6 +35,8 @@ type Config struct {
 	ProxyProtocol []netip.Prefix
 	// AllowHTTP serves routes over plain HTTP instead of redirecting to HTTPS.
 	AllowHTTP bool
+	// PassController relays TLS connections for [control.ControllerName] to a controller.
+	PassController bool
 	// Compress compresses text responses for clients that accept it.
 	Compress bool
 	// AccessLog, if not nil, receives a JSON line per request.
@@ -67,6 +69,7 @@ type Server struct {
 	active   atomic.Int64 // requests in progress, without upgraded connections
 	finished atomic.Int64
 	waiting  atomic.Int64 // requests without a replica
+	passing  atomic.Int64 // connections being relayed to a controller
 	encoders atomic.Int64 // responses being compressed
 }
 
@@ -114,7 +117,10 @@ func (s *Server) serve(l net.Listener) {
 		l, server.ConnContext = balanced, withProxyProtocolConn
 	case s.https:
 		server.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){"h2": s.serveHTTP2}
-		l = tls.NewListener(balanced, s.tlsConfig())
+		if l = balanced; s.config.PassController {
+			l = recordingListener{l}
+		}
+		l = tls.NewListener(l, s.tlsConfig())
 	default:
 		server.Handler = listen.ProtectMetrics(s.config.MetricsToken, listen.Health(s.metrics.registry, func() (string, error) { return "ready", nil }))
 	}

@@ -32,6 +32,12 @@ func (s *Server) tlsConfig() *tls.Config {
 			return s.inputs.current.Load().certificates.lookup(hello.ServerName)
 		},
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			if conn, ok := hello.Conn.(*recordingConn); ok {
+				if recorded := conn.stopRecording(); hello.ServerName == control.ControllerName {
+					s.passToController(conn.Conn, recorded)
+					return nil, errPassedThrough
+				}
+			}
 			if hello.ServerName == control.PeerName {
 				return s.inputs.current.Load().peers.tls, nil
 			}

@@ -40,13 +40,17 @@ type tunnel struct {
 
 // openTunnel connects to a replica on p. Its errors match errNoReplica. The tunnel is closed when ctx is done.
 func (ps *peers) openTunnel(ctx context.Context, p *peer, r *route, c clearance, upgrade bool, timeout time.Duration) (*tunnel, error) {
+	query := url.Values{"host": {r.Host}, "prefix": {r.prefix}, "upgrade": {strconv.FormatBool(upgrade)}, "clearance": {strconv.Itoa(int(c))}}
+	return ps.openStream(ctx, p, control.TunnelPath, query, timeout)
+}
+
+func (ps *peers) openStream(ctx context.Context, p *peer, path string, query url.Values, timeout time.Duration) (*tunnel, error) {
 	streamCtx, cancel := context.WithCancel(ctx)
 	body, out := io.Pipe()
 	context.AfterFunc(streamCtx, func() { out.CloseWithError(net.ErrClosed) })
-	query := url.Values{"host": {r.Host}, "prefix": {r.prefix}, "upgrade": {strconv.FormatBool(upgrade)}, "clearance": {strconv.Itoa(int(c))}}
 	request := &http.Request{
 		Method: http.MethodPost, Header: http.Header{}, Body: body, ContentLength: -1,
-		URL: &url.URL{Scheme: "https", Host: p.Address, Path: control.TunnelPath, RawQuery: query.Encode()},
+		URL: &url.URL{Scheme: "https", Host: p.Address, Path: path, RawQuery: query.Encode()},
 	}
 	// Without GetBody, the transport may retry on a new connection with the pipe that it has already closed.
 	request.GetBody = func() (io.ReadCloser, error) { return nil, errPeerRestarting }

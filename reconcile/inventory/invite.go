@@ -106,6 +106,11 @@ func (i *Inventory) newToken(ctx context.Context, tx pgx.Tx, node string, active
 	if err != nil {
 		return token, err
 	}
+	localEntrances, publicEntrances, err := ControllerEntrances(ctx, tx)
+	if err != nil {
+		return token, err
+	}
+	local, public = append(local, localEntrances...), append(public, publicEntrances...)
 	token.Addresses, token.Public = strings.Join(append(local, public...), " "), strings.Join(public, " ")
 	servers := strings.Fields(joining.Broker)
 	if activeRegistry != nil {

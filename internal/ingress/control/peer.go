@@ -18,6 +18,12 @@ const SummaryPath = "/summary"
 // TunnelPath is where a peer accepts tunnels; see package ingress. Controllers accept them too, for the dashboard.
 const TunnelPath = "/tunnel"
 
+// PassthroughPath is where a controller accepts a tunnel that carries a client's own TLS. The query parameter client has its address.
+const PassthroughPath = "/passthrough"
+
+// ControllerName is the TLS server name that Mesh's clients send to a controller. It equals pki.ControllerName, which the ingress does not link.
+const ControllerName = "controller.mesh"
+
 // controllerSuffix ends the name of a peer that is a controller. A field of [Peer] would be dropped by older hosts.
 const controllerSuffix = "/controller"
 

@@ -71,8 +71,15 @@ FROM mesh.assignments a JOIN mesh.nodes n ON n.name = a.node WHERE a.module = 'c
 
 // readExposed adds a route for each exposed service to the modules' routes.
 func (s *meshState) readExposed(ctx context.Context, q extension.Queryer) (err error) {
-	if s.exposed, err = inventory.ExposedServices(ctx, q); err != nil || len(s.exposed) == 0 {
+	if s.exposed, err = inventory.ExposedServices(ctx, q); err != nil {
 		return err
+	}
+	passing, err := inventory.MayPassToControllers(ctx, q)
+	if err != nil {
+		return err
+	}
+	if len(s.exposed) == 0 && !passing {
+		return nil
 	}
 	s.controllers, err = readControllers(ctx, q)
 	for service, host := range s.exposed {

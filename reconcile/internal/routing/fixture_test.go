@@ -64,6 +64,7 @@ func newMesh(t *testing.T) *mesh {
 		m.nodes = append(m.nodes, m.startNode(name))
 	}
 	m.Hold(reconciletest.Result(reconciletest.Manifest(schema.IngressModule, "1", func(manifest *schema.Manifest) {
+		manifest.Settings = map[string]schema.Setting{"pass-controller": {Type: "boolean", Default: json.RawMessage("false")}, "https-port": {Type: "integer", Default: json.RawMessage("443")}}
 		manifest.Provides = []schema.Provision{{Name: schema.IngressProvision}}
 		manifest.Resources = []schema.Resource{{ID: "server", Type: schema.TypeService, Exec: "/mesh-ingress"}}
 	})))
@@ -209,6 +210,7 @@ func (m *mesh) startNode(name string) *node {
 	n := &node{Machine: m.Machine(name), t: m.T, client: control.Client{Dir: m.T.TempDir()}}
 	server := must(ingress.Start(m.T.Context(), ingress.Config{
 		Dir: n.client.Dir, HTTP: "127.0.0.1:0", HTTPS: "127.0.0.1:0", AllowHTTP: true, Compress: true, Log: slog.New(slog.DiscardHandler),
+		PassController: name == "n1",
 	}))
 	m.T.Cleanup(server.Shutdown)
 	n.http, n.https = server.Addresses()

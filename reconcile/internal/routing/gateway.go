@@ -40,6 +40,8 @@ type Gateway struct {
 	catalogue http.RoundTripper
 	webhooks  atomic.Int32 // in progress
 
+	passthrough passthroughListener
+
 	hostsMu   sync.Mutex
 	hosts     []string // the exposed host names, as last read
 	hostsRead time.Time
@@ -51,7 +53,10 @@ type Gateway struct {
 
 // NewGateway returns a gateway, which the caller must pass to [Extension].
 func NewGateway() *Gateway {
-	return &Gateway{catalogue: &http.Transport{DisableKeepAlives: true}}
+	return &Gateway{
+		catalogue:   &http.Transport{DisableKeepAlives: true},
+		passthrough: passthroughListener{conns: make(chan net.Conn), closed: make(chan struct{})},
+	}
 }
 
 // TLSConfig implements [tls.Config.GetConfigForClient]. Only ingresses get another configuration than the server's own.
@@ -103,6 +108,10 @@ func (g *Gateway) Handler(host *extension.Host, direct http.Handler, exposable m
 		// The server requests a client certificate only with the configuration from TLSConfig.
 		if r.TLS == nil || r.TLS.ServerName != control.PeerName || len(r.TLS.VerifiedChains) == 0 {
 			direct.ServeHTTP(w, r)
+			return
+		}
+		if r.URL.Path == control.PassthroughPath {
+			g.passthrough.serve(w, r, host.Ready())
 			return
 		}
 		name, service := r.URL.Query().Get("host"), serviceAt(r.URL.Query().Get("prefix"))

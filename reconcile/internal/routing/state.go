@@ -24,7 +24,7 @@ type meshState struct {
 	passwords    []control.Password  // without their hashes
 	ingresses    []ingress
 	exposed      map[string]string // the host names of the exposed services
-	controllers  []controller      // empty unless a service is exposed
+	controllers  []controller      // empty unless a service is exposed, or an ingress passes connections to them
 	certificates map[certificateKey]certificate
 	supplied     []certificate // the last to expire comes first
 	account      account
