@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"time"
 
 	"github.com/docker/go-units"
 	"github.com/spf13/pflag"
@@ -21,6 +22,7 @@ type options struct {
 	cacheSize              string
 	processes              int
 	resolvConf             string
+	idleTimeout            time.Duration
 	network                relay.Settings
 }
 
@@ -33,6 +35,8 @@ func parseOptions(args []string) options {
 		"BuildKit address that the builder connects to; a non-default address means an external daemon, so none is started here")
 	f.StringVar(&o.cacheSize, "cache-size", "10GB", "size to which garbage collection reduces the build cache")
 	f.IntVar(&o.processes, "processes", 4096, "maximum number of processes across all running build steps; 0 means no limit")
+	// buildkitd collects its cache up to a minute after a build.
+	f.DurationVar(&o.idleTimeout, "idle-timeout", 90*time.Second, "time without a client after which buildkitd stops until the next build; 0 keeps it running")
 	f.StringVar(&o.resolvConf, "resolv-conf", "/etc/resolv.conf", "resolv.conf file that lists the DNS servers for builds")
 	f.StringVar(&o.network.Allow, "network-allow", "", "comma-separated networks, hosts, host:port pairs and URLs that builds are always allowed to reach")
 	f.StringVar(&o.network.GoProxy, "go-proxy", "", "value of GOPROXY; builds are always allowed to download from the servers it lists")
@@ -56,7 +60,7 @@ func (o options) newDaemon() (buildkitd.Daemon, error) {
 	}
 	policy, err := o.network.Policy()
 	return buildkitd.Daemon{
-		Program: o.program, Dir: o.dir, CacheSize: size, Processes: o.processes,
+		Program: o.program, Dir: o.dir, CacheSize: size, Processes: o.processes, IdleTimeout: o.idleTimeout,
 		Relay: &relay.Relay{Policy: policy, ResolvConf: o.resolvConf, Log: slog.New(slog.NewTextHandler(os.Stderr, nil))},
 	}, err
 }

@@ -14,7 +14,7 @@ import (
 const configTemplate = `root = "` + sandboxDir + `/state"
 
 [grpc]
-address = ["unix://` + sandboxDir + "/" + socketFile + `"]
+address = ["unix://` + sandboxDir + "/" + daemonSocketFile + `"]
 
 [cdi]
 disabled = true

@@ -20,11 +20,13 @@ import (
 
 // Paths relative to a daemon's directory.
 const (
-	socketFile  = "run/buildkitd.sock"
-	controlFile = "control.sock"
-	configFile  = "buildkitd.toml"
-	cniFile     = "cni.json"
-	resolvFile  = "resolv.conf"
+	socketFile       = "run/buildkitd.sock" // served by the supervisor
+	daemonSocketFile = "daemon.sock"
+	standbyFile      = "standby.sock" // accepts connections once the daemon starts on demand
+	controlFile      = "control.sock"
+	configFile       = "buildkitd.toml"
+	cniFile          = "cni.json"
+	resolvFile       = "resolv.conf"
 )
 
 const stopTimeout = 5 * time.Second
@@ -36,6 +38,8 @@ type Daemon struct {
 	CacheSize int64  // bytes of cache that garbage collection retains
 	Processes int    // maximum number of processes across all running build steps; 0 means no limit
 	Relay     *relay.Relay
+	// IdleTimeout is the time without a client after which buildkitd stops until the next one; 0 keeps it running.
+	IdleTimeout time.Duration
 }
 
 // RunHelper checks whether this executable was started as buildkitd's init process or CNI plugin and, if so,
@@ -80,12 +84,14 @@ func (d Daemon) Run(ctx context.Context) error {
 	if err := d.writeConfig(group.name); err != nil {
 		return err
 	}
-	control, err := startControlServer(ctx, d.Relay)
-	if err != nil {
-		return err
-	}
-	defer control.Close()
-	return runSandboxedBuildkitd(ctx, program)
+	return d.serveOnDemand(ctx, func(ctx context.Context) error {
+		control, err := startControlServer(ctx, d.Relay)
+		if err != nil {
+			return err
+		}
+		defer control.Close()
+		return runSandboxedBuildkitd(ctx, program)
+	})
 }
 
 // runSandboxedBuildkitd runs buildkitd in new Linux namespaces, under an init process. If the init process or
@@ -115,20 +121,28 @@ func runSandboxedBuildkitd(ctx context.Context, program string) error {
 	return nil
 }
 
-// Check returns nil if the daemon in dir is serving requests.
+// Check returns nil if the daemon in dir is serving requests, or will be started for the next one. It does not start it.
 func Check(ctx context.Context, dir string) error {
 	parent, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
 	defer parent.Close()
-	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", fmt.Sprintf("/proc/self/fd/%d/%s", parent.Fd(), socketFile))
+	dial := func(socket string) (net.Conn, error) {
+		return (&net.Dialer{}).DialContext(ctx, "unix", fmt.Sprintf("/proc/self/fd/%d/%s", parent.Fd(), socket))
+	}
+	conn, err := dial(daemonSocketFile)
 	if err == nil {
 		defer conn.Close()
 		// buildkitd accepts connections before it is ready, so wait for the first byte of its HTTP/2
 		// handshake.
 		_ = conn.SetDeadline(time.Now().Add(3 * time.Second))
 		_, err = conn.Read(make([]byte, 1))
+	}
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		if standby, err := dial(standbyFile); err == nil {
+			return standby.Close()
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("buildkitd does not respond at %s: %w", filepath.Join(dir, socketFile), err)

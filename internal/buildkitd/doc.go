@@ -4,6 +4,8 @@
 // relays traffic. As the init process of new PID, mount and network namespaces, it is started by the supervisor and
 // runs buildkitd. As a CNI plugin, it is started by buildkitd to set up each build step's network.
 //
+// The supervisor also relays the clients' connections, so it can stop an idle daemon, which saves its memory.
+//
 // # Deployment
 //
 // Package pinned compiles buildkitd once per machine, and the installer imports it as local.mesh/buildkit. In the
