@@ -7,12 +7,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/environment"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/images"
-	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/foundation"
 )
@@ -38,7 +36,11 @@ func (in *Installer) importShippedImagesAndGoModules(ctx context.Context) (strin
 		return "", err
 	}
 	defer client.Close()
-	importer := images.Importer{Layout: in.layout(), Offline: in.Offline, Out: in.Out}
+	release, err := in.findRelease()
+	if err != nil {
+		return "", err
+	}
+	importer := images.Importer{Layout: in.layout(), Release: release, Offline: in.Offline, Out: in.Out}
 	airGapped := fromBundle && !fsutil.Exists(filepath.Join(in.carriedDirectory(), releaseFile))
 	if err := importer.Import(ctx, client, all, airGapped); err != nil {
 		return "", err
@@ -46,11 +48,11 @@ func (in *Installer) importShippedImagesAndGoModules(ctx context.Context) (strin
 	in.toolchains = images.Toolchains(all)
 	in.machineGoProxy = environment.GoProxy(ctx)
 	in.builderGoProxy = in.omitURLWithCredentials(controlplane.BuilderModule, "go-proxy", in.machineGoProxy)
-	modules := filepath.Join(in.carriedDirectory(), gitserve.GoProxy)
-	if fsutil.Exists(modules) {
-		if err := fsutil.CopyChangedFiles(modules, in.layout().NodePath(layout.Repositories+"/"+gitserve.GoProxy)); err != nil {
-			return "", fmt.Errorf("copy the Go modules shipped with the installer: %w", err)
-		}
+	if err := importer.ImportGoModules(ctx, in.carriedDirectory()); err != nil {
+		return "", fmt.Errorf("copy the Go modules shipped with the installer: %w", err)
+	}
+	if release.Defer {
+		return fmt.Sprintf("%d images; optional ones are downloaded on first use from %s", len(all), release.URL), nil
 	}
 	return fmt.Sprintf("%d images", len(all)), nil
 }

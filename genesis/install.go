@@ -57,6 +57,11 @@ type Installer struct {
 	// Toolchains lists the languages, besides Go, for which a toolchain image is built from this machine's
 	// packages.
 	Toolchains []string
+	// ReleaseURL is the directory from which the mesh downloads the files that the package omits. The default is the
+	// one that install.sh used.
+	ReleaseURL string
+	// UpgradeAll makes [Installer.ApplyUpgrade] also deploy the modules that applications use, such as postgres and ingress.
+	UpgradeAll bool
 
 	environment []string // environment variables of the Mesh programs that the installer runs; nil inherits the installer's
 

@@ -25,6 +25,9 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 	if check := preflight.CheckSource(in.Source); check.Level == preflight.Fail {
 		return fmt.Errorf("%s; %s", check.Message, check.Fix)
 	}
+	if err := in.checkPluginsAreKept(ctx); err != nil {
+		return err
+	}
 	return in.rerunPhases(ctx,
 		journal.Phase{Name: "carry", Run: in.importShippedImagesAndGoModules},
 		journal.Phase{Name: "source", Run: in.fetchSource},
@@ -33,7 +36,8 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 }
 
 // ApplyUpgrade imports a release like [Installer.Upgrade], builds it, and rolls out the control plane and then the
-// hosts. It stops at the first failure, and continues there when it is run again.
+// hosts. It stops at the first failure, and continues there when it is run again. It compiles only the modules for whose
+// source and nodes the release has no programs.
 //
 // It runs the program mesh from in.Programs, which reports the progress of builds and pushes.
 func (in *Installer) ApplyUpgrade(ctx context.Context) error {
@@ -55,7 +59,9 @@ func (in *Installer) ApplyUpgrade(ctx context.Context) error {
 		cmd.Stdout, cmd.Stderr = in.Out, in.Out
 		return cmd.Run()
 	}
-	return rollout.Upgrade{Controller: client, RunCLI: run, Node: in.Node, GoImage: goImage, Out: in.Out}.Run(ctx)
+	return rollout.Upgrade{
+		Controller: client, RunCLI: run, ImportPackaged: in.importPackagedBuilds, Node: in.Node, GoImage: goImage, All: in.UpgradeAll, Out: in.Out,
+	}.Run(ctx)
 }
 
 // ImportImages imports the images and Go modules shipped with the installer into a running mesh. Unlike

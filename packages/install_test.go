@@ -15,10 +15,11 @@ import (
 // TestInstallScript replaces the programs that describe or change the machine. Package e2e/release runs the script with real ones.
 func TestInstallScript(t *testing.T) {
 	const cli, installer = "mesh_1.0+2.gab_amd64.deb", "mesh-genesis_1.0+2.gab_amd64.deb"
+	const complete = "mesh-genesis-complete_1.0+2.gab_amd64.deb"
 	for name, c := range map[string]struct {
 		args      []string
 		machine   string
-		installer bool // mesh-genesis is installed
+		installer bool // mesh-genesis and mesh-genesis-complete are installed
 		change    func(release map[string]string)
 		installed string // the content of the files that apt receives
 		failure   string
@@ -38,13 +39,15 @@ func TestInstallScript(t *testing.T) {
 			change:  func(r map[string]string) { r["SHA256SUMS"] = strings.ReplaceAll(r["SHA256SUMS"], "1.0", "/../1") },
 			failure: "lists no file",
 		},
+		"air-gapped machine":       {args: []string{"--complete"}, installed: cli + installer + complete},
+		"upgrade stays complete":   {installer: true, installed: cli + installer + complete},
 		"other platform":           {machine: "riscv64", failure: "no release for riscv64"},
 		"CLI beside the installer": {args: []string{"--cli"}, installer: true, failure: "omit --cli"},
 		"unknown option":           {args: []string{"--node"}, failure: "--node is neither an option nor a URL"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			release := map[string]string{}
-			for _, file := range []string{cli, installer, "mesh-host_1.0+2.gab_amd64.deb", "mesh-host_1.0+2.gab_arm64.deb", "mesh_1.0+2.gab_arm64.deb"} {
+			for _, file := range []string{cli, installer, complete, "mesh-host_1.0+2.gab_amd64.deb", "mesh-host_1.0+2.gab_arm64.deb", "mesh_1.0+2.gab_arm64.deb"} {
 				release[file] = file
 				release["SHA256SUMS"] += fmt.Sprintf("%x  %s\n", sha256.Sum256([]byte(file)), file)
 			}
@@ -77,7 +80,7 @@ func runInstallScript(t *testing.T, machine string, hasInstaller bool, args ...s
 	t.Helper()
 	bin, temp := t.TempDir(), t.TempDir()
 	for name, body := range map[string]string{
-		"id": "echo 0", "docker": "", "uname": `case $1 in -s) echo Linux ;; *) echo "${MACHINE:-x86_64}" ;; esac`,
+		"id": "echo 0", "docker": "", "dpkg": "", "uname": `case $1 in -s) echo Linux ;; *) echo "${MACHINE:-x86_64}" ;; esac`,
 		"dpkg-query": fmt.Sprint(hasInstaller, " && echo install ok installed"),
 		"apt-get":    `for a; do case $a in ./*) cat "$a" ;; esac; done >"${0%/*}/installed"`,
 	} {

@@ -9,13 +9,16 @@ maintainer: ${MAINTAINER}
 description: |
   Installer for Mesh, a GitOps reconciler for machines
   Installs, upgrades and restores a mesh on its first machine. It contains
-  Mesh's source and the images of Go, BuildKit, PostgreSQL, RabbitMQ, Redis and
-  MariaDB, so it needs no checkout, compiler or registry. Installing the package
-  starts nothing.
+  Mesh's source and programs, and the images of BuildKit, PostgreSQL and
+  RabbitMQ, so it needs no checkout, compiler or registry. Installing the
+  package starts nothing.
 homepage: https://github.com/mesh-control/mesh
 license: Apache-2.0
 depends: ["mesh (= ${VERSION})", ca-certificates]
 recommends: [docker.io | docker-ce | podman, runc | crun | containerd.io, restic, sqlite3]
+suggests: [mesh-genesis-complete]
+scripts:
+  preremove: packages/mesh-genesis.prerm
 deb:
   compression: zstd
 contents:

@@ -22,6 +22,7 @@ import (
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/releasefile"
 )
 
 // Config specifies a registry's address, trust settings and credentials.
@@ -363,6 +364,6 @@ func isRetryableError(err error) bool {
 	}
 	var certificate *tls.CertificateVerificationError
 	var marked permanentError
-	return !errors.As(err, &marked) && !errors.As(err, &certificate) &&
+	return !errors.As(err, &marked) && !errors.As(err, &certificate) && !errors.Is(err, releasefile.ErrUnusable) &&
 		!errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
 }

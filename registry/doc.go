@@ -37,6 +37,13 @@
 // Tests of [Client] run against both the embedded registry and Distribution 2.8; see
 // registrytest.Each.
 //
+// # Deferred images
+//
+// The installer's package omits the layers of optional images. A registry refuses a manifest without its layers, so the
+// image's name refers to a placeholder: an artifact with the manifest, the config and the release's URL. Resolving the
+// name returns the image's own digest and downloads nothing. The first build that reads the image copies it into the cache
+// of external images. Backups and registry moves copy only the placeholder, which a pull-through server would prevent.
+//
 // # External images
 //
 // External images share one repository, because builder tokens can push only below modules/. A registry refuses an

@@ -11,6 +11,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
+	"github.com/mesh-control/mesh/internal/releasefile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -61,7 +62,7 @@ func readLayoutManifest(dir string) (*v1.Manifest, error) {
 }
 
 // CheckLayout checks that the blobs of a layout's image exist and have the sizes in its manifest. It detects
-// an incomplete copy without reading the blobs.
+// an incomplete copy without reading the blobs. The layers of a [ReleaseLayout] may be absent.
 func CheckLayout(dir string) error {
 	manifest, err := readLayoutManifest(dir)
 	if err != nil {
@@ -70,7 +71,14 @@ func CheckLayout(dir string) error {
 	if manifest.Config.Size == 0 {
 		return nil // a multi-platform index is not checked, because the layout may omit some platforms
 	}
+	omitted, err := releasefile.Omitted(filepath.Join(dir, "blobs", "sha256"))
+	if err != nil {
+		return fmt.Errorf("check image in OCI layout %s: %w", dir, err)
+	}
 	for _, blob := range append(manifest.Layers, manifest.Config) {
+		if _, ok := omitted[blob.Digest.Hex]; ok {
+			continue
+		}
 		info, err := os.Stat(blobPath(dir, blob.Digest.String()))
 		if err != nil {
 			return fmt.Errorf("check image in OCI layout %s: %w", dir, err)

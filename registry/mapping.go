@@ -26,7 +26,7 @@ func ParseMappingName(name string) (Reference, error) {
 		return r, err
 	case r.Host == schema.RegistryName:
 		return r, fmt.Errorf("image name %q: %s is reserved for images that modules build; use %s", name, schema.RegistryName, LocalHost)
-	case r.Digest != "" || isContentOrReferrersTag(r.Tag):
+	case r.Digest != "" || isDigestTag(r.Tag):
 		return r, fmt.Errorf("image name %q: use a tag, not a digest", name)
 	case !IsRepository(r.CarriedRepository()):
 		return r, fmt.Errorf("image name %q is not a valid repository name", name)
@@ -34,8 +34,8 @@ func ParseMappingName(name string) (Reference, error) {
 	return r, nil
 }
 
-func isContentOrReferrersTag(tag string) bool {
-	return digestFromContentTag(tag) != "" || digestFromReferrersTag(tag) != ""
+func isDigestTag(tag string) bool {
+	return digestFromContentTag(tag) != "" || digestFromReferrersTag(tag) != "" || isDeferredTag(tag)
 }
 
 // encodedPort matches the "host_port/" prefix that [Reference.CarriedRepository] uses in place of
@@ -52,7 +52,7 @@ func (c *Client) Mappings(ctx context.Context) ([]Mapping, error) {
 	for _, content := range contents {
 		name := encodedPort.ReplaceAllString(strings.TrimPrefix(content.Repository, carriedPrefix), "$1:$2/")
 		for _, tag := range content.Tags {
-			if !isContentOrReferrersTag(tag) {
+			if !isDigestTag(tag) {
 				mappings = append(mappings, Mapping{Name: name + ":" + tag, Digest: content.Digest})
 			}
 		}

@@ -128,16 +128,25 @@ func (c *Client) ResolveUpstream(ctx context.Context, reference string) (string,
 }
 
 // findImage returns an imageReader for the registry that has an image, and the image's manifest or index.
+// It downloads a deferred image.
 func (c *Client) findImage(ctx context.Context, r Reference) (imageReader, rawManifest, error) {
 	r = upstreamSessionFromContext(ctx).withRecordedDigest(r)
-	if from, root, err := c.findLocalImage(ctx, r); err != nil || from != nil {
-		return from, root, err
+	local, root, err := c.findLocalImage(ctx, r)
+	if err != nil {
+		return nil, rawManifest{}, err
+	}
+	if deferred, ok := local.(deferredSource); ok {
+		local, err = deferred.download(ctx, root)
+		return local, root, err
+	}
+	if local != nil {
+		return local, root, nil
 	}
 	from, digest, err := c.locateUpstream(ctx, r)
 	if err != nil {
 		return nil, rawManifest{}, err
 	}
-	root, err := from.getRawManifest(ctx, digest)
+	root, err = from.getRawManifest(ctx, digest)
 	return from, root, err
 }
 
@@ -147,8 +156,7 @@ func (c *Client) findLocalImage(ctx context.Context, r Reference) (imageReader, 
 	if r.Host == schema.RegistryName {
 		return c.findMeshBuiltImage(ctx, r)
 	}
-	mapped := meshSource{client: c, repository: r.CarriedRepository()}
-	root, err := mapped.getRawManifest(ctx, r.digestOrTag())
+	mapped, root, err := c.findImportedImage(ctx, r)
 	switch {
 	case err == nil:
 		if r.Host != LocalHost && r.Digest == "" {

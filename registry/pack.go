@@ -98,6 +98,9 @@ func (p *Packer) exportManifest(ctx context.Context, repository, reference strin
 		}
 	}
 	tags := []string{ContentTag(d.digest())}
+	if placeholder, ok := parsePlaceholder(d); ok {
+		tags = append(tags, deferredTag(placeholder.Layers[0].Digest))
+	}
 	if !IsDigest(reference) {
 		tags = append(tags, reference)
 	} else if err := p.exportAttachments(ctx, repository, reference); err != nil {

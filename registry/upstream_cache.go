@@ -170,7 +170,12 @@ func (c *Client) readCachedManifest(ctx context.Context, digest string) (rawMani
 	if !NotFound(err) {
 		return found, err
 	}
-	body, _, err := c.Blob(ctx, UpstreamRepository, digest)
+	return c.readManifestBlob(ctx, UpstreamRepository, digest)
+}
+
+// readManifestBlob reads an OCI manifest or index that is stored as a blob.
+func (c *Client) readManifestBlob(ctx context.Context, repository, digest string) (rawManifest, error) {
+	body, _, err := c.Blob(ctx, repository, digest)
 	if err != nil {
 		return rawManifest{}, err
 	}

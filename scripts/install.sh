@@ -4,11 +4,13 @@ set -eu
 
 usage() {
   cat <<USAGE
-usage: install.sh [--host | --cli] BASE_URL
+usage: install.sh [--complete | --host | --cli] BASE_URL
 
 BASE_URL is the directory that has the release's SHA256SUMS, as https://, http:// or file://.
 
   (default)  the installer and the CLI, for a mesh's first machine
+  --complete also Go and the optional images, which a mesh otherwise downloads
+             from BASE_URL on first use; implied by file://
   --host     the host, for a machine that joins a mesh
   --cli      only the CLI; the default on macOS
 USAGE
@@ -23,10 +25,17 @@ warn() { echo "install.sh: warning: $*" >&2; }
 
 has() { command -v "$1" >/dev/null; }
 
+is_installed() { dpkg-query -W -f '${Status}' "$1" 2>/dev/null | grep -q ' installed$'; }
+
+# is_listed PREFIX SUFFIX is false for a file that earlier releases lack.
+is_listed() { grep -q "[ *]$1_.*_$2\$" SHA256SUMS; }
+
 # download NAME writes a file of the release to the current directory. Some servers read + in a path as a space.
 download() {
   url=$base/$(printf %s "$1" | sed 's/+/%2B/g')
-  if has curl; then
+  if [ -d "${base#file://}" ]; then
+    cat "${base#file://}/$1" >"$1"
+  elif has curl; then
     curl --fail --location --proto-redir "$redirects" --retry 3 --connect-timeout 30 --speed-limit 1 --speed-time 60 --progress-bar --output "$1" "$url"
   elif has wget; then
     wget -T 60 -O "$1" "$url"
@@ -52,17 +61,28 @@ fetch() {
 
 install_packages() {
   # The installer needs the CLI of its own version.
-  if [ "$role" = cli ] && dpkg-query -W -f '${Status}' mesh-genesis 2>/dev/null | grep -q ' installed$'; then
+  if [ "$role" = cli ] && is_installed mesh-genesis; then
     fail "this machine has the installer, which is upgraded together with the CLI; omit --cli"
   fi
+  if is_installed mesh-genesis-complete; then complete=yes; fi
+  if [ "$role/$complete" = genesis/yes ] && is_listed mesh-genesis-complete "$arch.deb"; then programs="$programs mesh-genesis-complete"; fi
   for package in $programs; do fetch "$package" "$arch.deb"; done
   if [ "$role" != cli ] && ! { has restic && { has docker || has podman; }; }; then
     apt-get update </dev/null || warn "apt's lists were not updated"
+  fi
+  if [ -n "$(ls /var/lib/dpkg/updates 2>/dev/null)" ]; then # apt refuses to run after an interrupted dpkg
+    DEBIAN_FRONTEND=noninteractive dpkg --configure -a </dev/null || warn "dpkg could not finish an earlier installation"
   fi
   apt_install || {
     warn "trying again without the recommended packages: a container engine, and restic for backups"
     apt_install --no-install-recommends
   }
+  if [ "$role" = genesis ]; then record_url "$(dpkg-query -L mesh-genesis | grep '/mesh/carried$')"; fi
+}
+
+# record_url DIR tells the installer with that carried directory where the optional files are.
+record_url() {
+  if [ -z "$complete" ] && [ -d "$1" ]; then printf '%s\n' "$base" >"$1/release-url"; fi
 }
 
 apt_install() {
@@ -72,7 +92,13 @@ apt_install() {
 
 # install_tarball replaces an earlier release in /opt/mesh only after it has unpacked the new one.
 install_tarball() {
-  if [ "$os" = darwin ]; then fetch mesh-cli "darwin_$arch.tar.gz"; else fetch mesh "linux_$arch.tar.gz"; fi
+  if [ "$os" = darwin ]; then
+    fetch mesh-cli "darwin_$arch.tar.gz"
+  elif [ -z "$complete" ] && is_listed mesh-genesis "linux_$arch.tar.gz"; then
+    fetch mesh-genesis "linux_$arch.tar.gz"
+  else
+    fetch mesh "linux_$arch.tar.gz"
+  fi
   if [ "$role" = genesis ]; then
     rm -rf /opt/mesh/.new
     mkdir -p /opt/mesh/.new /usr/local/bin
@@ -80,6 +106,7 @@ install_tarball() {
     rm -rf /opt/mesh/carried
     mv /opt/mesh/.new/* /opt/mesh/
     rmdir /opt/mesh/.new
+    record_url /opt/mesh/carried
     for program in $programs; do ln -sf "/opt/mesh/$program" /usr/local/bin/; done
   else
     tar -xzf "${files# }" "mesh/$programs"
@@ -90,16 +117,18 @@ install_tarball() {
 
 # Everything runs from this function, so that a truncated download of this script does nothing.
 main() {
-  role=genesis base='' files=''
+  role=genesis base='' files='' complete=''
   for argument; do
     case $argument in
     --host | --cli) role=${argument#--} ;;
+    --complete) complete=yes ;;
     -h | --help) usage && exit ;;
     https://?* | http://?* | file://?*) base=${argument%/} ;;
     *) usage >&2 && fail "$argument is neither an option nor a URL" ;;
     esac
   done
   [ -n "$base" ] || { usage >&2 && fail "BASE_URL is missing"; }
+  case $base in file://* | *://*@*) complete=yes ;; esac # builders cannot read such a URL
   case $(uname -m) in
   x86_64 | amd64) arch=amd64 ;;
   aarch64 | arm64) arch=arm64 ;;

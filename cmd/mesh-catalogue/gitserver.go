@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -22,7 +23,7 @@ import (
 // serveRepositories starts the built-in git server on the --serve addresses.
 func serveRepositories(ctx context.Context, group *errgroup.Group, log *slog.Logger, o options, service func() *catalogue.Service) (catalogue.GitServer, error) {
 	started := catalogue.GitServer{Anonymous: !o.serveAuth}
-	var handler http.Handler = &gitserve.Handler{Root: o.serveRoot, Log: log}
+	var handler http.Handler = &gitserve.Handler{Root: o.serveRoot, Log: log, Downloads: filepath.Join(o.directory, "go-modules")}
 	// During an upgrade the secret can come from an older controller, which issues no certificate.
 	secret, err := readGitServerSecret(o.serveSecret)
 	if err == nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 
@@ -13,7 +14,7 @@ func upgradeCommand() *cobra.Command {
 	in := &genesis.Installer{Out: os.Stdout, Marks: true}
 	var apply bool
 	cmd := &cobra.Command{
-		Use:   "upgrade --dir DIR [--apply]",
+		Use:   "upgrade --dir DIR [--apply [--all]]",
 		Short: "Upgrade a running mesh to this release of Mesh",
 		Long: "Import this release's images into a running mesh's registry, and its source into the repository that\n" +
 			"the mesh watches. This changes no node, and is safe to repeat. From a checkout, the first run on a\n" +
@@ -24,16 +25,22 @@ func upgradeCommand() *cobra.Command {
 			"   a node to push has pending changes to other modules.\n" +
 			"2. If the mesh's Go is older than the release's, give the new one to the builders of this machine's\n" +
 			"   architecture.\n" +
-			"3. Build the controller, catalogue, builder and host, which takes several minutes with an empty cache.\n" +
+			"3. Build the controller, catalogue, builder and host from the release's programs. A module with changed\n" +
+			"   source, plugins or a node of another architecture is compiled, which takes several minutes.\n" +
 			"4. Push the control plane's nodes one at a time. A single controller is briefly unreachable.\n" +
 			"5. Give the module registry, if it is assigned, the release's program.\n" +
-			"6. Give the first node the module host, then push the other nodes that have it in waves of 10%.\n\n" +
+			"6. Give the first node the module host, then push the other nodes that have it in waves of 10%.\n" +
+			"7. With --all, deploy the modules that applications use, such as postgres and ingress. This restarts\n" +
+			"   the servers that have changed, within their major versions.\n\n" +
 			"It ends with a list of what it left: nodes that are unreachable, suspended or without the module\n" +
-			"host, and modules that applications use, such as postgres and ingress.",
+			"host, and modules that it did not deploy.",
 		Example: "  mesh-genesis upgrade --dir /srv/mesh --apply",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if apply {
 				return in.ApplyUpgrade(cmd.Context())
+			}
+			if in.UpgradeAll {
+				return errors.New("--all requires --apply")
 			}
 			if err := in.Upgrade(cmd.Context()); err != nil {
 				return err
@@ -45,6 +52,7 @@ func upgradeCommand() *cobra.Command {
 	addDirFlag(cmd, &in.Dir)
 	addReleaseFlags(cmd, in)
 	cmd.Flags().BoolVar(&apply, "apply", false, "after the import, build the release and roll it out")
+	cmd.Flags().BoolVar(&in.UpgradeAll, "all", false, "with --apply, also deploy the modules that applications use, such as postgres and ingress")
 	return cmd
 }
 
@@ -56,6 +64,8 @@ func addReleaseFlags(cmd *cobra.Command, in *genesis.Installer) {
 		"path or git URL of Mesh's source code (default: the source shipped with the installer, or else the current directory)")
 	flags.StringVar(&in.Carried, "carried", carried,
 		"directory of prebuilt images from 'make carried'; also caches images assembled locally (default: carried/ next to this executable, or else in --dir)")
+	flags.StringVar(&in.ReleaseURL, "release-url", "",
+		"URL of this release's files, from which Go and the optional images are downloaded (default: the one that install.sh used)")
 	flags.StringSliceVar(&in.Toolchains, "toolchains", nil,
 		"additional languages (node, python, rust) for which to assemble toolchain images from this machine's packages")
 	// Hide these defaults from help and man pages, because they depend on this executable's location.

@@ -41,6 +41,8 @@ const GoProxy = "go-proxy"
 type Handler struct {
 	Root string
 	Log  *slog.Logger // nil disables logging
+	// Downloads is a directory for the Go modules that are downloaded from Mesh's release on first use.
+	Downloads string
 }
 
 // ServeHTTP implements http.Handler.
@@ -85,22 +87,6 @@ func (h *Handler) serveRepository(w http.ResponseWriter, r *http.Request, name s
 		}
 		panic(http.ErrAbortHandler) // so that the client sees an error instead of a truncated response
 	}
-}
-
-// serveGoProxy serves a file from the Go proxy directory. The protocol needs only static files.
-func (h *Handler) serveGoProxy(w http.ResponseWriter, r *http.Request) {
-	root, err := os.OpenRoot(filepath.Join(h.Root, GoProxy))
-	if err != nil {
-		http.NotFound(w, r)
-		return
-	}
-	defer root.Close()
-	name := strings.TrimPrefix(r.URL.Path, "/"+GoProxy+"/")
-	if info, err := root.Stat(filepath.FromSlash(name)); err != nil || !info.Mode().IsRegular() {
-		http.NotFound(w, r)
-		return
-	}
-	http.ServeFileFS(w, r, root.FS(), name)
 }
 
 // findGitDirectory resolves a URL path to a git directory below Root.

@@ -46,7 +46,15 @@ func CopyFile(src, dst string) error {
 // atomically. Files are compared by content, so a repeated call repairs files that were copied from a damaged
 // or incomplete source.
 func CopyChangedFiles(src, dst string) error {
+	return CopyChangedFilesExcept(src, dst, func(string) bool { return false })
+}
+
+// CopyChangedFilesExcept is like [CopyChangedFiles], without the files for which skip returns true.
+func CopyChangedFilesExcept(src, dst string, skip func(path string) bool) error {
 	return mirrorTree(src, dst, func(path, target string, _ fs.DirEntry) error {
+		if skip(path) {
+			return nil
+		}
 		if same, err := sameContent(path, target); same || err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/releasefile"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -16,7 +17,7 @@ import (
 // an operator imported, perhaps with extensions or of another major version, is never replaced.
 //
 // Call it before moving the local name. In the other order, an interrupted upgrade would lose the link between the two.
-func updateAliases(ctx context.Context, client *registry.Client, image carried.Image) (moved []string, _ error) {
+func (im Importer) updateAliases(ctx context.Context, client *registry.Client, image carried.Image) (moved []string, _ error) {
 	previous, err := importedDigest(ctx, client, image.LocalName())
 	if err != nil || previous == "" {
 		return nil, err
@@ -28,7 +29,7 @@ func updateAliases(ctx context.Context, client *registry.Client, image carried.I
 		}
 		digest, err := importedDigest(ctx, client, alias)
 		if err == nil && digest == previous {
-			if err = client.PushLayoutPlatform(ctx, image.Dir, alias); err == nil {
+			if err = im.push(ctx, client, image, alias); err == nil {
 				digest, err = importedDigest(ctx, client, alias)
 			}
 			if digest != previous {
@@ -70,6 +71,9 @@ func (im Importer) reportServerImage(ctx context.Context, client *registry.Clien
 	default:
 		fmt.Fprintf(im.Out, "      %s was not updated, because it may be an image of your own. To replace it with %s, run:\n"+
 			"        mesh registry import %s %[1]s\n", name, image.LocalName(), image.Dir)
+		if omitted, _ := releasefile.Omitted(image.Dir); len(omitted) > 0 {
+			fmt.Fprintln(im.Out, "      That needs the package mesh-genesis-complete.")
+		}
 	}
 	return err
 }

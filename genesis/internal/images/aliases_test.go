@@ -63,7 +63,7 @@ func TestInterruptedUpgradeStillMovesAliases(t *testing.T) {
 	f.importImage(postgres17)
 	f.markMeshInstalled()
 	image, _ := f.newImage(postgres17)
-	_, err := updateAliases(t.Context(), f.client, image)
+	_, err := f.importer.updateAliases(t.Context(), f.client, image)
 	f.must(err)
 	f.must(f.importer.Import(t.Context(), f.client, []carried.Image{image}, false))
 	next := f.importImage(postgres17)

@@ -19,6 +19,7 @@ import (
 // Importer imports images into the registry of one installation.
 type Importer struct {
 	Layout  layout.Layout
+	Release Release
 	Offline bool      // also make public names, such as busybox:1.35, resolve to the imported images
 	Out     io.Writer // receives warnings, and reports of updated server images
 }
@@ -35,9 +36,9 @@ func (im Importer) Import(ctx context.Context, client *registry.Client, images [
 		return err
 	}
 	for _, image := range images {
-		moved, err := updateAliases(ctx, client, image)
+		moved, err := im.updateAliases(ctx, client, image)
 		if err == nil {
-			err = client.PushLayoutPlatform(ctx, image.Dir, image.LocalName())
+			err = im.push(ctx, client, image, image.LocalName())
 		}
 		if err == nil {
 			err = im.reportServerImage(ctx, client, image, record, moved)
@@ -62,6 +63,8 @@ type imageRecord struct {
 	PublicNames bool `json:"publicNames"`
 	// Servers maps names such as [carried.InstalledPostgres] to the image that the mesh was installed with.
 	Servers map[string]string `json:"servers"`
+	// Deferred is true if the mesh downloads optional files on first use.
+	Deferred bool `json:"deferred,omitempty"`
 }
 
 // legacyServerImages lists the PostgreSQL and broker images of installations that predate
@@ -87,6 +90,7 @@ func (im Importer) updateImageRecord(images []carried.Image, offline bool) (imag
 		return record, err
 	}
 	record.PublicNames = record.PublicNames || offline
+	record.Deferred = (record.Deferred || im.Release.Defer) && !record.PublicNames
 	for _, image := range images {
 		if name := image.InstalledName(); name != "" && record.Servers[name] == "" {
 			record.Servers[name] = image.LocalName()

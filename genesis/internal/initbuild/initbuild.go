@@ -2,6 +2,7 @@
 package initbuild
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -35,6 +36,7 @@ import (
 type Build struct {
 	Layout     layout.Layout
 	Node       string
+	Builder    string // name in the provenance; the default is genesis
 	Carried    string // directory of the images and prebuilt programs that ship with the installer, if any
 	Engine     string // container engine socket, for compiling in GoImage
 	GoImage    string // toolchain image, used if it was shipped with the installer
@@ -76,7 +78,7 @@ func (b Build) Run(ctx context.Context) (string, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		built++
-		fmt.Fprintf(b.Out, "      %-11s %7.1fs  %.19s  %s\n", module, time.Since(started).Seconds(), result.Digest, origin)
+		b.printResult(result, started, origin)
 		return nil
 	}
 	// Build the largest module first, on its own. It fills the compiler cache with most of the packages that
@@ -120,7 +122,7 @@ func (b Build) Rebuild(ctx context.Context, modules []string) ([]schema.Result, 
 		if err != nil {
 			return nil, err
 		}
-		fmt.Fprintf(b.Out, "      %-11s %7.1fs  %.19s  %s\n", module, time.Since(started).Seconds(), result.Digest, origin)
+		b.printResult(*result, started, origin)
 		results = append(results, *result)
 	}
 	return results, nil
@@ -133,8 +135,28 @@ func (b Build) buildModule(ctx context.Context, compiler toolchain.Toolchain, mo
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return schema.Result{}, err
 	}
+	var current *schema.CurrentManifest
+	if previous != nil {
+		current = &schema.CurrentManifest{Digest: previous.Digest, Tree: previous.Tree, Recipe: previous.Manifest.Recipe}
+	}
+	result, err := b.runBuilder(ctx, compiler, module, current)
+	if err != nil {
+		return result, err
+	}
+	if result.Outcome == schema.OutcomeUnchanged {
+		// An earlier run may have been killed after building the module but before writing the journal entry.
+		return result, journal.RecordModule(b.Layout, "init build", module, previous.Digest)
+	}
+	if err := fsutil.WriteJSON(b.Layout.ResultFile(module), result); err != nil {
+		return result, err
+	}
+	return result, journal.RecordModule(b.Layout, "init build", module, result.Digest)
+}
+
+// runBuilder builds and publishes a module, unless current was built from the same source and images.
+func (b Build) runBuilder(ctx context.Context, compiler toolchain.Toolchain, module string, current *schema.CurrentManifest) (schema.Result, error) {
 	worker := &builder.Builder{
-		Name: "genesis", Work: filepath.Join(b.Layout.TempDir(), "build", module), Registry: b.Registry, AllowLocal: true,
+		Name: cmp.Or(b.Builder, "genesis"), Work: filepath.Join(b.Layout.TempDir(), "build", module), Registry: b.Registry, AllowLocal: true,
 		CloneFrom:  map[string]string{b.SourceURL: b.Layout.SourceDir()},
 		Toolchains: map[string]toolchain.Toolchain{compile.Go: compiler},
 		SigningKey: func() (ed25519.PrivateKey, error) { return b.SigningKey, nil },
@@ -145,23 +167,14 @@ func (b Build) buildModule(ctx context.Context, compiler toolchain.Toolchain, mo
 	defer worker.Close()
 	job := schema.Job{
 		Schema: schema.Version, ID: newBuildID(), Repository: b.SourceURL, Path: "modules/" + module, Ref: "refs/heads/main", Module: module,
-	}
-	if previous != nil {
-		job.Current = &schema.CurrentManifest{Digest: previous.Digest, Tree: previous.Tree, Recipe: previous.Manifest.Recipe}
+		Current: current,
 	}
 	result := worker.Build(ctx, job, nil)
 	if result.Error != nil {
 		problem := strings.TrimSuffix(result.Error.Message+"; "+result.Error.Remedy, "; ")
 		return result, fmt.Errorf("build module %s: %s: %s\n%s", module, result.Error.Reason, problem, output.Tail([]byte(result.Log)))
 	}
-	if result.Outcome == schema.OutcomeUnchanged {
-		// An earlier run may have been killed after building the module but before writing the journal entry.
-		return result, journal.RecordModule(b.Layout, "init build", module, previous.Digest)
-	}
-	if err := fsutil.WriteJSON(b.Layout.ResultFile(module), result); err != nil {
-		return result, err
-	}
-	return result, journal.RecordModule(b.Layout, "init build", module, result.Digest)
+	return result, nil
 }
 
 // newBuildID returns 128 random bits in hex, the format of all build IDs.

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/toolchain"
@@ -91,8 +93,14 @@ func (r release) replaceInFile(name, from, to string) (before, after []byte) {
 	file := filepath.Join(r.carried, "programs", name)
 	before, err := os.ReadFile(file)
 	must(r.T, err)
+	encode := bytes.Clone
+	if filepath.Ext(name) == ".zst" {
+		before, err = zstd.DecodeTo(nil, before)
+		must(r.T, err)
+		encode = func(plain []byte) []byte { return zstd.EncodeTo(nil, plain) }
+	}
 	after = bytes.ReplaceAll(before, []byte(from), []byte(to))
-	must(r.T, os.WriteFile(file, after, 0o600))
+	must(r.T, os.WriteFile(file, encode(after), 0o600))
 	return before, after
 }
 
@@ -123,11 +131,33 @@ func TestChangedSourceIsCompiled(t *testing.T) {
 	}
 }
 
+func TestUpgradePublishesProgramsOnlyForTheirOwnSource(t *testing.T) {
+	t.Parallel()
+	r := newRelease(t)
+	b, _, stored, err := r.install()
+	must(t, err)
+	check := func(current string, wantResults, wantDone int) {
+		t.Helper()
+		results, done, err := b.PublishPrebuilt(t.Context(), map[string]string{"app": current, "other": ""})
+		must(t, err)
+		if len(results) != wantResults || len(done) != wantDone {
+			t.Errorf("%d results, done = %q; want %d and %d modules", len(results), done, wantResults, wantDone)
+		}
+	}
+	check("", 1, 1)
+	check(stored.Digest, 0, 1)
+	r.repo.Write("modules/app/plugin.go", "package main\n")
+	r.repo.Commit("Add a plugin")
+	_, err = source.Import(t.Context(), b.Layout, r.repo.Bare)
+	must(t, err)
+	check(stored.Digest, 0, 0)
+}
+
 func TestDamagedProgramIsRefusedAndTamperedOneFailsVerification(t *testing.T) {
 	t.Parallel()
 	r := newRelease(t)
-	before, after := r.replaceInFile("app/app", "honest", "hacked")
-	if _, _, _, err := r.install(); err == nil || !strings.Contains(err.Error(), "app/app is damaged") || !strings.Contains(err.Error(), "package again") {
+	before, after := r.replaceInFile("app/app.zst", "honest", "hacked")
+	if _, _, _, err := r.install(); err == nil || !strings.Contains(err.Error(), "app/app.zst is damaged") || !strings.Contains(err.Error(), "package again") {
 		t.Errorf("error = %v, want the damaged file and a remedy", err)
 	}
 	r.replaceInFile("index.json", schema.Digest(before), schema.Digest(after))

@@ -1,4 +1,5 @@
-// Package prebuilt stores the compiled programs of Mesh's own modules in a carried directory, so that installing compiles nothing.
+// Package prebuilt stores the compiled programs of Mesh's own modules in a carried directory, so that installing and
+// upgrading compile nothing.
 //
 // Only the compiler's output is stored. The installer runs the ordinary builder with a [toolchain.Toolchain] that returns it,
 // so images, manifests, SBOMs and signatures are created as in any other build, and name the mesh's own source. A later commit
@@ -19,6 +20,8 @@ import (
 	"path/filepath"
 	"runtime"
 
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/clone"
 	"github.com/mesh-control/mesh/builder/compile"
@@ -29,10 +32,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A carried directory has programsDir/indexFile, and each program as programsDir/MODULE/NAME.
+// A carried directory has programsDir/indexFile, and each program as programsDir/MODULE/NAME.zst.
 const (
-	programsDir = "programs"
-	indexFile   = "index.json"
+	programsDir   = "programs"
+	indexFile     = "index.json"
+	programSuffix = ".zst"
 )
 
 type index struct {
@@ -48,7 +52,7 @@ type module struct {
 
 type program struct {
 	Name   string `json:"name"`
-	Digest string `json:"digest"`
+	Digest string `json:"digest"` // before compression
 }
 
 // Toolchains returns a toolchain, by module name, for each module of the repository whose programs are in carriedDir.
@@ -91,14 +95,11 @@ func (s storedOutput) Compile(_ context.Context, c toolchain.Compilation) (compi
 	if !ok {
 		return compile.Product{}, fault.Failed(compile.ReasonCompile, remedyDamaged, "%s has no program for package %q", s.dir, c.Package)
 	}
-	file, err := filepath.Abs(filepath.Join(s.dir, p.Name))
+	file, err := filepath.Abs(filepath.Join(s.dir, p.Name+programSuffix))
 	if err != nil {
 		return compile.Product{}, err
 	}
-	entry, err := archive.OnDisk(p.Name, file)
-	if err == nil {
-		err = checkDigest(file, p.Digest)
-	}
+	entry, err := p.unpack(file, c.Scratch)
 	if err != nil {
 		return compile.Product{}, fault.Failed(compile.ReasonCompile, remedyDamaged, "read the prebuilt program: %w", err)
 	}
@@ -108,23 +109,31 @@ func (s storedOutput) Compile(_ context.Context, c toolchain.Compilation) (compi
 	return compile.Product{Entries: []archive.Entry{entry}, Entrypoint: []string{"/" + p.Name}, Image: "file://" + file, ImageDigest: p.Digest}, nil
 }
 
-func checkDigest(file, want string) error {
-	got, err := digestOf(file)
-	if err == nil && got != want {
-		err = fmt.Errorf("%s is damaged: its digest is %s, not %s", file, got, want)
-	}
-	return err
-}
-
-func digestOf(file string) (string, error) {
-	f, err := os.Open(file)
+// unpack decompresses the program from file into dir, and verifies it.
+func (p program) unpack(file, dir string) (archive.Entry, error) {
+	packed, err := os.Open(file)
 	if err != nil {
-		return "", err
+		return archive.Entry{}, err
 	}
-	defer f.Close()
+	defer packed.Close()
+	decoder, err := zstd.NewReader(packed)
+	if err != nil {
+		return archive.Entry{}, err
+	}
+	defer decoder.Close()
+	plain, err := os.CreateTemp(dir, "program-")
+	if err != nil {
+		return archive.Entry{}, err
+	}
 	sum := sha256.New()
-	_, err = io.Copy(sum, f)
-	return fmt.Sprintf("sha256:%x", sum.Sum(nil)), err
+	_, err = io.Copy(io.MultiWriter(plain, sum), decoder)
+	if err := errors.Join(err, plain.Close()); err != nil {
+		return archive.Entry{}, fmt.Errorf("unpack %s: %w", file, err)
+	}
+	if got := fmt.Sprintf("sha256:%x", sum.Sum(nil)); got != p.Digest {
+		return archive.Entry{}, fmt.Errorf("%s is damaged: its digest is %s, not %s", file, got, p.Digest)
+	}
+	return archive.OnDisk(p.Name, plain.Name())
 }
 
 // withSource calls use with the head of the repository's branch main.

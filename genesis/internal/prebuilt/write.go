@@ -8,12 +8,15 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/mesh-control/mesh/builder/clone"
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Writer compiles the programs that [Toolchains] later returns.
@@ -96,7 +99,7 @@ func (w Writer) writeProgram(ctx context.Context, m plan.Module, s plan.Step, di
 		return program{}, fmt.Errorf("the bundle has %d files; only a single program can be stored", len(product.Entries))
 	}
 	p := program{Name: product.Entries[0].Name}
-	file := filepath.Join(dir, p.Name)
+	file := filepath.Join(dir, p.Name+programSuffix)
 	if fsutil.Exists(file) {
 		return program{}, fmt.Errorf("two bundles have a program named %s", p.Name)
 	}
@@ -109,9 +112,10 @@ func (w Writer) writeProgram(ctx context.Context, m plan.Module, s plan.Step, di
 	if err != nil {
 		return program{}, err
 	}
-	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(file, text, 0o755)); err != nil { //nolint:gosec // a program
+	encoder, err := zstd.NewWriter(nil)
+	if err != nil {
 		return program{}, err
 	}
-	p.Digest, err = digestOf(file)
-	return p, err
+	p.Digest = schema.Digest(text)
+	return p, errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(file, encoder.EncodeAll(text, nil), 0o644))
 }

@@ -1,5 +1,6 @@
 // Package rollout builds an imported release of Mesh and pushes it to the nodes. It reads the mesh's state through the
 // API, and makes each change with a mesh command that it prints first, so that an operator can repeat any step by hand.
+// The import of packaged programs has no command, but gives the same artifacts as mesh build.
 package rollout
 
 import (
@@ -37,16 +38,45 @@ type Upgrade struct {
 	RunCLI     func(ctx context.Context, args ...string) error
 	Node       string // the installation's node, whose host no package upgrades
 	GoImage    string // toolchain image to give the builders first; "" keeps theirs
+	All        bool   // also deploy the modules that applications use
 	Out        io.Writer
+	// ImportPackaged makes the release's programs the current builds of modules, and returns those that must be compiled.
+	ImportPackaged func(ctx context.Context, modules []string) (remaining []string, err error)
 }
 
-// step is a titled list of mesh commands.
+// step is a titled list of actions.
 type step struct {
-	title    string
-	commands [][]string
+	title   string
+	actions []func(context.Context, Upgrade) error
 }
 
-func (s *step) add(args ...string) { s.commands = append(s.commands, args) }
+// add appends a mesh command.
+func (s *step) add(args ...string) {
+	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error { return u.runCommand(ctx, args...) })
+}
+
+// addImport appends the import of packaged programs. If compile is set, the mesh builds the modules that have none.
+func (s *step) addImport(compile bool, modules ...string) {
+	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error {
+		remaining, err := u.ImportPackaged(ctx, modules)
+		if err != nil {
+			return fmt.Errorf("import the release's programs: %w; fix the cause and run the upgrade again", err)
+		}
+		if !compile || len(remaining) == 0 {
+			return nil
+		}
+		return u.runCommand(ctx, slices.Concat([]string{"build"}, remaining, []string{longTimeout})...)
+	})
+}
+
+func (u Upgrade) runCommand(ctx context.Context, args ...string) error {
+	command := "mesh " + strings.Join(args, " ")
+	fmt.Fprintln(u.Out, "$", command)
+	if err := u.RunCLI(ctx, args...); err != nil {
+		return fmt.Errorf("the upgrade stopped at %q: %w; fix the cause and run the upgrade again", command, err)
+	}
+	return nil
+}
 
 // Run checks that the upgrade would push nothing else, and runs its steps until one fails.
 func (u Upgrade) Run(ctx context.Context) error {
@@ -54,7 +84,7 @@ func (u Upgrade) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := state.checkReady(ctx, u.Controller); err != nil {
+	if err := state.checkReady(ctx, u.Controller, u.All); err != nil {
 		return fmt.Errorf("the release was imported, but not rolled out: %w", err)
 	}
 	builders, err := u.buildersForGoImage(ctx, state)
@@ -64,11 +94,9 @@ func (u Upgrade) Run(ctx context.Context) error {
 	steps := u.steps(state, builders)
 	for i, s := range steps {
 		fmt.Fprintf(u.Out, "\n%d/%d %s\n", i+1, len(steps), s.title)
-		for _, args := range s.commands {
-			command := "mesh " + strings.Join(args, " ")
-			fmt.Fprintln(u.Out, "$", command)
-			if err := u.RunCLI(ctx, args...); err != nil {
-				return fmt.Errorf("the upgrade stopped at %q: %w; fix the cause and run the upgrade again", command, err)
+		for _, action := range s.actions {
+			if err := action(ctx, u); err != nil {
+				return err
 			}
 		}
 	}
@@ -105,7 +133,7 @@ func (u Upgrade) steps(state meshState, builders []string) []step {
 
 	build := step{title: "build the release"}
 	build.add("repo", "refresh", state.modules[controller].Repository)
-	build.add("build", controller, catalogue, builder, host, longTimeout)
+	build.addImport(true, controller, catalogue, builder, host)
 
 	control := step{title: "upgrade the control plane, one node at a time"}
 	for _, node := range state.nodesOf(controller, catalogue, builder) {
@@ -132,7 +160,24 @@ func (u Upgrade) steps(state meshState, builders []string) []step {
 	if others := slices.DeleteFunc(slices.Clone(state.hosts), func(node string) bool { return node == u.Node }); len(others) > 0 {
 		hosts.add(slices.Concat([]string{"push", "--wave=10%", longTimeout}, others)...)
 	}
-	return slices.DeleteFunc([]step{toolchain, build, control, store, hosts}, func(s step) bool { return len(s.commands) == 0 })
+	all := []step{toolchain, build, control, store, hosts, u.otherModulesStep(state)}
+	return slices.DeleteFunc(all, func(s step) bool { return len(s.actions) == 0 })
+}
+
+// otherModulesStep imports a module that is in use only to deploy it, because the next push of its node would restart it.
+func (u Upgrade) otherModulesStep(state meshState) step {
+	s := step{title: "upgrade Mesh's other modules"}
+	assigned, unused := state.otherModules()
+	if len(unused) > 0 {
+		s.addImport(false, unused...)
+	}
+	if u.All {
+		for _, module := range assigned {
+			s.addImport(true, module)
+			s.add("deploy", module, "--no-build", longTimeout)
+		}
+	}
+	return s
 }
 
 // printSummary lists the nodes and the modules of Mesh that the upgrade left to the operator.
@@ -163,7 +208,7 @@ func (u Upgrade) printSummary(ctx context.Context, before meshState) error {
 	}{
 		{skipped, "nodes     %s: unreachable or suspended; later, run mesh push NODE\n"},
 		{unmanaged, "hosts     %s: upgrade the package mesh-host there, or run mesh assign host --node NODE and push\n"},
-		{behind, "modules   %s: not replaced, because applications use them; run mesh deploy MODULE\n"},
+		{behind, "modules   %s: not replaced, because applications use them; upgrade with --all, or run mesh deploy MODULE\n"},
 	} {
 		if len(rest.names) > 0 {
 			fmt.Fprintf(u.Out, rest.format, abbreviate(rest.names))

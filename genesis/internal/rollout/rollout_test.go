@@ -18,7 +18,9 @@ type fakeMesh struct {
 	modules  []api.ModuleStatus
 	nodes    []api.Node
 	plan     []api.NodePlan
-	failing  string // a command that fails
+	failing  string   // a command that fails
+	packaged []string // the modules whose programs the release has
+	all      bool
 	commands []string
 	out      strings.Builder
 }
@@ -59,7 +61,17 @@ func (m *fakeMesh) upgrade(ctx context.Context, goImage string) error {
 		}
 		return nil
 	}
-	return Upgrade{Controller: m, RunCLI: run, Node: "n1", GoImage: goImage, Out: &m.out}.Run(ctx)
+	importPackaged := func(_ context.Context, modules []string) (remaining []string, _ error) {
+		for _, module := range modules {
+			if slices.Contains(m.packaged, module) {
+				m.commands = append(m.commands, "import "+module)
+			} else {
+				remaining = append(remaining, module)
+			}
+		}
+		return remaining, nil
+	}
+	return Upgrade{Controller: m, RunCLI: run, ImportPackaged: importPackaged, All: m.all, Node: "n1", GoImage: goImage, Out: &m.out}.Run(ctx)
 }
 
 func TestUpgradeBuildsThenPushesControlPlaneThenHosts(t *testing.T) {
@@ -85,6 +97,30 @@ func TestUpgradeBuildsThenPushesControlPlaneThenHosts(t *testing.T) {
 	for _, want := range []string{"builder on ci is linux/riscv64", "nodes     down:", "hosts     packaged:", "modules   ingress:"} {
 		if !strings.Contains(m.out.String(), want) {
 			t.Errorf("output does not contain %q:\n%s", want, &m.out)
+		}
+	}
+}
+
+func TestUpgradeCompilesOnlyModulesWithoutPackagedPrograms(t *testing.T) {
+	t.Parallel()
+	for all, last := range map[bool][]string{false: nil, true: {"import postgres", "deploy postgres --no-build --timeout=2h"}} {
+		m := newFakeMesh()
+		m.all, m.packaged = all, []string{catalogue, builder, host, "postgres", "resolver", "mesh-redis"}
+		m.modules = append(m.modules,
+			api.ModuleStatus{Module: "postgres", Repository: "mesh.git", Digest: "built", Nodes: []string{"n1"}},
+			api.ModuleStatus{Module: "shop", Repository: "shop.git", Digest: "built", Nodes: []string{"n1"}},
+			api.ModuleStatus{Module: "resolver", Repository: "mesh.git", Digest: "built"},
+			api.ModuleStatus{Module: "mesh-redis", Repository: "mesh.git"})
+		if err := m.upgrade(t.Context(), ""); err != nil {
+			t.Fatal(err)
+		}
+		got := slices.DeleteFunc(m.commands, func(c string) bool { return strings.HasPrefix(c, "push") || strings.HasPrefix(c, "assign") })
+		want := append([]string{
+			"repo refresh mesh.git", "import catalogue", "import builder", "import host", "build controller --timeout=2h",
+			"build registry --no-cache", "import resolver",
+		}, last...)
+		if !slices.Equal(got, want) {
+			t.Errorf("all = %v: commands = %q, want %q", all, got, want)
 		}
 	}
 }

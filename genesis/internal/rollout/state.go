@@ -3,8 +3,10 @@ package rollout
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -54,9 +56,30 @@ func (s meshState) nodesOf(modules ...string) (nodes []string) {
 	return nodes
 }
 
+// otherModules returns Mesh's modules beyond the control plane and the host that the mesh has built. It omits those of
+// virtual and physical machines, which an operator replaces on request.
+func (s meshState) otherModules() (assigned, unused []string) {
+	for _, name := range slices.Sorted(maps.Keys(s.modules)) {
+		switch m := s.modules[name]; {
+		case m.Repository != s.modules[controller].Repository || m.Digest == "" || m.Suspended != "":
+		case slices.Contains(upgraded, name) || ownmodules.BuiltOnRequest(name):
+		case len(m.Nodes) > 0:
+			assigned = append(assigned, name)
+		default:
+			unused = append(unused, name)
+		}
+	}
+	return assigned, unused
+}
+
 // checkReady requires the whole control plane to be available, because the upgrade stops one of its nodes at a time.
 // It also refuses pending changes to other modules on the nodes to be pushed: a push applies all of a node's changes.
-func (s meshState) checkReady(ctx context.Context, caller api.Caller) error {
+func (s meshState) checkReady(ctx context.Context, caller api.Caller, all bool) error {
+	expected := upgraded
+	if all {
+		assigned, _ := s.otherModules()
+		expected = slices.Concat(upgraded, assigned)
+	}
 	nodes := s.nodesOf(controlPlane...)
 	for _, name := range nodes {
 		if !canPush(s.nodes[name]) {
@@ -76,7 +99,7 @@ func (s meshState) checkReady(ctx context.Context, caller api.Caller) error {
 			}
 		}
 		for _, module := range pendingModules(node) {
-			if !slices.Contains(upgraded, module) {
+			if !slices.Contains(expected, module) {
 				pending = append(pending, module+" on "+node.Node)
 			}
 		}

@@ -129,7 +129,8 @@ func Serve(ctx context.Context, l layout.Layout, address string) (stop func(), e
 	if err != nil {
 		return nil, fmt.Errorf("start temporary Go module proxy: %w", err)
 	}
-	server := &http.Server{Handler: &gitserve.Handler{Root: l.NodePath(layout.Repositories)}, ReadHeaderTimeout: time.Minute}
+	handler := &gitserve.Handler{Root: l.NodePath(layout.Repositories), Downloads: l.TempDir()}
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
 	done := make(chan struct{})
 	go func() { defer close(done); _ = server.Serve(listener) }()
 	return func() { _ = server.Close(); <-done }, nil

@@ -42,6 +42,7 @@ func writePrograms(ctx context.Context, carriedDir, arch string) error {
 	if err != nil {
 		return err
 	}
+	modules = append(modules, "mesh-mysql", "mesh-redis") // an upgrade builds them if they are in use
 	compiler, err := initbuild.LocalGoToolchain(ctx)
 	if err != nil {
 		return err

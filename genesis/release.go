@@ -1,0 +1,66 @@
+package genesis
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/images"
+	"github.com/mesh-control/mesh/internal/releasefile"
+)
+
+// releaseURLFile is the file in the carried directory in which install.sh records where it downloaded the release.
+const releaseURLFile = "release-url"
+
+// findRelease decides where and when the mesh gets the files that the package omits.
+//
+// A mesh that was installed with all files gets them at once: it may be air-gapped, or have a builder of an earlier release.
+func (in *Installer) findRelease() (release images.Release, _ error) {
+	if !fsutil.Exists(filepath.Join(in.carriedDirectory(), releaseFile)) {
+		return release, nil
+	}
+	omitted, err := releasefile.Omitted(in.carriedDirectory())
+	if err != nil {
+		return release, err
+	}
+	if len(omitted) == 0 {
+		return release, nil
+	}
+	if release.URL, err = in.releaseURL(); err != nil {
+		return release, err
+	}
+	defers, err := images.DefersDownloads(in.layout())
+	if err != nil {
+		return release, err
+	}
+	isNew := !in.layout().HandedOver() && !in.restoring
+	release.Defer = !in.Offline && (defers || isNew)
+	return release, nil
+}
+
+// releaseURL returns in.ReleaseURL, which it records for later runs, or else the recorded URL.
+func (in *Installer) releaseURL() (string, error) {
+	const remedy = "pass --release-url with the directory that has this release's SHA256SUMS, or install the package mesh-genesis-complete"
+	file, address := filepath.Join(in.carriedDirectory(), releaseURLFile), in.ReleaseURL
+	if address == "" {
+		recorded, err := os.ReadFile(file)
+		if errors.Is(err, fs.ErrNotExist) {
+			return "", errors.New("this package omits Go and the optional images, and their URL is not known: " + remedy)
+		}
+		if err != nil {
+			return "", err
+		}
+		address = strings.TrimSpace(string(recorded))
+	}
+	if err := releasefile.CheckURL(address); err != nil {
+		return "", fmt.Errorf("%w: %s", err, remedy)
+	}
+	if in.ReleaseURL != "" {
+		_ = fsutil.WriteFile(file, []byte(address+"\n"), 0o644) // if the directory is read-only, the next run asks for the option again
+	}
+	return address, nil
+}

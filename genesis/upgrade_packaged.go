@@ -1,0 +1,98 @@
+package genesis
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"runtime"
+	"slices"
+
+	"github.com/mesh-control/mesh/genesis/internal/source"
+	"github.com/mesh-control/mesh/reconcile"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// importPackagedBuilds publishes modules of Mesh from the release's programs, and makes them the current builds. It returns the
+// modules that the mesh's builder must build instead.
+func (in *Installer) importPackagedBuilds(ctx context.Context, modules []string) (remaining []string, _ error) {
+	client := in.apiClient()
+	defer client.Close()
+	list, err := api.ModuleList.Do(ctx, client, api.None{})
+	if err != nil {
+		return nil, fmt.Errorf("list the modules: %w", err)
+	}
+	current := map[string]string{}
+	for _, m := range list.Modules {
+		if !slices.Contains(modules, m.Module) || m.Repository != in.sourceURL() || m.Suspended != "" {
+			continue
+		}
+		native, err := haveThisPlatform(ctx, client, m.Nodes)
+		if err != nil {
+			return nil, err
+		}
+		if native {
+			current[m.Module] = m.Digest
+		}
+	}
+	_, store, err := in.activeRegistry(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer store.Close()
+	// The installation's own key was withdrawn when its builds were recorded.
+	public, private, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		return nil, err
+	}
+	build := in.installerBuild(store)
+	build.Builder, build.SigningKey = reconcile.UpgradeBuilder, private
+	results, packaged, err := build.PublishPrebuilt(ctx, current)
+	if err != nil {
+		return nil, err
+	}
+	remaining = slices.DeleteFunc(slices.Clone(modules), func(module string) bool { return slices.Contains(packaged, module) })
+	if len(results) == 0 {
+		return remaining, nil
+	}
+	config, err := in.controllerConfig()
+	if err != nil {
+		return nil, err
+	}
+	return remaining, reconcile.AdoptUpgradeBuilds(ctx, config, public, results)
+}
+
+// haveThisPlatform reports whether the release's programs run on all of the nodes that have reported a platform.
+func haveThisPlatform(ctx context.Context, client api.Caller, nodes []string) (bool, error) {
+	for _, node := range nodes {
+		shown, err := api.NodeShow.Do(ctx, client, api.NodeRef{Node: node})
+		if err != nil {
+			return false, fmt.Errorf("look up the platform of node %s: %w", node, err)
+		}
+		if platform := shown.Agent.Platform; platform != "" && platform != "linux/"+runtime.GOARCH {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// checkPluginsAreKept refuses to replace the source of a controller with plugins by a package's source without any.
+func (in *Installer) checkPluginsAreKept(ctx context.Context) error {
+	if !in.layout().HandedOver() || in.Source != filepath.Join(in.carriedDirectory(), "source.git") {
+		return nil
+	}
+	has, err := source.HasPlugins(ctx, in.layout().SourceDir())
+	if err != nil {
+		return err
+	}
+	keeps, err := source.HasPlugins(ctx, in.Source)
+	if err != nil {
+		return err
+	}
+	if has && !keeps {
+		return errors.New("the mesh's controller has plugins, which the package's source lacks: " +
+			"merge the release into your checkout, and pass that with --source")
+	}
+	return nil
+}
