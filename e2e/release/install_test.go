@@ -10,7 +10,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/schema"
 )
 
 const (
@@ -86,8 +89,14 @@ for program in go git mesh; do if $program version; then exit 1; fi; done 2>/dev
 // tamperWithProgram changes a prebuilt program in the installed package, and its digest in the index.
 func (m machine) tamperWithProgram(module, program string) {
 	m.t.Helper()
-	m.shell(`cd "$1/programs"; before=$(sha256sum <"$2"); echo >>"$2"; after=$(sha256sum <"$2")
-sed -i "s/${before%% *}/${after%% *}/" index.json`, carriedDir, module+"/"+program)
+	file := m.Path(filepath.Join(carriedDir, "programs", module, program+".zst"))
+	packed, err := os.ReadFile(file)
+	must(m.t, err)
+	before, err := zstd.DecodeTo(nil, packed)
+	must(m.t, err)
+	after := slices.Concat(before, []byte("\n"))
+	must(m.t, os.WriteFile(file, zstd.EncodeTo(nil, after), 0o600))
+	m.shell(`sed -i "s/$2/$3/" "$1/programs/index.json"`, carriedDir, schema.Digest(before), schema.Digest(after))
 }
 
 // checkNothingWasCompiled checks an installer's output, and that the engine has never loaded the compiler's image.

@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "a file from the release is not verified",
+		file: "internal/releasefile/releasefile.go", check: "if ended &&", without: "if false && ended &&",
+		pkg: "genesis/internal/images/", test: "TestDamagedReleaseIsRefusedUntilTheCompletePackageIsImported",
+	},
+	{
+		name: "an upgrade uses packaged programs for changed source",
+		file: "genesis/internal/prebuilt/prebuilt.go", check: "tree == m.Tree", without: `tree != ""`,
+		pkg: "genesis/internal/initbuild/", test: "TestUpgradePublishesProgramsOnlyForTheirOwnSource",
+	},
+	{
 		name: "an import accepts a truncated dump",
 		file: "internal/dbdump/postgres.go", check: "case c.marked && !c.complete:", without: "case false:",
 		pkg: "internal/dbdump/", test: "TestConvertRefusesADumpThatIsCutAtAnyLine",

@@ -1,0 +1,72 @@
+package genesis
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/test/testenv"
+)
+
+func TestOnlyAMeshFromTheSmallPackageDefersDownloads(t *testing.T) {
+	t.Parallel()
+	const address = "https://example.org/v1"
+	for name, c := range map[string]struct {
+		in                            Installer
+		running, wasSmall, wantsDefer bool
+		failure                       string
+	}{
+		"installation":               {in: Installer{ReleaseURL: address}, wantsDefer: true},
+		"offline installation":       {in: Installer{ReleaseURL: address, Offline: true}},
+		"upgrade of a small mesh":    {in: Installer{ReleaseURL: address}, running: true, wasSmall: true, wantsDefer: true},
+		"upgrade of a complete mesh": {in: Installer{ReleaseURL: address}, running: true},
+		"restore of a small mesh":    {in: Installer{ReleaseURL: address, restoring: true}, wasSmall: true, wantsDefer: true},
+		"restore of a complete mesh": {in: Installer{ReleaseURL: address, restoring: true}},
+		"no URL":                     {failure: "pass --release-url"},
+		"URL with a token":           {in: Installer{ReleaseURL: "https://token@example.org"}, failure: "without a login"},
+		"directory":                  {in: Installer{ReleaseURL: "/media/usb"}, failure: "mesh-genesis-complete"},
+	} {
+		in := c.in
+		in.Dir = t.TempDir()
+		l := in.layout()
+		err := errors.Join(fsutil.WriteJSON(l.Path("carried", releaseFile), 1), fsutil.WriteJSON(l.Path("carried", "layer.link"), nil),
+			fsutil.WriteJSON(l.Path(layout.ImageRecordFile), map[string]bool{"deferred": c.wasSmall}))
+		if c.running {
+			err = errors.Join(err, fsutil.WriteJSON(l.HandOverFile(), nil))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := in.findRelease()
+		if got.Defer != c.wantsDefer || (err != nil) != (c.failure != "") || !strings.Contains(fmt.Sprint(err), c.failure) {
+			t.Errorf("%s: release = %+v, error = %v; want Defer = %v and the failure %q", name, got, err, c.wantsDefer, c.failure)
+		}
+		in.ReleaseURL = ""
+		if again, _ := in.findRelease(); again != got {
+			t.Errorf("%s: without the option, release = %+v, want %+v", name, again, got)
+		}
+	}
+}
+
+func TestPackageDoesNotReplaceAControllerWithPlugins(t *testing.T) {
+	t.Parallel()
+	for plugins, refused := range map[string]bool{"": false, "\n\twidgets.Plugin(),\n": true} {
+		in := &Installer{Dir: t.TempDir()}
+		in.Source = filepath.Join(in.carriedDirectory(), "source.git")
+		for dir, arguments := range map[string]string{in.Source: "", in.layout().SourceDir(): plugins} {
+			repo := testenv.Git(t)
+			repo.Write("modules/controller/cmd/mesh-controller/main.go", "package main\n\nfunc main() { controller.Main("+arguments+") }\n")
+			repo.Commit("Add the controller")
+			if err := errors.Join(fsutil.CopyTree(repo.Bare, dir), fsutil.WriteJSON(in.layout().HandOverFile(), nil)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := in.checkPluginsAreKept(t.Context()); (err != nil) != refused {
+			t.Errorf("plugins %q: error = %v, want a refusal: %v", plugins, err, refused)
+		}
+	}
+}
