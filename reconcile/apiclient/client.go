@@ -33,6 +33,11 @@ type ContextFile struct {
 	Token       string `json:"token"`
 	// Addresses lists the host:port of the mesh's controllers, separated by spaces. They are tried if URL does not respond.
 	Addresses string `json:"addresses,omitempty"`
+	// Ingress is set if URL is that of an ingress, which passes the connection to a controller. A browser cannot use it.
+	Ingress bool `json:"ingress,omitempty"`
+	// SSH is a destination for ssh. If no address responds, the CLI connects to ControllerPort on that machine's loopback interface.
+	SSH            string `json:"ssh,omitempty"`
+	ControllerPort int    `json:"controllerPort,omitempty"`
 }
 
 // ReadContext reads a context file. It fails if other users can access the file.
@@ -68,6 +73,11 @@ type Client struct {
 	controllers controllers
 	contextPath string // see [Client.WithContextPath]
 
+	viaIngress      bool
+	fallbackAddress atomic.Value // the last result of Fallback
+
+	// Fallback, if set, returns the host:port of a tunnel to the controller. It is called when no other address responds.
+	Fallback func(context.Context) (string, error)
 	// Patience is how long a call retries while the controller is unavailable, for example during an upgrade.
 	// A request that the controller may have started is retried only in a mesh with several controllers, and only if it
 	// cannot be applied twice. Zero disables retries.
@@ -93,7 +103,9 @@ func New(file ContextFile) *Client {
 	if file.Addresses != "" { // detect a controller whose machine has lost power, also during a long poll
 		transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: failover.DeadAfter / 2, PingTimeout: failover.DeadAfter / 2}
 	}
-	return &Client{url: file.URL, token: file.Token, http: &http.Client{Transport: transport}, controllers: controllers{addresses: file.Addresses}}
+	return &Client{
+		url: file.URL, token: file.Token, http: &http.Client{Transport: transport}, controllers: controllers{addresses: file.Addresses}, viaIngress: file.Ingress,
+	}
 }
 
 // Close closes the client's idle connections.

@@ -45,9 +45,10 @@ func (c *Client) candidates() (urls []string, selected string) {
 	return urls, c.controllers.selected
 }
 
+// canFailOver includes an ingress, which chooses among the controllers, and closes connections when it is replaced.
 func (c *Client) canFailOver() bool {
 	urls, _ := c.candidates()
-	return len(urls) > 1
+	return len(urls) > 1 || c.viaIngress || c.Fallback != nil
 }
 
 // readyController is the URL of a controller that passed its readiness check. The transport owns the connection.
@@ -62,7 +63,7 @@ func (c *Client) selectController(ctx context.Context) (string, error) {
 	if selected != "" {
 		return selected, nil
 	}
-	if len(urls) == 1 {
+	if !c.canFailOver() {
 		return c.url, nil
 	}
 	// The probes must not inherit ctx's HTTP trace, which would report them as the caller's request.
@@ -77,12 +78,18 @@ func (c *Client) selectController(ctx context.Context) (string, error) {
 		}
 		return readyController(url), err
 	})
+	if err != nil && c.Fallback != nil && ctx.Err() == nil {
+		ready, err = c.selectFallback(probing, err)
+	}
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		return "", ctx.Err()
+	case err == nil:
 	case int(mismatches.Load()) == len(urls):
 		return "", fmt.Errorf("%w: %w", errWrongMesh, err)
-	case err != nil:
+	case len(urls) == 1:
+		return "", &connectError{c.url + c.proxyHint, err}
+	default:
 		return "", &connectError{"any of its addresses" + c.proxyHint, err}
 	}
 	c.controllers.mu.Lock()

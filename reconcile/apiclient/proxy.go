@@ -2,6 +2,7 @@ package apiclient
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"net"
 	"net/http"
@@ -27,11 +28,23 @@ func (c *Client) WithProxy(getenv func(string) string) *Client {
 		return c
 	}
 	transport := c.http.Transport.(*http.Transport)
-	transport.Proxy = http.ProxyURL(proxy)
+	transport.Proxy = func(r *http.Request) (*url.URL, error) {
+		if c.isFallback("https://" + r.URL.Host) {
+			return nil, nil
+		}
+		return proxy, nil
+	}
 	if proxy.Scheme == "https" {
 		// Dial an HTTPS proxy with default TLS verification. Otherwise its certificate would be checked
 		// against the controller's pinned fingerprint.
-		transport.DialTLSContext = (&tls.Dialer{NetDialer: &net.Dialer{Timeout: transport.TLSHandshakeTimeout}}).DialContext
+		transport.DialTLSContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+			dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: transport.TLSHandshakeTimeout}}
+			if c.isFallback("https://" + address) {
+				dialer.Config = transport.TLSClientConfig.Clone()
+				dialer.Config.NextProtos = nil // a stream needs HTTP/1
+			}
+			return dialer.DialContext(ctx, network, address)
+		}
 	}
 	c.proxyHint = " through the proxy " + proxy.Host + " (NO_PROXY=" + controller.Hostname() + " connects directly)"
 	return c

@@ -9,8 +9,14 @@ import (
 // URL returns the address of the controller that the client uses.
 func (c *Client) URL() string {
 	_, selected := c.candidates()
+	if c.isFallback(selected) {
+		return c.url
+	}
 	return cmp.Or(selected, c.url)
 }
+
+// ViaIngress returns [ContextFile.Ingress].
+func (c *Client) ViaIngress() bool { return c.viaIngress }
 
 // Transport returns a transport that verifies the pinned fingerprint but adds no token. If the mesh has several
 // controllers, it sends each request to one that is ready.
