@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/mesh-control/mesh/genesis"
+	"github.com/mesh-control/mesh/internal/acmeoffer"
 )
 
 func main() {
@@ -59,6 +60,7 @@ func checkRequiredFlags(cmd *cobra.Command, args []string) error {
 }
 
 func installCommand() *cobra.Command {
+	var certificates acmeoffer.Offer
 	in := &genesis.Installer{Out: os.Stdout, Marks: true}
 	cmd := &cobra.Command{
 		Use:   "install --dir DIR",
@@ -75,7 +77,7 @@ func installCommand() *cobra.Command {
 		Example: "  mesh-genesis install --dir /srv/mesh --address 10.0.0.5",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := in.Install(cmd.Context()); err != nil {
+			if err := installWithCertificates(cmd.Context(), in, &certificates); err != nil {
 				return err
 			}
 			fmt.Printf("\nnext: export MESH_CONTEXT=%s; %s status\n", filepath.Join(in.Dir, "operator.json"), filepath.Join(in.Programs, "mesh"))
@@ -84,7 +86,8 @@ func installCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&in.PrivateRange, "private-range", "",
 		"IPv4 network, /16 or larger, for the private network's addresses (default 100.80.0.0/12, which conflicts with Tailscale)")
-	cmd.Flags().StringVar(&in.Domain, "domain", "", "domain under which modules get their default host names, such as apps.example.org (default localhost)")
+	cmd.Flags().StringVar(&in.Domain, "domain", "", "domain under which modules get their default host names, such as example.org (default localhost)")
+	certificates.AddFlags(cmd.Flags())
 	addInstallerFlags(cmd, in)
 	addFoundationFlag(cmd, in)
 	return cmd

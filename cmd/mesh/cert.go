@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/acmeoffer"
 	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -110,22 +111,27 @@ func (a *app) certACMECommand() *cobra.Command {
 	var agreed bool
 	in := api.CertificateACMEIn{ACME: &api.ACME{}}
 	command := &cobra.Command{
-		Use:   "acme DIRECTORY-URL|off",
+		Use:   "acme [DIRECTORY-URL|off]",
 		Short: "Set the ACME CA, such as Let's Encrypt, from which to order certificates",
 		Long: "Set the ACME CA, such as Let's Encrypt, from which to order certificates.\n\n" +
+			"The default is Let's Encrypt, whose terms are at " + acmeoffer.LetsEncryptTerms + ".\n" +
 			"The command replaces the earlier settings, but the CA receives --email only when the account is\n" +
 			"created. A new directory replaces all ACME certificates; after \"off\", they serve until they expire.\n" +
 			"Nothing is ordered for localhost. If you change the ingress's http-port, forward port 80 to it.",
-		Example: "  mesh cert acme https://acme.example.org/directory --email ops@example.org --agree-tos",
-		Args:    cobra.ExactArgs(1),
+		Example: "  mesh cert acme --agree-tos\n  mesh cert acme https://acme.example.org/directory --email ops@example.org --agree-tos",
+		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			terms := "the CA's terms of service"
+			if len(args) == 0 {
+				args, terms = []string{acmeoffer.LetsEncrypt}, "the terms of Let's Encrypt, at "+acmeoffer.LetsEncryptTerms
+			}
 			if args[0] == "off" {
 				return callAndPrint(a, cmd, api.CertificateACME, api.CertificateACMEIn{}, func(api.None) {
 					fmt.Fprintln(a.stdout, "ACME is off; its certificates serve until they expire")
 				})
 			}
 			if !agreed {
-				return usageError("pass --agree-tos to accept the CA's terms of service")
+				return usageError("pass --agree-tos to accept %s", terms)
 			}
 			in.ACME.Directory = args[0]
 			if err := errors.Join(readKeyMaterial(caFile, &in.ACME.CA), readKeyMaterial(eabKeyFile, &in.EABKey)); err != nil {
