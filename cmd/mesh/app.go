@@ -2,13 +2,13 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -50,7 +51,7 @@ func (a *app) rootCommand() *cobra.Command {
 	}
 	flags := root.PersistentFlags()
 	flags.StringVar(&a.contextPath, "context", "",
-		"context file with the controller's address and your token (default: $MESH_CONTEXT, or else ~/.config/mesh/context.json)")
+		"context file, or name from 'mesh setup' (default: $MESH_CONTEXT, ~/.config/mesh/context.json, or the first mesh that you set up)")
 	flags.StringVarP(&a.output, "output", "o", "table", "output format: table or json; 'mesh graph' accepts text, dot, mermaid or json")
 	flags.DurationVar(&a.timeout, "timeout", 15*time.Minute, "maximum time to wait for the command to finish")
 	flags.BoolVarP(&a.yes, "yes", "y", false, "skip confirmation prompts")
@@ -80,7 +81,7 @@ func (a *app) rootCommand() *cobra.Command {
 		a.secretCommand(), a.routeCommand(), a.certCommand(), a.databaseCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
 		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.newCallAPIMethodCommand())
 	add("people", a.operatorCommand(), a.roleCommand(), a.sessionCommand(), a.oidcCommand(), a.tenantCommand(), a.quotaCommand())
-	add("machines", a.nodeCommand(), a.controlPlaneCommand(), a.poolCommand(), a.networkCommand())
+	add("machines", a.setupCommand(), a.nodeCommand(), a.controlPlaneCommand(), a.poolCommand(), a.networkCommand())
 	add("machines", a.vmCommands()...)
 	add("machines", a.bareMetalCommands()...)
 	add("modules", a.moduleCommand(), a.repoCommand(), a.envCommand(), a.schemaCommand())
@@ -191,17 +192,7 @@ func unknownCommandError(cmd *cobra.Command, name string) error {
 // contextFile returns the path of the context file: flagValue if set, otherwise $MESH_CONTEXT, otherwise the
 // default path.
 func (a *app) contextFile(flagValue string) string {
-	if flagValue == "" {
-		flagValue = a.getenv("MESH_CONTEXT")
-	}
-	if flagValue != "" {
-		return flagValue
-	}
-	config, err := os.UserConfigDir()
-	if err != nil {
-		config = "." // no home directory; the caller will report the missing file
-	}
-	return filepath.Join(config, "mesh", "context.json")
+	return contexts.UserStore().Resolve(cmp.Or(flagValue, a.getenv("MESH_CONTEXT")))
 }
 
 // newClient returns a client for the controller named in the context file.
@@ -210,13 +201,13 @@ func (a *app) newClient(ctx context.Context) (*apiclient.Client, error) {
 	file, err := readWithTimeout(ctx, a, path, func() (apiclient.ContextFile, error) { return apiclient.ReadContext(path) })
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, &exitError{code: exitFailed, message: "no context file at " + path,
-			hints: []string{"set --context or MESH_CONTEXT to a file written by mesh-genesis install or mesh operator add"}}
+			hints: []string{"set --context or MESH_CONTEXT to a file written by mesh-genesis install or mesh operator add", "mesh setup USER@HOST installs a mesh"}}
 	}
 	if err != nil {
 		return nil, err
 	}
 	client := apiclient.New(file).WithProxy(a.getenv).WithContextPath(path)
-	client.Patience = reconnectTimeout
+	client.Patience, client.Fallback = reconnectTimeout, a.sshFallback(file)
 	client.Waiting = func(cause error) {
 		fmt.Fprintf(a.stderr, "%s; retrying for up to %s in case the controller is restarting\n", firstLine(cause.Error()), reconnectTimeout)
 	}

@@ -35,28 +35,36 @@ func (f *targetFlags) addTo(command *cobra.Command) {
 
 // readTarget reads the files that the flags name, and validates the target.
 func (a *app) readTarget(ctx context.Context, location string, f targetFlags) (target api.BackupTarget, key archive.Key, err error) {
-	target = api.BackupTarget{Location: location, Region: f.region}
+	if target, err = a.readTargetAccess(ctx, location, f); err != nil {
+		return target, key, err
+	}
+	key, err = a.requireRecoveryKey(ctx, f.keyFile)
+	return target, key, err
+}
+
+// readTargetAccess is like readTarget, without the recovery key.
+func (a *app) readTargetAccess(ctx context.Context, location string, f targetFlags) (api.BackupTarget, error) {
+	target := api.BackupTarget{Location: location, Region: f.region}
 	if f.credentialsFile != "" {
 		text, err := a.readSmallFile(ctx, f.credentialsFile)
 		if err == nil {
 			target.AccessKey, target.SecretKey, err = external.ParseS3Credentials(string(text))
 		}
 		if err != nil {
-			return target, key, usageError("--s3-credentials-file %s: %v", f.credentialsFile, err)
+			return target, usageError("--s3-credentials-file %s: %v", f.credentialsFile, err)
 		}
 	}
 	if f.caFile != "" {
 		text, err := a.readSmallFile(ctx, f.caFile)
 		if err != nil {
-			return target, key, usageError("--s3-ca: %v", err)
+			return target, usageError("--s3-ca: %v", err)
 		}
 		target.CA = string(text)
 	}
 	if err := backupstore.CheckTarget(backupstore.Target(target)); err != nil {
-		return target, key, usageError("%v", err)
+		return target, usageError("%v", err)
 	}
-	key, err = a.requireRecoveryKey(ctx, f.keyFile)
-	return target, key, err
+	return target, nil
 }
 
 func (a *app) readSmallFile(ctx context.Context, name string) ([]byte, error) {

@@ -115,7 +115,7 @@ func (a *app) lookUpNames(cmd *cobra.Command, lookups []completer, prefix string
 		return nil
 	}
 	defer client.Close()
-	client.Patience, client.Waiting = 0, nil
+	client.Patience, client.Waiting, client.Fallback = 0, nil, nil
 	for _, lookUp := range lookups {
 		names = append(names, lookUp(ctx, client, prefix)...)
 	}

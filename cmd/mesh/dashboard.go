@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -22,6 +23,10 @@ import (
 
 // themeCookie is the only cookie that the dashboard sets from a script.
 const themeCookie = "mesh-theme"
+
+var errNoDashboardAddress = &exitError{code: exitFailed, message: "the dashboard has no address that a browser can open", hints: []string{
+	"pass --local, or give it a host name: mesh route expose dashboard HOST",
+}}
 
 type dashboardOptions struct {
 	printOnly bool
@@ -48,7 +53,7 @@ there is one. Until it is used or expires, anyone who has the link can sign in a
 Browsers do not trust the mesh's CA, so the controller's own address shows a certificate warning.
 --local avoids it: mesh then serves the dashboard on 127.0.0.1, over its verified connection to the
 controller, until you press Ctrl-C. For a team, serve it through the ingress with
-'mesh route expose dashboard HOST'.`,
+'mesh route expose dashboard HOST'. Until then, a context from 'mesh setup' implies --local.`,
 		Example: "  mesh dashboard --local\n  mesh dashboard --print --valid 1h",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
@@ -60,10 +65,13 @@ controller, until you press Ctrl-C. For a team, serve it through the ingress wit
 				return usageError("--port requires --local")
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				if options.local {
-					return a.serveDashboardLocally(ctx, cmd.Context().Done(), client, options)
+				if !options.local {
+					err := a.openDashboard(ctx, client, "", options)
+					if scripted := options.printOnly || a.output == "json"; !errors.Is(err, errNoDashboardAddress) || scripted {
+						return err
+					}
 				}
-				return a.openDashboard(ctx, client, "", options)
+				return a.serveDashboardLocally(ctx, cmd.Context().Done(), client, options)
 			})
 		},
 	}
@@ -81,6 +89,9 @@ func (a *app) openDashboard(ctx context.Context, client *apiclient.Client, local
 	out, err := api.SignInLink.Do(ctx, signInClient{client}, api.SignInLinkIn{ValidSeconds: int(options.valid.Seconds())})
 	if err != nil {
 		return err
+	}
+	if localURL+out.PublicURL == "" && client.ViaIngress() {
+		return errNoDashboardAddress
 	}
 	link := dashboardLink{URL: cmp.Or(localURL, out.PublicURL, client.URL()) + out.Path, Operator: out.Operator, Expires: out.Expires}
 	return a.printResult(link, func() {

@@ -13,6 +13,7 @@ var firstScreen = []struct {
 	commands [][2]string // name and summary
 }{
 	{"Get started", [][2]string{
+		{"setup", "Install a mesh on a server, or add a server to it"},
 		{"launch", "Deploy a directory, repository or image, and print its address"},
 		{"deploy", "Build and release a module's newest commit"},
 		{"config", "Set a module's environment variables"},
@@ -31,7 +32,6 @@ var firstScreen = []struct {
 		{"restart", "Restart a module; see also stop and start"},
 		{"exec", "Run a command or a shell in a container"},
 		{"backup", "Back up and restore data"},
-		{"node", "Add and manage machines"},
 		{"rm", "Remove a module"},
 	}},
 }

@@ -159,6 +159,7 @@ func (a *app) issueContextFile(cmd *cobra.Command, path string, issue func(conte
 			return err
 		}
 		file.Token = token.Token
+		file.SSH, file.ControllerPort = "", 0 // the SSH login is the caller's own
 		text, err := json.MarshalIndent(file, "", "  ")
 		if err != nil {
 			return err

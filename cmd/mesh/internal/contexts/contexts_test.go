@@ -1,0 +1,35 @@
+package contexts
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func TestSaveReplacesNeitherAnotherMeshNorTheDefault(t *testing.T) {
+	store := Store(t.TempDir())
+	mesh := func(name string) apiclient.ContextFile {
+		return apiclient.ContextFile{URL: "https://" + name, Fingerprint: "of " + name, Token: "t"}
+	}
+	for _, name := range []string{"first.test", "second.test", "second.test"} {
+		if err := store.Save(name, mesh(name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := store.Save("first.test", mesh("third.test")); err == nil || store.NameOf("of first.test") != "first.test" {
+		t.Errorf("error = %v, want a refusal to replace another mesh's context", err)
+	}
+	for choice, want := range map[string]string{
+		"": store.Path("first.test"), "second.test": store.Path("second.test"), "./second.test": "./second.test", "ci.json": "ci.json",
+	} {
+		if got := store.Resolve(choice); got != want {
+			t.Errorf("Resolve(%q) = %s, want %s", choice, got, want)
+		}
+	}
+	unnamed := filepath.Join(string(store), "context.json")
+	if err := os.WriteFile(unnamed, nil, 0o600); err != nil || store.Resolve("") != unnamed {
+		t.Errorf("default = %s, %v; want %s", store.Resolve(""), err, unnamed)
+	}
+}

@@ -1,0 +1,89 @@
+package remote
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+)
+
+// Forwarder forwards a local port to one on a server's loopback interface. One ssh process carries all connections, and
+// ends at the latest with this process, which closes its input.
+type Forwarder struct {
+	// Connect returns the server. It is called before each start of ssh.
+	Connect func(context.Context) (*Host, error)
+	Port    int
+
+	mu      sync.Mutex
+	address string
+	ended   chan struct{}
+	failure error
+}
+
+// Address returns the local host:port, and starts ssh unless it is running. A failure is final, because servers ban
+// clients that keep failing to log in.
+func (f *Forwarder) Address(ctx context.Context) (string, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	select {
+	case <-f.ended:
+		f.address = ""
+	default:
+	}
+	if f.address == "" && f.failure == nil {
+		address, err := f.start(ctx)
+		if ctx.Err() != nil {
+			return "", ctx.Err()
+		}
+		f.address, f.failure = address, err
+	}
+	return f.address, f.failure
+}
+
+func (f *Forwarder) start(ctx context.Context) (string, error) {
+	host, err := f.Connect(ctx)
+	if err != nil {
+		return "", err
+	}
+	// ssh cannot choose a local port. If another program takes this one first, it fails the caller's certificate check.
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", err
+	}
+	address := free.Addr().String()
+	free.Close()
+	const ready = "mesh-forwarding"
+	cmd := host.command(context.WithoutCancel(ctx), []string{"-L", fmt.Sprintf("%s:127.0.0.1:%d", address, f.Port)}, "echo "+ready+"; exec cat")
+	var stderr bytes.Buffer
+	output, stdout := io.Pipe()
+	defer output.Close()
+	cmd.Stdout, cmd.Stderr = stdout, &stderr
+	if _, err := cmd.StdinPipe(); err != nil { // cmd holds it open
+		return "", err
+	}
+	if err := cmd.Start(); err != nil {
+		return "", err
+	}
+	ended := make(chan struct{})
+	f.ended = ended
+	go func() {
+		_ = cmd.Wait() // stderr has the cause
+		close(ended)
+		stdout.Close()
+	}()
+	defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })()
+	for lines := bufio.NewReader(output); ; {
+		line, err := lines.ReadString('\n')
+		if err != nil {
+			text := strings.TrimSpace(stderr.String())
+			return "", fmt.Errorf("%s: %w: %s", host.Destination, ErrConnection, text[strings.LastIndex(text, "\n")+1:])
+		}
+		if strings.HasSuffix(line, ready+"\n") {
+			return address, nil
+		}
+	}
+}

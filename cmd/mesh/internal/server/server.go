@@ -1,0 +1,120 @@
+// Package server runs Mesh's installers on another machine, for mesh setup. It stores no progress: each run reads the
+// machine's state, and the installers resume by themselves.
+package server
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/remote"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+// Server is a machine on which the caller has logged in.
+type Server struct {
+	Host *remote.Host
+	Dir  string // of the mesh's installation
+	Log  io.Writer
+	State
+}
+
+// State describes a machine as of the last [Server.Inspect].
+type State struct {
+	Arch         string
+	HasApt       bool
+	HasInstaller bool
+	Addresses    []string // IPv4
+	RouteAddress string   // the source address of the default route
+
+	Started    bool                  // an installation has been started in Dir
+	Installed  bool                  // its controller has taken over
+	Operator   apiclient.ContextFile // the installation's
+	FirstNode  Node                  // the installation's
+	JoinedNode Node                  // set if the machine has joined a mesh instead
+}
+
+// Node is part of a host's configuration.
+type Node struct {
+	Name    string `json:"node"`
+	Address string `json:"address"`
+}
+
+// exclusively makes a script wait for that of an earlier run, which can outlive its connection. Daemons must not inherit the lock.
+func exclusively(script string) string {
+	return `exec 9>/run/mesh-setup.lock
+if command -v flock >/dev/null && ! flock -n 9; then echo "waiting for an earlier mesh setup on this server" >&2; flock 9; fi
+cd /; (` + script + `) 9>&-; exit`
+}
+
+// "ip route get" only reads the routing table.
+const inspectScript = `value system "$(uname -sm)"
+value apt "$(command -v apt-get)"
+value installer "$(command -v mesh-genesis)"
+value addresses "$(ip -4 -o address | awk '{ sub("/.*", "", $4); print $4 }')"
+value route "$(ip -4 route get 192.0.2.1 2>/dev/null | sed -n 's/.* src \([^ ]*\).*/\1/p')"
+[ ! -d "$1/genesis" ] || value started yes
+[ ! -e "$1/genesis/adopted.json" ] || value installed yes
+for file in "operator $1/operator.json" "first $1/node/state/config.json" "joined /var/lib/mesh/host/config.json"; do
+  [ ! -e "${file#* }" ] || value "${file%% *}" "$(cat "${file#* }")"
+done`
+
+// Inspect reads the machine's state.
+func (s *Server) Inspect(ctx context.Context) error {
+	values, err := s.Host.Values(ctx, s.Log, exclusively(inspectScript), s.Dir)
+	if err != nil {
+		return fmt.Errorf("inspect the server: %w", err)
+	}
+	s.State = State{
+		Arch:   map[string]string{"Linux x86_64": "amd64", "Linux aarch64": "arm64"}[values["system"]],
+		HasApt: values["apt"] != "", HasInstaller: values["installer"] != "", Started: values["started"] != "", Installed: values["installed"] != "",
+		Addresses: strings.Fields(values["addresses"]), RouteAddress: values["route"],
+	}
+	if s.Arch == "" {
+		return fmt.Errorf("%s runs %q, but a node needs Linux on amd64 or arm64", s.Host.Destination, values["system"])
+	}
+	_ = json.Unmarshal([]byte(values["operator"]), &s.Operator) // the caller reports a token that does not work
+	for name, node := range map[string]*Node{"first": &s.FirstNode, "joined": &s.JoinedNode} {
+		if err := json.Unmarshal([]byte(cmp.Or(values[name], "{}")), node); err != nil {
+			return fmt.Errorf("read the host's config.json on %s: %w", s.Host.Destination, err)
+		}
+	}
+	return nil
+}
+
+// NATAddress returns the IPv4 address at which ssh reaches the machine, if that is not one of the machine's own.
+func (s *Server) NATAddress(ctx context.Context) string {
+	found, _ := net.DefaultResolver.LookupIP(ctx, "ip4", s.Host.Address) // there is none behind a jump host
+	if len(found) == 0 || slices.ContainsFunc(found, func(ip net.IP) bool { return ip.IsLoopback() || slices.Contains(s.Addresses, ip.String()) }) {
+		return ""
+	}
+	return found[0].String()
+}
+
+// run runs a script and prints its output.
+func (s *Server) run(ctx context.Context, stdin io.Reader, script string, args ...string) error {
+	out := &indenter{out: s.Log}
+	defer out.flush()
+	return s.Host.Run(ctx, stdin, out, out, exclusively(script), args...)
+}
+
+// Genesis runs a command of mesh-genesis for the installation.
+func (s *Server) Genesis(ctx context.Context, command string, flags ...string) error {
+	if err := s.run(ctx, nil, `mesh-genesis "$@" 2>&1`, append([]string{command, "--dir", s.Dir}, flags...)...); err != nil {
+		return fmt.Errorf("run mesh-genesis %s: %w", command, err)
+	}
+	return nil
+}
+
+// Join runs mesh-host join. The token travels on standard input, which keeps it out of both machines' process lists.
+func (s *Server) Join(ctx context.Context, token string, flags ...string) error {
+	if err := s.run(ctx, strings.NewReader(token+"\n"), `mesh-host join --token-file - "$@" 2>&1`, flags...); err != nil {
+		return fmt.Errorf("run mesh-host join: %w", err)
+	}
+	return nil
+}

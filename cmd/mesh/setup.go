@@ -1,0 +1,249 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/remote"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
+	"github.com/mesh-control/mesh/internal/acmeoffer"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// serverSetup is one run of mesh setup. Its steps are in the CLI because most precede the controller, or need the user's SSH login.
+type serverSetup struct {
+	*app
+	domain, name, releaseLocation, dir string
+	address, publicAddress             string
+	join                               string
+	upgrade                            bool
+	certificates                       acmeoffer.Offer
+	backup                             api.BackupTarget
+	backupFlags                        targetFlags
+
+	release server.Release
+	server  *server.Server
+	client  *apiclient.Client
+}
+
+func (a *app) setupCommand() *cobra.Command {
+	s := &serverSetup{app: a}
+	command := &cobra.Command{
+		Use:   "setup USER@HOST [--domain DOMAIN | --join NODE | --upgrade]",
+		Short: "Install a mesh on a server, add a server to it, or upgrade it, through SSH",
+		Long: "Install a mesh on a server through your ssh, as root or with sudo. The command stores a context, starts\n" +
+			"the ingress, checks DNS, and offers Let's Encrypt and backups. The server needs only the ports 22, 80\n" +
+			"and 443. Other commands then use port 443, or SSH while that does not respond.\n\n" +
+			"It is safe to repeat: it resumes, and upgrades nothing without --upgrade. With -y or without a terminal,\n" +
+			"it declines the offers that no flag accepts. For another SSH port, write ssh://USER@HOST:PORT.",
+		Example: "  mesh setup root@203.0.113.5 --domain example.org\n  mesh setup root@203.0.113.6 --join n2\n" +
+			"  mesh setup root@203.0.113.5 --upgrade --release dist",
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := s.checkFlags(cmd, args[0]); err != nil {
+				return usageError("%v", err)
+			}
+			ctx := cmd.Context()
+			if cmd.Flags().Changed("timeout") { // the default is too short for an upload
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, a.timeout)
+				defer cancel()
+			}
+			return explainSetupError(ctx, s.run(ctx, args[0]), args[0])
+		},
+	}
+	flags := command.Flags()
+	flags.StringVar(&s.domain, "domain", "", "domain under which applications get their host names; point *.DOMAIN at the server")
+	flags.StringVar(&s.name, "name", "", "name of the stored context (default: the domain, or else the host)")
+	flags.StringVar(&s.releaseLocation, "release", "", "URL of a release, or a local directory to upload (default: the published release of this CLI)")
+	flags.StringVar(&s.dir, "dir", "/srv/mesh", "directory of the installation on the server")
+	flags.StringVar(&s.address, "address", "", "the server's own IPv4 address for other nodes (default: that of its default route)")
+	flags.StringVar(&s.publicAddress, "public-address", "", "address or name that NAT maps to the server (default: HOST's address, unless it is the server's own)")
+	flags.StringVar(&s.join, "join", "", "add the server to the current context's mesh, under the name `NODE`")
+	flags.BoolVar(&s.upgrade, "upgrade", false, "upgrade the mesh that is installed on the server, with its nodes' hosts, its ingress and its databases")
+	flags.StringVar(&s.backup.Location, "backup", "", "S3 URL, or directory on the server, for daily backups; without --key-file, a recovery key is created")
+	s.backupFlags.addTo(command)
+	s.certificates.AddFlags(flags)
+	return command
+}
+
+// checkFlags finds mistakes before the server is changed.
+func (s *serverSetup) checkFlags(cmd *cobra.Command, destination string) (err error) {
+	if err := errors.Join(remote.CheckDestination(destination), s.checkFlagsOfMode(cmd)); err != nil {
+		return err
+	}
+	s.domain = strings.ToLower(s.domain)
+	address, _ := netip.ParseAddr(s.address)
+	switch {
+	case s.domain != "" && schema.CheckHostName(s.domain) != nil:
+		return fmt.Errorf("--domain: %w", schema.CheckHostName(s.domain))
+	case s.name != "" && contexts.CheckName(s.name) != nil:
+		return fmt.Errorf("--name: %w", contexts.CheckName(s.name))
+	case s.address != "" && !address.Is4():
+		return fmt.Errorf("--address %s: expected an IPv4 address", s.address)
+	case !path.IsAbs(s.dir):
+		return fmt.Errorf("--dir %s: expected an absolute path on the server", s.dir)
+	case s.backup.Location == "" && s.backupFlags != targetFlags{}:
+		return errors.New("--key-file and the --s3 flags require --backup")
+	case s.backup.Location != "":
+		if s.backup, err = s.readTargetAccess(cmd.Context(), s.backup.Location, s.backupFlags); err != nil {
+			return err
+		}
+	}
+	if s.release, err = server.FindRelease(s.releaseLocation, version); err != nil {
+		return fmt.Errorf("--release: %w", err)
+	}
+	return s.certificates.Prepare(s.canAsk())
+}
+
+func (s *serverSetup) checkFlagsOfMode(cmd *cobra.Command) (err error) {
+	var allowed []string
+	switch {
+	case s.join != "":
+		allowed = []string{"join", "release", "address", "public-address"}
+	case cmd.Flags().Changed("join"):
+		return errors.New("--join needs the new node's name, such as n2")
+	case s.contextPath != "":
+		return errors.New("--context applies only to --join; --name names the context of a new mesh")
+	case s.upgrade:
+		allowed = []string{"upgrade", "release", "dir"}
+	default:
+		return nil
+	}
+	cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
+		if flag.Changed && !slices.Contains(allowed, flag.Name) {
+			err = fmt.Errorf("--%s cannot be combined with --%s", allowed[0], flag.Name)
+		}
+	})
+	return err
+}
+
+func explainSetupError(ctx context.Context, err error, destination string) error {
+	const resume = "run the same command again to resume"
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return &exitError{code: exitTimeout, message: "timed out", hints: []string{resume}}
+	case ctx.Err() != nil:
+		return &exitError{code: exitInterrupted, message: "interrupted", hints: []string{resume}}
+	case errors.Is(err, remote.ErrConnection):
+		return &exitError{code: exitUnreachable, message: err.Error(), hints: []string{"once ssh " + destination + " works without a warning, " + resume}}
+	}
+	return err
+}
+
+func (s *serverSetup) run(ctx context.Context, destination string) error {
+	host, err := remote.New(ctx, destination)
+	if err != nil {
+		return err
+	}
+	defer host.Close()
+	s.announce("connecting to %s", destination)
+	err = host.LogIn(ctx, s.stderr, func() ([]byte, error) {
+		if !s.isInteractive() {
+			return nil, usageError("sudo on %s needs a password, and there is no terminal: connect as root, or allow sudo without one", destination)
+		}
+		return s.promptSecret(ctx, "password for sudo")
+	})
+	if err != nil {
+		return err
+	}
+	s.server = &server.Server{Host: host, Dir: s.dir, Log: s.stderr}
+	if err := s.server.Inspect(ctx); err != nil {
+		return err
+	}
+	switch {
+	case s.join != "":
+		return s.addNode(ctx)
+	case s.server.JoinedNode.Name != "" && !s.server.Started:
+		return fmt.Errorf("%s has joined a mesh as the node %s: name that mesh's first server instead", destination, s.server.JoinedNode.Name)
+	case s.upgrade:
+		return s.upgradeMesh(ctx)
+	}
+	return s.setUpMesh(ctx)
+}
+
+func (s *serverSetup) upgradeMesh(ctx context.Context) error {
+	destination := s.server.Host.Destination
+	if !s.server.Installed {
+		return fmt.Errorf("no mesh is installed in %s on %s: check --dir, or omit --upgrade", s.dir, destination)
+	}
+	if err := s.confirm(ctx, "upgrade the mesh on "+destination+"? Database servers restart if their images have changed."); err != nil {
+		return err
+	}
+	if err := s.installPrograms(ctx, server.FirstMachine); err != nil {
+		return err
+	}
+	s.announce("upgrading the mesh")
+	if err := s.server.Genesis(ctx, "upgrade", "--apply", "--all"); err != nil {
+		return err
+	}
+	return s.printDone("upgraded the mesh on %s", destination)
+}
+
+func (s *serverSetup) installPrograms(ctx context.Context, role server.Role) error {
+	s.announce("installing Mesh's programs")
+	return s.server.InstallPrograms(ctx, s.release, role)
+}
+
+// addressFlags returns the flags that mesh-genesis install and mesh-host join share.
+func addressFlags(address, public string) (flags []string) {
+	if address != "" {
+		flags = append(flags, "--address="+address)
+	}
+	if public != "" {
+		flags = append(flags, "--public-address="+public)
+	}
+	return flags
+}
+
+func (s *serverSetup) announce(format string, args ...any) {
+	fmt.Fprintf(s.stderr, "==> "+format+"\n", args...)
+}
+
+func (s *serverSetup) canAsk() bool { return !s.yes && s.isInteractive() }
+
+// ask returns the user's answer, or "" if nobody can be asked.
+func (s *serverSetup) ask(ctx context.Context, prompt string) (string, error) {
+	if !s.canAsk() {
+		return "", nil
+	}
+	fmt.Fprint(s.stderr, prompt, " ")
+	answer, err := readWithTimeout(ctx, s.app, "an answer", func() (string, error) { return bufio.NewReader(s.stdin).ReadString('\n') })
+	if errors.Is(err, io.EOF) {
+		return "", nil
+	}
+	return strings.TrimSpace(answer), err
+}
+
+// quietly returns an app for one step, which asks nothing and prints its result as progress.
+func (s *serverSetup) quietly() *app {
+	step := *s.app
+	step.yes, step.output, step.stdout = true, "table", s.stderr
+	return &step
+}
+
+// deployOwnModule assigns one of Mesh's modules and releases it.
+func (s *serverSetup) deployOwnModule(ctx context.Context, build api.BuildChoice, assignment api.AssignIn) error {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	if _, err := api.AssignmentAdd.Do(ctx, s.client, assignment); err != nil {
+		return err
+	}
+	request := api.DeployIn{Module: assignment.Module, Build: build, Retry: true}
+	return s.quietly().deploy(ctx, s.client, deployOptions{command: "mesh deploy " + request.Module, request: request})
+}

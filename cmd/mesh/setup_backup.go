@@ -1,0 +1,114 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// offerBackups sets the backup target from the flags or the user's answers, and returns the one in use.
+func (s *serverSetup) offerBackups(ctx context.Context, store contexts.Store, fingerprint string) (string, error) {
+	s.announce("checking backups")
+	status, err := api.BackupStatusShow.Do(ctx, s.client, api.None{})
+	if err != nil {
+		return "", err
+	}
+	unchanged := s.backup == api.BackupTarget{} || s.backup == api.BackupTarget{Location: status.Location}
+	if unchanged && status.Location != "" {
+		fmt.Fprintln(s.stderr, "backups go to", status.Location)
+		return status.Location, nil
+	}
+	if unchanged {
+		if err := s.askForBackupTarget(ctx); err != nil {
+			return "", err
+		}
+	}
+	if s.backup.Location == "" {
+		fmt.Fprintln(s.stderr, "nothing is backed up until you repeat this command with --backup")
+		return "", nil
+	}
+	// A later mesh with the same context name must neither reuse nor replace this key.
+	name := fmt.Sprintf("%s-%.8s.recovery.key", s.name, strings.TrimPrefix(schema.Digest([]byte(fingerprint)), "sha256:"))
+	key, err := s.ensureRecoveryKey(ctx, filepath.Join(string(store), name))
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	in := api.BackupTargetIn{Target: s.backup, Secret: key.TargetSecret(), Recipient: key.Recipient()}
+	return s.backup.Location, s.quietly().setBackupTarget(ctx, s.client, in)
+}
+
+func (s *serverSetup) askForBackupTarget(ctx context.Context) error {
+	for {
+		location, err := s.ask(ctx, "Daily backups need an S3 bucket (https://HOST/BUCKET), or a directory that the server mounts.\nTarget, or Enter to skip:")
+		if err != nil {
+			return err
+		}
+		if s.backup = (api.BackupTarget{Location: location}); location == "" {
+			return nil
+		}
+		if strings.HasPrefix(location, "http") {
+			if s.backup.AccessKey, err = s.ask(ctx, "access key ID:"); err != nil {
+				return err
+			}
+			secret, err := s.promptSecret(ctx, "secret access key")
+			if err != nil {
+				return err
+			}
+			s.backup.SecretKey = strings.TrimSpace(string(secret))
+		}
+		if err = backupstore.CheckTarget(backupstore.Target(s.backup)); err == nil {
+			return nil
+		}
+		fmt.Fprintln(s.stderr, err)
+	}
+}
+
+// ensureRecoveryKey returns the key in --key-file or in path. A mesh without a key gets one, which is on disk before the mesh uses it.
+func (s *serverSetup) ensureRecoveryKey(ctx context.Context, path string) (key archive.Key, err error) {
+	backups, err := api.BackupShow.Do(ctx, s.client, api.None{})
+	if err != nil {
+		return key, err
+	}
+	if s.backupFlags.keyFile != "" {
+		path = s.backupFlags.keyFile
+	} else {
+		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			if err := createRecoveryKey(path, backups); err != nil {
+				return key, err
+			}
+		}
+		fmt.Fprintf(s.stderr, "the recovery key is in %s\nCopy it to a password manager now: no backup opens without it.\n", path)
+	}
+	if key, err = s.readRecoveryKey(ctx, path); err != nil {
+		return key, err
+	}
+	if backups.Key == nil {
+		_, err = api.BackupKey.Do(ctx, s.client, api.RecoveryKeyIn{Recipient: key.Recipient()})
+	}
+	return key, err
+}
+
+func createRecoveryKey(path string, backups api.Backups) error {
+	if backups.Key != nil {
+		return usageError("the mesh already has a recovery key: pass its file with --key-file, and the target with --backup")
+	}
+	key, err := archive.NewKey()
+	if err != nil {
+		return err
+	}
+	return files.Write(path, []byte(key.Text(backups.Mesh, time.Now())), 0o600, files.KeepOwner)
+}

@@ -1,0 +1,224 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/remote"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
+	"github.com/mesh-control/mesh/internal/dnscheck"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	passControllerSetting = "pass-controller"
+	// ingressStartTimeout allows a new ingress to receive its routing table.
+	ingressStartTimeout = 20 * time.Second
+)
+
+// setupResult is the JSON output of mesh setup.
+type setupResult struct {
+	Context   string `json:"context"`
+	File      string `json:"file"`
+	URL       string `json:"url"`
+	Reachable bool   `json:"reachable"` // without SSH
+	Domain    string `json:"domain"`
+	ACME      string `json:"acme,omitempty"`
+	Backups   string `json:"backups,omitempty"`
+}
+
+func (s *serverSetup) setUpMesh(ctx context.Context) error {
+	store, host := contexts.UserStore(), s.server.Host
+	s.name = cmp.Or(s.name, store.NameOf(s.server.Operator.Fingerprint), s.domain, strings.Trim(strings.ReplaceAll(host.Address, ":", "-"), "-"), "mesh")
+	if !s.server.Started { // otherwise Save checks it, after the installer has restored a missing operator.json
+		if err := store.CheckAvailable(s.name, ""); err != nil {
+			return err
+		}
+	}
+	if err := s.installMesh(ctx); err != nil {
+		return err
+	}
+	file, err := s.connectThroughSSH(ctx, store)
+	if err != nil {
+		return err
+	}
+	defer s.client.Close()
+	result := setupResult{Context: s.name, File: store.Path(s.name)}
+	if err := s.openIngress(ctx, store, file, &result); err != nil {
+		return err
+	}
+	if err := s.setUpDomain(ctx, &result); err != nil {
+		return err
+	}
+	if result.Backups, err = s.offerBackups(ctx, store, file.Fingerprint); err != nil {
+		return err
+	}
+	return s.printResult(result, func() {
+		fmt.Fprintf(s.stdout, "\nthe mesh is ready; its context %s is stored in %s\n", result.Context, result.File)
+		if s.contextFile("") != result.File {
+			fmt.Fprintf(s.stdout, "other commands still use %s; to switch: export MESH_CONTEXT=%s\n", s.contextFile(""), s.name)
+		}
+		fmt.Fprintln(s.stdout, "next: run mesh launch in your project's directory")
+	})
+}
+
+func (s *serverSetup) installMesh(ctx context.Context) error {
+	machine, address, public := s.server, s.address, s.publicAddress
+	if !machine.Installed {
+		address, public = cmp.Or(address, machine.FirstNode.Address, machine.RouteAddress), cmp.Or(public, machine.NATAddress(ctx))
+		if address == "" {
+			return usageError("%s has no default route for IPv4: pass its address with --address", machine.Host.Destination)
+		}
+	}
+	switch {
+	case machine.Started && machine.HasInstaller:
+		s.announce("checking the installation in %s, which keeps its release; --upgrade changes that", s.dir)
+	case machine.Installed:
+		return fmt.Errorf("%s has a mesh, but not the program mesh-genesis: run mesh setup %[1]s --upgrade first", machine.Host.Destination)
+	default:
+		if err := s.installPrograms(ctx, server.FirstMachine); err != nil {
+			return err
+		}
+		s.announce("installing the mesh in %s", s.dir)
+	}
+	if err := machine.Genesis(ctx, "install", addressFlags(address, public)...); err != nil {
+		return err
+	}
+	return machine.Inspect(ctx)
+}
+
+// connectThroughSSH sets s.client, and returns a context without a URL. It prefers the stored token, which may have replaced the server's.
+func (s *serverSetup) connectThroughSSH(ctx context.Context, store contexts.Store) (apiclient.ContextFile, error) {
+	host, operator := s.server.Host, s.server.Operator
+	file := apiclient.ContextFile{Mesh: operator.Mesh, Fingerprint: operator.Fingerprint, Ingress: true, SSH: host.Destination}
+	noAccess := &exitError{code: exitFailed, message: "the server's operator.json gives no access to the mesh", hints: []string{
+		"run mesh-genesis repair --dir " + s.dir + " as root on the server, and then this command again",
+	}}
+	if controller, err := url.Parse(operator.URL); err == nil {
+		file.ControllerPort, _ = strconv.Atoi(controller.Port())
+	}
+	if file.ControllerPort == 0 {
+		return file, noAccess
+	}
+	tunnel := &remote.Forwarder{Port: file.ControllerPort, Connect: func(context.Context) (*remote.Host, error) { return host, nil }}
+	address, err := tunnel.Address(ctx)
+	if err != nil {
+		return file, err
+	}
+	tokens := []string{operator.Token}
+	if stored, err := apiclient.ReadContext(store.Path(s.name)); err == nil && stored.Fingerprint == file.Fingerprint {
+		tokens = []string{stored.Token, operator.Token}
+	}
+	for _, file.Token = range tokens {
+		s.client = apiclient.New(apiclient.ContextFile{URL: "https://" + address, Fingerprint: file.Fingerprint, Token: file.Token})
+		_, err := api.NodeList.Do(ctx, s.client, api.None{})
+		if err == nil {
+			s.client.Patience = reconnectTimeout
+			return file, nil
+		}
+		s.client.Close()
+		if !hasErrorCode(err, api.CodeUnauthenticated) {
+			return file, &exitError{code: exitUnreachable, message: "call the controller through SSH: " + err.Error(), hints: []string{
+				"the server's sshd must allow local forwarding: see AllowTcpForwarding and PermitOpen",
+			}}
+		}
+	}
+	return file, noAccess
+}
+
+// openIngress stores the context, and makes the ingress lead to the controller. The context comes first, so that the user can
+// examine an ingress that fails.
+func (s *serverSetup) openIngress(ctx context.Context, store contexts.Store, file apiclient.ContextFile, result *setupResult) error {
+	shown, err := api.NodeShow.Do(ctx, s.client, api.NodeRef{Node: s.server.FirstNode.Name})
+	if err != nil {
+		return err
+	}
+	list, err := api.AssignmentList.Do(ctx, s.client, api.None{})
+	if err != nil {
+		return err
+	}
+	node := shown.Node
+	var settings map[string]string
+	if i := slices.IndexFunc(list.Assignments, func(a api.Assignment) bool { return a.Module == schema.IngressModule && a.Node == node.Name }); i >= 0 {
+		settings = list.Assignments[i].Settings
+	}
+	port := cmp.Or(settings["https-port"], "443")
+	file.URL = "https://" + net.JoinHostPort(cmp.Or(s.server.Host.Address, node.PublicAddress, node.Address), port)
+	if err := store.Save(s.name, file); err != nil {
+		return err
+	}
+	result.URL = file.URL
+	direct := apiclient.New(file).WithProxy(s.getenv)
+	defer direct.Close()
+	if settings[passControllerSetting] == "true" {
+		if _, err := api.SystemVersion.Do(ctx, direct, api.None{}); err == nil {
+			result.Reachable = true
+			return nil
+		}
+	}
+	s.announce("starting the ingress")
+	err = s.deployOwnModule(ctx, api.LastBuild, api.AssignIn{
+		Module: schema.IngressModule, Node: node.Name, Settings: map[string]string{passControllerSetting: "true"},
+	})
+	if hasErrorCode(err, api.CodeInvalidInput) {
+		return &exitError{code: exitFailed, message: err.Error(), hints: []string{"a mesh of an earlier release first needs: mesh setup " + file.SSH + " --upgrade"}}
+	}
+	if err != nil {
+		return err
+	}
+	direct.Patience = ingressStartTimeout
+	_, err = api.SystemVersion.Do(ctx, direct, api.None{})
+	if result.Reachable = err == nil; !result.Reachable {
+		fmt.Fprintf(s.stderr, "warning: %v\nCommands will use SSH, but visitors need the ports too. "+
+			"Open them at your provider, and on the server, as with: ufw allow %s,%s/tcp\n", err, cmp.Or(settings["http-port"], "80"), port)
+	}
+	return nil
+}
+
+// setUpDomain sets the default domain, checks its DNS record and offers certificates.
+func (s *serverSetup) setUpDomain(ctx context.Context, result *setupResult) error {
+	s.announce("checking DNS and certificates")
+	domains, err := api.DomainList.Do(ctx, s.client, api.None{})
+	if err != nil {
+		return err
+	}
+	if s.domain != "" && s.domain != domains.Default {
+		if domains, err = api.DomainDefault.Do(ctx, s.client, api.DomainDefaultIn{Domain: s.domain}); err != nil {
+			return err
+		}
+	}
+	if result.Domain = domains.Default; result.Domain == "localhost" {
+		fmt.Fprintln(s.stderr, "applications get no public host names until you repeat this command with --domain")
+	} else {
+		// A new name each time, because resolvers cache the absence of a record.
+		name := fmt.Sprintf("check-%d.%s", time.Now().Unix(), result.Domain)
+		fmt.Fprintf(s.stderr, "*.%s %s\n", result.Domain, dnscheck.Describe(ctx, net.DefaultResolver, name, domains.Ingresses))
+	}
+	result.ACME, err = s.certificates.Apply(ctx, s.client, s.stderr, func(question string) (bool, error) {
+		answer, err := s.ask(ctx, question+" [y/N]")
+		return isYes(answer), err
+	})
+	return err
+}
+
+// sshFallback returns the [apiclient.Client.Fallback] of a context that mesh setup has stored.
+func (a *app) sshFallback(file apiclient.ContextFile) func(context.Context) (string, error) {
+	if file.SSH == "" {
+		return nil
+	}
+	tunnel := &remote.Forwarder{Port: file.ControllerPort, Connect: func(ctx context.Context) (*remote.Host, error) {
+		fmt.Fprintf(a.stderr, "note: no controller responds at %s; connecting through ssh %s\n", file.URL, file.SSH)
+		return remote.New(ctx, file.SSH)
+	}}
+	return tunnel.Address
+}

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// addNode joins the server to the current context's mesh, and gives it the module host, so that it is upgraded with the mesh.
+func (s *serverSetup) addNode(ctx context.Context) (err error) {
+	if s.client, err = s.newClient(ctx); err != nil {
+		return err
+	}
+	defer s.client.Close()
+	list, err := api.NodeList.Do(ctx, s.client, api.None{})
+	if err != nil {
+		return err
+	}
+	var known api.Node
+	if i := slices.IndexFunc(list.Nodes, func(n api.Node) bool { return n.Name == s.join }); i >= 0 {
+		known = list.Nodes[i]
+	}
+	if err := checkJoinable(s.server.State, s.join, known); err != nil {
+		return err
+	}
+	reporting := !known.LastReport.IsZero() && known.State != api.NodeSilent
+	sameAddresses := cmp.Or(s.address, known.Address) == known.Address && cmp.Or(s.publicAddress, known.PublicAddress) == known.PublicAddress
+	if !reporting || !sameAddresses {
+		if err := s.joinServer(ctx, known); err != nil {
+			return err
+		}
+	}
+	if !slices.ContainsFunc(known.Modules, func(m api.NodeModule) bool { return m.Module == "host" && m.Running != "" }) {
+		s.announce("letting the mesh upgrade this node's host")
+		if err := s.deployOwnModule(ctx, api.NewestBuild, api.AssignIn{Module: "host", Node: s.join}); err != nil {
+			return err
+		}
+	}
+	return s.printDone("%s is the node %s", s.server.Host.Destination, s.join)
+}
+
+// checkJoinable allows a new machine under a new name, and the repetition of a join. It never lets one machine replace another.
+// known is the mesh's node of that name, if any.
+func checkJoinable(machine server.State, name string, known api.Node) error {
+	joined := machine.JoinedNode.Name
+	sameAddress := slices.Contains(machine.Addresses, known.Address)
+	switch {
+	case machine.Started:
+		return &exitError{code: exitFailed, message: "the server has a mesh of its own", hints: []string{"name the new server, not the first one"}}
+	case joined != "" && (joined != name || known.Name == ""):
+		return &exitError{code: exitFailed, message: "the server has already joined a mesh, as the node " + joined, hints: []string{
+			"to reuse it, run mesh-host stop --services there, and move /var/lib/mesh/host away",
+		}}
+	case known.Name == "", sameAddress && (joined == name || known.LastReport.IsZero()):
+		return nil
+	}
+	return &exitError{code: exitFailed, message: fmt.Sprintf("the mesh already has a node %s, at %s", name, known.Address), hints: []string{
+		"choose another name, or replace that machine with: mesh node invite " + name + " --rejoin",
+	}}
+}
+
+func (s *serverSetup) joinServer(ctx context.Context, known api.Node) error {
+	if s.server.JoinedNode.Name == "" {
+		if err := s.installPrograms(ctx, server.JoiningMachine); err != nil {
+			return err
+		}
+	}
+	s.announce("joining the mesh")
+	invitation, err := api.NodeInvite.Do(ctx, s.client, api.NodeInviteIn{Node: s.join, Rejoin: known.Name != ""})
+	if err != nil {
+		return err
+	}
+	for word := range strings.FieldsSeq(invitation.Command) {
+		if _, err := api.ParseJoinToken(word); err == nil {
+			return s.server.Join(ctx, word, addressFlags(s.address, cmp.Or(s.publicAddress, known.PublicAddress, s.server.NATAddress(ctx)))...)
+		}
+	}
+	return fmt.Errorf("the invitation for %s has no token that this CLI can read: upgrade the CLI", s.join)
+}

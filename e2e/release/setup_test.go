@@ -1,0 +1,99 @@
+//go:build packages
+
+package release
+
+import (
+	"maps"
+	"strings"
+	"testing"
+)
+
+const throughSSH = "connecting through ssh"
+
+// TestSetUpPublicServer follows one user from two blank servers to a mesh. Each step builds on the earlier ones.
+func TestSetUpPublicServer(t *testing.T) {
+	setupMachines(t).prepare(t)
+	step := func(name string, test func(publicServers, *testing.T)) bool {
+		return t.Run(name, func(t *testing.T) { test(setupMachines(t), t) })
+	}
+	if !step("resumes after interruptions", publicServers.testInterruptedSetup) {
+		return
+	}
+	step("launch gets a trusted certificate", publicServers.testLaunch)
+	step("repeating changes nothing", publicServers.testRepeatedSetup)
+	step("refuses a changed host key", publicServers.testChangedHostKey)
+	step("rolls back a broken ingress", publicServers.testBrokenIngress)
+	step("adds a node with sudo", publicServers.testJoin)
+	step("upgrades", publicServers.testUpgrade)
+}
+
+func (p publicServers) testInterruptedSetup(*testing.T) {
+	for _, stop := range [][2]string{{"TERM", "uploading mesh-genesis_"}, {"KILL", "Unpacking mesh-genesis"}, {"KILL", " carry "}} {
+		p.user(`: >/srv/log; `+p.setupCommand()+` --agree-tos >>/srv/log 2>&1 &
+while ! grep -q '`+stop[1]+`' /srv/log && kill -0 $!; do sleep 0.1; done
+cat /srv/log; kill -`+stop[0]+` $!; if wait $!; then exit 1; fi`, stop[1])
+	}
+	p.server.shell("mkdir -p /srv/backups")
+	p.user(inTerminal(p.setupCommand(), "y", "/srv/backups"),
+		"*.example.test points at an ingress", "terms of service? [y/N]", "the recovery key is in", "its context example.test")
+}
+
+func (p publicServers) testLaunch(t *testing.T) {
+	out := p.user(`cp /usr/src/mesh/e2e/release/testdata/hello/Dockerfile .; echo 'EXPOSE 8080' >>Dockerfile; mesh launch --yes`, "https://shop.example.test")
+	p.checkShopResponds()
+	out += p.user("echo streamed | mesh --context example.test exec -i shop -- cat", "streamed")
+	out += p.user("mesh operator add bo --role viewer --out /srv/bo.json; mesh --context /srv/bo.json node ls; cat /srv/bo.json | grep -v token", "n1")
+	if strings.Contains(out, throughSSH) || strings.Contains(out, "root@") {
+		t.Error("a command or a teammate's context used SSH, want only port 443")
+	}
+	p.workstation.mustFail(asUser+"mesh dashboard --print", "mesh route expose dashboard")
+}
+
+func (p publicServers) checkShopResponds() { p.user("curl -fsS https://shop.example.test", "hello") }
+
+func (p publicServers) testRepeatedSetup(t *testing.T) {
+	const state = "cat /root/.config/mesh/contexts/* /root/.config/mesh/*.key | cksum"
+	containers, stored := p.server.containerIDs("shop", "postgres", "controller"), p.user(state)
+	out := p.user(p.setupCommand()+" --agree-tos --backup /srv/backups -o json", `"reachable": true`, `"backups": "/srv/backups"`)
+	if strings.Contains(out, "uploading") || strings.Contains(out, "starting the ingress") || p.user(state) != stored {
+		t.Error("the second run repeated a step or changed the context, want neither")
+	}
+	if now := p.server.containerIDs("shop", "postgres", "controller"); !maps.Equal(now, containers) {
+		t.Errorf("containers = %v, want %v", now, containers)
+	}
+	p.workstation.mustFail(asUser+"mesh setup root@"+p.node.Address+" --domain example.test", "belongs to another mesh")
+}
+
+// testChangedHostKey relies on sshd reading its keys for each connection.
+func (p publicServers) testChangedHostKey(*testing.T) {
+	p.server.shell("mkdir /srv/keys; mv /etc/ssh/ssh_host_* /srv/keys; ssh-keygen -A")
+	defer p.server.shell("mv /srv/keys/* /etc/ssh; rmdir /srv/keys")
+	for _, config := range []string{"StrictHostKeyChecking no", ""} {
+		p.workstation.shell(`echo "$1" >/root/.ssh/config`, config)
+		p.workstation.mustFail(asUser+p.setupCommand()+" --agree-tos", "Host key verification failed")
+	}
+}
+
+func (p publicServers) testBrokenIngress(t *testing.T) {
+	p.user("mesh assign ingress --node n1 --set https-port=8443; mesh deploy ingress --yes")
+	p.user("while curl -fs https://shop.example.test; do sleep 0.2; done; mesh rollback ingress --yes", throughSSH)
+	p.checkShopResponds()
+	if strings.Contains(p.user("mesh node ls"), throughSSH) {
+		t.Error("the CLI still uses SSH, want port 443")
+	}
+}
+
+func (p publicServers) testJoin(*testing.T) {
+	join := "mesh setup ada@" + p.node.Address + " --release " + releaseURL + " --join "
+	p.workstation.mustFail(asUser+join+"n2", "needs a password")
+	p.workstation.mustFail(asUser+inTerminal(join+"n1", sudoPassword)+"\n", "already has a node n1")
+	p.user(inTerminal(join+"n2", sudoPassword), "is the node n2")
+	p.node.shell("echo 'ada ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ada")
+	p.user(join+"n2", "is the node n2")
+	p.user("mesh deploy shop --replicas 2 --yes; mesh exec shop --node n2 -- cat /www/index.html", "hello")
+}
+
+func (p publicServers) testUpgrade(*testing.T) {
+	p.user("mesh setup root@"+p.server.Address+" --upgrade --yes --release /srv/dist", "upgraded to commit")
+	p.checkShopResponds()
+}
