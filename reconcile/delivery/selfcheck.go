@@ -42,7 +42,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 				Fix: reasons.Nodes.Remedy(SectionIgnored),
 			})
 		}
-		findings = append(findings, f.diskFindings()...)
+		findings = append(findings, f.pressureFindings()...)
 		findings = append(findings, f.connectionFindings()...)
 		findings = append(findings, f.addressFindings()...)
 		state := f.overallState(c.Clock.Now())
@@ -74,7 +74,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 // diskWarningPercent is the use of a node's disk above which doctor warns, as does the alert MeshNodeDiskHigh.
 const diskWarningPercent = 90
 
-// diskFindings warns if the disk that holds the host's state is nearly full.
+// diskFindings warns if the disk that holds the host's state is nearly full. It serves older hosts, which report no pressure.
 func (f nodeStatus) diskFindings() []api.Finding {
 	var capacity schema.Capacity
 	if json.Unmarshal(f.report.Inventory[schema.InventoryCapacity], &capacity) != nil || capacity.Disk <= 0 {

@@ -93,9 +93,9 @@ func eventTitle(eventType string) string {
 
 func eventIcon(eventType string) string {
 	switch eventType[strings.LastIndexByte(eventType, '.')+1:] {
-	case "failed", "failing", "rolled-back", "silent", "cloned":
+	case "failed", "failing", "rolled-back", "silent", "cloned", "full":
 		return "🔴"
-	case "drifted", "repaired", "skipped", "expired", "paused", "pending", "suspended":
+	case "drifted", "repaired", "skipped", "expired", "paused", "pending", "suspended", "low":
 		return "🟡"
 	case "succeeded", "recovered", "heard", "settled", "done", "issued", "approved":
 		return "🟢"

@@ -222,13 +222,17 @@ func (m *route) callHandler(ctx context.Context, c *MethodContext, in any) (out 
 
 var errNotReady = &api.Error{Code: api.CodeUnavailable, Message: "the controller is starting or stopping", Remedy: "try again in a few seconds", Later: true}
 
+var errDatabaseDiskFull = &api.Error{
+	Code: api.CodeUnavailable, Message: "no space left on the disk of the mesh's database", Remedy: "run mesh-genesis repair as root on its machine",
+}
+
 // databaseUnreachableError returns the API error for an unreachable database. It marks the error as retryable
 // only if the API call cannot have written anything: either the call is read-only, or its only transaction
 // failed to connect.
 func databaseUnreachableError(isQuery, singleTx bool, err error) *api.Error {
 	var connect *pgconn.ConnectError
 	return &api.Error{
-		Code: api.CodeUnavailable, Message: "the database is unreachable", Remedy: "try again; if the error persists, check PostgreSQL",
+		Code: api.CodeUnavailable, Message: "the database is unreachable", Remedy: "try again; if the error persists, check PostgreSQL and its disk with mesh-genesis status",
 		Later: isQuery || (singleTx && errors.As(err, &connect)),
 	}
 }
@@ -240,6 +244,9 @@ func (h *Host) toAPIError(m *route, caller Caller, err error) *api.Error {
 		return apiErr
 	}
 	h.config.Log.Error("method failed", "method", m.path, "caller", caller.Name, "error", err)
+	if store.DiskFull(err) {
+		return errDatabaseDiskFull
+	}
 	if store.Unreachable(err) {
 		return databaseUnreachableError(m.Kind == api.Query, !m.Options.LongPoll, err)
 	}

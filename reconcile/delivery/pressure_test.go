@@ -1,0 +1,29 @@
+package delivery
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/protocol/pressure"
+)
+
+func TestPressureFindingsNameTheOffenders(t *testing.T) {
+	var node nodeStatus
+	node.Name, node.PushedModules = "n1", map[string]string{"shop": "sha256:1"}
+	hog := pressure.Consumer{Module: "hog", Bytes: 1 << 30}
+	status, _ := json.Marshal(pressure.Status{
+		Disks: []pressure.Disk{{Path: "/srv", Level: pressure.Full, Used: 99, Free: 1, Largest: []pressure.Consumer{hog}, Suspended: []string{"hog"}}},
+		Kills: []pressure.Kill{{Module: "shop", Largest: hog}, {Module: "removed"}},
+	})
+	node.report.Inventory = map[string]json.RawMessage{pressure.InventoryKey: status}
+	findings := node.pressureFindings()
+	if len(findings) != 2 {
+		t.Fatalf("findings = %+v, want 2", findings)
+	}
+	for i, want := range []string{"no space left: the disk of /srv is 99% full", "killed a process of shop"} {
+		if f := findings[i]; !strings.Contains(f.Message, want) || !strings.Contains(f.Message, "hog (1GiB)") || !strings.Contains(f.Fix, "hog") {
+			t.Errorf("finding = %+v, want %q and the module hog", f, want)
+		}
+	}
+}
