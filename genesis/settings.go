@@ -25,6 +25,9 @@ func (in *Installer) initialSettings(ctx context.Context, module string) map[str
 		"no-proxy":   environment.NoProxy(),
 		"ca-bundle":  environment.CABundle(),
 	}
+	if module == "controller" {
+		settings["retention"] = "automatic"
+	}
 	if module == controlplane.BuilderModule {
 		settings["network"] = "on"
 		maps.Copy(settings, environment.PackageMirrors(ctx))

@@ -69,6 +69,8 @@ type File struct {
 	// top-scoring nodes from which the scheduler picks at random.
 	Placing      string `json:"placing,omitempty"`
 	PlacingAmong int    `json:"placingAmong,omitempty"`
+	// Retention is "automatic" to delete old builds without confirmation, or "manual", the default.
+	Retention string `json:"retention,omitempty"`
 	// MetricsAuth makes /metrics require a token.
 	MetricsAuth bool `json:"metricsAuth,omitempty"`
 }
@@ -104,6 +106,8 @@ type Config struct {
 	// RetentionInterval is how often the registry is scanned for unreferenced content; 0 disables periodic
 	// scans.
 	RetentionInterval time.Duration
+	// AutomaticRetention deletes old builds without confirmation.
+	AutomaticRetention bool
 	// StreamRecheckInterval is how often the permission of each open stream is checked; 0 means 20 seconds.
 	StreamRecheckInterval time.Duration
 	Approvals             int  // approvals required for a batch of commands
@@ -140,6 +144,9 @@ func Load(pathOrJSON string) (Config, error) {
 		Mesh: file.Mesh, Version: file.Version, Listen: file.Listen, Address: file.advertisedAddress(),
 		BrokerAddress: file.BrokerAddress, Toolchains: file.Toolchains,
 		MetricsAuth: file.MetricsAuth, Placer: file.Placer, Scheduler: Scheduler{TopN: file.PlacingAmong},
+	}
+	if c.AutomaticRetention = file.Retention == "automatic"; !c.AutomaticRetention && file.Retention != "" && file.Retention != "manual" {
+		return c, fmt.Errorf("configuration: \"retention\" must be \"automatic\" or \"manual\", got %q", file.Retention)
 	}
 	switch file.Placing {
 	case "", "pack":

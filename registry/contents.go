@@ -413,7 +413,13 @@ func (c *Client) deleteReference(ctx context.Context, repository, reference stri
 // Pass a runID of 0 to start a collection. While the result is Running, call Collect again with the result's
 // ID.
 func (c *Client) Collect(ctx context.Context, grace time.Duration, dryRun bool, runID int64) (Collection, error) {
-	query := url.Values{"grace": {grace.String()}, "run": {strconv.FormatInt(runID, 10)}}
+	return c.CollectOrphans(ctx, grace, grace, dryRun, runID)
+}
+
+// CollectOrphans is like [Client.Collect], but the blobs of deleted manifests need to have been unused only for orphanGrace, which
+// has no minimum. The registry applies grace instead if it is of an older version, uses a bucket, or has restarted since the deletion.
+func (c *Client) CollectOrphans(ctx context.Context, grace, orphanGrace time.Duration, dryRun bool, runID int64) (Collection, error) {
+	query := url.Values{"grace": {grace.String()}, "orphans": {orphanGrace.String()}, "run": {strconv.FormatInt(runID, 10)}}
 	if dryRun {
 		query.Set("dry", "1")
 	}

@@ -3,6 +3,7 @@ package builds
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -19,6 +20,15 @@ UNION ALL SELECT '', digests::text, 'current', '' FROM mesh.toolchain_images`
 // listRegistryReferences implements [extension.Extension.References].
 func listRegistryReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL, inventory.OriginGenesis)
+}
+
+// OldestUnfinishedAge returns the time since the oldest unfinished build was requested, or 0 if there is none.
+func OldestUnfinishedAge(ctx context.Context, q extension.Queryer) (age time.Duration, err error) {
+	err = q.QueryRow(ctx, `SELECT coalesce(mesh.mesh_now() - min(requested_at), interval '0') FROM mesh.builds WHERE outcome = ''`).Scan(&age)
+	if err != nil {
+		return 0, fmt.Errorf("find the oldest unfinished build: %w", err)
+	}
+	return age, nil
 }
 
 // RecentReferences returns references to the n newest manifests of each module, and to their artifacts.

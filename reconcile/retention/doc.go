@@ -3,7 +3,8 @@
 // Each run is a database row that moves through these states: "looking" scans the registry, "planned" waits
 // for an operator to confirm the plan, "deleting" deletes the planned manifests, and "collecting" has the
 // registry free unreferenced blobs. The registry.retain reconciler does the work, so any controller can
-// resume a run.
+// resume a run. With [Config.Automatic], the controller confirms its own daily plan. While the registry's disk is low, it also
+// starts a run without a grace period after each build.
 //
 // # What is retained
 //
@@ -34,5 +35,6 @@
 //
 // A run stops if a planned item becomes needed. No base image is deleted while a build runs. No plan is made during a
 // move, or while a needed manifest is missing, because its artifacts would look unused. Mesh's registry spares blobs
-// that a builder used within the grace period or the last hour.
+// that a builder used within the grace period or the last hour. The hour does not apply to the blobs of a deleted manifest that no
+// unfinished build can have used. If an import relies on such a blob, the registry refuses its manifest, and it must be repeated.
 package retention

@@ -36,6 +36,7 @@ type retentionFixture struct {
 	pool         *store.Pool
 	host         *extension.Host
 	scanInterval time.Duration // 0 disables periodic scans
+	automatic    bool
 	plugins      []extension.Extension
 }
 
@@ -86,7 +87,7 @@ func (l *retentionFixture) startController(client clientFactory) *extension.Host
 			databaseOnlyExtension(builds.New(builds.Config{}).Extension()),
 			databaseOnlyExtension(delivery.New(delivery.Config{}).Extension()),
 			databaseOnlyExtension(scheduler.Extension()),
-			retention.New(retention.Config{Registry: client, Interval: l.scanInterval}).Extension(),
+			retention.New(retention.Config{Registry: client, Interval: l.scanInterval, Automatic: l.automatic}).Extension(),
 		},
 	})
 	if err == nil {

@@ -31,6 +31,8 @@ type Config struct {
 	Registry func(ctx context.Context, q inventory.Queryer) (*registry.Client, error)
 	// Interval is the time between periodic scans; 0 disables them.
 	Interval time.Duration
+	// Automatic carries out the plans of periodic scans, and starts further runs while the registry's disk is low.
+	Automatic bool
 }
 
 // Retention deletes unreferenced content from the registry.
@@ -60,9 +62,15 @@ func (r *Retention) Extension() extension.Extension {
 					}),
 			}
 		},
-		Catalog:     extension.Catalog{Actions: []string{api.RegistryPlan.Action, api.RegistryRetain.Action}},
-		Reconcilers: []extension.Reconciler{{Name: workRetain, ShardBy: extension.ShardNone, Run: r.advanceRetentionRun}},
-		SelfCheck:   checkLastRegistryCleanup,
+		Catalog: extension.Catalog{Actions: []string{api.RegistryPlan.Action, api.RegistryRetain.Action}},
+		Reconcilers: []extension.Reconciler{
+			{Name: workRetain, ShardBy: extension.ShardNone, Run: r.advanceRetentionRun},
+			{Name: workRelieve, ShardBy: extension.ShardNone, Run: r.startRelief},
+		},
+		SelfCheck: checkLastRegistryCleanup,
+	}
+	if r.config.Automatic {
+		e.StatusHandlers = []extension.StatusHandler{queueRelief}
 	}
 	if r.config.Interval > 0 {
 		e.Reconcilers = append(e.Reconcilers, extension.Reconciler{

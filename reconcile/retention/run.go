@@ -36,8 +36,14 @@ func (r *Retention) advanceRetentionRun(ctx context.Context, run *extension.Run,
 	}
 	for {
 		found, err := readRetentionRun(ctx, run.Store, id)
-		if err != nil || found == nil || steps[found.State] == nil {
+		if err != nil || found == nil {
 			return extension.Done, err
+		}
+		if r.config.Automatic && found.AskedBy == "" {
+			steps[api.RetentionPlanned] = (*retentionStep).confirmPlan
+		}
+		if steps[found.State] == nil {
+			return extension.Done, nil
 		}
 		s := &retentionStep{Run: run, retentionRun: found}
 		// The mesh may switch registries during a retention run, so create a new client for each step. The
@@ -211,8 +217,16 @@ func (s *retentionStep) modulesBeingBuilt(ctx context.Context, since time.Time) 
 // collectGarbage asks the registry to free unreferenced blobs, or only to count them if dryRun is set.
 // offlineOnly is true if the registry cannot collect garbage while it is running.
 func (s *retentionStep) collectGarbage(ctx context.Context, dryRun bool) (freed api.Freed, offlineOnly bool, err error) {
+	// A running build may have found one of a deleted manifest's blobs in the registry, and skipped its upload.
+	building, err := builds.OldestUnfinishedAge(ctx, s.Store)
+	if err != nil {
+		return api.Freed{}, false, err
+	}
+	if building > 0 {
+		building += batchLimit // the registry counts from the arrival of the request
+	}
 	for run := int64(0); ; {
-		response, err := s.client.Collect(ctx, max(s.gracePeriod(), registry.MinGrace), dryRun, run)
+		response, err := s.client.CollectOrphans(ctx, max(s.gracePeriod(), registry.MinGrace), max(s.gracePeriod(), building), dryRun, run)
 		switch {
 		case errors.Is(err, registry.ErrUnsupported):
 			return api.Freed{}, true, nil

@@ -34,7 +34,8 @@ func checkLastRegistryCleanup(ctx context.Context, c *extension.Context) ([]api.
 	case state == api.RetentionPlanned && plan.Bytes+plan.Unnamed.Bytes >= garbageThreshold:
 		return []api.Finding{{
 			Check: "registry.garbage", Severity: extension.SeverityInfo, Count: plan.Goes,
-			Message: fmt.Sprintf("%.1f GB in the registry can be reclaimed", float64(plan.Bytes+plan.Unnamed.Bytes)/1e9), Fix: "mesh registry retain",
+			Message: fmt.Sprintf("%.1f GB in the registry can be reclaimed", float64(plan.Bytes+plan.Unnamed.Bytes)/1e9),
+			Fix:     "mesh registry retain, or set retention=automatic on the controller",
 		}}, nil
 	}
 	return nil, nil

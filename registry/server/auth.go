@@ -62,6 +62,7 @@ func (g *authHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		g.denyRequest(w, r, claims, repository)
 		return
 	}
+	g.store.recordOrphans(r.Context(), r)
 	if claims.Allows(repository, registry.ActionPush) {
 		if err := g.store.serveWithBlobsProtectedFromGC(w, r, g.next); err != nil {
 			g.log.Warn("failed to serve request", "method", r.Method, "path", r.URL.Path, "error", err)

@@ -31,12 +31,13 @@ type blobStore struct {
 	driver driver.StorageDriver
 	shared *s3Usage // set instead of dir for a bucket, whose modification times cannot be updated
 
-	mu    sync.Mutex
-	inUse map[string]int // number of in-flight requests, by digest
+	mu       sync.Mutex
+	inUse    map[string]int       // number of in-flight requests, by digest
+	orphaned map[string]time.Time // when a manifest that referenced the blob was deleted, by digest
 }
 
 func newBlobStore(dir string, driver driver.StorageDriver) *blobStore {
-	return &blobStore{dir: dir, driver: driver, inUse: map[string]int{}}
+	return &blobStore{dir: dir, driver: driver, inUse: map[string]int{}, orphaned: map[string]time.Time{}}
 }
 
 func (s *blobStore) close() {

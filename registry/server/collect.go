@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -22,7 +23,7 @@ const collectWait = 20 * time.Second
 // each deletion and stops if that returns an error.
 func Collect(ctx context.Context, dir string, grace time.Duration, beforeDelete func(path string) error) (registry.Collected, error) {
 	files := filesystem.New(filesystem.DriverParameters{RootDirectory: dir, MaxThreads: fileThreads})
-	return newBlobStore(dir, deleteHookDriver{files, beforeDelete}).collectGarbage(ctx, time.Now().Add(-grace), false)
+	return newBlobStore(dir, deleteHookDriver{files, beforeDelete}).collectGarbage(ctx, cutoffs{unreferenced: time.Now().Add(-grace)}, false)
 }
 
 type deleteHookDriver struct {
@@ -74,7 +75,7 @@ func (c *garbageCollector) close() {
 
 // ServeHTTP starts a garbage collection, or waits for one in progress. The query parameter "grace" is how
 // long to keep unreferenced blobs, "dry=1" requests a dry run, and "run" is the ID of the collection to wait
-// for.
+// for. "orphans" replaces "grace" for the blobs of deleted manifests.
 func (c *garbageCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	grace, err := time.ParseDuration(query.Get("grace"))
@@ -82,8 +83,13 @@ func (c *garbageCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		registry.Refuse(w, http.StatusBadRequest, "UNSUPPORTED", "grace must be a duration of at least "+registry.MinGrace.String())
 		return
 	}
+	orphanGrace, err := time.ParseDuration(cmp.Or(query.Get("orphans"), grace.String()))
+	if err != nil || orphanGrace < 0 {
+		registry.Refuse(w, http.StatusBadRequest, "UNSUPPORTED", "orphans must be a duration that is not negative")
+		return
+	}
 	dry := query.Get("dry") == "1"
-	run := c.findOrStartGarbageCollection(query.Get("run"), grace, dry)
+	run := c.findOrStartGarbageCollection(query.Get("run"), grace, orphanGrace, dry)
 	response := registry.Collection{ID: run.id, Running: true}
 	timer := time.NewTimer(collectWait)
 	defer timer.Stop()
@@ -109,7 +115,7 @@ func (c *garbageCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // findOrStartGarbageCollection returns the most recent garbage collection if it is in progress or has the given ID.
 // Otherwise it starts a new one.
-func (c *garbageCollector) findOrStartGarbageCollection(id string, grace time.Duration, dry bool) *collectRun {
+func (c *garbageCollector) findOrStartGarbageCollection(id string, grace, orphanGrace time.Duration, dry bool) *collectRun {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last != nil {
@@ -128,7 +134,7 @@ func (c *garbageCollector) findOrStartGarbageCollection(id string, grace time.Du
 	c.running.Go(func() {
 		defer close(run.done)
 		started := time.Now()
-		run.result, run.err = c.store.collectGarbage(c.ctx, started.Add(-grace), dry)
+		run.result, run.err = c.store.collectGarbage(c.ctx, cutoffs{unreferenced: started.Add(-grace), orphaned: started.Add(-orphanGrace)}, dry)
 		if run.err != nil {
 			c.log.Error("garbage collection failed", "error", run.err)
 		} else if !dry {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path"
 	"strings"
-	"time"
 
 	"github.com/distribution/distribution/v3/registry/storage"
 	"github.com/distribution/distribution/v3/registry/storage/driver"
@@ -24,7 +23,8 @@ const (
 // collectGarbage removes unreferenced blobs that were last used before the given time. It uses the
 // Distribution library's garbage collector, which assumes an idle registry. To make collection safe on a live
 // registry, [sweepDriver] blocks the deletion of recently used blobs.
-func (s *blobStore) collectGarbage(ctx context.Context, before time.Time, dry bool) (registry.Collected, error) {
+func (s *blobStore) collectGarbage(ctx context.Context, before cutoffs, dry bool) (registry.Collected, error) {
+	s.expireOrphans()
 	sweeper := &sweepDriver{StorageDriver: s.driver, store: s, before: before, dry: dry}
 	namespace, err := storage.NewRegistry(ctx, sweeper)
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *blobStore) collectGarbage(ctx context.Context, before time.Time, dry bo
 	// separately, by `mesh registry retain`.
 	err = storage.MarkAndSweep(ctx, sweeper, namespace, storage.GCOpts{Quiet: true})
 	if err == nil && s.shared != nil && !dry {
-		err = s.shared.prune(ctx, before)
+		err = s.shared.prune(ctx, before.unreferenced)
 	}
 	return sweeper.result, err
 }
@@ -43,7 +43,7 @@ func (s *blobStore) collectGarbage(ctx context.Context, before time.Time, dry bo
 type sweepDriver struct {
 	driver.StorageDriver
 	store  *blobStore
-	before time.Time
+	before cutoffs
 	dry    bool
 	result registry.Collected
 }
@@ -99,10 +99,10 @@ func (s *sweepDriver) deleteIfUnused(ctx context.Context, target, digest string)
 		return err
 	}
 	exists := err == nil
-	young := exists && !info.ModTime().Before(s.before)
+	young := exists && !info.ModTime().Before(s.before.unreferenced) && !s.store.isOldOrphan(digest, info.ModTime(), s.before.orphaned)
 	protected := s.store.inUse[digest] > 0 || young
 	if !protected && s.store.shared != nil {
-		if protected, err = s.store.shared.usedSince(ctx, digest, s.before); err != nil {
+		if protected, err = s.store.shared.usedSince(ctx, digest, s.before.unreferenced); err != nil {
 			return err
 		}
 	}

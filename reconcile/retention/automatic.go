@@ -1,0 +1,100 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/docker/go-units"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/protocol/pressure"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	// workRelieve starts a run for a registry whose disk is low. Its key is the number of manifests to keep per module.
+	workRelieve = "registry.relieve"
+	// ampleSpace is the free space above which even a low disk can wait for the daily run.
+	ampleSpace = 10 * units.GiB
+	// A low disk below smallDisk, and a full one, keep only smallKeep manifests per module.
+	smallDisk, smallKeep = 40 * units.GiB, 2
+	// relieveInterval is the time between runs for a low disk if nothing was built.
+	relieveInterval = 10 * time.Minute
+)
+
+// keepUnderPressure returns the number of manifests per module that a node's disk has room for, or 0 if nothing is urgent.
+func keepUnderPressure(report schema.Report) int {
+	status, _ := pressure.FromInventory(report.Inventory)
+	isRegistry := func(r schema.ResourceStatus) bool { return r.ID == "registry/server" || r.ID == "foundation/registry" }
+	switch disk := status.WorstDisk(); {
+	case disk.Level == pressure.Normal, disk.Free > ampleSpace, !slices.ContainsFunc(report.Resources, isRegistry):
+		return 0
+	case disk.Level == pressure.Full, disk.Used+disk.Free < smallDisk:
+		return smallKeep
+	}
+	return api.DefaultKeep
+}
+
+func queueRelief(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+	keep := keepUnderPressure(report)
+	if keep == 0 {
+		return nil
+	}
+	return c.Work.Enqueue(ctx, tx, workRelieve, strconv.Itoa(keep), time.Time{})
+}
+
+// startRelief starts a run without a grace period, if that may free anything.
+func (r *Retention) startRelief(ctx context.Context, run *extension.Run, key string) (string, error) {
+	keep, err := strconv.Atoi(key)
+	if err != nil {
+		return "", err
+	}
+	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
+		due, err := isReliefDue(ctx, tx)
+		if err != nil {
+			return err
+		}
+		if due && r.config.Automatic {
+			_, err = createRetentionRun(ctx, run.Context, tx, "", api.RegistryPlanIn{Keep: keep})
+		}
+		return err
+	})
+}
+
+func isReliefDue(ctx context.Context, tx pgx.Tx) (bool, error) {
+	var running bool
+	var last *time.Time
+	err := tx.QueryRow(ctx, `
+SELECT coalesce(bool_or(state IN ('looking', 'deleting', 'collecting')), false), max(asked_at) FILTER (WHERE asked_at > mesh.mesh_now() - $1::interval)
+FROM mesh.retentions WHERE asked_by = '' AND grace = interval '0'`, relieveInterval).Scan(&running, &last)
+	if err != nil {
+		return false, fmt.Errorf("load the automatic retention runs: %w", err)
+	}
+	if running || last == nil {
+		return !running, nil
+	}
+	built, err := builds.ModulesBeingBuilt(ctx, tx, *last)
+	if err != nil {
+		return false, err
+	}
+	building, err := builds.ModulesBeingBuilt(ctx, tx, time.Time{})
+	return slices.ContainsFunc(built, func(module string) bool { return !Building(building, module) }), err
+}
+
+// confirmPlan starts the deletions of a run that the controller has started. A plan that is out of date is left to the next run.
+func (s *retentionStep) confirmPlan(ctx context.Context) error {
+	return s.Tx(ctx, func(tx pgx.Tx) error {
+		err := startDeletion(ctx, s.Context, tx, s.ID)
+		if _, refused := errors.AsType[*api.Error](err); refused {
+			return s.setState(ctx, tx, api.RetentionDone, nil)
+		}
+		return err
+	})
+}

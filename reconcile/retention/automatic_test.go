@@ -1,0 +1,55 @@
+package retention_test
+
+import (
+	"encoding/json"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/protocol/pressure"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/reconcile/retention"
+	"github.com/mesh-control/mesh/registry/registrytest"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func (l *retentionFixture) awaitRun(condition string) {
+	l.t.Helper()
+	reconciletest.Until(l.t, "a run is done with "+condition, func() (found bool) {
+		err := l.pool.QueryRow(l.t.Context(), `SELECT EXISTS (SELECT FROM mesh.retentions WHERE state = 'done' AND `+condition+`)`).Scan(&found)
+		return err == nil && found
+	})
+}
+
+func TestAutomaticRetentionFollowsTheDiskAndKeepsRollbacks(t *testing.T) {
+	t.Parallel()
+	l := newRetentionFixture(t, registrytest.Start(t))
+	web := l.buildVersions("web", "1", "2", "3", "4", "5", "6", "7", "8")
+	l.addNode("n1")
+	l.recordPushedDeclaration("n1", web[0])
+	l.reportApplied("n1", l.recordPushedDeclaration("n1", web[1]))
+	l.createRetentionPlan(api.RegistryPlanIn{})
+	l.execSQL(`UPDATE mesh.unneeded SET since = since - interval '8 days'`)
+
+	l.stopController(l.host)
+	l.scanInterval, l.automatic = time.Hour, true
+	l.host = l.startController(l.newRegistryClient)
+	l.awaitRun("keep = 5")
+	l.expectDeleted(web[2])
+	if plan := l.createRetentionPlan(api.RegistryPlanIn{}); plan.State != api.RetentionPlanned {
+		t.Errorf("state of an operator's plan = %s, want it to wait for confirmation", plan.State)
+	}
+	l.expectPullable(slices.Concat(web[:2], web[3:])...)
+
+	l.execSQL(`DELETE FROM mesh.unneeded`)
+	status, _ := json.Marshal(pressure.Status{Disks: []pressure.Disk{{Level: pressure.Low, Used: 9 << 30, Free: 1 << 30}}})
+	report := schema.Report{Resources: []schema.ResourceStatus{{ID: "registry/server"}}, Inventory: map[string]json.RawMessage{pressure.InventoryKey: status}}
+	handle := retention.New(retention.Config{Automatic: true}).Extension().StatusHandlers[0]
+	l.transact(func(tx pgx.Tx) error { return handle(t.Context(), l.host.Context(), tx, report) })
+	l.awaitRun("keep = 2 AND (freed->>'bytes')::bigint > 0")
+	l.expectDeleted(web[2:6]...)
+	l.expectPullable(slices.Concat(web[:2], web[6:])...)
+}
