@@ -110,13 +110,21 @@ func (b *Builder) checkFreeSpace(dir string) error {
 		"only %d MiB are free on the disk that contains %s; builds must leave %d MiB free", free>>20, dir, minFree>>20)
 }
 
+// DeleteCache deletes the part of BuildKit's cache that no running build uses.
+func (b *Builder) DeleteCache(ctx context.Context) error {
+	if b.BuildKit == "" {
+		return nil
+	}
+	return buildkit.Prune(ctx, b.BuildKit)
+}
+
 // pruneBuildCache frees disk space for the next build by deleting BuildKit's caches.
 func (b *Builder) pruneBuildCache(ctx context.Context) {
 	if b.BuildKit == "" {
 		return
 	}
 	b.logger().Warn("disk space is low: deleting the build cache")
-	if err := buildkit.Prune(ctx, b.BuildKit); err != nil {
+	if err := b.DeleteCache(ctx); err != nil {
 		b.logger().Warn("failed to delete the build cache", "error", err)
 	}
 }

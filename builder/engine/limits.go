@@ -12,6 +12,8 @@ type Limits struct {
 	Memory    int64   // bytes, including swap
 	CPUs      float64 // number of CPUs
 	Processes int64   // maximum number of processes in each container
+	// FollowAvailable lowers Memory to seven eighths of the memory that is available when a step starts.
+	FollowAvailable bool
 }
 
 // Root returns the engine's data directory, as a path on the engine's machine.

@@ -10,6 +10,8 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/client"
+
+	"github.com/mesh-control/mesh/internal/protocol/pressure"
 )
 
 // removeTimeout bounds the removal of a container or volume, which can be slow on a busy disk.
@@ -78,12 +80,14 @@ func (e *Engine) Run(ctx context.Context, spec RunSpec, log func(string)) (err e
 }
 
 func (e *Engine) createContainer(ctx context.Context, spec RunSpec) (string, error) {
+	memory := spec.Limits.CurrentMemory()
 	host := &container.HostConfig{
+		OomScoreAdj: pressure.BuildOOMScore,
 		NetworkMode: container.NetworkMode(spec.Network),
 		CapDrop:     []string{"ALL"},
 		SecurityOpt: []string{"no-new-privileges"},
 		Resources: container.Resources{
-			Memory: spec.Limits.Memory, MemorySwap: spec.Limits.Memory, NanoCPUs: int64(spec.Limits.CPUs * 1e9),
+			Memory: memory, MemorySwap: memory, NanoCPUs: int64(spec.Limits.CPUs * 1e9),
 		},
 	}
 	if spec.Limits.Processes > 0 {

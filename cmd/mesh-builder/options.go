@@ -84,10 +84,10 @@ func (o *options) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.noProxy, "no-proxy", "", "comma-separated hosts that bypass the proxy")
 	f.StringVar(&o.goPrivate, "go-private", "", "value of GOPRIVATE for downloading Go dependencies")
 	f.Int64Var(&o.limits.Memory, "memory", 0,
-		"memory limit in bytes for image builds and toolchain containers; 0 means three quarters of RAM, and -1 means no limit")
+		"memory limit in bytes for image builds and toolchain containers; 0 follows the available memory, and -1 means no limit")
 	f.Float64Var(&o.limits.CPUs, "cpus", 0, "maximum number of CPU cores for image builds and toolchain containers; 0 means no limit")
 	f.Int64Var(&o.limits.Processes, "processes", 4096, "maximum number of processes in a toolchain container; 0 means no limit")
-	f.Int64Var(&o.minFree, "min-free", builder.DefaultMinFree, "free space, in bytes, that a build requires on each disk it writes to")
+	f.Int64Var(&o.minFree, "min-free", 0, "free space, in bytes, that a build requires on each disk it writes to; 0 means 5%, up to 1 GiB")
 }
 
 // newBuilder creates a Builder and its clients from the options.
@@ -253,13 +253,13 @@ func (o *options) containerOwnerName() string {
 	return o.name + ".hand-" + hex.EncodeToString(sum[:6])
 }
 
-// buildLimits returns a build's limits. The default for memory leaves a quarter of RAM for other workloads.
+// buildLimits returns a build's limits. The default for memory leaves other workloads what they use, and at least a quarter of RAM.
 func (o *options) buildLimits() engine.Limits {
 	limits := o.limits
 	limits.Memory = max(limits.Memory, 0)
 	var machine syscall.Sysinfo_t
 	if o.limits.Memory == 0 && syscall.Sysinfo(&machine) == nil {
-		limits.Memory = int64(machine.Totalram) * int64(machine.Unit) / 4 * 3
+		limits.Memory, limits.FollowAvailable = int64(machine.Totalram)*int64(machine.Unit)/4*3, true
 	}
 	return limits
 }

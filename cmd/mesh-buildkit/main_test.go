@@ -53,6 +53,15 @@ func TestProcessLimitAppliesToSteps(t *testing.T) {
 	d := testenv.StartBuildKit(t, testenv.BuildKitOptions{Args: []string{"--processes", "40"}})
 	wantBuildFailure(t, d, "RUN for i in $(seq 60); do sleep 600 & done", "can't fork")
 	wantBuildSuccess(t, d, "RUN for i in $(seq 10); do sleep 600 & done")
+	wantBuildSuccess(t, d, "RUN grep -x 1000 /proc/self/oom_score_adj")
+}
+
+func TestAutomaticCacheSizeFollowsTheDisk(t *testing.T) {
+	for disk, want := range map[int64]int64{0: 10 << 30, 20 << 30: 2 << 30, 500 << 30: 10 << 30} {
+		if got, err := parseCacheSize("auto", disk); got != want {
+			t.Errorf("cache size on a disk of %d bytes = %d, %v, want %d", disk, got, err, want)
+		}
+	}
 }
 
 func TestCacheIsCollectedAboveItsLimit(t *testing.T) {

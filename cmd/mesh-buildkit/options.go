@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/buildkitd"
 	"github.com/mesh-control/mesh/internal/buildkitd/relay"
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // managedAddress is the socket of the buildkitd that mesh-buildkit runs, as seen from inside the builder's
@@ -33,7 +34,7 @@ func parseOptions(args []string) options {
 	f.StringVar(&o.program, "buildkitd", "", "path of the buildkitd executable")
 	f.StringVar(&o.external, "builder-uses", managedAddress,
 		"BuildKit address that the builder connects to; a non-default address means an external daemon, so none is started here")
-	f.StringVar(&o.cacheSize, "cache-size", "10GB", "size to which garbage collection reduces the build cache")
+	f.StringVar(&o.cacheSize, "cache-size", "auto", "size to which garbage collection reduces the build cache; auto is a tenth of the disk, up to 10GB")
 	f.IntVar(&o.processes, "processes", 4096, "maximum number of processes across all running build steps; 0 means no limit")
 	// buildkitd collects its cache up to a minute after a build.
 	f.DurationVar(&o.idleTimeout, "idle-timeout", 90*time.Second, "time without a client after which buildkitd stops until the next build; 0 keeps it running")
@@ -50,11 +51,23 @@ func parseOptions(args []string) options {
 
 func (o options) usesManagedDaemon() bool { return o.external == managedAddress }
 
+// parseCacheSize returns a size in bytes. diskSize is 0 if it is unknown.
+func parseCacheSize(text string, diskSize int64) (int64, error) {
+	const maxAutomatic = 10 * units.GiB
+	switch {
+	case text != "auto":
+		return units.RAMInBytes(text)
+	case diskSize == 0:
+		return maxAutomatic, nil
+	}
+	return min(maxAutomatic, max(units.MiB, diskSize/10)), nil
+}
+
 func (o options) newDaemon() (buildkitd.Daemon, error) {
 	if o.dir == "" || o.program == "" {
 		return buildkitd.Daemon{}, errUsage
 	}
-	size, err := units.RAMInBytes(o.cacheSize)
+	size, err := parseCacheSize(o.cacheSize, files.TotalSpace(o.dir))
 	if err != nil || size < units.MiB {
 		return buildkitd.Daemon{}, fmt.Errorf("cache-size %q is invalid: use a size of at least 1MB, such as 10GB", o.cacheSize)
 	}

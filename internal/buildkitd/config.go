@@ -46,12 +46,11 @@ maxUsedSpace = %d
 const cniConfig = `{"cniVersion": "1.0.0", "name": "mesh", "type": "` + relayPlugin + `"}`
 
 func (d Daemon) writeConfig(cgroup string) error {
-	runtime, err := pinned.FindRuntime()
-	if err != nil {
+	if _, err := pinned.FindRuntime(); err != nil {
 		return err
 	}
 	return errors.Join(
-		writeIfChanged(configFile, fmt.Sprintf(configTemplate, runtime, cgroup, d.CacheSize)),
+		writeIfChanged(configFile, fmt.Sprintf(configTemplate, sandboxBin+"/"+runtimeName, cgroup, d.CacheSize)),
 		writeIfChanged(cniFile, cniConfig),
 		writeIfChanged(resolvFile, d.Relay.NamespaceResolvConf()),
 	)

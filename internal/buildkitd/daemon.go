@@ -42,13 +42,15 @@ type Daemon struct {
 	IdleTimeout time.Duration
 }
 
-// RunHelper checks whether this executable was started as buildkitd's init process or CNI plugin and, if so,
+// RunHelper checks whether this executable was started as buildkitd's init process, runtime or CNI plugin and, if so,
 // performs that role. A program that uses [Daemon.Run] must call RunHelper at startup, and exit if it returns
 // true.
 func RunHelper() (ran bool, err error) {
 	switch name := filepath.Base(os.Args[0]); name {
 	case initName:
 		return true, runInit(os.Args[1])
+	case runtimeName:
+		return true, execRuntime(os.Args[1:])
 	case relayPlugin, loopbackPlugin:
 		return true, runCNIPlugin(name)
 	}

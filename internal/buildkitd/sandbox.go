@@ -81,6 +81,7 @@ func setUpPrivateMounts(program string) error {
 		{source: program, target: sandboxBin + "/buildkitd", flags: unix.MS_BIND},
 		{source: self, target: filepath.Join(sandboxBin, relayPlugin), flags: unix.MS_BIND},
 		{source: self, target: filepath.Join(sandboxBin, loopbackPlugin), flags: unix.MS_BIND},
+		{source: self, target: filepath.Join(sandboxBin, runtimeName), flags: unix.MS_BIND},
 		{source: "tmpfs", target: "/var/lib", kind: "tmpfs"},
 		{source: "/etc", target: machineEtc, flags: unix.MS_BIND | unix.MS_REC},
 		{source: "tmpfs", target: "/etc", kind: "tmpfs"},
