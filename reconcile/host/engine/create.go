@@ -46,6 +46,7 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("create container %s: %w", d.Name, err)
 	}
+	e.requestNVIDIADriver(ctx, host)
 	if selinuxEnabled() {
 		adaptToSELinux(host, d.OwnedSources)
 	}
@@ -235,8 +236,7 @@ func (e *Engine) ensureNetwork(ctx context.Context, name string, ownerLabels map
 	if err = wrapEngineError("inspect network", name, err); !errors.Is(err, ErrNotFound) {
 		return err
 	}
-	_, err = e.cli.NetworkCreate(ctx, name, client.NetworkCreateOptions{Driver: "bridge", Labels: ownerLabels})
-	return wrapEngineError("create network", name, err)
+	return wrapEngineError("create network", name, e.createNetwork(ctx, name, ownerLabels))
 }
 
 // removeDuplicateNetworks removes all but one of the networks with the given name. Duplicates arise if

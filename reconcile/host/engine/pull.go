@@ -26,7 +26,16 @@ func (e *Engine) Pull(ctx context.Context, reference string) error {
 	if err != nil && strings.Contains(err.Error(), "server gave HTTP response to HTTPS client") && isLoopbackRegistry(reference) {
 		err = e.pullWithPodmanOverHTTP(ctx, reference)
 	}
+	if err != nil && strings.Contains(err.Error(), "invalid tar header") && e.predatesZstd(ctx) {
+		err = fmt.Errorf("the image is probably compressed with zstd: upgrade this node to Docker 23 or later, or use an image with gzip layers: %w", err)
+	}
 	return wrapEngineError("pull", reference, err)
+}
+
+// predatesZstd reports whether the engine is the last Docker release before 23.
+func (e *Engine) predatesZstd(ctx context.Context) bool {
+	server, err := e.cli.ServerVersion(ctx, client.ServerVersionOptions{})
+	return err == nil && strings.HasPrefix(server.Version, "20.10.")
 }
 
 func isLoopbackRegistry(reference string) bool {
