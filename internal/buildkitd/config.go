@@ -31,6 +31,7 @@ enabled = false
 [worker.oci]
 enabled = true
 binary = %q
+apparmor-profile = %q
 defaultCgroupParent = %q
 networkMode = "cni"
 cniConfigPath = "` + sandboxDir + "/" + cniFile + `"
@@ -50,7 +51,7 @@ func (d Daemon) writeConfig(cgroup string) error {
 		return err
 	}
 	return errors.Join(
-		writeIfChanged(configFile, fmt.Sprintf(configTemplate, sandboxBin+"/"+runtimeName, cgroup, d.CacheSize)),
+		writeIfChanged(configFile, fmt.Sprintf(configTemplate, sandboxBin+"/"+runtimeName, appArmorProfile(os.DirFS("/")), cgroup, d.CacheSize)),
 		writeIfChanged(cniFile, cniConfig),
 		writeIfChanged(resolvFile, d.Relay.NamespaceResolvConf()),
 	)
