@@ -51,6 +51,6 @@
 //     node leaves.
 //   - Private keys are in the controller's secret store, encrypted, and so are part of backups.
 //
-// An order times out after 90 seconds, or 150 with DNS-01, and is retried after 2, 8 and 20 minutes, then hourly. For
-// DNS-01, the controller waits until the zone's name servers, or those in --name-server, return the record over TCP.
+// An order times out after 90 seconds, or 150 with DNS-01, and is retried after 2, 8 and 20 minutes, then hourly, and
+// daily after a day. For DNS-01, the controller waits until the zone's name servers, or those in --name-server, return the record over TCP.
 package routing

@@ -32,7 +32,12 @@ type order struct {
 }
 
 // retryDelay grows fast enough to allow only four attempts in the first hour, because CAs limit failed validations.
+// After a day it is a day: Let's Encrypt pauses a name that keeps failing more often than that.
 func retryDelay(earlierAttempts int) time.Duration {
+	const attemptsOnFirstDay = 27
+	if earlierAttempts+1 >= attemptsOnFirstDay {
+		return 24 * time.Hour
+	}
 	delays := []time.Duration{2 * time.Minute, 8 * time.Minute, 20 * time.Minute, time.Hour}
 	return delays[min(earlierAttempts, len(delays)-1)]
 }
