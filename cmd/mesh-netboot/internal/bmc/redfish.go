@@ -3,6 +3,7 @@ package bmc
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stmcginnis/gofish"
+	"github.com/stmcginnis/gofish/common"
 	"github.com/stmcginnis/gofish/redfish"
 
 	"github.com/mesh-control/mesh/internal/pki"
@@ -36,7 +38,7 @@ func (l *loginCheck) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func openRedfish(ctx context.Context, address *url.URL, fingerprint string, login netboot.Login) (session, error) {
-	transport := &http.Transport{DisableKeepAlives: true}
+	transport := &http.Transport{DisableKeepAlives: true, DisableCompression: true} // a compressed response may have an ETag that no request matches
 	if fingerprint != "" {
 		transport.TLSClientConfig = netboot.PinnedTLS(fingerprint)
 	}
@@ -98,17 +100,51 @@ func (s *redfishSession) isOn(context.Context) (bool, error) {
 }
 
 func (s *redfishSession) setPower(_ context.Context, on bool) error {
+	kind := redfish.ForceOffResetType
 	if on {
-		return s.system.Reset(redfish.OnResetType)
+		kind = redfish.OnResetType
 	}
-	return s.system.Reset(redfish.ForceOffResetType)
+	err := s.system.Reset(kind)
+	if refusalStatus(err) != http.StatusPreconditionFailed {
+		return err
+	}
+	s.system.DisableEtagMatch(true) // Dell's iDRAC 10 refuses If-Match in an action
+	defer s.system.DisableEtagMatch(false)
+	return s.system.Reset(kind)
 }
 
-// bootFromNetworkOnce leaves the boot mode to the machine, which knows it.
+// bootFromNetworkOnce leaves the boot mode to the machine, which knows it. Dell's iDRAC 10 accepts the override only in the system's
+// settings resource. That is the second choice, unlike in later versions of gofish, because other BMCs refuse it there.
 func (s *redfishSession) bootFromNetworkOnce(context.Context, string) error {
-	return s.system.SetBoot(redfish.Boot{
+	boot := redfish.Boot{
 		BootSourceOverrideEnabled: redfish.OnceBootSourceOverrideEnabled, BootSourceOverrideTarget: redfish.PxeBootSourceOverrideTarget,
-	})
+	}
+	refusal := s.system.SetBoot(boot)
+	var links struct {
+		Settings common.Settings `json:"@Redfish.Settings"`
+	}
+	_ = json.Unmarshal(s.system.RawData, &links) // gofish has parsed it
+	path := links.Settings.SettingsObject.String()
+	if refusalStatus(refusal) == 0 || path == "" {
+		return refusal
+	}
+	var settings common.Entity
+	err := settings.Get(s.client, path, &struct{}{}) // for its ETag
+	if err == nil {
+		err = settings.Patch(path, struct{ Boot redfish.Boot }{boot})
+	}
+	if err != nil {
+		return fmt.Errorf("%w; and at %s: %w", refusal, path, err)
+	}
+	return nil
+}
+
+// refusalStatus returns the HTTP status of a BMC's error, or 0.
+func refusalStatus(err error) int {
+	if refusal, ok := errors.AsType[*common.Error](err); ok {
+		return refusal.HTTPReturnedStatusCode
+	}
+	return 0
 }
 
 func (s *redfishSession) close(context.Context) {}
