@@ -32,6 +32,9 @@ func (in *Installer) startFoundation(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if !hasDeclaration {
+		if err := in.closePortsUntilHandOver(); err != nil {
+			return "", err
+		}
 		report, err := localnode.Report(ctx, in.layout().Host())
 		if err != nil {
 			return "", fmt.Errorf("get status from mesh-host: %w", err)

@@ -45,7 +45,7 @@ func (in *Installer) handOverToController(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", in.localNodeHost().WithProblems(fmt.Errorf("controller at %s is not responding: %w", in.controllerURL(), err))
 	}
-	err = errors.Join(in.setPrivateRange(ctx, client), in.setDomain(ctx, client), in.setPublicAddress(ctx, client))
+	err = errors.Join(in.openPortsForOlderController(ctx, client), in.setPrivateRange(ctx, client), in.setDomain(ctx, client), in.setPublicAddress(ctx, client))
 	return fmt.Sprintf("controller of mesh %s is running at %s", info.Mesh, in.controllerURL()), err
 }
 

@@ -152,7 +152,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	builtIn := []extension.Extension{
 		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.Extension(), quorum.Extension(config.Approvals),
 		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), statusExt,
-		certificatesExtension(config), c.endpoints.Extension(), inventory.NetworkExtension(),
+		certificatesExtension(config), c.endpoints.Extension(), inventory.NetworkExtension(), inventoryExt.PortsExtension(),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval, Automatic: config.AutomaticRetention}).Extension(),
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), c.streams.Extension(), jobs.Extension(),
 		routing.Extension(config.Mesh, c.gateway), releasesExt, history.Extension(history.Default), state.Extension(),

@@ -29,8 +29,8 @@ func TestBuiltInRolePermissions(t *testing.T) {
 	tried := 0
 	for line := range strings.Lines(string(table)) {
 		route, action, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if slices.Contains([]string{"nodes/join", "nodes/downloadHost", "backups/download", "backups/write"}, route) {
-			continue // skip: the first three are authorised by a token or ticket instead of a role, and a backup would stream the whole database
+		if slices.Contains([]string{"nodes/join", "nodes/admit", "nodes/downloadHost", "backups/download", "backups/write"}, route) {
+			continue // skip: the first four are authorised by a token, signature or ticket instead of a role, and a backup would stream the whole database
 		}
 		own := slices.Contains([]string{"builds/watch", "commands/watch", "commands/cancel", "signin/link"}, route)
 		for _, role := range roles {

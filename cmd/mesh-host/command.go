@@ -93,7 +93,7 @@ func rootCommand() *cobra.Command {
 	for _, sub := range root.Commands() {
 		sub.Args = cobra.NoArgs
 	}
-	root.AddCommand(o.joinCommand())
+	root.AddCommand(o.joinCommand(), o.firewallCommand())
 	root.PersistentPreRunE = func(*cobra.Command, []string) error { return o.makePathsAbsolute() }
 	return root
 }

@@ -59,7 +59,7 @@ func newMachine(t *testing.T) *machine {
 		m.mustExec(exec.Command("docker", "rmi", m.name))
 	})
 	m.mustExec(exec.Command("docker", "run", "--detach", "--name", m.name, "--network", "none", "--env", "container=docker",
-		"--cgroupns", "private", "--cap-add", "SYS_ADMIN", "--security-opt", "seccomp=unconfined", "--security-opt", "apparmor=unconfined",
+		"--cgroupns", "private", "--cap-add", "SYS_ADMIN", "--cap-add", "NET_ADMIN", "--security-opt", "seccomp=unconfined", "--security-opt", "apparmor=unconfined",
 		"--tmpfs", "/run", "--tmpfs", "/tmp", "--volume", "/usr:/usr:ro", "--stop-signal", "SIGRTMIN+3",
 		"--volume", testenv.Program(t, ".")+":/opt/mesh-host:ro", "--volume", m.state+":/var/lib/mesh/host",
 		m.name, "/bin/sh", "-c", systemdScript))

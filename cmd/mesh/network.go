@@ -11,7 +11,7 @@ import (
 )
 
 func (a *app) networkCommand() *cobra.Command {
-	root := &cobra.Command{Use: "network", Short: "Manage the address range of the private network"}
+	root := &cobra.Command{Use: "network", Short: "Manage the internal ports and the private network"}
 	root.AddCommand(&cobra.Command{
 		Use:     "show",
 		Short:   "Print the address range of the private network",
@@ -45,5 +45,6 @@ func (a *app) networkCommand() *cobra.Command {
 			})
 		},
 	})
+	root.AddCommand(a.networkAccessCommands()...)
 	return root
 }

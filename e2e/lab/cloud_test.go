@@ -32,7 +32,7 @@ func TestLongRentedMachines(t *testing.T) {
 	s.run(t, "reboot", shop.testRebootWithFirewall)
 	s.run(t, "uninstall", func(s shop) {
 		s.mustRun(s.m1, "mesh-genesis", "uninstall", "--dir", "/srv/mesh", "--yes")
-		if rules := s.mustRun(s.m1, "iptables", "-S"); strings.Contains(rules, "MESH-") {
+		if rules := s.mustRun(s.m1, "sh", "-ec", "iptables -S; nft list tables"); strings.Contains(strings.ToUpper(rules), "MESH-") {
 			s.Errorf("Mesh's rules remain:\n%s", rules)
 		}
 	})
@@ -150,8 +150,8 @@ func (s shop) testDatabaseBehindNAT() {
 
 func (s shop) testOtherPortsStayClosed() {
 	gitPort := s.mustRun(s.m1, "sh", "-c", `. /srv/mesh/addresses.sh; echo ${git_url##*:}`)
-	if out, err := s.tryRun(s.m2, "curl", "-sS", "--connect-timeout", "2", "http://"+s.m1.Address+":"+gitPort); err == nil {
-		s.Errorf("another machine reaches the git server, which only containers may: %s", out)
+	if out, err := s.tryRun(s.git, "curl", "-sS", "--connect-timeout", "2", "http://"+s.m1.Address+":"+gitPort); err == nil {
+		s.Errorf("another machine reaches the git server, which only nodes and containers may: %s", out)
 	}
 	const connect = `busybox httpd -f -p 9000 -h /srv & trap "kill $!" EXIT
 until curl -so /dev/null "http://$0:9000"; do sleep 0.1; done
@@ -214,7 +214,6 @@ ufw delete deny in on docker0 to any port 5432`, s.m1.LocalAddress())
 // The builder on m2 reads Mesh's own repository from m1, and pushes to its registry.
 func (s shop) testRemoteBuilder() {
 	s.moveBuilderToM2()
-	s.followDoctor(s.m1, "/tcp")
 	s.runMesh("build", "networking", "shop", "--no-cache")
 	for _, module := range []string{"networking", "shop"} {
 		if last := s.listBuilds(module)[0]; last.Builder != "m2" {

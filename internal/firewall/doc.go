@@ -8,5 +8,19 @@
 // the ports of its modules only. Its rule comes after the operator's own rules and before the default, so an explicit denial
 // still applies. It cannot override a native nftables chain, because a packet must pass every chain of a hook.
 //
-// Mesh never opens a port to other machines. It reports the command, and the operator decides.
+// A second such chain lets the admitted machines reach the internal servers and the controller. For any other port, Mesh reports
+// the command, and the operator decides.
+//
+// # Internal ports
+//
+// A [Guard] drops other machines' packets for the database, broker, registry, git server and providers.
+//
+//   - It is an nftables table of its own, which neither Docker nor ufw rewrites. It covers both IP versions, needs no program, and is
+//     replaced atomically. DOCKER-USER would miss processes, Podman and Docker's userland proxy.
+//   - It filters before the engine translates addresses, and matches only the servers' own addresses and ports, so it cannot cut off SSH.
+//   - It makes no exception for established connections, so a forgotten node loses those too.
+//   - It drops and does not reject: a joining node's repeated SYN then succeeds as soon as it is admitted.
+//   - The host adds a port before it starts the server, and stores the rules for a unit that runs before the engine at boot.
+//
+// Package reconcile/internal/admission explains how hosts learn the addresses.
 package firewall

@@ -28,6 +28,8 @@ type Status struct {
 	// Denies is set if iptables refuses new connections by default. Open then lists the ports that some rule may accept.
 	Denies bool    `json:"denies,omitempty"`
 	Open   []Range `json:"open,omitempty"`
+	// ForNodes lists the TCP ports that the host has opened to the admitted machines.
+	ForNodes []int `json:"forNodes,omitempty"`
 	// Blocked lists the address:port of the node's servers that the node reaches and its containers do not.
 	Blocked []string `json:"blocked,omitempty"`
 	Podman  bool     `json:"podman,omitempty"` // the machine has a bridge of Podman and none of Docker

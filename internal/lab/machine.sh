@@ -97,6 +97,12 @@ if [ -e /etc/lab-nat ]; then
 fi
 [ ! -e /etc/lab-ufw ] || /lib/ufw/ufw-init start
 
+# Close the internal ports before the engine starts, as the hosts' systemd units would.
+[ ! -e /var/lib/mesh/host/firewall.json ] || mesh-host firewall || true
+for node in /srv/*/node; do
+  [ ! -e "$node/state/firewall.json" ] || "$node/../programs/mesh-host" firewall --root "$node" || true
+done
+
 # Restart the engine when it exits, as a service manager would.
 engine() {
   while :; do

@@ -47,6 +47,8 @@ var Findings = Group{
 		{"ingress.exposed", "requests do not reach the exposed dashboard, webhooks, API or metrics", "follow the finding's fix"},
 		{"firewall.containers", "error: a node's firewall blocks its containers' connections to its own servers", "run the finding's command on the node"},
 		{"firewall.ports", "a node's iptables or ufw refuses a port that visitors or other nodes need", "run the finding's command on the node"},
+		{"firewall.admission", "a node's host has not applied the rules that close its internal ports", "mesh network access"},
+		{"exposure.ports", "the database, broker, registry and providers answer machines that are not nodes", "mesh network close"},
 		{"exposure.git", "the built-in git server needs no token or TLS",
 			"set git-auth=true on the catalogue, which restarts it; repositories keep their http:// URLs, and are fetched with TLS"},
 		{"exposure.metrics", "the controller, catalogue, builder or ingress serves /metrics without a token",

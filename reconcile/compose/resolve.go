@@ -86,6 +86,7 @@ func Resolve(mesh Mesh, node string) Resolution {
 				binding.Host = r.mesh.index.bindingHost(*binding, node)
 				binding.TLS = r.mesh.servesTLS(*binding)
 				placed.Blocked = append(placed.Blocked, r.mesh.requestExtensions(name, requirement, binding)...)
+				placed.Blocked = append(placed.Blocked, r.mesh.checkPlaintext(placed.Assignment, *binding)...)
 				placed.Bindings[requirement.Name] = *binding
 			}
 			if blocked != nil && (blocked.Reason != Unresolved || !requirement.Optional) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/admission"
 )
 
 // Request body limits for authenticated and unauthenticated (open) methods.
@@ -120,7 +121,7 @@ func (h *Host) serveAPICall(w http.ResponseWriter, r *http.Request, auth Authent
 			return
 		}
 	}
-	out, err := h.InvokeOnce(r.Context(), caller, path, r.Header.Get("Idempotency-Key"), body)
+	out, err := h.InvokeOnce(admission.WithSource(r.Context(), r.RemoteAddr), caller, path, r.Header.Get("Idempotency-Key"), body)
 	if err != nil {
 		h.writeError(w, r, err)
 		return

@@ -24,6 +24,7 @@ func (h *Host) runBrokerClient(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { h.sendReports(ctx, conn) })
 	wg.Go(func() { h.consumeCommands(ctx, conn) })
+	wg.Go(func() { h.stayAdmitted(ctx, conn) })
 	queue := bus.DeclareQueue(h.cfg.Node)
 	err := conn.Consume(ctx, queue, 1, func(_ context.Context, d bus.Delivery) error {
 		return h.acceptFromBroker(d.Body) // an error requeues the message
@@ -49,7 +50,7 @@ func (h *Host) brokerStatus(s bus.State) schema.BrokerStatus {
 		}
 	case s.Cause == nil:
 		return schema.BrokerStatus{Connected: s.Publishing}
-	case errors.Is(s.Cause, bus.ErrRefused):
+	case errors.Is(s.Cause, bus.ErrRefused), h.ports.rejected.Load():
 		return schema.BrokerStatus{
 			Problem: "the broker rejects this machine's credentials: the node was forgotten, or another machine has replaced it",
 			Fix:     rejoin + "; omit --rejoin if the node was forgotten",

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/commands"
 	"github.com/mesh-control/mesh/reconcile/host/streams"
+	"github.com/mesh-control/mesh/reconcile/internal/admission"
 	"github.com/mesh-control/mesh/reconcile/internal/datagate"
 )
 
@@ -46,6 +47,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			commands.Handler{Kind: command.StopJob, Do: jobs.handleStop},
 			commands.Handler{Kind: command.DropDatabase, Do: h.handleDropDatabase},
 			commands.Handler{Kind: command.IngressTable, Do: h.handleIngressTable},
+			commands.Handler{Kind: admission.Update, Do: h.handleAdmission},
 			commands.Handler{Kind: datagate.Confirm, Do: h.handleConfirmation},
 			commands.Handler{Kind: command.TunnelExec, Do: tunnels.Open, RefusedWith: command.Exec.Name},
 			commands.Handler{Kind: command.TunnelForward, Do: tunnels.Open, RefusedWith: command.Exec.Name},

@@ -39,7 +39,7 @@ type Config struct {
 	PruneSeconds int `json:"pruneSeconds,omitempty"`
 	// Refuse lists command kinds, such as "resource.exec", that this host rejects from any sender.
 	Refuse []string `json:"refuse,omitempty"`
-	// LeaveFirewall stops the host from adding the iptables rules that let containers reach the node's own ports.
+	// LeaveFirewall stops the host from adding any rules, also those that close the node's internal ports.
 	LeaveFirewall bool `json:"leaveFirewall,omitempty"`
 
 	Version string `json:"-"`

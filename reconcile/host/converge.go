@@ -38,6 +38,7 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 		done()
 		return "", "", nil
 	}
+	h.guardPorts(ctx, false)
 	h.allowContainers(ctx, false)
 	stopRefreshing := h.refreshStatusesPeriodically(current)
 	p, err := h.runReconcilePass(ctx, current, *d)

@@ -19,6 +19,7 @@ import (
 	"github.com/mesh-control/mesh/internal/firewall/netfilter"
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/internal/admission"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -171,7 +172,11 @@ func (h *Host) watchFirewall(ctx context.Context) {
 	var probed time.Time
 	for running := h.cfg.Succession; running; running = backoff.Sleep(ctx, firewallInterval) {
 		h.allowContainers(ctx, true)
+		h.guardPorts(ctx, true)
 		status := netfilter.Read(ctx)
+		if ports := h.ports.forNodes.Load(); status != nil && ports != nil {
+			status.ForNodes = *ports
+		}
 		if status != nil && (!reflect.DeepEqual(status, h.firewall.status.Load()) || time.Since(probed) >= probeInterval) {
 			status.Blocked, probed = h.findBlockedServers(ctx), time.Now()
 		}
@@ -218,6 +223,9 @@ func (h *Host) findBlockedServers(ctx context.Context) (blocked []string) {
 }
 
 func (h *Host) reportFirewall(r *schema.Report) {
+	if status := h.ports.status.Load(); status != nil {
+		setInventory(r, admission.InventoryKey, status)
+	}
 	if status := h.firewall.status.Load(); status != nil {
 		setInventory(r, firewall.InventoryKey, status)
 	}

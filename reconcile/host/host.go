@@ -64,6 +64,7 @@ type Host struct {
 
 	gate           dataGate
 	firewall       firewallState
+	ports          portGuard
 	addressLost    atomic.Bool
 	written        writtenFiles
 	prefetcher     imagePrefetcher
@@ -319,6 +320,7 @@ func (h *Host) Run(ctx context.Context) error {
 	defer cancel()
 	h.canUpgrade.Store(h.cfg.Succession)
 	defer h.canUpgrade.Store(false)
+	h.loadPortGuard()
 	h.closeGateAfterBoot()
 	wg.Go(func() { h.store.serveProxy(ctx) })
 	wg.Go(func() { h.watchEngineEvents(ctx) })

@@ -92,6 +92,11 @@ func portOfModule(mesh compose.Mesh, node compose.Node, module, setting, protoco
 	return nil
 }
 
+// withoutAdmitted leaves out the ports that the host has opened to nodes.
+func withoutAdmitted(status firewall.Status, needed []neededPort) []neededPort {
+	return slices.DeleteFunc(needed, func(p neededPort) bool { return p.Protocol == "tcp" && slices.Contains(status.ForNodes, p.Number) })
+}
+
 // describeClosedPorts names the ports that a firewall refuses, and returns the command that opens them. Both are empty if there are none.
 func describeClosedPorts(status firewall.Status, needed []neededPort) (closed, command string) {
 	var names []string
@@ -135,7 +140,7 @@ func (i *Inventory) checkFirewalls(ctx context.Context, c *extension.Context) (f
 		if !status.Denies {
 			continue
 		}
-		if closed, command := describeClosedPorts(status, i.findNeededPorts(mesh, node)); closed != "" {
+		if closed, command := describeClosedPorts(status, withoutAdmitted(status, i.findNeededPorts(mesh, node))); closed != "" {
 			findings = append(findings, api.Finding{
 				Check: "firewall.ports", Severity: extension.SeverityWarning, Fix: "on " + node.Name + ", run: " + command,
 				Message: "the firewall of " + node.Name + " refuses other machines' connections to " + closed,

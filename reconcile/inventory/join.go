@@ -47,7 +47,10 @@ func (i *Inventory) joinNode(ctx context.Context, c *extension.Context, tx pgx.T
 	if invited.broker != nil {
 		out.Broker = *invited.broker
 		out.Heard, err = i.handleJoinWithUsedToken(ctx, c, tx, machine)
-		return out, err
+		if err != nil {
+			return out, err
+		}
+		return out, recordSource(ctx, c, tx, in.Node)
 	}
 	if invited.expired {
 		return out, &api.Error{
@@ -66,6 +69,9 @@ func (i *Inventory) joinNode(ctx context.Context, c *extension.Context, tx pgx.T
 		_, err = i.addNode(ctx, c, tx, machine)
 	}
 	if err != nil {
+		return out, err
+	}
+	if err := recordSource(ctx, c, tx, in.Node); err != nil {
 		return out, err
 	}
 	out.Broker, err = i.createNodeAccount(ctx, tx, machine)

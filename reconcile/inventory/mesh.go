@@ -93,7 +93,7 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 	if mesh.Stopped, err = Stopped(ctx, q); err != nil {
 		return mesh, err
 	}
-	if mesh.LegacyDefaults, err = HasLegacyDefaults(ctx, q); err != nil {
+	if err := addDefaults(ctx, q, &mesh); err != nil {
 		return mesh, err
 	}
 	if err := addHostNamesAndPasswords(ctx, q, &mesh); err != nil {

@@ -168,7 +168,7 @@ func (i *Inventory) deleteNodeAndBrokerAccounts(ctx context.Context, c *extensio
 	if _, err := removeUnusedDependencies(ctx, c, tx); err != nil {
 		return err
 	}
-	if err := enqueuePlacement(ctx, c, tx); err != nil {
+	if err := errors.Join(enqueuePlacement(ctx, c, tx), enqueueAdmission(ctx, c, tx)); err != nil {
 		return err
 	}
 	if err := i.revokeAccounts(ctx, tx, name); err != nil {

@@ -36,7 +36,7 @@ type Destination struct {
 	firewall.Port
 }
 
-// Chain is a set of rules that accept containers' connections to this machine.
+// Chain is a set of rules that accept the connections of containers or nodes to this machine.
 type Chain string
 
 // ChainOf returns the chain of an owner, such as a host's state directory. Owners do not affect each other.
@@ -60,11 +60,27 @@ func (c Chain) Allow(ctx context.Context, destinations []Destination) error {
 	if err != nil {
 		return err
 	}
-	return restore(ctx, c.plan(t, names, destinations))
+	return restore(ctx, c.plan(t, c.rules(names, destinations)))
+}
+
+// AllowFrom is like [Chain.Allow], for connections from the IPv4 networks among sources.
+func (c Chain) AllowFrom(ctx context.Context, sources []netip.Prefix, destinations []Destination) error {
+	t, err := readTable(ctx)
+	if err != nil {
+		return nil //nolint:nilerr // without iptables or root there is nothing to adapt
+	}
+	var rules []string
+	for _, source := range sources {
+		if source.Addr().Is4() {
+			rules = append(rules, strings.Replace(fmt.Sprintf("-A %s -s %s -j %s", c, source, c.ports()), " -s 0.0.0.0/0", "", 1)) // as iptables prints it
+		}
+	}
+	destinations = slices.DeleteFunc(slices.Clone(destinations), func(d Destination) bool { return d.Address.Is6() })
+	return restore(ctx, c.plan(t, append(rules, c.accepts(destinations)...)))
 }
 
 // plan returns the iptables-restore commands that bring the table up to date, if any.
-func (c Chain) plan(t table, interfaces []string, destinations []Destination) []string {
+func (c Chain) plan(t table, wanted []string) []string {
 	input := t.chains["INPUT"]
 	jump := slices.IndexFunc(input, c.isJump)
 	if jump < 0 && !t.denies() {
@@ -74,7 +90,7 @@ func (c Chain) plan(t table, interfaces []string, destinations []Destination) []
 	for _, r := range slices.Concat(t.chains[string(c)], t.chains[c.ports()]) {
 		current = append(current, r.line)
 	}
-	if wanted := c.rules(interfaces, destinations); !slices.Equal(current, wanted) {
+	if !slices.Equal(current, wanted) {
 		commands = append([]string{":" + string(c) + " - [0:0]", ":" + c.ports() + " - [0:0]"}, wanted...)
 	}
 	position := slices.IndexFunc(input, rule.startsDefault)
@@ -101,7 +117,10 @@ func (c Chain) rules(interfaces []string, destinations []Destination) (rules []s
 	for _, pattern := range bridgePatterns {
 		rules = append(rules, fmt.Sprintf("-A %s -i %s -j %s", c, pattern, c.ports()))
 	}
-	var accepts []string
+	return append(rules, c.accepts(destinations)...)
+}
+
+func (c Chain) accepts(destinations []Destination) (accepts []string) {
 	for _, d := range destinations {
 		match := ""
 		if d.Address.Is4() && !d.Address.IsUnspecified() {
@@ -110,7 +129,7 @@ func (c Chain) rules(interfaces []string, destinations []Destination) (rules []s
 		accepts = append(accepts, fmt.Sprintf("-A %s %s-p %s -m %[3]s --dport %d -j ACCEPT", c.ports(), match, d.Protocol, d.Number))
 	}
 	slices.Sort(accepts)
-	return append(rules, slices.Compact(accepts)...)
+	return slices.Compact(accepts)
 }
 
 // Remove deletes the chain, if it exists.
@@ -134,7 +153,7 @@ func restore(ctx context.Context, commands []string) error {
 		return nil
 	}
 	if _, err := run(ctx, "*filter\n"+strings.Join(commands, "\n")+"\nCOMMIT\n", "iptables-restore", "--noflush"); err != nil {
-		return fmt.Errorf("update the firewall's rules for containers: %w", err)
+		return fmt.Errorf("update the firewall's rules: %w", err)
 	}
 	return nil
 }

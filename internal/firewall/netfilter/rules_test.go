@@ -89,7 +89,7 @@ func TestChainFollowsTheOperatorsRulesAndPrecedesTheDefault(t *testing.T) {
 			"-P INPUT ACCEPT\n-A INPUT -j MESH-1", append([]string{":MESH-1 - [0:0]", ":MESH-1-PORTS - [0:0]"}, rules...),
 		},
 	} {
-		if got := chain.plan(parseTable(c.table), interfaces, database); !slices.Equal(got, c.want) {
+		if got := chain.plan(parseTable(c.table), rules); !slices.Equal(got, c.want) {
 			t.Errorf("%s: commands = %q, want %q", name, got, c.want)
 		}
 	}
@@ -106,7 +106,7 @@ func FuzzParseTable(f *testing.F) {
 				t.Errorf("open range %+v is not one of ports", r)
 			}
 		}
-		for _, command := range Chain("MESH-1").plan(table, nil, nil) {
+		for _, command := range Chain("MESH-1").plan(table, Chain("MESH-1").rules(nil, nil)) {
 			if !strings.Contains(command, "MESH-1") {
 				t.Errorf("command %q changes another program's rules", command)
 			}

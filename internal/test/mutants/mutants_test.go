@@ -33,6 +33,16 @@ var mutants = []mutant{
 		pkg: "genesis/internal/initbuild/", test: "TestUpgradePublishesProgramsOnlyForTheirOwnSource",
 	},
 	{
+		name: "a node's signature admits any address",
+		file: "reconcile/inventory/admission_methods.go", check: "if in.Source != source {", without: "if false {",
+		pkg: "reconcile/", test: "TestHostsLearnWhichMachinesAreAdmitted",
+	},
+	{
+		name: "a module closes the SSH port",
+		file: "reconcile/host/internal_ports.go", check: "!slices.Contains(publicPorts, port)", without: "true",
+		pkg: "reconcile/host/", test: "TestInternalServersExcludeSSHAndOtherPrograms",
+	},
+	{
 		name: "an import accepts a truncated dump",
 		file: "internal/dbdump/postgres.go", check: "case c.marked && !c.complete:", without: "case false:",
 		pkg: "internal/dbdump/", test: "TestConvertRefusesADumpThatIsCutAtAnyLine",

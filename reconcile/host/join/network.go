@@ -90,12 +90,17 @@ func explainUnreachable(token api.JoinToken, controller string, err error) error
 		token.Expires.Format(time.RFC3339)+"\n"+remedy, "cannot reach the controller of mesh %s: %v", token.Mesh, err)
 }
 
+// admissionTimeout allows for the servers' host to admit a machine that has just joined.
+const admissionTimeout = 12 * time.Second
+
 // checkPaths returns warnings about connections that the node will need and cannot make. They are not errors, because a server may only
 // be restarting, and the node recovers by itself once the path is open.
 func (m Machine) checkPaths(ctx context.Context, token api.JoinToken, via route, config host.Config) (warnings []string) {
 	var closed []string
+	timeout := admissionTimeout
 	for port := range strings.FieldsSeq(token.Ports) {
-		dialer := net.Dialer{Timeout: connectTimeout}
+		dialer := net.Dialer{Timeout: timeout}
+		timeout = connectTimeout
 		if conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(failover.Host(via.controller), port)); err == nil {
 			conn.Close()
 		} else {

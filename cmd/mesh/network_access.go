@@ -1,0 +1,125 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+// accessTimeout limits the wait for the hosts to confirm a change of access.
+const accessTimeout = 30 * time.Second
+
+func (a *app) networkAccessCommands() []*cobra.Command {
+	var force bool
+	closePorts := &cobra.Command{
+		Use:   "close",
+		Short: "Let only nodes and allowed addresses reach the internal ports",
+		Long: "Let only nodes and allowed addresses reach the ports of the database, broker, registry, git server and providers.\n" +
+			"A new mesh starts that way. Nothing restarts, but the open connections of other machines stop working.",
+		Example: "  mesh network close",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.setAccess(cmd, api.NetworkAccessIn{Closed: new(true), Force: force})
+		},
+	}
+	closePorts.Flags().BoolVar(&force, "force", false, "close the ports although some nodes have not confirmed their addresses")
+	return []*cobra.Command{closePorts, {
+		Use:     "open",
+		Short:   "Remove Mesh's rules for the internal ports, leaving them to your own firewall",
+		Example: "  mesh network open",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.setAccess(cmd, api.NetworkAccessIn{Closed: new(false)})
+		},
+	}, {
+		Use:     "allow ADDRESS...",
+		Short:   "Let addresses or networks reach the internal ports",
+		Example: "  mesh network allow 192.0.2.7 2001:db8::/64",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.setAccess(cmd, api.NetworkAccessIn{Allow: args})
+		},
+	}, {
+		Use:     "disallow ADDRESS...",
+		Short:   "Remove addresses or networks from the allowed ones",
+		Example: "  mesh network disallow 192.0.2.7",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.setAccess(cmd, api.NetworkAccessIn{Disallow: args})
+		},
+	}, {
+		Use:     "access",
+		Short:   "Show the internal ports, and the machines that may reach them",
+		Example: "  mesh network access",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				out, err := api.NetworkAccessShow.Do(ctx, client, api.None{})
+				if err != nil {
+					return err
+				}
+				return a.printAccess(out)
+			})
+		},
+	}}
+}
+
+// setAccess fails unless every node with internal ports applies the change.
+func (a *app) setAccess(cmd *cobra.Command, in api.NetworkAccessIn) error {
+	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+		isPending := func(n api.NodeAccess) bool { return n.Pending && len(n.Ports) > 0 }
+		out, err := api.NetworkAccessSet.Do(ctx, client, in)
+		if slices.ContainsFunc(out.Nodes, isPending) {
+			fmt.Fprintln(a.stderr, "waiting for the hosts to apply the change")
+		}
+		deadline := time.Now().Add(accessTimeout)
+		for err == nil && slices.ContainsFunc(out.Nodes, isPending) && time.Now().Before(deadline) && backoff.Sleep(ctx, 250*time.Millisecond) {
+			out, err = api.NetworkAccessShow.Do(ctx, client, api.None{})
+		}
+		if err != nil {
+			return err
+		}
+		if err := a.printAccess(out); err != nil {
+			return err
+		}
+		for _, n := range out.Nodes {
+			if len(n.Ports) > 0 && (n.Pending || n.Problem != "") {
+				return &api.Error{
+					Code: api.CodeConflict, Message: "the change is stored, but " + n.Node + " has not applied it: " + cmp.Or(n.Problem, "its host has not responded"),
+					Remedy: "check mesh node show " + n.Node + "; the host applies the change as soon as it can",
+				}
+			}
+		}
+		return nil
+	})
+}
+
+func (a *app) printAccess(out api.NetworkAccess) error {
+	return a.printResult(out, func() {
+		if out.Closed {
+			fmt.Fprintln(a.stdout, "the internal ports are closed, except to nodes and allowed addresses")
+		} else {
+			fmt.Fprintln(a.stdout, "the internal ports are open; close them with mesh network close")
+		}
+		fmt.Fprintf(a.stdout, "allowed: %s\n\n", cmp.Or(strings.Join(out.Allowed, " "), "none"))
+		var rows [][]string
+		for _, n := range out.Nodes {
+			state := "current"
+			if n.Pending {
+				state = "pending"
+			}
+			ports := strings.Trim(fmt.Sprint(n.Ports), "[]")
+			rows = append(rows, []string{n.Node, cmp.Or(strings.Join(n.Sources, " "), "-"), cmp.Or(ports, "-"), cmp.Or(n.Problem, state)})
+		}
+		printTable(a.stdout, "no nodes", []string{"NODE", "ADMITTED FROM", "INTERNAL PORTS", "RULES"}, rows)
+	})
+}

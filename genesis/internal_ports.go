@@ -1,0 +1,33 @@
+package genesis
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/internal/firewall"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+func (in *Installer) startClosedFile() string {
+	return filepath.Join(in.layout().Host().State, firewall.StartClosedFile)
+}
+
+// closePortsUntilHandOver has the host close each server's port before the server first starts.
+func (in *Installer) closePortsUntilHandOver() error {
+	return fsutil.WriteFile(in.startClosedFile(), nil, 0o600)
+}
+
+// openPortsForOlderController undoes that for the controller in an earlier release's backup, which could admit no node.
+func (in *Installer) openPortsForOlderController(ctx context.Context, client api.Caller) error {
+	if !fsutil.Exists(in.startClosedFile()) {
+		return nil
+	}
+	_, err := api.NetworkAccessShow.Do(ctx, client, api.None{})
+	if refusal, found := errors.AsType[*api.Error](err); found && refusal.Code == api.CodeNotFound {
+		return os.RemoveAll(in.startClosedFile())
+	}
+	return err
+}

@@ -1,0 +1,45 @@
+package compose
+
+import (
+	"fmt"
+	"net/netip"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// plaintextSetting is the setting by which a provider shows that it has no TLS.
+const plaintextSetting = "public-plaintext"
+
+// sharedAddressSpace is not routed on the internet. Tailscale uses it.
+var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
+
+// checkPlaintext holds back a consumer that would send its password and data unencrypted to another node's public address.
+func (m Mesh) checkPlaintext(consumer Assignment, b Binding) []api.Blocked {
+	if !m.ClosedPorts || b.Node == consumer.Node {
+		return nil
+	}
+	declared, lacksTLS := m.On(b.Module, b.Node).Document.Settings[plaintextSetting]
+	if !lacksTLS {
+		return nil
+	}
+	address, _ := netip.ParseAddr(b.Host)
+	isPublic := address.IsGlobalUnicast() && !address.IsPrivate() && !sharedAddressSpace.Contains(address)
+	if crossesNAT := b.Host != m.index.nodes[b.Node].Address; !isPublic && !crossesNAT {
+		return nil
+	}
+	for _, provider := range m.index.assigned[b.Node] {
+		if provider.Module != b.Module {
+			continue
+		}
+		if settings, _ := resolveSettings(map[string]schema.Setting{plaintextSetting: declared}, provider.Settings); settings[plaintextSetting] == "true" {
+			return nil
+		}
+	}
+	return []api.Blocked{{
+		Module: consumer.Module, Reason: Unresolved,
+		Message: fmt.Sprintf("%s has no TLS, and %s would reach it at the public address %s", b.providerName(), consumer.Node, b.Host),
+		Remedy: fmt.Sprintf("run %s on %s; or, if you trust the network between them: mesh assign %s --node %[2]s --set %[4]s=true",
+			consumer.Module, b.Node, b.Module, plaintextSetting),
+	}}
+}

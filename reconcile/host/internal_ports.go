@@ -1,0 +1,263 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"net/url"
+	"os"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/firewall"
+	"github.com/mesh-control/mesh/internal/firewall/netfilter"
+	"github.com/mesh-control/mesh/internal/protocol/databasetool"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/internal/bootguard"
+	"github.com/mesh-control/mesh/reconcile/internal/admission"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// policyFile holds the last [admission.Policy].
+const policyFile = "admission.json"
+
+// portGuard is the state of the rules that close the node's internal ports. Package firewall explains the design.
+type portGuard struct {
+	policy   atomic.Pointer[admission.Policy] // nil until a controller has sent one
+	status   atomic.Pointer[admission.Status]
+	forNodes atomic.Pointer[[]int] // see [firewall.Status.ForNodes]
+	rejected atomic.Bool           // the controller does not accept the node's identity
+
+	mu          sync.Mutex // serialises changes of the rules
+	servers     []firewall.Server
+	saved       *firewall.Guard // for the next boot
+	savedPolicy *admission.Policy
+}
+
+// publicPorts are never closed, whichever module declares them.
+var publicPorts = []uint16{22, 80, 443}
+
+// internalServers returns the servers that only the mesh needs. It leaves out a published port that isForeign.
+func internalServers(resources []schema.Resource, node netip.Addr, isForeign func(firewall.Server) bool) (servers []firewall.Server) {
+	add := func(address netip.Addr, port uint16, published bool) {
+		s := firewall.Server{Address: address.Unmap(), Port: port}
+		if s.Address.IsUnspecified() {
+			s.Address = netip.Addr{}
+		}
+		isWanted := port != 0 && !address.IsLoopback() && !slices.Contains(publicPorts, port) && !slices.Contains(servers, s)
+		if isWanted && (!published || !isForeign(s)) {
+			servers = append(servers, s)
+		}
+	}
+	for _, r := range resources {
+		switch module := schema.ModuleOf(r.ID); {
+		case module == "foundation" && r.Health != nil:
+			checked, _ := netip.ParseAddrPort(r.Health.TCP) // on loopback, but the server also listens on the node's address
+			add(node, checked.Port(), false)
+		case module == "catalogue":
+			for _, server := range nodeServers(r) {
+				add(server.Addr(), server.Port(), false)
+			}
+		case slices.Contains(admission.ServerModules, module), r.Env[databasetool.Variable] != "":
+			for _, p := range r.Ports {
+				if address, _ := netip.ParseAddr(p.Address); p.Published().Protocol == "tcp" {
+					add(address, uint16(p.Published().Host), true)
+				}
+			}
+		}
+	}
+	slices.SortFunc(servers, func(a, b firewall.Server) int {
+		return cmp.Or(cmp.Compare(a.Port, b.Port), a.Address.Compare(b.Address))
+	})
+	return servers
+}
+
+// controllerServers returns the controller, if the node runs one.
+func controllerServers(resources []schema.Resource, node netip.Addr) (servers []firewall.Server) {
+	for _, r := range resources {
+		if schema.ModuleOf(r.ID) != "controller" || r.Health == nil {
+			continue
+		}
+		if check, err := url.Parse(r.Health.HTTP); err == nil {
+			if server, err := netip.ParseAddrPort(check.Host); err == nil {
+				servers = append(servers, firewall.Server{Address: node, Port: server.Port()})
+			}
+		}
+	}
+	return slices.Compact(servers)
+}
+
+func destinationOf(s firewall.Server) netfilter.Destination {
+	return netfilter.Destination{Address: s.Address, Port: firewall.Port{Protocol: "tcp", Number: int(s.Port)}}
+}
+
+func (h *Host) nodesChain() netfilter.Chain { return netfilter.ChainOf(h.layout.State + " nodes") }
+
+// loadPortGuard restores the stored rules, in case nothing has done so during the boot.
+func (h *Host) loadPortGuard() {
+	if !h.cfg.Succession {
+		return
+	}
+	g := &h.ports
+	var policy admission.Policy
+	if err := files.ReadJSON(h.layout.statePath(policyFile), &policy); err == nil {
+		g.savedPolicy = &policy
+		g.policy.Store(&policy)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		h.log.Warn("failed to read the admitted addresses; the controller will send them again", "error", err)
+	}
+	guard, err := netfilter.RestoreGuard(h.layout.State)
+	if err != nil {
+		h.log.Warn("failed to restore the rules for the internal ports", "error", err)
+	}
+	g.servers = guard.Servers
+	if g.savedPolicy == nil && len(guard.Admitted) > 0 {
+		g.policy.Store(&admission.Policy{Closed: true, Admitted: guard.Admitted})
+	}
+}
+
+// handleAdmission applies a policy from the controller.
+func (h *Host) handleAdmission(ctx context.Context, order command.Order) (any, error) {
+	var policy admission.Policy
+	if err := command.Decode(order.Payload, &policy); err != nil {
+		return nil, err
+	}
+	h.ports.mu.Lock()
+	if current := h.ports.policy.Load(); current == nil || current.Version <= policy.Version {
+		h.ports.policy.Store(&policy)
+	}
+	h.ports.mu.Unlock()
+	h.guardPorts(ctx, true)
+	return nil, nil
+}
+
+// guardPorts brings the rules for the internal ports up to date. Unless verify is set, it runs iptables only if the servers have changed.
+func (h *Host) guardPorts(ctx context.Context, verify bool) {
+	if !h.cfg.Succession { // the host runs inside another program, such as a test
+		return
+	}
+	g := &h.ports
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	// The kernel interrupts a listing when a container starts.
+	interfaces, err := netfilter.ReadInterfaces()
+	for tries := 0; err != nil && tries < 5 && backoff.Sleep(ctx, 20*time.Millisecond); tries++ {
+		interfaces, err = netfilter.ReadInterfaces()
+	}
+	if err != nil {
+		h.log.Warn("failed to update the rules for the internal ports", "error", err)
+		return
+	}
+	node, _ := netip.ParseAddr(h.cfg.Address)
+	resources, previous := h.wantedResources(), g.servers
+	isLocalOnly := func(s firewall.Server) bool { return interfaces.IsLocalOnly(s.Address) }
+	g.servers = slices.DeleteFunc(internalServers(resources, node, func(s firewall.Server) bool {
+		return !isLocalOnly(s) && !slices.Contains(previous, s) && (h.engine == nil || h.isForeignPort(ctx, destinationOf(s)))
+	}), isLocalOnly)
+	forNodes := slices.DeleteFunc(slices.Concat(g.servers, controllerServers(resources, node)), isLocalOnly)
+
+	policy := h.currentPolicy()
+	err = h.enforceGuard(policy.Closed, firewall.Guard{Servers: g.servers, Admitted: policy.Admitted, ForeignBridges: interfaces.ForeignBridges})
+	if verify || !slices.Equal(previous, g.servers) {
+		h.allowNodes(ctx, policy.Admitted, forNodes)
+	}
+	status := admission.Status{Version: policy.Version, Digest: policy.Digest(), Serves: len(forNodes) > 0}
+	if status.LocalOnly = !status.Serves && (!node.IsValid() || interfaces.IsLocalOnly(node)); !status.LocalOnly {
+		status.Addresses = interfaces.Outer[:min(len(interfaces.Outer), admission.MaxAddresses)]
+	}
+	for _, s := range g.servers {
+		status.Ports = slices.Compact(append(status.Ports, s.Port))
+	}
+	h.setAdmissionStatus(status, errors.Join(err, h.savePolicy()))
+}
+
+func (h *Host) currentPolicy() admission.Policy {
+	if policy := h.ports.policy.Load(); policy != nil {
+		return *policy
+	}
+	_, err := os.Stat(h.layout.statePath(firewall.StartClosedFile))
+	return admission.Policy{Closed: err == nil}
+}
+
+func (h *Host) setAdmissionStatus(status admission.Status, problem error) {
+	if pathErr, found := errors.AsType[*fs.PathError](problem); found {
+		problem = fmt.Errorf("save the rules for the next boot: %w", pathErr.Err) // a temporary file's name would change every report
+	}
+	if problem != nil {
+		status.Problem = problem.Error()
+	}
+	if reflect.DeepEqual(&status, h.ports.status.Swap(&status)) {
+		return
+	}
+	if problem != nil {
+		h.log.Warn("the internal ports may be open", "error", problem)
+	}
+	trySignal(h.reportDue)
+}
+
+// enforceGuard changes the rules before it saves them, so that a full disk does not delay them.
+func (h *Host) enforceGuard(closed bool, guard firewall.Guard) error {
+	switch {
+	case !closed, len(guard.Servers) == 0:
+		return h.removeGuard()
+	case h.cfg.LeaveFirewall:
+		return errors.Join(errors.New("leaveFirewall is set in the host's configuration"), h.removeGuard())
+	}
+	if err := netfilter.GuardTableOf(h.layout.State).Enforce(guard); err != nil {
+		return err
+	}
+	if reflect.DeepEqual(&guard, h.ports.saved) {
+		return nil
+	}
+	if err := errors.Join(netfilter.SaveGuard(h.layout.State, guard), bootguard.Install(h.layout.Root)); err != nil {
+		return err
+	}
+	h.ports.saved = &guard
+	return nil
+}
+
+func (h *Host) removeGuard() error {
+	h.ports.saved = nil
+	return errors.Join(netfilter.RemoveGuard(h.layout.State), bootguard.Remove(h.layout.Root))
+}
+
+func (h *Host) savePolicy() error {
+	policy := h.ports.policy.Load()
+	if policy == h.ports.savedPolicy {
+		return nil
+	}
+	if err := files.WriteJSON(h.layout.statePath(policyFile), policy); err != nil {
+		return err
+	}
+	h.ports.savedPolicy = policy
+	return os.RemoveAll(h.layout.statePath(firewall.StartClosedFile))
+}
+
+// allowNodes lets the admitted machines through a default-deny firewall. If that fails, mesh doctor prints the rules to add.
+func (h *Host) allowNodes(ctx context.Context, admitted []netip.Prefix, servers []firewall.Server) {
+	var ports []int
+	var err error
+	if len(admitted) > 0 && !h.cfg.LeaveFirewall {
+		var destinations []netfilter.Destination
+		for _, s := range servers {
+			destinations, ports = append(destinations, destinationOf(s)), append(ports, int(s.Port))
+		}
+		err = h.nodesChain().AllowFrom(ctx, admitted, destinations)
+	} else if previous := h.ports.forNodes.Load(); previous == nil || *previous != nil {
+		err = h.nodesChain().Remove(ctx)
+	}
+	if err != nil {
+		h.log.Warn("failed to let other nodes through the firewall", "error", err)
+		h.ports.forNodes.Store(nil)
+		return
+	}
+	h.ports.forNodes.Store(&ports)
+}

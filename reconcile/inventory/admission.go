@@ -1,0 +1,236 @@
+package inventory
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/failover"
+	"github.com/mesh-control/mesh/internal/firewall"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/admission"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	workAdmission     = "inventory.admission"
+	admissionInterval = 30 * time.Second
+	policyLifetime    = 10 * time.Minute // how long a policy waits for a host to connect
+	lookupTimeout     = 3 * time.Second
+)
+
+// accessState is everything that the hosts' policies depend on. Package admission explains the exchange.
+type accessState struct {
+	common  admission.Policy // without Admitted
+	allowed []netip.Prefix
+	nodes   []nodeAccess
+}
+
+type nodeAccess struct {
+	compose.Node
+	status   *admission.Status // nil for an older host
+	source   string
+	resolved []string
+	// brokerSource is the local address of the host's connection to the broker, which older hosts report too.
+	brokerSource        string
+	sentDigest, command string
+	unconfirmed         bool // it has reported well after the policy was sent
+}
+
+func arePortsClosed(ctx context.Context, q Queryer) (closed bool, _ error) {
+	if err := q.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM mesh.open_ports)`).Scan(&closed); err != nil {
+		return false, fmt.Errorf("read whether the internal ports are closed: %w", err)
+	}
+	return closed, nil
+}
+
+func (i *Inventory) readAccess(ctx context.Context, tx pgx.Tx) (s accessState, err error) {
+	if s.common.Closed, err = arePortsClosed(ctx, tx); err != nil {
+		return s, err
+	}
+	if own := i.config.Joining.Controller; own != "" {
+		token, err := i.newToken(ctx, tx, "", nil)
+		if err != nil {
+			return s, err
+		}
+		s.common.Fingerprint, s.common.Controllers = token.Fingerprint, failover.Addresses(own, token.Addresses)
+		slices.Sort(s.common.Controllers) // replicated controllers must compute the same digest
+	}
+	if err := tx.QueryRow(ctx, `SELECT ARRAY(SELECT network FROM mesh.allowed_sources ORDER BY network)`).Scan(&s.allowed); err != nil {
+		return s, fmt.Errorf("list the allowed addresses: %w", err)
+	}
+	rows, _ := tx.Query(ctx, `
+SELECT n.name, n.address, n.public_address, n.remote, r.body->'inventory'->$1, coalesce(r.body->'inventory'->$2->>'address', ''),
+  coalesce(a.source, ''), a.resolved, coalesce(a.sent_digest, ''), coalesce(a.command, ''), (r.received_at > a.sent_at + interval '5 seconds') IS TRUE
+FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name LEFT JOIN mesh.admissions a ON a.node = n.name ORDER BY n.name`,
+		admission.InventoryKey, schema.InventoryMachine)
+	s.nodes, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (n nodeAccess, err error) {
+		var status []byte
+		err = row.Scan(&n.Name, &n.Address, &n.PublicAddress, &n.Remote, &status, &n.brokerSource, &n.source, &n.resolved, &n.sentDigest, &n.command, &n.unconfirmed)
+		if json.Unmarshal(status, &n.status) != nil { // one node's malformed report must not lock out the others
+			n.status = nil
+		}
+		return n, err
+	})
+	if err != nil {
+		return s, fmt.Errorf("read the nodes' source addresses: %w", err)
+	}
+	return s, nil
+}
+
+// sources returns the addresses from which a node may connect. If its packets cross NAT, its private addresses are left out: on the
+// other side they belong to other machines.
+func (n nodeAccess) sources(crossesNAT bool) (sources []netip.Prefix) {
+	local := parseAddresses(n.Address, n.brokerSource)
+	if n.status != nil && len(n.status.Addresses) > 0 { // the recorded address may have passed to another machine
+		local = append(parseAddresses(n.brokerSource), n.status.Addresses[:min(len(n.status.Addresses), admission.MaxAddresses)]...)
+	}
+	local = slices.DeleteFunc(local, func(a netip.Addr) bool { return crossesNAT && a.IsPrivate() })
+	for _, address := range slices.Concat(local, parseAddresses(n.PublicAddress, n.source), parseAddresses(n.resolved...)) {
+		if address.IsGlobalUnicast() {
+			sources = append(sources, firewall.Single(address))
+		}
+	}
+	return firewall.Disjoint(sources)
+}
+
+// parseAddresses skips host names.
+func parseAddresses(texts ...string) (addresses []netip.Addr) {
+	for _, text := range texts {
+		if address, err := netip.ParseAddr(text); err == nil {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses
+}
+
+// outdatedPolicy returns the policy that a node's host needs, if it has reported another.
+func (s accessState) outdatedPolicy(server nodeAccess) (_ admission.Policy, outdated bool) {
+	policy := s.common
+	if server.status == nil || server.status.LocalOnly {
+		return policy, false
+	}
+	if policy.Closed && server.status.Serves {
+		admitted := slices.Clone(s.allowed)
+		for _, client := range s.nodes {
+			admitted = append(admitted, client.sources(server.AddressFrom(client.Node) != server.Address)...)
+		}
+		policy.Admitted = firewall.Disjoint(admitted)
+	}
+	return policy, policy.Digest() != server.status.Digest
+}
+
+func enqueueAdmission(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
+	return c.Work.Enqueue(ctx, tx, workAdmission, "all", time.Time{})
+}
+
+// noticeAdmissionStatus schedules syncAdmission when a host's status has changed.
+func noticeAdmissionStatus(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+	status := report.Inventory[admission.InventoryKey]
+	if status == nil {
+		return nil
+	}
+	changed, err := tx.Exec(ctx, `
+INSERT INTO mesh.admissions AS a (node, status) VALUES ($1, $2)
+ON CONFLICT (node) DO UPDATE SET status = $2, sent_digest = '' WHERE a.status IS DISTINCT FROM $2`, report.Node, status)
+	if err != nil {
+		return fmt.Errorf("store the admission status of node %s: %w", report.Node, err)
+	}
+	if changed.RowsAffected() == 0 {
+		return nil
+	}
+	return enqueueAdmission(ctx, c, tx)
+}
+
+// syncAdmission sends the hosts their policies. It looks up host names afterwards, so that slow DNS does not delay a join.
+func (i *Inventory) syncAdmission(ctx context.Context, run *extension.Run, _ string) (string, error) {
+	var s accessState
+	err := run.Tx(ctx, func(tx pgx.Tx) (err error) {
+		s, err = i.readAccess(ctx, tx)
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	for _, n := range s.nodes {
+		if policy, outdated := s.outdatedPolicy(n); outdated && (n.unconfirmed || n.sentDigest != policy.Digest()) {
+			err = errors.Join(err, run.Tx(ctx, func(tx pgx.Tx) error { return sendPolicy(ctx, run.Context, tx, n, policy) }))
+		}
+	}
+	if slices.ContainsFunc(s.nodes, func(n nodeAccess) bool { return n.status != nil && n.status.Serves }) {
+		err = errors.Join(err, resolvePublicNames(ctx, run, s.nodes))
+	}
+	return extension.Done, err
+}
+
+// sendPolicy replaces any policy that is still queued for the node.
+func sendPolicy(ctx context.Context, c *extension.Context, tx pgx.Tx, n nodeAccess, policy admission.Policy) error {
+	// Lock the node first, as its reports do.
+	if _, err := tx.Exec(ctx, `SELECT FROM mesh.nodes WHERE name = $1 FOR NO KEY UPDATE`, n.Name); err != nil {
+		return fmt.Errorf("lock node %s: %w", n.Name, err)
+	}
+	if err := c.Commands.Cancel(ctx, tx, n.command); err != nil {
+		return err
+	}
+	now := c.Clock.Now()
+	policy.Version = max(n.status.Version+1, now.UnixMilli())
+	id, err := c.Commands.Enqueue(ctx, tx, extension.Command{
+		Node: n.Name, Kind: admission.Update.Name, Payload: policy, By: "extension internal-ports", NotAfter: now.Add(policyLifetime),
+	})
+	if err != nil {
+		return err
+	}
+	_, err = tx.Exec(ctx, `UPDATE mesh.admissions SET sent_digest = $2, command = $3, sent_at = mesh.mesh_now() WHERE node = $1`, n.Name, policy.Digest(), id)
+	if err != nil {
+		return fmt.Errorf("record the admission policy of node %s: %w", n.Name, err)
+	}
+	return nil
+}
+
+// resolvePublicNames stores the addresses of the nodes' public host names.
+func resolvePublicNames(ctx context.Context, run *extension.Run, nodes []nodeAccess) (err error) {
+	resolved := make([][]string, len(nodes))
+	var lookups sync.WaitGroup
+	for i, n := range nodes {
+		if n.PublicAddress != "" && parseAddresses(n.PublicAddress) == nil {
+			lookups.Go(func() { resolved[i] = n.resolve(ctx) })
+		}
+	}
+	lookups.Wait()
+	for i, n := range nodes {
+		if slices.Equal(resolved[i], n.resolved) {
+			continue
+		}
+		err = errors.Join(err, run.Tx(ctx, func(tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, `
+INSERT INTO mesh.admissions (node, resolved) VALUES ($1, coalesce($2::text[], '{}')) ON CONFLICT (node) DO UPDATE SET resolved = excluded.resolved`,
+				n.Name, resolved[i])
+			if err != nil {
+				return fmt.Errorf("store the public addresses of node %s: %w", n.Name, err)
+			}
+			return enqueueAdmission(ctx, run.Context, tx)
+		}))
+	}
+	return err
+}
+
+// resolve returns the previous addresses if the lookup fails, so that an outage of DNS disconnects no node.
+func (n nodeAccess) resolve(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	found, err := net.DefaultResolver.LookupHost(ctx, n.PublicAddress)
+	if err != nil {
+		return n.resolved
+	}
+	slices.Sort(found)
+	return found[:min(len(found), admission.MaxAddresses)]
+}
