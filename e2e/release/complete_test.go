@@ -64,7 +64,7 @@ func TestAirGappedMeshUpgradesFromCompletePackageWithoutCompiling(t *testing.T) 
 	}
 	for command, want := range map[string]string{
 		"mesh-genesis verify --dir /srv/mesh": "ok    controller",
-		"mesh explain controller":             "verified",
+		"mesh trace controller":               "verified",
 		"mesh build postgres --verify":        "provisioner matches the stored digest",
 	} {
 		if out := m.shell(command + " || true"); !strings.Contains(out, want) {
