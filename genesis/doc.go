@@ -63,6 +63,8 @@
 //   - Its images come from unpacked Debian packages and Go's official release, which scripts/sysroot downloads.
 //     Nothing unpacked is run, so one machine builds both architectures without emulation, and the build machine's
 //     own CAs stay out of a release.
+//   - Go, its modules and the optional images are in the package mesh-genesis-complete. Without it, the mesh downloads them
+//     by digest on first use; see packages internal/split and registry.
 //   - A package does not imply --offline. On a connected machine, postgres:15 must mean the public image.
 //
 // # Upgrading
@@ -73,6 +75,9 @@
 // mesh-genesis upgrade --apply runs the same mesh commands as an operator would, so there is one implementation of
 // builds and pushes, and any step can be repeated by hand. It stores no state: a step that is done finds nothing to
 // change.
+//
+// A module whose programs are in the package is built by the installer instead, as in an installation, and recorded in the
+// database. The running builder cannot do that: it is of the earlier release.
 //
 // It pushes nodes and does not deploy modules, because the first release's controller cannot deploy. A push applies all
 // of a node's pending changes, so the upgrade refuses to start while other modules have any.
