@@ -61,7 +61,7 @@ func checkCertificateExpiry(ctx context.Context, config Config, pool *store.Pool
 // newMonitoring returns the monitoring extension, with access to the control plane's certificates.
 func newMonitoring(config Config, pool *store.Pool) *monitoring.Monitoring {
 	return monitoring.New(monitoring.Config{
-		MetricsAuth: config.MetricsAuth, IngressToken: config.newSecretStore().Issuer().MetricsToken,
+		MetricsAuth: config.MetricsAuth, CurrentIssuer: config.newSecretStore().CurrentIssuer,
 		Chain: func() ([]*x509.Certificate, error) {
 			if len(config.Certificate) == 0 {
 				return nil, &api.Error{Code: api.CodeUnsupported, Message: "the controller has no certificate"}

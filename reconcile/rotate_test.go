@@ -89,15 +89,3 @@ func TestRotateCredentialUpdatesConsumerAndProvider(t *testing.T) {
 		t.Errorf("secrets = %+v, want shop's credential from postgres@n1", listed)
 	}
 }
-
-func TestRotateRejectsRegistryToken(t *testing.T) {
-	m := newMesh(t)
-	m.addNode("n1")
-	m.recordBuilds(newManifest("builder", "1", func(m *schema.Manifest) {
-		m.Requires = []schema.Requirement{{Name: "artifact-store"}}
-		m.Secrets = map[string]string{"artifact-store": "/etc/builder/store.json"}
-	}))
-	m.assign("builder", "n1")
-	expectAPIError(m, api.SecretRotate, api.SecretRotateIn{Module: "builder", Name: "artifact-store", Node: "n1"},
-		api.CodeConflict, "is a signed token", "docs/guides/secrets.md")
-}

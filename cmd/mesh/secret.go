@@ -91,6 +91,12 @@ func (a *app) secretRotateCommand() *cobra.Command {
 				if in.Node != "" {
 					next = "mesh push " + strings.Join(out.Nodes, " ")
 				}
+				switch in.Module + " " + in.Name {
+				case "postgres tls": // its consumers change too
+					next = "mesh push " + strings.Join(out.Nodes, " ")
+				case "catalogue git-server", "ingress metrics-token": // read at startup
+					next = "mesh push " + strings.Join(out.Nodes, " ") + " && mesh restart " + in.Module
+				}
 				fmt.Fprintf(a.stdout, "rotated secret %s of %s; deploy it with: %s\n", in.Name, in.Module, next)
 			})
 		},

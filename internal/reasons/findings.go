@@ -17,6 +17,7 @@ var Findings = Group{
 		{"node.address", "error: the first node's machine has lost the mesh's address", "mesh-genesis repair --dir DIR on that machine"},
 		{"node.cloned", "error: two machines share one identity", "mesh node invite NODE --rejoin"},
 		{"broker.connection", "error: the controller cannot use the broker", "check the broker's log"},
+		{"registry.revocations", "a registry has not accepted the list of revoked tokens", "start or upgrade the registry"},
 		{"catalogue.silent", "error: the catalogue is not polling repositories", "mesh logs catalogue"},
 		{"builds.no-builder", "builds are queued and no builder is connected", "mesh why builder, or add a builder"},
 		{"backup.old", "the mesh's last backup is over eight days old; a mesh without any backup gets no warning", "mesh backup -o FILE"},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/issuer"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -24,7 +25,7 @@ const (
 
 func (b *Builds) issueGitAccess(ctx context.Context, c *extension.MethodContext, _ api.None) (api.GitAccess, error) {
 	out := api.GitAccess{Servers: []string{}, Expires: time.Now().Add(operatorGitTokenLifetime).UTC().Truncate(time.Second)}
-	access, err := b.config.Secrets.Issuer().GitAccess()
+	access, err := b.gitAccess(ctx, c.Tx)
 	if err != nil {
 		return out, err
 	}
@@ -49,7 +50,7 @@ func (b *Builds) gitCredentialsByBuilder(ctx context.Context, q inventory.Querye
 	if !builtIn {
 		return repositoryCredentialsByBuilder(ctx, q, url)
 	}
-	access, err := b.config.Secrets.Issuer().GitAccess()
+	access, err := b.gitAccess(ctx, q)
 	if err != nil {
 		return nil, false, err
 	}
@@ -59,4 +60,12 @@ func (b *Builds) gitCredentialsByBuilder(ctx context.Context, q inventory.Querye
 	}
 	sealed, err := sealToBuilders(ctx, q, pki.RepositoryCredential, url, plaintext)
 	return sealed, true, err
+}
+
+func (b *Builds) gitAccess(ctx context.Context, q inventory.Queryer) (issuer.GitAccess, error) {
+	current, err := b.config.Secrets.CurrentIssuer(ctx, q, issuer.GitSecretName)
+	if err != nil {
+		return issuer.GitAccess{}, err
+	}
+	return current.GitAccess()
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/protocol/revocation"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -161,6 +162,9 @@ func (i *Inventory) deleteNodeAndBrokerAccounts(ctx context.Context, c *extensio
 	}
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.invitations WHERE node = $1`, name); err != nil {
 		return fmt.Errorf("delete the invitation for node %s: %w", name, err)
+	}
+	if err := RevokeTokens(ctx, c, tx, revocation.AllModules, name); err != nil {
+		return err
 	}
 	if err := c.Project(ctx, tx, "inventory"); err != nil {
 		return err

@@ -19,7 +19,7 @@ var ErrNone = errors.New("the mesh uses no registry yet")
 var repositoryPatterns = []string{"modules/*", "carried/*"}
 
 // Token returns a token that allows pulling from all of the mesh's registries and, if allowPush is set,
-// pushing modules. The token is valid until the signing key changes, so nodes can pull while no controller is
+// pushing modules. The token is valid until it is revoked, so nodes can pull while no controller is
 // running.
 func Token(key ed25519.PrivateKey, subject string, allowPush bool) string {
 	pull := []string{registry.ActionPull}

@@ -9,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
@@ -43,7 +44,12 @@ func (r *Registries) Extension() extension.Extension {
 		Requires:     []string{"inventory", "secrets", "delivery"},
 		Migrations:   store.Embedded(migrationFiles, "registries"),
 		AfterRestore: deleteRegistryCopyRecords,
+		SelfCheck:    checkRevocations,
 		Reconcilers: []extension.Reconciler{
+			{
+				Name: inventory.RevocationWork, ShardBy: extension.ShardNone, Run: r.sendRevocations,
+				Periodic: []extension.Periodic{{Key: inventory.RevocationWork, Every: revokeInterval}},
+			},
 			{Name: workCopy, ShardBy: extension.ShardNone, Run: r.runRegistryCopy},
 			{Name: extension.FollowKind, ShardBy: extension.ShardNone, Run: r.copyPublishedModule},
 		},

@@ -74,7 +74,7 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient rec
 		return nil, err
 	}
 	after := credentialRow{provider: binding.Module, providerNode: binding.Node, variant: variant, version: max(before.version, last) + 1}
-	if err := s.sealNewLogin(&after, recipient, provider, consumer, binding); err != nil {
+	if err := s.sealNewLogin(ctx, tx, &after, recipient, provider, consumer, binding); err != nil {
 		return nil, err
 	}
 	if err := upsertCredential(ctx, tx, consumer, recipient.node, binding.Provision, after); err != nil {
@@ -108,7 +108,9 @@ SELECT EXISTS (SELECT FROM mesh.databases WHERE (module, provision, provider, no
 
 // sealNewLogin generates a password, and sets the row's credential and grant. Each version of a shared login
 // has its own user name, so that it can be valid beside its predecessor.
-func (s *Secrets) sealNewLogin(row *credentialRow, recipient, provider recipientNode, consumer string, binding compose.Binding) (err error) {
+func (s *Secrets) sealNewLogin(
+	ctx context.Context, tx pgx.Tx, row *credentialRow, recipient, provider recipientNode, consumer string, binding compose.Binding,
+) (err error) {
 	grant := schema.Grant{
 		Schema: schema.Version, Consumer: consumer, Node: recipient.node, Provision: binding.Provision,
 		User: compose.AccountName(consumer, recipient.node, 0), Password: generateSecret(), Database: binding.Access.Database,
@@ -124,7 +126,7 @@ func (s *Secrets) sealNewLogin(row *credentialRow, recipient, provider recipient
 	if binding.Module == optionalproviders.Redis {
 		credential.Database = "0" // clients expect a number, and the login selects the server
 	}
-	if err := s.setConnectionURL(&credential, binding); err != nil {
+	if err := s.setConnectionURL(ctx, tx, &credential, binding); err != nil {
 		return err
 	}
 	if row.credential, err = s.sealAsJSON(recipient, consumer, "credential."+binding.Provision, row.version, credential); err != nil {
@@ -163,7 +165,9 @@ func (s *Secrets) ensureRegistryCredential(
 	if same && before.variant == variant && before.credential.Recipient == recipient.fingerprint {
 		return nil, nil
 	}
-	credential.Password = s.config.Token(consumer+"/"+recipient.node, slices.Contains(s.config.Pushes, consumer))
+	if credential.Password, err = s.issueRegistryToken(ctx, tx, consumer, recipient.node, slices.Contains(s.config.Pushes, consumer)); err != nil {
+		return nil, err
+	}
 	after := credentialRow{provider: binding.Module, providerNode: binding.Node, variant: variant, version: before.version + 1}
 	if after.credential, err = s.sealAsJSON(recipient, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
 		return nil, err

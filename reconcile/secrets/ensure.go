@@ -45,9 +45,6 @@ func (s *Secrets) EnsureAsPushed(ctx context.Context, tx pgx.Tx, mesh compose.Me
 	if result.ArtifactStore, err = s.ensureHostRegistryConfig(ctx, tx, recipient); err != nil {
 		return result, err
 	}
-	if result.DatabaseCA, err = s.issuer.DatabaseCA(); err != nil {
-		return result, err
-	}
 	adopted, err := adoptCredentials(ctx, tx, node)
 	if err == nil && len(adopted) > 0 {
 		err = inventory.LoadDatabases(ctx, tx, &mesh)
@@ -66,6 +63,11 @@ func (s *Secrets) EnsureAsPushed(ctx context.Context, tx pgx.Tx, mesh compose.Me
 		}
 	}
 	for _, placed := range compose.Resolve(mesh, node).Modules {
+		if placed.Bindings["postgresql"].TLS && result.DatabaseCA == "" {
+			if result.DatabaseCA, err = s.databaseCA(ctx, tx); err != nil {
+				return result, err
+			}
+		}
 		manifest, _ := mesh.Manifest(placed.Assignment)
 		own := manifest.Document.OwnSecrets
 		if placed.IsForeign() {

@@ -2,11 +2,13 @@ package secrets
 
 import (
 	"context"
+	"strconv"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/issuer"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -17,11 +19,11 @@ type issueFunc func(i *issuer.Issuer, node, address string) ([]byte, error)
 // modules declare these as ordinary generated secrets, because an older controller must be able to deploy them.
 func issuerOf(module, name string) issueFunc {
 	switch {
-	case module == "catalogue" && name == "git-server":
+	case module == "catalogue" && name == issuer.GitSecretName:
 		return func(i *issuer.Issuer, _, address string) ([]byte, error) {
 			return i.GitServerSecret(strings.Fields(address)...)
 		}
-	case (module == "postgres" || module == dbcluster.Module) && name == "tls":
+	case (module == "postgres" || module == dbcluster.Module) && name == issuer.DatabaseSecretName:
 		return func(i *issuer.Issuer, _, address string) ([]byte, error) {
 			return i.DatabaseSecret(strings.Fields(address)...)
 		}
@@ -31,7 +33,7 @@ func issuerOf(module, name string) issueFunc {
 		}
 	case module == dbcluster.Proxy && name == "access":
 		return func(i *issuer.Issuer, _, _ string) ([]byte, error) { return i.ClusterProxySecret() }
-	case module == schema.IngressModule && name == "metrics-token":
+	case module == schema.IngressModule && name == issuer.MetricsSecretName:
 		return func(i *issuer.Issuer, node, _ string) ([]byte, error) { return []byte(i.MetricsToken(node)), nil }
 	}
 	return nil
@@ -40,21 +42,33 @@ func issuerOf(module, name string) issueFunc {
 // issuedVariant marks a stored secret as issued for an address, which its certificate names.
 func issuedVariant(address string) string { return "issued for " + address }
 
-// Issuer returns the source of the mesh's derived CAs and tokens.
+// Issuer returns the source of the mesh's derived CAs and tokens before any rotation.
+//
+// Deprecated: Use [Secrets.CurrentIssuer].
 func (s *Secrets) Issuer() *issuer.Issuer { return s.issuer }
 
 // ensureIssuedSecret issues a secret unless the stored one was given, or matches the node's key and address.
 func (n *nodeSecrets) ensureIssuedSecret(ctx context.Context, module, name string, issue issueFunc) error {
 	row, _, err := readAndLockSecret(ctx, n.tx, n.recipient.node, module, name)
+	if err != nil {
+		return err
+	}
+	generation, err := readGeneration(ctx, n.tx, name)
+	if err != nil {
+		return err
+	}
 	variant := issuedVariant(n.recipient.address)
 	if module == schema.IngressModule { // a token names no address, and a public one must not restart the ingress
 		variant = issuedVariant(strings.Split(n.recipient.address, " ")[0])
 	}
-	upToDate := row.variant == variant && row.sealed.Recipient == n.recipient.fingerprint
-	if err != nil || row.origin == OriginGiven || upToDate {
-		return err
+	if generation > 0 {
+		variant += ", generation " + strconv.Itoa(generation)
 	}
-	value, err := issue(n.issuer, n.recipient.node, n.recipient.address)
+	upToDate := row.variant == variant && row.sealed.Recipient == n.recipient.fingerprint
+	if row.origin == OriginGiven || upToDate {
+		return nil
+	}
+	value, err := issue(n.issuer.Rotated(generation), n.recipient.node, n.recipient.address)
 	if err != nil {
 		return err
 	}
@@ -64,11 +78,11 @@ func (n *nodeSecrets) ensureIssuedSecret(ctx context.Context, module, name strin
 
 // setConnectionURL sets the credential's URL, and its CA if the provider uses TLS. The URL has sslmode=require,
 // because that is the strictest mode that every common driver accepts.
-func (s *Secrets) setConnectionURL(credential *schema.Credential, binding compose.Binding) (err error) {
+func (s *Secrets) setConnectionURL(ctx context.Context, q inventory.Queryer, credential *schema.Credential, binding compose.Binding) (err error) {
 	query := ""
 	if binding.TLS {
 		query = "?sslmode=require"
-		credential.CA, err = s.issuer.DatabaseCA()
+		credential.CA, err = s.databaseCA(ctx, q)
 	}
 	credential.URL = credential.ConnectionURL(binding.Provision) + query
 	return err

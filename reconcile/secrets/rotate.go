@@ -31,6 +31,11 @@ func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx
 	if err := s.rotateShared(ctx, tx, in.Module, in.Name); err != nil {
 		return out, fmt.Errorf("rotate secret %s of module %s: %w", in.Name, in.Module, err)
 	}
+	if issuerOf(in.Module, in.Name) != nil {
+		if out.Nodes, err = rotateIssuer(ctx, c, tx, in); err != nil {
+			return out, err
+		}
+	}
 	for _, in.Node = range slices.Sorted(maps.Keys(nodes)) {
 		rotated, err := s.rotateOnNode(ctx, c, tx, in, true)
 		if err != nil {
@@ -85,10 +90,12 @@ func (s *Secrets) rotateOnNode(
 		return out, sharedSecretError("rotate", in.Module, in.Name)
 	case declared.Shared:
 	case own && issuerOf(in.Module, in.Name) != nil:
-		return out, &api.Error{
-			Code:    api.CodeConflict,
-			Message: fmt.Sprintf("secret %q of %s is derived from the mesh's key: rotating it would not revoke the old one", in.Name, in.Module),
-			Remedy:  "after a leak, restrict access to the module's port; see docs/guides/secrets.md",
+		if !allNodes {
+			return out, &api.Error{
+				Code:    api.CodeConflict,
+				Message: fmt.Sprintf("secret %q of %s has one issuer: rotating it on one node would not revoke the old one", in.Name, in.Module),
+				Remedy:  fmt.Sprintf("omit --node: mesh secret rotate %s %s", in.Module, in.Name),
+			}
 		}
 	case own:
 		// Clearing the recipient key's fingerprint makes Ensure regenerate the secret, as if the node's
@@ -98,10 +105,8 @@ func (s *Secrets) rotateOnNode(
 	case !slices.Contains(compose.CredentialsUsed(document), in.Name):
 		return out, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("module %s has no secret %q", in.Module, in.Name), Remedy: "mesh secret ls"}
 	case bound && binding.Token:
-		return out, &api.Error{
-			Code:    api.CodeConflict,
-			Message: fmt.Sprintf("the credential of %s for %s is a signed token: rotating it would not revoke the old one", in.Module, in.Name),
-			Remedy:  "see docs/guides/secrets.md for the token's permissions",
+		if err = inventory.RevokeTokens(ctx, c, tx, in.Module, in.Node); err == nil {
+			err = expireCredential(ctx, tx, in)
 		}
 	case modules[at].AwaitsDatabase():
 		return out, &api.Error{
@@ -110,9 +115,7 @@ func (s *Secrets) rotateOnNode(
 	case !bound || binding.Grants == "":
 		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s has no password for %s on %s", in.Module, in.Name, in.Node), Remedy: "mesh secret ls"}
 	default:
-		// The variant column records the inputs that a credential was generated from. Clearing it makes
-		// Ensure regenerate the credential.
-		_, err = tx.Exec(ctx, `UPDATE mesh.credentials SET variant = '' WHERE consumer = $1 AND node = $2 AND provision = $3`, in.Module, in.Node, in.Name)
+		err = expireCredential(ctx, tx, in)
 	}
 	if err != nil {
 		return out, fmt.Errorf("rotate secret %s for module %s on node %s: %w", in.Name, in.Module, in.Node, err)
@@ -128,4 +131,10 @@ func (s *Secrets) rotateOnNode(
 		}
 	}
 	return out, nil
+}
+
+// expireCredential makes Ensure regenerate a credential, by clearing the record of the inputs that it was generated from.
+func expireCredential(ctx context.Context, tx pgx.Tx, in api.SecretRotateIn) error {
+	_, err := tx.Exec(ctx, `UPDATE mesh.credentials SET variant = '' WHERE consumer = $1 AND node = $2 AND provision = $3`, in.Module, in.Node, in.Name)
+	return err
 }

@@ -158,7 +158,11 @@ func (s *Secrets) ensureHostRegistryConfig(ctx context.Context, tx pgx.Tx, recip
 	}
 	if !found || before.variant != s.config.TokenKey || before.sealed.Recipient != recipient.fingerprint {
 		before.origin, before.variant = OriginGenerated, s.config.TokenKey
-		if err := s.storeSecretVersion(ctx, tx, recipient, before, []byte(s.config.Token("host/"+recipient.node, false))); err != nil {
+		token, err := s.issueRegistryToken(ctx, tx, "host", recipient.node, false)
+		if err != nil {
+			return nil, err
+		}
+		if err := s.storeSecretVersion(ctx, tx, recipient, before, []byte(token)); err != nil {
 			return nil, err
 		}
 		if before, _, err = readAndLockSecret(ctx, tx, recipient.node, compose.FoundationModule, schema.ConfigArtifactStore); err != nil {

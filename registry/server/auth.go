@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/protocol/revocation"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -16,6 +17,7 @@ import (
 // wrapped handler does no authorisation.
 type authHandler struct {
 	public    ed25519.PublicKey
+	revoked   *revocationList
 	next      http.Handler
 	store     *blobStore
 	collector *garbageCollector
@@ -37,6 +39,10 @@ func (g *authHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		registry.Refuse(w, http.StatusUnauthorized, "UNAUTHORIZED", "a bearer token issued by this mesh is required")
 		return
 	}
+	if g.revoked.revokes(claims.Subject) {
+		registry.Refuse(w, http.StatusForbidden, "DENIED", "the token of "+claims.Subject+" was revoked; a push of its node delivers a new one")
+		return
+	}
 	if r.URL.Path == "/v2/" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
 		g.next.ServeHTTP(w, r)
 		return
@@ -46,11 +52,14 @@ func (g *authHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			g.denyRequest(w, r, claims, "this registry")
 			return
 		}
-		if action == registry.ActionCollect {
+		switch action {
+		case registry.ActionCollect:
 			g.collector.ServeHTTP(w, r)
-			return
+		case revocation.Action:
+			g.revoked.ServeHTTP(w, r)
+		default:
+			g.next.ServeHTTP(w, r)
 		}
-		g.next.ServeHTTP(w, r)
 		return
 	}
 	repository, ok := requestRepository(r)
@@ -78,7 +87,7 @@ func (g *authHandler) denyRequest(w http.ResponseWriter, r *http.Request, claims
 }
 
 // requiredRegistryWideAction returns the permission that r needs if it acts on the whole registry, and ""
-// otherwise. The two such requests are listing all repositories and collecting garbage.
+// otherwise.
 func requiredRegistryWideAction(r *http.Request) string {
 	switch {
 	case r.URL.RawPath != "":
@@ -86,6 +95,8 @@ func requiredRegistryWideAction(r *http.Request) string {
 		return registry.ActionList
 	case r.URL.Path == registry.CollectPath && r.Method == http.MethodPost:
 		return registry.ActionCollect
+	case r.URL.Path == revocation.Path && r.Method == http.MethodPut:
+		return revocation.Action
 	}
 	return ""
 }

@@ -24,6 +24,7 @@ import (
 	"encoding/pem"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/issuer"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -39,8 +40,8 @@ type Config struct {
 	ServerExpiries func(context.Context) (map[string]time.Time, error)
 	// MetricsAuth makes the controller's own /metrics require a token too.
 	MetricsAuth bool
-	// IngressToken returns the token for the metrics of a node's ingress.
-	IngressToken func(node string) string
+	// CurrentIssuer returns the source of a derived secret, such as the token for an ingress's metrics.
+	CurrentIssuer func(ctx context.Context, q extension.Queryer, name string) (*issuer.Issuer, error)
 }
 
 // Monitoring is the extension's state in one controller.

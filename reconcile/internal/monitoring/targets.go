@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/issuer"
 	"github.com/mesh-control/mesh/internal/listen"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -34,6 +35,10 @@ type targetGroup struct {
 // readTargets lists the ingresses and containers whose last pushed definition serves metrics outside its node. It
 // includes unreachable nodes, so that Prometheus reports their targets as down.
 func (m *Monitoring) readTargets(ctx context.Context, q extension.Queryer) ([]targetGroup, error) {
+	tokens, err := m.config.CurrentIssuer(ctx, q, issuer.MetricsSecretName)
+	if err != nil {
+		return nil, err
+	}
 	rows, err := q.Query(ctx, `
 SELECT n.name, n.address, resource FROM mesh.nodes n
 CROSS JOIN LATERAL (SELECT body FROM mesh.declarations d WHERE d.node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) AS latest
@@ -48,7 +53,7 @@ ORDER BY n.name, resource->>'id'`, ingressServer)
 	var definition []byte
 	_, err = pgx.ForEachRow(rows, []any{&node, &address, &definition}, func() error {
 		if r := decodeOrZero[schema.Resource](definition); r.ID == ingressServer {
-			groups = append(groups, m.ingressTargets(node, address, r)...)
+			groups = append(groups, ingressTargets(node, address, tokens.MetricsToken(node), r)...)
 		} else {
 			groups = append(groups, containerTargets(node, address, r)...)
 		}
@@ -61,7 +66,7 @@ ORDER BY n.name, resource->>'id'`, ingressServer)
 }
 
 // ingressTargets identifies an ingress by "instance", because its own metrics use the labels "module" and "node".
-func (m *Monitoring) ingressTargets(node, address string, r schema.Resource) []targetGroup {
+func ingressTargets(node, address, token string, r schema.Resource) []targetGroup {
 	for _, arg := range r.Args {
 		listenAddress, found := strings.CutPrefix(arg, "--metrics=")
 		host, port, err := net.SplitHostPort(listenAddress)
@@ -73,7 +78,7 @@ func (m *Monitoring) ingressTargets(node, address string, r schema.Resource) []t
 		}
 		labels := map[string]string{"job": "mesh-ingress", "instance": node}
 		if slices.Contains(r.Args, "--metrics-auth=true") {
-			labels["__param_"+listen.TokenParameter] = m.config.IngressToken(node)
+			labels["__param_"+listen.TokenParameter] = token
 		}
 		return []targetGroup{{Targets: []string{net.JoinHostPort(host, port)}, Labels: labels}}
 	}

@@ -1,0 +1,55 @@
+package inventory
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/protocol/revocation"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// RevocationWork is the name and only key of the reconciler that sends the [TokenRevocations] to the registries.
+const RevocationWork = "registry.revoke"
+
+// RevokeTokens revokes the registry tokens that a module on a node has been issued so far.
+func RevokeTokens(ctx context.Context, c *extension.Context, tx pgx.Tx, module, node string) error {
+	_, err := tx.Exec(ctx, `
+INSERT INTO mesh.token_revocations AS r VALUES ($1, 1, mesh.mesh_now())
+ON CONFLICT (holder) DO UPDATE SET count = r.count + 1, unsent_since = coalesce(r.unsent_since, mesh.mesh_now())`, revocation.Holder(module, node))
+	if err != nil {
+		return fmt.Errorf("revoke the registry tokens on node %s: %w", node, err)
+	}
+	return c.Work.Enqueue(ctx, tx, RevocationWork, RevocationWork, time.Time{})
+}
+
+// TokenRevocations returns the number of revocations of the given holders, or else of all.
+func TokenRevocations(ctx context.Context, q Queryer, holders ...string) (counts map[string]int, _ error) {
+	err := q.QueryRow(ctx, `
+SELECT coalesce(jsonb_object_agg(holder, count), '{}') FROM mesh.token_revocations WHERE $1::text[] IS NULL OR holder = ANY($1)`, holders).Scan(&counts)
+	if err != nil {
+		return nil, fmt.Errorf("list the revoked registry tokens: %w", err)
+	}
+	return counts, nil
+}
+
+// MarkRevocationsSent records that the registries have a result of [TokenRevocations].
+func MarkRevocationsSent(ctx context.Context, tx pgx.Tx, counts map[string]int) error {
+	_, err := tx.Exec(ctx, `UPDATE mesh.token_revocations SET unsent_since = NULL WHERE unsent_since IS NOT NULL AND count = ($1::jsonb->>holder)::int`, counts)
+	if err != nil {
+		return fmt.Errorf("record that the registries know the revoked tokens: %w", err)
+	}
+	return nil
+}
+
+// UnsentRevocations returns the nodes with a token that was revoked longer ago than age, and that a registry may still accept.
+func UnsentRevocations(ctx context.Context, q Queryer, age time.Duration) (nodes []string, _ error) {
+	err := q.QueryRow(ctx, `
+SELECT array_agg(DISTINCT split_part(holder, '/', 2)) FROM mesh.token_revocations WHERE unsent_since < mesh.mesh_now() - $1::interval`, age).Scan(&nodes)
+	if err != nil {
+		return nil, fmt.Errorf("list the revocations that the registries lack: %w", err)
+	}
+	return nodes, nil
+}
