@@ -25,6 +25,7 @@ func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifac
 	if err != nil {
 		return nil, classifyPackError(err)
 	}
+	r.logBundleWarnings(s, b.Warnings...)
 	product, err := r.compileSiteOrProgram(ctx, s, b)
 	if err != nil {
 		return nil, addCGOHintToError(s, classifyCompileError(err))
@@ -35,7 +36,7 @@ func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifac
 	}
 	artifact.built.Platforms = []string{r.platform}
 	if s.Language != compile.Static {
-		artifact.built.Language, artifact.built.Toolchain = s.Language, r.versions[s.Language]
+		artifact.built.Language, artifact.built.Toolchain = s.Language, r.toolchains[s.Name].version
 	}
 	if product.Image != "" {
 		artifact.used = append(artifact.used, provenance.Image(product.Image, product.ImageDigest))
@@ -79,7 +80,7 @@ func (r *buildRun) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle
 	if err != nil {
 		return compile.Product{}, err
 	}
-	if series := cmp.Or(base.Version, compile.Series(s.Language, r.versions[s.Language])); b.Job.NeedsNewer(series) {
+	if series := cmp.Or(base.Version, compile.Series(s.Language, r.toolchains[s.Name].version)); b.Job.NeedsNewer(series) {
 		r.logBundleWarnings(s, fmt.Sprintf(`the project requires %s %s or newer, but will run on %s; set "base" to an image with a newer version`,
 			s.Language, b.Job.MinSeries, series))
 	}
@@ -96,9 +97,9 @@ func (r *buildRun) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle
 	}
 	if !sandboxed {
 		r.logBundleWarnings(s, b.Job.Warnings...)
-		return r.builder.Toolchains[s.Language].Compile(ctx, c)
+		return r.toolchains[s.Name].Compile(ctx, c)
 	}
-	image, err := r.toolchainImage(ctx, s.Language, r.toolchainPlatform(s))
+	image, err := r.toolchainImage(ctx, s, r.toolchainPlatform(s))
 	if err != nil {
 		return compile.Product{}, err
 	}
@@ -116,7 +117,7 @@ func (r *buildRun) shouldCompileInBuildKit(ctx context.Context, s plan.Step, j *
 	}
 	need := j.NeedsSandbox
 	if need == nil {
-		_, contained := r.builder.Toolchains[s.Language].(*toolchain.Container)
+		_, contained := r.toolchains[s.Name].Toolchain.(*toolchain.Container)
 		return contained && (s.Language != compile.Go || s.Artifact.CGO) && r.canGiveStepsNetworkAccess(ctx), nil
 	}
 	if r.builder.BuildKit == "" {
@@ -130,7 +131,7 @@ func (r *buildRun) shouldCompileInBuildKit(ctx context.Context, s plan.Step, j *
 }
 
 func (r *buildRun) compileInBuildKit(ctx context.Context, s plan.Step, c toolchain.Compilation, image toolchain.Image) (compile.Product, error) {
-	j, err := toolchain.PlanSandboxed(r.builder.Toolchains[s.Language], s.Language, c)
+	j, err := toolchain.PlanSandboxed(r.toolchains[s.Name].Toolchain, s.Language, c)
 	if err != nil {
 		return compile.Product{}, err
 	}

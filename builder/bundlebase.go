@@ -54,7 +54,7 @@ func (r *buildRun) setBaseImageInSpec(ctx context.Context, s plan.Step, spec *re
 	case compile.NeedsBase(s.Language):
 		// The bundle specifies no base image, so use the toolchain image. It contains the interpreter, and
 		// the shared libraries that the bundle's native code needs.
-		image, err := r.toolchainImage(ctx, s.Language, r.platform)
+		image, err := r.toolchainImage(ctx, s, r.platform)
 		if err != nil {
 			return err
 		}
@@ -76,10 +76,11 @@ func (r *buildRun) copyBaseImageToRegistry(ctx context.Context, s plan.Step) (st
 	return schema.RegistryName + "/" + stored.Repository + "@" + stored.Digest, nil
 }
 
-// toolchainImage returns the language's toolchain image. If the builder uses a locally installed toolchain,
+// toolchainImage returns a bundle's toolchain image. If the builder uses a locally installed toolchain,
 // it returns Docker Hub's official image of the same version.
-func (r *buildRun) toolchainImage(ctx context.Context, language, platform string) (image toolchain.Image, err error) {
-	switch c, contained := r.builder.Toolchains[language].(*toolchain.Container); {
+func (r *buildRun) toolchainImage(ctx context.Context, s plan.Step, platform string) (image toolchain.Image, err error) {
+	language := s.Language
+	switch c, contained := r.toolchains[s.Name].Toolchain.(*toolchain.Container); {
 	case contained && platform == nativePlatform:
 		return c.Pinned(), nil
 	case contained:
@@ -115,7 +116,7 @@ func (r *buildRun) inspectBaseImageRuntime(ctx context.Context, s plan.Step) (fo
 	if !s.AsImage || s.Base == "" || !compile.NeedsBase(s.Language) {
 		return found, nil
 	}
-	if c, ok := r.builder.Toolchains[s.Language].(*toolchain.Container); ok && c.Image == s.Base {
+	if c, ok := r.toolchains[s.Name].Toolchain.(*toolchain.Container); ok && c.Image == s.Base {
 		return found, nil
 	}
 	if found.reference, err = r.copyBaseImageToRegistry(ctx, s); err != nil {
@@ -141,7 +142,7 @@ func (r *buildRun) inspectBaseImageRuntime(ctx context.Context, s plan.Step) (fo
 			found.Version = cmp.Or(compile.Series(s.Language, version), found.Version)
 		}
 	}
-	if found.Version == compile.Series(s.Language, r.versions[s.Language]) {
+	if found.Version == compile.Series(s.Language, r.toolchains[s.Name].version) {
 		found.Version = ""
 	}
 	return found, nil

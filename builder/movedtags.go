@@ -98,7 +98,7 @@ func (r *buildRun) findChangedImage(ctx context.Context, m *schema.Manifest) (st
 func (r *buildRun) findChangedDefaultBase(ctx context.Context, m *schema.Manifest) (string, error) {
 	for _, name := range slices.Sorted(maps.Keys(m.Artifacts)) {
 		built := m.Artifacts[name]
-		c, contained := r.builder.Toolchains[built.Language].(*toolchain.Container)
+		c, contained := r.toolchains[name].Toolchain.(*toolchain.Container)
 		runsOnToolchain := built.Image != "" && built.Server == "" && compile.NeedsBase(built.Language) && r.module.Artifacts[name].Base == ""
 		if !contained || !runsOnToolchain || !built.RunsOn(nativePlatform) {
 			continue

@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/builder/internal/buildkit"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/recipe"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -41,7 +42,11 @@ func (r *buildRun) moduleCrossCompiles() bool {
 			return false
 		}
 	}
-	return r.onlyBuildsSites() || slices.Equal(slices.Collect(maps.Keys(r.versions)), []string{compile.Go})
+	onlyGo := len(r.versions) > 0
+	for key, version := range r.versions {
+		onlyGo = onlyGo && key == recipe.ToolchainKey(compile.Go, version)
+	}
+	return onlyGo || r.onlyBuildsSites()
 }
 
 func (r *buildRun) onlyBuildsSites() bool {

@@ -37,23 +37,24 @@ type buildRun struct {
 	log     *buildLog
 	result  schema.Result
 
-	dir       string // this build's temporary directory
-	phase     schema.Phase
-	clone     *clone.Clone
-	path      string // module directory in the repository; "" is the root
-	module    *schema.Module
-	compose   *schema.BuiltCompose // nil unless module was expanded from a Compose project
-	mistakes  modulecheck.Findings
-	url       string            // the module's address, if a build argument has it
-	versions  map[string]string // versions of the toolchains in use, by language
-	recipe    string
-	engine    string // BuildKit's name and version; empty until the build uses it
-	access    schema.BuildAccess
-	networked map[string]bool // whether each artifact, by name, was built with network access
-	platform  string          // the platform that a bundle is being built for
-	plan      []plan.Step
-	staged    map[string]*stagedArtifact
-	stored    *schema.Manifest // the current manifest, if the job verifies it
+	dir        string // this build's temporary directory
+	phase      schema.Phase
+	clone      *clone.Clone
+	path       string // module directory in the repository; "" is the root
+	module     *schema.Module
+	compose    *schema.BuiltCompose // nil unless module was expanded from a Compose project
+	mistakes   modulecheck.Findings
+	url        string                     // the module's address, if a build argument has it
+	versions   map[string]string          // versions of the toolchains in use, by [recipe.ToolchainKey]
+	toolchains map[string]bundleToolchain // by artifact
+	recipe     string
+	engine     string // BuildKit's name and version; empty until the build uses it
+	access     schema.BuildAccess
+	networked  map[string]bool // whether each artifact, by name, was built with network access
+	platform   string          // the platform that a bundle is being built for
+	plan       []plan.Step
+	staged     map[string]*stagedArtifact
+	stored     *schema.Manifest // the current manifest, if the job verifies it
 	// unchanged is the module's current manifest if it was built from the same inputs, and nil otherwise.
 	unchanged *schema.Manifest
 	done      bool // skip the remaining phases

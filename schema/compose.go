@@ -20,6 +20,7 @@ type Compose struct {
 	Env       map[string]string       `json:"env,omitempty"`       // the variables that the mesh supplies, such as a database's URL
 	Mounts    map[string]MountContent `json:"mounts,omitempty"`    // by path in the project
 	Update    UpdatePolicy            `json:"update,omitempty"`    // for the services without x-mesh-update
+	Strict    bool                    `json:"strict,omitempty"`    // refuse unsupported keys that affect data or isolation
 }
 
 // MountContent specifies what a snapshot's files under a writable mount are.

@@ -67,6 +67,8 @@ package schema
 	mounts?: [string]: #MountContent
 	// When the services' images follow their tags, as for an upstream artifact. A service overrides it with `x-mesh-update`.
 	update?: #UpdatePolicy
+	// Refuse the unsupported keys that affect data or isolation, instead of warning of them. `mesh launch` sets it.
+	strict?: bool
 }
 
 #UpdatePolicy: "automatic" | "on-request" | "on-request-with-data" @expect("one of automatic, on-request and on-request-with-data")
@@ -188,8 +190,13 @@ package schema
 	output?: #InnerPath
 	// Static: the page for paths that match no file, such as `index.html` for a single-page application. Default: status 404.
 	fallback?: #InnerPath
-	// Go: the main package, such as `./cmd/shop`. Rust: a workspace member's directory. Default: `.`.
+	// Go: the main package, such as `./cmd/shop`. Rust, Node and static: a workspace member's directory. Default: `.`.
 	package?: #InnerPath
+	// Build with the language version that the project declares, as in `.nvmrc`, and prefer this one if it declares none or a
+	// range. Default: the builder's toolchain, unless `go.mod` needs a newer one.
+	"default-version"?: =~"^[0-9]{1,4}([.][0-9]{1,4}){0,2}$" @expect("a version such as 24 or 3.13")
+	// Node and static: variables for the `build` script. They are not secret.
+	args?: {[=~"^[A-Za-z_][A-Za-z0-9_]*$"]: string} @key("the name of an environment variable")
 	// The upstream artifact to use as the base image, or `scratch` for an empty one. Default: a minimal image without a shell
 	// for Go and Rust, and the toolchain image for Node and Python.
 	base?: #RepositoryName

@@ -104,6 +104,7 @@ type Artifact struct {
 	// if the build produces exactly one.
 	Entrypoint []string `json:"entrypoint,omitempty"`
 	// Dockerfile, Context and Args describe an image build. Context defaults to the Dockerfile's directory.
+	// In a bundle, Args holds the variables of the build script.
 	Dockerfile string            `json:"dockerfile,omitempty"`
 	Context    string            `json:"context,omitempty"`
 	Args       map[string]string `json:"args,omitempty"`
@@ -126,6 +127,8 @@ type Artifact struct {
 	Output string `json:"output,omitempty"`
 	// Fallback is the page of a static site that is served for paths that match no file.
 	Fallback string `json:"fallback,omitempty"`
+	// DefaultVersion makes a bundle use the language version that its project declares, and this one where it has a choice.
+	DefaultVersion string `json:"default-version,omitempty"`
 	// Update specifies when an upstream image, or the base images of a Dockerfile, follow their tags.
 	Update UpdatePolicy `json:"update,omitempty"`
 }

@@ -219,7 +219,7 @@ var reproducibleEnv = []string{"LANG=C", "LC_ALL=C", "TZ=UTC", "SOURCE_DATE_EPOC
 // Options describe a bundle and how it is built.
 type Options struct {
 	Dir     string // the bundle's directory within the source files; "" is their root
-	Package string // a Go package, or the directory of a Rust workspace member
+	Package string // a Go package, or the directory of a Rust or Node workspace member
 	CGO     bool
 	Files   []string // paths or globs of extra files that the program needs at run time, relative to Dir
 	Secrets []string // names of build secrets
@@ -240,6 +240,13 @@ type Options struct {
 
 	Hermetic bool // set by "network": "none": download only hash-pinned packages, and run project code offline
 	Sandbox  bool // true if the compile steps run in BuildKit
+
+	Args map[string]string // variables for a Node project's build scripts
+	// Entrypoints holds the commands that module.json runs in a Node bundle. The bundle retains the development packages
+	// that they may need.
+	Entrypoints []string
+
+	workspace string // the root of the Node workspace whose member is in Dir, if Package has selected one
 }
 
 // Runtime describes an image's Node or Python version and its C library.
@@ -277,6 +284,9 @@ func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, er
 		return nil, fmt.Errorf("unsupported language %q", name)
 	}
 	tree := newSourceFiles(files)
+	if name == Node && path.Clean(o.Package) != "." {
+		o.workspace, o.Dir, o.Package = path.Clean(o.Dir), path.Join(o.Dir, o.Package), ""
+	}
 	if err := o.validateBundleOptions(name, tree.subtree(o.Dir)); err != nil {
 		return nil, err
 	}
@@ -308,6 +318,9 @@ func (o Options) validateBundleOptions(language string, src sourceFiles) error {
 	}
 	if !o.Site && o.Output+o.Fallback != "" {
 		return fault.Failed(ReasonSource, `set "language": "static", or remove the field`, `"output" and "fallback" apply only to a static site`)
+	}
+	if len(o.Args) > 0 && language != Node {
+		return fault.Failed(ReasonSource, `remove "args"`, `"args" applies only to the build script of a package.json`)
 	}
 	if o.CGO && language != Go {
 		return fault.Failed(ReasonSource, `remove "cgo"`, `"cgo" applies only to Go, and this is a %s bundle`, language)

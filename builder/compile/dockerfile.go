@@ -52,7 +52,7 @@ func (j *Job) Dockerfile(language, image string, secrets []string) ([]byte, erro
 	lines = append(lines, "FROM scratch", "ARG PRODUCT="+quoteForDockerfile(j.Collect), "COPY --from=build ${PRODUCT}/ /")
 	if slices.ContainsFunc(lines, func(line string) bool { return strings.ContainsAny(line, "\r\n") }) {
 		return nil, fault.Failed(ReasonSource, "remove the line break",
-			"the bundle's path or one of the builder's package download settings contains a line break")
+			"the bundle's path, one of its args or one of the builder's package download settings contains a line break")
 	}
 	return []byte(strings.Join(lines, "\n") + "\n"), nil
 }

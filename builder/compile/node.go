@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"path"
@@ -88,12 +89,21 @@ func planNodeBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 }
 
 func loadNodeProject(tree sourceFiles, o Options) (*nodeProject, error) {
-	n := &nodeProject{Options: o, tree: tree, root: path.Clean(o.Dir)}
+	n := &nodeProject{Options: o, tree: tree, root: cmp.Or(o.workspace, path.Clean(o.Dir))}
+	if o.workspace != "" && n.workspacePatterns() == nil {
+		return nil, fault.Failed(ReasonSource, `remove "package", and set "path" to the project's directory`,
+			`"package" is not supported for a node bundle whose "path" has no workspace`)
+	}
 	if err := readRequiredJSONFile(tree, path.Join(o.Dir, "package.json"), &n.pkg); err != nil {
 		return nil, err
 	}
 	n.rootPkg = n.pkg
-	if root, ok := tree.nearestDirWith(o.Dir, nodeLockFiles...); ok && root != n.root {
+	if o.workspace != "" {
+		n.rootPkg = packageJSON{}
+		if err := readRequiredJSONFile(tree, path.Join(n.root, "package.json"), &n.rootPkg); err != nil {
+			return nil, err
+		}
+	} else if root, ok := tree.nearestDirWith(o.Dir, nodeLockFiles...); ok && root != n.root {
 		var parent packageJSON
 		if err := readRequiredJSONFile(tree, path.Join(root, "package.json"), &parent); err != nil {
 			return nil, err

@@ -35,6 +35,8 @@ func (n *nodeProject) detectPackageManager() string {
 		return "pnpm"
 	case n.hasFileInWorkspaceRoot("bun.lock") || n.hasFileInWorkspaceRoot("bun.lockb"):
 		return "bun"
+	case n.workspace != "" && n.hasFileInWorkspaceRoot(pnpmWorkspace):
+		return "pnpm"
 	}
 	return cmp.Or(named, "npm")
 }
@@ -128,9 +130,9 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 	if err != nil {
 		return err
 	}
-	env, unlocked, builds := n.npmEnvironment(at), j.NeedsSandbox != nil, n.pkg.Scripts["build"] != ""
+	env, unlocked, builds := n.npmEnvironment(at), j.NeedsSandbox != nil, n.buildDirectories()
 	n.preferMain = !n.usesDefaultBaseImage() && !unlocked && n.Dir == ""
-	development := builds || n.needsDevDependencies() || (n.Sandbox && n.hasInstallScript())
+	development := len(builds) > 0 || n.needsDevDependencies() || (n.Sandbox && n.hasInstallScript())
 	if n.needsDependencyInstall() {
 		fetch := Step{What: "fetch dependencies", Dir: n.root, Env: env, Network: unlocked || lock.needsDownload(), Caches: true, Secrets: true}
 		fetch.Args = []string{"npm", "ci", "--ignore-scripts", "--omit=dev"}
@@ -163,9 +165,10 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 	if n.Sandbox && n.shouldRunPrepareScript() {
 		run(`run the script "prepare"`, n.Dir, "npm", "run", "prepare")
 	}
-	if builds {
+	for _, dir := range builds {
 		j.RunsCode = `the script "build" of its package.json`
-		run(`run the script "build"`, n.Dir, "npm", "run", "build")
+		run(`run the script "build"`, dir, "npm", "run", "build")
+		j.Steps[len(j.Steps)-1].Env = n.buildScriptEnv(env)
 	}
 	if n.needsDependencyInstall() && development && n.shouldPruneDevDependencies() {
 		run("remove development dependencies", n.root, "npm", "prune", "--omit=dev", "--ignore-scripts")
@@ -299,9 +302,9 @@ func (n *nodeProject) addPnpmOrYarnSteps(j *Job, name string, at Place) error {
 		Step{What: "install dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: wrapCommandWithNodeHeaders(m.install...)})
 	// With Yarn, the build script also gets the build secrets: every Yarn command fails if its configuration
 	// refers to an unset environment variable.
-	if n.pkg.Scripts["build"] != "" {
+	for _, dir := range n.buildDirectories() {
 		j.Steps = append(j.Steps, Step{
-			What: `run the script "build"`, Dir: n.Dir, Env: env, Network: true,
+			What: `run the script "build"`, Dir: dir, Env: n.buildScriptEnv(env), Network: true,
 			Secrets: name == "yarn", Args: []string{name, "run", "build"},
 		})
 	}

@@ -5,58 +5,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/buildrules"
 )
 
-// scriptCall matches a command that runs a package.json script, such as "yarn run serve". Group 1 captures
-// any preceding shell separator and variable assignments; group 2 captures the script name.
-var scriptCall = regexp.MustCompile(`((?:^|[&;|]\s*)(?:\w+=[^\s&;|]*\s+)*)(?:npm|pnpm|yarn)\s+(?:run\s+|run-script\s+)?([\w:.-]+)`)
-
-// startCommand returns the application's start command from the Procfile, or else from scripts.start in
-// package.json.
-//
-// A command that only runs a script, such as "npm run NAME", is replaced by the text of script NAME, so that
-// the stop signal reaches the application rather than npm.
-//
-// Calls that run a script with pnpm or Yarn are rewritten to use npm, because base images have neither pnpm
-// nor a current Yarn.
+// startCommand returns the application's start command from the Procfile, or else from scripts.start in package.json.
 func (n *nodeProject) startCommand() string {
-	command := cmp.Or(procfileCommand(n.tree.subtree(n.Dir)), "npm start")
-	scripts := n.pkg.Scripts
-	var parts []string
-	for range len(scripts) + 1 { // bounded, because scripts may call each other in a cycle
-		m := scriptCall.FindStringSubmatch(command)
-		if m == nil || m[0] != command || m[1] != "" {
-			break
-		}
-		script := strings.TrimSpace(scripts[m[2]])
-		if script == "" && m[2] == "start" {
-			return ""
-		}
-		if script == "" {
-			break
-		}
-		if before := scripts["pre"+m[2]]; before != "" {
-			parts = append(parts, before)
-		}
-		command = script
-	}
-	return scriptCall.ReplaceAllStringFunc(strings.Join(append(parts, command), " && "), func(call string) string {
-		m := scriptCall.FindStringSubmatch(call)
-		switch {
-		case strings.HasPrefix(call[len(m[1]):], "npm"):
-			return call
-		case scripts[m[2]] != "":
-			return m[1] + "npm run " + m[2] + " --"
-		case m[2] == "exec":
-			return m[1]
-		case m[2] == "node" || n.pkg.allDependencies()[m[2]] != "":
-			return m[1] + m[2]
-		}
-		return call
-	})
+	return buildrules.NodeCommand(cmp.Or(procfileCommand(n.tree.subtree(n.Dir)), "npm start"), n.pkg.Scripts, n.pkg.allDependencies())
 }
 
 // needsDevDependencies reports whether development packages may be needed at run time, as with a
@@ -67,12 +24,21 @@ func (n *nodeProject) needsDevDependencies() bool {
 			return true
 		}
 	}
+	loadsTypeScript := n.Entrypoints != nil && n.tree.hasFile(path.Join(n.Dir, "next.config.ts")) // next start would try to install it
+	if n.Container && (loadsTypeScript || slices.ContainsFunc(n.Entrypoints, n.mayRunDevPackage)) {
+		return true
+	}
 	main, _ := n.pkg.mainFile()
 	if startsMain := n.preferMain && n.entryFileExists(n.tree, main); startsMain || !n.Container || n.OwnStart {
 		return false
 	}
-	for part := range strings.SplitSeq(n.command, "&&") {
-		for i, word := range strings.Fields(assignments.ReplaceAllString(strings.TrimSpace(part), "")) {
+	return n.mayRunDevPackage(n.command)
+}
+
+func (n *nodeProject) mayRunDevPackage(command string) bool {
+	for part := range strings.SplitSeq(command, "&&") {
+		_, part = buildrules.CutAssignments(strings.TrimSpace(part))
+		for i, word := range strings.Fields(part) {
 			if n.refersToDevPackage(word) || (i == 0 && word != "node" && n.pkg.Dependencies[word] == "") {
 				return true
 			}

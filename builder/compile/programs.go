@@ -7,6 +7,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/buildrules"
 )
 
 const severalPrograms = "the bundle has several programs"
@@ -29,7 +30,7 @@ func productFromBinaries(collected []archive.Entry, src sourceFiles, remedy, emp
 		return p, nil
 	}
 	command := procfileCommand(src)
-	if words := strings.Fields(command); len(words) > 0 && !needsShell(command) && newSourceFiles(p.Entries).hasFile(path.Base(words[0])) {
+	if words := strings.Fields(command); len(words) > 0 && !buildrules.NeedsShell(command) && newSourceFiles(p.Entries).hasFile(path.Base(words[0])) {
 		p.Entrypoint = append([]string{"/" + path.Base(words[0])}, words[1:]...)
 	} else {
 		p.Unclear = severalPrograms

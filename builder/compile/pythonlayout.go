@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/buildrules"
 )
 
 // packagesDirectory is the directory under [AppDirectory] for installed dependencies that are found through
@@ -132,16 +133,12 @@ func (p *pythonProject) normalizedProjectName() string {
 
 var (
 	pythonEntryFiles  = []string{mainFile, "main.py", "app.py", "server.py"}
-	environmentRunner = regexp.MustCompile(`\b(uv|poetry|pipenv) run\s+(--(frozen|locked|no-sync|no-dev)?\s+)*`)
 	applicationServer = regexp.MustCompile(`^(gunicorn|uvicorn|hypercorn|daphne|flask) `)
 	entryPoint        = regexp.MustCompile(`^([A-Za-z_][\w.]*):([A-Za-z_][\w.]*)$`)
 )
 
 func (p *pythonProject) startCommand() string {
-	if command := environmentRunner.ReplaceAllString(procfileCommand(p.src), ""); command != "" {
-		if program, _, _ := strings.Cut(command, " "); strings.HasSuffix(program, ".py") {
-			return "python3 " + command
-		}
+	if command := buildrules.PythonCommand(procfileCommand(p.src)); command != "" {
 		return command
 	}
 	for _, file := range pythonEntryFiles {

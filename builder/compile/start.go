@@ -2,7 +2,6 @@ package compile
 
 import (
 	"regexp"
-	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
 )
@@ -23,38 +22,12 @@ func procfileCommand(src sourceFiles) string {
 	return commands[main]
 }
 
-var (
-	assignments  = regexp.MustCompile(`^(\w+=[^\s'"\\]*\s+)*`)
-	plainProgram = regexp.MustCompile(`^[\w./-]*\w(\s|$)`)
-	portVariable = regexp.MustCompile(`\$(PORT\b|\{PORT\})`)
-)
-
-func needsShell(command string) bool {
-	return strings.ContainsAny(command, "|&;<>()$`\\\"'*?[#~\n") || assignments.FindString(command) != "" || strings.HasPrefix(command, "exec ")
-}
-
-// commandToEntrypoint converts a shell command to a container entrypoint. Where possible, the program runs
-// directly or through exec, so that it receives the stop signal and the container's arguments.
-func commandToEntrypoint(command string) []string {
-	command = strings.TrimSpace(command)
-	if !needsShell(command) {
-		return strings.Fields(command)
-	}
-	head, last := "", command
-	if before, after, ok := cutLast(command, "&&"); ok && !strings.ContainsAny(before, "'\"`(#\\") {
-		head, last = before+"&& ", strings.TrimSpace(after)
-	}
-	variables := assignments.FindString(last)
-	if program := last[len(variables):]; !strings.ContainsAny(last, "|&;#`\n") && !strings.Contains(variables, "(") && plainProgram.MatchString(program) {
-		command = head + variables + "exec " + strings.TrimPrefix(program, "exec ") + ` "$@"`
-	}
-	return []string{"/bin/sh", "-c", command, "sh"}
-}
+var portVariable = regexp.MustCompile(`\$(PORT\b|\{PORT\})`)
 
 // setStartCommand sets the bundle's entrypoint from a shell command. If the command uses $PORT, as Procfile
 // commands often do, PORT defaults to 8080.
 func (p *Product) setStartCommand(command string) {
-	p.Entrypoint = commandToEntrypoint(command)
+	p.Entrypoint = buildrules.Entrypoint(command)
 	if portVariable.MatchString(command) {
 		p.Env = append(p.Env, "PORT=8080")
 	}
@@ -64,7 +37,8 @@ var interpreted = regexp.MustCompile(`^(?:node|python[\d.]*)\s+(?:(?:--[\w-]+=\S
 
 // scriptFileInCommand returns the script in a command such as "node server.js", or "" for any other form.
 func scriptFileInCommand(command string) string {
-	if m := interpreted.FindStringSubmatch(assignments.ReplaceAllString(command, "")); m != nil {
+	_, command = buildrules.CutAssignments(command)
+	if m := interpreted.FindStringSubmatch(command); m != nil {
 		return m[1]
 	}
 	return ""

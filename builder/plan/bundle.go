@@ -57,7 +57,7 @@ func (m Module) Languages() (map[string]string, error) {
 // bundleLanguage returns the language set in module.json, or detects it from the bundle's files.
 func (m Module) bundleLanguage(name string, a schema.Artifact) (string, error) {
 	dir, err := m.resolveArtifactPath(name, "path", a.Path)
-	if err == nil && a.Language == compile.Static && m.hasBuildScript(dir) {
+	if err == nil && a.Language == compile.Static && m.hasBuildScript(joinRepoPath(dir, a.Package)) {
 		return compile.Node, nil
 	}
 	if err != nil || a.Language != "" {
@@ -98,6 +98,8 @@ type Bundle struct {
 	// Job shows how the bundle would be compiled without BuildKit. Its paths are placeholders, so it can be
 	// inspected but not run.
 	Job *compile.Job
+	// Warnings are about the way that module.json runs the bundle.
+	Warnings []string
 }
 
 // Bundle selects and checks the source files of a bundle. By default it selects the files under the bundle's
@@ -117,11 +119,15 @@ func (m Module) Bundle(s Step) (Bundle, error) {
 
 func (m Module) loadBundleSourceAndPlanCompile(root string, s Step) (b Bundle, err error) {
 	a := s.Artifact
+	b.Warnings = m.processWarnings(s)
 	b.Options = compile.Options{
 		Dir: strings.TrimPrefix(s.Path[len(root):], "/"), Package: a.Package, CGO: a.CGO, Files: a.Files, Secrets: a.Secrets, Arch: s.Arch,
 		Container: s.AsImage, OwnBase: a.Base != "", OwnStart: s.AsImage && !m.NeedsEntrypoint(s), Hermetic: a.Network == schema.NetworkNone,
-		Site: s.IsSite(), Output: a.Output, Fallback: a.Fallback,
+		Site: s.IsSite(), Output: a.Output, Fallback: a.Fallback, Args: a.Args,
 		OwnArgs: slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.Artifact == s.Name && len(r.Command) > 0 }),
+	}
+	if a.DefaultVersion != "" { // the bundles of older modules must stay reproducible
+		b.Options.Entrypoints = m.entrypointCommands(s)
 	}
 	if b.Source, err = m.Entries(root); err != nil {
 		return b, err
@@ -156,6 +162,9 @@ func (m Module) checkBundle(s Step) error {
 	if err != nil {
 		return err
 	}
+	if _, _, err := m.LanguageVersion(s.Name, s.Language); err != nil {
+		return err
+	}
 	if s.Language == compile.Node { // a Node bundle includes its source files, so they must be valid archive entries
 		return archive.Check(b.Source)
 	}
@@ -174,7 +183,7 @@ func (m Module) bundleWarnings(s Step) []string {
 	if err != nil {
 		return nil
 	}
-	return job.Warnings
+	return append(job.Warnings, b.Warnings...)
 }
 
 // Entrypoint returns the start command for a container that runs the bundle.

@@ -154,7 +154,7 @@ func (c *Container) resolveVersionLocked(ctx context.Context) (string, error) {
 func (c *Container) ensureToolchainImageLoaded(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.version == "" {
+	if c.pinned.Digest == "" {
 		if _, err := c.resolveVersionLocked(ctx); err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/internal/langversion"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -64,6 +65,23 @@ func (c *Container) Pinned() Image {
 	return c.pinned
 }
 
+// WithImage pins another image, and returns a toolchain for one build that compiles in it with c's settings and caches. The
+// engine gets the image only if [Container.Compile] needs it, and loses it when c next removes its old images.
+func (c *Container) WithImage(ctx context.Context, name string) (*Container, error) {
+	resolved, err := resolveTag(ctx, c.Registry, name)
+	if err != nil {
+		return nil, err
+	}
+	pinned, err := pinImage(ctx, c.Registry, c.Language, name, resolved, "linux/"+runtime.GOARCH)
+	if err != nil {
+		return nil, err
+	}
+	return &Container{
+		Language: c.Language, Engine: c.Engine, Registry: c.Registry, Owner: c.Owner, Image: name, Proxy: c.Proxy, Private: c.Private,
+		CABundle: c.CABundle, Limits: c.Limits, Log: c.Log, pinned: pinned,
+	}, nil
+}
+
 // PinFor copies the image that [Container.Version] resolved into the mesh's registry for another platform.
 func (c *Container) PinFor(ctx context.Context, platform string) (Image, error) {
 	return pinImage(ctx, c.Registry, c.Language, c.Image, c.Pinned().Resolved, platform)
@@ -76,11 +94,7 @@ func PinOfficial(ctx context.Context, client *registry.Client, language, version
 
 // PinOfficialFor is like [PinOfficial], for any platform.
 func PinOfficialFor(ctx context.Context, client *registry.Client, language, version, platform string) (Image, error) {
-	name := language
-	if language == compile.Go {
-		name = "golang"
-	}
-	name = "docker.io/library/" + name + ":" + compile.Series(language, version)
+	name := langversion.Image(language, compile.Series(language, version))
 	resolved, err := resolveTag(ctx, client, name)
 	if err != nil {
 		return Image{}, err

@@ -29,3 +29,15 @@ func ParseProcfile(text string) (commands map[string]string, main string) {
 	}
 	return commands, ""
 }
+
+// MainProcessID is the ID of the container that runs a generated module's main process.
+const MainProcessID = "server"
+
+// ProcessID returns the ID of the container or job that runs one of the other processes.
+func ProcessID(name string) string {
+	id := strings.Trim(strings.ReplaceAll(strings.ToLower(name), "_", "-"), "-")
+	if id == MainProcessID {
+		return id + "-process"
+	}
+	return id
+}

@@ -25,6 +25,9 @@ const FeatureMachines = "machines"
 // schema.Module.UpdateFields.
 const FeatureImages = "images"
 
+// FeatureProjects is advertised by builders that accept the fields in schema.Module.ProjectFields.
+const FeatureProjects = "projects"
+
 // WithFeatures appends a client's supported features to its broker connection name, as in
 // "builder +applications". Use the result as [Config.Name].
 //

@@ -89,7 +89,7 @@ func ImagesOf(a schema.Built) map[string]string {
 	return a.Bases
 }
 
-// UsedToolchains returns the toolchain versions that m was built with, by language.
+// UsedToolchains returns the toolchain versions that m was built with, by [ToolchainKey].
 func UsedToolchains(m *schema.Manifest) map[string]string {
 	used := map[string]string{}
 	for _, a := range m.Artifacts {
@@ -97,10 +97,24 @@ func UsedToolchains(m *schema.Manifest) map[string]string {
 			used[StaticServer] = a.Server
 		}
 		if a.Language != "" {
-			used[a.Language] = a.Toolchain
+			used[ToolchainKey(a.Language, a.Toolchain)] = a.Toolchain
 		} else if a.Kind == schema.KindImage {
 			used[Images] = a.Toolchain
 		}
 	}
 	return used
+}
+
+const projectToolchainPrefix = "image "
+
+// ProjectToolchain returns the version to record for a toolchain image that the project has chosen.
+func ProjectToolchain(image string) string { return projectToolchainPrefix + image }
+
+// ToolchainKey returns the key of a toolchain's version: the language, for the builder's own toolchain. A [ProjectToolchain] is its
+// own key, so that modules with different versions do not make each other behind.
+func ToolchainKey(language, version string) string {
+	if strings.HasPrefix(version, projectToolchainPrefix) {
+		return language + " " + version
+	}
+	return language
 }

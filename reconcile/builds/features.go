@@ -30,9 +30,9 @@ const reasonOutdated = "BuilderOutdated"
 // build fails and tells the user to upgrade the builder.
 func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.Run, job *schema.Job, module *schema.Module) (bool, error) {
 	required, forLaunch := requiredBuilderFeatures(*job, module)
-	forMachines, forImages := module.MachineFields(), module.UpdateFields()
+	forMachines, forImages, forProjects := module.MachineFields(), module.UpdateFields(), module.ProjectFields()
 	hasOptionalFields := job.Access != nil || len(job.Platforms) > 0 || job.Targets != nil || job.Images != nil || job.UpdateImages
-	if len(required)+len(forLaunch)+len(forMachines)+len(forImages) == 0 && !hasOptionalFields && !usesToolchains(module) {
+	if len(required)+len(forLaunch)+len(forMachines)+len(forImages)+len(forProjects) == 0 && !hasOptionalFields && !usesToolchains(module) {
 		return true, nil
 	}
 	builders, known, err := b.connectedBuilders(ctx)
@@ -45,6 +45,9 @@ func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.R
 	}
 	if lacking := builders.lacking(bus.FeatureMachines); len(lacking) > 0 && len(forMachines) > 0 {
 		outdated, required = lacking, forMachines
+	}
+	if lacking := builders.lacking(bus.FeatureProjects); len(lacking) > 0 && len(forProjects) > 0 {
+		outdated, required = lacking, forProjects
 	}
 	if lacking := builders.lacking(bus.FeatureImages); len(lacking) > 0 {
 		job.Images, job.UpdateImages = nil, false // such a builder always follows the tags

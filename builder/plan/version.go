@@ -1,0 +1,37 @@
+package plan
+
+import (
+	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/langversion"
+)
+
+// LanguageVersion returns the image tag for the version that a bundle's project declares, and a function that reports whether
+// another toolchain's version suits it too. The tag is empty if the bundle always uses the builder's toolchain.
+func (m Module) LanguageVersion(name, language string) (tag string, allows func(version string) bool, _ error) {
+	a := m.Artifacts[name]
+	if a.DefaultVersion == "" && language != compile.Go { // Go refuses to build with too old a toolchain, so no module relies on that
+		return "", langversion.Declared{}.Allows, nil
+	}
+	dir, err := m.resolveArtifactPath(name, "path", a.Path)
+	if err != nil {
+		return "", nil, err
+	}
+	declared, err := langversion.Read(language, joinRepoPath(dir, a.Package), m.readOptionalInput)
+	if err != nil {
+		return "", nil, fault.Failed(ReasonLanguage, "", "%w", err)
+	}
+	if tag = declared.Choose(a.DefaultVersion); tag == "" && declared.File != "" {
+		return "", nil, fault.Failed(ReasonLanguage, "correct the range", "%s: no %s version is in the declared range", declared.File, language)
+	}
+	return tag, declared.Allows, nil
+}
+
+// readOptionalInput returns the text of a file that the build may read, or "".
+func (m Module) readOptionalInput(name string) string {
+	if !m.isOrContainsBuildInput(name) || !m.Files.Exists(name) {
+		return ""
+	}
+	text, _ := m.readFileFollowingSymlinks(name) // packing the source reports an unreadable file
+	return string(text)
+}

@@ -1,0 +1,48 @@
+package builder_test
+
+import (
+	"testing"
+
+	"github.com/mesh-control/mesh/builder"
+	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/registry/registrytest"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func TestLongProjectChoosesItsToolchain(t *testing.T) {
+	t.Parallel()
+	r := newTestRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
+	image := r.importFakeNodeJSImage()
+	r.Toolchains = r.containerToolchains(map[string]string{compile.Node: "docker.io/library/node:20"}) // must not be needed
+	repo := testenv.Git(t)
+	for file, text := range shellProject.withFiles(projectFiles{".nvmrc": "22\n", "build.sh": "echo api=$VITE_API; echo >index.js\n"}) {
+		repo.Write(file, text)
+	}
+	repo.Write("module.json", `{"name": "m", "resources": [{"id": "run", "type": "container", "artifact": "prog"}],
+		"artifacts": {"prog": {"kind": "bundle", "path": ".", "default-version": "24", "args": {"VITE_API": "/v2"}}}}`)
+	repo.Commit("a bundle")
+	first := r.mustBuild(schema.Job{Repository: repo.URL()})
+	for _, want := range []string{"compiled in " + image, "default base: " + image, "api=/v2"} {
+		assertContains(t, "log", first.Log, want)
+	}
+	if got := recipe.ForRebuild(first.Manifest, map[string]string{compile.Node: "node v20.1.0"}); got != first.Manifest.Recipe {
+		t.Errorf("recipe beside a module on another version = %s, want %s", got, first.Manifest.Recipe)
+	}
+	if again := r.build(newRebuildJob(repo, first)); again.Outcome != schema.OutcomeUnchanged {
+		t.Errorf("outcome of a rebuild = %s (%+v), want unchanged", again.Outcome, again.Error)
+	}
+}
+
+func TestBuildNamesTheGoVersionThatItLacks(t *testing.T) {
+	t.Parallel()
+	r := newTestRig(t, "one", registrytest.Start(t))
+	repo := testenv.Git(t)
+	repo.Write("go.mod", "module a\n\ngo 1.999.0\n")
+	repo.Write("main.go", "package main\n")
+	repo.Write("module.json", `{"name": "m", "artifacts": {"prog": {"kind": "bundle", "path": "."}}}`)
+	repo.Commit("a newer Go")
+	failed := r.mustFail(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonNoToolchain)
+	assertContains(t, "message", failed.Error.Message, "go 1.999")
+}

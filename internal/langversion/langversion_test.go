@@ -1,0 +1,67 @@
+package langversion
+
+import (
+	"strings"
+	"testing"
+)
+
+func readFrom(files map[string]string) func(string) string {
+	return func(name string) string { return files[name] }
+}
+
+func TestChooseFollowsTheDeclaration(t *testing.T) {
+	t.Parallel()
+	engines := func(text string) string { return `{"engines": {"node": "` + text + `"}}` }
+	for _, c := range []struct{ language, file, text, want string }{
+		{"node", "package.json", "{}", "24"},
+		{"node", ".nvmrc", "# pinned\r\nv22.11.0\r\n", "22.11.0"},
+		{"node", ".nvmrc", "lts/Iron", "20"},
+		{"node", ".nvmrc", "lts/*", "24"},
+		{"node", ".node-version", "25", "25"},
+		{"node", ".tool-versions", "ruby 3.3.1\nnodejs 20.9.0\n", "20.9.0"},
+		{"node", "package.json", engines(">= 18"), "24"},
+		{"node", "package.json", engines("^20.19.0 || ^22.12.0"), "22"},
+		{"node", "package.json", engines(">=18 <22"), "20"},
+		{"node", "package.json", engines("16.x - 18.x"), "18"},
+		{"node", "package.json", engines("~22.11.0"), "22.11"},
+		{"node", "package.json", engines(">=26.1"), "26"},
+		{"node", "package.json", engines(">24"), "25"},
+		{"node", "package.json", engines(">22 <20"), ""},
+		{"python", ".python-version", "3.14\n", "3.14"},
+		{"python", "runtime.txt", "python-3.10.2", "3.10.2"},
+		{"python", "pyproject.toml", `requires-python = ">=3.9,<3.13,!=3.12.*"`, "3.11"},
+		{"python", "pyproject.toml", `requires-python = "~=3.11.2"`, "3.11"},
+		{"python", "pyproject.toml", `python = "^3.9"`, "3.13"},
+		{"go", "go.mod", "module a\n\ngo 1.27.0\n", "1.27"},
+		{"rust", "rust-toolchain.toml", "[toolchain]\nchannel = '1.90.0'", "1.90.0"},
+		{"ruby", "Gemfile", `ruby '>= 3.1', '< 3.4'`, "3.3"},
+		{"php", "composer.json", `{"require": {"php": "^7.3|~8.1"}}`, "8.4"},
+		{"bun", "package.json", `{"packageManager": "bun@1.2.3"}`, "1.2.3"},
+		{"hugo", "netlify.toml", `  HUGO_VERSION = "0.150.1"`, "0.150.1"},
+	} {
+		declared, err := Read(c.language, "apps/web", readFrom(map[string]string{c.file: c.text}))
+		if got := declared.Choose(Default(c.language)); err != nil || got != c.want {
+			t.Errorf("%s with %q: version = %q, %v, want %q", c.file, c.text, got, err, c.want)
+		}
+	}
+}
+
+func TestReadRefusesVersionsWithoutAnImage(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{"pypy3.10", "3.14t", "my-environment"} {
+		if _, err := Read("python", "", readFrom(map[string]string{".python-version": text})); err == nil || !strings.Contains(err.Error(), ".python-version") {
+			t.Errorf("%s: error = %v, want one that names the file", text, err)
+		}
+	}
+}
+
+func FuzzChoose(f *testing.F) {
+	for _, seed := range []string{"^20.19.0 || >=22", "1 - 2", "~>3", "|", ">*"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if tag := (Declared{ranges: parseRanges("", text)}).Choose("3.13"); tag != versionPattern.FindString(tag) {
+			t.Errorf("tag = %q, want only a version number", tag)
+		}
+	})
+}
