@@ -79,6 +79,7 @@ func checkClosedPorts(t *testing.T, server, node, stranger machine) {
 		{"boot", func() {
 			must(server.t, server.Kill())
 			must(server.t, server.Start(server.t.Context()))
+			server.startSSHD()
 		}},
 	} {
 		step(event.name, func() { stranger.staysLockedOut(address, func() { event.run(); awaitMesh() }) })

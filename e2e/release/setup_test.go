@@ -25,6 +25,7 @@ func TestSetUpPublicServer(t *testing.T) {
 	step("rolls back a broken ingress", publicServers.testBrokenIngress)
 	step("adds a node with sudo", publicServers.testJoin)
 	step("upgrades", publicServers.testUpgrade)
+	step("internal ports answer only nodes", func(p publicServers, t *testing.T) { checkClosedPorts(t, p.server, p.node, p.workstation) })
 }
 
 func (p publicServers) testInterruptedSetup(*testing.T) {
