@@ -51,6 +51,7 @@ func (m machine) registryClient(token string) *registry.Client {
 	if err := json.Unmarshal(current.Host.Config[schema.ConfigArtifactStore], &at); err != nil {
 		m.Fatal(err)
 	}
+	m.allowTestProcess()
 	client, err := registry.NewClient(registry.Config{URL: at.URL, CA: at.CA, Fingerprint: at.Fingerprint, Token: token})
 	if err != nil {
 		m.Fatal(err)
@@ -171,6 +172,12 @@ func TestVerifyCoversOtherComponents(t *testing.T) {
 	}
 }
 
+// allowTestProcess opens the internal ports to the lab's network, from which the test connects.
+func (m machine) allowTestProcess() {
+	m.Helper()
+	m.runMesh("network", "allow", m.m1.Address[:strings.LastIndex(m.m1.Address, ".")]+".0/24")
+}
+
 // connectDatabase connects to the mesh's database as superuser.
 func (m machine) connectDatabase() *pgx.Conn {
 	m.Helper()
@@ -178,6 +185,7 @@ func (m machine) connectDatabase() *pgx.Conn {
 	if err != nil {
 		m.Fatal(err)
 	}
+	m.allowTestProcess()
 	conn, err := pgx.Connect(m.Context(), "postgres://postgres:"+string(password)+"@"+m.m1.Address+":5432/mesh")
 	if err != nil {
 		m.Fatal(err)
@@ -201,6 +209,7 @@ func TestVerifyRejectsImageID(t *testing.T) {
 	if config == digest || !strings.HasPrefix(config, "sha256:") {
 		t.Fatalf("manifest %s has image ID %q, want a different sha256 value", digest, config)
 	}
+	database := m.connectDatabase()
 	if err := m.m1.Signal(t.Context(), "STOP", "mesh-host"); err != nil {
 		t.Fatal(err)
 	}
@@ -213,7 +222,6 @@ func TestVerifyRejectsImageID(t *testing.T) {
 			return err == nil
 		})
 	}()
-	database := m.connectDatabase()
 	var out string
 	// A report that was sent before the pause can still arrive, and overwrite the change.
 	m.waitFor("the modified report is still stored after verify", func() (unchanged bool) {
