@@ -6,6 +6,8 @@ import (
 	"maps"
 	"strings"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const throughSSH = "connecting through ssh"
@@ -19,7 +21,7 @@ func TestSetUpPublicServer(t *testing.T) {
 	if !step("resumes after interruptions", publicServers.testInterruptedSetup) {
 		return
 	}
-	step("launch gets a trusted certificate", publicServers.testLaunch)
+	step("the tutorial gets a trusted certificate", publicServers.testTutorial)
 	step("repeating changes nothing", publicServers.testRepeatedSetup)
 	step("refuses a changed host key", publicServers.testChangedHostKey)
 	step("rolls back a broken ingress", publicServers.testBrokenIngress)
@@ -39,11 +41,20 @@ cat /srv/log; kill -`+stop[0]+` $!; if wait $!; then exit 1; fi`, stop[1])
 		"*.example.test points at an ingress", "terms of service? [y/N]", "the recovery key is in", "its context example.test")
 }
 
-func (p publicServers) testLaunch(t *testing.T) {
-	out := p.user(`cp /usr/src/mesh/e2e/release/testdata/hello/Dockerfile .; echo 'EXPOSE 8080' >>Dockerfile; mesh launch --yes`, "https://shop.example.test")
-	p.checkShopResponds()
+func (p publicServers) testTutorial(t *testing.T) {
+	blocks, err := testenv.CodeBlocks("../../docs/getting-started/tutorial.md")
+	must(t, err)
+	var out string
+	for _, block := range blocks {
+		if !strings.Contains(block, "mesh setup") { // which has run, with Pebble as the CA
+			out += p.user(strings.ReplaceAll(block, "example.org", "example.test"))
+		}
+	}
+	if !strings.Contains(out, "teapot") || !strings.HasSuffix(out, "hello again") {
+		t.Error("the output lacks the restored row or the pipeline's page")
+	}
 	out += p.user("echo streamed | mesh --context example.test exec -i shop -- cat", "streamed")
-	out += p.user("mesh operator add bo --role viewer --out /srv/bo.json; mesh --context /srv/bo.json node ls; cat /srv/bo.json | grep -v token", "n1")
+	out += p.user("grep -v token ../bo.json", ":443")
 	if strings.Contains(out, throughSSH) || strings.Contains(out, "root@") {
 		t.Error("a command or a teammate's context used SSH, want only port 443")
 	}
