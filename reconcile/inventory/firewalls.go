@@ -157,11 +157,19 @@ func (i *Inventory) explainFirewallsToInvitee(ctx context.Context, q Queryer) (n
 	if err != nil || len(firewalls) == 0 {
 		return nil, err
 	}
+	entrances, _, err := ControllerEntrances(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	mesh, err := Mesh(ctx, q)
 	mesh = mesh.Indexed()
 	for _, node := range mesh.Nodes {
 		if status, denies := firewalls[node.Name]; denies {
-			if closed, command := describeClosedPorts(status, i.findPortsForNodes(mesh, node)); closed != "" {
+			needed := i.findPortsForNodes(mesh, node)
+			if len(entrances) > 0 { // the machine joins through an ingress, and is then admitted
+				needed = withoutAdmitted(status, needed)
+			}
+			if closed, command := describeClosedPorts(status, needed); closed != "" {
 				notes = append(notes, fmt.Sprintf("the firewall of %s refuses connections to %s; on %[1]s, run: %[3]s", node.Name, closed, command))
 			}
 		}
