@@ -187,7 +187,7 @@ func (b *Builder) expireCaches() error {
 // concurrently.
 func (b *Builder) Build(ctx context.Context, job schema.Job, progress func(schema.Progress)) (result schema.Result) {
 	r := &buildRun{
-		builder: b, job: job, platform: nativePlatform, networked: map[string]bool{},
+		builder: b, job: job, platform: nativePlatform, networked: map[string]bool{}, memory: b.Limits.CurrentMemory(),
 		toolchainImages: map[string]toolchain.Image{}, recordedDigests: map[string]string{},
 		log: &buildLog{builder: b.Name, id: job.ID, listener: progress},
 		result: schema.Result{

@@ -175,7 +175,7 @@ func (r *buildRun) configureBuildKitSpec(s plan.Step, spec *buildkit.Spec) (err 
 	if r.job.Environment != "" {
 		spec.Scope += " " + r.job.Environment
 	}
-	spec.Memory, spec.CPUs = r.builder.Limits.Memory, r.builder.Limits.CPUs
+	spec.Memory, spec.CPUs = r.memory, r.builder.Limits.CPUs
 	spec.Log = func(line string) { r.logf(s.Name, "%s", line) }
 	if spec.Secrets, err = r.artifactSecrets(s); err != nil {
 		return err

@@ -40,7 +40,7 @@ func (r *buildRun) classifyImageError(s plan.Step, defaultReason string, err err
 
 func (r *buildRun) stepErrorToBuildFailure(s plan.Step, reason string, step *buildkit.StepError) error {
 	remedy, enableNetwork := "see the step's output in the build log", r.networkAccessHint(s)
-	switch limit := r.builder.Limits.Memory; {
+	switch limit := r.memory; {
 	case step.DiskFull():
 		return fault.Failed(ReasonDiskShort, remedyDiskShort, "BuildKit's disk is full: %w", step)
 	case step.Killed() && limit > 0:

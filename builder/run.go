@@ -39,6 +39,7 @@ type buildRun struct {
 
 	dir        string // this build's temporary directory
 	phase      schema.Phase
+	memory     int64 // the memory limit of image builds
 	clone      *clone.Clone
 	path       string // module directory in the repository; "" is the root
 	module     *schema.Module

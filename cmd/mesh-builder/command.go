@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/listen"
+	"github.com/mesh-control/mesh/internal/protocol/pressure"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -194,6 +195,12 @@ func runWorkers(ctx context.Context, o *options, stderr io.Writer) error {
 			return err
 		}
 	}
+	group.Go(func() error {
+		if err := pressure.ServeBuildCache(ctx, b.Work, log, b.DeleteCache); err != nil {
+			log.Warn("the host will not be able to delete the build cache", "error", err)
+		}
+		return nil
+	})
 	log.Info("builder started", "name", o.name, "workers", len(workers))
 	for _, worker := range workers {
 		group.Go(func() error { return worker.Run(ctx) })

@@ -173,7 +173,7 @@ func (o *options) serveNode(ctx context.Context) error {
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	config.Succession = true
+	config.Succession, config.Protect = true, true
 	if config.Program, err = succession.Elect(o.layout().State); err != nil {
 		log.Error("failed to switch to the selected host binary", "error", err)
 	}

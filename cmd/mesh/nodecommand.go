@@ -21,8 +21,8 @@ func (a *app) nodePruneCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prune NODE | prune --all --reason TEXT",
 		Short: "Remove unused container images and unpacked archives from nodes",
-		Long: "Remove the container images and unpacked archives that a node no longer uses. If the mesh has\n" +
-			"more than one operator, --all by default needs the approval of a second one (see 'mesh batch').",
+		Long: "Remove the container images and unpacked archives that a node no longer uses, and its build cache.\n" +
+			"If the mesh has more than one operator, --all by default needs the approval of a second one\n(see 'mesh batch').",
 		Example: "  mesh node prune n1\n  mesh node prune --all --reason \"disks are filling up\"",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -43,7 +43,9 @@ func (a *app) nodePruneCommand() *cobra.Command {
 					for _, name := range slices.Concat(out.Images, out.Versions, out.Networks) {
 						fmt.Fprintln(a.stdout, "removed "+name)
 					}
-					if len(out.Images)+len(out.Versions) == 0 {
+					if out.BuildCache > 0 {
+						fmt.Fprintf(a.stdout, "removed %.1f MB of build cache\n", float64(out.BuildCache)/1e6)
+					} else if len(out.Images)+len(out.Versions) == 0 {
 						fmt.Fprintf(a.stdout, "nothing to remove on %s\n", args[0])
 						return
 					}

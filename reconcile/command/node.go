@@ -21,10 +21,11 @@ type NodeIn struct{}
 
 // PruneOut lists the items that a [Prune] command removed.
 type PruneOut struct {
-	Images   []string `json:"images"`   // references of the removed container images
-	Versions []string `json:"versions"` // removed directories, each of which held an old version of an unpacked archive
-	Networks []string `json:"networks,omitempty"`
-	Freed    int64    `json:"freed"` // approximate disk space freed, in bytes
+	Images     []string `json:"images"`   // references of the removed container images
+	Versions   []string `json:"versions"` // removed directories, each of which held an old version of an unpacked archive
+	Networks   []string `json:"networks,omitempty"`
+	Freed      int64    `json:"freed"`                // approximate disk space freed, in bytes
+	BuildCache int64    `json:"buildCache,omitempty"` // bytes of build cache deleted, in addition to Freed
 }
 
 // CollectOut is a support bundle, a tar.gz without secrets.

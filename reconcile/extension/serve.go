@@ -192,7 +192,9 @@ func (h *Host) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if !errors.As(err, &apiErr) {
 		h.config.Log.Error("request failed", "path", r.URL.Path, "error", err)
 		apiErr = databaseUnreachableError(true, true, err) // safe to retry: no handler has run yet
-		if !store.Unreachable(err) {
+		if store.DiskFull(err) {
+			apiErr = errDatabaseDiskFull
+		} else if !store.Unreachable(err) {
 			apiErr = &api.Error{Code: api.CodeInternal, Message: "internal controller error", Remedy: "check the controller's log"}
 		}
 	}

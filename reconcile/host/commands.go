@@ -37,7 +37,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 		Epoch: func() int64 { return h.snapshotState().Epoch },
 		Handlers: append(slices.Concat(machine.Handlers(), h.backupHandlers(machine), h.databaseHandlers(machine, tunnels), h.vmHandlers(jobs, tunnels), h.siteHandlers()),
 			commands.Handler{Kind: command.Restart, Do: h.handleRestart},
-			commands.Handler{Kind: command.Prune, Do: func(ctx context.Context, _ command.Order) (any, error) { return h.Prune(ctx) }},
+			commands.Handler{Kind: command.Prune, Do: h.handlePrune},
 			commands.Handler{Kind: command.PruneModule, Do: h.handlePruneModule, RefusedWith: command.Prune.Name},
 			commands.Handler{Kind: command.RemoveProject, Do: h.handleRemoveProject, RefusedWith: command.RemoveVolume.Name},
 			commands.Handler{Kind: command.RemoveVolume, Do: h.handleRemoveVolume},

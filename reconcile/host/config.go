@@ -49,6 +49,8 @@ type Config struct {
 	// caller must then start the new host binary.
 	Program    succession.Program `json:"-"`
 	Succession bool               `json:"-"`
+	// Protect makes [Host.Run] hold a disk reserve, clean up under pressure and report shortages. mesh-host sets it.
+	Protect bool `json:"-"`
 	// Fault, if set, is called at every fault injection [Point]. Tests use it to kill the process at that
 	// point.
 	Fault func(Point) `json:"-"`

@@ -89,6 +89,7 @@ func (h *Host) controlAPIHandler() http.Handler {
 		}
 		writeResponse(w, h.snapshotState().Seen, err)
 	})
+	mux.HandleFunc("POST /free-disk", func(w http.ResponseWriter, r *http.Request) { writeResponse(w, h.relieveStateDisk(r.Context()), nil) })
 	return mux
 }
 

@@ -61,7 +61,7 @@ func (p *reconcilePass) containerDefinition(ctx context.Context, w DesiredResour
 	}
 	d := engine.Definition{
 		Name: engine.NextName(p.cfg.Node, w.ID), Image: p.store.engineImageName(w.Image), Resource: expanded,
-		Maker: p.ownerLabels(), Networks: map[string]string{},
+		Maker: p.ownerLabels(), Networks: map[string]string{}, OOMScore: oomScore(schema.ModuleOf(w.ID)),
 	}
 	for _, name := range w.Networks {
 		d.Networks[name] = p.engineNetworkName(name)

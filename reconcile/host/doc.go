@@ -116,6 +116,7 @@
 //	health.go, report.go      health checks and reports
 //	capacity.go, devices.go   machine inventory, used to place modules
 //	archive.go, prune.go      archive versions and garbage collection
+//	disk_pressure.go          the disk reserve and clean-up (package internal/diskguard); see also memory_pressure.go
 //	prefetch.go               pulling images in advance
 //	engine, services          running containers and native processes
 //	commands, join            one-off commands, and joining a mesh

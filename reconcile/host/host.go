@@ -19,6 +19,7 @@ import (
 	"github.com/mesh-control/mesh/internal/lock"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/diskguard"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mig"
 	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
@@ -67,6 +68,7 @@ type Host struct {
 	ports          portGuard
 	addressLost    atomic.Bool
 	written        writtenFiles
+	protection     protection
 	prefetcher     imagePrefetcher
 	secrets        redactor
 	users          sync.Map // caches the results of lookupUser
@@ -111,6 +113,9 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 	}
 	if err != nil {
 		return nil, fmt.Errorf("lock host state directory: %w", err)
+	}
+	if err := diskguard.MakeRoom(layout.statePath(reserveFile)); err != nil {
+		log.Error("failed to release the disk reserve", "error", err)
 	}
 	h := &Host{
 		cfg: cfg, layout: layout, waits: &timing.Default, log: log, lock: lockFile,
@@ -322,6 +327,7 @@ func (h *Host) Run(ctx context.Context) error {
 	defer h.canUpgrade.Store(false)
 	h.loadPortGuard()
 	h.closeGateAfterBoot()
+	h.startProtection(ctx, &wg)
 	wg.Go(func() { h.store.serveProxy(ctx) })
 	wg.Go(func() { h.watchEngineEvents(ctx) })
 	wg.Go(func() { h.monitorContainers(ctx) })

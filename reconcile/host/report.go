@@ -323,6 +323,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	h.reportIngress(&r)
 	h.reportDataGenerations(&r)
 	h.reportGate(&r)
+	h.reportPressure(&r)
 	h.reportWrittenFiles(&r)
 	h.reportFirewall(&r)
 	h.reportLostAddress(&r)

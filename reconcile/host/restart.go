@@ -51,6 +51,7 @@ func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, err
 		}
 		result := command.Restarted{Resource: w.ID, State: command.Untouched}
 		if failed == nil && !w.RunOnce {
+			h.resumeModule(schema.ModuleOf(w.ID))
 			began := time.Now()
 			result.State = command.Running
 			if p.paths.healthCheckFor(w, p.snapshot.containers[w.ID]) != nil {

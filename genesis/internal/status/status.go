@@ -162,6 +162,9 @@ func printURLAndPaths(out io.Writer, l layout.Layout, config host.Config) {
 // nextStepAdvice tells the operator what to do next. resumeCommand is the mesh-genesis subcommand that
 // resumes an interrupted run.
 func nextStepAdvice(l layout.Layout, resumeCommand string, statuses []phaseStatus, report schema.Report, hostErr error) string {
+	if disk, full := host.DescribeFullDisk(l.Host(), report); full {
+		return disk + "; run mesh-genesis repair --dir " + l.Dir
+	}
 	for _, s := range statuses {
 		if s.state != phaseDone {
 			return fmt.Sprintf("phase %s is not done (%s); run mesh-genesis %s again with the same options to resume", s.name, s.state, resumeCommand)

@@ -31,6 +31,8 @@ type Definition struct {
 	NoModuleAlias bool
 	// OwnedSources lists the mount sources that Mesh manages, and may therefore relabel for SELinux.
 	OwnedSources []string
+	// OOMScore is the oom_score_adj of the container's processes.
+	OOMScore int
 }
 
 // logLimits caps container logs, so that they cannot fill the disk.
@@ -130,6 +132,7 @@ func (d Definition) dockerHostConfig() (*container.HostConfig, error) {
 		ReadonlyRootfs: r.ReadOnly,
 		LogConfig:      container.LogConfig{Type: "json-file", Config: logLimits},
 		PortBindings:   network.PortMap{},
+		OomScoreAdj:    d.OOMScore,
 	}
 	setContainerMounts(host, r)
 	copyContainerOptionsToHostConfig(host, r)

@@ -31,6 +31,9 @@ type localPoint struct {
 	routine    bool
 }
 
+// PointsPath returns the directory of a node's restore points.
+func PointsPath(stateDir string) string { return filepath.Join(stateDir, pointsDirectory) }
+
 func (r *Runner) pointDirectory(module, id string) string {
 	return filepath.Join(r.StateDir, pointsDirectory, module+"."+id)
 }

@@ -63,10 +63,7 @@ func measureProcessTree(root fs.FS, pid int) (cpu *time.Duration, memory *int64)
 		if kiB != nil {
 			totalKiB += *kiB
 		}
-		threads, _ := fs.ReadDir(root, dir+"/task") // the process may have exited
-		for _, thread := range threads {
-			pids = append(pids, strings.Fields(readText(root, dir+"/task/"+thread.Name()+"/children"))...)
-		}
+		pids = append(pids, children(root, dir)...)
 	}
 	return &totalCPU, new(totalKiB << 10)
 }

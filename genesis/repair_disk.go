@@ -1,0 +1,12 @@
+package genesis
+
+import (
+	"context"
+
+	"github.com/mesh-control/mesh/reconcile/host"
+)
+
+// repairDisk makes room on a full disk. It must precede every write. The note is empty if the disk had room.
+func (in *Installer) repairDisk(ctx context.Context) (note string, err error) {
+	return host.FreeDisk(ctx, in.layout().Host())
+}

@@ -1,0 +1,300 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/protocol/pressure"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
+	"github.com/mesh-control/mesh/reconcile/host/internal/diskguard"
+	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	reserveFile = "disk-reserve"
+	// cleanUpTimeout bounds each step of a clean-up. On a full disk, the engine or a reconcile pass may hang.
+	cleanUpTimeout = time.Minute
+)
+
+// protection is the state of the host's defences against a shortage of disk space or memory.
+type protection struct {
+	suspended sync.Map // maps a container's ID to the start time of the run that was suspended
+
+	mu     sync.Mutex
+	guards []*diskguard.Guard
+	kills  []pressure.Kill
+}
+
+func (p *protection) diskGuards() []*diskguard.Guard {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.guards
+}
+
+// startProtection watches memory, the disk of the host's state and the engine's disk, until ctx is done.
+func (h *Host) startProtection(ctx context.Context, running *sync.WaitGroup) {
+	if !h.cfg.Protect {
+		return
+	}
+	guard := h.addStateDiskGuard()
+	running.Go(func() { guard.Run(ctx) })
+	running.Go(func() { h.guardEngineDisk(ctx) })
+	running.Go(func() { h.watchMemory(ctx) })
+}
+
+func (h *Host) addStateDiskGuard() *diskguard.Guard {
+	return h.addDiskGuard(diskguard.Config{Dir: h.layout.State, ReserveFile: h.layout.statePath(reserveFile), StateFile: h.layout.statePath("disk.json")})
+}
+
+func (h *Host) addDiskGuard(config diskguard.Config) *diskguard.Guard {
+	config.Machine, config.Log = guardedMachine{h}, h.log
+	guard := diskguard.New(config)
+	h.protection.mu.Lock()
+	defer h.protection.mu.Unlock()
+	h.protection.guards = append(h.protection.guards, guard)
+	return guard
+}
+
+// guardEngineDisk protects the engine's disk if it is a separate one. It needs no reserve, because Mesh's servers store nothing there.
+func (h *Host) guardEngineDisk(ctx context.Context) {
+	if h.engine == nil {
+		return
+	}
+	dir, err := backoff.RetryValue(ctx, backoff.Policy{Delay: time.Second, MaxDelay: time.Minute}, func() (string, error) { return h.engine.DataDirectory(ctx) })
+	if err != nil {
+		return
+	}
+	if size := diskguard.ReadSpace(dir).Total; size > 0 && size != diskguard.ReadSpace(h.layout.State).Total {
+		h.addDiskGuard(diskguard.Config{Dir: dir, StateFile: h.layout.statePath("engine-disk.json")}).Run(ctx)
+	}
+}
+
+func (h *Host) reportPressure(r *schema.Report) {
+	guards := h.protection.diskGuards()
+	if len(guards) == 0 {
+		return
+	}
+	status := pressure.Status{Kills: h.protection.recentKills()}
+	for _, guard := range guards {
+		if disk := guard.Status(); disk.Level != pressure.Normal || len(disk.Suspended) > 0 {
+			status.Disks = append(status.Disks, disk)
+		}
+	}
+	setInventory(r, pressure.InventoryKey, status)
+}
+
+// resumeModule ends the suspension of a module that has filled a disk.
+func (h *Host) resumeModule(module string) {
+	for _, guard := range h.protection.diskGuards() {
+		guard.Resume(module)
+	}
+}
+
+// handlePrune also deletes the build cache. It reports the change in the disks' use, because engines count shared layers repeatedly.
+func (h *Host) handlePrune(ctx context.Context, _ command.Order) (any, error) {
+	guards := h.protection.diskGuards()
+	used := func() (bytes int64) {
+		for _, guard := range guards {
+			bytes += guard.Used()
+		}
+		return bytes
+	}
+	withCache := used()
+	cacheErr := guardedMachine{h}.DeleteBuildCache(ctx)
+	before := used()
+	out, err := h.Prune(ctx)
+	if d := h.currentDeclaration(); d != nil && d.Modules["builder"] != "" {
+		out.BuildCache = max(0, withCache-before)
+	}
+	if after := used(); after < before && out.Freed > 0 { // otherwise another writer has hidden the change
+		out.Freed = before - after
+	}
+	return out, errors.Join(err, cacheErr)
+}
+
+// DescribeFullDisk describes a node's disk if it is full. The report is empty if the host does not respond.
+func DescribeFullDisk(layout Layout, report schema.Report) (text string, full bool) {
+	status, _ := pressure.FromInventory(report.Inventory)
+	disk := status.WorstDisk()
+	if space := diskguard.ReadSpace(layout.State); disk.Level != pressure.Full && space.IsFull() {
+		disk = pressure.Disk{Path: layout.State, Level: pressure.Full, Used: space.Used, Free: space.Free}
+	}
+	return disk.String(), disk.Level == pressure.Full
+}
+
+// FreeDisk makes room on the disk of a host's state, whether or not the host runs, and describes the result. It deletes no data. If
+// the disk has room, it does nothing and returns "". It fails if Mesh's servers still cannot write.
+func FreeDisk(ctx context.Context, layout Layout) (string, error) {
+	if !diskguard.IsShort(layout.State) {
+		return "", nil
+	}
+	var disk pressure.Disk
+	err := CallControlSocket(ctx, layout, http.MethodPost, "/free-disk", nil, &disk)
+	if errors.Is(err, ErrNotRunning) {
+		disk, err = freeDiskWithoutDaemon(ctx, layout)
+	}
+	space := diskguard.ReadSpace(layout.State)
+	disk.Path, disk.Used, disk.Free = layout.State, space.Used, space.Free
+	result := disk.String()
+	if err != nil { // as from a host of an older version
+		result += fmt.Sprintf("; the host could not clean up (%q)", err)
+	}
+	if space.IsFull() {
+		return "", fmt.Errorf("%s; enlarge the disk or delete files, which du -xh / | sort -h lists by size, and try again", result)
+	}
+	return result, nil
+}
+
+func freeDiskWithoutDaemon(ctx context.Context, layout Layout) (pressure.Disk, error) {
+	config, err := LoadConfig(layout.ConfigFile())
+	if err != nil {
+		return pressure.Disk{}, err
+	}
+	h, err := Open(config, layout, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return pressure.Disk{}, err
+	}
+	defer h.Close()
+	h.addStateDiskGuard()
+	return h.relieveStateDisk(ctx), nil
+}
+
+func (h *Host) relieveStateDisk(ctx context.Context) pressure.Disk {
+	guards := h.protection.diskGuards()
+	if len(guards) == 0 {
+		return pressure.Disk{}
+	}
+	if err := guards[0].Relieve(ctx); err != nil {
+		h.log.Warn("failed to free disk space", "error", err)
+	}
+	return guards[0].Status()
+}
+
+// guardedMachine implements [diskguard.Machine].
+type guardedMachine struct{ *Host }
+
+func (m guardedMachine) StatusChanged() { trySignal(m.resultDue) }
+
+func (m guardedMachine) RunsServers() bool { return holdsServerData(m.currentDeclaration()) }
+
+func (m guardedMachine) DeleteImages(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
+	defer cancel()
+	_, err := m.Prune(ctx)
+	return err
+}
+
+func (m guardedMachine) DeleteBuildCache(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
+	defer cancel()
+	return pressure.DeleteBuildCache(ctx, m.layout.Path(pressure.BuilderDirectory))
+}
+
+func (m guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, error) {
+	paths := map[string][]string{}
+	add := func(module, name string) {
+		if name != "" && !isWithinDir(m.layout.State, name) { // a mount of / does not make the whole disk the module's
+			paths[module] = append(paths[module], name)
+		}
+	}
+	add("restore points", appdata.PointsPath(m.layout.State))
+	if d := m.currentDeclaration(); d != nil {
+		for _, r := range d.Resources {
+			if r.Type == schema.TypeDirectory {
+				add(schema.ModuleOf(r.ID), m.layout.Path(r.Path))
+			}
+		}
+	}
+	if m.engine == nil {
+		return paths, nil
+	}
+	containers, err := m.engine.List(ctx, m.ownerLabels())
+	if err != nil {
+		return paths, err
+	}
+	for _, c := range containers {
+		layer, err := m.engine.LayerDirectory(ctx, c.ID)
+		if err != nil && !errors.Is(err, engine.ErrNotFound) {
+			return paths, err
+		}
+		add(c.Labels[engine.LabelModule], layer)
+		for _, mount := range c.Mounts {
+			if mount.Writable {
+				add(c.Labels[engine.LabelModule], mount.Source)
+			}
+		}
+	}
+	volumes, err := m.listVolumes(ctx, containers)
+	for _, v := range volumes {
+		add(v.Module, v.Path)
+	}
+	return paths, err
+}
+
+func (m guardedMachine) ApplicationContainers(ctx context.Context, module string) (ids []string) {
+	if m.engine == nil || isServer(module) {
+		return nil
+	}
+	containers, err := m.engine.List(ctx, m.ownerLabels())
+	if err != nil {
+		m.log.Warn("failed to suspend a module that is filling the disk", "module", module, "error", err)
+	}
+	for _, c := range containers {
+		if c.Labels[engine.LabelModule] == module {
+			ids = append(ids, c.ID)
+		}
+	}
+	return ids
+}
+
+// Suspend uses SIGSTOP and not the engine's pause. That needs no disk space, and mesh exec can still delete the container's files.
+func (m guardedMachine) Suspend(ctx context.Context, containers []string) (exist bool) {
+	if m.engine == nil {
+		return false
+	}
+	for _, id := range containers {
+		c, err := m.engine.Inspect(ctx, id)
+		exist = exist || !errors.Is(err, engine.ErrNotFound)
+		if !c.Running() {
+			continue
+		}
+		if last, _ := m.protection.suspended.Swap(id, c.Started.UnixNano()); last != c.Started.UnixNano() {
+			signalContainer(id, syscall.SIGSTOP)
+		}
+	}
+	return exist
+}
+
+func (m guardedMachine) Resume(containers []string) {
+	for _, id := range containers {
+		m.protection.suspended.Delete(id)
+		signalContainer(id, syscall.SIGCONT)
+	}
+}
+
+// signalContainer signals every process of a container, including those that are forked meanwhile.
+func signalContainer(id string, signal syscall.Signal) {
+	var signalled []int
+	for range 5 {
+		pids := slices.DeleteFunc(usage.ContainerProcesses(os.DirFS("/"), id), func(pid int) bool { return slices.Contains(signalled, pid) })
+		if len(pids) == 0 {
+			return
+		}
+		for _, pid := range pids {
+			_ = syscall.Kill(pid, signal) // it may have exited
+		}
+		signalled = append(signalled, pids...)
+	}
+}

@@ -1,0 +1,143 @@
+package diskguard
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/docker/go-units"
+
+	"github.com/mesh-control/mesh/internal/protocol/pressure"
+	"github.com/mesh-control/mesh/internal/test/testenv"
+)
+
+// node is a disk of 50 MiB, so the floor is 1 MiB. Each module has one file, and one container, with its name.
+type node struct {
+	*Guard
+	t       *testing.T
+	stopped map[string]bool
+}
+
+func newNode(t *testing.T) *node {
+	t.Parallel()
+	dir := t.TempDir()
+	testenv.Disk(t, dir, "size=50m")
+	n := &node{t: t, stopped: map[string]bool{}}
+	n.Guard = New(Config{Dir: dir, ReserveFile: dir + "/reserve", StateFile: dir + "/state", Machine: n, Log: slog.New(slog.DiscardHandler)})
+	return n
+}
+
+func (n *node) ModulePaths(context.Context) (map[string][]string, error) {
+	return map[string][]string{"photos": {n.Dir + "/photos"}, "logger": {n.Dir + "/logger"}, "postgres": {n.Dir + "/postgres"}}, nil
+}
+
+func (n *node) ApplicationContainers(_ context.Context, module string) []string {
+	return slices.DeleteFunc([]string{module}, func(module string) bool { return module == "postgres" })
+}
+
+func (n *node) Suspend(_ context.Context, containers []string) bool {
+	for _, id := range containers {
+		n.stopped[id] = true
+	}
+	return len(containers) > 0
+}
+
+func (n *node) Resume(containers []string)             { delete(n.stopped, containers[0]) }
+func (n *node) RunsServers() bool                      { return true }
+func (n *node) StatusChanged()                         {}
+func (n *node) DeleteImages(context.Context) error     { return os.RemoveAll(n.Dir + "/images") }
+func (n *node) DeleteBuildCache(context.Context) error { return os.RemoveAll(n.Dir + "/cache") }
+
+// write replaces a file, as far as the disk allows, and lets the guard react.
+func (n *node) write(name string, mebibytes int) {
+	os.WriteFile(filepath.Join(n.Dir, name), make([]byte, mebibytes<<20), 0o600)
+	n.measureIfChanged(n.t.Context())
+	n.check(n.t.Context())
+}
+
+func (n *node) want(level pressure.Level, suspended ...string) {
+	n.t.Helper()
+	if got := n.Status(); got.Level != level || !slices.Equal(got.Suspended, suspended) || len(n.stopped) != len(suspended) || got.Free < units.MiB {
+		n.t.Fatalf("level %d: %s; stopped: %v; want level %d with 1 MiB free, and %v suspended", got.Level, got, n.stopped, level, suspended)
+	}
+}
+
+func TestGrowingModuleIsSuspendedUntilItShrinks(t *testing.T) {
+	n := newNode(t)
+	n.write("photos", 30)
+	n.write("cache", 4)
+	n.want(pressure.Normal)
+	n.write("logger", 4)
+	n.want(pressure.Low)
+	n.write("logger", 20)
+	n.want(pressure.Full, "logger")
+	if got := n.Status().Largest; len(got) != 2 || got[0] != (pressure.Consumer{Module: "photos", Bytes: 30 << 20}) {
+		t.Errorf("largest = %v, want photos with 30 MiB, and logger", got)
+	}
+
+	clear(n.stopped) // as after a boot
+	n.Guard = New(n.Config)
+	if err := n.Relieve(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n.want(pressure.Low, "logger")
+	n.write("logger", 0)
+	n.want(pressure.Normal)
+	if got := n.reserve().size(); got != 3*units.MiB {
+		t.Errorf("reserve = %d bytes, want 3 MiB again", got)
+	}
+}
+
+func TestApplicationIsNotSuspendedForOthersWrites(t *testing.T) {
+	for _, writer := range []string{"postgres", "not-a-module"} {
+		t.Run(writer, func(t *testing.T) {
+			n := newNode(t)
+			n.write("photos", 20)
+			n.write("photos", 22)
+			n.write(writer, 30)
+			n.want(pressure.Full)
+		})
+	}
+}
+
+func TestOldGrowthDoesNotCount(t *testing.T) {
+	n := newNode(t)
+	n.write("photos", 1)
+	n.write("photos", 45)
+	for i := range n.history {
+		n.history[i].at = time.Now().Add(-2 * growthWindow)
+	}
+	n.write("not-a-module", 5)
+	n.want(pressure.Full)
+	n.write("photos", 50)
+	if !n.stopped["photos"] {
+		t.Error("photos has used up the released reserve, and is not suspended")
+	}
+}
+
+func TestRunDeletesCachesOfALowDisk(t *testing.T) {
+	n := newNode(t)
+	n.write("images", 20)
+	n.write("cache", 20)
+	n.want(pressure.Low)
+	done := make(chan struct{})
+	go func() { defer close(done); n.Run(t.Context()) }()
+	t.Cleanup(func() { <-done })
+	testenv.Eventually(t, testenv.Timeout, "both caches are deleted", func() bool { return n.Used() < units.MiB && n.Status().Level == pressure.Normal })
+}
+
+func TestMakeRoomLetsAHostStart(t *testing.T) {
+	n := newNode(t)
+	n.check(t.Context())
+	os.WriteFile(n.Dir+"/logger", make([]byte, 50<<20), 0o600)
+	if err := MakeRoom(n.ReserveFile); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(n.Dir+"/pid", []byte("1"), 0o600); err != nil || n.reserve().size() < 2*units.MiB {
+		t.Errorf("write = %v with a reserve of %d bytes, want success and most of the reserve", err, n.reserve().size())
+	}
+}

@@ -1,0 +1,162 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/clock"
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/protocol/pressure"
+	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	memoryPollInterval = 3 * time.Second
+	// killReportTime is how long the host reports a kill.
+	killReportTime = 24 * time.Hour
+)
+
+// dataServers are the modules that store the data of other modules, or of Mesh.
+var dataServers = []string{"broker", "foundation", "mesh-mysql", "mesh-redis", "postgres", "postgres-cluster"}
+
+// isServer distinguishes the modules that others depend on from applications.
+func isServer(module string) bool {
+	return ownmodules.Has(module) || slices.Contains(dataServers, module)
+}
+
+func holdsServerData(d *schema.Declaration) bool {
+	return d != nil && slices.ContainsFunc(d.Resources, func(r schema.Resource) bool { return slices.Contains(dataServers, schema.ModuleOf(r.ID)) })
+}
+
+func oomScore(module string) int {
+	if isServer(module) {
+		return 0
+	}
+	return pressure.ApplicationOOMScore
+}
+
+// memorySample is a workload's memory at one poll.
+type memorySample struct {
+	usage.Workload
+	usage.Memory
+}
+
+// watchMemory maintains the kill order, and records the modules that lose a process for lack of memory, until ctx is done. It reads the
+// kernel's counters, because with cgroup v1 engines miss a machine-wide shortage, and blame every container for that of a parent cgroup.
+func (h *Host) watchMemory(ctx context.Context) {
+	root := os.DirFS("/")
+	var previous map[string]memorySample
+	for kills := usage.OOMKills(root); backoff.Sleep(ctx, memoryPollInterval); {
+		h.mu.Lock()
+		workloads := h.workloads
+		h.mu.Unlock()
+		current := map[string]memorySample{}
+		for id, w := range workloads {
+			current[id] = memorySample{w, usage.ReadMemory(root, w)}
+			if w != previous[id].Workload {
+				raiseOOMScore(w, oomScore(schema.ModuleOf(id)))
+			}
+		}
+		if now := usage.OOMKills(root); now != kills {
+			kills = now
+			backoff.Sleep(ctx, time.Second) // for the engine to notice an exit
+			h.recordKills(ctx, previous, current)
+		}
+		previous = current
+	}
+}
+
+// raiseOOMScore covers services, and the containers that an older host created.
+func raiseOOMScore(w usage.Workload, score int) {
+	file := func(pid int) string { return fmt.Sprintf("/proc/%d/oom_score_adj", pid) }
+	isLower := func(pid int) bool {
+		text, _ := os.ReadFile(file(pid))
+		current, err := strconv.Atoi(strings.TrimSpace(string(text)))
+		return err == nil && current < score
+	}
+	if score == 0 || !isLower(w.PID) {
+		return
+	}
+	pids := usage.ProcessTree(os.DirFS("/"), w.PID)
+	if w.Container != "" {
+		pids = usage.ContainerProcesses(os.DirFS("/"), w.Container)
+	}
+	for _, pid := range pids {
+		if isLower(pid) {
+			_ = os.WriteFile(file(pid), []byte(strconv.Itoa(score)), 0) // it may have exited
+		}
+	}
+}
+
+func (h *Host) recordKills(ctx context.Context, previous, current map[string]memorySample) {
+	record := func(id string, w usage.Workload, largest pressure.Consumer) {
+		h.protection.addKill(pressure.Kill{Time: clock.Now().UTC(), Module: schema.ModuleOf(id), Limit: w.Limits.Memory, Largest: largest})
+		h.log.Warn("the kernel killed a process for lack of memory", "resource", id)
+		trySignal(h.reportDue)
+	}
+	largest := largestApplication(previous, current)
+	if largest.Bytes < readCapacity("", h.layout.State).Memory/4 { // the cause grew and died between two polls
+		largest = pressure.Consumer{}
+	}
+	for id, before := range previous {
+		if h.wasKilled(ctx, before.Workload) {
+			record(id, before.Workload, largest)
+		}
+	}
+	for id, now := range current {
+		before := previous[id]
+		if before.Workload != now.Workload {
+			before.Kills = 0
+		}
+		if usage.ReadMemory(os.DirFS("/"), now.Workload).Kills > before.Kills {
+			record(id, now.Workload, largest)
+		}
+	}
+}
+
+// wasKilled reports whether SIGKILL has ended a container's main process. Its cgroup and counters are gone then.
+func (h *Host) wasKilled(ctx context.Context, w usage.Workload) bool {
+	if w.Container == "" {
+		return false
+	}
+	c, err := h.engine.Inspect(ctx, w.Container)
+	if err != nil {
+		return false
+	}
+	const exitKilled = 137
+	unplanned := c.Restarts > 0 && !c.Previous // the engine does not count a restart that was requested
+	return unplanned && c.PID != w.PID && c.LastExit != nil && c.LastExit.Code == exitKilled
+}
+
+func largestApplication(polls ...map[string]memorySample) (largest pressure.Consumer) {
+	for _, samples := range polls {
+		sums := map[string]int64{}
+		for id, sample := range samples {
+			module := schema.ModuleOf(id)
+			if sums[module] += sample.Bytes; sums[module] > largest.Bytes && !isServer(module) {
+				largest = pressure.Consumer{Module: module, Bytes: sums[module]}
+			}
+		}
+	}
+	return largest
+}
+
+func (p *protection) addKill(kill pressure.Kill) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.kills = append(slices.DeleteFunc(p.kills, func(k pressure.Kill) bool { return k.Module == kill.Module }), kill)
+}
+
+func (p *protection) recentKills() []pressure.Kill {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.kills = slices.DeleteFunc(p.kills, func(k pressure.Kill) bool { return clock.Now().Sub(k.Time) > killReportTime })
+	return slices.Clone(p.kills)
+}
