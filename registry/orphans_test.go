@@ -31,7 +31,7 @@ func TestOrphansAreCollectedEarlyUnlessAPublisherUsesThem(t *testing.T) {
 	if !must(client.HasBlob(t.Context(), contents[0].Repository, contents[0].Blobs[0].Digest)) {
 		t.Fatal("the blob is already gone")
 	}
-	if got := collect(0); got.Blobs == 0 || got.Young != 1 {
-		t.Errorf("collected %+v, want all but the blob that a publisher has used", got)
+	if got := collect(0); got.Blobs == 0 || got.Young != 2 {
+		t.Errorf("collected %+v, want all but the blob that a publisher has used, and the empty one that no manifest referenced", got)
 	}
 }

@@ -51,6 +51,7 @@ mkdir -p /usr/src/mesh
 mount --bind "$lab/checkout" /usr/src/mesh
 mount -o remount,bind,ro /usr/src/mesh
 # These directories are private bind mounts. Docker's overlay storage cannot be placed on another overlay.
+[ ! -e "$dir/disk" ] || mount -o loop,discard "$dir/disk" "$dir/own/plain"
 for at in var/lib/docker srv tmp var/tmp; do
   mkdir -p "$dir/own/plain/$at" "/$at"
 done
@@ -65,6 +66,19 @@ hardware=/sys/class/dmi/id/product_uuid
 mount -t tmpfs -o mode=755 tmpfs /run
 mount -t tmpfs -o mode=1777 tmpfs /dev/shm
 mkdir -m 1777 /run/lock
+if [ -e "$dir/memory" ]; then
+  group=/sys/fs/cgroup/memory limit=memory.limit_in_bytes
+  [ -d $group ] || group=/sys/fs/cgroup limit=memory.max
+  for part in mesh-lab $(echo "$dir" | tr / ' '); do
+    [ $limit != memory.max ] || echo +memory >"$group/cgroup.subtree_control"
+    group=$group/$part
+    mkdir -p "$group"
+  done
+  mkdir -p "$group/system"
+  cat "$dir/memory" >"$group/$limit"
+  ln -s "$group/system/cgroup.procs" /run/lab-cgroup
+  echo $$ >/run/lab-cgroup
+fi
 echo "$nameservers" >/etc/resolv.conf.next # resolv.conf may be a symlink into /run
 mv -f /etc/resolv.conf.next /etc/resolv.conf
 mount --bind "$dir/own/plain/var/tmp" /var/tmp
