@@ -39,7 +39,8 @@ func Open(ctx context.Context, url string) (*Pool, error) {
 		return nil, fmt.Errorf("open database: %w", err)
 	}
 	config.ConnConfig.Tracer = queryCounter{}
-	config.MaxConnIdleTime = 5 * time.Minute
+	// A server process caches the plans of all statements that it has run, which is about 18 MiB after a deploy.
+	config.MaxConnIdleTime, config.MaxConnLifetime, config.MaxConnLifetimeJitter = 20*time.Second, 90*time.Second, 15*time.Second
 	config.HealthCheckPeriod = 15 * time.Second
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
