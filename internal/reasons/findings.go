@@ -20,6 +20,8 @@ var Findings = Group{
 		{"registry.revocations", "a registry has not accepted the list of revoked tokens", "start or upgrade the registry"},
 		{"catalogue.silent", "error: the catalogue is not polling repositories", "mesh logs catalogue"},
 		{"builds.no-builder", "builds are queued and no builder is connected", "mesh why builder, or add a builder"},
+		{"release.old", "the mesh's release is over 180 days old, so its servers lack the security fixes since then", "upgrade the mesh"},
+		{"release.servers", "a database or the broker has an earlier major version than the release, and gets no fixes", "mesh-genesis upgrade-servers"},
 		{"backup.old", "the mesh's last backup is over eight days old; a mesh without any backup gets no warning", "mesh backup -o FILE"},
 		{"backup.failed", "a module's last backup failed; the message has the cause", "mesh backup run MODULE"},
 		{"backup.missed", "a backup has not started ten minutes after its time, or has been running for six hours", "mesh backup status"},

@@ -44,7 +44,14 @@ func (r *Registries) Extension() extension.Extension {
 		Requires:     []string{"inventory", "secrets", "delivery"},
 		Migrations:   store.Embedded(migrationFiles, "registries"),
 		AfterRestore: deleteRegistryCopyRecords,
-		SelfCheck:    checkRevocations,
+		SelfCheck: func(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
+			revocations, err := checkRevocations(ctx, c)
+			if err != nil {
+				return nil, err
+			}
+			servers, err := r.checkServerVersions(ctx, c)
+			return append(revocations, servers...), err
+		},
 		Reconcilers: []extension.Reconciler{
 			{
 				Name: inventory.RevocationWork, ShardBy: extension.ShardNone, Run: r.sendRevocations,
