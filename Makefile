@@ -85,7 +85,7 @@ test-ha: ## Power off each machine of a replicated control plane during builds a
 
 .PHONY: test-packages
 test-packages: deps ## Install and upgrade a mesh from the packages, on lab machines
-	@PACKAGES=./e2e/release TEST_LOG=.cache/test-packages.json scripts/test -tags packages -timeout 1h
+	@PACKAGES='./e2e/release ./genesis/internal/convert' TEST_LOG=.cache/test-packages.json scripts/test -tags packages -timeout 1h
 
 .PHONY: test-platforms
 test-platforms: ## Test on Debian 13, under systemd in QEMU, an arm64 build under emulation, and the Windows CLI under Wine

@@ -17,6 +17,14 @@ import (
 // WalkImage calls visit with the absolute path of every entry in an image's layers, and returns
 // the image's environment. It also visits files that a later layer deletes.
 func (c *Client) WalkImage(ctx context.Context, reference, platform string, visit func(name string)) ([]string, error) {
+	return c.ReadImageFiles(ctx, reference, platform, func(header *tar.Header, _ io.Reader) error {
+		visit(path.Join("/", header.Name))
+		return nil
+	})
+}
+
+// ReadImageFiles is like [Client.WalkImage], with each entry's header and content. It stops at the first error of visit.
+func (c *Client) ReadImageFiles(ctx context.Context, reference, platform string, visit func(*tar.Header, io.Reader) error) ([]string, error) {
 	wanted, err := splitPlatform(platform)
 	if err != nil {
 		return nil, err
@@ -26,14 +34,14 @@ func (c *Client) WalkImage(ctx context.Context, reference, platform string, visi
 		return nil, fmt.Errorf("read image %s: %w", reference, err)
 	}
 	for _, layer := range image.manifest.Layers {
-		if err := image.visitLayerFileNames(ctx, layer, visit); err != nil {
+		if err := image.visitLayerFiles(ctx, layer, visit); err != nil {
 			return nil, fmt.Errorf("read layer %s of image %s: %w", layer.Digest, reference, err)
 		}
 	}
 	return image.config.Config.Env, nil
 }
 
-func (b *baseImage) visitLayerFileNames(ctx context.Context, layer v1.Descriptor, visit func(name string)) error {
+func (b *baseImage) visitLayerFiles(ctx context.Context, layer v1.Descriptor, visit func(*tar.Header, io.Reader) error) error {
 	body, err := b.source.openBlob(ctx, layer.Digest.String(), layer.Size)
 	if err != nil {
 		return err
@@ -61,6 +69,8 @@ func (b *baseImage) visitLayerFileNames(ctx context.Context, layer v1.Descriptor
 		if err != nil {
 			return err
 		}
-		visit(path.Join("/", header.Name))
+		if err := visit(header, r); err != nil {
+			return err
+		}
 	}
 }

@@ -19,5 +19,8 @@ package main
 import "github.com/mesh-control/mesh/internal/provider"
 
 func main() {
-	provider.Program{Provision: "mysql", NewServer: newServer, NewTool: func(data string) provider.Tool { return tool{client{data}} }}.Main()
+	provider.Program{
+		Provision: "mysql", ServerProgram: "mariadbd", OwnVersionFile: "server/mysql_upgrade_info",
+		NewServer: newServer, NewTool: func(data string) provider.Tool { return tool{client{data}} },
+	}.Main()
 }

@@ -18,5 +18,8 @@ package main
 import "github.com/mesh-control/mesh/internal/provider"
 
 func main() {
-	provider.Program{Provision: "redis", NewServer: newServer, NewTool: func(data string) provider.Tool { return tool{data} }}.Main()
+	provider.Program{
+		Provision: "redis", ServerProgram: "redis-server",
+		NewServer: newServer, NewTool: func(data string) provider.Tool { return tool{data} },
+	}.Main()
 }

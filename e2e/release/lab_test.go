@@ -26,7 +26,9 @@ const commandTimeout = 25 * time.Minute
 
 var shared labtest.Shared
 
-func TestMain(m *testing.M) { labtest.Main(m, &shared, &recoveryLab, &repairLab, &setupLab) }
+func TestMain(m *testing.M) {
+	labtest.Main(m, &shared, &recoveryLab, &repairLab, &setupLab, &serversLab)
+}
 
 // releaseURL is where the lab's git machine serves the release's files.
 const releaseURL = "http://git:8000/release"

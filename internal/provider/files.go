@@ -11,9 +11,12 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// Lock waits for an exclusive lock on a file. It lasts until every process that has the result has closed it.
+// Lock waits for an exclusive lock on a file or directory. It lasts until every process that has the result has closed it.
 func Lock(name string) (*os.File, error) {
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
+	if errors.Is(err, syscall.EISDIR) {
+		file, err = os.Open(name)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -55,6 +55,8 @@ type Restore struct{ Database, ID string }
 // Program describes a provider's executable.
 type Program struct {
 	Provision string
+	// ServerProgram prints its version for --version. OwnVersionFile, if set, is where it records that in the data directory.
+	ServerProgram, OwnVersionFile string
 	// NewServer defines the server's flags. data is the data directory, and is also the argument of NewTool.
 	NewServer func(data string, flags *flag.FlagSet, log *slog.Logger) Server
 	NewTool   func(data string) Tool
@@ -98,12 +100,15 @@ func (p Program) serve(ctx context.Context, data string, args []string) error {
 	if err := flags.Parse(args); err != nil || r.directory == "" || flags.NArg() > 0 {
 		return errors.New("serve needs --grants, and takes no positional arguments")
 	}
-	lock, err := Lock(data + "/serve.lock") // a replaced container may still be stopping
+	if err := finishConversion(ctx, data); err != nil {
+		return err
+	}
+	lock, err := Lock(data + "/" + LockFile) // a replaced container may still be stopping
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
-	if err := r.loadState(); err != nil {
+	if err := errors.Join(p.checkVersion(ctx, data), r.loadState()); err != nil {
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)

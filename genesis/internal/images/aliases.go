@@ -66,8 +66,8 @@ func (im Importer) reportServerImage(ctx context.Context, client *registry.Clien
 	switch original := record.Servers[name]; {
 	case err != nil || shipped == installed:
 	case path.Base(original) != path.Base(image.LocalName()):
-		fmt.Fprintf(im.Out, "      %s was not updated: the mesh was installed with %s, and this release has %s, which may not read its data.\n",
-			name, original, image.LocalName())
+		fmt.Fprintf(im.Out, "      %s was not updated: the mesh was installed with %s, and this release has %s, which may not read its data.\n"+
+			"        After this upgrade, change to it with: mesh-genesis upgrade-servers %s --dir %s\n", name, original, image.LocalName(), module, im.Layout.Dir)
 	default:
 		fmt.Fprintf(im.Out, "      %s was not updated, because it may be an image of your own. To replace it with %s, run:\n"+
 			"        mesh registry import %s %[1]s\n", name, image.LocalName(), image.Dir)

@@ -2,6 +2,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,8 +62,11 @@ type imageRecord struct {
 	// PublicNames is true if Docker Hub names, such as busybox:1.35, resolve to local substitutes. The
 	// installer builds the substitutes from this machine's OS packages.
 	PublicNames bool `json:"publicNames"`
-	// Servers maps names such as [carried.InstalledPostgres] to the image that the mesh was installed with.
+	// Servers maps names such as [carried.InstalledPostgres] to the image that the mesh was installed with, or has changed to.
 	Servers map[string]string `json:"servers"`
+	// Shipped maps the same names to the images of the last import, and Changes to their last change of version.
+	Shipped map[string]string `json:"shipped,omitempty"`
+	Changes map[string]Change `json:"changes,omitempty"`
 	// Deferred is true if the mesh downloads optional files on first use.
 	Deferred bool `json:"deferred,omitempty"`
 }
@@ -91,9 +95,10 @@ func (im Importer) updateImageRecord(images []carried.Image, offline bool) (imag
 	}
 	record.PublicNames = record.PublicNames || offline
 	record.Deferred = (record.Deferred || im.Release.Defer) && !record.PublicNames
+	record.Shipped = map[string]string{}
 	for _, image := range images {
-		if name := image.InstalledName(); name != "" && record.Servers[name] == "" {
-			record.Servers[name] = image.LocalName()
+		if name := image.InstalledName(); name != "" {
+			record.Servers[name], record.Shipped[name] = cmp.Or(record.Servers[name], image.LocalName()), image.LocalName()
 		}
 	}
 	return record, fsutil.WriteJSON(file, record)
@@ -113,7 +118,8 @@ func (im Importer) aliasServerImages(ctx context.Context, client *registry.Clien
 		for _, image := range images {
 			if !named && image.InstalledName() == name {
 				fmt.Fprintf(im.Out, "      warning: the mesh was installed with %s, and this machine provides %s, which may not read its data.\n"+
-					"      Before you rebuild that module, choose its image: mesh registry import PATH %s\n", recorded, image.LocalName(), name)
+					"      Before you rebuild that module, run mesh-genesis upgrade-servers, or choose its image: mesh registry import PATH %s\n",
+					recorded, image.LocalName(), name)
 			}
 		}
 	}

@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "a server returns to its old data without consent",
+		file: "genesis/internal/serverupgrade/nodes.go", check: "&& !discardWrites", without: "&& false",
+		pkg: "genesis/internal/serverupgrade/", test: "TestRevertNeedsConsentOnceANodeIsUpgraded",
+	},
+	{
+		name: "a half-moved data directory names a version",
+		file: "genesis/internal/convert/steps.go", check: "c.writeVersion(c.data, noVersion)", without: "nil",
+		pkg: "genesis/internal/convert/", test: "TestResumeLeavesOneVersionAfterAKillAtEachStep",
+	},
+	{
 		name: "a file from the release is not verified",
 		file: "internal/releasefile/releasefile.go", check: "if ended &&", without: "if false && ended &&",
 		pkg: "genesis/internal/images/", test: "TestDamagedReleaseIsRefusedUntilTheCompletePackageIsImported",
