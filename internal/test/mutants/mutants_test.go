@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "the installer overwrites a working token",
+		file: "genesis/identity.go", check: "cmp.Or(file.Token, in.keys.Token)", without: "in.keys.Token",
+		pkg: "genesis/", test: "TestOperatorContextKeepsAReplacedToken",
+	},
+	{
+		name: "the registry accepts a revoked token",
+		file: "registry/server/auth.go", check: "if g.revoked.revokes(claims.Subject) {", without: "if false {",
+		pkg: "reconcile/", test: "TestRegistryRefusesRotatedAndForgottenTokens",
+	},
+	{
 		name: "a server returns to its old data without consent",
 		file: "genesis/internal/serverupgrade/nodes.go", check: "&& !discardWrites", without: "&& false",
 		pkg: "genesis/internal/serverupgrade/", test: "TestRevertNeedsConsentOnceANodeIsUpgraded",
