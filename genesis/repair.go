@@ -29,8 +29,18 @@ func (in *Installer) Repair(ctx context.Context) error {
 	if err := errors.Join(in.resolveInstallDir(), r.checkAddressOptions()); err != nil {
 		return err
 	}
-	if _, err := os.Stat(in.layout().HandOverFile()); errors.Is(err, os.ErrPermission) {
+	switch _, err := os.Stat(in.layout().HandOverFile()); {
+	case errors.Is(err, os.ErrPermission):
 		return fmt.Errorf("%w: run the repair as root", err)
+	case err != nil:
+		return fmt.Errorf("no mesh is installed in %s: check --dir, or run mesh-genesis install", in.Dir)
+	}
+	note, err := in.repairDisk(ctx)
+	if err != nil {
+		return fmt.Errorf("disk: %w", err)
+	}
+	if note != "" {
+		fmt.Fprintf(in.Out, "%-7s %s\n", "disk", note)
 	}
 	if fsutil.Exists(in.layout().MoveStateFile()) {
 		return fmt.Errorf("a move is unfinished in %s: run mesh-genesis move again", in.Dir)
