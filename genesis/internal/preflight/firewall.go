@@ -69,6 +69,6 @@ func (t Target) checkPortsForOtherMachines(status firewall.Status, p ports.Set) 
 	}
 	return []Check{{
 		Level: Warn, Message: "other nodes and remote operators need " + strings.Join(names, ", ") + ", and the firewall refuses connections by default",
-		Fix: "nothing for a single machine; otherwise run: " + status.AllowPorts(closed...),
+		Fix: "nothing for a single machine or with mesh setup; otherwise run: " + status.AllowPorts(closed...),
 	}}
 }

@@ -58,6 +58,16 @@ var mutants = []mutant{
 		pkg: "reconcile/", test: "TestHostsLearnWhichMachinesAreAdmitted",
 	},
 	{
+		name: "setup accepts a changed SSH host key",
+		file: "cmd/mesh/internal/remote/remote.go", check: `config["stricthostkeychecking"] == "false"`, without: "false",
+		pkg: "cmd/mesh/internal/remote/", test: "TestChangedHostKeyIsRefusedWithoutRetries",
+	},
+	{
+		name: "setup overwrites the token of another mesh",
+		file: "cmd/mesh/internal/contexts/contexts.go", check: "stored.Fingerprint != fingerprint", without: "false",
+		pkg: "cmd/mesh/internal/contexts/", test: "TestSaveReplacesNeitherAnotherMeshNorTheDefault",
+	},
+	{
 		name: "a module closes the SSH port",
 		file: "reconcile/host/internal_ports.go", check: "!slices.Contains(publicPorts, port)", without: "true",
 		pkg: "reconcile/host/", test: "TestInternalServersExcludeSSHAndOtherPrograms",
