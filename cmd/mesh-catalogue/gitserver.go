@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -38,7 +39,7 @@ func serveRepositories(ctx context.Context, group *errgroup.Group, log *slog.Log
 	if secret != nil {
 		handler = withSnapshots(handler, secret.GitAccess, service)
 	}
-	for _, address := range o.serve {
+	for _, address := range slices.Compact(slices.Clone(o.serve)) { // the node's address may be the loopback one
 		listener, err := net.Listen("tcp", address)
 		if err != nil {
 			return started, fmt.Errorf("start repositories listener: %w", err)
