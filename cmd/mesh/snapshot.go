@@ -30,6 +30,11 @@ func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, modul
 	if local.name != module && commit != "" {
 		return none, nil
 	}
+	if local.name == "" && newest.Checkout != nil && snapshot.HasChangedSince(ctx, ".", newest.Checkout.Head) {
+		return none, &exitError{code: exitFailed, message: "this checkout of " + module + " has changes, but no module.json; nothing was deployed", hints: []string{
+			"deploy from the directory that has module.json, and commit that file", "to deploy the last build instead: mesh deploy " + module + " --no-build",
+		}}
+	}
 	if local.name != module {
 		fmt.Fprintf(a.stderr, "note: this deploys the snapshot that %s uploaded %s; run it in the project's directory to upload that\n",
 			newest.By, timeAgo(newest.Stored))

@@ -29,6 +29,21 @@ func TestDeployOfACommitComparesItsCheckout(t *testing.T) {
 	o.run("deploy", "shop", "-y", "--commit", "HEAD", "--replace").wantExit(exitFailed).wantStderr("has uncommitted edits")
 }
 
+func TestDeployRefusesAnEditedCloneWithoutModuleJSON(t *testing.T) {
+	t.Chdir(t.TempDir())
+	shell := initShopCheckout(t)
+	head := shell(`git rm -q module.json; git commit -qm two; git rev-parse HEAD`)
+	stored := api.ModuleSnapshots{Newest: api.Snapshot{Module: "shop", Digest: "sha256:first", Checkout: &api.Checkout{Head: head}}}
+	o := stubController(t, map[string]func(int) (int, any){
+		api.SnapshotShow.Path():    func(int) (int, any) { return http.StatusOK, stored },
+		api.OperationDeploy.Path(): func(int) (int, any) { return http.StatusOK, api.Operation{State: api.OperationSucceeded} },
+	})
+	o.run("deploy", "shop", "-y").wantExit(exitDone)
+	shell(`echo >>compose.yaml`)
+	o.run("deploy", "shop", "-y").wantExit(exitFailed).wantStderr("has changes, but no module.json")
+	o.run("deploy", "shop", "-y", "--no-build").wantExit(exitDone)
+}
+
 func TestLongCheckoutIsDeployedByCommitAndComparedAfterRemoval(t *testing.T) {
 	p := newSnapshotPipeline(t)
 	shell := initShopCheckout(t)

@@ -36,3 +36,12 @@ func ReadCheckout(ctx context.Context, dir string) (c Checkout) {
 	}
 	return c
 }
+
+// HasChangedSince reports whether dir is in a repository that has the commit, and its tracked files differ from that commit's.
+func HasChangedSince(ctx context.Context, dir, commit string) bool {
+	changed, err := worktree.Git(ctx, dir, "diff", "--name-only", "--end-of-options", commit, "--", ".")
+	if err != nil {
+		return false
+	}
+	return changed != ""
+}
