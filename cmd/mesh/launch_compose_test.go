@@ -80,7 +80,7 @@ func TestLongComposeFileStaysTheSource(t *testing.T) {
     env_file: .env
     environment: {VERSION: "`+version+`"}
     command: [serve, "${LICENCE:?}"]
-    volumes: ["/etc/localtime:/etc/localtime:ro"]
+    volumes: ["/etc/timezone:/etc/timezone:ro"]
     `+more+`
   db:
     image: tiny:1
@@ -100,8 +100,8 @@ func TestLongComposeFileStaysTheSource(t *testing.T) {
 	launch := []string{"launch", url, "--name", "shop", "-y", "--env-file", writeTempFile(t, "TAG=1\nPASSWORD=canary-password\nKEY=canary-key\n")}
 	deploy := func() result { return p.runAndRecordOutput("deploy", "shop", "-y") }
 
-	p.runAndRecordOutput(launch...).wantExit(exitUsage).wantStderr("--grant read:/etc/localtime")
-	launch = append(launch, "--grant", "read:/etc/localtime")
+	p.runAndRecordOutput(launch...).wantExit(exitUsage).wantStderr("--grant read:/etc/timezone")
+	launch = append(launch, "--grant", "read:/etc/timezone")
 	p.runAndRecordOutput(launch...).wantExit(exitFailed).wantStderr("mesh config set shop LICENCE=")
 	p.runAndRecordOutput("config", "set", "shop", "LICENCE=canary-licence").wantExit(exitDone)
 	p.runAndRecordOutput(launch...).wantExit(exitDone)

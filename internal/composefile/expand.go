@@ -74,6 +74,7 @@ func expand(ctx context.Context, tree Tree, dir string, module *schema.Module, p
 	files := mapStrings(module.Compose.Files, func(name string) string { return path.Join(s.root, name) })
 	p := newProject(s, path.Dir(files[0]))
 	p.source, p.budget.limit, s.parseState = s, maxExpandedSize, p.parseState
+	p.strict = module.Compose.Strict
 	if err := p.loadSource(ctx, module, files); err != nil {
 		s.errs = []string{err.Error()}
 	} else {
@@ -90,7 +91,7 @@ func expand(ctx context.Context, tree Tree, dir string, module *schema.Module, p
 		return &s.result, errors.New(s.show(strings.Join(s.errs[:min(len(s.errs), schema.MaxErrors)], "\n")))
 	}
 	for _, note := range p.notes {
-		s.result.Notes = append(s.result.Notes, Note{s.show(s.locate(note.Where) + ": " + note.Where), s.show(note.Message)})
+		s.result.Notes = append(s.result.Notes, Note{s.show(s.locate(note.Where) + ": " + note.Where), s.show(note.Message), note.Decision})
 	}
 	for i := range s.result.Variables {
 		s.result.Variables[i].Where = showPaths(s.result.Variables[i].Where)

@@ -281,7 +281,8 @@ func TestAccessToNodeNeedsGrants(t *testing.T) {
 		"volumes: ['data:/a', './data:/b', './data/x:/c', '.:/d', './site:/e:ro', './db.sqlite:/f'], networks: [default, own], ports: ['53:53']": "",
 		"security_opt: [no-new-privileges], cap_drop: [ALL], labels: {a: b}, pid: host, ipc: host":                                               "",
 
-		"volumes: ['/var/run/docker.sock:/s', '/etc/localtime:/t:ro']":  "path:/var/run/docker.sock read:/etc/localtime",
+		"volumes: ['/var/run/docker.sock:/s', '/etc/timezone:/t:ro']":   "path:/var/run/docker.sock read:/etc/timezone",
+		"volumes: ['/etc/localtime:/w', '/etc/localtime:/r:ro']":        "path:/etc/localtime",
 		"volumes: ['/var/lib/mesh/other/project/data:/a', '~/.ssh:/b']": "path:/root/.ssh path:/var/lib/mesh/other/project/data",
 		"volumes: ['bound:/a']":                                   "path:/srv",
 		"privileged: true, network_mode: host":                    "host-network privileged",

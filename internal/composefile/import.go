@@ -40,8 +40,9 @@ type Result struct {
 // Note is a warning about a Compose key that was not imported, behaves differently in Mesh, or needs action
 // from the user.
 type Note struct {
-	Where   string `json:"where"` // path in the file, such as services.web.pid
-	Message string `json:"message"`
+	Where    string `json:"where"` // path in the file, such as services.web.pid
+	Message  string `json:"message"`
+	Decision bool   `json:"-"` // the user may have to act on it
 }
 
 // Import converts a Compose project into a module.
@@ -55,7 +56,7 @@ func Import(ctx context.Context, options Options) (*Result, error) {
 		return nil, placeholders.explain(err, options)
 	}
 	for i, note := range result.Notes {
-		result.Notes[i] = Note{placeholders.showNames(note.Where), placeholders.showNames(note.Message)}
+		result.Notes[i] = Note{placeholders.showNames(note.Where), placeholders.showNames(note.Message), note.Decision}
 	}
 	return result, nil
 }
@@ -127,10 +128,11 @@ func (p *project) howToEnable(profile string) string {
 type diagnostics struct {
 	notes    []Note
 	failures []string
+	strict   bool // see addLoss
 }
 
 func (r *diagnostics) addWarning(keyPath, format string, args ...any) {
-	if note := (Note{keyPath, fmt.Sprintf(format, args...)}); !slices.Contains(r.notes, note) {
+	if note := (Note{Where: keyPath, Message: fmt.Sprintf(format, args...)}); !slices.Contains(r.notes, note) {
 		r.notes = append(r.notes, note)
 	}
 }

@@ -19,6 +19,7 @@ const (
 	UseImage               // in an image's name or tag
 	UsePort                // in a port
 	UseBuildArg            // in a build argument
+	UsePath                // in a mount
 	UseOther
 )
 
@@ -41,6 +42,8 @@ func (f field) use() Use {
 		return UsePort
 	case f.inService("build", "args"):
 		return UseBuildArg
+	case f.inService("volumes"):
+		return UsePath
 	}
 	return UseOther
 }

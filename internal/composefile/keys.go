@@ -85,6 +85,8 @@ func (p *project) warnOfUnsupportedKeys(value any, pattern, keyPath string) {
 		case len(handled) == 0, strings.HasPrefix(key, "x-"):
 		case slices.Contains(handled, key):
 			p.warnOfUnsupportedKeys(child, strings.TrimPrefix(pattern+"."+key, "."), at)
+		case isEssential(key, child):
+			p.addLoss(at, "not imported: %s", cmp.Or(unsupportedKeyHints[key], "modules have no equivalent"))
 		default:
 			p.addWarning(at, "not imported: %s", cmp.Or(unsupportedKeyHints[key], "modules have no equivalent"))
 		}

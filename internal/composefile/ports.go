@@ -32,13 +32,26 @@ var (
 	}
 )
 
-func imageName(s types.ServiceConfig) string {
-	name, _, _ := strings.Cut(s.Image, "@")
+func imageName(s types.ServiceConfig) string { return shortImageName(s.Image) }
+
+func shortImageName(reference string) string {
+	name, _, _ := strings.Cut(reference, "@")
 	name, _, _ = strings.Cut(path.Base(name), ":")
 	return name
 }
 
 func isDatabase(s types.ServiceConfig) bool { return databaseImage.MatchString(imageName(s)) }
+
+var (
+	nameWord     = regexp.MustCompile(`[a-z0-9]+`)
+	databaseWord = regexp.MustCompile(`^(db|database|cache|search|broker|mssql|oracle|neo4j)$`)
+)
+
+// mayBeDatabase reports whether a word of an image's or service's name, without the tag, suggests a database.
+func mayBeDatabase(name string) bool {
+	name = path.Dir(name) + "/" + shortImageName(name)
+	return slices.ContainsFunc(nameWord.FindAllString(name, -1), func(word string) bool { return databaseImage.MatchString(word) || databaseWord.MatchString(word) })
+}
 
 func isDatabasePort(s types.ServiceConfig, port int) bool {
 	return isDatabase(s) || slices.Contains(databasePorts, port)
@@ -105,7 +118,7 @@ func (c *containerConverter) shouldPublish(p types.ServicePortConfig) bool {
 	case isDatabasePort(c.service, port), slices.Contains(debuggerPorts, port):
 		c.addWarning(c.keyPath("ports"), `port %d stays private, as it belongs to a database or debugger; to publish it, give it "mode: host"`, port)
 		return false
-	case len(routes) > 0 && isIngressPort:
+	case isIngressPort && (len(routes) > 0 || c.isBypassedProxy(c.service)):
 		c.addWarning(c.keyPath("ports"), "port %d is not published, because the ingress serves the route over HTTPS", port)
 		return false
 	case len(routes) > 0 && isWebPort(c.service, p) && !slices.ContainsFunc(c.service.Ports, func(other types.ServicePortConfig) bool {

@@ -17,7 +17,7 @@ type Hints struct {
 	GuessRoutes bool              // give the web ports routes, because the project has no module.json yet
 	Port        int               // the web port, in a container or on the laptop; 0 to detect it
 	Host        string            // of the primary route; empty for the default name
-	Variables   map[string]string // uncommitted values, of which only tags, ports and profiles may be copied
+	Variables   map[string]string // uncommitted values, of which only tags, ports, paths and profiles may be copied
 }
 
 // Propose is like [Expand], but first applies the hints to module.Compose. It changes no variable that has a value there.
@@ -36,7 +36,9 @@ func Propose(ctx context.Context, tree Tree, dir string, module *schema.Module, 
 		expansion, err := expand(ctx, tree, dir, module, func(c *converter) { c.proposeRoutes(compose, hints) })
 		known := len(compose.Variables)
 		for _, v := range expansion.Variables {
-			if v.Use == UseImage || v.Use == UsePort {
+			// In an existing module, another path would lead away from its data.
+			isNewPath := v.Use == UsePath && hints.GuessRoutes && compose.Strict
+			if v.Use == UseImage || v.Use == UsePort || isNewPath {
 				copyVariable(v.Name)
 			}
 		}
@@ -58,7 +60,9 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 		orphaned = c.takeOrphanedRoutes(compose)
 	}
 	if hints.GuessRoutes {
-		written = c.guessRoutes()
+		if written = c.guessRoutes(); c.strict {
+			written = append(written, c.routePastProxies(hints.Port)...)
+		}
 	}
 	primary := c.choosePrimary()
 	if hints.Port != 0 {
@@ -109,7 +113,7 @@ func (c *converter) findHintedPort(hinted int) (service string, port int) {
 		return port
 	}
 	mayServe := func(s types.ServiceConfig) bool {
-		return c.canServe(s) && !isDatabasePort(s, cmp.Or(portOf(s), hinted))
+		return c.canServe(s) && !isDatabase(s) && (!isDatabasePort(s, cmp.Or(portOf(s), hinted)) || !mayBeDatabase(s.Name+"/"+s.Image))
 	}
 	names := func(s types.ServiceConfig) bool {
 		isRouted := slices.ContainsFunc(c.routes[s.Name], func(r schema.Route) bool { return r.Port == hinted })

@@ -70,7 +70,7 @@ func (c *converter) collectTraefikRoutes(s types.ServiceConfig) {
 		}
 		routes, understood := parseTraefikRule(rule)
 		if !understood || s.Labels[match[1]+".middlewares"] != "" { // they may restrict access
-			c.addWarning("services."+s.Name+".labels", "%s gets no route, because it has middlewares or conditions other than Host and PathPrefix; "+
+			c.addDecision("services."+s.Name+".labels", "%s gets no route, because it has middlewares or conditions other than Host and PathPrefix; "+
 				"add the route in module.json", match[1])
 			continue
 		}
@@ -142,6 +142,7 @@ func (c *converter) guessRoutes() (guessed []string) {
 		func(s types.ServiceConfig, p types.ServicePortConfig) bool {
 			return len(s.Ports) == 1 && !isNotHTTP(s, int(p.Target))
 		},
+		c.isOnlyPortOfApplication,
 	} {
 		if round > 0 && c.choosePrimary() != "" {
 			break
@@ -154,11 +155,20 @@ func (c *converter) guessRoutes() (guessed []string) {
 			chosen := ports[max(0, slices.IndexFunc(ports, func(p types.ServicePortConfig) bool { return p.Published == "80" }))]
 			c.routes[s.Name], guessed = []schema.Route{{Port: int(chosen.Target)}}, append(guessed, s.Name)
 			if !isWebPort(s, chosen) {
-				c.addWarning("services."+s.Name+".ports", `port %d is taken to speak HTTP; if it does not, give it "mode: host" and remove its route`, chosen.Target)
+				c.addDecision("services."+s.Name+".ports", `port %d is taken to speak HTTP; if it does not, give it "mode: host" and remove its route`, chosen.Target)
 			}
 		}
 	}
 	return guessed
+}
+
+// isOnlyPortOfApplication reports whether the project publishes nothing else, and only the port's number suggests a database.
+func (c *converter) isOnlyPortOfApplication(s types.ServiceConfig, p types.ServicePortConfig) bool {
+	hasRival := slices.ContainsFunc(c.services, func(other types.ServiceConfig) bool {
+		return other.Name != s.Name && (len(other.Ports) > 0 || other.DependsOn[s.Name].Condition != "")
+	})
+	isPublic := len(s.Ports) == 1 && p.Protocol == "tcp" && !isLoopback(p)
+	return isPublic && !hasRival && slices.Contains(databasePorts, int(p.Target)) && !mayBeDatabase(s.Image) && !mayBeDatabase(s.Name)
 }
 
 var frontEndName = regexp.MustCompile(`(?i)front|client|grafana|^(web|app|ui|www|site)$`)
@@ -167,9 +177,8 @@ var frontEndName = regexp.MustCompile(`(?i)front|client|grafana|^(web|app|ui|www
 func (c *converter) frontEndRank(s types.ServiceConfig) int {
 	onPort80 := slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return p.Published == "80" })
 	hasTemplatePort := c.source != nil && slices.ContainsFunc(c.routes[s.Name], func(r schema.Route) bool { return r.Port == c.source.webPort })
-	isProxy := proxyImage.MatchString(imageName(s) + " " + s.Name)
 	isNeeded := slices.ContainsFunc(c.services, func(other types.ServiceConfig) bool { return other.DependsOn[s.Name].Condition != "" })
-	signs := []bool{hasTemplatePort, onPort80 && isProxy, frontEndName.MatchString(s.Name), onPort80, s.Build != nil && !isNeeded, !isNeeded, true}
+	signs := []bool{hasTemplatePort, onPort80 && isProxy(s), frontEndName.MatchString(s.Name), onPort80, s.Build != nil && !isNeeded, !isNeeded, true}
 	return slices.Index(signs, true)
 }
 

@@ -117,12 +117,12 @@ func (c *converter) checkVolume(key string) (disposable bool) {
 	case v.Driver != "" && v.Driver != "local":
 		c.addError(where+".driver", remedy)
 	case v.DriverOpts["type"] == "tmpfs":
-		c.addWarning(where+".driver_opts", "not imported: it becomes a disposable volume on disk")
+		c.addLoss(where+".driver_opts", "not imported: it becomes a disposable volume on disk")
 		return true
 	case len(v.DriverOpts) > 0:
 		c.addError(where+".driver_opts", remedy)
 	case v.Name != c.Name+"_"+key:
-		c.addWarning(where+".name", "not imported: the module gets its own volume, without the data of an existing %s", v.Name)
+		c.addDecision(where+".name", "not imported: the module gets its own volume, without the data of an existing %s", v.Name)
 	}
 	return false
 }

@@ -165,5 +165,20 @@ func (p *Probe) Request(ctx context.Context) error {
 	if response.StatusCode >= http.StatusInternalServerError {
 		return errors.New(p.URL + " returns " + response.Status)
 	}
+	if redirectsToItself(response) {
+		return errors.New(p.URL + " redirects to itself, probably because the ingress forwards plain HTTP; " +
+			"make it trust X-Forwarded-Proto, turn its HTTPS redirect off, or route the service behind its proxy")
+	}
 	return nil
+}
+
+// redirectsToItself ignores the port, which the application does not know. A redirect that sets a cookie may happen only once.
+func redirectsToItself(response *http.Response) bool {
+	to, err := response.Location()
+	if err != nil {
+		return false
+	}
+	from := response.Request.URL
+	isSame := to.Scheme == from.Scheme && to.Hostname() == from.Hostname() && to.RequestURI() == from.RequestURI()
+	return isSame && response.StatusCode/100 == 3 && len(response.Cookies()) == 0
 }

@@ -50,3 +50,21 @@ func TestProbeFollowsIngressesWhileRoutesChange(t *testing.T) {
 		})
 	}
 }
+
+func TestProbeFailsOnARedirectLoop(t *testing.T) {
+	const url = "http://shop.localhost:7643"
+	for location, loops := range map[string]bool{"http://shop.localhost/": true, "/login": false, "/?lang=en": false, "http://www.localhost/": false} {
+		server := httptest.NewServer(http.RedirectHandler(location, http.StatusPermanentRedirect))
+		defer server.Close()
+		probe, err := NewProbe(t.Context(), &routeLister{
+			Routes: []api.Route{{Module: "shop", Port: 80, URL: url}}, Ingresses: []api.Ingress{{Address: server.Listener.Addr().String(), Current: true}},
+		}, "shop", url, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer probe.Close()
+		if err := probe.Request(t.Context()); (err != nil) != loops {
+			t.Errorf("redirect to %s: error = %v, want one: %t", location, err, loops)
+		}
+	}
+}

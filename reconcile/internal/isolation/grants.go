@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// An operator grants a Compose module its access to the node piece by piece, so that consent to mount /etc/localtime does
+// An operator grants a Compose module its access to the node piece by piece, so that consent to mount /etc/hostname does
 // not cover the engine's socket in a later commit. A use that has no finer name needs its permission as a grant.
 var plainGrants = []string{Privileged, HostNetwork, sysctlsGrant, HostPaths, Devices, Services}
 
@@ -41,6 +41,7 @@ func Grants(m schema.Manifest) (grants []string) {
 		for _, mount := range r.Mounts {
 			switch {
 			case mount.Source == "", own.hasMount(mount):
+			case mount.ReadOnly && mount.Source == "/etc/localtime": // shows only the time zone
 			case mount.ReadOnly:
 				grants = append(grants, "read:"+mount.Source)
 			default:

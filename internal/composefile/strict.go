@@ -1,0 +1,43 @@
+package composefile
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// essentialKeys lists the unsupported keys that affect data or isolation, each with the values that change nothing.
+var essentialKeys = map[string]string{
+	"cgroup": "private", "internal": "false", "ipc": "private shareable", "nocopy": "false", "pid": "", "post_start": "", "pre_start": "",
+	"pre_stop": "", "propagation": "private rprivate", "recursive": "enabled", "runtime": "runc", "umask": "", "userns_mode": "", "uts": "",
+}
+
+func isEssential(key string, value any) bool {
+	harmless, listed := essentialKeys[key]
+	return listed && value != nil && !slices.Contains(append(strings.Fields(harmless), "", "[]"), fmt.Sprint(value))
+}
+
+// addLoss reports a dropped key that affects data or isolation. It is only a warning in an import, and in the modules that were
+// launched before compose.strict existed.
+func (r *diagnostics) addLoss(keyPath, format string, args ...any) {
+	if r.strict {
+		r.addError(keyPath, "%s; this affects data or isolation, so remove the key if the project can run without it", fmt.Sprintf(format, args...))
+	} else {
+		r.addDecision(keyPath, format, args...)
+	}
+}
+
+// addDecision adds a warning that the user may have to act on.
+func (r *diagnostics) addDecision(keyPath, format string, args ...any) {
+	r.notes = appendUnique(r.notes, Note{Where: keyPath, Message: fmt.Sprintf(format, args...), Decision: true})
+}
+
+// isInDisabledService reports whether a key path, which may start a failure, is in a service that does not run.
+func (p *project) isInDisabledService(keyPath string) bool {
+	for name := range p.DisabledServices {
+		if strings.HasPrefix(keyPath, "services."+name+".") {
+			return true
+		}
+	}
+	return false
+}
