@@ -2,6 +2,7 @@ package schema
 
 import (
 	"cmp"
+	"slices"
 )
 
 // LaunchOptions holds an operator's choices for a project that becomes a module.
@@ -10,6 +11,8 @@ type LaunchOptions struct {
 	Port int      `json:"port,omitempty"` // the web port; 0 to detect it
 	Host string   `json:"host,omitempty"` // of the web route; empty for the default name
 	With []string `json:"with,omitempty"` // the databases to provide: postgresql, mysql or redis
+	// App is the directory of the workspace member to run. "." builds the project itself, in place of any Compose file.
+	App string `json:"app,omitempty"`
 	// Variables become the module's config.
 	Variables map[string]string `json:"variables,omitempty"`
 	// Plain lists the Compose variables to write to module.json, as NAME=VALUE or as the NAME of one of Variables.
@@ -32,6 +35,7 @@ const (
 	OptionCredential LaunchOption = "credential"
 	OptionHostKeys   LaunchOption = "host-keys"
 	OptionName       LaunchOption = "name"
+	OptionApp        LaunchOption = "app"
 	OptionPort       LaunchOption = "port"
 	OptionHost       LaunchOption = "host"
 	OptionWith       LaunchOption = "with"
@@ -60,4 +64,13 @@ type Proposal struct {
 	Missing []string `json:"missing,omitempty"`
 	// Snapshot holds all files of the source for an image or a pasted Compose file, by name.
 	Snapshot map[string][]byte `json:"snapshot,omitempty"`
+	// Decisions holds those of Notes that the operator may have to act on.
+	Decisions []string `json:"decisions,omitempty"`
+	// App repeats [LaunchOptions.App], which an older builder ignores.
+	App string `json:"app,omitempty"`
+}
+
+// OtherNotes returns the notes that need no decision.
+func (p *Proposal) OtherNotes() []string {
+	return slices.DeleteFunc(slices.Clone(p.Notes), func(note string) bool { return slices.Contains(p.Decisions, note) })
 }

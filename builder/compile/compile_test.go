@@ -263,3 +263,33 @@ func TestStartCommandKeepsItsDevelopmentPackages(t *testing.T) {
 		}
 	}
 }
+
+func TestWorkspaceMemberIsBuiltAfterItsDependencies(t *testing.T) {
+	t.Parallel()
+	j := mustPlan(t, Node, files{
+		"package.json":       `{"workspaces": ["*"], "scripts": {"build": "all"}}`,
+		"app/package.json":   `{"name": "app", "scripts": {"build": "a"}, "dependencies": {"ui": "*"}}`,
+		"ui/package.json":    `{"name": "ui", "scripts": {"build": "b"}, "devDependencies": {"app": "*"}}`,
+		"other/package.json": `{"name": "other", "scripts": {"build": "c"}}`,
+	}, Options{Package: "app", Sandbox: true, Args: map[string]string{"VITE_A": "1"}})
+	var built []string
+	for _, s := range j.Steps {
+		if slices.Contains(s.Env, "VITE_A=1") {
+			built = append(built, s.Dir)
+		}
+	}
+	if want := []string{"ui", "app"}; !slices.Equal(built, want) || j.Steps[0].Dir != "." {
+		t.Errorf("installs in %q and builds %q, want the root and %q", j.Steps[0].Dir, built, want)
+	}
+}
+
+func TestBundleRetainsTheToolsOfItsJobs(t *testing.T) {
+	t.Parallel()
+	project := files{"package.json": `{"scripts": {"build": "a", "start": "node a.js"}, "devDependencies": {"prisma": "6"}}`}
+	for command, want := range map[string]bool{"node worker.js": true, "prisma migrate deploy": false} {
+		j := mustPlan(t, Node, project, Options{Container: true, Sandbox: true, Entrypoints: []string{"", command}})
+		if got := slices.Contains(j.Steps[len(j.Steps)-1].Args, "prune"); got != want {
+			t.Errorf("%s: prunes = %t, want %t", command, got, want)
+		}
+	}
+}

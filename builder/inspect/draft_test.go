@@ -61,9 +61,9 @@ func TestDraftPassesTheCheck(t *testing.T) {
 		"SQLite through a dialect": {files{"go.mod": mod, "go.sum": "github.com/jinzhu/gorm v1.9.16 h1:a=\n",
 			"a.go": "package main\nimport _ \"github.com/jinzhu/gorm/dialects/sqlite\"\n"}, `"cgo":true`},
 		"worker": {files{"Procfile": "worker: python work.py", "work.py": ""}, `"python" !ports`},
-		"Flask":  {files{"requirements.txt": "flask\ngunicorn\n", "app.py": "app = Flask(__name__)\n"}, `["gunicorn","app:app" "path":"/","port":8080 !node.address`},
+		"Flask":  {files{"requirements.txt": "flask\ngunicorn\n", "app.py": "app = Flask(__name__)\n"}, `gunicorn app:app "path":"/","port":8080 !node.address`},
 		"FastAPI": {files{"pyproject.toml": "[project]\ndependencies=['uvicorn']", "src/shop/api.py": "api = FastAPI()\n"},
-			`["uvicorn","shop.api:api"`},
+			`uvicorn shop.api:api`},
 		"Go": {
 			files{"go.mod": mod, "package.json": "{}", "pages/a": "", "cmd/a/a.go": "package main\n",
 				"cmd/server/s.go": "package main\nfunc main() { open(\"pages/a\"); http.ListenAndServe(\":7000\", nil) }"},

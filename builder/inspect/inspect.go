@@ -64,8 +64,10 @@ func (i Inspector) propose(ctx context.Context, o project.Options, in inspection
 	if err != nil {
 		return nil, err
 	}
-	for n, note := range proposal.Notes {
-		proposal.Notes[n] = withoutRoot(note, o.Dir)
+	for _, notes := range [][]string{proposal.Notes, proposal.Decisions} {
+		for n, note := range notes {
+			notes[n] = withoutRoot(note, o.Dir)
+		}
 	}
 	return proposal, nil
 }

@@ -51,7 +51,7 @@ func TestDraftRoutesOnlyTheWebPort(t *testing.T) {
 	const given = `[{"host":"a.example.org","port":7000}] `
 	draftCases{
 		"given for an image": {files{"Dockerfile": "FROM a\nEXPOSE 80\n"}, given + `"PORT":"7000"`},
-		"given for Flask":    {files{"requirements.txt": "gunicorn\n", "app.py": "app = Flask(__name__)\n"}, given + "0.0.0.0:7000"},
+		"given for Flask":    {files{"requirements.txt": "gunicorn\n", "app.py": "app = Flask(__name__)\n"}, given + `0.0.0.0:$PORT "PORT":"7000"`},
 		"given for a site":   {files{"index.html": ""}, given + `"PORT":"7000"`},
 	}.run(t, scaffold.Options{Port: 7000, Host: "a.example.org"})
 }

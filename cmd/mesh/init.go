@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -29,9 +31,9 @@ func (a *app) moduleInitCommand() *cobra.Command {
 		Use:   "init [DIR]",
 		Short: "Write a module.json for the project in a directory",
 		Long: "Write a module.json from a Docker Compose file, a Dockerfile, a Go, Node, Python or Rust project,\n" +
-			"or a static site. A Ruby or PHP application also gets a draft Dockerfile; other languages need their\n" +
+			"or a static site. Ruby, PHP, Bun and Hugo also get a draft Dockerfile; other languages need their\n" +
 			"own. If no project is detected, the new module copies the files/ subdirectory to its nodes.\n\n" +
-			"A Compose file is imported if it builds an image or there is no other project. Otherwise a\n" +
+			"A Compose file is imported if it builds or runs the project, or there is no other. Otherwise a\n" +
 			"Dockerfile is built, unless it only copies a program that is not in the repository. Otherwise the\n" +
 			"project becomes a bundle. Ports come from EXPOSE, the start command or the source, and are published\n" +
 			"on the node; a program that listens on loopback gets the host network. With --routes, the web port\n" +
@@ -53,6 +55,7 @@ func (a *app) moduleInitCommand() *cobra.Command {
 	flags.StringVar(&options.Name, "name", "", "name of the new module (default: the name of the directory)")
 	flags.BoolVar(&options.Routes, "routes", false, "give the web port an HTTPS route instead of publishing ports on the node")
 	flags.Uint16Var(&port, "port", 0, "port on which the program serves HTTP (default: detected)")
+	flags.StringVar(&options.App, "app", "", appFlagHelp)
 	flags.BoolVar(&options.noOverride, "no-override", false, "do not merge compose.override.yaml or the files listed in COMPOSE_FILE")
 	return command
 }
@@ -66,11 +69,11 @@ func (a *app) generateModuleFile(ctx context.Context, dir string, options initOp
 		return err
 	}
 	options.Name = name
-	draft, err := project.DraftUnlessServed(ctx, inspect.Rules{}, dir, options.Options)
+	draft, compose, err := project.Choose(ctx, inspect.Rules{}, dir, options.Options)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if compose := project.ChoosesCompose(dir, err); compose != "" {
+	if compose != "" {
 		if options.Port != 0 {
 			return usageError("--port does not apply to %s; set the ports in that file", compose)
 		}
@@ -103,6 +106,9 @@ func (a *app) writeAndCheckDraftModule(ctx context.Context, dir string, draft *s
 	for _, note := range draft.Notes {
 		fmt.Fprintln(a.stderr, "note: "+note)
 	}
+	for _, provision := range slices.Concat(draft.Databases, draft.Suggested) {
+		fmt.Fprintf(a.stderr, "note: the project uses %s; mesh launch --with %[1]s adds it to module.json\n", provision)
+	}
 	checked := project.Check(ctx, inspect.Rules{}, path)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -120,8 +126,11 @@ func (a *app) writeAndCheckDraftModule(ctx context.Context, dir string, draft *s
 	for _, route := range draft.Module.Resources[0].Routes {
 		ports += fmt.Sprintf(", a route to port %d", route.Port)
 	}
+	for _, r := range draft.Module.Resources[1:] {
+		ports += ", and the " + r.Type + " " + r.ID
+	}
 	files := "file"
-	for name := range draft.Files {
+	for _, name := range slices.Sorted(maps.Keys(draft.Files)) {
 		path, files = path+" and "+filepath.Join(dir, name), "files"
 	}
 	return a.printDone("wrote %s: one container, built from %s%s; review and commit the %s", path, draft.From, ports, files)

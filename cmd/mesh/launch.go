@@ -26,6 +26,8 @@ type launchOptions struct {
 	dryRun          bool
 }
 
+const appFlagHelp = `directory of the workspace's application to run, or "." for the source beside a Compose file`
+
 var errNoLaunch = controllerTooOldError("mesh launch", "or use mesh module init, mesh repo add and mesh deploy")
 
 // launcher returns the client of package launch. client may be nil.
@@ -47,6 +49,7 @@ type launchOutput struct {
 	Missing    []string       `json:"missing,omitempty"` // the required variables that have no value
 	Grants     []string       `json:"grants,omitempty"`  // the access to the node that a Compose file asks for
 	Notes      []string       `json:"notes"`
+	Decisions  []string       `json:"decisions,omitempty"` // the notes that the operator may have to act on
 	Definition *schema.Module `json:"definition"`
 }
 
@@ -79,6 +82,7 @@ func (a *app) launchCommand() *cobra.Command {
 	flags := command.Flags()
 	flags.StringVar(&o.Name, "name", "", "name of the module (default: that of the directory, repository or image)")
 	flags.StringVar(&o.Image, "image", "", "run this image instead of building a project")
+	flags.StringVar(&o.App, "app", "", appFlagHelp)
 	flags.StringVar(&o.Ref, "ref", "", "branch or tag of a git URL (default: the remote's HEAD)")
 	flags.IntVar(&o.Port, "port", 0, "port on which the application serves HTTP (default: detected)")
 	flags.StringVar(&o.Host, "host", "", "host name to serve it under (default: MODULE.DOMAIN; see 'mesh domain')")
@@ -114,9 +118,12 @@ func (a *app) launch(ctx context.Context, client *apiclient.Client, o launchOpti
 	}
 	name := plan.Module.Name
 	out := launchOutput{
-		Missing: plan.Missing, Grants: plan.Grants,
+		Missing: plan.Missing, Grants: plan.Grants, Decisions: plan.Decisions,
 		Module: name, Source: plan.Source.String(), URL: apiclient.ExpectedURL(ctx, launcher.API, plan.Module), Definition: plan.Module,
 		Config: append([]string{}, slices.Sorted(maps.Keys(plan.Config))...), Notes: append([]string{}, plan.Notes...),
+	}
+	if o.dryRun {
+		plan.Folded = nil
 	}
 	a.withProgressOutput().printLaunchPlan(plan)
 	action := strings.TrimSuffix("launch "+name+" as "+out.URL, " as ")
@@ -146,7 +153,7 @@ func (a *app) launch(ctx context.Context, client *apiclient.Client, o launchOpti
 // explainComposeNeeds adds notes on the missing variables and grants. Unless this is a dry run, it fails if a grant is lacking.
 func explainComposeNeeds(plan *launch.Plan, dryRun bool) error {
 	if len(plan.Missing) > 0 {
-		plan.Notes = append(plan.Notes, "required, but not set: "+strings.Join(plan.Missing, ", ")+"; add them to .env, or to a file for --env-file")
+		plan.AddDecisions("required, but not set: " + strings.Join(plan.Missing, ", ") + "; add them to .env, or to a file for --env-file")
 	}
 	if len(plan.Lacking) == 0 {
 		return nil
@@ -159,7 +166,7 @@ func explainComposeNeeds(plan *launch.Plan, dryRun bool) error {
 	if !dryRun {
 		return &exitError{code: exitUsage, message: problem, hints: []string{remedy}}
 	}
-	plan.Notes = append(plan.Notes, problem+"; "+remedy)
+	plan.AddDecisions(problem + "; " + remedy)
 	return nil
 }
 
@@ -173,8 +180,16 @@ func (a *app) printLaunchPlan(plan *launch.Plan) {
 		fmt.Fprintf(a.stdout, "stores %s encrypted in the mesh, not in git: %s\n",
 			pluralize(len(plan.Config), "variable"), strings.Join(slices.Sorted(maps.Keys(plan.Config)), ", "))
 	}
-	for _, note := range plan.Notes {
-		fmt.Fprintln(a.stderr, "note: "+note)
+	for _, note := range plan.Decisions {
+		fmt.Fprintln(a.stderr, "check: "+note)
+	}
+	for _, note := range plan.OtherNotes() {
+		if !slices.Contains(plan.Folded, note) {
+			fmt.Fprintln(a.stderr, "note: "+note)
+		}
+	}
+	if len(plan.Folded) > 0 {
+		fmt.Fprintf(a.stderr, "note: %d more notes need no decision; --dry-run prints them\n", len(plan.Folded))
 	}
 	if plan.Replaces != "" {
 		fmt.Fprintf(a.stderr, "warning: %s exists, and comes from %s; --name NAME launches a separate module\n", plan.Module.Name, plan.Replaces)

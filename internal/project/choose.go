@@ -2,26 +2,18 @@ package project
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"regexp"
+	"slices"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/schema"
 )
 
-var (
-	composeBuildKey = regexp.MustCompile(`(?m)^[^#\n]*\b(build|include|extends)"?\s*:`)
-	composeWebImage = regexp.MustCompile(`(?m)^[^#\n]*\bimage"?\s*:.*(ruby|php|wordpress|drupal|nginx|httpd|apache|caddy)`)
-)
-
-// ChoosesCompose returns the Compose file to use instead of the project in dir, or "". projectErr is the error of
-// [DraftUnlessServed]. A Compose file that builds nothing usually runs only the project's databases.
-func ChoosesCompose(dir string, projectErr error) (file string) {
-	if file = composefile.Find(dir); file != "" && (projectErr != nil || FileMayMatch(file, composeBuildKey)) {
-		return file
-	}
-	return ""
-}
+var composeWebImage = regexp.MustCompile(`ruby|php|wordpress|drupal|nginx|httpd|apache|caddy`)
 
 // FileMayMatch reports whether a file matches a pattern or cannot be read.
 func FileMayMatch(file string, pattern *regexp.Regexp) bool {
@@ -38,17 +30,45 @@ func Draft(ctx context.Context, rules Rules, dir string, options scaffold.Option
 	return scaffold.New(dir, options, builder)
 }
 
-// DraftUnlessServed drafts a module for the project in dir. Pages and scripts that a Compose file's web server may already
-// serve are not a project of their own.
-func DraftUnlessServed(ctx context.Context, rules Rules, dir string, options scaffold.Options) (*scaffold.Draft, error) {
-	draft, err := Draft(ctx, rules, dir, options)
-	compose := composefile.Find(dir)
-	switch {
-	case err != nil || compose == "":
-		return draft, err
-	case draft.Tentative && (len(draft.Files) == 0 || FileMayMatch(compose, composeWebImage)):
-		return nil, scaffold.ErrNoProject
+// Choose drafts a module for the project in dir, or returns the Compose file that runs it. A Compose file that runs only the
+// project's databases never takes the project's place. With a file, the draft is nil unless that runs a published image of the source.
+func Choose(ctx context.Context, rules Rules, dir string, options scaffold.Options) (draft *scaffold.Draft, composeFile string, err error) {
+	draft, err = Draft(ctx, rules, dir, options)
+	if composeFile = composefile.Find(dir); composeFile == "" {
+		return draft, "", err
 	}
-	draft.Notes = append(draft.Notes, compose+" does not build this project, so its services are left out; mesh module import converts it")
-	return draft, nil
+	text, _ := buildrules.ReadFile(composeFile) // an unreadable file is chosen, and its conversion reports the error
+	survey := composefile.SurveyText(text)
+	images := slices.Collect(maps.Keys(survey.Applications))
+	switch {
+	case options.App != "":
+	case survey.Builds, errors.Is(err, scaffold.ErrNoProject), draft == nil && len(images) > 0:
+		return nil, composeFile, nil
+	case draft == nil:
+	case draft.Tentative && (len(draft.Files) == 0 || slices.ContainsFunc(images, composeWebImage.MatchString)): // it serves these files
+		return nil, composeFile, nil
+	case runsImageOf(survey, draft):
+		return draft, composeFile, nil
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	note := "the services of " + composeFile + " are left out; to run them instead of this source, launch that file"
+	draft.Notes, draft.Decisions = append(draft.Notes, note), append(draft.Decisions, note)
+	return draft, "", nil
+}
+
+// runsImageOf reports whether a Compose file has a service with the name or the port of the drafted application.
+func runsImageOf(survey composefile.Survey, draft *scaffold.Draft) bool {
+	container := draft.Module.Resources[0]
+	isOwnPort := func(port int) bool {
+		return slices.Contains(container.Ports, schema.Port{Container: port}) ||
+			slices.ContainsFunc(container.Routes, func(route schema.Route) bool { return route.Port == port })
+	}
+	for image, ports := range survey.Applications {
+		if image == draft.Module.Name || slices.ContainsFunc(ports, isOwnPort) {
+			return true
+		}
+	}
+	return false
 }

@@ -19,7 +19,7 @@ import (
 // proposeCompose starts the proposal for a Compose project without a module.json.
 func proposeCompose(o Options) (*proposal, error) {
 	p := &proposal{}
-	p.Module = &schema.Module{Name: o.Name, Compose: &schema.Compose{Update: schema.UpdateOnRequestWithData}}
+	p.Module = &schema.Module{Name: o.Name, Compose: &schema.Compose{Update: schema.UpdateOnRequestWithData, Strict: !o.lenient}}
 	for _, file := range o.ComposeFiles {
 		p.Module.Compose.Files = append(p.Module.Compose.Files, filepath.ToSlash(file))
 	}
@@ -132,13 +132,13 @@ func (p *proposal) describeCompose(expansion *composefile.Expansion, o Options) 
 		}
 		for _, port := range r.Ports {
 			published := port.Published()
-			p.Notes = append(p.Notes, fmt.Sprintf("%s publishes port %d/%s on %s", r.ID, published.Host, published.Protocol,
-				cmp.Or(port.Address, "all of the node's addresses, whatever its firewall says")))
+			p.addDecision("%s publishes port %d/%s on %s", r.ID, published.Host, published.Protocol,
+				cmp.Or(port.Address, "all of the node's addresses, whatever its firewall says"))
 		}
 	}
 	p.Found = strings.Join(module.Compose.Files, ", ") + ": " + strings.Join(services, ", ")
 	if !schema.HasRoutes(module.Resources) {
-		p.Notes = append(p.Notes, "no service has a web port, so the module gets no address; name one with "+o.Label(schema.OptionPort))
+		p.addDecision("no service has a web port, so the module gets no address; name one with %s", o.Label(schema.OptionPort))
 	}
 	for _, name := range slices.Sorted(maps.Keys(module.Compose.Variables)) {
 		value := module.Compose.Variables[name]
@@ -157,9 +157,7 @@ func (p *proposal) describeCompose(expansion *composefile.Expansion, o Options) 
 		}
 	}
 	p.describeVariables(expansion.Variables, o)
-	for _, note := range expansion.Notes {
-		p.Notes = append(p.Notes, note.Where+": "+note.Message)
-	}
+	p.addComposeNotes(expansion.Notes)
 	return nil
 }
 

@@ -70,15 +70,14 @@ func (p *proposal) addDatabase(module *schema.Module, provision string, expected
 	if !slices.Contains(slices.Collect(maps.Values(fields)), "url") {
 		fields[strings.ToUpper(provision)+"_URL"] = "url"
 	}
-	for i := range module.Resources {
-		if r := &module.Resources[i]; r.RunsImage() {
-			if r.Env == nil {
-				r.Env = map[string]string{}
-			}
-			for name, field := range fields {
-				r.Env[name] = schema.Reference{Kind: schema.RefProvision, Name: provision, Field: field}.String()
-			}
+	for name, field := range fields {
+		setEnvEverywhere(module, name, schema.Reference{Kind: schema.RefProvision, Name: provision, Field: field}.String())
+	}
+	if fields["DATABASE_URL"] != "" { // it is the application's main database
+		for name, value := range p.databaseEnv[provision] {
+			setEnvEverywhere(module, name, value)
 		}
+		maps.Copy(fields, p.databaseEnv[provision])
 	}
 	p.Notes = append(p.Notes, fmt.Sprintf("its %s database is in %s", provision, strings.Join(slices.Sorted(maps.Keys(fields)), ", ")))
 }

@@ -18,7 +18,8 @@ type Options struct {
 	// AllowBuildArg reports whether one of Variables may be written to module.json, as a build argument. nil allows none.
 	AllowBuildArg func(name string) bool
 
-	image string // the reference to run, if the project is an image
+	image   string // the reference to run, if the project is an image
+	lenient bool   // the Compose file replaces one whose module lacks compose.strict
 }
 
 // CheckOptions validates the options without reading a project.

@@ -56,6 +56,7 @@ func (o *Options) inheritOptions(stored string) error {
 	if earlier.Compose == nil {
 		return nil
 	}
+	o.lenient = !earlier.Compose.Strict
 	for _, required := range earlier.Requires {
 		o.With = append(slices.Clip(o.With), required.Name)
 	}

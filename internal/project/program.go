@@ -1,26 +1,41 @@
 package project
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/internal/scaffold"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// proposeProject proposes a module for a Dockerfile, a program or a static site. It only reads o.Dir. If it finds none of
-// them, it returns [scaffold.ErrNoProject] or a [*scaffold.UnsupportedError].
-func proposeProject(ctx context.Context, o Options) (*proposal, error) {
-	draft, err := DraftUnlessServed(ctx, o.Rules, o.Dir, scaffold.Options{
-		Name: o.Name, Routes: true, Port: o.Port, Host: o.Host, PortLabel: o.Label(schema.OptionPort),
-	})
-	if err != nil {
-		return nil, err
+func (o Options) draftOptions() scaffold.Options {
+	givenPort, _ := strconv.Atoi(o.Variables["PORT"])
+	return scaffold.Options{
+		Name: o.Name, Routes: true, Port: cmp.Or(o.Port, givenPort), Host: o.Host, PortLabel: o.Label(schema.OptionPort),
+		App: o.App, AppLabel: o.Label(schema.OptionApp), Databases: o.With, Variables: o.Variables,
 	}
-	p := &proposal{Proposal: schema.Proposal{Found: describeDraft(draft), Notes: draft.Notes, Files: map[string][]byte{}}}
+}
+
+// proposeProject proposes the module that was drafted for a Dockerfile, a program or a static site. It only reads o.Dir.
+func proposeProject(ctx context.Context, draft *scaffold.Draft, o Options) (_ *proposal, err error) {
+	if root, member := scaffold.EnclosingWorkspace(o.Dir); root != "" && len(draft.Module.Inputs) > 0 {
+		return nil, &schema.LaunchError{Usage: true, Message: member + " needs the other files of its workspace", Hints: []string{
+			fmt.Sprintf("mesh launch %q --app %q", root, member),
+		}}
+	}
+	p := &proposal{Proposal: schema.Proposal{Found: describeDraft(draft), Notes: draft.Notes, Decisions: draft.Decisions, Files: map[string][]byte{}}}
+	p.databases = draft.Databases
+	p.expected = slices.DeleteFunc(append(expectedVariables(o), draft.Required...), func(name string) bool { _, given := o.Variables[name]; return given })
+	for _, provision := range draft.Suggested {
+		p.addDecision("the project has a driver for %s, but gets no server; %s provides one", provision, cmp.Or(o.Labels[schema.OptionWith], "--with "+provision))
+	}
+	p.useRouteForLocalAddresses(draft.Module, o)
 	p.selectProjectConfig(draft, o)
 	maps.Copy(p.Files, draft.Files)
 	if p.Files[ModuleFile], err = FormatModuleJSON(draft.Module); err != nil {
@@ -29,7 +44,7 @@ func proposeProject(ctx context.Context, o Options) (*proposal, error) {
 	if p.Module, err = schema.ParseModule(ModuleFile, p.Files[ModuleFile]); err != nil {
 		return nil, fmt.Errorf("the module for %s is invalid:\n%w", draft.From, err)
 	}
-	if len(draft.Files) > 0 { // the check reads files from the directory
+	if draft.Files["Dockerfile"] != nil { // the check reads files from the directory
 		return p, nil
 	}
 	source, err := o.Rules.Source(ctx, o.Dir, p.Module)
@@ -47,14 +62,21 @@ func proposeProject(ctx context.Context, o Options) (*proposal, error) {
 }
 
 func describeDraft(draft *scaffold.Draft) string {
-	found := draft.From
-	for _, artifact := range draft.Module.Artifacts {
-		if name := languageNames[artifact.Language]; name != "" {
-			found += ": " + name
-		}
+	parts := slices.Concat([]string{draft.Framework}, draft.Versions)
+	if strings.HasPrefix(cmp.Or(draft.Versions...), draft.Framework+" ") {
+		parts = parts[1:]
 	}
+	if draft.Static {
+		parts = append(parts, languageNames[buildrules.Static])
+	} else if len(draft.Versions) == 0 {
+		parts = append(parts, languageNames[draft.Module.Artifacts[draft.Module.Resources[0].Artifact].Language])
+	}
+	found := strings.TrimSuffix(draft.From+": "+strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ", "), ": ")
 	for _, route := range draft.Module.Resources[0].Routes {
 		found += fmt.Sprintf(" (port %d)", route.Port)
+	}
+	for _, r := range draft.Module.Resources[1:] {
+		found += ", " + r.Type + " " + r.ID
 	}
 	return found
 }
@@ -66,8 +88,16 @@ var languageNames = map[string]string{
 // selectProjectConfig stores the variables as config, except those that would move the program away from its route.
 func (p *proposal) selectProjectConfig(draft *scaffold.Draft, o Options) {
 	container := &draft.Module.Resources[0]
-	if draft.Module.Artifacts[container.Artifact].Language == buildrules.Static {
-		if len(o.Variables) > 0 {
+	public := slices.DeleteFunc(slices.Sorted(maps.Keys(o.Variables)), func(name string) bool { return !buildrules.IsPublicVariable(name) })
+	if len(public) > 0 {
+		if _, isPassed := draft.Module.Artifacts[container.Artifact].Args[public[0]]; isPassed {
+			p.addDecision(`the build gets these from "args" in module.json, where they are not secret, and not from the config: %s`, strings.Join(public, ", "))
+		} else if draft.Framework != "" {
+			p.addDecision(`the build does not get these, unless you add them to "args" in module.json: %s`, strings.Join(public, ", "))
+		}
+	}
+	if draft.Static {
+		if len(o.Variables) > len(public) {
 			p.Notes = append(p.Notes, "the variables are not stored, because a static site cannot read them")
 		}
 		return
@@ -79,7 +109,7 @@ func (p *proposal) selectProjectConfig(draft *scaffold.Draft, o Options) {
 	if given, ok := p.Config["PORT"]; ok {
 		delete(p.Config, "PORT")
 		port := strconv.Itoa(container.Routes[0].Port)
-		container.Env = map[string]string{"PORT": port} // a draft sets no other variable
+		setEnvEverywhere(draft.Module, "PORT", port)
 		if given != port {
 			p.Notes = append(p.Notes, "PORT is set to "+port+", the port of the route; name another with "+o.Label(schema.OptionPort))
 		}

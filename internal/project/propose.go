@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
@@ -23,6 +23,10 @@ import (
 type proposal struct {
 	schema.Proposal
 	text []byte // module.json, whether it was generated or not
+
+	databases   []string                     // that a drafted project needs, in addition to those of the options
+	expected    []string                     // the variables that it names, and that were not given
+	databaseEnv map[string]map[string]string // see [scaffold.DatabaseVariables]
 }
 
 // ProposeDirectory proposes a module for the project in o.Dir. The module's default name is derived from defaultName.
@@ -36,6 +40,7 @@ func ProposeDirectory(ctx context.Context, o Options, defaultName string) (*sche
 
 // propose describes the project in o.Dir. A module.json there is used with the changes that the flags ask for.
 func propose(ctx context.Context, o Options, defaultName string) (p *proposal, err error) {
+	o.Variables = withRailsKey(o)
 	if fileExists(filepath.Join(o.Dir, ModuleFile)) {
 		p, err = readModuleProposal(ctx, o)
 	} else {
@@ -49,20 +54,47 @@ func propose(ctx context.Context, o Options, defaultName string) (p *proposal, e
 			"choose another name with " + o.Label(schema.OptionName),
 		}}
 	}
+	if p.App = o.App; !runsApp(p.Module, o.App) {
+		return nil, invalidOption(schema.OptionApp, "%s cannot change a module.json or a Compose project; leave it out, or delete module.json", o.Label(schema.OptionApp))
+	}
+	complete := completeProgram
 	if p.Module.Compose != nil {
-		if err := completeCompose(ctx, p, o); err != nil {
-			return nil, err
-		}
-		return p, checkConfigLimits(p.Config)
+		complete = completeCompose
 	}
-	if len(o.Plain) > 0 {
-		return nil, invalidOption(schema.OptionPlain, "%s applies only to a Compose project; use mesh config set --plain", o.Label(schema.OptionPlain))
-	}
-	if err := p.applyFlags(o); err != nil {
+	if err := complete(ctx, p, o); err != nil {
 		return nil, err
 	}
-	p.skipConflictingVariables(o)
+	p.flagDevelopmentValues()
+	p.Notes = slices.Concat(p.Decisions, p.OtherNotes())
 	return p, checkConfigLimits(p.Config)
+}
+
+// runsApp reports whether a module agrees with the option App, so that a launch can be repeated.
+func runsApp(module *schema.Module, app string) bool {
+	dir := path.Clean(filepath.ToSlash(app))
+	return app == "" || slices.ContainsFunc(slices.Collect(maps.Values(module.Artifacts)), func(a schema.Artifact) bool {
+		return dir == "." || a.Package == dir || a.Args[scaffold.MemberArg] == dir || strings.HasPrefix(a.Path+a.Dockerfile+"/", dir+"/")
+	})
+}
+
+// completeProgram applies the flags to a module without a Compose file.
+func completeProgram(ctx context.Context, p *proposal, o Options) error {
+	if len(o.Plain) > 0 {
+		return invalidOption(schema.OptionPlain, "%s applies only to a Compose project; use mesh config set --plain", o.Label(schema.OptionPlain))
+	}
+	if o.With = slices.Concat(o.With, p.databases); len(o.With) > 0 {
+		builder, err := o.Rules.Scaffold(ctx, o.Dir)
+		if err != nil {
+			return err
+		}
+		p.databaseEnv = scaffold.DatabaseVariables(builder)
+	}
+	if err := p.applyFlags(o); err != nil {
+		return err
+	}
+	p.skipConflictingVariables(o)
+	p.flagUnsetVariables()
+	return nil
 }
 
 func checkConfigLimits(config map[string]string) error {
@@ -106,26 +138,30 @@ func generateProposal(ctx context.Context, o Options, defaultName string) (p *pr
 	if o.Name, err = ResolveModuleName(o.Dir, cmp.Or(o.Name, inspection.ModuleName(defaultName))); err != nil {
 		return nil, err
 	}
+	var draft *scaffold.Draft
 	if o.ComposeFiles == nil {
-		project := o
-		if project.Port == 0 {
-			project.Port, _ = strconv.Atoi(o.Variables["PORT"])
-		}
-		p, err = proposeProject(ctx, project)
-		if file := ChoosesCompose(o.Dir, err); file != "" {
+		var file string
+		if draft, file, err = Choose(ctx, o.Rules, o.Dir, o.draftOptions()); file != "" {
 			o.ComposeFiles = []string{filepath.Base(file)}
 		}
 	}
-	if o.ComposeFiles != nil {
-		p, err = proposeCompose(o)
-	}
-	if _, unsupported := errors.AsType[*scaffold.UnsupportedError](err); unsupported || errors.Is(err, scaffold.ErrNoProject) {
+	switch _, unsupported := errors.AsType[*scaffold.UnsupportedError](err); {
+	case unsupported, errors.Is(err, scaffold.ErrNoProject):
 		return nil, &schema.LaunchError{Message: err.Error(), Hints: []string{"add a Dockerfile, then launch it again"}}
+	case err != nil:
+	case o.ComposeFiles != nil:
+		if p, err = proposeCompose(o); draft != nil {
+			p.addDecision(`%s runs a published image, so changes to this source have no effect; to build the source instead, set %s to "."`,
+				o.ComposeFiles[0], o.Label(schema.OptionApp))
+		}
+	default:
+		p, err = proposeProject(ctx, draft, o)
 	}
-	if err == nil {
-		p.text = p.Files[ModuleFile]
+	if err != nil {
+		return nil, err
 	}
-	return p, err
+	p.text = p.Files[ModuleFile]
+	return p, nil
 }
 
 // skipConflictingVariables drops or replaces what only suits the machine that a .env file was written for.
@@ -140,6 +176,9 @@ func (p *proposal) skipConflictingVariables(o Options) {
 		switch {
 		case slices.ContainsFunc(p.Module.Resources, func(r schema.Resource) bool { return r.TakesFromMesh(name) }):
 			skip(name, "the mesh provides it")
+		case p.undoesModule(name):
+			delete(p.Config, name)
+			p.addDecision("%s is not stored, because module.json has its value for production; mesh config set overrides that", name)
 		case route == nil:
 		case name == "PORT" && container.Env[name] != "":
 			skip(name, "module.json sets it for the route")

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,50 +19,62 @@ import (
 func (p *project) configureBundleArtifact(markerFile, language string) error {
 	p.From, p.artifact = markerFile, schema.Artifact{Kind: schema.KindBundle, Path: ".", Language: language}
 	p.warnOfUnusedDockerfiles()
-	processes, main := buildrules.ParseProcfile(p.readFileStart("Procfile"))
-	for _, name := range slices.Sorted(maps.Keys(processes)) {
-		if name != main {
-			p.addWarning(`the Procfile's %q process is not started; add a container with its own "entrypoint" for it`, name)
-		}
-	}
-	command, workingDir := processes[main], "/"
-	if buildrules.NeedsBase(language) {
-		workingDir = "/app"
+	main := p.processes[p.mainProcess()]
+	if p.workingDir = "/"; language == buildrules.Node {
+		p.workingDir = path.Join("/app", p.member)
+	} else if language == buildrules.Python {
+		p.workingDir = "/app"
 	} else {
-		p.selectMainPackage(language, command)
+		p.selectMainPackage(language, main.command)
 	}
 	source := p.concatenateSourceFiles(language)
-	switch language {
-	case buildrules.Go, buildrules.Rust:
+	if p.startCommand = main.command; buildrules.NeedsBase(language) {
+		p.chooseStartCommand(language, main)
+	} else {
 		p.artifact.Files = p.guessRuntimeFiles(language, source)
 		p.enableCGOForSQLite(source)
-	case buildrules.Node:
-		pkg := p.readNodePackage()
-		if command == "" {
-			if command = p.commandFromDevScript(pkg); command != "" {
-				p.artifact.Entrypoint = strings.Fields(command)
-				p.addWarning(`package.json has no "start" script, so the entrypoint is %q`, command)
-			}
-		}
-		command += " " + pkg.Scripts["start"]
-	case buildrules.Python:
-		if command == "" {
-			command = p.pythonServerCommand()
-			p.artifact.Entrypoint = strings.Fields(command)
-		}
 	}
-	if main == "" || main == "web" || p.options.Port != 0 {
-		p.expose(p.detectListener(command, source))
+	if p.mainProcess() == webProcess || p.options.Port != 0 {
+		p.expose(p.detectServer(p.startCommand, source))
 	}
-	if !buildrules.NeedsBase(language) {
-		p.setArgumentsFromProcfile(command)
+	if !buildrules.NeedsBase(language) && main.command != "" {
+		if err := p.setProgramCommand(&p.container, main); err != nil {
+			return err
+		}
 	}
 	err := p.addMissingBuildSettings()
 	if buildrules.NeedsBase(language) && len(p.Module.Inputs) > 0 {
-		workingDir = "" // depends on the layout of the workspace
+		p.workingDir = "" // depends on the layout of the workspace
 	}
-	p.mountDataDirectory(source, workingDir, func(string) bool { return true })
+	p.mountDataDirectory(source, p.workingDir, func(string) bool { return true })
 	return err
+}
+
+// chooseStartCommand sets the entrypoint of a Node or Python bundle, unless the builder finds the same command in the project. A
+// later commit can then change it.
+func (p *project) chooseStartCommand(language string, main process) {
+	command, pkg := main.command, p.readNodePackage()
+	switch {
+	case command != "":
+	case language == buildrules.Python && p.framework.start != "":
+		command = p.framework.start
+	case language == buildrules.Python:
+		command = p.pythonServerCommand()
+	default:
+		if command = cmp.Or(p.nodeStartCommand(pkg), p.commandFromDevScript(pkg)); command != "" {
+			p.addWarning(`package.json has no "start" script for production, so the entrypoint is %q`, command)
+		}
+	}
+	procfile, detected := buildrules.ParseProcfile(p.readFileStart("Procfile"))
+	if command == "" && language == buildrules.Node && detected != "" {
+		command = "npm start"
+	}
+	if command != "" && p.beforeStart+command != procfile[detected] {
+		p.artifact.Entrypoint = p.entrypoint(p.beforeStart + command)
+	}
+	if p.startCommand = command; language == buildrules.Node {
+		p.startCommand = buildrules.NodeCommand(cmp.Or(command, "npm start"), pkg.Scripts, nil)
+	}
 }
 
 // enableCGOForSQLite sets "cgo" if the source imports a driver that needs it. If only go.mod names one, a
@@ -76,9 +87,8 @@ func (p *project) enableCGOForSQLite(source string) {
 	}
 }
 
-// selectMainPackage finds the Go main package or Rust crate to build. If it is in a subdirectory, its path
-// becomes the artifact's "package" field.
-func (p *project) selectMainPackage(language, command string) {
+// programs lists the directories of the Go main packages or Rust crates.
+func (p *project) programs(language string) []string {
 	var found []string
 	if language == buildrules.Go {
 		found = p.builder.GoPrograms()
@@ -87,13 +97,18 @@ func (p *project) selectMainPackage(language, command string) {
 			found = append(found, strings.TrimSuffix(name, "/src/main.rs"))
 		}
 	}
-	found = slices.DeleteFunc(found, auxiliary.MatchString)
+	return found
+}
+
+// selectMainPackage finds the Go main package or Rust crate to build. If it is in a subdirectory, its path
+// becomes the artifact's "package" field.
+func (p *project) selectMainPackage(language, command string) {
+	found := slices.DeleteFunc(p.programs(language), auxiliary.MatchString)
 	if len(found) == 0 || found[0] == "." {
 		return
 	}
 	p.artifact.Package = found[0]
-	program, _, _ := strings.Cut(command, " ")
-	for _, name := range []string{path.Base(program), p.Module.Name, goModuleName(p.readFileStart("go.mod")), "server", "web", "api"} {
+	for _, name := range []string{programName(command), p.Module.Name, goModuleName(p.readFileStart("go.mod")), "server", "web", "api"} {
 		if i := slices.IndexFunc(found, func(dir string) bool { return path.Base(dir) == name }); i >= 0 {
 			p.artifact.Package = found[i]
 			break
@@ -102,20 +117,6 @@ func (p *project) selectMainPackage(language, command string) {
 	p.otherPrograms = slices.DeleteFunc(slices.Clone(found), func(dir string) bool { return isWithin(p.artifact.Package, dir) })
 	if len(found) > 1 {
 		p.addWarning(`chose %s from the programs %s; change "package" for another`, p.artifact.Package, strings.Join(found, ", "))
-	}
-}
-
-// setArgumentsFromProcfile sets the container's arguments from a Procfile command. It warns instead if the
-// command needs a shell or a toolchain, which a compiled program's image lacks.
-func (p *project) setArgumentsFromProcfile(command string) {
-	port := p.container.Env["PORT"]
-	command = strings.NewReplacer("$PORT", port, "${PORT}", port).Replace(command)
-	switch words := strings.Fields(command); {
-	case len(words) < 2:
-	case strings.ContainsAny(command, "$&|;<>'\"`\\") || strings.Contains(words[0], "=") || words[0] == "go" || words[0] == "cargo":
-		p.addWarning(`the Procfile's command needs a shell or a toolchain; put its arguments in the container's "command"`)
-	default:
-		p.container.Command = words[1:]
 	}
 }
 
@@ -139,45 +140,6 @@ func (p *project) guessRuntimeFiles(language, source string) []string {
 	return files
 }
 
-var webApplication = regexp.MustCompile(`(?m)^(\w+)(?:: *\w+)? *= *(?:\w+\.)?(Flask|FastAPI|Starlette|get_wsgi_application)\(`)
-
-// pythonServerCommand returns the command that serves the project's WSGI or ASGI application. It returns ""
-// if there is no such application, or if the project has its own entry point.
-func (p *project) pythonServerCommand() string {
-	declared := strings.ToLower(p.readFileStart("requirements.txt") + p.readFileStart("pyproject.toml"))
-	if p.hasFile("__main__.py") || strings.Contains(declared, ".scripts]") {
-		return ""
-	}
-	port := strconv.Itoa(cmp.Or(p.options.Port, defaultPort))
-	for _, file := range p.sourceFiles(buildrules.Python) {
-		text := p.readFileStart(file)
-		m := webApplication.FindStringSubmatch(text)
-		if m == nil {
-			continue
-		}
-		if (file == "app.py" || file == "main.py") && strings.Contains(text, "0.0.0.0") {
-			return "" // the script starts its own server
-		}
-		module := strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(file, "src/"), ".py"), "/__init__")
-		target := strings.ReplaceAll(module, "/", ".") + ":" + m[1]
-		if m[2] == "FastAPI" || m[2] == "Starlette" {
-			if !strings.Contains(declared, "uvicorn") && !strings.Contains(declared, "fastapi[") {
-				p.addWarning("the entrypoint uses uvicorn; add it to the project's dependencies")
-			}
-			return "uvicorn " + target + " --host 0.0.0.0 --port " + port
-		}
-		if strings.Contains(declared, "gunicorn") {
-			return "gunicorn " + target + " --bind 0.0.0.0:" + port
-		}
-		p.addWarning("the entrypoint uses the framework's development server; use gunicorn in production")
-		if m[2] == "Flask" {
-			return "flask --app " + target + " run --host 0.0.0.0 --port " + port
-		}
-		return "python3 manage.py runserver --noreload 0.0.0.0:" + port
-	}
-	return ""
-}
-
 // addMissingBuildSettings repeatedly validates the generated module and fixes its errors. The possible fixes
 // are enabling cgo and adding paths to "inputs". It stops when the module is valid or neither fix applies.
 func (p *project) addMissingBuildSettings() error {
@@ -194,7 +156,7 @@ func (p *project) addMissingBuildSettings() error {
 }
 
 // addBuildInputs adds missingPath to the "inputs" list in module.json. If missingPath is empty, it adds the
-// files of the enclosing Go workspace instead. It reports whether the list grew.
+// files of the enclosing Go or Node workspace instead. It reports whether the list grew.
 func (p *project) addBuildInputs(missingPath string) bool {
 	dir, err := filepath.Abs(p.dir)
 	root := buildrules.FindUpwards(dir, ".git")
@@ -202,7 +164,9 @@ func (p *project) addBuildInputs(missingPath string) bool {
 		return false
 	}
 	wanted := []string{filepath.Join(root, missingPath)}
-	if missingPath == "" {
+	if missingPath == "" && p.hasFile("package.json") && p.artifact.Language != buildrules.Go {
+		wanted = nodeWorkspaceFiles(dir)
+	} else if missingPath == "" {
 		wanted = workspaceFiles(dir)
 	} else if len(p.Module.Inputs) == 0 { // if the module has no "inputs", missingPath is relative to its directory instead of the repository root
 		wanted[0] = filepath.Join(dir, missingPath)

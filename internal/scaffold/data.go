@@ -29,7 +29,7 @@ func (p *project) mountImageVolumes(storage Storage) {
 		switch {
 		case temporaryPath.MatchString(dir):
 		case slices.ContainsFunc(storage.Destinations, func(copied string) bool { return isWithin(copied, dir) }):
-			p.addWarning(`VOLUME %s is not kept across deploys, because it would hide new versions of the files that are copied there; `+
+			p.addDecision(`VOLUME %s is not kept across deploys, because it would hide new versions of the files that are copied there; `+
 				`for data, add a "volume" to "mounts"`, dir)
 		default:
 			p.mountVolume(dir)
@@ -40,6 +40,9 @@ func (p *project) mountImageVolumes(storage Storage) {
 // mountDataDirectory gives a volume to the directory of a SQLite database, or to the default of DATA_DIR. workingDir is
 // empty if unknown. isWritable reports whether the program could write to a new volume at a path.
 func (p *project) mountDataDirectory(source, workingDir string, isWritable func(dir string) bool) {
+	if p.framework.port != 0 && !p.framework.library {
+		return
+	}
 	var dir string
 	if m := dataVariable.FindStringSubmatch(source); m != nil {
 		dir = path.Clean(m[1])

@@ -23,8 +23,8 @@ const (
 
 var (
 	httpServer = regexp.MustCompile(`\bhttp\.(ListenAndServe|Serve|HandleFunc|ResponseWriter|createServer|server)|HTTP/1\.|` +
-		`(from |require\()["'](node:)?(http|express|fastify|koa|hono|@hapi|@nestjs)["'/]|\b(next|nuxt|react-scripts) start\b|` +
-		`\b([Ff]lask|django|[Ff]ast[Aa][Pp][Ii]|tornado|gunicorn|uvicorn|uwsgi|aiohttp\.web|axum|actix_web|rocket::|warp::|` +
+		`(from |require\()["'](node:)?(http|express|fastify|koa|hono|@hapi)["'/]|\breact-scripts start\b|` +
+		`\b(tornado|gunicorn|uvicorn|uwsgi|aiohttp\.web|axum|actix_web|rocket::|warp::|` +
 		`gin-gonic|labstack/echo|gofiber|httpd|nginx|caddy|apache2|puma)\b`)
 	grpcServer   = regexp.MustCompile(`\bgrpc\.(NewServer|Server|server)\(|\btonic::transport::Server\b`)
 	socketServer = regexp.MustCompile(`\bnet\.(Listen\w*|createServer)\(|["'](node:)?net["']\)\.createServer|\bTcpListener\b|\bsocketserver\b|\bSOCK_STREAM\b`)
@@ -104,14 +104,14 @@ func (p *project) routeWebPort(l listener) {
 		}
 	}
 	if web == 0 {
-		p.addWarning("found no HTTP port, so the module has no route; if the program serves HTTP, name its port with %s", p.options.portLabel())
+		p.addDecision("found no HTTP port, so the module has no route; if the program serves HTTP, name its port with %s", p.options.portLabel())
 		return
 	}
 	if l.guessed {
-		p.addWarning("found no listening port in the source, so %d is assumed; name another with %s", web, p.options.portLabel())
+		p.addDecision("found no listening port in the source, so %d is assumed; name another with %s", web, p.options.portLabel())
 	}
 	if l.loopback {
-		p.addWarning("the program seems to listen on loopback, which the route cannot reach; make it listen on 0.0.0.0:%d", web)
+		p.addDecision("the program seems to listen on loopback, which the route cannot reach; make it listen on 0.0.0.0:%d", web)
 	}
 	route := schema.Route{Host: p.options.Host, Port: web}
 	if l.protocol == grpcProtocol || web == grpcPort {
@@ -152,7 +152,7 @@ func (p *project) publishPorts(l listener) {
 }
 
 func (p *project) setPortVariable(port int) {
-	p.container.Env = map[string]string{"PORT": strconv.Itoa(port)}
+	setEnv(&p.container, "PORT", strconv.Itoa(port))
 }
 
 func tcpHealthCheck(host string, port int) *schema.Health {

@@ -38,6 +38,10 @@ func (p *project) configureImageArtifact(dockerfile string) error {
 	if err != nil {
 		return err
 	}
+	p.ownImage = true
+	if err := p.prepareFramework(); err != nil {
+		return err
+	}
 	return p.configureImageFromText(dockerfile, text)
 }
 
@@ -56,6 +60,7 @@ func (p *project) configureImageFromText(dockerfile string, text []byte) error {
 	}
 	stages := fromLine.Split(commentLine.ReplaceAllString(string(text), ""), -1)
 	final := stages[len(stages)-1]
+	p.finalStage, p.workingDir = final, storage.WorkingDir
 	var source string
 	if webServer.MatchString(final) { // the project's source does not run in the image, or is not what listens
 		if len(exposed) == 0 {
@@ -82,19 +87,25 @@ func (p *project) exposeImagePorts(exposed []string, finalStage, source string) 
 	}
 	command := strings.Join(startLine.FindAllString(strings.ReplaceAll(finalStage, "\\\n", " "), -1), " ")
 	command = strings.Join(strings.FieldsFunc(command, func(r rune) bool { return strings.ContainsRune(`[]", `, r) }), " ")
+	if p.startCommand = command; p.framework.port != 0 {
+		l.protocol = httpProtocol
+	}
 	imagePort := firstGroup(portVariable, finalStage)
 	switch web := cmp.Or(p.options.Port, l.webPort()); {
 	case len(exposed) == 0:
+		if strings.HasSuffix(command, " start") {
+			command += " " + p.readNodePackage().script("start")
+		}
 		if imagePort != "" {
 			command += " PORT=" + imagePort
 		}
-		if l = p.detectListener(command, source); l.guessed {
+		if l = p.detectServer(command, source); l.guessed {
 			l, p.container.Env = listener{}, nil
-			p.addWarning(`%s has no EXPOSE in its final stage, and the source names no port; if the program listens on one, name it with %s`,
+			p.addDecision(`%s has no EXPOSE in its final stage, and the source names no port; if the program listens on one, name it with %s`,
 				p.From, p.options.portLabel())
 		}
 	case proxyServer.MatchString(finalStage): // PORT would be that of the program behind the proxy
-	case p.options.Port != 0 || (web != 0 && imagePort == "" && readsPort.MatchString(command+"\n"+source)):
+	case p.options.Port != 0 || (web != 0 && imagePort == "" && (p.framework.start != "" || readsPort.MatchString(command+"\n"+source))):
 		p.setPortVariable(web)
 	}
 	if p.options.Routes && len(exposed) > 0 {

@@ -2,14 +2,18 @@ package scaffold
 
 import (
 	"encoding/json"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/buildrules"
 )
 
 // nodePackage is the part of package.json that shows what kind of project it is.
 type nodePackage struct {
+	Name, Module, PackageManager  string
 	Main                          string
 	Bin                           any
 	Scripts                       map[string]string
@@ -44,7 +48,7 @@ func (n nodePackage) script(name string) string {
 
 var (
 	// watchedFile matches a development script that restarts a program, and captures the program's file.
-	watchedFile = regexp.MustCompile(`\b(?:nodemon|node|node-dev|tsx|ts-node|ts-node-dev|tsnd)\b[^&|;\n]* (?:\./)?([\w/.-]+\.[cm]?[jt]s)\b`)
+	watchedFile = regexp.MustCompile(`\b(?:bun|nodemon|node|node-dev|tsx|ts-node|ts-node-dev|tsnd)\b[^&|;\n]* (?:\./)?([\w/.-]+\.[cm]?[jt]s)\b`)
 	tscOutDir   = regexp.MustCompile(`(?m)^[^/\n]*"outDir" *: *"([\w./-]+)"`)
 )
 
@@ -53,9 +57,6 @@ func (p *project) commandFromDevScript(pkg nodePackage) string {
 	hasMain := pkg.Main != "" && (p.hasFile(path.Clean(pkg.Main)) || pkg.Scripts["build"] != "")
 	if pkg.Scripts["start"] != "" || pkg.Bin != nil || hasMain || p.glob("index.js", "server.js") != nil {
 		return ""
-	}
-	if strings.Contains(pkg.script("build"), "next build") {
-		return "next start"
 	}
 	m := watchedFile.FindStringSubmatch(pkg.script("dev"))
 	if m == nil || !p.hasFile(m[1]) {
@@ -71,4 +72,34 @@ func (p *project) commandFromDevScript(pkg nodePackage) string {
 		return "tsx " + file
 	}
 	return ""
+}
+
+func (n nodePackage) allDependencies() map[string]string {
+	all := map[string]string{}
+	maps.Copy(all, n.DevDependencies)
+	maps.Copy(all, n.Dependencies)
+	return all
+}
+
+// developmentServer matches the start scripts that compile or preview a project, on loopback or with development packages.
+var developmentServer = regexp.MustCompile(`(?m)\b(next|nux[ti]|astro|vite|remix|react-router) (dev|preview)\b|^(next|vite)$|\bnest start\b`)
+
+// nodeStartCommand returns a framework's start command, or "" if the script "start" is suitable.
+func (p *project) nodeStartCommand(pkg nodePackage) string {
+	switch start := pkg.script("start"); {
+	case p.framework.start == "", pkg.Scripts["build"] == "", start != "" && !developmentServer.MatchString(start):
+		return ""
+	case pkg.Scripts["start:prod"] != "":
+		return "npm run start:prod"
+	}
+	return p.framework.start
+}
+
+// addPublicBuildArgs gives the build script the variables that its framework compiles into public pages.
+func (p *project) addPublicBuildArgs() {
+	for name, value := range p.options.Variables {
+		if buildrules.IsPublicVariable(name) && p.readNodePackage().Scripts["build"] != "" {
+			p.buildArgs[name] = value
+		}
+	}
 }

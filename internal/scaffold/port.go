@@ -14,7 +14,7 @@ var (
 	commandPort = regexp.MustCompile(`(?:--port[= ]|\s-[pl] |\bPORT=|(?:\d|localhost|\]|\s|=):|http\.server )(\d{2,5})\b`)
 	// readsPort matches code that reads the PORT environment variable, and commands such as gunicorn that
 	// read it implicitly.
-	readsPort    = regexp.MustCompile(`["']PORT["']|env\.PORT\b|\$\{?PORT\b|\bPORT\b.*\} *= *process\.env|\bgunicorn\b|\b(next|nuxt|react-scripts) start\b`)
+	readsPort    = regexp.MustCompile(`["']PORT["']|env\.PORT\b|\$\{?PORT\b|\bPORT\b.*\} *= *process\.env|\bgunicorn\b|\breact-scripts start\b`)
 	portFallback = regexp.MustCompile(`\bPORT\b[^\n\d]{1,40}(\d{2,5})\b`)
 	sourcePorts  = []*regexp.Regexp{
 		regexp.MustCompile(`(?i)\b(?:listen\w*|bind|run|start|\w*server?)\([(\[{ ]*(?:"tcp", *)?(?:["'][\w.]*["'], *|["'][\w.]*:|port[:=] *)?(\d{2,5})["',)\s]`),
@@ -63,6 +63,19 @@ func firstMatchingPort(text string, patterns ...*regexp.Regexp) int {
 	return 0
 }
 
+// detectServer is like detectListener, but ignores the source if the project's framework opens the port.
+func (p *project) detectServer(command, source string) listener {
+	if p.framework.port == 0 {
+		return p.detectListener(command, source)
+	}
+	if hasOwnServer := p.framework.library || p.hasFile(firstGroup(watchedFile, command)); !hasOwnServer {
+		source = ""
+	}
+	l := p.detectListener(command, source)
+	l.protocol = httpProtocol
+	return l
+}
+
 // detectListener looks for the program's listening port in its start command and source code. If it finds none, it
 // assumes the default port. It sets PORT unless the port is fixed.
 func (p *project) detectListener(command, source string) listener {
@@ -76,13 +89,13 @@ func (p *project) detectListener(command, source string) listener {
 		p.setPortVariable(port)
 	case port != 0:
 	case fromCommand || readsPort.MatchString(source):
-		port = cmp.Or(firstMatchingPort(command+"\n"+source, portFallback), defaultPort)
+		port = cmp.Or(firstMatchingPort(command+"\n"+source, portFallback), p.framework.port, defaultPort)
 		p.setPortVariable(port)
 	default:
 		port = firstMatchingPort(withoutBacklogs(source), sourcePorts...)
 	}
 	if port == 0 {
-		port, l.guessed, l.loopback = defaultPort, true, false
+		port, l.guessed, l.loopback = cmp.Or(p.framework.port, defaultPort), p.framework.port == 0, false
 		p.setPortVariable(port)
 	}
 	l.ports = []schema.Port{{Container: port}}

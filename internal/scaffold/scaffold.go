@@ -1,4 +1,8 @@
 // Package scaffold drafts a module for an existing project, for `mesh module init` and `mesh launch`. It only reads files.
+//
+// A draft takes each value from the first of these that has it: the user's options; the project's declarations, in its Dockerfile,
+// Procfile, fly.toml, app.json or package.json; its framework's row in frameworks.go; a search of its source. Only a program that
+// opens its own port is searched.
 package scaffold
 
 import (
@@ -24,6 +28,10 @@ type Options struct {
 	Host   string // of the route; empty for the default name
 	// PortLabel is the name of Port in notes. The default is --port.
 	PortLabel string
+	// App is the directory of the workspace member to run. AppLabel is its name in errors, by default --app.
+	App, AppLabel string
+	Databases     []string          // the provisions that the caller will add
+	Variables     map[string]string // the future config
 }
 
 func (o Options) portLabel() string { return cmp.Or(o.PortLabel, "--port") }
@@ -37,6 +45,14 @@ type Draft struct {
 	Files map[string][]byte
 	// Tentative means that nothing in the project specifies how it is built, so a Compose file may know better.
 	Tentative bool
+
+	Decisions []string // those of Notes that the user may have to act on
+	Framework string   // empty if none was recognised
+	Versions  []string // such as "Node 24 from .nvmrc"
+	Static    bool     // only files are served
+	Databases []string // further provisions that the project needs, for the caller to add
+	Suggested []string // provisions for which it only has a driver
+	Required  []string // the variables that it declares without a value
 }
 
 // ErrNoProject is returned for a directory that contains no program.
@@ -51,7 +67,7 @@ func (e *UnsupportedError) Error() string {
 }
 
 // server is the name of both the artifact and the container in a generated module.
-const server = "server"
+const server = buildrules.MainProcessID
 
 // project is a directory and the module being drafted for it.
 type project struct {
@@ -64,27 +80,60 @@ type project struct {
 	container schema.Resource
 
 	otherPrograms []string // directories of the programs that are not built, whose source must not decide the port
+
+	names     []string // of files, sorted
+	workspace *project // nil unless the project is a member
+	member    string   // its directory in the workspace
+
+	framework     framework         // zero if there is none
+	frameworkFile string            // which declares it
+	dependencies  map[string]string // see readDependencies
+	processes     map[string]process
+	platform      platformSettings
+
+	ownImage     bool   // the project's own Dockerfile is built
+	finalStage   string // of the Dockerfile
+	workingDir   string // empty if unknown
+	beforeStart  string // shell text that precedes a bundle's start command
+	startCommand string
+	buildArgs    variables
+
+	otherArtifacts map[string]schema.Artifact
+	otherResources []schema.Resource
 }
 
 // New drafts a module that builds and runs the project in dir, which builder has read.
 func New(dir string, options Options, builder Builder) (*Draft, error) {
+	p, err := newProject(dir, options, builder, filesByName(builder)).chooseApplication()
+	if err != nil {
+		return nil, err
+	}
+	for _, step := range []func() error{p.readDeclarations, p.configureArtifactFromProjectFiles, p.configureRuntime} {
+		if err := step(); err != nil {
+			return nil, err
+		}
+	}
+	p.setModuleArtifactAndContainer()
+	p.From = path.Join(p.member, p.From)
+	return &p.Draft, nil
+}
+
+func filesByName(builder Builder) map[string]File {
 	files := map[string]File{}
 	for _, file := range builder.Files() {
 		files[file.Name] = file
 	}
-	p := newProject(dir, options, builder, files)
-	if err := p.configureArtifactFromProjectFiles(); err != nil {
-		return nil, err
-	}
-	p.setModuleArtifactAndContainer()
-	return &p.Draft, nil
+	return files
 }
 
 func newProject(dir string, options Options, builder Builder, files map[string]File) *project {
-	return &project{
-		Draft: Draft{Module: &schema.Module{Name: options.Name}}, dir: dir, options: options, builder: builder, files: files,
-		container: schema.Resource{ID: server, Type: schema.TypeContainer, Artifact: server},
+	p := &project{
+		Draft: Draft{Module: &schema.Module{Name: options.Name}, Files: map[string][]byte{}}, dir: dir, options: options, builder: builder,
+		files: files, names: slices.Sorted(maps.Keys(files)), container: schema.Resource{ID: server, Type: schema.TypeContainer, Artifact: server},
+		processes: map[string]process{}, buildArgs: variables{}, otherArtifacts: map[string]schema.Artifact{},
 	}
+	p.detectFramework()
+	return p
 }
 
 func (p *project) check() (Problem, error) {
@@ -95,7 +144,8 @@ func (p *project) check() (Problem, error) {
 // adoptIfBuilds drafts the project again with configure. It replaces the draft only if the new one has no problem.
 func (p *project) adoptIfBuilds(configure func(*project) error) bool {
 	other := newProject(p.dir, p.options, p.builder, p.files)
-	if configure(other) != nil {
+	other.workspace, other.member = p.workspace, p.member
+	if other.readDeclarations() != nil || configure(other) != nil {
 		return false
 	}
 	if problem, err := other.check(); err != nil || problem.Found {
@@ -106,7 +156,10 @@ func (p *project) adoptIfBuilds(configure func(*project) error) bool {
 }
 
 func (p *project) setModuleArtifactAndContainer() {
-	p.Module.Artifacts, p.Module.Resources = map[string]schema.Artifact{server: p.artifact}, []schema.Resource{p.container}
+	p.artifact.Args = p.buildArgs
+	p.Module.Artifacts = map[string]schema.Artifact{server: p.artifactFromTop()}
+	maps.Copy(p.Module.Artifacts, p.otherArtifacts)
+	p.Module.Resources = append([]schema.Resource{p.container}, p.otherResources...)
 }
 
 // otherProjects maps project file patterns to languages that Mesh cannot build as bundles. These patterns are
@@ -125,7 +178,7 @@ var otherSources = map[string]string{
 }
 
 func (p *project) configureArtifactFromProjectFiles() error {
-	if found := p.glob("Dockerfile", "Containerfile", "dockerfile"); found != nil {
+	if found := p.glob("Dockerfile", "Containerfile", "dockerfile", p.platform.dockerfile); found != nil {
 		return p.configureRootDockerfile(found[0])
 	}
 	if p.configureOnlyDockerfile() {
@@ -134,14 +187,21 @@ func (p *project) configureArtifactFromProjectFiles() error {
 	if err := p.configureBundleOrSite(); !errors.Is(err, ErrNoProject) {
 		return err
 	}
-	if found := p.glob("docker/Dockerfile", "Dockerfile.*", "*.Dockerfile"); len(found) == 1 {
+	if found := p.glob("docker/Dockerfile", "Dockerfile.*", "*.Dockerfile"); len(found) == 1 && p.framework.dockerfile == nil {
 		return p.configureImageArtifact(found[0])
 	}
-	if text, from := p.draftDockerfile(); text != "" {
-		err := p.configureImageFromText("Dockerfile", []byte(text))
-		p.From, p.Files, p.Tentative = from, map[string][]byte{"Dockerfile": []byte(text)}, true
-		p.addWarning("the generated Dockerfile is a draft; check its version, and add the system packages that the application needs")
-		return err
+	switch row := p.framework; {
+	case row.dockerfile != nil:
+		if err := p.prepareFramework(); err != nil {
+			return err
+		}
+		return p.configureGeneratedDockerfile(p.frameworkFile, row.dockerfile)
+	case row.name != "":
+		return &UnsupportedError{Language: row.language + " (" + row.name + ")", File: p.frameworkFile}
+	case p.findPHPIndex() != "":
+		return p.configureGeneratedDockerfile(p.findPHPIndex(), (*project).phpInstructions)
+	case p.hasFile("config.ru"):
+		return p.configureGeneratedDockerfile("config.ru", (*project).rubyInstructions)
 	}
 	unsupported := cmp.Or(p.checkUnsupportedLanguages(otherProjects), p.checkUnsupportedLanguages(otherSources))
 	if unsupported == nil && p.configurePlainSite(siteDirectories...) {
@@ -152,14 +212,33 @@ func (p *project) configureArtifactFromProjectFiles() error {
 
 // configureBundleOrSite returns [ErrNoProject] if the project has no file of a language that bundles support.
 func (p *project) configureBundleOrSite() error {
-	switch marker, language := p.detectLanguage(); {
-	case language == "":
-		return ErrNoProject
-	case language == buildrules.Node && p.configureNodeSite():
-		return nil
-	default:
-		return p.configureBundleArtifact(marker, language)
+	marker, language := p.detectLanguage()
+	if p.framework.name != "" {
+		marker, language = p.frameworkFile, p.framework.language
 	}
+	if extensions[language] == nil {
+		return ErrNoProject
+	}
+	err := p.prepareFramework()
+	switch {
+	case err != nil:
+	case language == buildrules.Node && p.usesBun():
+		return p.configureGeneratedDockerfile(marker, (*project).bunInstructions)
+	case language == buildrules.Node && p.configureNodeSite():
+	default:
+		err = p.configureBundleArtifact(marker, language)
+	}
+	if err != nil {
+		return err
+	}
+	if language == buildrules.Go || p.Tentative { // go.mod needs no field, and plain files no toolchain
+		return nil
+	}
+	if language == buildrules.Node {
+		p.addPublicBuildArgs()
+	}
+	p.artifact.DefaultVersion, err = p.chooseVersion(language)
+	return err
 }
 
 // detectLanguage returns the project's bundle language and the file that shows it. Both are empty if it has none.
@@ -197,15 +276,20 @@ func (p *project) addWarning(format string, args ...any) {
 	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
 }
 
+// addDecision adds a note that the user may have to act on.
+func (p *project) addDecision(format string, args ...any) {
+	p.addWarning(format, args...)
+	p.Decisions = append(p.Decisions, p.Notes[len(p.Notes)-1])
+}
+
 func (p *project) hasFile(name string) bool { return p.files[name].Name != "" }
 
-func (p *project) fileNames() []string { return slices.Sorted(maps.Keys(p.files)) }
+func (p *project) fileNames() []string { return slices.Clone(p.names) }
 
 // glob returns the matching files, in the order of the patterns.
 func (p *project) glob(patterns ...string) (found []string) {
-	names := p.fileNames()
 	for _, pattern := range patterns {
-		for _, name := range names {
+		for _, name := range p.names {
 			if ok, _ := path.Match(pattern, name); ok {
 				found = append(found, name)
 			}

@@ -23,11 +23,12 @@ var (
 	// fileServer matches a start script that only previews a site.
 	fileServer = regexp.MustCompile(`(?m)(^|&& |npx (-y )?|=\S+ )(vite|astro|react-scripts|vue-cli-service|ng|gatsby|docusaurus|vitepress|vuepress|craco|` +
 		`hexo|(@11ty/)?eleventy|parcel|webpack(-dev-server)?|rsbuild|next|nux[ti]|serve|sirv|http-server|live-server|lite-server|browser-sync)([ @]|$)`)
-	nextExport       = regexp.MustCompile(`\boutput *: *["']export["']`)
-	configuredOutput = regexp.MustCompile(`\b(?:outDir|outputDir|distDir) *: *["']([\w./-]+)["']`)
-	eleventyOutput   = regexp.MustCompile(`\boutput *: *["']([\w./-]+)["']`)
-	viteRoot         = regexp.MustCompile(`\broot *: *["']([\w./-]+)["']`)
-	adapterFallback  = regexp.MustCompile(`\bfallback *: *["']([\w.-]+\.html)["']`)
+	noServerRendering = regexp.MustCompile(`\bssr *: *false`)
+	nextExport        = regexp.MustCompile(`\boutput *: *["']export["']`)
+	configuredOutput  = regexp.MustCompile(`\b(?:outDir|outputDir|distDir) *: *["']([\w./-]+)["']`)
+	eleventyOutput    = regexp.MustCompile(`\boutput *: *["']([\w./-]+)["']`)
+	viteRoot          = regexp.MustCompile(`\broot *: *["']([\w./-]+)["']`)
+	adapterFallback   = regexp.MustCompile(`\bfallback *: *["']([\w.-]+\.html)["']`)
 )
 
 // serverRenderers are the packages that make a site generator's output need a server.
@@ -40,27 +41,27 @@ var clientRouters = []string{
 	"react-router", "react-router-dom", "@tanstack/react-router", "wouter", "vue-router", "@angular/router", "@solidjs/router", "preact-router", "svelte-routing",
 }
 
-// configureNodeSite configures a static site if package.json describes one, and reports whether it does.
-func (p *project) configureNodeSite() bool {
-	pkg := p.readNodePackage()
-	build, start := pkg.script("build"), pkg.script("start")
-	hasServer := p.glob("Procfile", "server.[jt]s", "server.[cm]js") != nil || pkg.Dependencies["express"]+pkg.Dependencies["fastify"] != ""
+// hasNodeServer reports whether a Node project runs more than a file server.
+func (p *project) hasNodeServer(pkg nodePackage) bool {
+	start := pkg.script("start")
+	hasServer := len(p.processes) > 0 || p.glob("server.[jt]s", "server.[cm]js") != nil || pkg.Dependencies["express"]+pkg.Dependencies["fastify"] != ""
 	previews := fileServer.MatchString(start) && !watchedFile.MatchString(start)
-	if hasServer || pkg.uses(serverRenderers...) || (start != "" && !previews) {
-		return false
-	}
-	var config string
-	for _, name := range p.glob("vite.config.*", "astro.config.*", "next.config.*", "vue.config.*", "svelte.config.*") {
-		config += commentLine.ReplaceAllString(p.readFileStart(name), "") + "\n"
-	}
+	return hasServer || pkg.uses(serverRenderers...) || (start != "" && !previews)
+}
+
+// detectGeneratedSite reports whether the script "build" writes a static site.
+func (p *project) detectGeneratedSite() (site schema.Artifact, found bool) {
+	pkg := p.readNodePackage()
+	build, config := pkg.script("build"), p.readNodeConfig()
 	root := path.Clean(firstGroup(viteRoot, config))
 	hasPage := p.glob(path.Join(root, "index.html"), "src/index.html", "public/index.html") != nil
-	site := schema.Artifact{Path: "."}
-	switch {
-	case build == "":
-		return (start != "" || detectProtocol(p.concatenateSourceFiles(buildrules.Node)) == unknownProtocol) && p.configurePlainSite(siteDirectories...)
-	case pkg.uses("@sveltejs/adapter-static"):
-		site.Fallback = firstGroup(adapterFallback, config)
+	switch site.Path = "."; {
+	case noServerRendering.MatchString(p.readCode("react-router.config.*")):
+		site.Output, site.Fallback = "build/client", "index.html"
+	case strings.Contains(config, "@sveltejs/adapter-static") && !strings.Contains(config, "@sveltejs/adapter-node") && len(p.processes) == 0:
+		site.Output, site.Fallback = cmp.Or(firstGroup(svelteOutput, config), "build"), firstGroup(adapterFallback, config)
+	case build == "", p.hasNodeServer(pkg):
+		return site, false
 	case siteGenerator.MatchString(build), nextExport.MatchString(config), hasPage && bundler.MatchString(build):
 		output := firstGroup(configuredOutput, config)
 		for _, name := range p.glob(".eleventy.*js", "eleventy.config.*") {
@@ -75,13 +76,26 @@ func (p *project) configureNodeSite() bool {
 	case p.hasFile("index.html") && assetTool.MatchString(build):
 		site.Output = "."
 	default:
-		return false
+		return site, false
 	}
 	if !filepath.IsLocal(site.Output) {
 		site.Output = ""
 	}
+	return site, true
+}
+
+// configureNodeSite configures a static site if package.json describes one, and reports whether it does.
+func (p *project) configureNodeSite() bool {
+	if pkg := p.readNodePackage(); pkg.script("build") == "" {
+		onlyServesFiles := pkg.script("start") != "" || detectProtocol(p.concatenateSourceFiles(buildrules.Node)) == unknownProtocol
+		return !p.hasNodeServer(pkg) && onlyServesFiles && p.configurePlainSite(siteDirectories...)
+	}
+	site, found := p.detectGeneratedSite()
+	if !found {
+		return false
+	}
 	p.configureSite("package.json", site)
-	p.addWarning(`the output of the script "build" is served as a static site; Node does not run, and the site cannot read variables`)
+	p.addWarning(`the output of the script "build" is served as a static site; Node does not run`)
 	if site.Fallback != "" {
 		p.addWarning(`paths without a file get %s, as a single-page application needs; remove "fallback" for status 404`, site.Fallback)
 	}
@@ -108,7 +122,7 @@ func (p *project) configurePlainSite(dirs ...string) bool {
 
 func (p *project) configureSite(from string, site schema.Artifact) {
 	site.Kind, site.Language = schema.KindBundle, buildrules.Static
-	p.From, p.artifact = from, site
+	p.From, p.artifact, p.Static = from, site, true
 	p.container.User, p.container.ReadOnly = "65532:65532", true
 	p.warnOfUnusedDockerfiles()
 	port := cmp.Or(p.options.Port, staticsite.Port)

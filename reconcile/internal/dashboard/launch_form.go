@@ -32,6 +32,7 @@ var (
 var launchLabels = map[schema.LaunchOption]string{
 	schema.OptionName: "the field Name", schema.OptionPort: "the field Port", schema.OptionHost: "the field Host name",
 	schema.OptionWith: "a database option", schema.OptionPlain: "the build variable", schema.OptionVariables: "the field Variables",
+	schema.OptionApp: "the field Application",
 }
 
 func repositoryLaunchForm(r *request) (*form, error) {
@@ -42,6 +43,7 @@ func repositoryLaunchForm(r *request) (*form, error) {
 		{Name: "url", Label: "Git URL", Required: true, Help: "Of a Compose file, a Dockerfile, a Go, Node, Python or Rust project, or a static site."},
 		launchNameField,
 		{Name: "ref", Label: "Branch or tag", Folded: true, Help: "The default is the repository's main branch."},
+		{Name: "app", Label: "Application", Folded: true, Help: "In a workspace with several, the directory of one, such as apps/web."},
 	}
 	if r.Can(api.RepositoryCredential.Action) {
 		fields = append(fields,
@@ -106,7 +108,7 @@ func (r *request) launchForm(fields ...field) *form {
 var backToHome = link{Label: "Modules", URL: "/"}
 
 // repeatableFields may be in a URL.
-var repeatableFields = []string{"url", "image", "ref", "name", "port", "host", "postgresql", "mysql", "redis"}
+var repeatableFields = []string{"url", "image", "ref", "app", "name", "port", "host", "postgresql", "mysql", "redis"}
 
 // launchOptions reads the fields that all sources share.
 func (r *request) launchOptions() (o api.InspectIn, err error) {
@@ -134,7 +136,7 @@ func planRepositoryLaunch(r *request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.Repository, o.Ref = r.value("url"), r.value("ref")
+	o.Repository, o.Ref, o.Options.App = r.value("url"), r.value("ref"), r.value("app")
 	address, err := giturl.Parse(o.Repository)
 	if refusal, ok := errors.AsType[*giturl.Error](err); ok { // its address may have a token
 		return nil, invalidField("url", "%s; write it as https://HOST/PATH or git@HOST:PATH, and enter any token under More options", refusal.Problem)

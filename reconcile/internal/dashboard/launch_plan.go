@@ -57,7 +57,7 @@ func (r *request) planLaunch(o api.InspectIn, fields launchFields) (*plan, error
 	if others := otherRoutedContainers(found.Module); len(others) > 0 {
 		p.Facts = append(p.Facts, fact{"Also public", strings.Join(others, ", ") + ", each under a name of its own"})
 	}
-	p.Notes = found.Notes
+	p.Decisions, p.Notes = found.Decisions, found.OtherNotes()
 	p.basis = []any{p.Facts, found.Exists, found.Replaces, found.grants}
 	if o.Repository != "" { // a repository can change before the confirmation. A pasted file cannot, and may have secrets
 		p.basis = []any{p.basis, found.Module}

@@ -29,10 +29,10 @@ const launchedCompose = `services:
     image: nginx:1
     ports: ["8080:80"]
     environment: {LICENCE: "${LICENCE:?}", KEY: "${KEY}"}
-    volumes: ["/etc/localtime:/etc/localtime:ro"]
+    volumes: ["/etc/timezone:/etc/timezone:ro"]
 `
 
-const launchedGrant = "grant-read%3A%2Fetc%2Flocaltime"
+const launchedGrant = "grant-read%3A%2Fetc%2Ftimezone"
 
 func startCatalogue(m *reconciletest.Mesh) {
 	dir := m.T.TempDir()
@@ -109,7 +109,7 @@ func TestLaunchOfAPrivateRepositoryAsksForWhatItLacks(t *testing.T) {
 		return root.postPairs("/new", url.Values{}, "url", address, "name", "shop", "password", token, "variables", "KEY=canary-key")
 	}
 	review("canary-wrong").wantMarked("password").wantText(`value="`+address+`"`, `value="shop"`, " open>")
-	plan := review("canary-token").wantStatus(http.StatusOK).wantText("web (port 80)", "KEY, LICENCE", "Grant read:/etc/localtime").wantNoText("canary")
+	plan := review("canary-token").wantStatus(http.StatusOK).wantText("web (port 80)", "KEY, LICENCE", "Grant read:/etc/timezone").wantNoText("canary")
 
 	root.confirmWith(plan, launchedGrant, "on").wantMarked("variable-LICENCE")
 	root.confirmWith(plan, "variable-LICENCE", "canary-licence").wantMarked(launchedGrant)
@@ -166,6 +166,15 @@ func TestRefusedLaunchMarksTheField(t *testing.T) {
 	} {
 		root.postPairs(test.path, url.Values{"name": {"shop"}, "compose": {launchedCompose}}, test.input...).wantMarked(test.field).wantText(test.message)
 	}
+
+	workspace := testenv.Git(t)
+	workspace.Write("package.json", `{"workspaces": ["apps/*"]}`)
+	for _, app := range []string{"admin", "web"} {
+		workspace.Write("apps/"+app+"/package.json", `{"scripts": {"build": "next build"}, "dependencies": {"next": "16", "pg": "8"}}`)
+	}
+	workspace.Commit("first")
+	root.postPairs("/new", url.Values{}, "url", workspace.URL()).wantMarked("app").wantText("apps/admin, apps/web")
+	root.postPairs("/new", url.Values{}, "url", workspace.URL(), "app", "apps/web").wantText("apps/web/package.json: Next.js", "<dt>Check</dt>")
 }
 
 func TestLaunchNeedsThePermissionToGrant(t *testing.T) {
@@ -177,7 +186,7 @@ func TestLaunchNeedsThePermissionToGrant(t *testing.T) {
 		"mesh:*:read", "mesh:repositories:*", "mesh:snapshots:write", "mesh:config:write", "mesh:builds:*", "mesh:reservations:write", "mesh:delivery:push",
 	})
 	signIn(m, "launcher", api.Grant{Role: "launcher"}).postPairs("/new/compose", url.Values{}, "name", "shop", "compose", launchedCompose).
-		wantText("which you may not grant: read:/etc/localtime").wantNoText(`id="confirm"`, launchedGrant)
+		wantText("which you may not grant: read:/etc/timezone").wantNoText(`id="confirm"`, launchedGrant)
 
 	deployer := signIn(m, "deployer", api.Grant{Role: "deployer"})
 	deployer.get("/").wantNoText("/new")
@@ -282,7 +291,7 @@ func TestLongBrowserShowsEachStepOfALaunch(t *testing.T) {
 	b.do(chromedp.SendKeys(chromedp.ID("field-compose"), launchedCompose), chromedp.SendKeys(chromedp.ID("field-name"), "shop"))
 	b.inspect("new-compose")
 	b.follow("#review")
-	b.await("Grant read:/etc/localtime")
+	b.await("Grant read:/etc/timezone")
 	b.inspect("new-plan")
 
 	result := m.commit("docs", "Describe refunds", time.Hour)

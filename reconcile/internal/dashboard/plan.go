@@ -19,6 +19,7 @@ type plan struct {
 	Replicas  *int     // the requested number, if the plan is to scale
 	Facts     []fact   // describe what the plan is about
 	Notes     []string // on those facts
+	Decisions []string // the notes that the operator may have to act on
 	Steps     []planStep
 	Warnings  []api.PlanWarning
 	Blocked   []api.Blocked

@@ -67,8 +67,8 @@ func (c *Client) planDirectory(ctx context.Context, o Options) (*Plan, error) {
 			"add it to .gitignore, or give it a name that ends in .env",
 		}}
 	}
-	p.Notes = append(warnings, p.Notes...)
 	plan := &Plan{Proposal: p, Source: Source{origin: origin, files: uploaded, checkout: snapshot.ReadCheckout(ctx, dir)}, LocalDir: dir}
+	plan.AddDecisions(warnings...)
 	plan.Source.checkout.Clean = plan.Source.checkout.Clean && len(p.Files) == 0
 	return plan, c.prepareSnapshot(ctx, plan)
 }

@@ -24,7 +24,7 @@ type Options struct {
 // Check validates the options without reading the project.
 func (o Options) Check() error {
 	switch {
-	case o.Image != "" && o.Target != "":
+	case o.Image != "" && o.Target+o.App != "":
 		return usageError("give either --image or a project")
 	case o.Ref != "" && !IsGitURL(o.Target):
 		return usageError("--ref needs a git URL")

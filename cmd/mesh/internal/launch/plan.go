@@ -2,6 +2,7 @@ package launch
 
 import (
 	"context"
+	"slices"
 
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
@@ -19,9 +20,18 @@ type Plan struct {
 	Replaces string
 	// Lacking lists the Grants that neither the options nor the mesh have. The caller must not apply such a plan.
 	Lacking []string
+	// Folded holds the notes on the project that a summary leaves out, because they are many and need no decision.
+	Folded []string
 
 	newGrants   []string // see [Options.Grants]
 	staleGrants []string // were given to the source that is replaced
+}
+
+const maxUnfoldedNotes = 8
+
+// AddDecisions adds notes that the operator may have to act on.
+func (p *Plan) AddDecisions(notes ...string) {
+	p.Notes, p.Decisions = slices.Concat(notes, p.Notes), slices.Concat(notes, p.Decisions)
 }
 
 // Plan reads a project, decides how it will run, and compares that with what the mesh has.
@@ -34,6 +44,10 @@ func (c *Client) Plan(ctx context.Context, o Options) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	if others := p.OtherNotes(); len(others) > maxUnfoldedNotes {
+		p.Folded = others
+	}
+	o.Grants = without(o.Grants, []string{"read:/etc/localtime"}) // earlier releases required it
 	p.Grants = compose.NeededGrants(inspection.Manifest(p.Module))
 	if unused := without(o.Grants, p.Grants); len(unused) > 0 {
 		return nil, usageError("--grant %s: the project does not ask for that; --dry-run lists what it needs", unused[0])
@@ -62,7 +76,7 @@ func (c *Client) readProject(ctx context.Context, o Options) (*Plan, error) {
 	}
 	plan, err := planSource(ctx, o)
 	if err == nil {
-		plan.Notes = append(warnings, plan.Notes...)
+		plan.AddDecisions(warnings...)
 	}
 	return plan, err
 }

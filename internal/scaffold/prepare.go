@@ -1,0 +1,105 @@
+package scaffold
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// prepareFramework adapts the row to the project, before its artifact is configured.
+func (p *project) prepareFramework() error {
+	row := p.framework
+	isConfigured := func(name string) bool { return p.dependsOn(name) && strings.Contains(p.readNodeConfig(), name) }
+	if i := slices.IndexFunc(row.foreign, isConfigured); i >= 0 && !p.ownImage && !slices.ContainsFunc(row.adapters, isConfigured) {
+		return fmt.Errorf("the %s project is built for another host by %s; configure %s instead", row.name, row.foreign[i], row.adapters[0])
+	}
+	if row.prepare == nil {
+		return nil
+	}
+	return row.prepare(p)
+}
+
+func (p *project) readNodeConfig() string {
+	return p.readCode("vite.config.*", "astro.config.*", "next.config.*", "vue.config.*", "svelte.config.*", "react-router.config.*")
+}
+
+var (
+	nitroPreset  = regexp.MustCompile(`\bpreset *: *["']((?:cloudflare|vercel|netlify|aws|azure|firebase|deno)[\w-]*)`)
+	svelteOutput = regexp.MustCompile(`\b(?:out|pages) *: *["']([\w./-]+)["']`)
+)
+
+func (p *project) prepareNuxt() error {
+	if preset := firstGroup(nitroPreset, p.readCode("nuxt.config.*")); preset != "" && !p.ownImage {
+		return fmt.Errorf("the Nuxt project is built for another host by the preset %s; remove it from nuxt.config", preset)
+	}
+	return nil
+}
+
+func (p *project) prepareSvelteKit() error {
+	config := p.readNodeConfig()
+	if out := firstGroup(svelteOutput, config); out != "" {
+		p.framework.start = "node " + out + "/index.js"
+	}
+	if strings.Contains(config, "@sveltejs/adapter-auto") && !p.ownImage {
+		p.buildArgs["GCP_BUILDPACKS"] = "1"
+		p.addWarning("GCP_BUILDPACKS makes adapter-auto download and use adapter-node; to lock its version, configure @sveltejs/adapter-node")
+	}
+	return nil
+}
+
+// RailsKeyVariable holds the key of a Rails application's encrypted credentials.
+const RailsKeyVariable = "RAILS_MASTER_KEY"
+
+var railsOldDatabase = regexp.MustCompile(`database: *db/production\.sqlite3|#.*path/to/persistent/storage`)
+
+func (p *project) prepareRails() error {
+	row, database := &p.framework, p.readFileStart("config/database.yml")
+	switch credentials := p.glob("config/credentials/production.yml.enc", "config/credentials.yml.enc"); {
+	case credentials == nil:
+	case p.options.Variables[RailsKeyVariable] != "":
+		row.secrets = nil // the credentials have the secret key
+	default:
+		p.addDecision("%s cannot be read without its key; if the application needs it, add %s to the variables", credentials[0], RailsKeyVariable)
+	}
+	if database == "" {
+		row.migration = ""
+	}
+	if railsOldDatabase.MatchString(database) { // a volume at db/ would hide new migrations
+		row.sqlite = variables{"DATABASE_URL": "sqlite3:" + dataDirectory + "/production.sqlite3"}
+	}
+	if !p.dependsOn("sqlite3") && !strings.Contains(p.readCode("config/environments/production.rb"), "active_storage.service = :local") {
+		row.data = nil
+	}
+	if p.dependsOn("solid-queue") && len(p.otherContainers()) == 0 {
+		row.env["SOLID_QUEUE_IN_PUMA"] = "true"
+	}
+	if strings.Contains(database, "migrations_paths") && !p.dependsOn("sqlite3") {
+		p.addDecision("config/database.yml has several databases, but the mesh provides one; set variables such as QUEUE_DATABASE_URL, or merge them")
+	}
+	return nil
+}
+
+func (p *project) prepareLaravel() error {
+	if p.glob("app/Jobs/*") != nil && len(p.otherContainers()) == 0 {
+		p.addDecision("nothing runs the queued jobs; add a Procfile with the line: worker: php artisan queue:work")
+	}
+	return nil
+}
+
+func (p *project) preparePhoenix() error {
+	if p.hasFile("rel/overlays/bin/migrate") && p.processes[releaseProcess].command == "" { // mix phx.gen.release writes it with the Dockerfile
+		p.processes[releaseProcess] = process{command: "bin/migrate", file: "rel/overlays"}
+	}
+	return nil
+}
+
+func (p *project) prepareFlask() error {
+	if p.dependsOn("flask-sqlalchemy") && p.glob("instance/*.py") == nil && p.serverDatabase() == "" {
+		p.framework.data = []string{"instance"} // where a relative SQLite URL leads
+	}
+	if target, _ := p.findPythonApplication(); target != "" && !p.ownImage {
+		p.framework.env["FLASK_APP"] = target
+	}
+	return nil
+}
