@@ -28,7 +28,7 @@ func Extension() extension.Extension {
 		Name:           "node-controllers",
 		Requires:       []string{"inventory"},
 		Migrations:     extension.Migrations(migrations, "node-controllers"),
-		StatusHandlers: []extension.StatusHandler{updateNodeHealth, publishRepairs, publishDiskPressure},
+		StatusHandlers: []extension.StatusHandler{updateNodeHealth, publishRepairs},
 		Reconcilers: []extension.Reconciler{{
 			Name: "node.silence", ShardBy: extension.ShardNone, Run: func(ctx context.Context, run *extension.Run, _ string) (string, error) {
 				if run.Clock.Now().Sub(startedAt) < api.SilentAfter {

@@ -98,6 +98,16 @@ var mutants = []mutant{
 		pkg: "cmd/mesh/", test: "TestDeployStopsForDataOutsideVolumes",
 	},
 	{
+		name: "the registry collects an orphan that a publisher has just used",
+		file: "registry/server/orphans.go", check: "used.Before(s.orphaned[digest])", without: "!s.orphaned[digest].IsZero()",
+		pkg: "registry/", test: "TestOrphansAreCollectedEarlyUnlessAPublisherUsesThem",
+	},
+	{
+		name: "an application is suspended for the writes of others",
+		file: "reconcile/host/internal/diskguard/growth.go", check: "max(minimum, (now.used-before.used)/3)", without: "minimum",
+		pkg: "reconcile/host/internal/diskguard/", test: "TestApplicationIsNotSuspendedForOthersWrites",
+	},
+	{
 		name: "a kept database loses its journal",
 		file: "reconcile/host/internal/layer/store.go", check: "s.markPresent(linked + suffix)", without: "_ = suffix",
 		pkg: "reconcile/host/internal/layer/", test: "TestCarriedSQLiteStaysInTheVolumeWithItsJournal",

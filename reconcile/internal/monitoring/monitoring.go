@@ -69,8 +69,9 @@ func (m *Monitoring) Extension() extension.Extension {
 			Name: "usage.modules", ShardBy: extension.ShardNone, Run: recordModuleHistory,
 			Periodic: []extension.Periodic{{Key: "all", Every: recordInterval}},
 		}},
-		Prune:         pruneModuleHistory,
-		TenantDeleted: deleteTenantHistory,
+		StatusHandlers: []extension.StatusHandler{publishDiskPressure},
+		Prune:          pruneModuleHistory,
+		TenantDeleted:  deleteTenantHistory,
 	}
 }
 
