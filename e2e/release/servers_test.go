@@ -69,8 +69,12 @@ func installPreviousServers(m machine) {
 		app.request(m, "first")
 	}
 	m.shell(psql+`-c "$1"`, createWords)
-	serversMachine(t, "m2").shell(m.shell("mesh node invite n2 2>/dev/null"))
-	serversMachine(t, "m3").shell(m.shell("mesh node invite n3 2>/dev/null"))
+	for _, number := range []string{"2", "3"} {
+		node := serversMachine(t, "m"+number)
+		node.shell("rm /usr/local/bin/mesh-host")
+		copyDirectory(t, m.Path("/usr/lib/mesh/mesh-host"), node.Path("/usr/local/bin"))
+		node.shell(m.shell(`mesh node invite "n$1" 2>/dev/null`, number))
+	}
 	m.shell(`mkdir /srv/backups; mesh backup key >/srv/recovery.key; mesh backup target /srv/backups --key-file /srv/recovery.key
 mesh backup schedule '0 0 29 2 *'; mesh deploy postgres-cluster --replicas 3 --yes; mesh move shop --provider postgres-cluster --yes`)
 }
