@@ -16,6 +16,8 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/serverupgrade"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/registry"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // ServerOptions select what [Installer.UpgradeServers] does. The zero value upgrades.
@@ -166,6 +168,14 @@ func (m serverMesh) Nodes(ctx context.Context, name string) ([]string, error) {
 		}
 	}
 	return module.Nodes, nil
+}
+
+func (m serverMesh) Manifest(ctx context.Context, store *registry.Client, name string) (schema.Manifest, error) {
+	module, err := m.module(ctx, name)
+	if err != nil {
+		return schema.Manifest{}, err
+	}
+	return store.Manifest(ctx, name, module.Digest)
 }
 
 func (m serverMesh) Build(ctx context.Context, name string) error {

@@ -11,7 +11,7 @@ permissions: {}
 jobs:
   build:
     runs-on: ubuntu-24.04
-    container: debian:12 # the images in the packages come from this system's apt sources
+    container: debian:12 # for apt and dpkg; scripts/sysroot chooses the images' Debian release
     timeout-minutes: 90
     permissions:
       contents: read

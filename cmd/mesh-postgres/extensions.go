@@ -44,8 +44,12 @@ func (s *server) checkExtensions(ctx context.Context, g grants.Grant) error {
 			return fmt.Errorf("look up extension %s: %w", name, err)
 		}
 		if !available {
+			var bundled string
+			if name == "vector" && major < 17 {
+				bundled = ". The PostgreSQL 17 of Mesh's packages has it too: see mesh-genesis upgrade-servers"
+			}
 			return grants.Refuse("the server's image lacks extension %s; %s. Import it with mesh registry import FILE local.mesh/%s:installed, "+
-				"and run mesh build %[3]s --no-cache and mesh deploy %[3]s", name, s.suggestImage(name, strconv.Itoa(major)), module)
+				"and run mesh build %[3]s --no-cache and mesh deploy %[3]s%s", name, s.suggestImage(name, strconv.Itoa(major)), module, bundled)
 		}
 	}
 	return nil

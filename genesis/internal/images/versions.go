@@ -65,18 +65,14 @@ func (s Server) Identify(ctx context.Context, client *registry.Client, candidate
 	return s.Name, nil
 }
 
-// RecoverFromBuild gives the image in a module's newest build its names again. A mesh that a later release has restored has that
+// RecoverFromBuild gives the image in a module's build its names again. A mesh that a later release has restored has that
 // build, but only the later release's imported images.
-func (s Server) RecoverFromBuild(ctx context.Context, client *registry.Client, module string) error {
-	manifest, err := client.Newest(ctx, module)
-	if err != nil {
-		return err
-	}
+func (s Server) RecoverFromBuild(ctx context.Context, client *registry.Client, manifest schema.Manifest) error {
 	for artifact, built := range manifest.Artifacts {
 		if built.Upstream == nil || built.Upstream.Reference != s.Name {
 			continue
 		}
-		source := registry.ImageRepository(module, artifact)
+		source := registry.ImageRepository(manifest.Module, artifact)
 		image, err := client.ReadImage(ctx, source, built.Digest, "linux/"+runtime.GOARCH)
 		if err != nil {
 			return err
@@ -99,5 +95,5 @@ func (s Server) RecoverFromBuild(ctx context.Context, client *registry.Client, m
 		}
 		return nil
 	}
-	return fmt.Errorf("the newest build of %s does not use %s", module, s.Name)
+	return fmt.Errorf("the build of %s does not use %s", manifest.Module, s.Name)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/registry"
+	"github.com/mesh-control/mesh/schema"
 )
 
 const (
@@ -31,6 +32,8 @@ var ErrManual = errors.New("not upgraded")
 type Mesh interface {
 	// Nodes returns a module's nodes. It fails if a deploy would not give all of them this machine's image.
 	Nodes(ctx context.Context, module string) ([]string, error)
+	// Manifest returns a module's current build. A restored registry does not tag it as the newest.
+	Manifest(ctx context.Context, store *registry.Client, module string) (schema.Manifest, error)
 	// Build builds a module on its current image, and Deploy releases that build.
 	Build(ctx context.Context, module string) error
 	Deploy(ctx context.Context, module string) error
@@ -182,7 +185,11 @@ func (o operation) installedImage(ctx context.Context, required bool) (string, e
 		return "", err
 	}
 	if installed == "" && required {
-		if err := o.RecoverFromBuild(ctx, o.Registry, o.module); err != nil {
+		manifest, err := o.Mesh.Manifest(ctx, o.Registry, o.module)
+		if err == nil {
+			err = o.RecoverFromBuild(ctx, o.Registry, manifest)
+		}
+		if err != nil {
 			return "", fmt.Errorf("find the image of version %s: %w; import it with mesh registry import PATH %s", series(o.Current), err, o.Current)
 		}
 		return o.installedImage(ctx, false)

@@ -20,7 +20,9 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
@@ -65,6 +67,10 @@ func (m *simulatedMesh) newLayout() string {
 
 func (m *simulatedMesh) Nodes(context.Context, string) ([]string, error) {
 	return slices.Sorted(maps.Keys(m.nodes)), nil
+}
+
+func (*simulatedMesh) Manifest(ctx context.Context, store *registry.Client, module string) (schema.Manifest, error) {
+	return store.Newest(ctx, module)
 }
 
 func (m *simulatedMesh) Build(ctx context.Context, _ string) (err error) {
