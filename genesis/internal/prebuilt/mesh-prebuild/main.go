@@ -42,7 +42,7 @@ func writePrograms(ctx context.Context, carriedDir, arch string) error {
 	if err != nil {
 		return err
 	}
-	modules = append(modules, "mesh-mysql", "mesh-redis") // an upgrade builds them if they are in use
+	modules = append(modules, "mesh-mysql", "mesh-redis", "postgres-cluster", "postgres-cluster-proxy") // an upgrade builds them if they are in use
 	compiler, err := initbuild.LocalGoToolchain(ctx)
 	if err != nil {
 		return err
