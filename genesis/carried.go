@@ -36,22 +36,24 @@ func (in *Installer) importShippedImagesAndGoModules(ctx context.Context) (strin
 		return "", err
 	}
 	defer client.Close()
-	release, err := in.findRelease()
-	if err != nil {
-		return "", err
-	}
-	importer := images.Importer{Layout: in.layout(), Release: release, Offline: in.Offline, Out: in.Out}
 	airGapped := fromBundle && !fsutil.Exists(filepath.Join(in.carriedDirectory(), releaseFile))
-	if err := importer.Import(ctx, client, all, airGapped); err != nil {
+	release, err := in.importFromRelease(func(release images.Release) error {
+		importer := images.Importer{Layout: in.layout(), Release: release, Offline: in.Offline, Out: in.Out}
+		if err := importer.Import(ctx, client, all, airGapped); err != nil {
+			return err
+		}
+		if err := importer.ImportGoModules(ctx, in.carriedDirectory()); err != nil {
+			return fmt.Errorf("copy the Go modules shipped with the installer: %w", err)
+		}
+		return nil
+	})
+	if err != nil {
 		return "", err
 	}
 	in.toolchains = images.Toolchains(all)
 	in.machineGoProxy = environment.GoProxy(ctx)
 	in.builderGoProxy = in.omitURLWithCredentials(controlplane.BuilderModule, "go-proxy", in.machineGoProxy)
-	if err := importer.ImportGoModules(ctx, in.carriedDirectory()); err != nil {
-		return "", fmt.Errorf("copy the Go modules shipped with the installer: %w", err)
-	}
-	if release.Defer {
+	if release.Defer && release.URL != "" {
 		return fmt.Sprintf("%d images; optional ones are downloaded on first use from %s", len(all), release.URL), nil
 	}
 	return fmt.Sprintf("%d images", len(all)), nil

@@ -16,6 +16,23 @@ import (
 // releaseURLFile is the file in the carried directory in which install.sh records where it downloaded the release.
 const releaseURLFile = "release-url"
 
+// importFromRelease calls load with the result of findRelease. A restore needs no optional file, so it continues without them.
+func (in *Installer) importFromRelease(load func(images.Release) error) (images.Release, error) {
+	release, err := in.findRelease()
+	if err == nil {
+		err = load(release)
+	}
+	if err == nil || !in.restoring {
+		return release, err
+	}
+	release.Defer = true
+	if err := load(release); err != nil {
+		return release, err
+	}
+	fmt.Fprintf(in.Out, "      warning: the restore continues, but Go bundles may not build: %v\n", err)
+	return release, nil
+}
+
 // findRelease decides where and when the mesh gets the files that the package omits.
 //
 // A mesh that was installed with all files gets them at once: it may be air-gapped, or have a builder of an earlier release.

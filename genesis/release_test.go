@@ -3,11 +3,13 @@ package genesis
 import (
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/images"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
@@ -26,6 +28,7 @@ func TestOnlyAMeshFromTheSmallPackageDefersDownloads(t *testing.T) {
 		"upgrade of a complete mesh": {in: Installer{ReleaseURL: address}, running: true},
 		"restore of a small mesh":    {in: Installer{ReleaseURL: address, restoring: true}, wasSmall: true, wantsDefer: true},
 		"restore of a complete mesh": {in: Installer{ReleaseURL: address, restoring: true}},
+		"restore without a URL":      {in: Installer{restoring: true}, failure: "pass --release-url"},
 		"no URL":                     {failure: "pass --release-url"},
 		"URL with a token":           {in: Installer{ReleaseURL: "https://token@example.org"}, failure: "without a login"},
 		"directory":                  {in: Installer{ReleaseURL: "/media/usb"}, failure: "mesh-genesis-complete"},
@@ -48,6 +51,16 @@ func TestOnlyAMeshFromTheSmallPackageDefersDownloads(t *testing.T) {
 		in.ReleaseURL = ""
 		if again, _ := in.findRelease(); again != got {
 			t.Errorf("%s: without the option, release = %+v, want %+v", name, again, got)
+		}
+		in.Out = io.Discard
+		_, err = in.importFromRelease(func(release images.Release) error {
+			if release.Defer {
+				return nil
+			}
+			return errors.New("the release is unreachable")
+		})
+		if want := in.restoring || c.wantsDefer; (err == nil) != want {
+			t.Errorf("%s: with an unreachable release, error = %v; want success: %v", name, err, want)
 		}
 	}
 }

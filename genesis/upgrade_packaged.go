@@ -48,7 +48,8 @@ func (in *Installer) importPackagedBuilds(ctx context.Context, modules []string)
 	}
 	build := in.installerBuild(store)
 	build.Builder, build.SigningKey = reconcile.UpgradeBuilder, private
-	results, packaged, err := build.PublishPrebuilt(ctx, current)
+	// Recording a build applies this installer's migrations, which another controller may not share.
+	results, packaged, err := build.PublishPrebuilt(ctx, "controller", current)
 	if err != nil {
 		return nil, err
 	}

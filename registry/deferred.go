@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
 	"strings"
 
 	"github.com/google/go-containerregistry/pkg/v1/types"
@@ -165,7 +166,9 @@ func (s deferredSource) download(ctx context.Context, root rawManifest) (imageRe
 	if _, err := s.mapped.client.cacheUpstreamImage(ctx, s, root, nil); err != nil {
 		return nil, downloadError(s.name, err)
 	}
-	return meshSource{client: s.mapped.client, repository: UpstreamRepository}, nil
+	// Retention spares the last download of each image for its tag.
+	err := s.mapped.client.putManifest(ctx, UpstreamRepository, "release-"+path.Base(s.name.Path), root)
+	return meshSource{client: s.mapped.client, repository: UpstreamRepository}, err
 }
 
 func (c *Client) openReleaseFile(ctx context.Context, image Reference, link releasefile.Link) (io.ReadCloser, error) {

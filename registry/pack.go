@@ -165,7 +165,11 @@ func (c *Client) Unpack(ctx context.Context, piece Piece, openContent func() (io
 	if d.digest() != piece.Digest {
 		return fmt.Errorf("%w: wanted %s, got %s", ErrDigest, piece.Digest, d.digest())
 	}
+	_, isPlaceholder := parsePlaceholder(d)
 	for _, tag := range piece.Tags {
+		if isPlaceholder && c.checkManifestExists(ctx, piece.Repository, tag) == nil {
+			continue // the installer has imported the image, or a more recent URL
+		}
 		if err := c.putManifest(ctx, piece.Repository, tag, d); err != nil {
 			return err
 		}

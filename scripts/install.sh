@@ -92,6 +92,7 @@ apt_install() {
 
 # install_tarball replaces an earlier release in /opt/mesh only after it has unpacked the new one.
 install_tarball() {
+  if [ -d /opt/mesh/carried ] && [ ! -e /opt/mesh/carried/release-url ]; then complete=yes; fi
   if [ "$os" = darwin ]; then
     fetch mesh-cli "darwin_$arch.tar.gz"
   elif [ -z "$complete" ] && is_listed mesh-genesis "linux_$arch.tar.gz"; then

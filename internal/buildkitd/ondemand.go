@@ -105,7 +105,7 @@ func (d Daemon) runUntilIdle(ctx context.Context, run func(context.Context) erro
 func relayToDaemon(ctx context.Context, client net.Conn) {
 	defer client.Close()
 	var daemon net.Conn
-	err := backoff.Retry(ctx, backoff.Policy{Delay: 10 * time.Millisecond, MaxDelay: 50 * time.Millisecond}, func() (err error) {
+	err := backoff.Retry(ctx, backoff.Policy{Delay: 10 * time.Millisecond, MaxDelay: 50 * time.Millisecond, Timeout: time.Minute}, func() (err error) {
 		daemon, err = (&net.Dialer{}).DialContext(ctx, "unix", daemonSocketFile)
 		return err
 	})

@@ -86,7 +86,7 @@ var legacyServerImages = map[string]string{
 // busybox:1.35.
 func (im Importer) updateImageRecord(images []carried.Image, offline bool) (imageRecord, error) {
 	file := im.Layout.Path(layout.ImageRecordFile)
-	record := imageRecord{Servers: map[string]string{}}
+	record := imageRecord{Servers: map[string]string{}, Deferred: im.Release.Defer && !fsutil.Exists(file)}
 	switch err := files.ReadJSON(file, &record); {
 	case errors.Is(err, fs.ErrNotExist) && im.Layout.PortsAreFinal():
 		record = imageRecord{PublicNames: true, Servers: maps.Clone(legacyServerImages)}
@@ -94,7 +94,7 @@ func (im Importer) updateImageRecord(images []carried.Image, offline bool) (imag
 		return record, err
 	}
 	record.PublicNames = record.PublicNames || offline
-	record.Deferred = (record.Deferred || im.Release.Defer) && !record.PublicNames
+	record.Deferred = record.Deferred && !record.PublicNames
 	record.Shipped = map[string]string{}
 	for _, image := range images {
 		if name := image.InstalledName(); name != "" {

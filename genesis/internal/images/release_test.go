@@ -151,13 +151,15 @@ func TestCompleteMeshDownloadsOnlyMissingFilesDuringTheImport(t *testing.T) {
 	f.assertDownloads(0)
 }
 
-func TestBackupKeepsAnImageDeferred(t *testing.T) {
+func TestRestoreKeepsAnImageDeferredAndPrefersTheNewRelease(t *testing.T) {
 	t.Parallel()
-	f, restored := newReleaseFixture(t, true), registrytest.Start(t).Client(t)
-	f.must(f.client.NewPacker(func(piece registry.Piece, content io.Reader) error {
-		return restored.Unpack(t.Context(), piece, func() (io.ReadCloser, error) { return io.NopCloser(content), nil })
-	}).Mapping(t.Context(), optionalImage))
-	f.assertDownloads(0)
-	f.must(f.useImage(restored))
-	f.assertDownloads(1)
+	f, next := newReleaseFixture(t, true), newReleaseFixture(t, true)
+	for restored, want := range map[*registry.Client]int32{registrytest.Start(t).Client(t): 1, next.client: 0} {
+		f.must(f.client.NewPacker(func(piece registry.Piece, content io.Reader) error {
+			return restored.Unpack(t.Context(), piece, func() (io.ReadCloser, error) { return io.NopCloser(content), nil })
+		}).Mapping(t.Context(), optionalImage))
+		f.assertDownloads(0)
+		f.must(f.useImage(restored))
+		f.assertDownloads(want)
+	}
 }

@@ -138,7 +138,7 @@ func TestUpgradePublishesProgramsOnlyForTheirOwnSource(t *testing.T) {
 	must(t, err)
 	check := func(current string, wantResults, wantDone int) {
 		t.Helper()
-		results, done, err := b.PublishPrebuilt(t.Context(), map[string]string{"app": current, "other": ""})
+		results, done, err := b.PublishPrebuilt(t.Context(), "app", map[string]string{"app": current, "other": ""})
 		must(t, err)
 		if len(results) != wantResults || len(done) != wantDone {
 			t.Errorf("%d results, done = %q; want %d and %d modules", len(results), done, wantResults, wantDone)

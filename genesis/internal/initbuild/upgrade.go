@@ -12,16 +12,16 @@ import (
 )
 
 // PublishPrebuilt builds modules for a running mesh, but only those whose programs were compiled from the same source.
-// current has the digest of each module's current manifest, or "".
+// current has the digest of each module's current manifest, or "". It builds nothing if the source of the module required differs.
 //
 // It returns the results that have a new manifest, and the names of all modules that need no other build.
-func (b Build) PublishPrebuilt(ctx context.Context, current map[string]string) (results []schema.Result, done []string, _ error) {
+func (b Build) PublishPrebuilt(ctx context.Context, required string, current map[string]string) (results []schema.Result, done []string, _ error) {
 	programs, err := prebuilt.Toolchains(ctx, b.Carried, b.Layout.SourceDir(), b.Layout.TempDir())
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, module := range slices.Sorted(maps.Keys(current)) {
-		if programs[module] == nil {
+		if programs[module] == nil || programs[required] == nil {
 			continue
 		}
 		started := time.Now()

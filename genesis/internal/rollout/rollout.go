@@ -84,14 +84,15 @@ func (u Upgrade) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := state.checkReady(ctx, u.Controller, u.All); err != nil {
+	pending, err := state.checkReady(ctx, u.Controller, u.All)
+	if err != nil {
 		return fmt.Errorf("the release was imported, but not rolled out: %w", err)
 	}
 	builders, err := u.buildersForGoImage(ctx, state)
 	if err != nil {
 		return err
 	}
-	steps := u.steps(state, builders)
+	steps := u.steps(state, pending, builders)
 	for i, s := range steps {
 		fmt.Fprintf(u.Out, "\n%d/%d %s\n", i+1, len(steps), s.title)
 		for _, action := range s.actions {
@@ -124,7 +125,12 @@ func (u Upgrade) buildersForGoImage(ctx context.Context, state meshState) (nodes
 
 // steps compiles everything before it replaces anything, so a release that does not compile changes no node. Hosts come
 // last: a new controller supports old hosts, and must be running to notice a host that fails.
-func (u Upgrade) steps(state meshState, builders []string) []step {
+func (u Upgrade) steps(state meshState, pending, builders []string) []step {
+	resume := step{title: "deploy the pending changes to Mesh's modules"}
+	for _, module := range pending {
+		resume.add("deploy", module, "--no-build", longTimeout)
+	}
+
 	toolchain := step{title: "replace the builders' Go toolchain"}
 	for _, node := range builders {
 		toolchain.add("assign", builder, "--node", node, "--set", "toolchain-go="+u.GoImage)
@@ -160,7 +166,7 @@ func (u Upgrade) steps(state meshState, builders []string) []step {
 	if others := slices.DeleteFunc(slices.Clone(state.hosts), func(node string) bool { return node == u.Node }); len(others) > 0 {
 		hosts.add(slices.Concat([]string{"push", "--wave=10%", longTimeout}, others)...)
 	}
-	all := []step{toolchain, build, control, store, hosts, u.otherModulesStep(state)}
+	all := []step{resume, toolchain, build, control, store, hosts, u.otherModulesStep(state)}
 	return slices.DeleteFunc(all, func(s step) bool { return len(s.actions) == 0 })
 }
 

@@ -125,6 +125,17 @@ func TestUpgradeCompilesOnlyModulesWithoutPackagedPrograms(t *testing.T) {
 	}
 }
 
+func TestUpgradeOfAllModulesDeploysAPendingServerBeforeAnyPush(t *testing.T) {
+	t.Parallel()
+	m := newFakeMesh()
+	m.all = true
+	m.modules = append(m.modules, api.ModuleStatus{Module: "postgres", Repository: "mesh.git", Digest: "built", Nodes: []string{"n1"}})
+	m.plan = []api.NodePlan{{Node: "n1", Changes: []api.Change{{Resource: "postgres/server", Action: "recreate"}}}}
+	if err := m.upgrade(t.Context(), "go@digest"); err != nil || !strings.HasPrefix(m.commands[0], "deploy postgres") {
+		t.Errorf("error = %v, commands = %q; want the deploy of postgres first", err, m.commands)
+	}
+}
+
 func TestUpgradeStopsAtFirstFailedNode(t *testing.T) {
 	t.Parallel()
 	m := newFakeMesh()

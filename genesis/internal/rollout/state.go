@@ -74,40 +74,39 @@ func (s meshState) otherModules() (assigned, unused []string) {
 
 // checkReady requires the whole control plane to be available, because the upgrade stops one of its nodes at a time.
 // It also refuses pending changes to other modules on the nodes to be pushed: a push applies all of a node's changes.
-func (s meshState) checkReady(ctx context.Context, caller api.Caller, all bool) error {
-	expected := upgraded
-	if all {
-		assigned, _ := s.otherModules()
-		expected = slices.Concat(upgraded, assigned)
-	}
+// With all, it returns those of Mesh's own modules instead, which an interrupted upgrade may have left.
+func (s meshState) checkReady(ctx context.Context, caller api.Caller, all bool) (deployFirst []string, _ error) {
+	own, _ := s.otherModules()
 	nodes := s.nodesOf(controlPlane...)
 	for _, name := range nodes {
 		if !canPush(s.nodes[name]) {
-			return fmt.Errorf("the control plane's node %s is unreachable or suspended; see mesh node show %[1]s", name)
+			return nil, fmt.Errorf("the control plane's node %s is unreachable or suspended; see mesh node show %[1]s", name)
 		}
 	}
 	nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, s.hosts...))))
 	plan, err := api.DeliveryPlan.Do(ctx, caller, api.PlanIn{Nodes: nodes})
 	if err != nil {
-		return fmt.Errorf("plan the push: %w", err)
+		return nil, fmt.Errorf("plan the push: %w", err)
 	}
 	var pending []string
 	for _, node := range plan.Nodes {
 		for _, module := range upgraded {
 			if _, pinned := node.Pins[module]; pinned {
-				return fmt.Errorf("%s is pinned on %s; unpin it with mesh assign %[1]s --node %[2]s --latest", module, node.Node)
+				return nil, fmt.Errorf("%s is pinned on %s; unpin it with mesh assign %[1]s --node %[2]s --latest", module, node.Node)
 			}
 		}
 		for _, module := range pendingModules(node) {
-			if !slices.Contains(expected, module) {
+			if all && slices.Contains(own, module) {
+				deployFirst = append(deployFirst, module)
+			} else if !slices.Contains(upgraded, module) {
 				pending = append(pending, module+" on "+node.Node)
 			}
 		}
 	}
 	if len(pending) > 0 {
-		return fmt.Errorf("it would also push the pending changes to %s; review them with mesh plan, and push or undo them first", abbreviate(pending))
+		return nil, fmt.Errorf("it would also push the pending changes to %s; review them with mesh plan, and push or undo them first", abbreviate(pending))
 	}
-	return nil
+	return slices.Compact(slices.Sorted(slices.Values(deployFirst))), nil
 }
 
 // pendingModules returns the modules that a push would change or hold back. A retry of a resource changes nothing.

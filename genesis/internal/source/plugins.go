@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 )
 
-var mainWithArguments = regexp.MustCompile(`controller\.Main\(\s*[^)\s]`)
+var mainWithArguments = regexp.MustCompile(`\bMain\(\s*[^)\s]`)
 
 // HasPlugins reports whether the controller in a repository from [Assemble] passes plugins to controller.Main.
 func HasPlugins(ctx context.Context, repository string) (bool, error) {
