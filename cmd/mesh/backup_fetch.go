@@ -78,7 +78,7 @@ func listedBackups(stored []backupstore.Backup) (list api.DataBackups) {
 		for _, part := range index.Parts {
 			backup.Parts = append(backup.Parts, api.BackupPart{
 				Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,
-				Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Live: api.LiveCause(part.Live),
+				Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles, Live: api.LiveCause(part.Live),
 			})
 		}
 		list.Backups = append(list.Backups, backup)

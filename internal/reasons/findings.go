@@ -33,7 +33,7 @@ var Findings = Group{
 		{"backup.inconsistent", "the files of a module's last backup changed while they were read", "remove the cause in the message, then mesh backup run MODULE"},
 		{"backup.key", "the recovery key was replaced, and the target still needs the old one", "choose an empty target"},
 		{"backup.paused", "the mesh was restored; the schedule waits, so that backups of empty modules do not displace good ones",
-			"mesh backup restore MODULE; mesh backup schedule CRON resumes all modules"},
+			"mesh backup restore MODULE; or mesh backup run MODULE, to accept its present data"},
 		{"backup.recovery", "a node or module is not back after mesh-genesis restore --from", "follow the message; repeat that command for a failed step"},
 		{"backup.ahead", "error: a module's data moved after the backup that the mesh was restored from", "mesh backup adopt MODULE"},
 		{"backup.incomplete", "error: a restore or move has left a module's data incomplete", "mesh backup restore MODULE"},

@@ -159,11 +159,11 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		}
 		return r.c.Secrets.Delete(ctx, tx, pendingTarget)
 	case api.RunRestore, api.RunMove:
-		if err := errors.Join(r.finishPoint(ctx, tx), r.finishChange(ctx, tx), r.resumeSchedule(ctx, tx)); err != nil {
+		if err := errors.Join(r.finishPoint(ctx, tx), r.finishChange(ctx, tx)); err != nil {
 			return err
 		}
 	}
-	return r.c.Events.Publish(ctx, tx, r.outcomeEvent())
+	return errors.Join(r.resumeSchedule(ctx, tx), r.c.Events.Publish(ctx, tx, r.outcomeEvent()))
 }
 
 // finishChange ends the hold of a restore or move, and adds to its message what the operator must know or do.

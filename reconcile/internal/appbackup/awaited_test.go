@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestScheduleResumesForEachModuleAfterARestoreFromAFile(t *testing.T) {
@@ -31,9 +32,17 @@ func TestScheduleResumesForEachModuleAfterARestoreFromAFile(t *testing.T) {
 	otherData := restoreOf("")
 	otherData.Only = api.OnlyDatabase
 	m.wantSuccess(do(m, api.BackupRestore, otherData))
-	m.wantFindings("backup.paused: scheduled backups of shop wait for the data that was lost with the first machine")
+	m.wantFindings("backup.paused: scheduled backups of shop wait for the data that was lost with its machine")
 
 	m.wantSuccess(do(m, api.BackupRestore, restoreOf("")))
 	m.wantFindings()
 	wantNextDay("_mesh=2 shop=2")
+
+	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		return awaitReplacedNode(ctx, nil, tx, schema.Report{Node: "n2"})
+	})
+	wantNextDay("_mesh=3 shop=2")
+	m.log = nil
+	m.backUp()
+	m.wantFindings()
 }

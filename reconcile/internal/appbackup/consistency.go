@@ -31,7 +31,7 @@ func (r runner) allowPause(ctx context.Context, tx pgx.Tx, s step, in *command.B
 	supported, err := hasCapability(ctx, tx, s.host(), command.CapabilityRestorePoints)
 	if !supported {
 		for i := range in.Parts {
-			in.Parts[i].Live = ""
+			in.Parts[i].Live, in.Parts[i].Roles = "", nil
 		}
 		return err
 	}

@@ -28,10 +28,7 @@ func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from 
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.recovery`); err != nil {
 			return fmt.Errorf("delete the record of an earlier recovery: %w", err)
 		}
-		return awaitDataOf(ctx, tx, from.Node)
-	}
-	if err := awaitedData(nil).save(ctx, tx); err != nil { // a recovery resumes the schedule itself
-		return err
+		return awaitDataOf(ctx, tx, from.Node, nil)
 	}
 	holds, err := moduledata.Holds(ctx, tx)
 	if err != nil {

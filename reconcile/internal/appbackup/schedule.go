@@ -22,7 +22,8 @@ func sweep(ctx context.Context, work *extension.Run, _ string) (string, error) {
 	var due, abandoned, recovering bool
 	err := work.Store.QueryRow(ctx, `
 SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
-  EXISTS (SELECT FROM mesh.backup_settings WHERE coalesce(next_at <= mesh.mesh_now(), awaited IS NOT NULL AND policy->>'schedule' <> '')),
+  EXISTS (SELECT FROM mesh.backup_settings WHERE coalesce(next_at <= mesh.mesh_now(),
+    awaited IS NOT NULL AND policy->>'schedule' <> '' AND NOT EXISTS (SELECT FROM mesh.recovery))),
   EXISTS (`+abandonedHoldsSQL+`) OR EXISTS (`+runningIncompleteSQL+`),
   EXISTS (SELECT FROM mesh.recovery WHERE active)`).Scan(&active, &due, &abandoned, &recovering)
 	if err != nil {
@@ -71,7 +72,6 @@ func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	if current.Next == nil || current.Next.After(c.Clock.Now()) {
 		return nil
 	}
-	current.Policy.Exclude = append(current.Policy.Exclude, current.Awaited.modules()...)
 	p, err := newPlanner(ctx, tx, current)
 	if err != nil {
 		return err
@@ -99,7 +99,10 @@ func (p *planner) scheduledModules() []string {
 func startScheduled(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, by string) (runs []api.BackupRun, err error) {
 	for _, module := range p.scheduledModules() {
 		r := newRun(c, module, api.RunBackup, by)
-		if r.Plan, err = p.planBackup(module); err == nil {
+		if p.settings.Awaited.includes(module) {
+			paused := pausedFinding(module)
+			err = &api.Error{Code: api.CodeConflict, Message: paused.Message + "; " + paused.Fix}
+		} else if r.Plan, err = p.planBackup(module); err == nil {
 			err = r.insert(ctx, c, tx)
 		}
 		var refusal *api.Error

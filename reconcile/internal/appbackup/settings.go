@@ -224,8 +224,7 @@ func setPolicy(ctx context.Context, c *extension.MethodContext, in api.BackupPol
 	if in.PauseSeconds == nil {
 		in.PauseSeconds = current.Policy.PauseSeconds
 	}
-	updated, err := c.Tx.Exec(ctx, `UPDATE mesh.backup_settings SET policy = $1, next_at = $2, awaited = NULL, changed_at = mesh.mesh_now()`,
-		in, nextBackup(in, c.Clock.Now()))
+	updated, err := c.Tx.Exec(ctx, `UPDATE mesh.backup_settings SET policy = $1, next_at = $2, changed_at = mesh.mesh_now()`, in, nextBackup(in, c.Clock.Now()))
 	switch {
 	case err != nil:
 		return in, fmt.Errorf("store the backup policy: %w", err)

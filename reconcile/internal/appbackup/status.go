@@ -150,7 +150,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 		switch due := missedTime(current, m, c.Clock.Now()); {
 		case !m.Scheduled:
 		case current.Awaited.includes(m.Module):
-			findings = append(findings, pausedFinding(m.Module, current.Policy.Schedule))
+			findings = append(findings, pausedFinding(m.Module))
 		case m.LastRun != nil && m.LastRun.State == api.RunFailed:
 			warn("backup.failed", fmt.Sprintf("the last backup of %s failed: %s", displayName(m.Module), m.LastRun.Message), "mesh backup run "+m.Module)
 		case due != nil:

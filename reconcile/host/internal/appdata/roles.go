@@ -16,7 +16,8 @@ WHERE datname = :'live' AND s.refobjid = r.oid AND s.deptype IN ('a', 'r')
   AND (s.dbid = d.oid OR (s.classid = 'pg_database'::regclass AND s.objid = d.oid))
   AND r.oid <> d.datdba AND coalesce(shobj_description(r.oid, 'pg_authid'), '') NOT LIKE 'mesh %';`
 	missingRolesSQL = ` FROM json_array_elements_text(:'roles') missing WHERE missing NOT IN (SELECT rolname FROM pg_roles)`
-	createRolesSQL  = `SELECT quote_ident(missing)` + missingRolesSQL + `;
+	createRolesSQL  = `SELECT pg_advisory_lock(hashtext('mesh roles')) \gset
+SELECT quote_ident(missing)` + missingRolesSQL + `;
 SELECT format('CREATE ROLE %I NOLOGIN', missing)` + missingRolesSQL + ` \gexec`
 )
 

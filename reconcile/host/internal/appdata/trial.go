@@ -83,7 +83,6 @@ func (t *task) tryFiles(ctx context.Context, part command.BackupPart, id string)
 }
 
 func (t *task) tryDatabase(ctx context.Context, part command.BackupPart, id string) error {
-	part.Roles = nil // they would outlive the trial
 	database := databaseCopier{task: t, part: part.BackupPart, id: id}
 	load, remove := database.stage, func(ctx context.Context) error { return database.administer(ctx, dropRestoredSQL) }
 	if tool := (toolCopier{database, part.Tool}); part.Tool != "" {
