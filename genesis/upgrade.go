@@ -59,9 +59,13 @@ func (in *Installer) ApplyUpgrade(ctx context.Context) error {
 		cmd.Stdout, cmd.Stderr = in.Out, in.Out
 		return cmd.Run()
 	}
-	return rollout.Upgrade{
+	err = rollout.Upgrade{
 		Controller: client, RunCLI: run, ImportPackaged: in.importPackagedBuilds, Node: in.Node, GoImage: goImage, All: in.UpgradeAll, Out: in.Out,
 	}.Run(ctx)
+	if err != nil {
+		return err
+	}
+	return in.upgradeUnusedServers(ctx, client)
 }
 
 // ImportImages imports the images and Go modules shipped with the installer into a running mesh. Unlike

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/convert"
+	"github.com/mesh-control/mesh/genesis/internal/images"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/serverupgrade"
@@ -53,7 +54,7 @@ func (in *Installer) UpgradeServers(ctx context.Context, options ServerOptions, 
 	return in.rerunPhases(ctx, journal.Phase{Name: "servers", Run: func(ctx context.Context) (string, error) {
 		client := in.apiClient()
 		defer client.Close()
-		mesh := serverMesh{in, client}
+		mesh := &serverMesh{in: in, client: client}
 		if err := mesh.checkRolledOut(ctx); err != nil {
 			return "", err
 		}
@@ -63,8 +64,35 @@ func (in *Installer) UpgradeServers(ctx context.Context, options ServerOptions, 
 		}
 		defer store.Close()
 		u := serverupgrade.Upgrader{Mesh: mesh, Registry: store, Layout: in.layout(), Program: in.programFile("mesh-genesis"), Out: in.Out}
-		return in.changeServers(ctx, u, options, modules)
+		summary, err := in.changeServers(ctx, u, options, modules)
+		if mesh.deployed && ctx.Err() == nil {
+			err = errors.Join(err, mesh.backUp(ctx))
+		}
+		return summary, err
 	}})
+}
+
+// upgradeUnusedServers makes the servers that the mesh has never built start at the release's versions.
+func (in *Installer) upgradeUnusedServers(ctx context.Context, client api.Caller) error {
+	for _, name := range ownmodules.Servers {
+		server, err := images.ReadServer(in.layout(), ownmodules.ServerImage(name, ownmodules.InstalledTag))
+		if err != nil {
+			return err
+		}
+		if !ownmodules.IsEarlierSeries(server.Current, server.Shipped) || server.Change.From != "" {
+			continue
+		}
+		module, err := (&serverMesh{in: in, client: client}).module(ctx, name)
+		if err != nil {
+			return err
+		}
+		if module.Digest != "" || len(module.Nodes) > 0 {
+			fmt.Fprintf(in.Out, "server    %s stays at version %s; run mesh-genesis upgrade-servers --dir %s %[1]s\n", name, ownmodules.Series(server.Current), in.Dir)
+		} else if err := in.UpgradeServers(ctx, ServerOptions{}, name); err != nil && !errors.Is(err, serverupgrade.ErrManual) {
+			return err
+		}
+	}
+	return nil
 }
 
 func (in *Installer) changeServers(ctx context.Context, u serverupgrade.Upgrader, options ServerOptions, modules []string) (summary string, err error) {
@@ -109,12 +137,13 @@ func ConvertData(ctx context.Context, args []string, out io.Writer) error {
 
 // serverMesh implements [serverupgrade.Mesh].
 type serverMesh struct {
-	in     *Installer
-	client api.Caller
+	in       *Installer
+	client   api.Caller
+	deployed bool
 }
 
 // module waits for the controller, whose database or broker may just have restarted. It returns the zero value for an unknown module.
-func (m serverMesh) module(ctx context.Context, name string) (api.ModuleStatus, error) {
+func (m *serverMesh) module(ctx context.Context, name string) (api.ModuleStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
 	defer cancel()
 	return retry.Do(ctx, func() (api.ModuleStatus, error) {
@@ -129,7 +158,7 @@ func (m serverMesh) module(ctx context.Context, name string) (api.ModuleStatus, 
 	})
 }
 
-func (m serverMesh) checkRolledOut(ctx context.Context) error {
+func (m *serverMesh) checkRolledOut(ctx context.Context) error {
 	controller, err := m.module(ctx, "controller")
 	if err != nil {
 		return err
@@ -140,7 +169,7 @@ func (m serverMesh) checkRolledOut(ctx context.Context) error {
 	return nil
 }
 
-func (m serverMesh) Nodes(ctx context.Context, name string) ([]string, error) {
+func (m *serverMesh) Nodes(ctx context.Context, name string) ([]string, error) {
 	module, err := m.module(ctx, name)
 	if err != nil {
 		return nil, err
@@ -170,7 +199,7 @@ func (m serverMesh) Nodes(ctx context.Context, name string) ([]string, error) {
 	return module.Nodes, nil
 }
 
-func (m serverMesh) Manifest(ctx context.Context, store *registry.Client, name string) (schema.Manifest, error) {
+func (m *serverMesh) Manifest(ctx context.Context, store *registry.Client, name string) (schema.Manifest, error) {
 	module, err := m.module(ctx, name)
 	if err != nil {
 		return schema.Manifest{}, err
@@ -178,7 +207,7 @@ func (m serverMesh) Manifest(ctx context.Context, store *registry.Client, name s
 	return store.Manifest(ctx, name, module.Digest)
 }
 
-func (m serverMesh) Build(ctx context.Context, name string) error {
+func (m *serverMesh) Build(ctx context.Context, name string) error {
 	module, err := m.module(ctx, name)
 	if err != nil {
 		return err
@@ -196,15 +225,54 @@ func (m serverMesh) Build(ctx context.Context, name string) error {
 	return m.run(ctx, "build", name)
 }
 
-func (m serverMesh) Deploy(ctx context.Context, module string) error {
+func (m *serverMesh) Deploy(ctx context.Context, module string) error {
+	m.deployed = true
 	return m.run(ctx, "deploy", module, "--no-build", "--retry")
 }
 
-func (m serverMesh) command(ctx context.Context, args ...string) *exec.Cmd {
+func (m *serverMesh) Activity(ctx context.Context) (string, error) {
+	releases, err := api.ReleaseList.Do(ctx, m.client, api.ReleaseListIn{Active: true, Limit: 1})
+	if err != nil {
+		return "", fmt.Errorf("list the unfinished releases: %w", err)
+	}
+	if len(releases.Releases) > 0 {
+		return "the release " + releases.Releases[0].Name(), nil
+	}
+	backups, err := api.BackupStatusShow.Do(ctx, m.client, api.None{})
+	if err != nil {
+		return "", fmt.Errorf("list the backup runs: %w", err)
+	}
+	for _, module := range backups.Modules {
+		for _, run := range []*api.BackupRun{module.LastRun, module.LastTrial} {
+			if run != nil && run.Ended.IsZero() {
+				return "the " + run.Kind + " of " + run.Module, nil
+			}
+		}
+	}
+	return "", nil
+}
+
+// backUp keeps the newest backups on one version, because a server cannot restore the dumps of a later one.
+func (m *serverMesh) backUp(ctx context.Context) error {
+	status, err := api.BackupStatusShow.Do(ctx, m.client, api.None{})
+	if err != nil {
+		return fmt.Errorf("look up the backup target: %w", err)
+	}
+	if status.Location == "" || status.Next.IsZero() { // after a restore, empty modules must not displace their backups
+		fmt.Fprintln(m.in.Out, "no backups are scheduled: write a new one now, because earlier ones restore the servers' previous versions")
+		return nil
+	}
+	if err := m.run(ctx, "backup", "run"); err != nil {
+		return fmt.Errorf("%w; the servers stay as reported above, so repeat only that backup", err)
+	}
+	return nil
+}
+
+func (m *serverMesh) command(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, m.in.programFile("mesh"), append([]string{"--context", m.in.installerContextFile()}, args...)...)
 }
 
-func (m serverMesh) run(ctx context.Context, args ...string) error {
+func (m *serverMesh) run(ctx context.Context, args ...string) error {
 	fmt.Fprintln(m.in.Out, "$ mesh", strings.Join(args, " "))
 	cmd := m.command(ctx, append(args, "--yes", "--timeout=1h")...)
 	cmd.Stdout, cmd.Stderr = m.in.Out, m.in.Out
@@ -214,7 +282,7 @@ func (m serverMesh) run(ctx context.Context, args ...string) error {
 	return nil
 }
 
-func (m serverMesh) Exec(ctx context.Context, module, node string, command []string) ([]byte, error) {
+func (m *serverMesh) Exec(ctx context.Context, module, node string, command []string) ([]byte, error) {
 	var stderr strings.Builder
 	cmd := m.command(ctx, append([]string{"exec", module + "/server", "--node", node, "--"}, command...)...)
 	cmd.Stderr = &stderr

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/files"
@@ -34,6 +36,13 @@ func ExcludeEarlierReleases(data string) error {
 		return err
 	}
 	return os.Mkdir(lock, 0o700)
+}
+
+// ListDatabases returns the modules' databases in a data directory, whose server need not run.
+func ListDatabases(data string) ([]string, error) {
+	r := reconciler{data: data}
+	err := r.loadState()
+	return slices.Sorted(maps.Keys(r.state.Owners)), err
 }
 
 // finishConversion carries out a pending change of the server's version.

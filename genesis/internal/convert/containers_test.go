@@ -102,6 +102,11 @@ func TestRealServersSurviveAKillAtEachStep(t *testing.T) {
 			if s.Module == "postgres" {
 				c.send("CREATE EXTENSION vector; \\connect mesh \\\\ CREATE TABLE generations AS SELECT 7")
 				c.changeKeepingData(s.From, s.To, "copying the controller's database")
+				c.send("CREATE DATABASE newer")
+				if status := c.change(s.From, s.To); !strings.Contains(status.Error, "databases newer:") {
+					t.Errorf("error = %q, want one that names only the new database", status.Error)
+				}
+				c.send("DROP DATABASE newer")
 			}
 			c.change(s.From, s.From, "from data", "from "+s.From)
 			c.start(c.old)

@@ -30,22 +30,22 @@ type server struct {
 	programs    *regexp.Regexp // matches the paths of the programs that must fit the data
 	// convert fills an empty directory with the data in the new format.
 	convert func(c converter, ctx context.Context, dir string) error
-	// prepareRevert, if set, updates the retained directory before it is used again.
+	// prepareRevert checks and updates the retained directory before it is used again.
 	prepareRevert func(c converter, ctx context.Context, dir string) error
 }
 
 var servers = map[string]server{
 	"postgres": {
 		data: "/var/lib/postgresql/data", versionFile: "PG_VERSION", programs: regexp.MustCompile(`^/usr/lib/postgresql/\d+/bin/.`),
-		convert: converter.convertPostgres, prepareRevert: converter.copyControlDatabase,
+		convert: converter.convertPostgres, prepareRevert: converter.preparePostgresRevert,
 	},
 	"mesh-mysql": {
 		data: "/var/lib/mesh/mesh-mysql/data", versionFile: provider.VersionFile, programs: regexp.MustCompile(`^/usr/s?bin/mariadb(d|-dump)?$`),
-		convert: converter.convertMariaDB,
+		convert: converter.convertMariaDB, prepareRevert: converter.compareProviderDatabases,
 	},
 	"mesh-redis": {
 		data: "/var/lib/mesh/mesh-redis/data", versionFile: provider.VersionFile, programs: regexp.MustCompile(`^/usr/bin/redis-`),
-		convert: converter.convertRedis,
+		convert: converter.convertRedis, prepareRevert: converter.compareProviderDatabases,
 	},
 }
 

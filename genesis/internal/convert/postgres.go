@@ -136,17 +136,25 @@ func (p cluster) reindex(ctx context.Context) error {
 	return nil
 }
 
-// copyControlDatabase replaces the controller's database in the retained directory with the current one, if this server has it. With
+// preparePostgresRevert replaces the controller's database in the retained directory with the current one, if this server has it. With
 // an earlier state, hosts would reject the controller's declarations, and revoked tokens would work again.
-func (c converter) copyControlDatabase(ctx context.Context, dir string) error {
+func (c converter) preparePostgresRevert(ctx context.Context, dir string) error {
 	current, old := cluster{c, c.To, c.data}, cluster{c, c.From, dir}
 	if err := c.createDirectory(c.workPath(newDirectory)); err != nil {
 		return err
 	}
 	defer os.RemoveAll(c.workPath(newDirectory))
 	dump, found := c.workPath(newDirectory+"/mesh.sql"), false
-	err := current.whileRunning(ctx, func() error {
-		rows, err := current.query(ctx, "postgres", "SELECT 1 FROM pg_database WHERE datname = 'mesh' AND datdba = 'postgres'::regrole")
+	const (
+		isControl  = "(datname = 'mesh' AND datdba = 'postgres'::regrole)"
+		listOthers = "SELECT datname FROM pg_database WHERE NOT " + isControl + " ORDER BY 1"
+	)
+	var databases []string
+	err := current.whileRunning(ctx, func() (err error) {
+		if databases, err = current.query(ctx, "postgres", listOthers); err != nil {
+			return err
+		}
+		rows, err := current.query(ctx, "postgres", "SELECT 1 FROM pg_database WHERE "+isControl)
 		if err != nil {
 			return err
 		}
@@ -160,7 +168,14 @@ func (c converter) copyControlDatabase(ctx context.Context, dir string) error {
 	}
 	// Versions before 17 lack one of the dump's settings, and their psql may lack its commands.
 	const load = `set -o pipefail; sed '/^COPY /,/^\\\.$/!{/^SET transaction_timeout = 0;$/d}' "$0" | "$1" -Xq --set=ON_ERROR_STOP=1 --output=/dev/null`
-	return old.whileRunning(ctx, func() error { // even without a dump, to prove that it starts
+	return old.whileRunning(ctx, func() error {
+		retained, err := old.query(ctx, "postgres", listOthers)
+		if err != nil {
+			return err
+		}
+		if err := checkNoNewDatabases(databases, retained); err != nil {
+			return err
+		}
 		if !found {
 			return nil
 		}

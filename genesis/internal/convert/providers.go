@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"syscall"
+
+	"github.com/mesh-control/mesh/internal/provider"
 )
 
 func (c converter) copyData(ctx context.Context, to string) error {
@@ -66,4 +68,16 @@ func (c converter) convertRedis(ctx context.Context, dir string) error {
 		}
 	}
 	return nil
+}
+
+func (c converter) compareProviderDatabases(_ context.Context, dir string) error {
+	current, err := provider.ListDatabases(c.data)
+	if err != nil {
+		return err
+	}
+	retained, err := provider.ListDatabases(dir)
+	if err != nil {
+		return err
+	}
+	return checkNoNewDatabases(current, retained)
 }

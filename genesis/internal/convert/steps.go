@@ -9,8 +9,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/provider"
@@ -24,6 +26,8 @@ const (
 
 	// emptyServerSize allows for the catalogues and logs that a new version adds to the copy.
 	emptyServerSize = 100 << 20
+	// requestLifetime keeps a request whose restart never came from taking effect at some later one.
+	requestLifetime = 10 * time.Minute
 )
 
 // Step is the progress of a request.
@@ -63,6 +67,9 @@ func (c converter) logf(format string, args ...any) {
 func (c converter) status() (s Status, _ error) {
 	if err := files.ReadJSON(c.workPath(statusFile), &s); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return s, err
+	}
+	if info, err := os.Stat(c.workPath(statusFile)); err == nil && s.Step == Requested && time.Since(info.ModTime()) > requestLifetime {
+		s.Step, s.Error = Idle, "the server did not restart within "+requestLifetime.String()
 	}
 	version, err := os.ReadFile(filepath.Join(c.data, c.versionFile))
 	if errors.Is(err, fs.ErrNotExist) { // the providers of earlier releases wrote none
@@ -126,7 +133,7 @@ func (c converter) resume(ctx context.Context) error {
 	}
 	if s.Step == Requested {
 		if err := c.advance(&s, Preparing); err != nil {
-			return err
+			return errors.Join(err, os.Remove(c.workPath(statusFile))) // even on a full disk, the next start serves
 		}
 		if err := c.prepare(ctx, s.Target, incoming); err != nil {
 			s.Error = err.Error()
@@ -158,16 +165,25 @@ func (c converter) abandon(s Status) error {
 		return err
 	}
 	s.Error = cmp.Or(s.Error, "the container stopped while it was "+string(Preparing))
-	return c.advance(&s, Idle)
+	if err := c.advance(&s, Idle); err != nil {
+		return errors.Join(err, os.Remove(c.workPath(statusFile)))
+	}
+	return nil
+}
+
+// checkNoNewDatabases refuses a revert that would take a database from a module which the controller knows to have it.
+func checkNoNewDatabases(current, retained []string) error {
+	added := slices.DeleteFunc(slices.Clone(current), func(name string) bool { return slices.Contains(retained, name) })
+	if len(added) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the old data lacks the later databases %s: first move them to another server, or export and drop them", strings.Join(added, ", "))
 }
 
 func (c converter) prepare(ctx context.Context, target, incoming string) error {
 	fill := c.convert
 	if target == c.From {
 		fill = c.prepareRevert
-	}
-	if fill == nil {
-		return nil
 	}
 	if err := c.createDirectory(incoming); err != nil {
 		return err

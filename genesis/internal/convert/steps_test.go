@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
 )
@@ -38,6 +39,7 @@ const oldData, newData = "1 old old", "2 new new"
 
 func newConverter(t *testing.T) converter {
 	c := converter{Plan: Plan{From: "1", To: "2"}, out: io.Discard, server: server{data: t.TempDir(), versionFile: "VERSION"}}
+	c.prepareRevert = converter.compareProviderDatabases
 	c.convert = func(c converter, _ context.Context, dir string) error {
 		defer c.logf("converted")
 		return writeData(dir, "new")
@@ -122,5 +124,26 @@ func TestRequestRefusesWhatCannotSucceed(t *testing.T) {
 		if err := request(newConverter(t)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error = %v, want %q", err, want)
 		}
+	}
+}
+
+func TestOldRequestHasNoEffect(t *testing.T) {
+	c, yesterday := newConverter(t), time.Now().AddDate(0, 0, -1)
+	must(t, errors.Join(c.request("id", c.To), os.Chtimes(c.workPath(statusFile), yesterday, yesterday), c.resume(t.Context())))
+	if got := readData(c.data); got != oldData {
+		t.Errorf("data = %q, want %q", got, oldData)
+	}
+}
+
+func TestRevertRefusesToLoseALaterDatabase(t *testing.T) {
+	c := newConverter(t)
+	must(t, errors.Join(c.request("first", c.To), c.resume(t.Context())))
+	must(t, errors.Join(os.WriteFile(c.data+"/state.json", []byte(`{"owners": {"shop": "shop"}}`), 0o600), c.request("last", c.From)))
+	if err := c.resume(t.Context()); err == nil || !strings.Contains(err.Error(), "databases shop") {
+		t.Errorf("error = %v, want one that names shop", err)
+	}
+	must(t, c.resume(t.Context()))
+	if live, retained := readData(c.data), readData(c.workPath(c.From)); live != newData || retained != oldData {
+		t.Errorf("live = %q, retained = %q, want both unchanged", live, retained)
 	}
 }

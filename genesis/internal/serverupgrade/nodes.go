@@ -1,6 +1,7 @@
 package serverupgrade
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,11 +16,13 @@ const (
 	pollInterval     = 2 * time.Second
 	progressInterval = 30 * time.Second
 	statusTimeout    = 20 * time.Second
+	// silenceTimeout is how long a container may fail to respond although the controller works.
+	silenceTimeout = 3 * time.Minute
 )
 
 // errNeedsConsent does not depend on whether there were writes, because one may arrive until the server stops.
-var errNeedsConsent = errors.New("going back discards everything that applications have written to this server since the upgrade; " +
-	"to accept that, add --discard-writes")
+var errNeedsConsent = errors.New("going back discards everything that applications have written to this server since the upgrade, " +
+	"and the old version may be unable to restore the backups since then; to accept that, add --discard-writes")
 
 // checkNodes finds the obstacles that can be seen without restarting a server.
 func (o operation) checkNodes(ctx context.Context, target string, discardWrites bool) error {
@@ -60,6 +63,9 @@ func (o operation) convertNodes(ctx context.Context, target string, discardWrite
 		if err := o.checkConsent(target, discardWrites); err != nil {
 			return false, err
 		}
+		if err := o.awaitQuiet(ctx); err != nil {
+			return false, err
+		}
 		o.printf("stopping the server on %s to change its data to version %s", node, series(target))
 		id := time.Now().UTC().Format("20060102T150405.000")
 		_, cause := o.Mesh.Exec(ctx, o.module, node, convert.RequestCommand(id, series(target))) // success may break the stream too
@@ -73,6 +79,7 @@ func (o operation) convertNodes(ctx context.Context, target string, discardWrite
 		if status.Request == id {
 			cause = errors.New(status.Error)
 		}
+		cause = cmp.Or(cause, errors.New("it has lost the request; its disk may be full"))
 		return i == 0 && len(remaining) == len(o.nodes), fmt.Errorf("the server on %s stays at version %s: %w", node, status.Version, cause)
 	}
 	return false, nil
@@ -91,13 +98,20 @@ func (o operation) status(ctx context.Context, node string) (status convert.Stat
 
 // awaitIdle has no deadline, because a conversion takes as long as its data needs, and the controller may be down until it ends.
 func (o operation) awaitIdle(ctx context.Context, node string) (convert.Status, error) {
-	for start, reported := time.Now(), time.Now(); ; {
+	for start, reported, silentSince := time.Now(), time.Now(), time.Now(); ; {
 		status, err := o.status(ctx, node)
 		state := string(status.Step)
-		if err != nil {
-			state = "no response, which is normal while the controller's database is converted"
-		} else if status.Step == convert.Idle {
+		switch {
+		case err == nil && status.Step == convert.Idle:
 			return status, nil
+		case err == nil:
+			silentSince = time.Now()
+		case o.module == "postgres" && !o.controllerResponds(ctx):
+			state, silentSince = "the controller does not respond, which is normal while its database is converted", time.Now()
+		case time.Since(silentSince) > silenceTimeout:
+			return status, fmt.Errorf("the server on %s does not respond: %w; see mesh why %s %[1]s", node, err, o.module)
+		default:
+			state = err.Error()
 		}
 		if time.Since(reported) >= progressInterval {
 			reported = time.Now()
@@ -105,6 +119,32 @@ func (o operation) awaitIdle(ctx context.Context, node string) (convert.Status, 
 		}
 		if !backoff.Sleep(ctx, pollInterval) {
 			return status, fmt.Errorf("stopped waiting for %s, which continues by itself: %w", node, ctx.Err())
+		}
+	}
+}
+
+func (o operation) controllerResponds(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	_, err := o.Mesh.Activity(ctx)
+	return err == nil
+}
+
+// awaitQuiet waits for the restores, backups and releases that a server's restart could interrupt.
+func (o operation) awaitQuiet(ctx context.Context) error {
+	for reported := ""; ; {
+		activity, err := o.Mesh.Activity(ctx)
+		if err != nil {
+			return err
+		}
+		if activity == "" {
+			return nil
+		}
+		if activity != reported {
+			o.printf("waiting for %s", activity)
+		}
+		if reported = activity; !backoff.Sleep(ctx, pollInterval) {
+			return ctx.Err()
 		}
 	}
 }

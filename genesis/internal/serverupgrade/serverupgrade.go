@@ -34,6 +34,8 @@ type Mesh interface {
 	Nodes(ctx context.Context, module string) ([]string, error)
 	// Manifest returns a module's current build. A restored registry does not tag it as the newest.
 	Manifest(ctx context.Context, store *registry.Client, module string) (schema.Manifest, error)
+	// Activity describes an unfinished release or backup run, or returns "".
+	Activity(ctx context.Context) (string, error)
 	// Build builds a module on its current image, and Deploy releases that build.
 	Build(ctx context.Context, module string) error
 	Deploy(ctx context.Context, module string) error
@@ -151,6 +153,9 @@ func (o operation) change(ctx context.Context, origin, target string, discardWri
 	if err != nil {
 		return err
 	}
+	if hasData && installed == "" {
+		return o.replaceLostImage(ctx, target)
+	}
 	if !hasData || installed == target {
 		return o.finish(ctx, target)
 	}
@@ -189,6 +194,9 @@ func (o operation) installedImage(ctx context.Context, required bool) (string, e
 		if err == nil {
 			err = o.RecoverFromBuild(ctx, o.Registry, manifest)
 		}
+		if registry.NotFound(err) {
+			return "", nil
+		}
 		if err != nil {
 			return "", fmt.Errorf("find the image of version %s: %w; import it with mesh registry import PATH %s", series(o.Current), err, o.Current)
 		}
@@ -199,6 +207,21 @@ func (o operation) installedImage(ctx context.Context, required bool) (string, e
 			"use mesh database export and import", ErrManual, o.Name, o.Change.To)
 	}
 	return installed, nil
+}
+
+// replaceLostImage deploys the target where a restore has brought back neither the old image nor a build. That succeeds if the data was
+// lost too. Otherwise the server refuses the data, and the operator can still import the old image.
+func (o operation) replaceLostImage(ctx context.Context, target string) error {
+	name, err := registry.ParseMappingName(o.Name)
+	if err != nil {
+		return err
+	}
+	if err = o.finish(ctx, target); err == nil {
+		return nil
+	}
+	_, unmapErr := o.Registry.Unmap(ctx, name)
+	return errors.Join(err, unmapErr, o.Store(o.Layout),
+		fmt.Errorf("if a node still has data, first use mesh registry import to import its image as both %s and %s", o.Current, o.Name))
 }
 
 func (o operation) startTransition(ctx context.Context, origin string) error {
@@ -242,6 +265,9 @@ func (o operation) release(ctx context.Context, image string) error {
 	if len(o.nodes) == 0 {
 		return nil
 	}
+	if err := o.awaitQuiet(ctx); err != nil {
+		return err
+	}
 	return o.Mesh.Deploy(ctx, o.module)
 }
 
@@ -254,7 +280,7 @@ func (o operation) finish(ctx context.Context, image string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := o.Registry.Unmap(ctx, transition); err != nil {
+	if _, err := o.Registry.Unmap(ctx, transition); err != nil && !errors.Is(err, registry.ErrUnsupported) {
 		return err
 	}
 	o.Current, o.Change.Unfinished = image, false

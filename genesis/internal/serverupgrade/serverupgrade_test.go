@@ -36,6 +36,7 @@ type simulatedMesh struct {
 	built, deployed string
 	nodes           map[string]convert.Status
 	failing         string // the node whose conversion fails
+	activity        string // is reported once
 	changed         func() // is called after each build, deploy and conversion
 }
 
@@ -73,6 +74,11 @@ func (*simulatedMesh) Manifest(ctx context.Context, store *registry.Client, modu
 	return store.Newest(ctx, module)
 }
 
+func (m *simulatedMesh) Activity(context.Context) (activity string, _ error) {
+	activity, m.activity = m.activity, ""
+	return activity, nil
+}
+
 func (m *simulatedMesh) Build(ctx context.Context, _ string) (err error) {
 	m.built, err = images.Server{Name: carried.InstalledPostgres}.Identify(ctx, m.Registry, old, next, transition)
 	m.changed()
@@ -98,6 +104,8 @@ func (m *simulatedMesh) Exec(ctx context.Context, _, node string, command []stri
 		return nil, os.ErrNotExist
 	case slices.Equal(command, convert.StatusCommand()):
 		return json.Marshal(m.nodes[node])
+	case m.activity != "":
+		m.Errorf("the server on %s was stopped during %s", node, m.activity)
 	case node == m.failing:
 		m.nodes[node] = convert.Status{Version: m.nodes[node].Version, Request: command[2], Error: "pg_upgrade failed"}
 	default:
@@ -155,4 +163,26 @@ func TestUpgradeLeavesAnOperatorsOwnImage(t *testing.T) {
 	m := newMesh(t)
 	m.must(m.Registry.PushLayoutPlatform(t.Context(), m.newLayout(), carried.InstalledPostgres))
 	m.want(m.Upgrade(t.Context(), "postgres"), "an image of your own", old)
+}
+
+func TestConversionWaitsForARestore(t *testing.T) {
+	m := newMesh(t)
+	m.changed = func() {
+		if m.deployed == transition && m.nodes["n1"].Request == "" {
+			m.activity = "the restore of shop"
+		}
+	}
+	m.want(m.Upgrade(t.Context(), "postgres"), "", next)
+}
+
+func TestServerWhoseImageAndDataAreLostGetsTheNewImage(t *testing.T) {
+	m := newMesh(t)
+	m.nodes = map[string]convert.Status{"n1": {}}
+	for _, image := range []string{old, carried.InstalledPostgres} {
+		name, err := registry.ParseMappingName(image)
+		m.must(err)
+		_, err = m.Registry.Unmap(t.Context(), name)
+		m.must(err)
+	}
+	m.want(m.Upgrade(t.Context(), "postgres"), "", next)
 }
