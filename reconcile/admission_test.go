@@ -64,7 +64,7 @@ func TestHostsLearnWhichMachinesAreAdmitted(t *testing.T) {
 	awaitPolicy("true [10.0.0.1/32 10.0.0.7/32 2001:db8::2/128]")
 
 	mustCall(m, api.NetworkAccessSet, api.NetworkAccessIn{Closed: new(false), Allow: []string{"192.0.2.0/24"}})
-	awaitPolicy("false []")
+	awaitPolicy("false [10.0.0.1/32 10.0.0.7/32 192.0.2.0/24 2001:db8::2/128]")
 	findings := mustCall(m, api.SystemSelfCheck, api.None{}).Findings
 	if !slices.ContainsFunc(findings, func(f api.Finding) bool { return f.Check == "exposure.ports" && f.Fix == "mesh network close" }) {
 		t.Errorf("findings = %+v, want the command that closes the ports", findings)

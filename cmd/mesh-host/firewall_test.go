@@ -44,6 +44,10 @@ func TestLongSystemdClosesPortsBeforeTheEngineStarts(t *testing.T) {
 	m.waitForOutput("cat /run/rules", "tcp dport 7400 ip daddr 192.0.2.1 goto admit")
 
 	m.servicePID("foundation/registry")
+	m.run("/opt/mesh-host firewall --open")
+	m.waitForOutput("echo rules: $(nft list ruleset).", "rules: .")
+	m.run("touch /var/lib/mesh/host/" + firewall.StartClosedFile + " && systemctl restart mesh-host")
+	m.waitForOutput("nft list ruleset", "tcp dport 7400")
 	m.run("/opt/mesh-host stop --services")
 	if left := m.run("nft list ruleset; find /etc/systemd -name 'mesh-*'"); left != "" {
 		t.Errorf("after mesh-host stop --services, these remain:\n%s", left)

@@ -92,7 +92,7 @@ func (a *app) setAccess(cmd *cobra.Command, in api.NetworkAccessIn) error {
 			return err
 		}
 		for _, n := range out.Nodes {
-			if len(n.Ports) > 0 && (n.Pending || n.Problem != "") {
+			if isPending(n) || n.Problem != "" {
 				return &api.Error{
 					Code: api.CodeConflict, Message: "the change is stored, but " + n.Node + " has not applied it: " + cmp.Or(n.Problem, "its host has not responded"),
 					Remedy: "check mesh node show " + n.Node + "; the host applies the change as soon as it can",

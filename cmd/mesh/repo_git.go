@@ -23,7 +23,7 @@ func (a *app) repoGitCommand() *cobra.Command {
 		Short: "Run git with access to the built-in git server",
 		Long: "Run git with access to the built-in git server.\n\n" +
 			"git gets the server's CA and a token that lasts an hour. Neither is stored in the repository.\n" +
-			"A machine that is no node must first be listed with mesh network allow.",
+			"A machine that is not a node must first be listed with mesh network allow.",
 		Example: "  mesh repo git clone https://10.0.0.5:7407/shop.git\n  mesh repo git pull",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -30,13 +30,13 @@ func (m machine) awaitOpenPorts(address, ports string) {
 	}, func() string { return got })
 }
 
-// staysLockedOut fails if the machine reaches an internal port while f runs. It starts new attempts five times a second.
+// staysLockedOut fails if the machine reaches an internal port while f runs. It starts new attempts twice a second.
 func (m machine) staysLockedOut(address string, f func()) {
 	m.t.Helper()
-	m.shell(defineProbe+`: >/run/probing; (while [ -e /run/probing ]; do probe 0.2 $1 $2 & sleep 0.2; done) >/run/reached 2>/dev/null &`, address, internalPorts)
+	m.shell(defineProbe+`: >/run/probing; (while [ -e /run/probing ]; do probe 1 $1 22 $2 & sleep 0.5; done) >/run/reached 2>/dev/null &`, address, internalPorts)
 	defer func() {
-		if reached := m.shell("rm /run/probing; sort -u /run/reached | xargs"); reached != "" {
-			m.t.Errorf("%s, which is no node, reached the ports %s", m.Name, reached)
+		if reached := m.shell("rm /run/probing; sort -u /run/reached | xargs"); reached != "22" {
+			m.t.Errorf("%s, which is not a node, reached the ports %q, want only SSH", m.Name, reached)
 		}
 	}()
 	f()
@@ -89,6 +89,11 @@ func checkClosedPorts(t *testing.T, server, node, stranger machine) {
 		stranger.awaitOpenPorts(address, internalPorts)
 		server.shell("mesh network disallow $1", stranger.Address)
 		stranger.staysLockedOut(address, func() {})
+	})
+	step("root opens the ports, and the controller closes them again", func() {
+		server.shell("mesh-host firewall --root /srv/mesh/node --open")
+		server.awaitSuccess("cd /srv/mesh/node/state; ls admission.json firewall.json")
+		stranger.staysLockedOut(address, awaitMesh)
 	})
 	step("new address", func() {
 		moved := node.Address[:strings.LastIndex(node.Address, ".")] + ".200"

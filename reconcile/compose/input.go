@@ -77,8 +77,9 @@ type Mesh struct {
 	Passwords []api.RoutePassword
 	// LegacyDefaults is set for a mesh that was installed before Mesh's own modules had safe defaults.
 	LegacyDefaults bool
-	// ClosedPorts is set if the internal ports answer only nodes. A provider without TLS then serves no other node at a public address.
-	ClosedPorts bool
+	// RefusePlaintext blocks the consumers that would reach a provider without TLS at a public address. It is false for an upgraded
+	// mesh, in which they may be running.
+	RefusePlaintext bool
 
 	index *meshIndex // lookup tables; nil until built by [Mesh.Indexed]
 }

@@ -2,21 +2,38 @@ package compose
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
+	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/ipscope"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // plaintextSetting is the setting by which a provider shows that it has no TLS.
 const plaintextSetting = "public-plaintext"
 
-// sharedAddressSpace is not routed on the internet. Tailscale uses it.
-var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
+// PublicPlaintext returns the consumers that [Mesh.RefusePlaintext] would block.
+func (m Mesh) PublicPlaintext() (consumers []api.Blocked) {
+	m = m.Indexed()
+	m.RefusePlaintext = true
+	if !slices.ContainsFunc(m.Assignments, func(a Assignment) bool { return m.On(a.Module, a.Node).Document.Settings[plaintextSetting].Type != "" }) {
+		return nil
+	}
+	for _, node := range m.Nodes {
+		for _, placed := range Resolve(m, node.Name).Modules {
+			for _, provision := range slices.Sorted(maps.Keys(placed.Bindings)) {
+				consumers = append(consumers, m.checkPlaintext(placed.Assignment, placed.Bindings[provision])...)
+			}
+		}
+	}
+	return consumers
+}
 
 // checkPlaintext holds back a consumer that would send its password and data unencrypted to another node's public address.
 func (m Mesh) checkPlaintext(consumer Assignment, b Binding) []api.Blocked {
-	if !m.ClosedPorts || b.Node == consumer.Node {
+	if !m.RefusePlaintext || b.Node == consumer.Node {
 		return nil
 	}
 	declared, lacksTLS := m.On(b.Module, b.Node).Document.Settings[plaintextSetting]
@@ -24,7 +41,7 @@ func (m Mesh) checkPlaintext(consumer Assignment, b Binding) []api.Blocked {
 		return nil
 	}
 	address, _ := netip.ParseAddr(b.Host)
-	isPublic := address.IsGlobalUnicast() && !address.IsPrivate() && !sharedAddressSpace.Contains(address)
+	isPublic := ipscope.IsPublic(address)
 	if crossesNAT := b.Host != m.index.nodes[b.Node].Address; !isPublic && !crossesNAT {
 		return nil
 	}

@@ -24,10 +24,10 @@ func TestProviderWithoutTLSRefusesConsumersAtPublicAddresses(t *testing.T) {
 			t.Fatal(err)
 		}
 		for name, c := range map[string]struct {
-			server        Node
-			consumer      string
-			settings      map[string]string
-			open, refused bool
+			server            Node
+			consumer          string
+			settings          map[string]string
+			upgraded, refused bool
 		}{
 			"public":          {server: Node{Address: "203.0.113.1"}, consumer: "n2", refused: true},
 			"through NAT":     {server: Node{Address: "10.0.0.1", PublicAddress: "db.example.org", Remote: true}, consumer: "n2", refused: true},
@@ -35,17 +35,21 @@ func TestProviderWithoutTLSRefusesConsumersAtPublicAddresses(t *testing.T) {
 			"Tailscale":       {server: Node{Address: "100.70.0.1"}, consumer: "n2"},
 			"same node":       {server: Node{Address: "203.0.113.1"}, consumer: "n1"},
 			"accepted":        {server: Node{Address: "203.0.113.1"}, consumer: "n2", settings: map[string]string{plaintextSetting: "true"}},
-			"upgraded mesh":   {server: Node{Address: "203.0.113.1"}, consumer: "n2", open: true},
+			"upgraded mesh":   {server: Node{Address: "203.0.113.1"}, consumer: "n2", upgraded: true},
 		} {
 			c.server.Name = "n1"
-			modules := Resolve(Mesh{
-				ClosedPorts: !c.open, Nodes: []Node{c.server, {Name: "n2", Address: "10.0.0.2"}},
+			mesh := Mesh{
+				RefusePlaintext: !c.upgraded, Nodes: []Node{c.server, {Name: "n2", Address: "10.0.0.2"}},
 				Manifests: map[string]Manifest{
 					module: {Document: schema.Manifest{Settings: provider.Settings, Provides: provider.Provides}},
 					"app":  {Document: schema.Manifest{Requires: []schema.Requirement{{Name: provision}}}},
 				},
 				Assignments: []Assignment{{Module: module, Node: "n1", Settings: c.settings}, {Module: "app", Node: c.consumer}},
-			}, c.consumer).Modules
+			}
+			if got, want := mesh.PublicPlaintext(), c.refused || c.upgraded; (got != nil) != want {
+				t.Errorf("%s, %s: consumers without TLS = %v, want any = %t", module, name, got, want)
+			}
+			modules := Resolve(mesh, c.consumer).Modules
 			var remedies string
 			for _, blocked := range modules[0].Blocked {
 				remedies += blocked.Remedy

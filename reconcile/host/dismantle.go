@@ -32,7 +32,7 @@ func (h *Host) removeWorkloads(ctx context.Context, deleteVolumes bool) error {
 	if errors.Join(problems...) == nil { // otherwise a server may still be running
 		problems = append(problems, h.removeGuard())
 	}
-	problems = append(problems, h.firewallChain().Remove(ctx), h.nodesChain().Remove(ctx))
+	problems = append(problems, h.firewallChain().Remove(ctx), h.layout.nodesChain().Remove(ctx))
 	problems = append(problems, lostaddress.Release(h.cfg.Address))
 	for id, o := range h.owned.all() {
 		if o.Type == schema.TypeContainer || o.Type == schema.TypeService {

@@ -99,7 +99,13 @@ func destinationOf(s firewall.Server) netfilter.Destination {
 	return netfilter.Destination{Address: s.Address, Port: firewall.Port{Protocol: "tcp", Number: int(s.Port)}}
 }
 
-func (h *Host) nodesChain() netfilter.Chain { return netfilter.ChainOf(h.layout.State + " nodes") }
+func (l Layout) nodesChain() netfilter.Chain { return netfilter.ChainOf(l.State + " nodes") }
+
+// OpenInternalPorts removes a host's rules for its internal ports, until a controller sends them again. The host may be running.
+func OpenInternalPorts(ctx context.Context, l Layout) error {
+	return errors.Join(os.RemoveAll(l.statePath(policyFile)), os.RemoveAll(l.statePath(firewall.StartClosedFile)),
+		netfilter.RemoveGuard(l.State), bootguard.Remove(l.Root), l.nodesChain().Remove(ctx))
+}
 
 // loadPortGuard restores the stored rules, in case nothing has done so during the boot.
 func (h *Host) loadPortGuard() {
@@ -162,6 +168,9 @@ func (h *Host) guardPorts(ctx context.Context, verify bool) {
 	g.servers = slices.DeleteFunc(internalServers(resources, node, func(s firewall.Server) bool {
 		return !isLocalOnly(s) && !slices.Contains(previous, s) && (h.engine == nil || h.isForeignPort(ctx, destinationOf(s)))
 	}), isLocalOnly)
+	if h.currentDeclaration() == nil { // it may be damaged while the servers run
+		g.servers = previous
+	}
 	forNodes := slices.DeleteFunc(slices.Concat(g.servers, controllerServers(resources, node)), isLocalOnly)
 
 	policy := h.currentPolicy()
@@ -180,6 +189,12 @@ func (h *Host) guardPorts(ctx context.Context, verify bool) {
 }
 
 func (h *Host) currentPolicy() admission.Policy {
+	if _, err := os.Stat(h.layout.statePath(policyFile)); errors.Is(err, fs.ErrNotExist) { // as after OpenInternalPorts
+		h.ports.policy.CompareAndSwap(h.ports.savedPolicy, nil)
+		if h.ports.savedPolicy != nil {
+			h.ports.savedPolicy, h.ports.saved = nil, nil
+		}
+	}
 	if policy := h.ports.policy.Load(); policy != nil {
 		return *policy
 	}
@@ -250,9 +265,9 @@ func (h *Host) allowNodes(ctx context.Context, admitted []netip.Prefix, servers 
 		for _, s := range servers {
 			destinations, ports = append(destinations, destinationOf(s)), append(ports, int(s.Port))
 		}
-		err = h.nodesChain().AllowFrom(ctx, admitted, destinations)
+		err = h.layout.nodesChain().AllowFrom(ctx, admitted, destinations)
 	} else if previous := h.ports.forNodes.Load(); previous == nil || *previous != nil {
-		err = h.nodesChain().Remove(ctx)
+		err = h.layout.nodesChain().Remove(ctx)
 	}
 	if err != nil {
 		h.log.Warn("failed to let other nodes through the firewall", "error", err)

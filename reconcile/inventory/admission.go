@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/ipscope"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -37,9 +38,10 @@ type accessState struct {
 
 type nodeAccess struct {
 	compose.Node
-	status   *admission.Status // nil for an older host
-	source   string
-	resolved []string
+	status     *admission.Status // nil for an older host
+	source     string
+	hasServers bool // one of admission.ServerModules is assigned to it
+	resolved   []string
 	// brokerSource is the local address of the host's connection to the broker, which older hosts report too.
 	brokerSource        string
 	sentDigest, command string
@@ -70,12 +72,14 @@ func (i *Inventory) readAccess(ctx context.Context, tx pgx.Tx) (s accessState, e
 	}
 	rows, _ := tx.Query(ctx, `
 SELECT n.name, n.address, n.public_address, n.remote, r.body->'inventory'->$1, coalesce(r.body->'inventory'->$2->>'address', ''),
-  coalesce(a.source, ''), a.resolved, coalesce(a.sent_digest, ''), coalesce(a.command, ''), (r.received_at > a.sent_at + interval '5 seconds') IS TRUE
+  coalesce(a.source, ''), a.resolved, coalesce(a.sent_digest, ''), coalesce(a.command, ''), (r.received_at > a.sent_at + interval '5 seconds') IS TRUE,
+  n.name IN (SELECT node FROM mesh.assignments WHERE module = ANY($3)), n.number, `+privateRangeSQL+`
 FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name LEFT JOIN mesh.admissions a ON a.node = n.name ORDER BY n.name`,
-		admission.InventoryKey, schema.InventoryMachine)
+		admission.InventoryKey, schema.InventoryMachine, admission.ServerModules)
 	s.nodes, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (n nodeAccess, err error) {
 		var status []byte
-		err = row.Scan(&n.Name, &n.Address, &n.PublicAddress, &n.Remote, &status, &n.brokerSource, &n.source, &n.resolved, &n.sentDigest, &n.command, &n.unconfirmed)
+		err = row.Scan(&n.Name, &n.Address, &n.PublicAddress, &n.Remote, &status, &n.brokerSource, &n.source, &n.resolved, &n.sentDigest, &n.command,
+			&n.unconfirmed, &n.hasServers, &n.Number, &n.PrivateRange)
 		if json.Unmarshal(status, &n.status) != nil { // one node's malformed report must not lock out the others
 			n.status = nil
 		}
@@ -87,15 +91,25 @@ FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name LEFT JOIN mesh.adm
 	return s, nil
 }
 
-// sources returns the addresses from which a node may connect. If its packets cross NAT, its private addresses are left out: on the
-// other side they belong to other machines.
-func (n nodeAccess) sources(crossesNAT bool) (sources []netip.Prefix) {
+// sources returns the addresses from which a node may connect to a server. If it uses the server's public address, its private ones are
+// left out: in the server's network they may belong to other machines.
+func (n nodeAccess) sources(server compose.Node) (sources []netip.Prefix) {
 	local := parseAddresses(n.Address, n.brokerSource)
 	if n.status != nil && len(n.status.Addresses) > 0 { // the recorded address may have passed to another machine
 		local = append(parseAddresses(n.brokerSource), n.status.Addresses[:min(len(n.status.Addresses), admission.MaxAddresses)]...)
 	}
-	local = slices.DeleteFunc(local, func(a netip.Addr) bool { return crossesNAT && a.IsPrivate() })
-	for _, address := range slices.Concat(local, parseAddresses(n.PublicAddress, n.source), parseAddresses(n.resolved...)) {
+	observed := parseAddresses(n.source)
+	usesPublic := server.AddressFrom(n.Node) != server.Address || slices.ContainsFunc(parseAddresses(server.Address), ipscope.IsPublic)
+	if usesPublic && n.Name != server.Name {
+		if server.Remote && !n.Remote { // the controller has seen its local address
+			local, observed = append(local, observed...), nil
+		}
+		isTunnel := func(a netip.Addr) bool {
+			return n.PrivateRange.Contains(a) && a == compose.PrivateAddress(n.PrivateRange, n.Number)
+		}
+		local = slices.DeleteFunc(local, func(a netip.Addr) bool { return !ipscope.IsPublic(a) && !isTunnel(a) })
+	}
+	for _, address := range slices.Concat(local, observed, parseAddresses(n.PublicAddress), parseAddresses(n.resolved...)) {
 		if address.IsGlobalUnicast() {
 			sources = append(sources, firewall.Single(address))
 		}
@@ -119,10 +133,10 @@ func (s accessState) outdatedPolicy(server nodeAccess) (_ admission.Policy, outd
 	if server.status == nil || server.status.LocalOnly {
 		return policy, false
 	}
-	if policy.Closed && server.status.Serves {
+	if server.status.Serves { // also for open ports, because nodes may depend on the rules that let them through ufw
 		admitted := slices.Clone(s.allowed)
 		for _, client := range s.nodes {
-			admitted = append(admitted, client.sources(server.AddressFrom(client.Node) != server.Address)...)
+			admitted = append(admitted, client.sources(server.Node)...)
 		}
 		policy.Admitted = firewall.Disjoint(admitted)
 	}
@@ -133,8 +147,8 @@ func enqueueAdmission(ctx context.Context, c *extension.Context, tx pgx.Tx) erro
 	return c.Work.Enqueue(ctx, tx, workAdmission, "all", time.Time{})
 }
 
-// noticeAdmissionStatus schedules syncAdmission when a host's status has changed.
-func noticeAdmissionStatus(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+// recordAdmissionStatus schedules syncAdmission when a host's status has changed.
+func recordAdmissionStatus(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	status := report.Inventory[admission.InventoryKey]
 	if status == nil {
 		return nil

@@ -24,7 +24,7 @@ func (i *Inventory) PortsExtension() extension.Extension {
 	return extension.Extension{
 		Name: "internal-ports", Requires: []string{"inventory", "network", "commands"},
 		API: i.admissionMethods, SelfCheck: i.checkAccess,
-		CommandKinds: []command.Kind{admission.Update}, StatusHandlers: []extension.StatusHandler{noticeAdmissionStatus},
+		CommandKinds: []command.Kind{admission.Update}, StatusHandlers: []extension.StatusHandler{recordAdmissionStatus},
 		Reconcilers: []extension.Reconciler{
 			{Name: workAdmission, ShardBy: extension.ShardNone, Run: i.syncAdmission, Periodic: []extension.Periodic{{Key: "all", Every: admissionInterval}}},
 		},
@@ -111,9 +111,6 @@ func (i *Inventory) setAccess(ctx context.Context, c *extension.MethodContext, i
 		if _, err := c.Tx.Exec(ctx, statement); err != nil {
 			return out, fmt.Errorf("store whether the internal ports are closed: %w", err)
 		}
-		if err := InvalidateAll(ctx, c.Context, c.Tx); err != nil { // see [compose.Mesh.ClosedPorts]
-			return out, err
-		}
 	}
 	return s.describe(), enqueueAdmission(ctx, c.Context, c.Tx)
 }
@@ -168,7 +165,7 @@ func (s accessState) describe() api.NetworkAccess {
 	}
 	for _, n := range s.nodes {
 		node := api.NodeAccess{Node: n.Name}
-		for _, source := range n.sources(false) {
+		for _, source := range n.sources(n.Node) {
 			node.Sources = append(node.Sources, firewall.FormatSource(source))
 		}
 		switch {
@@ -178,7 +175,7 @@ func (s accessState) describe() api.NetworkAccess {
 			for _, port := range n.status.Ports {
 				node.Ports = append(node.Ports, int(port))
 			}
-		case n.brokerSource != "" && s.common.Closed:
+		case n.brokerSource != "" && n.hasServers && s.common.Closed:
 			node.Problem = "its host is too old to close ports"
 		}
 		out.Nodes = append(out.Nodes, node)
@@ -189,12 +186,9 @@ func (s accessState) describe() api.NetworkAccess {
 // checkAccess reports the internal ports that other machines can reach.
 func (i *Inventory) checkAccess(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	var s accessState
-	var serving []string
 	err = c.Transact(ctx, func(tx pgx.Tx) (err error) {
-		if s, err = i.readAccess(ctx, tx); err != nil {
-			return err
-		}
-		return tx.QueryRow(ctx, `SELECT ARRAY(SELECT node FROM mesh.assignments WHERE module = ANY($1))`, admission.ServerModules).Scan(&serving)
+		s, err = i.readAccess(ctx, tx)
+		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("check the access to the internal ports: %w", err)
@@ -206,7 +200,7 @@ func (i *Inventory) checkAccess(ctx context.Context, c *extension.Context) (find
 	for position, n := range s.describe().Nodes {
 		switch known := s.nodes[position]; {
 		case known.status == nil:
-			if n.Problem != "" && len(n.Sources) > 0 && slices.Contains(serving, n.Node) {
+			if n.Problem != "" && len(n.Sources) > 0 {
 				warn("firewall.admission", "the internal ports of "+n.Node+" may be open: "+n.Problem, "upgrade the host of "+n.Node+": see docs/operations/upgrade.md")
 			}
 		case n.Ports == nil:

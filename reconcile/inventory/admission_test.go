@@ -19,6 +19,10 @@ func TestUpgradedMeshKeepsItsPortsOpen(t *testing.T) {
 	if closed, err := arePortsClosed(t.Context(), pool); closed || err != nil {
 		t.Errorf("closed = %t, %v; want open ports", closed, err)
 	}
+	var mesh compose.Mesh
+	if err := addDefaults(t.Context(), pool, &mesh); mesh.RefusePlaintext || err != nil {
+		t.Errorf("refuses plaintext = %t, %v; want false", mesh.RefusePlaintext, err)
+	}
 }
 
 func TestPolicyOmitsAddressesThatBelongToOtherMachines(t *testing.T) {
@@ -30,5 +34,9 @@ func TestPolicyOmitsAddressesThatBelongToOtherMachines(t *testing.T) {
 	policy, _ := s.outdatedPolicy(s.nodes[0])
 	if got, want := fmt.Sprint(policy.Admitted), "[10.0.0.1/32 10.0.0.3/32 203.0.113.1/32 203.0.113.4/32 2001:db8::3/128]"; got != want {
 		t.Errorf("admitted = %s, want %s", got, want)
+	}
+	home := nodeAccess{Node: compose.Node{Name: "home"}, source: "203.0.113.4", status: &admission.Status{Addresses: parseAddresses("192.168.1.2", "100.99.0.2")}}
+	if got, want := fmt.Sprint(home.sources(compose.Node{Name: "rented", Address: "203.0.113.1"})), "[203.0.113.4/32]"; got != want {
+		t.Errorf("a server with a public address admits %s, want %s", got, want)
 	}
 }

@@ -8,7 +8,8 @@ import (
 )
 
 func addDefaults(ctx context.Context, q Queryer, mesh *compose.Mesh) error {
-	err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.legacy_defaults), NOT EXISTS (SELECT FROM mesh.open_ports)`).Scan(&mesh.LegacyDefaults, &mesh.ClosedPorts)
+	err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.legacy_defaults), NOT EXISTS (SELECT FROM mesh.legacy_plaintext)`).
+		Scan(&mesh.LegacyDefaults, &mesh.RefusePlaintext)
 	if err != nil {
 		return fmt.Errorf("read the installation's defaults: %w", err)
 	}

@@ -92,9 +92,12 @@ func portOfModule(mesh compose.Mesh, node compose.Node, module, setting, protoco
 	return nil
 }
 
-// withoutAdmitted leaves out the ports that the host has opened to nodes.
-func withoutAdmitted(status firewall.Status, needed []neededPort) []neededPort {
-	return slices.DeleteFunc(needed, func(p neededPort) bool { return p.Protocol == "tcp" && slices.Contains(status.ForNodes, p.Number) })
+// withoutAdmitted leaves out the ports that the host has opened to nodes. A node with a new address still needs the controller's,
+// unless an ingress leads there.
+func withoutAdmitted(status firewall.Status, needed []neededPort, hasEntrance bool) []neededPort {
+	return slices.DeleteFunc(needed, func(p neededPort) bool {
+		return p.Protocol == "tcp" && slices.Contains(status.ForNodes, p.Number) && (hasEntrance || p.server != "controller")
+	})
 }
 
 // describeClosedPorts names the ports that a firewall refuses, and returns the command that opens them. Both are empty if there are none.
@@ -122,6 +125,10 @@ func (i *Inventory) checkFirewalls(ctx context.Context, c *extension.Context) (f
 	if err != nil {
 		return nil, err
 	}
+	entrances, _, err := ControllerEntrances(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
 	mesh = mesh.Indexed()
 	for _, node := range mesh.Nodes {
 		status := firewalls[node.Name]
@@ -140,7 +147,7 @@ func (i *Inventory) checkFirewalls(ctx context.Context, c *extension.Context) (f
 		if !status.Denies {
 			continue
 		}
-		if closed, command := describeClosedPorts(status, withoutAdmitted(status, i.findNeededPorts(mesh, node))); closed != "" {
+		if closed, command := describeClosedPorts(status, withoutAdmitted(status, i.findNeededPorts(mesh, node), len(entrances) > 0)); closed != "" {
 			findings = append(findings, api.Finding{
 				Check: "firewall.ports", Severity: extension.SeverityWarning, Fix: "on " + node.Name + ", run: " + command,
 				Message: "the firewall of " + node.Name + " refuses other machines' connections to " + closed,
@@ -167,7 +174,7 @@ func (i *Inventory) explainFirewallsToInvitee(ctx context.Context, q Queryer) (n
 		if status, denies := firewalls[node.Name]; denies {
 			needed := i.findPortsForNodes(mesh, node)
 			if len(entrances) > 0 { // the machine joins through an ingress, and is then admitted
-				needed = withoutAdmitted(status, needed)
+				needed = withoutAdmitted(status, needed, true)
 			}
 			if closed, command := describeClosedPorts(status, needed); closed != "" {
 				notes = append(notes, fmt.Sprintf("the firewall of %s refuses connections to %s; on %[1]s, run: %[3]s", node.Name, closed, command))

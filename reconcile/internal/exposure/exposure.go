@@ -64,6 +64,9 @@ func check(mesh compose.Mesh) []api.Finding {
 		checkSwitch("exposure.metrics", "metrics-auth", instances("builder", "metrics-port"), "serves /metrics to local users without a token"),
 		checkSwitch("exposure.metrics", "metrics-auth", ingresses, "serves /metrics without a token"),
 	)
+	for _, consumer := range mesh.PublicPlaintext() {
+		findings = append(findings, warning("exposure.plaintext", consumer.Module+": "+consumer.Message, []string{consumer.Remedy})...)
+	}
 	for _, server := range instances("postgres", "database-server") {
 		findings = append(findings, checkPostgres(mesh, server)...)
 	}
