@@ -38,6 +38,21 @@ func TestDocsLinksResolve(t *testing.T) {
 	}
 }
 
+func TestUserDocsDoNotLinkToGoFiles(t *testing.T) {
+	t.Parallel()
+	for name, text := range readSourceFiles(t, ".md") {
+		inManual := name == "README.md" || name == "CHANGELOG.md" || strings.HasPrefix(name, "docs/")
+		if !inManual || strings.HasPrefix(name, "docs/development/") {
+			continue
+		}
+		for _, target := range relativeLinks(name, text) {
+			if file, _, _ := strings.Cut(target, "#"); path.Ext(file) == ".go" {
+				t.Errorf("%s links to %s; state the fact on the page instead", name, target)
+			}
+		}
+	}
+}
+
 func TestDocsNamedInGoCodeExist(t *testing.T) {
 	t.Parallel()
 	anchors := anchorsByPage(readSourceFiles(t, ".md"))
