@@ -42,7 +42,8 @@ for home in /root /srv/ada; do mkdir -p $home/.ssh; echo "$1" >$home/.ssh/author
 		m.startSSHD()
 		p.workstation.shell(`echo "$1 $2" >>/root/.ssh/known_hosts`, m.Address, m.shell("cat /etc/ssh/ssh_host_ed25519_key.pub"))
 	}
-	must(t, run(exec.CommandContext(t.Context(), "cp", "-rl", p.internet.Path("/srv/www/release"), p.workstation.Path("/srv/dist"))))
+	const copyRelease = `mkdir -p "$1"; cd "$0"; cp *.deb install.sh SHA256SUMS "$1"`
+	must(t, run(exec.CommandContext(t.Context(), "sh", "-ec", copyRelease, p.internet.Path("/srv/www/release"), p.workstation.Path("/srv/dist"))))
 	p.startPebble()
 }
 
