@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/mesh-control/mesh/cmd/internal/acmeoffer"
 	"github.com/mesh-control/mesh/genesis"
-	"github.com/mesh-control/mesh/internal/acmeoffer"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/mesh-control/mesh/cmd/internal/acmeoffer"
 	"github.com/mesh-control/mesh/genesis"
-	"github.com/mesh-control/mesh/internal/acmeoffer"
 )
 
 func main() {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/acmeoffer"
+	"github.com/mesh-control/mesh/cmd/internal/acmeoffer"
 	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/reconcile/api"
 )

@@ -14,10 +14,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/mesh-control/mesh/cmd/internal/acmeoffer"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/remote"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
-	"github.com/mesh-control/mesh/internal/acmeoffer"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"

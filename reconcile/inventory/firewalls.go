@@ -125,7 +125,7 @@ func (i *Inventory) checkFirewalls(ctx context.Context, c *extension.Context) (f
 	if err != nil {
 		return nil, err
 	}
-	entrances, _, err := ControllerEntrances(ctx, c.Store)
+	ingresses, _, err := ControllerIngressAddresses(ctx, c.Store)
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +147,7 @@ func (i *Inventory) checkFirewalls(ctx context.Context, c *extension.Context) (f
 		if !status.Denies {
 			continue
 		}
-		if closed, command := describeClosedPorts(status, withoutAdmitted(status, i.findNeededPorts(mesh, node), len(entrances) > 0)); closed != "" {
+		if closed, command := describeClosedPorts(status, withoutAdmitted(status, i.findNeededPorts(mesh, node), len(ingresses) > 0)); closed != "" {
 			findings = append(findings, api.Finding{
 				Check: "firewall.ports", Severity: extension.SeverityWarning, Fix: "on " + node.Name + ", run: " + command,
 				Message: "the firewall of " + node.Name + " refuses other machines' connections to " + closed,
@@ -164,7 +164,7 @@ func (i *Inventory) explainFirewallsToInvitee(ctx context.Context, q Queryer) (n
 	if err != nil || len(firewalls) == 0 {
 		return nil, err
 	}
-	entrances, _, err := ControllerEntrances(ctx, q)
+	ingresses, _, err := ControllerIngressAddresses(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -173,7 +173,7 @@ func (i *Inventory) explainFirewallsToInvitee(ctx context.Context, q Queryer) (n
 	for _, node := range mesh.Nodes {
 		if status, denies := firewalls[node.Name]; denies {
 			needed := i.findPortsForNodes(mesh, node)
-			if len(entrances) > 0 { // the machine joins through an ingress, and is then admitted
+			if len(ingresses) > 0 { // the machine joins through an ingress, and is then admitted
 				needed = withoutAdmitted(status, needed, true)
 			}
 			if closed, command := describeClosedPorts(status, needed); closed != "" {

@@ -106,11 +106,11 @@ func (i *Inventory) newToken(ctx context.Context, tx pgx.Tx, node string, active
 	if err != nil {
 		return token, err
 	}
-	localEntrances, publicEntrances, err := ControllerEntrances(ctx, tx)
+	localIngresses, publicIngresses, err := ControllerIngressAddresses(ctx, tx)
 	if err != nil {
 		return token, err
 	}
-	local, public = append(local, localEntrances...), append(public, publicEntrances...)
+	local, public = append(local, localIngresses...), append(public, publicIngresses...)
 	token.Addresses, token.Public = strings.Join(append(local, public...), " "), strings.Join(public, " ")
 	servers := strings.Fields(joining.Broker)
 	if activeRegistry != nil {

@@ -31,8 +31,8 @@ func TestPinnedTLSEndsAtControllerBehindIngress(t *testing.T) {
 		second, _ := plain.client.Table()
 		return len(first.Peers) == 3 && len(second.Peers) == 3
 	})
-	if local, _, err := inventory.ControllerEntrances(t.Context(), m.Pool); err != nil || !slices.Equal(local, []string{passing.https}) {
-		t.Errorf("entrances = %v, %v; want %s", local, err, passing.https)
+	if local, _, err := inventory.ControllerIngressAddresses(t.Context(), m.Pool); err != nil || !slices.Equal(local, []string{passing.https}) {
+		t.Errorf("ingresses = %v, %v; want %s", local, err, passing.https)
 	}
 
 	direct := must(tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true}))

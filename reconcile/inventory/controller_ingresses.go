@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// ControllerEntrances returns the host:port of the ingresses on controllers' nodes that pass connections to a controller.
-func ControllerEntrances(ctx context.Context, q Queryer) (local, public []string, err error) {
+// ControllerIngressAddresses returns the host:port of the ingresses on controllers' nodes that pass connections to a controller.
+func ControllerIngressAddresses(ctx context.Context, q Queryer) (local, public []string, err error) {
 	rows, err := q.Query(ctx, `
 SELECT n.address, n.public_address, coalesce(i.settings->>'https-port', '443')
 FROM mesh.assignments i JOIN mesh.assignments c USING (node) JOIN mesh.nodes n ON n.name = i.node

@@ -31,7 +31,7 @@ type Offer struct {
 func (o *Offer) AddFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&o.agreed, "agree-tos", false, "get certificates from Let's Encrypt or --acme-directory, and accept that CA's terms ("+LetsEncryptTerms+")")
 	flags.StringVar(&o.given.Email, "email", "", "contact address for the CA")
-	flags.StringVar(&o.given.Directory, "acme-directory", "", "directory URL of another ACME CA than Let's Encrypt")
+	flags.StringVar(&o.given.Directory, "acme-directory", "", "directory URL of an ACME CA other than Let's Encrypt")
 	flags.StringVar(&o.caFile, "acme-directory-ca", "", "PEM file with the root of a private ACME server's own certificate")
 }
 
