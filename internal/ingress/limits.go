@@ -21,7 +21,8 @@ const (
 	maxBatch        = 12 << 10 // bytes of HTTP/2 frames that may wait for more
 	tunnelWindow    = 256 << 10
 
-	maxPassedThrough = 1024 // connections to controllers
+	maxPassedThrough   = 1024 // connections to controllers
+	maxPassedPerClient = 64
 
 	clientIdleTimeout  = 3 * time.Minute
 	backendDialTimeout = 5 * time.Second

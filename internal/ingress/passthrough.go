@@ -6,7 +6,9 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"net/url"
+	"sync"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/ingress/control"
@@ -45,12 +47,35 @@ func (c *recordingConn) stopRecording() (recorded []byte) {
 	return recorded
 }
 
+// passthroughCounts counts the connections that are being relayed to a controller.
+type passthroughCounts struct {
+	mu       sync.Mutex
+	total    int
+	byClient map[netip.Prefix]int
+}
+
+// add changes a client's count, and reports whether it is within the limits. An IPv6 client has a whole /64.
+func (c *passthroughCounts) add(address netip.Addr, delta int) bool {
+	client, _ := address.Prefix(min(address.BitLen(), 64)) // the length is valid
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byClient == nil {
+		c.byClient = map[netip.Prefix]int{}
+	}
+	c.total += delta
+	if c.byClient[client] += delta; c.byClient[client] == 0 {
+		delete(c.byClient, client)
+	}
+	return c.total <= maxPassedThrough && c.byClient[client] <= maxPassedPerClient
+}
+
 // passToController relays a connection, of which hello has been read, and closes it. If no controller is ready, the client
 // sees the same as from one that is restarting.
 func (s *Server) passToController(client net.Conn, hello []byte) {
 	defer client.Close()
-	defer s.passing.Add(-1)
-	if s.passing.Add(1) > maxPassedThrough {
+	source := parseHop(client.RemoteAddr().String())
+	defer s.passing.add(source, -1)
+	if !s.passing.add(source, 1) {
 		return
 	}
 	ctx, cancel := context.WithCancel(s.stopped)

@@ -69,7 +69,7 @@ type Server struct {
 	active   atomic.Int64 // requests in progress, without upgraded connections
 	finished atomic.Int64
 	waiting  atomic.Int64 // requests without a replica
-	passing  atomic.Int64 // connections being relayed to a controller
+	passing  passthroughCounts
 	encoders atomic.Int64 // responses being compressed
 }
 
