@@ -24,6 +24,8 @@ import (
 // themeCookie is the only cookie that the dashboard sets from a script.
 const themeCookie = "mesh-theme"
 
+const noDashboardURL = "none until you run: mesh route expose dashboard HOST"
+
 var errNoDashboardAddress = &exitError{code: exitFailed, message: "the dashboard has no address that a browser can open", hints: []string{
 	"pass --local, or give it a host name: mesh route expose dashboard HOST",
 }}
@@ -176,7 +178,13 @@ func (a *app) dashboardURLCommand() *cobra.Command {
 				return usageError("specify either a URL or --remove")
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				printURL := func(settings api.SignInSettings) { fmt.Fprintln(a.stdout, cmp.Or(settings.PublicURL, client.URL())) }
+				printURL := func(settings api.SignInSettings) {
+					if settings.PublicURL == "" && client.ViaIngress() {
+						fmt.Fprintln(a.stderr, noDashboardURL)
+						return
+					}
+					fmt.Fprintln(a.stdout, cmp.Or(settings.PublicURL, client.URL()))
+				}
 				if len(args) == 0 && !remove {
 					return printCall(ctx, a, signInClient{client}, api.SignInShow, api.None{}, printURL)
 				}

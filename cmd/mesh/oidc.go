@@ -71,7 +71,7 @@ Nobody can sign in until you map a group to a role with 'mesh oidc grant'.`,
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				return printCall(ctx, a, signInClient{client}, api.OIDCSet, in, func(settings api.SignInSettings) {
-					a.printProvider(settings, client.URL())
+					a.printProvider(settings, client)
 					fmt.Fprintln(a.stderr, "hint: register the redirect URI with the provider, and map a group with mesh oidc grant GROUP ROLE")
 				})
 			})
@@ -88,18 +88,22 @@ Nobody can sign in until you map a group to a role with 'mesh oidc grant'.`,
 	return command
 }
 
-func (a *app) printProvider(settings api.SignInSettings, controllerURL string) {
+func (a *app) printProvider(settings api.SignInSettings, client *apiclient.Client) {
 	p := settings.OIDC
 	if p == nil {
 		fmt.Fprintln(a.stdout, "no OIDC provider is configured; see mesh oidc set --help")
 		return
+	}
+	redirect := noDashboardURL
+	if settings.PublicURL != "" || !client.ViaIngress() {
+		redirect = cmp.Or(settings.PublicURL, client.URL()) + api.OIDCCallbackPath
 	}
 	trusted := "public CAs"
 	if p.CA != "" {
 		trusted += " and " + pluralize(strings.Count(p.CA, "-----BEGIN CERTIFICATE"), "added certificate")
 	}
 	fmt.Fprintf(a.stdout, "issuer        %s\nclient ID     %s\nredirect URI  %s\nscopes        %s\ngroups claim  %s\ntrusts        %s\n",
-		p.Issuer, p.ClientID, cmp.Or(settings.PublicURL, controllerURL)+api.OIDCCallbackPath, strings.Join(p.Scopes, " "), p.GroupsClaim, trusted)
+		p.Issuer, p.ClientID, redirect, strings.Join(p.Scopes, " "), p.GroupsClaim, trusted)
 }
 
 // oidcSummary is the JSON output of mesh oidc show.
@@ -124,7 +128,7 @@ func (a *app) oidcShowCommand() *cobra.Command {
 					return err
 				}
 				return a.printResult(out, func() {
-					a.printProvider(out.SignInSettings, client.URL())
+					a.printProvider(out.SignInSettings, client)
 					var rows [][]string
 					for _, m := range out.Mappings {
 						rows = append(rows, []string{m.Group, m.Role, cmp.Or(m.Scope, "the whole mesh")})

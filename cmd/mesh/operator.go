@@ -159,7 +159,9 @@ func (a *app) issueContextFile(cmd *cobra.Command, path string, issue func(conte
 			return err
 		}
 		file.Token = token.Token
-		file.SSH, file.ControllerPort = "", 0 // the SSH login is the caller's own
+		if file.SSH != "" && !a.hasReplacedOwnToken(ctx, client) {
+			file.SSH, file.ControllerPort = "", 0 // the SSH login is the caller's own
+		}
 		text, err := json.MarshalIndent(file, "", "  ")
 		if err != nil {
 			return err
@@ -175,6 +177,17 @@ func (a *app) issueContextFile(cmd *cobra.Command, path string, issue func(conte
 		return a.printDone("%s is the context file of %s: use mesh --context %s, or copy it to ~/.config/mesh/context.json on another machine",
 			path, token.Name, path)
 	})
+}
+
+// hasReplacedOwnToken reports, also to the user, whether the client's token has stopped working.
+func (a *app) hasReplacedOwnToken(ctx context.Context, client *apiclient.Client) bool {
+	client.Patience = 0 // the new token is not on disk yet
+	_, err := api.NodeList.Do(ctx, client, api.None{})
+	replaced := hasErrorCode(err, api.CodeUnauthenticated)
+	if replaced {
+		fmt.Fprintf(a.stderr, "note: this was your own token; move the new file to %s\n", a.contextFile(a.contextPath))
+	}
+	return replaced
 }
 
 func (a *app) operatorGrantOrRevokeCommand(grant bool) *cobra.Command {

@@ -132,14 +132,15 @@ func (s *serverSetup) checkFlagsOfMode(cmd *cobra.Command) (err error) {
 }
 
 func explainSetupError(ctx context.Context, err error, destination string) error {
+	const continues = "; an installer that has started on the server runs to its end"
 	const resume = "run the same command again to resume"
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return &exitError{code: exitTimeout, message: "timed out", hints: []string{resume}}
+		return &exitError{code: exitTimeout, message: "timed out" + continues, hints: []string{resume}}
 	case ctx.Err() != nil:
-		return &exitError{code: exitInterrupted, message: "interrupted", hints: []string{resume}}
+		return &exitError{code: exitInterrupted, message: "interrupted" + continues, hints: []string{resume}}
 	case errors.Is(err, remote.ErrConnection):
 		return &exitError{code: exitUnreachable, message: err.Error(), hints: []string{"once ssh " + destination + " works without a warning, " + resume}}
 	}
@@ -201,11 +202,12 @@ func (s *serverSetup) installPrograms(ctx context.Context, role server.Role) err
 }
 
 // addressFlags returns the flags that mesh-genesis install and mesh-host join share.
-func addressFlags(address, public string) (flags []string) {
+func (s *serverSetup) addressFlags(address, public string) (flags []string) {
 	if address != "" {
 		flags = append(flags, "--address="+address)
 	}
 	if public != "" {
+		fmt.Fprintf(s.stderr, "  the server's public address is %s\n", public)
 		flags = append(flags, "--public-address="+public)
 	}
 	return flags

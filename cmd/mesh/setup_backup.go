@@ -26,11 +26,11 @@ func (s *serverSetup) offerBackups(ctx context.Context, store contexts.Store, fi
 		return "", err
 	}
 	unchanged := s.backup == api.BackupTarget{} || s.backup == api.BackupTarget{Location: status.Location}
-	if unchanged && status.Location != "" {
+	if unchanged && status.Location != "" && s.backupFlags.keyFile == "" {
 		fmt.Fprintln(s.stderr, "backups go to", status.Location)
 		return status.Location, nil
 	}
-	if unchanged {
+	if s.backup.Location == "" {
 		if err := s.askForBackupTarget(ctx); err != nil {
 			return "", err
 		}

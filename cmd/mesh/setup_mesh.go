@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
@@ -48,7 +49,7 @@ func (s *serverSetup) setUpMesh(ctx context.Context) error {
 	if err := s.installMesh(ctx); err != nil {
 		return err
 	}
-	file, err := s.connectThroughSSH(ctx, store)
+	file, err := s.connectOrRepair(ctx, store)
 	if err != nil {
 		return err
 	}
@@ -81,34 +82,53 @@ func (s *serverSetup) installMesh(ctx context.Context) error {
 		}
 	}
 	switch {
-	case machine.Started && machine.HasInstaller:
+	case machine.Installed && machine.HasInstaller:
 		s.announce("checking the installation in %s, which keeps its release; --upgrade changes that", s.dir)
 	case machine.Installed:
 		return fmt.Errorf("%s has a mesh, but not the program mesh-genesis: run mesh setup %[1]s --upgrade first", machine.Host.Destination)
+	case machine.Started && machine.HasInstaller && s.releaseLocation == "":
+		s.announce("resuming the installation in %s", s.dir)
 	default:
 		if err := s.installPrograms(ctx, server.FirstMachine); err != nil {
 			return err
 		}
 		s.announce("installing the mesh in %s", s.dir)
 	}
-	if err := machine.Genesis(ctx, "install", addressFlags(address, public)...); err != nil {
+	if err := machine.Genesis(ctx, "install", s.addressFlags(address, public)...); err != nil {
 		return err
 	}
 	return machine.Inspect(ctx)
+}
+
+var errNoAccess = errors.New("neither the stored context nor the server's operator.json has a valid token")
+
+func (s *serverSetup) connectOrRepair(ctx context.Context, store contexts.Store) (apiclient.ContextFile, error) {
+	file, err := s.connectThroughSSH(ctx, store)
+	if !errors.Is(err, errNoAccess) {
+		return file, err
+	}
+	s.announce("%v", err)
+	if err := s.confirm(ctx, "get a new one with mesh-genesis repair?"); err != nil {
+		return file, err
+	}
+	if err := s.server.Genesis(ctx, "repair"); err != nil {
+		return file, err
+	}
+	if err := s.server.Inspect(ctx); err != nil {
+		return file, err
+	}
+	return s.connectThroughSSH(ctx, store)
 }
 
 // connectThroughSSH sets s.client, and returns a context without a URL. It prefers the stored token, which may have replaced the server's.
 func (s *serverSetup) connectThroughSSH(ctx context.Context, store contexts.Store) (apiclient.ContextFile, error) {
 	host, operator := s.server.Host, s.server.Operator
 	file := apiclient.ContextFile{Mesh: operator.Mesh, Fingerprint: operator.Fingerprint, Ingress: true, SSH: host.Destination}
-	noAccess := &exitError{code: exitFailed, message: "the server's operator.json gives no access to the mesh", hints: []string{
-		"run mesh-genesis repair --dir " + s.dir + " as root on the server, and then this command again",
-	}}
 	if controller, err := url.Parse(operator.URL); err == nil {
 		file.ControllerPort, _ = strconv.Atoi(controller.Port())
 	}
 	if file.ControllerPort == 0 {
-		return file, noAccess
+		return file, errNoAccess
 	}
 	tunnel := &remote.Forwarder{Port: file.ControllerPort, Connect: func(context.Context) (*remote.Host, error) { return host, nil }}
 	address, err := tunnel.Address(ctx)
@@ -133,7 +153,7 @@ func (s *serverSetup) connectThroughSSH(ctx context.Context, store contexts.Stor
 			}}
 		}
 	}
-	return file, noAccess
+	return file, errNoAccess
 }
 
 // openIngress stores the context, and makes the ingress lead to the controller. The context comes first, so that the user can
@@ -158,24 +178,11 @@ func (s *serverSetup) openIngress(ctx context.Context, store contexts.Store, fil
 		return err
 	}
 	result.URL = file.URL
-	direct := apiclient.New(file).WithProxy(s.getenv)
-	defer direct.Close()
-	if settings[passControllerSetting] == "true" {
-		if _, err := api.SystemVersion.Do(ctx, direct, api.None{}); err == nil {
-			result.Reachable = true
-			return nil
-		}
-	}
-	s.announce("starting the ingress")
-	err = s.deployOwnModule(ctx, api.LastBuild, api.AssignIn{
-		Module: schema.IngressModule, Node: node.Name, Settings: map[string]string{passControllerSetting: "true"},
-	})
-	if hasErrorCode(err, api.CodeInvalidInput) {
-		return &exitError{code: exitFailed, message: err.Error(), hints: []string{"a mesh of an earlier release first needs: mesh setup " + file.SSH + " --upgrade"}}
-	}
-	if err != nil {
+	if err := s.ensureIngress(ctx, node, settings[passControllerSetting] == "true"); err != nil {
 		return err
 	}
+	direct := apiclient.New(file).WithProxy(s.getenv)
+	defer direct.Close()
 	direct.Patience = ingressStartTimeout
 	_, err = api.SystemVersion.Do(ctx, direct, api.None{})
 	if result.Reachable = err == nil; !result.Reachable {
@@ -183,6 +190,31 @@ func (s *serverSetup) openIngress(ctx context.Context, store contexts.Store, fil
 			"Open them at your provider, and on the server, as with: ufw allow %s,%s/tcp\n", err, cmp.Or(settings["http-port"], "80"), port)
 	}
 	return nil
+}
+
+// ensureIngress deploys the ingress with the setting, unless the node already runs it so. It asks before it replaces one that serves.
+func (s *serverSetup) ensureIngress(ctx context.Context, node api.Node, hasSetting bool) error {
+	if i := slices.IndexFunc(node.Modules, func(m api.NodeModule) bool { return m.Module == schema.IngressModule && m.Running != "" }); i >= 0 {
+		if hasSetting {
+			if state := node.Modules[i].State; state != "running" {
+				fmt.Fprintf(s.stderr, "note: the ingress is %s; see mesh why ingress\n", state)
+			}
+			return nil
+		}
+		if err := s.confirm(ctx, "let the ingress lead to the controller? This also deploys its last build and its pending settings."); err != nil {
+			return err
+		}
+	}
+	s.announce("starting the ingress")
+	err := s.deployOwnModule(ctx, api.LastBuild, api.AssignIn{
+		Module: schema.IngressModule, Node: node.Name, Settings: map[string]string{passControllerSetting: "true"},
+	})
+	if hasErrorCode(err, api.CodeInvalidInput) {
+		return &exitError{code: exitFailed, message: err.Error(), hints: []string{
+			"a mesh of an earlier release first needs: mesh setup " + s.server.Host.Destination + " --upgrade",
+		}}
+	}
+	return err
 }
 
 // setUpDomain sets the default domain, checks its DNS record and offers certificates.

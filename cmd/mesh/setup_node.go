@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
 // addNode joins the server to the current context's mesh, and gives it the module host, so that it is upgraded with the mesh.
@@ -25,12 +26,19 @@ func (s *serverSetup) addNode(ctx context.Context) (err error) {
 	if i := slices.IndexFunc(list.Nodes, func(n api.Node) bool { return n.Name == s.join }); i >= 0 {
 		known = list.Nodes[i]
 	}
-	if err := checkJoinable(s.server.State, s.join, known); err != nil {
+	file, err := apiclient.ReadContext(s.contextFile(s.contextPath))
+	if err != nil {
+		return err
+	}
+	if err := checkJoinable(s.server.State, file.Fingerprint, s.join, known); err != nil {
 		return err
 	}
 	reporting := !known.LastReport.IsZero() && known.State != api.NodeSilent
 	sameAddresses := cmp.Or(s.address, known.Address) == known.Address && cmp.Or(s.publicAddress, known.PublicAddress) == known.PublicAddress
 	if !reporting || !sameAddresses {
+		if err := s.confirm(ctx, fmt.Sprintf("add %s to the mesh at %s, as %s?", s.server.Host.Destination, file.URL, s.join)); err != nil {
+			return err
+		}
 		if err := s.joinServer(ctx, known); err != nil {
 			return err
 		}
@@ -46,13 +54,15 @@ func (s *serverSetup) addNode(ctx context.Context) (err error) {
 
 // checkJoinable allows a new machine under a new name, and the repetition of a join. It never lets one machine replace another.
 // known is the mesh's node of that name, if any.
-func checkJoinable(machine server.State, name string, known api.Node) error {
+func checkJoinable(machine server.State, fingerprint, name string, known api.Node) error {
 	joined := machine.JoinedNode.Name
 	sameAddress := slices.Contains(machine.Addresses, known.Address)
+	brokerPins := machine.JoinedNode.Broker.Fingerprint // the mesh's own, or none for an external broker
+	otherMesh := brokerPins != "" && !strings.Contains(brokerPins, fingerprint)
 	switch {
 	case machine.Started:
 		return &exitError{code: exitFailed, message: "the server has a mesh of its own", hints: []string{"name the new server, not the first one"}}
-	case joined != "" && (joined != name || known.Name == ""):
+	case joined != "" && (joined != name || known.Name == "" || otherMesh):
 		return &exitError{code: exitFailed, message: "the server has already joined a mesh, as the node " + joined, hints: []string{
 			"to reuse it, run mesh-host stop --services there, and move /var/lib/mesh/host away",
 		}}
@@ -70,14 +80,14 @@ func (s *serverSetup) joinServer(ctx context.Context, known api.Node) error {
 			return err
 		}
 	}
-	s.announce("joining the mesh")
+	s.announce("joining the mesh at %s", s.client.URL())
 	invitation, err := api.NodeInvite.Do(ctx, s.client, api.NodeInviteIn{Node: s.join, Rejoin: known.Name != ""})
 	if err != nil {
 		return err
 	}
 	for word := range strings.FieldsSeq(invitation.Command) {
 		if _, err := api.ParseJoinToken(word); err == nil {
-			return s.server.Join(ctx, word, addressFlags(s.address, cmp.Or(s.publicAddress, known.PublicAddress, s.server.NATAddress(ctx)))...)
+			return s.server.Join(ctx, word, s.addressFlags(s.address, cmp.Or(s.publicAddress, known.PublicAddress, s.server.NATAddress(ctx)))...)
 		}
 	}
 	return fmt.Errorf("the invitation for %s has no token that this CLI can read: upgrade the CLI", s.join)

@@ -26,6 +26,7 @@ func TestSetUpPublicServer(t *testing.T) {
 	step("refuses a changed host key", publicServers.testChangedHostKey)
 	step("rolls back a broken ingress", publicServers.testBrokenIngress)
 	step("adds a node with sudo", publicServers.testJoin)
+	step("recovers from a lost token", publicServers.testLostToken)
 	step("upgrades", publicServers.testUpgrade)
 	step("internal ports answer only nodes", func(p publicServers, t *testing.T) { checkClosedPorts(t, p.server, p.node, p.workstation) })
 }
@@ -99,10 +100,15 @@ func (p publicServers) testJoin(*testing.T) {
 	join := "mesh setup ada@" + p.node.Address + " --release " + releaseURL + " --join "
 	p.workstation.mustFail(asUser+join+"n2", "needs a password")
 	p.workstation.mustFail(asUser+inTerminal(join+"n1", sudoPassword)+"\n", "already has a node n1")
-	p.user(inTerminal(join+"n2", sudoPassword), "is the node n2")
+	p.user(inTerminal(join+"n2", sudoPassword, "y"), "is the node n2")
 	p.node.shell("echo 'ada ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ada")
 	p.user(join+"n2", "is the node n2")
 	p.user("mesh deploy shop --replicas 2 --yes; mesh exec shop --node n2 -- cat /www/index.html", "hello")
+}
+
+func (p publicServers) testLostToken(*testing.T) {
+	p.user("mesh operator token operator --out - | grep ssh", "your own token", "root@")
+	p.user("mesh setup root@"+p.server.Address+" --yes; mesh node ls", "has a valid token", "its context example.test")
 }
 
 func (p publicServers) testUpgrade(*testing.T) {

@@ -28,8 +28,9 @@ type controllers struct {
 	cursor failover.Cursor
 
 	mu        sync.Mutex
-	addresses string // as in [ContextFile.Addresses]
-	selected  string // URL; empty until a controller has passed its readiness check
+	addresses string    // as in [ContextFile.Addresses]
+	selected  string    // URL; empty until a controller has passed its readiness check
+	lost      time.Time // when the selected controller last failed
 }
 
 // candidates returns the URLs of all known controllers, and the selected one.
@@ -78,7 +79,7 @@ func (c *Client) selectController(ctx context.Context) (string, error) {
 		}
 		return readyController(url), err
 	})
-	if err != nil && c.Fallback != nil && ctx.Err() == nil {
+	if err != nil && c.mayFallBack() && ctx.Err() == nil {
 		ready, err = c.selectFallback(probing, err)
 	}
 	switch {
@@ -122,7 +123,7 @@ func (c *Client) deselect() {
 	c.controllers.mu.Lock()
 	defer c.controllers.mu.Unlock()
 	if c.controllers.selected != "" {
-		c.controllers.selected = ""
+		c.controllers.selected, c.controllers.lost = "", time.Now()
 		c.controllers.cursor.Advance()
 	}
 }

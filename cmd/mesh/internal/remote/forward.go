@@ -9,7 +9,11 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"time"
 )
+
+// retryAfter allows for a reboot, but stays below the rate of failed logins at which servers ban a client.
+const retryAfter = 45 * time.Second
 
 // Forwarder forwards a local port to one on a server's loopback interface. One ssh process carries all connections, and
 // ends at the latest with this process, which closes its input.
@@ -22,10 +26,10 @@ type Forwarder struct {
 	address string
 	ended   chan struct{}
 	failure error
+	tried   time.Time
 }
 
-// Address returns the local host:port, and starts ssh unless it is running. A failure is final, because servers ban
-// clients that keep failing to log in.
+// Address returns the local host:port, and starts ssh unless it is running. It repeats a recent failure without trying.
 func (f *Forwarder) Address(ctx context.Context) (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -34,12 +38,12 @@ func (f *Forwarder) Address(ctx context.Context) (string, error) {
 		f.address = ""
 	default:
 	}
-	if f.address == "" && f.failure == nil {
+	if f.address == "" && (f.failure == nil || time.Since(f.tried) > retryAfter) {
 		address, err := f.start(ctx)
 		if ctx.Err() != nil {
 			return "", ctx.Err()
 		}
-		f.address, f.failure = address, err
+		f.address, f.failure, f.tried = address, err, time.Now()
 	}
 	return f.address, f.failure
 }

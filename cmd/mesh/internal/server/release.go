@@ -92,7 +92,7 @@ if command -v curl >/dev/null; then curl -fsSL --proto-redir "=https,${url%%:*}"
 elif command -v wget >/dev/null; then wget -q -T 60 -O "$script" "$url/install.sh"
 else echo "the server has neither curl nor wget"; false
 fi || { echo "cannot download $url/install.sh; --release DIRECTORY uploads a release instead"; exit 1; }
-sh "$script" "$@" 2>&1`
+sh "$script" "$@"`
 
 // InstallPrograms runs a release's install.sh on the machine.
 func (s *Server) InstallPrograms(ctx context.Context, release Release, role Role) error {
@@ -101,7 +101,7 @@ func (s *Server) InstallPrograms(ctx context.Context, release Release, role Role
 		if err := s.upload(ctx, release, role); err != nil {
 			return err
 		}
-		script, args = `sh `+uploadDir+`/install.sh "$@" 2>&1; rm -r `+uploadDir, []string{"file://" + uploadDir}
+		script, args = `sh `+uploadDir+`/install.sh "$@"; rm -r `+uploadDir, []string{"file://" + uploadDir}
 	} else if release.url == "" {
 		return errors.New("this build of the CLI has no published release: pass --release with a URL, or a directory that make packages has filled")
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/remote"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Server is a machine on which the caller has logged in.
@@ -41,8 +42,9 @@ type State struct {
 
 // Node is part of a host's configuration.
 type Node struct {
-	Name    string `json:"node"`
-	Address string `json:"address"`
+	Name    string            `json:"node"`
+	Address string            `json:"address"`
+	Broker  schema.Credential `json:"broker"`
 }
 
 // exclusively makes a script wait for that of an earlier run, which can outlive its connection. Daemons must not inherit the lock.
@@ -96,16 +98,23 @@ func (s *Server) NATAddress(ctx context.Context) string {
 	return found[0].String()
 }
 
-// run runs a script and prints its output.
+// detached lets a script finish if the connection is lost. Its next line of output would otherwise kill it with SIGPIPE.
+func detached(script string) string {
+	return `status=/run/mesh-setup.status; echo 1 >$status
+{ set +e; (set -e; ` + script + `) 2>&1; echo $? >$status; } | { cat || cat >/dev/null; }
+exit "$(cat $status)"`
+}
+
+// run runs a script to its end, and prints its output.
 func (s *Server) run(ctx context.Context, stdin io.Reader, script string, args ...string) error {
 	out := &indenter{out: s.Log}
 	defer out.flush()
-	return s.Host.Run(ctx, stdin, out, out, exclusively(script), args...)
+	return s.Host.Run(ctx, stdin, out, out, exclusively(detached(script)), args...)
 }
 
 // Genesis runs a command of mesh-genesis for the installation.
 func (s *Server) Genesis(ctx context.Context, command string, flags ...string) error {
-	if err := s.run(ctx, nil, `mesh-genesis "$@" 2>&1`, append([]string{command, "--dir", s.Dir}, flags...)...); err != nil {
+	if err := s.run(ctx, nil, `mesh-genesis "$@"`, append([]string{command, "--dir", s.Dir}, flags...)...); err != nil {
 		return fmt.Errorf("run mesh-genesis %s: %w", command, err)
 	}
 	return nil
@@ -113,7 +122,7 @@ func (s *Server) Genesis(ctx context.Context, command string, flags ...string) e
 
 // Join runs mesh-host join. The token travels on standard input, which keeps it out of both machines' process lists.
 func (s *Server) Join(ctx context.Context, token string, flags ...string) error {
-	if err := s.run(ctx, strings.NewReader(token+"\n"), `mesh-host join --token-file - "$@" 2>&1`, flags...); err != nil {
+	if err := s.run(ctx, strings.NewReader(token+"\n"), `mesh-host join --token-file - "$@"`, flags...); err != nil {
 		return fmt.Errorf("run mesh-host join: %w", err)
 	}
 	return nil
