@@ -242,12 +242,8 @@ func (m *serverMesh) Activity(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("list the backup runs: %w", err)
 	}
-	for _, module := range backups.Modules {
-		for _, run := range []*api.BackupRun{module.LastRun, module.LastTrial} {
-			if run != nil && run.Ended.IsZero() {
-				return "the " + run.Kind + " of " + run.Module, nil
-			}
-		}
+	if len(backups.Running) > 0 {
+		return "the " + backups.Running[0].Kind + " of " + backups.Running[0].Module, nil
 	}
 	return "", nil
 }

@@ -88,6 +88,8 @@ type BackupStatus struct {
 	Modules  []ModuleBackups `json:"modules"`
 	// Unprotected lists the modules that have data and are not excluded, while there is no target.
 	Unprotected []string `json:"unprotected,omitempty"`
+	// Running lists the unfinished runs of every kind, including imports without a target.
+	Running []BackupRun `json:"running,omitempty"`
 }
 
 // ModuleBackups summarises the backups of a module, or of [MeshBackups].

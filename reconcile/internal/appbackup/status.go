@@ -24,6 +24,13 @@ const (
 
 func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (api.BackupStatus, error) {
 	out := api.BackupStatus{Modules: []api.ModuleBackups{}}
+	running, err := queryRuns(ctx, c.Tx, `WHERE state = $1`, api.RunRunning)
+	if err != nil {
+		return out, err
+	}
+	for _, r := range running {
+		out.Running = append(out.Running, r.status())
+	}
 	current, err := readSettings(ctx, c.Tx)
 	if errors.Is(err, errNoTarget) {
 		if out.Unprotected, err = listUnprotected(ctx, c.Tx); err != nil {
