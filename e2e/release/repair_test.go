@@ -101,7 +101,8 @@ mesh-genesis install --dir /srv/mesh; mesh node ls`, file)
 	m.mustFail("mesh node ls", "mesh-genesis repair")
 	m.t.Log(m.shell(repairCommand + "; mesh operator ls"))
 
-	m.shell(`rm "$1"; mesh-genesis status --dir /srv/mesh | grep 'mesh-genesis repair'; mesh-host stop --root /srv/mesh/node`, file)
+	m.shell(`rm "$1"; mesh-genesis status --dir /srv/mesh | grep 'mesh-genesis repair'
+/srv/mesh/programs/mesh-host stop --root /srv/mesh/node`, file)
 	m.t.Log(m.shell(repairCommand+`; cp "$1" /srv/repaired.json; `+repairCommand, file))
 	m.shell("mesh node ls --context /srv/repaired.json; mesh node ls --context /srv/laptop.json")
 	m.mustFail("mesh node ls --context /srv/revoked.json", "unknown or expired token")
