@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -23,6 +24,7 @@ type server struct {
 	client
 	address                          string
 	port, maxConnections, bufferPool int
+	loginConnections                 int
 }
 
 func newServer(data string, flags *flag.FlagSet, _ *slog.Logger) provider.Server {
@@ -30,6 +32,7 @@ func newServer(data string, flags *flag.FlagSet, _ *slog.Logger) provider.Server
 	flags.StringVar(&s.address, "address", "0.0.0.0", "IP address for clients")
 	flags.IntVar(&s.port, "port", 3406, "port for clients")
 	flags.IntVar(&s.maxConnections, "max-connections", 151, "maximum number of concurrent connections")
+	flags.IntVar(&s.loginConnections, "login-connections", 0, "connection limit of each login; 0 is three quarters of the server's")
 	flags.IntVar(&s.bufferPool, "buffer-pool", 128, "MiB of memory for InnoDB's cache")
 	return s
 }
@@ -63,7 +66,7 @@ func (s *server) Serve(ctx context.Context) error {
 	cmd := serverCommand(ctx, "mariadbd", s.serverDirectory(), "--socket="+s.socket(), "--pid-file=mariadb.pid",
 		"--bind-address="+s.address, "--port="+strconv.Itoa(s.port),
 		"--max-connections="+strconv.Itoa(s.maxConnections), "--innodb-buffer-pool-size="+strconv.Itoa(s.bufferPool)+"M",
-		"--max-user-connections="+strconv.Itoa(s.maxConnections/2),
+		"--max-user-connections="+strconv.Itoa(cmp.Or(s.loginConnections, s.maxConnections*3/4)),
 		"--character-set-server=utf8mb4", "--max-allowed-packet=64M", "--innodb-flush-log-at-trx-commit=1",
 		// MariaDB 11 changed these defaults. New tables could then not be joined with old ones, and concurrent updates would fail.
 		"--loose-character-set-collations=utf8mb4=utf8mb4_general_ci,utf8mb3=utf8mb3_general_ci", "--loose-innodb-snapshot-isolation=OFF",

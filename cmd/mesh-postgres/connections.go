@@ -52,6 +52,14 @@ func (u connectionUsage) capacity() int {
 	return u.maximum - u.forSuperusers - others - u.maximum*sparePercent/100
 }
 
+// defaultLimit is half of the server, unless there is no other module to protect.
+func (u connectionUsage) defaultLimit() int {
+	if len(u.databases) == 1 {
+		return u.maximum
+	}
+	return u.maximum / 2
+}
+
 // fairLimit returns the highest limit, up to the configured one, at which the modules fit. It assumes that a database near its limit
 // would fill a higher one too. Otherwise a lowered limit would rise again as soon as it had worked.
 func (u connectionUsage) fairLimit(configured int) int {
@@ -95,9 +103,9 @@ func (l *limiter) enforce(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("count the databases' connections: %w", err)
 	}
-	configured := cmp.Or(l.databaseConnections, usage.maximum/2)
+	configured := cmp.Or(l.databaseConnections, usage.defaultLimit())
 	limit, isFull := usage.fairLimit(configured), usage.usedByModules() > usage.capacity()
-	var crowded []connlimits.Database
+	var nearLimit []connlimits.Database
 	for _, d := range usage.databases {
 		if isFull && d.Used > limit { // first, because the database's own sessions can block setLimit
 			err = errors.Join(err, l.terminateExcess(ctx, d, limit))
@@ -106,10 +114,10 @@ func (l *limiter) enforce(ctx context.Context) error {
 			err = errors.Join(err, l.setLimit(ctx, d.Name, limit))
 		}
 		if d.Limit, d.Lowered = limit, limit < configured; d.NearLimit() {
-			crowded = append(crowded, d)
+			nearLimit = append(nearLimit, d)
 		}
 	}
-	return errors.Join(err, l.report(crowded))
+	return errors.Join(err, l.report(nearLimit))
 }
 
 const (
@@ -124,7 +132,8 @@ SELECT current_setting('max_connections')::int, current_setting('superuser_reser
 FROM pg_database d, substring(shobj_description(datdba, 'pg_authid') FROM '^mesh (?:grant|database) of ([^ ,]+)') module
 WHERE datname = ANY($1::text[]) AND module IS NOT NULL AND datconnlimit <> -2`
 	terminateSQL = clientsSQL + `
-SELECT pg_terminate_backend(pid) FROM (SELECT pid FROM clients WHERE datname = $1 ORDER BY state = 'idle', state_change DESC OFFSET $2) excess`
+SELECT pg_terminate_backend(pid) FROM (SELECT pid FROM clients WHERE datname = $1
+  ORDER BY state = 'idle', state LIKE 'idle in%', state_change DESC OFFSET $2) excess`
 )
 
 // readUsage lists only granted databases, and so leaves alone the copies that a restore loads and renames.
@@ -159,13 +168,13 @@ func (l *limiter) terminateExcess(ctx context.Context, d connlimits.Database, li
 // maxReported keeps the file below the size that a host reads.
 const maxReported = 16
 
-func (l *limiter) report(crowded []connlimits.Database) error {
+func (l *limiter) report(nearLimit []connlimits.Database) error {
 	file := filepath.Join(l.grants, grants.ReceiptsDirectory, connlimits.File)
-	if len(crowded) == 0 {
+	if len(nearLimit) == 0 {
 		return os.RemoveAll(file)
 	}
-	slices.SortStableFunc(crowded, func(a, b connlimits.Database) int { return b.Used - a.Used })
-	text, _ := json.Marshal(crowded[:min(len(crowded), maxReported)]) // cannot fail for strings and numbers
+	slices.SortStableFunc(nearLimit, func(a, b connlimits.Database) int { return b.Used - a.Used })
+	text, _ := json.Marshal(nearLimit[:min(len(nearLimit), maxReported)]) // cannot fail for strings and numbers
 	err := os.WriteFile(file+".new", text, 0o644)
 	if errors.Is(err, fs.ErrNotExist) { // a provider without receipts
 		return nil

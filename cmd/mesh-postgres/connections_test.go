@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/protocol/connlimits"
@@ -12,7 +13,8 @@ func TestFairLimitLeavesRoomForTheControlPlane(t *testing.T) {
 		used                              []int
 		want                              int
 	}{
-		"idle":                    {50, -1, 9, []int{0, 0}, 50},
+		"idle":                    {0, -1, 9, []int{0, 0}, 50},
+		"only database":           {0, -1, 9, []int{60}, 82},
 		"one leak":                {50, 50, 9, []int{50, 5}, 50},
 		"two leaks":               {50, 50, 9, []int{50, 34, 4}, 44},
 		"stays lowered":           {50, 39, 9, []int{39, 38, 4}, 39},
@@ -26,7 +28,7 @@ func TestFairLimitLeavesRoomForTheControlPlane(t *testing.T) {
 			u.databases = append(u.databases, connlimits.Database{Used: used, Limit: c.current})
 		}
 		u.open = u.usedByModules() + c.controlPlane
-		if got := u.fairLimit(c.configured); got != c.want {
+		if got := u.fairLimit(cmp.Or(c.configured, u.defaultLimit())); got != c.want {
 			t.Errorf("%s: limit = %d, want %d", name, got, c.want)
 		}
 	}
