@@ -3,9 +3,7 @@ package genesis
 import (
 	"cmp"
 	"context"
-	"crypto/hkdf"
-	"crypto/sha256"
-	"encoding/hex"
+	"crypto/rand"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -29,15 +27,15 @@ const (
 
 // authenticate switches to the installer's own identity if it can. Otherwise the token in operator.json stays in use: an interrupted
 // command may have stopped the database, or its password may have been replaced.
-func (in *Installer) authenticate(ctx context.Context) { _ = in.registerIdentity(ctx) }
+func (in *Installer) authenticate(ctx context.Context) {
+	if err := in.registerIdentity(ctx); err != nil && ctx.Err() == nil {
+		fmt.Fprintf(in.Out, "      using the token in operator.json: %v\n", err)
+	}
+}
 
 // registerIdentity writes the installer's operator to the database, which needs no other token and works with every controller.
-// The token is derived, so that one run does not lock out another.
+// Each run replaces the previous run's token.
 func (in *Installer) registerIdentity(ctx context.Context) error {
-	secret, err := hkdf.Key(sha256.New, in.keys.Declaration.Seed(), nil, installerOperator, sha256.Size)
-	if err != nil {
-		return err
-	}
 	databases, err := in.servers.Databases()
 	if err != nil {
 		return err
@@ -50,7 +48,7 @@ func (in *Installer) registerIdentity(ctx context.Context) error {
 	}
 	defer pool.Close()
 	own := in.clientContext()
-	own.Token = hex.EncodeToString(secret)
+	own.Token = cmp.Or(in.ownToken, rand.Text()+rand.Text())
 	err = pool.Tx(ctx, func(tx pgx.Tx) error {
 		if err := extension.PutOperator(ctx, tx, installerOperator, own.Token); err != nil {
 			return err

@@ -15,17 +15,23 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
+// RepairOptions holds the consents for [Installer.Repair].
+type RepairOptions struct {
+	PushPending bool // a change of address may also deploy the node's pending changes
+}
+
 // repairer holds the options of a repair, which loading the installation would overwrite, and its progress.
 type repairer struct {
 	*Installer
+	RepairOptions
 	wantedAddress string
 	change        addressChange
 }
 
 // Repair restores access to the mesh in Dir after its disk has filled, its operator's token was lost or replaced, or its machine got
 // another address. Address and PublicAddress are optional. Repair changes only what is broken, and resumes when it is run again.
-func (in *Installer) Repair(ctx context.Context) error {
-	r := &repairer{Installer: in, wantedAddress: in.Address}
+func (in *Installer) Repair(ctx context.Context, options RepairOptions) error {
+	r := &repairer{Installer: in, RepairOptions: options, wantedAddress: in.Address}
 	if err := errors.Join(in.resolveInstallDir(), r.checkAddressOptions()); err != nil {
 		return err
 	}

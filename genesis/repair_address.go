@@ -26,6 +26,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -53,6 +54,9 @@ func (r *repairer) checkAddressOptions() error {
 
 // resumeAddressChange makes every address usable that a server may listen on, and completes an interrupted switch.
 func (r *repairer) resumeAddressChange(ctx context.Context) error {
+	if err := r.checkEngineIfAddressIsLost(ctx); err != nil {
+		return err
+	}
 	err := files.ReadJSON(r.layout().AddressChangeFile(), &r.change)
 	if errors.Is(err, fs.ErrNotExist) {
 		return lostaddress.Keep(r.Address) // the host may be stopped, or of an earlier release
@@ -75,8 +79,8 @@ func (r *repairer) repairAddress(ctx context.Context) (string, error) {
 	}
 	to := cmp.Or(r.wantedAddress, r.Address)
 	if lostaddress.IsLost(to) {
-		if to, _ = ports.DefaultRouteAddress(); to == "" || to == r.Address {
-			return "", fmt.Errorf("this machine has lost %s, and has no default route: pass its new address as --address", r.Address)
+		if to, _ = ports.DefaultRouteAddress(); !isLikelySuccessor(r.Address, to) {
+			return "", fmt.Errorf("this machine has lost %s: start the interface that had it, or move the mesh with --address %s", r.Address, cmp.Or(to, "ADDRESS"))
 		}
 	}
 	if to != r.Address {
@@ -95,6 +99,33 @@ func (r *repairer) repairAddress(ctx context.Context) (string, error) {
 	return r.describeNextSteps(ctx, client)
 }
 
+// checkEngineIfAddressIsLost keeps a repair from taking over the address of a stopped engine's bridge.
+func (r *repairer) checkEngineIfAddressIsLost(ctx context.Context) error {
+	if !lostaddress.IsLost(r.Address) {
+		return nil
+	}
+	e, err := engine.Open(r.Engine)
+	if err != nil {
+		return err
+	}
+	defer e.Close()
+	if err := e.Ping(ctx); err != nil {
+		return fmt.Errorf("%w; start the container engine first", err)
+	}
+	return nil
+}
+
+// isLikelySuccessor reports whether two addresses are both public, or in one network. Otherwise a private interface may merely be down,
+// and moving would expose the servers.
+func isLikelySuccessor(lost, candidate string) bool {
+	from, _ := netip.ParseAddr(lost)
+	to, _ := netip.ParseAddr(candidate)
+	isPublic := func(a netip.Addr) bool {
+		return a.IsGlobalUnicast() && !a.IsPrivate() && !netip.MustParsePrefix("100.64.0.0/10").Contains(a)
+	}
+	return from != to && ((isPublic(from) && isPublic(to)) || netip.PrefixFrom(from, 16).Contains(to))
+}
+
 func (r *repairer) changeAddress(ctx context.Context, to string) error {
 	if err := r.checkAddressCanChange(ctx); err != nil {
 		return fmt.Errorf("the mesh stays at %s, and does not move to %s: %w", r.Address, to, err)
@@ -103,12 +134,12 @@ func (r *repairer) changeAddress(ctx context.Context, to string) error {
 	if err := fsutil.WriteJSON(r.layout().AddressChangeFile(), r.change); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{r.switchAddress, r.awaitController, r.finishAddressChange} {
+	for _, step := range []func(context.Context) error{r.switchAddress, r.awaitController} {
 		if err := step(ctx); err != nil {
 			return fmt.Errorf("%w; fix the cause, and run the repair again", err)
 		}
 	}
-	return nil
+	return r.finishAddressChange(ctx)
 }
 
 func (r *repairer) checkAddressCanChange(ctx context.Context) error {
@@ -121,10 +152,11 @@ func (r *repairer) checkAddressCanChange(ctx context.Context) error {
 	if slices.ContainsFunc(list.Assignments, func(a api.Assignment) bool { return a.Module == "controller" && a.Node != r.Node }) {
 		return errors.New("other nodes run controllers too: replace this machine as in docs/operations/high-availability.md")
 	}
+	r.printStep("checking that the mesh can move")
 	if err := r.servers.WaitReady(ctx); err != nil {
 		return err
 	}
-	return rollout.CheckNothingPending(ctx, client, r.Node)
+	return rollout.CheckCanPush(ctx, client, r.Node, r.PushPending)
 }
 
 // switchAddress restarts the host, the servers and then the control plane on the new address.
@@ -232,13 +264,19 @@ func (r *repairer) finishAddressChange(ctx context.Context) error {
 	r.printStep("restarting the modules that use the address")
 	client := r.apiClient()
 	defer client.Close()
-	if err := controlplane.PushNode(ctx, client, r.Node); err != nil {
+	failure := controlplane.PushUnblocked(ctx, client, r.Node)
+	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := lostaddress.Release(r.change.From); err != nil {
+	// From here on the CLI can finish the work, so an application that fails must not block the other commands.
+	if err := errors.Join(lostaddress.Release(r.change.From), os.Remove(r.layout().AddressChangeFile())); err != nil {
 		return err
 	}
-	return os.Remove(r.layout().AddressChangeFile())
+	if failure != nil {
+		next, _ := r.describeNextSteps(ctx, client)
+		return fmt.Errorf("some modules still use %s; see mesh status, and run mesh push %s --retry: %w\n%s", r.change.From, r.Node, failure, next)
+	}
+	return nil
 }
 
 func (r *repairer) describeNextSteps(ctx context.Context, client api.Caller) (string, error) {
@@ -258,6 +296,9 @@ func (r *repairer) describeNextSteps(ctx context.Context, client api.Caller) (st
 	if len(steps) > 0 || r.PublicAddress != "" {
 		steps = append(steps, "run: mesh push --behind")
 	}
-	steps = append(steps, "point your DNS records, and the url in your workstations' context files, at "+advertised)
+	if advertised != r.Address && r.PublicAddress == "" {
+		steps = append(steps, "if "+advertised+" no longer leads here, repeat the repair with --public-address")
+	}
+	steps = append(steps, "point your DNS records at "+advertised, "on each workstation, run: mesh setup USER@"+advertised)
 	return "the mesh is at " + r.Address + "\n\nnext: " + strings.Join(steps, "\n      "), nil
 }

@@ -81,8 +81,20 @@ func TestRepairRefusesAnUnusableAddress(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"nowhere", "::1", "127.0.0.1", "0.0.0.0"} {
 		in := &Installer{Dir: t.TempDir(), Address: address, Out: io.Discard}
-		if err := in.Repair(t.Context()); err == nil || !strings.Contains(err.Error(), "--address "+address) {
+		if err := in.Repair(t.Context(), RepairOptions{}); err == nil || !strings.Contains(err.Error(), "--address "+address) {
 			t.Errorf("%s: err = %v, want it to name the flag", address, err)
+		}
+	}
+}
+
+func TestRepairChoosesOnlyAnAddressOfTheSameKind(t *testing.T) {
+	t.Parallel()
+	for change, want := range map[[2]string]bool{
+		{"203.0.113.5", "198.51.100.9"}: true, {"10.0.0.5", "10.0.3.9"}: true, {"10.0.0.5", "203.0.113.5"}: false,
+		{"100.90.0.1", "203.0.113.5"}: false, {"172.17.0.1", "192.168.1.2"}: false, {"203.0.113.5", ""}: false,
+	} {
+		if got := isLikelySuccessor(change[0], change[1]); got != want {
+			t.Errorf("from %s to %q = %t, want %t", change[0], change[1], got, want)
 		}
 	}
 }

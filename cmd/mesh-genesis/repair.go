@@ -10,6 +10,7 @@ import (
 
 func repairCommand() *cobra.Command {
 	in := &genesis.Installer{Out: os.Stdout, Marks: true}
+	var options genesis.RepairOptions
 	cmd := &cobra.Command{
 		Use:   "repair --dir DIR",
 		Short: "Restore access after a full disk, a lost or replaced token, or a new IP address",
@@ -21,10 +22,11 @@ func repairCommand() *cobra.Command {
 			"4. If the machine has lost the mesh's address, or with --address, move the mesh to the new one.\n" +
 			"   This restarts the servers, and the modules that use the address or a database.",
 		Example: "  mesh-genesis repair --dir /srv/mesh\n  mesh-genesis repair --dir /srv/mesh --address 10.0.0.9",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return in.Repair(cmd.Context()) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return in.Repair(cmd.Context(), options) },
 	}
 	addDirFlag(cmd, &in.Dir)
 	cmd.Flags().StringVar(&in.Address, "address", "", "IP address to move the mesh to (default: that of the default route, if the mesh's own is lost)")
 	cmd.Flags().StringVar(&in.PublicAddress, "public-address", "", "new IP address or host name that 1:1 NAT maps to this machine")
+	cmd.Flags().BoolVar(&options.PushPending, "push-pending", false, "let a change of address also deploy this node's pending changes")
 	return cmd
 }

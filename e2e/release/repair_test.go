@@ -52,6 +52,7 @@ func TestRepairServer(t *testing.T) {
 	}
 	step("Connections", checkLeakedConnections)
 	step("Token", checkReplacedToken)
+	step("Rotation", checkRotatedSecrets)
 	step("Address", checkNewAddress)
 }
 
@@ -108,6 +109,19 @@ mesh-genesis install --dir /srv/mesh; mesh node ls`, file)
 	m.mustFail("mesh node ls --context /srv/revoked.json", "unknown or expired token")
 }
 
+func checkRotatedSecrets(m machine) {
+	for _, secret := range []string{"builder artifact-store", "catalogue git-server", "postgres tls"} {
+		_, next, found := strings.Cut(m.shell("mesh secret rotate "+secret), "deploy it with: ")
+		if !found {
+			m.t.Fatalf("rotating %s printed no command", secret)
+		}
+		m.t.Log(next, "\n", m.shell(strings.ReplaceAll(next, " &&", " --yes &&")+" --yes"))
+	}
+	leakyApp.push(m, "rotated")
+	m.shell("mesh deploy leaky --yes; grep builder/n1 /srv/mesh/node/var/lib/mesh/registry/revocations.json")
+	diary.request(m, "rotated")
+}
+
 // takeAnotherAddress chooses an unused address of the lab's network for the machine's next boot.
 func (m machine) takeAnotherAddress() (old string) {
 	address := netip.MustParseAddr(m.Address).As4()
@@ -132,7 +146,6 @@ func checkNewAddress(m machine) {
 	n2.mustFail("busybox arping -c 2 -w 3 -I eth0 "+old, "Received 0 re") // another machine may have it now
 	m.mustFail("mesh-genesis install --dir /srv/mesh --address "+m.Address, repairCommand)
 	m.mustFail(repairCommand, "pending changes to leaky")
-	m.shell("mesh deploy leaky --yes")
 
 	m.killRepairAt("moving the servers")
 	m.killRepairAt("moving the controller")
@@ -159,7 +172,7 @@ func checkNewAddress(m machine) {
 // killRepairAt runs the repair, and kills it when it prints the text.
 func (m machine) killRepairAt(text string) {
 	m.t.Helper()
-	cmd := m.Command(m.t.Context(), "sh", "-c", "echo $$ >/run/repair.pid; exec "+repairCommand+" 2>&1")
+	cmd := m.Command(m.t.Context(), "sh", "-c", "echo $$ >/run/repair.pid; exec "+repairCommand+" --push-pending 2>&1")
 	out, err := cmd.StdoutPipe()
 	must(m.t, err)
 	must(m.t, cmd.Start())

@@ -3,6 +3,7 @@ package controlplane
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -77,6 +78,19 @@ func PushNode(ctx context.Context, client *apiclient.Client, nodeName string) er
 		}
 	}
 	return pushPlan(ctx, client, plan, retry)
+}
+
+// PushUnblocked is like [PushNode], but pushes the other modules before it reports those that are held back.
+func PushUnblocked(ctx context.Context, client *apiclient.Client, nodeName string) error {
+	plan, retry, err := api.PlanWithRetry(ctx, client, nodeName)
+	if err != nil {
+		return err
+	}
+	err = pushPlan(ctx, client, plan, retry)
+	for _, node := range plan.Nodes {
+		err = errors.Join(err, servers.BlockedError(node.Blocked))
+	}
+	return err
 }
 
 func pushPlan(ctx context.Context, client *apiclient.Client, plan api.PlanOut, retry bool) error {

@@ -1,14 +1,21 @@
 package rollout
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// CheckNothingPending returns an error if a push of the node would be refused, or would deploy anything.
-func CheckNothingPending(ctx context.Context, caller api.Caller, node string) error {
+// CheckCanPush returns an error if a push of the node would be refused, would overlap with an operation, or would deploy
+// something without consent.
+func CheckCanPush(ctx context.Context, caller api.Caller, node string, pushPending bool) error {
+	active, _ := api.OperationList.Do(ctx, caller, api.OperationListIn{Active: true}) // earlier controllers lack the method
+	if len(active.Operations) > 0 && !pushPending {
+		first := active.Operations[0]
+		return fmt.Errorf("the %s of %s is unfinished; wait for it, or pass --push-pending", first.Kind, cmp.Or(first.Module, first.Node))
+	}
 	plan, err := api.DeliveryPlan.Do(ctx, caller, api.PlanIn{Nodes: []string{node}})
 	if err != nil {
 		return fmt.Errorf("plan a push of node %s: %w", node, err)
@@ -17,8 +24,8 @@ func CheckNothingPending(ctx context.Context, caller api.Caller, node string) er
 		if p.Suspended != "" {
 			return fmt.Errorf("node %s is %s; run mesh node resume %[1]s", node, p.Suspended)
 		}
-		if pending := append(pendingModules(p), p.RolledBack...); len(pending) > 0 {
-			return fmt.Errorf("it would also push the pending changes to %s; review them with mesh plan %s, and push or undo them first", abbreviate(pending), node)
+		if pending := append(pendingModules(p), p.RolledBack...); len(pending) > 0 && !pushPending {
+			return fmt.Errorf("it would also push the pending changes to %s; review them with mesh plan %s, and undo them or pass --push-pending", abbreviate(pending), node)
 		}
 	}
 	return nil
