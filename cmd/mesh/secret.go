@@ -91,13 +91,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 				if in.Node != "" {
 					next = "mesh push " + strings.Join(out.Nodes, " ")
 				}
-				switch in.Module + " " + in.Name {
-				case "postgres tls": // its consumers change too
-					next = "mesh push " + strings.Join(out.Nodes, " ")
-				case "catalogue git-server", "ingress metrics-token": // read at startup
-					next = "mesh push " + strings.Join(out.Nodes, " ") + " && mesh restart " + in.Module
-				}
-				fmt.Fprintf(a.stdout, "rotated secret %s of %s; deploy it with: %s\n", in.Name, in.Module, next)
+				fmt.Fprintf(a.stdout, "rotated secret %s of %s; deploy it with: %s\n", in.Name, in.Module, cmp.Or(out.Next, next))
 			})
 		},
 	}

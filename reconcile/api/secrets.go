@@ -32,6 +32,8 @@ type SecretRotateIn struct {
 // SecretRotateOut is the result of a rotation.
 type SecretRotateOut struct {
 	Nodes []string `json:"nodes"` // nodes that need a push to receive the new value
+	// Next is the command that puts the new value into use, if deploying the module is not enough.
+	Next string `json:"next,omitempty"`
 }
 
 // SecretInfo describes a secret without its value.

@@ -97,6 +97,9 @@ func Rejoin(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeAdd
 	if err := LockAssignments(ctx, tx); err != nil { // lock order: assignments, then the node row
 		return err
 	}
+	if err := revokeTokensIfReplaced(ctx, c, tx, in); err != nil {
+		return err
+	}
 	put, err := tx.Exec(ctx, `
 UPDATE mesh.nodes SET address = $2, identity = $3, sealing_key = $4, fingerprint = $5, labels = labels || $6, signs = false,
   public_address = CASE WHEN address = $2 AND $7 = '' THEN public_address ELSE $7 END, remote = $8 OR (address = $2 AND remote)

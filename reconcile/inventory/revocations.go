@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/revocation"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -23,6 +24,19 @@ ON CONFLICT (holder) DO UPDATE SET count = r.count + 1, unsent_since = coalesce(
 		return fmt.Errorf("revoke the registry tokens on node %s: %w", node, err)
 	}
 	return c.Work.Enqueue(ctx, tx, RevocationWork, RevocationWork, time.Time{})
+}
+
+// revokeTokensIfReplaced spares a machine that rejoins with its own sealing key, because only another key gets new tokens.
+func revokeTokensIfReplaced(ctx context.Context, c *extension.Context, tx pgx.Tx, by api.NodeAddIn) error {
+	var replaced bool
+	err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.nodes WHERE name = $1 AND sealing_key <> $2)`, by.Name, by.SealingKey).Scan(&replaced)
+	if err != nil {
+		return fmt.Errorf("compare the keys of rejoining node %s: %w", by.Name, err)
+	}
+	if !replaced {
+		return nil
+	}
+	return RevokeTokens(ctx, c, tx, revocation.AllModules, by.Name)
 }
 
 // TokenRevocations returns the number of revocations of the given holders, or else of all.

@@ -45,6 +45,7 @@ func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx
 	}
 	slices.Sort(out.Nodes)
 	out.Nodes = slices.Compact(out.Nodes)
+	out.Next = commandAfterRotation(in, out.Nodes)
 	return out, nil
 }
 

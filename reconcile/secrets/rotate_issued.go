@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -70,4 +71,15 @@ WITH cleared AS (UPDATE mesh.credentials SET variant = '' WHERE provider = $1 RE
 		return nil, fmt.Errorf("replace the credentials that contain the old CA: %w", err)
 	}
 	return consumers, inventory.InvalidateAll(ctx, c, tx)
+}
+
+func commandAfterRotation(in api.SecretRotateIn, nodes []string) string {
+	switch push := "mesh push " + strings.Join(nodes, " "); {
+	case issuerOf(in.Module, in.Name) == nil:
+		return ""
+	case in.Name == issuer.DatabaseSecretName: // its consumers change too
+		return push
+	default: // read at startup
+		return push + " && mesh restart " + in.Module
+	}
 }

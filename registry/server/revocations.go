@@ -3,7 +3,6 @@ package server
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"net/http"
@@ -26,17 +25,18 @@ type revocationList struct {
 	counts, saved revocation.Counts
 }
 
-func loadRevocations(config Config) (*revocationList, error) {
+func loadRevocations(config Config) *revocationList {
 	l := &revocationList{}
 	if config.S3 != nil {
-		return l, nil
+		return l
 	}
 	l.file = filepath.Join(config.Dir, "revocations.json")
 	if err := files.ReadJSON(l.file, &l.saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read the revoked tokens: %w; delete the file, which the controller sends again", err)
+		// Refusing to start could keep a host from pulling that controller.
+		config.Log.Error("failed to read the revoked tokens; accepting them until the controller sends them again", "error", err)
 	}
 	l.counts = l.saved
-	return l, nil
+	return l
 }
 
 func (l *revocationList) revokes(subject string) bool {

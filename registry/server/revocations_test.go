@@ -10,10 +10,7 @@ import (
 func TestRevocationsSurviveARestart(t *testing.T) {
 	config := Config{Dir: t.TempDir()}
 	for _, want := range []bool{false, true} {
-		list, err := loadRevocations(config)
-		if err != nil {
-			t.Fatal(err)
-		}
+		list := loadRevocations(config)
 		if got := list.revokes("host/n2"); got != want {
 			t.Errorf("revoked = %t, want %t", got, want)
 		}

@@ -70,11 +70,6 @@ func New(config Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start registry: %w", err)
 	}
-	revoked, err := loadRevocations(config)
-	if err != nil {
-		store.close()
-		return nil, fmt.Errorf("start registry: %w", err)
-	}
 	forwardDistributionLogs(config.Log)
 	app, err := newDistributionApp(store.driver, uploadSecret(config))
 	if err != nil {
@@ -83,7 +78,7 @@ func New(config Config) (*Server, error) {
 	}
 	collector := newGarbageCollector(store, config.Log)
 	uploads := &uploadCleaner{store: store.driver, next: app, log: config.Log}
-	guarded := &authHandler{public: config.Public, revoked: revoked, next: uploads, store: store, collector: collector, log: config.Log}
+	guarded := &authHandler{public: config.Public, revoked: loadRevocations(config), next: uploads, store: store, collector: collector, log: config.Log}
 	server := &Server{app: app, store: store, collector: collector, http: &http.Server{
 		Handler:           withIdleTimeout(recoverPanics(guarded, config.Log)),
 		ReadHeaderTimeout: 30 * time.Second,
