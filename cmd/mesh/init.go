@@ -69,11 +69,11 @@ func (a *app) generateModuleFile(ctx context.Context, dir string, options initOp
 		return err
 	}
 	options.Name = name
-	draft, compose, err := project.Choose(ctx, inspect.Rules{}, dir, options.Options)
+	choice, err := project.Choose(ctx, inspect.Rules{}, dir, options.Options)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if compose != "" {
+	if compose := choice.ComposeFile; compose != "" {
 		if options.Port != 0 {
 			return usageError("--port does not apply to %s; set the ports in that file", compose)
 		}
@@ -88,7 +88,7 @@ func (a *app) generateModuleFile(ctx context.Context, dir string, options initOp
 	case err != nil:
 		return err
 	}
-	return a.writeAndCheckDraftModule(ctx, dir, draft)
+	return a.writeAndCheckDraftModule(ctx, dir, choice.Draft)
 }
 
 // writeAndCheckDraftModule writes a generated module.json and validates it. An invalid file is kept for the

@@ -30,32 +30,45 @@ func Draft(ctx context.Context, rules Rules, dir string, options scaffold.Option
 	return scaffold.New(dir, options, builder)
 }
 
-// Choose drafts a module for the project in dir, or returns the Compose file that runs it. A Compose file that runs only the
-// project's databases never takes the project's place. With a file, the draft is nil unless that runs a published image of the source.
-func Choose(ctx context.Context, rules Rules, dir string, options scaffold.Options) (draft *scaffold.Draft, composeFile string, err error) {
-	draft, err = Draft(ctx, rules, dir, options)
-	if composeFile = composefile.Find(dir); composeFile == "" {
-		return draft, "", err
+// Choice is the way to run a project. Either Draft or ComposeFile is set.
+type Choice struct {
+	Draft       *scaffold.Draft
+	ComposeFile string
+	Doubt       string // why the operator may prefer the source to ComposeFile; empty if there is no such reason
+}
+
+// Choose drafts a module for the project in dir, or finds the Compose file that runs it. A Compose file that runs only the
+// project's databases never takes the project's place.
+func Choose(ctx context.Context, rules Rules, dir string, options scaffold.Options) (Choice, error) {
+	const usesImage = "runs a published image, so changes to this source have no effect"
+	draft, err := Draft(ctx, rules, dir, options)
+	composeFile := composefile.Find(dir)
+	if composeFile == "" {
+		return Choice{Draft: draft}, err
 	}
 	text, _ := buildrules.ReadFile(composeFile) // an unreadable file is chosen, and its conversion reports the error
 	survey := composefile.SurveyText(text)
 	images := slices.Collect(maps.Keys(survey.Applications))
 	switch {
 	case options.App != "":
-	case survey.Builds, errors.Is(err, scaffold.ErrNoProject), draft == nil && len(images) > 0:
-		return nil, composeFile, nil
+	case survey.Development:
+		return Choice{ComposeFile: composeFile, Doubt: "seems to be for development, which can show secrets to visitors"}, nil
+	case survey.Builds, errors.Is(err, scaffold.ErrNoProject):
+		return Choice{ComposeFile: composeFile}, nil
+	case draft == nil && len(images) > 0:
+		return Choice{ComposeFile: composeFile, Doubt: usesImage}, nil
 	case draft == nil:
 	case draft.Tentative && (len(draft.Files) == 0 || slices.ContainsFunc(images, composeWebImage.MatchString)): // it serves these files
-		return nil, composeFile, nil
+		return Choice{ComposeFile: composeFile}, nil
 	case runsImageOf(survey, draft):
-		return draft, composeFile, nil
+		return Choice{ComposeFile: composeFile, Doubt: usesImage}, nil
 	}
 	if err != nil {
-		return nil, "", err
+		return Choice{}, err
 	}
 	note := "the services of " + composeFile + " are left out; to run them instead of this source, launch that file"
 	draft.Notes, draft.Decisions = append(draft.Notes, note), append(draft.Decisions, note)
-	return draft, "", nil
+	return Choice{Draft: draft}, nil
 }
 
 // runsImageOf reports whether a Compose file has a service with the name or the port of the drafted application.

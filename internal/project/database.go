@@ -73,7 +73,7 @@ func (p *proposal) addDatabase(module *schema.Module, provision string, expected
 	for name, field := range fields {
 		setEnvEverywhere(module, name, schema.Reference{Kind: schema.RefProvision, Name: provision, Field: field}.String())
 	}
-	if fields["DATABASE_URL"] != "" { // it is the application's main database
+	if fields["DATABASE_URL"] != "" || provision == "redis" { // a second SQL database must not replace the first
 		for name, value := range p.databaseEnv[provision] {
 			setEnvEverywhere(module, name, value)
 		}

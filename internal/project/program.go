@@ -31,7 +31,7 @@ func proposeProject(ctx context.Context, draft *scaffold.Draft, o Options) (_ *p
 	}
 	p := &proposal{Proposal: schema.Proposal{Found: describeDraft(draft), Notes: draft.Notes, Decisions: draft.Decisions, Files: map[string][]byte{}}}
 	p.databases = draft.Databases
-	p.expected = slices.DeleteFunc(append(expectedVariables(o), draft.Required...), func(name string) bool { _, given := o.Variables[name]; return given })
+	p.expected = slices.DeleteFunc(draft.Required, func(name string) bool { _, given := o.Variables[name]; return given })
 	for _, provision := range draft.Suggested {
 		p.addDecision("the project has a driver for %s, but gets no server; %s provides one", provision, cmp.Or(o.Labels[schema.OptionWith], "--with "+provision))
 	}

@@ -138,11 +138,10 @@ func generateProposal(ctx context.Context, o Options, defaultName string) (p *pr
 	if o.Name, err = ResolveModuleName(o.Dir, cmp.Or(o.Name, inspection.ModuleName(defaultName))); err != nil {
 		return nil, err
 	}
-	var draft *scaffold.Draft
+	var choice Choice
 	if o.ComposeFiles == nil {
-		var file string
-		if draft, file, err = Choose(ctx, o.Rules, o.Dir, o.draftOptions()); file != "" {
-			o.ComposeFiles = []string{filepath.Base(file)}
+		if choice, err = Choose(ctx, o.Rules, o.Dir, o.draftOptions()); choice.ComposeFile != "" {
+			o.ComposeFiles = []string{filepath.Base(choice.ComposeFile)}
 		}
 	}
 	switch _, unsupported := errors.AsType[*scaffold.UnsupportedError](err); {
@@ -150,12 +149,11 @@ func generateProposal(ctx context.Context, o Options, defaultName string) (p *pr
 		return nil, &schema.LaunchError{Message: err.Error(), Hints: []string{"add a Dockerfile, then launch it again"}}
 	case err != nil:
 	case o.ComposeFiles != nil:
-		if p, err = proposeCompose(o); draft != nil {
-			p.addDecision(`%s runs a published image, so changes to this source have no effect; to build the source instead, set %s to "."`,
-				o.ComposeFiles[0], o.Label(schema.OptionApp))
+		if p, err = proposeCompose(o); choice.Doubt != "" {
+			p.addDecision(`%s %s; to build the source without it, set %s to "."`, o.ComposeFiles[0], choice.Doubt, o.Label(schema.OptionApp))
 		}
 	default:
-		p, err = proposeProject(ctx, draft, o)
+		p, err = proposeProject(ctx, choice.Draft, o)
 	}
 	if err != nil {
 		return nil, err

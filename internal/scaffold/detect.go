@@ -172,7 +172,7 @@ func (p *project) chooseVersion(language string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	version := declared.Choose(langversion.Default(language))
+	version := declared.Choose(cmp.Or(p.preferredVersion, langversion.Default(language)))
 	name := cmp.Or(map[string]string{langversion.PHP: "PHP"}[language], strings.ToUpper(language[:1])+language[1:]) + " " + version
 	switch {
 	case version == "" && !declared.Allows(""):

@@ -24,6 +24,8 @@ type framework struct {
 	databases map[string]variables // by provision, in addition to its usual variables
 	health    healthRoute
 
+	exampleHasDefaults bool // its .env.example lists optional variables
+
 	adapters []string // the packages that build for a Node server or a static site
 	foreign  []string // those that build for another host
 
@@ -51,7 +53,7 @@ func frameworks() []framework {
 			health: healthRoute{"/up", "config/routes.rb", `"up" => "rails/health`}, dockerfile: (*project).rubyInstructions, prepare: (*project).prepareRails,
 		},
 		{
-			name: "Laravel", language: langversion.PHP, dependencies: []string{"laravel/framework"},
+			name: "Laravel", language: langversion.PHP, dependencies: []string{"laravel/framework"}, exampleHasDefaults: true,
 			port: 8080, migration: "php artisan migrate --force", data: []string{"storage/app"}, secrets: variables{"APP_KEY": "alphanumeric:32"},
 			env:    variables{"APP_ENV": "production", "APP_DEBUG": "false", "APP_URL": routeURL, "LOG_CHANNEL": "stderr"},
 			sqlite: variables{"DB_CONNECTION": "sqlite", "DB_DATABASE": dataDirectory + "/database.sqlite"},
@@ -86,6 +88,7 @@ func frameworks() []framework {
 		{
 			name: "Flask", language: buildrules.Python, dependencies: []string{"flask", "flask-sqlalchemy"}, port: defaultPort, library: true,
 			secrets: variables{"SECRET_KEY": "hex:64"}, env: variables{"FORWARDED_ALLOW_IPS": "*"}, prepare: (*project).prepareFlask,
+			databases: map[string]variables{"redis": {"RQ_REDIS_URL": "${provision.redis.url}"}},
 		},
 		{
 			name: "Hugo", language: langversion.Hugo, dependencies: []string{"hugo-extended", "hugo-bin"},

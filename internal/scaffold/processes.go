@@ -181,6 +181,7 @@ const maxCommandWords = 32
 func (p *project) reconcileProcessesWithImage() error {
 	switch web := p.processes[webProcess]; {
 	case p.hasFile("Procfile") && procfileRunner.MatchString(p.withScripts(p.startCommand)):
+		p.startCommand = web.command
 		maps.DeleteFunc(p.processes, func(name string, each process) bool { return each.file == "Procfile" && name != releaseProcess })
 		p.addWarning("the image's start command runs the Procfile's processes")
 	case web.command == "" && len(p.container.Routes)+len(p.container.Ports) == 0 && len(p.otherContainers()) > 0:

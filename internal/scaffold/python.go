@@ -23,7 +23,10 @@ const DjangoSettingsModule = "mesh_settings"
 var (
 	settingsModule = regexp.MustCompile(`DJANGO_SETTINGS_MODULE["'\], =\s]+["']([\w.]+)["']`)
 	pythonName     = regexp.MustCompile(`^[\w.]+$`)
-	djangoRelease  = regexp.MustCompile(`using Django (\d+\.\d+)`)
+	pinnedDjango   = regexp.MustCompile(`(?im)(?:^|")django *[=~]= *(\d+\.\d+)`)
+	// newestPython holds the newest Python that each older Django supports.
+	newestPython  = variables{"2.2": "3.9", "3.0": "3.9", "3.1": "3.9", "3.2": "3.10", "4.0": "3.10", "4.1": "3.11", "4.2": "3.12", "5.0": "3.12"}
+	djangoRelease = regexp.MustCompile(`using Django (\d+\.\d+)`)
 )
 
 func pythonModule(file string) string {
@@ -35,6 +38,7 @@ func (p *project) prepareDjango() error {
 		p.addDecision("the Dockerfile decides Django's settings; check DEBUG, ALLOWED_HOSTS, the database and that static files are served")
 		return nil
 	}
+	p.preferredVersion = newestPython[firstGroup(pinnedDjango, p.readCode(append(p.requirementsFiles(), "pyproject.toml")...))]
 	manage := cmp.Or(p.glob("manage.py", "src/manage.py")...)
 	declared := cmp.Or(p.platform.env["DJANGO_SETTINGS_MODULE"], p.options.Variables["DJANGO_SETTINGS_MODULE"])
 	module := cmp.Or(pythonName.FindString(declared), firstGroup(settingsModule, p.readFileStart(manage)))

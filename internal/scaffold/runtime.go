@@ -18,6 +18,7 @@ func (p *project) configureRuntime() error {
 	if p.Static || p.framework.port != 0 {
 		p.Framework = p.framework.name
 	}
+	p.readEnvExamples()
 	if p.Static {
 		if names := slices.Sorted(maps.Keys(p.processes)); len(names) > 0 {
 			return fmt.Errorf("%s: a static site cannot run the process %s; remove it, or add a Dockerfile", p.processes[names[0]].file, names[0])
@@ -49,7 +50,7 @@ func (p *project) configureRuntime() error {
 	p.configureDatabases()
 	p.configureMigration()
 	p.configureHealthPath()
-	p.Required = p.platform.required
+	p.flagUnmetNeeds()
 	return p.addProcesses()
 }
 
@@ -160,7 +161,13 @@ func (p *project) configureDatabases() {
 	case p.migrationCommand() != "" && (p.framework.library || len(p.container.Mounts) == 0):
 		p.addDecision("the project has migrations, but no database server; provide one, or check that its SQLite file is in a volume")
 	}
-	if p.dependsOn(drivers["redis"]...) && !p.namesOwnServer("redis") && !slices.Contains(slices.Concat(p.Databases, p.options.Databases), "redis") {
+	hasRedis := p.namesOwnServer("redis") || slices.Contains(slices.Concat(p.Databases, p.options.Databases), "redis") ||
+		strings.Contains(p.readCode("Procfile"), "redis-server")
+	switch {
+	case hasRedis, !p.dependsOn(drivers["redis"]...):
+	case len(p.otherContainers()) > 0: // the workers' queue
+		p.Databases = append(p.Databases, "redis")
+	default:
 		p.Suggested = append(p.Suggested, "redis")
 	}
 }

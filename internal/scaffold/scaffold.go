@@ -91,12 +91,13 @@ type project struct {
 	processes     map[string]process
 	platform      platformSettings
 
-	ownImage     bool   // the project's own Dockerfile is built
-	finalStage   string // of the Dockerfile
-	workingDir   string // empty if unknown
-	beforeStart  string // shell text that precedes a bundle's start command
-	startCommand string
-	buildArgs    variables
+	ownImage         bool   // the project's own Dockerfile is built
+	finalStage       string // of the Dockerfile
+	workingDir       string // empty if unknown
+	beforeStart      string // shell text that precedes a bundle's start command
+	startCommand     string
+	preferredVersion string // of the language, if the framework's release cannot run on the default
+	buildArgs        variables
 
 	otherArtifacts map[string]schema.Artifact
 	otherResources []schema.Resource
