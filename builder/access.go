@@ -73,8 +73,11 @@ func (r *buildRun) writeNodeAddressFile() error {
 
 // artifactSecrets returns the values of the build secrets that an artifact requests in module.json, by name.
 func (r *buildRun) artifactSecrets(s plan.Step) (map[string][]byte, error) {
-	granted := map[string][]byte{}
+	granted := r.privateVariables()
 	for _, name := range s.Artifact.Secrets {
+		if _, isVariable := granted[name]; isVariable {
+			continue
+		}
 		value, ok := r.access.Secrets[name]
 		if !ok && r.job.Environment != "" {
 			remedy := fmt.Sprintf("mesh repo secret set %s %s --env %s --file FILE", r.result.Repository, name, r.job.Environment)

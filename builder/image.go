@@ -48,6 +48,7 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 	spec := buildkit.Spec{
 		Dockerfile: source.Dockerfile, Context: source.Context, Args: s.Artifact.Args, Target: s.Artifact.Target, Platforms: s.Artifact.Platforms,
 	}
+	r.warnOfUndeclaredVariables(s, source.Dockerfile)
 	var image buildkit.Image
 	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
 		// A build that uses the network may not be reproducible anyway, so it keeps its file times. A
@@ -175,6 +176,7 @@ func (r *buildRun) configureBuildKitSpec(s plan.Step, spec *buildkit.Spec) (err 
 	if r.job.Environment != "" {
 		spec.Scope += " " + r.job.Environment
 	}
+	spec.Scope += r.privateVariablesScope()
 	spec.Memory, spec.CPUs = r.memory, r.builder.Limits.CPUs
 	spec.Log = func(line string) { r.logf(s.Name, "%s", line) }
 	if spec.Secrets, err = r.artifactSecrets(s); err != nil {

@@ -90,6 +90,7 @@ func (r *buildRun) verifyArtifactsAndAssembleManifest(ctx context.Context) error
 		return err
 	}
 	manifest.Compose, manifest.URL, manifest.Profiles = r.compose, r.url, r.profiles
+	manifest.BuildVariables, manifest.VariableIDs = r.module.BuildVariables, r.variableIDs
 	data, err := schema.Canonical(manifest)
 	if err != nil {
 		return fmt.Errorf("encode manifest: %w", err)

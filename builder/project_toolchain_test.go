@@ -46,3 +46,23 @@ func TestBuildNamesTheGoVersionThatItLacks(t *testing.T) {
 	failed := r.mustFail(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonNoToolchain)
 	assertContains(t, "message", failed.Error.Message, "go 1.999")
 }
+
+func TestLongBundleGetsPrivateVariablesAndMustNotContainThem(t *testing.T) {
+	t.Parallel()
+	r := newImageRig(t).withEngine(testenv.Engine(t)).withNetworkedBuildKit(testenv.BuildKit(t))
+	r.Toolchains = r.containerToolchains(map[string]string{compile.Node: r.importFakeNodeJSImage()})
+	repo := testenv.Git(t)
+	job := func(script string) schema.Job {
+		for file, text := range shellProject.withFiles(projectFiles{"build.sh": script}) {
+			repo.Write(file, text)
+		}
+		repo.Write("module.json", `{"name": "m", "build-variables": ["TOKEN"], "artifacts": {"prog": {"kind": "bundle", "path": ".", "default-version": "22"}}}`)
+		repo.Commit("a script")
+		return r.withSealedAccess(schema.Job{Repository: repo.URL()}, schema.BuildAccess{Variables: map[string]schema.BuildVariable{
+			"VITE_API": {ID: "1", Value: "/v2"}, "TOKEN": {ID: "2", Value: "canary-private-token"}, "OTHER": {ID: "3", Value: "unlisted"},
+		}})
+	}
+	assertContains(t, "log", r.mustBuild(job("echo got $VITE_API $OTHER $TOKEN; echo >index.js")).Log, "got /v2 [redacted]")
+	failed := r.mustFail(job("echo $TOKEN >index.js"), schema.OutcomeFailed, builder.ReasonCompile)
+	assertContains(t, "message", failed.Error.Message, "index.js contains the value of the private variable TOKEN")
+}

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -37,25 +38,26 @@ type buildRun struct {
 	log     *buildLog
 	result  schema.Result
 
-	dir        string // this build's temporary directory
-	phase      schema.Phase
-	memory     int64 // the memory limit of image builds
-	clone      *clone.Clone
-	path       string // module directory in the repository; "" is the root
-	module     *schema.Module
-	compose    *schema.BuiltCompose // nil unless module was expanded from a Compose project
-	mistakes   modulecheck.Findings
-	url        string                     // the module's address, if a build argument has it
-	versions   map[string]string          // versions of the toolchains in use, by [recipe.ToolchainKey]
-	toolchains map[string]bundleToolchain // by artifact
-	recipe     string
-	engine     string // BuildKit's name and version; empty until the build uses it
-	access     schema.BuildAccess
-	networked  map[string]bool // whether each artifact, by name, was built with network access
-	platform   string          // the platform that a bundle is being built for
-	plan       []plan.Step
-	staged     map[string]*stagedArtifact
-	stored     *schema.Manifest // the current manifest, if the job verifies it
+	dir         string // this build's temporary directory
+	phase       schema.Phase
+	memory      int64 // the memory limit of image builds
+	clone       *clone.Clone
+	path        string // module directory in the repository; "" is the root
+	module      *schema.Module
+	compose     *schema.BuiltCompose // nil unless module was expanded from a Compose project
+	mistakes    modulecheck.Findings
+	url         string                     // the module's address, if a build argument has it
+	versions    map[string]string          // versions of the toolchains in use, by [recipe.ToolchainKey]
+	toolchains  map[string]bundleToolchain // by artifact
+	variableIDs map[string]string          // see [schema.Manifest.VariableIDs]
+	recipe      string
+	engine      string // BuildKit's name and version; empty until the build uses it
+	access      schema.BuildAccess
+	networked   map[string]bool // whether each artifact, by name, was built with network access
+	platform    string          // the platform that a bundle is being built for
+	plan        []plan.Step
+	staged      map[string]*stagedArtifact
+	stored      *schema.Manifest // the current manifest, if the job verifies it
 	// unchanged is the module's current manifest if it was built from the same inputs, and nil otherwise.
 	unchanged *schema.Manifest
 	done      bool // skip the remaining phases
@@ -232,6 +234,9 @@ func (r *buildRun) readModule(ctx context.Context) error {
 	if err := r.expandBuildArgs(); err != nil {
 		return err
 	}
+	if err := r.applyBuildVariables(); err != nil {
+		return err
+	}
 	if r.module.Resources, err = r.moduleWithClonedFiles().InlineFiles(); err != nil {
 		return err
 	}
@@ -308,8 +313,8 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 			manifest.Source.Repository, manifest.Source.Path)
 		return nil
 	}
-	if manifest.URL != r.url {
-		r.logf("", "the current manifest was built for another address: building it again")
+	if manifest.URL != r.url || !maps.Equal(manifest.VariableIDs, r.variableIDs) {
+		r.logf("", "the current manifest was built for another address or with other variables: building it again")
 		return nil
 	}
 	if r.job.Verify {

@@ -27,6 +27,7 @@ const (
 	ArtifactsLost   = "ArtifactsLost"
 	PlatformNeeded  = "PlatformNeeded"
 	AddressChanged  = "AddressChanged"
+	VariableChanged = "VariableChanged"
 	LastBuildFailed = "LastBuildFailed"
 	Suspended       = "Suspended"
 )
@@ -59,6 +60,8 @@ type ManifestFacts struct {
 	Needed []string
 	// NewURL is the module's address, if a build argument had another.
 	NewURL string
+	// ChangedVariables lists the build variables whose values have changed.
+	ChangedVariables []string
 }
 
 // Moved describes an upstream image tag that has changed since the module was built. Reference is the tag,
@@ -114,6 +117,9 @@ func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, 
 	}
 	if manifest != nil && manifest.NewURL != "" {
 		reasons = append(reasons, Reason{AddressChanged, "a build argument has its address, which is now " + manifest.NewURL})
+	}
+	if manifest != nil && len(manifest.ChangedVariables) > 0 {
+		reasons = append(reasons, Reason{VariableChanged, "built with other values of " + strings.Join(manifest.ChangedVariables, ", ")})
 	}
 	if len(reasons) > 0 && buildFailedOnSameSourceAndRecipe(lastBuild, source, recipe) {
 		message := fmt.Sprintf("build %s of the current source failed", lastBuild.ID)

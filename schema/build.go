@@ -71,6 +71,15 @@ type BuildAccess struct {
 	Nodes      []string                 `json:"nodes,omitempty"`      // addresses of the mesh's nodes, which build steps must not reach
 	// Servers maps the host:port of a git server on a node to the one at which a builder in another network reaches it.
 	Servers map[string]string `json:"servers,omitempty"`
+	// Variables holds the part of the module's config that the build may use, by name.
+	Variables map[string]BuildVariable `json:"variables,omitempty"`
+}
+
+// BuildVariable is a variable of a module's config.
+type BuildVariable struct {
+	ID    string `json:"id"` // random, and changes with the value
+	Value string `json:"value"`
+	Plain bool   `json:"plain,omitempty"` // the value is not secret
 }
 
 // RegistryLogin is a credential for an external image registry.

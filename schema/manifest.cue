@@ -13,6 +13,8 @@ package schema
 	secrets?: [#Name]:       #MachinePath
 	"own-secrets"?: [#Name]: #OwnSecret
 	inputs?: [...#Input]
+	"build-variables"?: [...#BuildVariable]
+	variableIds?: [string]: #Text
 	compose?: #BuiltCompose
 	url?:     #Text
 	source!: #Source

@@ -35,6 +35,10 @@ type Manifest struct {
 	Recipe       string               `json:"recipe"` // sha256:<hex> of the build inputs other than the source
 
 	Profiles map[string]BuiltProfile `json:"profiles,omitempty"`
+
+	BuildVariables []string `json:"build-variables,omitzero"`
+	// VariableIDs holds the [BuildVariable.ID] of each variable that the build got.
+	VariableIDs map[string]string `json:"variableIds,omitempty"`
 }
 
 // Source identifies the git repository, directory and commit that a manifest was built from.

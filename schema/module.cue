@@ -31,6 +31,9 @@ package schema
 	// Paths outside the module's directory that its builds read, from the repository's root. A change in one makes the module
 	// behind.
 	inputs?: [...#Input]
+	// Gives builds the config's variables with a public prefix, such as `VITE_`, even if the list is empty. The listed variables
+	// are private, and reach a build as build secrets. Default: builds get no config.
+	"build-variables"?: [...#BuildVariable]
 	// A Docker Compose project whose services are added to `artifacts` and `resources` at every commit.
 	compose?: #Compose
 	// Systems to install on physical machines, with `mesh machine install --profile MODULE/NAME`.
@@ -77,6 +80,9 @@ package schema
 
 #Input:        =~"^[^/\\\\]" & !~"\\\\" & !~"(^|/)[.][.](/|$)" @expect("a path relative to the repository root, without \"..\"")
 #BuildSecret:  =~"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}$"          @expect("the name of a build secret: at most 63 letters, digits, dashes, dots and underscores")
+
+#BuildVariable: =~"^[A-Za-z_][A-Za-z0-9_]{0,127}$" @expect("the name of an environment variable")
+
 #BuildNetwork: "default" | "none"                              @expect("\"default\" or \"none\"")
 
 // A service that a module offers to other modules, its consumers.

@@ -27,6 +27,8 @@ type Module struct {
 	Compose *Compose `json:"compose,omitempty"`
 	// Profiles describes what `mesh machine install` can write to a physical machine, by name.
 	Profiles map[string]Profile `json:"profiles,omitempty"`
+	// BuildVariables, unless it is nil, gives builds the config's public variables. It lists the others that they get, as secrets.
+	BuildVariables []string `json:"build-variables,omitzero"`
 }
 
 // Provision is a named service that a module offers to other modules. Scope is "node" or "mesh".

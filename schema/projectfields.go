@@ -9,5 +9,6 @@ func (m *Module) ProjectFields() []string {
 		names.addFieldIfUsed("a bundle's args", a.Kind == KindBundle && len(a.Args) > 0)
 	}
 	names.addFieldIfUsed("compose.strict", m.Compose != nil && m.Compose.Strict)
+	names.addFieldIfUsed("build-variables", m.BuildVariables != nil)
 	return names
 }

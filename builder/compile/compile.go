@@ -201,8 +201,9 @@ type Step struct {
 	// Apart, if true, runs the step outside the source directory, so that the tool does not load
 	// configuration or code from the project.
 	Apart   bool
-	Dir     string // working directory, relative to the source
-	Secrets bool   // the step receives the bundle's build secrets
+	Dir     string   // working directory, relative to the source
+	Secrets bool     // the step receives the bundle's build secrets
+	Private []string // see [Options.Private]
 }
 
 // Directory returns the step's working directory.
@@ -241,7 +242,8 @@ type Options struct {
 	Hermetic bool // set by "network": "none": download only hash-pinned packages, and run project code offline
 	Sandbox  bool // true if the compile steps run in BuildKit
 
-	Args map[string]string // variables for a Node project's build scripts
+	Args    map[string]string // variables for a Node project's build scripts
+	Private []string          // names of further such variables, whose values are build secrets
 	// Entrypoints holds the commands that module.json runs in a Node bundle. The bundle retains the development packages
 	// that they may need.
 	Entrypoints []string
@@ -301,6 +303,9 @@ func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, er
 		// A bundle with secrets may download private packages. Outside BuildKit, those would end up in
 		// download caches that all repositories share.
 		j.markNeedsBuildKit(ReasonSource, `vendor the private packages and remove "secrets"`, "the bundle uses build secrets")
+	}
+	if slices.ContainsFunc(j.Steps, func(s Step) bool { return len(s.Private) > 0 }) {
+		j.markNeedsBuildKit(ReasonSource, `empty the list "build-variables"`, "the bundle uses private variables")
 	}
 	if j.NeedsSandbox != nil && !o.Sandbox {
 		j.Steps = nil

@@ -70,6 +70,9 @@ func dockerfileRunFlags(s Step, language string, secrets []string) []string {
 		}
 		flags = append(flags, mount)
 	}
+	for _, name := range s.Private {
+		flags = append(flags, "--mount=type=secret,id="+name+",env="+name)
+	}
 	if !s.Secrets {
 		return flags
 	}

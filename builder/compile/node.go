@@ -159,6 +159,9 @@ func (n *nodeProject) missingDependencies(exists func(name string) bool) []strin
 
 func (n *nodeProject) assembleNodeBundle(collected []archive.Entry) (Product, error) {
 	app := newSourceFiles(prefixEntries(collected, "", isPackageManagerStateFile))
+	if len(n.Private) > 0 { // the compiler's cache can hold the environment
+		maps.DeleteFunc(app, func(name string, _ archive.Entry) bool { return strings.Contains(name, ".next/cache/") })
+	}
 	if n.yarnLock.Name != "" {
 		app[n.yarnLock.Name] = n.yarnLock
 	}

@@ -168,7 +168,8 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 	for _, dir := range builds {
 		j.RunsCode = `the script "build" of its package.json`
 		run(`run the script "build"`, dir, "npm", "run", "build")
-		j.Steps[len(j.Steps)-1].Env = n.buildScriptEnv(env)
+		build := &j.Steps[len(j.Steps)-1]
+		build.Env, build.Private = n.buildScriptEnv(env), n.Private
 	}
 	if n.needsDependencyInstall() && development && n.shouldPruneDevDependencies() {
 		run("remove development dependencies", n.root, "npm", "prune", "--omit=dev", "--ignore-scripts")
@@ -304,7 +305,7 @@ func (n *nodeProject) addPnpmOrYarnSteps(j *Job, name string, at Place) error {
 	// refers to an unset environment variable.
 	for _, dir := range n.buildDirectories() {
 		j.Steps = append(j.Steps, Step{
-			What: `run the script "build"`, Dir: dir, Env: n.buildScriptEnv(env), Network: true,
+			What: `run the script "build"`, Dir: dir, Env: n.buildScriptEnv(env), Private: n.Private, Network: true,
 			Secrets: name == "yarn", Args: []string{name, "run", "build"},
 		})
 	}

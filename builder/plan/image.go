@@ -62,7 +62,7 @@ func (m Module) Image(s Step) (*Image, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := parsed.checkNetworkAndSecretsAllowed(s.Artifact); err != nil {
+		if err := parsed.checkNetworkAndSecretsAllowed(s.Artifact, m.BuildVariables); err != nil {
 			return nil, err
 		}
 		image.parsed = append(image.parsed, parsed)
@@ -109,12 +109,12 @@ func WithoutFinalSettings(dockerfile []byte) []byte {
 
 // checkNetworkAndSecretsAllowed checks the Dockerfile against the artifact's settings in module.json. It
 // rejects an ADD from a URL if the network is off, and any required secret that the artifact does not list.
-func (d *Dockerfile) checkNetworkAndSecretsAllowed(a schema.Artifact) error {
+func (d *Dockerfile) checkNetworkAndSecretsAllowed(a schema.Artifact, variables []string) error {
 	if a.Network == schema.NetworkNone && len(d.urls) > 0 {
 		return fault.Failed(ReasonNetworkOff, RemedyNetworkNone, "Dockerfile line %d: ADD %s needs a network", d.urls[0].line, d.urls[0].name)
 	}
 	for _, secret := range d.secrets {
-		if secret.required && !slices.Contains(a.Secrets, secret.name) {
+		if secret.required && !slices.Contains(slices.Concat(a.Secrets, variables), secret.name) {
 			return fault.Failed(ReasonSecretMissing, RemedyListSecret, "Dockerfile line %d requires the secret %s", secret.line, secret.name)
 		}
 	}
@@ -199,7 +199,7 @@ func (m Module) collectDockerfileWarnings(s Step) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("Dockerfile line %d (%s) probably needs a network; %s", downloads[0].line, downloads[0].name, condition))
 	}
 	for _, secret := range d.secrets {
-		if !slices.Contains(s.Artifact.Secrets, secret.name) {
+		if !slices.Contains(slices.Concat(s.Artifact.Secrets, m.BuildVariables), secret.name) {
 			warnings = append(warnings, fmt.Sprintf("Dockerfile line %d will not get the secret %s: %s", secret.line, secret.name, RemedyListSecret))
 		}
 	}

@@ -74,7 +74,7 @@ func (a *app) configChangeCommand(command *cobra.Command, parse func(context.Con
 	flags := command.Flags()
 	flags.BoolVar(&options.Plain, "plain", false, "the values are not secret: show them in listings and plans")
 	flags.BoolVar(&options.Previews, "previews", false, "change the config that all of the module's previews share")
-	flags.BoolVar(&options.deploy, "deploy", false, "release the change now, with the build that is already deployed")
+	flags.BoolVar(&options.deploy, "deploy", false, "release the change now, with the commit that is already deployed")
 	return command
 }
 

@@ -50,6 +50,7 @@ var Behind = Group{
 		{"ArtifactsLost", "the mesh was restored from a backup that did not include the module's artifacts", "mesh build --behind"},
 		{"PlatformNeeded", "the module is assigned to a node whose platform it has not been built for", "mesh build --behind"},
 		{"AddressChanged", "a build argument refers to the module's route, whose address has changed", "mesh deploy MODULE"},
+		{"VariableChanged", "a variable that the build reads has changed in the config", "mesh deploy MODULE"},
 		{"LastBuildFailed", "the current source failed to build, so mesh build --behind skips it",
 			"mesh builds show ID, then commit a correction, or mesh build MODULE"},
 		{"Suspended", "an operator suspended the module or its repository", "mesh module resume MODULE, or mesh repo resume URL"},

@@ -107,6 +107,8 @@ type ReleasePlan struct {
 	Inputs   []InputChange `json:"inputs,omitempty"`  // what changes, in the user's terms
 	Source   Commit        `json:"source,omitzero"`   // the commit that Manifest was built from
 	Stopped  bool          `json:"stopped,omitempty"` // the module is stopped afterwards
+	// ChangedVariables lists the build variables that have other values in the config than in the build of a deploy.
+	ChangedVariables []string `json:"changedVariables,omitempty"`
 }
 
 // The kinds of [ReleaseStep], in the order in which they run.

@@ -14,15 +14,18 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// sealBuildAccess encrypts the access data for a repository's builds: registry logins, mirrors, build secrets
-// and node addresses. It returns one encrypted copy per builder, or nil if there is no such data. The copies
+// sealBuildAccess encrypts the access data for a repository's builds: registry logins, mirrors, build secrets,
+// variables and node addresses. It returns one encrypted copy per builder, or nil if there is no such data. The copies
 // are recreated for every build job, so newly added builders are included.
-func (b *Builds) sealBuildAccess(ctx context.Context, q inventory.Queryer, job schema.Job) (map[string]schema.Sealed, error) {
+func (b *Builds) sealBuildAccess(ctx context.Context, q inventory.Queryer, job schema.Job, module *schema.Module) (map[string]schema.Sealed, error) {
 	access, err := b.loadRegistryLoginsAndMirrors(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	if access.Secrets, err = b.decryptBuildSecrets(ctx, q, secretOwner(job)); err != nil {
+		return nil, err
+	}
+	if access.Variables, err = b.variablesForJob(ctx, q, job, module); err != nil {
 		return nil, err
 	}
 	// List the nodes' addresses, so that builders can stop builds from connecting to them. A builder always
@@ -49,7 +52,7 @@ WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module 
 			access.Nodes = append(access.Nodes, node.PublicAddress)
 		}
 	}
-	if len(access.Registries)+len(access.Mirrors)+len(access.Secrets)+len(access.Nodes) == 0 {
+	if len(access.Registries)+len(access.Mirrors)+len(access.Secrets)+len(access.Variables)+len(access.Nodes) == 0 {
 		return nil, nil
 	}
 	return sealForEachBuilder(ctx, q, pki.BuildAccess, job.Repository, func(builder string) ([]byte, error) {

@@ -147,14 +147,14 @@ func listModulesOfSameDirectory(ctx context.Context, tx pgx.Tx, module string) (
 // isSameRepository reports whether two URLs name one repository. The installer rewrites the URLs of the built-in git
 // server when it restores a mesh at another address, and that of mesh.git when it moves the control plane. The
 // catalogue then has no row for the old URL, whereas it retains that of a repository that was removed.
-func isSameRepository(ctx context.Context, tx pgx.Tx, before, after string) (same bool, err error) {
+func isSameRepository(ctx context.Context, q inventory.Queryer, before, after string) (same bool, err error) {
 	if before == after {
 		return true, nil
 	}
 	if name := path.Base(before); !hasAddressAndPort(before) || (name != path.Base(after) && name != "mesh.git") {
 		return false, nil
 	}
-	if err := tx.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM catalogue.repositories WHERE url = $1)`, before).Scan(&same); err != nil {
+	if err := q.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM catalogue.repositories WHERE url = $1)`, before).Scan(&same); err != nil {
 		return false, fmt.Errorf("look up repository %s: %w", before, err)
 	}
 	return same, nil

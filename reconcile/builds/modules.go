@@ -129,6 +129,9 @@ func (b *Builds) fillIndex(ctx context.Context, q inventory.Queryer, index *modu
 	if err := markNewerImages(ctx, q, index, manifests, upstreams); err != nil {
 		return nil, err
 	}
+	if err := markChangedVariables(ctx, q, index, manifests); err != nil {
+		return nil, err
+	}
 	if err := markChangedAddresses(ctx, q, index, manifests); err != nil {
 		return nil, err
 	}

@@ -48,14 +48,14 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 		return extension.SyncAgain, nil
 	}
 	job.Credentials = credentials
-	if job.Access, err = b.sealBuildAccess(ctx, run.Store, job); err != nil {
-		return "", err
-	}
 	if job.Generated, err = generatedFiles(ctx, run.Store, job.Repository); err != nil {
 		return "", err
 	}
 	module, err := readJobModule(ctx, run.Store, job)
 	if err != nil {
+		return "", err
+	}
+	if job.Access, err = b.sealBuildAccess(ctx, run.Store, job, &module); err != nil {
 		return "", err
 	}
 	if job.URL, err = addressForBuild(ctx, run.Store, job, &module); err != nil {

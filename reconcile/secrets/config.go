@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/internal/protocol/configlimits"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -112,7 +113,9 @@ func (s *Secrets) listConfig(ctx context.Context, c *extension.MethodContext, in
 	mesh, config, err := readCurrentConfig(ctx, c.Tx, in)
 	out := api.Config{Variables: []api.ConfigVariable{}}
 	names, document := slices.Sorted(maps.Keys(config)), mesh.Manifests[in.Module].Document
-	unused := compose.UnusedVariables(document, names)
+	unused := slices.DeleteFunc(compose.UnusedVariables(document, names), func(name string) bool {
+		return slices.Contains(document.BuildVariables, name) || (document.BuildVariables != nil && buildrules.IsPublicVariable(name))
+	})
 	for _, name := range names {
 		v := api.ConfigVariable{Name: name, Plain: config[name].Plain, Changed: config[name].Changed}
 		v.Shadowed = slices.ContainsFunc(document.Resources, func(r schema.Resource) bool { return r.TakesFromMesh(name) })

@@ -73,6 +73,16 @@ var mutants = []mutant{
 		pkg: "reconcile/host/", test: "TestInternalServersExcludeSSHAndOtherPrograms",
 	},
 	{
+		name: "a launch drops a Compose key that isolates a service",
+		file: "internal/composefile/strict.go", check: "if r.strict {", without: "if false {",
+		pkg: "builder/inspect/", test: "TestPlans",
+	},
+	{
+		name: "a preview's build gets private variables",
+		file: "reconcile/builds/variables.go", check: "!environment.Preview", without: `environment.Name != ""`,
+		pkg: "cmd/mesh/", test: "TestLongChangedBuildVariableRebuildsTheDeployedCommit",
+	},
+	{
 		name: "an import accepts a truncated dump",
 		file: "internal/dbdump/postgres.go", check: "case c.marked && !c.complete:", without: "case false:",
 		pkg: "internal/dbdump/", test: "TestConvertRefusesADumpThatIsCutAtAnyLine",

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -69,6 +70,25 @@ func planBuildAndDeploy(r *request, m moduleHeader, in api.ReleaseIn) *plan {
 	}
 	if failsAt(m.ModuleSummary, api.StageBuild) {
 		p.warn("the last build failed", firstLine(m.Problem.Cause))
+	}
+	return p
+}
+
+// planRebuild applies a config whose build variables have changed.
+func planRebuild(m moduleHeader, in api.ReleaseIn, preview api.ReleasePlan) *plan {
+	p := &plan{
+		Title: "Deploy " + m.Module, Verb: "Build and deploy", Back: backToModule(m), To: m.Version(preview.Previous),
+		Steps: []planStep{
+			{Title: "build the deployed commit again", Detail: "Its build reads " + strings.Join(preview.ChangedVariables, ", ") + "."},
+			{Title: "release that build", Detail: releaseDetail},
+		},
+		basis: []any{preview.Hash, cmp.Or(m.Build, &api.Build{}).ID, cmp.Or(m.Release, &api.Release{}).ID},
+		apply: func(r *request) (string, error) {
+			return startOperation(r, api.OperationDeploy, api.DeployIn{Module: m.Module, Build: api.DeployedBuild, Place: in.Place})
+		},
+	}
+	for _, change := range preview.Inputs {
+		p.Facts = append(p.Facts, fact{"Changes", change.String()})
 	}
 	return p
 }

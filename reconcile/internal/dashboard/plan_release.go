@@ -138,6 +138,9 @@ func (r *request) planRelease(m moduleHeader, in api.ReleaseIn, verb string) (*p
 	if err != nil {
 		return nil, err
 	}
+	if in.KeepBuild && len(preview.ChangedVariables) > 0 && preview.Previous != "" {
+		return planRebuild(m, in, preview), nil
+	}
 	p := &plan{
 		Title: verb + " " + m.Module, Verb: verb, Back: backToModule(m), From: m.Version(preview.Previous), To: m.Version(preview.Manifest),
 		Warnings: preview.Warnings, Blocked: distinctMessages(preview.Blocked),

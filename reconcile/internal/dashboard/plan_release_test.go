@@ -28,7 +28,7 @@ func TestPlanOutlastsTheDeployOfAnotherModule(t *testing.T) {
 func TestConfigChangeKeepsTheDeployedBuild(t *testing.T) {
 	t.Parallel()
 	m := newRunningMesh(t)
-	m.Hold(m.commit("shop", "deployed", 0))
+	m.Hold(m.commit("shop", "deployed", 0, func(m *schema.Manifest) { m.BuildVariables = []string{} }))
 	m.deploy("shop", 1)
 	m.Hold(m.commit("shop", "only built", 0))
 	reconciletest.Do(m.Mesh, api.ConfigChange, api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: "shop"}, Set: map[string]string{"COLOUR": "red"}, Plain: true})
@@ -37,4 +37,6 @@ func TestConfigChangeKeepsTheDeployedBuild(t *testing.T) {
 	if got := reconciletest.Do(m.Mesh, api.ModuleShow, api.ModuleRef{Module: "shop"}).Deployed.Commit.Subject; got != "deployed" {
 		t.Errorf("deployed commit = %q, want %q", got, "deployed")
 	}
+	reconciletest.Do(m.Mesh, api.ConfigChange, api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: "shop"}, Set: map[string]string{"VITE_API": "/v2"}})
+	root.get("/modules/shop/apply").wantText("build the deployed commit again", "VITE_API").wantNoText("only built")
 }

@@ -14,7 +14,8 @@ const free = ""
 // values of some free fields.
 var fieldRules = map[reflect.Type]map[string]string{
 	reflect.TypeFor[schema.Manifest](): {
-		free:      "schema module description requires claims capabilities settings resources own-secrets inputs compose url source artifacts recipe profiles",
+		free: "schema module description requires claims capabilities settings resources own-secrets inputs compose url source artifacts recipe profiles " +
+			"build-variables variableIds",
 		Provides:  "provides",
 		HostPaths: "secrets",
 	},

@@ -27,6 +27,7 @@ type deploy struct {
 	Commit   string   `json:"commit,omitempty"`   // to build; empty for the newest
 	Unbuilt  []string `json:"unbuilt,omitempty"`  // the modules whose builds have yet to be requested
 	Manifest string   `json:"manifest,omitempty"` // the build to release, so that a later one cannot take its place
+	Rebuilds string   `json:"rebuilds,omitempty"` // the deployed manifest, if its commit is built again with other variables
 
 	Release api.ReleaseIn `json:"release,omitzero"` // as planned
 	Planned time.Time     `json:"planned,omitzero"`
@@ -44,7 +45,11 @@ func (s *service) deployMethod() extension.Method {
 		if in.Build != api.NewestBuild || pinsBuild(in) {
 			status.Step = api.DeployPlan
 		}
-		op, err := s.start(ctx, c, status, &deploy{Request: in, Before: before})
+		task := &deploy{Request: in, Before: before}
+		if err := task.rebuildForVariables(ctx, c.Tx, &status); err != nil {
+			return api.Operation{}, err
+		}
+		op, err := s.start(ctx, c, status, task)
 		if err != nil {
 			return api.Operation{}, err
 		}
@@ -113,6 +118,9 @@ func (d *deploy) plan(ctx context.Context, r *runner) error {
 	if err := d.checkNotOverruled(ctx, r.Store, r.operation); err != nil {
 		return err
 	}
+	if err := d.checkVariables(ctx, r, in, plan); err != nil {
+		return err
+	}
 	r.Plan = &plan
 	if d.Delayed, err = plan.CheckStartable(ctx, r.asRequester(), in); err != nil {
 		return err
@@ -133,7 +141,7 @@ func (d *deploy) changesAnything(plan api.ReleasePlan) bool {
 
 func (d *deploy) releaseRequest(ctx context.Context, r *runner) (api.ReleaseIn, error) {
 	in := api.ReleaseIn{
-		Module: r.Module, Manifest: d.Manifest, KeepBuild: d.Request.Build == api.DeployedBuild,
+		Module: r.Module, Manifest: d.Manifest, KeepBuild: d.Request.Build == api.DeployedBuild && d.Rebuilds == "",
 		Batch: d.Request.Batch, Retry: d.Request.Retry, Reason: d.Request.Reason,
 		NoBackup: d.Request.NoBackup, BackupSeconds: d.Request.BackupSeconds,
 	}
@@ -141,7 +149,7 @@ func (d *deploy) releaseRequest(ctx context.Context, r *runner) (api.ReleaseIn, 
 	if err != nil {
 		return in, err
 	}
-	namesBuild := d.Request.Commit != "" || d.Request.Snapshot != "" || d.Request.UpdateImages
+	namesBuild := d.Request.Commit != "" || d.Request.Snapshot != "" || d.Request.UpdateImages || d.Rebuilds != ""
 	if !namesBuild && slices.ContainsFunc(assignments, func(a api.Assignment) bool { return a.At != "" }) {
 		in.Manifest = "" // the pins decide
 	}

@@ -3,8 +3,10 @@ package releases
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
@@ -37,6 +39,9 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 	if err := p.describeInputs(ctx, q, &plan); err != nil {
 		return plan, err
 	}
+	if err := describeChangedVariables(ctx, q, &plan); err != nil {
+		return plan, err
+	}
 	for _, s := range p.steps {
 		if s.Kind != api.StepJob && s.Kind != api.StepSave {
 			update, err := delivery.DescribeUpdate(ctx, q, p.last[s.Node], p.apply(s, p.last[s.Node].State))
@@ -62,6 +67,19 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: p.Module + " stays stopped until mesh start " + p.Module})
 	}
 	return plan, err
+}
+
+func describeChangedVariables(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) (err error) {
+	if plan.Kind != api.ReleaseDeploy || plan.Manifest == "" {
+		return nil
+	}
+	if plan.ChangedVariables, _, err = builds.ChangedVariables(ctx, q, plan.Manifest); len(plan.ChangedVariables) > 0 {
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{
+			Module: plan.Module, Message: "this build has other values of " + strings.Join(plan.ChangedVariables, ", ") + " than the config",
+			Remedy: "mesh deploy " + plan.Module + " --keep-build builds the deployed commit again",
+		})
+	}
+	return err
 }
 
 func (p *planner) warnings() []api.PlanWarning {

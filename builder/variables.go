@@ -1,0 +1,132 @@
+package builder
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// applyBuildVariables selects the config's variables that the commit's module.json accepts. The public ones become arguments.
+func (r *buildRun) applyBuildVariables() error {
+	if r.module.BuildVariables == nil {
+		return nil
+	}
+	public := map[string]string{}
+	r.variableIDs = map[string]string{}
+	for name, v := range r.access.Variables {
+		switch {
+		case slices.Contains(r.module.BuildVariables, name):
+			if r.variableIDs[name] = v.ID; !v.Plain {
+				r.log.addSecretPartsToRedact(v.Value)
+			}
+		case buildrules.IsPublicVariable(name):
+			r.variableIDs[name], public[name] = v.ID, v.Value
+		}
+	}
+	private := r.privateVariables()
+	for _, name := range r.module.BuildVariables {
+		if _, found := private[name]; !found {
+			r.logf("", "warning: the build does not get %s: the config lacks it, or this is a preview or a new repository", name)
+		}
+	}
+	languages, err := r.moduleWithClonedFiles().Languages()
+	for name, a := range r.module.Artifacts {
+		if a.Kind == schema.KindImage || languages[name] == compile.Node {
+			args := map[string]string{}
+			maps.Copy(args, a.Args)
+			maps.Copy(args, public)
+			a.Args = args
+			r.module.Artifacts[name] = a
+		}
+	}
+	return err
+}
+
+// privateVariables returns the values of the variables that module.json lists. A repository's build secret stands in for a missing one.
+func (r *buildRun) privateVariables() map[string][]byte {
+	values := map[string][]byte{}
+	for _, name := range r.module.BuildVariables {
+		if v, found := r.access.Variables[name]; found {
+			values[name] = []byte(v.Value)
+		} else if secret, found := r.access.Secrets[name]; found {
+			values[name] = secret
+		}
+	}
+	return values
+}
+
+// privateVariablesScope changes with the private variables. BuildKit's cache ignores the values of secrets.
+func (r *buildRun) privateVariablesScope() (scope string) {
+	for _, name := range r.module.BuildVariables {
+		scope += " " + r.variableIDs[name]
+	}
+	return scope
+}
+
+// warnOfUndeclaredVariables reports the public variables that no step of a Dockerfile can read.
+func (r *buildRun) warnOfUndeclaredVariables(s plan.Step, dockerfile []byte) {
+	for _, name := range slices.Sorted(maps.Keys(r.variableIDs)) {
+		if _, isPublic := s.Artifact.Args[name]; isPublic && !bytes.Contains(dockerfile, []byte(name)) {
+			r.logf(s.Name, "warning: the Dockerfile does not read %s; if its build needs that, add ARG %[1]s", name)
+		}
+	}
+}
+
+// minSearchedValue excludes the values that any file may contain by chance, such as "production".
+const minSearchedValue = 12
+
+// checkNoPrivateValues fails if a build script has written a private variable into a bundle, as bundlers do with the ones they inline.
+func (r *buildRun) checkNoPrivateValues(entries []archive.Entry) error {
+	values := r.privateVariables()
+	maps.DeleteFunc(values, func(name string, value []byte) bool {
+		return len(value) < minSearchedValue || r.access.Variables[name].Plain
+	})
+	for _, e := range entries {
+		if len(values) == 0 || e.Open == nil {
+			continue
+		}
+		file, err := e.Open()
+		if err != nil {
+			return err
+		}
+		search := valueSearch{values: values}
+		_, err = io.Copy(&search, file)
+		if err = errors.Join(err, file.Close()); err != nil {
+			return err
+		}
+		if search.found != "" {
+			return fault.Failed(ReasonCompile, "read it at run time instead; if it is not secret, set it with mesh config set --plain",
+				"%s contains the value of the private variable %s", e.Name, search.found)
+		}
+	}
+	return nil
+}
+
+// valueSearch looks for values in a stream.
+type valueSearch struct {
+	values map[string][]byte
+	tail   []byte // in which a value may have started
+	found  string // the name of one that occurs
+}
+
+func (s *valueSearch) Write(chunk []byte) (int, error) {
+	s.tail = append(s.tail, chunk...)
+	var longest int
+	for name, value := range s.values {
+		if longest = max(longest, len(value)); bytes.Contains(s.tail, value) {
+			s.found = cmp.Or(s.found, name)
+		}
+	}
+	s.tail = slices.Delete(s.tail, 0, max(0, len(s.tail)-longest))
+	return len(chunk), nil
+}
