@@ -128,7 +128,7 @@ func (p *project) howToEnable(profile string) string {
 type diagnostics struct {
 	notes    []Note
 	failures []string
-	strict   bool // see addLoss
+	strict   bool // see reportDroppedKey
 }
 
 func (r *diagnostics) addWarning(keyPath, format string, args ...any) {

@@ -30,6 +30,7 @@ type Variable struct {
 	Use        Use
 	Required   bool // as in ${NAME:?}, and the commit has no value
 	HasDefault bool // the commit has a value, or the file allows for none
+	NamesArg   bool // it fills a build argument of the same name
 }
 
 func (f field) use() Use {
@@ -175,6 +176,9 @@ func openQuoteAfter(quote rune, text string) rune {
 // variable with its name.
 func (p *project) interpolateEntry(name, text string, hasValue bool, f field) (value string, set bool) {
 	use := f.use()
+	if use == UseBuildArg && p.source != nil {
+		defer p.source.markArgVariables(name, len(p.source.result.Variables))
+	}
 	if use == UseRunTime && p.isCoolify && p.source.declareAddress(name, text, f) {
 		return p.source.deferValue(deferredValue{address: name}), true
 	}
@@ -188,6 +192,13 @@ func (p *project) interpolateEntry(name, text string, hasValue bool, f field) (v
 		return "", false
 	}
 	return p.evaluate(schema.ConfigExpression{Name: name, Optional: use == UseRunTime}, f, use), set || use == UseRunTime
+}
+
+// markArgVariables sets [Variable.NamesArg] for the uses from an index on, which belong to one build argument.
+func (s *sourceProject) markArgVariables(arg string, first int) {
+	for i := first; i < len(s.result.Variables); i++ {
+		s.result.Variables[i].NamesArg = s.result.Variables[i].Name == arg
+	}
 }
 
 var configName = regexp.MustCompile(`^[A-Za-z_][\w.-]*$`)

@@ -86,7 +86,7 @@ func (p *project) warnOfUnsupportedKeys(value any, pattern, keyPath string) {
 		case slices.Contains(handled, key):
 			p.warnOfUnsupportedKeys(child, strings.TrimPrefix(pattern+"."+key, "."), at)
 		case isEssential(key, child):
-			p.addLoss(at, "not imported: %s", cmp.Or(unsupportedKeyHints[key], "modules have no equivalent"))
+			p.reportDroppedKey(at, "not imported: %s", cmp.Or(unsupportedKeyHints[key], "modules have no equivalent"))
 		default:
 			p.addWarning(at, "not imported: %s", cmp.Or(unsupportedKeyHints[key], "modules have no equivalent"))
 		}

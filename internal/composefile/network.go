@@ -21,10 +21,10 @@ func (c *containerConverter) importNetworks() {
 		r.Networks = []string{s.NetworkMode}
 	case shared:
 		networks = c.Services[other].Networks
-		c.addLoss(c.keyPath("network_mode"), "not imported: the container joins the networks of %s, but does not share its localhost, "+
+		c.reportDroppedKey(c.keyPath("network_mode"), "not imported: the container joins the networks of %s, but does not share its localhost, "+
 			"ports or routes (such as a VPN)", other)
 	case !slices.Contains([]string{"", "bridge", "default"}, s.NetworkMode):
-		c.addLoss(c.keyPath("network_mode"), "%s is not imported: the container uses the engine's default bridge", s.NetworkMode)
+		c.reportDroppedKey(c.keyPath("network_mode"), "%s is not imported: the container uses the engine's default bridge", s.NetworkMode)
 	}
 	for name := range sortedByKey(networks) {
 		r.Networks = appendUnique(r.Networks, c.networkName(name))
@@ -42,7 +42,7 @@ func (c *containerConverter) importNetworks() {
 func (c *converter) networkName(key string) string {
 	network := c.Networks[key]
 	if network.Driver != "" && network.Driver != "bridge" {
-		c.addLoss("networks."+key+".driver", "%s is not imported: it becomes a bridge network on each node", network.Driver)
+		c.reportDroppedKey("networks."+key+".driver", "%s is not imported: it becomes a bridge network on each node", network.Driver)
 	}
 	if network.External {
 		c.addDecision("networks."+key+".external", "Mesh creates its own network %s; other modules on the node can join it, "+

@@ -34,7 +34,7 @@ func (c *converter) readCaddyfile(s types.ServiceConfig) string {
 	return ""
 }
 
-// routePastProxies handles the project's own TLS proxies. The ingress forwards plain HTTP, which they redirect to HTTPS for ever.
+// routePastProxies handles the project's own TLS proxies. The ingress forwards plain HTTP, which they redirect to HTTPS indefinitely.
 // It returns the services whose routes it has changed. A proxy that may restrict access is bypassed only if hintedPort asks for it.
 func (c *converter) routePastProxies(hintedPort int) (changed []string) {
 	for _, s := range c.services {
@@ -58,9 +58,9 @@ func (c *converter) routePastProxies(hintedPort int) (changed []string) {
 			c.addDecision(where, "gets plain HTTP from the ingress; if it redirects that to HTTPS, turn the redirect off, or route the service behind it")
 		case isPlain, port == hintedPort:
 			c.routes[s.Name], c.routes[service], changed = []schema.Route{}, []schema.Route{{Port: port}}, append(changed, s.Name, service)
-			c.addDecision(where, "would redirect to HTTPS for ever, so the route leads past it to %s; the ingress serves HTTPS, and you can remove this service", service)
+			c.addDecision(where, "would redirect to HTTPS indefinitely, so the route leads past it to %s; the ingress serves HTTPS, and you can remove this service", service)
 		default:
-			c.addError(where, "would redirect to HTTPS for ever, because the ingress forwards plain HTTP; start its site's address with http://, "+
+			c.addError(where, "would redirect to HTTPS indefinitely, because the ingress forwards plain HTTP; start its site's address with http://, "+
 				"or launch with port %d to route %s without the Caddyfile's rules", port, service)
 		}
 	}

@@ -102,7 +102,7 @@ func (c *containerConverter) convertSecurityAndDeviceSettings() {
 	r.Capabilities, r.DropCapabilities = mapStrings(s.CapAdd, strings.ToUpper), mapStrings(s.CapDrop, strings.ToUpper)
 	for _, option := range s.SecurityOpt {
 		if profile, ok := strings.CutPrefix(option, "seccomp"); ok && !slices.Contains([]string{"unconfined", "builtin"}, strings.TrimLeft(profile, ":=")) {
-			c.addLoss(c.keyPath("security_opt"), `%s is not imported: put the profile's JSON into "security-options", as "seccomp={…}"`, option)
+			c.reportDroppedKey(c.keyPath("security_opt"), `%s is not imported: put the profile's JSON into "security-options", as "seccomp={…}"`, option)
 			continue
 		}
 		r.SecurityOptions = append(r.SecurityOptions, option)
@@ -117,7 +117,7 @@ func (c *containerConverter) convertSecurityAndDeviceSettings() {
 			r.Devices = append(r.Devices, device.Source+":"+device.Target)
 		}
 		if device.Permissions != "" && device.Permissions != "rwm" {
-			c.addLoss(c.keyPath("devices.permissions"), "not imported: %s gets rwm instead of %s", device.Source, device.Permissions)
+			c.reportDroppedKey(c.keyPath("devices.permissions"), "not imported: %s gets rwm instead of %s", device.Source, device.Permissions)
 		}
 	}
 }

@@ -17,9 +17,9 @@ func isEssential(key string, value any) bool {
 	return listed && value != nil && !slices.Contains(append(strings.Fields(harmless), "", "[]"), fmt.Sprint(value))
 }
 
-// addLoss reports a dropped key that affects data or isolation. It is only a warning in an import, and in the modules that were
+// reportDroppedKey reports a dropped key that affects data or isolation. It is only a warning in an import, and in the modules that were
 // launched before compose.strict existed.
-func (r *diagnostics) addLoss(keyPath, format string, args ...any) {
+func (r *diagnostics) reportDroppedKey(keyPath, format string, args ...any) {
 	if r.strict {
 		r.addError(keyPath, "%s; this affects data or isolation, so remove the key if the project can run without it", fmt.Sprintf(format, args...))
 	} else {

@@ -117,7 +117,7 @@ func (c *converter) checkVolume(key string) (disposable bool) {
 	case v.Driver != "" && v.Driver != "local":
 		c.addError(where+".driver", remedy)
 	case v.DriverOpts["type"] == "tmpfs":
-		c.addLoss(where+".driver_opts", "not imported: it becomes a disposable volume on disk")
+		c.reportDroppedKey(where+".driver_opts", "not imported: it becomes a disposable volume on disk")
 		return true
 	case len(v.DriverOpts) > 0:
 		c.addError(where+".driver_opts", remedy)

@@ -100,7 +100,7 @@ func checkCompose(ctx context.Context, source Source, module *schema.Module) (ex
 		warnings = append(warnings, note.Where+": "+note.Message)
 	}
 	for _, v := range expansion.Variables {
-		if warning := v.Where + ": " + describeBuildVariable(v, ""); v.Use != composefile.UseRunTime && !v.HasDefault && !slices.Contains(warnings, warning) {
+		if warning := v.Where + ": " + describeBuildVariable(v, ""); !comesFromConfig(module, v) && !v.HasDefault && !slices.Contains(warnings, warning) {
 			warnings = append(warnings, warning)
 		}
 	}

@@ -53,6 +53,9 @@ func completeCompose(ctx context.Context, p *proposal, o Options) error {
 		if err := propose(o.Plain); err != nil || !hints.GuessRoutes {
 			return err
 		}
+		if slices.ContainsFunc(expansion.Variables, isPublicBuildArg) {
+			module.BuildVariables, expansion.Module.BuildVariables = []string{}, []string{}
+		}
 		if public := askAboutBuildArgs(expansion, o); len(public) > 0 {
 			return propose(public)
 		}
@@ -101,7 +104,8 @@ func askAboutBuildArgs(expansion *composefile.Expansion, o Options) (public []st
 	var asked []string
 	for _, v := range expansion.Variables {
 		_, isCopied := expansion.Module.Compose.Variables[v.Name]
-		if o.AllowBuildArg == nil || isCopied || v.Use != composefile.UseBuildArg || o.Variables[v.Name] == "" || slices.Contains(asked, v.Name) {
+		needsCopy := v.Use == composefile.UseBuildArg && !isCopied && !isPublicBuildArg(v)
+		if o.AllowBuildArg == nil || !needsCopy || o.Variables[v.Name] == "" || slices.Contains(asked, v.Name) {
 			continue
 		}
 		asked = append(asked, v.Name)
@@ -206,12 +210,12 @@ func (p *proposal) describeVariables(variables []composefile.Variable, o Options
 	for _, v := range variables {
 		_, isCopied := p.Module.Compose.Variables[v.Name]
 		switch {
-		case v.Use == composefile.UseRunTime && p.Config[v.Name] != "", isCopied:
+		case comesFromConfig(p.Module, v) && p.Config[v.Name] != "", isCopied:
 		case v.Required:
 			p.Missing = append(p.Missing, v.Name)
-		case v.Use == composefile.UseRunTime && !v.HasDefault:
+		case comesFromConfig(p.Module, v) && !v.HasDefault:
 			empty = append(empty, v.Name)
-		case v.Use != composefile.UseRunTime && (o.Variables[v.Name] != "" || !v.HasDefault) && !slices.Contains(ignored, v.Name):
+		case !comesFromConfig(p.Module, v) && (o.Variables[v.Name] != "" || !v.HasDefault) && !slices.Contains(ignored, v.Name):
 			ignored = append(ignored, v.Name)
 			p.Notes = append(p.Notes, v.Where+": "+describeBuildVariable(v, o.Labels[schema.OptionPlain]))
 		}

@@ -35,7 +35,7 @@ func (p *proposal) addDatabases(module *schema.Module, o Options) {
 	for _, provision := range []string{"postgresql", "mysql", "redis"} {
 		isRequired := slices.ContainsFunc(module.Requires, func(r schema.Requirement) bool { return r.Name == provision })
 		if slices.Contains(o.With, provision) && !isRequired {
-			p.addDatabase(module, provision, expectedVariables(o))
+			p.addDatabase(module, provision, append(expectedVariables(o), p.expected...))
 		}
 	}
 }

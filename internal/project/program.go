@@ -15,9 +15,8 @@ import (
 )
 
 func (o Options) draftOptions() scaffold.Options {
-	givenPort, _ := strconv.Atoi(o.Variables["PORT"])
 	return scaffold.Options{
-		Name: o.Name, Routes: true, Port: cmp.Or(o.Port, givenPort), Host: o.Host, PortLabel: o.Label(schema.OptionPort),
+		Name: o.Name, Routes: true, Port: o.Port, Host: o.Host, PortLabel: o.Label(schema.OptionPort),
 		App: o.App, AppLabel: o.Label(schema.OptionApp), Databases: o.With, Variables: o.Variables,
 	}
 }
@@ -88,21 +87,16 @@ var languageNames = map[string]string{
 // selectProjectConfig stores the variables as config, except those that would move the program away from its route.
 func (p *proposal) selectProjectConfig(draft *scaffold.Draft, o Options) {
 	container := &draft.Module.Resources[0]
-	public := slices.DeleteFunc(slices.Sorted(maps.Keys(o.Variables)), func(name string) bool { return !buildrules.IsPublicVariable(name) })
-	if len(public) > 0 {
-		if _, isPassed := draft.Module.Artifacts[container.Artifact].Args[public[0]]; isPassed {
-			p.addDecision(`the build gets these from "args" in module.json, where they are not secret, and not from the config: %s`, strings.Join(public, ", "))
-		} else if draft.Framework != "" {
-			p.addDecision(`the build does not get these, unless you add them to "args" in module.json: %s`, strings.Join(public, ", "))
-		}
-	}
+	p.Config = maps.Clone(o.Variables)
 	if draft.Static {
-		if len(o.Variables) > len(public) {
-			p.Notes = append(p.Notes, "the variables are not stored, because a static site cannot read them")
+		maps.DeleteFunc(p.Config, func(name, _ string) bool {
+			return draft.Module.BuildVariables == nil || !buildrules.IsPublicVariable(name)
+		})
+		if len(p.Config) < len(o.Variables) {
+			p.Notes = append(p.Notes, "variables other than the build's are not stored, because a static site cannot read them")
 		}
 		return
 	}
-	p.Config = maps.Clone(o.Variables)
 	if len(container.Routes) == 0 {
 		return
 	}

@@ -40,7 +40,6 @@ func ProposeDirectory(ctx context.Context, o Options, defaultName string) (*sche
 
 // propose describes the project in o.Dir. A module.json there is used with the changes that the flags ask for.
 func propose(ctx context.Context, o Options, defaultName string) (p *proposal, err error) {
-	o.Variables = withRailsKey(o)
 	if fileExists(filepath.Join(o.Dir, ModuleFile)) {
 		p, err = readModuleProposal(ctx, o)
 	} else {
@@ -65,6 +64,7 @@ func propose(ctx context.Context, o Options, defaultName string) (p *proposal, e
 		return nil, err
 	}
 	p.flagDevelopmentValues()
+	p.describeBuildVariables()
 	p.Notes = slices.Concat(p.Decisions, p.OtherNotes())
 	return p, checkConfigLimits(p.Config)
 }
@@ -126,6 +126,9 @@ func readModuleProposal(ctx context.Context, o Options) (*proposal, error) {
 		return nil, invalidOption(schema.OptionName, "%s %s: the project's module.json has the name %s; leave it out, or change the file",
 			o.Label(schema.OptionName), o.Name, module.Name)
 	}
+	if slices.ContainsFunc(module.Resources, func(r schema.Resource) bool { return r.Env["RAILS_ENV"] != "" }) {
+		o.Variables = withRailsKey(o)
+	}
 	if module.Compose == nil { // a Compose project is checked once the flags have been applied
 		if checked := Check(ctx, o.Rules, file); checked.Error != "" {
 			return nil, &schema.LaunchError{Message: checked.Error, Hints: checked.Hints}
@@ -138,6 +141,7 @@ func generateProposal(ctx context.Context, o Options, defaultName string) (p *pr
 	if o.Name, err = ResolveModuleName(o.Dir, cmp.Or(o.Name, inspection.ModuleName(defaultName))); err != nil {
 		return nil, err
 	}
+	o.Variables = withRailsKey(o) // a Compose project takes its config from the caller's options
 	var choice Choice
 	if o.ComposeFiles == nil {
 		if choice, err = Choose(ctx, o.Rules, o.Dir, o.draftOptions()); choice.ComposeFile != "" {
@@ -174,7 +178,7 @@ func (p *proposal) skipConflictingVariables(o Options) {
 		switch {
 		case slices.ContainsFunc(p.Module.Resources, func(r schema.Resource) bool { return r.TakesFromMesh(name) }):
 			skip(name, "the mesh provides it")
-		case p.undoesModule(name):
+		case p.overridesProductionValue(name):
 			delete(p.Config, name)
 			p.addDecision("%s is not stored, because module.json has its value for production; mesh config set overrides that", name)
 		case route == nil:

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/scaffold"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/schema"
@@ -17,7 +19,8 @@ var (
 	developmentSetting = regexp.MustCompile(`(?i)^(\w+_)?(DEBUG=(true|1|on|yes)|ENV(IRONMENT)?=(dev|development|local))$`)
 	localURL           = regexp.MustCompile(`^[\w+]+://([^/]*@)?(localhost|127\.0\.0\.1)(:\d+)?(/|$)`)
 	// ownAddress matches the variables that hold an application's own URL.
-	ownAddress = regexp.MustCompile(`^((\w+_)?(APP|SITE)_URL|(NEXTAUTH|BETTER_AUTH|BASE|PUBLIC|ROOT)_URL|ORIGIN)$`)
+	ownAddress = regexp.MustCompile(`^((VITE_|(NEXT_|NUXT_)?PUBLIC_)?(APP|SITE)_URL|(NEXTAUTH|BETTER_AUTH|PUBLIC|ROOT)_URL|ORIGIN)$`)
+	plainPath  = regexp.MustCompile(`^[\w/-]*$`)
 )
 
 const maxListedVariables = 8
@@ -28,12 +31,13 @@ func (p *proposal) useRouteForLocalAddresses(module *schema.Module, o Options) {
 		if !ownAddress.MatchString(name) || !localURL.MatchString(o.Variables[name]) || !schema.HasRoutes(module.Resources) {
 			continue
 		}
+		if !plainPath.MatchString(localURL.ReplaceAllString(o.Variables[name], "")) { // a query may be secret, and module.json is committed
+			continue
+		}
 		address := localURL.ReplaceAllString(o.Variables[name], "$${route.url}$4")
 		setEnvEverywhere(module, name, address)
-		for _, artifact := range module.Artifacts {
-			if artifact.Args[name] != "" {
-				artifact.Args[name] = address
-			}
+		if module.BuildVariables != nil && buildrules.IsPublicVariable(name) {
+			module.Artifacts[module.Resources[0].Artifact].Args[name] = address
 		}
 		p.addDecision("%s names localhost, so it gets the module's address instead", name)
 	}
@@ -51,9 +55,9 @@ func setEnvEverywhere(module *schema.Module, name, value string) {
 	}
 }
 
-// undoesModule reports whether a variable of the config would replace one that module.json sets for production: a mode, the
+// overridesProductionValue reports whether a variable of the config would replace one that module.json sets for production: a mode, the
 // destination of logs, or the place of data.
-func (p *proposal) undoesModule(name string) bool {
+func (p *proposal) overridesProductionValue(name string) bool {
 	return slices.ContainsFunc(p.Module.Resources, func(r schema.Resource) bool {
 		own, given := r.Env[name], p.Config[name]
 		isInVolume := func(value string) bool {
@@ -69,16 +73,11 @@ func (p *proposal) undoesModule(name string) bool {
 
 // flagDevelopmentValues points out the variables that look like a developer's. It prints no value.
 func (p *proposal) flagDevelopmentValues() {
-	values := map[string]string{}
-	for _, artifact := range p.Module.Artifacts {
-		maps.Copy(values, artifact.Args)
-	}
-	maps.Copy(values, p.Config)
 	var modes, addresses []string
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		if developmentSetting.MatchString(name + "=" + values[name]) {
+	for _, name := range slices.Sorted(maps.Keys(p.Config)) {
+		if developmentSetting.MatchString(name + "=" + p.Config[name]) {
 			modes = append(modes, name)
-		} else if localURL.MatchString(values[name]) {
+		} else if localURL.MatchString(p.Config[name]) {
 			addresses = append(addresses, name)
 		}
 	}
@@ -119,4 +118,21 @@ func withRailsKey(o Options) map[string]string {
 	variables := map[string]string{scaffold.RailsKeyVariable: strings.TrimSpace(string(key))}
 	maps.Copy(variables, o.Variables)
 	return variables
+}
+
+// describeBuildVariables names the variables that a build may publish.
+func (p *proposal) describeBuildVariables() {
+	public := slices.DeleteFunc(slices.Sorted(maps.Keys(p.Config)), func(name string) bool { return !buildrules.IsPublicVariable(name) })
+	if p.Module.BuildVariables != nil && len(public) > 0 {
+		p.Notes = append(p.Notes, "the build gets these, and may show them to visitors: "+strings.Join(public, ", "))
+	}
+}
+
+func isPublicBuildArg(v composefile.Variable) bool {
+	return v.NamesArg && buildrules.IsPublicVariable(v.Name)
+}
+
+// comesFromConfig reports whether the config sets a use of a Compose variable.
+func comesFromConfig(module *schema.Module, v composefile.Variable) bool {
+	return v.Use == composefile.UseRunTime || (module.BuildVariables != nil && isPublicBuildArg(v))
 }

@@ -40,7 +40,7 @@ func (p *project) mountImageVolumes(storage Storage) {
 // mountDataDirectory gives a volume to the directory of a SQLite database, or to the default of DATA_DIR. workingDir is
 // empty if unknown. isWritable reports whether the program could write to a new volume at a path.
 func (p *project) mountDataDirectory(source, workingDir string, isWritable func(dir string) bool) {
-	if p.framework.port != 0 && !p.framework.library {
+	if p.framework.sqlite != nil && !p.ownImage { // the row moves the database
 		return
 	}
 	var dir string

@@ -61,9 +61,10 @@ func (p *project) copyInstructions() string {
 
 // argInstructions pass the public variables to the steps that follow.
 func (p *project) argInstructions() (lines []string) {
-	p.addPublicBuildArgs()
-	for _, name := range slices.Sorted(maps.Keys(p.buildArgs)) {
-		if name != MemberArg {
+	names := slices.AppendSeq(slices.AppendSeq(p.exampleVariables(), maps.Keys(p.options.Variables)), maps.Keys(p.buildArgs))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if buildrules.IsPublicVariable(name) || (p.buildArgs[name] != "" && name != MemberArg) {
 			lines = append(lines, "ARG "+name)
 		}
 	}
@@ -201,7 +202,7 @@ func (p *project) phpExtensionInstructions() []string {
 	if required["ext-gd"] != "" {
 		install = "docker-php-ext-configure gd --with-jpeg && " + install
 	}
-	if required["ext-redis"] != "" || slices.Contains(p.options.Databases, "redis") {
+	if required["ext-redis"] != "" || slices.Contains(slices.Concat(p.options.Databases, p.platform.databases), "redis") {
 		install += " && pecl install redis && docker-php-ext-enable redis"
 	}
 	return []string{fmt.Sprintf(aptInstall, packages), "RUN " + install}

@@ -87,7 +87,7 @@ func frameworks() []framework {
 		},
 		{
 			name: "Flask", language: buildrules.Python, dependencies: []string{"flask", "flask-sqlalchemy"}, port: defaultPort, library: true,
-			secrets: variables{"SECRET_KEY": "hex:64"}, env: variables{"FORWARDED_ALLOW_IPS": "*"}, prepare: (*project).prepareFlask,
+			secrets: variables{"SECRET_KEY": "hex:64"}, env: variables{"FORWARDED_ALLOW_IPS": "*", "FLASK_DEBUG": "0"}, prepare: (*project).prepareFlask,
 			databases: map[string]variables{"redis": {"RQ_REDIS_URL": "${provision.redis.url}"}},
 		},
 		{

@@ -8,7 +8,7 @@ from PROJECT_SETTINGS import *  # noqa: F403
 
 _own = dict(globals())
 
-DEBUG = os.environ.get("DJANGO_DEBUG", os.environ.get("DEBUG", "")).lower() in ("1", "true")
+DEBUG = any(os.environ.get(name, "").lower() in ("1", "true") for name in ("DEBUG", "DJANGO_DEBUG"))
 
 if (_own.get("SECRET_KEY") or "django-insecure").startswith("django-insecure"):
     SECRET_KEY = os.environ["DJANGO_SECRET_KEY"]

@@ -14,11 +14,15 @@ var (
 	remoteStorage  = regexp.MustCompile(`active_storage\.service = :(amazon|google|microsoft|s3)`)
 )
 
+func (p *project) exampleVariables() []string {
+	examples := []string{".env.example", ".env.sample"}
+	return allGroups(exampleVariable, p.readCode(examples...)+p.top().readCode(examples...))
+}
+
 // readEnvExamples records the variables that the project expects, and generates its session secrets.
 func (p *project) readEnvExamples() {
 	p.Required = p.platform.required
-	examples := []string{".env.example", ".env.sample"}
-	for _, name := range allGroups(exampleVariable, p.readCode(examples...)+p.top().readCode(examples...)) {
+	for _, name := range p.exampleVariables() {
 		switch {
 		case slices.Contains(sessionSecrets, name) && !p.Static:
 			p.generateSecrets(variables{name: "hex:64"})
@@ -35,7 +39,7 @@ func (p *project) flagUnmetNeeds() {
 		p.addDecision("the project uses MongoDB, which the mesh does not provide; set its address, or run both from a Compose file")
 	}
 	if p.dependsOn("@t3-oss/env-nextjs", "@t3-oss/env-nuxt") && !p.ownImage {
-		p.addDecision("@t3-oss/env checks the server's variables during the build, which does not get them; use its option skipValidation")
+		p.addDecision(`@t3-oss/env checks the server's variables during the build; list them under "build-variables" in module.json, or use skipValidation`)
 	}
 	if strings.Contains(p.startCommand, "litefs") {
 		p.addDecision("%s starts LiteFS, which needs FUSE and usually Fly.io's Consul; start the server directly instead", p.From)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // nodePackage is the part of package.json that shows what kind of project it is.
@@ -95,11 +96,13 @@ func (p *project) nodeStartCommand(pkg nodePackage) string {
 	return p.framework.start
 }
 
-// addPublicBuildArgs gives the build script the variables that its framework compiles into public pages.
-func (p *project) addPublicBuildArgs() {
-	for name, value := range p.options.Variables {
-		if buildrules.IsPublicVariable(name) && p.readNodePackage().Scripts["build"] != "" {
-			p.buildArgs[name] = value
-		}
+var publicArg = regexp.MustCompile(`(?im)^\s*ARG\s+(\w+)`)
+
+// enableBuildVariables lets a build read the config if it has a build script, or a Dockerfile that declares a public variable.
+func (p *project) enableBuildVariables() {
+	declares := p.ownImage && slices.ContainsFunc(allGroups(publicArg, p.readFileStart(p.From)), buildrules.IsPublicVariable)
+	runsScripts := p.artifact.Kind == schema.KindImage || p.artifact.Language == buildrules.Node || p.Static
+	if declares || (runsScripts && p.readNodePackage().Scripts["build"] != "") {
+		p.Module.BuildVariables = []string{}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -58,7 +59,10 @@ func (p *project) readFlyConfig() error {
 	if err := toml.Unmarshal([]byte(p.readFileStart(file)), &fly); err != nil {
 		return fmt.Errorf("read %s: %w; correct or remove the file", file, err)
 	}
-	p.platform.dockerfile, p.platform.volumes = strings.TrimLeft(cmp.Or(texts(fly["build"], "dockerfile")...), "./"), texts(fly["mounts"], "destination")
+	p.platform.dockerfile, p.platform.volumes = path.Join("/", cmp.Or(texts(fly["build"], "dockerfile")...))[1:], texts(fly["mounts"], "destination")
+	if unused := unusedFlyKeys(fly); len(unused) > 0 {
+		p.addDecision("not taken from %s: %s; add what you need to module.json", file, strings.Join(unused, ", "))
+	}
 	for _, env := range tables(fly["env"]) {
 		for name, value := range env {
 			p.platform.env[name] = strings.ReplaceAll(schema.Escape(fmt.Sprint(value)), fmt.Sprint(fly["app"], ".fly.dev"), routeHost)
@@ -90,14 +94,29 @@ func (p *project) readFlyConfig() error {
 	return nil
 }
 
+// unusedFlyKeys lists the keys that change what is built or served, and that a draft does not read.
+func unusedFlyKeys(fly map[string]any) (unused []string) {
+	for key := range strings.FieldsSeq(`build.args build.build-target build.image build.buildpacks build.ignorefile mounts.processes files.guest_path
+		statics.guest_path experimental.cmd experimental.entrypoint experimental.exec`) {
+		if table, name, _ := strings.Cut(key, "."); texts(fly[table], name) != nil {
+			unused = append(unused, key)
+		}
+	}
+	if len(tables(fly["http_service"]))+len(tables(fly["services"])) > 1 {
+		unused = append(unused, "further services")
+	}
+	return unused
+}
+
 var herokuAddons = variables{"heroku-postgresql": "postgresql", "heroku-redis": "redis", "rediscloud": "redis", "jawsdb": "mysql", "cleardb": "mysql"}
 
 func (p *project) readAppJSON() {
 	var app struct {
-		Env       map[string]any
-		Addons    []any
-		Scripts   struct{ Postdeploy string }
-		Formation map[string]struct{ Quantity *int }
+		Env        map[string]any
+		Buildpacks []any
+		Addons     []any
+		Scripts    struct{ Postdeploy string }
+		Formation  map[string]struct{ Quantity *int }
 	}
 	_ = json.Unmarshal([]byte(p.readFileStart("app.json")), &app) // other tools use this name too
 	for _, name := range slices.Sorted(maps.Keys(app.Env)) {
@@ -120,10 +139,17 @@ func (p *project) readAppJSON() {
 			p.addDecision("app.json asks for the add-on %.60q, which the mesh does not provide; set its variables yourself", name)
 		}
 	}
-	for name, each := range p.processes {
-		if count := app.Formation[name].Quantity; count != nil && *count == 0 {
+	if len(app.Buildpacks) > 1 {
+		p.addDecision("the buildpacks of app.json are not used; install what they add in a Dockerfile")
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.processes)) {
+		switch each, count := p.processes[name], app.Formation[name].Quantity; {
+		case count == nil:
+		case *count == 0:
 			each.manual = true
 			p.processes[name] = each
+		case *count > 1:
+			p.addDecision("app.json asks for %d of %s, but each node runs one; mesh scale adds nodes", *count, name)
 		}
 	}
 	if command := app.Scripts.Postdeploy; command != "" {

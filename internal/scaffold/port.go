@@ -80,6 +80,7 @@ func (p *project) detectServer(command, source string) listener {
 // assumes the default port. It sets PORT unless the port is fixed.
 func (p *project) detectListener(command, source string) listener {
 	port := firstMatchingPort(command, commandPort)
+	given := parsePortOrZero(p.options.Variables["PORT"]) // a developer's, which yields to any that is declared
 	fromCommand := port != 0 || readsPort.MatchString(command)
 	l := listener{protocol: detectProtocol(command + "\n" + source)}
 	l.loopback = !fromCommand && (loopback.MatchString(source) || usesFastifyDefaultHost(source))
@@ -89,13 +90,13 @@ func (p *project) detectListener(command, source string) listener {
 		p.setPortVariable(port)
 	case port != 0:
 	case fromCommand || readsPort.MatchString(source):
-		port = cmp.Or(firstMatchingPort(command+"\n"+source, portFallback), p.framework.port, defaultPort)
+		port = cmp.Or(given, firstMatchingPort(command+"\n"+source, portFallback), p.framework.port, defaultPort)
 		p.setPortVariable(port)
 	default:
 		port = firstMatchingPort(withoutBacklogs(source), sourcePorts...)
 	}
 	if port == 0 {
-		port, l.guessed, l.loopback = cmp.Or(p.framework.port, defaultPort), p.framework.port == 0, false
+		port, l.guessed, l.loopback = cmp.Or(given, p.framework.port, defaultPort), given+p.framework.port == 0, false
 		p.setPortVariable(port)
 	}
 	l.ports = []schema.Port{{Container: port}}

@@ -58,7 +58,9 @@ func (p *project) prepareRails() error {
 	switch credentials := p.glob("config/credentials/production.yml.enc", "config/credentials.yml.enc"); {
 	case credentials == nil:
 	case p.options.Variables[RailsKeyVariable] != "":
-		row.secrets = nil // the credentials have the secret key
+		if !strings.Contains(credentials[0], "production") { // only the general file always has the secret key
+			row.secrets = nil
+		}
 	default:
 		p.addDecision("%s cannot be read without its key; if the application needs it, add %s to the variables", credentials[0], RailsKeyVariable)
 	}
@@ -68,7 +70,8 @@ func (p *project) prepareRails() error {
 	if railsOldDatabase.MatchString(database) { // a volume at db/ would hide new migrations
 		row.sqlite = variables{"DATABASE_URL": "sqlite3:" + dataDirectory + "/production.sqlite3"}
 	}
-	if !p.dependsOn("sqlite3") && !strings.Contains(p.readCode("config/environments/production.rb"), "active_storage.service = :local") {
+	storesUploads := strings.Contains(p.readCode("config/storage.yml"), "Disk") && !remoteStorage.MatchString(p.readCode("config/environments/production.rb"))
+	if !p.dependsOn("sqlite3") && !storesUploads {
 		row.data = nil
 	}
 	if p.dependsOn("solid-queue") && len(p.otherContainers()) == 0 {

@@ -186,6 +186,7 @@ func (p *project) reconcileProcessesWithImage() error {
 		p.addWarning("the image's start command runs the Procfile's processes")
 	case web.command == "" && len(p.container.Routes)+len(p.container.Ports) == 0 && len(p.otherContainers()) > 0:
 		name := p.otherContainers()[0] // the image is a worker, which must not run twice
+		p.addDecision("found no port, so the Procfile's %s replaces the image's start command; for a web server too, use %s", name, p.options.portLabel())
 		defer delete(p.processes, name)
 		return p.setCommand(&p.container, p.processes[name])
 	case web.command == "":

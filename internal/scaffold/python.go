@@ -51,7 +51,8 @@ func (p *project) prepareDjango() error {
 		return nil
 	}
 	file := path.Join(path.Dir(manage), strings.ReplaceAll(module, ".", "/"))
-	if production := p.glob(path.Dir(file)+"/prod.py", path.Dir(file)+"/production.py"); production != nil && path.Base(file) != "settings" {
+	isDevelopment := slices.Contains([]string{"dev", "development", "local", "base"}, path.Base(file))
+	if production := p.glob(path.Dir(file)+"/prod.py", path.Dir(file)+"/production.py"); production != nil && isDevelopment {
 		module = pythonModule(production[0])
 	}
 	if name := DjangoSettingsModule + ".py"; !p.hasFile(name) {
@@ -59,7 +60,8 @@ func (p *project) prepareDjango() error {
 		p.addWarning("%s extends %s: it turns DEBUG off, accepts the module's host names, sets the database and serves the static files", name, module)
 	}
 	row, settings := &p.framework, p.readCode(path.Dir(file)+"/*.py", file+"/*.py")
-	row.env, row.migration = variables{"DJANGO_SETTINGS_MODULE": DjangoSettingsModule, "MESH_HOST": routeHost}, strings.Replace(row.migration, "manage.py", manage, 1)
+	row.env = variables{"DJANGO_SETTINGS_MODULE": DjangoSettingsModule, "MESH_HOST": routeHost, "DEBUG": "0", "DJANGO_DEBUG": "0"}
+	row.migration = strings.Replace(row.migration, "manage.py", manage, 1)
 	if strings.Contains(settings, "django.contrib.staticfiles") {
 		p.beforeStart = "python3 " + manage + " collectstatic --noinput && "
 	}

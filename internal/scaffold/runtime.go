@@ -19,6 +19,7 @@ func (p *project) configureRuntime() error {
 		p.Framework = p.framework.name
 	}
 	p.readEnvExamples()
+	p.enableBuildVariables()
 	if p.Static {
 		if names := slices.Sorted(maps.Keys(p.processes)); len(names) > 0 {
 			return fmt.Errorf("%s: a static site cannot run the process %s; remove it, or add a Dockerfile", p.processes[names[0]].file, names[0])
@@ -29,6 +30,9 @@ func (p *project) configureRuntime() error {
 		if err := p.reconcileProcessesWithImage(); err != nil {
 			return err
 		}
+	}
+	if p.artifact.Language == buildrules.Node && p.options.Variables["NODE_ENV"] != "" { // so that a developer's value is not stored
+		setEnv(&p.container, "NODE_ENV", "production")
 	}
 	p.setVariables(p.framework.env)
 	p.setVariables(p.platform.env)
@@ -103,7 +107,7 @@ var (
 	// remoteHost matches a host name or URL with a domain, unlike localhost and the name of a Compose service.
 	remoteHost       = regexp.MustCompile(`^([\w+]+://(.*@)?)?[\w-]+(\.[\w-]+)+(:\d+)?([/?]|$)`)
 	databaseVariable = regexp.MustCompile(`(DATABASE|DB|^PG|POSTGRES(QL)?|MYSQL)_?(URL|URI|HOST)$`)
-	migrates         = regexp.MustCompile(`migrat|db:prepare|db (upgrade|push)|alembic upgrade`)
+	migrates         = regexp.MustCompile(`\b(migrate|migrations?:(run|up)|db:prepare|db (upgrade|push)|alembic upgrade)\b`)
 )
 
 // namesOwnServer reports whether the given variables lead to a server on another machine.
@@ -148,6 +152,9 @@ func (p *project) configureDatabases() {
 	}
 	switch {
 	case chosen != "":
+		if slices.Contains(p.Databases, chosen) {
+			p.addDecision("the project gets a new, empty %s database; for an existing one, add DATABASE_URL to the variables", chosen)
+		}
 		if p.framework.migration != "" && p.framework.databases == nil && !slices.Contains(declared, chosen) {
 			p.addDecision("the project declares no driver for %s; add one to its dependencies", chosen)
 		}
@@ -158,6 +165,8 @@ func (p *project) configureDatabases() {
 		p.addWarning("its SQLite database is in %s, and starts empty", dataDirectory)
 	case len(declared) > 0 && declared[0] != "sqlite":
 		p.Suggested = append(p.Suggested, declared[0])
+	case slices.Contains(declared, "sqlite") && len(p.container.Mounts) == 0:
+		p.addDecision("the project uses SQLite, but has no volume; add one for the file's directory with mesh volume add")
 	case p.migrationCommand() != "" && (p.framework.library || len(p.container.Mounts) == 0):
 		p.addDecision("the project has migrations, but no database server; provide one, or check that its SQLite file is in a volume")
 	}
@@ -184,11 +193,14 @@ func (p *project) migrationCommand() string {
 // configureMigration adds a release process, unless the project migrates in its own way.
 func (p *project) configureMigration() {
 	command, pkg := p.migrationCommand(), p.readNodePackage()
+	atStart := migrates.FindString(p.withScripts(p.startCommand))
 	if migrates.MatchString(pkg.script("build")) {
 		p.addDecision(`the script "build" migrates the database, which a build cannot reach; move that to a Procfile's release line`)
 	}
 	switch {
-	case p.processes[releaseProcess].command != "", migrates.MatchString(p.withScripts(p.startCommand)):
+	case p.processes[releaseProcess].command != "":
+	case atStart != "":
+		p.addWarning("the start command seems to run %q, so there is no release job", atStart)
 	case command == "":
 		if p.artifact.Language == buildrules.Node && slices.ContainsFunc(slices.Collect(maps.Keys(pkg.Scripts)), migrates.MatchString) {
 			p.addDecision("package.json has a migration script, which nothing runs; name it in a Procfile's release line")

@@ -179,7 +179,7 @@ var otherSources = map[string]string{
 }
 
 func (p *project) configureArtifactFromProjectFiles() error {
-	if found := p.glob("Dockerfile", "Containerfile", "dockerfile", p.platform.dockerfile); found != nil {
+	if found := p.glob(p.platform.dockerfile, "Dockerfile", "Containerfile", "dockerfile"); found != nil {
 		return p.configureRootDockerfile(found[0])
 	}
 	if p.configureOnlyDockerfile() {
@@ -234,9 +234,6 @@ func (p *project) configureBundleOrSite() error {
 	}
 	if language == buildrules.Go || p.Tentative { // go.mod needs no field, and plain files no toolchain
 		return nil
-	}
-	if language == buildrules.Node {
-		p.addPublicBuildArgs()
 	}
 	p.artifact.DefaultVersion, err = p.chooseVersion(language)
 	return err
