@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -32,6 +33,7 @@ const (
 // keepUnderPressure returns the number of manifests per module that a node's disk has room for, or 0 if nothing is urgent.
 func keepUnderPressure(report schema.Report) int {
 	status, _ := pressure.FromInventory(report.Inventory)
+	status.Disks = slices.DeleteFunc(status.Disks, func(d pressure.Disk) bool { return d.EngineOnly })
 	isRegistry := func(r schema.ResourceStatus) bool { return r.ID == "registry/server" || r.ID == "foundation/registry" }
 	switch disk := status.WorstDisk(); {
 	case disk.Level == pressure.Normal, disk.Free > ampleSpace, !slices.ContainsFunc(report.Resources, isRegistry):
@@ -88,10 +90,26 @@ FROM mesh.retentions WHERE asked_by = '' AND grace = interval '0'`, relieveInter
 	return slices.ContainsFunc(built, func(module string) bool { return !Building(building, module) }), err
 }
 
+// restartGracePeriods runs after a restore of the mesh, because content may have been needed again since the backup.
+func restartGracePeriods(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
+	if _, err := tx.Exec(ctx, `WITH runs AS (DELETE FROM mesh.retentions WHERE asked_by = '') DELETE FROM mesh.unneeded`); err != nil {
+		return fmt.Errorf("restart the grace periods of registry content: %w", err)
+	}
+	return nil
+}
+
 // confirmPlan starts the deletions of a run that the controller has started. A plan that is out of date is left to the next run.
 func (s *retentionStep) confirmPlan(ctx context.Context) error {
 	return s.Tx(ctx, func(tx pgx.Tx) error {
-		err := startDeletion(ctx, s.Context, tx, s.ID)
+		// After a restore of the mesh, only a node's report shows that it runs a build that is newer than the backup.
+		silent, err := inventory.SilentSinceRestore(ctx, tx)
+		if err != nil {
+			return err
+		}
+		if len(silent) > 0 {
+			return s.setState(ctx, tx, api.RetentionDone, nil)
+		}
+		err = startDeletion(ctx, s.Context, tx, s.ID)
 		if _, refused := errors.AsType[*api.Error](err); refused {
 			return s.setState(ctx, tx, api.RetentionDone, nil)
 		}

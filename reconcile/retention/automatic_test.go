@@ -45,9 +45,15 @@ func TestAutomaticRetentionFollowsTheDiskAndKeepsRollbacks(t *testing.T) {
 	l.expectPullable(slices.Concat(web[:2], web[3:])...)
 
 	l.execSQL(`DELETE FROM mesh.unneeded`)
+	l.execSQL(`UPDATE mesh.reports SET body = '{"inventory": {"restored": true}}'`)
 	status, _ := json.Marshal(pressure.Status{Disks: []pressure.Disk{{Level: pressure.Low, Used: 9 << 30, Free: 1 << 30}}})
 	report := schema.Report{Resources: []schema.ResourceStatus{{ID: "registry/server"}}, Inventory: map[string]json.RawMessage{pressure.InventoryKey: status}}
 	handle := retention.New(retention.Config{Automatic: true}).Extension().StatusHandlers[0]
+	l.transact(func(tx pgx.Tx) error { return handle(t.Context(), l.host.Context(), tx, report) })
+	l.awaitRun("keep = 2")
+	l.expectPullable(web[3]) // n1 has not reported since a restore
+
+	l.execSQL(`WITH runs AS (DELETE FROM mesh.retentions) UPDATE mesh.reports SET body = '{}'`)
 	l.transact(func(tx pgx.Tx) error { return handle(t.Context(), l.host.Context(), tx, report) })
 	l.awaitRun("keep = 2 AND (freed->>'bytes')::bigint > 0")
 	l.expectDeleted(web[2:6]...)

@@ -67,7 +67,8 @@ func (r *Retention) Extension() extension.Extension {
 			{Name: workRetain, ShardBy: extension.ShardNone, Run: r.advanceRetentionRun},
 			{Name: workRelieve, ShardBy: extension.ShardNone, Run: r.startRelief},
 		},
-		SelfCheck: checkLastRegistryCleanup,
+		SelfCheck:    checkLastRegistryCleanup,
+		AfterRestore: restartGracePeriods,
 	}
 	if r.config.Automatic {
 		e.StatusHandlers = []extension.StatusHandler{queueRelief}

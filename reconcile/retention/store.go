@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// maxStoredRuns is the number of retention runs kept in the database.
+// maxStoredRuns is the number of retention runs kept in the database, for operators and for the controller each.
 const maxStoredRuns = 10
 
 // createRetentionRun stores a new retention run, queues its scan and prunes old runs.
@@ -24,8 +24,8 @@ func createRetentionRun(ctx context.Context, c *extension.Context, tx pgx.Tx, by
 		id, in.Keep, secondsToDuration(in.Grace), in.Carried, by)
 	if err == nil {
 		_, err = tx.Exec(ctx, `
-DELETE FROM mesh.retentions WHERE state NOT IN ('deleting', 'collecting') AND
-  id NOT IN (SELECT id FROM mesh.retentions ORDER BY asked_at DESC, id LIMIT $1)`, maxStoredRuns)
+DELETE FROM mesh.retentions WHERE state NOT IN ('deleting', 'collecting') AND (asked_by = '') = $2 AND
+  id NOT IN (SELECT id FROM mesh.retentions WHERE (asked_by = '') = $2 ORDER BY asked_at DESC, id LIMIT $1)`, maxStoredRuns, by == "")
 	}
 	if err != nil {
 		return "", fmt.Errorf("create retention run: %w", err)

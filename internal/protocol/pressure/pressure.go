@@ -51,6 +51,8 @@ type Disk struct {
 	Free      int64      `json:"free"`                // for users other than root
 	Largest   []Consumer `json:"largest,omitempty"`   // largest first
 	Suspended []string   `json:"suspended,omitempty"` // modules that were filling it
+	// EngineOnly is set for a separate disk of the container engine.
+	EngineOnly bool `json:"engineOnly,omitempty"`
 }
 
 // Consumer is a module's use of a disk or of memory.
@@ -81,7 +83,7 @@ func (d Disk) String() string {
 		largest = append(largest, c.String())
 	}
 	if len(largest) > 0 {
-		text += "; largest modules: " + strings.Join(largest, ", ")
+		text += "; largest: " + strings.Join(largest, ", ")
 	}
 	if len(d.Suspended) > 0 {
 		text += "; suspended for filling it: " + strings.Join(d.Suspended, ", ")
@@ -89,7 +91,7 @@ func (d Disk) String() string {
 	return text
 }
 
-// Kill records that the kernel killed a process for lack of memory.
+// Kill records that the kernel or the host killed a process for lack of memory.
 type Kill struct {
 	Time   time.Time `json:"time"`
 	Module string    `json:"module"`
