@@ -173,7 +173,8 @@ func (o *options) serveNode(ctx context.Context) error {
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	config.Succession, config.Protect = true, true
+	config.Succession = true
+	config.Protect = !config.LeaveDiskAndMemory && os.Getenv("MESH_HOST_PROTECT") != "off"
 	if config.Program, err = succession.Elect(o.layout().State); err != nil {
 		log.Error("failed to switch to the selected host binary", "error", err)
 	}

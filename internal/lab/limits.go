@@ -13,6 +13,14 @@ import (
 // JoinMemoryLimit is a shell command that puts the shell and its future children under the machine's memory limit.
 const JoinMemoryLimit = "echo $$ >/run/lab-cgroup"
 
+// environment lets a host hold a disk reserve and act on shortages only if the machine has its own disk and memory.
+func (m *Machine) environment() []string {
+	if exists(filepath.Join(m.dir, "disk")) {
+		return machineEnvironment()
+	}
+	return append(machineEnvironment(), "MESH_HOST_PROTECT=off")
+}
+
 // Limit reboots a new machine as a small one. /srv, /tmp, /var/tmp and the engine's data then share an empty ext4 file system of
 // the given size. The memory limit covers the containers and everything that starts at boot, but not BuildKit's steps.
 func (m *Machine) Limit(ctx context.Context, diskBytes, memoryBytes int64) error {

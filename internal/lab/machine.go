@@ -128,7 +128,7 @@ func (m *Machine) startLocked(ctx context.Context) error {
 	}
 	init := exec.Command("/bin/sh", m.initScriptPath(), m.dir, m.Name, owned)
 	init.Stdout, init.Stderr = log, log
-	init.Env = machineEnvironment()
+	init.Env = m.environment()
 	init.SysProcAttr = &syscall.SysProcAttr{
 		Setsid:     true,
 		Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC,

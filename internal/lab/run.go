@@ -20,7 +20,7 @@ func (m *Machine) Command(ctx context.Context, program string, args ...string) *
 	if pid == 0 {
 		cmd.Err = m.notRunningError()
 	}
-	cmd.Env = machineEnvironment()
+	cmd.Env = m.environment()
 	// On cancellation, kill the whole process group. Killing only nsenter would leave the program, its child,
 	// running.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

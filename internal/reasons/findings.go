@@ -10,7 +10,7 @@ var Findings = Group{
 			"mesh why MODULE"},
 		{"module.degraded", "a module serves, but a replica keeps crashing, is unreachable or has no node", "mesh why MODULE"},
 		{"node.disk", "a node's disk is 80% full, or has no space left", "mesh node prune NODE, or delete files of the module that is named"},
-		{"node.memory", "the kernel killed a module's process for lack of memory in the last day", "set or adjust the module's memory limit"},
+		{"node.memory", "a module's process was killed for lack of memory in the last day", "set or adjust the module's memory limit"},
 		{"delivery.outcome", "error: a push failed", "mesh why MODULE NODE"},
 		{"delivery.failing", "error: a resource is unhealthy", "mesh node show NODE"},
 		{"delivery.silent", "a node has not reported for 90 seconds; hosts send a heartbeat every 15",

@@ -44,12 +44,12 @@ func diskFinding(node string, disk pressure.Disk) api.Finding {
 }
 
 func memoryFinding(node string, kill pressure.Kill) api.Finding {
-	message := fmt.Sprintf("node %s: the kernel killed a process of %s for lack of memory at %s", node, kill.Module, kill.Time.UTC().Format(time.RFC3339))
+	message := fmt.Sprintf("node %s killed a process of %s for lack of memory at %s", node, kill.Module, kill.Time.UTC().Format(time.RFC3339))
 	module := kill.Module
 	if kill.Limit > 0 {
 		message += "; its limit is " + units.BytesSize(float64(kill.Limit))
 	} else if kill.Largest.Module != "" {
-		message, module = message+"; the largest application was "+kill.Largest.String(), kill.Largest.Module
+		message, module = message+"; the largest module was "+kill.Largest.String(), kill.Largest.Module
 	}
 	return api.Finding{
 		Check: "node.memory", Severity: extension.SeverityWarning, Message: message,

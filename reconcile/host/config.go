@@ -41,6 +41,8 @@ type Config struct {
 	Refuse []string `json:"refuse,omitempty"`
 	// LeaveFirewall stops the host from adding any rules, also those that close the node's internal ports.
 	LeaveFirewall bool `json:"leaveFirewall,omitempty"`
+	// LeaveDiskAndMemory stops mesh-host from setting Protect.
+	LeaveDiskAndMemory bool `json:"leaveDiskAndMemory,omitempty"`
 
 	Version string `json:"-"`
 	// Program identifies the running binary, as returned by [succession.Elect].
@@ -49,7 +51,7 @@ type Config struct {
 	// caller must then start the new host binary.
 	Program    succession.Program `json:"-"`
 	Succession bool               `json:"-"`
-	// Protect makes [Host.Run] hold a disk reserve, clean up under pressure and report shortages. mesh-host sets it.
+	// Protect makes [Host.Run] hold a disk reserve, and act on shortages of disk space and memory.
 	Protect bool `json:"-"`
 	// Fault, if set, is called at every fault injection [Point]. Tests use it to kill the process at that
 	// point.

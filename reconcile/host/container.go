@@ -153,7 +153,7 @@ func (u *moduleUpdate) suspend(ctx context.Context, c engine.Container) error {
 	}
 	// Clear the old container's restart policy first, or an engine restart would start it alongside its
 	// replacement.
-	if err := errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.engine.Stop(ctx, c.ID)); err != nil {
+	if err := errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.stopContainer(ctx, c.ID)); err != nil {
 		return err
 	}
 	u.suspended.Store(c.ID, true)
@@ -166,7 +166,7 @@ func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Cont
 	u.drainContainer(ctx, c)
 	unproven := u.snapshot.unproven[c.Resource()] == c.Labels[engine.LabelSpec] && c.Labels[engine.LabelRestart] != "no"
 	if c.Running() && (!unproven || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Writable })) {
-		_ = u.engine.Stop(ctx, c.ID) // if this fails, Remove kills the container
+		_ = u.stopContainer(ctx, c.ID) // if this fails, Remove kills the container
 	}
 	return u.saveDataAndRemove(ctx, c)
 }

@@ -23,7 +23,9 @@ import (
 )
 
 const (
-	reserveFile = "disk-reserve"
+	reserveFile         = "disk-reserve"
+	diskStateFile       = "disk.json"
+	engineDiskStateFile = "engine-disk.json"
 	// cleanUpTimeout bounds each step of a clean-up. On a full disk, the engine or a reconcile pass may hang.
 	cleanUpTimeout = time.Minute
 )
@@ -32,9 +34,10 @@ const (
 type protection struct {
 	suspended sync.Map // maps a container's ID to the start time of the run that was suspended
 
-	mu     sync.Mutex
-	guards []*diskguard.Guard
-	kills  []pressure.Kill
+	mu        sync.Mutex
+	guards    []*diskguard.Guard
+	kills     []pressure.Kill
+	workloads map[string]usage.Workload // a recent copy of Host.workloads
 }
 
 func (p *protection) diskGuards() []*diskguard.Guard {
@@ -46,16 +49,22 @@ func (p *protection) diskGuards() []*diskguard.Guard {
 // startProtection watches memory, the disk of the host's state and the engine's disk, until ctx is done.
 func (h *Host) startProtection(ctx context.Context, running *sync.WaitGroup) {
 	if !h.cfg.Protect {
+		for _, name := range []string{diskStateFile, engineDiskStateFile} {
+			diskguard.New(diskguard.Config{StateFile: h.layout.statePath(name), Machine: guardedMachine{h}, Log: h.log}).ResumeAll()
+			_ = os.Remove(h.layout.statePath(name))
+		}
+		_ = os.Remove(h.layout.statePath(reserveFile))
 		return
 	}
 	guard := h.addStateDiskGuard()
 	running.Go(func() { guard.Run(ctx) })
 	running.Go(func() { h.guardEngineDisk(ctx) })
 	running.Go(func() { h.watchMemory(ctx) })
+	running.Go(func() { h.newMemoryGuard().Run(ctx) })
 }
 
 func (h *Host) addStateDiskGuard() *diskguard.Guard {
-	return h.addDiskGuard(diskguard.Config{Dir: h.layout.State, ReserveFile: h.layout.statePath(reserveFile), StateFile: h.layout.statePath("disk.json")})
+	return h.addDiskGuard(diskguard.Config{Dir: h.layout.State, ReserveFile: h.layout.statePath(reserveFile), StateFile: h.layout.statePath(diskStateFile)})
 }
 
 func (h *Host) addDiskGuard(config diskguard.Config) *diskguard.Guard {
@@ -77,7 +86,7 @@ func (h *Host) guardEngineDisk(ctx context.Context) {
 		return
 	}
 	if size := diskguard.ReadSpace(dir).Total; size > 0 && size != diskguard.ReadSpace(h.layout.State).Total {
-		h.addDiskGuard(diskguard.Config{Dir: dir, StateFile: h.layout.statePath("engine-disk.json")}).Run(ctx)
+		h.addDiskGuard(diskguard.Config{Dir: dir, StateFile: h.layout.statePath(engineDiskStateFile)}).Run(ctx)
 	}
 }
 
@@ -87,8 +96,9 @@ func (h *Host) reportPressure(r *schema.Report) {
 		return
 	}
 	status := pressure.Status{Kills: h.protection.recentKills()}
-	for _, guard := range guards {
+	for i, guard := range guards {
 		if disk := guard.Status(); disk.Level != pressure.Normal || len(disk.Suspended) > 0 {
+			disk.EngineOnly = i > 0
 			status.Disks = append(status.Disks, disk)
 		}
 	}
@@ -100,6 +110,19 @@ func (h *Host) resumeModule(module string) {
 	for _, guard := range h.protection.diskGuards() {
 		guard.Resume(module)
 	}
+}
+
+func (h *Host) isSuspended(container string) bool {
+	_, suspended := h.protection.suspended.Load(container)
+	return suspended
+}
+
+// stopContainer lets a suspended container handle its stop signal.
+func (h *Host) stopContainer(ctx context.Context, id string) error {
+	if h.isSuspended(id) {
+		signalContainer(id, syscall.SIGCONT)
+	}
+	return h.engine.Stop(ctx, id)
 }
 
 // handlePrune also deletes the build cache. It reports the change in the disks' use, because engines count shared layers repeatedly.
@@ -190,6 +213,9 @@ func (m guardedMachine) StatusChanged() { trySignal(m.resultDue) }
 func (m guardedMachine) RunsServers() bool { return holdsServerData(m.currentDeclaration()) }
 
 func (m guardedMachine) DeleteImages(ctx context.Context) error {
+	if m.cfg.PruneSeconds < 0 {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 	defer cancel()
 	_, err := m.Prune(ctx)

@@ -123,7 +123,7 @@ func (p *reconcilePass) stopGatedContainers(ctx context.Context, gated map[strin
 	for _, c := range p.snapshot.allContainers() {
 		started := c.Running() || c.Status == "restarting"
 		if started && gated[schema.ModuleOf(c.Resource())] && c.Labels[engine.LabelRestart] == "always" {
-			stopping.Go(func() error { return errors.Join(p.engine.SetRestart(ctx, c.ID, "no"), p.engine.Stop(ctx, c.ID)) })
+			stopping.Go(func() error { return errors.Join(p.engine.SetRestart(ctx, c.ID, "no"), p.stopContainer(ctx, c.ID)) })
 		}
 	}
 	return errors.Join(p.snapshot.engineErr, stopping.Wait())

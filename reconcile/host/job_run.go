@@ -155,7 +155,7 @@ func (j *jobRun) supervise(ctx context.Context, c engine.Container) error {
 		state = api.JobCancelled
 	}
 	j.note(func(r *jobRecord) { r.StoppedAs = state })
-	return j.engine.Stop(ctx, c.ID)
+	return j.stopContainer(ctx, c.ID)
 }
 
 func (j *jobRun) exitStatus(ctx context.Context, c engine.Container) command.JobStatus {

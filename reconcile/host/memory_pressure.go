@@ -13,6 +13,8 @@ import (
 	"github.com/mesh-control/mesh/internal/clock"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/pressure"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/memoryguard"
 	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -42,6 +44,71 @@ func oomScore(module string) int {
 	return pressure.ApplicationOOMScore
 }
 
+func (h *Host) newMemoryGuard() memoryguard.Guard {
+	return memoryguard.Guard{
+		Capacity: func() (int64, string) {
+			capacity := readCapacity("", h.layout.State)
+			return capacity.Memory, capacity.limitedBy.MemoryCgroup
+		},
+		Owners: h.findProcessOwners,
+		Killed: func(module string, largest pressure.Consumer) {
+			h.recordKill(pressure.Kill{Module: module, Largest: largest})
+		},
+	}
+}
+
+// findProcessOwners returns the modules of those processes that are build steps, or belong to the node's applications.
+func (h *Host) findProcessOwners(ctx context.Context, processes []usage.Process) map[int]string {
+	owners := map[int]string{}
+	addCgroup := func(name, module string) {
+		for _, p := range processes {
+			if strings.Contains(p.Cgroups, name) {
+				owners[p.PID] = module
+			}
+		}
+	}
+	for id, w := range h.currentWorkloads() {
+		switch module := schema.ModuleOf(id); {
+		case id == "builder/buildkit":
+			addCgroup("/mesh-buildkit-", module)
+		case isServer(module):
+		case w.Container != "":
+			addCgroup(w.Container, module)
+		case w.PID > 1:
+			for _, pid := range usage.ProcessTree(os.DirFS("/"), w.PID) {
+				owners[pid] = module
+			}
+		}
+	}
+	// Only the engine knows jobs and new containers. It may have stalled already.
+	isUnknown := func(p usage.Process) bool { return p.Adjust == pressure.ApplicationOOMScore && owners[p.PID] == "" }
+	if h.engine != nil && slices.ContainsFunc(processes, isUnknown) {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		containers, _ := h.engine.List(ctx, h.ownerLabels())
+		for _, c := range containers {
+			if module := c.Labels[engine.LabelModule]; !isServer(module) {
+				addCgroup(c.ID, module)
+			}
+		}
+	}
+	return owners
+}
+
+// currentWorkloads does not wait for h.mu, whose holder may be writing to a stalled disk.
+func (h *Host) currentWorkloads() map[string]usage.Workload {
+	h.protection.mu.Lock()
+	defer h.protection.mu.Unlock()
+	return h.protection.workloads
+}
+
+func (h *Host) recordKill(kill pressure.Kill) {
+	kill.Time = clock.Now().UTC()
+	h.protection.addKill(kill)
+	h.log.Warn("a process was killed for lack of memory", "module", kill.Module)
+	trySignal(h.reportDue)
+}
+
 // memorySample is a workload's memory at one poll.
 type memorySample struct {
 	usage.Workload
@@ -57,6 +124,9 @@ func (h *Host) watchMemory(ctx context.Context) {
 		h.mu.Lock()
 		workloads := h.workloads
 		h.mu.Unlock()
+		h.protection.mu.Lock()
+		h.protection.workloads = workloads
+		h.protection.mu.Unlock()
 		current := map[string]memorySample{}
 		for id, w := range workloads {
 			current[id] = memorySample{w, usage.ReadMemory(root, w)}
@@ -97,9 +167,7 @@ func raiseOOMScore(w usage.Workload, score int) {
 
 func (h *Host) recordKills(ctx context.Context, previous, current map[string]memorySample) {
 	record := func(id string, w usage.Workload, largest pressure.Consumer) {
-		h.protection.addKill(pressure.Kill{Time: clock.Now().UTC(), Module: schema.ModuleOf(id), Limit: w.Limits.Memory, Largest: largest})
-		h.log.Warn("the kernel killed a process for lack of memory", "resource", id)
-		trySignal(h.reportDue)
+		h.recordKill(pressure.Kill{Module: schema.ModuleOf(id), Limit: w.Limits.Memory, Largest: largest})
 	}
 	largest := largestApplication(previous, current)
 	if largest.Bytes < readCapacity("", h.layout.State).Memory/4 { // the cause grew and died between two polls

@@ -151,7 +151,7 @@ func (m *containerMonitor) poll(ctx context.Context) time.Duration {
 		m.runCheck(ctx, c, check)
 	}
 	m.updateBackend(ctx, backend, c, check)
-	if m.process.needsRestart(check) {
+	if m.process.needsRestart(check) && !m.isSuspended(c.ID) {
 		m.restartUnhealthy(ctx, c, check)
 	}
 	return time.Until(m.process.nextCheck(check, m.waits.Recheck))

@@ -52,7 +52,7 @@ func TestLongHostSuspendsTheApplicationThatFillsItsDisk(t *testing.T) {
 		})
 	}
 	isStopped := func(id string) bool { return strings.Contains(n.readProcessFile(id, "status"), "T (stopped)") }
-	awaitDisk("largest modules: hog (41MiB)")
+	awaitDisk("largest: hog (41MiB)")
 	check(t, os.WriteFile(n.localPath("/state/uploads/new"), make([]byte, files.FreeSpace(n.layout.State)-256<<10), 0o600))
 	awaitDisk("suspended for filling it: hog")
 	testenv.Eventually(t, testenv.Timeout, "only hog is stopped", func() bool { return isStopped("hog/c") && !isStopped("mesh-redis/c") })

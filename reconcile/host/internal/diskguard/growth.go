@@ -56,7 +56,7 @@ func (m measurement) largest() (consumers []pressure.Consumer) {
 	return consumers[:min(len(consumers), maxConsumers)]
 }
 
-// history holds complete measurements, oldest first. Each is about right until the next.
+// history holds complete measurements, oldest first. Between two of them, the disk's use has changed little.
 type history []measurement
 
 func (h history) last() measurement {
@@ -79,7 +79,8 @@ func (h history) with(m measurement) history { return append(h[max(0, len(h)+1-m
 func (h history) culprits(now measurement, minimum int64) (modules []string) {
 	for module, size := range now.modules {
 		if slices.ContainsFunc(h, func(before measurement) bool {
-			return size-before.modules[module] >= max(minimum, (now.used-before.used)/3)
+			earlier, known := before.modules[module] // a new module may have brought its data
+			return known && size-earlier >= max(minimum, (now.used-before.used)/3)
 		}) {
 			modules = append(modules, module)
 		}

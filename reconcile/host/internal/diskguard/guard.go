@@ -134,6 +134,19 @@ func (g *Guard) Run(ctx context.Context) {
 	for g.check(ctx); backoff.Sleep(ctx, pollInterval); {
 		g.check(ctx)
 	}
+	g.mu.Lock()
+	unsaved := g.unsaved
+	g.mu.Unlock()
+	if unsaved { // the next host would not know of the suspensions
+		g.ResumeAll()
+	}
+}
+
+// ResumeAll ends all suspensions.
+func (g *Guard) ResumeAll() {
+	for _, module := range g.Status().Suspended {
+		g.Resume(module)
+	}
 }
 
 // Relieve does at once everything that [Guard.Run] would do about a full disk.
@@ -239,8 +252,8 @@ func (g *Guard) reviewSuspensions(ctx context.Context, space Space, reserveCompl
 	for module, s := range g.state.Suspended {
 		last := g.history.last()
 		shrunk := g.state.Level != pressure.Full && last.at.After(g.lastShortage) && last.modules[module] <= s.Bytes-space.floor()
-		roomy := space.Free > ampleSpace || (g.state.Level == pressure.Normal && reserveComplete)
-		if shrunk || roomy || !g.Machine.Suspend(ctx, s.Containers) {
+		hasRoom := reserveComplete && space.Free >= 12*space.floor()
+		if shrunk || hasRoom || !g.Machine.Suspend(ctx, s.Containers) {
 			g.resume(module)
 		}
 	}
