@@ -57,8 +57,7 @@ func (s *serverSetup) addNode(ctx context.Context) (err error) {
 func checkJoinable(machine server.State, fingerprint, name string, known api.Node) error {
 	joined := machine.JoinedNode.Name
 	sameAddress := slices.Contains(machine.Addresses, known.Address)
-	brokerPins := machine.JoinedNode.Broker.Fingerprint // the mesh's own, or none for an external broker
-	otherMesh := brokerPins != "" && !strings.Contains(brokerPins, fingerprint)
+	otherMesh := cmp.Or(machine.JoinedNode.Fingerprint, fingerprint) != fingerprint
 	switch {
 	case machine.Started:
 		return &exitError{code: exitFailed, message: "the server has a mesh of its own", hints: []string{"name the new server, not the first one"}}

@@ -35,7 +35,7 @@ func TestSetupJoinNeverReplacesAnotherMachine(t *testing.T) {
 	blank := server.State{Addresses: []string{"10.0.0.6"}}
 	joined := server.State{Addresses: blank.Addresses, JoinedNode: server.Node{Name: "n2"}}
 	foreign := joined
-	foreign.JoinedNode.Broker.Fingerprint = "theirs"
+	foreign.JoinedNode.Fingerprint = "theirs"
 	reported := api.Node{Name: "n2", Address: "10.0.0.6", LastReport: time.Now()}
 	for name, c := range map[string]struct {
 		machine server.State

@@ -14,7 +14,6 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/remote"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // Server is a machine on which the caller has logged in.
@@ -42,9 +41,10 @@ type State struct {
 
 // Node is part of a host's configuration.
 type Node struct {
-	Name    string            `json:"node"`
-	Address string            `json:"address"`
-	Broker  schema.Credential `json:"broker"`
+	Name    string `json:"node"`
+	Address string `json:"address"`
+	// Fingerprint identifies the node's mesh. It is empty unless that mesh has closed its internal ports.
+	Fingerprint string `json:"fingerprint"`
 }
 
 // exclusively makes a script wait for that of an earlier run, which can outlive its connection. Daemons must not inherit the lock.
@@ -62,7 +62,8 @@ value addresses "$(ip -4 -o address | awk '{ sub("/.*", "", $4); print $4 }')"
 value route "$(ip -4 route get 192.0.2.1 2>/dev/null | sed -n 's/.* src \([^ ]*\).*/\1/p')"
 [ ! -d "$1/genesis" ] || value started yes
 [ ! -e "$1/genesis/adopted.json" ] || value installed yes
-for file in "operator $1/operator.json" "first $1/node/state/config.json" "joined /var/lib/mesh/host/config.json"; do
+host=/var/lib/mesh/host
+for file in "operator $1/operator.json" "first $1/node/state/config.json" "joined $host/config.json" "policy $host/admission.json"; do
   [ ! -e "${file#* }" ] || value "${file%% *}" "$(cat "${file#* }")"
 done`
 
@@ -81,9 +82,9 @@ func (s *Server) Inspect(ctx context.Context) error {
 		return fmt.Errorf("%s runs %q, but a node needs Linux on amd64 or arm64", s.Host.Destination, values["system"])
 	}
 	_ = json.Unmarshal([]byte(values["operator"]), &s.Operator) // the caller reports a token that does not work
-	for name, node := range map[string]*Node{"first": &s.FirstNode, "joined": &s.JoinedNode} {
+	for name, node := range map[string]*Node{"first": &s.FirstNode, "joined": &s.JoinedNode, "policy": &s.JoinedNode} {
 		if err := json.Unmarshal([]byte(cmp.Or(values[name], "{}")), node); err != nil {
-			return fmt.Errorf("read the host's config.json on %s: %w", s.Host.Destination, err)
+			return fmt.Errorf("read the host's configuration on %s: %w", s.Host.Destination, err)
 		}
 	}
 	return nil
