@@ -100,7 +100,7 @@ func rolloutEventSubject(id string) extension.Resource {
 
 func startRollout(ctx context.Context, c *extension.MethodContext, in api.RolloutStartIn) (api.Rollout, error) {
 	if len(in.Plans) == 0 {
-		return api.Rollout{}, &api.Error{Code: api.CodeInvalidInput, Message: "a rollout needs at least one node plan", Remedy: "mesh rollout start --behind"}
+		return api.Rollout{}, &api.Error{Code: api.CodeInvalidInput, Message: "a rollout needs at least one node plan", Remedy: "mesh push --behind --wave 1 --detach"}
 	}
 	size, err := api.WaveSize(in.Wave, len(in.Plans))
 	if err != nil {
