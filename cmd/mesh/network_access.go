@@ -22,8 +22,8 @@ func (a *app) networkAccessCommands() []*cobra.Command {
 	var force bool
 	closePorts := &cobra.Command{
 		Use:   "close",
-		Short: "Let only nodes and allowed addresses reach the internal ports",
-		Long: "Let only nodes and allowed addresses reach the ports of the database, broker, registry, git server and providers.\n" +
+		Short: "Close the internal ports, except to nodes and allowed addresses",
+		Long: "Close the ports of the database, broker, registry, git server and providers, except to nodes and allowed addresses.\n" +
 			"A new mesh starts that way. Nothing restarts, but the open connections of other machines stop working.",
 		Example: "  mesh network close",
 		Args:    cobra.NoArgs,
@@ -42,7 +42,7 @@ func (a *app) networkAccessCommands() []*cobra.Command {
 		},
 	}, {
 		Use:     "allow ADDRESS...",
-		Short:   "Let addresses or networks reach the internal ports",
+		Short:   "Allow addresses or networks to reach the internal ports",
 		Example: "  mesh network allow 192.0.2.7 2001:db8::/64",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
