@@ -26,6 +26,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/idlememory"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -33,6 +34,7 @@ import (
 
 // Main runs mesh-controller with the built-in extensions and the given plugins.
 func Main(plugins ...extension.Extension) {
+	go idlememory.Release()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if err := newRootCommand(plugins).ExecuteContext(ctx); err != nil {

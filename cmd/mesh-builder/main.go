@@ -8,6 +8,8 @@ import (
 	"os/signal"
 	"runtime/debug"
 	"syscall"
+
+	"github.com/mesh-control/mesh/internal/idlememory"
 )
 
 // gcPercent is the default for GOGC. Collecting garbage three times as often as usual keeps memory use low.
@@ -15,6 +17,7 @@ import (
 const gcPercent = 33
 
 func main() {
+	go idlememory.Release()
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}

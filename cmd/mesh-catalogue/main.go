@@ -21,11 +21,13 @@ import (
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/catalogue/source"
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/idlememory"
 	"github.com/mesh-control/mesh/internal/listen"
 	"github.com/mesh-control/mesh/internal/store"
 )
 
 func main() {
+	go idlememory.Release()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if err := rootCommand().ExecuteContext(ctx); err != nil {

@@ -14,10 +14,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/idlememory"
 	"github.com/mesh-control/mesh/registry/server"
 )
 
 func main() {
+	go idlememory.Release()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if err := rootCommand().ExecuteContext(ctx); err != nil {
