@@ -1,9 +1,11 @@
-// Package idlememory returns a server's unused heap to the system while the server has little to do.
+// Package idlememory returns a server's unused heap to the system while the server has little to do. The first time, it
+// also releases the program's pages that start-up has loaded.
 //
 // Go keeps about twice the live heap, and pooled buffers for minutes. A lower GOGC would cost a busy server CPU time.
 package idlememory
 
 import (
+	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -22,11 +24,17 @@ const (
 func Release() {
 	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	var history allocations
+	// Outside a container, other processes may be about to use the same executable.
+	hasStartupPages := os.Getpid() == 1
 	for range time.Tick(interval) {
 		metrics.Read(samples)
 		if history.shouldRelease(samples[0].Value.Uint64(), samples[1].Value.Uint64()) {
 			runtime.GC() // a sync.Pool's content survives one collection
 			debug.FreeOSMemory()
+			if hasStartupPages {
+				hasStartupPages = false
+				evictProgram()
+			}
 		}
 	}
 }
