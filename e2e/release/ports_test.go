@@ -33,9 +33,10 @@ func (m machine) awaitOpenPorts(address, ports string) {
 // staysLockedOut fails if the machine reaches an internal port while f runs. It starts new attempts twice a second.
 func (m machine) staysLockedOut(address string, f func()) {
 	m.t.Helper()
-	m.shell(defineProbe+`: >/run/probing; (while [ -e /run/probing ]; do probe 1 $1 22 $2 & sleep 0.5; done) >/run/reached 2>/dev/null &`, address, internalPorts)
+	log := m.shell("mktemp")
+	m.shell(defineProbe+`(while [ -e $3 ]; do probe 1 $1 22 $2 & sleep 0.5; done) >>$3 2>/dev/null &`, address, internalPorts, log)
 	defer func() {
-		if reached := m.shell("rm /run/probing; sort -u /run/reached | xargs"); reached != "22" {
+		if reached := m.shell("sort -u $1 | xargs; rm $1", log); reached != "22" {
 			m.t.Errorf("%s, which is not a node, reached the ports %q, want only SSH", m.Name, reached)
 		}
 	}()
@@ -91,7 +92,7 @@ func checkClosedPorts(t *testing.T, server, node, stranger machine) {
 		stranger.staysLockedOut(address, func() {})
 	})
 	step("root opens the ports, and the controller closes them again", func() {
-		server.shell("mesh-host firewall --root /srv/mesh/node --open")
+		server.shell("/srv/mesh/programs/mesh-host firewall --root /srv/mesh/node --open")
 		server.awaitSuccess("cd /srv/mesh/node/state; ls admission.json firewall.json")
 		stranger.staysLockedOut(address, awaitMesh)
 	})
@@ -119,7 +120,7 @@ func checkClosedPorts(t *testing.T, server, node, stranger machine) {
 		})
 	})
 	step("node forget", func() {
-		server.shell("mesh node forget n2")
+		server.shell("mesh node forget n2 --yes")
 		node.awaitOpenPorts(address, "")
 		node.staysLockedOut(address, func() { node.awaitSuccess(`mesh-host status | grep "the node was forgotten"`) })
 	})
