@@ -112,6 +112,6 @@ func (p publicServers) testLostToken(*testing.T) {
 }
 
 func (p publicServers) testUpgrade(*testing.T) {
-	p.user("mesh setup root@"+p.server.Address+" --upgrade --yes --release /srv/dist", "upgraded to commit")
+	p.user("mesh setup root@"+p.server.Address+" --upgrade --yes --release /srv/dist", "already has this release", "upgraded to commit")
 	p.checkShopResponds()
 }

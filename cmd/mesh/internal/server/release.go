@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -98,7 +99,18 @@ sh "$script" "$@"`
 func (s *Server) InstallPrograms(ctx context.Context, release Release, role Role) error {
 	script, args := downloadScript, []string{release.url}
 	if release.dir != "" {
-		if err := s.upload(ctx, release, role); err != nil {
+		files, err := release.filesFor(s.State, role)
+		if err != nil {
+			return err
+		}
+		missing := func(f releaseFile) bool {
+			return strings.HasSuffix(f.name, ".deb") && !slices.Contains(s.Packages, f.name)
+		}
+		if s.HasApt && !slices.ContainsFunc(files, missing) {
+			fmt.Fprintln(s.Log, "  the server already has this release's packages")
+			return nil
+		}
+		if err := s.upload(ctx, release.dir, files); err != nil {
 			return err
 		}
 		script, args = `sh `+uploadDir+`/install.sh "$@"; rm -r `+uploadDir, []string{"file://" + uploadDir}
@@ -115,11 +127,7 @@ func (s *Server) InstallPrograms(ctx context.Context, release Release, role Role
 }
 
 // upload skips the files that an interrupted run has completed.
-func (s *Server) upload(ctx context.Context, release Release, role Role) error {
-	files, err := release.filesFor(s.State, role)
-	if err != nil {
-		return err
-	}
+func (s *Server) upload(ctx context.Context, dir string, files []releaseFile) error {
 	present, err := s.Host.Values(ctx, s.Log, `mkdir -p "$1"; cd "$1"
 for file in *; do [ ! -f "$file" ] || value "$file" "$(sha256sum <"$file" | cut -c -64)"; done`, uploadDir)
 	if err != nil {
@@ -129,7 +137,7 @@ for file in *; do [ ! -f "$file" ] || value "$file" "$(sha256sum <"$file" | cut 
 		if file.checksum != "" && present[file.name] == file.checksum {
 			continue
 		}
-		if err := s.uploadFile(ctx, release.dir, file); err != nil {
+		if err := s.uploadFile(ctx, dir, file); err != nil {
 			return fmt.Errorf("upload %s: %w", file.name, err)
 		}
 	}

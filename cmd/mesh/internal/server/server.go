@@ -29,6 +29,7 @@ type State struct {
 	Arch         string
 	HasApt       bool
 	HasInstaller bool
+	Packages     []string // the file names of Mesh's installed Debian packages
 	Addresses    []string // IPv4
 	RouteAddress string   // the source address of the default route
 
@@ -58,6 +59,7 @@ cd /; (` + script + `) 9>&-; exit`
 const inspectScript = `value system "$(uname -sm)"
 value apt "$(command -v apt-get)"
 value installer "$(command -v mesh-genesis)"
+value packages "$(dpkg-query -W -f '${db:Status-Status} ${Package}_${Version}_${Architecture}.deb\n' 'mesh*' 2>/dev/null | sed -n 's/^installed //p')"
 value addresses "$(ip -4 -o address | awk '{ sub("/.*", "", $4); print $4 }')"
 value route "$(ip -4 route get 192.0.2.1 2>/dev/null | sed -n 's/.* src \([^ ]*\).*/\1/p')"
 [ ! -d "$1/genesis" ] || value started yes
@@ -76,7 +78,7 @@ func (s *Server) Inspect(ctx context.Context) error {
 	s.State = State{
 		Arch:   map[string]string{"Linux x86_64": "amd64", "Linux aarch64": "arm64"}[values["system"]],
 		HasApt: values["apt"] != "", HasInstaller: values["installer"] != "", Started: values["started"] != "", Installed: values["installed"] != "",
-		Addresses: strings.Fields(values["addresses"]), RouteAddress: values["route"],
+		Addresses: strings.Fields(values["addresses"]), RouteAddress: values["route"], Packages: strings.Fields(values["packages"]),
 	}
 	if s.Arch == "" {
 		return fmt.Errorf("%s runs %q, but a node needs Linux on amd64 or arm64", s.Host.Destination, values["system"])
