@@ -33,10 +33,11 @@ func TestDeployRefusesAnEditedCloneWithoutModuleJSON(t *testing.T) {
 	t.Chdir(t.TempDir())
 	shell := initShopCheckout(t)
 	head := shell(`git rm -q module.json; git commit -qm two; git rev-parse HEAD`)
+	done := api.Operation{State: api.OperationSucceeded, Plan: &api.ReleasePlan{}}
 	stored := api.ModuleSnapshots{Newest: api.Snapshot{Module: "shop", Digest: "sha256:first", Checkout: &api.Checkout{Head: head}}}
 	o := stubController(t, map[string]func(int) (int, any){
 		api.SnapshotShow.Path():    func(int) (int, any) { return http.StatusOK, stored },
-		api.OperationDeploy.Path(): func(int) (int, any) { return http.StatusOK, api.Operation{State: api.OperationSucceeded} },
+		api.OperationDeploy.Path(): func(int) (int, any) { return http.StatusOK, done },
 	})
 	o.run("deploy", "shop", "-y").wantExit(exitDone)
 	shell(`echo >>compose.yaml`)
