@@ -105,9 +105,10 @@ func (d Declared) Allows(text string) bool {
 func (d Declared) Choose(preferred string) string {
 	candidates := []string{preferred}
 	seriesLength, step := 2, 1
-	if d.language == buildrules.Node {
+	switch d.language {
+	case buildrules.Node:
 		seriesLength, step = 1, 2 // odd releases have no long-term support
-	} else if d.language == Hugo {
+	case Hugo:
 		seriesLength = 3 // its images have only full versions
 	}
 	for v := parseVersion(preferred); len(v) == seriesLength && v[len(v)-1] >= step; {
