@@ -34,6 +34,7 @@ func (p *project) configureRuntime() error {
 	if p.artifact.Language == buildrules.Node && p.options.Variables["NODE_ENV"] != "" { // so that a developer's value is not stored
 		setEnv(&p.container, "NODE_ENV", "production")
 	}
+	maps.DeleteFunc(p.framework.env, p.dockerfileSetsOtherValue)
 	p.setVariables(p.framework.env)
 	p.setVariables(p.platform.env)
 	if module := p.framework.env["DJANGO_SETTINGS_MODULE"]; module != "" { // it imports the declared one
@@ -56,6 +57,15 @@ func (p *project) configureRuntime() error {
 	p.configureHealthPath()
 	p.flagUnmetNeeds()
 	return p.addProcesses()
+}
+
+// dockerfileSetsOtherValue reports whether a variable would override one that the project's Dockerfile declares.
+func (p *project) dockerfileSetsOtherValue(name, value string) bool {
+	if !p.ownImage {
+		return false
+	}
+	declared := allGroups(regexp.MustCompile(`(?m)^\s*(?:ENV +)?(?:\w+=\S+ +)*`+name+`[= ]"?([^"\s]+)`), p.readCode(p.From))
+	return declared != nil && !slices.Contains(declared, value)
 }
 
 func setEnv(r *schema.Resource, name, value string) {
