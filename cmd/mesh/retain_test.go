@@ -40,7 +40,7 @@ func TestRetainPlansConfirmsAndDeletes(t *testing.T) {
 	if plan.State != api.RetentionPlanned || len(plan.Plan.Items) != 10 || plan.AskedBy != "anna" {
 		t.Errorf("plan = %+v, want 10 planned items requested by anna", plan)
 	}
-	m.run(append(all, "-y")...).wantExit(exitDone).wantStdout("10 to delete", "10 deleted, ", " freed", "unneeded blobs from the last hour")
+	m.run(append(all, "-y")...).wantExit(exitDone).wantStdout("10 to delete", "10 deleted, ", " kB freed")
 	m.run(append(all, "--plan", "--exit-code")...).wantExit(exitDone).wantStdout("0 to delete (0 B), 0 in the grace period, 5 retained")
 	if err := reconciletest.Pull(t.Context(), client, "web", digests[2]); err != nil {
 		t.Error(err)
