@@ -45,6 +45,7 @@ type mesh struct {
 	*reconciletest.Mesh
 	nodes   []*node
 	appPort int
+	passing []string // the nodes whose ingress relays connections to the controller
 }
 
 func must[T any](value T, err error) T {
@@ -56,10 +57,10 @@ func must[T any](value T, err error) T {
 
 func portOf(address string) int { return int(netip.MustParseAddrPort(address).Port()) }
 
-func newMesh(t *testing.T) *mesh {
+func newMesh(t *testing.T, passing ...string) *mesh {
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }))
 	t.Cleanup(app.Close)
-	m := &mesh{Mesh: reconciletest.New(t), appPort: portOf(app.Listener.Addr().String())}
+	m := &mesh{Mesh: reconciletest.New(t), appPort: portOf(app.Listener.Addr().String()), passing: passing}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		m.nodes = append(m.nodes, m.startNode(name))
 	}
@@ -210,7 +211,7 @@ func (m *mesh) startNode(name string) *node {
 	n := &node{Machine: m.Machine(name), t: m.T, client: control.Client{Dir: m.T.TempDir()}}
 	server := must(ingress.Start(m.T.Context(), ingress.Config{
 		Dir: n.client.Dir, HTTP: "127.0.0.1:0", HTTPS: "127.0.0.1:0", AllowHTTP: true, Compress: true, Log: slog.New(slog.DiscardHandler),
-		PassController: name == "n1",
+		PassController: slices.Contains(m.passing, name),
 	}))
 	m.T.Cleanup(server.Shutdown)
 	n.http, n.https = server.Addresses()

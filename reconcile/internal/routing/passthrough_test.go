@@ -19,7 +19,7 @@ import (
 )
 
 func TestPinnedTLSEndsAtControllerBehindIngress(t *testing.T) {
-	m := newMesh(t)
+	m := newMesh(t, "n1")
 	address, stop := m.serveController("n1")
 	passing, plain := m.nodes[0], m.nodes[1]
 	reconciletest.Do(m.Mesh, api.AssignmentAdd, api.AssignIn{
