@@ -44,8 +44,8 @@ func TestUpgradeServersOfThePreviousRelease(t *testing.T) {
 		name string
 		run  func(machine)
 	}{
-		{"Install", installPreviousServers}, {"Mesh", upgradeOnlyMesh}, {"Interrupt", interruptPostgresUpgrade},
-		{"Revert", revertPostgres}, {"All", upgradeAllServers}, {"Cluster", upgradeCluster},
+		{"Install", installPreviousServers}, {"Mesh", upgradeOnlyMesh}, {"All", upgradeAllServers}, {"Revert", revertPostgres},
+		{"Interrupt", interruptPostgresUpgrade}, {"Cluster", upgradeCluster}, {"Afterwards", useUpgradedServers},
 	} {
 		passed := t.Run(step.name, func(t *testing.T) {
 			m := serversMachine(t, "m1")
@@ -76,7 +76,7 @@ func installPreviousServers(m machine) {
 		node.shell(m.shell(`mesh node invite "n$1" 2>/dev/null`, number))
 	}
 	m.shell(`mkdir /srv/backups; mesh backup key >/srv/recovery.key; mesh backup target /srv/backups --key-file /srv/recovery.key
-mesh backup schedule '0 0 29 2 *'; mesh deploy postgres-cluster --replicas 3 --yes; mesh move shop --provider postgres-cluster --yes`)
+mesh backup schedule off; mesh deploy postgres-cluster --replicas 3 --yes; mesh move shop --provider postgres-cluster --yes`)
 }
 
 // keepingData writes a record to each application, and checks that a change preserves all records and the indexed words.
@@ -157,15 +157,21 @@ func upgradeAllServers(m machine) {
 	m.keepingData(func() { m.t.Log(m.shell(upgradeServers)) })
 	m.wantVersions(map[string]string{"postgres": "17", "postgres-cluster": "15", "mesh-mysql": "11.8", "mesh-redis": "8.0", "broker": "4.0"})
 	m.shell(`mesh builds --module kv | grep queued; mesh start builder --yes
-while mesh builds --module kv | grep -E 'queued|running'; do sleep 1; done; mesh builds --module kv | sed -n 2p | grep -E 'built|unchanged'`)
+while mesh builds --module kv | grep -E 'queued|running|building|started'; do sleep 1; done; mesh builds --module kv | sed -n 2p | grep -E 'built|unchanged'`)
 	m.shell(psql + "-c 'CREATE EXTENSION vector'")
+}
+
+func useUpgradedServers(m machine) {
 	m.keepingData(func() {
-		m.mustFail("mesh rollback mesh-mysql --to v1 --yes", "serve.lock")
-		m.shell("mesh deploy mesh-mysql --retry --yes")
+		const firstBuild = `$(mesh builds --module mesh-mysql | awk 'END { print $4 }')`
+		m.mustFail("mesh deploy mesh-mysql --yes --at "+firstBuild, "serve.lock")
+		m.shell("mesh deploy mesh-mysql --latest --retry --yes")
 		m.runDocumented(versionsPage, upgradeServers+"postgres --delete-old-data")
 		m.mustFail(upgradeServers+"postgres --revert --discard-writes", "no data of version 15")
 	})
 	m.keepingData(func() { m.shell(`for app in wiki kv; do mesh backup run $app; mesh backup restore $app --yes; done`) })
+	m.t.Log(m.shell("mesh backup schedule '0 0 29 2 *'; " + upgradeServers + "mesh-redis --revert --discard-writes; mesh backup status | grep '^_mesh.*succeeded'"))
+	m.wantVersions(map[string]string{"mesh-redis": "7.0"})
 }
 
 func upgradeCluster(m machine) {
