@@ -113,7 +113,8 @@ func upgradeOnlyMesh(m machine) {
 	m.keepingData(func() {
 		m.runDocumented(installPage, downloadCommand)
 		out := m.shell("mesh-genesis upgrade --dir /srv/mesh --apply --all")
-		if m.t.Log(out); strings.Contains(out, "$ mesh build") || !strings.Contains(out, "prebuilt") {
+		// The registry's build only copies an image.
+		if m.t.Log(out); strings.Count(out, "$ mesh build") > strings.Count(out, "$ mesh build registry") || !strings.Contains(out, "prebuilt") {
 			m.t.Error("the upgrade has used the builder")
 		}
 	})
