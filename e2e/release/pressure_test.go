@@ -142,7 +142,7 @@ func (m machine) fillDiskAndReboot() {
 	m.writeNotes()
 	m.shell(`size=$(df -B1 --output=avail /srv | tail -1); mesh exec hog -- fallocate -l $((size - 900000000)) /www/upload`)
 	m.awaitOutput("mesh events --type disk.low", "disk.low")
-	m.awaitOutput("mesh doctor", "node.disk", "hog (")
+	m.awaitOutput("mesh doctor", "node.disk", ": hog (")
 
 	// As root, the writer also takes the blocks that ext4 reserves, and it takes whatever is freed.
 	m.startInContainer("hog", `i=0; while :; do fallocate -l 100000000 /www/upload$((i += 1)) || sleep 0.1; done`)
