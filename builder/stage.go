@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/provenance"
@@ -105,7 +106,11 @@ func (r *buildRun) writeArtifactTar(ctx context.Context, s plan.Step, entries []
 	}
 	defer f.Close()
 	w := &digestWriter{ctx: ctx, w: f, hash: sha256.New(), remaining: r.maxArtifactSize()}
-	if err := archive.Pack(w, entries); err != nil {
+	pack := archive.Pack
+	if compile.NeedsBase(s.Language) && !s.IsSite() { // an interpreted program, which may serve its own files
+		pack = archive.PackDated
+	}
+	if err := pack(w, entries); err != nil {
 		return nil, classifyPackError(err)
 	}
 	if err := f.Close(); err != nil {

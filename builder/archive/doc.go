@@ -5,7 +5,7 @@
 // The format is fixed, and golden digests in the tests keep it stable across releases. Archives use PAX
 // headers. Entries are sorted bytewise by name; a directory's name ends in a slash, so it precedes its
 // contents. Every parent directory has an entry with mode 0755, and files have mode 0644 or 0755. Symbolic
-// links are stored verbatim and must point inside the archive. Times and owners are zero. There are no
+// links are stored verbatim and must point inside the archive. Owners are zero, as are times except with [PackDated]. There are no
 // devices or extended attributes, and a hard link becomes a separate file. Archives are not compressed,
 // because compressor output changes between releases.
 //

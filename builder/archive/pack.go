@@ -3,6 +3,7 @@ package archive
 import (
 	"archive/tar"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
@@ -87,7 +88,23 @@ func validateEntriesAndWriteTar(w io.Writer, entries []Entry, foldCase bool) err
 	if err != nil {
 		return err
 	}
-	return writeTar(w, all)
+	return writeTar(w, all, time.Unix(0, 0))
+}
+
+// PackDated is like [Pack], but derives one time for all entries from their content. Web frameworks compute a file's ETag from
+// its size and time, so with a constant time they miss a change that keeps the size. A commit's time would miss a changed
+// build variable, and would give the same files several digests.
+func PackDated(w io.Writer, entries []Entry) error {
+	all, err := validateEntries(entries, true)
+	if err != nil {
+		return err
+	}
+	sum := crc32.NewIEEE()
+	if err := writeTar(sum, all, time.Unix(0, 0)); err != nil {
+		return err
+	}
+	const year2017, eightYears = 1483228800, 1 << 28
+	return writeTar(w, all, time.Unix(year2017+int64(sum.Sum32()%eightYears), 0))
 }
 
 // Check validates entries as [Pack] does, without reading their content.
@@ -160,18 +177,18 @@ func tarName(e Entry) string {
 // an allocation per file.
 const copyBufferSize = 128 << 10
 
-func writeTar(w io.Writer, entries []Entry) error {
+func writeTar(w io.Writer, entries []Entry, modified time.Time) error {
 	tw, buffer := tar.NewWriter(w), make([]byte, copyBufferSize)
 	for _, e := range entries {
-		if err := writeEntry(tw, e, buffer); err != nil {
+		if err := writeEntry(tw, e, modified, buffer); err != nil {
 			return fmt.Errorf("pack %s into the tar archive: %w", e.Name, err)
 		}
 	}
 	return tw.Close()
 }
 
-func writeEntry(tw *tar.Writer, e Entry, buffer []byte) error {
-	header := &tar.Header{Name: tarName(e), Format: tar.FormatPAX, ModTime: time.Unix(0, 0)}
+func writeEntry(tw *tar.Writer, e Entry, modified time.Time, buffer []byte) error {
+	header := &tar.Header{Name: tarName(e), Format: tar.FormatPAX, ModTime: modified}
 	switch e.Kind {
 	case Directory:
 		header.Typeflag, header.Mode = tar.TypeDir, 0o755
