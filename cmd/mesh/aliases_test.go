@@ -74,6 +74,7 @@ func TestCommandsOfOtherToolsGetTheRightHint(t *testing.T) {
 		"scale count 1 shop": "did you mean mesh scale shop 1?", "scale shop=1": "did you mean mesh scale shop 1?",
 		"rollback shop 3": "name the target with --to: mesh rollback shop --to v3", "config:set shop a=abcdef123": "did you mean mesh config set?",
 		"config shop": "for a module of that name, run mesh config ls shop", "domains shop": "for a module of that name, run mesh domain ls shop",
+		"job add": "declare the job in module.json", "backup download": "mesh backup --help",
 		"login": "mesh dashboard", "ssh console shop": "mesh exec -it", "inspect shop": "mesh module show", "up": "mesh deploy MODULE",
 		"secrets set shop api-key=abcdef123": "pass the value on standard input", "secrets set shop a=1 b=abcdef123": "pass the value",
 	} {

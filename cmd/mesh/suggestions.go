@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -45,8 +46,12 @@ var guesses = map[string]string{
 	"mesh module create":  "mesh launch deploys a directory, repository or image as a new module",
 	"mesh env set":        "mesh env manages environments; mesh config set MODULE NAME=VALUE sets a variable",
 	"mesh env unset":      "mesh env manages environments; mesh config unset MODULE NAME removes a variable",
+	"mesh job add":        "declare the job in module.json, and run mesh deploy MODULE",
 	"mesh build --push":   "mesh deploy MODULE builds a module and deploys it",
 }
+
+// commonVerb matches words that are more likely a guessed command than the name of a module.
+var commonVerb = regexp.MustCompile(`^(add|create|new|get|set|show|edit|update|delete|remove|rm|start|stop|download|upload|export|import)$`)
 
 // suggestCommand returns a hint for a subcommand that parent does not have.
 func suggestCommand(parent *cobra.Command, name string) string {
@@ -66,7 +71,7 @@ func suggestCommand(parent *cobra.Command, name string) string {
 	switch {
 	case len(similar) > 0:
 		return "did you mean " + strings.Join(similar, ", or ") + "?"
-	case listsOneModule(parent) && mayNameModule(name):
+	case listsOneModule(parent) && mayNameModule(name) && !commonVerb.MatchString(name):
 		return fmt.Sprintf("for a module of that name, run %s ls %s; %[1]s --help lists the available commands", parent.CommandPath(), name)
 	case parent.HasParent():
 		return parent.CommandPath() + " --help lists the available commands"
