@@ -69,7 +69,7 @@ func (b *Builds) inspectProject(ctx context.Context, c *extension.MethodContext,
 		return b.awaitInspection(ctx, pending)
 	}
 	request := inspection.Request{
-		LaunchOptions: in.Options, Image: in.Image, Compose: in.Compose,
+		LaunchOptions: in.Options, Image: inspection.TaggedImage(in.Image), Compose: in.Compose,
 		Repository: in.Repository, Ref: in.Ref, Credential: in.Credential, BuildLimits: in.BuildLimits,
 	}
 	var err error

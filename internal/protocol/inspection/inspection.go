@@ -43,6 +43,14 @@ const PastedOrigin = "a pasted Compose file"
 
 var imageVersion = regexp.MustCompile(`(:[^/@]*)?(@.*)?$`)
 
+// TaggedImage adds the tag latest to a name that has neither a tag nor a digest, as docker pull does. The mesh's own images have another default.
+func TaggedImage(name string) string {
+	if name == "" || imageVersion.FindString(name) != "" || strings.HasPrefix(name, schema.RegistryName+"/") {
+		return name
+	}
+	return name + ":latest"
+}
+
 // Snapshot returns the module and the origin of the snapshot that holds the source. Both are empty for a repository. All tags of
 // an image have one origin.
 func (r Request) Snapshot() (module, origin string) {
