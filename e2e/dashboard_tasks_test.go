@@ -222,5 +222,5 @@ func (d dailyTasks) invite() {
 	d.await("mesh-host join")
 	d.open("/people", "/people/invite")
 	d.review("name", "guest")
-	d.await("/signin/link")
+	d.await("/signin/invitation")
 }

@@ -195,7 +195,10 @@ func (c *Controller) Start(ctx context.Context) error {
 
 // Handler returns the HTTP handler of the operator API and the dashboard.
 func (c *Controller) Handler() http.Handler {
-	pages := dashboard.Config{Mesh: c.config.Mesh, Host: c.Host, SignIn: c.signIn, Streams: c.streams, Log: c.log}
+	pages := dashboard.Config{
+		Mesh: c.config.Mesh, Host: c.Host, SignIn: c.signIn, Streams: c.streams, Log: c.log,
+		Fingerprint: pki.ChainFingerprint(c.config.Certificate), Addresses: c.endpoints.ClientAddresses,
+	}
 	operators := extension.Operators{Store: c.pool}
 	methods := c.endpoints.Handler(c.withConsumerReadiness(c.Host.Handler(operators)))
 	all := c.streams.Handler(c.Host, operators, c.monitoring.Handler(c.Host, operators, dashboard.New(pages, methods)))

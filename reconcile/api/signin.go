@@ -6,6 +6,8 @@ import "time"
 var (
 	// SignInLink creates a single-use link that signs the caller in to the dashboard.
 	SignInLink = Call[SignInLinkIn, SignInLinkOut]{"signin", "link", "mesh:signin:link", Mutation}
+	// SignInInvite creates a single-use link, valid for a day, with which an operator sets a password for the dashboard.
+	SignInInvite = Call[OperatorRef, SignInLinkOut]{"signin", "invite", "mesh:iam:write", Mutation}
 	// SignInShow returns the dashboard's public URL and the OIDC provider, without its client secret.
 	SignInShow = Call[None, SignInSettings]{"signin", "show", "mesh:iam:read", Query}
 	// SignInSetURL sets or clears the address at which browsers reach the dashboard.
@@ -89,8 +91,9 @@ type GroupListOut struct {
 
 // Values of Session.Method.
 const (
-	SessionByLink = "link"
-	SessionByOIDC = "oidc"
+	SessionByLink     = "link"
+	SessionByOIDC     = "oidc"
+	SessionByPassword = "password"
 )
 
 // Session is a browser that is signed in to the dashboard.

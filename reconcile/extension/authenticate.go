@@ -107,6 +107,15 @@ INSERT INTO mesh.operators (name, token_sha256, actions, expires) VALUES ($1, $2
 	return added.RowsAffected() > 0, nil
 }
 
+// LockOperatorToken reports whether an operator still has the token with the given hash, and if so locks the operator until tx ends.
+func LockOperatorToken(ctx context.Context, tx pgx.Tx, name string, tokenHash []byte) (bool, error) {
+	locked, err := tx.Exec(ctx, `SELECT FROM mesh.operators WHERE (name, token_sha256) = ($1, $2) FOR UPDATE`, name, tokenHash)
+	if err != nil {
+		return false, fmt.Errorf("lock operator %s: %w", name, err)
+	}
+	return locked.RowsAffected() > 0, nil
+}
+
 // SetOperatorToken replaces an operator's token and its expiry.
 func SetOperatorToken(ctx context.Context, tx pgx.Tx, name, token string, expires *time.Time) error {
 	_, err := tx.Exec(ctx, `UPDATE mesh.operators SET token_sha256 = $2, expires = $3 WHERE name = $1`, name, TokenHash(token), expires)

@@ -54,7 +54,7 @@ var actions = []action{
 	{"/sandboxes/remove", calls(api.SandboxRemove), nil, planRemoveSandbox},
 
 	{"/people/invite", calls(api.OperatorAdd), invitePersonForm, planInvitePerson},
-	{"/people/link", calls(api.OperatorRenew), nil, planSignInLink},
+	{"/people/link", calls(api.SignInInvite), nil, planPasswordLink},
 	{"/people/grant", calls(api.OperatorGrant), grantForm, planGrant},
 	{"/people/revoke", calls(api.OperatorRevoke), nil, planRevoke},
 	{"/people/remove", calls(api.OperatorRemove), nil, planRemovePerson},

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"context"
 	"log/slog"
 	"net"
 	"net/http"
@@ -20,6 +21,10 @@ type Config struct {
 	SignIn  *signin.Service
 	Streams *streams.Streams
 	Log     *slog.Logger
+
+	// Fingerprint and Addresses describe the controllers in a context file.
+	Fingerprint string
+	Addresses   func(context.Context) (all []string, viaIngress bool, err error)
 }
 
 type server struct {
@@ -60,6 +65,7 @@ func routes() []route {
 		{pattern: "GET /backups", serve: live(backupsPage)},
 		{pattern: "GET /backups/{module}/{backupRun}", serve: live(backupRunPage)},
 		{pattern: "GET /people", serve: live(peoplePage)},
+		{pattern: "GET /account", serve: showAccount},
 		{pattern: "GET /nodes", serve: live(nodesPage)},
 		{pattern: "GET /nodes/{node}", serve: live(nodePage)},
 		{pattern: "GET /nodes/{node}/pushes/{generation}", serve: live(pushPage)},
@@ -76,6 +82,11 @@ func routes() []route {
 		{pattern: "GET " + sessionPath, serve: streamSession},
 
 		{pattern: "GET /signin", serve: showSignIn, public: true},
+		{pattern: "POST /signin", serve: signInWithPassword, public: true},
+		{pattern: "POST /signin/password", serve: changePassword, public: true},     // the password authenticates it
+		{pattern: "POST /signin/context", serve: downloadContextFile, public: true}, // likewise
+		{pattern: "GET " + signin.InvitationPath, serve: showInvitation, public: true},
+		{pattern: "POST " + signin.InvitationPath, serve: acceptInvitation, public: true},
 		{pattern: "GET " + signin.LinkPath, serve: showLink, public: true},
 		{pattern: "POST " + signin.LinkPath, serve: redeemLink, public: true},
 		{pattern: "GET /signin/oidc", serve: startOIDC, public: true},

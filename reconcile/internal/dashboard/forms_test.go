@@ -226,10 +226,7 @@ func TestInvitedPersonSignsInWithTheirRole(t *testing.T) {
 		t.Fatalf("three clicks issued %q, want one link", links)
 	}
 	guest := &client{t: t, handler: m.Handler()}
-	redeem := func(link string) {
-		guest.cookies = guest.submit(guest.get(strings.TrimPrefix(link, "https://mesh.example"))).wantStatus(http.StatusSeeOther).Result().Cookies()
-	}
-	redeem(links[0])
+	guest.acceptInvitation(links[0])
 	guest.get("/modules/shop").wantText("/modules/shop/stop").wantNoText("/people")
 	guest.get("/modules/shop/settings").wantNoText("/config/set")
 
@@ -238,7 +235,7 @@ func TestInvitedPersonSignsInWithTheirRole(t *testing.T) {
 	guest.get("/modules/shop/settings").wantText("/config/set")
 
 	reconciletest.Do(m.Mesh, api.OperatorRenew, api.OperatorTokenIn{Name: "guest", Days: 7})
-	redeem(issuedText(root.submit(root.get("/people/link?name=guest"))))
+	guest.acceptInvitation(issuedText(root.submit(root.get("/people/link?name=guest"))))
 	if !queryValue[bool](m.Mesh, `SELECT coalesce(expires < now() + interval '8 days', false) FROM mesh.operators WHERE name = 'guest'`) {
 		t.Error("a new sign-in link extended the operator's access")
 	}

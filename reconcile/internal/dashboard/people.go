@@ -2,13 +2,10 @@ package dashboard
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
 var backToPeople = link{Label: "People", URL: "/people"}
@@ -54,55 +51,41 @@ func planInvitePerson(r *request) (*plan, error) {
 	in := api.OperatorAddIn{Name: r.value("name"), Grants: []api.Grant{r.grantValue()}}
 	return &plan{
 		Title: "Invite a person", Verb: "Invite", Back: backToPeople,
-		Steps: []planStep{{Title: "create the operator " + in.Name + " as " + in.Grants[0].String()}, {Title: "create a link that signs them in once"}},
+		Steps: []planStep{{Title: "create the operator " + in.Name + " as " + in.Grants[0].String()}, {Title: "create a link with which they choose a password"}},
 		issue: func(r *request) (*issued, error) {
 			if _, err := call(r, api.OperatorAdd, in); err != nil {
 				return nil, inField("name", err)
 			}
-			return r.issueSignInLink(in.Name)
+			return r.issueInvitation(in.Name)
 		},
 	}, nil
 }
 
-func planSignInLink(r *request) (*plan, error) {
+func planPasswordLink(r *request) (*plan, error) {
 	name := r.Query("name")
-	list, err := call(r, api.OperatorList, api.None{})
-	renewal := api.OperatorTokenIn{Name: name}
 	p := &plan{
-		Title: "Create a sign-in link", Verb: "Replace the token", Back: backToPeople,
-		Steps: []planStep{{Title: "replace the token of " + name}, {Title: "create a link that signs them in once"}},
-		issue: func(r *request) (*issued, error) {
-			if _, err := call(r, api.OperatorRenew, renewal); err != nil {
-				return nil, err
-			}
-			return r.issueSignInLink(name)
-		},
+		Title: "Create a password link", Verb: "Create the link", Back: backToPeople,
+		Steps: []planStep{{
+			Title:  "create a link with which " + name + " chooses a password",
+			Detail: "Their present password and sessions end when the link is used. Their context file keeps working.",
+		}},
+		issue: func(r *request) (*issued, error) { return r.issueInvitation(name) },
 	}
-	i := slices.IndexFunc(list.Operators, func(o api.Operator) bool { return o.Name == name })
-	if i < 0 || name == r.User() {
-		p.Nothing = "choose another operator; mesh dashboard creates your own links"
-		return p, err
-	}
-	p.warn("their sessions end, and their CLI stops working until it has a new token", "if they use the CLI, they can run mesh dashboard instead")
-	if expires := list.Operators[i].Expires; !expires.IsZero() {
-		renewal.Days = int(math.Ceil(time.Until(expires).Hours() / 24))
-		p.Steps[0].Detail = "It expires in " + count(renewal.Days, "day") + "."
-		if renewal.Days < 1 {
-			p.Blocked = []api.Blocked{{Message: "the access of " + name + " has expired", Remedy: "to extend it: mesh operator token " + name}}
-		}
-	}
-	return p, nil
+	return p.needing(name, "an operator"), nil
 }
 
-// issueSignInLink calls the API as another operator. The caller must just have been given that operator's token.
-func (r *request) issueSignInLink(operator string) (*issued, error) {
-	as := *r
-	as.caller = extension.Caller{Name: operator}
-	out, err := call(&as, api.SignInLink, api.SignInLinkIn{ValidSeconds: int(api.MaxLinkValidity.Seconds())})
-	return &issued{
-		Title: "Sign-in link for " + operator, Use: "Send it to them privately. It works once, within a day.",
-		Text: cmp.Or(out.PublicURL, "https://"+r.http.Host) + out.Path, Next: backToPeople,
-	}, err
+func (r *request) issueInvitation(operator string) (*issued, error) {
+	out, err := call(r, api.SignInInvite, api.OperatorRef{Name: operator})
+	invitation := &issued{
+		Title: "Invitation for " + operator, Use: "Send it to them privately. It sets their password, and works once, within a day.",
+		Text: out.PublicURL + out.Path, Next: backToPeople,
+	}
+	if out.PublicURL == "" {
+		invitation.Text = cmp.Or(r.http.Header.Get("Origin"), "https://"+r.http.Host) + out.Path // mesh dashboard --local serves plain HTTP
+		invitation.Notes = []string{"The dashboard has no public address, so this link may not work on another computer. " +
+			"Run mesh route expose dashboard HOST, and then choose Password link under People."}
+	}
+	return invitation, err
 }
 
 func grantForm(r *request) (*form, error) {

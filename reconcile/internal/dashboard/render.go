@@ -60,6 +60,7 @@ type page struct {
 	Title    string
 	Data     any
 	Stream   string // URL of the page's event stream; by default, one that only watches the session
+	Static   bool   // the page has no event stream
 }
 
 // view is the value that templates receive.

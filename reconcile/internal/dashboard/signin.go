@@ -24,12 +24,24 @@ func (r *request) redirect(w http.ResponseWriter, location string) {
 	http.Redirect(w, r.http, location, http.StatusSeeOther)
 }
 
-func showSignIn(r *request, w http.ResponseWriter) error {
+func showSignIn(r *request, w http.ResponseWriter) error { return r.writeSignIn(w, nil) }
+
+func (r *request) writeSignIn(w http.ResponseWriter, refusal error) error {
 	settings, err := r.SignIn.Settings(r.ctx)
 	if err == nil {
-		r.writePage(w, page{template: "signin", Title: "Sign in", Data: settings})
+		f := passwordForm{Operator: r.postedLogin().Operator, HasOIDC: settings.OIDC != nil}
+		r.writePasswordForm(w, page{template: "signin", Title: "Sign in"}, f, refusal)
 	}
 	return err
+}
+
+func signInWithPassword(r *request, w http.ResponseWriter) error {
+	next, err := r.SignIn.SignInWithPassword(w, r.http, r.postedLogin(), r.Query("next"))
+	if err != nil {
+		return r.writeSignIn(w, err)
+	}
+	r.redirect(w, next)
+	return nil
 }
 
 // showLink asks for a confirmation, because chat programs and mail scanners fetch the links that they see.

@@ -1,4 +1,4 @@
-// Package signin is the extension that signs browsers in to the dashboard, with a single-use link or through
+// Package signin is the extension that signs browsers in to the dashboard, with a single-use link, a password or
 // an OpenID Connect provider. It sets and reads cookies, but serves no routes: the dashboard does, and also
 // rejects cross-site requests.
 //
@@ -12,6 +12,14 @@
 // The database holds only hashes of sessions and links. The cookie is HttpOnly, Secure and SameSite=Lax, and /api does
 // not accept it. Opening a link only shows a button, so a chat program's preview does not use it up.
 //
+// # Passwords
+//
+//   - Only an invitation or the current password sets one. Otherwise a session, which lasts hours, could become permanent access.
+//   - A password is bound to the operator's token, so replacing a leaked token also revokes a password that was set with it.
+//   - Unknown names cost the same hash and have the same limits as known ones, so responses do not reveal who has a password.
+//   - A browser that has given the password gets a cookie, and with it limits and a queue that strangers cannot use up.
+//   - Each controller counts attempts in memory and logs failures, so that anonymous requests write nothing to the database.
+//
 // # OIDC
 //
 // A provider is stored only if its discovery document can be read. The first sign-in creates an operator. Its name is
@@ -22,7 +30,8 @@
 // # Effect of changes on open sessions
 //
 //   - A role, grant or group mapping changes: It applies at once. An OIDC user who has no role left is signed out.
-//   - An operator is removed, or its token is replaced or expires: Its sessions and unused links end.
+//   - An operator is removed, or its token is replaced or expires: Its sessions, unused links and password end.
+//   - An operator sets a password or downloads a context file: Its other sessions and unused links end.
 //   - mesh oidc set, mesh oidc rm: All OIDC sessions end.
 //   - The mesh is restored: All sessions and links end.
 //   - A user or their groups change at the provider: None until the next sign-in. To lock the user out at once, disable

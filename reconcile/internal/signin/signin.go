@@ -27,6 +27,8 @@ const (
 type Service struct {
 	host      *extension.Context
 	providers providerCache
+	// known limits the attempts of browsers that have given the password before, and strangers those of all others.
+	known, strangers limiter
 }
 
 // New returns a Service. The caller must register its [Service.Extension].
@@ -51,6 +53,9 @@ func (s *Service) Extension() extension.Extension {
 func (s *Service) apiMethods() []extension.Method {
 	return []extension.Method{
 		extension.Handle(api.SignInLink, extension.Options{Own: true, Secret: true, Validate: extension.Valid(validateLink)}, createLink),
+		extension.Handle(api.SignInInvite, extension.Options{
+			Secret: true, Resources: extension.On("operator", func(in api.OperatorRef) string { return in.Name }),
+		}, createInvitation),
 		extension.Handle(api.SignInShow, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.SignInSettings, error) {
 			return readSettings(ctx, c.Tx)
 		}),

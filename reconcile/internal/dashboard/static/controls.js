@@ -37,5 +37,6 @@ for (const button of document.querySelectorAll("button")) {
 }
 
 document.addEventListener("submit", (event) => {
-  if (event.target instanceof HTMLFormElement && event.target.method === "post") event.submitter?.setAttribute("aria-busy", "true");
+  const form = event.target; // a download leaves the page as it is
+  if (form instanceof HTMLFormElement && form.method === "post" && !("download" in form.dataset)) event.submitter?.setAttribute("aria-busy", "true");
 });
