@@ -7,12 +7,13 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/events"
 )
 
 type eventRow struct {
 	api.Event
 	Tone     tone
-	Sentence sentence
+	Sentence events.Sentence
 }
 
 func eventsPage(r *request) (page, error) {
@@ -29,7 +30,7 @@ func eventsPage(r *request) (page, error) {
 	var rows []eventRow
 	for _, event := range slices.Backward(out.Events) {
 		_, outcome, _ := strings.Cut(event.Type, ".")
-		rows = append(rows, eventRow{event, toneOf(outcome), describeEvent(event)})
+		rows = append(rows, eventRow{event, toneOf(outcome), events.Describe(event)})
 	}
 	return page{template: "events", Title: "Events", Data: struct {
 		Rows  []eventRow

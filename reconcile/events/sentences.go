@@ -1,4 +1,4 @@
-package dashboard
+package events
 
 import (
 	"bytes"
@@ -111,20 +111,22 @@ var sentences = map[string]string{
 	"volume.remove":         "The removal of volume {volume} of {@}[ on {node}] was requested[ by {by}]",
 }
 
-// phrase is a part of a sentence. Templates escape its text.
-type phrase struct {
-	Text, URL string
-	Name      bool // it comes from the event
+// Phrase is a part of a sentence. The caller must escape its text.
+type Phrase struct {
+	Text    string
+	Subject string // the event's subject, if the phrase names it
+	Name    bool   // the text comes from the event
 }
 
-// sentence describes an event for people.
-type sentence struct {
-	Phrases []phrase
-	Cause   string       // why it happened, if the event says so
-	Fields  []eventField // the rest of the data
+// Sentence describes an event for people.
+type Sentence struct {
+	Phrases []Phrase
+	Cause   string  // why it happened, if the event says so
+	Fields  []Field // the rest of the data
 }
 
-type eventField struct{ Name, Value string }
+// Field is a value of an event's data, formatted for display.
+type Field struct{ Name, Value string }
 
 // causeFields lists the fields that explain an event, the most readable first.
 var causeFields = []string{"message", "error", "cause", "what", "reason"}
@@ -134,7 +136,8 @@ var (
 	patternWord = regexp.MustCompile(`\{[^}]*\}|[^{]+`)
 )
 
-func describeEvent(event api.Event) (s sentence) {
+// Describe returns the sentence that the dashboard and messages show for an event. Its wording may change.
+func Describe(event api.Event) (s Sentence) {
 	fields := eventFields(event.Data)
 	for _, name := range causeFields {
 		if s.Cause = fields[name]; s.Cause != "" {
@@ -156,7 +159,7 @@ func describeEvent(event api.Event) (s sentence) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if !strings.Contains(sentences[key], "{"+name+"}") && !strings.Contains(key, " "+name+"=") {
-			s.Fields = append(s.Fields, eventField{name, fields[name]})
+			s.Fields = append(s.Fields, Field{name, fields[name]})
 		}
 	}
 	return s
@@ -164,23 +167,23 @@ func describeEvent(event api.Event) (s sentence) {
 
 // describeByType covers a plugin's type, a newer controller's, and data that lacks a field. The type widget.spun-up
 // becomes "Widget spun up".
-func describeByType(event api.Event) []phrase {
+func describeByType(event api.Event) []Phrase {
 	words := []rune(strings.NewReplacer(".", " ", "-", " ", "_", " ").Replace(cmp.Or(event.Type, "event")))
-	phrases := []phrase{{Text: strings.ToUpper(string(words[:1])) + string(words[1:])}}
+	phrases := []Phrase{{Text: strings.ToUpper(string(words[:1])) + string(words[1:]), Name: !plainEventType.MatchString(event.Type)}}
 	if event.Subject == "" {
 		return phrases
 	}
-	return append(phrases, phrase{Text: ": "}, phrase{event.Subject, resourceURL(event.Subject), true})
+	return append(phrases, Phrase{Text: ": "}, Phrase{event.Subject, event.Subject, true})
 }
 
 // fillPattern returns nil if a field outside brackets is empty.
-func fillPattern(pattern, subject string, fields map[string]string) (phrases []phrase) {
+func fillPattern(pattern, subject string, fields map[string]string) (phrases []Phrase) {
 	for _, part := range patternPart.FindAllString(pattern, -1) {
-		var filled []phrase
+		var filled []Phrase
 		for _, word := range patternWord.FindAllString(strings.Trim(part, "[]"), -1) {
 			filled = append(filled, fillWord(word, subject, fields))
 		}
-		if !slices.ContainsFunc(filled, func(p phrase) bool { return p.Text == "" }) {
+		if !slices.ContainsFunc(filled, func(p Phrase) bool { return p.Text == "" }) {
 			phrases = append(phrases, filled...)
 		} else if part[0] != '[' {
 			return nil
@@ -189,26 +192,29 @@ func fillPattern(pattern, subject string, fields map[string]string) (phrases []p
 	return phrases
 }
 
-func fillWord(word, subject string, fields map[string]string) phrase {
+func fillWord(word, subject string, fields map[string]string) Phrase {
 	if word[0] != '{' {
-		return phrase{Text: word}
+		return Phrase{Text: word}
 	}
 	field := strings.Trim(word, "{}")
 	switch value := fields[field]; {
 	case subject == "module/_mesh" && field == "@":
-		return phrase{Text: "the mesh"}
+		return Phrase{Text: "the mesh"}
 	case field == "@":
 		_, name, _ := strings.Cut(subject, "/")
-		return phrase{name, resourceURL(subject), true}
+		return Phrase{name, subject, true}
 	case field == "kind":
-		return phrase{Text: value}
+		return Phrase{Text: value, Name: !plainName.MatchString(value)}
 	default:
-		return phrase{Text: value, Name: true}
+		return Phrase{Text: value, Name: true}
 	}
 }
 
-// maxFieldRunes limits the length of a value in a sentence.
-const maxFieldRunes = 300
+// Limits on a value in a sentence.
+const (
+	maxFieldRunes  = 300
+	maxListedNames = 5
+)
 
 // eventFields flattens an event's data for display, without empty values.
 func eventFields(data json.RawMessage) map[string]string {
@@ -222,9 +228,13 @@ func eventFields(data json.RawMessage) map[string]string {
 	}
 	fields := map[string]string{}
 	for name, value := range object {
-		if text := truncate(firstLine(stripEscapes(formatField(name, value))), maxFieldRunes); text != "" {
+		if text := displayLine(formatField(name, value)); text != "" {
 			fields[name] = text
 		}
+	}
+	if checkout := fields["checkout"]; checkout != "" { // a snapshot's own hash is in nobody's git
+		fields["commit"] = checkout
+		delete(fields, "checkout")
 	}
 	return fields
 }
@@ -247,28 +257,34 @@ func formatField(name string, value any) string {
 		return string(text)
 	case json.Number:
 		if d, err := time.ParseDuration(value.String() + "s"); err == nil && name == "seconds" {
-			return formatDuration(d)
+			return strings.NewReplacer("h", "h ", "m", "m ").Replace(d.Round(time.Second).String())
 		}
 	case string:
 		if at, err := time.Parse(time.RFC3339, value); err == nil {
 			return at.UTC().Format("2006-01-02 15:04 UTC")
 		}
-		switch name {
-		case "by":
-			return operatorName(value)
-		case "commit":
-			return truncateHash(value)
+		switch {
+		case name == "by" && strings.HasPrefix(value, "extension "):
+			return "mesh"
+		case name == "commit" && commitHash.MatchString(value):
+			return api.Commit{Hash: value}.Label()
 		}
-		return shortDigests(value)
+		return longDigest.ReplaceAllString(value, "$1")
 	}
 	return fmt.Sprint(value)
 }
 
-var commitHash = regexp.MustCompile(`^[0-9a-f]{40,64}$`)
+var (
+	commitHash     = regexp.MustCompile(`^[0-9a-f]{40,64}$`)
+	longDigest     = regexp.MustCompile(`(?:registry\.mesh/[^@\s]+@)?sha256:([0-9a-f]{12})[0-9a-f]{52}`)
+	terminalEscape = regexp.MustCompile("\x1b\\[[0-9;?]*[A-Za-z]")
+)
 
-func truncateHash(text string) string {
-	if commitHash.MatchString(text) {
-		return shortCommit(text)
+// displayLine returns the start of the first line of text, without colours.
+func displayLine(text string) string {
+	line, _, _ := strings.Cut(terminalEscape.ReplaceAllString(text, ""), "\n")
+	if runes := []rune(line); len(runes) > maxFieldRunes {
+		return string(runes[:maxFieldRunes-1]) + "…"
 	}
-	return text
+	return line
 }

@@ -1,4 +1,4 @@
-package dashboard
+package events
 
 import (
 	"encoding/json"
@@ -11,7 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-func (s sentence) plain() (text string) {
+func (s Sentence) plain() (text string) {
 	for _, p := range s.Phrases {
 		text += p.Text
 	}
@@ -26,7 +26,7 @@ func (s sentence) plain() (text string) {
 
 // The reference is generated from the list in internal/test/manual/events_test.go, which a test compares with the code.
 func TestEveryEventTypeHasASentence(t *testing.T) {
-	rows := regexp.MustCompile("(?m)^[|] `([a-z.-]+)` [|].*[|]([^|]*)[|]$").FindAllStringSubmatch(golden.Read(t, "../../../docs/reference/events.md"), -1)
+	rows := regexp.MustCompile("(?m)^[|] `([a-z.-]+)` [|].*[|]([^|]*)[|]$").FindAllStringSubmatch(golden.Read(t, "../../docs/reference/events.md"), -1)
 	if len(rows) < 50 {
 		t.Fatalf("found %d event types in the reference, want at least 50", len(rows))
 	}
@@ -71,7 +71,7 @@ func TestDescribeEvent(t *testing.T) {
 		{"widget.spun-up", "widget/w", `{"rpm": 10000000, "error": "hot", "no": null}`, "Widget spun up: widget/w | hot | rpm=10000000"},
 		{"", "", ``, "Event"},
 	} {
-		if got := describeEvent(api.Event{Type: test.kind, Subject: test.subject, Data: json.RawMessage(test.data)}).plain(); got != test.want {
+		if got := Describe(api.Event{Type: test.kind, Subject: test.subject, Data: json.RawMessage(test.data)}).plain(); got != test.want {
 			t.Errorf("%s with %s = %q, want %q", test.kind, test.data, got, test.want)
 		}
 	}
@@ -81,8 +81,8 @@ func FuzzDescribeEvent(f *testing.F) {
 	f.Add("job.failed", "module/shop", `{"job": "{", "state": "unknown", "seconds": 1e99}`)
 	f.Add("backup.failed kind=move", "/", `[[null, {}]]`)
 	f.Fuzz(func(t *testing.T, kind, subject, data string) {
-		for _, p := range describeEvent(api.Event{Type: kind, Subject: subject, Data: json.RawMessage(data)}).Phrases {
-			if p.Text == "" || (p.URL != "" && p.URL != resourceURL(subject)) {
+		for _, p := range Describe(api.Event{Type: kind, Subject: subject, Data: json.RawMessage(data)}).Phrases {
+			if p.Text == "" || (p.Subject != "" && p.Subject != subject) {
 				t.Errorf("phrase = %+v, want text, and no link but the subject's", p)
 			}
 		}
