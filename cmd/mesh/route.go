@@ -48,6 +48,9 @@ func (a *app) printRoutes(out api.RouteListOut) {
 	rows := make([][]string, 0, len(out.Routes))
 	for _, r := range out.Routes {
 		target := cmp.Or(r.Redirect, r.Service, fmt.Sprintf("port %d", r.Port))
+		if r.Stopped && r.Redirect == "" {
+			target = "maintenance page"
+		}
 		if r.Protected {
 			target += ", password"
 		}

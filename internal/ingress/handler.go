@@ -99,6 +99,8 @@ func (x *exchange) fail(err error) {
 		x.WriteHeader(statusClientClosed)
 	case x.upload != nil && x.upload.failed.Load():
 		http.Error(x, "The request body is malformed.", http.StatusBadRequest)
+	case errors.Is(err, errNoReplica) && x.route.stopped:
+		x.serveMaintenance()
 	case errors.Is(err, errNoReplica):
 		x.Header().Set("Retry-After", "1")
 		http.Error(x, "The application has no healthy replica.", http.StatusServiceUnavailable)

@@ -22,6 +22,7 @@ type route struct {
 	nodes  []string
 	local  []replica // newest first; there are two while a route moves between containers
 
+	stopped bool                          // see [control.MeshRoute.Stopped]
 	success atomic.Pointer[successSeries] // set on first use
 }
 
@@ -49,7 +50,7 @@ func buildRoutes(mesh []control.MeshRoute, backends []*backend) routes {
 	reserved := map[string]bool{} // the control plane's host names, which a removed module's container may still claim
 	for _, spec := range mesh {
 		r := all.put(spec.Route, spec.Module)
-		r.nodes = append(r.nodes, spec.Nodes...)
+		r.nodes, r.stopped = append(r.nodes, spec.Nodes...), spec.Stopped
 		if slices.ContainsFunc(spec.Nodes, control.IsController) {
 			reserved[spec.Host] = true
 		}

@@ -56,6 +56,7 @@ type Route struct {
 	Nodes       []string `json:"nodes"`
 	Certificate string   `json:"certificate,omitempty"` // the [Certificate.Source] of the certificate in use
 	Protected   bool     `json:"protected,omitempty"`   // it has been deployed with a password
+	Stopped     bool     `json:"stopped,omitempty"`     // its module is stopped, so visitors get the maintenance page
 	Service     string   `json:"service,omitempty"`     // the exposed service of the control plane that a route without a port leads to
 }
 

@@ -3,6 +3,7 @@ package inventory
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -30,6 +31,8 @@ type declaredRoute struct {
 // RecordRoutes stores the routes of a declaration that is being pushed, which gives their host names to their modules.
 // It returns an [api.Error] if another module has taken one since the declaration was composed. Routes that the
 // declaration drops remain until [ReleaseRoutes], because the node may roll back to them.
+//
+// A stopped module keeps the routes that it had, and takes them along to another node.
 func RecordRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration) error {
 	routes := []declaredRoute{}
 	for _, resource := range pushed.Resources {
@@ -41,12 +44,30 @@ func RecordRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration) err
 	if err := claimNewRoutes(ctx, tx, pushed.Node, routes); err != nil {
 		return err
 	}
-	return work.QueueExec(ctx, tx, "store the routes of node "+pushed.Node, declaredRoutesSQL+`, removed AS (
+	return work.QueueExec(ctx, tx, "store the routes of node "+pushed.Node, declaredRoutesSQL+`,
+idle AS (`+routedModulesSQL+` AND module = ANY($4)),
+retained AS (UPDATE mesh.routes SET stopped = true WHERE node = $2 AND removed_in IS NULL AND NOT stopped AND module IN (SELECT module FROM idle)),
+inherited AS (
+  INSERT INTO mesh.routes (node, module, host, path, route, stopped) SELECT $2, module, host, path, route, true FROM mesh.routes
+  WHERE node <> $2 AND stopped AND removed_in IS NULL AND module IN (SELECT module FROM idle) ON CONFLICT DO NOTHING),
+removed AS (
   UPDATE mesh.routes SET removed_in = $3
-  WHERE node = $2 AND removed_in IS NULL AND (module, host, path) NOT IN (SELECT module, host, path FROM declared))
+  WHERE node = $2 AND removed_in IS NULL AND (module, host, path) NOT IN (SELECT module, host, path FROM declared)
+    AND module NOT IN (SELECT module FROM idle))
 INSERT INTO mesh.routes AS r (node, module, host, path, route) SELECT $2, module, host, path, route FROM declared
-ON CONFLICT (node, module, host, path) DO UPDATE SET route = excluded.route, removed_in = NULL
-WHERE r.route <> excluded.route OR r.removed_in IS NOT NULL`, routes, pushed.Node, pushed.Generation)
+ON CONFLICT (node, module, host, path) DO UPDATE SET route = excluded.route, removed_in = NULL, stopped = false
+WHERE r.route <> excluded.route OR r.removed_in IS NOT NULL OR r.stopped`, routes, pushed.Node, pushed.Generation, modulesWithoutContainers(pushed))
+}
+
+// modulesWithoutContainers finds stopped modules by the declaration. [Stopped] omits one whose start still runs its release job.
+func modulesWithoutContainers(d schema.Declaration) []string {
+	modules := maps.Clone(d.Modules)
+	for _, resource := range d.Resources {
+		if resource.Type == schema.TypeContainer {
+			delete(modules, schema.ModuleOf(resource.ID))
+		}
+	}
+	return slices.Collect(maps.Keys(modules))
 }
 
 // claimNewRoutes locks the host names of the routes that no node has yet, checks that they are available, and stores the

@@ -74,6 +74,8 @@ type MeshRoute struct {
 	Route
 	Module string   `json:"module"`
 	Nodes  []string `json:"nodes,omitempty"`
+	// Stopped selects the maintenance page for requests that no replica accepts.
+	Stopped bool `json:"stopped,omitempty"`
 }
 
 // Peer is the ingress of a node.

@@ -9,6 +9,7 @@
 //     commands, deleted files and restored databases alike.
 //   - It lists pushed routes, recorded in the transaction of the push. A dropped route stays until its node has
 //     applied the change, so a failed release that renames a host does not take the old name's certificate away.
+//   - A stopped module's routes stay, so that its certificates are renewed and ingresses can serve a maintenance page.
 //   - A release waits for confirmation before it removes a replica and before it finishes. Most releases do not
 //     change the table, and wait for nothing. A node that does not report within 15 seconds of a table is skipped, or
 //     a dead node would block its own replacement. So is one that `mesh doctor` reports as ingress.outdated, or one

@@ -265,7 +265,7 @@ func (n *node) update(change func()) {
 func (n *node) apply(d schema.Declaration) {
 	n.update(func() {
 		for _, r := range n.declaration.Resources {
-			if d.Modules[schema.ModuleOf(r.ID)] == "" {
+			if !slices.ContainsFunc(d.Resources, func(kept schema.Resource) bool { return kept.ID == r.ID }) {
 				n.check(n.client.Remove(n.t.Context(), r.ID))
 			}
 		}

@@ -52,7 +52,7 @@ func (s *meshState) describeRoutes() []api.Route {
 	for i, r := range s.routes {
 		routes[i] = api.Route{
 			Host: r.Host, Path: schema.Route(r.Route).Prefix(), Module: r.Module, Port: r.Port, Redirect: r.Redirect, Nodes: r.Nodes,
-			URL: s.routeURL(r), Certificate: s.certificateFor(r.Host).source, Protected: r.PasswordID != "", Service: s.serviceOf(r),
+			URL: s.routeURL(r), Certificate: s.certificateFor(r.Host).source, Protected: r.PasswordID != "", Service: s.serviceOf(r), Stopped: r.Stopped,
 		}
 	}
 	return routes

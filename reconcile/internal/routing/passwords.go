@@ -81,7 +81,7 @@ func checkLogin(user, password string) string {
 
 // modulesWithRoute returns the sorted modules that have a matching route on some node.
 func modulesWithRoute(ctx context.Context, q extension.Queryer, match func(module string, r schema.Route) bool) ([]string, error) {
-	rows, err := q.Query(ctx, `SELECT DISTINCT module, route FROM mesh.routes WHERE removed_in IS NULL ORDER BY module`)
+	rows, err := q.Query(ctx, `SELECT DISTINCT module, route FROM mesh.routes WHERE removed_in IS NULL AND NOT stopped ORDER BY module`)
 	if err != nil {
 		return nil, fmt.Errorf("list the deployed routes: %w", err)
 	}

@@ -59,13 +59,14 @@ func readState(ctx context.Context, q extension.Queryer) (*meshState, error) {
 
 func (s *meshState) readRoutes(ctx context.Context, q extension.Queryer) error {
 	rows, err := q.Query(ctx, `
-SELECT module, (array_agg(route ORDER BY removed_in DESC NULLS FIRST, route->>'password-id' NULLS LAST, node))[1], array_agg(node ORDER BY node)
+SELECT module, (array_agg(route ORDER BY removed_in DESC NULLS FIRST, route->>'password-id' NULLS LAST, node))[1], array_agg(node ORDER BY node),
+  bool_and(stopped)
 FROM mesh.routes GROUP BY host, path, module ORDER BY host, path, module`)
 	if err != nil {
 		return err
 	}
 	s.routes, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (r control.MeshRoute, err error) {
-		err = row.Scan(&r.Module, &r.Route, &r.Nodes)
+		err = row.Scan(&r.Module, &r.Route, &r.Nodes, &r.Stopped)
 		return r, err
 	})
 	return err
