@@ -20,6 +20,7 @@ import (
 
 func (a *app) statusCommand() *cobra.Command {
 	var module moduleFlag
+	var all bool
 	command := &cobra.Command{
 		Use:   "status [MODULE | NODE]",
 		Short: "Show the state of the whole mesh, of a module's replicas or of a node",
@@ -43,7 +44,10 @@ func (a *app) statusCommand() *cobra.Command {
 				return err
 			}
 			if len(args) == 0 {
-				return callAndPrint(a, cmd, api.SystemStatus, api.None{}, a.printStatus)
+				return callAndPrint(a, cmd, api.SystemStatus, api.None{}, func(status api.Status) { a.printStatus(status, all) })
+			}
+			if all {
+				return usageError("--all applies to the whole mesh: omit %s", args[0])
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				return module.dispatch(ctx, client, args[0],
@@ -53,10 +57,11 @@ func (a *app) statusCommand() *cobra.Command {
 		},
 	}
 	module.addTo(command)
+	command.Flags().BoolVar(&all, "all", false, "also list the unused modules that came with Mesh, as JSON output always does")
 	return command
 }
 
-func (a *app) printStatus(status api.Status) {
+func (a *app) printStatus(status api.Status, all bool) {
 	fmt.Fprintf(a.stdout, "mesh %s, version %s, %d in the build queue\n\n", status.Mesh, shortHashes(status.Version), status.Queue)
 	a.warnIfCatalogueDown(status.Catalogue)
 	a.printNodes(status.Nodes, false)
@@ -66,6 +71,9 @@ func (a *app) printStatus(status api.Status) {
 	for _, m := range status.Modules {
 		part := parts[m.Module]
 		health := healthOf(part, m)
+		if health.Unused && !all {
+			continue
+		}
 		ready := formatReady(replicasOf(part, m.Module))
 		if pin := commonPin(m, part.Nodes); pin != nil && pin.At != m.Digest {
 			m.Digest, m.BuiltFrom = pin.At, "" // the status has only the newest build's commit
@@ -74,6 +82,9 @@ func (a *app) printStatus(status api.Status) {
 		rows = append(rows, []string{m.Module, health.State, ready, shortID(m.Digest), commit, formatNodeNames(m.Nodes), healthNote(health)})
 	}
 	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "READY", "MANIFEST", "COMMIT", "NODES", "NOTE"}, rows)
+	if hidden := len(status.Modules) - len(rows); hidden > 0 {
+		fmt.Fprintf(a.stdout, "unused modules that came with Mesh: %d; mesh status --all lists them\n", hidden)
+	}
 	fmt.Fprintln(a.stdout)
 	a.printRepositories(status.Repositories)
 	a.printMeshJSONDifferences(status.State)

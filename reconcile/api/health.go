@@ -14,6 +14,7 @@ type ModuleHealth struct {
 	Summary string   `json:"summary"`           // one line that explains Health
 	Next    string   `json:"next,omitempty"`    // the suggested command
 	Problem *Problem `json:"problem,omitempty"` // see [ModuleSummary.Problem]
+	Unused  bool     `json:"unused,omitempty"`  // in a [Status], the module came with Mesh, is on no node and has no problem
 }
 
 // Explanation returns the summary and the cause of the problem as one line.

@@ -52,6 +52,8 @@ type ModuleOverviewIn struct {
 	Environment string `json:"environment,omitempty"` // only the modules of this environment
 	// IncludedLast sorts the modules that came with Mesh after all others, unless they have a problem.
 	IncludedLast bool `json:"includedLast,omitempty"`
+	// HideUnused omits the modules that came with Mesh, are on no node and have no problem.
+	HideUnused bool `json:"hideUnused,omitempty"`
 }
 
 // ModuleOverviewOut is one page of modules, sorted by health with problems first, and then by name.
@@ -61,6 +63,7 @@ type ModuleOverviewOut struct {
 	// Totals counts the modules by health. It ignores [ModuleOverviewIn.Health], but not the other filters.
 	Totals       map[string]int `json:"totals"`
 	Environments []string       `json:"environments,omitempty"` // of all the caller's modules, sorted
+	Hidden       int            `json:"hidden,omitempty"`       // modules that [ModuleOverviewIn.HideUnused] has omitted
 	// Catalogue shows whether new commits are being noticed.
 	Catalogue Catalogue `json:"catalogue"`
 }

@@ -78,6 +78,7 @@ func homePage(r *request) (page, error) {
 		return page{}, err
 	}
 	in := api.ModuleOverviewIn{Page: window, Search: r.Query("q"), Health: r.Query("health"), Environment: r.Query("environment"), IncludedLast: true}
+	in.HideUnused = in.Search == "" && r.Query("all") == ""
 	out, err := call(r, api.ModuleOverview, in)
 	canLaunch := r.Can(api.RepositoryAdd.Action)
 	if err == nil && canLaunch && r.isArriving() && hasOnlyOwnModules(out) {

@@ -66,11 +66,15 @@ func TestHomeListsProblemsFirstWithTheirCause(t *testing.T) {
 	root.get("/?q=nothing").wantText("No module matches")
 }
 
-func TestHomeListsMeshsOwnModulesLast(t *testing.T) {
+func TestHomeListsMeshsOwnModulesLastAndHidesUnusedOnes(t *testing.T) {
 	t.Parallel()
 	m := reconciletest.Seeded(t, 1, 0)
 	m.Source("shop", "1")
-	own, included, _ := strings.Cut(signIn(m, "root", admin).get("/").content(), "Included with Mesh")
+	m.Source("wireguard", "1")
+	root := signIn(m, "root", admin)
+	root.get("/").wantText("Show the unused modules", "module-shop").wantNoText("wireguard")
+	root.get("/?q=wireguard").wantText("module-wireguard")
+	own, included, _ := strings.Cut(root.get("/?all=1").wantText("module-wireguard").content(), "Included with Mesh")
 	if !strings.Contains(own, "module-shop") || strings.Contains(own, "module-ingress") || !strings.Contains(included, "module-ingress") {
 		t.Errorf("want shop before the heading and ingress after it; before:\n%s\nafter:\n%s", own, included)
 	}

@@ -180,13 +180,17 @@ func (s *statusService) moduleOverview(ctx context.Context, c *extension.MethodC
 	if err != nil {
 		return out, err
 	}
-	search, controller := newSearch(in.Search), slices.IndexFunc(snap.modules, func(m api.ModuleStatus) bool { return m.Module == "controller" })
+	search, ownRepository := newSearch(in.Search), snap.ownRepository()
 	var matches []*api.ModuleSummary
 	for _, module := range snap.modules {
 		out.Environments = append(out.Environments, module.Environment)
 		summary := snap.summarize(module)
-		summary.Included = ownmodules.Has(module.Module) || (controller >= 0 && isShippedWith(snap.modules[controller], module))
+		summary.Included = isIncluded(module, ownRepository)
 		if (in.Environment != "" && in.Environment != module.Environment) || !search.matches(func() []string { return moduleSearchText(summary) }) {
+			continue
+		}
+		if in.HideUnused && summary.Included && isUnused(summary) {
+			out.Hidden++
 			continue
 		}
 		if out.Totals[summary.Health]++; in.Health == "" || in.Health == summary.Health {
@@ -205,10 +209,23 @@ func (s *statusService) moduleOverview(ctx context.Context, c *extension.MethodC
 	return out, err
 }
 
-// isShippedWith reports whether a module is one of the providers or examples in the controller's repository.
-func isShippedWith(controller, module api.ModuleStatus) bool {
+// ownRepository returns the controller's repository, or "" if the snapshot lacks that module.
+func (snap *snapshot) ownRepository() string {
+	if i := slices.IndexFunc(snap.modules, func(m api.ModuleStatus) bool { return m.Module == "controller" }); i >= 0 {
+		return snap.modules[i].Repository
+	}
+	return ""
+}
+
+// isIncluded reports whether a module is part of Mesh, or one of the providers or examples in Mesh's own repository.
+func isIncluded(module api.ModuleStatus, ownRepository string) bool {
 	dir, _, _ := strings.Cut(module.Path, "/")
-	return module.Repository == controller.Repository && (dir == "modules" || dir == "examples")
+	isShipped := ownRepository != "" && module.Repository == ownRepository && (dir == "modules" || dir == "examples")
+	return isShipped || ownmodules.Has(module.Module)
+}
+
+func isUnused(m api.ModuleSummary) bool {
+	return m.Health == api.HealthIdle && len(m.Replicas.Nodes) == 0 && !m.Replicas.Stopped
 }
 
 func moduleSearchText(m api.ModuleSummary) []string {

@@ -104,10 +104,13 @@ func (s *statusService) meshStatus(ctx context.Context, c *extension.MethodConte
 	}
 	status.Nodes, status.Modules = delivery.APINodes(snap.replicas.nodes), snap.modules
 	var built []string
+	ownRepository := snap.ownRepository()
 	for _, module := range status.Modules {
 		built = append(built, module.BuiltFrom)
 		summary := snap.summarize(module)
-		status.Health = append(status.Health, verdict(summary))
+		health := verdict(summary)
+		health.Unused = isIncluded(module, ownRepository) && isUnused(summary)
+		status.Health = append(status.Health, health)
 		if len(summary.Replicas.Nodes) > 0 || summary.Replicas.Stopped {
 			status.Replicas = append(status.Replicas, summary.Replicas)
 		}
