@@ -60,7 +60,7 @@ func (x *exchange) tryReplicas(header http.Header) (*http.Response, error) {
 		}
 		return errors.Is(err, errNoReplica) && !x.outdated()
 	}
-	for _, replica := range x.route.local {
+	for replica := range x.route.localReplicas() {
 		if response, err := x.tryLocal(header, replica); !tryNext(err) {
 			return response, err
 		}

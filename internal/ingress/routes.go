@@ -20,10 +20,12 @@ type route struct {
 	prefix string // without a trailing slash, so empty for the root
 	module string
 	nodes  []string
-	local  []replica // newest first; there are two while a route moves between containers
+	local  []replica // newest first; they belong to two containers while a route moves
+	copies int       // how many of the first share the requests
 
-	stopped bool                          // see [control.MeshRoute.Stopped]
-	success atomic.Pointer[successSeries] // set on first use
+	lastCopy atomic.Int32                  // index of the copy that got the previous request
+	stopped  bool                          // see [control.MeshRoute.Stopped]
+	success  atomic.Pointer[successSeries] // set on first use
 }
 
 // replica is a port of a local backend.
@@ -69,6 +71,9 @@ func buildRoutes(mesh []control.MeshRoute, backends []*backend) routes {
 	}
 	for _, list := range all {
 		slices.SortFunc(list, func(a, b *route) int { return len(b.prefix) - len(a.prefix) })
+		for _, r := range list {
+			r.groupCopies()
+		}
 	}
 	return all
 }

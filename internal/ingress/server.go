@@ -142,7 +142,7 @@ func (s *Server) newHTTPServer(handler http.Handler) *http.Server {
 
 func (s *Server) handleControl(request control.Request) control.Response {
 	<-s.started
-	response := control.Response{Accepting: s.draining.Err() == nil}
+	response := control.Response{Accepting: s.draining.Err() == nil, Balances: true}
 	var err error
 	switch request.Op {
 	case control.OpStatus:

@@ -125,7 +125,7 @@ func (s *Server) handleTunnel(w http.ResponseWriter, r *http.Request) {
 	}
 	status := http.StatusServiceUnavailable
 	cleared, _ := strconv.Atoi(query.Get("clearance")) // older ingresses send none
-	for _, replica := range route.local {
+	for replica := range route.localReplicas() {
 		switch {
 		case clearance(cleared) < replica.needs:
 		case replica.Held:

@@ -39,7 +39,7 @@ func (c Client) Hold(ctx context.Context, id string) error {
 		if old == nil {
 			return nil
 		}
-		return &Backend{ID: id, Routes: old.Routes, Held: true}
+		return &Backend{ID: id, CopyOf: old.CopyOf, Routes: old.Routes, Held: true}
 	})
 }
 

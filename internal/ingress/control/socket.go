@@ -45,6 +45,7 @@ type Request struct {
 type Response struct {
 	PID       int    `json:"pid"`
 	Accepting bool   `json:"accepting,omitempty"`
+	Balances  bool   `json:"balances,omitempty"` // the ingress honours [Backend.CopyOf]
 	Error     string `json:"error,omitempty"`
 	// FDs are the sockets returned for [OpListeners]. The receiver must close them.
 	FDs []int `json:"-"`

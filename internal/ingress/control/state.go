@@ -32,6 +32,8 @@ type Route struct {
 type Backend struct {
 	// ID is the resource's ID, MODULE/NAME. It stays the same when the container is replaced.
 	ID string `json:"id"`
+	// CopyOf is the ID of the first copy, if this is another. The ingress balances requests between them.
+	CopyOf string `json:"copy-of,omitempty"`
 	// Container is the engine's ID of the container.
 	Container string `json:"container,omitempty"`
 	// Address is the container's IP address, without a port. If it is empty, the routes exist but have no local replica.
@@ -45,6 +47,14 @@ type Backend struct {
 	Held bool `json:"held,omitempty"`
 	// Incarnation is set by [Client.Set]; see [Backend.Running].
 	Incarnation string `json:"incarnation,omitempty"`
+}
+
+// Group returns an ID that all copies of a container have in common.
+func (b Backend) Group() string {
+	if b.CopyOf != "" {
+		return b.CopyOf
+	}
+	return b.ID
 }
 
 // Table is the controller's view of the whole mesh, for one node. It may be stale: local backends take precedence
