@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -42,6 +43,9 @@ func isServing(b control.Backend) bool { return b.Address != "" && b.Running() }
 // newBackend returns a backend that has r's routes but no address, so it gets no requests yet.
 func newBackend(r schema.Resource, container string) control.Backend {
 	b := control.Backend{ID: r.ID, Container: container}
+	if first := copies.First(r); first != r.ID {
+		b.CopyOf = first
+	}
 	for _, route := range r.Routes {
 		b.Routes = append(b.Routes, control.Route(route))
 	}

@@ -27,6 +27,9 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 	if err != nil {
 		return "", err
 	}
+	if err := handover.checkCopies(ctx); err != nil {
+		return "", err
+	}
 	definition, err := u.containerDefinition(ctx, handover.w)
 	if err != nil {
 		return "", err

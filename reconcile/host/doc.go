@@ -83,6 +83,14 @@
 //   - Routes are part of the definition hash. A wrong port then fails a health check instead of breaking a working
 //     container's route.
 //
+// # Copies
+//
+// Package internal/protocol/copies defines them, and copies.go replaces them.
+//
+//   - The first copy is updated with the rest of the module, so a bad version fails before it has a request or has stopped a second
+//     worker. The others follow one at a time.
+//   - Only the last old copy runs until the commit. It takes the requests of a rollback while the others start again.
+//
 // # After a boot
 //
 // A node's data may have been restored elsewhere while it was off. The modules that write to its disk, and those that use

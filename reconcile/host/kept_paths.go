@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -78,7 +79,7 @@ func (t *fileHandover) locateVolumes(ctx context.Context) error {
 // keptMounts returns the container's kept volumes that exist, and those that its rules add.
 func (t *fileHandover) keptMounts() (kept []schema.Mount) {
 	rules := schema.PathRulesOf(t.w.Labels)
-	owner := cmp.Or(rules.Container, path.Base(t.w.ID))
+	owner := cmp.Or(rules.Container, path.Base(copies.Original(t.w.ID)))
 	for _, name := range slices.Sorted(maps.Keys(t.dirs)) {
 		container, target, ok := written.ParseVolumeName(name)
 		isDeclared := slices.ContainsFunc(t.w.Mounts, func(m schema.Mount) bool { return path.Clean(m.Target) == target })
@@ -200,6 +201,12 @@ func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(laye
 	}
 	if !slices.ContainsFunc(changes.Changes, func(c engine.Change) bool { return written.Covers([]string{v.Path}, c.Path) }) {
 		return nil
+	}
+	if copies.IsAdded(t.w.ID) { // the volume has the files of the earlier copies, which may be using them
+		if wouldOverwrite(v, changes) {
+			return nil // these go into a restore point instead
+		}
+		store = layer.Volume.Merge
 	}
 	var size int64
 	for _, c := range changes.Changes {

@@ -196,7 +196,7 @@ func (m *containerMonitor) updateBackend(ctx context.Context, stored control.Bac
 	if stored.Container == "" { // the resource has no routes, or a reconcile pass is replacing its container
 		return
 	}
-	b := control.Backend{ID: stored.ID, Container: stored.Container, Routes: stored.Routes}
+	b := control.Backend{ID: stored.ID, CopyOf: stored.CopyOf, Container: stored.Container, Routes: stored.Routes}
 	if m.process.available(check) {
 		b.Address = m.prober.findListeningAddress(ctx, c, backendPorts(stored), stored.Address)
 		b.PID, m.downSince = c.PID, time.Time{}

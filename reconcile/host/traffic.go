@@ -50,9 +50,10 @@ func (u *moduleUpdate) awaitRoutedContainer(ctx context.Context, w DesiredResour
 }
 
 // switchTraffic waits until all of the module's resources are ready, then routes requests to the containers on standby.
+// It does not wait for the copies that are replaced later.
 func (u *moduleUpdate) switchTraffic(ctx context.Context) {
 	for _, w := range u.resources {
-		if ready := u.ready[w.ID]; ready != nil {
+		if ready := u.ready[w.ID]; ready != nil && !u.isRolled(w.ID) {
 			select {
 			case <-ready.done:
 			case <-u.active.Done():
@@ -60,7 +61,7 @@ func (u *moduleUpdate) switchTraffic(ctx context.Context) {
 		}
 	}
 	for _, w := range u.resources {
-		container, onStandby := u.standby.Load(w.ID)
+		container, onStandby := u.standby.LoadAndDelete(w.ID)
 		if _, failed := u.lookupFailure(w.ID); !onStandby || failed || u.active.Err() != nil {
 			continue
 		}

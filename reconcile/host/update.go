@@ -153,7 +153,7 @@ func (u *moduleUpdate) run(ctx context.Context) {
 	u.awaitPredecessors()
 	u.postponeIfLoginFailed()
 	for _, step := range u.steps {
-		if step.Action != Remove && step.Action != Forget && u.active.Err() == nil {
+		if step.Action != Remove && step.Action != Forget && u.active.Err() == nil && !u.isRolled(step.ID) {
 			u.applyStepAfterDependencies(ctx, step)
 		}
 	}
@@ -162,6 +162,7 @@ func (u *moduleUpdate) run(ctx context.Context) {
 	u.yielded.fire()
 	u.switchTraffic(ctx)
 	u.healthChecks.Wait()
+	u.rollCopies(ctx)
 	u.forgetHealthProgress()
 	switch reason := u.reason.Load(); {
 	case u.current.Err() != nil, u.retry.Load(): // superseded or postponed: the next reconcile pass resumes the update
@@ -184,6 +185,7 @@ func (u *moduleUpdate) applyStepAfterDependencies(ctx context.Context, step Step
 		return
 	}
 	w, _ := findResourceByID(u.resources, step.ID)
+	u.awaitEarlierCopies(step, w)
 	err := u.awaitDependencies(w)
 	if u.active.Err() != nil {
 		return

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
@@ -99,7 +100,7 @@ func (h *Host) mountedVolumeName(engineName string, containers []engine.Containe
 				continue
 			}
 			own := imageVolumeName(c.Resource(), m.Target)
-			if kept := written.VolumeName(c.Labels[engine.LabelID], layer.PathOf(m)); h.adopted.all()[c.Labels[engine.LabelModule]+"/"+kept] == engineName {
+			if kept := written.VolumeName(copies.Original(c.Labels[engine.LabelID]), layer.PathOf(m)); h.adopted.all()[c.Labels[engine.LabelModule]+"/"+kept] == engineName {
 				own = kept
 			}
 			for _, declared := range working.Resource.Mounts {

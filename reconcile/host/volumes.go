@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
@@ -22,7 +23,9 @@ const volumePrefix = "mesh."
 
 // imageVolumeName returns the volume name for an image's VOLUME path, such as "server:/data". The colon
 // prevents collisions with the volume names that a module declares.
-func imageVolumeName(resource, target string) string { return path.Base(resource) + ":" + target }
+func imageVolumeName(resource, target string) string {
+	return path.Base(copies.Original(resource)) + ":" + target
+}
 
 // imageVolumeMounts returns a volume mount for each of the image's VOLUME paths. It skips paths where the
 // container r already has a mount, file or tmpfs.
