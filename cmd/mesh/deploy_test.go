@@ -37,14 +37,16 @@ func TestLongDeployScaleStopAndRollBackOneModule(t *testing.T) {
 	m.Hold(shopBuild("3"))
 	m.run("scale", "shop", "1", "-y").wantExit(exitDone)
 	m.run("status", "shop").wantExit(exitDone).wantStdout("1/1 ready")
-	m.change("scale shop 4", "n1=1 n2=1 n3=1").wantStdout("no node for 1 of 4 replicas")
+	m.run("scale", "shop", "4", "-y").wantExit(exitBlocked).wantStderr("no node for 1 of 4 replicas")
+	m.change("scale shop 3", "n1=1 n2=1 n3=1")
+	m.change("deploy shop --keep-build --replicas 4", "n1=1 n2=1 n3=1").wantStdout("no node for 1 of 4 replicas")
 	m.change("stop shop", "").wantStdout("1. stop shop on n1").wantStderr("stop shop on n3: done")
 	m.run("status", "shop").wantExit(exitDone).wantStdout("shop: stopped, 0/0 ready")
 	for _, line := range []string{"logs shop", "logs shop/run --previous", "exec shop -- ls", "restart shop -y", "run shop/tick"} {
 		m.run(strings.Fields(line)...).wantExit(exitFailed).wantStderr("module shop is stopped", "mesh start shop")
 	}
 	m.change("start shop", "n1=1 n2=1 n3=1").wantStdout("start shop on n1")
-	m.run("history", "shop").wantExit(exitDone).wantStdout("rollback", "scale to 4", "stop")
+	m.run("history", "shop").wantExit(exitDone).wantStdout("rollback", "scale to 3", "stop")
 	m.run("history", "n1").wantExit(exitDone).wantStdout("GENERATION")
 	m.run("status", "n1", "--module").wantExit(exitFailed).wantStderr("there is no module n1")
 	if changes := m.takeChanges(); strings.Contains(changes, "other/") {

@@ -28,7 +28,7 @@ var firstScreen = []struct {
 	}},
 	{"Operate", [][2]string{
 		{"rollback", "Return to an earlier release"},
-		{"scale", "Change the number of replicas"},
+		{"scale", "Change the number of processes or replicas"},
 		{"restart", "Restart a module; see also stop and start"},
 		{"exec", "Run a command or a shell in a container"},
 		{"backup", "Back up and restore data"},

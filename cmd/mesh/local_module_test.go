@@ -65,7 +65,7 @@ func TestCommandsDefaultToTheLocalModule(t *testing.T) {
 		{".", "deploy blog", "received blog", false},
 		{".", "status", "mesh lab", false},
 		{".", "scale shop", "missing argument", false},
-		{".", "scale blog=2", "did you mean mesh scale blog 2?", false},
+		{".", "scale web=2", "received shop scale to web=2", true},
 		{".", "database drop -y", "missing argument", false},
 		{".", "secret rm key -y", "missing argument", false},
 		{".", "backup restore -y", "missing argument", false},

@@ -23,6 +23,7 @@ type moduleStatusOutput struct {
 	Deployed    *api.Version      `json:"deployed,omitempty"`
 	PathRules   []api.PathRule    `json:"pathRules,omitempty"`
 	Written     []api.WrittenPath `json:"written,omitempty"`
+	Processes   []api.Process     `json:"processes,omitempty"`
 	newestBuild api.Commit
 }
 
@@ -46,7 +47,7 @@ func (a *app) showModuleStatus(ctx context.Context, client *apiclient.Client, na
 	}
 	detail, _ := api.ModuleShow.Do(ctx, client, api.ModuleRef{Module: name}) // an older controller or a narrower role shows no commit
 	out.Deployed, out.newestBuild = detail.Deployed, status.Commits[out.Source.BuiltFrom]
-	out.PathRules, out.Written = detail.PathRules, detail.Written
+	out.PathRules, out.Written, out.Processes = detail.PathRules, detail.Written, detail.Processes
 	return a.printResult(out, func() { a.printModuleStatus(out) })
 }
 
@@ -61,6 +62,10 @@ func (a *app) printModuleStatus(out moduleStatusOutput) {
 	}
 	if out.Source.Digest != "" {
 		fmt.Fprintf(a.stdout, "  newest build: %s from commit %s\n", shortID(out.Source.Digest), shortCommit(out.Source.BuiltFrom, out.newestBuild))
+	}
+	if slices.ContainsFunc(out.Processes, func(p api.Process) bool { return p.Count != 1 }) {
+		counts := collect(out.Processes, func(p api.Process) string { return p.Name + "=" + strconv.Itoa(p.Count) })
+		fmt.Fprintln(a.stdout, "  copies on each node: "+strings.Join(counts, " "))
 	}
 	if out.Heal {
 		fmt.Fprintln(a.stdout, "  heal policy: on")

@@ -19,6 +19,8 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 	switch {
 	case isUnknownField(err, "toVersion"):
 		return controllerTooOldError("versions of releases", "or pass --to the number that mesh history "+in.Module+" shows")
+	case isUnknownField(err, "counts"):
+		return controllerTooOldError("copies of a container", "or add nodes, and run mesh scale "+in.Module+" REPLICAS")
 	case err != nil:
 		return explainMissingReleases(err)
 	}
@@ -26,7 +28,10 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 	if err != nil {
 		return err
 	}
-	if len(plan.Steps) == 0 && in.Place == nil && in.Stopped == nil {
+	if err := checkReplicasFit(plan); err != nil {
+		return err
+	}
+	if len(plan.Steps) == 0 && in.Place == nil && in.Stopped == nil && len(in.Counts) == 0 {
 		if delayed != nil {
 			return delayed
 		}

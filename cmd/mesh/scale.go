@@ -2,7 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -12,17 +15,40 @@ import (
 
 func (a *app) scaleCommand() *cobra.Command {
 	var place api.PlaceIn
+	var shareVolumes bool
 	command := &cobra.Command{
-		Use:   "scale MODULE REPLICAS",
-		Short: "Add or remove replicas of the version that is already deployed",
-		Long: "Add or remove replicas of the version that is already deployed. Nothing is built, and no release job\n" +
-			"runs. Scaling to 0 is the same as 'mesh stop', and any other number starts a stopped module.\n\n" + exitHelp,
-		Example: "  mesh scale shop 5",
-		Args:    cobra.ExactArgs(2),
+		Use:   "scale MODULE (CONTAINER=COUNT… | REPLICAS)",
+		Short: "Change the number of processes or replicas of the deployed version",
+		Long: "Change the number of processes or replicas of the deployed version. Nothing is built, and no release\n" +
+			"job runs.\n\n" +
+			"CONTAINER=COUNT runs that many copies of a container on each of the module's nodes. The ingress\n" +
+			"balances requests between them, and deploys replace them one at a time. 'web' also names the only\n" +
+			"container with a route.\n\n" +
+			"REPLICAS is the number of nodes that run the module. 0 is the same as 'mesh stop', and any other\n" +
+			"number starts a stopped module.\n\n" + exitHelp,
+		Example: "  mesh scale shop web=3 worker=2\n  mesh scale shop 5",
+		Args: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case len(args) > 0 && isAssignment(args[0]):
+				return errors.New("missing argument: name the module before the counts")
+			case len(args) > 1 && isAssignment(args[1]):
+				return nil
+			}
+			return cobra.ExactArgs(2)(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			setsCounts := isAssignment(args[1])
+			switch {
+			case setsCounts && (place.Pool != "" || place.Tenant != ""):
+				return usageError("--pool and --tenant apply to replicas; a container has the same count on all nodes")
+			case setsCounts:
+				return a.scaleContainers(cmd, args[0], args[1:], shareVolumes)
+			case shareVolumes:
+				return usageError("--share-volumes needs CONTAINER=COUNT; replicas on different nodes share no volume")
+			}
 			replicas, err := strconv.Atoi(args[1])
 			if err != nil || replicas < 0 {
-				return usageError("replicas %s: expected a whole number, 0 or more", args[1])
+				return usageError("replicas %s: expected a whole number, 0 or more, or CONTAINER=COUNT", args[1])
 			}
 			stopped := replicas == 0
 			place.Module, place.Replicas = args[0], &replicas
@@ -39,7 +65,41 @@ func (a *app) scaleCommand() *cobra.Command {
 	}
 	command.Flags().StringVar(&place.Pool, "pool", "", "pool to scale in; needed only if the module has replicas in several")
 	command.Flags().StringVar(&place.Tenant, "tenant", "", "with --pool, the tenant that owns the replicas")
+	command.Flags().BoolVar(&shareVolumes, "share-volumes", false, "allow the copies of the named containers to write to the same volumes")
 	return command
+}
+
+func (a *app) scaleContainers(cmd *cobra.Command, module string, pairs []string, shareVolumes bool) error {
+	wanted := strings.Join(pairs, " ")
+	in := api.ReleaseIn{Module: module, Kind: api.ReleaseScale, Counts: map[string]int{}, ShareVolumes: shareVolumes, Reason: "scale to " + wanted}
+	for _, pair := range pairs {
+		name, number, _ := strings.Cut(pair, "=")
+		count, err := strconv.ParseUint(number, 10, 31)
+		if err != nil {
+			return usageError("%s: expected CONTAINER=COUNT with a whole number, such as web=3", pair)
+		}
+		if _, repeated := in.Counts[name]; repeated {
+			return usageError("%s has two counts; name it once", name)
+		}
+		in.Counts[name] = int(count)
+	}
+	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+		return a.release(ctx, client, in, "scale "+module+" to "+wanted+"?", false)
+	})
+}
+
+// checkReplicasFit refuses a scale that would leave the module short of replicas.
+func checkReplicasFit(plan api.ReleasePlan) error {
+	waiting := plan.UnplacedReplicas()
+	if plan.Kind != api.ReleaseScale || len(waiting) == 0 {
+		return nil
+	}
+	replicas := len(plan.Placed.Reservations)
+	return &api.Error{
+		Code: api.CodeBlocked, Message: fmt.Sprintf("no node for %d of %d replicas: %s", len(waiting), replicas, waiting[0].Reason),
+		Remedy: fmt.Sprintf("a node runs one replica; for more processes on it, name a container: mesh scale %s web=%d\n"+
+			"to wait for more nodes: mesh deploy %[1]s --keep-build --replicas %d", plan.Module, replicas),
+	}
 }
 
 func (a *app) stopCommand() *cobra.Command {

@@ -110,8 +110,6 @@ func suggestArgs(cmd *cobra.Command, args []string) string {
 		words = slices.Concat([]string{"exec", args[0], "--"}, args[1:])
 	case path == "mesh scale" && len(args) == 3 && args[0] == "count":
 		words = []string{"scale", args[2], args[1]}
-	case path == "mesh scale" && len(args) == 1 && isAssignment(args[0]):
-		words = append([]string{"scale"}, strings.SplitN(args[0], "=", 2)...)
 	case path == "mesh rollback" && len(args) == 2:
 		return "name the target with --to: mesh rollback " + args[0] + " --to v" + strings.TrimPrefix(args[1], "v") + " for a version in mesh history " + args[0]
 	default:

@@ -63,7 +63,7 @@ func TestImport(t *testing.T) {
 		"image of another service": {"services: {web: {build: ., image: mine}, worker: {image: 'mine:latest'}}", nil,
 			[]string{`"id":"worker","type":"container","artifact":"web"`, "!upstream"}},
 		"replicas and free ports": {"services: {a: {image: a:1, scale: 2, ports: [80]}, b: {image: b:1, ports: ['80:80'], depends_on: [a]}}", nil,
-			[]string{`"host":81`, `"host":82`, `"after":["a","a-2"]`, `"aliases":["a"]`}},
+			[]string{`"host":81`, `"host":82`, `"after":["a","a-2"]`, `"aliases":["a"]`, `"mesh.copy-of":"a"`}},
 		"profiles": {"services: {a: {image: a:1, profiles: [web]}, wipe: {image: b:1, profiles: [tools]}}", tree{".env": "COMPOSE_PROFILES=web"},
 			[]string{`"id":"a"`, `!"id":"wipe"`, "--profile tools"}},
 		"password in an ignored .env": {

@@ -207,9 +207,7 @@ func (c *converter) movePrimaryFirst(service string) {
 }
 
 func (c *containerConverter) importRoutes() {
-	if routes := c.routes[c.service.Name]; c.replica == 0 {
-		c.resource.Routes = routes
-	} else if len(routes) > 0 {
-		c.addWarning(c.keyPath("scale"), "only the first replica on a node gets the route; use mesh scale to spread requests")
+	if c.replica == 0 { // the controller gives them to the other copies
+		c.resource.Routes = c.routes[c.service.Name]
 	}
 }

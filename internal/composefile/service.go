@@ -11,6 +11,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -166,6 +167,9 @@ func (c *containerConverter) importLabels() {
 	maps.Copy(labels, c.service.Labels)
 	for name, value := range labels {
 		labels[name] = schema.Escape(value)
+	}
+	if c.replica > 0 && !c.resource.RunOnce {
+		labels[copies.LabelOf] = c.serviceResourceID(c.service.Name)
 	}
 	c.resource.Labels = labels
 }

@@ -233,12 +233,13 @@ const (
 	InputSetting   ReleaseInput = "setting"
 	InputDomain    ReleaseInput = "domain"
 	InputPlacement ReleaseInput = "placement"
+	InputCount     ReleaseInput = "count"
 )
 
 // InputChange is a change that a release makes, in the user's terms. It never has a variable's value.
 type InputChange struct {
-	Input ReleaseInput `json:"input"`          // source, image, config, setting, domain or placement
-	Name  string       `json:"name,omitempty"` // of the image, variable, setting or domain
+	Input ReleaseInput `json:"input"`          // source, image, config, setting, domain, placement or count
+	Name  string       `json:"name,omitempty"` // of the image, variable, setting, domain or container
 	From  string       `json:"from,omitempty"` // the previous state, for display; empty if there is none to show
 	To    string       `json:"to"`             // the new state, for display
 }

@@ -168,6 +168,8 @@ type ModuleDetail struct {
 	Dependents  []string           `json:"dependents,omitempty"`  // modules that require one of its provisions
 	PathRules   []PathRule         `json:"pathRules,omitempty"`   // the paths that its containers keep or discard
 	Written     []WrittenPath      `json:"written,omitempty"`     // its data outside volumes, as last reported
+	// Processes lists the long-running containers of the deployed version, sorted by name.
+	Processes []Process `json:"processes,omitempty"`
 	// Placed reports whether the scheduler chooses the module's nodes.
 	Placed bool `json:"placed,omitempty"`
 	// Versions holds the commits of the module's recent manifests, keyed by manifest digest.

@@ -44,6 +44,10 @@ type ReleaseIn struct {
 	Place *PlaceIn `json:"place,omitempty"`
 	// Stopped, if set, stops or starts the module in the same transaction.
 	Stopped *bool `json:"stopped,omitempty"`
+	// Counts makes a [ReleaseScale] set how many copies of these containers run on each of the module's nodes.
+	Counts map[string]int `json:"counts,omitempty"`
+	// ShareVolumes allows the copies of the containers in Counts to share writable volumes.
+	ShareVolumes bool `json:"shareVolumes,omitempty"`
 	// Manifest, if set, is the digest of the build that a [ReleaseDeploy] releases instead of the newest.
 	Manifest string `json:"manifest,omitempty"`
 	// KeepBuild makes a [ReleaseDeploy] keep the build that is deployed when its turn comes, if there is one.

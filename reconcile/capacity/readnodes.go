@@ -69,6 +69,7 @@ type assignedModule struct {
 	node, module, digest, origin string
 	// wanted holds the amounts that the module's reservation names. It is nil if the module is not part of [placement.Node.Used].
 	wanted *placement.Amounts
+	counts map[string]int // see [api.ContainerCounts.Copies]
 }
 
 // nodeFilterSQL returns a SQL condition that restricts column to the requested nodes. Selecting one node,
@@ -120,11 +121,11 @@ func (r *nodeReader) addAssignmentsQueryToBatch() {
 	r.queueQuery(`
 SELECT a.node, a.module, coalesce(a.pinned, m.digest, ''), a.origin, CASE WHEN a.origin <> 'placer' THEN '{}' ELSE (
   SELECT coalesce(r.wanted->'resources', '{}') FROM mesh.allocations l JOIN mesh.reservations r ON r.id = l.reservation
-  WHERE l.node = a.node AND l.holder = a.module AND l.ends_at IS NULL AND NOT l.whole LIMIT 1) END
+  WHERE l.node = a.node AND l.holder = a.module AND l.ends_at IS NULL AND NOT l.whole LIMIT 1) END, `+inventory.CountsSQL("a.module")+`->'copies'
 FROM mesh.assignments a LEFT JOIN mesh.manifests m ON m.module = a.module
 WHERE `+r.nodeFilterSQL("a.node")+` ORDER BY a.node, a.module`, func(row pgx.Row) error {
 		var m assignedModule
-		err := row.Scan(&m.node, &m.module, &m.digest, &m.origin, &m.wanted)
+		err := row.Scan(&m.node, &m.module, &m.digest, &m.origin, &m.wanted, &m.counts)
 		r.modules = append(r.modules, m)
 		return err
 	})
@@ -208,14 +209,17 @@ func (r *nodeReader) addAssignedModules(ctx context.Context, tx pgx.Tx) error {
 	}
 	byDigest := map[string]requirements{}
 	for digest, document := range documents {
-		byDigest[digest] = manifestRequirements(digest, document)
+		byDigest[digest] = manifestRequirements(digest, document, nil)
 	}
 	for _, m := range r.modules {
 		n := r.byName[m.node]
 		if n == nil {
 			continue
 		}
-		needs := byDigest[m.digest]             // zero if the module has not been built
+		needs := byDigest[m.digest] // zero if the module has not been built
+		if len(m.counts) > 0 {
+			needs = manifestRequirements(m.digest, documents[m.digest], m.counts)
+		}
 		if m.origin != inventory.OriginPlacer { // modules placed by the scheduler are already counted through their reservations
 			n.Used = n.Used.Plus(needs.amounts)
 		}

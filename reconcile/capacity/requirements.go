@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -35,8 +36,8 @@ type requirements struct {
 // With zero, all of them would land on one node. They never exclude a node: see [placement.Request.Assumed].
 var defaultAmounts = placement.Amounts{CPU: 50, Memory: 64 << 20}
 
-// manifestRequirements derives a module's requirements from its manifest.
-func manifestRequirements(digest string, document schema.Manifest) requirements {
+// manifestRequirements derives a module's requirements from its manifest and its numbers of copies.
+func manifestRequirements(digest string, document schema.Manifest, counts map[string]int) requirements {
 	n := requirements{manifest: digest, capabilities: document.Capabilities, devices: deviceRequestsFromClaims(document)}
 	for _, claim := range document.Claims {
 		if label := compose.ClaimLabel(claim); label != "" {
@@ -44,7 +45,7 @@ func manifestRequirements(digest string, document schema.Manifest) requirements 
 		}
 	}
 	n.platforms, n.unrunnable = commonPlatforms(document.Artifacts)
-	for _, r := range document.Resources {
+	for _, r := range copies.Resize(document.Resources, counts) {
 		if r.Image != "" && !slices.Contains(n.images, r.Image) {
 			n.images = append(n.images, r.Image)
 		}
@@ -116,9 +117,11 @@ func loadRequirements(ctx context.Context, tx pgx.Tx, module, pinnedDigest strin
 		return requirements{}, "", nil
 	}
 	var digest string
+	var counts api.ContainerCounts
 	err := tx.QueryRow(ctx, `
-SELECT coalesce((SELECT digest FROM mesh.manifest_documents WHERE module = $1 AND digest = $2), digest) FROM mesh.manifests WHERE module = $1`,
-		module, pinnedDigest).Scan(&digest)
+SELECT coalesce((SELECT digest FROM mesh.manifest_documents WHERE module = $1 AND digest = $2), digest), `+inventory.CountsSQL("$1")+`
+FROM mesh.manifests WHERE module = $1`,
+		module, pinnedDigest).Scan(&digest, &counts)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return requirements{}, module + " is not built yet: mesh build --behind", nil
 	}
@@ -126,7 +129,7 @@ SELECT coalesce((SELECT digest FROM mesh.manifest_documents WHERE module = $1 AN
 		return requirements{}, "", fmt.Errorf("look up the manifest for module %s: %w", module, err)
 	}
 	documents, err := inventory.Documents(ctx, tx, []string{digest})
-	needs := manifestRequirements(digest, documents[digest])
+	needs := manifestRequirements(digest, documents[digest], counts.Copies)
 	if needs.unrunnable {
 		return needs, "the artifacts of " + module + " have no platform in common: build them for the same platform", err
 	}

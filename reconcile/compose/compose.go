@@ -130,6 +130,9 @@ func (c *composer) composeModule(placed Placed) {
 		blocked = slices.Concat(c.owners.findConflicts(name, resources), c.checkIngressPorts(name, resources),
 			c.checkRoutes(name, resources), c.checkPasswords(name, resources))
 	}
+	if len(blocked) == 0 {
+		resources, blocked = c.addCopies(name, resources)
+	}
 	if len(blocked) > 0 {
 		c.blocked = append(c.blocked, blocked...)
 		c.keepPreviousResources(name, blocked)

@@ -71,6 +71,8 @@ type Mesh struct {
 	Configs     map[string]int               // the current revision of each config, keyed by [ConfigOwner]
 	Granted     map[string][]string          // the grants of each Compose module; see [NeededGrants]
 	PathRules   map[string][]api.PathRule    // keyed by module, and sorted by container and path
+	// Counts holds the numbers of copies that operators have set, by module.
+	Counts map[string]api.ContainerCounts
 	// Environments holds the environment of each module that belongs to one.
 	Environments map[string]api.Environment
 	// Passwords holds the passwords of routes. The first that selects a route applies.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/go-units"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -60,7 +61,8 @@ func DescribeWritten(paths []api.WrittenPath) (lines []string) {
 			content = "1 file"
 		}
 		lines = append(lines, fmt.Sprintf("%s in %s on %s: %s, %s", p.Path, p.Resource, p.Node, content, units.HumanSize(float64(p.Bytes))))
-		arguments[p.Resource] = append(arguments[p.Resource], QuoteGrant(p.Path))
+		container := copies.Original(p.Resource)
+		arguments[container] = append(arguments[container], QuoteGrant(p.Path))
 	}
 	commands := func(verb string) string {
 		var all []string

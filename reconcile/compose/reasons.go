@@ -21,6 +21,7 @@ const (
 	NotAllowed        = "NotAllowed"        // the module's environment lacks a permission, or was removed
 	NotGranted        = "NotGranted"        // a Compose module uses access to the node that no operator has granted
 	ConfigMissing     = "ConfigMissing"     // a Compose file requires a variable that the module's config lacks
+	CountRefused      = "CountRefused"      // a container cannot have the number of copies that an operator has set
 	DependencyCycle   = "DependencyCycle"   // the module's resources depend on each other in a cycle
 
 	DataElsewhere      = "DataElsewhere"      // the module would start empty, although it has data on another provider or under its old name

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -203,10 +204,16 @@ func StopFirstWarnings(before, after *schema.Declaration) []api.PlanWarning {
 	for _, change := range Diff(before, after) {
 		replaced[change.Resource] = change.Interrupts
 	}
+	hasCopies := map[string]bool{} // the others serve meanwhile
+	for _, resource := range before.Resources {
+		if first := copies.First(resource); first != resource.ID && len(resource.Routes) > 0 {
+			hasCopies[first] = true
+		}
+	}
 	var warnings []api.PlanWarning
 	for _, resource := range after.Resources {
 		old := slices.IndexFunc(before.Resources, func(r schema.Resource) bool { return r.ID == resource.ID })
-		if old < 0 || len(resource.Routes) == 0 || !replaced[resource.ID] {
+		if old < 0 || len(resource.Routes) == 0 || !replaced[resource.ID] || hasCopies[copies.First(resource)] {
 			continue
 		}
 		if reason := cmp.Or(stopFirstReason(resource), stopFirstReason(before.Resources[old])); reason != "" {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -83,7 +84,7 @@ func (s moduleStorageChange) collectWarnings() []api.PlanWarning {
 	var messages []string
 	var warnings []api.PlanWarning
 	for i := range s.after.Resources { // by index, because resources are large and most belong to other modules
-		if r := &s.after.Resources[i]; schema.ModuleOf(r.ID) != s.module || r.Type != schema.TypeContainer {
+		if r := &s.after.Resources[i]; schema.ModuleOf(r.ID) != s.module || r.Type != schema.TypeContainer || copies.IsAdded(r.ID) {
 			continue
 		}
 		container := s.after.Resources[i]

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -64,11 +65,14 @@ func FindResource(ctx context.Context, q extension.Queryer, t api.Target) (strin
 }
 
 // findPreferredResources narrows the resources on a single node to the module's main container: the only one that has a route, or is
-// named server and has a port. A port alone would select the database of a Compose project.
+// named server and has a port. A port alone would select the database of a Compose project. Of several copies, it is the first.
 func findPreferredResources(ctx context.Context, q extension.Queryer, t api.Target) ([]api.NodeResources, error) {
 	found, err := findTargetResources(ctx, q, t)
 	if err != nil {
 		return nil, err
+	}
+	if !copies.IsAdded(t.Resource) {
+		found[0].Resources = slices.DeleteFunc(found[0].Resources, func(r api.RunningResource) bool { return copies.IsAdded(r.ID) })
 	}
 	containers := resourcesOfType(found[0], schema.TypeContainer)
 	if len(found) > 1 || len(containers) < 2 {
@@ -78,8 +82,9 @@ func findPreferredResources(ctx context.Context, q extension.Queryer, t api.Targ
 	err = q.QueryRow(ctx, `
 SELECT array_agg(r->>'id') FROM (SELECT body FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1) d,
   jsonb_array_elements(d.body->'resources') r
-WHERE r->>'id' = ANY($2) AND (r->'routes'->0 IS NOT NULL OR (r->>'id' LIKE '%/server' AND r->'ports'->0 IS NOT NULL))`,
-		found[0].Node, resourceIDs(containers)).Scan(&serving)
+WHERE r->>'id' = ANY($2) AND r->'labels'->$3::text IS NULL
+  AND (r->'routes'->0 IS NOT NULL OR (r->>'id' LIKE '%/server' AND r->'ports'->0 IS NOT NULL))`,
+		found[0].Node, resourceIDs(containers), copies.LabelOf).Scan(&serving)
 	if err != nil {
 		return nil, fmt.Errorf("find the main container of %s: %w", t.Module, err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -48,7 +49,7 @@ WHERE $1 IN ('', n.name) AND split_part(r->>'id', '/', 1) = $2 ORDER BY d.node, 
 	_, err = pgx.ForEachRow(rows, []any{&node, &id, &kind, &isVM}, func() error {
 		runs := kind == schema.TypeContainer || kind == schema.TypeService
 		_, name, _ := strings.Cut(id, "/")
-		if !runs || (t.Resource != "" && name != t.Resource) {
+		if !runs || (t.Resource != "" && !copies.Selects(t.Resource, name)) {
 			others[name] = kind
 			return nil
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -112,9 +113,11 @@ func findRuleContainer(ctx context.Context, q extension.Queryer, in api.PathRule
 		return none, err
 	}
 	var names []string
-	containers := slices.DeleteFunc(append(resources, manifests[in.Module].Document.Resources...), func(r schema.Resource) bool { return r.Type != schema.TypeContainer })
+	containers := slices.DeleteFunc(append(resources, manifests[in.Module].Document.Resources...), func(r schema.Resource) bool {
+		return r.Type != schema.TypeContainer || copies.IsAdded(r.ID)
+	})
 	for _, r := range containers {
-		if path.Base(r.ID) == in.Container {
+		if path.Base(r.ID) == copies.Original(in.Container) {
 			return r, nil
 		}
 		names = append(names, in.Module+"/"+path.Base(r.ID))

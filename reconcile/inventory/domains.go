@@ -24,8 +24,8 @@ func addDomainsAndConfigs(ctx context.Context, q Queryer, mesh *compose.Mesh) er
 SELECT coalesce((SELECT domain FROM mesh.default_domain), ''), (SELECT jsonb_object_agg(owner, revision) FROM mesh.current_configs),
   (SELECT jsonb_object_agg(module, names) FROM (SELECT module, jsonb_agg(name ORDER BY name) AS names FROM mesh.module_grants GROUP BY 1) g),
   (SELECT jsonb_agg(to_jsonb(d) || jsonb_build_object('default', is_default) ORDER BY host) FROM mesh.domains d),
-  ARRAY(SELECT host FROM mesh.exposed_services), `+pathRulesSQL).
-		Scan(&mesh.Domain, &mesh.Configs, &mesh.Granted, &domains, &reserved, &mesh.PathRules)
+  ARRAY(SELECT host FROM mesh.exposed_services), `+pathRulesSQL+`, `+allCountsSQL).
+		Scan(&mesh.Domain, &mesh.Configs, &mesh.Granted, &domains, &reserved, &mesh.PathRules, &mesh.Counts)
 	if err != nil {
 		return fmt.Errorf("read the modules' domains and configs: %w", err)
 	}

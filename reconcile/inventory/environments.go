@@ -81,6 +81,9 @@ func ForgetManifest(ctx context.Context, tx pgx.Tx, module string) error {
 	if err := forgetPathRules(ctx, tx, module); err != nil {
 		return err
 	}
+	if err := forgetCounts(ctx, tx, module); err != nil {
+		return err
+	}
 	if err := ForgetHomes(ctx, tx, module); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -32,7 +33,7 @@ type Paths struct {
 // Covers reports whether a rule keeps or discards a path of the module.
 func (p Paths) Covers(found api.WrittenPath) bool {
 	return slices.ContainsFunc(p.Rules, func(r api.PathRule) bool {
-		return r.Container == path.Base(found.Resource) && written.Within(found.Path, r.Path)
+		return r.Container == path.Base(copies.Original(found.Resource)) && written.Within(found.Path, r.Path)
 	})
 }
 
@@ -68,7 +69,7 @@ SELECT `+pathRulesSQL+`->$1::text, EXISTS (SELECT FROM mesh.unchecked_modules WH
 		_ = json.Unmarshal(reported[node], &section) // one node's malformed list must not hide the others
 		for _, found := range section.Paths {
 			for i, r := range p.Rules {
-				p.Rules[i].Pending = r.Pending || (r.Keep && found.Resource == module+"/"+r.Container && written.Within(found.Path, r.Path))
+				p.Rules[i].Pending = r.Pending || (r.Keep && copies.Original(found.Resource) == module+"/"+r.Container && written.Within(found.Path, r.Path))
 			}
 			if found.Node = node; schema.ModuleOf(found.Resource) == module && !p.Covers(found) {
 				p.Written = append(p.Written, found)

@@ -34,11 +34,13 @@ type declaredRoute struct {
 //
 // A stopped module keeps the routes that it had, and takes them along to another node.
 func RecordRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration) error {
-	routes := []declaredRoute{}
+	routes, seen := []declaredRoute{}, map[compose.RouteClaim]bool{}
 	for _, resource := range pushed.Resources {
 		for _, route := range resource.Routes {
 			claim := compose.RouteClaim{Module: schema.ModuleOf(resource.ID), Host: route.Host, Path: route.Prefix()}
-			routes = append(routes, declaredRoute{claim, route})
+			if !seen[claim] { // the copies of a container have the same routes
+				routes, seen[claim] = append(routes, declaredRoute{claim, route}), true
+			}
 		}
 	}
 	if err := claimNewRoutes(ctx, tx, pushed.Node, routes); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -63,7 +64,8 @@ func addWrittenPoint(ctx context.Context, c *extension.Context, tx pgx.Tx, node 
 	}
 	for i, p := range saved.Paths {
 		point.Parts = append(point.Parts, api.BackupPart{
-			Kind: api.PartVolume, Name: written.VolumeName(path.Base(p.Resource), p.Path), Node: node, Snapshot: fmt.Sprint(written.SnapshotPrefix, i), Bytes: p.Bytes,
+			Kind: api.PartVolume, Name: written.VolumeName(path.Base(copies.Original(p.Resource)), p.Path),
+			Node: node, Snapshot: fmt.Sprint(written.SnapshotPrefix, i), Bytes: p.Bytes,
 		})
 	}
 	_, err = tx.Exec(ctx, `INSERT INTO mesh.restore_points (id, module, point, member, expires_at) VALUES ($1, $2, $3, '', $4) ON CONFLICT DO NOTHING`,

@@ -166,6 +166,9 @@ func (s *service) recreateRecords(ctx context.Context, c *extension.Context, tx 
 			return nil, err
 		}
 	}
+	if err := inventory.SetCounts(ctx, c, tx, record.Module, record.Counts); err != nil {
+		return nil, err
+	}
 	if err := routing.ImportPasswords(ctx, c, s.Secrets, tx, record.Passwords); err != nil {
 		return nil, err
 	}

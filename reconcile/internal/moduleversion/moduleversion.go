@@ -36,7 +36,8 @@ type Record struct {
 	Shares     map[string]string `json:"shares,omitempty"`
 	Data       []api.BackupPart  `json:"data,omitempty"` // the volumes and databases that it had
 
-	Environment *Environment `json:"environment,omitempty"`
+	Counts      api.ContainerCounts `json:"counts,omitzero"`
+	Environment *Environment        `json:"environment,omitempty"`
 }
 
 // Environment is the named environment that a module belongs to.

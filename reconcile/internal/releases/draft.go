@@ -39,6 +39,9 @@ func (d *drafter) draftModule(ctx context.Context) error {
 	if err := alignRollbackPins(ctx, d.tx, r.Module, endsRollback); err != nil {
 		return err
 	}
+	if err := r.storeCounts(ctx, d.ext, d.tx); err != nil {
+		return err
+	}
 	return d.withChosenBuild(ctx, func() error { return d.composeTargets(ctx) })
 }
 
@@ -103,7 +106,7 @@ SELECT ARRAY(SELECT name FROM mesh.nodes WHERE name IN (
 	return nodes, nil
 }
 
-// pinDeployedVersion pins the module on the nodes where it must be added, stopped or started. A new replica gets
+// pinDeployedVersion pins the module on the nodes where it must be added, resized, stopped or started. A new replica gets
 // the settings of the one that it replaces.
 func (d *drafter) pinDeployedVersion(ctx context.Context, deployed versions, assigned, leaving []string) error {
 	module := d.release.Module
@@ -130,7 +133,7 @@ func (d *drafter) pinDeployedVersion(ctx context.Context, deployed versions, ass
 		outcome, _ := last.Outcome(module)
 		inRequestedState := idle == slices.Contains(stopped, module) && outcome == api.NodeApplied
 		listsMembers := module == dbcluster.Module && dbcluster.IsMember(last.Declaration)
-		if last.Has(module) && !listsMembers && !d.release.WithData && (!d.release.StopsOrStarts || inRequestedState) {
+		if last.Has(module) && !listsMembers && !d.release.WithData && d.release.Counts == nil && (!d.release.StopsOrStarts || inRequestedState) {
 			continue
 		}
 		d.pinned[node] = map[string]splice.Version{module: deployed.pick(append([]string{node}, leaving...)...)}

@@ -67,7 +67,7 @@ func validateRequest(in api.ReleaseIn) error {
 		return errors.New(`"nodes" requires the kind scale`)
 	}
 	_, err := in.BatchSize(1)
-	return cmp.Or(err, inventory.CheckReason(in.Reason))
+	return cmp.Or(err, validateCounts(in), inventory.CheckReason(in.Reason))
 }
 
 func (s *service) preview(ctx context.Context, c *extension.MethodContext, in api.ReleaseIn) (plan api.ReleasePlan, err error) {
@@ -81,7 +81,7 @@ func (s *service) preview(ctx context.Context, c *extension.MethodContext, in ap
 			}
 		}
 		plan, err = d.describe(ctx, tx, d.blocked)
-		plan.Placed = d.placed
+		plan.Placed, plan.Warnings = d.placed, append(plan.Warnings, d.warnOfMissingLimits(in.Place)...)
 		limitPlan(c.Scope, &plan)
 		return cmp.Or(err, errDryRun)
 	})
@@ -117,6 +117,11 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 		if err := prepareToWait(ctx, tx, d.release, in.To != 0 || in.ToVersion != 0); err != nil {
 			return err
 		}
+		if d.Targets == nil { // the operations ahead must not see the new counts
+			if err := d.restoreCounts(ctx, s.ext, tx); err != nil {
+				return err
+			}
+		}
 		if err := s.insert(ctx, tx, d.release); err != nil {
 			return err
 		}
@@ -147,6 +152,8 @@ func prepareToWait(ctx context.Context, q extension.Queryer, r *release, namesTa
 		}
 	case hold != nil:
 		r.Targets, r.Requested = nil, r.Manifest // the nodes and the database are not known yet
+	default:
+		return r.redraftIfCountsChange(ctx, q)
 	}
 	return nil
 }

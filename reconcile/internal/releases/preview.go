@@ -1,6 +1,7 @@
 package releases
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -37,6 +38,9 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		return plan, nil
 	}
 	if err := p.describeInputs(ctx, q, &plan); err != nil {
+		return plan, err
+	}
+	if err := p.describeCounts(ctx, q, &plan); err != nil {
 		return plan, err
 	}
 	if err := describeChangedVariables(ctx, q, &plan); err != nil {
@@ -80,6 +84,26 @@ func describeChangedVariables(ctx context.Context, q extension.Queryer, plan *ap
 		})
 	}
 	return err
+}
+
+// warnOfMissingLimits explains a request for memory or CPU that the operator may take for a limit.
+func (p *planner) warnOfMissingLimits(place *api.PlaceIn) []api.PlanWarning {
+	if place == nil || place.Wanted == nil {
+		return nil
+	}
+	for _, node := range p.replicas(p.Module) {
+		for _, r := range p.Targets[node].State.ResourcesOf(p.Module) {
+			reserved, limits := place.Wanted.Resources, cmp.Or(r.Limits, &schema.Limits{})
+			unlimited := (reserved.Memory > 0 && limits.Memory == 0) || (reserved.CPU > 0 && limits.CPUs == 0)
+			if r.Type == schema.TypeContainer && unlimited {
+				return []api.PlanWarning{{
+					Module: p.Module, Message: "reserving memory or CPU limits nothing: " + r.ID + " can still use all of the node's",
+					Remedy: `to limit it, set "limits" in module.json, or mem_limit and cpus in a Compose file`,
+				}}
+			}
+		}
+	}
+	return nil
 }
 
 func (p *planner) warnings() []api.PlanWarning {

@@ -34,6 +34,8 @@ type progress struct {
 	Restored      versions `json:"restored,omitempty"` // see [Restore.Versions]
 	// Settings names the settings that the request changed. A failure restores them.
 	Settings []string `json:"settings,omitempty"`
+	// Counts is set if the request changes numbers of copies.
+	Counts *countsChange `json:"counts,omitempty"`
 	// ReplacedConfig is the revision of the config that was current before a rollback's request. A failure restores it.
 	ReplacedConfig int `json:"replacedConfig,omitempty"`
 	// Requested is the manifest that the request was for, if the release must be drafted again when its turn comes.
@@ -136,6 +138,9 @@ func newRelease(in api.ReleaseIn, by string) *release {
 		locks:    []string{in.Module},
 	}
 	r.NoBackup, r.BackupSeconds = in.NoBackup, in.BackupSeconds
+	if len(in.Counts) > 0 {
+		r.Counts = &countsChange{Copies: in.Counts, ShareVolumes: in.ShareVolumes}
+	}
 	if in.Place != nil {
 		r.Settings = append(sortedKeys(in.Place.Settings), in.Place.Unset...)
 	}

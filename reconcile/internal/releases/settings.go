@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/jackc/pgx/v5"
@@ -16,6 +17,10 @@ import (
 // undoRequest returns the assignments that a failed release's request has changed to the version that still runs.
 // Otherwise the next deploy would repeat the change unasked.
 func (r *runner) undoRequest(ctx context.Context) error {
+	undone := r.findStep(api.StepReplica, api.StepDone) == nil || slices.ContainsFunc(r.Plan, func(s step) bool { return s.Kind == api.StepRestore })
+	if r.Counts != nil && undone {
+		return r.restoreCounts(ctx, r.ext, r.tx)
+	}
 	changedAssignments := r.Kind == api.ReleaseRollback || len(r.Settings) > 0
 	if !changedAssignments || len(r.versions.Before) == 0 || r.committed() {
 		return nil

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// stepTimeout is how long a node may take to apply a step, in addition to the health windows of its resources.
+	// stepTimeout is how long a node may take to apply a step, in addition to the health windows and stop timeouts of its resources.
 	stepTimeout = 15 * time.Minute
 	// outageGrace is how long a step waits for an unreachable node when the fault may be the control plane's.
 	outageGrace = 2 * time.Minute
@@ -119,6 +119,9 @@ func (r *release) timeout(s step) time.Duration {
 	}
 	timeout := stepTimeout
 	for _, resource := range r.Targets[s.Node].State.Resources {
+		if schema.ModuleOf(resource.ID) == s.Module { // containers stop one after another
+			timeout += time.Duration(resource.StopTimeout) * time.Second
+		}
 		if resource.Health != nil {
 			timeout += time.Duration(resource.Health.Window) * time.Second
 		}

@@ -40,10 +40,13 @@ type commandOutcomes interface {
 	Status(ctx context.Context, q extension.Queryer, id, requester string) (api.Command, error)
 }
 
+// stopsForData reports whether the release is refused if it would delete data outside volumes.
+func (r *release) stopsForData() bool { return r.Kind == api.ReleaseDeploy || r.Counts != nil }
+
 // startScans asks all nodes at once, before the first step. Their reports would miss the latest writes.
 func (r *runner) startScans(ctx context.Context, tx pgx.Tx, p *planner) error {
 	_, supported := r.ext.Commands.(commandOutcomes)
-	if !supported || ownmodules.Has(r.Module) || (r.Kind != api.ReleaseDeploy && !r.NoBackup) {
+	if !supported || ownmodules.Has(r.Module) || (!r.stopsForData() && !r.NoBackup) {
 		return nil
 	}
 	started := scans{Commands: map[string]string{}, Deadline: r.now.Add(scanTimeout)}
@@ -163,7 +166,7 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 		if !scan.Ended && (scan.State == command.StateAccepted || r.now.Before(r.Scans.Deadline)) && !slices.Contains(r.unreachable, node) {
 			return true, nil
 		}
-		if scan.State == command.StateTimedOut && r.Kind == api.ReleaseDeploy {
+		if scan.State == command.StateTimedOut && r.stopsForData() {
 			r.skipRemaining("nothing was changed, because " + node + " could not list the files outside volumes in time; " +
 				"name their directory in mesh volume add or mesh volume discard")
 			return false, nil
@@ -178,7 +181,7 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 		}
 	}
 	r.Scans.Done, r.Warnings = true, append(r.Warnings, warnings...)
-	if len(found) == 0 || r.Kind != api.ReleaseDeploy {
+	if len(found) == 0 || !r.stopsForData() {
 		return false, nil
 	}
 	return false, r.stopForData(ctx, found)

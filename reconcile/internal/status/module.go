@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/catalogue/graph"
+	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -44,9 +45,25 @@ func (s *statusService) showModule(ctx context.Context, c *extension.MethodConte
 	if err != nil {
 		return detail, err
 	}
+	counts, err := inventory.Counts(ctx, c.Store, in.Module)
+	if err != nil {
+		return detail, err
+	}
+	if detail.Deployed != nil {
+		detail.Processes = describeProcesses(snap.manifests[detail.Deployed.Manifest].Resources, counts)
+	}
 	detail.PathRules, detail.Written = paths.Rules, paths.Written
 	detail.Settings = describeSettings(manifest.Settings, assignments)
 	return detail, s.addDependencies(ctx, c, &detail)
+}
+
+func describeProcesses(resources []schema.Resource, counts api.ContainerCounts) (processes []api.Process) {
+	wanted := copies.Count(copies.Resize(resources, counts.Copies))
+	for _, name := range slices.Sorted(maps.Keys(copies.Count(resources))) {
+		routed := slices.ContainsFunc(resources, func(r schema.Resource) bool { return r.ID == name && len(r.Routes) > 0 })
+		processes = append(processes, api.Process{Name: name, Count: wanted[name], Routed: routed})
+	}
+	return processes
 }
 
 func describeSettings(declared map[string]schema.Setting, assignments []api.Assignment) []api.ModuleSetting {

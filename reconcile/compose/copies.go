@@ -1,0 +1,109 @@
+package compose
+
+import (
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/mesh-control/mesh/internal/protocol/copies"
+	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// addCopies applies a module's counts to its checked resources, and gives every copy the routes of the first.
+func (c *composer) addCopies(module string, resources []schema.Resource) ([]schema.Resource, []api.Blocked) {
+	if blocked := c.checkCounts(module, resources); len(blocked) > 0 {
+		return nil, blocked
+	}
+	counts := c.input.Mesh.Counts[module]
+	resources = copies.Resize(resources, counts.Copies)
+	for i := range resources {
+		switch r := &resources[i]; {
+		case r.Labels[copies.LabelOf] == "":
+		case copies.IsAdded(r.ID):
+			if c.usesPrivateAddress[copies.First(*r)] {
+				c.usesPrivateAddress[r.ID] = true
+			}
+			if slices.Contains(counts.Sharing, r.Labels[copies.LabelOf]) {
+				r.Labels[copies.LabelShares] = "true"
+			}
+		case len(r.Routes) == 0 && !r.RunOnce && slices.Contains(c.node.Capabilities, copies.Capability):
+			if first := slices.IndexFunc(resources, func(other schema.Resource) bool { return other.ID == copies.First(*r) }); first >= 0 {
+				r.Routes = resources[first].Routes
+				*r = c.connectToIngress(*r)
+			}
+		}
+	}
+	return resources, nil
+}
+
+// checkCounts runs for every composition, because a later build may add a port or a volume to a container that has copies.
+func (c *composer) checkCounts(module string, resources []schema.Resource) (blocked []api.Blocked) {
+	counts := c.input.Mesh.Counts[module]
+	if len(counts.Copies) == 0 {
+		return nil
+	}
+	declared := copies.Count(resources)
+	for _, r := range resources {
+		name := path.Base(r.ID)
+		count, isSet := counts.Copies[name]
+		block := func(reason, message, remedy string) {
+			blocked = append(blocked, api.Blocked{Module: module, Reason: reason, Message: message, Remedy: remedy})
+		}
+		scale := func(count int) string { return fmt.Sprintf("mesh scale %s %s=%d", module, name, count) }
+		_, isVM := vm.ConfigOf(r)
+		switch {
+		case !isSet || declared[name] == 0:
+		case count == 0:
+			if need := whyNeeded(r, resources, counts.Copies); need != "" {
+				block(CountRefused, r.ID+" cannot have 0 copies: "+need, "keep one with "+scale(1)+", or run mesh stop "+module)
+			}
+		case count <= declared[name]:
+		case isVM:
+			block(CountRefused, r.ID+" is a virtual machine, whose disk cannot be shared", scale(1))
+		case len(r.Ports) > 0:
+			block(CountRefused, fmt.Sprintf("%d copies of %s would share the host port %d", count, r.ID, r.Ports[0].Published().Host),
+				"replace the port with a route, or stay at "+scale(declared[name]))
+		case slices.Contains(r.Networks, "host"):
+			block(CountRefused, fmt.Sprintf("%d copies of %s would share the host ports, because it uses the node's network", count, r.ID),
+				"give it another network and a route, or stay at "+scale(declared[name]))
+		case !slices.Contains(c.node.Capabilities, copies.Capability):
+			block(SchemaTooNew, fmt.Sprintf("mesh-host on %s is too old to run copies of %s", c.node.Name, r.ID), "upgrade the host: "+UpgradeHost(c.node.Name))
+		case writablePath(r) != "" && !slices.Contains(counts.Sharing, name):
+			block(CountRefused, fmt.Sprintf("%d copies of %s would share the writable volume at %s, which can corrupt a database", count, r.ID, writablePath(r)),
+				"if several processes may write there: "+scale(count)+" --share-volumes")
+		}
+	}
+	return blocked
+}
+
+// whyNeeded explains why a module cannot do without a container, or returns "".
+func whyNeeded(container schema.Resource, resources []schema.Resource, counts map[string]int) string {
+	remaining := slices.DeleteFunc(slices.Clone(resources), func(r schema.Resource) bool {
+		count, isSet := counts[path.Base(copies.First(r))]
+		return !isContainerOrService(r) || (isSet && count == 0)
+	})
+	switch dependent := slices.IndexFunc(remaining, func(r schema.Resource) bool { return slices.Contains(r.After, container.ID) }); {
+	case len(container.Routes) > 0:
+		return "it serves " + container.Routes[0].Host
+	case dependent >= 0:
+		return remaining[dependent].ID + " depends on it"
+	case len(remaining) == 0:
+		return "nothing else would run"
+	}
+	return ""
+}
+
+// writablePath returns a path at which a container stores data on its node, or "". The host checks the volumes of the image.
+func writablePath(r schema.Resource) string {
+	for _, m := range r.Mounts {
+		if !m.ReadOnly {
+			return m.Target
+		}
+	}
+	if kept := schema.PathRulesOf(r.Labels).Keep; len(kept) > 0 {
+		return kept[0]
+	}
+	return ""
+}
