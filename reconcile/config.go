@@ -23,6 +23,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/auditsinks"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/placement"
 	"github.com/mesh-control/mesh/reconcile/registries"
@@ -333,8 +334,8 @@ func (c Config) secretsKey() []byte {
 func (c Config) newSecretStore() *secrets.Secrets {
 	public, _ := c.RegistryKey.Public().(ed25519.PublicKey)
 	return secrets.New(secrets.Config{
-		Broker: c.ownBroker(),
-		Mesh:   c.Mesh, Key: c.secretsKey(), Pushes: modulesAllowedToPushImages(), TokenKey: pki.KeyFingerprint(public),
+		Broker: c.ownBroker(), DeployedConfigs: releases.DeployedConfigs,
+		Mesh: c.Mesh, Key: c.secretsKey(), Pushes: modulesAllowedToPushImages(), TokenKey: pki.KeyFingerprint(public),
 		Token: func(subject string, push bool) string { return registries.Token(c.RegistryKey, subject, push) },
 	})
 }

@@ -24,7 +24,7 @@ func (a *app) configCommand() *cobra.Command {
 		Short: "Set the environment variables of a module",
 		Long: "Set variables for all of a module's containers and jobs, without declaring them in module.json. They\n" +
 			"override its literal \"env\" values, but none that refers to a provision, a secret or a route. Values are\n" +
-			"stored encrypted and never shown, unless they were set with --plain. In a Compose module, they only\n" +
+			"stored encrypted and not listed, unless they were set with --plain. In a Compose module, they only\n" +
 			"fill ${NAME} and env_file.\n\n" +
 			"A change is pending until the next deploy. A rollback restores the config of the earlier release.\n" +
 			"Inside a module's directory, MODULE can be left out.",
@@ -52,7 +52,7 @@ func (a *app) configCommand() *cobra.Command {
 		return nil
 	})
 	unset.Flags().Lookup("plain").Hidden = true
-	command.AddCommand(set, unset, fromFile, a.configListCommand())
+	command.AddCommand(set, unset, fromFile, a.configListCommand(), a.configGetCommand())
 	return command
 }
 
@@ -146,6 +146,23 @@ func (a *app) configListCommand() *cobra.Command {
 	return command
 }
 
+func (a *app) configGetCommand() *cobra.Command {
+	var in api.ConfigGetIn
+	command := &cobra.Command{
+		Use:     "get MODULE NAME",
+		Short:   "Print the value of a variable, even a secret one",
+		Long:    "Print the value that the next deploy sets. This needs the permission for mesh exec, and is audited.",
+		Example: "  mesh config get shop LOG_LEVEL",
+		Args:    cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in.Module, in.Name = args[0], args[1]
+			return callAndPrint(a, cmd, api.ConfigGet, in, func(out api.ConfigValue) { fmt.Fprintln(a.stdout, out.Value) })
+		},
+	}
+	command.Flags().BoolVar(&in.Previews, "previews", false, "read the config that all of the module's previews share")
+	return command
+}
+
 func (a *app) printConfig(config api.Config) {
 	var rows [][]string
 	for _, v := range config.Variables {
@@ -157,8 +174,13 @@ func (a *app) printConfig(config api.Config) {
 			note = "overridden by module.json"
 		} else if v.Unused {
 			note = "no container gets it"
+		} else if v.Pending {
+			note = "not deployed"
 		}
 		rows = append(rows, []string{v.Name, value, timeAgo(v.Changed), orDash(note)})
+	}
+	for _, name := range config.Removed {
+		rows = append(rows, []string{name, "-", "-", "removal not deployed"})
 	}
 	printTable(a.stdout, "no variables", []string{"NAME", "VALUE", "CHANGED", "NOTE"}, rows)
 }

@@ -31,7 +31,11 @@ func TestConfigIsDeployedAndRolledBack(t *testing.T) {
 	m.change("assign shop --node n3", "")
 	m.change("deploy shop --no-build", "n2=1 n3=1")
 	m.change("config set shop VERSION=a --plain", "n2=1 n3=1").wantStdout("mesh deploy shop")
+	m.run("config", "ls", "shop").wantStdout("not deployed")
 	m.change("deploy shop --no-build", "n2=a n3=a")
+	if listed := m.run("config", "ls", "shop").wantExit(exitDone).stdout; strings.Contains(listed, "not deployed") {
+		t.Errorf("config after a deploy = %q, want nothing pending", listed)
+	}
 	m.change("config set shop VERSION=b --plain --deploy", "n2=b n3=b")
 	m.change("rollback shop", "n2=a n3=a")
 	m.run("config", "ls", "shop").wantStdout(`"a"`)
@@ -42,13 +46,17 @@ func TestConfigIsDeployedAndRolledBack(t *testing.T) {
 		t.Errorf("versions after a failed deploy = %q, want the earlier config", got)
 	}
 	m.run("rollback", "shop", "--to", "v1", "-y").wantExit(exitPartly).wantStdout("drops the changes that have not been deployed")
-	m.run("config", "ls", "shop").wantStdout(`"c"`)
+	m.run("config", "ls", "shop").wantStdout(`"c"`, "not deployed")
 	m.locked(func() { m.broken = "" })
 	m.run("config", "unset", "shop", "VERSION").wantExit(exitDone)
+	m.run("config", "ls", "shop").wantStdout("removal not deployed")
 	m.change("deploy shop --no-build --retry", "n2=1 n3=1")
 
 	m.run("config", "unset", "shop", "VERSION").wantStderr("has no variable VERSION")
 	m.run("config", "set", "shop", "DATABASE_URL=postgres://laptop").wantExit(exitDone).wantStderr("does not override")
+	m.run("config", "get", "shop", "DATABASE_URL").wantExit(exitDone).wantStdout("postgres://laptop\n")
+	m.run("audit", "-o", "json").wantStdout("config/get")
+	m.run("config", "get", "shop", "VERSION").wantExit(exitFailed).wantStderr("has no variable VERSION")
 	m.run("config", "set", "controller", "A=b").wantStderr("takes no config")
 	m.run("config", "set", "nosuch", "A=b").wantStderr("there is no module nosuch")
 }

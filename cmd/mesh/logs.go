@@ -33,20 +33,27 @@ func (a *app) logsCommand() *cobra.Command {
 	var in api.ResourceLogsIn
 	var options logOptions
 	var node string
-	var since time.Duration
 	cmd := &cobra.Command{
 		Use:   "logs MODULE[/RESOURCE]",
 		Short: "Print the logs of a module's containers and services",
 		Long: "Print the logs of a module's containers and services from every node that runs it. Lines from\n" +
-			"several sources are merged by time, and each is prefixed with its node and resource.\n\n" + exitHelp,
-		Example: "  mesh logs shop --since 10m --timestamps\n  mesh logs shop/server --node n1 -f\n  mesh logs shop --previous",
+			"several sources are merged by time, and each is prefixed with its node and resource.\n\n" +
+			"--since, --until and --grep also search the containers of earlier releases, whose logs each node stores\n" +
+			"for 30 days, up to 128 MiB for each module.\n\n" + exitHelp,
+		Example: "  mesh logs shop --since 10m --timestamps\n  mesh logs shop --since 7d --grep '(?i)error|timeout'\n  mesh logs shop/server --node n1 -f\n  mesh logs shop --previous",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if in.Tail < 0 || since < 0 {
-				return usageError("--tail and --since must not be negative")
+			if in.Tail < 0 {
+				return usageError("--tail must not be negative")
 			}
 			if in.Previous && options.follow {
 				return usageError("--previous cannot be combined with --follow: the previous run has ended")
+			}
+			if !in.Until.IsZero() && options.follow {
+				return usageError("--until cannot be combined with --follow")
+			}
+			if in.IsSearch() && !cmd.Flags().Changed("tail") {
+				in.Tail = 0
 			}
 			options.waitForAll = options.follow || cmd.Flags().Changed("timeout")
 			if options.follow && !cmd.Flags().Changed("timeout") {
@@ -54,16 +61,15 @@ func (a *app) logsCommand() *cobra.Command {
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				in.Target = a.parseResourceTarget(args[0], node)
-				if since > 0 {
-					in.Since = time.Now().Add(-since).UTC()
-				}
 				return a.printLogs(ctx, client, in, options)
 			})
 		},
 	}
 	addSingleNodeFlag(cmd, &node, "show only logs from this node")
-	cmd.Flags().IntVar(&in.Tail, "tail", 100, "number of recent lines to show per container or service; 0 shows as many as the response size limit allows")
-	cmd.Flags().DurationVar(&since, "since", 0, "show only lines logged within this period before now, such as 10m")
+	cmd.Flags().IntVar(&in.Tail, "tail", 100, "number of recent lines to show per container or service; 0, the default for a search, shows as many as fit in a response")
+	cmd.Flags().Var(pastTime{&in.Since}, "since", "show only lines after this long ago, such as 10m or 7d, or after an RFC 3339 time")
+	cmd.Flags().Var(pastTime{&in.Until}, "until", "show only lines up to this long ago, or up to an RFC 3339 time")
+	cmd.Flags().StringVar(&in.Grep, "grep", "", "show only lines that match this regular expression; start it with (?i) to ignore case")
 	cmd.Flags().BoolVarP(&options.follow, "follow", "f", false, "stream new lines until interrupted")
 	cmd.Flags().BoolVarP(&in.Previous, "previous", "p", false, "show the run before the current one, which crashed, was replaced or was rolled back")
 	cmd.Flags().BoolVarP(&options.timestamps, "timestamps", "t", false, "start each line with its time, in UTC")
@@ -74,6 +80,9 @@ func (a *app) logsCommand() *cobra.Command {
 // firstResponseHold.
 func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, options logOptions) error {
 	submitted, err := api.ResourceLogs.Do(ctx, client, in)
+	if isUnknownField(err, "grep") || isUnknownField(err, "until") {
+		return controllerTooOldError("--grep and --until", "mesh logs "+in.Module+" --tail 0 prints the recent lines")
+	}
 	if isUnknownField(err, "previous") {
 		return controllerTooOldError("--previous", "mesh status "+in.Module+" shows the last output of a failed release")
 	}
@@ -84,6 +93,7 @@ func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.Re
 		return a.printLogsAsJSON(ctx, client, submitted, options)
 	}
 	printer := a.newLogPrinter(len(submitted.Commands), options.timestamps)
+	printer.search, printer.showReleases = in.IsSearch(), in.Grep != ""
 	following, ctx := errgroup.WithContext(ctx)
 	following.Go(func() error {
 		return printer.awaitLogs(ctx, client, submitted, options, func(c api.Command) {
@@ -119,7 +129,7 @@ func (a *app) printLogsAsJSON(ctx context.Context, client *apiclient.Client, sub
 		undecodable = errors.Join(undecodable, decodeCommandResult(c, &out))
 		commands = append(commands, c)
 		for _, log := range out.Resources {
-			logs = append(logs, logmerge.Split(c.Node, log.Resource, log.Text, log.LineTimes()))
+			logs = append(logs, splitLog(c.Node, log))
 		}
 	})
 	return errors.Join(a.printResult(logsOutput{api.CommandsOut{Commands: commands}, logmerge.Merge(logs...)}, nil), err, undecodable)

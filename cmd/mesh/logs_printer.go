@@ -25,6 +25,7 @@ const logTimeLayout = "2006-01-02T15:04:05.000Z"
 type logPrinter struct {
 	*app
 	timestamps bool
+	search     bool // the request covers earlier releases
 
 	mu        sync.Mutex
 	window    logmerge.Window
@@ -34,6 +35,13 @@ type logPrinter struct {
 	failed    int               // nodes whose first response was a failure
 	prefix    bool              // prefix each line with its node and resource
 	lastNotes map[string]string // by source, so that following does not repeat them
+
+	showReleases bool  // prefix each line with its release, if that is known
+	lastRelease  int64 // of the last line that had one
+}
+
+func splitLog(node string, log command.Log) []logmerge.Line {
+	return logmerge.WithReleases(logmerge.Split(node, log.Resource, log.Text, log.LineTimes()), log.Releases)
 }
 
 func (a *app) newLogPrinter(nodes int, timestamps bool) *logPrinter {
@@ -47,6 +55,10 @@ func (p *logPrinter) addFirstResponse(c api.Command) command.Cursors {
 	defer p.mu.Unlock()
 	if !ok {
 		p.failed++
+	}
+	var out command.LogsOut
+	if ok && p.search && decodeCommandResult(c, &out) == nil && !out.Archived {
+		p.printError(c.Node + ": the lines of earlier releases are missing, because its host or the controller is too old to search them; upgrade the mesh")
 	}
 	if p.awaited--; p.awaited == 0 {
 		p.printLines(p.window.Flush())
@@ -68,11 +80,11 @@ func (p *logPrinter) addResponse(c api.Command, hold time.Duration) (command.Cur
 	p.prefix = p.prefix || len(out.Resources) > 1
 	cursors, logs := command.Cursors{}, [][]logmerge.Line{}
 	for _, log := range out.Resources {
-		cursors[log.Resource], logs = log.Cursor, append(logs, logmerge.Split(c.Node, log.Resource, log.Text, log.LineTimes()))
+		cursors[log.Resource], logs = log.Cursor, append(logs, splitLog(c.Node, log))
 		source := c.Node + " " + log.Resource
 		p.printNote(source, p.describeLog(source, log))
 		if log.Cut {
-			p.printError(source + ": earlier lines were omitted because of a size limit")
+			p.printError(source + ": earlier lines were omitted because of a size limit" + p.adviseOnCut(log))
 		}
 	}
 	if p.nodes == 1 {
@@ -81,6 +93,13 @@ func (p *logPrinter) addResponse(c api.Command, hold time.Duration) (command.Cur
 	p.window.Add(time.Now().Add(hold), logs...)
 	p.printDueLines()
 	return cursors, true
+}
+
+func (p *logPrinter) adviseOnCut(log command.Log) string {
+	if times := log.LineTimes(); p.search && len(times) > 0 && times[0] != 0 {
+		return "; read them with --until " + time.Unix(0, times[0]).UTC().Format(time.RFC3339Nano)
+	}
+	return ""
 }
 
 // describeLog returns what the user should know about a log, or "".
@@ -138,13 +157,25 @@ func (p *logPrinter) flush() {
 
 func (p *logPrinter) printLines(lines []logmerge.Line) {
 	for _, line := range lines {
+		if line.Release != 0 {
+			p.showReleases = p.showReleases || (p.lastRelease != 0 && p.lastRelease != line.Release)
+			p.lastRelease = line.Release
+		}
+	}
+	for _, line := range lines {
 		if p.output == "json" {
 			_ = json.NewEncoder(p.stdout).Encode(line)
 			continue
 		}
-		text := line.Text
+		text, source := line.Text, ""
 		if p.prefix {
-			text = line.Node + " " + line.Resource + " | " + text
+			source = line.Node + " " + line.Resource + " "
+		}
+		if p.showReleases && line.Release != 0 {
+			source += fmt.Sprintf("v%d ", line.Release)
+		}
+		if source != "" {
+			text = source + "| " + text
 		}
 		if p.timestamps {
 			text = formatLogTime(line.Time) + " " + text

@@ -29,6 +29,12 @@ func TestLongLogsReadAndFollow(t *testing.T) {
 		t.Errorf("--since 1h output = %q, want the start line", since.stdout)
 	}
 
+	if found := c.run("logs", "app", "--grep", "said 2|serve").wantExit(exitDone).wantStdout("said 2", "started"); found.countLines("n2 ") != 2 {
+		t.Errorf("--grep output = %q, want two lines", found.stdout)
+	}
+	c.run("logs", "app", "--grep", "(").wantStderr("invalid search pattern")
+	c.run("logs", "app/none", "--since", "1h").wantExit(exitFailed).wantStderr("app/none is not running on n2")
+
 	var out testenv.Buffer
 	stop := c.runInBackground(&out, "logs", "app", "-f", "--tail", "1")
 	reconciletest.Until(t, "the last lines are printed", func() bool { return strings.Contains(out.String(), "said 3") })

@@ -45,6 +45,14 @@ type ResourceLogsIn struct {
 	// Previous selects the output of the run before the current one: a container or service that crashed, was
 	// replaced or was rolled back. It cannot be combined with Wait or Cursors.
 	Previous bool `json:"previous,omitempty"`
+	// Grep is a regular expression in Go's syntax. It selects lines after their secrets have been redacted.
+	Grep  string    `json:"grep,omitempty"`
+	Until time.Time `json:"until,omitzero"` // omit newer lines
+}
+
+// IsSearch reports whether the request also covers the containers of earlier releases.
+func (in ResourceLogsIn) IsSearch() bool {
+	return !in.Previous && (in.Grep != "" || !in.Since.IsZero() || !in.Until.IsZero())
 }
 
 // ResourceExecIn runs a command in one container. The target must match exactly one.

@@ -14,7 +14,21 @@ var (
 	ConfigChange = Call[ConfigChangeIn, Config]{"config", "change", "mesh:config:write", Mutation}
 	// ConfigList lists a module's variables, with the values of the plain ones.
 	ConfigList = Call[ConfigRef, Config]{"config", "list", "mesh:config:read", Query}
+	// ConfigGet returns the value of a variable, even a secret one. It needs the permission for exec, whose holder can read the
+	// containers' environment anyway. It is a mutation so that it is audited.
+	ConfigGet = Call[ConfigGetIn, ConfigValue]{"config", "get", "mesh:resources:exec", Mutation}
 )
+
+// ConfigGetIn selects a variable.
+type ConfigGetIn struct {
+	ConfigRef
+	Name string `json:"name"` // of the environment variable
+}
+
+// ConfigValue holds the value of a variable.
+type ConfigValue struct {
+	Value string `json:"value"` // as the next deploy sets it
+}
 
 // ConfigRef selects a config.
 type ConfigRef struct {
@@ -52,6 +66,8 @@ func (in ConfigChangeIn) Check() error {
 // Config lists variables by name.
 type Config struct {
 	Variables []ConfigVariable `json:"variables"` // sorted by name
+	// Removed names the variables that were unset, but which a node still has until the next deploy.
+	Removed []string `json:"removed,omitempty"`
 }
 
 // ConfigVariable describes a variable without its secret value.
@@ -64,6 +80,8 @@ type ConfigVariable struct {
 	Shadowed bool `json:"shadowed,omitempty"`
 	// Unused is set if the module's newest build comes from a Compose file that gives the variable to no container.
 	Unused bool `json:"unused,omitempty"`
+	// Pending is set if this value has not been deployed to all of the module's nodes.
+	Pending bool `json:"pending,omitempty"`
 }
 
 // ConfigRevision identifies the config that a replica gets. Zero means none.

@@ -1,6 +1,12 @@
 package command
 
-import "time"
+import (
+	"slices"
+	"time"
+)
+
+// CapabilityLogArchive is reported by a host that stores the logs of removed containers, and can search them.
+const CapabilityLogArchive = "log-archive"
 
 // Logs is the host command that reads container and service logs.
 var Logs = Kind{Name: "resource.logs", Lane: LaneBulk, RetrySafe: true, Timeout: time.Minute, Payload: LogsIn{}}
@@ -15,6 +21,35 @@ type LogsIn struct {
 	// Previous selects the run before the current one, and excludes Cursors and Wait. A host that predates
 	// this field fails the command with [Malformed].
 	Previous bool `json:"previous,omitempty"`
+
+	// A host without [CapabilityLogArchive] fails the command with [Malformed] if one of these is set.
+	Grep    string      `json:"grep,omitempty"`    // a regular expression that each line must match after redaction
+	Until   time.Time   `json:"until,omitzero"`    // omit newer lines
+	Archive *LogArchive `json:"archive,omitempty"` // include removed containers
+}
+
+// LogArchive selects a module's stored logs, including those of resources that it no longer declares.
+type LogArchive struct {
+	Module   string       `json:"module"`
+	Resource string       `json:"resource,omitempty"` // an ID within the module; empty selects all
+	Epoch    int64        `json:"epoch"`              // of the generations in Releases
+	Releases []LogRelease `json:"releases,omitempty"` // oldest first
+}
+
+// LogRelease is the generation with which a release reached a node.
+type LogRelease struct {
+	Generation int64 `json:"generation"`
+	Version    int64 `json:"version"`
+}
+
+// ReleaseOf returns the version of the last release up to a declaration, or 0 if that is unknown.
+func (a LogArchive) ReleaseOf(epoch, generation int64) int64 {
+	for _, release := range slices.Backward(a.Releases) {
+		if epoch == a.Epoch && release.Generation <= generation {
+			return release.Version
+		}
+	}
+	return 0
 }
 
 // Cursors maps a resource ID to a read position in its log.
@@ -23,6 +58,7 @@ type Cursors map[string]string
 // LogsOut holds the logs, in the requested order.
 type LogsOut struct {
 	Resources []Log `json:"resources"`
+	Archived  bool  `json:"archived,omitempty"` // the logs include removed containers
 }
 
 // Log is the log of one resource.
@@ -35,6 +71,8 @@ type Log struct {
 	// Times holds the time of each line of Text in Unix nanoseconds, or 0 if it is unknown. Older hosts omit it.
 	// It is a pointer so that Log stays comparable; read it with [Log.LineTimes].
 	Times *[]int64 `json:"times,omitempty"`
+	// Releases holds the version of the release that created each line's container, or 0. It requires [LogsIn.Archive].
+	Releases *[]int64 `json:"releases,omitempty"`
 }
 
 // LineTimes returns the content of [Log.Times], or nil.

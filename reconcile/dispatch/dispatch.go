@@ -27,6 +27,8 @@ type Config struct {
 	Bus   *bus.Conn
 	Key   ed25519.PrivateKey // signs commands; the same key signs declarations
 	Epoch int64
+	// Releases returns a module's releases by node, to attribute log lines to them. It may be nil.
+	Releases func(ctx context.Context, q extension.Queryer, module string) (map[string][]command.LogRelease, error)
 }
 
 // Dispatch is the queue of commands to hosts. It is an [extension.Commands].
@@ -66,7 +68,7 @@ func (d *Dispatch) apiMethods() []extension.Method {
 	type mc = extension.MethodContext
 	node := extension.Options{Resources: extension.On("node", func(in api.NodeCommandIn) string { return in.Node })}
 	return []extension.Method{
-		extension.Handle(api.ResourceLogs, extension.Options{Resources: extension.On("module", func(in api.ResourceLogsIn) string { return in.Module })}, requestLogsFromHosts),
+		extension.Handle(api.ResourceLogs, extension.Options{Resources: extension.On("module", func(in api.ResourceLogsIn) string { return in.Module })}, d.requestLogsFromHosts),
 		extension.Handle(api.ResourceRestart, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })}, enqueueRestartCommands),
 		extension.Handle(api.ResourceExec, extension.Options{Resources: extension.On("module", func(in api.ResourceExecIn) string { return in.Module })}, enqueueContainerExec),
 		extension.Handle(api.ResourceRunning, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })},

@@ -70,23 +70,6 @@ func nodeCommandHandler(kind command.Kind) func(context.Context, *extension.Meth
 	}
 }
 
-func requestLogsFromHosts(ctx context.Context, c *extension.MethodContext, in api.ResourceLogsIn) (api.CommandsOut, error) {
-	if in.Previous && (in.Wait > 0 || len(in.Cursors) > 0) {
-		return api.CommandsOut{}, &api.Error{
-			Code: api.CodeInvalidInput, Message: "a previous run has ended, so its log cannot be followed", Remedy: "omit wait and cursors",
-		}
-	}
-	find := findTargetResources
-	if in.Previous {
-		find = findEndedResources
-	}
-	return enqueueCommandsForTarget(ctx, c, command.Logs, in.Target, find, func(n api.NodeResources) any {
-		return command.LogsIn{
-			Resources: resourceIDs(n.Resources), Tail: in.Tail, Since: in.Since, Wait: in.Wait, Cursors: in.Cursors[n.Node], Previous: in.Previous,
-		}
-	})
-}
-
 func enqueueRestartCommands(ctx context.Context, c *extension.MethodContext, in api.Target) (api.CommandsOut, error) {
 	out, err := enqueueCommandsForTarget(ctx, c, command.Restart, in, findTargetResources, func(n api.NodeResources) any {
 		return command.RestartIn{Resources: resourceIDs(n.Resources)}

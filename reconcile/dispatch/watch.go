@@ -65,9 +65,9 @@ WHERE id = ANY($1) AND asked_by = $2 ORDER BY node, id`, ids, requester)
 	return out, nil
 }
 
-// explainUnsupportedLogRequest replaces the parse error with which an older host rejects [command.LogsIn.Previous].
+// explainUnsupportedLogRequest replaces the parse error with which an older host rejects a newer field of [command.LogsIn].
 func explainUnsupportedLogRequest(cmd *api.Command) {
 	if cmd.Kind == command.Logs.Name && cmd.Reason == command.Malformed {
-		cmd.Message = "mesh-host is too old to read the log of a previous run; upgrade it: " + compose.UpgradeHost(cmd.Node)
+		cmd.Message = "mesh-host is too old for this request: it cannot search logs, and may not retain previous runs; upgrade it: " + compose.UpgradeHost(cmd.Node)
 	}
 }

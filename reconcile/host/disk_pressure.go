@@ -235,6 +235,7 @@ func (m guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, e
 			paths[module] = append(paths[module], name)
 		}
 	}
+	add("stored logs", m.layout.statePath(logArchiveDirectory))
 	add("restore points", appdata.PointsPath(m.layout.State))
 	if d := m.currentDeclaration(); d != nil {
 		for _, r := range d.Resources {

@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/diskguard"
+	"github.com/mesh-control/mesh/reconcile/host/internal/logarchive"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mig"
 	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
@@ -44,6 +45,7 @@ type Host struct {
 	ingressTable   ingressTable
 	adopted        *adoptedVolumes
 	store          *artifactStore
+	logs           *logarchive.Archive
 	prober         *prober
 	sampler        *usage.Sampler
 	cards          *mig.Cards
@@ -169,6 +171,7 @@ func (h *Host) loadStateAndOpenSubsystems() error {
 			return err
 		}
 	}
+	h.logs = h.openLogArchive()
 	h.prober, h.sampler = newProber(h.engine), usage.NewSampler(os.DirFS("/"))
 	if h.supervisor, err = services.Open(services.Config{
 		State: h.layout.State, Root: h.layout.Root, Log: h.log, Changed: h.notifyMachineChanged,
@@ -255,6 +258,7 @@ func (h *Host) Accept(name string, data []byte) error {
 	if err := saveDeclaration(h.layout, d); err != nil {
 		return h.retainUnsaved(d, data, err)
 	}
+	h.recordReplacedSecrets(d)
 	h.callFaultInjectionHook(PointAccepted)
 	h.updateState(func(s *state) {
 		isNew := !s.isCurrent(d)
@@ -335,6 +339,7 @@ func (h *Host) Run(ctx context.Context) error {
 	wg.Go(func() { h.watchAddress(ctx) })
 	wg.Go(func() { h.watchFirewall(ctx) })
 	wg.Go(func() { h.watchWrittenFiles(ctx) })
+	wg.Go(func() { h.archiveLogs(ctx) })
 	stopControl, err := h.serveControlSocket()
 	if err != nil {
 		return err

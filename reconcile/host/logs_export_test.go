@@ -22,3 +22,9 @@ func (h *Host) ReadLogs(ctx context.Context, in command.LogsIn) (command.LogsOut
 	out, _ := result.(command.LogsOut)
 	return out, err
 }
+
+// CopyLogs runs one round of the periodic copy into the log archive.
+func (h *Host) CopyLogs(ctx context.Context) error {
+	_, err := h.copyAndTrimLogs(ctx, nil)
+	return err
+}

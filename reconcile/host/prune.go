@@ -44,16 +44,18 @@ type neededArtifacts struct {
 	images    map[string]bool     // by the engine's reference
 	versions  map[string][]string // the names of version directories, by the archive's path
 	resources map[string]bool     // by ID, for their retained logs
+	modules   map[string]bool     // for their archived logs
 	removed   string              // a module that the previous declaration does not protect
 }
 
 func newNeededArtifacts() neededArtifacts {
-	return neededArtifacts{images: map[string]bool{}, versions: map[string][]string{}, resources: map[string]bool{}}
+	return neededArtifacts{images: map[string]bool{}, versions: map[string][]string{}, resources: map[string]bool{}, modules: map[string]bool{}}
 }
 
 // add adds the artifacts of d, and those that a rollback would need.
 func (n neededArtifacts) add(h *Host, d schema.Declaration) {
 	d.Resources = slices.Concat(d.Resources, h.releases.allResources())
+	maps.Copy(n.modules, declaredModules(d))
 	for _, image := range declaredImages(d) {
 		n.images[h.store.engineImageName(image)] = true
 	}
@@ -86,7 +88,7 @@ func (h *Host) pruneExcept(ctx context.Context, needed neededArtifacts) (command
 		return needed.removed != "" && schema.ModuleOf(r.ID) == needed.removed
 	})
 	needed.add(h, previous)
-	problems := []error{h.commandMachine().PruneRetainedLogs(slices.Collect(maps.Keys(needed.resources)))}
+	problems := []error{h.pruneLogs(needed)}
 	for _, o := range h.owned.all() {
 		if o.Type == schema.TypeArchive {
 			problems = append(problems, pruneArchiveVersions(o.Path, needed.versions[o.Path], &out))

@@ -9,11 +9,12 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/mesh-control/mesh/reconcile/host/internal/logarchive"
 	"github.com/mesh-control/mesh/schema"
 )
 
 const (
-	redacted = "[redacted]"
+	redacted = logarchive.Redacted
 	// minRedacted is the length of the shortest value that is redacted. Shorter values would also match
 	// inside ordinary words.
 	minRedacted = 6
@@ -31,8 +32,9 @@ type redactor struct {
 }
 
 type moduleSecrets struct {
-	values   map[string]bool
-	replacer *strings.Replacer // cached; reset to nil whenever a secret is added
+	values map[string]bool
+	// The replacers are cached; replacer is reset to nil whenever a secret is added.
+	replacer, lineReplacer *strings.Replacer
 }
 
 func (r *redactor) addSecret(resource string, value []byte) {
@@ -52,16 +54,41 @@ func (r *redactor) addSecret(resource string, value []byte) {
 }
 
 func (r *redactor) redactSecrets(resource, text string) string {
+	if replacer, _ := r.replacers(resource); replacer != nil {
+		return replacer.Replace(text)
+	}
+	return text
+}
+
+// redactLine is for a line without its neighbours, so it treats each line of a secret as a secret.
+func (r *redactor) redactLine(resource, line string) string {
+	if _, replacer := r.replacers(resource); replacer != nil {
+		return replacer.Replace(line)
+	}
+	return line
+}
+
+// replacers returns nil if the resource's module has no secrets.
+func (r *redactor) replacers(resource string) (forText, forLine *strings.Replacer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := r.byModule[schema.ModuleOf(resource)]
-	if known == nil || text == "" {
-		return text
+	if known == nil {
+		return nil, nil
 	}
 	if known.replacer == nil {
-		known.replacer = newSecretReplacer(slices.Collect(maps.Keys(known.values)))
+		values := slices.Collect(maps.Keys(known.values))
+		known.replacer = newSecretReplacer(values)
+		for value := range known.values {
+			for _, part := range secretParts(strings.TrimSpace(value)) {
+				if strings.Contains(part, "\n") {
+					values = slices.AppendSeq(values, strings.Lines(part))
+				}
+			}
+		}
+		known.lineReplacer = newSecretReplacer(values)
 	}
-	return known.replacer.Replace(text)
+	return known.replacer, known.lineReplacer
 }
 
 func newSecretReplacer(values []string) *strings.Replacer {

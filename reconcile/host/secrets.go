@@ -34,7 +34,7 @@ func (h *Host) unseal(resource string, sealed schema.Sealed) ([]byte, error) {
 		return nil, fmt.Errorf("%w: it was sealed for module %q", pki.ErrOpen, info.Module)
 	}
 	value, err := pki.Open(h.identity.Sealing, sealed)
-	if err == nil {
+	if err == nil && !isPublicConfig(info.Secret, value) {
 		h.secrets.addSecret(resource, value)
 	}
 	return value, err
@@ -136,5 +136,10 @@ func (h *Host) loadSecretsIntoRedactor() {
 	for _, r := range resources {
 		_, _ = h.fileContent(r) // errors are reported later, when the resource is applied
 		_, _ = h.unsealContainerSecrets(r)
+	}
+	for id, values := range h.loadReplacedSecrets() {
+		for _, sealed := range values {
+			_, _ = h.unseal(id, sealed)
+		}
 	}
 }

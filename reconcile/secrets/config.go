@@ -90,6 +90,9 @@ func (s *Secrets) configMethods() []extension.Method {
 		extension.Handle(api.ConfigList, extension.Options{
 			Resources: extension.On("module", func(in api.ConfigRef) string { return in.Module }),
 		}, s.listConfig),
+		extension.Handle(api.ConfigGet, extension.Options{
+			Secret: true, Resources: extension.On("module", func(in api.ConfigGetIn) string { return in.Module }),
+		}, s.getVariable),
 	}
 }
 
@@ -126,6 +129,9 @@ func (s *Secrets) listConfig(ctx context.Context, c *extension.MethodContext, in
 			}
 		}
 		out.Variables = append(out.Variables, v)
+	}
+	if err == nil && !in.Previews && s.config.DeployedConfigs != nil {
+		err = s.markPendingChanges(ctx, c.Tx, in.Module, config, &out)
 	}
 	return out, err
 }
@@ -169,8 +175,7 @@ func (s *Secrets) editConfig(config storedConfig, in api.ConfigChangeIn, now tim
 	owner := compose.ConfigOwner(in.ConfigRef)
 	for _, name := range in.Unset {
 		if _, exists := config[name]; !exists {
-			name, _, _ = strings.Cut(name, "=")
-			return false, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s has no variable %.128s", owner, name), Remedy: "mesh config ls " + in.Module}
+			return false, noVariableError(in.ConfigRef, name)
 		}
 	}
 	maps.DeleteFunc(config, func(name string, _ storedVariable) bool { return slices.Contains(in.Unset, name) })

@@ -73,7 +73,7 @@ func (s *Secrets) Extension() extension.Extension {
 		Catalog: extension.Catalog{
 			Actions: []string{
 				api.SecretGive.Action, api.SecretRotate.Action, api.SecretList.Action,
-				api.DatabaseList.Action, api.DatabaseUse.Action, api.DatabaseDrop.Action, api.ConfigChange.Action, api.ConfigList.Action,
+				api.DatabaseList.Action, api.DatabaseUse.Action, api.DatabaseDrop.Action, api.ConfigChange.Action, api.ConfigList.Action, api.ConfigGet.Action,
 			},
 			ResourceTypes: []string{"secret"},
 		},

@@ -27,6 +27,8 @@ type Config struct {
 	// TokenKey identifies the signing key. When TokenKey changes, all tokens are reissued.
 	Token    func(subject string, push bool) string
 	TokenKey string
+	// DeployedConfigs returns the revisions of a module's config that its nodes have. If it is nil, no change is marked as pending.
+	DeployedConfigs func(ctx context.Context, q extension.Queryer, module string) ([]int, error)
 }
 
 // Secrets generates, seals and stores secrets.

@@ -24,6 +24,18 @@ type Line struct {
 	Resource string    `json:"resource"`
 	Text     string    `json:"text"`          // without the newline
 	Time     time.Time `json:"time,omitzero"` // in UTC; zero if the host did not report one
+	// Release is the version of the release that created the line's container. Only a search reports it.
+	Release int64 `json:"release,omitempty"`
+}
+
+// WithReleases sets the release of each line, and returns lines. releases may be nil or short.
+func WithReleases(lines []Line, releases *[]int64) []Line {
+	if releases != nil {
+		for i := range min(len(lines), len(*releases)) {
+			lines[i].Release = (*releases)[i]
+		}
+	}
+	return lines
 }
 
 // Split returns the lines of a resource's log that node sent. times holds the time of each line in Unix nanoseconds, or 0

@@ -18,8 +18,9 @@ type lineBuffer struct {
 	lines              []string
 	times              []int64 // see [command.Log.Times]
 	size               int
-	truncated          bool                // output was dropped to fit maxBytes
-	redact             func(string) string // removes secrets from log text
+	truncated          bool                                   // output was dropped to fit maxBytes
+	redact             func(string) string                    // removes secrets from log text
+	filter             func(time.Time, string) (string, bool) // see [Machine.lineFilter]; may be nil
 }
 
 func (m *Machine) newLineBuffer(resource string, maxLines, maxBytes int) *lineBuffer {
@@ -35,6 +36,12 @@ func lineCost(line string) int { return max(len(line)+1, minLineCost) }
 
 // appendLogLine adds a line. at is zero if the line's time is unknown.
 func (l *lineBuffer) appendLogLine(at time.Time, line string) {
+	if l.filter != nil {
+		var selected bool
+		if line, selected = l.filter(at, line); !selected {
+			return
+		}
+	}
 	line = l.redact(line) // redact first, because truncation could split a secret so that it no longer matches
 	if len(line) >= l.maxBytes {
 		line, l.truncated = line[len(line)-l.maxBytes+1:], true

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/internal/logarchive"
 )
 
 // logPollInterval is how often logs are polled for new lines.
@@ -24,12 +25,20 @@ func (m *Machine) handleLogs(ctx context.Context, order command.Order) (any, err
 	if in.Cursors == nil {
 		in.Cursors = command.Cursors{}
 	}
+	if m.Search == nil && (in.Archive != nil || in.Grep != "" || !in.Until.IsZero()) {
+		return nil, command.Refuse(command.Refused, "node %s cannot search logs", m.Node)
+	}
+	if in.Archive != nil {
+		if err := m.addArchivedResources(&in); err != nil {
+			return nil, err
+		}
+	}
 	for deadline := time.Now().Add(time.Duration(in.Wait) * time.Second); ; {
-		out, hasOutput := command.LogsOut{Resources: []command.Log{}}, false
+		out, hasOutput := command.LogsOut{Resources: []command.Log{}, Archived: in.Archive != nil}, false
 		for _, resource := range in.Resources {
 			log, err := m.readLog(ctx, resource, in)
 			if err != nil {
-				log.Note = err.Error()
+				addNote(&log, err.Error())
 			}
 			log.Resource = resource
 			hasOutput = hasOutput || log.Text != ""
@@ -48,14 +57,24 @@ func (m *Machine) handleLogs(ctx context.Context, order command.Order) (any, err
 }
 
 func (m *Machine) readLog(ctx context.Context, resource string, in command.LogsIn) (command.Log, error) {
+	pattern, err := logarchive.Compile(in.Grep)
+	if err != nil {
+		return command.Log{}, err
+	}
 	buffer := m.newLineBuffer(resource, in.Tail, command.MaxOutput/len(in.Resources))
+	buffer.filter = m.lineFilter(resource, pattern, in.Until)
+	isFirst := in.Cursors[resource] == ""
 	switch file := m.ServiceLog(resource); {
 	case file != "" && in.Previous:
 		return readPreviousServiceLog(file, in.Since, buffer)
+	case file != "" && isFirst && buffer.filter != nil:
+		return searchServiceLog(file, in, buffer)
 	case file != "":
 		return readServiceLog(file, in.Since, in.Cursors[resource], buffer)
 	case in.Previous:
 		return m.readPreviousContainerLog(ctx, resource, in.Since, buffer)
+	case in.Archive != nil && isFirst:
+		return m.searchContainerLogs(ctx, resource, in, pattern, buffer.maxBytes)
 	}
 	c, err := m.findContainer(ctx, resource)
 	if err != nil {
@@ -68,6 +87,9 @@ func (m *Machine) readLog(ctx context.Context, resource string, in command.LogsI
 // timestamp of the last line read, and N counts the lines already read with that timestamp.
 func (m *Machine) readContainerLog(ctx context.Context, id string, in command.LogsIn, cursor string, buffer *lineBuffer) (command.Log, error) {
 	since, tail := in.Since, in.Tail
+	if buffer.filter != nil {
+		tail = 0 // the limit applies to the selected lines
+	}
 	last, seen := time.Now(), 0
 	if cursor != "" {
 		stamp, count, _ := strings.Cut(cursor, "/")
@@ -90,7 +112,11 @@ func (m *Machine) readContainerLog(ctx context.Context, id string, in command.Lo
 		seen++
 		buffer.appendLogLine(at, line)
 	})
-	return buffer.toLogResponse(fmt.Sprintf("%s/%d", last.UTC().Format(time.RFC3339Nano), seen)), err
+	return buffer.toLogResponse(containerCursor(last, seen)), err
+}
+
+func containerCursor(last time.Time, seen int) string {
+	return fmt.Sprintf("%s/%d", last.UTC().Format(time.RFC3339Nano), seen)
 }
 
 // Tail returns the last lines of a container's or service's log.

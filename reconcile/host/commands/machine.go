@@ -19,6 +19,8 @@ type Machine struct {
 	Redact func(resource, text string) string
 	// RetainedLogs is the directory in which [Machine.RetainLog] stores the logs of removed containers.
 	RetainedLogs string
+	// Search may be nil, in which case searches are refused.
+	Search *LogSearch
 }
 
 // Handlers returns the handlers for the logs and exec commands.

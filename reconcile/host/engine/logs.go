@@ -19,11 +19,34 @@ import (
 // Logs calls onLine for each line of a container's log, in order, with the engine's timestamp. The since and
 // tail parameters work like the flags of "docker logs"; zero values mean no limit.
 func (e *Engine) Logs(ctx context.Context, id string, since time.Time, tail int, onLine func(at time.Time, line string)) error {
-	options := client.ContainerLogsOptions{Tail: "all"}
+	return e.readLog(ctx, id, since, tailOptions(tail), onLine)
+}
+
+// CompleteLines is like [Engine.Logs], but omits a last line that has no newline yet.
+func (e *Engine) CompleteLines(ctx context.Context, id string, tail int, onLine func(at time.Time, line string)) error {
+	return e.assembleLog(ctx, id, tailOptions(tail), &lineAssembler{onLine: onLine}, &lineAssembler{onLine: onLine})
+}
+
+func tailOptions(tail int) client.ContainerLogsOptions {
 	if tail > 0 {
-		options.Tail = strconv.Itoa(tail)
+		return client.ContainerLogsOptions{Tail: strconv.Itoa(tail)}
 	}
-	return e.readLog(ctx, id, since, options, onLine)
+	return client.ContainerLogsOptions{Tail: "all"}
+}
+
+// ListStarted returns only the IDs and labels of the containers that have all of the labels and have run. Unlike
+// [Engine.List], it makes a single request.
+func (e *Engine) ListStarted(ctx context.Context, labels map[string]string) (containers []Container, _ error) {
+	found, err := engineread.List(ctx, e.cli.ContainerList, client.ContainerListOptions{All: true, Filters: labelFilters(labels)})
+	if err != nil {
+		return nil, wrapEngineError("list", "containers", err)
+	}
+	for _, item := range found.Items {
+		if matchesLabels(item.Labels, labels) && item.State != "created" {
+			containers = append(containers, Container{ID: item.ID, Labels: item.Labels})
+		}
+	}
+	return containers, nil
 }
 
 // LogsBetween is like [Engine.Logs] for the lines of one period. The caller could not select those itself, because
@@ -33,20 +56,24 @@ func (e *Engine) LogsBetween(ctx context.Context, id string, since, until time.T
 }
 
 func (e *Engine) readLog(ctx context.Context, id string, since time.Time, options client.ContainerLogsOptions, onLine func(time.Time, string)) error {
-	options.ShowStdout, options.ShowStderr, options.Timestamps = true, true, true
 	if !since.IsZero() {
 		options.Since = since.UTC().Format(time.RFC3339Nano)
 	}
+	stdout, stderr := &lineAssembler{onLine: onLine}, &lineAssembler{onLine: onLine}
+	err := e.assembleLog(ctx, id, options, stdout, stderr)
+	stdout.flushLine()
+	stderr.flushLine()
+	return err
+}
+
+func (e *Engine) assembleLog(ctx context.Context, id string, options client.ContainerLogsOptions, stdout, stderr *lineAssembler) error {
+	options.ShowStdout, options.ShowStderr, options.Timestamps = true, true, true
 	logs, err := e.cli.ContainerLogs(ctx, id, options)
 	if err != nil {
 		return wrapEngineError("read the log of container", id, err)
 	}
 	defer logs.Close()
-	stdout, stderr := &lineAssembler{onLine: onLine}, &lineAssembler{onLine: onLine}
-	err = copyLog(stdout, stderr, logs)
-	stdout.flushLine()
-	stderr.flushLine()
-	return wrapEngineError("read the log of container", id, err)
+	return wrapEngineError("read the log of container", id, copyLog(stdout, stderr, logs))
 }
 
 // copyLog copies a container's log stream, with one Write per frame of Docker's multiplexed format. A

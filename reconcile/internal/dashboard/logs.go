@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/protocol/logmerge"
@@ -27,8 +29,9 @@ const (
 // logFollower collects the logs of a module's replicas. It has at most one request outstanding per node, so an
 // unreachable node does not delay the others.
 type logFollower struct {
-	module   string
-	previous bool // read the run before the current one, once
+	query    api.ResourceLogsIn // without a node
+	stopped  map[string]bool    // by node
+	Missing  map[string]string  // by node and resource: the lines that the first response lacked
 	cursors  map[string]command.Cursors
 	pending  map[string]string // command ID by node
 	retryAt  map[string]time.Time
@@ -49,8 +52,10 @@ func logsPage(r *request) (page, error) {
 		return page{}, err
 	}
 	var all []string
+	stopped := map[string]bool{}
 	for _, replica := range header.Replicas.Nodes {
-		if replica.Node != "" && replica.State != api.ReplicaPending && replica.State != api.ReplicaStopped {
+		if replica.Node != "" && replica.State != api.ReplicaPending {
+			stopped[replica.Node] = replica.State == api.ReplicaStopped
 			all = append(all, replica.Node)
 		}
 	}
@@ -60,22 +65,50 @@ func logsPage(r *request) (page, error) {
 	}
 	timeout := time.Duration(0)
 	if r.logs == nil {
+		query, err := r.logQuery(header.Module)
+		if err != nil {
+			return page{}, err
+		}
 		timeout, r.logs = firstLogsTimeout, &logFollower{
-			module: header.Module, previous: r.Query("previous") != "",
+			query: query, Missing: map[string]string{},
 			cursors: map[string]command.Cursors{}, pending: map[string]string{}, retryAt: map[string]time.Time{}, Notes: map[string]string{},
 		}
 	}
+	r.logs.stopped = stopped
 	if err := r.logs.poll(r, nodes, timeout); err != nil {
 		return page{}, err
 	}
-	search := r.Query("q")
-	lines := slices.DeleteFunc(slices.Clone(r.logs.Lines), func(l logLine) bool { return !matchesSearch(search, l.Text) })
 	return page{template: "logs", Title: "Logs of " + header.Module, Data: struct {
 		moduleHeader
 		AllNodes, ShownNodes []string
 		Lines                []logLine
-		Notes                map[string]string
-	}{header, all, nodes, lines, r.logs.Notes}}, nil
+		Notes, Missing       map[string]string
+		Periods              []logPeriod
+		IsSearch, Cut        bool
+	}{header, all, nodes, r.logs.Lines, r.logs.Notes, r.logs.Missing, logPeriods, r.logs.query.IsSearch(), r.logs.numbered > maxLogLines}}, nil
+}
+
+type logPeriod struct{ Value, Label string }
+
+var logPeriods = []logPeriod{{"1h", "Last hour"}, {"24h", "Last day"}, {"168h", "Last 7 days"}, {"720h", "Last 30 days"}}
+
+// logQuery reads the page's form. The search text is literal, and ignores case.
+func (r *request) logQuery(module string) (api.ResourceLogsIn, error) {
+	in := api.ResourceLogsIn{Target: api.Target{Module: module, Within: logCommandSeconds}, Tail: logTailLines, Previous: r.Query("previous") != ""}
+	if text := strings.TrimSpace(r.Query("q")); text != "" {
+		in.Grep = "(?i)" + regexp.QuoteMeta(text)
+	}
+	if since := r.Query("since"); since != "" {
+		period, err := time.ParseDuration(since)
+		if err != nil || period <= 0 {
+			return in, &api.Error{Code: api.CodeInvalidInput, Message: "since must be a period, such as 24h"}
+		}
+		in.Since = time.Now().Add(-period).UTC()
+	}
+	if in.IsSearch() {
+		in.Tail = maxLogLines + 1 // one more shows that there are more
+	}
+	return in, nil
 }
 
 // poll collects the responses that have arrived, and asks idle nodes for more. It waits up to timeout for them.
@@ -99,10 +132,12 @@ func (f *logFollower) poll(r *request, nodes []string, timeout time.Duration) er
 
 func (f *logFollower) request(r *request, node string) error {
 	cursors, resumed := f.cursors[node]
-	if f.pending[node] != "" || (resumed && f.previous) || time.Now().Before(f.retryAt[node]) {
+	ended := f.query.Previous || f.stopped[node]
+	if f.pending[node] != "" || (resumed && ended) || time.Now().Before(f.retryAt[node]) {
 		return nil
 	}
-	in := api.ResourceLogsIn{Target: api.Target{Module: f.module, Node: node, Within: logCommandSeconds}, Tail: logTailLines, Previous: f.previous}
+	in := f.query
+	in.Node = node
 	if resumed {
 		in.Wait, in.Cursors = followWaitSeconds, map[string]map[string]string{node: cursors}
 	}
@@ -163,13 +198,21 @@ func (f *logFollower) readResponse(c api.Command) (logs [][]logmerge.Line) {
 		return nil
 	}
 	delete(f.Notes, c.Node)
+	if _, resumed := f.cursors[c.Node]; !resumed && f.query.IsSearch() && !out.Archived {
+		f.Missing[c.Node] = "its host is too old to store the logs of earlier releases"
+	}
 	f.cursors[c.Node] = command.Cursors{}
 	for _, log := range out.Resources {
 		f.cursors[c.Node][log.Resource] = log.Cursor
-		if log.Note != "" {
+		if out.Archived && log.Cut {
+			log.Note = strings.TrimSuffix("earlier lines did not fit, so narrow the search; "+log.Note, "; ")
+		}
+		if out.Archived && log.Note != "" {
+			f.Missing[c.Node+" "+log.Resource] = log.Note
+		} else if log.Note != "" {
 			f.Notes[c.Node] = log.Resource + ": " + log.Note
 		}
-		logs = append(logs, logmerge.Split(c.Node, log.Resource, log.Text, log.LineTimes()))
+		logs = append(logs, logmerge.WithReleases(logmerge.Split(c.Node, log.Resource, log.Text, log.LineTimes()), log.Releases))
 	}
 	return logs
 }

@@ -61,6 +61,12 @@ func TestLongActionsAndLogsReachTheReplicas(t *testing.T) {
 		t.Errorf("want each replica's lines once, as plain text:\n%s", page)
 	}
 
+	page = root.open("/modules/shop/logs?q=LAST&since=24h&node=n3").await("page", "</b> last")
+	if strings.Contains(page, "</b> first") || !strings.Contains(page, "too old to store the logs of earlier releases") {
+		t.Errorf("want only the matching line, and a note about the host:\n%s", page)
+	}
+	root.get("/modules/shop/logs?since=x").wantText("since must be a period")
+
 	release("/modules/shop/scale?replicas=0", "Stopped")
 	start := reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(false), Reason: "start"})
 	m.awaitRelease(start)

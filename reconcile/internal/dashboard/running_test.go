@@ -3,6 +3,7 @@ package dashboard_test
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strconv"
 	"sync"
 	"testing"
@@ -187,6 +188,9 @@ func (h *simulatedHost) execute(order command.Order) command.Answer {
 		read, _ := strconv.Atoi(in.Cursors[in.Resources[0]])
 		log := command.Log{Resource: in.Resources[0], Cursor: strconv.Itoa(len(m.log))}
 		for i, line := range m.log[read:] {
+			if !regexp.MustCompile(in.Grep).MatchString(line) {
+				continue
+			}
 			log.Text += line + "\n"
 			log.Times = new(append(log.LineTimes(), time.Date(2026, 1, 1, 9, 41, 3*(read+i)+int(h.load), 0, time.UTC).UnixNano()))
 		}

@@ -55,10 +55,10 @@ func settingsPage(r *request) (page, error) {
 	secrets, err := r.secretRows(header)
 	return page{template: "settings", Title: "Settings of " + header.Module, Data: struct {
 		moduleHeader
-		Rows       []settingRow
-		Variables  []api.ConfigVariable
+		Rows []settingRow
+		api.Config
 		SecretRows []secretRow
-	}{header, rows, config.Variables, secrets}}, err
+	}{header, rows, config, secrets}}, err
 }
 
 func (r *request) secretRows(m moduleHeader) (rows []secretRow, err error) {

@@ -1,0 +1,34 @@
+package host
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestOnlyClearlyPublicConfigIsShown(t *testing.T) {
+	t.Parallel()
+	for variables, want := range map[string]bool{
+		"APP_ENV=production LOG_LEVEL=warning BUCKET=invoices TZ=Europe/Berlin AWS_REGION=eu-west-1 X=staging LANG=en_US.UTF-8": true,
+		"DB_PASSWORD=production ADMIN_PW=default LICENCE=swordfish BUCKET=a8f3k2j9 DB_CONNECTION=mysql://u:p@db " +
+			"DOOR=123456 SECRET_BUCKET=invoices MODE=xKqTzLmW NTFY_TOPIC=production": false,
+	} {
+		for variable := range strings.FieldsSeq(variables) {
+			name, value, _ := strings.Cut(variable, "=")
+			if got := isPublicConfig("config."+name+".KEYID", []byte(value)); got != want {
+				t.Errorf("%s: public = %v, want %v", variable, got, want)
+			}
+		}
+	}
+	if isPublicConfig("env", []byte("production")) {
+		t.Error("a declared secret is public")
+	}
+}
+
+func TestEachLineOfASecretIsRedactedAlone(t *testing.T) {
+	t.Parallel()
+	var r redactor
+	r.addSecret("m/s", []byte("first half\r\nsecond half\n"))
+	if got, want := r.redactLine("m/c", "> second half"), "> [redacted]"; got != want {
+		t.Errorf("line = %q, want %q", got, want)
+	}
+}
