@@ -234,6 +234,7 @@ func TestRedisIsolatesAndRestoresDatabases(t *testing.T) {
 		get: `EVAL "return redis.call('GET', 'value') or 'no value'" 0`, empty: "no value", denied: "WRONGPASS",
 	})
 	p.want(blog, "GET value", "blog")
+	p.checkKeyspaceEvents(blog)
 }
 
 func TestMySQLIsolatesAndRestoresDatabases(t *testing.T) {
@@ -269,6 +270,9 @@ INSERT INTO t VALUES ('first', 'FIRST', 1, 0x00ff0a);`, "")
 	}
 	system := newLogin("mysql", "n1", 1)
 	p.request(system.file, system.Grant, "mesh database use mysql mysql_db --provision mysql --empty")
+	p.want(blog, "SET time_zone = 'UTC'; SELECT CONVERT_TZ('2026-06-01 12:00', 'UTC', 'Europe/Berlin'), CONVERT_TZ('2026-01-01 00:00', 'UTC', 'Europe/Paris')",
+		"2026-06-01 14:00:00 2026-01-01 01:00:00")
+	p.checkExtraDatabases(blog)
 }
 
 func TestProviderIsUnhealthyWhileItCannotConnect(t *testing.T) {

@@ -112,7 +112,16 @@ package schema
 	optional?: bool
 	// For `postgresql`: extensions to install in the module's database before it starts. The provider must allow each one.
 	extensions?: [...#Extension]
+	// For `postgresql` and `mysql`: up to 8 extra databases, such as `queue` for `${provision.postgresql.queue.url}`. They share the
+	// main database's login, and are backed up, moved and deleted with it.
+	databases?: [...#ExtraDatabase]
+	// For `redis`: the value of `notify-keyspace-events`, such as `Egx`.
+	"keyspace-events"?: #KeyspaceEvents
 }
+
+#ExtraDatabase: =~"^[a-z][a-z0-9_]{0,19}$" @expect("a name of up to 20 lower-case letters, digits and underscores, starting with a letter")
+
+#KeyspaceEvents: =~"^[KEAg$lshzxetdmn]{1,15}$" @expect("flags of Redis's notify-keyspace-events, such as Egx")
 
 #Extension: =~"^[a-z][a-z0-9_-]{0,62}$" @expect("the name of a PostgreSQL extension, such as vector or pg_trgm")
 

@@ -50,6 +50,9 @@ type Requirement struct {
 	Optional bool   `json:"optional,omitempty"`
 	// Extensions is a pointer so that requirements stay comparable. Read it with [Requirement.ExtensionNames].
 	Extensions *[]string `json:"extensions,omitempty"`
+	// Databases is a pointer for the same reason. Read it with [Requirement.ExtraDatabases].
+	Databases      *[]string `json:"databases,omitempty"`
+	KeyspaceEvents string    `json:"keyspace-events,omitempty"`
 }
 
 // ExtensionNames returns the PostgreSQL extensions that the provider must install.

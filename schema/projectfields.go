@@ -10,5 +10,6 @@ func (m *Module) ProjectFields() []string {
 	}
 	names.addFieldIfUsed("compose.strict", m.Compose != nil && m.Compose.Strict)
 	names.addFieldIfUsed("build-variables", m.BuildVariables != nil)
+	m.addDatabaseFields(&names)
 	return names
 }

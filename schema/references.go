@@ -19,6 +19,7 @@ type RefKind string
 //   - ${config.<NAME>}: a [ConfigExpression], in a Compose module.
 //   - ${provision.<name>.host}, .port: the address of a required provision.
 //   - ${provision.<name>.url}, .user, .password, .database: its credential, which is secret.
+//   - ${provision.<name>.bare-url}, .jdbc-url: other forms of the URL; ${provision.<name>.<extra>.url}: of an extra database.
 //   - ${secret.<name>}, ${secret.<name>.path}: a secret's value and file path.
 const (
 	RefSetting   RefKind = "setting"
@@ -59,15 +60,11 @@ func (r Reference) String() string {
 	return "${" + string(r.Kind) + "." + r.Name + "." + r.Field + "}"
 }
 
-// credentialFields lists the secret fields of a ${provision.NAME.FIELD} reference. Their values come from the
-// encrypted [Credential].
-var credentialFields = []string{"url", "user", "password", "database"}
-
 // SecretKey returns the reference's key in the [Resource.Secrets] map, or "" if the reference is not to a
 // secret value. A module's own secret has the key "secret.NAME". A provider's [Credential] is stored as JSON
 // under "provision.NAME".
 func (r Reference) SecretKey() string {
-	if (r.Kind == RefSecret && r.Field == "") || (r.Kind == RefProvision && slices.Contains(credentialFields, r.Field)) {
+	if (r.Kind == RefSecret && r.Field == "") || (r.Kind == RefProvision && credentialField.MatchString(r.Field)) {
 		return string(r.Kind) + "." + r.Name
 	}
 	return ""
@@ -129,7 +126,7 @@ func parseReference(textInBraces string) (Reference, error) {
 		name, _, _ := strings.Cut(rest, " ")
 		return Reference{Kind: RefConfig, Name: name, Field: rest[len(name):]}, nil
 	}
-	parts := strings.Split(textInBraces, ".")
+	parts := strings.SplitN(textInBraces, ".", 3)
 	switch {
 	case len(parts) == 1 && textInBraces != "":
 		return Reference{Kind: RefSetting, Name: textInBraces}, nil
@@ -141,7 +138,7 @@ func parseReference(textInBraces string) (Reference, error) {
 		return Reference{Kind: RefRoute, Field: parts[1]}, nil
 	case len(parts) == 2 && parts[0] == "secret":
 		return Reference{Kind: RefSecret, Name: parts[1]}, nil
-	case len(parts) == 3 && parts[0] == "provision" && (parts[2] == "host" || parts[2] == "port" || slices.Contains(credentialFields, parts[2])),
+	case len(parts) == 3 && parts[0] == "provision" && (parts[2] == "host" || parts[2] == "port" || credentialField.MatchString(parts[2])),
 		len(parts) == 3 && parts[0] == "route" && (parts[2] == "host" || parts[2] == "url"),
 		len(parts) == 3 && parts[0] == "secret" && parts[2] == "path":
 		return Reference{Kind: RefKind(parts[0]), Name: parts[1], Field: parts[2]}, nil

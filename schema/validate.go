@@ -211,6 +211,7 @@ func (mc moduleChecker) checkAllModuleFields() {
 		if r.Extensions != nil && r.Name != "postgresql" {
 			mc.addError(mc.at.child("requires", i, "extensions"), "only the provision postgresql has extensions; remove this field")
 		}
+		mc.checkDatabaseOptions(i, r)
 		if required[r.Name] {
 			mc.addError(mc.at.child("requires", i), "%s is required twice", quote(r.Name))
 		}

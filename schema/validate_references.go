@@ -83,6 +83,7 @@ func (mc moduleChecker) checkReferenceTarget(r Reference, requiredProvisions map
 			return fmt.Errorf("%s: the module requires no provision %s%s",
 				truncate(r.String()), quote(r.Name), mc.suggestClosestName(r.Name, sortedKeys(requiredProvisions)))
 		}
+		return mc.checkDatabaseReference(r)
 	case RefSecret:
 		_, secret := mc.secrets[r.Name]
 		definition, own := mc.ownSecrets[r.Name]

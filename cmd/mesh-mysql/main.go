@@ -5,7 +5,7 @@
 //
 // # Logins
 //
-// A login has all privileges on one database. A revoked login is locked and not dropped, because views, triggers and routines run
+// A login has all privileges on one database and its extra ones. A revoked login is locked and not dropped, because views, triggers and routines run
 // as the login that defined them. A dump names no definer: it is loaded by the database's loader, an account with the same
 // privileges, which thereby becomes the definer. The application's code thus never runs as the administrator.
 //

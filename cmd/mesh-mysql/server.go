@@ -9,7 +9,9 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 
 	"github.com/mesh-control/mesh/internal/provider"
@@ -25,10 +27,12 @@ type server struct {
 	address                          string
 	port, maxConnections, bufferPool int
 	loginConnections                 int
+	log                              *slog.Logger
+	timeZones                        sync.Once
 }
 
-func newServer(data string, flags *flag.FlagSet, _ *slog.Logger) provider.Server {
-	s := &server{client: client{data}}
+func newServer(data string, flags *flag.FlagSet, log *slog.Logger) provider.Server {
+	s := &server{client: client{data}, log: log}
 	flags.StringVar(&s.address, "address", "0.0.0.0", "IP address for clients")
 	flags.IntVar(&s.port, "port", 3406, "port for clients")
 	flags.IntVar(&s.maxConnections, "max-connections", 151, "maximum number of concurrent connections")
@@ -80,11 +84,17 @@ func (s *server) Serve(ctx context.Context) error {
 	return nil
 }
 
+// Databases also loads the time zones, once the server has started and before any new login works.
 func (s *server) Databases(ctx context.Context) ([]string, error) {
 	names, err := s.query(ctx, "SHOW DATABASES")
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", grants.ErrUnreachable, err)
 	}
+	s.timeZones.Do(func() {
+		if err := s.loadTimeZones(ctx); err != nil {
+			s.log.Error("named time zones may not work", "error", err)
+		}
+	})
 	return names, nil
 }
 
@@ -108,11 +118,21 @@ func (s *server) DropDatabase(ctx context.Context, name string, users []string) 
 func (s *server) Enable(ctx context.Context, g grants.Grant) error {
 	account := loginAccount(g.User)
 	identified := account + " IDENTIFIED BY " + quoteLiteral(g.Password)
+	extras, err := s.Extras(ctx, g.Database)
+	if err != nil {
+		return err
+	}
+	statements := []string{"CREATE USER IF NOT EXISTS " + identified, "ALTER USER " + identified + " ACCOUNT UNLOCK"}
+	var allowed []string
+	for _, database := range append(extras, g.Database) {
+		statements, allowed = append(statements, grantAll(database, account)), append(allowed, privilegePattern(database))
+	}
 	// A mesh that was restored from a backup can issue a user's name again, for another database.
-	others, err := s.query(ctx, "CREATE USER IF NOT EXISTS "+identified, "ALTER USER "+identified+" ACCOUNT UNLOCK", grantAll(g.Database, account),
-		"SELECT Db FROM mysql.db WHERE Host = '%' AND User = "+quoteLiteral(g.User)+" AND Db <> "+quoteLiteral(privilegePattern(g.Database)))
-	for _, pattern := range others {
-		err = errors.Join(err, s.exec(ctx, "REVOKE ALL ON "+quoteName(pattern)+".* FROM "+account))
+	granted, err := s.query(ctx, append(statements, "SELECT Db FROM mysql.db WHERE Host = '%' AND User = "+quoteLiteral(g.User))...)
+	for _, pattern := range granted {
+		if !slices.Contains(allowed, pattern) {
+			err = errors.Join(err, s.exec(ctx, "REVOKE ALL ON "+quoteName(pattern)+".* FROM "+account))
+		}
 	}
 	return err
 }

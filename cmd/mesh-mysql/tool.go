@@ -87,10 +87,23 @@ func (t tool) Swap(ctx context.Context, r provider.Restore) error {
 	if err := t.empty(ctx, r.Database); err != nil {
 		return err
 	}
+	if err := t.restoreCollation(ctx, r); err != nil {
+		return err
+	}
 	if err := t.load(ctx, r.Database, t.path(r, dumpFile)); err != nil {
 		return err
 	}
 	return t.mark(r, loadedFile)
+}
+
+// restoreCollation gives the emptied database its earlier collation, because an imported dump may name none.
+func (t tool) restoreCollation(ctx context.Context, r provider.Restore) error {
+	definitions, err := os.ReadFile(t.path(r, definitionsFile))
+	if err != nil {
+		return err
+	}
+	statement, _, _ := strings.Cut(string(definitions), "\n") // see writeDump
+	return t.run(ctx, strings.NewReader(statement), io.Discard, "mariadb", "--batch", "--database="+r.Database)
 }
 
 // empty recreates a database. The privileges on it remain.

@@ -117,22 +117,33 @@ func (l *limiter) enforce(ctx context.Context) error {
 			nearLimit = append(nearLimit, d)
 		}
 	}
-	return errors.Join(err, l.report(nearLimit))
+	return errors.Join(err, l.limitExtras(ctx, usage.databases, limit), l.report(nearLimit))
 }
 
 const (
+	// isExtraSQL is true if d is an extra database. Its owner has the name of the main one, to which its connections count.
+	isExtraSQL = `(strpos(d.datname, '__') > 0 AND starts_with(d.datname, left(pg_get_userbyid(d.datdba), 23)))`
+	// limitExtrasSQL returns the statements that give the limit $2 to the extra databases of those in $1. Their logins get it too,
+	// because PostgreSQL cannot limit the sum of several databases.
+	limitExtrasSQL = `
+WITH extras AS (SELECT * FROM pg_database d WHERE ` + isExtraSQL + ` AND pg_get_userbyid(datdba) = ANY($1::text[]))
+SELECT format('ALTER ROLE %I CONNECTION LIMIT %s', rolname, $2::int) FROM pg_roles r JOIN pg_auth_members m ON m.member = r.oid
+WHERE rolcanlogin AND rolconnlimit <> $2 AND pg_get_userbyid(roleid) = ANY($1) AND (rolconnlimit <> -1 OR roleid IN (SELECT datdba FROM extras))
+  AND shobj_description(r.oid, 'pg_authid') LIKE 'mesh login %'
+UNION ALL SELECT format('ALTER DATABASE %I CONNECTION LIMIT %s', datname, $2) FROM extras WHERE datconnlimit NOT IN ($2, -2)`
 	clientsSQL = `
-WITH clients AS (SELECT a.* FROM pg_stat_activity a JOIN pg_roles r ON r.oid = a.usesysid WHERE backend_type = 'client backend' AND NOT rolsuper)`
+WITH clients AS (SELECT a.*, CASE WHEN ` + isExtraSQL + ` THEN pg_get_userbyid(d.datdba) ELSE a.datname END AS main
+  FROM pg_stat_activity a JOIN pg_roles r ON r.oid = a.usesysid LEFT JOIN pg_database d ON d.oid = a.datid WHERE backend_type = 'client backend' AND NOT rolsuper)`
 	// A limit of -2 marks a database whose removal was interrupted.
 	usageSQL = clientsSQL + `
 SELECT current_setting('max_connections')::int, current_setting('superuser_reserved_connections')::int, (SELECT count(*) FROM clients),
   EXISTS (SELECT FROM pg_roles WHERE rolname = 'mesh_controller'),
   coalesce(json_agg(json_build_object(
-    'name', datname, 'module', module, 'limit', datconnlimit, 'used', (SELECT count(*) FROM clients WHERE datid = d.oid)) ORDER BY datname), '[]')
+    'name', datname, 'module', module, 'limit', datconnlimit, 'used', (SELECT count(*) FROM clients WHERE main = d.datname)) ORDER BY datname), '[]')
 FROM pg_database d, substring(shobj_description(datdba, 'pg_authid') FROM '^mesh (?:grant|database) of ([^ ,]+)') module
 WHERE datname = ANY($1::text[]) AND module IS NOT NULL AND datconnlimit <> -2`
 	terminateSQL = clientsSQL + `
-SELECT pg_terminate_backend(pid) FROM (SELECT pid FROM clients WHERE datname = $1
+SELECT pg_terminate_backend(pid) FROM (SELECT pid FROM clients WHERE main = $1
   ORDER BY state = 'idle', state LIKE 'idle in%', state_change DESC OFFSET $2) excess`
 )
 
@@ -151,6 +162,22 @@ func (l *limiter) setLimit(ctx context.Context, database string, limit int) erro
 	_, err := l.conn.Exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = '1s'; ALTER DATABASE %s CONNECTION LIMIT %d", quoteName(database), limit))
 	if err != nil {
 		return fmt.Errorf("limit the connections of database %s: %w", database, err)
+	}
+	return nil
+}
+
+func (l *limiter) limitExtras(ctx context.Context, databases []connlimits.Database, limit int) error {
+	var names, statements []string
+	for _, d := range databases {
+		names = append(names, d.Name)
+	}
+	err := l.conn.QueryRow(ctx, "SELECT ARRAY("+limitExtrasSQL+")", names, limit).Scan(&statements)
+	for _, statement := range statements {
+		_, failure := l.conn.Exec(ctx, "SET LOCAL lock_timeout = '1s'; "+statement)
+		err = errors.Join(err, failure)
+	}
+	if err != nil {
+		return fmt.Errorf("limit the connections of extra databases: %w", err)
 	}
 	return nil
 }

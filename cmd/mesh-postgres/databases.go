@@ -61,11 +61,46 @@ func (s *server) ensureOwner(ctx context.Context, g grants.Grant) error {
 	return nil
 }
 
-func (s *server) ensureDatabase(ctx context.Context, name, owner string) error {
+// ensureDatabases creates a shared grant's main and extra databases, with its extensions in each.
+func (s *server) ensureDatabases(ctx context.Context, g grants.Grant) error {
+	for _, name := range append([]string{g.Database}, g.ExtraDatabases()...) {
+		if _, exists := s.databases[name]; !exists && name != g.Database {
+			if err := g.CheckMayCreateExtra(name); err != nil {
+				return err
+			}
+		}
+		if err := s.ensureDatabase(ctx, g, name, g.Database); err != nil {
+			return err
+		}
+		if err := s.installExtensions(ctx, g, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// needsICUSQL is true if the server's default sorts by code point, and it can use ICU instead.
+const needsICUSQL = `
+SELECT EXISTS (SELECT FROM pg_database d, pg_collation WHERE datname = 'template0' AND to_jsonb(d)->>'datlocprovider' = 'c'
+  AND datcollate ~ '^(C|POSIX)($|[.])' AND encoding = pg_char_to_encoding('UTF8') AND collname = 'und-x-icu')`
+
+func (s *server) createDatabase(ctx context.Context, g grants.Grant, name, owner string) error {
+	var needsICU bool
+	if err := s.conn.QueryRow(ctx, needsICUSQL).Scan(&needsICU); err != nil {
+		return err
+	}
+	statement := "CREATE DATABASE " + quoteName(name) + " OWNER " + quoteName(owner) + " ALLOW_CONNECTIONS false"
+	if needsICU && g.Wishes["collation"] == "icu" {
+		statement += " TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'und'"
+	}
+	return s.exec(ctx, statement)
+}
+
+func (s *server) ensureDatabase(ctx context.Context, g grants.Grant, name, owner string) error {
 	quoted := quoteName(name)
 	switch d, exists := s.databases[name]; {
 	case !exists:
-		if err := s.exec(ctx, "CREATE DATABASE "+quoted+" OWNER "+quoteName(owner)+" ALLOW_CONNECTIONS false"); err != nil {
+		if err := s.createDatabase(ctx, g, name, owner); err != nil {
 			return fmt.Errorf("create database %s: %w", name, err)
 		}
 	case d.owner != owner:

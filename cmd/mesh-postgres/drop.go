@@ -7,7 +7,7 @@ import (
 	"github.com/mesh-control/mesh/internal/provider/grants"
 )
 
-// dropDatabase deletes a module's database, its owner and its logins. It can be repeated.
+// dropDatabase deletes a module's database, its extra databases, its owner and its logins. It can be repeated.
 func (s *server) dropDatabase(ctx context.Context, request grants.DropRequest, all []grants.Grant, unreadable []string) error {
 	name := request.Database
 	d, exists := s.databases[name]
@@ -20,6 +20,15 @@ func (s *server) dropDatabase(ctx context.Context, request grants.DropRequest, a
 		return grants.Refuse("database %s does not belong to module %s", name, request.Owner)
 	case !owned:
 		return nil
+	}
+	for other, extra := range s.databases {
+		if extra.owner != name || grants.ExtrasOf(name, other) == nil {
+			continue
+		}
+		if err := s.exec(ctx, "DROP DATABASE IF EXISTS "+quoteName(other)); err != nil {
+			return fmt.Errorf("drop database %s: %w", other, err)
+		}
+		delete(s.databases, other)
 	}
 	if err := s.exec(ctx, "DROP DATABASE IF EXISTS "+quoteName(name)); err != nil {
 		return fmt.Errorf("drop database %s: %w", name, err)

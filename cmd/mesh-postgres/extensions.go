@@ -66,13 +66,13 @@ func (s *server) suggestImage(extension, major string) string {
 }
 
 // installExtensions creates a grant's extensions in the schema public, unless the database has them. It never removes one.
-func (s *server) installExtensions(ctx context.Context, g grants.Grant) error {
+func (s *server) installExtensions(ctx context.Context, g grants.Grant, database string) error {
 	names := requestedExtensions(g)
 	if len(names) == 0 {
 		return nil
 	}
 	config := s.conn.Config()
-	config.Database = g.Database
+	config.Database = database
 	// The database's owner can set these, and so substitute their own functions or role.
 	config.RuntimeParams["search_path"], config.RuntimeParams["role"] = "pg_catalog", "none"
 	config.RuntimeParams["lock_timeout"], config.RuntimeParams["statement_timeout"] = "5s", "40s"
@@ -84,7 +84,7 @@ func (s *server) installExtensions(ctx context.Context, g grants.Grant) error {
 	for _, name := range names {
 		_, err := conn.Exec(ctx, "CREATE EXTENSION IF NOT EXISTS "+quoteName(name)+" SCHEMA public CASCADE")
 		if failure, ok := errors.AsType[*pgconn.PgError](err); ok { // an error would fail the deploys of other consumers too
-			return grants.Refuse("install extension %s in database %s: %s", name, g.Database, failure.Message)
+			return grants.Refuse("install extension %s in database %s: %s", name, database, failure.Message)
 		} else if err != nil {
 			return fmt.Errorf("install extension %s: %w", name, err)
 		}

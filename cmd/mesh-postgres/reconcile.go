@@ -141,11 +141,11 @@ func (s *server) applySharedGrant(ctx context.Context, g grants.Grant) error {
 	if err := s.ensureOwner(ctx, g); err != nil {
 		return err
 	}
-	if err := s.ensureDatabase(ctx, g.Database, g.Database); err != nil {
+	if err := s.ensureDatabases(ctx, g); err != nil {
 		return err
 	}
-	if err := s.installExtensions(ctx, g); err != nil || !s.votes.enable(g) { // the member that completes the majority enables it
-		return err
+	if !s.votes.enable(g) { // the member that completes the majority enables it
+		return nil
 	}
 	return s.ensureLogin(ctx, g)
 }
@@ -168,5 +168,5 @@ func (s *server) applyPerNodeGrant(ctx context.Context, g grants.Grant) error {
 	if err := s.ensureLogin(ctx, g); err != nil {
 		return err
 	}
-	return s.ensureDatabase(ctx, g.Database, g.User)
+	return s.ensureDatabase(ctx, g, g.Database, g.User)
 }

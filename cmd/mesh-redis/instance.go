@@ -109,12 +109,18 @@ func (i *instance) awaitSocket(ctx context.Context) error {
 	}
 }
 
-// addUser creates or enables a user. A server forgets its users when it stops, so each new connection does this.
-func (i *instance) addUser(ctx context.Context, user, password string) error {
+// prepareLogin enables a user and the keyspace events. A server forgets both when it stops, so each new connection does this.
+func (i *instance) prepareLogin(ctx context.Context, user, password, keyspaceEvents string) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err := i.awaitSocket(ctx); err != nil {
 		return err
 	}
-	return i.command(ctx, append([]string{"ACL", "SETUSER", user, "reset", "on", ">" + password}, permissions...)...)
+	return i.administer(ctx, func(admin adminConn) error {
+		if _, err := admin.do("CONFIG", "SET", "notify-keyspace-events", keyspaceEvents); err != nil {
+			return err
+		}
+		_, err := admin.do(append([]string{"ACL", "SETUSER", user, "reset", "on", ">" + password}, permissions...)...)
+		return err
+	})
 }

@@ -41,7 +41,7 @@ func (s *server) handle(ctx context.Context, client net.Conn) {
 		if at := indexOfUser(command); at > 0 {
 			if l := s.awaitLogin(ctx, command[at], command[at+1]); l != nil {
 				command[at] = l.user
-				l.forward(client, reader, command)
+				l.forward(client, reader, command, s.keyspaceEvents(l.instance))
 				return
 			}
 			reply = "-WRONGPASS invalid username-password pair or user is disabled."
@@ -92,9 +92,9 @@ func (s *server) findLogin(user, password string) *login {
 
 // forward sends the client's login command to the server, and then copies in both directions until the server closes the
 // connection or the login is revoked.
-func (l *login) forward(client net.Conn, rest io.Reader, command []string) {
+func (l *login) forward(client net.Conn, rest io.Reader, command []string, keyspaceEvents string) {
 	var backend net.Conn
-	err := l.instance.addUser(l.connections, l.user, l.password)
+	err := l.instance.prepareLogin(l.connections, l.user, l.password, keyspaceEvents)
 	if err == nil {
 		backend, err = l.instance.dial(l.connections)
 	}

@@ -29,6 +29,7 @@ type server struct {
 
 type login struct {
 	user, password string
+	keyspaceEvents string
 	instance       *instance
 	revoked        bool // guarded by server.mu
 	connections    context.Context
@@ -157,7 +158,7 @@ func (s *server) setLogin(i *instance, g grants.Grant) (changed bool) {
 	if old != nil {
 		old.disconnect()
 	}
-	l := &login{user: g.User, password: g.Password, instance: i}
+	l := &login{user: g.User, password: g.Password, keyspaceEvents: g.Wishes["keyspace-events"], instance: i}
 	l.connections, l.disconnect = context.WithCancel(context.Background())
 	s.logins[g.User] = l
 	return true
@@ -173,4 +174,16 @@ func (s *server) Revoke(_ context.Context, user string, disconnect bool) error {
 		}
 	}
 	return nil
+}
+
+// keyspaceEvents returns the flags that any login of an instance asks for. Modules that share a database may ask for different ones.
+func (s *server) keyspaceEvents(i *instance) (flags string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.logins {
+		if l.instance == i && !l.revoked {
+			flags += l.keyspaceEvents
+		}
+	}
+	return flags
 }

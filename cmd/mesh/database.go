@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/clusterstatus"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func (a *app) databaseCommand() *cobra.Command {
@@ -31,7 +32,11 @@ func (a *app) databaseListCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.DatabaseList, api.None{}, func(out api.DatabaseListOut) {
 				rows := make([][]string, 0, len(out.Databases))
 				for _, d := range out.Databases {
-					rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, cmp.Or(strings.Join(d.Users, ","), "-")})
+					users := cmp.Or(strings.Join(d.Users, ","), "-")
+					rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, users})
+					for _, extra := range d.Extras {
+						rows = append(rows, []string{d.Module, schema.ExtraDatabaseName(d.Name, extra), d.Provision, d.Provider, users})
+					}
 				}
 				for _, d := range out.Superseded {
 					rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, "superseded " + timeAgo(d.Superseded) + d.LaterUse.Describe()})

@@ -23,8 +23,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-func addProvisionFlag(command *cobra.Command, ref *api.DatabaseRef) {
+func addDatabaseFlags(command *cobra.Command, ref *api.DatabaseRef) {
 	command.Flags().StringVar(&ref.Provision, "provision", "", "postgresql, mysql or redis (default: the first of these that the module has)")
+	command.Flags().StringVar(&ref.Extra, "database", "", "an extra database, by its name in module.json, such as queue (default: the main one)")
 }
 
 // databaseTunnel is a local port that leads to a module's database.
@@ -92,7 +93,7 @@ func (a *app) databaseURLCommand() *cobra.Command {
 			})
 		},
 	}
-	addProvisionFlag(command, &ref)
+	addDatabaseFlags(command, &ref)
 	command.Flags().Uint16Var(&port, "port", 0, "local port (default: a free one)")
 	return command
 }
@@ -120,7 +121,7 @@ func (a *app) databaseShellCommand() *cobra.Command {
 			})
 		},
 	}
-	addProvisionFlag(command, &ref)
+	addDatabaseFlags(command, &ref)
 	return command
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -83,7 +84,7 @@ func (a *app) databaseExportCommand() *cobra.Command {
 			})
 		},
 	}
-	addProvisionFlag(command, &ref)
+	addDatabaseFlags(command, &ref)
 	return command
 }
 
@@ -114,12 +115,14 @@ func (a *app) exportDatabase(ctx context.Context, client *apiclient.Client, ref 
 	defer session.Close()
 	var meter dumpMeter
 	var head headBuffer
+	var notes bytes.Buffer
 	stop := meter.report(ctx, a.stderr, ref.Module+": received", 0)
-	_, err = session.Exec(ctx, stream.Size{}, nil, io.MultiWriter(to, &meter, &head), io.Discard)
+	_, err = session.Exec(ctx, stream.Size{}, nil, io.MultiWriter(to, &meter, &head), &notes)
 	if stop(); err != nil {
 		return 0, streamError(err)
 	}
 	fmt.Fprintf(a.stderr, "exported the %s database of %s: %s\n", cmp.Or(ref.Provision, dbdump.Detect(head).Provision, "default"), ref.Module, formatBytes(meter.Load()))
+	fmt.Fprint(a.stderr, &notes)
 	return meter.Load(), nil
 }
 

@@ -84,6 +84,7 @@ func launchHints(release api.Release, o launchOptions) []string {
 			return []string{fmt.Sprintf("%s --port %d", again, fault.OtherPort)}
 		case fault.Reason == schema.FaultOutOfMemory:
 			return []string{`raise "limits.memory" in module.json, or free memory on the node; then run ` + again}
+		case databaseHints(fault.Output, step.Message) != nil: // the release's own hints have the remedy
 		case fault.Reason == schema.FaultExited, fault.Reason == schema.FaultJobFailed:
 			return []string{"if its output asks for a variable: mesh config set " + release.Module + " NAME=VALUE, then " + again,
 				"if it needs a database: " + again + " --with postgresql"}

@@ -77,7 +77,29 @@ func (p *proposal) addDatabase(module *schema.Module, provision string, expected
 		for name, value := range p.databaseEnv[provision] {
 			setEnvEverywhere(module, name, value)
 		}
+		module.Requires[len(module.Requires)-1].Databases = referencedExtras(p.databaseEnv[provision])
 		maps.Copy(fields, p.databaseEnv[provision])
 	}
 	p.Notes = append(p.Notes, fmt.Sprintf("its %s database is in %s", provision, strings.Join(slices.Sorted(maps.Keys(fields)), ", ")))
+	if provision == "mysql" {
+		p.Notes = append(p.Notes, "mysql is MariaDB 11.8 (10.11 if installed from Debian 12), which lacks MySQL 8's ->> operator and LATERAL joins; "+
+			"10.11 also lacks the utf8mb4_0900 collations")
+	}
+}
+
+// referencedExtras returns the extra databases that variables refer to, or nil.
+func referencedExtras(env map[string]string) *[]string {
+	extras := map[string]bool{}
+	for _, value := range env {
+		references, _ := schema.References(value) // the module is validated afterwards
+		for _, r := range references {
+			if extra := r.ExtraDatabase(); extra != "" {
+				extras[extra] = true
+			}
+		}
+	}
+	if len(extras) == 0 {
+		return nil
+	}
+	return new(slices.Sorted(maps.Keys(extras)))
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -30,7 +31,7 @@ type Server interface {
 	CreateDatabase(ctx context.Context, name string) error
 	// DropDatabase deletes a database and its revoked users.
 	DropDatabase(ctx context.Context, name string, users []string) error
-	// Enable makes a grant's login work for its database, and for no other.
+	// Enable makes a grant's login work for its database and the extra ones of that, and for no other.
 	Enable(ctx context.Context, g grants.Grant) error
 	// Revoke disables a login. Its connections stay open unless disconnect is set.
 	Revoke(ctx context.Context, user string, disconnect bool) error
@@ -47,6 +48,13 @@ type Tool interface {
 	Commit(ctx context.Context, r Restore) error
 	// Revert retains the new content under the name keep, unless that is empty, and returns a description of its place.
 	Revert(ctx context.Context, r Restore, keep string) (kept string, err error)
+}
+
+// ExtrasTool is the [Tool] of a provider with extra databases.
+type ExtrasTool interface {
+	// Extras returns the full names of a database's extra ones.
+	Extras(ctx context.Context, main string) ([]string, error)
+	CreateExtra(ctx context.Context, main, name string) error
 }
 
 // Restore identifies the replacement of one database's content.
@@ -134,6 +142,14 @@ func runTool(ctx context.Context, tool Tool, args []string) error {
 			fmt.Println(size)
 		}
 		return err
+	}
+	switch extras, supported := tool.(ExtrasTool); {
+	case supported && args[0] == databasetool.Extras && len(args) == 2:
+		names, err := extras.Extras(ctx, args[1])
+		fmt.Println(strings.Join(names, "\n"))
+		return err
+	case supported && args[0] == databasetool.CreateExtra && len(args) == 3 && grants.ExtrasOf(args[1], args[2]) != nil:
+		return extras.CreateExtra(ctx, args[1], args[2])
 	}
 	keep := ""
 	if args[0] == databasetool.Revert && len(args) == 4 {

@@ -111,6 +111,9 @@ func (r *reconciler) applyGrant(ctx context.Context, g grants.Grant) error {
 	if err := r.ensureDatabase(ctx, g); err != nil {
 		return err
 	}
+	if err := r.ensureExtras(ctx, g); err != nil {
+		return err
+	}
 	if err := r.change(func(s state) { s.Logins[g.User] = loginOf(g) }); err != nil {
 		return err
 	}
@@ -130,14 +133,33 @@ func (r *reconciler) ensureDatabase(ctx context.Context, g grants.Grant) error {
 	if err := g.CheckMayCreate(others, useFlags); err != nil {
 		return err
 	}
-	if err := r.change(func(s state) { s.Owners[g.Database] = g.Owner }); err != nil {
+	return r.createDatabase(ctx, g.Database, g.Owner)
+}
+
+func (r *reconciler) ensureExtras(ctx context.Context, g grants.Grant) error {
+	for _, name := range g.ExtraDatabases() {
+		if slices.Contains(r.databases, name) {
+			continue
+		}
+		if err := g.CheckMayCreateExtra(name); err != nil {
+			return err
+		}
+		if err := r.createDatabase(ctx, name, g.Owner); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *reconciler) createDatabase(ctx context.Context, name, owner string) error {
+	if err := r.change(func(s state) { s.Owners[name] = owner }); err != nil {
 		return err
 	}
-	if err := r.server.CreateDatabase(ctx, g.Database); err != nil {
-		return fmt.Errorf("create database %s: %w", g.Database, err)
+	if err := r.server.CreateDatabase(ctx, name); err != nil {
+		return fmt.Errorf("create database %s: %w", name, err)
 	}
-	r.databases = append(r.databases, g.Database)
-	r.log.Info("database created", "database", g.Database, "module", g.Owner)
+	r.databases = append(r.databases, name)
+	r.log.Info("database created", "database", name, "module", owner)
 	return nil
 }
 
@@ -173,13 +195,18 @@ func (r *reconciler) dropDatabase(ctx context.Context, request grants.DropReques
 		}
 		return nil
 	}
+	for _, extra := range grants.ExtrasOf(name, r.databases...) {
+		if err := r.server.DropDatabase(ctx, grants.ExtraName(name, extra), nil); err != nil {
+			return fmt.Errorf("drop the extra database %s of %s: %w", extra, name, err)
+		}
+	}
 	users := slices.DeleteFunc(slices.Sorted(maps.Keys(r.state.Logins)), func(user string) bool { return r.state.Logins[user].Database != name })
 	if err := r.server.DropDatabase(ctx, name, users); err != nil {
 		return fmt.Errorf("drop database %s: %w", name, err)
 	}
 	r.log.Info("database dropped", "database", name, "module", request.Owner)
 	return r.change(func(s state) {
-		delete(s.Owners, name)
+		maps.DeleteFunc(s.Owners, func(other, _ string) bool { return other == name || grants.ExtrasOf(name, other) != nil })
 		maps.DeleteFunc(s.Logins, func(_ string, l login) bool { return l.Database == name })
 	})
 }

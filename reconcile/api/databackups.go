@@ -161,6 +161,19 @@ type BackupPart struct {
 	Roles []string `json:"roles,omitempty"`
 	// Live is set if the files changed while they were read: pauseOff, pauseExpired, noSpace, otherWriter or copyFailed.
 	Live LiveCause `json:"live,omitempty"`
+	// Extras lists a database's extra databases. The part's size includes theirs.
+	Extras []ExtraDatabase `json:"extras,omitempty"`
+	// ICU is set if one of these databases has an ICU collation.
+	ICU bool `json:"icu,omitzero"`
+}
+
+// ExtraDatabase is a database that is saved and restored with a module's main one.
+type ExtraDatabase struct {
+	Name       string   `json:"name"`                 // as in module.json
+	Snapshot   string   `json:"snapshot,omitempty"`   // restic's ID
+	Bytes      int64    `json:"bytes,omitempty"`      // before compression
+	Extensions []string `json:"extensions,omitempty"` // as for the main database
+	Roles      []string `json:"roles,omitempty"`      // as for the main database
 }
 
 // String describes the part for display.
@@ -176,6 +189,9 @@ func DescribeParts(parts []BackupPart) string {
 	names := make([]string, len(parts))
 	for i, part := range parts {
 		names[i] = part.String()
+		for _, extra := range part.Extras {
+			names[i] += " + " + extra.Name
+		}
 	}
 	return strings.Join(names, ", ")
 }

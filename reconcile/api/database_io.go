@@ -21,6 +21,8 @@ type DatabaseRef struct {
 	Module string `json:"module"`
 	// Provision is postgresql, mysql or redis. The default is the first of these that the module has.
 	Provision string `json:"provision,omitempty"`
+	// Extra is the short name of an extra database, such as queue. The default is the main database.
+	Extra string `json:"extra,omitempty"`
 }
 
 // DatabaseLogin is the output of [TunnelDatabase].

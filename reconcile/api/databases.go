@@ -23,6 +23,8 @@ type Database struct {
 	Provider  string   `json:"provider"`        // module@node
 	Name      string   `json:"name"`            // the database's name on its provider
 	Users     []string `json:"users,omitempty"` // replicas that have a login for it, as module@node; set only by [DatabaseList]
+	// Extras has the short names of the extra databases that those replicas declare.
+	Extras []string `json:"extras,omitempty"`
 	// Superseded is when the module left this database, in a restore, a move or [DatabaseUse]. It is zero for one in use.
 	Superseded time.Time `json:"superseded,omitzero"`
 	// LaterUse tells whether a superseded database has been in use since: "none", "before-restore", "possible" or "unknown".

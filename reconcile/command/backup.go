@@ -78,6 +78,8 @@ type BackupPart struct {
 	api.BackupPart
 	Path string `json:"path,omitempty"` // for [api.PartPath], the name with its references resolved
 	Tool string `json:"tool,omitempty"` // for [api.PartDatabase], the provider's program that copies it; empty for PostgreSQL
+	// ToolHasExtras means that Tool has the commands for extra databases. It requires [schema.CapabilityExtraDatabases].
+	ToolHasExtras bool `json:"toolHasExtras,omitzero"`
 }
 
 // BackupAccess gives a host access to one module's repository.

@@ -27,7 +27,8 @@ type DatabaseGrant struct {
 	Module     string     `json:"module"`
 	Provision  string     `json:"provision"`
 	Part       BackupPart `json:"part"`
-	Host       string     `json:"host"` // with Port, where the module's containers connect
+	Extra      string     `json:"extra,omitempty"` // selects an extra database of Part
+	Host       string     `json:"host"`            // with Port, where the module's containers connect
 	Port       uint16     `json:"port"`
 	Grants     string     `json:"grants"`               // the provider's directory of logins
 	Extensions []string   `json:"extensions,omitempty"` // that the superuser may install

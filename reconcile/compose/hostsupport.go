@@ -15,6 +15,9 @@ func (n Node) unsupportedFields(resources []schema.Resource) []string {
 	if slices.ContainsFunc(resources, hasPassword) && !slices.Contains(n.Capabilities, schema.CapabilityPasswords) {
 		return []string{"routes with a password"}
 	}
+	if !slices.Contains(n.Capabilities, schema.CapabilityExtraDatabases) && slices.ContainsFunc(resources, usesDerivedReference) {
+		return []string{"references to extra databases, bare-url or jdbc-url"}
+	}
 	if slices.Contains(n.Capabilities, schema.CapabilityReleases) {
 		expands := slices.ContainsFunc(resources, func(r schema.Resource) bool { return r.ExpandCommand })
 		if expands && !slices.Contains(n.Capabilities, schema.CapabilityCommandSecrets) {

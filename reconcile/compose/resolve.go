@@ -30,6 +30,10 @@ type Binding struct {
 	TLS       bool   // consumers must connect with TLS
 	// Extensions lists the PostgreSQL extensions that the consumer requires, separated by commas.
 	Extensions string
+	// ExtraDatabases and KeyspaceEvents are the values of [schema.WishDatabases] and [schema.WishKeyspaceEvents].
+	ExtraDatabases, KeyspaceEvents string
+	// ICU lets the provider create databases with an ICU collation.
+	ICU bool
 	// Members lists the nodes of postgres-cluster, separated by spaces. Node is then "*".
 	Members string
 	Access  Access // zero if the provider creates no accounts, or if [Placed.AwaitsDatabase]
@@ -86,6 +90,7 @@ func Resolve(mesh Mesh, node string) Resolution {
 				binding.Host = r.mesh.index.bindingHost(*binding, node)
 				binding.TLS = r.mesh.servesTLS(*binding)
 				placed.Blocked = append(placed.Blocked, r.mesh.requestExtensions(name, requirement, binding)...)
+				placed.Blocked = append(placed.Blocked, r.mesh.requestWishes(name, requirement, binding)...)
 				placed.Blocked = append(placed.Blocked, r.mesh.checkPlaintext(placed.Assignment, *binding)...)
 				placed.Bindings[requirement.Name] = *binding
 			}

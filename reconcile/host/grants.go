@@ -54,13 +54,28 @@ func (u *moduleUpdate) awaitGrants(ctx context.Context) {
 	}
 	for _, w := range grants {
 		err := errors.New("the running version does not accept shared grants; upgrade it with mesh deploy " + u.module)
-		if schema.AcceptsSharedGrants(resources, path.Dir(w.Path)) {
+		if wish := ignoredWish(resources, w.Content); wish != "" {
+			err = fmt.Errorf("%w: the running version does not support %q; upgrade it with mesh deploy %s", errProviderRefused, wish, u.module)
+		} else if schema.AcceptsSharedGrants(resources, path.Dir(w.Path)) {
 			err = awaitReceipt(wait, u.layout.Path(w.Path), w.Content, u.yielded.fire)
 		}
 		if err != nil && u.active.Err() == nil {
 			u.recordFailure(w.ID, resourceFailure{cause: u.secrets.redactSecrets(w.ID, err.Error()), refused: errors.Is(err, errProviderRefused)})
 		}
 	}
+}
+
+// ignoredWish returns a wish in a grant that its provider would ignore, or "". The controller has checked the provider's newest
+// build, which may not be deployed yet.
+func ignoredWish(provider []schema.Resource, content []byte) string {
+	var grant schema.Grant
+	_ = json.Unmarshal(content, &grant) // the provider reports an invalid one
+	for _, wish := range []string{schema.WishDatabases, schema.WishKeyspaceEvents} {
+		if grant.Wishes[wish] != "" && !schema.AcceptsWish(provider, wish) {
+			return wish
+		}
+	}
+	return ""
 }
 
 // postponeIfLoginFailed leaves a consumer unchanged until the next pass if a provider on this node has not

@@ -65,6 +65,14 @@ func ForgetDatabase(ctx context.Context, tx pgx.Tx, d compose.Database) error {
 	return nil
 }
 
+// HasNumberedRedisURL reports whether the URL of a module's Redis database must end in /0, as it did in earlier releases.
+func HasNumberedRedisURL(ctx context.Context, q Queryer, module string) (numbered bool, _ error) {
+	if err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.numbered_redis_urls WHERE module = $1)`, module).Scan(&numbered); err != nil {
+		return false, fmt.Errorf("read the form of the Redis URL of module %s: %w", module, err)
+	}
+	return numbered, nil
+}
+
 // abandonDatabases lets the modules whose data is on a node start with empty databases. It skips a module
 // that also has a database elsewhere, because its replicas would switch to that one.
 func abandonDatabases(ctx context.Context, tx pgx.Tx, node string) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -60,6 +61,12 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient rec
 	}
 	if binding.Extensions != "" {
 		variant += " with extensions " + binding.Extensions
+	}
+	if binding.ExtraDatabases != "" {
+		variant += " with databases " + binding.ExtraDatabases
+	}
+	if binding.KeyspaceEvents != "" {
+		variant += " with keyspace events " + binding.KeyspaceEvents
 	}
 	same := before.provider == binding.Module && before.providerNode == binding.Node && before.variant == variant &&
 		before.database == binding.Access.Database
@@ -119,9 +126,7 @@ func (s *Secrets) sealNewLogin(
 		grant.User = compose.AccountName(consumer, recipient.node, row.version)
 		grant.Owner, grant.Create = binding.Access.Owner, binding.Access.Create
 	}
-	if binding.Extensions != "" {
-		grant.Wishes = map[string]string{"extensions": binding.Extensions}
-	}
+	grant.Wishes = grantWishes(binding)
 	credential := schema.Credential{Host: binding.Host, Port: binding.Port, User: grant.User, Password: grant.Password, Database: grant.Database}
 	if binding.Module == optionalproviders.Redis {
 		credential.Database = "0" // clients expect a number, and the login selects the server
@@ -135,6 +140,15 @@ func (s *Secrets) sealNewLogin(
 	sealed, err := s.sealAsJSON(provider, binding.Module, "grant."+binding.Provision+"."+consumer+"."+recipient.node, row.version, grant)
 	row.grant = &sealed
 	return err
+}
+
+func grantWishes(b compose.Binding) map[string]string {
+	wishes := map[string]string{"extensions": b.Extensions, schema.WishDatabases: b.ExtraDatabases, schema.WishKeyspaceEvents: b.KeyspaceEvents}
+	if b.ICU { // it affects only new databases, so it is not in the variant
+		wishes[schema.WishCollation] = "icu"
+	}
+	maps.DeleteFunc(wishes, func(_, value string) bool { return value == "" })
+	return wishes
 }
 
 // ensureRegistryCredential gives the consumer module a token for the active registry, unless its stored token

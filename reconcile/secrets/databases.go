@@ -39,12 +39,36 @@ FROM mesh.databases d ORDER BY 1, 2, 3, 4`)
 	if err != nil {
 		return api.DatabaseListOut{}, fmt.Errorf("list databases: %w", err)
 	}
+	if err := addDeclaredExtras(ctx, c.Tx, databases); err != nil {
+		return api.DatabaseListOut{}, err
+	}
 	cluster, err := inventory.ReadCluster(ctx, c.Tx)
 	if err != nil {
 		return api.DatabaseListOut{}, err
 	}
 	superseded, err := moduledata.Superseded(ctx, c.Tx)
 	return api.DatabaseListOut{Databases: databases, Superseded: superseded, Cluster: cluster}, err
+}
+
+func addDeclaredExtras(ctx context.Context, q inventory.Queryer, databases []api.Database) error {
+	mesh, err := inventory.Mesh(ctx, q)
+	if err != nil {
+		return err
+	}
+	mesh = mesh.Indexed()
+	for i, d := range databases {
+		for _, user := range d.Users {
+			module, node, _ := strings.Cut(user, "@")
+			for _, required := range mesh.On(module, node).Document.Requires {
+				if required.Name == d.Provision {
+					d.Extras = append(d.Extras, required.ExtraDatabases()...)
+				}
+			}
+		}
+		slices.Sort(d.Extras)
+		databases[i].Extras = slices.Compact(d.Extras)
+	}
+	return nil
 }
 
 // checkDatabases reports the modules that have several databases on one provider, the databases that modules have left, and a

@@ -8,6 +8,7 @@ import (
 	"github.com/mesh-control/mesh/internal/issuer"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -79,6 +80,15 @@ func (n *nodeSecrets) ensureIssuedSecret(ctx context.Context, module, name strin
 // setConnectionURL sets the credential's URL, and its CA if the provider uses TLS. The URL has sslmode=require,
 // because that is the strictest mode that every common driver accepts.
 func (s *Secrets) setConnectionURL(ctx context.Context, q inventory.Queryer, credential *schema.Credential, binding compose.Binding) (err error) {
+	if binding.Module == optionalproviders.Redis {
+		numbered, err := inventory.HasNumberedRedisURL(ctx, q, binding.Access.Owner)
+		if err != nil {
+			return err
+		}
+		if !numbered {
+			credential.URL = credential.Field(binding.Provision, "bare-url")
+		}
+	}
 	query := ""
 	if binding.TLS {
 		query = "?sslmode=require"

@@ -20,6 +20,7 @@ type Part struct {
 	Extensions []string `json:"extensions,omitempty"` // a database's PostgreSQL extensions that a superuser installed
 	Roles      []string `json:"roles,omitempty"`      // the PostgreSQL roles that its grants and policies name
 	Live       string   `json:"live,omitempty"`       // why the files are not from one instant
+	ICU        bool     `json:"icu,omitzero"`         // the database or one of its extra ones has an ICU collation
 }
 
 // meshKind is the kind of the [Part] that holds the mesh's own backup.

@@ -14,7 +14,18 @@
 // A tool whose container sets [TryVariable] also accepts:
 //
 //   - try DATABASE ID: Check that a copy from standard input can be loaded, and leave the database unchanged. A revert follows.
+//
+// The tool of a provider that accepts the wish "databases" gets these commands for each extra database too, and also accepts:
+//
+//   - extras DATABASE: Print the full name of each of its extra databases on a line.
+//   - create-extra DATABASE NAME: Create an empty extra database with that full name, which the logins of DATABASE can use.
 package databasetool
+
+// The commands for extra databases.
+const (
+	Extras      = "extras"
+	CreateExtra = "create-extra"
+)
 
 // TryVariable is set to 1 in the container if the tool supports [Try].
 const TryVariable = "MESH_DATABASE_TRY"

@@ -15,6 +15,11 @@
 // The command "mesh database drop" writes DATABASE.drop, with "owner", "database" and "expires" (Unix time). The
 // provider ignores the file if it has expired, and refuses if a grant names the database. Otherwise it deletes the data
 // and writes a receipt.
+//
+// # Extra databases
+//
+// The wish "databases" asks for extra databases, named by [ExtraName]. They belong to the main database: each of its logins can use
+// them, also after the wish is gone, and they are dropped with it. Only the server records which exist.
 package grants
 
 import (
@@ -26,6 +31,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -52,10 +58,13 @@ func (g Grant) Shared() bool { return g.Owner != "" }
 // CheckMayCreate refuses a shared grant whose database is missing, if creating it would give a module an empty database in place
 // of its data. others are the owner's databases on this server. useFlags is added to the suggested commands.
 func (g Grant) CheckMayCreate(others []string, useFlags string) error {
+	others = slices.DeleteFunc(slices.Clone(others), IsExtra) // none of these can be chosen instead
 	startEmpty := fmt.Sprintf("or start without the data: mesh database use %s %s%s --empty", g.Owner, g.Database, useFlags)
 	lost := Refuse("database %s has disappeared from this server; restore the server's data, %s", g.Database, startEmpty)
 	switch {
 	case g.File.hasReceipt("") || g.File.hasReceipt(lost.Error()): // a grant creates its database only once
+		return lost
+	case g.hasLostExtra():
 		return lost
 	case g.Create == "always":
 	case len(others) > 0:
@@ -115,6 +124,7 @@ func readGrant(path string) (Grant, error) {
 		return g, errors.New("unexpected data after the grant's JSON object")
 	}
 	g.File = newFile(path, text)
+	g.File.extras = g.Wishes["databases"]
 	if g.Database == "" {
 		g.Database = g.User
 	}
@@ -127,6 +137,8 @@ func readGrant(path string) (Grant, error) {
 		return g, errors.New("the grant's password must be printable ASCII")
 	case !Identifier.MatchString(g.User) || !Identifier.MatchString(g.Database):
 		return g, fmt.Errorf("user %q and database %q must be valid identifiers of at most 63 characters", g.User, g.Database)
+	case slices.ContainsFunc(g.extras(), func(extra string) bool { return !shortName.MatchString(extra) }):
+		return g, fmt.Errorf("the names of the extra databases %.200q must match %s", g.Wishes["databases"], shortName)
 	case !strings.HasPrefix(filepath.Base(path), g.Consumer+"."+g.Node+"."):
 		return g, fmt.Errorf("file name does not match the grant's consumer %s and node %s: expected CONSUMER.NODE[.SERIAL].json", g.Consumer, g.Node)
 	}

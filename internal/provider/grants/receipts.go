@@ -25,10 +25,13 @@ func (e refusalError) Error() string { return string(e) }
 func Refuse(format string, args ...any) error { return refusalError(fmt.Sprintf(format, args...)) }
 
 // File identifies the content of a grant or drop request.
-type File struct{ path, digest string }
+type File struct {
+	path, digest string
+	extras       string // repeated in the receipt, to tell it from that of an older provider, which has not created them
+}
 
 func newFile(path string, content []byte) File {
-	return File{path, fmt.Sprintf("sha256:%x", sha256.Sum256(content))}
+	return File{path: path, digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content))}
 }
 
 // Respond writes the receipt for a success or a refusal. After any other error, the host continues to wait
@@ -45,7 +48,11 @@ func (f File) Respond(result error) error {
 }
 
 func (f File) receipt(refusal string) (path string, text []byte) {
-	text, _ = json.Marshal(map[string]string{"digest": f.digest, "error": refusal}) // cannot fail for strings
+	fields := map[string]string{"digest": f.digest, "error": refusal}
+	if f.extras != "" {
+		fields["databases"] = f.extras
+	}
+	text, _ = json.Marshal(fields) // cannot fail for strings
 	return filepath.Join(filepath.Dir(f.path), ReceiptsDirectory, filepath.Base(f.path)), text
 }
 

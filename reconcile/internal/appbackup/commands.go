@@ -104,10 +104,7 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 		if err := r.checkNothingVanished(ctx, tx); err != nil {
 			return nil, err
 		}
-		for _, part := range r.Saved {
-			parts = append(parts, command.BackupPart{BackupPart: part})
-		}
-		return parts, nil
+		return indexParts(ctx, tx, s.host(), r.Saved)
 	}
 	for _, planned := range s.Parts {
 		part := command.BackupPart{BackupPart: planned}
@@ -128,6 +125,9 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 		}
 		if part.Kind == api.PartDatabase {
 			if part.Tool, err = databaseTool(ctx, tx, part.Provider, s.host()); err != nil {
+				return nil, err
+			}
+			if err := prepareExtras(ctx, tx, s.host(), &part); err != nil {
 				return nil, err
 			}
 		}
@@ -166,7 +166,7 @@ func (r runner) checkNothingVanished(ctx context.Context, tx pgx.Tx) error {
 			}
 		}
 	}
-	return r.checkNothingEmptied(earlier[0])
+	return cmp.Or(r.checkNothingEmptied(earlier[0]), r.checkNoExtraVanished(earlier[0]))
 }
 
 // seal encrypts the access to a step's node.
@@ -289,6 +289,9 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 		}
 	case command.BackupExpire.Name, command.BackupScan.Name:
 		r.note(out.Notes...)
+		for i := range out.Backups {
+			out.Backups[i].Parts = nestExtras(out.Backups[i].Parts)
+		}
 		return storeBackups(ctx, tx, r.Module, out.Backups)
 	}
 	return nil

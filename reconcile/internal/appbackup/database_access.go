@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +18,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
 )
 
+var extraName = regexp.MustCompile(`^[a-z][a-z0-9_]{0,19}$`)
+
 // FindDatabase returns the grant for a stream to a module's database, and the node that can serve it.
 func FindDatabase(ctx context.Context, q extension.Queryer, ref api.DatabaseRef, operation string) (command.DatabaseGrant, string, error) {
 	p, err := newPlanner(ctx, q, settings{})
@@ -27,7 +30,10 @@ func FindDatabase(ctx context.Context, q extension.Queryer, ref api.DatabaseRef,
 }
 
 func (p *planner) grantDatabase(ctx context.Context, ref api.DatabaseRef, operation string) (grant command.DatabaseGrant, _ string, err error) {
-	grant = command.DatabaseGrant{Operation: operation, Module: ref.Module}
+	grant = command.DatabaseGrant{Operation: operation, Module: ref.Module, Extra: ref.Extra}
+	if ref.Extra != "" && !extraName.MatchString(ref.Extra) {
+		return grant, "", invalid(`%.70q is not the name of an extra database; use one from "databases" in module.json`, ref.Extra)
+	}
 	if grant.Part.BackupPart, err = p.chooseDatabase(ref); err != nil {
 		return grant, "", err
 	}
@@ -59,7 +65,8 @@ func (p *planner) grantDatabase(ctx context.Context, ref api.DatabaseRef, operat
 		_ = json.Unmarshal(manifest.Settings["extensions"].Default, &allowed) // a provider without the setting allows none
 	}
 	grant.Extensions = strings.Fields(strings.ReplaceAll(allowed, ",", " "))
-	return grant, node.Name, nil
+	err = prepareExtras(ctx, p.q, node.Name, &grant.Part)
+	return grant, node.Name, err
 }
 
 // chooseDatabase never returns a database that the module only shares, because the permission is checked on the module.

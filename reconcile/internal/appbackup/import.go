@@ -41,7 +41,7 @@ func (s *service) startImport(ctx context.Context, c *extension.MethodContext, i
 		return api.BackupRun{}, err
 	}
 	r := newRun(c.Context, in.Module, api.RunRestore, c.Caller.Name)
-	r.Upload = &in.Upload
+	r.Upload, r.Extra = &in.Upload, in.Extra
 	r.Request = &request{
 		RestoreIn: api.RestoreIn{MoveIn: api.MoveIn{Module: in.Module, DryRun: in.DryRun}, Only: api.OnlyDatabase, NoBackup: in.NoBackup},
 		Source:    &api.DataBackup{Parts: []api.BackupPart{grant.Part.BackupPart}},
@@ -52,6 +52,9 @@ func (s *service) startImport(ctx context.Context, c *extension.MethodContext, i
 // stageUpload makes a restore read its upload, which works only on the node that has received it.
 func (p *planner) stageUpload(r *run) error {
 	r.Notes = append(r.Notes, r.Upload.Notes...)
+	if r.Extra != "" {
+		r.Plan = redirectToExtra(r.Plan, r.Extra)
+	}
 	for i := range r.Plan {
 		s := &r.Plan[i]
 		s.Imports = s.Action == command.RestoreStage.Name

@@ -302,6 +302,9 @@ func (p *planner) planChange(ctx context.Context, c change) (steps []step, err e
 			if _, err := databaseTool(ctx, p.q, t.Provider, t.node); err != nil {
 				return nil, err
 			}
+			if err := prepareExtras(ctx, p.q, t.node, &command.BackupPart{BackupPart: t.BackupPart}); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if len(p.incomplete[c.module]) == 0 { // otherwise no copy can be deleted, so there would be no remedy

@@ -34,6 +34,8 @@ type progress struct {
 	CancelledBy string           `json:"cancelledBy,omitempty"`
 	// Request is set until a restore or move has its turn, and is then planned again.
 	Request *request `json:"request,omitempty"`
+	// Extra is set if an import replaces this extra database, instead of the main one.
+	Extra string `json:"extra,omitempty"`
 	// Upload is set if the restore is an import.
 	Upload  *api.DumpUpload `json:"upload,omitempty"`
 	Version versionChange   `json:"version,omitzero"`

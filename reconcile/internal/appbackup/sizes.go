@@ -41,7 +41,7 @@ func showSizes(ctx context.Context, c *extension.MethodContext, in api.BackupMod
 	for i, part := range parts {
 		size := api.DataSize{BackupPart: part}
 		if j := indexOfPart(measured, part); j >= 0 {
-			size.Bytes, size.Measured = measured[j].Bytes, true
+			size.Bytes, size.Extras, size.Measured = measured[j].Bytes, measured[j].Extras, true
 		}
 		if !isFile(part) {
 			size.Provision = p.provisionOf(part.Provider, part.Node)

@@ -58,7 +58,8 @@ func dataPage(r *request) (page, error) {
 type (
 	databaseRow struct {
 		api.Database
-		Size *api.DataSize
+		Size  *api.DataSize
+		Extra string // the short name of an extra database
 	}
 	volumeRow struct {
 		api.Volume
@@ -72,10 +73,16 @@ func databaseRows(listed []api.Database, sizes []api.DataSize) (rows []databaseR
 		if size.Kind != api.PartDatabase {
 			continue
 		}
-		row := databaseRow{api.Database{Name: size.Name, Provision: size.Provision, Provider: dbcluster.Argument(size.Provider + "@" + size.Node)}, &size}
+		row := databaseRow{api.Database{Name: size.Name, Provision: size.Provision, Provider: dbcluster.Argument(size.Provider + "@" + size.Node)}, &size, ""}
 		rows, listed = append(rows, row), slices.DeleteFunc(listed, func(d api.Database) bool {
 			return d.Name == row.Name && dbcluster.Argument(d.Provider) == row.Provider
 		})
+		for _, extra := range size.Extras {
+			size.Bytes -= extra.Bytes
+			row.Name, row.Extra = schema.ExtraDatabaseName(size.Name, extra.Name), extra.Name
+			row.Size = &api.DataSize{BackupPart: api.BackupPart{Bytes: extra.Bytes}, Measured: true}
+			rows = append(rows, row)
+		}
 	}
 	for _, d := range listed {
 		rows = append(rows, databaseRow{Database: d})

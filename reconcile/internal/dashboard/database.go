@@ -19,7 +19,7 @@ import (
 )
 
 func (r *request) database() api.DatabaseRef {
-	return api.DatabaseRef{Module: r.module(), Provision: r.Query("provision")}
+	return api.DatabaseRef{Module: r.module(), Provision: r.Query("provision"), Extra: r.Query("extra")}
 }
 
 // runStream opens a stream, and runs its program until it ends or the browser leaves.
@@ -64,6 +64,9 @@ func serveExport(r *request, w http.ResponseWriter) error {
 		return err
 	}
 	suffix := cmp.Or(map[string]string{dbdump.MySQL: ".sql", dbdump.Redis: ".rdb"}[r.database().Provision], ".dump")
+	if extra := r.database().Extra; extra != "" {
+		suffix = "-" + extra + suffix
+	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": r.module() + suffix}))
 	if _, err := io.Copy(w, io.MultiReader(bytes.NewReader(first), dump)); err != nil {

@@ -246,10 +246,7 @@ func (t *task) forEachPart(ctx context.Context, do func(copier, context.Context)
 		case api.PartVolume, api.PartPath:
 			c = fileCopier{t, part, id}
 		case api.PartDatabase:
-			database := databaseCopier{t, part.BackupPart, id}
-			if c = database; part.Tool != "" {
-				c = toolCopier{database, part.Tool}
-			}
+			c = groupCopier{t, part, id}
 		case api.PartMesh:
 			c = meshCopier{t, part.BackupPart}
 		default:

@@ -48,7 +48,8 @@ DROP DATABASE IF EXISTS :"restored" WITH (FORCE);
 DROP ROLE IF EXISTS :"restored";`
 	createRestoredSQL = readStateSQL + `
 \if :has_live` + dropRestoredSQL + `
-CREATE DATABASE :"restored" OWNER :"owner" TEMPLATE template0;
+SELECT concat(format('CREATE DATABASE %I OWNER %I TEMPLATE template0', :'restored', :'owner'),
+  ' LOCALE_PROVIDER icu ICU_LOCALE ' || quote_literal(nullif(:'icu', ''))) \gexec
 REVOKE ALL ON DATABASE :"restored" FROM PUBLIC;
 CREATE ROLE :"restored" LOGIN IN ROLE :"owner";
 \echo :owner
@@ -116,6 +117,11 @@ func (d databaseCopier) save(ctx context.Context) (api.BackupPart, error) {
 	if d.part.Roles, err = d.listRoles(ctx); err != nil {
 		return d.part, err
 	}
+	locale, err := d.icuLocale(ctx)
+	if err != nil {
+		return d.part, err
+	}
+	d.part.ICU = locale != ""
 	return d.saveStream(ctx, d.part, func(ctx context.Context, w io.Writer) error {
 		return d.exec(ctx, nil, w, "pg_dump", "--username=postgres", "--format=custom", "--compress=0", "--lock-wait-timeout=10min", "--dbname="+d.part.Name)
 	})
@@ -127,21 +133,26 @@ func (d databaseCopier) stage(ctx context.Context) error {
 	if err := d.createRoles(ctx); err != nil {
 		return err
 	}
-	err := d.createRestored(ctx, d.loadAtOnce)
+	script, err := d.readSchema(ctx)
+	if err != nil {
+		return err
+	}
+	locale := dumpedICULocale(script)
+	err = d.createRestored(ctx, locale, d.loadAtOnce)
 	if err != nil && ctx.Err() == nil {
-		err = d.createRestored(ctx, d.loadWithSearchPath)
+		err = d.createRestored(ctx, locale, d.loadWithSearchPath)
 	}
 	if err != nil {
 		return err
 	}
-	if err := d.restoreSettings(ctx); err != nil {
+	if err := d.restoreSettings(ctx, script); err != nil {
 		d.notes = append(d.notes, fmt.Sprintf("any settings of %s are missing: %v", d.part, err))
 	}
 	return d.administer(ctx, `DROP ROLE :"restored";`)
 }
 
-func (d databaseCopier) createRestored(ctx context.Context, restore loader) error {
-	owner, err := d.psql(ctx, "postgres", createRestoredSQL)
+func (d databaseCopier) createRestored(ctx context.Context, icuLocale string, restore loader) error {
+	owner, err := d.psql(ctx, "postgres", createRestoredSQL, "icu="+icuLocale)
 	if err != nil {
 		return err
 	}

@@ -112,7 +112,11 @@ func (t *task) useUpload(ctx context.Context, kind string) error {
 
 // loadScript loads a converted dump into a new PostgreSQL database.
 func (d databaseCopier) loadScript(ctx context.Context, plan importPlan, script io.Reader) error {
-	owner, err := d.psql(ctx, "postgres", createRestoredSQL)
+	locale, err := d.icuLocale(ctx)
+	if err != nil {
+		return err
+	}
+	owner, err := d.psql(ctx, "postgres", createRestoredSQL, "icu="+locale)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ func storedBackup(in command.BackupIn) backupstore.Backup {
 	for _, part := range in.Parts {
 		backup.Parts = append(backup.Parts, backupstore.Part{
 			Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,
-			Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles, Live: string(part.Live),
+			Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles, Live: string(part.Live), ICU: part.ICU,
 		})
 	}
 	return backup
@@ -25,7 +25,7 @@ func apiBackups(stored []backupstore.Backup) (backups []api.DataBackup) {
 		for _, part := range index.Parts {
 			backup.Parts = append(backup.Parts, api.BackupPart{
 				Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,
-				Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles, Live: api.LiveCause(part.Live),
+				Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles, Live: api.LiveCause(part.Live), ICU: part.ICU,
 			})
 		}
 		backups = append(backups, backup)

@@ -21,10 +21,20 @@ func (r *Runner) Measure(ctx context.Context, order command.Order) (any, error) 
 	for _, part := range in.Parts {
 		if size, err := r.measurePart(ctx, in.Module, part); err == nil { // a server may be stopped, or its tool too old
 			part.Bytes = size
+			r.measureExtras(ctx, in.Module, &part)
 			out.Parts = append(out.Parts, part.BackupPart)
 		}
 	}
 	return out, nil
+}
+
+func (r *Runner) measureExtras(ctx context.Context, module string, part *command.BackupPart) {
+	names, _ := r.listExtras(ctx, *part) // sizes are only for display
+	for _, name := range names {
+		extra := api.ExtraDatabase{Name: name}
+		extra.Bytes, _ = r.measurePart(ctx, module, extraPart(*part, extra))
+		part.Bytes, part.Extras = part.Bytes+extra.Bytes, append(part.Extras, extra)
+	}
 }
 
 func (r *Runner) measurePart(ctx context.Context, module string, part command.BackupPart) (int64, error) {

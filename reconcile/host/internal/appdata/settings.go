@@ -11,24 +11,27 @@ import (
 // databaseSetting matches ALTER DATABASE … SET as pg_dump prints it. Its groups are the setting's name and value.
 var databaseSetting = regexp.MustCompile(`(?m)^ALTER DATABASE ` + sqlName + ` SET "?([\w.]+)"? TO ((?:E?'[^']*'|, )+);$`)
 
-// restoreSettings applies the dump's database settings and grants with the owner's permissions, and notes those that the server refuses.
-// pg_restore would apply them only to a database of the original name.
-func (d databaseCopier) restoreSettings(ctx context.Context) error {
+// readSchema returns the dump as a script without data, which starts by creating the database.
+func (d databaseCopier) readSchema(ctx context.Context) (string, error) {
 	file := "/tmp/" + d.restoredName() + "-" + rand.Text()
 	defer d.removeFiles(ctx, file)
 	if err := d.pipeDump(ctx, false, "pg_restore", "--no-owner", "--create", "--schema-only", "--file="+file); err != nil {
-		return err
+		return "", err
 	}
 	var script strings.Builder
-	if err := d.exec(ctx, nil, &script, "cat", file); err != nil {
-		return err
-	}
+	err := d.exec(ctx, nil, &script, "cat", file)
+	return script.String(), err
+}
+
+// restoreSettings applies the dump's database settings and grants with the owner's permissions, and notes those that the server refuses.
+// pg_restore would apply them only to a database of the original name.
+func (d databaseCopier) restoreSettings(ctx context.Context, script string) error {
 	if d.FromModule == "" { // another module's readers get no access
-		if err := d.applyPrivileges(ctx, entriesOfType(script.String(), "ACL")); err != nil {
+		if err := d.applyPrivileges(ctx, entriesOfType(script, "ACL")); err != nil {
 			return err
 		}
 	}
-	return d.applySettings(ctx, entriesOfType(script.String(), "DATABASE PROPERTIES"))
+	return d.applySettings(ctx, entriesOfType(script, "DATABASE PROPERTIES"))
 }
 
 func (d databaseCopier) applySettings(ctx context.Context, header string) error {

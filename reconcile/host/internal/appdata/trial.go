@@ -34,7 +34,7 @@ func (t *task) tryParts(ctx context.Context) (out command.TrialOut, _ error) {
 	for _, part := range t.Parts {
 		try := t.tryFiles
 		if part.Kind == api.PartDatabase {
-			try = t.tryDatabase
+			try = t.tryDatabases
 		}
 		err := try(ctx, part, id)
 		switch problem := fmt.Sprintf("%s on %s: %v", part, t.Node, err); {

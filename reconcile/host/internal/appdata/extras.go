@@ -1,0 +1,171 @@
+package appdata
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/protocol/databasetool"
+	"github.com/mesh-control/mesh/internal/provider/grants"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+const (
+	listOwnedSQL   = `SELECT datname FROM pg_database WHERE datallowconn AND datdba = (SELECT datdba FROM pg_database WHERE datname = :'live');`
+	createExtraSQL = readStateSQL + `
+CREATE DATABASE :"extra" OWNER :"owner" TEMPLATE template0;
+REVOKE ALL ON DATABASE :"extra" FROM PUBLIC;`
+)
+
+// groupCopier copies a module's main database together with its extra ones. It asks the server which exist, so a backup also has
+// those that the module no longer declares, and those that a module which shares the database has added.
+type groupCopier struct {
+	*task
+	main command.BackupPart
+	id   string
+}
+
+func (g groupCopier) server() databaseCopier { return databaseCopier{g.task, g.main.BackupPart, g.id} }
+
+func (g groupCopier) copierFor(part command.BackupPart, id string) copier {
+	database := databaseCopier{g.task, part.BackupPart, id}
+	if part.Tool != "" {
+		return toolCopier{database, part.Tool}
+	}
+	return database
+}
+
+// extraPart returns an extra database as a part of its own.
+func extraPart(main command.BackupPart, extra api.ExtraDatabase) command.BackupPart {
+	main.Name, main.Extras = grants.ExtraName(main.Name, extra.Name), nil
+	main.Snapshot, main.Bytes, main.Extensions, main.Roles = extra.Snapshot, extra.Bytes, extra.Extensions, extra.Roles
+	return main
+}
+
+// listExtras returns the short names of the extra databases that a part has on its server.
+func (r *Runner) listExtras(ctx context.Context, part command.BackupPart) ([]string, error) {
+	server := r.openDatabase("", part)
+	var names string
+	var err error
+	switch {
+	case part.Kind != api.PartDatabase:
+	case part.Tool == "":
+		names, err = server.psql(ctx, "postgres", listOwnedSQL)
+	case part.ToolHasExtras:
+		var out strings.Builder
+		err = server.exec(ctx, nil, &out, part.Tool, databasetool.Extras, part.Name)
+		names = out.String()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list the extra databases: %w", err)
+	}
+	return grants.ExtrasOf(part.Name, strings.Split(names, "\n")...), nil
+}
+
+func (g groupCopier) save(ctx context.Context) (api.BackupPart, error) {
+	g.main.Extras = nil
+	saved, err := g.copierFor(g.main, g.id).save(ctx)
+	if err != nil {
+		return saved, err
+	}
+	names, err := g.listExtras(ctx, g.main)
+	if err != nil {
+		return saved, err
+	}
+	for _, name := range names {
+		part, err := g.copierFor(extraPart(g.main, api.ExtraDatabase{Name: name}), g.id).save(ctx)
+		if err != nil {
+			return saved, fmt.Errorf("extra database %s: %w", name, err)
+		}
+		if part.Snapshot == "" { // it has just been dropped
+			continue
+		}
+		saved.Bytes, saved.ICU = saved.Bytes+part.Bytes, saved.ICU || part.ICU
+		saved.Extras = append(saved.Extras, api.ExtraDatabase{Name: name, Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles})
+	}
+	return saved, nil
+}
+
+// forEach visits the main database, and then the extra ones of the backup.
+func (g groupCopier) forEach(do func(part command.BackupPart, c copier) error) error {
+	if err := do(g.main, g.copierFor(g.main, g.id)); err != nil {
+		return err
+	}
+	for i, extra := range g.main.Extras {
+		part := extraPart(g.main, extra)
+		if err := do(part, g.copierFor(part, fmt.Sprintf("%s_%d", g.id, i))); err != nil {
+			return fmt.Errorf("extra database %s: %w", extra.Name, err)
+		}
+	}
+	return nil
+}
+
+func (g groupCopier) stage(ctx context.Context) error {
+	extras, err := g.listExtras(ctx, g.main)
+	if err != nil {
+		return err
+	}
+	existing := []string{g.main.Name} // only its provider may create that one
+	for _, extra := range extras {
+		name := grants.ExtraName(g.main.Name, extra)
+		existing = append(existing, name)
+		if !slices.ContainsFunc(g.main.Extras, func(saved api.ExtraDatabase) bool { return saved.Name == extra }) {
+			g.notes = append(g.notes, "database "+name+" is not in the backup, so it keeps its content")
+		}
+	}
+	return g.forEach(func(part command.BackupPart, c copier) error {
+		if !slices.Contains(existing, part.Name) {
+			if err := g.createExtra(ctx, part.Name); err != nil {
+				return err
+			}
+		}
+		return c.stage(ctx)
+	})
+}
+
+func (g groupCopier) createExtra(ctx context.Context, name string) error {
+	switch {
+	case g.main.Tool == "":
+		_, err := g.server().psql(ctx, "postgres", createExtraSQL, "extra="+name)
+		return err
+	case g.main.ToolHasExtras:
+		return g.server().exec(ctx, nil, io.Discard, g.main.Tool, databasetool.CreateExtra, g.main.Name, name)
+	}
+	return fmt.Errorf("this version of %s has no extra databases; upgrade it with mesh deploy %[1]s", g.main.Provider)
+}
+
+func (g groupCopier) swap(ctx context.Context) error {
+	return g.forEach(func(_ command.BackupPart, c copier) error { return c.swap(ctx) })
+}
+
+func (g groupCopier) commit(ctx context.Context) error {
+	return g.forEach(func(_ command.BackupPart, c copier) error { return c.commit(ctx) })
+}
+
+func (g groupCopier) revert(ctx context.Context) (string, error) {
+	var all []string
+	err := g.forEach(func(_ command.BackupPart, c copier) error {
+		kept, err := c.revert(ctx)
+		if kept != "" {
+			all = append(all, kept)
+		}
+		return err
+	})
+	return strings.Join(all, ", "), err
+}
+
+// tryDatabases tries the dump of a main database, and those of its extra ones.
+func (t *task) tryDatabases(ctx context.Context, main command.BackupPart, id string) error {
+	for _, extra := range main.Extras {
+		main.Bytes -= extra.Bytes
+	}
+	return groupCopier{t, main, id}.forEach(func(part command.BackupPart, _ copier) error {
+		if part.Tool == "" { // PostgreSQL's trial takes only the owner from this database, and the extra one may be gone
+			part.Name = main.Name
+		}
+		return t.tryDatabase(ctx, part, id)
+	})
+}

@@ -1,0 +1,108 @@
+package appbackup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// indexedExtra is the kind of an extra database in the index at a target, where it follows its main database. Everywhere else it
+// is nested in that part, but an older host would delete the snapshots that it does not find in the index.
+const indexedExtra = "extra-database"
+
+func flattenExtras(parts []api.BackupPart) (flat []api.BackupPart) {
+	for _, part := range parts {
+		main, extras := len(flat), part.Extras
+		part.Extras = nil
+		flat = append(flat, part)
+		for _, extra := range extras {
+			flat[main].Bytes -= extra.Bytes
+			flat = append(flat, api.BackupPart{
+				Kind: indexedExtra, Name: extra.Name, Node: part.Node, Provider: part.Provider,
+				Snapshot: extra.Snapshot, Bytes: extra.Bytes, Extensions: extra.Extensions, Roles: extra.Roles,
+			})
+		}
+	}
+	return flat
+}
+
+// nestExtras is the inverse of flattenExtras.
+func nestExtras(flat []api.BackupPart) (parts []api.BackupPart) {
+	for _, part := range flat {
+		if part.Kind != indexedExtra || len(parts) == 0 {
+			parts = append(parts, part)
+			continue
+		}
+		main := &parts[len(parts)-1]
+		main.Bytes += part.Bytes
+		main.Extras = append(main.Extras, api.ExtraDatabase{Name: part.Name, Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles})
+	}
+	return parts
+}
+
+// indexParts returns the parts that a node records as a backup.
+func indexParts(ctx context.Context, q extension.Queryer, node string, saved []api.BackupPart) (parts []command.BackupPart, _ error) {
+	supported, err := hasCapability(ctx, q, node, schema.CapabilityExtraDatabases)
+	for _, part := range flattenExtras(saved) {
+		part.ICU = part.ICU && supported // the dump itself has the collation
+		parts = append(parts, command.BackupPart{BackupPart: part})
+	}
+	return parts, err
+}
+
+// prepareExtras tells a node whether a database's tool has extra databases. It fails if the node would lose those of a dump, or
+// its collation.
+func prepareExtras(ctx context.Context, q extension.Queryer, node string, part *command.BackupPart) error {
+	supported, err := hasCapability(ctx, q, node, schema.CapabilityExtraDatabases)
+	switch {
+	case err != nil:
+		return err
+	case !supported && (part.ICU || len(part.Extras) > 0):
+		return &api.Error{
+			Code: api.CodeUnsupported, Message: fmt.Sprintf("mesh-host on %s is too old to restore the collation and extra databases of %s", node, part),
+			Remedy: "upgrade it: " + compose.UpgradeHost(node),
+		}
+	case !supported, part.Tool == "":
+		return nil
+	}
+	manifest, _, err := deployedVersion(ctx, q, part.Provider, node)
+	part.ToolHasExtras = schema.AcceptsWish(manifest.Resources, schema.WishDatabases)
+	return err
+}
+
+// checkNoExtraVanished fails a backup that lacks an extra database of the previous one.
+func (r *run) checkNoExtraVanished(previous api.DataBackup) error {
+	for _, part := range r.Saved {
+		i := indexOfPart(previous.Parts, part)
+		if i < 0 || r.AllowEmpty {
+			continue
+		}
+		for _, extra := range previous.Parts[i].Extras {
+			if !slices.ContainsFunc(part.Extras, func(saved api.ExtraDatabase) bool { return saved.Name == extra.Name }) {
+				return failure(fmt.Sprintf("database %s has disappeared since the last backup; restore it, or accept that with mesh backup run %s --allow-empty",
+					schema.ExtraDatabaseName(part.Name, extra.Name), r.Module))
+			}
+		}
+	}
+	return nil
+}
+
+// redirectToExtra makes the steps of an import replace an extra database. The restore point still has the whole group.
+func redirectToExtra(steps []step, extra string) []step {
+	steps = slices.Clone(steps)
+	for i := range steps {
+		s := &steps[i]
+		s.Undo = redirectToExtra(s.Undo, extra)
+		if s.Action != command.BackupSave.Name && len(s.Parts) == 1 {
+			s.Parts = slices.Clone(s.Parts)
+			s.Parts[0].Name = schema.ExtraDatabaseName(s.Parts[0].Name, extra)
+		}
+	}
+	return steps
+}
