@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,94 +78,6 @@ func formatEventData(data []byte) string {
 		return text
 	}
 	return ""
-}
-
-func (a *app) webhookCommand() *cobra.Command {
-	root := &cobra.Command{Use: "webhook", Short: "Manage outgoing webhooks, which post the mesh's events to a URL"}
-	list := &cobra.Command{
-		Use:     "ls",
-		Short:   "List outgoing webhooks, with the number of pending and expired event deliveries for each",
-		Example: "  mesh webhook ls",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return callAndPrint(a, cmd, api.WebhookList, api.None{}, func(out api.WebhookListOut) {
-				rows := [][]string{}
-				for _, w := range out.Webhooks {
-					rows = append(rows, []string{
-						w.ID, w.URL, cmp.Or(w.Format, api.WebhookStandard), formatEventTypes(w.Types), strconv.Itoa(w.Waiting), strconv.Itoa(w.Dead), orDash(w.Problem),
-					})
-				}
-				printTable(a.stdout, "no webhooks", []string{"WEBHOOK", "ADDRESS", "FORMAT", "TYPES", "PENDING", "EXPIRED", "PROBLEM"}, rows)
-			})
-		},
-	}
-	in := api.WebhookAddIn{}
-	add := &cobra.Command{
-		Use:   "add URL [--type node.*] [--format slack]",
-		Short: "Add a webhook that posts signed events or chat messages to a URL",
-		Long: "Add a webhook that posts events to a URL. The signing secret is shown only once. Signatures\n" +
-			"follow Standard Webhooks; see standardwebhooks.com for verification libraries and docs/operations/monitoring.md\n" +
-			"for details.\n\n" +
-			"With --format slack, it posts messages to an incoming webhook of Slack, Mattermost or Discord. For\n" +
-			"Discord, append /slack to the URL. Mesh never shows the path of such a URL again.",
-		Example: "  mesh webhook add https://ci.example.org/hooks/mesh --type 'node.*'\n" +
-			"  mesh webhook add https://chat.example.org/hooks/TOKEN --format slack --type 'release.*'",
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			in.URL = args[0]
-			if in.Format == api.WebhookStandard {
-				in.Format = "" // older controllers reject the field
-			}
-			err := callAndPrint(a, cmd, api.WebhookAdd, in, a.printNewWebhook)
-			if isUnknownField(err, "format") {
-				return controllerTooOldError("--format "+in.Format, "")
-			}
-			return err
-		},
-	}
-	add.Flags().StringVar(&in.Format, "format", api.WebhookStandard, "what to post: standard for the event as JSON, or slack for a chat message")
-	_ = add.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{api.WebhookStandard, api.WebhookSlack}, cobra.ShellCompDirectiveNoFileComp))
-	add.Flags().StringSliceVar(&in.Types, "type", nil, "send only these event types; a trailing * matches a prefix, as in node.*")
-	remove := &cobra.Command{
-		Use:     "rm WEBHOOK",
-		Short:   "Remove an outgoing webhook",
-		Example: "  mesh webhook rm k3v9x2ab",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.applyChangeIfConfirmed(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
-				_, err := api.WebhookRemove.Do(ctx, client, api.WebhookRef{ID: args[0]})
-				return err
-			}, "webhook %s is removed", args[0])
-		},
-	}
-	replay := &cobra.Command{
-		Use:     "replay WEBHOOK",
-		Short:   "Retry a webhook's undelivered events, including those that Mesh has stopped retrying",
-		Example: "  mesh webhook replay k3v9x2ab",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return callAndPrint(a, cmd, api.WebhookReplay, api.WebhookReplayIn{ID: args[0]}, func(out api.WebhookReplayOut) {
-				fmt.Fprintf(a.stdout, "retrying %s\n", pluralize(out.Events, "event"))
-			})
-		},
-	}
-	root.AddCommand(list, add, remove, replay)
-	return root
-}
-
-func (a *app) printNewWebhook(out api.WebhookAddOut) {
-	fmt.Fprintf(a.stdout, "webhook  %s\n", out.Webhook.ID)
-	if out.Webhook.Format != api.WebhookSlack { // chat services do not verify signatures
-		fmt.Fprintf(a.stdout, "secret   %s\n", out.Secret)
-		fmt.Fprintln(a.stderr, "the secret is shown only once; the receiver needs it to verify signatures")
-	}
-}
-
-func formatEventTypes(types []string) string {
-	if len(types) == 0 {
-		return "all"
-	}
-	return strings.Join(types, ",")
 }
 
 func (a *app) auditCommand() *cobra.Command {

@@ -39,27 +39,56 @@ type Event struct {
 // Webhook is a URL that events are posted to.
 type Webhook struct {
 	ID      string    `json:"id"`
-	URL     string    `json:"url"`              // for [WebhookSlack], only the scheme and host
-	Format  string    `json:"format,omitempty"` // standard or slack
-	Types   []string  `json:"types"`            // patterns of the event types that it receives; empty matches all
+	URL     string    `json:"url"`              // for [WebhookSlack] and [WebhookNtfy], only the scheme and host
+	Format  string    `json:"format,omitempty"` // see [WebhookAddIn.Format]
+	Types   []string  `json:"types"`            // patterns of the event types that it receives; empty selects the format's default
 	Created time.Time `json:"created"`
 	Waiting int       `json:"waiting"`           // number of deliveries that will be retried
 	Dead    int       `json:"dead"`              // number of deliveries that ran out of retries
 	Problem string    `json:"problem,omitempty"` // error from the last failed attempt
+	// Alerts is set if it receives only failures, recoveries and finished releases.
+	Alerts     bool     `json:"alerts,omitempty"`
+	To         []string `json:"to,omitempty"`         // recipients of mail
+	Repository string   `json:"repository,omitempty"` // see [WebhookAddIn.Repository]
 }
 
 // WebhookAddIn creates a webhook.
 type WebhookAddIn struct {
-	URL    string   `json:"url"`              // HTTP or HTTPS URL to post events to, without credentials
-	Types  []string `json:"types,omitempty"`  // patterns as in [EventListIn.Types]; empty matches every event
-	Format string   `json:"format,omitempty"` // standard (the default) or slack
+	// URL is where to send events, without credentials: an HTTP or HTTPS URL, smtp://HOST or smtps://HOST for mail, or a
+	// repository's web address for commit statuses.
+	URL string `json:"url"`
+	// Types holds patterns as in [EventListIn.Types]. Without any, slack, ntfy and smtp receive alerts, and standard every event.
+	Types []string `json:"types,omitempty"`
+	// Format is standard, slack, ntfy, smtp, github, gitlab or gitea. The default is smtp for a mail server, and otherwise standard.
+	Format string   `json:"format,omitempty"`
+	Token  string   `json:"token,omitempty"` // access token for ntfy or a forge, or the mail server's password; never returned
+	User   string   `json:"user,omitempty"`  // login at the mail server; the default is From
+	From   string   `json:"from,omitempty"`  // sender of mail
+	To     []string `json:"to,omitempty"`    // recipients of mail
+	// Repository is the address from which the mesh fetches a forge's repository, if its host or path differs from URL's.
+	Repository string `json:"repository,omitempty"`
 }
 
 // The formats in which a webhook posts events.
 const (
 	WebhookStandard = "standard" // the event as JSON, as Standard Webhooks specifies
 	WebhookSlack    = "slack"    // a chat message for Slack, Mattermost or Discord
+	WebhookNtfy     = "ntfy"     // plain text, with the headers of ntfy
+	WebhookSMTP     = "smtp"     // a mail
+	WebhookGitHub   = "github"   // a commit status
+	WebhookGitLab   = "gitlab"   // a commit status
+	WebhookGitea    = "gitea"    // a commit status for Gitea or Forgejo
 )
+
+// WebhookFormats returns the values of [WebhookAddIn.Format].
+func WebhookFormats() []string {
+	return []string{WebhookStandard, WebhookSlack, WebhookNtfy, WebhookSMTP, WebhookGitHub, WebhookGitLab, WebhookGitea}
+}
+
+// WebhookTestOut reports a test message that the receiver has accepted.
+type WebhookTestOut struct {
+	Commit string `json:"commit,omitempty"` // for a forge, the commit that got the status mesh/test
+}
 
 // WebhookAddOut holds the new webhook.
 type WebhookAddOut struct {

@@ -216,6 +216,8 @@ var (
 	WebhookAdd = Call[WebhookAddIn, WebhookAddOut]{"webhooks", "add", "mesh:events:webhooks", Mutation}
 	// WebhookRemove removes an outgoing webhook.
 	WebhookRemove = Call[WebhookRef, None]{"webhooks", "remove", "mesh:events:webhooks", Mutation}
+	// WebhookTest sends a test message, and fails unless the receiver accepts it.
+	WebhookTest = Call[WebhookRef, WebhookTestOut]{"webhooks", "test", "mesh:events:webhooks", Mutation}
 	// WebhookReplay retries a webhook's pending and expired deliveries.
 	WebhookReplay = Call[WebhookReplayIn, WebhookReplayOut]{"webhooks", "replay", "mesh:events:webhooks", Mutation}
 

@@ -90,6 +90,7 @@ func (b *Builds) Extension() extension.Extension {
 			{Name: workPublish, ShardBy: extension.ShardNone, Run: b.publishJob},
 			{Name: workCancel, ShardBy: extension.ShardNone, Run: b.syncCancellationSignal},
 			{Name: workRecipients, ShardBy: extension.ShardNone, Run: b.syncBuilderKeysToCatalogue, Periodic: []extension.Periodic{{Key: "all", Every: time.Minute}}},
+			{Name: workSourceEvents, ShardBy: extension.ShardNone, Run: b.announceSourceChanges, Periodic: []extension.Periodic{{Key: "all", Every: 15 * time.Second}}},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: b.republishLostJobs, Periodic: []extension.Periodic{{Key: "sweep", Every: 15 * time.Second}}},
 		},
 		Catalog:   extension.Catalog{Actions: actions, ResourceTypes: []string{"build", "module", "repository"}},

@@ -158,6 +158,9 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 	if err := storeBuildResult(ctx, tx, builder, result); err != nil {
 		return err
 	}
+	if err := announceFailure(ctx, c, tx, result); err != nil {
+		return err
+	}
 	if err := b.cancelOlderPendingBuilds(ctx, c, tx, result, requested); err != nil {
 		return err
 	}
@@ -248,10 +251,7 @@ func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, 
 	if err := recordToolchainImages(ctx, tx, result); err != nil {
 		return err
 	}
-	if err := c.Events.Publish(ctx, tx, extension.Event{Type: "build.published",
-		Subject: extension.Resource{Type: "module", ID: result.Module}, Data: map[string]string{
-			"build": result.ID, "digest": result.Digest, "commit": result.Commit,
-		}}); err != nil {
+	if err := announceManifest(ctx, c, tx, result); err != nil {
 		return err
 	}
 	if err := c.Work.Enqueue(ctx, tx, extension.FollowKind, result.Module, time.Time{}); err != nil {

@@ -1,20 +1,15 @@
 package events
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
-	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
-	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -37,9 +32,6 @@ const deliveriesPerRun = 50
 
 // maxRunTime limits how long one reconciler run keeps delivering events to a single webhook.
 const maxRunTime = 3 * time.Second
-
-// receiver is where and how a webhook posts events.
-type receiver struct{ url, format string }
 
 // delivery is an event that is ready to be posted to a webhook. To preserve ordering, an event is not ready
 // while an older event about the same subject, such as a node, is still waiting.
@@ -72,20 +64,16 @@ AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dea
 	if err != nil || len(due) == 0 {
 		return extension.Done, err
 	}
-	secret, err := run.Secrets.Resolve(ctx, signingSecretRef(key))
+	sender, err := newSender(ctx, run.Context, to)
 	if err != nil {
 		return "", err
-	}
-	signer, err := standardwebhooks.NewWebhook(string(secret))
-	if err != nil {
-		return "", fmt.Errorf("parse the signing secret for webhook %s: %w", key, err)
 	}
 	start := time.Now()
 	for _, d := range due {
 		if time.Since(start) > maxRunTime {
 			break // out of time; give other webhooks a turn
 		}
-		problem := postSignedEvent(ctx, signer, to, d, run.Clock.Now())
+		problem := sender.send(ctx, d.event, d.body)
 		if ctx.Err() != nil {
 			return "", ctx.Err()
 		}
@@ -108,6 +96,9 @@ AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dea
 // isReceiverUnavailable reports whether a webhook's server is down or overloaded (no response, 5xx or 429).
 // If so, there is no point in sending it more events now.
 func isReceiverUnavailable(problem error) bool {
+	if errors.Is(problem, errMailRejected) || errors.Is(problem, errSomeRecipients) {
+		return false
+	}
 	var refused extension.Refused
 	return !errors.As(problem, &refused) || refused.Status >= http.StatusInternalServerError || refused.Status == http.StatusTooManyRequests
 }
@@ -119,13 +110,14 @@ func isReceiverUnavailable(problem error) bool {
 // undelivered event is therefore considered.
 func readDueDeliveries(ctx context.Context, run *extension.Run, webhook string) (to receiver, due []delivery, err error) {
 	err = run.Tx(ctx, func(tx pgx.Tx) error {
-		err := tx.QueryRow(ctx, `SELECT url, format FROM mesh.webhooks WHERE id = $1 AND `+isDue, webhook).Scan(&to.url, &to.format)
-		if errors.Is(err, pgx.ErrNoRows) {
+		found, err := readReceivers(ctx, tx, `id = $1 AND `+isDue, webhook)
+		if err != nil {
+			return err
+		}
+		if len(found) == 0 {
 			return nil
 		}
-		if err != nil {
-			return fmt.Errorf("look up the URL for webhook %s: %w", webhook, err)
-		}
+		to = found[0]
 		rows, err := tx.Query(ctx, `
 SELECT position, event, body, attempts FROM (
   SELECT DISTINCT ON (subject) * FROM mesh.webhook_deliveries WHERE webhook = $1 AND NOT dead ORDER BY subject, position) AS first
@@ -145,38 +137,6 @@ WHERE `+isDue+` ORDER BY position LIMIT $2`, webhook, deliveriesPerRun)
 	return to, due, err
 }
 
-// postSignedEvent posts one event with Standard Webhooks signature headers. Its errors omit the URL, which can be a
-// credential.
-func postSignedEvent(ctx context.Context, signer *standardwebhooks.Webhook, to receiver, d delivery, now time.Time) (err error) {
-	if to.format == api.WebhookSlack {
-		if d.body, err = toSlackMessage(d.body); err != nil {
-			return err
-		}
-	}
-	signature, err := signer.Sign(d.event, now, d.body)
-	if err != nil {
-		return fmt.Errorf("sign event for webhook delivery: %w", err)
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, to.url, bytes.NewReader(d.body))
-	if err != nil {
-		return withoutURL(err)
-	}
-	for name, value := range map[string]string{
-		"Content-Type": "application/json", "User-Agent": "mesh", standardwebhooks.HeaderWebhookID: d.event,
-		standardwebhooks.HeaderWebhookTimestamp: strconv.FormatInt(now.Unix(), 10), standardwebhooks.HeaderWebhookSignature: signature,
-	} {
-		request.Header.Set(name, value)
-	}
-	return withoutURL(extension.Post(request))
-}
-
-func withoutURL(err error) error {
-	if failed := (*url.Error)(nil); errors.As(err, &failed) {
-		return fmt.Errorf("post the event: %w", failed.Err)
-	}
-	return err
-}
-
 // retryDelay returns the backoff after the given number of consecutive failures.
 func retryDelay(attempts int) time.Duration { return min(minBackoff<<min(attempts, 20), maxBackoff) }
 
@@ -185,11 +145,13 @@ func retryDelay(attempts int) time.Duration { return min(minBackoff<<min(attempt
 // retried.
 func (e *events) recordDeliveryAttempt(ctx context.Context, tx pgx.Tx, webhook string, d delivery, problem error) error {
 	message := ""
+	if problem != nil {
+		message = plainText(problem.Error())
+	}
 	var err error
-	if problem == nil {
+	if problem == nil || errors.Is(problem, errSomeRecipients) {
 		_, err = tx.Exec(ctx, `DELETE FROM mesh.webhook_deliveries WHERE position = $1`, d.position)
 	} else {
-		message = problem.Error()
 		_, err = tx.Exec(ctx, `
 UPDATE mesh.webhook_deliveries SET attempts = attempts + 1, due = mesh.mesh_now() + $2::interval,
   dead = since <= mesh.mesh_now() - $3::interval WHERE position = $1`,
@@ -207,7 +169,7 @@ UPDATE mesh.webhook_deliveries SET attempts = attempts + 1, due = mesh.mesh_now(
 func (e *events) backOffWebhook(ctx context.Context, tx pgx.Tx, webhook string, problem error) error {
 	var attempts int
 	err := tx.QueryRow(ctx, `UPDATE mesh.webhooks SET attempts = attempts + 1, problem = left($2, 500) WHERE id = $1 RETURNING attempts`,
-		webhook, problem.Error()).Scan(&attempts)
+		webhook, plainText(problem.Error())).Scan(&attempts)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil // the webhook was removed
 	}

@@ -14,5 +14,14 @@
 // the webhook wait, for at least the time in Retry-After, up to an hour. After any other, only later events about the
 // same subject wait.
 //
+// # Alerts and commit statuses
+//
+// Chats, ntfy, mail and forges are formats of a webhook, and share its queue and retries. A webhook for people that names
+// no event types receives alerts, which alerts.go selects. The fan-out stores each webhook's open problems in the
+// transaction that queues their messages. So a failure that repeats is sent once, a success only if it ends a reported
+// problem, and a restart changes neither. checks.go turns the findings of mesh doctor that have no event into events.
+//
+// Events carry their commit, so formatting reads no other extension's state and gives the same result on a retry.
+//
 // A chat message has at most 2,000 bytes and a value 600, and cannot mention anyone or form a link.
 package events

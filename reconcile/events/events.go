@@ -4,6 +4,7 @@ import (
 	"context"
 	"embed"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -21,6 +22,7 @@ const (
 	workFanOut  = "events.fanout"
 	workDeliver = "events.deliver"
 	workPrune   = "events.prune"
+	workChecks  = "events.checks"
 	cursorName  = "webhooks"
 )
 
@@ -60,15 +62,19 @@ func New(config Config) extension.Extension {
 			return []extension.Method{
 				extension.Handle(api.EventList, extension.Options{LongPoll: true, Filtered: true, Validate: extension.Valid(validateEventList)}, listEvents),
 				extension.Handle(api.WebhookList, extension.Options{}, listWebhooks),
-				extension.Handle(api.WebhookAdd, extension.Options{Secret: true, Validate: extension.Valid(validateWebhookURL)}, addWebhook),
+				extension.Handle(api.WebhookAdd, extension.Options{Secret: true, Validate: extension.Valid(validateWebhook)}, addWebhook),
 				extension.Handle(api.WebhookRemove, extension.Options{}, removeWebhook),
 				extension.Handle(api.WebhookReplay, extension.Options{}, replayWebhook),
+				extension.Handle(api.WebhookTest, extension.Options{LongPoll: true}, testWebhook),
 			}
 		},
-		Reconcilers: []extension.Reconciler{every(workFanOut, time.Second, fanOutEvents), every(workDeliver, 2*time.Second, e.deliverEvents)},
-		Catalog:     extension.Catalog{Actions: []string{api.EventList.Action, api.WebhookAdd.Action}},
-		SelfCheck:   checkUndeliveredEvents,
-		Start:       initWebhookCursor,
+		Reconcilers: []extension.Reconciler{
+			every(workFanOut, time.Second, fanOutEvents), every(workDeliver, 2*time.Second, e.deliverEvents),
+			every(workChecks, checkInterval, publishCheckChanges),
+		},
+		Catalog:   extension.Catalog{Actions: []string{api.EventList.Action, api.WebhookAdd.Action}},
+		SelfCheck: checkWebhooks,
+		Start:     initWebhookCursor,
 	}
 	if config.Retention > 0 {
 		out.Reconcilers = append(out.Reconcilers, every(workPrune, time.Hour, e.pruneDeadLetters))
@@ -92,6 +98,33 @@ func initWebhookCursor(ctx context.Context, c *extension.Context) error {
 		}
 		return extension.SaveCursor(ctx, tx, cursorName, cursor)
 	})
+}
+
+// checkWebhooks reports dead letters, and the forges' webhooks that no commit can match.
+func checkWebhooks(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
+	findings, err := checkUndeliveredEvents(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	forges, err := readReceivers(ctx, c.Store, `true`)
+	if err != nil {
+		return nil, err
+	}
+	if forges = slices.DeleteFunc(forges, func(to receiver) bool { return !isForge(to.Format) }); len(forges) == 0 {
+		return findings, nil
+	}
+	watched, err := api.RepositoryList.Do(ctx, c.API, api.None{})
+	if err != nil {
+		return nil, err
+	}
+	for _, to := range forges {
+		if _, missing := to.findRepository(watched.Repositories); missing != nil {
+			findings = append(findings, api.Finding{
+				Check: "events.webhook-repository", Severity: extension.SeverityWarning, Message: missing.Message, Fix: missing.Remedy,
+			})
+		}
+	}
+	return findings, nil
 }
 
 // checkUndeliveredEvents warns if any webhook has dead letters: undelivered events that are no longer

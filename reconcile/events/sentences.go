@@ -37,6 +37,10 @@ var sentences = map[string]string{
 	"batch.cancelled":     "Batch {@} was cancelled",
 	"batch.created":       "Batch {@} was submitted for approval[ by {by}]",
 	"batch.expired":       "Batch {@} was not approved in time",
+	"build.failed":        "The build of {@} failed",
+	"build.recovered":     "The source of {@} builds again",
+	"check.failing":       "The check {@} reports {count} problems",
+	"check.recovered":     "The check {@} passes again",
 	"build.published":     "A new version of {@} was built[ from commit {commit}]",
 	"certificate.failed":  "The order of a certificate for {@} failed",
 	"certificate.issued":  "A certificate was issued for {@}[, valid until {expires}]",
@@ -50,6 +54,13 @@ var sentences = map[string]string{
 	"module.recovered":    "Module {@} has recovered",
 	"module.started":      "Module {@} was started",
 	"module.stopped":      "Module {@} was stopped",
+
+	"build.failed reason=invalid":    "The source of {@} is invalid, and cannot be built",
+	"check.failing count=1":          "The check {@} reports a problem",
+	"module.recovered state=idle":    "Module {@} was failing, and is no longer deployed",
+	"module.recovered state=removed": "Module {@} was failing, and has been removed",
+	"module.recovered state=stopped": "Module {@} was failing, and has been stopped",
+	testMessageType:                  "This is a test message for webhook {@}[, sent by {by}]",
 
 	"job.failed state=cancelled": "Job {job} of {@} was cancelled",
 	"job.failed state=timed-out": "Job {job} of {@} timed out[ on {node}]",
@@ -68,10 +79,10 @@ var sentences = map[string]string{
 	"node.ssh-access enabled=false": "SSH access to node {@} was turned off[ by {by}]",
 
 	"registry.moved":      "The mesh switched to the registry {@}",
-	"release.failed":      "A {kind} of {@}[ by {by}] failed",
-	"release.rolled-back": "A {kind} of {@}[ by {by}] failed and was rolled back",
-	"release.started":     "A {kind} of {@}[ by {by}] started",
-	"release.succeeded":   "A {kind} of {@}[ by {by}] succeeded",
+	"release.failed":      "A {kind} of {@}[ {version}][ by {by}] failed",
+	"release.rolled-back": "A {kind} of {@}[ {version}][ by {by}] failed and was rolled back",
+	"release.started":     "A {kind} of {@}[ {version}][ by {by}] started",
+	"release.succeeded":   "A {kind} of {@}[ {version}][ by {by}] succeeded",
 
 	"release.failed kind=push":      "A push[ by {by}] failed (release {@})",
 	"release.rolled-back kind=push": "A push[ by {by}] failed and was rolled back (release {@})",
@@ -256,6 +267,9 @@ func formatField(name string, value any) string {
 		text, _ := json.Marshal(value) // it was decoded from JSON
 		return string(text)
 	case json.Number:
+		if name == "version" {
+			return "v" + value.String()
+		}
 		if d, err := time.ParseDuration(value.String() + "s"); err == nil && name == "seconds" {
 			return strings.NewReplacer("h", "h ", "m", "m ").Replace(d.Round(time.Second).String())
 		}

@@ -26,7 +26,8 @@ type slackMessage struct {
 	UnfurlLinks bool   `json:"unfurl_links"`
 }
 
-// toSlackMessage converts a [webhookPayload] to a chat message: a headline, then one line for each field.
+// toSlackMessage converts a [webhookPayload] for a chat without [webhookOptions.Sentences]: a headline,
+// then one line for each field.
 func toSlackMessage(payload []byte) ([]byte, error) {
 	var event struct {
 		Type, Tenant, Subject string
@@ -91,14 +92,19 @@ func eventTitle(eventType string) string {
 	return strings.ToUpper(eventType[:1]) + strings.NewReplacer(".", " ", "-", " ").Replace(eventType[1:])
 }
 
+const (
+	iconBad  = "🔴"
+	iconGood = "🟢"
+)
+
 func eventIcon(eventType string) string {
 	switch eventType[strings.LastIndexByte(eventType, '.')+1:] {
 	case "failed", "failing", "rolled-back", "silent", "cloned", "full":
-		return "🔴"
+		return iconBad
 	case "drifted", "repaired", "skipped", "expired", "paused", "pending", "suspended", "low":
 		return "🟡"
 	case "succeeded", "recovered", "heard", "settled", "done", "issued", "approved":
-		return "🟢"
+		return iconGood
 	}
 	return "🔵"
 }

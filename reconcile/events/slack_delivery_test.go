@@ -33,14 +33,14 @@ func TestSlackWebhookWaitsAsLongAsTheReceiverAsks(t *testing.T) {
 		}
 	}))
 	defer chat.Close()
-	mustCall(m, api.WebhookAdd, api.WebhookAddIn{URL: chat.URL + hookPath, Format: api.WebhookSlack})
+	mustCall(m, api.WebhookAdd, api.WebhookAddIn{URL: chat.URL + hookPath, Format: api.WebhookSlack, Types: []string{"node.*"}})
 	m.publishEvents("node.failing", "n1", "n2")
 	m.Advance(time.Minute)
 	if len(posts) != 3 {
 		t.Fatalf("got %d posts, want the refused one and both events", len(posts))
 	}
 	refused, retried := <-posts, <-posts
-	if want := "🔴 Node failing: `x/n1`\nn: `0`"; retried.text != want || retried.at.Sub(refused.at) < 30*time.Second {
+	if want := "🔴 Node `n1` reports a failure"; retried.text != want || retried.at.Sub(refused.at) < 30*time.Second {
 		t.Errorf("after %s, got %q; want %q after at least 30s", retried.at.Sub(refused.at), retried.text, want)
 	}
 }
@@ -50,7 +50,7 @@ func TestSlackWebhookURLIsNotDisclosed(t *testing.T) {
 	chat := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer chat.Close()
 	added := mustCall(m, api.WebhookAdd, api.WebhookAddIn{URL: chat.URL + hookPath + "?key=canary", Format: api.WebhookSlack})
-	m.publishEvents("node.failing", "n1")
+	m.publishEvents("node.silent", "n1")
 	m.Advance(10 * time.Second)
 	listed := mustCall(m, api.WebhookList, api.None{}).Webhooks[0]
 	if listed.URL != chat.URL+"/…" || listed.Format != api.WebhookSlack || listed.Problem == "" {

@@ -1,12 +1,10 @@
 package events
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -20,55 +18,31 @@ import (
 // signingSecretRef returns the reference to a webhook's stored signing secret.
 func signingSecretRef(id string) extension.Secret { return extension.Secret{Name: "webhook/" + id} }
 
-// validateWebhookURL does not quote the URL in its errors, because its path can be a credential.
-func validateWebhookURL(in api.WebhookAddIn) error {
-	u, err := url.Parse(in.URL)
-	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") {
-		return &api.Error{Code: api.CodeInvalidInput, Message: "invalid webhook URL", Remedy: "use an https or http URL"}
-	}
-	if u.User != nil {
-		return &api.Error{
-			Code: api.CodeInvalidInput, Message: "the URL contains credentials, which anyone who lists webhooks would see",
-			Remedy: "remove the credentials, and have the receiver verify the webhook signature instead",
-		}
-	}
-	return nil
-}
-
-// displayURL returns a webhook's URL as callers may see it. Anyone who knows a chat webhook's path can post to its
-// channel.
-func displayURL(address, format string) string {
-	if format != api.WebhookSlack {
-		return address
-	}
-	u, err := url.Parse(address)
-	if err != nil {
-		return "…"
-	}
-	return u.Scheme + "://" + u.Host + "/…"
-}
+// tokenRef returns the reference to the token or password with which a webhook authenticates.
+func tokenRef(id string) extension.Secret { return extension.Secret{Name: "webhook-token/" + id} }
 
 func addWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookAddIn) (api.WebhookAddOut, error) {
-	format := cmp.Or(in.Format, api.WebhookStandard)
-	if format != api.WebhookStandard && format != api.WebhookSlack {
-		return api.WebhookAddOut{}, &api.Error{
-			Code: api.CodeInvalidInput, Message: fmt.Sprintf("unknown webhook format %.40q", format), Remedy: "use standard or slack",
-		}
+	to := receiver{ID: strings.ToLower(rand.Text()[:8]), URL: in.URL, Format: formatOf(in), Types: append([]string{}, in.Types...)}
+	to.Options = webhookOptions{
+		Sentences: to.Format != api.WebhookStandard && !isForge(to.Format),
+		HasToken:  in.Token != "", User: in.User, From: in.From, To: in.To, Repository: in.Repository,
 	}
 	key := make([]byte, 32)
 	_, _ = rand.Read(key) // never fails
-	out := api.WebhookAddOut{Secret: "whsec_" + base64.StdEncoding.EncodeToString(key)}
-	if in.Types == nil {
-		in.Types = []string{}
-	}
-	out.Webhook = api.Webhook{ID: strings.ToLower(rand.Text()[:8]), URL: displayURL(in.URL, format), Format: format, Types: in.Types}
-	err := c.Tx.QueryRow(ctx,
-		`INSERT INTO mesh.webhooks (id, url, format, types, created_by, after) SELECT $1, $2, $3, $4, $5, coalesce(max(id), 0) FROM mesh.outbox RETURNING created`,
-		out.Webhook.ID, in.URL, format, in.Types, c.Caller.Name).Scan(&out.Webhook.Created)
+	out := api.WebhookAddOut{Webhook: to.display(api.Webhook{}), Secret: "whsec_" + base64.StdEncoding.EncodeToString(key)}
+	err := c.Tx.QueryRow(ctx, `
+INSERT INTO mesh.webhooks (id, url, format, types, options, created_by, after)
+SELECT $1, $2, $3, $4, $5, $6, coalesce(max(id), 0) FROM mesh.outbox RETURNING created`,
+		to.ID, to.URL, to.Format, to.Types, to.Options, c.Caller.Name).Scan(&out.Webhook.Created)
 	if err != nil {
 		return out, fmt.Errorf("add a webhook: %w", err)
 	}
-	return out, c.Secrets.Put(ctx, c.Tx, signingSecretRef(out.Webhook.ID), []byte(out.Secret))
+	if to.Options.HasToken {
+		if err := c.Secrets.Put(ctx, c.Tx, tokenRef(to.ID), []byte(in.Token)); err != nil {
+			return out, err
+		}
+	}
+	return out, c.Secrets.Put(ctx, c.Tx, signingSecretRef(to.ID), []byte(out.Secret))
 }
 
 func removeWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookRef) (api.None, error) {
@@ -78,6 +52,9 @@ func removeWebhook(ctx context.Context, c *extension.MethodContext, in api.Webho
 	}
 	if deleted.RowsAffected() == 0 {
 		return api.None{}, webhookNotFoundError(in.ID)
+	}
+	if err := c.Secrets.Delete(ctx, c.Tx, tokenRef(in.ID)); err != nil {
+		return api.None{}, err
 	}
 	return api.None{}, c.Secrets.Delete(ctx, c.Tx, signingSecretRef(in.ID))
 }
@@ -112,15 +89,15 @@ func listWebhooks(ctx context.Context, c *extension.MethodContext, _ api.None) (
 
 func readWebhooks(ctx context.Context, tx pgx.Tx) ([]api.Webhook, error) {
 	rows, err := tx.Query(ctx, `
-SELECT w.id, w.url, w.format, w.types, w.created, w.problem, count(d.position) FILTER (WHERE NOT d.dead), count(d.position) FILTER (WHERE d.dead)
+SELECT w.id, w.url, w.format, w.types, w.options, w.created, w.problem, count(d.position) FILTER (WHERE NOT d.dead), count(d.position) FILTER (WHERE d.dead)
 FROM mesh.webhooks w LEFT JOIN mesh.webhook_deliveries d ON d.webhook = w.id GROUP BY w.id ORDER BY w.created, w.id`)
 	if err != nil {
 		return nil, fmt.Errorf("list webhooks and their delivery status: %w", err)
 	}
 	webhooks, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (w api.Webhook, err error) {
-		err = row.Scan(&w.ID, &w.URL, &w.Format, &w.Types, &w.Created, &w.Problem, &w.Waiting, &w.Dead)
-		w.URL = displayURL(w.URL, w.Format)
-		return w, err
+		var to receiver
+		err = row.Scan(&to.ID, &to.URL, &to.Format, &to.Types, &to.Options, &w.Created, &w.Problem, &w.Waiting, &w.Dead)
+		return to.display(w), err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list webhooks and their delivery status: %w", err)
@@ -141,13 +118,9 @@ func fanOutEvents(ctx context.Context, run *extension.Run, _ string) (string, er
 		if err != nil || len(entries) == 0 {
 			return err
 		}
-		rows, err := tx.Query(ctx, `SELECT id, types, after FROM mesh.webhooks ORDER BY id`)
+		webhooks, err := readReceivers(ctx, tx, `true`)
 		if err != nil {
-			return fmt.Errorf("list the event types that webhooks subscribe to: %w", err)
-		}
-		webhooks, err := pgx.CollectRows(rows, pgx.RowToStructByPos[subscription])
-		if err != nil {
-			return fmt.Errorf("list the event types that webhooks subscribe to: %w", err)
+			return err
 		}
 		for _, webhook := range webhooks {
 			if err := enqueueDeliveries(ctx, run, tx, webhook, entries); err != nil {
@@ -162,22 +135,21 @@ func fanOutEvents(ctx context.Context, run *extension.Run, _ string) (string, er
 	return outcome, err
 }
 
-// subscription selects the events that a webhook receives. The After field holds the ID of the newest event
-// at the time the webhook was added; only later events are sent.
-type subscription struct {
-	ID    string
-	Types []string
-	After int64
-}
-
 // enqueueDeliveries queues the events that match a webhook's subscription and schedules their delivery.
-func enqueueDeliveries(ctx context.Context, run *extension.Run, tx pgx.Tx, webhook subscription, entries []extension.Entry) error {
+func enqueueDeliveries(ctx context.Context, run *extension.Run, tx pgx.Tx, webhook receiver, entries []extension.Entry) error {
 	var ids, subjects []string
 	var bodies []map[string]any
 	for _, entry := range entries {
-		if matchesEventType(webhook.Types, entry.Type) && entry.ID > webhook.After {
-			event := toAPIEvent(entry)
-			ids, subjects, bodies = append(ids, event.ID), append(subjects, event.Subject), append(bodies, webhookPayload(event))
+		if entry.ID <= webhook.After {
+			continue
+		}
+		event := toAPIEvent(entry)
+		sequence, selected, err := webhook.selectEvent(ctx, tx, event)
+		if err != nil {
+			return err
+		}
+		if selected {
+			ids, subjects, bodies = append(ids, event.ID), append(subjects, sequence), append(bodies, webhookPayload(event))
 		}
 	}
 	if len(ids) == 0 {
@@ -198,10 +170,13 @@ func webhookPayload(e api.Event) map[string]any {
 	return map[string]any{"type": e.Type, "timestamp": e.At, "tenant": e.Tenant, "subject": e.Subject, "data": e.Data}
 }
 
-// pruneDeadLetters deletes dead letters older than Config.Retention.
+// pruneDeadLetters deletes dead letters older than Config.Retention, and the problems that have not ended within a
+// year, such as those of removed modules.
 func (e *events) pruneDeadLetters(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `DELETE FROM mesh.webhook_deliveries WHERE dead AND since < mesh.mesh_now() - $1::interval`, e.config.Retention)
+		_, err := tx.Exec(ctx, `
+WITH abandoned AS (DELETE FROM mesh.webhook_problems WHERE sent < mesh.mesh_now() - interval '1 year')
+DELETE FROM mesh.webhook_deliveries WHERE dead AND since < mesh.mesh_now() - $1::interval`, e.config.Retention)
 		if err != nil {
 			return fmt.Errorf("delete old webhook events that could not be delivered: %w", err)
 		}

@@ -7,6 +7,8 @@ import (
 	"github.com/mesh-control/mesh/internal/test/golden"
 )
 
+const commitFields = " repository commit commitSubject author checkout"
+
 // eventTypes describes each event that the controller publishes. [TestEveryEventIsDocumented] compares the names
 // with the code. The forms of the subject and the fields of the data are separated by spaces.
 var eventTypes = []struct{ name, subjects, fields, when string }{
@@ -15,7 +17,13 @@ var eventTypes = []struct{ name, subjects, fields, when string }{
 	{"batch.approved", "batch/ID", "approvals", "The batch has enough approvals."},
 	{"batch.expired", "batch/ID", "approvals", "The batch was not approved in time."},
 	{"batch.cancelled", "batch/ID", "approvals", "The batch is cancelled."},
-	{"build.published", "module/NAME", "build digest commit", "A build's manifest is recorded."},
+	{"build.published", "module/NAME", "build digest" + commitFields, "A build's manifest is recorded."},
+	{"build.failed", "module/NAME", "build reason message next" + commitFields,
+		"A build fails. With the reason `invalid`, a commit has an invalid `module.json`, and no build runs."},
+	{"build.recovered", "module/NAME", commitFields, "After a failure, the source matches the last good build again, as after a revert."},
+	{"check.failing", "check/NAME", "count message next",
+		"A watched check of `mesh doctor` has new findings for five minutes. Checks run only while a webhook receives alerts or names this type."},
+	{"check.recovered", "check/NAME", "", "The check has no findings any more."},
 	{"environment.deleted", "repository/URL", "environment modules", "The data of a removed environment or preview has been deleted."},
 	{"job.succeeded", "module/NAME", "job run node trigger state message", "A run of a job exits with code 0."},
 	{"job.failed", "module/NAME", "job run node trigger state message",
@@ -46,7 +54,7 @@ var eventTypes = []struct{ name, subjects, fields, when string }{
 	{"registry.moved", "registry/NAME", "", "The mesh switches to this registry."},
 	{"machine.changed", "machine/NAME", "from to site", "The state of a bare-metal machine changes."},
 	{"machine.erasing", "machine/NAME", "disks by profile", "An order to overwrite disks is issued."},
-	{"module.failing", "module/NAME", "state reason node message next",
+	{"module.failing", "module/NAME", "state reason previous node message next",
 		"A replica keeps crashing, is unhealthy, is unreachable or has no node, or the reason changes. Checked every 15 seconds."},
 	{"module.recovered", "module/NAME", "state", "No replica of the module has such a problem any more."},
 	{"module.stopped", "module/NAME", "", "An operator stops the module."},
@@ -74,11 +82,11 @@ var eventTypes = []struct{ name, subjects, fields, when string }{
 	{"stream.closed", "module/NAME node/NAME", "by node resource stream kind seconds bytesToNode bytesFromNode cause",
 		"The stream of a `mesh exec`, `mesh port-forward`, `mesh ssh` or `mesh console` ends, or fails to open."},
 	{"resource.restart", "module/NAME", "by node resource", "An operator requests `mesh restart`."},
-	{"release.started", "module/NAME release/ID", "release kind manifest by reason message", "A release gets its turn."},
-	{"release.succeeded", "module/NAME release/ID", "release kind manifest by reason message", "A release's last step has finished."},
-	{"release.rolled-back", "module/NAME release/ID", "release kind manifest by reason message",
+	{"release.started", "module/NAME release/ID", "release version kind manifest by reason message" + commitFields, "A release gets its turn."},
+	{"release.succeeded", "module/NAME release/ID", "release version kind manifest by reason message" + commitFields, "A release's last step has finished."},
+	{"release.rolled-back", "module/NAME release/ID", "release version kind manifest by reason message" + commitFields,
 		"A release failed, and its replicas were restored."},
-	{"release.failed", "module/NAME release/ID", "release kind manifest by reason message",
+	{"release.failed", "module/NAME release/ID", "release version kind manifest by reason message" + commitFields,
 		"A release failed, and no replica needed restoring or one could not be restored."},
 	{"rollout.started", "rollout/ID", "by", "The controller starts a push in waves."},
 	{"rollout.paused", "rollout/ID", "message", "The rollout is paused."},

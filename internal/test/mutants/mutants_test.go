@@ -28,6 +28,16 @@ var mutants = []mutant{
 		pkg: "genesis/", test: "TestOperatorContextKeepsAReplacedToken",
 	},
 	{
+		name: "a mail server gets the password without TLS",
+		file: "reconcile/events/mail.go", check: `localRelay := s.token == "" &&`, without: "localRelay :=",
+		pkg: "reconcile/events/", test: "TestSendMail",
+	},
+	{
+		name: "a forge gets the statuses of another repository",
+		file: "reconcile/events/receiver.go", check: "found && to.coversRepository(status.repository)", without: "found",
+		pkg: "reconcile/events/", test: "TestForgesGetTheStatusesOfTheirRepository",
+	},
+	{
 		name: "the registry accepts a revoked token",
 		file: "registry/server/auth.go", check: "if g.revoked.revokes(claims.Subject) {", without: "if false {",
 		pkg: "reconcile/", test: "TestRegistryRefusesRotatedAndForgottenTokens",

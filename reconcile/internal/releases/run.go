@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -323,7 +324,19 @@ func (r *runner) publishEvent(ctx context.Context, event string) error {
 	if r.Kind == api.ReleasePush {
 		subject = extension.Resource{Type: "release", ID: r.key()}
 	}
-	return r.ext.Events.Publish(ctx, r.tx, extension.Event{Type: event, Subject: subject, Data: map[string]any{
-		"release": r.ID, "kind": r.Kind, "manifest": r.Manifest, "by": r.By, "reason": r.Reason, "message": r.Failure,
-	}})
+	data := map[string]any{"release": r.ID, "kind": r.Kind, "manifest": r.Manifest, "by": r.By, "reason": r.Reason, "message": r.Failure}
+	if r.Version != 0 {
+		data["version"] = r.Version
+	}
+	if r.Manifest != "" {
+		manifests, err := inventory.Documents(ctx, r.tx, []string{r.Manifest})
+		if err != nil {
+			return err
+		}
+		source := manifests[r.Manifest].Source
+		if err := builds.AddCommitFields(ctx, r.tx, data, source.Repository, source.Commit); err != nil {
+			return err
+		}
+	}
+	return r.ext.Events.Publish(ctx, r.tx, extension.Event{Type: event, Subject: subject, Data: data})
 }

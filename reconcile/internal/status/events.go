@@ -46,7 +46,7 @@ func (s *statusService) publishHealthChanges(ctx context.Context, run *extension
 				after[name] = reason
 			}
 			if reason != before[name] {
-				events = append(events, healthEvent(verdict(summary), reason))
+				events = append(events, healthEvent(verdict(summary), reason, before[name]))
 			}
 		}
 		if len(events) == 0 && len(after) == len(before) {
@@ -70,11 +70,14 @@ func replicaFailure(m api.ModuleSummary) string {
 	return m.Problem.Fault.Reason
 }
 
-func healthEvent(health api.ModuleHealth, reason string) extension.Event {
+func healthEvent(health api.ModuleHealth, reason, previous string) extension.Event {
 	subject, data := extension.Resource{Type: "module", ID: health.Module}, map[string]string{"state": health.State}
 	if reason == "" {
 		return extension.Event{Type: "module.recovered", Subject: subject, Data: data}
 	}
 	data["reason"], data["node"], data["message"], data["next"] = reason, health.Problem.Node, health.Explanation(), health.Next
+	if previous != "" {
+		data["previous"] = previous
+	}
 	return extension.Event{Type: "module.failing", Subject: subject, Data: data}
 }

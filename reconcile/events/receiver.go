@@ -1,0 +1,149 @@
+package events
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/mail"
+	"net/url"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// receiver is a webhook's configuration.
+type receiver struct {
+	ID, URL, Format string
+	Types           []string
+	After           int64 // ID of the newest event when the webhook was added; only later events are sent
+	Options         webhookOptions
+}
+
+type webhookOptions struct {
+	// Sentences is set if people read the messages. A chat that an earlier release added lacks it, and receives every
+	// event as a list of fields.
+	Sentences  bool     `json:"sentences,omitempty"`
+	HasToken   bool     `json:"hasToken,omitempty"`
+	User       string   `json:"user,omitempty"`
+	From       string   `json:"from,omitempty"`
+	To         []string `json:"to,omitempty"`
+	Repository string   `json:"repository,omitempty"`
+}
+
+func readReceivers(ctx context.Context, q extension.Queryer, condition string, args ...any) (receivers []receiver, _ error) {
+	rows, err := q.Query(ctx, `SELECT id, url, format, types, after, options FROM mesh.webhooks WHERE `+condition+` ORDER BY id`, args...)
+	if err == nil {
+		receivers, err = pgx.CollectRows(rows, pgx.RowToStructByPos[receiver])
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the configuration of webhooks: %w", err)
+	}
+	return receivers, nil
+}
+
+func (to receiver) wantsAlerts() bool { return to.Options.Sentences && len(to.Types) == 0 }
+
+// selectEvent reports whether the webhook receives an event. Events with the same sequence are delivered in order.
+func (to receiver) selectEvent(ctx context.Context, tx pgx.Tx, event api.Event) (sequence string, selected bool, err error) {
+	switch {
+	case to.wantsAlerts():
+		selected, err = recordAlert(ctx, tx, to.ID, event)
+		return event.Subject, selected, err
+	case !matchesEventType(to.Types, event.Type):
+		return "", false, nil
+	case isForge(to.Format): // a commit that the forge has lost must not delay later ones
+		status, found := commitStatusOf(event)
+		return event.Subject + "@" + status.commit, found && to.coversRepository(status.repository), nil
+	}
+	return event.Subject, true, nil
+}
+
+// display adds to w the configuration that callers may see. Anyone who knows the path of a chat or topic can post to it.
+func (to receiver) display(w api.Webhook) api.Webhook {
+	w.ID, w.URL, w.Format, w.Types = to.ID, to.URL, to.Format, to.Types
+	w.Alerts, w.To, w.Repository = to.wantsAlerts(), to.Options.To, to.Options.Repository
+	if to.Format == api.WebhookSlack || to.Format == api.WebhookNtfy {
+		w.URL = "…"
+		if u, err := url.Parse(to.URL); err == nil {
+			w.URL = u.Scheme + "://" + u.Host + "/…"
+		}
+	}
+	return w
+}
+
+// formatOf returns the requested format, or the default for the URL.
+func formatOf(in api.WebhookAddIn) string {
+	if strings.HasPrefix(in.URL, "smtp") {
+		return cmp.Or(in.Format, api.WebhookSMTP)
+	}
+	return cmp.Or(in.Format, api.WebhookStandard)
+}
+
+func invalidWebhook(message, remedy string) error {
+	return &api.Error{Code: api.CodeInvalidInput, Message: message, Remedy: remedy}
+}
+
+// validateWebhook does not quote the URL in its errors, because its path can be a credential.
+func validateWebhook(in api.WebhookAddIn) error {
+	format, schemes := formatOf(in), []string{"https", "http"}
+	if format == api.WebhookSMTP {
+		schemes = []string{"smtp", "smtps"}
+	}
+	invalidURL := invalidWebhook("invalid webhook URL", "use an "+strings.Join(schemes, " or ")+" URL")
+	u, err := url.Parse(in.URL)
+	if err != nil {
+		return invalidURL
+	}
+	takesToken := format != api.WebhookStandard && format != api.WebhookSlack
+	switch {
+	case !slices.Contains(api.WebhookFormats(), format):
+		return invalidWebhook(fmt.Sprintf("unknown webhook format %.40q", format), "use one of "+strings.Join(api.WebhookFormats(), ", "))
+	case u.Hostname() == "" || !slices.Contains(schemes, u.Scheme):
+		return invalidURL
+	case u.User != nil:
+		remedy := "remove the credentials, and have the receiver verify the webhook signature instead"
+		if takesToken {
+			remedy = "remove the credentials, and pass --token-file"
+		}
+		return invalidWebhook("the URL contains credentials, which anyone who lists webhooks would see", remedy)
+	case in.Token != "" && !takesToken:
+		return invalidWebhook("the format "+format+" takes no token", "omit --token-file, or choose another --format")
+	case strings.ContainsFunc(in.Token+in.User+in.Repository, unicode.IsControl):
+		return invalidWebhook("the token, user or repository contains a control character", "give each as one line")
+	case in.Repository != "" && !isForge(format):
+		return invalidWebhook("the format "+format+" takes no repository", "omit --repository, or use --format github, gitlab or gitea")
+	case format == api.WebhookSMTP:
+		return validateMail(in, u)
+	case in.From != "" || in.User != "" || len(in.To) > 0:
+		return invalidWebhook("--from, --to and --user apply only to mail", "omit them, or use an smtp or smtps URL")
+	case format == api.WebhookNtfy && projectPath(u) == "":
+		return invalidWebhook("the URL has no topic", "use https://SERVER/TOPIC")
+	case isForge(format) && (!strings.Contains(projectPath(u), "/") || u.RawQuery != ""):
+		return invalidWebhook("the URL is not a repository's web address", "use https://SERVER/OWNER/REPOSITORY")
+	case isForge(format) && in.Token == "":
+		return invalidWebhook("commit statuses need a token", "pass --token-file, with a token that may write the repository's commit statuses")
+	}
+	return nil
+}
+
+func validateMail(in api.WebhookAddIn, server *url.URL) error {
+	switch {
+	case projectPath(server) != "" || server.RawQuery != "":
+		return invalidWebhook("a mail server's URL has no path or query", "use smtp://HOST:PORT, with --from and --to")
+	case in.From == "" || len(in.To) == 0:
+		return invalidWebhook("mail needs a sender and a recipient", "pass --from and --to")
+	case in.User != "" && in.Token == "":
+		return invalidWebhook("the user has no password", "pass --token-file, with the password")
+	}
+	for _, address := range append([]string{in.From}, in.To...) {
+		if parsed, _ := mail.ParseAddress(address); parsed == nil || parsed.Address != address {
+			return invalidWebhook(fmt.Sprintf("invalid mail address %.100q", address), "use the form ops@example.org, without a name")
+		}
+	}
+	return nil
+}
