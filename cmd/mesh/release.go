@@ -212,7 +212,8 @@ func (a *app) reportRelease(release api.Release) error {
 	}
 	if release.Done() && release.State != api.ReleaseSucceeded {
 		return errors.Join(a.printResult(release, func() {}), &exitError{
-			code: exitPartly, message: describeRelease(release), hints: []string{"mesh status " + release.Module + " shows what runs now"},
+			code: exitPartly, message: describeRelease(release),
+			hints: append(databaseHints(failedOutputs(release)...), "mesh status "+release.Module+" shows what runs now"),
 		})
 	}
 	return a.printResult(release, func() {
@@ -243,4 +244,7 @@ func (a *app) printFailedJobLog(ctx context.Context, client *apiclient.Client, s
 		fmt.Fprintln(a.stderr, "    (earlier output is no longer stored)")
 	}
 	printOutput(a.stderr, log.Text)
+	for _, hint := range databaseHints(log.Text) {
+		fmt.Fprintln(a.stderr, "hint: "+hint)
+	}
 }

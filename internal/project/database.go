@@ -82,7 +82,7 @@ func (p *proposal) addDatabase(module *schema.Module, provision string, expected
 	}
 	p.Notes = append(p.Notes, fmt.Sprintf("its %s database is in %s", provision, strings.Join(slices.Sorted(maps.Keys(fields)), ", ")))
 	if provision == "mysql" {
-		p.Notes = append(p.Notes, "mysql is MariaDB 11.8 (10.11 if installed from Debian 12), which lacks MySQL 8's ->> operator and LATERAL joins; "+
+		p.addDecision("mysql is MariaDB 11.8 (10.11 if installed from Debian 12), which lacks MySQL 8's ->> operator and LATERAL joins; " +
 			"10.11 also lacks the utf8mb4_0900 collations")
 	}
 }

@@ -51,3 +51,16 @@ func TestWithFillsTheVariablesThatAProjectExpects(t *testing.T) {
 		t.Errorf("env = %v, want %v", got, want)
 	}
 }
+
+func TestWithDeclaresAFrameworksExtraDatabasesAndNamesMariaDB(t *testing.T) {
+	t.Parallel()
+	p, module := new(proposal), &schema.Module{Resources: []schema.Resource{{Type: schema.TypeContainer}}}
+	p.databaseEnv = map[string]map[string]string{"mysql": {"QUEUE_URL": "${provision.mysql.queue.url}", "CACHE": "${provision.mysql.cache.database}"}}
+	p.addDatabase(module, "mysql", nil)
+	if got := strings.Join(module.Requires[0].ExtraDatabases(), ","); got != "cache,queue" {
+		t.Errorf("extra databases = %s, want cache,queue", got)
+	}
+	if len(p.Decisions) != 1 || !strings.Contains(p.Decisions[0], "MariaDB 11.8") {
+		t.Errorf("decisions = %q, want one that names the server", p.Decisions)
+	}
+}

@@ -62,3 +62,17 @@ func TestRefusedGrantPostponesOnlyItsConsumer(t *testing.T) {
 		assertEqual(t, "the refusal is reported", modules["db"].RefusedGrants["web"] != "", c.refusal != "")
 	}
 }
+
+func TestGrantIsRefusedIfTheRunningProviderWouldIgnoreItsWish(t *testing.T) {
+	t.Parallel()
+	n := newNodeOn(t, "")
+	receipts := schema.Resource{ID: "db/receipts", Type: schema.TypeDirectory, Path: "/srv/grants/receipts"}
+	n.mustApply(receipts)
+	id := schema.GrantID{Provider: "db", Provision: "sql", Consumer: "web", Node: n.name, Serial: 1}
+	grant := encodeJSON(t, schema.Grant{Wishes: map[string]string{schema.WishDatabases: "queue"}})
+	check(t, os.WriteFile(n.localPath("/srv/grants/receipts/web.json"), encodeJSON(t, schema.Receipt{Digest: schema.Digest(grant)}), 0o600))
+	n.apply(receipts, fileResource(id.String(), "/srv/grants/web.json", string(grant)))
+	refusal := reportedInventory[map[string]schema.ModuleStatus](n, schema.InventoryModules)["db"].RefusedGrants["web"]
+	assertEqual(t, "the refusal", refusal,
+		id.String()+`: the provider refused: the running version does not support "databases"; upgrade it with mesh deploy db`)
+}

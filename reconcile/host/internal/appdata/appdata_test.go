@@ -90,9 +90,9 @@ func (n *node) LockUnused(context.Context, string) (func(), error) {
 
 func (n *node) Exec(ctx context.Context, _ string, program []string, stdin io.Reader, stdout io.Writer) error {
 	password, _ := n.server.User.Password()
-	login := "mesh_restored_" + n.in.Run + "_0"
-	if program[0] == "pg_restore" && slices.Contains(program, "--username="+login) { // unlike the container's socket, this server asks for a password
-		n.sql("postgres", fmt.Sprintf("ALTER ROLE %s PASSWORD '%s'", login, password))
+	at := slices.IndexFunc(program, func(arg string) bool { return strings.HasPrefix(arg, "--username=mesh_restored_"+n.in.Run+"_0") })
+	if program[0] == "pg_restore" && at >= 0 { // unlike the container's socket, this server asks for a password
+		n.sql("postgres", fmt.Sprintf("ALTER ROLE %s PASSWORD '%s'", strings.TrimPrefix(program[at], "--username="), password))
 	}
 	bin, err := foundation.PostgresBin()
 	if err != nil {
