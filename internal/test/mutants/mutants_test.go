@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "a restore changes a database's collation",
+		file: appdata + "database.go", check: "dumpedICULocale(script)", without: `""`,
+		pkg: appdata, test: "TestRestoreCoversExtraDatabasesAndKeepsEachCollation",
+	},
+	{
+		name: "a backup omits an extra database that has disappeared",
+		file: appbackup + "extras.go", check: "i < 0 || r.AllowEmpty", without: "true",
+		pkg: appbackup, test: "TestExtraDatabaseIsNeverOmittedSilently",
+	},
+	{
 		name: "the installer overwrites a working token",
 		file: "genesis/identity.go", check: "cmp.Or(file.Token, in.keys.Token)", without: "in.keys.Token",
 		pkg: "genesis/", test: "TestOperatorContextKeepsAReplacedToken",
