@@ -78,6 +78,16 @@ var mutants = []mutant{
 		pkg: "reconcile/", test: "TestHostsLearnWhichMachinesAreAdmitted",
 	},
 	{
+		name: "strangers lock a known browser out",
+		file: "reconcile/internal/signin/password_limits.go", check: "return id, h.hash != nil &&", without: "return id, false &&",
+		pkg: "reconcile/internal/signin/", test: "TestWrongPasswordsAreLimitedWithoutLockingOutTheOwner",
+	},
+	{
+		name: "a sign-in link sets a password",
+		file: "reconcile/internal/signin/invitations.go", check: "AND l.invitation AND", without: "AND",
+		pkg: "reconcile/internal/signin/", test: "TestOnlyTheNewestInvitationSetsAPasswordOnce",
+	},
+	{
 		name: "setup accepts a changed SSH host key",
 		file: "cmd/mesh/internal/remote/remote.go", check: `config["stricthostkeychecking"] == "false"`, without: "false",
 		pkg: "cmd/mesh/internal/remote/", test: "TestChangedHostKeyIsRefusedWithoutRetries",

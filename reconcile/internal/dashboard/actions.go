@@ -11,6 +11,7 @@ var actions = []action{
 	{"/modules/{module}/deploy", calls(api.ReleaseStart), nil, planDeploy},
 	{"/modules/{module}/rollback", calls(api.ReleaseStart), nil, planRollback},
 	{"/modules/{module}/scale", calls(api.ReleaseStart), nil, planScale},
+	{"/modules/{module}/processes", calls(api.ReleaseStart), processesForm, planProcesses},
 	{"/modules/{module}/restart", calls(api.ResourceRestart), nil, planRestart},
 	{"/approvals/{batch}/approve", calls(api.BatchApprove), nil, planApproval},
 
@@ -25,6 +26,7 @@ var actions = []action{
 	{"/modules/{module}/runs/{run}/cancel", calls(api.JobCancel), nil, planCancelJob},
 
 	{"/modules/{module}/settings/change", calls(api.PlacementPut), settingsForm, planSettings},
+	{"/modules/{module}/auto", calls(api.RepositoryAuto).onWholeMesh(), autoForm, planAuto},
 	{"/modules/{module}/config/set", calls(api.ConfigChange), variableForm, planVariable},
 	{"/modules/{module}/config/import", calls(api.ConfigChange), envFileForm, planEnvFile},
 	{"/modules/{module}/config/unset", calls(api.ConfigChange), nil, planUnsetVariable},

@@ -146,6 +146,13 @@ func TestLongBrowserBuildsDeploysAndRollsBack(t *testing.T) {
 	reconciletest.Do(m.Mesh, api.SessionRevoke, api.SessionRevokeIn{Operator: "ops"})
 	b.await("Your session has ended")
 	b.inspect("signin")
+
+	b.visit(reconciletest.Do(m.Mesh, api.SignInInvite, api.OperatorRef{Name: "guest"}).Path)
+	b.inspect("invitation")
+	b.do(chromedp.SendKeys(chromedp.ID("new-password"), guestPassword), chromedp.SendKeys(chromedp.ID("repeated"), guestPassword))
+	b.follow("#confirm")
+	b.await("Your password is saved")
+	b.inspect("account")
 }
 
 func inspectRemainingPages(b *browser, m *runningMesh) {
@@ -156,7 +163,7 @@ func inspectRemainingPages(b *browser, m *runningMesh) {
 		"/modules/shop/releases", "/modules/shop/jobs", "/modules/shop/runs/run-shop", "/modules/shop/logs", "/modules/shop/settings",
 		"/modules/shop/scale", "/nodes", "/nodes/n2", "/builds", "/graph", "/events", "/audit", "/approvals",
 		"/modules/shop/domains", "/modules/shop/data", "/modules/shop/config/set", "/modules/shop/settings/change", "/domains", "/domains/acme",
-		"/backups", "/backups/target", "/people", "/invite-node", "/nodes/n2/drain",
+		"/backups", "/backups/target", "/people", "/invite-node", "/nodes/n2/drain", "/modules/shop/processes",
 	} {
 		b.visit(path)
 		b.inspect(strings.ReplaceAll(path[1:], "/", "-"))

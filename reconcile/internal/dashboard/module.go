@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -59,6 +60,16 @@ func (h moduleHeader) Version(manifest string) api.Version {
 	return api.Version{Manifest: manifest, Commit: h.Versions[manifest]}
 }
 
+// Address returns the route that a visitor is most likely to use, or nil. That is the shortest one that is no redirect, since default
+// host names are usually longer than a team's own.
+func (h moduleHeader) Address() *api.Route {
+	served := slices.DeleteFunc(slices.Clone(h.Routes), func(r api.Route) bool { return r.Redirect != "" })
+	if len(served) == 0 {
+		return nil
+	}
+	return new(slices.MinFunc(served, func(a, b api.Route) int { return cmp.Or(len(a.Path)-len(b.Path), len(a.Host)-len(b.Host)) }))
+}
+
 // replicaRow is a replica with the resource use of its containers and services.
 type replicaRow struct {
 	api.Replica
@@ -89,10 +100,11 @@ func modulePage(r *request) (page, error) {
 	}
 	return page{template: "module", Title: header.Module, Data: struct {
 		moduleHeader
-		Rows     []replicaRow
-		Pager    pager
-		Remedies []link
-	}{header, rows, pages, r.remedies(header.ModuleSummary)}}, err
+		Rows        []replicaRow
+		ProcessRows []processRow
+		Pager       pager
+		Remedies    []link
+	}{header, rows, processRows(replicas, header.Resources, usage.Workloads), pages, r.remedies(header.ModuleSummary)}}, err
 }
 
 func releasesPage(r *request) (page, error) {

@@ -52,13 +52,18 @@ func settingsPage(r *request) (page, error) {
 	for i, setting := range header.Settings {
 		rows[i] = newSettingRow(setting)
 	}
+	policy, err := r.autoPolicy(header)
+	if err != nil {
+		return page{}, err
+	}
 	secrets, err := r.secretRows(header)
 	return page{template: "settings", Title: "Settings of " + header.Module, Data: struct {
 		moduleHeader
 		Rows []settingRow
 		api.Config
 		SecretRows []secretRow
-	}{header, rows, config, secrets}}, err
+		OnPush     string
+	}{header, rows, config, secrets, autoEffects[policy]}}, err
 }
 
 func (r *request) secretRows(m moduleHeader) (rows []secretRow, err error) {

@@ -270,8 +270,12 @@ func (n *node) apply(d schema.Declaration) {
 			}
 		}
 		for _, r := range d.Resources {
+			backend := control.Backend{ID: r.ID, Address: "127.0.0.1"}
 			for _, route := range r.Routes {
-				n.check(n.client.Set(n.t.Context(), control.Backend{ID: r.ID, Address: "127.0.0.1", Routes: []control.Route{control.Route(route)}}))
+				backend.Routes = append(backend.Routes, control.Route(route))
+			}
+			if len(backend.Routes) > 0 {
+				n.check(n.client.Set(n.t.Context(), backend))
 			}
 		}
 		n.declaration = d
