@@ -55,7 +55,7 @@ func TestConfigIsDeployedAndRolledBack(t *testing.T) {
 	m.run("config", "unset", "shop", "VERSION").wantStderr("has no variable VERSION")
 	m.run("config", "set", "shop", "DATABASE_URL=postgres://laptop").wantExit(exitDone).wantStderr("does not override")
 	m.run("config", "get", "shop", "DATABASE_URL").wantExit(exitDone).wantStdout("postgres://laptop\n")
-	m.run("audit", "-o", "json").wantStdout("config/get")
+	m.run("audit", "ls", "-o", "json").wantStdout("config/get")
 	m.run("config", "get", "shop", "VERSION").wantExit(exitFailed).wantStderr("has no variable VERSION")
 	m.run("config", "set", "controller", "A=b").wantStderr("takes no config")
 	m.run("config", "set", "nosuch", "A=b").wantStderr("there is no module nosuch")

@@ -32,7 +32,7 @@ func (h *Host) detectCapabilities(ctx context.Context) []string {
 	found := []string{
 		schema.CapabilityPasswords, schema.CapabilityCommandSecrets, schema.CapabilityExtraDatabases,
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
-		command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
+		command.CapabilityLogArchive, command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
 		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, schema.CapabilityWrittenFiles, command.CapabilityTrials, command.CapabilityCopy,
 	}
 	if h.engine != nil {
