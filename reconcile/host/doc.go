@@ -159,5 +159,5 @@
 // # Redaction
 //
 // Redaction covers values of six or more characters, their URL and JSON escapes, and the passwords and tokens inside
-// credentials and env-files. It does not cover other encodings.
+// credentials and env-files. It does not cover other encodings, or config that is clearly public; see redact_public.go.
 package host

@@ -104,7 +104,7 @@ func secretForm(r *request) (*form, error) {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(m.Secrets)), func(name string) bool { return !m.Secrets[name].Given })
 	return &form{Title: "Set a secret of " + m.Module, Back: r.backToTab("Settings"), Fields: []field{
 		{Name: "name", Label: "Secret", Kind: fieldChoice, Choices: choices(names...), Value: r.Query("name"), Help: "module.json declares these."},
-		{Name: "value", Label: "Value", Kind: fieldLines, Secret: true, Required: true, Help: "It is sealed to the module's nodes, and never shown."},
+		{Name: "value", Label: "Value", Kind: fieldLines, Secret: true, Required: true, Help: "It is sealed to the module's nodes, and the dashboard never shows it."},
 	}}, err
 }
 
