@@ -73,6 +73,16 @@ var mutants = []mutant{
 		pkg: "genesis/internal/initbuild/", test: "TestUpgradePublishesProgramsOnlyForTheirOwnSource",
 	},
 	{
+		name: "a secret is stored in the log archive",
+		file: "reconcile/host/internal/logarchive/copy.go", check: "c.Redact(resource, line)", without: "line",
+		pkg: "reconcile/host/internal/logarchive/", test: "TestSearchConfirmsNoSecret",
+	},
+	{
+		name: "a log search matches a line before its redaction",
+		file: "reconcile/host/commands/log_search.go", check: "line = m.Search.RedactLine(resource, line)", without: "",
+		pkg: "reconcile/host/", test: "TestServiceLogSearchHidesReplacedSecrets",
+	},
+	{
 		name: "a node's signature admits any address",
 		file: "reconcile/inventory/admission_methods.go", check: "if in.Source != source {", without: "if false {",
 		pkg: "reconcile/", test: "TestHostsLearnWhichMachinesAreAdmitted",
