@@ -71,7 +71,7 @@ func TestCommandsOfOtherToolsGetTheRightHint(t *testing.T) {
 		"details": "mesh status", "redeploy shop": "did you mean mesh deploy?",
 		"logs -a shop": "name the module as an argument", "logs -n 5 shop": "mesh logs MODULE --tail N", "env set shop a=b": "mesh env manages",
 		"run shop -- ls": "did you mean mesh exec shop -- ls?", "exec shop ls": "did you mean mesh exec shop -- ls?",
-		"scale count 1 shop": "did you mean mesh scale shop 1?", "scale web=1": "name the module before the counts",
+		"scale count 1 shop": "did you mean mesh scale shop 1?", "scale web=1": "usage: mesh scale MODULE",
 		"rollback shop 3": "name the target with --to: mesh rollback shop --to v3", "config:set shop a=abcdef123": "did you mean mesh config set?",
 		"config shop": "for a module of that name, run mesh config ls shop", "domains shop": "for a module of that name, run mesh domain ls shop",
 		"job add": "declare the job in module.json", "backup download": "mesh backup --help",

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -44,7 +43,7 @@ func newProcessMesh(t *testing.T, capabilities ...string) *processMesh {
 		node.Report(func(r *schema.Report) {
 			r.Capabilities = capabilities
 			r.Inventory = map[string]json.RawMessage{schema.InventoryCapacity: json.RawMessage(`{"cpu": 4000, "memory": 4294967296}`)}
-			if copies.Count(d.Resources)["worker"] >= 5 {
+			if slices.ContainsFunc(d.Resources, func(r schema.Resource) bool { return r.ID == "shop/worker.5" }) {
 				r.Seen, r.Outcome, r.Cause = d.Generation, "failed", "shop/worker.5: exited with code 1"
 				return
 			}
@@ -74,7 +73,7 @@ func (m *processMesh) expect(command string, exit int, want string) result {
 }
 
 func TestScaleRefusesCopiesThatCannotRun(t *testing.T) {
-	m := newProcessMesh(t, copies.Capability)
+	m := newProcessMesh(t, schema.CapabilityCopies)
 	for args, want := range map[string]struct {
 		exit    int
 		message string
@@ -102,7 +101,7 @@ func TestScaleRefusesCopiesThatCannotRun(t *testing.T) {
 }
 
 func TestLongCountsOutlastOtherReleases(t *testing.T) {
-	m := newProcessMesh(t, copies.Capability)
+	m := newProcessMesh(t, schema.CapabilityCopies)
 	m.Hold(processBuild("2", nil))
 	m.expect("deploy shop", exitDone, "server=2 worker=2")
 	m.expect("scale shop web=2 worker=0", exitDone, "server=2 server.2=2")

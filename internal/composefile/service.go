@@ -11,7 +11,6 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -169,7 +168,7 @@ func (c *containerConverter) importLabels() {
 		labels[name] = schema.Escape(value)
 	}
 	if c.replica > 0 && !c.resource.RunOnce {
-		labels[copies.LabelOf] = c.serviceResourceID(c.service.Name)
+		labels[schema.LabelCopyOf] = c.serviceResourceID(c.service.Name)
 	}
 	c.resource.Labels = labels
 }

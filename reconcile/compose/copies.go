@@ -5,9 +5,8 @@ import (
 	"path"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/protocol/copies"
-	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -20,15 +19,15 @@ func (c *composer) addCopies(module string, resources []schema.Resource) ([]sche
 	resources = copies.Resize(resources, counts.Copies)
 	for i := range resources {
 		switch r := &resources[i]; {
-		case r.Labels[copies.LabelOf] == "":
+		case r.Labels[schema.LabelCopyOf] == "":
 		case copies.IsAdded(r.ID):
 			if c.usesPrivateAddress[copies.First(*r)] {
 				c.usesPrivateAddress[r.ID] = true
 			}
-			if slices.Contains(counts.Sharing, r.Labels[copies.LabelOf]) {
+			if slices.Contains(counts.Sharing, r.Labels[schema.LabelCopyOf]) {
 				r.Labels[copies.LabelShares] = "true"
 			}
-		case len(r.Routes) == 0 && !r.RunOnce && slices.Contains(c.node.Capabilities, copies.Capability):
+		case len(r.Routes) == 0 && !r.RunOnce && slices.Contains(c.node.Capabilities, schema.CapabilityCopies):
 			if first := slices.IndexFunc(resources, func(other schema.Resource) bool { return other.ID == copies.First(*r) }); first >= 0 {
 				r.Routes = resources[first].Routes
 				*r = c.connectToIngress(*r)
@@ -52,7 +51,6 @@ func (c *composer) checkCounts(module string, resources []schema.Resource) (bloc
 			blocked = append(blocked, api.Blocked{Module: module, Reason: reason, Message: message, Remedy: remedy})
 		}
 		scale := func(count int) string { return fmt.Sprintf("mesh scale %s %s=%d", module, name, count) }
-		_, isVM := vm.ConfigOf(r)
 		switch {
 		case !isSet || declared[name] == 0:
 		case count == 0:
@@ -60,15 +58,13 @@ func (c *composer) checkCounts(module string, resources []schema.Resource) (bloc
 				block(CountRefused, r.ID+" cannot have 0 copies: "+need, "keep one with "+scale(1)+", or run mesh stop "+module)
 			}
 		case count <= declared[name]:
-		case isVM:
-			block(CountRefused, r.ID+" is a virtual machine, whose disk cannot be shared", scale(1))
 		case len(r.Ports) > 0:
 			block(CountRefused, fmt.Sprintf("%d copies of %s would share the host port %d", count, r.ID, r.Ports[0].Published().Host),
 				"replace the port with a route, or stay at "+scale(declared[name]))
 		case slices.Contains(r.Networks, "host"):
 			block(CountRefused, fmt.Sprintf("%d copies of %s would share the host ports, because it uses the node's network", count, r.ID),
 				"give it another network and a route, or stay at "+scale(declared[name]))
-		case !slices.Contains(c.node.Capabilities, copies.Capability):
+		case !slices.Contains(c.node.Capabilities, schema.CapabilityCopies):
 			block(SchemaTooNew, fmt.Sprintf("mesh-host on %s is too old to run copies of %s", c.node.Name, r.ID), "upgrade the host: "+UpgradeHost(c.node.Name))
 		case writablePath(r) != "" && !slices.Contains(counts.Sharing, name):
 			block(CountRefused, fmt.Sprintf("%d copies of %s would share the writable volume at %s, which can corrupt a database", count, r.ID, writablePath(r)),

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 

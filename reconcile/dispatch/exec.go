@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -84,7 +84,7 @@ SELECT array_agg(r->>'id') FROM (SELECT body FROM mesh.declarations WHERE node =
   jsonb_array_elements(d.body->'resources') r
 WHERE r->>'id' = ANY($2) AND r->'labels'->$3::text IS NULL
   AND (r->'routes'->0 IS NOT NULL OR (r->>'id' LIKE '%/server' AND r->'ports'->0 IS NOT NULL))`,
-		found[0].Node, resourceIDs(containers), copies.LabelOf).Scan(&serving)
+		found[0].Node, resourceIDs(containers), schema.LabelCopyOf).Scan(&serving)
 	if err != nil {
 		return nil, fmt.Errorf("find the main container of %s: %w", t.Module, err)
 	}

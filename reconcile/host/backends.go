@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/internal/ingress/control"
-	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/internal/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/internal/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 

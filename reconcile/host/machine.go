@@ -30,7 +30,7 @@ func setInventory(r *schema.Report, section string, v any) {
 // must not hold h.mu.
 func (h *Host) detectCapabilities(ctx context.Context) []string {
 	found := []string{
-		schema.CapabilityPasswords, schema.CapabilityCommandSecrets, schema.CapabilityExtraDatabases,
+		schema.CapabilityPasswords, schema.CapabilityCommandSecrets, schema.CapabilityCopies, schema.CapabilityExtraDatabases,
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
 		command.CapabilityLogArchive, command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
 		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, schema.CapabilityWrittenFiles, command.CapabilityTrials, command.CapabilityCopy,

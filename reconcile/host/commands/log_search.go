@@ -13,10 +13,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/logarchive"
+	"github.com/mesh-control/mesh/reconcile/internal/copies"
 )
 
 // LogSearch reads the logs of earlier releases. Only package host can create one.

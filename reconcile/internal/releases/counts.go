@@ -13,12 +13,13 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
-	"github.com/mesh-control/mesh/internal/protocol/copies"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/copies"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -130,6 +131,8 @@ func (c *countsChange) apply(module string, resources []schema.Resource, before 
 				Code: api.CodeNotFound, Message: fmt.Sprintf("the deployed version of %s has no long-running container %.80q", module, process),
 				Remedy: "its containers are: " + strings.Join(sortedKeys(declared), ", "),
 			}
+		case count > 1 && isVM(name, resources):
+			return after, &api.Error{Code: api.CodeBlocked, Message: module + "/" + name + " is a virtual machine, whose disk cannot be shared"}
 		case given[name] != "":
 			return after, &api.Error{Code: api.CodeInvalidInput, Message: given[name] + " and " + process + " are the same container; name it once"}
 		case count == max(declared[name], 1):
@@ -143,6 +146,13 @@ func (c *countsChange) apply(module string, resources []schema.Resource, before 
 		given[name] = process
 	}
 	return after, nil
+}
+
+func isVM(name string, resources []schema.Resource) bool {
+	return slices.ContainsFunc(resources, func(r schema.Resource) bool {
+		_, isVM := vm.ConfigOf(r)
+		return isVM && r.ID == name
+	})
 }
 
 // containerOf also accepts a process's name in a Procfile, whose web process becomes the only container with a route.

@@ -1,7 +1,7 @@
 // Package copies defines how a container runs several times on one node.
 //
 // The controller declares each copy as an ordinary container, so reports, logs, health checks and rollbacks need no new field. The
-// first copy is the container itself, which scaling therefore never restarts. The others have [LabelOf], and are of two kinds:
+// first copy is the container itself, which scaling therefore never restarts. The others have [schema.LabelCopyOf], and are of two kinds:
 //
 //   - Added copies come from mesh scale. They are named web.2, web.3 and so on, which no module.json can declare. They use the
 //     volumes of the first copy, including those of its image and its kept paths.
@@ -20,10 +20,6 @@ import (
 )
 
 const (
-	// Capability is reported by a host that replaces copies one at a time, and groups them for the ingress.
-	Capability = "container-copies"
-	// LabelOf holds the name of the first copy, without its module.
-	LabelOf = "mesh.copy-of"
 	// LabelShares is set on an added copy if an operator has allowed it to share writable volumes.
 	LabelShares = "mesh.shares-volumes"
 	// Max is the highest count.
@@ -50,7 +46,7 @@ func Selects(target, id string) bool {
 
 // First returns the ID of the first copy of r, which may be r itself.
 func First(r schema.Resource) string {
-	if name := r.Labels[LabelOf]; name != "" && r.Type == schema.TypeContainer {
+	if name := r.Labels[schema.LabelCopyOf]; name != "" && r.Type == schema.TypeContainer {
 		module, _ := path.Split(r.ID)
 		return module + name
 	}
@@ -106,7 +102,7 @@ func newCopy(first schema.Resource, number int) schema.Resource {
 	added, name := first, path.Base(first.ID)
 	added.ID, added.Labels = first.ID+"."+strconv.Itoa(number), map[string]string{}
 	maps.Copy(added.Labels, first.Labels)
-	added.Labels[LabelOf] = name
+	added.Labels[schema.LabelCopyOf] = name
 	if len(first.Networks) > 0 && !slices.Contains(first.Aliases, name) {
 		added.Aliases = append(slices.Clone(first.Aliases), name)
 	}

@@ -11,7 +11,7 @@ func TestResizeUsesDeclaredCopiesFirst(t *testing.T) {
 	resources := []schema.Resource{
 		{ID: "shop/setup", Type: schema.TypeContainer, RunOnce: true},
 		{ID: "shop/web", Type: schema.TypeContainer, Networks: []string{"shop"}},
-		{ID: "shop/web-2", Type: schema.TypeContainer, Labels: map[string]string{LabelOf: "web"}},
+		{ID: "shop/web-2", Type: schema.TypeContainer, Labels: map[string]string{schema.LabelCopyOf: "web"}},
 		{ID: "shop/proxy", Type: schema.TypeContainer, After: []string{"shop/web", "shop/web-2"}},
 	}
 	for count, want := range []string{
