@@ -1,6 +1,11 @@
 package schema
 
-import "cmp"
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+)
 
 // The types of resource.
 const (
@@ -116,6 +121,13 @@ const WhenRelease = "release"
 
 // RunsImage reports whether r is a container or a job.
 func (r Resource) RunsImage() bool { return r.Type == TypeContainer || r.Type == TypeJob }
+
+// HasMountAt reports whether a container has its own mount, file or tmpfs at a path.
+func (r Resource) HasMountAt(target string) bool {
+	return slices.ContainsFunc(r.Mounts, func(m Mount) bool { return path.Clean(m.Target) == target }) ||
+		slices.ContainsFunc(r.Files, func(f ContainerFile) bool { return path.Clean(f.Target) == target }) ||
+		slices.ContainsFunc(r.Tmpfs, func(entry string) bool { return path.Clean(strings.Split(entry, ":")[0]) == target })
+}
 
 // Commands returns pointers to the container's command, entrypoint and health check command.
 func (r *Resource) Commands() []*[]string {

@@ -28,9 +28,6 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 	if err != nil {
 		return err
 	}
-	if err := checkReplicasFit(plan); err != nil {
-		return err
-	}
 	if len(plan.Steps) == 0 && in.Place == nil && in.Stopped == nil && len(in.Counts) == 0 {
 		if delayed != nil {
 			return delayed

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -86,20 +85,6 @@ func (a *app) scaleContainers(cmd *cobra.Command, module string, pairs []string,
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		return a.release(ctx, client, in, "scale "+module+" to "+wanted+"?", false)
 	})
-}
-
-// checkReplicasFit refuses a scale that would leave the module short of replicas.
-func checkReplicasFit(plan api.ReleasePlan) error {
-	waiting := plan.UnplacedReplicas()
-	if plan.Kind != api.ReleaseScale || len(waiting) == 0 {
-		return nil
-	}
-	replicas := len(plan.Placed.Reservations)
-	return &api.Error{
-		Code: api.CodeBlocked, Message: fmt.Sprintf("no node for %d of %d replicas: %s", len(waiting), replicas, waiting[0].Reason),
-		Remedy: fmt.Sprintf("a node runs one replica; for more processes on it, name a container: mesh scale %s web=%d\n"+
-			"to wait for more nodes: mesh deploy %[1]s --keep-build --replicas %d", plan.Module, replicas),
-	}
 }
 
 func (a *app) stopCommand() *cobra.Command {

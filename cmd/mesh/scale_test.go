@@ -119,13 +119,18 @@ func TestLongCountsOutlastOtherReleases(t *testing.T) {
 		reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Counts: counts})
 	}
 	deploy := reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop"})
+	push := m.run("push", "n1", "-y")
 	m.mu.Unlock()
+	push.wantStderr("is being scaled")
 	testenv.Eventually(t, testenv.Timeout, "the deploy ends", func() bool {
 		return reconciletest.Do(m.Mesh, api.ReleaseWatch, api.ReleaseWatchIn{ID: deploy.ID}).Done()
 	})
 	const three = "server=3 server.2=3 server.3=3 worker=3"
 	m.expect("deploy shop", exitDone, three).wantStdout("up to date")
 	m.expect("deploy shop --memory 64M", exitDone, three).wantStdout("limits nothing")
+	m.expect("scale shop web=1 worker=0", exitDone, "server=3")
+	m.Hold(processBuild("4", func(r *schema.Resource) { r.ID = "jobs" }))
+	m.expect("deploy shop", exitDone, "jobs=4 server=4").wantStdout("the count worker=0 has no effect")
 }
 
 func TestLongScaleNeedsAHostThatSupportsCopies(t *testing.T) {

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 
@@ -20,6 +21,10 @@ func (c *composer) addCopies(module string, resources []schema.Resource) ([]sche
 	for i := range resources {
 		switch r := &resources[i]; {
 		case r.Labels[schema.LabelCopyOf] == "":
+			if slices.Contains(counts.Sharing, path.Base(r.ID)) && len(schema.PathRulesOf(r.Labels).Keep) > 0 {
+				r.Labels = maps.Clone(r.Labels)
+				r.Labels[copies.LabelShares] = "true"
+			}
 		case copies.IsAdded(r.ID):
 			if c.usesPrivateAddress[copies.First(*r)] {
 				c.usesPrivateAddress[r.ID] = true
@@ -64,11 +69,13 @@ func (c *composer) checkCounts(module string, resources []schema.Resource) (bloc
 		case slices.Contains(r.Networks, "host"):
 			block(CountRefused, fmt.Sprintf("%d copies of %s would share the host ports, because it uses the node's network", count, r.ID),
 				"give it another network and a route, or stay at "+scale(declared[name]))
+		case len(r.Devices) > 0:
+			block(CountRefused, fmt.Sprintf("%d copies of %s would share the device %s", count, r.ID, r.Devices[0]), "stay at "+scale(declared[name]))
 		case !slices.Contains(c.node.Capabilities, schema.CapabilityCopies):
 			block(SchemaTooNew, fmt.Sprintf("mesh-host on %s is too old to run copies of %s", c.node.Name, r.ID), "upgrade the host: "+UpgradeHost(c.node.Name))
 		case writablePath(r) != "" && !slices.Contains(counts.Sharing, name):
-			block(CountRefused, fmt.Sprintf("%d copies of %s would share the writable volume at %s, which can corrupt a database", count, r.ID, writablePath(r)),
-				"if several processes may write there: "+scale(count)+" --share-volumes")
+			message, remedy := copies.DescribeSharing(r.ID, count, writablePath(r))
+			block(CountRefused, message, remedy)
 		}
 	}
 	return blocked
@@ -91,7 +98,7 @@ func whyNeeded(container schema.Resource, resources []schema.Resource, counts ma
 	return ""
 }
 
-// writablePath returns a path at which a container stores data on its node, or "". The host checks the volumes of the image.
+// writablePath returns a path at which a container stores data on its node, or "". It does not know the volumes of the image.
 func writablePath(r schema.Resource) string {
 	for _, m := range r.Mounts {
 		if !m.ReadOnly {

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path"
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/ingress/control"
-	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
 	"github.com/mesh-control/mesh/reconcile/internal/copies"
@@ -80,18 +78,18 @@ func (u *moduleUpdate) suspendReplacedCopies(ctx context.Context, first string) 
 func (t *fileHandover) checkCopies(ctx context.Context) error {
 	first := copies.Original(t.w.ID)
 	i := slices.IndexFunc(t.resources, func(w DesiredResource) bool { return w.ID != first && copies.Original(w.ID) == first })
-	if i < 0 || t.release.hasIdenticalResource(t.w) {
+	isOnlyChance := t.w.ID == first && t.old.ID == "" // refusing it would leave nothing running
+	if i < 0 || isOnlyChance || t.release.hasIdenticalResource(t.w) {
 		return nil
 	}
-	scale := fmt.Sprintf("mesh scale %s %s", t.module, path.Base(first))
 	if carried := t.carriedByAnyCopy(first); len(carried) > 0 {
-		return fmt.Errorf("copies cannot share the kept path %s, which is a single file, is empty or has files of the image; "+
-			"store the data in a volume of its own, or stay at %s=1", carried[0].Path, scale)
+		return fmt.Errorf("copies cannot share the kept path %s, which is a single file or has files of the image; "+
+			"store the data in a directory of its own, or stay at mesh scale %s %s=1", carried[0].Path, t.module, path.Base(first))
 	}
 	for _, m := range slices.Concat(t.declared, t.w.Mounts) {
-		if !m.ReadOnly && t.resources[i].Labels[copies.LabelShares] == "" {
-			return fmt.Errorf("its copies would share the writable volume at %s, which can corrupt a database; "+
-				"if several processes may write there, run %s=%d --share-volumes", m.Target, scale, t.countCopies(first))
+		if !m.ReadOnly && t.resources[i].Labels[copies.LabelShares] == "" { // as in a push, or with an older builder
+			message, remedy := copies.DescribeSharing(first, t.countCopies(first), m.Target)
+			return errors.New(message + "; " + remedy)
 		}
 	}
 	if t.w.ID == first || len(t.w.Routes) == 0 {
@@ -120,15 +118,4 @@ func (u *moduleUpdate) countCopies(first string) int {
 		resources = append(resources, w.Resource)
 	}
 	return copies.Count(resources)[path.Base(first)]
-}
-
-// wouldOverwrite reports whether a volume already has one of the files that a container has written at its path.
-func wouldOverwrite(v layer.Volume, l engine.Layer) bool {
-	return slices.ContainsFunc(l.Changes, func(c engine.Change) bool {
-		if c.Mode.IsDir() || !written.Within(c.Path, v.Path) {
-			return false
-		}
-		_, err := os.Lstat(path.Join(v.Dir, c.Path[len(v.Path):]))
-		return !errors.Is(err, os.ErrNotExist)
-	})
 }

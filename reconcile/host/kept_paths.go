@@ -173,6 +173,11 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 	if err != nil {
 		return "", err
 	}
+	if !mountable && t.w.Labels[copies.LabelShares] != "" {
+		if mountable, err = v.PrepareEmptyDirectory(t.opener(ctx, probe)); err != nil {
+			return "", err
+		}
+	}
 	hasFile := slices.ContainsFunc(t.w.Files, func(f schema.ContainerFile) bool { return written.Within(f.Target, v.Path) })
 	isImageVolume := slices.ContainsFunc(t.declared, func(other schema.Mount) bool { return other.Target == v.Path })
 	if (mountable && !hasFile) || isImageVolume {
@@ -202,10 +207,9 @@ func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(laye
 	if !slices.ContainsFunc(changes.Changes, func(c engine.Change) bool { return written.Covers([]string{v.Path}, c.Path) }) {
 		return nil
 	}
+	complete := true
 	if copies.IsAdded(t.w.ID) { // the volume has the files of the earlier copies, which may be using them
-		if wouldOverwrite(v, changes) {
-			return nil // these go into a restore point instead
-		}
+		changes, complete = v.WithoutCollisions(changes)
 		store = layer.Volume.Merge
 	}
 	var size int64
@@ -215,7 +219,9 @@ func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(laye
 	if err := mirror.CheckSpace(v.Dir, size); err != nil {
 		return faultError{err, schema.Fault{Reason: schema.FaultDiskFull}}
 	}
-	t.taken = append(t.taken, v.Path)
+	if complete { // otherwise the files also go into a restore point
+		t.taken = append(t.taken, v.Path)
+	}
 	return store(v, changes, t.opener(ctx, t.old.ID))
 }
 

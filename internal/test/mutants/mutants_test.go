@@ -23,6 +23,11 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "copies share a writable volume without consent",
+		file: "reconcile/compose/copies.go", check: `case writablePath(r) != "" &&`, without: "case false &&",
+		pkg: "cmd/mesh/", test: "TestScaleRefusesCopiesThatCannotRun",
+	},
+	{
 		name: "a restore changes a database's collation",
 		file: appdata + "database.go", check: "dumpedICULocale(script)", without: `""`,
 		pkg: appdata, test: "TestRestoreCoversExtraDatabasesAndKeepsEachCollation",

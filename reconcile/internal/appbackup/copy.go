@@ -13,6 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/copies"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -61,11 +62,11 @@ func locateCopy(in api.TunnelCopyIn, manifest schema.Manifest, data []api.Backup
 	var all, inData []command.TunnelGrant
 	var names, places []string
 	for _, r := range manifest.Resources {
-		if r.Type != schema.TypeContainer || r.ID != cmp.Or(in.Resource, r.ID) {
+		if r.Type != schema.TypeContainer || r.ID != cmp.Or(copies.Original(in.Resource), r.ID) {
 			continue
 		}
 		mounts := mountsOf(r, data)
-		grant := command.TunnelGrant{Resource: in.Module + "/" + r.ID, Copy: mounts.locate(in)}
+		grant := command.TunnelGrant{Resource: in.Module + "/" + cmp.Or(strings.TrimSuffix(in.Resource, ".1"), r.ID), Copy: mounts.locate(in)}
 		if all, names = append(all, grant), append(names, grant.Resource); grant.Copy.Within != "" {
 			inData = append(inData, grant)
 		}

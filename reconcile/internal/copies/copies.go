@@ -1,7 +1,7 @@
 // Package copies defines how a container runs several times on one node.
 //
 // The controller declares each copy as an ordinary container, so reports, logs, health checks and rollbacks need no new field. The
-// first copy is the container itself, which scaling therefore never restarts. The others have [schema.LabelCopyOf], and are of two kinds:
+// first copy is the container itself, which scaling therefore leaves running. The others have [schema.LabelCopyOf], and are of two kinds:
 //
 //   - Added copies come from mesh scale. They are named web.2, web.3 and so on, which no module.json can declare. They use the
 //     volumes of the first copy, including those of its image and its kept paths.
@@ -10,6 +10,7 @@
 package copies
 
 import (
+	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -20,7 +21,8 @@ import (
 )
 
 const (
-	// LabelShares is set on an added copy if an operator has allowed it to share writable volumes.
+	// LabelShares is set on an added copy if an operator has allowed it to share writable volumes. It is also set on a first copy with
+	// kept paths, which is thus recreated with all of them mounted.
 	LabelShares = "mesh.shares-volumes"
 	// Max is the highest count.
 	Max = 100
@@ -96,6 +98,18 @@ func Resize(resources []schema.Resource, counts map[string]int) []schema.Resourc
 		resized[i].After = slices.DeleteFunc(slices.Clone(r.After), func(id string) bool { return removed[id] })
 	}
 	return resized
+}
+
+// ImageVolumes returns the paths of the volumes that a container gets from its image. images is keyed by artifact.
+func ImageVolumes(r schema.Resource, images map[string]schema.ImageFacts) []string {
+	repository, _, _ := strings.Cut(r.Image, "@")
+	return slices.DeleteFunc(slices.Clone(images[path.Base(repository)].Volumes), r.HasMountAt)
+}
+
+// DescribeSharing explains why the copies of the container id need consent to use the volume at target.
+func DescribeSharing(id string, count int, target string) (message, remedy string) {
+	return fmt.Sprintf("%d copies of %s would share the writable volume at %s, which can corrupt a database", count, id, target),
+		fmt.Sprintf("if several processes may write there: mesh scale %s %s=%d --share-volumes", schema.ModuleOf(id), path.Base(id), count)
 }
 
 func newCopy(first schema.Resource, number int) schema.Resource {

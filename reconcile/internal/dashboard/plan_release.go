@@ -172,7 +172,7 @@ func (r *request) planRelease(m moduleHeader, in api.ReleaseIn, verb string) (*p
 // explainUnplaced warns of replicas that fit on no node, and blocks the plan if none fits.
 func (p *plan) explainUnplaced(preview api.ReleasePlan) {
 	waiting := preview.UnplacedReplicas()
-	if len(waiting) == 0 {
+	if len(waiting) == 0 || len(preview.Blocked) > 0 {
 		return
 	}
 	message := fmt.Sprintf("no node for %d of %s: %s", len(waiting), count(len(preview.Placed.Reservations), "replica"), waiting[0].Reason)

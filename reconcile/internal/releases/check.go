@@ -51,7 +51,11 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 	if err != nil {
 		return nil, err
 	}
-	blocked := p.checkMembers()
+	blocked, err := p.checkImageVolumes(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	blocked = append(blocked, p.checkMembers()...)
 	for _, node := range sortedKeys(p.Targets) {
 		for _, c := range conflicts.On(node) {
 			blocked = append(blocked, api.Blocked{Module: p.Module, Reason: nodeNotReady, Message: c.String(), Remedy: c.Remedy()})

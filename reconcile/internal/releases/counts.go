@@ -82,22 +82,21 @@ func (r *release) restoreCounts(ctx context.Context, ext *extension.Context, tx 
 	return capacity.RestoreCounts(ctx, ext, tx, r.Module, replaced)
 }
 
-// redraftIfCountsChange discards the draft of a release that waits for a change of counts, which it would otherwise undo.
-func (r *release) redraftIfCountsChange(ctx context.Context, q extension.Queryer) error {
-	ahead, err := releasesAhead(ctx, q, r)
-	if err != nil {
-		return err
-	}
-	for _, status := range ahead {
-		earlier, err := load(ctx, q, status.ID)
+// changesCounts reports whether one of the releases changes numbers of copies. A draft that waits for it would undo that.
+func changesCounts(ctx context.Context, q extension.Queryer, unfinished []api.Release) (bool, error) {
+	for _, status := range unfinished {
+		if status.Kind != api.ReleaseScale {
+			continue
+		}
+		r, err := load(ctx, q, status.ID)
 		if err != nil {
-			return err
+			return false, err
 		}
-		if earlier.Counts != nil {
-			r.Targets, r.Requested = nil, r.Manifest
+		if r.Counts != nil {
+			return true, nil
 		}
 	}
-	return nil
+	return false, nil
 }
 
 // deployedResources returns the resources of the manifest that most replicas run.

@@ -153,7 +153,11 @@ func prepareToWait(ctx context.Context, q extension.Queryer, r *release, namesTa
 	case hold != nil:
 		r.Targets, r.Requested = nil, r.Manifest // the nodes and the database are not known yet
 	default:
-		return r.redraftIfCountsChange(ctx, q)
+		scaling, err := changesCounts(ctx, q, ahead)
+		if scaling {
+			r.Targets, r.Requested = nil, r.Manifest // the counts are not known yet
+		}
+		return err
 	}
 	return nil
 }
@@ -197,12 +201,8 @@ func (s *service) draftRequest(
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
 		return d, err
 	}
-	if in.Place != nil {
-		placed, err := c.Placer.Update(ctx, c, *in.Place)
-		if err != nil {
-			return d, err
-		}
-		d.placed = &placed
+	if d.placed, d.blocked, err = placeReplicas(ctx, c, in); err != nil {
+		return d, err
 	}
 	if in.Stopped != nil {
 		if err := inventory.SetStopped(ctx, c.Context, c.Tx, in.Module, *in.Stopped); err != nil {
@@ -224,8 +224,12 @@ func (s *service) draftRequest(
 	if d.planner, err = newPlanner(ctx, c.Tx, r); err != nil {
 		return d, err
 	}
-	if d.blocked, err = d.planModule(ctx, c.Tx); err != nil || len(r.Targets) > 0 {
+	blocked, err := d.planModule(ctx, c.Tx)
+	if err != nil {
 		return d, err
+	}
+	if d.blocked = append(d.blocked, blocked...); len(r.Targets) > 0 {
+		return d, nil
 	}
 	return d, requireBuilt(ctx, c.Tx, in.Module)
 }

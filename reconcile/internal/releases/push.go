@@ -26,6 +26,13 @@ func (s *service) startPush(ctx context.Context, tx pgx.Tx, push delivery.Push) 
 	if err != nil {
 		return "", err
 	}
+	scaling, err := changesCounts(ctx, tx, ahead)
+	if err != nil {
+		return "", err
+	}
+	if scaling {
+		return "", &api.Error{Code: api.CodeConflict, Message: "a module that the push would change is being scaled", Remedy: "push again when that has ended; mesh status shows it"}
+	}
 	if len(ahead) == 0 {
 		p, err := newPlannerFrom(ctx, tx, r, push.Last)
 		if err != nil {

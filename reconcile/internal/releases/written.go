@@ -188,6 +188,10 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 }
 
 func (r *runner) stopForData(ctx context.Context, found []api.WrittenPath) error {
+	if cause := r.describeUncollected(found); cause != "" {
+		r.skipRemaining(cause)
+		return nil
+	}
 	known, err := inventory.ReadPaths(ctx, r.tx, r.Module)
 	if err != nil {
 		return err

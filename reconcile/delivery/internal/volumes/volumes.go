@@ -114,7 +114,7 @@ func (v Version) mounts(existing []schema.Volume, earlier []Mount) (all []Mount)
 			facts.Volumes = inferImageVolumes(r.ID, digest, existing, earlier)
 		}
 		for _, target := range facts.Volumes {
-			if r.Type == schema.TypeContainer && !covers(r, target) {
+			if r.Type == schema.TypeContainer && !r.HasMountAt(target) {
 				all = append(all, Mount{r.ID, r.ID + ":" + target, target, digest, true})
 			}
 		}
@@ -141,11 +141,4 @@ func inferImageVolumes(container, image string, existing []schema.Volume, earlie
 		}
 	}
 	return paths
-}
-
-// covers reports whether a container has its own mount, file or tmpfs at a path.
-func covers(r schema.Resource, target string) bool {
-	return slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return path.Clean(m.Target) == target }) ||
-		slices.ContainsFunc(r.Files, func(f schema.ContainerFile) bool { return path.Clean(f.Target) == target }) ||
-		slices.ContainsFunc(r.Tmpfs, func(entry string) bool { return path.Clean(strings.Split(entry, ":")[0]) == target })
 }
