@@ -153,7 +153,7 @@ func TestLongPythonBundleInstallsCommittedWheelsWithoutBuildKit(t *testing.T) {
 	t.Parallel()
 	data := createGreetingWheel(t, "hello")
 	hash := fmt.Sprintf("%x", sha256.Sum256([]byte(data)))
-	p := projectFiles{"wheels/" + greetingWheel: data, "__main__.py": "import greeting\ngreeting.greet()\n"}
+	p := projectFiles{"wheels/" + greetingWheel: data, "__main__.py": "import greeting, os\nassert os.stat(__file__).st_mtime > 0\ngreeting.greet()\n"}
 	r := newBundleRig(t).withToolchainImage(compile.Python)
 	r.BuildKit = ""
 

@@ -95,7 +95,7 @@ func (c *Client) inspect(ctx context.Context, in api.InspectIn) (api.Inspection,
 // inspectLocally reads a project with the operator's own access.
 func (c *Client) inspectLocally(ctx context.Context, in api.InspectIn) (out api.Inspection, _ error) {
 	request := inspection.Request{
-		LaunchOptions: in.Options, Repository: in.Repository, Ref: in.Ref, Credential: in.Credential, Image: in.Image, BuildLimits: true,
+		LaunchOptions: in.Options, Repository: in.Repository, Ref: in.Ref, Credential: in.Credential, Image: inspection.TaggedImage(in.Image), BuildLimits: true,
 	}
 	watched, err := findWatched(ctx, c.API, in.Repository)
 	if err != nil {
