@@ -9,8 +9,8 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
-	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -123,14 +123,15 @@ func (s *server) Enable(ctx context.Context, g grants.Grant) error {
 		return err
 	}
 	statements := []string{"CREATE USER IF NOT EXISTS " + identified, "ALTER USER " + identified + " ACCOUNT UNLOCK"}
-	var allowed []string
 	for _, database := range append(extras, g.Database) {
-		statements, allowed = append(statements, grantAll(database, account)), append(allowed, privilegePattern(database))
+		statements = append(statements, grantAll(database, account))
 	}
 	// A mesh that was restored from a backup can issue a user's name again, for another database.
 	granted, err := s.query(ctx, append(statements, "SELECT Db FROM mysql.db WHERE Host = '%' AND User = "+quoteLiteral(g.User))...)
 	for _, pattern := range granted {
-		if !slices.Contains(allowed, pattern) {
+		// A restore may be recreating an extra database, so the list above can lack it.
+		isExtra := strings.HasPrefix(pattern, privilegePattern(grants.ExtraName(g.Database, "")))
+		if pattern != privilegePattern(g.Database) && !isExtra {
 			err = errors.Join(err, s.exec(ctx, "REVOKE ALL ON "+quoteName(pattern)+".* FROM "+account))
 		}
 	}
