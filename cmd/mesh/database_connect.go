@@ -25,6 +25,10 @@ import (
 
 func addDatabaseFlags(command *cobra.Command, ref *api.DatabaseRef) {
 	command.Flags().StringVar(&ref.Provision, "provision", "", "postgresql, mysql or redis (default: the first of these that the module has)")
+	addExtraFlag(command, ref)
+}
+
+func addExtraFlag(command *cobra.Command, ref *api.DatabaseRef) {
 	command.Flags().StringVar(&ref.Extra, "database", "", "an extra database, by its name in module.json, such as queue (default: the main one)")
 }
 

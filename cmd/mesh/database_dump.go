@@ -163,6 +163,7 @@ func (a *app) databaseImportCommand() *cobra.Command {
 	}
 	flags := command.Flags()
 	flags.StringVar(&in.Provision, "provision", "", "postgresql, mysql or redis (default: that of the dump, or the first of these that the module has)")
+	addExtraFlag(command, &in.DatabaseRef)
 	flags.BoolVar(&in.NoBackup, "no-backup", false, "write no restore point, so the import cannot be undone")
 	flags.BoolVar(&in.DryRun, "dry-run", false, "upload and check the dump, print the steps, and change nothing")
 	return command
@@ -185,6 +186,9 @@ func (a *app) importDatabase(ctx context.Context, client *apiclient.Client, in a
 		return err
 	}
 	title := "import " + dump.name + " into " + in.Module
+	if in.Extra != "" {
+		title += "'s database " + in.Extra
+	}
 	if cannotAsk := !a.yes && !a.isInteractive(); cannotAsk && !in.DryRun {
 		return a.confirm(ctx, title+"?") // fails, before a long upload
 	}
