@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -67,6 +68,16 @@ func TestLongExtraDatabasesFromLaunchToRemoval(t *testing.T) {
 		}
 		l.mustRun("mesh", "launch", dir, "-y")
 	}
+	second := l.joinNodeWithEngine("e8")
+	t.Cleanup(func() {
+		cleanup := exec.Command("sh", "-c", `for m in clients clients-copy; do mesh rm $m --delete-data --confirm $m; done
+			mesh backup target --remove -y; mesh node forget e8 -y && mesh push --behind -y`)
+		cleanup.Env = commandEnvironment()
+		if out, err := cleanup.CombinedOutput(); err != nil {
+			t.Errorf("clean up: %v: %s", err, out)
+		}
+	})
+	l.mustRun("mesh", "node", "cordon", "e8")
 	launch(app)
 	app.wantMatch(app.variable("REDIS_URL"), `:6479$`)
 	app.wantMatch(app.redis("CONFIG", "GET", "notify-keyspace-events"), `gxE$`)
@@ -112,7 +123,7 @@ func TestLongExtraDatabasesFromLaunchToRemoval(t *testing.T) {
 	l.mustRun("mesh", "deploy", app.name, "-y")
 	app.wantJob("a rotation", "latest")
 
-	second := l.joinNodeWithEngine("e8")
+	l.mustRun("mesh", "node", "uncordon", "e8")
 	l.mustRun("mesh", "move", app.name, "--provider", "mesh-mysql@e8", "-y")
 	app.wantMatch(app.variable("MYSQL_URL"), `@127\.0\.0\.2:`)
 	app.wantJob("a move", "latest")
@@ -120,7 +131,4 @@ func TestLongExtraDatabasesFromLaunchToRemoval(t *testing.T) {
 	for _, root := range []string{nodePath("/"), second} {
 		app.wantMatch(l.mustRun("find", root+"/var/lib/mesh/mesh-mysql/data", "-name", "clients*"), `^$`)
 	}
-	l.mustRun("mesh", "backup", "target", "--remove", "-y")
-	l.mustRun("mesh", "node", "forget", "e8", "-y")
-	l.mustRun("mesh", "push", "--behind", "-y")
 }

@@ -78,8 +78,12 @@ func TestProvisionerManagesExtraDatabasesWithTheMainOne(t *testing.T) {
 	third := newLogin("rails", "n1", 3)
 	p.grantAndRun(third, assertSQL("NOT EXISTS (SELECT FROM pg_database WHERE datname = 'rails__cache')"))
 	p.request(second.file, second.Grant, "rails__cache has disappeared")
+	rotated := newLogin("rails", "n1", 4).wishing(second.Wishes)
+	p.request(rotated.file, rotated.Grant, "rails__cache has disappeared")
+	rotated.Create = schema.CreateAlways
+	p.grantAndRun(rotated, assertSQL("EXISTS (SELECT FROM pg_database WHERE datname = 'rails__cache')"))
 
-	p.dropWithLogins(first, second, third)
+	p.dropWithLogins(first, second, third, rotated)
 	p.check(p.run(stranger, assertSQL("NOT EXISTS (SELECT FROM pg_database WHERE starts_with(datname, 'rails_')) AND to_regrole('rails') IS NULL")))
 }
 
@@ -120,10 +124,13 @@ func (p *provider) checkExtraDatabases(stranger login) {
 	p.tool("", "swap", "rails__shadow", "r4")
 	p.want(second.in("shadow"), "SHOW TABLES; SELECT @@collation_database", "imported utf8mb4_bin")
 	p.tool("", "create-extra", "rails", "rails__queue")
-	p.await(second.in("queue"), "SELECT 'connected'", "connected")
+	p.want(second.in("queue"), "SELECT 'connected'", "connected")
 	if got := p.tool("", "extras", "rails"); got != "rails__queue\nrails__shadow\n" {
 		p.t.Errorf("extras = %q, want queue and shadow", got)
 	}
+	p.tool("", "drop-extra", "rails", "rails__queue")
+	p.tool("", "drop-extra", "rails", "rails__shadow")
+	p.want(second, "SHOW DATABASES", "information_schema rails rails__shadow")
 	p.dropWithLogins(first, second)
 	if got := strings.TrimSpace(p.tool("", "extras", "rails")); got != "" {
 		p.t.Errorf("extras after the drop = %q, want none", got)

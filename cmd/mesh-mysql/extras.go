@@ -27,3 +27,14 @@ func (t tool) CreateExtra(ctx context.Context, main, name string) error {
 	}
 	return t.exec(ctx, statements...)
 }
+
+func (t tool) DropExtra(ctx context.Context, name string) error {
+	tables, err := t.names(ctx, "TABLE_NAME", "information_schema.TABLES WHERE "+equals("TABLE_SCHEMA", name))
+	if err != nil {
+		return err
+	}
+	if len(tables) > 0 {
+		return nil
+	}
+	return t.exec(ctx, "DROP DATABASE IF EXISTS "+quoteName(name), "DROP USER IF EXISTS "+loaderAccount(name))
+}

@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 
 	"github.com/mesh-control/mesh/internal/provider"
@@ -28,7 +27,7 @@ type server struct {
 	port, maxConnections, bufferPool int
 	loginConnections                 int
 	log                              *slog.Logger
-	timeZones                        sync.Once
+	timeZonesDone                    bool // they are loaded, or the image has none
 }
 
 func newServer(data string, flags *flag.FlagSet, log *slog.Logger) provider.Server {
@@ -90,11 +89,13 @@ func (s *server) Databases(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", grants.ErrUnreachable, err)
 	}
-	s.timeZones.Do(func() {
-		if err := s.loadTimeZones(ctx); err != nil {
+	if !s.timeZonesDone {
+		err := s.loadTimeZones(ctx)
+		s.timeZonesDone = err == nil || errors.Is(err, exec.ErrNotFound)
+		if err != nil {
 			s.log.Error("named time zones may not work", "error", err)
 		}
-	})
+	}
 	return names, nil
 }
 

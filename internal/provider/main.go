@@ -55,6 +55,8 @@ type ExtrasTool interface {
 	// Extras returns the full names of a database's extra ones.
 	Extras(ctx context.Context, main string) ([]string, error)
 	CreateExtra(ctx context.Context, main, name string) error
+	// DropExtra does nothing if the database has data.
+	DropExtra(ctx context.Context, name string) error
 }
 
 // Restore identifies the replacement of one database's content.
@@ -143,12 +145,15 @@ func runTool(ctx context.Context, tool Tool, args []string) error {
 		}
 		return err
 	}
+	namesExtra := len(args) == 3 && grants.ExtrasOf(args[1], args[2]) != nil
 	switch extras, supported := tool.(ExtrasTool); {
 	case supported && args[0] == databasetool.Extras && len(args) == 2:
 		names, err := extras.Extras(ctx, args[1])
 		fmt.Println(strings.Join(names, "\n"))
 		return err
-	case supported && args[0] == databasetool.CreateExtra && len(args) == 3 && grants.ExtrasOf(args[1], args[2]) != nil:
+	case supported && args[0] == databasetool.DropExtra && namesExtra:
+		return extras.DropExtra(ctx, args[2])
+	case supported && args[0] == databasetool.CreateExtra && namesExtra:
 		return extras.CreateExtra(ctx, args[1], args[2])
 	}
 	keep := ""

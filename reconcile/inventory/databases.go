@@ -73,6 +73,14 @@ func HasNumberedRedisURL(ctx context.Context, q Queryer, module string) (numbere
 	return numbered, nil
 }
 
+// KeepNumberedRedisURL makes [HasNumberedRedisURL] true for a module that is recreated from another mesh's backup.
+func KeepNumberedRedisURL(ctx context.Context, tx pgx.Tx, module string) error {
+	if _, err := tx.Exec(ctx, `INSERT INTO mesh.numbered_redis_urls VALUES ($1) ON CONFLICT DO NOTHING`, module); err != nil {
+		return fmt.Errorf("store the form of the Redis URL of module %s: %w", module, err)
+	}
+	return nil
+}
+
 // abandonDatabases lets the modules whose data is on a node start with empty databases. It skips a module
 // that also has a database elsewhere, because its replicas would switch to that one.
 func abandonDatabases(ctx context.Context, tx pgx.Tx, node string) error {

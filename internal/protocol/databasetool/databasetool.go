@@ -19,12 +19,14 @@
 //
 //   - extras DATABASE: Print the full name of each of its extra databases on a line.
 //   - create-extra DATABASE NAME: Create an empty extra database with that full name, which the logins of DATABASE can use.
+//   - drop-extra DATABASE NAME: Undo that, unless the extra database has data.
 package databasetool
 
 // The commands for extra databases.
 const (
 	Extras      = "extras"
 	CreateExtra = "create-extra"
+	DropExtra   = "drop-extra"
 )
 
 // TryVariable is set to 1 in the container if the tool supports [Try].

@@ -3,12 +3,14 @@ package grants
 import (
 	"crypto/sha256"
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 )
 
-var shortName = regexp.MustCompile(`^[a-z][a-z0-9_]{0,19}$`)
+// ShortName matches the name that an extra database has in module.json.
+var ShortName = regexp.MustCompile(`^[a-z][a-z0-9_]{0,19}$`)
 
 // ExtraName repeats schema.ExtraDatabaseName.
 func ExtraName(main, extra string) string {
@@ -21,7 +23,7 @@ func ExtraName(main, extra string) string {
 // ExtrasOf returns the sorted short names of those databases that are extra databases of main.
 func ExtrasOf(main string, databases ...string) (extras []string) {
 	for _, name := range databases {
-		if extra, found := strings.CutPrefix(name, ExtraName(main, "")); found && shortName.MatchString(extra) {
+		if extra, found := strings.CutPrefix(name, ExtraName(main, "")); found && ShortName.MatchString(extra) {
 			extras = append(extras, extra)
 		}
 	}
@@ -44,9 +46,18 @@ func (g Grant) ExtraDatabases() (names []string) {
 	return names
 }
 
-// CheckMayCreateExtra refuses to create a missing extra database for a grant that has already had it.
+// CheckMayCreateExtra refuses to create a missing extra database that this grant has already had. Unless an operator has asked
+// for an empty one, the same goes for the other grants, such as the one that a rotation replaces.
 func (g Grant) CheckMayCreateExtra(name string) error {
-	if g.File.hasReceipt("") || g.hasLostExtra() {
+	witnesses := []Grant{g}
+	if g.Create != "always" {
+		all, _, _ := Read(filepath.Dir(g.File.path)) // the caller's own reading reports errors
+		witnesses = append(witnesses, all...)
+	}
+	hasHadIt := func(w Grant) bool {
+		return slices.Contains(w.ExtraDatabases(), name) && (w.File.hasReceipt("") || w.hasLostExtra())
+	}
+	if slices.ContainsFunc(witnesses, hasHadIt) {
 		return g.lostExtraError(name)
 	}
 	return nil

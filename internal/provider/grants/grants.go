@@ -137,8 +137,8 @@ func readGrant(path string) (Grant, error) {
 		return g, errors.New("the grant's password must be printable ASCII")
 	case !Identifier.MatchString(g.User) || !Identifier.MatchString(g.Database):
 		return g, fmt.Errorf("user %q and database %q must be valid identifiers of at most 63 characters", g.User, g.Database)
-	case slices.ContainsFunc(g.extras(), func(extra string) bool { return !shortName.MatchString(extra) }):
-		return g, fmt.Errorf("the names of the extra databases %.200q must match %s", g.Wishes["databases"], shortName)
+	case slices.ContainsFunc(g.extras(), func(extra string) bool { return !ShortName.MatchString(extra) }):
+		return g, fmt.Errorf("the names of the extra databases %.200q must match %s", g.Wishes["databases"], ShortName)
 	case !strings.HasPrefix(filepath.Base(path), g.Consumer+"."+g.Node+"."):
 		return g, fmt.Errorf("file name does not match the grant's consumer %s and node %s: expected CONSUMER.NODE[.SERIAL].json", g.Consumer, g.Node)
 	}

@@ -130,6 +130,9 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 			if err := prepareExtras(ctx, tx, s.host(), &part); err != nil {
 				return nil, err
 			}
+			if err := checkSavesExtras(ctx, tx, r.Module, s, part); err != nil {
+				return nil, err
+			}
 		}
 		parts = append(parts, part)
 	}

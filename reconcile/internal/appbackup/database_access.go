@@ -5,11 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/dbdump"
+	"github.com/mesh-control/mesh/internal/provider/grants"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -17,8 +17,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
 )
-
-var extraName = regexp.MustCompile(`^[a-z][a-z0-9_]{0,19}$`)
 
 // FindDatabase returns the grant for a stream to a module's database, and the node that can serve it.
 func FindDatabase(ctx context.Context, q extension.Queryer, ref api.DatabaseRef, operation string) (command.DatabaseGrant, string, error) {
@@ -31,7 +29,7 @@ func FindDatabase(ctx context.Context, q extension.Queryer, ref api.DatabaseRef,
 
 func (p *planner) grantDatabase(ctx context.Context, ref api.DatabaseRef, operation string) (grant command.DatabaseGrant, _ string, err error) {
 	grant = command.DatabaseGrant{Operation: operation, Module: ref.Module, Extra: ref.Extra}
-	if ref.Extra != "" && !extraName.MatchString(ref.Extra) {
+	if ref.Extra != "" && !grants.ShortName.MatchString(ref.Extra) {
 		return grant, "", invalid(`%.70q is not the name of an extra database; use one from "databases" in module.json`, ref.Extra)
 	}
 	if grant.Part.BackupPart, err = p.chooseDatabase(ref); err != nil {

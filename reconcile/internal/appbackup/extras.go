@@ -1,6 +1,7 @@
 package appbackup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +10,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -74,6 +77,39 @@ func prepareExtras(ctx context.Context, q extension.Queryer, node string, part *
 	manifest, _, err := deployedVersion(ctx, q, part.Provider, node)
 	part.ToolHasExtras = schema.AcceptsWish(manifest.Resources, schema.WishDatabases)
 	return err
+}
+
+// checkSavesExtras fails a save that would omit the extra databases of a deployed module, because their provider or its host has been
+// rolled back.
+func checkSavesExtras(ctx context.Context, q extension.Queryer, module string, s step, part command.BackupPart) error {
+	if s.Action != command.BackupSave.Name || part.ToolHasExtras {
+		return nil
+	}
+	supported, err := hasCapability(ctx, q, s.host(), schema.CapabilityExtraDatabases)
+	if supported && part.Tool == "" {
+		return nil
+	}
+	replicas, replicasErr := inventory.AssignmentsTo(ctx, q, module)
+	if err := cmp.Or(err, replicasErr); err != nil {
+		return err
+	}
+	provision, remedy := postgresProvision, compose.UpgradeHost(s.host())
+	if part.Tool != "" {
+		provision = optionalproviders.Provision(part.Provider)
+	}
+	if supported {
+		remedy = "mesh deploy " + part.Provider
+	}
+	for _, replica := range replicas {
+		manifest, _, err := deployedVersion(ctx, q, module, replica.Node)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(manifest.Requires, func(r schema.Requirement) bool { return r.Name == provision && len(r.ExtraDatabases()) > 0 }) {
+			return failure(fmt.Sprintf("%s on %s, or its host, is too old to save extra databases; upgrade it: %s", part.Provider, s.host(), remedy))
+		}
+	}
+	return nil
 }
 
 // checkNoExtraVanished fails a backup that lacks an extra database of the previous one.

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestIndexListsTheSnapshotOfEachExtraDatabase(t *testing.T) {
@@ -42,5 +44,15 @@ func TestExtraDatabaseIsNeverOmittedSilently(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(plan.Steps), want) {
 			t.Errorf("steps of an import = %v, want %q", plan.Steps, want)
 		}
+	}
+
+	m.record(application("shop", "2", func(next *schema.Manifest) {
+		next.Requires = append(next.Requires, schema.Requirement{Name: "mysql", Optional: true, Databases: &[]string{"queue"}})
+	}))
+	m.release(api.ReleaseIn{Module: "shop"})
+	rolledBack := command.BackupPart{BackupPart: api.BackupPart{Provider: "mesh-mysql"}, Tool: "/mesh-mysql"}
+	err := checkSavesExtras(t.Context(), m.Store, "shop", step{Action: command.BackupSave.Name, Node: "n2"}, rolledBack)
+	if !strings.Contains(fmt.Sprint(err), "too old to save extra databases") {
+		t.Errorf("save with an older provider: err = %v, want a refusal", err)
 	}
 }

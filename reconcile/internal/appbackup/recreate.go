@@ -161,6 +161,11 @@ func (s *service) recreateRecords(ctx context.Context, c *extension.Context, tx 
 	if err := inventory.RestoreGrants(ctx, tx, record.Module, record.Grants); err != nil {
 		return nil, err
 	}
+	if record.NumberedRedisURL {
+		if err := inventory.KeepNumberedRedisURL(ctx, tx, record.Module); err != nil {
+			return nil, err
+		}
+	}
 	for _, rule := range record.PathRules {
 		if err := inventory.SetPathRule(ctx, c, tx, record.Module, rule); err != nil {
 			return nil, err

@@ -174,6 +174,9 @@ func (s *service) addRemovalRecords(ctx context.Context, tx pgx.Tx, record *modu
 	record.Domains, record.Grants, record.Shares = p.mesh.Domains[module], p.mesh.Granted[module], p.mesh.Shares[module]
 	record.PathRules, record.Counts = p.mesh.PathRules[module], p.mesh.Counts[module]
 	record.Data = slices.DeleteFunc(p.deployedData(module), func(part api.BackupPart) bool { return isFile(part) && !p.hasVolume(module, part.Node, part) })
+	if record.NumberedRedisURL, err = inventory.HasNumberedRedisURL(ctx, tx, module); err != nil {
+		return err
+	}
 	placements, err := s.Placements(ctx, tx)
 	if err != nil {
 		return err

@@ -38,6 +38,8 @@ type Record struct {
 
 	Counts      api.ContainerCounts `json:"counts,omitzero"`
 	Environment *Environment        `json:"environment,omitempty"`
+	// NumberedRedisURL is set if its Redis URL ends in /0.
+	NumberedRedisURL bool `json:"numberedRedisURL,omitzero"`
 }
 
 // Environment is the named environment that a module belongs to.

@@ -2,8 +2,11 @@ package appdata
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -14,7 +17,7 @@ import (
 )
 
 const (
-	listOwnedSQL   = `SELECT datname FROM pg_database WHERE datallowconn AND datdba = (SELECT datdba FROM pg_database WHERE datname = :'live');`
+	listOwnedSQL   = `SELECT datname FROM pg_database WHERE datallowconn AND pg_get_userbyid(datdba) = :'live';`
 	createExtraSQL = readStateSQL + `
 CREATE DATABASE :"extra" OWNER :"owner" TEMPLATE template0;
 REVOKE ALL ON DATABASE :"extra" FROM PUBLIC;`
@@ -75,6 +78,9 @@ func (g groupCopier) save(ctx context.Context) (api.BackupPart, error) {
 	if err != nil {
 		return saved, err
 	}
+	if saved.Snapshot == "" && len(names) > 0 {
+		return saved, fmt.Errorf("it has disappeared, so its extra databases cannot be saved; restore it, or run mesh database use %s --empty and deploy", g.Module)
+	}
 	for _, name := range names {
 		part, err := g.copierFor(extraPart(g.main, api.ExtraDatabase{Name: name}), g.id).save(ctx)
 		if err != nil {
@@ -121,6 +127,9 @@ func (g groupCopier) stage(ctx context.Context) error {
 			if err := g.createExtra(ctx, part.Name); err != nil {
 				return err
 			}
+			if err := errors.Join(os.MkdirAll(g.StagingDir, 0o700), os.WriteFile(g.createdMarker(part.Name), nil, 0o600)); err != nil {
+				return err
+			}
 		}
 		return c.stage(ctx)
 	})
@@ -141,20 +150,58 @@ func (g groupCopier) swap(ctx context.Context) error {
 	return g.forEach(func(_ command.BackupPart, c copier) error { return c.swap(ctx) })
 }
 
+// forAll is like forEach, but continues after an error.
+func (g groupCopier) forAll(do func(part command.BackupPart, c copier) error) (failures error) {
+	_ = g.forEach(func(part command.BackupPart, c copier) error {
+		err := do(part, c)
+		if err != nil && part.Name != g.main.Name {
+			err = fmt.Errorf("%s: %w", part, err)
+		}
+		failures = errors.Join(failures, err)
+		return nil
+	})
+	return failures
+}
+
 func (g groupCopier) commit(ctx context.Context) error {
-	return g.forEach(func(_ command.BackupPart, c copier) error { return c.commit(ctx) })
+	return g.forAll(func(part command.BackupPart, c copier) error {
+		return errors.Join(os.RemoveAll(g.createdMarker(part.Name)), c.commit(ctx))
+	})
 }
 
 func (g groupCopier) revert(ctx context.Context) (string, error) {
 	var all []string
-	err := g.forEach(func(_ command.BackupPart, c copier) error {
+	err := g.forAll(func(part command.BackupPart, c copier) error {
 		kept, err := c.revert(ctx)
 		if kept != "" {
 			all = append(all, kept)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		if os.Remove(g.createdMarker(part.Name)) == nil {
+			return g.dropIfEmpty(ctx, part.Name)
+		}
+		return nil
 	})
 	return strings.Join(all, ", "), err
+}
+
+// createdMarker names a file that exists if this restore has created an extra database. A revert must not leave that in place of
+// one that was lost.
+func (g groupCopier) createdMarker(name string) string {
+	return filepath.Join(g.StagingDir, "created-"+g.id+"-"+filepath.Base(name))
+}
+
+func (g groupCopier) dropIfEmpty(ctx context.Context, name string) error {
+	if g.main.Tool != "" {
+		return g.server().exec(ctx, nil, io.Discard, g.main.Tool, databasetool.DropExtra, g.main.Name, name)
+	}
+	tables, err := g.server().psql(ctx, name, `SELECT count(*) FROM pg_stat_user_tables;`)
+	if tables == "0" {
+		_, err = g.server().psql(ctx, "postgres", `DROP DATABASE :"extra" WITH (FORCE);`, "extra="+name)
+	}
+	return err
 }
 
 // tryDatabases tries the dump of a main database, and those of its extra ones.

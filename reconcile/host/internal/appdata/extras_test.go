@@ -33,8 +33,8 @@ func TestRestoreCoversExtraDatabasesAndKeepsEachCollation(t *testing.T) {
 		t.Errorf("main = %q, queue = %q; want Zoe, and the saved job with apple", main, queue)
 	}
 	n.do(command.RestoreRevert)
-	if got := n.sql("rails__queue", "SELECT to_regclass('jobs')"); got != "" {
-		t.Errorf("table after the revert = %q, want none", got)
+	if got := n.sql("postgres", "SELECT datname FROM pg_database WHERE datname = 'rails__queue'"); got != "" {
+		t.Errorf("the revert left the empty database %q, want none", got)
 	}
 
 	n.in.Point, n.in.Parts[0].Extras = "", nil
@@ -45,7 +45,7 @@ func TestRestoreCoversExtraDatabasesAndKeepsEachCollation(t *testing.T) {
 		t.Errorf("first word after an import = %q, want apple", got)
 	}
 
-	for extra, want := range map[string]string{"": "--database: cache, queue", "queu": "it has cache, queue"} {
+	for extra, want := range map[string]string{"": "--database: cache", "queue": "it has cache"} {
 		var notes strings.Builder
 		grant := command.DatabaseGrant{Operation: command.DatabaseExport, Part: n.in.Parts[0], Extra: extra}
 		err := n.runner.ServeDatabase(t.Context(), grant, stream.Stdio{Stdout: io.Discard, Stderr: &notes})
@@ -53,4 +53,8 @@ func TestRestoreCoversExtraDatabasesAndKeepsEachCollation(t *testing.T) {
 			t.Errorf("export of %q printed %q, want %q", extra, got, want)
 		}
 	}
+
+	n.sql("postgres", "DROP DATABASE rails")
+	n.in.Point, n.in.Upload = "last", ""
+	n.assertFails(command.BackupSave, "its extra databases cannot be saved")
 }
