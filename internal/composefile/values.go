@@ -7,11 +7,11 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/mesh-control/mesh/internal/shellword"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -67,5 +67,5 @@ func shellQuote(word string) string {
 	if plainWord.MatchString(word) {
 		return word
 	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return shellword.Quote(word)
 }

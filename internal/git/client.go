@@ -16,6 +16,7 @@ import (
 	githttp "github.com/go-git/go-git/v5/plumbing/transport/http"
 
 	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/shellword"
 )
 
 // Azure DevOps refuses a client that does not request multi_ack. By default go-git hides that capability, because it
@@ -168,7 +169,7 @@ type session interface {
 
 func (c *Client) openSession(ctx context.Context, u giturl.URL, credential *Credential) (session, error) {
 	if u.Scheme == giturl.SSH {
-		return c.dialSSH(ctx, u, credential, "git-upload-pack "+shellQuote(u.Path))
+		return c.dialSSH(ctx, u, credential, "git-upload-pack "+shellword.Quote(u.Path))
 	}
 	endpoint, err := transport.NewEndpoint(u.String())
 	if err != nil {

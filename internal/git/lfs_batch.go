@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/shellword"
 )
 
 // This file implements the download half of the Git LFS batch API.
@@ -135,7 +136,7 @@ var plainShellWord = regexp.MustCompile(`^[\w./][\w./-]*$`)
 func (c *Client) authenticateLFSOverSSH(ctx context.Context, source LFSSource) (endpoint lfsLink, _ error) {
 	path := source.URL.Path
 	if !plainShellWord.MatchString(path) { // git-lfs never quotes the path, so a server may not expect quotes
-		path = shellQuote(path)
+		path = shellword.Quote(path)
 	}
 	session, err := c.dialSSH(ctx, source.URL, source.Credential, "git-lfs-authenticate "+path+" download")
 	if err != nil {

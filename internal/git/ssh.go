@@ -81,9 +81,6 @@ func startSSHCommand(raw net.Conn, address string, config *ssh.ClientConfig, com
 	return s, raw.SetDeadline(time.Time{})
 }
 
-// shellQuote quotes path as a single argument for the server's shell.
-func shellQuote(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
-
 // AdvertisedReferencesContext implements [session].
 func (s *sshSession) AdvertisedReferencesContext(context.Context) (*packp.AdvRefs, error) {
 	refs := packp.NewAdvRefs()

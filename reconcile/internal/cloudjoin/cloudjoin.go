@@ -17,6 +17,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/shellword"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -64,7 +65,7 @@ func UserData(in Invitation) (string, error) {
 		{"sha256", strings.TrimPrefix(in.Digest, "sha256:")},
 		{"seconds", strconv.Itoa(int(in.Validity.Seconds()))},
 	} {
-		fmt.Fprintf(&settings, "%s='%s'\n", setting[0], strings.ReplaceAll(setting[1], "'", `'\''`))
+		fmt.Fprintf(&settings, "%s=%s\n", setting[0], shellword.Quote(setting[1]))
 	}
 	config := cloudConfig{MergeHow: "list(append)+dict(no_replace,recurse_list)+str()", Commands: [][]string{{"sh", directory + "/join.sh"}}}
 	for _, f := range [][2]string{

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/mesh-control/mesh/internal/shellword"
 )
 
 // sshFailed is the exit code with which ssh reports its own errors.
@@ -127,7 +129,7 @@ func (h *Host) Close() {
 func (h *Host) Run(ctx context.Context, stdin io.Reader, stdout, stderr io.Writer, script string, args ...string) error {
 	words := append([]string{"PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin; " + script, "sh"}, args...)
 	for i, word := range words {
-		words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		words[i] = shellword.Quote(word)
 	}
 	cmd := h.command(ctx, nil, h.sudo+"sh -ec "+strings.Join(words, " "))
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(h.password), stdout, stderr
