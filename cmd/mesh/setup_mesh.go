@@ -250,7 +250,14 @@ func (a *app) sshFallback(file apiclient.ContextFile) func(context.Context) (str
 	}
 	tunnel := &remote.Forwarder{Port: file.ControllerPort, Connect: func(ctx context.Context) (*remote.Host, error) {
 		fmt.Fprintf(a.stderr, "note: no controller responds at %s; connecting through ssh %s\n", file.URL, file.SSH)
-		return remote.New(ctx, file.SSH)
+		host, err := remote.New(ctx, file.SSH)
+		if err != nil {
+			return nil, err
+		}
+		if !a.isInteractive() { // ssh would prompt on /dev/tty, and a script would wait forever
+			host.DisablePrompts()
+		}
+		return host, nil
 	}}
 	return tunnel.Address
 }

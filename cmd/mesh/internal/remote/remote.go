@@ -74,6 +74,9 @@ func New(ctx context.Context, destination string) (*Host, error) {
 	return h, nil
 }
 
+// DisablePrompts makes ssh fail instead of asking for a password, a passphrase or trust in an unknown host key.
+func (h *Host) DisablePrompts() { h.options = append(h.options, "-oBatchMode=yes") }
+
 func (h *Host) command(ctx context.Context, options []string, remoteCommand ...string) *exec.Cmd {
 	sharing := []string{"-oControlPath=none"} // a forwarding would outlive the command in the user's own shared connection
 	if h.controlDir != "" {
