@@ -172,7 +172,7 @@ func (s *serverSetup) openIngress(ctx context.Context, store contexts.Store, fil
 	if i := slices.IndexFunc(list.Assignments, func(a api.Assignment) bool { return a.Module == schema.IngressModule && a.Node == node.Name }); i >= 0 {
 		settings = list.Assignments[i].Settings
 	}
-	port := cmp.Or(settings["https-port"], "443")
+	httpPort, port := cmp.Or(settings["http-port"], "80"), cmp.Or(settings["https-port"], "443")
 	file.URL = "https://" + net.JoinHostPort(cmp.Or(s.server.Host.Address, node.PublicAddress, node.Address), port)
 	if err := store.Save(s.name, file); err != nil {
 		return err
@@ -181,15 +181,38 @@ func (s *serverSetup) openIngress(ctx context.Context, store contexts.Store, fil
 	if err := s.ensureIngress(ctx, node, settings[passControllerSetting] == "true"); err != nil {
 		return err
 	}
+	if err := s.offerToOpenPorts(ctx, httpPort, port); err != nil {
+		return err
+	}
 	direct := apiclient.New(file).WithProxy(s.getenv)
 	defer direct.Close()
 	direct.Patience = ingressStartTimeout
 	_, err = api.SystemVersion.Do(ctx, direct, api.None{})
 	if result.Reachable = err == nil; !result.Reachable {
 		fmt.Fprintf(s.stderr, "warning: %v\nCommands will use SSH, but visitors need the ports too. "+
-			"Open them at your provider, and on the server, as with: ufw allow %s,%s/tcp\n", err, cmp.Or(settings["http-port"], "80"), port)
+			"Open them at your provider, and on the server, as with: ufw allow %s,%s/tcp\n", err, httpPort, port)
 	}
 	return nil
+}
+
+// offerToOpenPorts does not take -y as consent, because the server may be private on purpose.
+func (s *serverSetup) offerToOpenPorts(ctx context.Context, ports ...string) error {
+	closed, err := s.server.PortsClosedByUFW(ctx, ports...)
+	if err != nil {
+		return err
+	}
+	if len(closed) == 0 {
+		return nil
+	}
+	fmt.Fprintf(s.stderr, "the server's ufw has no rule for %s/tcp, which visitors and Let's Encrypt need\n", strings.Join(closed, ","))
+	answer, err := s.ask(ctx, "allow connections from any address? [y/N]")
+	if err != nil {
+		return err
+	}
+	if !isYes(answer) {
+		return nil
+	}
+	return s.server.AllowInUFW(ctx, closed)
 }
 
 // ensureIngress deploys the ingress with the setting, unless the node already runs it so. It asks before it replaces one that serves.

@@ -37,8 +37,8 @@ func (p publicServers) testInterruptedSetup(*testing.T) {
 while ! grep -q '`+stop[1]+`' /srv/log && kill -0 $!; do sleep 0.1; done
 cat /srv/log; kill -`+stop[0]+` $!; if wait $!; then exit 1; fi`, stop[1])
 	}
-	p.server.shell("mkdir -p /srv/backups")
-	p.user(inTerminal(p.setupCommand(), "y", "/srv/backups"),
+	p.server.shell("mkdir -p /srv/backups; ufw delete allow 80,443/tcp")
+	p.user(inTerminal(p.setupCommand(), "y", "y", "/srv/backups"), "no rule for 80,443/tcp",
 		"*.example.test points at an ingress", "terms of service? [y/N]", "the recovery key is in", "its context example.test")
 }
 
@@ -68,7 +68,7 @@ func (p publicServers) testRepeatedSetup(t *testing.T) {
 	const state = "cat /root/.config/mesh/contexts/* /root/.config/mesh/*.key | cksum"
 	containers, stored := p.server.containerIDs("shop", "postgres", "controller"), p.user(state)
 	out := p.user(p.setupCommand()+" --agree-tos --backup /srv/backups -o json", `"reachable": true`, `"backups": "/srv/backups"`)
-	if strings.Contains(out, "uploading") || strings.Contains(out, "starting the ingress") || p.user(state) != stored {
+	if strings.Contains(out, "uploading") || strings.Contains(out, "starting the ingress") || strings.Contains(out, "no rule for") || p.user(state) != stored {
 		t.Error("the second run repeated a step or changed the context, want neither")
 	}
 	if now := p.server.containerIDs("shop", "postgres", "controller"); !maps.Equal(now, containers) {
