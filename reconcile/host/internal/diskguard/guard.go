@@ -2,9 +2,12 @@ package diskguard
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -91,7 +94,7 @@ type Guard struct {
 // New returns a guard with its stored state.
 func New(config Config) *Guard {
 	g := &Guard{Config: config, state: state{Suspended: map[string]suspension{}}}
-	_ = files.ReadJSON(config.StateFile, &g.state) // it is missing until the first shortage
+	g.unsaved = files.ReadJSON(config.StateFile, &g.state) != nil // saveInPlace needs the file to exist before the disk fills
 	g.status.Store(new(g.describe()))
 	return g
 }
@@ -238,10 +241,35 @@ func (g *Guard) suspendCulprits(ctx context.Context, space Space) {
 	ctx, cancel = context.WithTimeout(ctx, urgentTimeout)
 	defer cancel()
 	for _, module := range culprits {
-		if containers := g.Machine.ApplicationContainers(ctx, module); g.Machine.Suspend(ctx, containers) {
-			g.state.Suspended[module], g.unsaved = suspension{Containers: containers, Bytes: now.modules[module]}, true
+		containers := g.Machine.ApplicationContainers(ctx, module)
+		if len(containers) == 0 {
+			continue
 		}
+		g.state.Suspended[module], g.unsaved = suspension{Containers: containers, Bytes: now.modules[module]}, true
+		// The record comes first: if the host is killed, its successor must know which containers to resume.
+		if err := g.saveInPlace(); err != nil {
+			g.Log.Warn("failed to record a suspension in advance", "module", module, "error", err)
+		}
+		g.Machine.Suspend(ctx, containers)
 	}
+}
+
+// saveInPlace overwrites the state file with one write. That works on a full disk, because it reuses the file's block.
+func (g *Guard) saveInPlace() error {
+	text, err := json.Marshal(g.state)
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(g.StateFile)
+	if err != nil {
+		return err
+	}
+	file, err := os.OpenFile(g.StateFile, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(file, "%-*s", int(info.Size()), text)
+	return errors.Join(err, file.Close())
 }
 
 // reviewSuspensions resumes the modules that have room again, and suspends the others' containers if they have restarted. The little

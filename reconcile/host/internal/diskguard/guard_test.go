@@ -5,7 +5,9 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -140,4 +142,28 @@ func TestMakeRoomLetsAHostStart(t *testing.T) {
 	if err := os.WriteFile(n.Dir+"/pid", []byte("1"), 0o600); err != nil || n.reserve().size() < 2*units.MiB {
 		t.Errorf("write = %v with a reserve of %d bytes, want success and most of the reserve", err, n.reserve().size())
 	}
+}
+
+// killedHost ends its goroutine as soon as it has suspended a module.
+type killedHost struct{ *node }
+
+func (h killedHost) Suspend(ctx context.Context, containers []string) bool {
+	defer runtime.Goexit()
+	return h.node.Suspend(ctx, containers)
+}
+
+func TestNextHostResumesAModuleAfterAKillDuringItsSuspension(t *testing.T) {
+	n := newNode(t)
+	n.write("logger", 1)
+	n.Machine = killedHost{n}
+	var host sync.WaitGroup
+	host.Go(func() { n.write("logger", 50) })
+	host.Wait()
+
+	n.Machine = n
+	n.Guard = New(n.Config)
+	n.check(t.Context())
+	n.want(pressure.Full, "logger")
+	n.write("logger", 0)
+	n.want(pressure.Normal)
 }
