@@ -36,6 +36,9 @@ func diskFinding(node string, disk pressure.Disk) api.Finding {
 	if disk.Level == pressure.Full || len(disk.Suspended) > 0 {
 		finding.Severity = extension.SeverityError
 	}
+	if disk.InodePercent > disk.Percent() {
+		finding.Fix = "delete small files; du --inodes -x / | sort -n on " + node + " lists the directories by their number of files"
+	}
 	if len(disk.Suspended) > 0 {
 		finding.Fix = fmt.Sprintf("delete files with mesh exec %[1]s -- rm FILE, or enlarge the disk; %[1]s then resumes, as it does with mesh restart %[1]s",
 			disk.Suspended[0])

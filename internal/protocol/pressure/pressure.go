@@ -39,7 +39,7 @@ type Level int
 // The levels are stored and reported as numbers.
 const (
 	Normal Level = iota
-	Low          // 80% is used
+	Low          // 80% of the space or of the inodes is used
 	Full         // the host has had to use its reserve
 )
 
@@ -51,6 +51,8 @@ type Disk struct {
 	Free      int64      `json:"free"`                // for users other than root
 	Largest   []Consumer `json:"largest,omitempty"`   // largest first
 	Suspended []string   `json:"suspended,omitempty"` // modules that were filling it
+	// InodePercent is the share of the inodes that are in use. It is 0 unless they are running out.
+	InodePercent int64 `json:"inodePercent,omitempty"`
 	// EngineOnly is set for a separate disk of the container engine.
 	EngineOnly bool `json:"engineOnly,omitempty"`
 }
@@ -77,6 +79,9 @@ func (d Disk) String() string {
 	text := fmt.Sprintf("the disk of %s is %d%% full, with %s free", d.Path, d.Percent(), units.BytesSize(float64(d.Free)))
 	if d.Level == Full {
 		text = "no space left: " + text
+	}
+	if d.InodePercent > 0 {
+		text += fmt.Sprintf("; %d%% of its inodes are in use", d.InodePercent)
 	}
 	var largest []string
 	for _, c := range d.Largest {

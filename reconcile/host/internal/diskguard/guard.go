@@ -201,7 +201,7 @@ func (g *Guard) check(ctx context.Context) {
 }
 
 func nextLevel(before pressure.Level, space Space) pressure.Level {
-	switch percent := (pressure.Disk{Used: space.Used, Free: space.Free}).Percent(); {
+	switch percent := max(pressure.Disk{Used: space.Used, Free: space.Free}.Percent(), space.inodePercent); {
 	case space.IsFull(), before == pressure.Full && space.Free < 4*space.floor():
 		return pressure.Full
 	case percent >= lowPercent, before != pressure.Normal && percent >= recoveredPercent:
@@ -289,10 +289,14 @@ func (g *Guard) reviewSuspensions(ctx context.Context, space Space, reserveCompl
 
 func (g *Guard) describe() pressure.Disk {
 	space := ReadSpace(g.Dir)
-	return pressure.Disk{
+	disk := pressure.Disk{
 		Path: g.Dir, Level: g.state.Level, Used: space.Used, Free: space.Free,
 		Largest: g.history.last().largest(), Suspended: slices.Sorted(maps.Keys(g.state.Suspended)),
 	}
+	if space.isShortOfInodes() {
+		disk.InodePercent = space.inodePercent
+	}
+	return disk
 }
 
 func (g *Guard) publish() {
@@ -335,11 +339,11 @@ func (g *Guard) cleanUpWhileLow(ctx context.Context) {
 		used := space.Used - g.reserve().size()
 		leastUsed = min(leastUsed, used)
 		due := used-leastUsed >= space.floor() || time.Since(last) > cleanUpInterval
-		if !due || g.Status().Level == pressure.Normal || space.Free > ampleSpace {
+		if !due || g.Status().Level == pressure.Normal || (space.Free > ampleSpace && !space.isShortOfInodes()) {
 			continue
 		}
 		var err error
-		if space.Free < cacheSpace { // first, because images must wait for the end of a reconcile pass
+		if space.Free < cacheSpace || space.isShortOfInodes() { // first, because images must wait for the end of a reconcile pass
 			err = g.Machine.DeleteBuildCache(ctx)
 		}
 		if err = errors.Join(err, g.Machine.DeleteImages(ctx)); err != nil && ctx.Err() == nil {

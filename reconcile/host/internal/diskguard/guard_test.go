@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -27,7 +29,7 @@ type node struct {
 func newNode(t *testing.T) *node {
 	t.Parallel()
 	dir := t.TempDir()
-	testenv.Disk(t, dir, "size=50m")
+	testenv.Disk(t, dir, "size=50m,nr_inodes=100")
 	n := &node{t: t, stopped: map[string]bool{}}
 	n.Guard = New(Config{Dir: dir, ReserveFile: dir + "/reserve", StateFile: dir + "/state", Machine: n, Log: slog.New(slog.DiscardHandler)})
 	return n
@@ -165,5 +167,21 @@ func TestNextHostResumesAModuleAfterAKillDuringItsSuspension(t *testing.T) {
 	n.check(t.Context())
 	n.want(pressure.Full, "logger")
 	n.write("logger", 0)
+	n.want(pressure.Normal)
+}
+
+func TestDiskIsLowWhileItsInodesRunOut(t *testing.T) {
+	n := newNode(t)
+	os.Mkdir(n.Dir+"/cache", 0o700)
+	for i := range 85 {
+		n.write("cache/"+strconv.Itoa(i), 0)
+	}
+	n.want(pressure.Low)
+	if got := n.Status().String(); !strings.Contains(got, "% of its inodes") {
+		t.Errorf("status = %q, want the use of inodes", got)
+	}
+	if err := n.Relieve(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	n.want(pressure.Normal)
 }

@@ -17,6 +17,8 @@ import (
 type Space struct {
 	Total, Used int64
 	Free        int64 // for users other than root
+
+	inodePercent int64 // 0 if the file system has no fixed number of inodes
 }
 
 // ReadSpace returns the state of the file system that contains dir, or the zero value if that is unknown.
@@ -25,8 +27,13 @@ func ReadSpace(dir string) Space {
 	if syscall.Statfs(dir, &stat) != nil {
 		return Space{}
 	}
-	return Space{Total: int64(stat.Blocks) * stat.Bsize, Used: int64(stat.Blocks-stat.Bfree) * stat.Bsize, Free: int64(stat.Bavail) * stat.Bsize}
+	return Space{
+		Total: int64(stat.Blocks) * stat.Bsize, Used: int64(stat.Blocks-stat.Bfree) * stat.Bsize, Free: int64(stat.Bavail) * stat.Bsize,
+		inodePercent: int64(100 * (stat.Files - min(stat.Files, stat.Ffree)) / max(1, stat.Files)),
+	}
 }
+
+func (s Space) isShortOfInodes() bool { return s.inodePercent >= recoveredPercent }
 
 // floor is the free space below which the disk is full. It is below the minimum that builds and restore points leave, and from 2.5 GB
 // above the 50 MB at which RabbitMQ blocks publishers.
