@@ -14,8 +14,13 @@ import (
 
 // Get returns the node's last report, or nil if it has never reported. It implements [extension.Inventory].
 func (i *Inventory) Get(ctx context.Context, node string) (*schema.Report, error) {
+	return LastReport(ctx, i.host.Store, node)
+}
+
+// LastReport returns the node's last report, or nil if it has never reported.
+func LastReport(ctx context.Context, q Queryer, node string) (*schema.Report, error) {
 	var report schema.Report
-	err := i.host.Store.QueryRow(ctx, `SELECT body FROM mesh.reports WHERE node = $1`, node).Scan(&report)
+	err := q.QueryRow(ctx, `SELECT body FROM mesh.reports WHERE node = $1`, node).Scan(&report)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/docker/go-units"
@@ -20,7 +19,7 @@ import (
 )
 
 const (
-	// workRelieve starts a run for a registry whose disk is low. Its key is the number of manifests to keep per module.
+	// workRelieve starts a run for a registry whose disk is low. Its key is the registry's node.
 	workRelieve = "registry.relieve"
 	// ampleSpace is the free space above which even a low disk can wait for the daily run.
 	ampleSpace = 10 * units.GiB
@@ -28,6 +27,8 @@ const (
 	smallDisk, smallKeep = 40 * units.GiB, 2
 	// relieveInterval is the time between runs for a low disk if nothing was built.
 	relieveInterval = 10 * time.Minute
+	// nextBuildWindow is how long after a build the controller polls for another.
+	nextBuildWindow = 2 * time.Minute
 )
 
 // keepUnderPressure returns the number of manifests per module that a node's disk has room for, or 0 if nothing is urgent.
@@ -45,25 +46,42 @@ func keepUnderPressure(report schema.Report) int {
 }
 
 func queueRelief(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
-	keep := keepUnderPressure(report)
-	if keep == 0 {
+	if keepUnderPressure(report) == 0 {
 		return nil
 	}
-	return c.Work.Enqueue(ctx, tx, workRelieve, strconv.Itoa(keep), time.Time{})
+	return c.Work.Enqueue(ctx, tx, workRelieve, report.Node, time.Time{})
 }
 
 // startRelief starts a run without a grace period, if that may free anything.
-func (r *Retention) startRelief(ctx context.Context, run *extension.Run, key string) (string, error) {
-	keep, err := strconv.Atoi(key)
+//
+// A run skips a module that is being built. Between consecutive deploys, its only chance starts when a build ends, and the node's
+// next report may come too late. The reconciler therefore polls while there are builds.
+func (r *Retention) startRelief(ctx context.Context, run *extension.Run, node string) (string, error) {
+	report, err := inventory.LastReport(ctx, run.Store, node)
 	if err != nil {
 		return "", err
 	}
-	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
+	if report == nil || !r.config.Automatic {
+		return extension.Done, nil
+	}
+	keep := keepUnderPressure(*report)
+	if keep == 0 {
+		return extension.Done, nil
+	}
+	recent, err := builds.ModulesBeingBuilt(ctx, run.Store, run.Clock.Now().Add(-nextBuildWindow))
+	if err != nil {
+		return "", err
+	}
+	outcome := extension.Done
+	if len(recent) > 0 {
+		outcome = extension.SyncAgain
+	}
+	return outcome, run.Tx(ctx, func(tx pgx.Tx) error {
 		due, err := isReliefDue(ctx, tx)
 		if err != nil {
 			return err
 		}
-		if due && r.config.Automatic {
+		if due {
 			_, err = createRetentionRun(ctx, run.Context, tx, "", api.RegistryPlanIn{Keep: keep})
 		}
 		return err

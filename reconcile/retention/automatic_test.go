@@ -24,6 +24,16 @@ func (l *retentionFixture) awaitRun(condition string) {
 	})
 }
 
+// reportLowDisk stores and handles a report of n1, which runs the registry. It adds the disk's status to the inventory.
+func (l *retentionFixture) reportLowDisk(inventory map[string]json.RawMessage) {
+	l.t.Helper()
+	inventory[pressure.InventoryKey], _ = json.Marshal(pressure.Status{Disks: []pressure.Disk{{Level: pressure.Low, Used: 9 << 30, Free: 1 << 30}}})
+	report := schema.Report{Node: "n1", Resources: []schema.ResourceStatus{{ID: "registry/server"}}, Inventory: inventory}
+	l.execSQL(`UPDATE mesh.reports SET body = $1`, report)
+	handle := retention.New(retention.Config{Automatic: true}).Extension().StatusHandlers[0]
+	l.transact(func(tx pgx.Tx) error { return handle(l.t.Context(), l.host.Context(), tx, report) })
+}
+
 func TestAutomaticRetentionFollowsTheDiskAndKeepsRollbacks(t *testing.T) {
 	t.Parallel()
 	l := newRetentionFixture(t, registrytest.Start(t))
@@ -45,16 +55,20 @@ func TestAutomaticRetentionFollowsTheDiskAndKeepsRollbacks(t *testing.T) {
 	l.expectPullable(slices.Concat(web[:2], web[3:])...)
 
 	l.execSQL(`DELETE FROM mesh.unneeded`)
-	l.execSQL(`UPDATE mesh.reports SET body = '{"inventory": {"restored": true}}'`)
-	status, _ := json.Marshal(pressure.Status{Disks: []pressure.Disk{{Level: pressure.Low, Used: 9 << 30, Free: 1 << 30}}})
-	report := schema.Report{Resources: []schema.ResourceStatus{{ID: "registry/server"}}, Inventory: map[string]json.RawMessage{pressure.InventoryKey: status}}
-	handle := retention.New(retention.Config{Automatic: true}).Extension().StatusHandlers[0]
-	l.transact(func(tx pgx.Tx) error { return handle(t.Context(), l.host.Context(), tx, report) })
+	l.reportLowDisk(map[string]json.RawMessage{"restored": []byte("true")})
 	l.awaitRun("keep = 2")
 	l.expectPullable(web[3]) // n1 has not reported since a restore
 
-	l.execSQL(`WITH runs AS (DELETE FROM mesh.retentions) UPDATE mesh.reports SET body = '{}'`)
-	l.transact(func(tx pgx.Tx) error { return handle(t.Context(), l.host.Context(), tx, report) })
+	next := web[7]
+	next.ID = "next"
+	l.addPendingBuild(next)
+	l.execSQL(`DELETE FROM mesh.retentions`)
+	l.reportLowDisk(map[string]json.RawMessage{})
+	l.awaitRun("keep = 2")
+	l.expectPullable(web[3]) // web is being built
+
+	// No report follows the end of the build.
+	l.execSQL(`UPDATE mesh.builds SET outcome = 'failed', recorded_at = mesh.mesh_now() WHERE outcome = ''`)
 	l.awaitRun("keep = 2 AND (freed->>'bytes')::bigint > 0")
 	l.expectDeleted(web[2:6]...)
 	l.expectPullable(slices.Concat(web[:2], web[6:])...)
