@@ -25,6 +25,11 @@ PATH=$PWD:$PATH sh install.sh "$1" >log 2>&1 || { cat log; exit 1; }
 awk '{ sum += $1 } END { print sum / 1024 }' sizes`
 )
 
+// memoryByProgramScript prints the MiB of each program's processes: in total, and without the pages of files.
+const memoryByProgramScript = `for p in /proc/[0-9]*; do echo "Name: $(cat $p/comm)"; cat $p/smaps_rollup || true; done 2>/dev/null |
+awk '/^Name:/ { name = $2 } /^Pss:/ { all[name] += $2 } /^Pss_(Anon|Shmem):/ { own[name] += $2 }
+END { for (name in all) printf "%.0f %.0f %s,\n", all[name] / 1024, own[name] / 1024, name }' | sort -rn | xargs`
+
 // BenchmarkSize compares the first download, an empty mesh's disk use, and the memory of all processes on an idle server with
 // one application. Memory is the proportional set size; unreclaimable omits the pages of files, such as programs.
 func BenchmarkSize(b *testing.B) {
@@ -61,6 +66,7 @@ func BenchmarkSize(b *testing.B) {
 			unreclaimable[i] += m.mebibytes(memoryScript, "Pss_Anon|Pss_Shmem") / samples
 		}
 	}
+	b.Logf("by program: %s\nwas: %s", current.shell(memoryByProgramScript), baseline.shell(memoryByProgramScript))
 	report("memory", total[0], total[1], 0.75)
 	report("unreclaimable", unreclaimable[0], unreclaimable[1], 1)
 	b.ReportMetric(0, "ns/op")
