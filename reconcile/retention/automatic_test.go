@@ -69,7 +69,7 @@ func TestAutomaticRetentionFollowsTheDiskAndKeepsRollbacks(t *testing.T) {
 
 	// No report follows the end of the build.
 	l.execSQL(`UPDATE mesh.builds SET outcome = 'failed', recorded_at = mesh.mesh_now() WHERE outcome = ''`)
-	l.awaitRun("keep = 2 AND (freed->>'bytes')::bigint > 0")
+	l.awaitRun("keep = 2 AND deleted_at IS NOT NULL AND (freed->>'bytes')::bigint > 0")
 	l.expectDeleted(web[2:6]...)
 	l.expectPullable(slices.Concat(web[:2], web[6:])...)
 }
