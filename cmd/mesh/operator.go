@@ -116,8 +116,10 @@ func (a *app) operatorTokenCommand() *cobra.Command {
 	in := api.OperatorTokenIn{}
 	var file string
 	cmd := &cobra.Command{
-		Use:     "token NAME [--days N] --out FILE",
-		Short:   "Replace an operator's token and write a new context file",
+		Use:   "token NAME [--days N] --out FILE",
+		Short: "Replace an operator's token and write a new context file",
+		Long: "Replace an operator's token and write a new context file. This also revokes the operator's dashboard\n" +
+			"sessions and password. In the dashboard, People has a link that sets a new password.",
 		Example: "  mesh operator token ci --days 90 --out ci-new.json",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -60,7 +60,11 @@ func (m Mesh) CheckRouteClaim(claim RouteClaim, pending []RouteClaim) *api.Block
 		switch {
 		case other.Host != claim.Host || other.Module == claim.Module:
 		case !shared && (m.Scope(claim.Module) == "" || m.Scope(claim.Module) != m.Scope(other.Module)):
-			return taken(other.Module)
+			blocked := taken(other.Module)
+			if slices.Contains(m.Stopped, other.Module) {
+				blocked.Remedy = fmt.Sprintf("%s is stopped; if it no longer declares the name, run: mesh domain rm %[1]s %s", other.Module, claim.Host)
+			}
+			return blocked
 		case other.Path == claim.Path:
 			return &api.Blocked{
 				Module: claim.Module, Reason: HostNameTaken,

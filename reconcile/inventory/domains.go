@@ -159,11 +159,12 @@ ON CONFLICT (host) DO UPDATE SET container = $3 WHERE d.module = $2 AND NOT d.is
 }
 
 // RemoveDomain deletes one of a module's added or stored default names. A stopped module loses its route at once, because no
-// push would remove it.
+// push would remove it. That includes a name from its module.json.
 func RemoveDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.Domain) error {
 	deleted, err := tx.Exec(ctx, `
-WITH released AS (DELETE FROM mesh.routes WHERE (host, module) = ($1, $2) AND stopped)
-DELETE FROM mesh.domains WHERE (host, module) = ($1, $2)`, in.Host, in.Module)
+WITH released AS (DELETE FROM mesh.routes WHERE (host, module) = ($1, $2) AND stopped RETURNING host),
+deleted AS (DELETE FROM mesh.domains WHERE (host, module) = ($1, $2) RETURNING host)
+SELECT host FROM released UNION SELECT host FROM deleted`, in.Host, in.Module)
 	if err != nil {
 		return fmt.Errorf("delete host name %s: %w", in.Host, err)
 	}

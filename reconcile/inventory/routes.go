@@ -51,7 +51,7 @@ idle AS (`+routedModulesSQL+` AND module = ANY($4)),
 retained AS (UPDATE mesh.routes SET stopped = true WHERE node = $2 AND removed_in IS NULL AND NOT stopped AND module IN (SELECT module FROM idle)),
 inherited AS (
   INSERT INTO mesh.routes (node, module, host, path, route, stopped) SELECT $2, module, host, path, route, true FROM mesh.routes
-  WHERE node <> $2 AND stopped AND removed_in IS NULL AND module IN (SELECT module FROM idle) ON CONFLICT DO NOTHING),
+  WHERE node <> $2 AND stopped AND module IN (SELECT module FROM idle) ON CONFLICT DO NOTHING),
 removed AS (
   UPDATE mesh.routes SET removed_in = $3
   WHERE node = $2 AND removed_in IS NULL AND (module, host, path) NOT IN (SELECT module, host, path FROM declared)

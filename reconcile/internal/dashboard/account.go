@@ -12,11 +12,11 @@ import (
 
 // passwordForm is the data of a page that asks for a password.
 type passwordForm struct {
-	Operator    string
-	Token       string // of an invitation
-	HasPassword bool
-	HasOIDC     bool
-	Error       *api.Error
+	Operator string
+	Token    string                 // of an invitation
+	Origin   *signin.PasswordOrigin // nil without a password
+	HasOIDC  bool
+	Error    *api.Error
 }
 
 // MinLength returns the least number of characters in a new password.
@@ -71,9 +71,9 @@ func showAccount(r *request, w http.ResponseWriter) error { return r.writeAccoun
 
 // writeAccount shows a page without a stream. Its forms replace the session, and a stream would leave the page when the old one ends.
 func (r *request) writeAccount(w http.ResponseWriter, refusal error) error {
-	has, err := r.SignIn.HasPassword(r.ctx, r.User())
+	origins, err := r.SignIn.Passwords(r.ctx)
 	if err == nil {
-		r.writePasswordForm(w, page{template: "account", Title: "Your account", Static: true}, passwordForm{Operator: r.User(), HasPassword: has}, refusal)
+		r.writePasswordForm(w, page{template: "account", Title: "Your account", Static: true}, passwordForm{Operator: r.User(), Origin: origins[r.User()]}, refusal)
 	}
 	return err
 }

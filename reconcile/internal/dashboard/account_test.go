@@ -38,6 +38,7 @@ func TestInvitedPersonReturnsWithAPasswordAndGetsAContextFile(t *testing.T) {
 	guest.choosePassword(link, guestPassword, "a typing error").wantStatus(http.StatusBadRequest).wantText("differ").wantNoText(guestPassword)
 	guest.acceptInvitation(link).wantText("Your password is saved", "Download the context file")
 
+	root.get("/people").wantText("has a password, by a link from root")
 	guest.fill("/signout")
 	for _, path := range []string{"/signin", "/signin/password", "/signin/context"} {
 		guest.fill(path, "name", "guest", "password", "wrong", "new", guestPassword, "repeated", guestPassword).

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/signin"
 )
 
 var backToPeople = link{Label: "People", URL: "/people"}
@@ -19,12 +20,17 @@ func peoplePage(r *request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
+	passwords, err := r.SignIn.Passwords(r.ctx)
+	if err != nil {
+		return page{}, err
+	}
 	operators, pages, err := paginate(r, list.Operators)
 	return page{template: "people", Title: "People", Data: struct {
 		Operators []api.Operator
 		Roles     []api.Role
 		Pager     pager
-	}{operators, roles.Roles, pages}}, err
+		Passwords map[string]*signin.PasswordOrigin
+	}{operators, roles.Roles, pages, passwords}}, err
 }
 
 // grantFields returns the fields for a role and its scope.
@@ -66,8 +72,9 @@ func planPasswordLink(r *request) (*plan, error) {
 	p := &plan{
 		Title: "Create a password link", Verb: "Create the link", Back: backToPeople,
 		Steps: []planStep{{
-			Title:  "create a link with which " + name + " chooses a password",
-			Detail: "Their present password and sessions end when the link is used. Their context file keeps working.",
+			Title: "create a link with which " + name + " chooses a password",
+			Detail: "Their present password and sessions end when the link is used. Their context file keeps working, " +
+				"so after a leak they must also download a new one.",
 		}},
 		issue: func(r *request) (*issued, error) { return r.issueInvitation(name) },
 	}

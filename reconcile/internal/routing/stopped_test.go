@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestStoppedModuleKeepsItsNamesAndCertificate(t *testing.T) {
+func TestLongStoppedModuleKeepsItsNamesAndCertificate(t *testing.T) {
 	m := newMesh(t)
 	m.deploy(schema.IngressModule, "n2", "n3")
 	m.build("shop", shopHost, "")
@@ -56,5 +56,8 @@ func TestStoppedModuleKeepsItsNamesAndCertificate(t *testing.T) {
 		t.Errorf("certificate after the start = %s, want %s", got, serial)
 	}
 	setStopped(true)
-	m.remove("shop")
+	reconciletest.Do(m.Mesh, api.DomainRemove, api.Domain{Module: "shop", Host: shopHost})
+	m.deploy("other", "n3")
+	m.finish(reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "other", Kind: api.ReleaseScale, Stopped: new(true)}))
+	m.remove("other")
 }

@@ -15,6 +15,7 @@
 // # Passwords
 //
 //   - Only an invitation or the current password sets one. Otherwise a session, which lasts hours, could become permanent access.
+//     A session with mesh:iam:write can do that anyway, by inviting any operator, so each password records its inviter.
 //   - A password is bound to the operator's token, so replacing a leaked token also revokes a password that was set with it.
 //   - Unknown names cost the same hash and have the same limits as known ones, so responses do not reveal who has a password.
 //   - A browser that has given the password gets a cookie, and with it limits and a queue that strangers cannot use up.

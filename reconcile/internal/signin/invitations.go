@@ -30,10 +30,10 @@ func createInvitation(ctx context.Context, c *extension.MethodContext, in api.Op
 	out := api.SignInLinkOut{Operator: in.Name, Path: InvitationPath + "?" + LinkParameter + "=" + token}
 	err := c.Tx.QueryRow(ctx, `
 WITH replaced AS (DELETE FROM mesh.signin_links WHERE operator = $2 AND invitation)
-INSERT INTO mesh.signin_links (token_sha256, operator, operator_token, expires, invitation)
-SELECT $1, name, token_sha256, least(expires, mesh.mesh_now() + $3), true FROM mesh.operators
+INSERT INTO mesh.signin_links (token_sha256, operator, operator_token, expires, invitation, invited_by)
+SELECT $1, name, token_sha256, least(expires, mesh.mesh_now() + $3), true, (SELECT name FROM mesh.operators WHERE name = $4) FROM mesh.operators
 WHERE name = $2 AND NOT EXISTS (SELECT FROM mesh.oidc_identities WHERE operator = $2)
-RETURNING expires`, extension.TokenHash(token), in.Name, api.MaxLinkValidity).Scan(&out.Expires)
+RETURNING expires`, extension.TokenHash(token), in.Name, api.MaxLinkValidity, c.Caller.Name).Scan(&out.Expires)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return api.SignInLinkOut{}, &api.Error{
@@ -51,10 +51,11 @@ RETURNING expires`, extension.TokenHash(token), in.Name, api.MaxLinkValidity).Sc
 	return out, err
 }
 
-func readInvitation(ctx context.Context, q extension.Queryer, token string) (who principal, err error) {
+func readInvitation(ctx context.Context, q extension.Queryer, token string) (who account, err error) {
 	err = q.QueryRow(ctx, `
-SELECT o.name, o.token_sha256 FROM mesh.signin_links l JOIN mesh.operators o ON (o.name, o.token_sha256) = (l.operator, l.operator_token)
-WHERE l.token_sha256 = $1 AND l.invitation AND l.expires > mesh.mesh_now()`, extension.TokenHash(token)).Scan(&who.operator, &who.tokenHash)
+SELECT o.name, o.token_sha256, coalesce(l.invited_by, '')
+FROM mesh.signin_links l JOIN mesh.operators o ON (o.name, o.token_sha256) = (l.operator, l.operator_token)
+WHERE l.token_sha256 = $1 AND l.invitation AND l.expires > mesh.mesh_now()`, extension.TokenHash(token)).Scan(&who.operator, &who.tokenHash, &who.invitedBy)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return who, errInvalidInvitation
 	}
@@ -73,17 +74,18 @@ func (s *Service) InvitedOperator(ctx context.Context, token string) (string, er
 // AcceptInvitation uses up an invitation, sets the password, and signs in this browser instead of all others.
 func (s *Service) AcceptInvitation(w http.ResponseWriter, r *http.Request, token, password string) error {
 	ctx := r.Context()
-	who, err := readInvitation(ctx, s.host.Store, token)
+	a, err := readInvitation(ctx, s.host.Store, token)
 	if err != nil {
 		return err
 	}
+	who := a.principal
 	if err := checkNewPassword(who.operator, password); err != nil {
 		return err
 	}
 	if err := s.known.begin(s.host.Clock.Now()); err != nil {
 		return err
 	}
-	a := account{principal: who, password: hashPassword(password)}
+	a.password = hashPassword(password)
 	s.known.end()
 	err = s.startSession(w, r, api.SessionByLink, func(tx pgx.Tx) (principal, error) {
 		if err := lockToken(ctx, tx, who, errInvalidInvitation); err != nil {

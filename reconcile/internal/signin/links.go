@@ -55,7 +55,7 @@ func (s *Service) LinkOperator(ctx context.Context, token string) (string, error
 	var operator string
 	err := s.host.Store.QueryRow(ctx, `
 SELECT o.name FROM mesh.signin_links l JOIN mesh.operators o ON (o.name, o.token_sha256) = (l.operator, l.operator_token)
-WHERE l.token_sha256 = $1 AND l.expires > mesh.mesh_now()`, extension.TokenHash(token)).Scan(&operator)
+WHERE l.token_sha256 = $1 AND NOT l.invitation AND l.expires > mesh.mesh_now()`, extension.TokenHash(token)).Scan(&operator)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return "", errInvalidLink
 	}
@@ -75,7 +75,7 @@ func (s *Service) RedeemLink(w http.ResponseWriter, r *http.Request, token strin
 	return s.startSession(w, r, api.SessionByLink, func(tx pgx.Tx) (who principal, err error) {
 		err = tx.QueryRow(ctx, `
 DELETE FROM mesh.signin_links l USING mesh.operators o
-WHERE l.token_sha256 = $1 AND l.expires > mesh.mesh_now() AND (o.name, o.token_sha256) = (l.operator, l.operator_token)
+WHERE l.token_sha256 = $1 AND NOT l.invitation AND l.expires > mesh.mesh_now() AND (o.name, o.token_sha256) = (l.operator, l.operator_token)
 RETURNING l.operator, l.operator_token`, extension.TokenHash(token)).Scan(&who.operator, &who.tokenHash)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return who, errInvalidLink

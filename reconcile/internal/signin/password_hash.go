@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/crypto/argon2"
@@ -65,9 +66,18 @@ func checkNewPassword(operator, password string) error {
 			Code: api.CodeInvalidInput, Message: fmt.Sprintf("the password must have %d to %d characters", MinPasswordLength, maxPasswordLength), Remedy: remedy,
 		}
 	}
-	isRepetition := strings.Contains(password[1:]+password[:len(password)-1], password)
-	if isRepetition || strings.EqualFold(password, operator) {
-		return &api.Error{Code: api.CodeInvalidInput, Message: "the password is your name or repeats itself, and so is easy to guess", Remedy: remedy}
+	if isPredictable(operator, strings.ToLower(password)) {
+		return &api.Error{Code: api.CodeInvalidInput, Message: "the password is too easy to guess", Remedy: remedy}
 	}
 	return nil
+}
+
+// keyRuns holds the sequences that people type without choosing.
+const keyRuns = "abcdefghijklmnopqrstuvwxyz qwertyuiop asdfghjkl zxcvbnm"
+
+// isPredictable reports whether a password repeats itself, or is only digits and punctuation around the name, "password" or a run of keys.
+func isPredictable(operator, password string) bool {
+	rest := strings.NewReplacer(operator, "", "password", "").Replace(password)
+	rest = strings.TrimFunc(rest, func(r rune) bool { return r < utf8.RuneSelf && !unicode.IsLetter(r) })
+	return strings.Contains(keyRuns, rest) || strings.Contains(password[1:]+password[:len(password)-1], password)
 }

@@ -24,28 +24,39 @@ var errWrongPassword = &api.Error{
 // account is an operator who has a password.
 type account struct {
 	principal
-	password passwordHash
-	expires  *time.Time // of the operator's token
+	password  passwordHash
+	invitedBy string
+	expires   *time.Time // of the operator's token
 }
 
 // readAccount returns an account with an empty hash if the operator is unknown or expired, or has no password.
 func (s *Service) readAccount(ctx context.Context, operator string) (account, error) {
 	a := account{principal: principal{operator: operator}, password: emptyHash()}
 	err := s.host.Store.QueryRow(ctx, `
-SELECT o.token_sha256, o.expires, p.salt, p.hash, p.memory_kib, p.passes
+SELECT o.token_sha256, o.expires, p.salt, p.hash, p.memory_kib, p.passes, p.invited_by
 FROM mesh.signin_passwords p JOIN mesh.operators o ON (o.name, o.token_sha256) = (p.operator, p.operator_token)
 WHERE o.name = $1 AND coalesce(o.expires > mesh.mesh_now(), true)`, operator).
-		Scan(&a.tokenHash, &a.expires, &a.password.salt, &a.password.hash, &a.password.memoryKiB, &a.password.passes)
+		Scan(&a.tokenHash, &a.expires, &a.password.salt, &a.password.hash, &a.password.memoryKiB, &a.password.passes, &a.invitedBy)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return a, fmt.Errorf("look up a password: %w", err)
 	}
 	return a, nil
 }
 
-// HasPassword reports whether an operator can sign in with a password.
-func (s *Service) HasPassword(ctx context.Context, operator string) (bool, error) {
-	a, err := s.readAccount(ctx, operator)
-	return a.password.hash != nil, err
+// PasswordOrigin describes how an operator got a password.
+type PasswordOrigin struct {
+	InvitedBy string // created the link, and so could have chosen the password
+}
+
+// Passwords returns an entry for each operator who has a password. The caller must check who may see them.
+func (s *Service) Passwords(ctx context.Context) (origins map[string]*PasswordOrigin, err error) {
+	err = s.host.Store.QueryRow(ctx, `
+SELECT coalesce(jsonb_object_agg(o.name, jsonb_build_object('InvitedBy', p.invited_by)), '{}')
+FROM mesh.signin_passwords p JOIN mesh.operators o ON (o.name, o.token_sha256) = (p.operator, p.operator_token)`).Scan(&origins)
+	if err != nil {
+		return nil, fmt.Errorf("list the operators who have a password: %w", err)
+	}
+	return origins, nil
 }
 
 // verify checks a login. It holds no database connection while it waits for the hash.
@@ -116,9 +127,9 @@ func (a account) rememberBrowser(w http.ResponseWriter) {
 func (a account) store(r *http.Request, tx pgx.Tx, event string) error {
 	_, err := tx.Exec(r.Context(), `
 WITH links AS (DELETE FROM mesh.signin_links WHERE operator = $1), ended AS (DELETE FROM mesh.sessions WHERE operator = $1)
-INSERT INTO mesh.signin_passwords (operator, operator_token, salt, hash, memory_kib, passes) VALUES ($1, $2, $3, $4, $5, $6)
-ON CONFLICT (operator) DO UPDATE SET operator_token = $2, salt = $3, hash = $4, memory_kib = $5, passes = $6`,
-		a.operator, a.tokenHash, a.password.salt, a.password.hash, a.password.memoryKiB, a.password.passes)
+INSERT INTO mesh.signin_passwords (operator, operator_token, salt, hash, memory_kib, passes, invited_by) VALUES ($1, $2, $3, $4, $5, $6, $7)
+ON CONFLICT (operator) DO UPDATE SET operator_token = $2, salt = $3, hash = $4, memory_kib = $5, passes = $6, invited_by = $7`,
+		a.operator, a.tokenHash, a.password.salt, a.password.hash, a.password.memoryKiB, a.password.passes, a.invitedBy)
 	if err != nil {
 		return fmt.Errorf("store the password of %s: %w", a.operator, err)
 	}
@@ -151,7 +162,7 @@ func (s *Service) ChangePassword(w http.ResponseWriter, r *http.Request, login L
 }
 
 // ReplaceToken returns a new API token for a login, with the old one's expiry, and signs in this browser instead of all others.
-// It requires the password, so that a stolen session cannot become a permanent credential.
+// It requires the password, because a token outlasts a session.
 func (s *Service) ReplaceToken(w http.ResponseWriter, r *http.Request, login Login) (string, error) {
 	verified, err := s.verify(r, login)
 	if err != nil {

@@ -61,7 +61,8 @@ func TestOnlyTheNewestInvitationSetsAPasswordOnce(t *testing.T) {
 	for _, invalid := range []string{replaced, m.link("ben", 0), ""} {
 		wantError(t, b.accept(invalid, renewed.Password), api.CodeUnauthenticated, "this invitation")
 	}
-	for _, weak := range []string{"", "elevenchars", "passwordpassword", strings.Repeat("a", maxPasswordLength) + "b"} {
+	wantError(t, b.redeem(token), api.CodeUnauthenticated, "this sign-in link")
+	for _, weak := range []string{"", "elevenchars", "plumplumplum", "Password1234!", "123456789012", "qwertyuiop12", "ben-2031-01-01", strings.Repeat("a", maxPasswordLength) + "b"} {
 		wantError(t, b.accept(token, weak), api.CodeInvalidInput, "the password")
 	}
 	m.check(old.enter(Login{"ben", "cafe\u0301 orbit plum"}))
@@ -90,6 +91,13 @@ func TestInvitationNeedsTheOperatorsPermissionsAndExcludesOIDC(t *testing.T) {
 	m.addOperator("root", "admin", 0)
 	wantError(t, try(m, "clerk", api.SignInInvite, api.OperatorRef{Name: "root"}), api.CodeForbidden, "clerk")
 	wantError(t, try(m, "root", api.SignInInvite, api.OperatorRef{Name: aliceName}), api.CodeConflict, "OIDC")
+
+	m.addOperator("leaver", "admin", 0)
+	m.check(try(m, "leaver", api.SignInInvite, api.OperatorRef{Name: "root"}))
+	must(m, api.OperatorRemove, api.OperatorRef{Name: "leaver"})
+	if n := m.count("mesh.signin_links"); n != 0 {
+		t.Errorf("invitations of a removed operator = %d, want 0", n)
+	}
 }
 
 func TestOwnChangesEndOtherSessionsAndKeepTheExpiry(t *testing.T) {

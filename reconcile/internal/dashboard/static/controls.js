@@ -37,6 +37,12 @@ for (const button of document.querySelectorAll("button")) {
 }
 
 document.addEventListener("submit", (event) => {
-  const form = event.target; // a download leaves the page as it is
-  if (form instanceof HTMLFormElement && form.method === "post" && !("download" in form.dataset)) event.submitter?.setAttribute("aria-busy", "true");
+  const { target: form, submitter: button } = event;
+  if (!(form instanceof HTMLFormElement) || form.method !== "post" || !button) return;
+  if ("download" in form.dataset) {
+    // A second click would discard the response with the new token. The page stays, so the button must recover.
+    if (button.hasAttribute("aria-busy")) return event.preventDefault();
+    setTimeout(() => button.removeAttribute("aria-busy"), 5000);
+  }
+  button.setAttribute("aria-busy", "true");
 });
