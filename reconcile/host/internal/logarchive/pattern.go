@@ -28,6 +28,21 @@ type Pattern struct {
 type literal struct {
 	text []byte
 	fold bool // text has passed through foldCase
+	// follower holds the ranges of the character class that must come next, or nil. In "status=[45]", it rejects most lines.
+	follower []rune
+}
+
+func (l *literal) starts(text []byte) bool {
+	if !bytes.HasPrefix(text, l.text) {
+		return false
+	}
+	next, _ := utf8.DecodeRune(text[len(l.text):])
+	for i := 0; i < len(l.follower); i += 2 {
+		if l.follower[i] <= next && next <= l.follower[i+1] {
+			return true
+		}
+	}
+	return l.follower == nil
 }
 
 // Compile returns nil for an empty expression.
@@ -60,8 +75,12 @@ func requiredLiterals(node *syntax.Regexp) (required []literal) {
 	case syntax.OpCapture, syntax.OpPlus:
 		return requiredLiterals(node.Sub[0])
 	case syntax.OpConcat:
-		for _, part := range node.Sub {
-			if found := requiredLiterals(part); shortestLength(found) > shortestLength(required) {
+		for i, part := range node.Sub {
+			found := requiredLiterals(part)
+			if part.Op == syntax.OpLiteral && part.Flags&syntax.FoldCase == 0 && i+1 < len(node.Sub) && node.Sub[i+1].Op == syntax.OpCharClass {
+				found[0].follower = node.Sub[i+1].Rune
+			}
+			if shortestLength(found) > shortestLength(required) {
 				required = found
 			}
 		}
@@ -145,7 +164,7 @@ func (p *Pattern) candidateStarts(data []byte) []int {
 			if skipped < 0 {
 				break
 			}
-			if from += skipped; text[from] == l.text[0] && bytes.HasPrefix(text[from:], l.text) {
+			if from += skipped; text[from] == l.text[0] && l.starts(text[from:]) {
 				rest, _, _ := bytes.Cut(data[from:], []byte("\n"))
 				starts = append(starts, bytes.LastIndexByte(data[:from], '\n')+1)
 				from += len(rest)

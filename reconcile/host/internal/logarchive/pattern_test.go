@@ -8,7 +8,7 @@ import (
 )
 
 func FuzzCandidatesIncludeEveryMatch(f *testing.F) {
-	for _, expression := range []string{"error", "(?i)ERROR|größe", `^a.*z$`, `(ab)+c?`, `x|\d`, `(?i)Ä`, `q{0}r`, `\Q[1]`, "^$"} {
+	for _, expression := range []string{"error", "(?i)ERROR|größe", `^a.*z$`, `(ab)+c?`, `x|\d`, `(?i)Ä`, `q{0}r`, `\Q[1]`, "^$", "GR[ÖÄ]", `\ber[q-s]`} {
 		f.Add(expression, "an error\nError [1]\nGRÖßE ä\n\nabz")
 	}
 	f.Fuzz(func(t *testing.T, expression, text string) {
