@@ -151,7 +151,7 @@ func (a *app) configGetCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:     "get MODULE NAME",
 		Short:   "Print the value of a variable, even a secret one",
-		Long:    "Print the value that the next deploy sets. This needs the permission for mesh exec, and is audited.",
+		Long:    "Print the value that the next deploy sets. This needs the permission mesh:config:reveal, and is audited.",
 		Example: "  mesh config get shop LOG_LEVEL",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {

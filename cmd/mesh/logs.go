@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -89,6 +90,9 @@ func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.Re
 	if err != nil {
 		return err
 	}
+	if len(submitted.Unsearched) > 0 && in.Node == "" {
+		a.printError("the lines from " + strings.Join(submitted.Unsearched, ", ") + " are missing: the module no longer runs there")
+	}
 	if a.output == "json" && !options.follow {
 		return a.printLogsAsJSON(ctx, client, submitted, options)
 	}
@@ -132,7 +136,7 @@ func (a *app) printLogsAsJSON(ctx context.Context, client *apiclient.Client, sub
 			logs = append(logs, splitLog(c.Node, log))
 		}
 	})
-	return errors.Join(a.printResult(logsOutput{api.CommandsOut{Commands: commands}, logmerge.Merge(logs...)}, nil), err, undecodable)
+	return errors.Join(a.printResult(logsOutput{api.CommandsOut{Commands: commands, Unsearched: submitted.Unsearched}, logmerge.Merge(logs...)}, nil), err, undecodable)
 }
 
 // awaitLogs is like awaitCommands, but stops waiting when only unreachable nodes have yet to respond.

@@ -77,6 +77,7 @@ func TestLongLogsReadAndFollow(t *testing.T) {
 	c.run("logs", "empty").wantExit(exitFailed).wantStderr("module empty has neither containers nor services", "mesh graph")
 	c.run("unassign", "app", "--node", "n1", "-y").wantExit(exitDone)
 	c.run("push", "n1", "-y").wantExit(exitDone)
+	c.run("logs", "app", "--since", "1h").wantExit(exitDone).wantStdout("said 1").wantStderr("the lines from n1 are missing")
 
 	// `mesh logs` reports a disconnected host immediately, then waits for it until the timeout.
 	c.machine.run("stop").wantExit(0)

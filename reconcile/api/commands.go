@@ -86,6 +86,8 @@ type Command struct {
 type CommandsOut struct {
 	Commands []Command `json:"commands"`
 	Known    string    `json:"known,omitempty"` // opaque token for the commands' states; pass it to [CommandWatch] to wait for a change
+	// Unsearched names the nodes that ran the module during the period of a log search, but whose logs the search lacks.
+	Unsearched []string `json:"unsearched,omitempty"`
 }
 
 // CommandWatchIn is a long-poll request that waits up to 10 s for one of the listed commands to change state.

@@ -14,9 +14,8 @@ var (
 	ConfigChange = Call[ConfigChangeIn, Config]{"config", "change", "mesh:config:write", Mutation}
 	// ConfigList lists a module's variables, with the values of the plain ones.
 	ConfigList = Call[ConfigRef, Config]{"config", "list", "mesh:config:read", Query}
-	// ConfigGet returns the value of a variable, even a secret one. It needs the permission for exec, whose holder can read the
-	// containers' environment anyway. It is a mutation so that it is audited.
-	ConfigGet = Call[ConfigGetIn, ConfigValue]{"config", "get", "mesh:resources:exec", Mutation}
+	// ConfigGet returns the value of a variable, even a secret one. It is a mutation so that it is audited.
+	ConfigGet = Call[ConfigGetIn, ConfigValue]{"config", "get", "mesh:config:reveal", Mutation}
 )
 
 // ConfigGetIn selects a variable.

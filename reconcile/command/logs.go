@@ -34,6 +34,8 @@ type LogArchive struct {
 	Resource string       `json:"resource,omitempty"` // an ID within the module; empty selects all
 	Epoch    int64        `json:"epoch"`              // of the generations in Releases
 	Releases []LogRelease `json:"releases,omitempty"` // oldest first
+	// MayBeEmpty is set if another node has the resource, so that its absence is no error.
+	MayBeEmpty bool `json:"mayBeEmpty,omitempty"`
 }
 
 // LogRelease is the generation with which a release reached a node.

@@ -63,12 +63,49 @@ func (d *Dispatch) requestLogsFromHosts(ctx context.Context, c *extension.Method
 	for _, n := range declared {
 		request(n.Node, n.Resources)
 	}
-	if len(declared) == 0 {
-		for node := range archives {
+	for node, archive := range archives {
+		if payloads[node] == nil {
+			archive.MayBeEmpty = len(declared) > 0
 			request(node, nil)
 		}
 	}
-	return enqueueCommandPerNode(ctx, c, command.Logs, in.Within, payloads)
+	if out, err = enqueueCommandPerNode(ctx, c, command.Logs, in.Within, payloads); err != nil {
+		return out, err
+	}
+	if len(archives) > 0 && !in.Previous {
+		out.Unsearched, err = findUnsearchedNodes(ctx, c.Tx, in)
+		out.Unsearched = slices.DeleteFunc(out.Unsearched, func(node string) bool { return payloads[node] != nil })
+	}
+	return out, err
+}
+
+// findUnsearchedNodes returns the nodes that the module has left during the period, at most 30 days ago. Unless the request names a
+// node, it adds those that still have the module.
+func findUnsearchedNodes(ctx context.Context, q inventory.Queryer, in api.ResourceLogsIn) (nodes []string, _ error) {
+	err := q.QueryRow(ctx, `
+SELECT ARRAY(SELECT node FROM (
+  SELECT node, assignments, lead(pushed_at, 1, 'infinity') OVER (PARTITION BY node ORDER BY epoch, generation) AS replaced FROM mesh.declarations) d
+  WHERE replaced > greatest($2::timestamptz, now() - interval '30 days') AND assignments @> jsonb_build_array(jsonb_build_object('module', $1::text))
+  GROUP BY node HAVING $3 = '' OR isfinite(max(replaced)) ORDER BY node)`, in.Module, in.Since, in.Node).Scan(&nodes)
+	if err != nil {
+		return nil, fmt.Errorf("find the nodes that have run %s: %w", in.Module, err)
+	}
+	return nodes, nil
+}
+
+// findArchiveNodes returns the nodes with a log archive whose declaration has the module, after skipping the newest ones. It
+// omits those on which the target is a job or another resource without a log.
+func findArchiveNodes(ctx context.Context, q inventory.Queryer, t api.Target, skip int) (nodes []string, _ error) {
+	err := q.QueryRow(ctx, `
+SELECT ARRAY(SELECT name FROM mesh.nodes n WHERE $1 IN ('', name) AND to_jsonb(capabilities) ? $3 AND (
+  SELECT body->'modules' ? $2 AND NOT EXISTS (
+    SELECT FROM jsonb_array_elements(body->'resources') r WHERE r->>'id' = $4 AND r->>'type' NOT IN ('container', 'service'))
+  FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC OFFSET $5 LIMIT 1))`,
+		t.Node, t.Module, command.CapabilityLogArchive, t.Module+"/"+t.Resource, skip).Scan(&nodes)
+	if err != nil {
+		return nil, fmt.Errorf("find the nodes that store logs of %s: %w", t.Module, err)
+	}
+	return nodes, nil
 }
 
 // selectLogArchives returns, by node, the stored logs that a request covers. That is none unless it is a search, or the
@@ -83,13 +120,12 @@ func (d *Dispatch) selectLogArchives(ctx context.Context, q inventory.Queryer, i
 			return nil, err
 		}
 	}
-	var nodes []string
-	err := q.QueryRow(ctx, `
-SELECT ARRAY(SELECT name FROM mesh.nodes n WHERE $1 IN ('', name) AND to_jsonb(capabilities) ? $3 AND (
-  SELECT body->'modules' ? $2 FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1))`,
-		in.Node, in.Module, command.CapabilityLogArchive).Scan(&nodes)
+	nodes, err := findArchiveNodes(ctx, q, in.Target, 0)
+	if err == nil && len(nodes) == 0 && in.Resource == "" { // as after a failed first deploy
+		nodes, err = findArchiveNodes(ctx, q, in.Target, 1)
+	}
 	if err != nil {
-		return nil, fmt.Errorf("find the nodes that store logs of %s: %w", in.Module, err)
+		return nil, err
 	}
 	var releases map[string][]command.LogRelease
 	if d.config.Releases != nil {

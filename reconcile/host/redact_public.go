@@ -7,13 +7,13 @@ import (
 
 var (
 	// credentialName adds to sensitiveName. It may match too much, since that only leaves a value redacted.
-	credentialName = regexp.MustCompile(`(?i)pw|psk|pepper|phrase|priv|seed|sign|crypt|hmac|jwt|hook|topic|invit|(^|_)(pin|code)(_|$)`)
+	credentialName = regexp.MustCompile(`(?i)pw|psk|pepper|phrase|priv|seed|sign|crypt|hmac|jwt|hook|topic|invit|cred|licen[cs]e|dsn|hash|otp|(^|_)(pin|code)(_|$)`)
 	commonValue    = regexp.MustCompile(`(?i)^(production|development|staging|testing|preview|warning|notice|verbose|critical|enabled|disabled|` +
 		`default|stdout|stderr|console|localhost|127\.0\.0\.1|0\.0\.0\.0|(c|[a-z]{2}_[a-z]{2})\.utf-?8)$`)
 	settingName = regexp.MustCompile(`(?i)(^|_)(env|environment|stage|mode|level|format|tz|timezone|zone|region|lang|language|locale|` +
 		`bucket|queue|driver|adapter|engine|backend|connection|host|hostname|domain|database|module|(app|site|service|bucket|queue|db|database)_name)$`)
 	// plainWords matches invoices, eu-west-1 and Europe/Berlin, but no word that mixes letters and digits.
-	plainWords = regexp.MustCompile(`^[A-Za-z][a-z]{0,13}([-_./ ]([A-Za-z][a-z]{0,13}|\d{1,2})){0,3}$`)
+	plainWords = regexp.MustCompile(`^[A-Za-z][a-z]{0,13}([-_./ ]([A-Za-z][a-z]{0,13}|\d{1,2})){0,2}$`)
 )
 
 // isPublicConfig reports whether a sealed value is a config variable that logs may show. Both its name and its value must

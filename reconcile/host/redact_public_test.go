@@ -10,7 +10,7 @@ func TestOnlyClearlyPublicConfigIsShown(t *testing.T) {
 	for variables, want := range map[string]bool{
 		"APP_ENV=production LOG_LEVEL=warning BUCKET=invoices TZ=Europe/Berlin AWS_REGION=eu-west-1 X=staging LANG=en_US.UTF-8": true,
 		"DB_PASSWORD=production ADMIN_PW=default LICENCE=swordfish BUCKET=a8f3k2j9 DB_CONNECTION=mysql://u:p@db " +
-			"DOOR=123456 SECRET_BUCKET=invoices MODE=xKqTzLmW NTFY_TOPIC=production": false,
+			"CREDS_DATABASE=horses MODE=correct-horse-battery-staple DOOR=123456 SECRET_BUCKET=invoices MODE=xKqTzLmW NTFY_TOPIC=production": false,
 	} {
 		for variable := range strings.FieldsSeq(variables) {
 			name, value, _ := strings.Cut(variable, "=")

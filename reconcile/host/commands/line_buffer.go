@@ -59,6 +59,8 @@ func (l *lineBuffer) appendLogLine(at time.Time, line string) {
 	}
 }
 
+func (l *lineBuffer) reset() { l.lines, l.times, l.size, l.truncated = nil, nil, 0, false }
+
 func (l *lineBuffer) exceedsMaxLines() bool { return l.maxLines > 0 && len(l.lines) > l.maxLines }
 
 // markStartMissing records that the source lacked its first lines. That matters only if they were asked for.

@@ -36,11 +36,33 @@ func (m *Machine) addArchivedResources(in *command.LogsIn) error {
 			in.Resources = append(in.Resources, id)
 		}
 	}
-	if len(in.Resources) == 0 {
+	if len(in.Resources) == 0 && !selected.MayBeEmpty {
 		name := strings.TrimSuffix(selected.Module+"/"+selected.Resource, "/")
 		return command.Refuse(command.NotRunning, "%s is not running on %s, and has no stored logs there; mesh ps %s lists its containers", name, m.Node, selected.Module)
 	}
 	return nil
+}
+
+// extendCutLogs reads the logs that were cut again, if the others have left most of the response unused. A module can have many
+// resources that no longer run.
+func (m *Machine) extendCutLogs(ctx context.Context, in command.LogsIn, logs []command.Log) {
+	spare, cut := command.MaxOutput, []int{}
+	for i, log := range logs {
+		if log.Cut {
+			cut = append(cut, i)
+		} else {
+			spare -= len(log.Text) + minLineCost*len(log.LineTimes())
+		}
+	}
+	if len(cut) == 0 || spare/len(cut) < 2*command.MaxOutput/len(logs) {
+		return
+	}
+	for _, i := range cut {
+		if longer, err := m.readLogWithin(ctx, logs[i].Resource, in, spare/len(cut)); err == nil {
+			longer.Resource = logs[i].Resource
+			logs[i] = longer
+		}
+	}
 }
 
 // lineFilter returns a function that redacts a line and then applies Grep and Until, or nil if the request has neither. Matching
@@ -106,6 +128,9 @@ func describeMissingLines(found logarchive.Result) string {
 
 // searchServiceLog passes the whole of a service's log, and the part that was rotated last, through the buffer's filter.
 func searchServiceLog(name string, in command.LogsIn, buffer *lineBuffer) (command.Log, error) {
+	if info, err := os.Stat(name); err == nil && info.ModTime().Before(in.Since) {
+		return command.Log{Cursor: strconv.FormatInt(info.Size(), 10)}, nil
+	}
 	var first, latest time.Time // a line without a time belongs to the last line that had one
 	onLine := func(line string) {
 		if at := leadingTime(line); !at.IsZero() {
@@ -115,6 +140,8 @@ func searchServiceLog(name string, in command.LogsIn, buffer *lineBuffer) (comma
 		}
 		if latest.IsZero() || !latest.Before(in.Since) {
 			buffer.appendLogLine(latest, line)
+		} else if latest.Equal(first) { // the lines before the first time are too old as well
+			buffer.reset()
 		}
 	}
 	rotated, rotatedErr := readCompleteLines(name+".1", onLine)

@@ -44,6 +44,9 @@ func (m *Machine) handleLogs(ctx context.Context, order command.Order) (any, err
 			hasOutput = hasOutput || log.Text != ""
 			out.Resources = append(out.Resources, log)
 		}
+		if in.Archive != nil {
+			m.extendCutLogs(ctx, in, out.Resources)
+		}
 		if hasOutput || time.Now().After(deadline) {
 			return out, ctx.Err()
 		}
@@ -57,17 +60,21 @@ func (m *Machine) handleLogs(ctx context.Context, order command.Order) (any, err
 }
 
 func (m *Machine) readLog(ctx context.Context, resource string, in command.LogsIn) (command.Log, error) {
+	return m.readLogWithin(ctx, resource, in, command.MaxOutput/len(in.Resources))
+}
+
+func (m *Machine) readLogWithin(ctx context.Context, resource string, in command.LogsIn, maxBytes int) (command.Log, error) {
 	pattern, err := logarchive.Compile(in.Grep)
 	if err != nil {
 		return command.Log{}, err
 	}
-	buffer := m.newLineBuffer(resource, in.Tail, command.MaxOutput/len(in.Resources))
+	buffer := m.newLineBuffer(resource, in.Tail, maxBytes)
 	buffer.filter = m.lineFilter(resource, pattern, in.Until)
 	isFirst := in.Cursors[resource] == ""
 	switch file := m.ServiceLog(resource); {
 	case file != "" && in.Previous:
 		return readPreviousServiceLog(file, in.Since, buffer)
-	case file != "" && isFirst && buffer.filter != nil:
+	case file != "" && isFirst && (buffer.filter != nil || in.Archive != nil):
 		return searchServiceLog(file, in, buffer)
 	case file != "":
 		return readServiceLog(file, in.Since, in.Cursors[resource], buffer)

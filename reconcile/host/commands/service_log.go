@@ -107,7 +107,7 @@ func (c logChunk) linesSince(since time.Time, buffer *lineBuffer) command.Log {
 			latest = at
 		}
 		if !latest.IsZero() && latest.Before(since) {
-			buffer.lines, buffer.times, buffer.size, buffer.truncated = nil, nil, 0, false // all earlier lines are older too
+			buffer.reset() // all earlier lines are older too
 			c.cut = false
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/moby/moby/api/pkg/stdcopy"
@@ -34,7 +35,7 @@ func tailOptions(tail int) client.ContainerLogsOptions {
 	return client.ContainerLogsOptions{Tail: "all"}
 }
 
-// ListStarted returns only the IDs and labels of the containers that have all of the labels and have run. Unlike
+// ListStarted returns only the IDs, names and labels of the containers that have all of the labels and have run. Unlike
 // [Engine.List], it makes a single request.
 func (e *Engine) ListStarted(ctx context.Context, labels map[string]string) (containers []Container, _ error) {
 	found, err := engineread.List(ctx, e.cli.ContainerList, client.ContainerListOptions{All: true, Filters: labelFilters(labels)})
@@ -42,8 +43,8 @@ func (e *Engine) ListStarted(ctx context.Context, labels map[string]string) (con
 		return nil, wrapEngineError("list", "containers", err)
 	}
 	for _, item := range found.Items {
-		if matchesLabels(item.Labels, labels) && item.State != "created" {
-			containers = append(containers, Container{ID: item.ID, Labels: item.Labels})
+		if matchesLabels(item.Labels, labels) && item.State != "created" && len(item.Names) > 0 {
+			containers = append(containers, Container{ID: item.ID, Name: strings.TrimPrefix(item.Names[0], "/"), Labels: item.Labels})
 		}
 	}
 	return containers, nil

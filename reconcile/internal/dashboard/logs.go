@@ -32,6 +32,7 @@ type logFollower struct {
 	query    api.ResourceLogsIn // without a node
 	stopped  map[string]bool    // by node
 	Missing  map[string]string  // by node and resource: the lines that the first response lacked
+	noGrep   map[string]bool    // by node: its host has refused the pattern
 	cursors  map[string]command.Cursors
 	pending  map[string]string // command ID by node
 	retryAt  map[string]time.Time
@@ -70,7 +71,7 @@ func logsPage(r *request) (page, error) {
 			return page{}, err
 		}
 		timeout, r.logs = firstLogsTimeout, &logFollower{
-			query: query, Missing: map[string]string{},
+			query: query, noGrep: map[string]bool{}, Missing: map[string]string{},
 			cursors: map[string]command.Cursors{}, pending: map[string]string{}, retryAt: map[string]time.Time{}, Notes: map[string]string{},
 		}
 	}
@@ -78,6 +79,8 @@ func logsPage(r *request) (page, error) {
 	if err := r.logs.poll(r, nodes, timeout); err != nil {
 		return page{}, err
 	}
+	search := r.Query("q")
+	lines := slices.DeleteFunc(slices.Clone(r.logs.Lines), func(l logLine) bool { return !matchesSearch(search, l.Text) })
 	return page{template: "logs", Title: "Logs of " + header.Module, Data: struct {
 		moduleHeader
 		AllNodes, ShownNodes []string
@@ -85,19 +88,30 @@ func logsPage(r *request) (page, error) {
 		Notes, Missing       map[string]string
 		Periods              []logPeriod
 		IsSearch, Cut        bool
-	}{header, all, nodes, r.logs.Lines, r.logs.Notes, r.logs.Missing, logPeriods, r.logs.query.IsSearch(), r.logs.numbered > maxLogLines}}, nil
+	}{header, all, nodes, lines, r.logs.Notes, r.logs.Missing, logPeriods, r.logs.query.IsSearch(), r.logs.numbered > maxLogLines}}, nil
 }
 
 type logPeriod struct{ Value, Label string }
 
 var logPeriods = []logPeriod{{"1h", "Last hour"}, {"24h", "Last day"}, {"168h", "Last 7 days"}, {"720h", "Last 30 days"}}
 
-// logQuery reads the page's form. The search text is literal, and ignores case.
+// wordsPattern returns a pattern for the lines that may contain a search's first words in any order. The page applies the exact filter.
+func wordsPattern(search string) string {
+	const maxWords = 3
+	var words []string
+	for word := range strings.FieldsSeq(regexp.QuoteMeta(strings.ToLower(search))) {
+		overlaps := slices.ContainsFunc(words, func(other string) bool { return strings.Contains(other, word) || strings.Contains(word, other) })
+		if !overlaps && len(words) < maxWords {
+			words = append(words, word)
+		}
+	}
+	return strings.Join(slices.Repeat([]string{"(?i:" + strings.Join(words, "|") + ")"}, len(words)), ".*")
+}
+
+// logQuery reads the page's form.
 func (r *request) logQuery(module string) (api.ResourceLogsIn, error) {
 	in := api.ResourceLogsIn{Target: api.Target{Module: module, Within: logCommandSeconds}, Tail: logTailLines, Previous: r.Query("previous") != ""}
-	if text := strings.TrimSpace(r.Query("q")); text != "" {
-		in.Grep = "(?i)" + regexp.QuoteMeta(text)
-	}
+	in.Grep = wordsPattern(r.Query("q"))
 	if since := r.Query("since"); since != "" {
 		period, err := time.ParseDuration(since)
 		if err != nil || period <= 0 {
@@ -137,7 +151,9 @@ func (f *logFollower) request(r *request, node string) error {
 		return nil
 	}
 	in := f.query
-	in.Node = node
+	if in.Node = node; f.noGrep[node] {
+		in.Grep = ""
+	}
 	if resumed {
 		in.Wait, in.Cursors = followWaitSeconds, map[string]map[string]string{node: cursors}
 	}
@@ -145,6 +161,9 @@ func (f *logFollower) request(r *request, node string) error {
 	if hasCode(err, api.CodeNotFound) || hasCode(err, api.CodeUnsupported) || hasCode(err, api.CodeConflict) {
 		f.fail(node, err.Error())
 		return nil
+	}
+	for _, former := range out.Unsearched {
+		f.Missing[former] = "its lines are missing, because the module no longer runs there"
 	}
 	for _, c := range out.Commands {
 		f.pending[node] = c.ID
@@ -188,6 +207,10 @@ func (f *logFollower) collect(r *request, timeout time.Duration) error {
 }
 
 func (f *logFollower) readResponse(c api.Command) (logs [][]logmerge.Line) {
+	if c.Reason == command.Malformed && f.query.Grep != "" && !f.noGrep[c.Node] {
+		f.noGrep[c.Node] = true
+		return nil
+	}
 	if c.State != command.StateSucceeded {
 		f.fail(c.Node, cmp.Or(c.Message, c.State))
 		return nil

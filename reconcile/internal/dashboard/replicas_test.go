@@ -65,6 +65,7 @@ func TestLongActionsAndLogsReachTheReplicas(t *testing.T) {
 	if strings.Contains(page, "</b> first") || !strings.Contains(page, "too old to store the logs of earlier releases") {
 		t.Errorf("want only the matching line, and a note about the host:\n%s", page)
 	}
+	root.open("/modules/shop/logs?q=st+LA&node=n2").await("page", "</b> last")
 	root.get("/modules/shop/logs?since=x").wantText("since must be a period")
 
 	release("/modules/shop/scale?replicas=0", "Stopped")

@@ -235,10 +235,20 @@ func (a *Archive) Trim(limit int64, now time.Time, existing []Container) (err er
 				err = errors.Join(err, removeIfExists(m.indexFile(id)))
 			}
 		}
+		m.expireDropped(expiry)
 		err = errors.Join(err, m.save())
 		m.mu.Unlock()
 	}
 	return err
+}
+
+// expireDropped forgets the resources that have had no container or line since expiry.
+func (m *moduleLogs) expireDropped(expiry time.Time) {
+	hasLog := map[string]bool{}
+	for _, log := range m.logs {
+		hasLog[log.Resource] = true
+	}
+	maps.DeleteFunc(m.dropped, func(resource string, at time.Time) bool { return !hasLog[resource] && at.Before(expiry) })
 }
 
 // DeleteModules deletes the logs of the modules for which unwanted returns true.

@@ -199,6 +199,11 @@ func TestAFloodEvictsOnlyItsOwnModule(t *testing.T) {
 	if n.want(Query{Resource: quiet.Resource, Existing: []Container{quiet}}, "").Dropped.IsZero() {
 		t.Error("the expired line is not reported")
 	}
+	n.check(n.Finish(t.Context(), quiet))
+	n.check(n.Trim(limit, n.now.Add(MaxAge+time.Hour), nil))
+	if left := n.Resources("blog"); len(left) > 0 {
+		t.Errorf("resources = %v, want none once their containers and lines are gone", left)
+	}
 }
 
 func TestLostLinesAreReported(t *testing.T) {
