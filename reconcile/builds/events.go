@@ -70,7 +70,9 @@ func announceFailure(ctx context.Context, c *extension.Context, tx pgx.Tx, resul
 	if source.module == "" { // an operator has requested a directory without a module
 		return nil
 	}
-	_, err = tx.Exec(ctx, `INSERT INTO mesh.broken_modules (module) VALUES ($1) ON CONFLICT (module) DO UPDATE SET failed_at = excluded.failed_at`, source.module)
+	_, err = tx.Exec(ctx, `
+INSERT INTO mesh.broken_modules (module, failed_at) SELECT module, requested_at FROM mesh.builds WHERE id = $1
+ON CONFLICT (module) DO UPDATE SET failed_at = excluded.failed_at`, result.ID)
 	if err != nil {
 		return fmt.Errorf("record that module %s does not build: %w", source.module, err)
 	}
@@ -141,8 +143,14 @@ func (b *Builds) announceRecoveries(ctx context.Context, c *extension.Context, t
 	}
 	for _, name := range index.only {
 		m := index.getOrCreate(name)
-		// The build may have failed at a commit that the catalogue has not seen yet.
-		stillFails := m.last != nil && m.last.Failed && !m.seen.After(failedAt[name])
+		// The state is also ok if a rebuild has failed, or a commit that the catalogue has not seen yet.
+		var builtSince bool
+		err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.builds WHERE module = $1 AND requested_at > $2 AND outcome IN ('built', 'unchanged'))`,
+			name, failedAt[name]).Scan(&builtSince)
+		if err != nil {
+			return fmt.Errorf("look for a later build of module %s: %w", name, err)
+		}
+		stillFails := !m.seen.After(failedAt[name]) && !builtSince
 		state := b.moduleStatus(m).State
 		recovered := state == catalogue.StateOK && !stillFails
 		if recovered {

@@ -19,11 +19,11 @@ const remindAfter = 20 * time.Hour
 type alertAction int
 
 const (
-	alertNever alertAction = iota
-	alertAlways
-	alertStart  // a problem has started: always sent
-	alertRepeat // an attempt has failed: sent unless it repeats the problem's last message
-	alertEnd    // a problem has ended: sent if the problem was reported
+	alertNever  alertAction = iota
+	alertAlways             // always sent; it ends the problem, if it has one
+	alertStart              // a problem has started: always sent
+	alertRepeat             // an attempt has failed: sent unless it repeats the problem's last message
+	alertEnd                // a problem has ended: sent if the problem was reported
 )
 
 // alert relates an event to a problem of its subject.
@@ -38,14 +38,24 @@ type alert struct {
 func classify(event api.Event) alert {
 	data := eventFields(event.Data)
 	switch event.Type {
-	case "release.succeeded", "release.failed", "release.rolled-back", "rollout.paused", "node.cloned", "backup.ahead", "backup.superseded":
+	case "release.failed", "release.rolled-back":
+		if data["cancelledBy"] == "" {
+			return alert{alertStart, "release", ""}
+		}
+	case "release.succeeded":
+		if data["kind"] == api.ReleaseDeploy || data["kind"] == api.ReleaseRollback {
+			return alert{alertAlways, "release", ""}
+		}
+		return alert{alertEnd, "release", ""}
+	case "rollout.paused", "node.cloned", "backup.ahead", "backup.superseded":
 		return alert{action: alertAlways}
 	case "build.failed":
 		return alert{alertRepeat, "build", data["commit"]}
 	case "build.published", "build.recovered":
 		return alert{alertEnd, "build", ""}
 	case "module.failing":
-		if data["reason"] == schema.FaultNodeLost { // node.silent stands for all of the node's modules
+		// node.silent stands for all of a node's modules. A failure that outlasts its release is published again.
+		if data["reason"] == schema.FaultNodeLost || data["release"] != "" {
 			return alert{}
 		}
 		if data["previous"] != "" {
@@ -93,11 +103,11 @@ func classify(event api.Event) alert {
 // recordAlert applies an event to a webhook's open problems, and reports whether the webhook must receive it.
 func recordAlert(ctx context.Context, tx pgx.Tx, webhook string, event api.Event) (bool, error) {
 	a := classify(event)
-	if a.action == alertNever || a.action == alertAlways {
+	if a.problem == "" {
 		return a.action == alertAlways, nil
 	}
 	statement, args := `DELETE FROM mesh.webhook_problems WHERE webhook = $1 AND problem = $2`, []any{webhook, event.Subject + " " + a.problem}
-	if a.action != alertEnd {
+	if a.action == alertStart || a.action == alertRepeat {
 		statement, args = `
 INSERT INTO mesh.webhook_problems AS p (webhook, problem, variant, sent) VALUES ($1, $2, $3, $4)
 ON CONFLICT (webhook, problem) DO UPDATE SET variant = $3, sent = $4 WHERE $5 OR p.variant <> $3 OR p.sent <= $6`,
@@ -107,5 +117,5 @@ ON CONFLICT (webhook, problem) DO UPDATE SET variant = $3, sent = $4 WHERE $5 OR
 	if err != nil {
 		return false, fmt.Errorf("update the open problems of webhook %s: %w", webhook, err)
 	}
-	return changed.RowsAffected() > 0, nil
+	return a.action == alertAlways || changed.RowsAffected() > 0, nil
 }

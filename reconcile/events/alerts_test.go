@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -29,7 +30,9 @@ func (m *mesh) deliver(lines ...string) {
 		for _, field := range words[2:] {
 			name, value, _ := strings.Cut(field, "=")
 			if data[name] = value; name == "version" {
-				data[name] = json.Number(value)
+				data[name], _ = strconv.Atoi(value)
+			} else if value == "true" {
+				data[name] = true
 			}
 		}
 		kind, id, _ := strings.Cut(words[1], "/")
@@ -39,7 +42,7 @@ func (m *mesh) deliver(lines ...string) {
 		m.t.Fatal(err)
 	}
 	testenv.AwaitReadableEvents(m.t, m.Store)
-	m.Advance(2 * time.Second)
+	m.Advance(8 * time.Second) // a subject gets one message a second
 }
 
 func (m *mesh) exec(statement string) {
@@ -85,7 +88,8 @@ func TestAlertsReportEachProblemAndItsEndOnce(t *testing.T) {
 	id := mustCall(m, api.WebhookAdd, api.WebhookAddIn{URL: url + "/canary", Format: api.WebhookNtfy, Token: "canary"}).Webhook.ID
 
 	m.deliver("stream.closed module/shop", "build.published module/shop", "backup.succeeded module/shop kind=backup", "certificate.issued certificate/a",
-		"job.failed module/shop job=migrate trigger=release", "job.failed module/shop job=x trigger=schedule state=cancelled")
+		"job.failed module/shop job=migrate trigger=release", "job.failed module/shop job=x trigger=schedule state=cancelled",
+		"release.succeeded module/shop kind=scale", "release.failed module/shop cancelledBy=anna", "module.failing module/shop release=v2")
 	expect()
 
 	repeats := []string{
@@ -142,13 +146,14 @@ func TestChatOfAnEarlierReleaseKeepsItsMessages(t *testing.T) {
 	url, expect := recordPosts(t, func(r *http.Request, body string) string {
 		var message struct{ Text string }
 		json.Unmarshal([]byte(body), &message)
-		return r.URL.Path + " " + message.Text
+		return r.URL.Path + " " + strings.Split(message.Text, "\nMesh: ")[0]
 	})
 	mustCall(m, api.WebhookAdd, api.WebhookAddIn{URL: url + "/old", Format: api.WebhookSlack})
 	m.exec(`UPDATE mesh.webhooks SET options = DEFAULT`)
 	mustCall(m, api.WebhookAdd, api.WebhookAddIn{URL: url + "/new", Format: api.WebhookSlack})
-	m.deliver("stream.closed module/shop", "release.succeeded module/shop version=2")
-	expect("/old 🔵 Stream closed: `module/shop`", "/old 🟢 Release succeeded: `module/shop`\nversion: `2`", "/new 🟢 A release of `shop` `v2` succeeded")
+	m.deliver("stream.closed module/shop", "release.succeeded module/shop kind=deploy version=2")
+	expect("/old 🔵 Stream closed: `module/shop`", "/old 🟢 Release succeeded: `module/shop`\nkind: `deploy`\nversion: `2`",
+		"/new 🟢 A deploy of `shop` `v2` succeeded")
 }
 
 func TestForgesGetTheStatusesOfTheirRepository(t *testing.T) {
@@ -173,6 +178,7 @@ func TestForgesGetTheStatusesOfTheirRepository(t *testing.T) {
 	}
 	source := " module/shop repository=git@127.0.0.1:Acme/shop.git commit="
 	m.deliver("build.failed"+source+lost, "build.failed"+source+commit+" next=log message=private", "release.succeeded"+source+commit+" kind=deploy version=3",
+		"release.failed"+source+commit+" kind=deploy sameBuild=true", "release.failed"+source+commit+" kind=deploy cancelledBy=anna",
 		"release.failed"+source+commit+" kind=scale", "build.failed"+source+"../../x", "build.failed module/blog repository="+url+"/acme/blog commit="+commit)
 	expect(want...)
 }

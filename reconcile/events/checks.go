@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -18,15 +19,16 @@ const checkInterval = 5 * time.Minute
 
 // watchedChecks matches the checks of mesh doctor whose failures have no event, mostly because something did not happen.
 var watchedChecks = []string{
-	"auto.*", "backup.inconsistent", "backup.missed", "backup.paused", "backup.uncovered", "broker.connection", "builds.no-builder",
-	"catalogue.silent", "certificate.ends", "databases.cluster", "databases.connections", "events.*", "jobs.overdue", "repository.*",
+	"auto.*", "backup.inconsistent", "backup.missed", "backup.old", "backup.paused", "backup.uncovered", "broker.connection", "builds.no-builder",
+	"catalogue.silent", "certificate.ends", "databases.cluster", "databases.connections", "environment.source", "events.*", "jobs.overdue", "repository.*",
 }
 
 // checkState tracks a check by its weight, which grows with the number and severity of its findings. Their messages
 // cannot identify them, since many contain an age.
 type checkState struct {
-	Weight    int `json:"weight"`
-	Published int `json:"published"`
+	Weight    int       `json:"weight"`
+	Published int       `json:"published"`
+	At        time.Time `json:"published_at"`
 }
 
 // publishCheckChanges runs mesh doctor, unless no webhook would receive the result.
@@ -44,7 +46,7 @@ func publishCheckChanges(ctx context.Context, run *extension.Run, _ string) (str
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		var states map[string]checkState
 		err := tx.QueryRow(ctx, `
-WITH last AS (DELETE FROM mesh.failing_checks RETURNING name, weight, published)
+WITH last AS (DELETE FROM mesh.failing_checks RETURNING name, weight, published, published_at)
 SELECT coalesce(jsonb_object_agg(name, to_jsonb(last)), '{}') FROM last`).Scan(&states)
 		if err != nil {
 			return fmt.Errorf("read the failing checks: %w", err)
@@ -52,10 +54,10 @@ SELECT coalesce(jsonb_object_agg(name, to_jsonb(last)), '{}') FROM last`).Scan(&
 		if report.Findings == nil { // no check has run
 			return nil
 		}
-		changes := updateChecks(states, report.Findings)
+		changes := updateChecks(states, report.Findings, run.Clock.Now())
 		_, err = tx.Exec(ctx, `
-INSERT INTO mesh.failing_checks (name, weight, published)
-SELECT key, (value->>'weight')::int, (value->>'published')::int FROM jsonb_each($1::jsonb)`, states)
+INSERT INTO mesh.failing_checks (name, weight, published, published_at)
+SELECT key, (value->>'weight')::int, (value->>'published')::int, (value->>'published_at')::timestamptz FROM jsonb_each($1::jsonb)`, states)
 		if err != nil {
 			return fmt.Errorf("store the failing checks: %w", err)
 		}
@@ -68,8 +70,9 @@ func (to receiver) wantsChecks() bool {
 }
 
 // updateChecks applies a run's findings to states. It returns an event for each check that has passed again, or has been
-// worse in two consecutive runs; one run alone may have coincided with a restart.
-func updateChecks(states map[string]checkState, findings []api.Finding) (changes []extension.Event) {
+// worse in two consecutive runs; one run alone may have coincided with a restart. One finding can replace another
+// unnoticed, so it also repeats the event after remindAfter.
+func updateChecks(states map[string]checkState, findings []api.Finding, now time.Time) (changes []extension.Event) {
 	byCheck, incomplete := map[string][]api.Finding{}, false
 	for name := range states {
 		byCheck[name] = nil
@@ -77,6 +80,9 @@ func updateChecks(states map[string]checkState, findings []api.Finding) (changes
 	for _, f := range findings {
 		incomplete = incomplete || strings.HasPrefix(f.Check, "extension.")
 		if f.Severity != extension.SeverityInfo && matchesEventType(watchedChecks, f.Check) {
+			if strings.HasPrefix(f.Check, "repository.") { // the rest is the cause, whose change is no recovery
+				f.Check = "repository"
+			}
 			byCheck[f.Check] = append(byCheck[f.Check], f)
 		}
 	}
@@ -91,17 +97,29 @@ func updateChecks(states map[string]checkState, findings []api.Finding) (changes
 			}
 			continue
 		}
-		weight, worst := len(found), found[0]
+		after := checkState{Weight: len(found), At: cmp.Or(before.At, now)}
 		for _, f := range found {
 			if f.Severity == extension.SeverityError {
-				weight, worst = weight+1, f
+				after.Weight++
 			}
 		}
-		if states[name] = (checkState{weight, min(weight, before.Weight)}); states[name].Published > before.Published {
-			changes = append(changes, extension.Event{Type: "check.failing", Subject: subject, Data: map[string]any{
-				"message": fmt.Sprintf("%.1000s", worst.Message), "next": fmt.Sprintf("%.1000s", worst.Fix), "count": len(found),
-			}})
+		if after.Published = min(after.Weight, before.Weight); after.Published > before.Published || now.Sub(after.At) >= remindAfter {
+			after.At, changes = now, append(changes, extension.Event{Type: "check.failing", Subject: subject, Data: summarizeFindings(found)})
 		}
+		states[name] = after
 	}
 	return changes
+}
+
+// summarizeFindings shares the length of a message among the first findings.
+func summarizeFindings(found []api.Finding) map[string]any {
+	shown, next := found[:min(len(found), maxListedNames)], "mesh doctor"
+	var messages []string
+	for _, f := range shown {
+		messages = append(messages, shorten(displayLine(f.Message), maxFieldRunes/len(shown)-len("; ")))
+	}
+	if len(found) == 1 {
+		next = displayLine(found[0].Fix)
+	}
+	return map[string]any{"message": strings.Join(messages, "; "), "next": next, "count": len(found)}
 }

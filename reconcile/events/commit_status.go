@@ -27,8 +27,9 @@ type commitStatus struct {
 // commitStatusOf returns the status that an event gives a commit, if any.
 func commitStatusOf(event api.Event) (commitStatus, bool) {
 	var data struct {
-		Repository, Commit, Kind, Next string
-		Version                        int64
+		Repository, Commit, Kind, Next, CancelledBy string
+		SameBuild                                   bool
+		Version                                     int64
 	}
 	if json.Unmarshal(event.Data, &data) != nil || !commitHash.MatchString(data.Commit) {
 		return commitStatus{}, false
@@ -45,7 +46,8 @@ func commitStatusOf(event api.Event) (commitStatus, bool) {
 	case "release.succeeded":
 		return status("deploy", fmt.Sprintf("Deployed as v%d", data.Version), false), data.Kind == api.ReleaseDeploy
 	case "release.failed", "release.rolled-back":
-		return status("deploy", fmt.Sprintf("Release v%d failed; see mesh history %s", data.Version, module), true), data.Kind == api.ReleaseDeploy
+		blamesCommit := data.Kind == api.ReleaseDeploy && data.CancelledBy == "" && !data.SameBuild
+		return status("deploy", fmt.Sprintf("Release v%d failed; see mesh history %s", data.Version, module), true), blamesCommit
 	}
 	return commitStatus{}, false
 }

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -75,6 +76,7 @@ func TestValidateWebhookRefusesWhatItWouldIgnore(t *testing.T) {
 		"only to mail":         {URL: web, From: from},
 		"no topic":             {URL: "http://127.0.0.1/", Format: api.WebhookNtfy},
 		"web address":          {URL: "http://127.0.0.1/a", Format: api.WebhookGitea, Token: "t"},
+		"event types":          {URL: web, Format: api.WebhookGitLab, Types: []string{"node.*"}},
 		"need a token":         {URL: web, Format: api.WebhookGitLab},
 		"control character":    {URL: web, Format: api.WebhookGitLab, Token: "a\nb"},
 		"invalid webhook URL":  {URL: smtp, Format: api.WebhookSlack},
@@ -95,12 +97,13 @@ func TestUpdateChecksReportsWhatGetsWorse(t *testing.T) {
 	expired := api.Finding{Check: expiring.Check, Severity: extension.SeverityError}
 	other, unknown := api.Finding{Check: "module.down"}, api.Finding{Check: "extension.routing"}
 	states, got := map[string]checkState{}, ""
-	for run, finding := range []api.Finding{expiring, other, other, expiring, expiring, unknown, expiring, expired, expired, expired, other} {
-		for _, event := range updateChecks(states, []api.Finding{finding}) {
+	for run, finding := range []api.Finding{expiring, other, other, expiring, expiring, unknown, expiring,
+		expired, expired, expired, expired, expired, expired, expired, other} {
+		for _, event := range updateChecks(states, []api.Finding{finding}, time.Unix(0, 0).Add(time.Duration(run)*remindAfter/5)) {
 			got += fmt.Sprintf("%d %s; ", run, event.Type)
 		}
 	}
-	if want := "4 check.failing; 8 check.failing; 10 check.recovered; "; got != want {
+	if want := "4 check.failing; 8 check.failing; 13 check.failing; 14 check.recovered; "; got != want {
 		t.Errorf("events = %q, want %q", got, want)
 	}
 }

@@ -78,7 +78,7 @@ func (m message) headline(quote func(string) string) string {
 func (m message) text(quote func(string) string) string {
 	text := m.icon + " " + m.headline(quote)
 	if len(text) > maxMessageBytes {
-		text = m.icon + " " + m.headline(func(value string) string { return quote(strings.ToValidUTF8(value[:min(len(value), 60)], "")) })
+		text = m.icon + " " + m.headline(func(value string) string { return quote(shorten(value, 60)) })
 	}
 	for _, detail := range m.details {
 		if line := "\n" + detail.Name + ": " + quote(detail.Value); len(text)+len(line) <= maxMessageBytes {

@@ -36,7 +36,8 @@ type webhookOptions struct {
 }
 
 func readReceivers(ctx context.Context, q extension.Queryer, condition string, args ...any) (receivers []receiver, _ error) {
-	rows, err := q.Query(ctx, `SELECT id, url, format, types, after, options FROM mesh.webhooks WHERE `+condition+` ORDER BY id`, args...)
+	rows, err := q.Query(ctx, `
+SELECT id, url, format, types, coalesce((options->>'after')::bigint, after), options FROM mesh.webhooks WHERE `+condition+` ORDER BY id`, args...)
 	if err == nil {
 		receivers, err = pgx.CollectRows(rows, pgx.RowToStructByPos[receiver])
 	}
@@ -125,6 +126,8 @@ func validateWebhook(in api.WebhookAddIn) error {
 		return invalidWebhook("the URL has no topic", "use https://SERVER/TOPIC")
 	case isForge(format) && (!strings.Contains(projectPath(u), "/") || u.RawQuery != ""):
 		return invalidWebhook("the URL is not a repository's web address", "use https://SERVER/OWNER/REPOSITORY")
+	case isForge(format) && len(in.Types) > 0:
+		return invalidWebhook("commit statuses cannot be limited to event types", "omit --type")
 	case isForge(format) && in.Token == "":
 		return invalidWebhook("commit statuses need a token", "pass --token-file, with a token that may write the repository's commit statuses")
 	}

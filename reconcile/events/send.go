@@ -72,7 +72,11 @@ func (s *sender) send(ctx context.Context, id string, payload []byte) (err error
 		m := newMessage(event)
 		return post(ctx, s.URL, []byte(m.text(plainText)), ntfyHeaders(m, s.mesh, s.token))
 	case s.Format == api.WebhookSlack && s.Options.Sentences:
-		payload, err = json.Marshal(slackMessage{Text: newMessage(event).text(quoteText), Parse: "none"})
+		m := newMessage(event)
+		if s.mesh != "" {
+			m.details = append(m.details, Field{"Mesh", s.mesh})
+		}
+		payload, err = json.Marshal(slackMessage{Text: m.text(quoteText), Parse: "none"})
 	case s.Format == api.WebhookSlack:
 		payload, err = toSlackMessage(payload)
 	}

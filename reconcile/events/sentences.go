@@ -297,8 +297,12 @@ var (
 // displayLine returns the start of the first line of text, without colours.
 func displayLine(text string) string {
 	line, _, _ := strings.Cut(terminalEscape.ReplaceAllString(text, ""), "\n")
-	if runes := []rune(line); len(runes) > maxFieldRunes {
-		return string(runes[:maxFieldRunes-1]) + "…"
+	return shorten(line, maxFieldRunes)
+}
+
+func shorten(text string, limit int) string {
+	if runes := []rune(text); len(runes) > limit {
+		return string(runes[:limit-1]) + "…"
 	}
-	return line
+	return text
 }

@@ -40,7 +40,7 @@ func TestSlackWebhookWaitsAsLongAsTheReceiverAsks(t *testing.T) {
 		t.Fatalf("got %d posts, want the refused one and both events", len(posts))
 	}
 	refused, retried := <-posts, <-posts
-	if want := "🔴 Node `n1` reports a failure"; retried.text != want || retried.at.Sub(refused.at) < 30*time.Second {
+	if want := "🔴 Node `n1` reports a failure"; !strings.HasPrefix(retried.text, want) || retried.at.Sub(refused.at) < 30*time.Second {
 		t.Errorf("after %s, got %q; want %q after at least 30s", retried.at.Sub(refused.at), retried.text, want)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -36,6 +37,14 @@ SELECT $1, $2, $3, $4, $5, $6, coalesce(max(id), 0) FROM mesh.outbox RETURNING c
 		to.ID, to.URL, to.Format, to.Types, to.Options, c.Caller.Name).Scan(&out.Webhook.Created)
 	if err != nil {
 		return out, fmt.Errorf("add a webhook: %w", err)
+	}
+	if to.Format != api.WebhookStandard && to.Format != api.WebhookSlack {
+		// After a downgrade, the controller would not know the format, and would post every event as JSON. It must select none.
+		_, err := c.Tx.Exec(ctx, `UPDATE mesh.webhooks SET options = options || jsonb_build_object('after', after), after = $2 WHERE id = $1`,
+			to.ID, int64(math.MaxInt64))
+		if err != nil {
+			return out, fmt.Errorf("add a webhook: %w", err)
+		}
 	}
 	if to.Options.HasToken {
 		if err := c.Secrets.Put(ctx, c.Tx, tokenRef(to.ID), []byte(in.Token)); err != nil {

@@ -328,7 +328,13 @@ func (r *runner) publishEvent(ctx context.Context, event string) error {
 	if r.Version != 0 {
 		data["version"] = r.Version
 	}
+	if r.CancelledBy != "" {
+		data["cancelledBy"] = r.CancelledBy
+	}
 	if r.Manifest != "" {
+		if r.Manifest == r.Previous {
+			data["sameBuild"] = true
+		}
 		manifests, err := inventory.Documents(ctx, r.tx, []string{r.Manifest})
 		if err != nil {
 			return err

@@ -3,6 +3,7 @@ package status
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -41,12 +42,14 @@ func (s *statusService) publishHealthChanges(ctx context.Context, run *extension
 			undecided := (reason == schema.FaultNodeLost && !nodesCaughtUp) || (reason == "" && summary.Health == api.HealthProgressing)
 			if undecided {
 				reason = before[name]
+			} else if reason != "" && mayEndWithRelease(summary, before[name], run.Clock.Now()) {
+				reason += duringRelease
 			}
 			if reason != "" {
 				after[name] = reason
 			}
 			if reason != before[name] {
-				events = append(events, healthEvent(verdict(summary), reason, before[name]))
+				events = append(events, healthEvent(summary, reason, before[name]))
 			}
 		}
 		if len(events) == 0 && len(after) == len(before) {
@@ -70,13 +73,28 @@ func replicaFailure(m api.ModuleSummary) string {
 	return m.Problem.Fault.Reason
 }
 
-func healthEvent(health api.ModuleHealth, reason, previous string) extension.Event {
+// duringRelease marks the stored reason of a failure that a release may have caused and may still undo. If the failure
+// lasts, its reason thus changes, and it is published again.
+const duringRelease = " during a release"
+
+func mayEndWithRelease(m api.ModuleSummary, previous string, now time.Time) bool {
+	const longRelease = 10 * time.Minute
+	isNew := previous == "" || strings.HasSuffix(previous, duringRelease)
+	return isNew && isReleasing(m) && m.Release.State != api.ReleaseQueued && now.Sub(m.Release.Created) < longRelease
+}
+
+func healthEvent(m api.ModuleSummary, reason, previous string) extension.Event {
+	health := verdict(m)
 	subject, data := extension.Resource{Type: "module", ID: health.Module}, map[string]string{"state": health.State}
 	if reason == "" {
 		return extension.Event{Type: "module.recovered", Subject: subject, Data: data}
 	}
+	reason, releasing := strings.CutSuffix(reason, duringRelease)
+	if releasing {
+		data["release"] = m.Release.Name()
+	}
 	data["reason"], data["node"], data["message"], data["next"] = reason, health.Problem.Node, health.Explanation(), health.Next
-	if previous != "" {
+	if previous != "" && !strings.HasSuffix(previous, duringRelease) {
 		data["previous"] = previous
 	}
 	return extension.Event{Type: "module.failing", Subject: subject, Data: data}
