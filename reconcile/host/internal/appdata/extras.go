@@ -69,7 +69,7 @@ func (r *Runner) listExtras(ctx context.Context, part command.BackupPart) ([]str
 }
 
 func (g groupCopier) save(ctx context.Context) (api.BackupPart, error) {
-	g.main.Extras = nil
+	g.main.Snapshot, g.main.Extras = "", nil
 	saved, err := g.copierFor(g.main, g.id).save(ctx)
 	if err != nil {
 		return saved, err
