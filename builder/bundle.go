@@ -30,7 +30,7 @@ func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifac
 	if err != nil {
 		return nil, addCGOHintToError(s, classifyCompileError(err))
 	}
-	if err := r.checkNoPrivateValues(product.Entries); err != nil {
+	if err := r.searchedValues().checkBundle(product.Entries); err != nil {
 		return nil, err
 	}
 	artifact, err := r.writeArtifactTar(ctx, s, product.Entries)

@@ -45,6 +45,9 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 			return blob, err
 		},
 	}
+	if values := r.searchedValues(); len(values) > 0 {
+		out.CheckLayer, out.CheckConfig = values.checkLayer, values.checkImageConfig
+	}
 	spec := buildkit.Spec{
 		Dockerfile: source.Dockerfile, Context: source.Context, Args: s.Artifact.Args, Target: s.Artifact.Target, Platforms: s.Artifact.Platforms,
 	}

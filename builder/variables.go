@@ -2,15 +2,10 @@ package builder
 
 import (
 	"bytes"
-	"cmp"
-	"errors"
-	"io"
 	"maps"
 	"slices"
 
-	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/compile"
-	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/schema"
@@ -80,53 +75,4 @@ func (r *buildRun) warnOfUndeclaredVariables(s plan.Step, dockerfile []byte) {
 			r.logf(s.Name, "warning: the Dockerfile does not read %s; if its build needs that, add ARG %[1]s", name)
 		}
 	}
-}
-
-// minSearchedValue excludes the values that any file may contain by chance, such as "production".
-const minSearchedValue = 12
-
-// checkNoPrivateValues fails if a build script has written a private variable into a bundle, as bundlers do with the ones they inline.
-func (r *buildRun) checkNoPrivateValues(entries []archive.Entry) error {
-	values := r.privateVariables()
-	maps.DeleteFunc(values, func(name string, value []byte) bool {
-		return len(value) < minSearchedValue || r.access.Variables[name].Plain
-	})
-	for _, e := range entries {
-		if len(values) == 0 || e.Open == nil {
-			continue
-		}
-		file, err := e.Open()
-		if err != nil {
-			return err
-		}
-		search := valueSearch{values: values}
-		_, err = io.Copy(&search, file)
-		if err = errors.Join(err, file.Close()); err != nil {
-			return err
-		}
-		if search.found != "" {
-			return fault.Failed(ReasonCompile, "read it at run time instead; if it is not secret, set it with mesh config set --plain",
-				"%s contains the value of the private variable %s", e.Name, search.found)
-		}
-	}
-	return nil
-}
-
-// valueSearch looks for values in a stream.
-type valueSearch struct {
-	values map[string][]byte
-	tail   []byte // in which a value may have started
-	found  string // the name of one that occurs
-}
-
-func (s *valueSearch) Write(chunk []byte) (int, error) {
-	s.tail = append(s.tail, chunk...)
-	var longest int
-	for name, value := range s.values {
-		if longest = max(longest, len(value)); bytes.Contains(s.tail, value) {
-			s.found = cmp.Or(s.found, name)
-		}
-	}
-	s.tail = slices.Delete(s.tail, 0, max(0, len(s.tail)-longest))
-	return len(chunk), nil
 }

@@ -42,6 +42,9 @@ type Output struct {
 	// last changed. If it is nil, files keep their modification times, so the image is not reproducible.
 	ChangedAt func(patterns []string) (time.Time, error)
 	MaxSize   int64 // size limit in uncompressed bytes, not counting base image layers
+	// CheckLayer and CheckConfig, if set, can refuse the image. CheckLayer gets the tar stream of each layer that is not from a base image.
+	CheckLayer  func(io.Reader) error
+	CheckConfig func([]byte) error
 }
 
 // Image describes a built image or multi-platform index.
@@ -80,7 +83,7 @@ func (b *Build) Image(ctx context.Context, d *Daemon, out Output) (Image, error)
 		return Image{}, fmt.Errorf("decode the image descriptor returned by BuildKit: %w", err)
 	}
 	if root, err = e.writeOCILayout(ctx, root); err != nil {
-		return Image{}, fmt.Errorf("write the image as an OCI layout: %w", err)
+		return Image{}, fmt.Errorf("export the image: %w", err)
 	}
 	image := Image{Digest: root.Digest.String(), MediaType: root.MediaType, Size: root.Size, BaseLayers: e.baseLayers}
 	for _, t := range b.targets {
@@ -180,6 +183,9 @@ func (e *imageExporter) copyImageToOCILayout(ctx context.Context, desc ocispec.D
 		return desc, err
 	}
 	if err := e.readJSONBlob(ctx, manifest.Config, &config); err != nil {
+		return desc, err
+	}
+	if err := e.checkContent(ctx, manifest, config.RootFS.DiffIDs); err != nil {
 		return desc, err
 	}
 	blobs, diffIDs := []ocispec.Descriptor{}, []digest.Digest{}

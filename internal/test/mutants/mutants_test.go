@@ -123,6 +123,11 @@ var mutants = []mutant{
 		pkg: "builder/inspect/", test: "TestPlans",
 	},
 	{
+		name: "an image may contain a private variable",
+		file: "builder/image.go", check: "len(values) > 0", without: "len(values) > 99",
+		pkg: "builder/", test: "TestLongImageMustNotContainPrivateVariables",
+	},
+	{
 		name: "a preview's build gets private variables",
 		file: "reconcile/builds/variables.go", check: "!environment.Preview", without: `environment.Name != ""`,
 		pkg: "cmd/mesh/", test: "TestLongChangedBuildVariableRebuildsTheDeployedCommit",
