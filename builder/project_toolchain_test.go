@@ -1,6 +1,7 @@
 package builder_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/mesh-control/mesh/builder"
@@ -65,4 +66,19 @@ func TestLongBundleGetsPrivateVariablesAndMustNotContainThem(t *testing.T) {
 	assertContains(t, "log", r.mustBuild(job("echo got $VITE_API $OTHER $TOKEN; echo >index.js")).Log, "got /v2 [redacted]")
 	failed := r.mustFail(job("echo $TOKEN >index.js"), schema.OutcomeFailed, builder.ReasonCompile)
 	assertContains(t, "message", failed.Error.Message, "index.js contains the value of the private variable TOKEN")
+}
+
+func TestLongBuildFollowsTheProcfile(t *testing.T) {
+	t.Parallel()
+	r := newImageRig(t)
+	_, job := commitImageModule(t, "", fromBusybox, "Procfile", "web: httpd -f\nrelease: true\nworker: sleep 9\n", "module.json", `{"name": "m",
+		"procfile": {"file": "Procfile"}, "artifacts": {"i": {"kind": "image", "dockerfile": "Dockerfile"}},
+		"resources": [{"id": "server", "type": "container", "artifact": "i"}]}`)
+	var got string
+	for _, resource := range r.mustBuild(job).Manifest.Resources {
+		got += fmt.Sprintln(resource.Type, resource.ID, resource.Entrypoint)
+	}
+	if want := "container server [httpd -f]\njob release [true]\ncontainer worker [sleep 9]\n"; got != want {
+		t.Errorf("resources = %q, want %q", got, want)
+	}
 }

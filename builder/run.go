@@ -231,6 +231,9 @@ func (r *buildRun) readModule(ctx context.Context) error {
 	if err := r.expandCompose(ctx); err != nil {
 		return err
 	}
+	if err := r.applyDeclarations(); err != nil {
+		return err
+	}
 	if err := r.expandBuildArgs(); err != nil {
 		return err
 	}
@@ -260,6 +263,19 @@ func (r *buildRun) readModule(ctx context.Context) error {
 	}
 	r.logf("", "module %s, tree %s, recipe %s", r.module.Name, r.result.Tree, r.recipe)
 	return r.skipIfUnchanged(ctx)
+}
+
+// applyDeclarations gives the module the commit's Procfile and language versions.
+func (r *buildRun) applyDeclarations() error {
+	declared, warnings, err := r.moduleWithClonedFiles().WithDeclarations()
+	if err != nil {
+		return err
+	}
+	for _, warning := range warnings {
+		r.logf("", "warning: %s", warning)
+	}
+	r.module = declared.Module
+	return nil
 }
 
 func (r *buildRun) expandBuildArgs() error {

@@ -57,8 +57,11 @@ func allowedContainerFileFields(doc documentKind) []string {
 
 // artifactFields lists the JSON fields of each artifact kind, other than the "kind" field itself.
 var artifactFields = map[string][]string{
-	KindImage:    {"dockerfile", "context", "args", "target", "platforms", "secrets", "network", "update"},
-	KindBundle:   {"path", "language", "package", "base", "entrypoint", "cgo", "files", "secrets", "network", "output", "fallback", "default-version", "args"},
+	KindImage: {"dockerfile", "context", "args", "target", "platforms", "secrets", "network", "update"},
+	KindBundle: {
+		"path", "language", "package", "base", "entrypoint", "cgo", "files", "secrets", "network", "output", "fallback", "default-version", "args",
+		"skip-migration",
+	},
 	KindArchive:  {"path"},
 	KindUpstream: {"reference", "platforms", "update"},
 }

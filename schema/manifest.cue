@@ -14,6 +14,7 @@ package schema
 	"own-secrets"?: [#Name]: #OwnSecret
 	inputs?: [...#Input]
 	"build-variables"?: [...#BuildVariable]
+	procfile?: #Procfile
 	variableIds?: [string]: #Text
 	compose?: #BuiltCompose
 	url?:     #Text

@@ -37,6 +37,8 @@ type Manifest struct {
 	Profiles map[string]BuiltProfile `json:"profiles,omitempty"`
 
 	BuildVariables []string `json:"build-variables,omitzero"`
+	// Procfile is from module.json. Resources already has its commands.
+	Procfile *Procfile `json:"procfile,omitempty"`
 	// VariableIDs holds the [BuildVariable.ID] of each variable that the build got.
 	VariableIDs map[string]string `json:"variableIds,omitempty"`
 }

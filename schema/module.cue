@@ -34,6 +34,8 @@ package schema
 	// Gives builds the config's variables with a public prefix, such as `VITE_`, even if the list is empty. The listed variables
 	// are private, and reach a build as build secrets. Default: builds get no config.
 	"build-variables"?: [...#BuildVariable]
+	// A Procfile that supplies the commands of containers and jobs at every commit.
+	procfile?: #Procfile
 	// A Docker Compose project whose services are added to `artifacts` and `resources` at every commit.
 	compose?: #Compose
 	// Systems to install on physical machines, with `mesh machine install --profile MODULE/NAME`.
@@ -210,6 +212,9 @@ package schema
 	// Build with the language version that the project declares, as in `.nvmrc`, and prefer this one if it declares none or a
 	// range. Default: the builder's toolchain, unless `go.mod` needs a newer one.
 	"default-version"?: =~"^[0-9]{1,4}([.][0-9]{1,4}){0,2}$" @expect("a version such as 24 or 3.13")
+	// Node: leave the commands that migrate a database, such as `prisma migrate deploy`, out of the `build` script. With
+	// `procfile`, the job `release` runs them.
+	"skip-migration"?: bool
 	// Node and static: variables for the `build` script. They are not secret.
 	args?: {[=~"^[A-Za-z_][A-Za-z0-9_]*$"]: string} @key("the name of an environment variable")
 	// The upstream artifact to use as the base image, or `scratch` for an empty one. Default: a minimal image without a shell
@@ -548,4 +553,17 @@ package schema
 	mode?: #Mode
 	// The owner, resolved in the image. Default: root if everyone may read the file, otherwise the container's user.
 	owner?: #Owner
+}
+
+// Each line of a Procfile gives its command to the container or job of the same name. If there is none, it adds one with the
+// variables, files, volumes, limits and permissions of the container `server`.
+#Procfile: {
+	// The file's path. It need not exist.
+	file!: #InnerPath
+	// The process that the container `server` runs. Default: `web`.
+	main?: string
+	// A shell command that runs before each process except `release`.
+	before?: string
+	// The processes whose commands do not come from the file.
+	skip?: [...string]
 }

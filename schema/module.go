@@ -29,6 +29,8 @@ type Module struct {
 	Profiles map[string]Profile `json:"profiles,omitempty"`
 	// BuildVariables, unless it is nil, gives builds the config's public variables. It lists the others that they get, as secrets.
 	BuildVariables []string `json:"build-variables,omitzero"`
+	// Procfile, unless it is nil, supplies the commands of containers and jobs at each build.
+	Procfile *Procfile `json:"procfile,omitempty"`
 }
 
 // Provision is a named service that a module offers to other modules. Scope is "node" or "mesh".
@@ -134,6 +136,8 @@ type Artifact struct {
 	Fallback string `json:"fallback,omitempty"`
 	// DefaultVersion makes a bundle use the language version that its project declares, and this one where it has a choice.
 	DefaultVersion string `json:"default-version,omitempty"`
+	// SkipMigration removes the commands that migrate a database from a Node bundle's build script.
+	SkipMigration bool `json:"skip-migration,omitempty"`
 	// Update specifies when an upstream image, or the base images of a Dockerfile, follow their tags.
 	Update UpdatePolicy `json:"update,omitempty"`
 }

@@ -7,7 +7,9 @@ func (m *Module) ProjectFields() []string {
 	for _, a := range m.Artifacts {
 		names.addFieldIfUsed("default-version", a.DefaultVersion != "")
 		names.addFieldIfUsed("a bundle's args", a.Kind == KindBundle && len(a.Args) > 0)
+		names.addFieldIfUsed("skip-migration", a.SkipMigration)
 	}
+	names.addFieldIfUsed("procfile", m.Procfile != nil)
 	names.addFieldIfUsed("compose.strict", m.Compose != nil && m.Compose.Strict)
 	names.addFieldIfUsed("build-variables", m.BuildVariables != nil)
 	m.addDatabaseFields(&names)

@@ -60,6 +60,7 @@ var nouns = map[reflect.Type]string{
 	reflect.TypeFor[Claim]():           "a claim",
 	reflect.TypeFor[Setting]():         "a setting",
 	reflect.TypeFor[Compose]():         "the compose section",
+	reflect.TypeFor[Procfile]():        "the procfile section",
 	reflect.TypeFor[BuiltCompose]():    "the compose section",
 	reflect.TypeFor[Profile]():         "a profile",
 	reflect.TypeFor[BuiltProfile]():    "a profile",

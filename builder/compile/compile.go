@@ -247,6 +247,8 @@ type Options struct {
 	// Entrypoints holds the commands that module.json runs in a Node bundle. The bundle retains the development packages
 	// that they may need.
 	Entrypoints []string
+	// SkipMigration removes the commands that migrate a database from a Node project's build script.
+	SkipMigration bool
 
 	workspace string // the root of the Node workspace whose member is in Dir, if Package has selected one
 }

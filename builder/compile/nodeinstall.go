@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/buildrules"
 )
 
 const (
@@ -165,6 +166,7 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 	if n.Sandbox && n.shouldRunPrepareScript() {
 		run(`run the script "prepare"`, n.Dir, "npm", "run", "prepare")
 	}
+	n.addSkipMigrationStep(j, env)
 	for _, dir := range builds {
 		j.RunsCode = `the script "build" of its package.json`
 		run(`run the script "build"`, dir, "npm", "run", "build")
@@ -175,6 +177,13 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 		run("remove development dependencies", n.root, "npm", "prune", "--omit=dev", "--ignore-scripts")
 	}
 	return nil
+}
+
+// addSkipMigrationStep edits the script "build", so that the package manager still runs "prebuild" and "postbuild" around it.
+func (n *nodeProject) addSkipMigrationStep(j *Job, env []string) {
+	if build, migration := buildrules.CutMigration(n.pkg.Scripts); n.SkipMigration && migration != "" {
+		j.Steps = append(j.Steps, Step{What: "skip the migration", Dir: n.Dir, Env: env, Args: []string{"npm", "pkg", "set", "scripts.build=" + build}})
+	}
 }
 
 func (n *nodeProject) shouldPruneDevDependencies() bool {
@@ -301,6 +310,7 @@ func (n *nodeProject) addPnpmOrYarnSteps(j *Job, name string, at Place) error {
 			Args: []string{"npm", "install", "--global", "--prefix", path.Join(at.Home, toolsDirectory), m.spec},
 		},
 		Step{What: "install dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: wrapCommandWithNodeHeaders(m.install...)})
+	n.addSkipMigrationStep(j, env)
 	// With Yarn, the build script also gets the build secrets: every Yarn command fails if its configuration
 	// refers to an unset environment variable.
 	for _, dir := range n.buildDirectories() {

@@ -69,7 +69,7 @@ func TestDraftPassesTheCheck(t *testing.T) {
 				"cmd/server/s.go": "package main\nfunc main() { open(\"pages/a\"); http.ListenAndServe(\":7000\", nil) }"},
 			`"./cmd/server" "files":["pages"] {"container":7000}`,
 		},
-		"Go with a Procfile": {files{"go.mod": mod, "a.go": "package main\n", "Procfile": "web: bin/app -listen :$PORT"}, `["-listen",":8080"]`},
+		"Go with a Procfile": {files{"go.mod": mod, "a.go": "package main\n", "Procfile": "web: bin/app -listen :$PORT"}, `"procfile":{"file":"Procfile"}`},
 		"cgo":                {files{"go.mod": mod, "a.go": "package main\nimport \"C\"\n"}, `"cgo":true`},
 		"Go workspace": {files{"go.mod": mod, "a.go": usesWords, "../go.work": "use ./app\nuse ./words\n",
 			"../words/go.mod": "module example.org/words\n", "../words/w.go": "package words\n"}, `["go.work","words"]`},

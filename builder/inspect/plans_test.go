@@ -12,6 +12,7 @@ import (
 	"github.com/rogpeppe/go-internal/txtar"
 
 	"github.com/mesh-control/mesh/builder/inspect"
+	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/internal/scaffold"
 	"github.com/mesh-control/mesh/schema"
@@ -21,6 +22,7 @@ import (
 //
 //	launch [OPTIONS]  plans a fresh copy, with schema.LaunchOptions as JSON. "dir" selects a subdirectory
 //	again [OPTIONS]   plans the same copy, which now has the generated files
+//	write FILE TEXT   replaces a file of that copy; "|" separates lines
 //	+ TEXT            the plan contains the text; see describePlan
 //	- TEXT            it does not
 func TestPlans(t *testing.T) {
@@ -48,6 +50,11 @@ func TestPlans(t *testing.T) {
 					plan = describePlan(t, dir, text)
 				case "again":
 					plan = describePlan(t, dir, text)
+				case "write":
+					file, content, _ := strings.Cut(text, " ")
+					if err := os.WriteFile(filepath.Join(dir, file), []byte(strings.ReplaceAll(content, "|", "\n")), 0o644); err != nil {
+						t.Fatal(err)
+					}
 				case "+", "-":
 					if strings.Contains(plan, text) != (verb == "+") {
 						t.Errorf("want %sin the plan:\n%s", line, plan)
@@ -95,15 +102,6 @@ func describePlan(t *testing.T, dir, options string) string {
 	for name, value := range p.Config {
 		list("config", name+"="+value)
 	}
-	for _, r := range p.Module.Resources {
-		list(r.Type, fmt.Sprint(r.ID, " runs ", r.Entrypoint, r.Command))
-		for name, value := range r.Env {
-			list(r.ID, name+"="+value)
-		}
-		for _, mount := range r.Mounts {
-			list(r.ID, "mounts "+mount.Target)
-		}
-	}
 	for name, text := range p.Files {
 		if err := os.WriteFile(filepath.Join(dir, name), text, 0o644); err != nil {
 			t.Fatal(err)
@@ -112,12 +110,36 @@ func describePlan(t *testing.T, dir, options string) string {
 			list(name+":", strings.Split(string(text), "\n")...)
 		}
 	}
+	built := withDeclarations(t, dir, p.Module)
+	list("args", fmt.Sprint(built.Artifacts["server"].Args))
+	for _, r := range built.Resources {
+		list(r.Type, fmt.Sprint(r.ID, " runs ", r.Entrypoint, r.Command))
+		for name, value := range r.Env {
+			list(r.ID, name+"="+value)
+		}
+		for _, mount := range r.Mounts {
+			list(r.ID, "mounts "+mount.Target)
+		}
+	}
 	checked := project.Check(t.Context(), inspect.Rules{}, dir)
 	if checked.Error != "" {
 		t.Errorf("the generated module does not build: %s\n%s", checked.Error, &plan)
 	}
 	list("warning:", checked.Warnings...)
 	return plan.String()
+}
+
+// withDeclarations returns the module as a build of dir sees it.
+func withDeclarations(t *testing.T, dir string, module *schema.Module) *schema.Module {
+	t.Helper()
+	m, err := plan.LocalContext(t.Context(), dir, module)
+	if err == nil {
+		m, _, err = m.WithDeclarations()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m.Module
 }
 
 func TestEveryFrameworkHasAFixtureAndIsInTheManual(t *testing.T) {

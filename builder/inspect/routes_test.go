@@ -105,7 +105,7 @@ func TestDraftChoosesHowToBuild(t *testing.T) {
 			`["node","src/index.js"] [{"port":3000}]`},
 		"dev script in TypeScript": {files{"package.json": `{"scripts": {"dev": "tsx watch src/app.ts", "build": "tsc"}}`, "src/app.ts": "",
 			"tsconfig.json": `{"compilerOptions": {"outDir": "./dist"}}`}, `["node","dist/app.js"]`},
-		"Rack":    {files{"Gemfile": `gem "rack"`, "config.ru": "", ".ruby-version": "3.2.2\n"}, `"image" [{"port":8080}] ruby:3.2.2 puma draft`},
+		"Rack":    {files{"Gemfile": `gem "rack"`, "config.ru": "", ".ruby-version": "3.2.2\n"}, `"image" [{"port":8080}] MESH_RUBY_VERSION=3.2.2 puma draft`},
 		"Rails":   {files{"Gemfile": `gem "puma"`, "config.ru": "", "bin/rails": "", "package.json": "{}", "app/assets/css/a.css": ""}, "assets:precompile"},
 		"PHP":     {files{"index.php": "", "index.html": ""}, `"image" [{"port":80}] -apache draft`},
 		"Laravel": {files{"composer.json": "{}", "package.json": "{}", "public/index.php": ""}, "composer:2 &/public#"},

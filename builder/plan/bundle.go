@@ -123,7 +123,7 @@ func (m Module) loadBundleSourceAndPlanCompile(root string, s Step) (b Bundle, e
 	b.Options = compile.Options{
 		Dir: strings.TrimPrefix(s.Path[len(root):], "/"), Package: a.Package, CGO: a.CGO, Files: a.Files, Secrets: a.Secrets, Arch: s.Arch,
 		Container: s.AsImage, OwnBase: a.Base != "", OwnStart: s.AsImage && !m.NeedsEntrypoint(s), Hermetic: a.Network == schema.NetworkNone,
-		Site: s.IsSite(), Output: a.Output, Fallback: a.Fallback, Args: a.Args, Private: m.BuildVariables,
+		Site: s.IsSite(), Output: a.Output, Fallback: a.Fallback, Args: a.Args, Private: m.BuildVariables, SkipMigration: a.SkipMigration,
 		OwnArgs: slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.Artifact == s.Name && len(r.Command) > 0 }),
 	}
 	if a.DefaultVersion != "" { // the bundles of older modules must stay reproducible

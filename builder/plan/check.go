@@ -17,6 +17,10 @@ func (m Module) Check() []*fault.Error {
 	if err := m.CheckInputs(); err != nil {
 		return []*fault.Error{classifyError(err)}
 	}
+	m, _, err := m.WithDeclarations()
+	if err != nil {
+		return []*fault.Error{classifyError(err)}
+	}
 	var found []*fault.Error
 	for _, name := range slices.Sorted(maps.Keys(m.Artifacts)) {
 		s := Step{Name: name, Artifact: m.Artifacts[name]}
@@ -41,7 +45,10 @@ func (m Module) Check() []*fault.Error {
 
 // Warnings lists possible problems that could make a build fail or behave unexpectedly.
 func (m Module) Warnings() []string {
-	var all []string
+	m, all, err := m.WithDeclarations()
+	if err != nil {
+		return nil // Module.Check reports this error
+	}
 	for _, name := range slices.Sorted(maps.Keys(m.Artifacts)) {
 		s := Step{Name: name, Artifact: m.Artifacts[name]}
 		if m.fillArtifactPlan(&s) != nil {

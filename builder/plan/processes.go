@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/procfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -36,12 +38,25 @@ func (m Module) processWarnings(s Step) (warnings []string) {
 				r.Type, r.ID, r.Command[0]))
 		}
 	}
-	processes, main := buildrules.ParseProcfile(m.readOptionalInput(joinRepoPath(s.Path, s.Artifact.Package, "Procfile")))
-	for _, name := range slices.Sorted(maps.Keys(processes)) {
-		id := buildrules.ProcessID(name)
-		if name != main && !slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.ID == id }) {
-			warnings = append(warnings, fmt.Sprintf(`the Procfile's process %s has no container or job with the ID %s; add one with its "entrypoint"`, name, id))
+	return warnings
+}
+
+// unusedProcessWarnings reports the lines of a Procfile that nothing runs, in a module without the field "procfile".
+func (m Module) unusedProcessWarnings() (warnings []string) {
+	for _, artifact := range slices.Sorted(maps.Keys(m.Artifacts)) {
+		a := m.Artifacts[artifact]
+		if a.Kind != schema.KindBundle && (a.Kind != schema.KindImage || artifact != buildrules.MainProcessID) {
+			continue
+		}
+		read := func(dir string) string { return m.readOptionalInput(joinRepoPath(m.Path, a.Path, dir, "Procfile")) }
+		processes, main := buildrules.ParseProcfile(cmp.Or(read(a.Package), read(".")))
+		for name := range processes {
+			id := buildrules.ProcessID(name)
+			isStarted := name == main && (name == procfile.Web || a.Kind == schema.KindBundle)
+			if !isStarted && !slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.ID == id }) {
+				warnings = append(warnings, fmt.Sprintf(`the Procfile's process %s has no container or job; to run each line, add "procfile" to module.json`, name))
+			}
 		}
 	}
-	return warnings
+	return slices.Compact(slices.Sorted(slices.Values(warnings)))
 }

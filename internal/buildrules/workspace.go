@@ -39,3 +39,6 @@ func (w Workspace) Has(dir string) (found bool) {
 	}
 	return found && !strings.Contains(dir, "node_modules/")
 }
+
+// MemberArg is the build argument that names the workspace member which a generated Dockerfile builds.
+const MemberArg = "APP"

@@ -1,6 +1,7 @@
 package composefile
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -15,6 +16,11 @@ type Survey struct {
 	Builds bool
 	// Development means that a built service mounts the whole project, or has a development server's command or settings.
 	Development bool
+	// MountsSource means that a built service mounts the whole project.
+	MountsSource bool
+	// OnlyProject means that one service builds the file's directory and has no volume for data, and that the others are
+	// development tools, or databases that a mesh provides.
+	OnlyProject bool
 	// Applications holds the container ports of each image that is not a database or development tool, by the image's short name.
 	Applications map[string][]int
 }
@@ -22,8 +28,13 @@ type Survey struct {
 var (
 	toolImage = regexp.MustCompile(`adminer|pgadmin|pgweb|phpmyadmin|mail(hog|pit|dev|catcher)|smtp|minio|localstack|azurite|selenium|meilisearch|` +
 		`typesense|kibana|jaeger|zipkin`)
-	developmentSign = regexp.MustCompile(`[\[ ]\./?:/|\b(runserver|nodemon|(run|yarn|pnpm) dev|settings\.(dev|local))\b|--reload|ENV[:=]development`)
-	targetPort      = regexp.MustCompile(`target:(\d+)|(\d+)\}?(?:/tcp)?$`)
+	replaceableService = regexp.MustCompile(`^(postgres|mysql|mariadb|redis|valkey|adminer|pgadmin4?|pgweb|phpmyadmin|mail(hog|pit|dev|catcher))$`)
+	namedVolume        = regexp.MustCompile(`[\[ ]\w[\w.-]*:/`)
+	cacheVolume        = regexp.MustCompile(`[\w.-]+:\S*(node_modules|bundle|venv|vendor|cache|\.next)\b`)
+	sourceMount        = regexp.MustCompile(`[\[ ]\./?:/`)
+	ownDirectory       = regexp.MustCompile(`^\./?$|\bcontext:\./?[ \]]`)
+	developmentSign    = regexp.MustCompile(`\b(runserver|nodemon|(run|yarn|pnpm) dev|settings\.(dev|local))\b|--reload|ENV[:=]development`)
+	targetPort         = regexp.MustCompile(`target:(\d+)|(\d+)\}?(?:/tcp)?$`)
 )
 
 // SurveyText reads the text of a Compose file without its variables, which may be missing.
@@ -40,13 +51,20 @@ func SurveyText(text []byte) Survey {
 		return Survey{Builds: true}
 	}
 	survey := Survey{Applications: map[string][]int{}}
-	for _, s := range file.Services {
+	var hasData bool
+	var builds []string // of the services that a draft would have to replace
+	for service, s := range file.Services {
 		name := shortImageName(s.Image)
+		if !replaceableService.MatchString(cmp.Or(name, service)) {
+			builds = append(builds, fmt.Sprint(s.Build))
+			hasData = hasData || namedVolume.MatchString(cacheVolume.ReplaceAllString(fmt.Sprint(s.Volumes), ""))
+		}
 		switch {
 		case strings.HasPrefix(s.Image, "sail-"): // Laravel's development environment
 		case s.Build != nil, s.Extends != nil:
 			survey.Builds = true
-			survey.Development = survey.Development || developmentSign.MatchString(fmt.Sprintln(s.Command, s.Environment, s.Volumes))
+			survey.MountsSource = survey.MountsSource || sourceMount.MatchString(fmt.Sprint(s.Volumes))
+			survey.Development = survey.Development || survey.MountsSource || developmentSign.MatchString(fmt.Sprintln(s.Command, s.Environment))
 		case !mayBeDatabase(s.Image) && !toolImage.MatchString(name):
 			ports := survey.Applications[name]
 			for _, port := range s.Ports {
@@ -58,5 +76,6 @@ func SurveyText(text []byte) Survey {
 			survey.Applications[name] = ports
 		}
 	}
+	survey.OnlyProject = len(builds) == 1 && !hasData && ownDirectory.MatchString(builds[0])
 	return survey
 }

@@ -41,16 +41,21 @@ type Choice struct {
 // project's databases never takes the project's place.
 func Choose(ctx context.Context, rules Rules, dir string, options scaffold.Options) (Choice, error) {
 	const usesImage = "runs a published image, so changes to this source have no effect"
-	draft, err := Draft(ctx, rules, dir, options)
 	composeFile := composefile.Find(dir)
 	if composeFile == "" {
+		draft, err := Draft(ctx, rules, dir, options)
 		return Choice{Draft: draft}, err
 	}
 	text, _ := buildrules.ReadFile(composeFile) // an unreadable file is chosen, and its conversion reports the error
 	survey := composefile.SurveyText(text)
+	options.MountsSource = survey.MountsSource
+	draft, err := Draft(ctx, rules, dir, options)
+	leftOut := "the services of " + composeFile + " are left out"
 	images := slices.Collect(maps.Keys(survey.Applications))
 	switch {
 	case options.App != "":
+	case draft != nil && draft.ForProduction && survey.OnlyProject && (survey.Development || draft.DevelopmentDockerfile != ""):
+		leftOut += ", as they are for development"
 	case survey.Development:
 		return Choice{ComposeFile: composeFile, Doubt: "seems to be for development, which can show secrets to visitors"}, nil
 	case survey.Builds, errors.Is(err, scaffold.ErrNoProject):
@@ -66,7 +71,7 @@ func Choose(ctx context.Context, rules Rules, dir string, options scaffold.Optio
 	if err != nil {
 		return Choice{}, err
 	}
-	note := "the services of " + composeFile + " are left out; to run them instead of this source, launch that file"
+	note := leftOut + "; to run them instead of this source, launch that file"
 	draft.Notes, draft.Decisions = append(draft.Notes, note), append(draft.Decisions, note)
 	return Choice{Draft: draft}, nil
 }

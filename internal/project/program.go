@@ -43,7 +43,7 @@ func proposeProject(ctx context.Context, draft *scaffold.Draft, o Options) (_ *p
 	if p.Module, err = schema.ParseModule(ModuleFile, p.Files[ModuleFile]); err != nil {
 		return nil, fmt.Errorf("the module for %s is invalid:\n%w", draft.From, err)
 	}
-	if draft.Files["Dockerfile"] != nil { // the check reads files from the directory
+	if draft.Files[draft.Module.Artifacts[buildrules.MainProcessID].Dockerfile] != nil { // the check reads files from the directory
 		return p, nil
 	}
 	source, err := o.Rules.Source(ctx, o.Dir, p.Module)

@@ -73,7 +73,7 @@ func propose(ctx context.Context, o Options, defaultName string) (p *proposal, e
 func runsApp(module *schema.Module, app string) bool {
 	dir := path.Clean(filepath.ToSlash(app))
 	return app == "" || slices.ContainsFunc(slices.Collect(maps.Values(module.Artifacts)), func(a schema.Artifact) bool {
-		return dir == "." || a.Package == dir || a.Args[scaffold.MemberArg] == dir || strings.HasPrefix(a.Path+a.Dockerfile+"/", dir+"/")
+		return dir == "." || a.Package == dir || a.Args[buildrules.MemberArg] == dir || strings.HasPrefix(a.Path+a.Dockerfile+"/", dir+"/")
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/mod/modfile"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/procfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -61,16 +62,16 @@ func (p *project) chooseStartCommand(language string, main process) {
 	case language == buildrules.Python:
 		command = p.pythonServerCommand()
 	default:
-		if command = cmp.Or(p.nodeStartCommand(pkg), p.commandFromDevScript(pkg)); command != "" {
+		if command = cmp.Or(p.nxStartCommand(pkg), p.nodeStartCommand(pkg), p.commandFromDevScript(pkg)); command != "" {
 			p.addWarning(`package.json has no "start" script for production, so the entrypoint is %q`, command)
 		}
 	}
-	procfile, detected := buildrules.ParseProcfile(p.readFileStart("Procfile"))
+	_, detected := buildrules.ParseProcfile(p.readFileStart("Procfile"))
 	if command == "" && language == buildrules.Node && detected != "" {
 		command = "npm start"
 	}
-	if command != "" && p.beforeStart+command != procfile[detected] {
-		p.artifact.Entrypoint = p.entrypoint(p.beforeStart + command)
+	if command != "" && main.file != procfileName {
+		p.artifact.Entrypoint = p.entrypoint(p.procfile.Before, command)
 	}
 	if p.startCommand = command; language == buildrules.Node {
 		p.startCommand = buildrules.NodeCommand(cmp.Or(command, "npm start"), pkg.Scripts, nil)
@@ -108,7 +109,7 @@ func (p *project) selectMainPackage(language, command string) {
 		return
 	}
 	p.artifact.Package = found[0]
-	for _, name := range []string{programName(command), p.Module.Name, goModuleName(p.readFileStart("go.mod")), "server", "web", "api"} {
+	for _, name := range []string{procfile.ProgramName(command), p.Module.Name, goModuleName(p.readFileStart("go.mod")), "server", "web", "api"} {
 		if i := slices.IndexFunc(found, func(dir string) bool { return path.Base(dir) == name }); i >= 0 {
 			p.artifact.Package = found[i]
 			break

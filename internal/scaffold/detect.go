@@ -29,7 +29,11 @@ func FrameworkNames() (names []string) {
 
 // DatabaseVariables returns the variables in which a project's framework expects each provision, beyond the usual ones.
 func DatabaseVariables(builder Builder) map[string]map[string]string {
-	return newProject("", Options{}, builder, filesByName(builder)).framework.databases
+	p := newProject("", Options{}, builder, filesByName(builder))
+	if p.framework.readDatabases != nil {
+		return p.framework.readDatabases(p)
+	}
+	return p.framework.databases
 }
 
 // detectFramework sets the project's row, and the dependencies in its language.

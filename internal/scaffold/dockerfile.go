@@ -17,20 +17,25 @@ import (
 
 // configureGeneratedDockerfile builds a project whose language has no bundle. from is the file that identifies it.
 func (p *project) configureGeneratedDockerfile(from string, instructions func(*project) ([]string, error)) error {
-	if p.top().hasFile("Dockerfile") {
-		return errors.New("the application needs a Dockerfile, and the workspace's root already has another; add one to the application's directory")
+	name := "Dockerfile"
+	if p.DevelopmentDockerfile != "" {
+		name += ".mesh"
+	}
+	if p.top().hasFile(name) {
+		return fmt.Errorf("the application needs a %s, and the project's root already has another; remove that, or give the application its own", name)
 	}
 	lines, err := instructions(p)
 	if err != nil {
 		return err
 	}
-	if p.buildArgs[MemberArg] != p.member {
+	if p.buildArgs[buildrules.MemberArg] != p.member {
 		return fmt.Errorf("%s is not a JavaScript application; launch that directory itself", p.member)
 	}
-	text := []byte("# A draft from Mesh. Check the version, and add the system packages and extensions that the application needs.\n" +
-		strings.Join(lines, "\n") + "\n")
-	err = p.configureImageFromText("Dockerfile", text)
-	p.From, p.Files["Dockerfile"], p.Tentative = from, text, p.framework.name == ""
+	text := []byte("# A draft from Mesh. Add the system packages and extensions that the application needs.\n" +
+		"# A version that the project declares replaces the default below.\n" +
+		strings.Join(slices.Concat(p.versionArgs, p.toolStages, lines), "\n") + "\n")
+	err = p.configureImageFromText(name, text)
+	p.From, p.Files[name], p.Tentative = from, text, p.framework.name == ""
 	p.addWarning("the generated Dockerfile is a draft; check its version, and add the system packages that the application needs")
 	return err
 }
@@ -47,16 +52,20 @@ func (p *project) serveInstructions(command string) []string {
 	return []string{fmt.Sprintf("EXPOSE %d", port), "CMD " + strings.TrimSpace(words.String())}
 }
 
-// MemberArg is the build argument that names the workspace member which a generated Dockerfile builds.
-const MemberArg = "APP"
+// versionArg declares the build argument that holds a language's version, and returns a reference to it.
+func (p *project) versionArg(language string) (string, error) {
+	version, err := p.chooseVersion(language)
+	p.versionArgs = append(p.versionArgs, "ARG "+langversion.Arg(language)+"="+version)
+	return "${" + langversion.Arg(language) + "}", err
+}
 
 // copyInstructions copy the project to /app, and enter the application's directory.
 func (p *project) copyInstructions() string {
 	if p.member == "" {
 		return "COPY . /app\nWORKDIR /app"
 	}
-	p.buildArgs[MemberArg] = p.member
-	return "COPY . /app\nARG " + MemberArg + "\nWORKDIR /app/$" + MemberArg
+	p.buildArgs[buildrules.MemberArg] = p.member
+	return "COPY . /app\nARG " + buildrules.MemberArg + "\nWORKDIR /app/$" + buildrules.MemberArg
 }
 
 // argInstructions pass the public variables to the steps that follow.
@@ -64,7 +73,7 @@ func (p *project) argInstructions() (lines []string) {
 	names := slices.AppendSeq(slices.AppendSeq(p.exampleVariables(), maps.Keys(p.options.Variables)), maps.Keys(p.buildArgs))
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if buildrules.IsPublicVariable(name) || (p.buildArgs[name] != "" && name != MemberArg) {
+		if buildrules.IsPublicVariable(name) || (p.buildArgs[name] != "" && name != buildrules.MemberArg) {
 			lines = append(lines, "ARG "+name)
 		}
 	}
@@ -95,14 +104,14 @@ func (p *project) nodeInstructions() ([]string, error) {
 	if !p.hasFile("package.json") {
 		return nil, nil
 	}
-	version, err := p.chooseVersion(buildrules.Node)
-	return append([]string{
-		"COPY --from=" + langversion.Image(buildrules.Node, version) + " /usr/local /opt/node", "ENV PATH=$PATH:/opt/node/bin", "RUN " + p.installCommand(),
-	}, p.argInstructions()...), err
+	version, err := p.versionArg(buildrules.Node)
+	p.toolStages = append(p.toolStages, "FROM "+langversion.Image(buildrules.Node, version)+" AS node")
+	lines := []string{"COPY --from=node /usr/local /opt/node", "ENV PATH=$PATH:/opt/node/bin", "RUN " + p.installCommand()}
+	return append(lines, p.argInstructions()...), err
 }
 
 func (p *project) rubyInstructions() ([]string, error) {
-	version, err := p.chooseVersion(langversion.Ruby)
+	version, err := p.versionArg(langversion.Ruby)
 	if err != nil {
 		return nil, err
 	}
@@ -145,13 +154,13 @@ func (p *project) findPHPIndex() string {
 }
 
 func (p *project) phpInstructions() ([]string, error) {
-	version, err := p.chooseVersion(langversion.PHP)
+	version, err := p.versionArg(langversion.PHP)
 	if err != nil {
 		return nil, err
 	}
 	port, documentRoot, web := cmp.Or(p.options.Port, p.framework.port, 80), path.Dir(p.findPHPIndex()), p.processes[webProcess].command
 	if m := herokuPHP.FindStringSubmatch(web); m != nil {
-		documentRoot, web = path.Clean(m[1]), ""
+		documentRoot, web, p.procfile.Skip = path.Clean(m[1]), "", []string{webProcess}
 	} else if strings.Contains(web, "heroku-php-") {
 		return nil, errors.New("the Procfile's web process configures Heroku's own web server; give it only the document root, or add a Dockerfile")
 	}
@@ -241,10 +250,15 @@ func (p *project) siteInstructions(dir, fallback string) []string {
 }
 
 func (p *project) hugoInstructions() ([]string, error) {
+	build := `RUN hugo --minify --baseURL "$BASE_URL/" --destination /site`
 	if p.hasFile("theme.toml") && p.glob("content/*", "content/*/*") == nil {
-		return nil, errors.New("theme.toml shows a Hugo theme, which has no pages; launch a site that uses it")
+		if p.glob("exampleSite/content/*", "exampleSite/content/*/*") == nil {
+			return nil, errors.New("theme.toml shows a Hugo theme, which has no pages; launch a site that uses it")
+		}
+		build += " --source exampleSite --themesDir / --theme app"
+		p.addDecision("theme.toml shows a Hugo theme, so its exampleSite is served")
 	}
-	version, err := p.chooseVersion(langversion.Hugo)
+	version, err := p.versionArg(langversion.Hugo)
 	lines := []string{"FROM ghcr.io/gohugoio/hugo:v" + version + " AS build", "USER root", p.copyInstructions()}
 	if p.hasFile("package.json") {
 		lines = append(lines, "RUN "+p.installCommand())
@@ -252,7 +266,7 @@ func (p *project) hugoInstructions() ([]string, error) {
 	if p.options.Routes {
 		p.buildArgs["BASE_URL"] = routeURL
 	}
-	lines = append(lines, "ARG BASE_URL", `RUN hugo --minify --baseURL "$BASE_URL/" --destination /site`)
+	lines = append(lines, "ARG BASE_URL", build)
 	return append(lines, p.siteInstructions("/site", "")...), err
 }
 
@@ -269,8 +283,8 @@ func (p *project) usesBun() bool {
 
 // bunInstructions add Bun to a Node image, because Bun runs most packages' programs with Node.
 func (p *project) bunInstructions() ([]string, error) {
-	bun, bunErr := p.chooseVersion(langversion.Bun)
-	node, err := p.chooseVersion(buildrules.Node)
+	bun, bunErr := p.versionArg(langversion.Bun)
+	node, err := p.versionArg(buildrules.Node)
 	if err = cmp.Or(bunErr, err); err != nil {
 		return nil, err
 	}
@@ -279,7 +293,8 @@ func (p *project) bunInstructions() ([]string, error) {
 		install += " --frozen-lockfile"
 	}
 	lines := []string{
-		"FROM " + langversion.Image(buildrules.Node, node) + " AS build", "COPY --from=docker.io/oven/bun:" + bun + " /usr/local/bin/bun /usr/local/bin/",
+		"FROM docker.io/oven/bun:" + bun + " AS bun",
+		"FROM " + langversion.Image(buildrules.Node, node) + " AS build", "COPY --from=bun /usr/local/bin/bun /usr/local/bin/",
 		"RUN ln -s bun /usr/local/bin/bunx", p.copyInstructions(), install,
 		"ENV NODE_ENV=production PATH=" + dir + "/node_modules/.bin:/app/node_modules/.bin:$PATH",
 	}

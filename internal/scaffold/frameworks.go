@@ -29,8 +29,11 @@ type framework struct {
 	adapters []string // the packages that build for a Node server or a static site
 	foreign  []string // those that build for another host
 
-	dockerfile func(*project) ([]string, error) // nil for a bundle, or if the project needs its own
-	prepare    func(*project) error             // adapts the project's copy of the row
+	dockerfile   func(*project) ([]string, error) // nil for a bundle, or if the project needs its own
+	prepare      func(*project) error             // adapts the project's copy of the row
+	prepareImage func(*project, Storage)          // adapts it to the project's own Dockerfile, once that is parsed
+
+	readDatabases func(*project) map[string]variables // replaces databases if they depend on the project
 }
 
 // healthRoute is a path that exists if a file of the project contains a text.
@@ -51,6 +54,7 @@ func frameworks() []framework {
 			port: 3000, migration: "bundle exec rails db:prepare", data: []string{"storage"}, secrets: variables{"SECRET_KEY_BASE": "hex:128"},
 			env:    variables{"RAILS_ENV": "production", "RAILS_LOG_TO_STDOUT": "1", "RAILS_SERVE_STATIC_FILES": "1"},
 			health: healthRoute{"/up", "config/routes.rb", `"up" => "rails/health`}, dockerfile: (*project).rubyInstructions, prepare: (*project).prepareRails,
+			readDatabases: (*project).railsDatabaseVariables,
 		},
 		{
 			name: "Laravel", language: langversion.PHP, dependencies: []string{"laravel/framework"}, exampleHasDefaults: true,
@@ -79,11 +83,11 @@ func frameworks() []framework {
 		{
 			name: "Django", language: buildrules.Python, dependencies: []string{"django", "wagtail"},
 			port: 8000, migration: "python3 manage.py migrate --noinput", secrets: variables{"SECRET_KEY": "hex:64", "DJANGO_SECRET_KEY": "hex:64"},
-			sqlite: variables{"MESH_DATA": dataDirectory}, prepare: (*project).prepareDjango,
+			sqlite: variables{"MESH_DATA": dataDirectory}, prepare: (*project).prepareDjango, prepareImage: (*project).prepareDjangoImage,
 		},
 		{
 			name: "FastAPI", language: buildrules.Python, dependencies: []string{"fastapi"}, port: defaultPort, library: true,
-			env: variables{"FORWARDED_ALLOW_IPS": "*"},
+			env: variables{"FORWARDED_ALLOW_IPS": "*"}, readDatabases: (*project).asyncpgVariables,
 		},
 		{
 			name: "Flask", language: buildrules.Python, dependencies: []string{"flask", "flask-sqlalchemy"}, port: defaultPort, library: true,
@@ -123,7 +127,7 @@ func frameworks() []framework {
 func jdbcVariables(provision string) variables {
 	field := func(name string) string { return "${provision." + provision + "." + name + "}" }
 	return variables{
-		"SPRING_DATASOURCE_URL":      "jdbc:" + provision + "://" + field("host") + ":" + field("port") + "/" + field("database"),
+		"SPRING_DATASOURCE_URL": field("jdbc-url"), "JDBC_DATABASE_URL": field("jdbc-url"),
 		"SPRING_DATASOURCE_USERNAME": field("user"), "SPRING_DATASOURCE_PASSWORD": field("password"),
 	}
 }

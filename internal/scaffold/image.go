@@ -24,6 +24,7 @@ var (
 	portVariable = regexp.MustCompile(`(?m)^\s*(?:ENV +(?:\S+=\S+ +)*)?PORT[= ]"?(\d+)`)
 	rootUser     = regexp.MustCompile(`^(|root|0)(:|$)`)
 	buildCommand = regexp.MustCompile(`\b(go (build|install)|cargo|npm|pnpm|yarn|pip3?|uv|poetry|make)\b`)
+	copiesOutput = regexp.MustCompile(`(?im)^\s*COPY +(--chown=\S+ +)?(\./)?(dist|\.output|\.next)[/ ]`)
 	// deployedDockerfile matches the names under which a project keeps the Dockerfile of its own server.
 	deployedDockerfile = regexp.MustCompile(`^((docker|deploy|deployment|build)/)?(Dockerfile|Containerfile)(\.prod(uction)?)?$`)
 )
@@ -71,6 +72,9 @@ func (p *project) configureImageFromText(dockerfile string, text []byte) error {
 		source = p.concatenateSourceFiles(language)
 	}
 	p.exposeImagePorts(exposed, final, source)
+	if p.ownImage && p.framework.prepareImage != nil {
+		p.framework.prepareImage(p, storage)
+	}
 	p.mountImageVolumes(storage)
 	p.mountDataDirectory(source, storage.WorkingDir, func(dir string) bool {
 		// A new volume belongs to root, unless the image has its directory.
@@ -152,8 +156,11 @@ func (p *project) dockerfiles() []string {
 
 // configureRootDockerfile builds the Dockerfile, unless it only packages a program that was built elsewhere.
 func (p *project) configureRootDockerfile(name string) error {
-	if err := p.configureImageArtifact(name); err != nil || buildCommand.MatchString(p.readFileStart(name)) {
+	if err := p.configureImageArtifact(name); err != nil {
 		return err
+	}
+	if text := p.readFileStart(name); buildCommand.MatchString(text) && !copiesOutput.MatchString(text) {
+		return nil
 	}
 	problem, err := p.check()
 	if problem.NeedsCopy && p.adoptIfBuilds((*project).configureBundleOrSite) {

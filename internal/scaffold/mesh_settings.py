@@ -51,7 +51,7 @@ if "MESH_DATA" in os.environ:
             _database["NAME"] = str(_data / (_alias + ".sqlite3"))
     MEDIA_ROOT = str(_data / "media")
 
-# The start command collects the static files.
+# Each container collects the static files when it starts.
 STATIC_ROOT = "/tmp/static"
 MIDDLEWARE = list(_own.get("MIDDLEWARE", []))
 if not any("whitenoise" in name for name in MIDDLEWARE):

@@ -15,7 +15,7 @@ var (
 )
 
 func (p *project) exampleVariables() []string {
-	examples := []string{".env.example", ".env.sample"}
+	examples := []string{".env.example", ".env.sample", ".env.template", ".env.dist", "env?example*"}
 	return allGroups(exampleVariable, p.readCode(examples...)+p.top().readCode(examples...))
 }
 
@@ -37,9 +37,6 @@ func (p *project) readEnvExamples() {
 func (p *project) flagUnmetNeeds() {
 	if p.dependsOn("mongodb", "mongoose", "pymongo", "mongoid") {
 		p.addDecision("the project uses MongoDB, which the mesh does not provide; set its address, or run both from a Compose file")
-	}
-	if p.dependsOn("@t3-oss/env-nextjs", "@t3-oss/env-nuxt") && !p.ownImage {
-		p.addDecision(`@t3-oss/env checks the server's variables during the build; list them under "build-variables" in module.json, or use skipValidation`)
 	}
 	if strings.Contains(p.startCommand, "litefs") {
 		p.addDecision("%s starts LiteFS, which needs FUSE and usually Fly.io's Consul; start the server directly instead", p.From)

@@ -1,6 +1,7 @@
 package scaffold
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"path"
@@ -94,6 +95,22 @@ func (p *project) nodeStartCommand(pkg nodePackage) string {
 		return "npm run start:prod"
 	}
 	return p.framework.start
+}
+
+// nxStartCommand returns the command that runs the built server of a project whose script "start" is Nx's development server.
+func (p *project) nxStartCommand(pkg nodePackage) string {
+	var nx struct {
+		Targets map[string]struct {
+			Executor string
+			Options  struct{ OutputPath, OutputFileName string }
+		}
+	}
+	_ = json.Unmarshal([]byte(p.readFileStart("project.json")), &nx) // the build reports an invalid file
+	built := nx.Targets["build"].Options
+	if !strings.HasPrefix(pkg.Scripts["start"], "nx serve") || !strings.HasSuffix(nx.Targets["serve"].Executor, "/js:node") || built.OutputPath == "" {
+		return ""
+	}
+	return "node " + path.Join(built.OutputPath, cmp.Or(built.OutputFileName, "main.js"))
 }
 
 var publicArg = regexp.MustCompile(`(?im)^\s*ARG\s+(\w+)`)

@@ -51,7 +51,7 @@ func (p *project) prepareSvelteKit() error {
 // RailsKeyVariable holds the key of a Rails application's encrypted credentials.
 const RailsKeyVariable = "RAILS_MASTER_KEY"
 
-var railsOldDatabase = regexp.MustCompile(`database: *db/production\.sqlite3|#.*path/to/persistent/storage`)
+var railsOldDatabase = regexp.MustCompile(`database: *db/production\.sqlite3`)
 
 func (p *project) prepareRails() error {
 	row, database := &p.framework, p.readFileStart("config/database.yml")
@@ -70,6 +70,9 @@ func (p *project) prepareRails() error {
 	if railsOldDatabase.MatchString(database) { // a volume at db/ would hide new migrations
 		row.sqlite = variables{"DATABASE_URL": "sqlite3:" + dataDirectory + "/production.sqlite3"}
 	}
+	if strings.Contains(database, "path/to/persistent/storage") && !railsLocation.MatchString(p.railsProductionDatabases()) && p.serverDatabase() == "" {
+		row.env["DATABASE_URL"] = "sqlite3:storage/production.sqlite3" // Rails 7.2 leaves the choice to the operator
+	}
 	storesUploads := strings.Contains(p.readCode("config/storage.yml"), "Disk") && !remoteStorage.MatchString(p.readCode("config/environments/production.rb"))
 	if !p.dependsOn("sqlite3") && !storesUploads {
 		row.data = nil
@@ -77,10 +80,34 @@ func (p *project) prepareRails() error {
 	if p.dependsOn("solid-queue") && len(p.otherContainers()) == 0 {
 		row.env["SOLID_QUEUE_IN_PUMA"] = "true"
 	}
-	if strings.Contains(database, "migrations_paths") && !p.dependsOn("sqlite3") {
-		p.addDecision("config/database.yml has several databases, but the mesh provides one; set variables such as QUEUE_DATABASE_URL, or merge them")
-	}
 	return nil
+}
+
+var (
+	railsProduction = regexp.MustCompile(`(?m)^production:.*\n((?:[ \r].*\n|\n)*)`)
+	railsLocation   = regexp.MustCompile(`\b(database|url):`)
+	railsServer     = regexp.MustCompile(`\b(host|url):|sqlite`)
+	railsDatabase   = regexp.MustCompile(`(?m)^  ([a-z][a-z0-9_]*):.*\n((?:   .*\n|\r?\n)*)`)
+)
+
+func (p *project) railsProductionDatabases() string {
+	return firstGroup(railsProduction, p.readCode("config/database.yml"))
+}
+
+// railsDatabaseVariables returns the variables of the further databases in config/database.yml, such as Rails 8's cache, queue and cable.
+func (p *project) railsDatabaseVariables() map[string]variables {
+	all := map[string]variables{"postgresql": {}, "mysql": {}}
+	for _, m := range railsDatabase.FindAllStringSubmatch(p.railsProductionDatabases(), -1) {
+		name, settings := m[1], m[2]
+		variable := strings.ToUpper(name) + "_DATABASE_URL"
+		if name == "primary" || !strings.Contains(settings, "migrations_paths") || (railsServer.MatchString(settings) && !strings.Contains(settings, variable)) {
+			continue
+		}
+		for provision, env := range all {
+			env[variable] = "${provision." + provision + "." + name + ".url}"
+		}
+	}
+	return all
 }
 
 func (p *project) prepareLaravel() error {
@@ -105,4 +132,13 @@ func (p *project) prepareFlask() error {
 		p.framework.env["FLASK_APP"] = target
 	}
 	return nil
+}
+
+// asyncpgVariables returns the URL for SQLAlchemy with asyncpg, which needs the driver's name and rejects sslmode.
+func (p *project) asyncpgVariables() map[string]variables {
+	if !p.dependsOn("asyncpg") || !p.dependsOn("sqlalchemy", "sqlmodel") || p.dependsOn("psycopg", "psycopg2", "psycopg2-binary") {
+		return nil
+	}
+	url := strings.ReplaceAll("postgresql+asyncpg://{user}:{password}@{host}:{port}/{database}", "{", "${provision.postgresql.")
+	return map[string]variables{"postgresql": {"DATABASE_URL": url}}
 }

@@ -1,19 +1,19 @@
 package scaffold
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"path"
 	"regexp"
 	"slices"
-	"strings"
 
-	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/procfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
-const webProcess, releaseProcess = "web", "release"
+const webProcess, releaseProcess = procfile.Web, procfile.Release
+
+const procfileName = "Procfile"
 
 // process is a command that the project declares.
 type process struct {
@@ -22,23 +22,27 @@ type process struct {
 	manual        bool // it runs only on request
 }
 
-// oneOffProcesses are the usual names of the Procfile lines that exit, and would fail a release as containers.
-var oneOffProcesses = []string{"console", "shell", "rake", "migrate", "seed", "postdeploy"}
-
 func (p *project) readProcfile() error {
-	for i, line := range strings.Split(strings.TrimPrefix(p.readFileStart("Procfile"), "\ufeff"), "\n") {
-		commands, _ := buildrules.ParseProcfile(line)
-		if len(commands) == 0 && strings.TrimSpace(line) != "" && !commentLine.MatchString(line) {
-			return fmt.Errorf("line %d of the Procfile is not NAME: COMMAND; correct it, or start it with #", i+1)
-		}
-		for name, command := range commands {
-			if p.processes[name].command != "" {
-				return fmt.Errorf("line %d of the Procfile repeats the process %s; give it another name", i+1, name)
-			}
-			p.processes[name] = process{command: command, file: "Procfile", manual: slices.Contains(oneOffProcesses, name)}
-		}
+	commands, err := procfile.Parse(p.readFileStart(procfileName))
+	for name, command := range commands {
+		p.processes[name] = process{command: command, file: procfileName, manual: procfile.IsOneOff(name)}
 	}
-	return nil
+	return err
+}
+
+// followProcfile makes the builds read the Procfile. The project of a framework often gets one later.
+func (p *project) followProcfile() {
+	if !p.hasFile(procfileName) && p.Framework == "" && !p.artifact.SkipMigration {
+		return
+	}
+	p.setMainProcess(p.mainProcess())
+	p.procfile.File, p.Module.Procfile = path.Join(p.member, procfileName), &p.procfile
+}
+
+func (p *project) setMainProcess(name string) {
+	if name != webProcess && p.processes[name].file == procfileName {
+		p.procfile.Main = name
+	}
 }
 
 // otherContainers returns the names of the long-running processes other than web.
@@ -57,27 +61,21 @@ func (p *project) mainProcess() string {
 	return webProcess
 }
 
-// entrypoint converts a shell command for the project's image.
-func (p *project) entrypoint(command string) []string {
-	switch p.artifact.Language {
-	case buildrules.Node:
-		pkg := p.readNodePackage()
-		command = cmp.Or(buildrules.NodeCommand(command, pkg.Scripts, pkg.allDependencies()), command)
-	case buildrules.Python:
-		command = buildrules.PythonCommand(command)
-	}
-	return buildrules.Entrypoint(command)
+// entrypoint converts a shell command for the project's image. The command before, if any, runs first.
+func (p *project) entrypoint(before, command string) []string {
+	return procfile.Entrypoint(p.artifact.Language, p.readFileStart("package.json"), before, command)
 }
 
-// setCommand makes a container or job run a process.
+// setCommand makes a container or job run a process. Each build reads a Procfile's commands, so they are not copied.
 func (p *project) setCommand(r *schema.Resource, declared process) error {
-	words := p.entrypoint(declared.command)
-	for i, word := range words {
-		words[i] = schema.Escape(word)
+	before := p.procfile.Before
+	if r.When == releaseProcess {
+		before = ""
 	}
-	switch {
-	case p.artifact.Language == buildrules.Go, p.artifact.Language == buildrules.Rust:
+	switch words := procfile.Escape(p.entrypoint(before, declared.command)); {
+	case procfile.IsCompiled(p.artifact.Language):
 		return p.setProgramCommand(r, declared)
+	case declared.file == procfileName:
 	case declared.replacesCMD && p.ownImage:
 		r.Command = words
 	default:
@@ -86,24 +84,17 @@ func (p *project) setCommand(r *schema.Resource, declared process) error {
 	return nil
 }
 
-var toolchainRun = regexp.MustCompile(`^go run +|^cargo run( +--release)?( +--( |$))?`)
-
 // setProgramCommand runs a process of a compiled project, whose image has one program and no shell.
 func (p *project) setProgramCommand(r *schema.Resource, declared process) error {
-	port := p.container.Env["PORT"]
-	assignments, command := buildrules.CutAssignments(strings.NewReplacer("$PORT", port, "${PORT}", port).Replace(declared.command))
-	words := strings.Fields(withoutToolchain(command))
-	if len(words) == 0 || buildrules.NeedsShell(command) || strings.Contains(strings.Join(assignments, ""), "$") || path.Ext(words[0]) == ".sh" {
-		return fmt.Errorf("%s: %.80q needs a shell, which the image of a compiled program lacks; simplify the command, or add a Dockerfile",
-			declared.file, declared.command)
+	withArguments := *r
+	if err := procfile.SetArguments(&withArguments, declared.command, p.container.Env["PORT"]); err != nil {
+		return fmt.Errorf("%s: %w", declared.file, err)
 	}
-	for _, assignment := range assignments {
-		name, value, _ := strings.Cut(assignment, "=")
-		setEnv(r, name, value)
+	if declared.file != procfileName {
+		*r = withArguments
 	}
-	r.Command = words[1:]
-	program := path.Base(words[0])
-	if r.ID == server || program == programName(p.processes[p.mainProcess()].command) {
+	program := procfile.ProgramName(declared.command)
+	if r.ID == server || program == procfile.ProgramName(p.processes[p.mainProcess()].command) {
 		return nil
 	}
 	programs := p.programs(p.artifact.Language)
@@ -117,20 +108,6 @@ func (p *project) setProgramCommand(r *schema.Resource, declared process) error 
 	return nil
 }
 
-// withoutToolchain replaces "go run PACKAGE" and "cargo run" with a word for the program.
-func withoutToolchain(command string) string {
-	if strings.HasPrefix(command, "cargo ") {
-		return toolchainRun.ReplaceAllString(command, ". ")
-	}
-	return toolchainRun.ReplaceAllString(command, "")
-}
-
-func programName(command string) string {
-	_, command = buildrules.CutAssignments(command)
-	program, _, _ := strings.Cut(withoutToolchain(command), " ")
-	return path.Base(program)
-}
-
 // addProcesses adds a container or job for each further process, with the first container's variables and volumes.
 func (p *project) addProcesses() error {
 	for _, name := range slices.Sorted(maps.Keys(p.processes)) {
@@ -138,19 +115,14 @@ func (p *project) addProcesses() error {
 			continue
 		}
 		declared := p.processes[name]
-		r := schema.Resource{
-			ID: buildrules.ProcessID(name), Type: schema.TypeJob, Artifact: server, Env: maps.Clone(p.container.Env), Mounts: p.container.Mounts,
-		}
+		r := procfile.NewResource(name, p.artifact.Language, declared.manual, p.container)
 		switch {
 		case name == releaseProcess:
-			r.When = releaseProcess
 			p.addWarning("each release first runs: %s", declared.command)
 		case declared.manual:
 			p.addDecision("%s: %s runs only on request, with mesh run %s/%s", declared.file, name, p.Module.Name, r.ID)
-		default:
-			if r.Type = schema.TypeContainer; healthcheck.MatchString(p.finalStage) { // which checks the web server
-				r.Health = &schema.Health{Disable: true}
-			}
+		case healthcheck.MatchString(p.finalStage): // which checks the web server
+			r.Health = &schema.Health{Disable: true}
 		}
 		if err := p.setCommand(&r, declared); err != nil {
 			return err
@@ -182,18 +154,26 @@ func (p *project) reconcileProcessesWithImage() error {
 	switch web := p.processes[webProcess]; {
 	case p.hasFile("Procfile") && procfileRunner.MatchString(p.withScripts(p.startCommand)):
 		p.startCommand = web.command
-		maps.DeleteFunc(p.processes, func(name string, each process) bool { return each.file == "Procfile" && name != releaseProcess })
+		for _, name := range slices.Sorted(maps.Keys(p.processes)) {
+			if p.processes[name].file == procfileName && name != releaseProcess {
+				p.procfile.Skip = append(p.procfile.Skip, name)
+				delete(p.processes, name)
+			}
+		}
 		p.addWarning("the image's start command runs the Procfile's processes")
 	case web.command == "" && len(p.container.Routes)+len(p.container.Ports) == 0 && len(p.otherContainers()) > 0:
 		name := p.otherContainers()[0] // the image is a worker, which must not run twice
 		p.addDecision("found no port, so the Procfile's %s replaces the image's start command; for a web server too, use %s", name, p.options.portLabel())
+		p.setMainProcess(name)
 		defer delete(p.processes, name)
 		return p.setCommand(&p.container, p.processes[name])
 	case web.command == "":
+		p.procfile.Skip = []string{webProcess} // a later line must not replace the image's entrypoint
 	case web.replacesCMD, p.startCommand == "" && !webServer.MatchString(p.finalStage):
 		return p.setCommand(&p.container, web)
 	default:
-		p.addDecision(`%s and the Procfile both start the web process, and the first applies; for the Procfile's, set the container's "entrypoint"`, p.From)
+		p.procfile.Skip = []string{webProcess}
+		p.addDecision(`%s and the Procfile both start the web process, and the first applies; for the Procfile's, remove web from "procfile.skip"`, p.From)
 	}
 	return nil
 }

@@ -33,15 +33,44 @@ func pythonModule(file string) string {
 	return strings.ReplaceAll(strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(file, "src/"), ".py"), "/__init__"), "/", ".")
 }
 
+var (
+	fixedDebug     = regexp.MustCompile(`(?m)^DEBUG *= *True\b`)
+	copiesProject  = regexp.MustCompile(`(?im)^\s*(COPY|ADD) +(--\S+ +)*\./? `)
+	plainDjangoCMD = regexp.MustCompile(`^CMD ((?:gunicorn|uvicorn|daphne) [\w :.=/-]+)$`)
+	mediaDirectory = regexp.MustCompile(`["\s](/[\w/-]+/media)["/\s]`)
+)
+
+// prepareDjangoImage leaves the settings to the project's Dockerfile, unless that only starts a server with those for development.
+func (p *project) prepareDjangoImage(storage Storage) {
+	dockerfile, module := p.readCode(p.From), firstGroup(settingsModule, p.readFileStart("manage.py"))
+	command := firstGroup(plainDjangoCMD, p.startCommand)
+	choosesSettings := strings.Contains(dockerfile, "DJANGO_SETTINGS_MODULE") || p.declaredDjangoSettings() != ""
+	canExtend := command != "" && copiesProject.MatchString(dockerfile) && rootUser.MatchString(storage.User) && p.processes[webProcess].command == ""
+	if canExtend && !choosesSettings && fixedDebug.MatchString(p.readCode(strings.ReplaceAll(module, ".", "/")+".py")) {
+		p.extendDjangoSettings("manage.py", module)
+		if p.rowApplies = true; p.procfile.Before != "" {
+			p.container.Command = p.entrypoint(p.procfile.Before, command)
+			p.addDecision("module.json repeats the CMD of %s, to collect the static files first; change the command there", p.From)
+		}
+		return
+	}
+	if dir := firstGroup(mediaDirectory, p.finalStage); dir != "" && !p.hasProjectFilesIn(dir, p.workingDir) {
+		p.mountVolume(dir)
+	}
+	p.addDecision("the Dockerfile decides Django's settings; check DEBUG, ALLOWED_HOSTS, the database and that static files are served")
+}
+
+func (p *project) declaredDjangoSettings() string {
+	return cmp.Or(p.platform.env["DJANGO_SETTINGS_MODULE"], p.options.Variables["DJANGO_SETTINGS_MODULE"])
+}
+
 func (p *project) prepareDjango() error {
 	if p.ownImage {
-		p.addDecision("the Dockerfile decides Django's settings; check DEBUG, ALLOWED_HOSTS, the database and that static files are served")
 		return nil
 	}
 	p.preferredVersion = newestPython[firstGroup(pinnedDjango, p.readCode(append(p.requirementsFiles(), "pyproject.toml")...))]
 	manage := cmp.Or(p.glob("manage.py", "src/manage.py")...)
-	declared := cmp.Or(p.platform.env["DJANGO_SETTINGS_MODULE"], p.options.Variables["DJANGO_SETTINGS_MODULE"])
-	module := cmp.Or(pythonName.FindString(declared), firstGroup(settingsModule, p.readFileStart(manage)))
+	module := cmp.Or(pythonName.FindString(p.declaredDjangoSettings()), firstGroup(settingsModule, p.readFileStart(manage)))
 	if manage == "" || module == "" {
 		if p.processes[webProcess].command == "" {
 			return errors.New("found Django, but no manage.py that names its settings; launch the directory that has one, or add a Procfile")
@@ -50,6 +79,18 @@ func (p *project) prepareDjango() error {
 		p.addDecision("no manage.py names Django's settings, so only the Procfile can migrate the database and collect the static files")
 		return nil
 	}
+	settings := p.extendDjangoSettings(manage, module)
+	if p.glob("requirements.txt", "pyproject.toml", "setup.py", "Pipfile") == nil {
+		p.generateDjangoRequirements(firstGroup(djangoRelease, settings))
+	}
+	if p.processes[webProcess].command == "" {
+		p.framework.start = p.djangoServerCommand(manage)
+	}
+	return nil
+}
+
+// extendDjangoSettings generates production settings on top of a module, and returns the text of the project's own.
+func (p *project) extendDjangoSettings(manage, module string) string {
 	file := path.Join(path.Dir(manage), strings.ReplaceAll(module, ".", "/"))
 	isDevelopment := slices.Contains([]string{"dev", "development", "local", "base"}, path.Base(file))
 	if production := p.glob(path.Dir(file)+"/prod.py", path.Dir(file)+"/production.py"); production != nil && isDevelopment {
@@ -63,19 +104,13 @@ func (p *project) prepareDjango() error {
 	row.env = variables{"DJANGO_SETTINGS_MODULE": DjangoSettingsModule, "MESH_HOST": routeHost, "DEBUG": "0", "DJANGO_DEBUG": "0"}
 	row.migration = strings.Replace(row.migration, "manage.py", manage, 1)
 	if strings.Contains(settings, "django.contrib.staticfiles") {
-		p.beforeStart = "python3 " + manage + " collectstatic --noinput && "
+		p.procfile.Before = "python3 " + manage + " collectstatic --noinput"
 	}
 	if strings.Contains(settings, "MEDIA_ROOT") {
 		row.env["MESH_DATA"], row.data = dataDirectory, []string{dataDirectory}
 		p.addDecision("uploads are stored in %s/media, which nothing serves, as they may be private; add a view for MEDIA_URL", dataDirectory)
 	}
-	if p.glob("requirements.txt", "pyproject.toml", "setup.py", "Pipfile") == nil {
-		p.generateDjangoRequirements(firstGroup(djangoRelease, settings))
-	}
-	if p.processes[webProcess].command == "" {
-		row.start = p.djangoServerCommand(manage)
-	}
-	return nil
+	return settings
 }
 
 // generateDjangoRequirements serves a project straight from django-admin startproject, which lists no dependencies.

@@ -52,10 +52,13 @@ func (p *project) configureRuntime() error {
 			p.addDecision("%s has no WORKDIR, so %s gets no volume; add one with mesh volume add", p.From, dir)
 		}
 	}
+	p.moveMigrationOutOfBuild()
 	p.configureDatabases()
+	p.configureValidatedVariables()
 	p.configureMigration()
 	p.configureHealthPath()
 	p.flagUnmetNeeds()
+	p.followProcfile()
 	return p.addProcesses()
 }
 
@@ -169,7 +172,7 @@ func (p *project) configureDatabases() {
 			p.addDecision("the project declares no driver for %s; add one to its dependencies", chosen)
 		}
 	case p.namesOwnServer(""):
-	case sqlite != nil && !p.ownImage:
+	case sqlite != nil && (!p.ownImage || p.rowApplies):
 		p.setVariables(sqlite)
 		p.mountVolume(dataDirectory)
 		p.addWarning("its SQLite database is in %s, and starts empty", dataDirectory)
@@ -204,9 +207,6 @@ func (p *project) migrationCommand() string {
 func (p *project) configureMigration() {
 	command, pkg := p.migrationCommand(), p.readNodePackage()
 	atStart := migrates.FindString(p.withScripts(p.startCommand))
-	if migrates.MatchString(pkg.script("build")) {
-		p.addDecision(`the script "build" migrates the database, which a build cannot reach; move that to a Procfile's release line`)
-	}
 	switch {
 	case p.processes[releaseProcess].command != "":
 	case atStart != "":
@@ -215,7 +215,7 @@ func (p *project) configureMigration() {
 		if p.artifact.Language == buildrules.Node && slices.ContainsFunc(slices.Collect(maps.Keys(pkg.Scripts)), migrates.MatchString) {
 			p.addDecision("package.json has a migration script, which nothing runs; name it in a Procfile's release line")
 		}
-	case p.ownImage: // which may lack the tool
+	case p.ownImage && !p.rowApplies: // which may lack the tool
 		p.addDecision("%s does not seem to migrate the database; if it should, add a Procfile with the line: release: %s", p.From, command)
 	default:
 		p.processes[releaseProcess] = process{command: command}

@@ -32,6 +32,7 @@ type Options struct {
 	App, AppLabel string
 	Databases     []string          // the provisions that the caller will add
 	Variables     map[string]string // the future config
+	MountsSource  bool              // a Compose file mounts the project into a container
 }
 
 func (o Options) portLabel() string { return cmp.Or(o.PortLabel, "--port") }
@@ -49,10 +50,14 @@ type Draft struct {
 	Decisions []string // those of Notes that the user may have to act on
 	Framework string   // empty if none was recognised
 	Versions  []string // such as "Node 24 from .nvmrc"
-	Static    bool     // only files are served
-	Databases []string // further provisions that the project needs, for the caller to add
-	Suggested []string // provisions for which it only has a driver
-	Required  []string // the variables that it declares without a value
+	// ForProduction means that the draft serves a framework's application, and not with a development server of the project's Dockerfile.
+	ForProduction bool
+	// DevelopmentDockerfile names a Dockerfile that is not used, because it is for development.
+	DevelopmentDockerfile string
+	Static                bool     // only files are served
+	Databases             []string // further provisions that the project needs, for the caller to add
+	Suggested             []string // provisions for which it only has a driver
+	Required              []string // the variables that it declares without a value
 }
 
 // ErrNoProject is returned for a directory that contains no program.
@@ -89,15 +94,17 @@ type project struct {
 	frameworkFile string            // which declares it
 	dependencies  map[string]string // see readDependencies
 	processes     map[string]process
+	procfile      schema.Procfile
 	platform      platformSettings
 
-	ownImage         bool   // the project's own Dockerfile is built
-	finalStage       string // of the Dockerfile
-	workingDir       string // empty if unknown
-	beforeStart      string // shell text that precedes a bundle's start command
-	startCommand     string
-	preferredVersion string // of the language, if the framework's release cannot run on the default
-	buildArgs        variables
+	ownImage                bool   // the project's own Dockerfile is built
+	rowApplies              bool   // that image has the framework's tools, and reads the row's variables
+	finalStage              string // of the Dockerfile
+	workingDir              string // empty if unknown
+	startCommand            string
+	preferredVersion        string // of the language, if the framework's release cannot run on the default
+	buildArgs               variables
+	versionArgs, toolStages []string // the first lines of a generated Dockerfile
 
 	otherArtifacts map[string]schema.Artifact
 	otherResources []schema.Resource
@@ -115,6 +122,7 @@ func New(dir string, options Options, builder Builder) (*Draft, error) {
 		}
 	}
 	p.setModuleArtifactAndContainer()
+	p.ForProduction = p.servesForProduction()
 	p.From = path.Join(p.member, p.From)
 	return &p.Draft, nil
 }
@@ -180,9 +188,10 @@ var otherSources = map[string]string{
 
 func (p *project) configureArtifactFromProjectFiles() error {
 	if found := p.glob(p.platform.dockerfile, "Dockerfile", "Containerfile", "dockerfile"); found != nil {
-		return p.configureRootDockerfile(found[0])
-	}
-	if p.configureOnlyDockerfile() {
+		if !p.skipDevelopmentDockerfile(found[0]) {
+			return p.configureRootDockerfile(found[0])
+		}
+	} else if p.configureOnlyDockerfile() {
 		return nil
 	}
 	if err := p.configureBundleOrSite(); !errors.Is(err, ErrNoProject) {

@@ -15,7 +15,7 @@ const free = ""
 var fieldRules = map[reflect.Type]map[string]string{
 	reflect.TypeFor[schema.Manifest](): {
 		free: "schema module description requires claims capabilities settings resources own-secrets inputs compose url source artifacts recipe profiles " +
-			"build-variables variableIds",
+			"build-variables variableIds procfile",
 		Provides:  "provides",
 		HostPaths: "secrets",
 	},
@@ -35,6 +35,7 @@ var fieldRules = map[reflect.Type]map[string]string{
 		Labels:       "labels", // programs that watch the engine act on labels
 		Privileged:   "privileged sysctls sealed secrets expand-command",
 	},
+	reflect.TypeFor[schema.Procfile]():      {free: "file main before skip"},
 	reflect.TypeFor[schema.BuiltCompose]():  {free: "env-files"},
 	reflect.TypeFor[schema.Mount]():         {free: "volume target read-only disposable", HostPaths: "source create"},
 	reflect.TypeFor[schema.Port]():          {free: "container host host-setting address protocol"},

@@ -61,6 +61,10 @@ func (s *Snapshot) omitDockerIgnored(module plan.Module, used map[string]bool) {
 // findUses adds the files and directories that a build reads to used. It returns the build contexts, and their directories that
 // have only excluded files. known is false if the build may read anything, or will fail and then report why.
 func (s *Snapshot) findUses(module plan.Module, used map[string]bool) (contexts, emptyDirs []string, known bool) {
+	module, _, err := module.WithDeclarations()
+	if err != nil {
+		return nil, nil, false
+	}
 	steps, stepsErr := module.Steps()
 	_, filesErr := module.InlineFiles()
 	_, profilesErr := module.InlineProfiles()
