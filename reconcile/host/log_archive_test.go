@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -45,6 +46,13 @@ func TestLongLogsOutliveContainersOnEachEngine(t *testing.T) {
 		assertEqual(t, "all lines", search(""), want)
 		assertEqual(t, "the first run", search("run 0"), "started [run 0 [redacted] \n")
 		assertEqual(t, "a search for a secret", search("canary"), "")
+
+		job := n.newJobRun("once", "exit", "0")
+		n.interruptJob(job, "job-started")
+		check(t, n.host.CopyLogs(t.Context()))
+		n.runJob(job, api.JobSucceeded)
+		check(t, n.host.CopyLogs(t.Context()))
+		assertEqual(t, "all lines after a job", n.searchLogs(command.LogsIn{Archive: &command.LogArchive{Module: "m"}}), want)
 
 		n.mustApply()
 		assertEqual(t, "all lines without a container", search(""), want)
