@@ -55,7 +55,7 @@ func SurveyText(text []byte) Survey {
 	var builds []string // of the services that a draft would have to replace
 	for service, s := range file.Services {
 		name := shortImageName(s.Image)
-		if !replaceableService.MatchString(cmp.Or(name, service)) {
+		if !replaceableService.MatchString(shortImageName(cmp.Or(s.Image, service))) {
 			builds = append(builds, fmt.Sprint(s.Build))
 			hasData = hasData || namedVolume.MatchString(cacheVolume.ReplaceAllString(fmt.Sprint(s.Volumes), ""))
 		}
