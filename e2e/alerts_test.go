@@ -86,8 +86,7 @@ func TestLongAlertsReportBrokenCommitsAndCrashLoopsOnce(t *testing.T) {
 	}
 	commit("first", "printf %s '"+alertedDockerfile+"' >Dockerfile")
 	l.mustRun("mesh", "launch", repository, "-y")
-	defer l.tryRun("mesh", "repo", "rm", repository, "-y")
-	defer l.tryRun("mesh", "rm", name, "--delete-data", "-y")
+	defer l.mustRun("mesh", "rm", name, "--delete-data", "--confirm", name)
 	l.mustRun("mesh", "repo", "auto", repository, "deploy")
 
 	inbox := &alertInbox{testMesh: l, module: name}
