@@ -239,7 +239,7 @@ func (a *app) printDataBackups(out api.DataBackups) {
 func backupRow(backup api.DataBackup, version *api.BackupVersion, note string) []string {
 	var parts []string
 	for _, part := range backup.Parts {
-		text := part.String() + " on " + part.Node
+		text := api.DescribeParts([]api.BackupPart{part}) + " on " + part.Node
 		if part.Live != "" {
 			text += " (may be inconsistent)"
 		}
