@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -84,6 +85,9 @@ func (f *Forwarder) start(ctx context.Context) (string, error) {
 		line, err := lines.ReadString('\n')
 		if err != nil {
 			text := strings.TrimSpace(stderr.String())
+			if slices.Contains(host.options, batchMode) {
+				text += " (ssh cannot prompt, because the input is not a terminal; load a key that has a passphrase with ssh-add)"
+			}
 			return "", fmt.Errorf("%s: %w: %s", host.Destination, ErrConnection, text[strings.LastIndex(text, "\n")+1:])
 		}
 		if strings.HasSuffix(line, ready+"\n") {

@@ -74,8 +74,10 @@ func New(ctx context.Context, destination string) (*Host, error) {
 	return h, nil
 }
 
+const batchMode = "-oBatchMode=yes"
+
 // DisablePrompts makes ssh fail instead of asking for a password, a passphrase or trust in an unknown host key.
-func (h *Host) DisablePrompts() { h.options = append(h.options, "-oBatchMode=yes") }
+func (h *Host) DisablePrompts() { h.options = append(h.options, batchMode) }
 
 func (h *Host) command(ctx context.Context, options []string, remoteCommand ...string) *exec.Cmd {
 	sharing := []string{"-oControlPath=none"} // a forwarding would outlive the command in the user's own shared connection
