@@ -23,6 +23,8 @@ const (
 	workRelieve = "registry.relieve"
 	// ampleSpace is the free space above which even a low disk can wait for the daily run.
 	ampleSpace = 10 * units.GiB
+	// lowPercent is the use of space down to which a host reports a disk as low.
+	lowPercent = 75
 	// A low disk below smallDisk, and a full one, keep only smallKeep manifests per module.
 	smallDisk, smallKeep = 40 * units.GiB, 2
 	// relieveInterval is the time between runs for a low disk if nothing was built.
@@ -38,6 +40,8 @@ func keepUnderPressure(report schema.Report) int {
 	isRegistry := func(r schema.ResourceStatus) bool { return r.ID == "registry/server" || r.ID == "foundation/registry" }
 	switch disk := status.WorstDisk(); {
 	case disk.Level == pressure.Normal, disk.Free > ampleSpace, !slices.ContainsFunc(report.Resources, isRegistry):
+		return 0
+	case disk.InodePercent > 0 && disk.Percent() < lowPercent: // old builds take few inodes
 		return 0
 	case disk.Level == pressure.Full, disk.Used+disk.Free < smallDisk:
 		return smallKeep

@@ -25,6 +25,8 @@ const (
 	lowPercent, recoveredPercent = 80, 75
 	// ampleSpace is the free space above which a disk needs no reserve.
 	ampleSpace = 16 * units.GiB
+	// ampleInodes is the number of free inodes above which nothing is deleted to free more.
+	ampleInodes = 200_000
 	// cacheSpace is the free space below which the build cache of a low disk is deleted.
 	cacheSpace = 2 * units.GiB
 	// maxRootReserve limits the part of the reserve that covers root's blocks.
@@ -293,7 +295,7 @@ func (g *Guard) describe() pressure.Disk {
 		Path: g.Dir, Level: g.state.Level, Used: space.Used, Free: space.Free,
 		Largest: g.history.last().largest(), Suspended: slices.Sorted(maps.Keys(g.state.Suspended)),
 	}
-	if space.isShortOfInodes() {
+	if space.inodePercent >= recoveredPercent {
 		disk.InodePercent = space.inodePercent
 	}
 	return disk

@@ -19,6 +19,7 @@ type Space struct {
 	Free        int64 // for users other than root
 
 	inodePercent int64 // 0 if the file system has no fixed number of inodes
+	freeInodes   uint64
 }
 
 // ReadSpace returns the state of the file system that contains dir, or the zero value if that is unknown.
@@ -29,11 +30,13 @@ func ReadSpace(dir string) Space {
 	}
 	return Space{
 		Total: int64(stat.Blocks) * stat.Bsize, Used: int64(stat.Blocks-stat.Bfree) * stat.Bsize, Free: int64(stat.Bavail) * stat.Bsize,
-		inodePercent: int64(100 * (stat.Files - min(stat.Files, stat.Ffree)) / max(1, stat.Files)),
+		inodePercent: int64(100 * (stat.Files - min(stat.Files, stat.Ffree)) / max(1, stat.Files)), freeInodes: stat.Ffree,
 	}
 }
 
-func (s Space) isShortOfInodes() bool { return s.inodePercent >= recoveredPercent }
+func (s Space) isShortOfInodes() bool {
+	return s.inodePercent >= lowPercent && s.freeInodes < ampleInodes
+}
 
 // floor is the free space below which the disk is full. It is below the minimum that builds and restore points leave, and from 2.5 GB
 // above the 50 MB at which RabbitMQ blocks publishers.
