@@ -14,13 +14,8 @@ import (
 
 // Get returns the node's last report, or nil if it has never reported. It implements [extension.Inventory].
 func (i *Inventory) Get(ctx context.Context, node string) (*schema.Report, error) {
-	return LastReport(ctx, i.host.Store, node)
-}
-
-// LastReport returns the node's last report, or nil if it has never reported.
-func LastReport(ctx context.Context, q Queryer, node string) (*schema.Report, error) {
 	var report schema.Report
-	err := q.QueryRow(ctx, `SELECT body FROM mesh.reports WHERE node = $1`, node).Scan(&report)
+	err := i.host.Store.QueryRow(ctx, `SELECT body FROM mesh.reports WHERE node = $1`, node).Scan(&report)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil
 	}
@@ -28,6 +23,16 @@ func LastReport(ctx context.Context, q Queryer, node string) (*schema.Report, er
 		return nil, fmt.Errorf("read the last report from node %s: %w", node, err)
 	}
 	return &report, nil
+}
+
+// CurrentReport returns a node's last report, or nil if the node is silent.
+func CurrentReport(ctx context.Context, q Queryer, node string) (report *schema.Report, _ error) {
+	err := q.QueryRow(ctx, `
+SELECT (SELECT body FROM mesh.reports WHERE node = $1 AND received_at > mesh.mesh_now() - $2::interval)`, node, api.SilentAfter).Scan(&report)
+	if err != nil {
+		return nil, fmt.Errorf("read the last report from node %s: %w", node, err)
+	}
+	return report, nil
 }
 
 // IssueJoinToken creates a single-use token with which a machine can join the mesh. It implements

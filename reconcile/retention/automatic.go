@@ -61,7 +61,7 @@ func queueRelief(ctx context.Context, c *extension.Context, tx pgx.Tx, report sc
 // A run skips a module that is being built. Between consecutive deploys, its only chance starts when a build ends, and the node's
 // next report may come too late. The reconciler therefore polls while there are builds.
 func (r *Retention) startRelief(ctx context.Context, run *extension.Run, node string) (string, error) {
-	report, err := inventory.LastReport(ctx, run.Store, node)
+	report, err := inventory.CurrentReport(ctx, run.Store, node)
 	if err != nil {
 		return "", err
 	}

@@ -29,7 +29,7 @@ func (l *retentionFixture) reportLowDisk(inventory map[string]json.RawMessage) {
 	l.t.Helper()
 	inventory[pressure.InventoryKey], _ = json.Marshal(pressure.Status{Disks: []pressure.Disk{{Level: pressure.Low, Used: 9 << 30, Free: 1 << 30}}})
 	report := schema.Report{Node: "n1", Resources: []schema.ResourceStatus{{ID: "registry/server"}}, Inventory: inventory}
-	l.execSQL(`UPDATE mesh.reports SET body = $1`, report)
+	l.execSQL(`UPDATE mesh.reports SET body = $1, received_at = mesh.mesh_now() + interval '1 hour'`, report) // n1 never becomes silent
 	handle := retention.New(retention.Config{Automatic: true}).Extension().StatusHandlers[0]
 	l.transact(func(tx pgx.Tx) error { return handle(l.t.Context(), l.host.Context(), tx, report) })
 }
@@ -62,8 +62,8 @@ func TestAutomaticRetentionFollowsTheDiskAndKeepsRollbacks(t *testing.T) {
 	next := web[7]
 	next.ID = "next"
 	l.addPendingBuild(next)
-	l.execSQL(`DELETE FROM mesh.retentions`)
 	l.reportLowDisk(map[string]json.RawMessage{})
+	l.execSQL(`DELETE FROM mesh.retentions`)
 	l.awaitRun("keep = 2")
 	l.expectPullable(web[3]) // web is being built
 
