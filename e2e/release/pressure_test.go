@@ -91,8 +91,8 @@ func (m machine) writeNotes() (stop func() (failures string)) {
 func (m machine) checkNoNoteIsLost() {
 	m.t.Helper()
 	m.awaitOutput("page notes cgi-bin/note", "row ")
-	if lost := m.shell(`mesh exec notes -- sh -c 'psql "$DATABASE_URL" -Atc "TABLE notes"' >stored
-sed 's/^row //' acknowledged | grep -vxFf stored || true`); lost != "" {
+	m.awaitSuccess(`timeout 30 mesh exec notes -- sh -c 'psql "$DATABASE_URL" -Atc "TABLE notes"' >stored`)
+	if lost := m.shell(`sed 's/^row //' acknowledged | grep -vxFf stored || true`); lost != "" {
 		m.t.Errorf("lost rows:\n%s", lost)
 	}
 	m.t.Log(m.shell("wc -l acknowledged"))
@@ -140,8 +140,10 @@ echo "$(date +%T) deploy $1: $(df -h --output=avail,pcent /srv | tail -1)"`, str
 func (m machine) fillDiskAndReboot() {
 	m.shell("mesh registry retain --grace 0 --keep 1 -y; mesh node prune n1 -y")
 	m.writeNotes()
+	m.awaitOutput("mesh doctor | grep -c node.disk", "0")
+	nextEvent := m.shell("echo $(($(mesh events --type disk.low 2>/dev/null | grep -c node/n1) + 1))")
 	m.shell(`size=$(df -B1 --output=avail /srv | tail -1); mesh exec hog -- fallocate -l $((size - 900000000)) /www/upload`)
-	m.awaitOutput("mesh events --type disk.low", "disk.low")
+	m.awaitOutput("mesh events --type disk.low | tail -n +"+nextEvent, "disk.low")
 	m.awaitOutput("mesh doctor", "node.disk", ": hog (")
 
 	// As root, the writer also takes the blocks that ext4 reserves, and it takes whatever is freed.
@@ -163,6 +165,7 @@ mesh exec hog -- sh -c 'rm /www/upload*'`))
 func (m machine) fillDiskWithoutHost() {
 	stop := m.writeNotes()
 	m.shell(`/srv/mesh/programs/mesh-host stop --root /srv/mesh/node; fallocate -l 7G /srv/other || true; cat /dev/zero >/srv/rest || true`)
+	m.shell("for i in $(seq 8); do timeout 5 mesh restart hog -y & done; wait") // the broker fails to store these commands
 	m.awaitOutput("mesh-genesis status --dir /srv/mesh | tail -1", "no space left", "mesh-genesis repair")
 	m.t.Log(m.shell("mesh-genesis repair --dir /srv/mesh"))
 	stop()

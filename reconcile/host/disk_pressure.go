@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -211,6 +212,21 @@ type guardedMachine struct{ *Host }
 func (m guardedMachine) StatusChanged() { trySignal(m.resultDue) }
 
 func (m guardedMachine) RunsServers() bool { return holdsServerData(m.currentDeclaration()) }
+
+func (m guardedMachine) RestartBroker(ctx context.Context) error {
+	ids := []string{"broker/server", "foundation/broker"}
+	isBroker := func(r schema.Resource) bool { return slices.Contains(ids, r.ID) }
+	if d := m.currentDeclaration(); d == nil || !slices.ContainsFunc(d.Resources, isBroker) {
+		return nil
+	}
+	payload, err := json.Marshal(command.RestartIn{Resources: ids})
+	if err != nil {
+		return err
+	}
+	m.log.Warn("restarting the broker, because its disk was full")
+	_, err = m.handleRestart(ctx, command.Order{Payload: payload})
+	return err
+}
 
 func (m guardedMachine) DeleteImages(ctx context.Context) error {
 	if m.cfg.PruneSeconds < 0 {

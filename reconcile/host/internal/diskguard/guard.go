@@ -56,6 +56,8 @@ type Machine interface {
 	// DeleteImages and DeleteBuildCache delete only what can be recreated.
 	DeleteImages(ctx context.Context) error
 	DeleteBuildCache(ctx context.Context) error
+	// RestartBroker restarts the node's broker, if it has one.
+	RestartBroker(ctx context.Context) error
 	// StatusChanged is called when the level or the suspended modules have changed.
 	StatusChanged()
 }
@@ -73,6 +75,8 @@ type Config struct {
 type state struct {
 	Level     pressure.Level        `json:"level"`
 	Suspended map[string]suspension `json:"suspended,omitempty"`
+	// Exhausted is set from the time that writes may have failed until the broker has been restarted.
+	Exhausted bool `json:"exhausted,omitempty"`
 }
 
 type suspension struct {
@@ -129,6 +133,11 @@ func (g *Guard) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { g.cleanUpWhileLow(ctx) })
+	background.Go(func() {
+		for backoff.Sleep(ctx, 2*pollInterval) {
+			g.recoverBroker(ctx)
+		}
+	})
 	background.Go(func() {
 		for pause := time.Duration(0); backoff.Sleep(ctx, pause); {
 			started := time.Now()
@@ -190,11 +199,13 @@ func (g *Guard) check(ctx context.Context) {
 		g.history = g.history.since(time.Now().Add(-growthWindow))
 	}
 	g.state.Level = nextLevel(g.state.Level, space)
+	g.recordExhaustion(space)
 	complete := g.state.Level != pressure.Full && g.refillReserve(space)
 	g.reviewSuspensions(ctx, space, complete)
 	if space.IsFull() && (g.reserve().size() > 0 || time.Since(g.lastShortage) > 4*urgentTimeout) {
 		g.lastShortage = time.Now()
 		g.suspendCulprits(ctx, space)
+		g.recordExhaustion(ReadSpace(g.Dir))
 		if err := g.reserve().release(2 * space.floor()); err != nil {
 			g.Log.Error("failed to release the disk reserve", "error", err)
 		}

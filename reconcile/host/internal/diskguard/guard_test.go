@@ -22,8 +22,9 @@ import (
 // node is a disk of 50 MiB, so the floor is 1 MiB. Each module has one file, and one container, with its name.
 type node struct {
 	*Guard
-	t       *testing.T
-	stopped map[string]bool
+	t              *testing.T
+	stopped        map[string]bool
+	brokerRestarts int
 }
 
 func newNode(t *testing.T) *node {
@@ -51,6 +52,7 @@ func (n *node) Suspend(_ context.Context, containers []string) bool {
 }
 
 func (n *node) Resume(containers []string)             { delete(n.stopped, containers[0]) }
+func (n *node) RestartBroker(context.Context) error    { n.brokerRestarts++; return nil }
 func (n *node) RunsServers() bool                      { return true }
 func (n *node) StatusChanged()                         {}
 func (n *node) DeleteImages(context.Context) error     { return os.RemoveAll(n.Dir + "/images") }
@@ -184,4 +186,20 @@ func TestDiskIsLowWhileItsInodesRunOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.want(pressure.Normal)
+}
+
+func TestBrokerRestartsOnceAfterTheDiskWasExhausted(t *testing.T) {
+	n := newNode(t)
+	n.check(t.Context())
+	for _, step := range []struct{ mebibytes, restarts int }{
+		{46, 0}, // full, but no write has failed
+		{50, 1},
+		{0, 1},
+	} {
+		n.write("not-a-module", step.mebibytes)
+		n.Guard = New(n.Config) // as after a repair without a running host
+		if n.recoverBroker(t.Context()); n.brokerRestarts != step.restarts {
+			t.Errorf("restarts after writing %d MiB = %d, want %d", step.mebibytes, n.brokerRestarts, step.restarts)
+		}
+	}
 }
