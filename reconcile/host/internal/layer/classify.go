@@ -19,8 +19,9 @@ var (
 		`var/lib/(apt|dpkg|rpm|dnf|ucf|systemd|logrotate|nginx|apache2|php|varnish)|` +
 		`usr/(local/)?(bin|sbin|lib|lib64|libexec|include|share/(doc|man|info|locale))|` +
 		`etc/(hosts|hostname|resolv\.conf|mtab|ssl/certs|alternatives|apk))(/|$)`)
-	// disposableDirectories may be anywhere.
-	disposableDirectories = regexp.MustCompile(`(?i)/(([\w.-]*[._-])?(caches?|te?mp)|_?logs?|(flask_)?sessions?|__pycache__|node_modules|site-packages|` +
+	// disposableDirectories may be anywhere. A name that only resembles tmp is not one: Strapi has its database in .tmp.
+	disposableDirectories = regexp.MustCompile(`(?i)/(([\w.-]*[._-])?caches?|te?mp|(client(_body)?|proxy|fastcgi|uwsgi|scgi)_temp|` +
+		`logs?|(flask_)?sessions?|__pycache__|node_modules|site-packages|` +
 		`\.(next|nuxt|svelte-kit|vite|astro|turbo|npm|yarn|pnpm-store|bun|pm2|gradle|m2|dotnet|aspnet|gunicorn)|` +
 		`\.config/(configstore|[\w-]+-nodejs|chromium|google-chrome|go)|storage/framework|templates_c)(/|$)`)
 	disposableFiles = regexp.MustCompile(`(?i)(\.(log([.-][\d-]+)?(\.gz)?|pid|lock|sock|pyc|swp|tsbuildinfo)|-shm|` +

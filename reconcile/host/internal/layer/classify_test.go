@@ -70,7 +70,8 @@ func TestFindDataNamesThePathsToKeep(t *testing.T) {
 
 func TestWorkingDirectoryIsNeverDisposable(t *testing.T) {
 	const own = "/usr/lib/node_modules/page-cache"
-	for name, want := range map[string]bool{"/usr/lib": false, own + "/data/a": false, own + "/cache/a": true, "/usr/lib/other": true} {
+	for name, want := range map[string]bool{"/usr/lib": false, own + "/data/a": false, own + "/cache/a": true, "/usr/lib/other": true,
+		own + "/_tmp/note": false, own + "/.tmp/data.db": false, own + "/room_temp/today": false} {
 		if got := IsDisposable(name, own); got != want {
 			t.Errorf("IsDisposable(%q) = %t, want %t", name, got, want)
 		}
