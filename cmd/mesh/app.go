@@ -201,7 +201,7 @@ func (a *app) newClient(ctx context.Context) (*apiclient.Client, error) {
 	file, err := readWithTimeout(ctx, a, path, func() (apiclient.ContextFile, error) { return apiclient.ReadContext(path) })
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, &exitError{code: exitFailed, message: "no context file at " + path,
-			hints: []string{"set --context or MESH_CONTEXT to a file written by mesh-genesis install or mesh operator add", "mesh setup USER@HOST installs a mesh"}}
+			hints: []string{"set --context or MESH_CONTEXT to a file written by mesh-genesis install or mesh operator add", "mesh setup USER@HOST installs a mesh, or connects to the one there"}}
 	}
 	if err != nil {
 		return nil, err
