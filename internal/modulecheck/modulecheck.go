@@ -33,7 +33,6 @@ func Check(file string, text []byte, module *schema.Module) Findings {
 	c := &checker{file: file, text: text, offsets: valueOffsets(text)}
 	for i, r := range module.Resources {
 		c.checkResource(location{}.child("resources", i), r)
-		c.checkJobCommand(location{}.child("resources", i), r, module.Artifacts[r.Artifact])
 	}
 	c.checkRedirects(module.Resources)
 	c.checkBuildArgs(module)

@@ -1,7 +1,6 @@
 package modulecheck
 
 import (
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,21 +26,6 @@ func describe(found Findings) (text string) {
 		text += "warning " + e.Path + ": " + e.Message + "\n"
 	}
 	return strings.ReplaceAll(text, "resources[0].", "")
-}
-
-func TestCheckJobCommandOnABundle(t *testing.T) {
-	for fields, want := range map[string]bool{
-		`"command": ["node", "migrate.js"]`: true, `"command": ["migrate"]`: false, `"entrypoint": ["node"], "command": ["migrate.js"]`: false,
-	} {
-		module := &schema.Module{Artifacts: map[string]schema.Artifact{"app": {Kind: schema.KindBundle}}}
-		text := []byte(`{"resources": [{"id": "report", "type": "job", "artifact": "app", ` + fields + `}]}`)
-		if err := json.Unmarshal(text, module); err != nil {
-			t.Fatal(err)
-		}
-		if got := describe(Check("module.json", text, module)); strings.Contains(got, `write "entrypoint" instead`) != want {
-			t.Errorf("%s: findings = %q, want a warning: %t", fields, got, want)
-		}
-	}
 }
 
 func TestCheckContainer(t *testing.T) {

@@ -64,17 +64,6 @@ func (c *checker) checkCommands(at location, r schema.Resource) {
 	checkSplit(exec, r.Health.Exec)
 }
 
-// commonProgram matches a word that is far more likely a program than an argument of one.
-var commonProgram = regexp.MustCompile(`^(.*/)?(sh|bash|node|npm|npx|yarn|pnpm|bun|python[\d.]*|uv|poetry|alembic|flask|celery|django-admin|prisma|.*\.(sh|py|[cm]?[jt]s))$`)
-
-// checkJobCommand warns of a job that would start the bundle's server, and run until its timeout.
-func (c *checker) checkJobCommand(at location, r schema.Resource, artifact schema.Artifact) {
-	appendsCommand := r.Type == schema.TypeJob && artifact.Kind == schema.KindBundle && len(r.Entrypoint) == 0 && len(r.Command) > 0
-	if appendsCommand && commonProgram.MatchString(r.Command[0]) {
-		c.addWarning(at.child("command"), `this only adds arguments to the bundle's start command; to run %.80q, write "entrypoint" instead`, r.Command[0])
-	}
-}
-
 // Sizes in bytes.
 const (
 	minMemory       = 256 << 10 // no runtime starts a process with less
