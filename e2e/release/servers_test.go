@@ -83,6 +83,7 @@ mesh backup schedule off; mesh deploy postgres-cluster --replicas 3 --yes; mesh 
 func (m machine) keepingData(change func()) {
 	m.t.Helper()
 	read := func(record string) string {
+		m.awaitSuccess(psql + "-c 'SELECT 1'") // while the host reconnects, mesh exec prints a note
 		text := m.shell(psql+`-c "$1"`, checkWords)
 		for _, app := range storeApps {
 			text += "\n" + app.request(m, record)
