@@ -40,8 +40,9 @@ func newServer(data string, flags *flag.FlagSet, log *slog.Logger) provider.Serv
 	return s
 }
 
+// serverCommand gives each server its own directory for temporary tables, because one that starts deletes all that it finds there.
 func serverCommand(ctx context.Context, program, directory string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, program, append([]string{"--no-defaults", "--datadir=" + directory, "--skip-name-resolve"}, args...)...)
+	cmd := exec.CommandContext(ctx, program, append([]string{"--no-defaults", "--datadir=" + directory, "--tmpdir=" + directory, "--skip-name-resolve"}, args...)...)
 	cmd.Dir, cmd.SysProcAttr = "/", provider.AsUser(serverUID)
 	return cmd
 }
