@@ -20,7 +20,7 @@ var fieldRules = map[reflect.Type]map[string]string{
 		HostPaths: "secrets",
 	},
 	reflect.TypeFor[schema.Provision]():   {free: "name scope port host", HostPaths: "grants"},
-	reflect.TypeFor[schema.Requirement](): {free: "name optional extensions"},
+	reflect.TypeFor[schema.Requirement](): {free: "name optional extensions databases keyspace-events"},
 	reflect.TypeFor[schema.Claim]():       {Claims: "role", HostPorts: "port", Devices: "device count topology"},
 	reflect.TypeFor[schema.OwnSecret]():   {free: "given key-pair shared format", HostPaths: "path owner mode"},
 	reflect.TypeFor[schema.Resource](): {
