@@ -21,6 +21,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/backupindex"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/schema"
@@ -293,7 +294,7 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 	case command.BackupExpire.Name, command.BackupScan.Name:
 		r.note(out.Notes...)
 		for i := range out.Backups {
-			out.Backups[i].Parts = nestExtras(out.Backups[i].Parts)
+			out.Backups[i].Parts = backupindex.Nest(out.Backups[i].Parts)
 		}
 		return storeBackups(ctx, tx, r.Module, out.Backups)
 	}

@@ -10,49 +10,16 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/backupindex"
 	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// indexedExtra is the kind of an extra database in the index at a target, where it follows its main database. Everywhere else it
-// is nested in that part, but an older host would delete the snapshots that it does not find in the index.
-const indexedExtra = "extra-database"
-
-func flattenExtras(parts []api.BackupPart) (flat []api.BackupPart) {
-	for _, part := range parts {
-		main, extras := len(flat), part.Extras
-		part.Extras = nil
-		flat = append(flat, part)
-		for _, extra := range extras {
-			flat[main].Bytes -= extra.Bytes
-			flat = append(flat, api.BackupPart{
-				Kind: indexedExtra, Name: extra.Name, Node: part.Node, Provider: part.Provider,
-				Snapshot: extra.Snapshot, Bytes: extra.Bytes, Extensions: extra.Extensions, Roles: extra.Roles,
-			})
-		}
-	}
-	return flat
-}
-
-// nestExtras is the inverse of flattenExtras.
-func nestExtras(flat []api.BackupPart) (parts []api.BackupPart) {
-	for _, part := range flat {
-		if part.Kind != indexedExtra || len(parts) == 0 {
-			parts = append(parts, part)
-			continue
-		}
-		main := &parts[len(parts)-1]
-		main.Bytes += part.Bytes
-		main.Extras = append(main.Extras, api.ExtraDatabase{Name: part.Name, Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles})
-	}
-	return parts
-}
-
 // indexParts returns the parts that a node records as a backup.
 func indexParts(ctx context.Context, q extension.Queryer, node string, saved []api.BackupPart) (parts []command.BackupPart, _ error) {
 	supported, err := hasCapability(ctx, q, node, schema.CapabilityExtraDatabases)
-	for _, part := range flattenExtras(saved) {
+	for _, part := range backupindex.Flatten(saved) {
 		part.ICU = part.ICU && supported // the dump itself has the collation
 		parts = append(parts, command.BackupPart{BackupPart: part})
 	}

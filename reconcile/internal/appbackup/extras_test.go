@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/backupindex"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -19,11 +20,11 @@ func TestIndexListsTheSnapshotOfEachExtraDatabase(t *testing.T) {
 		}},
 		{Kind: api.PartVolume, Name: "files", Snapshot: "d", Bytes: 8},
 	}
-	flat, listed := flattenExtras(parts), ""
+	flat, listed := backupindex.Flatten(parts), ""
 	for _, part := range flat {
 		listed += fmt.Sprint(part.Snapshot, part.Bytes)
 	}
-	if got := nestExtras(flat); listed != "a1b2c4d8" || !reflect.DeepEqual(got, parts) {
+	if got := backupindex.Nest(flat); listed != "a1b2c4d8" || !reflect.DeepEqual(got, parts) {
 		t.Errorf("the index lists %s and is read as %+v, want a1b2c4d8 and %+v", listed, got, parts)
 	}
 }
@@ -33,7 +34,7 @@ func TestExtraDatabaseIsNeverOmittedSilently(t *testing.T) {
 	m.backUp()
 	index := &m.stored["shop"][0]
 	index.Parts[0].Extras = []api.ExtraDatabase{{Name: "queue", Snapshot: "0"}}
-	index.Parts = flattenExtras(index.Parts)
+	index.Parts = backupindex.Flatten(index.Parts)
 	m.finish(do(m, api.BackupScan, api.BackupModuleIn{Module: "shop"}))
 	wantError(m, api.BackupRestore, restoreOf(""), "too old to restore the collation and extra databases")
 	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunFailed, "shop__queue has disappeared", "--allow-empty")

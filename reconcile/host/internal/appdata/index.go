@@ -4,12 +4,17 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/backupindex"
 )
 
 // storedBackup returns the index that a [command.BackupRecord] writes.
 func storedBackup(in command.BackupIn) backupstore.Backup {
 	backup := backupstore.Backup{ID: in.Run, Time: in.Time}
+	var parts []api.BackupPart
 	for _, part := range in.Parts {
+		parts = append(parts, part.BackupPart)
+	}
+	for _, part := range backupindex.Flatten(parts) {
 		backup.Parts = append(backup.Parts, backupstore.Part{
 			Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,
 			Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles, Live: string(part.Live), ICU: part.ICU,
@@ -28,6 +33,7 @@ func apiBackups(stored []backupstore.Backup) (backups []api.DataBackup) {
 				Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles, Live: api.LiveCause(part.Live), ICU: part.ICU,
 			})
 		}
+		backup.Parts = backupindex.Nest(backup.Parts)
 		backups = append(backups, backup)
 	}
 	return backups
