@@ -129,7 +129,7 @@ const (
 WITH extras AS (SELECT * FROM pg_database d WHERE ` + isExtraSQL + ` AND pg_get_userbyid(datdba) = ANY($1::text[]))
 SELECT format('ALTER ROLE %I CONNECTION LIMIT %s', rolname, $2::int) FROM pg_roles r JOIN pg_auth_members m ON m.member = r.oid
 WHERE rolcanlogin AND rolconnlimit <> $2 AND pg_get_userbyid(roleid) = ANY($1) AND (rolconnlimit <> -1 OR roleid IN (SELECT datdba FROM extras))
-  AND shobj_description(r.oid, 'pg_authid') LIKE 'mesh login %'
+  AND shobj_description(r.oid, 'pg_authid') LIKE 'mesh ` + sharedLogin + ` %'
 UNION ALL SELECT format('ALTER DATABASE %I CONNECTION LIMIT %s', datname, $2) FROM extras WHERE datconnlimit NOT IN ($2, -2)`
 	clientsSQL = `
 WITH clients AS (SELECT a.*, CASE WHEN ` + isExtraSQL + ` THEN pg_get_userbyid(d.datdba) ELSE a.datname END AS main

@@ -61,7 +61,7 @@ func (x *exchange) tryReplicas(header http.Header) (*http.Response, error) {
 		return errors.Is(err, errNoReplica) && !x.outdated()
 	}
 	for replica := range x.route.localReplicas() {
-		if response, err := x.tryLocal(header, replica); !tryNext(err) {
+		if response, err := x.tryLocal(header, replica); !tryNext(err) { //nolint:bodyclose // the caller closes it
 			return response, err
 		}
 	}
