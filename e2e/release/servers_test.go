@@ -8,6 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
 	"github.com/mesh-control/mesh/internal/lab/labtest"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
@@ -178,11 +181,22 @@ func useUpgradedServers(m machine) {
 
 func upgradeCluster(m machine) {
 	m.mustFail(upgradeServers+"postgres-cluster", "one version")
+	m.shell("for node in n2 n3; do mesh assign host --node $node --latest; mesh push $node --yes; done")
+	// Any member may dump or load the database, so all need the same target.
+	t, bucket := m.t.(*testing.T), s3mem.New()
+	must(t, bucket.CreateBucket("backups"))
+	s3 := gofakes3.New(bucket).Server()
+	for _, name := range []string{"m1", "m2", "m3"} {
+		serversMachine(t, name).serveOnLoopback(s3)
+	}
+	m.shell(`printf 'AWS_ACCESS_KEY_ID=access\nAWS_SECRET_ACCESS_KEY=secret\n' >/srv/s3.env
+mesh backup target "$1" --key-file /srv/recovery.key --s3-credentials-file /srv/s3.env`, s3Target)
+	defer m.shell("mesh backup target /srv/backups --key-file /srv/recovery.key")
 	m.keepingData(func() {
 		m.runDocumented(clusterPage, "mesh move shop --provider postgres@n1")
 		m.shell("mv /srv/mesh/node/var/lib/mesh/postgres-cluster /srv/postgres-cluster-15")
 		for _, name := range []string{"m2", "m3"} {
-			serversMachine(m.t.(*testing.T), name).runDocumented(clusterPage, "mv /var/lib/mesh/postgres-cluster")
+			serversMachine(t, name).runDocumented(clusterPage, "mv /var/lib/mesh/postgres-cluster")
 		}
 		m.runDocumented(clusterPage, upgradeServers+"postgres-cluster")
 	})
