@@ -41,6 +41,7 @@ ConditionPathExistsGlob=/dev/vport*
 
 [Service]
 Environment=HOME=/root
+ExecCondition=/bin/sh -c '! grep -qx mesh.agent /sys/class/virtio-ports/*/name'
 ExecStart=/bin/bash -c 'port=(/dev/vport*); exec <>$$port >&0; echo "<<booted>>"; exec bash'
 EOF
 ln -s ../test-shell.service root/etc/systemd/system/multi-user.target.wants/
