@@ -8,6 +8,7 @@ type Profile struct {
 	Image     string
 	CloudInit string            // user data
 	Labels    map[string]string // of the new node
+	Steps     []string          // IDs of [Step] parts, in the order in which they run
 }
 
 func (h *Host) collectProfiles() map[string]Profile {
