@@ -187,7 +187,7 @@ func (a *app) confirmAndChangeData(
 	return a.printResult(run, func() {
 		fmt.Fprintln(a.stdout, describeBackupRun(run))
 		if run.Kind == api.RunMove {
-			fmt.Fprintln(a.stderr, "the original data is kept on the old node; to delete it, see docs/operations/backup.md#delete-the-original")
+			fmt.Fprintln(a.stderr, "the original data is kept on the old node; to delete it, see docs/operations/restore.md#delete-the-original")
 		}
 	})
 }
