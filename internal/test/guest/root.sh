@@ -13,7 +13,7 @@ small_initrd='mkdir -p "$1/etc/initramfs-tools/conf.d" "$1/usr/share/initramfs-t
   printf "%s\n" virtio_pci virtio_blk virtio_scsi virtio_console virtio-rng sd_mod ata_piix >"$1/usr/share/initramfs-tools/modules.d/small"'
 download='set -e
   APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get -qq clean
-  APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get -qq --download-only install docker.io restic curl ca-certificates apparmor
+  APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get -qq --download-only install docker.io restic sqlite3 curl ca-certificates apparmor
   mv "$1"/var/cache/apt/archives/*.deb "$1/../packages"'
 mkdir "$dir/packages"
 http_proxy=${proxy:-${http_proxy:-}} mmdebstrap --quiet --variant=apt --aptopt="$dir/apt.conf" \
