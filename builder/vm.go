@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/internal/provenance"
 	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/userdata"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -50,6 +51,7 @@ func (r *buildRun) buildVMs(ctx context.Context) error {
 		}
 		r.module.Resources[i] = vm.Container(r.module.Name, resource, disk.DiskImage)
 		r.module.Resources[i].Artifact = name
+		r.module.Resources[i].Env = map[string]string{schema.EnvVMConfigPrefix: userdata.ConfigPrefix}
 		r.requireCapabilities(schema.CapabilityContainers, schema.CapabilityVMs)
 		if !resource.Emulate {
 			r.requireCapabilities(schema.CapabilityKVM)
@@ -130,7 +132,7 @@ func (r *buildRun) findSupervisor(ctx context.Context) (schema.Variant, error) {
 	}
 	built, ok := qemu.Artifacts[vm.SupervisorArtifact]
 	if !ok {
-		return schema.Variant{}, fault.Failed(ReasonUnpublished, remedyBuildQEMU, "VMs need Mesh's module %s, which is not built yet", vm.Module)
+		return schema.Variant{}, fault.Failed(ReasonUnpublished, remedyBuildQEMU, "VMs need Mesh's module %s, which is not built yet for this version", vm.Module)
 	}
 	return variantFor(built, diskPlatform), nil
 }

@@ -17,7 +17,7 @@ import (
 func (r *testRig) buildFakeQEMU(supervisor string) {
 	r.t.Helper()
 	repo := testenv.Git(r.t)
-	repo.Write("module.json", `{"name": "mesh-qemu", "artifacts": {"supervisor": {"kind": "archive", "path": "program"}, "image": {"kind": "upstream",
+	repo.Write("module.json", `{"name": "mesh-qemu", "artifacts": {"supervisor-2": {"kind": "archive", "path": "program"}, "image": {"kind": "upstream",
 		"reference": "`+r.importImage("local.mesh/debian:1", []archive.Entry{archive.Text("usr/bin/qemu", "")}, "linux/amd64")+`"}}}`)
 	repo.Write("program/mesh-vm", supervisor)
 	repo.Commit("qemu")
@@ -40,8 +40,11 @@ func TestVMBecomesAContainerOnQEMU(t *testing.T) {
 	want := vm.Config{
 		Hostname: "m", Image: "/disk/os.raw", Format: "raw", Digest: schema.Digest([]byte(rawDisk)), CPUs: 2, Memory: 1 << 30, Persistent: true, TCP: []int{80},
 	}
-	if got, _ := vm.ConfigOf(container); !reflect.DeepEqual(got, want) || *container.Files[0].Content != userData {
+	if got, _ := vm.ConfigOf(container); !reflect.DeepEqual(got, want) || string(container.Files[0].Data) != userData {
 		t.Errorf("config = %+v, files = %+v; want %+v and the user data", got, container.Files, want)
+	}
+	if *container.Files[1].Content != "${secret.key}" || container.Env[schema.EnvVMConfigPrefix] == "" {
+		t.Errorf("files = %+v, env = %q; want a file with the secret, and a prefix for the config", container.Files, container.Env)
 	}
 	if want := []schema.Mount{{Volume: "vm.vm", Target: vm.DataDir}}; !slices.Equal(container.Mounts, want) {
 		t.Errorf("mounts = %+v, want the disk in the volume %+v", container.Mounts, want)

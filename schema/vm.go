@@ -12,6 +12,10 @@ const (
 	CapabilityKVM = "kvm"              // the node has hardware virtualisation
 )
 
+// EnvVMConfigPrefix is a variable that the builder sets in a VM's container. Its value is added to the start of each name in
+// the module's config, to mark the variables that are meant for the guest.
+const EnvVMConfigPrefix = "MESH_VM_CONFIG_PREFIX"
+
 // Sandbox makes a VM the template of disposable copies.
 type Sandbox struct {
 	Warm int `json:"warm,omitempty"` // number of booted copies to keep ready

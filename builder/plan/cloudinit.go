@@ -5,20 +5,22 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/userdata"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // maxCloudInit limits a cloud-init file, which is embedded in the manifest.
 const maxCloudInit = 64 << 10
 
-// userDataPrefixes start the formats that cloud-init accepts. It ignores any other file, with a warning in the guest's log.
-var userDataPrefixes = []string{"#cloud-config", "#!", "#cloud-boothook", "#include", "#part-handler", "## template:", "Content-Type:", "MIME-Version:"}
+// secretReference matches a reference to a secret, which is not valid shell syntax either.
+var secretReference = regexp.MustCompile(`\$\{secret\.[\w-]+\}`)
 
 // InlineProfiles returns the module's profiles with the text of their cloud-init files, but without their images.
 func (m Module) InlineProfiles() (map[string]schema.BuiltProfile, error) {
@@ -28,12 +30,32 @@ func (m Module) InlineProfiles() (map[string]schema.BuiltProfile, error) {
 	built := map[string]schema.BuiltProfile{}
 	for _, name := range slices.Sorted(maps.Keys(m.Profiles)) {
 		text, err := m.readCloudInit("profile "+name, m.Profiles[name].CloudInit)
+		if text != "" {
+			err = checkProfileUserData(m.Profiles[name].CloudInit, text)
+		}
 		if err != nil {
 			return nil, err
 		}
 		built[name] = schema.BuiltProfile{CloudInit: text, Labels: m.Profiles[name].Labels}
 	}
 	return built, nil
+}
+
+func checkProfileUserData(source, text string) error {
+	for i, line := range strings.Split(text, "\n") {
+		if reference := secretReference.FindString(line); reference != "" {
+			return fault.Failed(ReasonInvalidModule, `deliver it once the machine has joined, with a "path" in the "own-secrets" of a module on that node`,
+				"%s:%d: a profile cannot use %s, because a secret is sealed to a node", source, i+1, reference)
+		}
+	}
+	return explainUserDataError(source, userdata.Check(text))
+}
+
+func explainUserDataError(source string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fault.Failed(ReasonInvalidModule, "correct the file; cloud-init would ignore it, or a part of it", "%s: %w", source, err)
 }
 
 // inlineUserData adds a VM's cloud-init file to its files.
@@ -47,8 +69,8 @@ func (m Module) inlineUserData(machine *schema.Resource) error {
 			return fault.Failed(ReasonInvalidModule, `write $${ where the guest should see ${`, "%s:%d: %s", machine.CloudInit, i+1, problem)
 		}
 	}
-	machine.Files = []schema.ContainerFile{{Target: vm.UserData, Content: &text}}
-	return nil
+	machine.Files, err = userdata.Files(vm.UserData, text)
+	return explainUserDataError(machine.CloudInit, err)
 }
 
 // describeInvalidReference checks the ${…} references in text by the rules for a container's file in this module.
@@ -96,8 +118,7 @@ func (m Module) readCloudInit(owner, source string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	known := slices.ContainsFunc(userDataPrefixes, func(prefix string) bool { return bytes.HasPrefix(bytes.TrimSpace(data), []byte(prefix)) })
-	if !known || !utf8.Valid(data) || bytes.IndexByte(data, 0) >= 0 {
+	if len(data) == 0 || !utf8.Valid(data) || bytes.IndexByte(data, 0) >= 0 {
 		return "", fault.Failed(ReasonInvalidModule, "write UTF-8 text that starts with #cloud-config, or with #! for a script",
 			"%s: cloud-init would ignore the file %q", owner, source)
 	}

@@ -6,7 +6,8 @@ set -eu
 seed=$(mktemp -d)
 mount -o ro -t vfat "$(blkid -L CIDATA)" "$seed"
 trap 'umount "$seed"; rmdir "$seed"' EXIT
-mkdir -p /etc/ssh
+mkdir -p /etc/ssh /etc/mesh
+install -m 0600 "$seed/mesh-env" /etc/mesh/env # the module's config
 install -m 0644 "$seed/mesh-ca.pub" "$seed/mesh-principal" /etc/ssh/
 
 # sshd uses the first value of each option.

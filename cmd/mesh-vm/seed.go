@@ -7,11 +7,11 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/userdata"
 )
 
 //go:embed boothook.sh
@@ -25,10 +25,7 @@ func (m machine) writeSeed(config vm.Config, access sshAccess) error {
 	if access.authority == "" || access.principal == "" {
 		return fmt.Errorf("the host has not set %s and %s; upgrade it", vm.EnvAuthority, vm.EnvPrincipal)
 	}
-	userData, err := os.ReadFile(m.userData)
-	if errors.Is(err, fs.ErrNotExist) {
-		userData, err = []byte("#cloud-config\n{}\n"), nil
-	}
+	userData, err := userdata.Load(m.userData)
 	if err != nil {
 		return err
 	}
@@ -37,6 +34,7 @@ func (m machine) writeSeed(config vm.Config, access sshAccess) error {
 	contents := map[string]string{
 		"meta-data": fmt.Sprintf("instance-id: mesh-%x\nlocal-hostname: %q\n", digest[:8], config.Hostname),
 		"user-data": string(userData), "vendor-data": bootHook, "mesh-ca.pub": access.authority + "\n", "mesh-principal": access.principal + "\n",
+		"mesh-env": userdata.EnvFile(os.Environ()),
 	}
 	if config.Sandbox {
 		contents["mesh-sandbox"] = "\n"

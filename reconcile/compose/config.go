@@ -59,12 +59,12 @@ func (e referenceExpander) withConfig(r schema.Resource) schema.Resource {
 	env := make(map[string]string, len(r.Env)+len(config))
 	maps.Copy(env, r.Env)
 	for _, v := range config {
-		switch {
+		switch name := r.Env[schema.EnvVMConfigPrefix] + v.Name; {
 		case r.TakesFromMesh(v.Name):
 		case v.Sealed == nil:
-			env[v.Name] = schema.Escape(v.Value)
+			env[name] = schema.Escape(v.Value)
 		default:
-			env[v.Name], e.sealedValues[v.reference().SecretKey()] = v.reference().String(), *v.Sealed
+			env[name], e.sealedValues[v.reference().SecretKey()] = v.reference().String(), *v.Sealed
 		}
 	}
 	r.Env = env

@@ -17,9 +17,10 @@ import "strings"
 
 // The module that builds QEMU's image and mesh-vm, and its artifacts. The prefix avoids the name of a user's existing module.
 const (
-	Module             = "mesh-qemu"
-	ImageArtifact      = "image"
-	SupervisorArtifact = "supervisor"
+	Module        = "mesh-qemu"
+	ImageArtifact = "image"
+	// SupervisorArtifact gets a new number when the builder's containers need a newer mesh-vm, so that a mismatch fails the build.
+	SupervisorArtifact = "supervisor-2"
 )
 
 // Paths in the container.
