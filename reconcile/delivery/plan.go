@@ -15,7 +15,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
@@ -149,8 +148,7 @@ func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *a
 	if ahead {
 		before = runningAfterRestore(pushed, last.Report)
 	}
-	plan.Changes = append([]api.Change{}, compose.Diff(before, after)...)
-	plan.Warnings = append(compose.UnseenFileChanges(before, after), compose.StopFirstWarnings(before, after)...)
+	plan.Changes, plan.Warnings = diffForHost(f.Capabilities, before, after)
 	switch {
 	case inventory.PredatesRestore(last.Report):
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Message: silentSinceRestore, Remedy: "it is not pushed until it has reported"})

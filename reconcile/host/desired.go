@@ -11,6 +11,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -83,6 +84,9 @@ func (h *Host) hashResourceSpec(w *DesiredResource, p pathResolver, files map[st
 		var err error
 		if w.unsealed, err = h.unsealContainerSecrets(w.Resource); err != nil {
 			return "", err
+		}
+		if released := h.releases.findResource(w.ID); vm.SameGuest(released.Resource, w.Resource) {
+			return released.Spec, nil // a new domain must not reboot the guest; syncBackends applies the routes
 		}
 		return hashDefinition(w.Resource, p, files)
 	case schema.TypeService:

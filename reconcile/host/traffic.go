@@ -2,8 +2,11 @@ package host
 
 import (
 	"context"
+	"reflect"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -108,6 +111,7 @@ func (u *moduleUpdate) syncBackends(ctx context.Context, containers []engine.Con
 	}
 	for _, w := range u.resources {
 		if len(w.Routes) == 0 || hasContainer(w.ID) {
+			u.updateRoutesOfVM(ctx, w, backends[w.ID], containers)
 			continue
 		}
 		b := newBackend(w.Resource, "")
@@ -120,5 +124,23 @@ func (u *moduleUpdate) syncBackends(ctx context.Context, containers []engine.Con
 		if w, _ := findResourceByID(u.resources, id); schema.ModuleOf(id) == u.module && len(w.Routes) == 0 && !hasContainer(id) {
 			u.logIngressError(id, u.ingressClient().Remove(ctx, id))
 		}
+	}
+}
+
+// updateRoutesOfVM gives the declared routes to the backend of a VM that keeps its container.
+func (u *moduleUpdate) updateRoutesOfVM(ctx context.Context, w DesiredResource, b control.Backend, containers []engine.Container) {
+	isCurrent := func(c engine.Container) bool { return c.ID == b.Container && c.Labels[engine.LabelSpec] == w.Spec }
+	if _, isVM := vm.ConfigOf(w.Resource); !isVM || !slices.ContainsFunc(containers, isCurrent) {
+		return
+	}
+	next := newBackend(w.Resource, b.Container)
+	if reflect.DeepEqual(next.Routes, b.Routes) {
+		return
+	}
+	if next.Held = b.Held; isServing(b) {
+		next.Address, next.PID = b.Address, b.PID
+	}
+	if err := u.ingressClient().Switch(ctx, next); err != nil {
+		u.failResource(w.ID, err)
 	}
 }
