@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,6 +23,9 @@ can refer to it as NAME. PATH is the output of 'docker save', or an OCI layout i
 tar file. The image replaces any earlier import of that name, and takes precedence over the public
 image. To use it in a module that is already built, run 'mesh build --no-cache MODULE'.
 
+PATH can also be the raw or qcow2 disk of a virtual or physical machine. It is first compressed into
+the temporary directory.
+
 The file must hold one image, and 'docker save' output must be uncompressed. The upload goes through
 the controller, and skips layers that the name's repository has. The permission is
 mesh:registries:import.
@@ -29,10 +33,17 @@ mesh:registries:import.
 An imported name gets no updates from its registry, and the build log notes each use. A module with
 it as an upstream artifact becomes behind at the next check; no node changes. Names under
 local.mesh/ exist only as imports. An upgrade keeps them all.`,
-		Example: "  docker save node:22 -o node.tar\n  mesh registry import node.tar node:22",
+		Example: "  docker save node:22 -o node.tar\n  mesh registry import node.tar node:22\n  mesh registry import os.qcow2 local.mesh/os:1",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			image, err := readWithTimeout(cmd.Context(), a, args[0], func() (*imagefile.Image, error) { return imagefile.Open(args[0]) })
+			path, err := a.packIfDisk(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			if path != args[0] {
+				defer os.RemoveAll(path)
+			}
+			image, err := readWithTimeout(cmd.Context(), a, args[0], func() (*imagefile.Image, error) { return imagefile.Open(path) })
 			if err != nil {
 				return err
 			}
@@ -59,7 +70,7 @@ func (a *app) importImage(ctx context.Context, client *apiclient.Client, image *
 }
 
 func (a *app) uploadBlob(ctx context.Context, client *apiclient.Client, name string, blob imagefile.Blob) error {
-	content := &progressReader{Reader: blob.Content, last: time.Now(), report: func(n int64) { fmt.Fprintf(a.stderr, "    %s so far\n", formatBytes(n)) }}
+	content := &progressReader{Reader: blob.Content, last: time.Now(), report: a.printBytesSoFar}
 	left := blob.Content.Size()
 	buffer := make([]byte, min(left, api.ImageChunkSize))
 	for in := (api.ImageChunkIn{Name: name, Digest: blob.Digest}); !in.Last; left -= int64(len(in.Data)) {

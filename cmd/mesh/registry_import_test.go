@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -11,10 +12,12 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/random"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
+	"github.com/mesh-control/mesh/internal/diskimage"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/registry/registrytest"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestRegistryImportListAndUnmap(t *testing.T) {
@@ -52,6 +55,28 @@ func TestRegistryImportListAndUnmap(t *testing.T) {
 	m.run("registry", "unmap", "local.mesh/base").wantExit(exitUsage)
 	m.run("registry", "unmap", "local.mesh/base", "-y").wantExit(exitDone)
 	m.run("registry", "unmap", "local.mesh/base", "-y").wantExit(exitFailed).wantStderr("is not mapped")
+
+	diskFile := filepath.Join(t.TempDir(), "disk")
+	raw, qcow2 := make([]byte, 1<<20), make([]byte, 512)
+	copy(raw[510:], "\x55\xaa")
+	copy(qcow2, "QFI\xfb\x00\x00\x00\x03")
+	qcow2[28] = 1 // the size
+	for format, content := range map[string][]byte{"raw": raw, "qcow2": qcow2} {
+		check(os.WriteFile(diskFile, content, 0o600))
+		mapping := decodeOutput[api.ImageMapping](m.run("registry", "import", diskFile, "local.mesh/os:1", "-o", "json").wantExit(exitDone))
+		stored, err := client.ReadImage(t.Context(), "carried/local.mesh/os", mapping.Digest, "linux/amd64")
+		check(err)
+		disk, err := diskimage.Find([]string{stored.Layers[0].Digest}, func(digest string) (io.ReadCloser, error) {
+			body, _, err := client.Blob(t.Context(), "carried/local.mesh/os", digest)
+			return body, err
+		})
+		if err != nil || disk.Format != format || disk.Digest != schema.Digest(content) {
+			t.Errorf("imported disk = %+v, %v; want the %s file", disk, err, format)
+		}
+	}
+	qcow2[15] = 1 // the offset of a backing file's name
+	check(os.WriteFile(diskFile, qcow2, 0o600))
+	m.run("registry", "import", diskFile, "local.mesh/os:1").wantExit(exitFailed).wantStderr("backing file", "qemu-img convert")
 
 	check(os.Truncate(saved, 1<<20))
 	m.run("registry", "import", saved, "local.mesh/cut:1").wantExit(exitFailed).wantStderr(saved, "not a complete tar file")

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 
 	"github.com/mesh-control/mesh/schema"
@@ -25,6 +26,22 @@ const (
 	qcowDataFile = 1 << 2
 )
 
+var errNoDisk = errors.New("it is neither qcow2 nor a raw disk with a partition table")
+
+// Format returns the format of a disk, or "" for any other file. It fails for a disk that no machine may use.
+func Format(file io.ReaderAt) (string, error) {
+	header := make([]byte, headerSize)
+	_, err := file.ReadAt(header, 0)
+	var format string
+	if err == nil {
+		format, _, err = inspect(header, 0)
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, errNoDisk) {
+		return "", nil
+	}
+	return format, err
+}
+
 // inspect returns the format of a disk image and its size as a guest sees it.
 func inspect(header []byte, fileSize int64) (format string, size int64, _ error) {
 	switch {
@@ -34,7 +51,7 @@ func inspect(header []byte, fileSize int64) (format string, size int64, _ error)
 		size, err := inspectQCOW2(header)
 		return schema.DiskQCOW2, size, err
 	case header[510] != 0x55 || header[511] != 0xaa: // both MBR and GPT disks have this signature
-		return "", 0, errors.New("it is neither qcow2 nor a raw disk with a partition table")
+		return "", 0, errNoDisk
 	}
 	return schema.DiskRaw, fileSize, nil
 }

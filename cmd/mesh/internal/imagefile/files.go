@@ -84,7 +84,7 @@ func (t *tarFile) indexEntries() error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("not a complete tar file: %w", err)
+			return fmt.Errorf("not a complete tar file, a qcow2 disk or a raw disk with a partition table: %w", err)
 		}
 		offset, err := t.Seek(0, io.SeekCurrent)
 		if err != nil {

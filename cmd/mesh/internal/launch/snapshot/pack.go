@@ -52,6 +52,13 @@ func (s *Snapshot) size() (total int64) {
 }
 
 func (s *Snapshot) explainSize(err error) error {
+	half := s.size() / 2
+	for name, file := range s.files {
+		if file.Size > half && slices.Contains([]string{".qcow2", ".raw", ".img"}, path.Ext(name)) {
+			return fmt.Errorf("%w: %s has %s; if it is a machine's disk, run mesh registry import %[2]s local.mesh/os:1, "+
+				"use that name in an upstream artifact, and list the file in .gitignore", err, name, units.BytesSize(float64(file.Size)))
+		}
+	}
 	name, size := s.largest(func(file worktree.File) int64 { return file.Size })
 	return fmt.Errorf("%w: %s has %s; %s", err, name, units.BytesSize(float64(size)), limitRemedy)
 }

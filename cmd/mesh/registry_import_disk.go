@@ -1,0 +1,53 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/imagefile"
+	"github.com/mesh-control/mesh/internal/diskimage"
+)
+
+// packIfDisk returns the path of a container image. If name is a raw or qcow2 disk, that is a temporary directory, which the
+// caller must remove. Otherwise it is name.
+func (a *app) packIfDisk(ctx context.Context, name string) (string, error) {
+	info, err := os.Stat(name)
+	if err != nil {
+		return "", err
+	}
+	if !info.Mode().IsRegular() {
+		return name, nil
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return "", err
+	}
+	defer file.Close()
+	format, err := diskimage.Format(file)
+	if err != nil {
+		return "", fmt.Errorf("cannot use %s as a disk: %w; create a standalone image with qemu-img convert -O qcow2 OLD NEW", name, err)
+	}
+	if format == "" {
+		return name, nil
+	}
+	dir, err := os.MkdirTemp("", "mesh-disk-")
+	if err != nil {
+		return "", err
+	}
+	defer context.AfterFunc(ctx, func() { file.Close() })()
+	fmt.Fprintf(a.stderr, "  compressing the %s disk, %s\n", format, formatBytes(info.Size()))
+	content := &progressReader{Reader: file, last: time.Now(), report: a.printBytesSoFar}
+	if err = imagefile.PackDisk(dir, content, format, info.Size()); errors.Is(err, syscall.ENOSPC) {
+		err = fmt.Errorf("%w; set TMPDIR to a directory with more space", err)
+	}
+	if err != nil {
+		return "", errors.Join(ctx.Err(), err, os.RemoveAll(dir))
+	}
+	return dir, nil
+}
+
+func (a *app) printBytesSoFar(n int64) { fmt.Fprintf(a.stderr, "    %s so far\n", formatBytes(n)) }
