@@ -24,6 +24,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/events", "outbox"},
 	{"reconcile/iam", "authz_projection operators"},
 	{"reconcile/internal/signin", "operators"},
+	{"reconcile/internal/loadedplugins", ""},
 	{"reconcile/tenancy", ""},
 	{"reconcile/internal/moduledata", ""},
 	{"reconcile/inventory", "vacated_nodes catalogue.repositories catalogue.sources"},

@@ -53,7 +53,7 @@ func newRootCommand(plugins []extension.Extension) *cobra.Command {
 	}
 	initialise := &cobra.Command{Use: "init", Short: "Initialise a new mesh"}
 	initialise.AddCommand(newAdoptInstallerStateCommand())
-	root.AddCommand(newServeCommand(plugins), initialise)
+	root.AddCommand(newServeCommand(plugins), newCheckPluginsCommand(plugins), initialise)
 	return root
 }
 
@@ -80,7 +80,7 @@ func newServeCommand(plugins []extension.Extension) *cobra.Command {
 			if config.Roles, err = parseRoles(roles); err != nil {
 				return err
 			}
-			config.Plugins = plugins
+			config.Plugins, config.PluginSources = withAdded(plugins)
 			return runController(cmd.Context(), config, log)
 		},
 	}

@@ -70,6 +70,8 @@ type File struct {
 	// top-scoring nodes from which the scheduler picks at random.
 	Placing      string `json:"placing,omitempty"`
 	PlacingAmong int    `json:"placingAmong,omitempty"`
+	// PlacingWeights overrides the weights of scorers, as in "image-cached=2,racks.cool=0.5".
+	PlacingWeights string `json:"placingWeights,omitempty"`
 	// Retention is "automatic" to delete old builds without confirmation, or "manual", the default.
 	Retention string `json:"retention,omitempty"`
 	// MetricsAuth makes /metrics require a token.
@@ -116,6 +118,7 @@ type Config struct {
 	Placer                string
 	Scheduler             Scheduler
 	Plugins               []extension.Extension // created with extension.Plugin
+	PluginSources         map[string]string     // digests of the sources of the plugins that mesh-genesis has added, by ID
 	Parts                 []extension.Part      // pluggable components, such as node scorers, in addition to those from Plugins
 }
 
@@ -155,6 +158,9 @@ func Load(pathOrJSON string) (Config, error) {
 		c.Scheduler.Weights = map[string]float64{placement.ScoreSpread: 1, placement.ScoreBinpack: 0}
 	default:
 		return c, fmt.Errorf("configuration: \"placing\" must be \"pack\" or \"spread\", got %q", file.Placing)
+	}
+	if err := c.Scheduler.overrideWeights(file.PlacingWeights); err != nil {
+		return c, err
 	}
 	var database, broker, admin schema.Credential
 	for into, path := range map[*schema.Credential]string{&database: file.Database, &broker: file.Broker, &admin: file.BrokerAdmin} {

@@ -171,7 +171,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Store: c.pool, Log: c.log, ID: c.id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
 		Extensions: slices.Concat(builtIn, []extension.Extension{
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(points), c.monitoring.Extension(),
-			sandboxes.Extension(), machines.Extension(),
+			sandboxes.Extension(), machines.Extension(), config.loadedPlugins().Extension(),
 			removal.Extension(), operations.Extension(points), exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
@@ -182,16 +182,22 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 // Start migrates and starts the extensions and their workers. It declares the shared queues in the background, so
 // that the controller also starts while the broker is down. The extensions' consumers wait for that declaration.
 func (c *Controller) Start(ctx context.Context) error {
+	if err := c.config.loadedPlugins().CheckMayStart(ctx, c.pool); err != nil {
+		return err
+	}
 	c.declaring.Go(func() { bus.DeclareShared(context.WithoutCancel(ctx), c.bus) })
 	err := c.Host.Initialize(ctx)
 	// Record the SQL of the applied plugin migrations, which backups need. Do so even if Initialize failed,
 	// because it may have committed some migrations first. Those remain even if the controller is rolled
 	// back.
 	recordErr := backup.RecordPlugins(ctx, c.pool, c.config.Plugins)
-	if err == nil && recordErr != nil {
-		return errors.Join(recordErr, c.Host.Stop(context.WithoutCancel(ctx)))
+	if err != nil {
+		return err
 	}
-	return err
+	if err := errors.Join(recordErr, c.config.loadedPlugins().RecordStart(ctx, c.pool)); err != nil {
+		return errors.Join(err, c.Host.Stop(context.WithoutCancel(ctx)))
+	}
+	return nil
 }
 
 // Handler returns the HTTP handler of the operator API and the dashboard.

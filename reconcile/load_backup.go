@@ -18,9 +18,9 @@ import (
 
 // newUnconfiguredExtensionHost registers the built-in extensions with an empty configuration. The returned
 // extension.Host is for inspection and must not be started.
-func newUnconfiguredExtensionHost() (*extension.Host, error) {
+func newUnconfiguredExtensionHost(plugins ...extension.Extension) (*extension.Host, error) {
 	zeroKey := make(ed25519.PrivateKey, ed25519.PrivateKeySize)
-	c := &Controller{config: Config{DeclarationKey: zeroKey, RegistryKey: zeroKey}, log: slog.New(slog.DiscardHandler)}
+	c := &Controller{config: Config{DeclarationKey: zeroKey, RegistryKey: zeroKey, Plugins: plugins}, log: slog.New(slog.DiscardHandler)}
 	return c.registerExtensions()
 }
 

@@ -81,7 +81,7 @@ func (a *app) rootCommand() *cobra.Command {
 		a.secretCommand(), a.routeCommand(), a.certCommand(), a.databaseCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
 		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.newCallAPIMethodCommand())
 	add("people", a.operatorCommand(), a.roleCommand(), a.sessionCommand(), a.oidcCommand(), a.tenantCommand(), a.quotaCommand())
-	add("machines", a.setupCommand(), a.nodeCommand(), a.controlPlaneCommand(), a.poolCommand(), a.networkCommand())
+	add("machines", a.setupCommand(), a.nodeCommand(), a.controlPlaneCommand(), a.pluginCommand(), a.poolCommand(), a.networkCommand())
 	add("machines", a.vmCommands()...)
 	add("machines", a.bareMetalCommands()...)
 	add("modules", a.moduleCommand(), a.repoCommand(), a.envCommand(), a.schemaCommand())

@@ -25,7 +25,7 @@ type Extension struct {
 	// API returns the extension's methods. It is called once, during registration.
 	API            func(*Context) []Method
 	Reconcilers    []Reconciler
-	CommandKinds   []command.Kind // host commands that the extension sends; each kind may be registered only once
+	CommandKinds   []command.Kind // host commands that the extension sends; each is registered once, and hosts run only Mesh's own
 	Section        func(context.Context, *Context, Node) (Section, error)
 	StatusHandlers []StatusHandler
 	Catalog        Catalog
@@ -84,6 +84,9 @@ func Plugin(id string, e Extension) Extension {
 	}
 	return e
 }
+
+// PluginID returns the ID that was passed to [Plugin], or "" for another extension.
+func (e Extension) PluginID() string { return e.pluginID }
 
 // Catalog lists the permissions (actions) and resource types that an extension adds to access control.
 type Catalog struct {
@@ -147,7 +150,7 @@ const PlaceKey = "all"
 // is level-triggered: it receives only the key, and must read the current state itself.
 type Reconciler struct {
 	Name     string
-	ShardBy  string
+	ShardBy  string // ShardNone (default), ShardNode or ShardPool
 	Run      func(ctx context.Context, run *Run, key string) (string, error)
 	Periodic []Periodic
 	Role     string // which controller processes run it: RoleControllers (default) or RoleScheduler

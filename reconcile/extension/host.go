@@ -1,6 +1,7 @@
 package extension
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	_ "embed"
@@ -232,7 +233,7 @@ func (h *Host) adaptReconciler(e Extension, r Reconciler) work.Reconciler {
 		periodic[i] = work.Periodic(p)
 	}
 	return work.Reconciler{
-		Name: r.Name, ShardBy: r.ShardBy, Role: r.Role, Periodic: periodic,
+		Name: r.Name, ShardBy: cmp.Or(r.ShardBy, ShardNone), Role: r.Role, Periodic: periodic,
 		Run: func(ctx context.Context, run *work.Run, key string) (string, error) {
 			c := *h.contexts[e.Name]
 			c.Transact = c.forbidAPICallsInTransactions(run.Tx)

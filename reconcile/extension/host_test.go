@@ -104,7 +104,7 @@ func TestStopWaitsForWorkersBeforeStoppingExtensions(t *testing.T) {
 	t.Parallel()
 	j := &journal{}
 	running := make(chan struct{}, 1)
-	e := extensionWithReconciler("worker", Reconciler{Name: "worker", ShardBy: ShardNone, Run: func(ctx context.Context, _ *Run, _ string) (string, error) {
+	e := extensionWithReconciler("worker", Reconciler{Name: "worker", Run: func(ctx context.Context, _ *Run, _ string) (string, error) {
 		running <- struct{}{}
 		<-ctx.Done()
 		j.add("run-ended")

@@ -152,7 +152,7 @@ func (r *registration) checkReconcilers(e Extension) {
 			r.addProblem("extensions %s and %s both have a reconciler %s", owner, e.Name, rec.Name)
 		}
 		r.reconcilers[rec.Name] = e.Name
-		if !slices.Contains([]string{ShardNode, ShardPool, ShardNone}, rec.ShardBy) {
+		if !slices.Contains([]string{"", ShardNode, ShardPool, ShardNone}, rec.ShardBy) {
 			r.addProblem("extension %s: reconciler %s: shardBy %q must be one of node, pool, none", e.Name, rec.Name, rec.ShardBy)
 		}
 		if !slices.Contains([]string{"", RoleControllers, RoleScheduler}, rec.Role) {

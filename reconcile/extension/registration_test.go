@@ -287,7 +287,7 @@ func TestRegistrationValidatesReconcilers(t *testing.T) {
 	}{
 		"shardBy pool":          {Reconciler{Name: "r", ShardBy: ShardPool}, true},
 		"shardBy unknown":       {Reconciler{Name: "r", ShardBy: "tenant"}, false},
-		"shardBy empty":         {Reconciler{Name: "r"}, false},
+		"shardBy empty":         {Reconciler{Name: "r"}, true},
 		"role scheduler":        {Reconciler{Name: "r", ShardBy: ShardPool, Role: RoleScheduler}, true},
 		"role unknown":          {Reconciler{Name: "r", ShardBy: ShardPool, Role: "boss"}, false},
 		"every second":          {Reconciler{Name: "r", ShardBy: ShardNone, Periodic: periodic(time.Second)}, true},

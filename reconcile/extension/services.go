@@ -169,6 +169,8 @@ type Secrets interface {
 
 // SecretStore is a driver for an external secret store. Put is called before the caller's transaction commits
 // and may be repeated. Delete is called after the commit.
+//
+// It receives only the secrets whose [Secret.Store] names it. Mesh's own stay in the database, so that a backup has them.
 type SecretStore interface {
 	Put(ctx context.Context, name string, value []byte) error
 	// Get returns nil if the secret does not exist.

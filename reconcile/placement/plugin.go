@@ -97,6 +97,17 @@ func (p Plugin) ID() string {
 	return p.hooks.ID
 }
 
+// ScorerIDs returns the IDs of the plugin's scorers.
+func (p Plugin) ScorerIDs() (ids []string) {
+	if p.hooks == nil {
+		return nil
+	}
+	for _, scorer := range p.hooks.Scorers {
+		ids = append(ids, scorer.ID)
+	}
+	return ids
+}
+
 // Check returns an error if a hook lacks its ID, class or function.
 func (p Plugin) Check() error {
 	for i, f := range p.hooks.Filters {

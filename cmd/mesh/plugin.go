@@ -1,0 +1,58 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func (a *app) pluginCommand() *cobra.Command {
+	root := &cobra.Command{Use: "plugin", Short: "List the controller's plugins, which mesh-genesis adds and removes"}
+	root.AddCommand(&cobra.Command{
+		Use:     "ls",
+		Short:   "List the plugins that the controller has or should have",
+		Example: "  mesh plugin ls",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return callAndPrint(a, cmd, api.PluginList, api.None{}, a.printPlugins)
+		},
+	}, &cobra.Command{
+		Use:   "forget ID",
+		Short: "Allow the next controller to lack a plugin",
+		Long: "Allow the next controller to lack a plugin that is missing, or that is in a fork's main.go. This stops\n" +
+			"nothing, and lasts until a controller starts with the plugin. To remove an added plugin, run\n" +
+			"'mesh-genesis plugin rm' instead.",
+		Example: "  mesh plugin forget racks",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.applyChangeIfConfirmed(cmd, "allow the controller to run without the plugin "+args[0]+" and its rules?",
+				func(ctx context.Context, client *apiclient.Client) error {
+					_, err := api.PluginForget.Do(ctx, client, api.PluginRef{ID: args[0]})
+					return err
+				}, "the next controller may lack %s; if you added it, upgrades keep it until mesh-genesis plugin rm", args[0])
+		},
+	})
+	return root
+}
+
+func (a *app) printPlugins(out api.Plugins) {
+	rows := [][]string{}
+	for _, p := range out.Plugins {
+		state, source := "running", "main.go"
+		if p.Source != "" {
+			source = fmt.Sprintf("added %.12s", strings.TrimPrefix(p.Source, "sha256:"))
+		}
+		if !p.Loaded {
+			state, source = "missing", ""
+		} else if !p.Required {
+			state = "running, forgotten"
+		}
+		rows = append(rows, []string{p.ID, state, orDash(source), orDash(strings.Join(p.Parts, ", "))})
+	}
+	printTable(a.stdout, "the controller has no plugins", []string{"PLUGIN", "STATE", "SOURCE", "PARTS"}, rows)
+}
