@@ -12,6 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/plugins"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/backup"
 )
@@ -23,6 +24,11 @@ func (in *Installer) storeInstallationFilesInDatabase(ctx context.Context) error
 	if err != nil {
 		return fmt.Errorf("read this machine's keys and configuration to include in backups: %w", err)
 	}
+	return in.inControllerDatabase(ctx, func(tx pgx.Tx) error { return backup.KeepInstallation(ctx, tx, in.keys.Declaration, installation) })
+}
+
+// inControllerDatabase runs fn in a transaction of the controller's role.
+func (in *Installer) inControllerDatabase(ctx context.Context, fn func(pgx.Tx) error) error {
 	databases, err := in.servers.Databases()
 	if err != nil {
 		return err
@@ -32,12 +38,12 @@ func (in *Installer) storeInstallationFilesInDatabase(ctx context.Context) error
 		return err
 	}
 	defer pool.Close()
-	return pool.Tx(ctx, func(tx pgx.Tx) error { return backup.KeepInstallation(ctx, tx, in.keys.Declaration, installation) })
+	return pool.Tx(ctx, fn)
 }
 
 // readInstallationFiles reads the files that a backup must include because a restore cannot recreate them.
 // These are the mesh's keys, the node's keys, and the installer's saved choices: the ports, the server
-// images, and whether the servers run as containers.
+// images, the plugins, and whether the servers run as containers.
 func (in *Installer) readInstallationFiles() (backup.Installation, error) {
 	l := in.layout()
 	installation := backup.Installation{Node: in.Node, Address: in.Address, Files: map[string][]byte{}, Identity: map[string][]byte{}}
@@ -61,6 +67,9 @@ func (in *Installer) readInstallationFiles() (backup.Installation, error) {
 		read(l.PortsFile(), installation.Files, "genesis/ports.json"),
 		read(l.FoundationFile(), installation.Files, "genesis/foundation"),
 		read(l.Path(layout.ImageRecordFile), installation.Files, layout.ImageRecordFile),
+	}
+	if file := l.Path(plugins.File); fsutil.Exists(file) {
+		problems = append(problems, read(file, installation.Files, plugins.File))
 	}
 	for _, name := range l.Host().IdentityFiles() {
 		problems = append(problems, read(name, installation.Identity, filepath.Base(name)))

@@ -62,6 +62,8 @@ type Installer struct {
 	ReleaseURL string
 	// UpgradeAll makes [Installer.ApplyUpgrade] also deploy the modules that applications use, such as postgres and ingress.
 	UpgradeAll bool
+	// UpgradePlugins lists directories of plugins that an upgrade adds or replaces, because they need the new release.
+	UpgradePlugins []string
 
 	environment []string // environment variables of the Mesh programs that the installer runs; nil inherits the installer's
 

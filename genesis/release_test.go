@@ -4,14 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/images"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
-	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestOnlyAMeshFromTheSmallPackageDefersDownloads(t *testing.T) {
@@ -61,25 +59,6 @@ func TestOnlyAMeshFromTheSmallPackageDefersDownloads(t *testing.T) {
 		})
 		if want := in.restoring || c.wantsDefer; (err == nil) != want {
 			t.Errorf("%s: with an unreachable release, error = %v; want success: %v", name, err, want)
-		}
-	}
-}
-
-func TestPackageDoesNotReplaceAControllerWithPlugins(t *testing.T) {
-	t.Parallel()
-	for plugins, refused := range map[string]bool{"": false, "\n\twidgets.Plugin(),\n": true} {
-		in := &Installer{Dir: t.TempDir()}
-		in.Source = filepath.Join(in.carriedDirectory(), "source.git")
-		for dir, arguments := range map[string]string{in.Source: "", in.layout().SourceDir(): plugins} {
-			repo := testenv.Git(t)
-			repo.Write("modules/controller/cmd/mesh-controller/main.go", "package main\n\nfunc main() { controller.Main("+arguments+") }\n")
-			repo.Commit("Add the controller")
-			if err := errors.Join(fsutil.CopyTree(repo.Bare, dir), fsutil.WriteJSON(in.layout().HandOverFile(), nil)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if err := in.checkPluginsAreKept(t.Context()); (err != nil) != refused {
-			t.Errorf("plugins %q: error = %v, want a refusal: %v", plugins, err, refused)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/genesis/internal/initbuild"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/plugins"
 	"github.com/mesh-control/mesh/genesis/internal/source"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/registry"
@@ -32,20 +33,49 @@ func AssembleSource(ctx context.Context, checkout, bareRepo string, excludedModu
 	return source.Assemble(ctx, checkout, bareRepo, excludedModules...)
 }
 
-// fetchSource imports Mesh's source into the repository that the catalogue will watch.
+// fetchSource imports Mesh's source, with the installation's plugins, into the repository that the catalogue will watch.
 func (in *Installer) fetchSource(ctx context.Context) (string, error) {
-	var without []string
-	if in.Foundation == FoundationProcesses || in.services.HasBroker() {
-		without = []string{"broker"}
+	set, err := plugins.Load(in.layout())
+	if err != nil {
+		return "", err
 	}
-	commit, err := source.Import(ctx, in.layout(), in.Source, without...)
-	if err == nil && in.services.HasSource() {
-		commit, err = source.Publish(ctx, in.layout(), in.services.Source)
-	}
+	commit, err := in.installSource(ctx, cmp.Or(in.Source, "."), set)
 	if err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("commit %.12s in %s", commit, in.sourceURL()), nil
+}
+
+// installSource gives the mesh the source at location, or for "" its present source, with a set of plugins. It returns the commit.
+func (in *Installer) installSource(ctx context.Context, location string, set plugins.Set) (string, error) {
+	commit, err := in.writeLocalSource(ctx, location, set)
+	if err != nil {
+		return "", err
+	}
+	if in.services.HasSource() {
+		return source.Publish(ctx, in.layout(), in.services.Source)
+	}
+	return commit, nil
+}
+
+func (in *Installer) writeLocalSource(ctx context.Context, location string, set plugins.Set) (string, error) {
+	if location != "" && len(set) == 0 {
+		return source.Import(ctx, in.layout(), location, in.unusedModules()...)
+	}
+	draft, _, err := in.draftSource(ctx, location, set)
+	if err != nil {
+		return "", err
+	}
+	defer draft.Close()
+	return draft.Install(ctx)
+}
+
+// unusedModules returns the modules to omit from a checkout.
+func (in *Installer) unusedModules() []string {
+	if in.Foundation == FoundationProcesses || in.services.HasBroker() {
+		return []string{"broker"}
+	}
+	return nil
 }
 
 func (in *Installer) gitServerURL() string { return in.gitServerURLAt(in.Address) }

@@ -25,10 +25,8 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 	if check := preflight.CheckSource(in.Source); check.Level == preflight.Fail {
 		return fmt.Errorf("%s; %s", check.Message, check.Fix)
 	}
-	if err := in.checkPluginsAreKept(ctx); err != nil {
-		return err
-	}
 	return in.rerunPhases(ctx,
+		journal.Phase{Name: "plugins", Run: in.checkUpgradeKeepsPlugins},
 		journal.Phase{Name: "carry", Run: in.importShippedImagesAndGoModules},
 		journal.Phase{Name: "source", Run: in.fetchSource},
 		journal.Phase{Name: "go", Run: in.checkBuilderGoVersion},
@@ -41,9 +39,8 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 //
 // It runs the program mesh from in.Programs, which reports the progress of builds and pushes.
 func (in *Installer) ApplyUpgrade(ctx context.Context) error {
-	cli := in.programFile("mesh")
-	if !fsutil.Exists(cli) {
-		return fmt.Errorf("%s is missing: install the package mesh of the same release, or run make build", cli)
+	if err := in.checkCLIIsInstalled(); err != nil {
+		return err
 	}
 	if err := in.Upgrade(ctx); err != nil {
 		return err
@@ -55,7 +52,7 @@ func (in *Installer) ApplyUpgrade(ctx context.Context) error {
 	client := in.apiClient()
 	defer client.Close()
 	run := func(ctx context.Context, args ...string) error {
-		cmd := exec.CommandContext(ctx, cli, append(args, "--yes", "--context", in.installerContextFile())...)
+		cmd := exec.CommandContext(ctx, in.programFile("mesh"), append(args, "--yes", "--context", in.installerContextFile())...)
 		cmd.Stdout, cmd.Stderr = in.Out, in.Out
 		return cmd.Run()
 	}
@@ -66,6 +63,13 @@ func (in *Installer) ApplyUpgrade(ctx context.Context) error {
 		return err
 	}
 	return in.upgradeUnusedServers(ctx, client)
+}
+
+func (in *Installer) checkCLIIsInstalled() error {
+	if cli := in.programFile("mesh"); !fsutil.Exists(cli) {
+		return fmt.Errorf("%s is missing: install the package mesh of the same release, or run make build", cli)
+	}
+	return nil
 }
 
 // ImportImages imports the images and Go modules shipped with the installer into a running mesh. Unlike
@@ -105,7 +109,9 @@ func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) e
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.Name, err)
 		}
-		fmt.Fprintf(in.Out, "%-7s %s\n", p.Name, note)
+		if note != "" {
+			fmt.Fprintf(in.Out, "%-7s %s\n", p.Name, note)
+		}
 	}
 	return nil
 }

@@ -3,13 +3,12 @@ package genesis
 import (
 	"context"
 	"crypto/ed25519"
-	"errors"
 	"fmt"
-	"path/filepath"
 	"runtime"
 	"slices"
 
-	"github.com/mesh-control/mesh/genesis/internal/source"
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/plugins"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -48,6 +47,14 @@ func (in *Installer) importPackagedBuilds(ctx context.Context, modules []string)
 	}
 	build := in.installerBuild(store)
 	build.Builder, build.SigningKey = reconcile.UpgradeBuilder, private
+	if fsutil.Exists(in.layout().Path(plugins.File)) {
+		release, _, err := in.draftSource(ctx, "", nil)
+		if err != nil {
+			return nil, err
+		}
+		defer release.Close()
+		build.WithoutPlugins = release.Repository()
+	}
 	// Recording a build applies this installer's migrations, which another controller may not share.
 	results, packaged, err := build.PublishPrebuilt(ctx, "controller", current)
 	if err != nil {
@@ -76,24 +83,4 @@ func haveThisPlatform(ctx context.Context, client api.Caller, nodes []string) (b
 		}
 	}
 	return true, nil
-}
-
-// checkPluginsAreKept refuses to replace the source of a controller with plugins by a package's source without any.
-func (in *Installer) checkPluginsAreKept(ctx context.Context) error {
-	if !in.layout().HandedOver() || in.Source != filepath.Join(in.carriedDirectory(), "source.git") {
-		return nil
-	}
-	has, err := source.HasPlugins(ctx, in.layout().SourceDir())
-	if err != nil {
-		return err
-	}
-	keeps, err := source.HasPlugins(ctx, in.Source)
-	if err != nil {
-		return err
-	}
-	if has && !keeps {
-		return errors.New("the mesh's controller has plugins, which the package's source lacks: " +
-			"merge the release into your checkout, and pass that with --source")
-	}
-	return nil
 }

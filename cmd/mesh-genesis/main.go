@@ -41,7 +41,7 @@ func rootCommand() *cobra.Command {
 	for _, cmd := range root.Commands() {
 		cmd.Args = checkRequiredFlags
 	}
-	root.AddCommand(upgradeServersCommand(), convertDataCommand()) // these take arguments
+	root.AddCommand(upgradeServersCommand(), pluginCommand(), convertDataCommand()) // these take arguments
 	return root
 }
 

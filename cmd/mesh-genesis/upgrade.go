@@ -18,7 +18,8 @@ func upgradeCommand() *cobra.Command {
 		Short: "Upgrade a running mesh to this release of Mesh",
 		Long: "Import this release's images into a running mesh's registry, and its source into the repository that\n" +
 			"the mesh watches. This changes no node, and is safe to repeat. From a checkout, the first run on a\n" +
-			"machine compiles BuildKit, which takes several minutes.\n\n" +
+			"machine compiles BuildKit, which takes several minutes. A release that would lose a plugin, or cannot\n" +
+			"compile one, is not imported.\n\n" +
 			"With --apply, the command continues with these steps. It prints each mesh command that it runs, and\n" +
 			"stops at the first failure; run it again to continue.\n\n" +
 			"1. Stop if a node of the control plane is unreachable or suspended, a module to upgrade is pinned, or\n" +
@@ -53,6 +54,7 @@ func upgradeCommand() *cobra.Command {
 	addReleaseFlags(cmd, in)
 	cmd.Flags().BoolVar(&apply, "apply", false, "after the import, build the release and roll it out")
 	cmd.Flags().BoolVar(&in.UpgradeAll, "all", false, "with --apply, also deploy the modules that applications use, such as postgres and ingress")
+	cmd.Flags().StringArrayVar(&in.UpgradePlugins, "plugin", nil, "directory with a plugin's source for this release, which replaces the stored one; may be repeated")
 	return cmd
 }
 

@@ -46,6 +46,9 @@ type Build struct {
 	Registry   *registry.Client
 	SigningKey ed25519.PrivateKey // signs the provenance statement of each build
 	Out        io.Writer
+	// WithoutPlugins is a copy of the source without the added plugins, if it has any. They change none of Mesh's migrations, so
+	// [Build.PublishPrebuilt] looks for its required module there.
+	WithoutPlugins string
 }
 
 const largestModule = "builder"

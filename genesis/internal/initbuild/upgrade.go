@@ -20,8 +20,14 @@ func (b Build) PublishPrebuilt(ctx context.Context, required string, current map
 	if err != nil {
 		return nil, nil, err
 	}
+	released := programs
+	if b.WithoutPlugins != "" {
+		if released, err = prebuilt.Toolchains(ctx, b.Carried, b.WithoutPlugins, b.Layout.TempDir()); err != nil {
+			return nil, nil, err
+		}
+	}
 	for _, module := range slices.Sorted(maps.Keys(current)) {
-		if programs[module] == nil || programs[required] == nil {
+		if programs[module] == nil || released[required] == nil {
 			continue
 		}
 		started := time.Now()
