@@ -1,11 +1,12 @@
 #cloud-boothook
 #!/bin/sh
-# Makes sshd trust the mesh's certificates for this guest. User data cannot override a boot hook, as it could a key of a
-# cloud-config. cloud-init caches this script, so the values that change when the guest moves are read from the disk.
+# Starts Mesh's agent, and makes sshd trust the mesh's certificates for this guest. User data cannot override a boot hook, as it
+# could a key of a cloud-config. cloud-init may cache this script, so the values that change are read from the disk.
 set -eu
-seed=$(mktemp -d)
-mount -o ro -t vfat "$(blkid -L CIDATA)" "$seed"
-trap 'umount "$seed"; rmdir "$seed"' EXIT
+seed=/run/mesh-agent/seed # stays mounted, because the agent runs from it
+[ ! -e $seed/meta-data ] || exit 0
+(umask 077 && mkdir -p $seed)
+mount -o ro -t vfat "$(blkid -L CIDATA)" $seed
 mkdir -p /etc/ssh /etc/mesh
 install -m 0600 "$seed/mesh-env" /etc/mesh/env # the module's config
 install -m 0644 "$seed/mesh-ca.pub" "$seed/mesh-principal" /etc/ssh/
@@ -14,7 +15,9 @@ install -m 0644 "$seed/mesh-ca.pub" "$seed/mesh-principal" /etc/ssh/
 config=/etc/ssh/sshd_config
 options='TrustedUserCAKeys /etc/ssh/mesh-ca.pub
 AuthorizedPrincipalsFile /etc/ssh/mesh-principal'
-if grep -qi '^Include /etc/ssh/sshd_config.d/' $config; then
+if [ ! -e $config ]; then
+  echo "mesh: the guest has no SSH server"
+elif grep -qi '^Include /etc/ssh/sshd_config.d/' $config; then
   mkdir -p $config.d
   echo "$options" >$config.d/00-mesh.conf
 elif ! grep -q mesh-ca.pub $config; then
@@ -23,6 +26,38 @@ elif ! grep -q mesh-ca.pub $config; then
   mv $config.new $config
 fi
 
-if [ -e "$seed/mesh-sandbox" ]; then
-  (until [ -e /run/cloud-init/result.json ]; do sleep 1; done; echo booted >/dev/ttyS1) </dev/null >/dev/null 2>&1 &
+modprobe -q virtio_console || true # it may be built in
+port=$(grep -lx mesh.agent /sys/class/virtio-ports/*/name) || { echo "mesh: the agent needs the driver virtio_console"; exit 0; }
+agent="$seed/mesh-vm agent /dev/$(basename "${port%/name}") $seed"
+if [ -d /run/systemd/system ]; then
+  cat >/run/systemd/system/mesh-agent.service <<EOF
+[Unit]
+Description=Mesh guest agent
+DefaultDependencies=no
+IgnoreOnIsolate=yes
+Conflicts=shutdown.target
+Before=shutdown.target
+StartLimitIntervalSec=0
+
+[Service]
+ExecStart=/bin/sh -c 'exec $agent'
+Restart=always
+RestartSec=1
+KillMode=process
+OOMPolicy=continue
+TasksMax=infinity
+EOF
+  systemctl start --no-block mesh-agent.service
+else
+  setsid sh -c "while :; do $agent; sleep 1; done" </dev/null >/dev/null 2>&1 &
 fi
+
+# cloud-init skips a step that it has ever started with the same user data, and then reports a success. Make it repeat the steps
+# after a rollback, and until they have succeeded once. The agent then removes the marker.
+cd /var/lib/cloud/instances
+for other in mesh-*; do
+  [ "$other" = "$INSTANCE_ID" ] || rm -rf "$other/sem"
+done
+cd "$INSTANCE_ID"
+[ ! -e mesh-unfinished ] || rm -f sem/config_*
+[ -e sem/config_scripts_user ] || : >mesh-unfinished

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/protocol/vm"
 )
 
 const (
@@ -67,22 +66,6 @@ func (m machine) checkSSH(ctx context.Context) error {
 		return errors.New("no SSH server responds on the guest's port 22")
 	}
 	return nil
-}
-
-func (m machine) waitBooted(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, vm.BootTimeout)
-	defer cancel()
-	for {
-		err := errors.New("cloud-init has not finished")
-		if info, _ := os.Stat(m.runPath(bootedFile)); info != nil && info.Size() > 0 {
-			if err = m.checkSSH(ctx); err == nil {
-				return nil
-			}
-		}
-		if !backoff.Sleep(ctx, 200*time.Millisecond) {
-			return fmt.Errorf("the guest is not ready after %s: %w", vm.BootTimeout, err)
-		}
-	}
 }
 
 // attachConsole connects input and standard output to the serial port, until either side ends.

@@ -19,11 +19,12 @@ import (
 
 // Files in the run directory. QEMU serves one client on each socket, so the supervisor and a backup each have their own.
 const (
-	consoleSocket = "console.sock"
-	controlSocket = "control.sock"
-	backupSocket  = "backup.sock"
-	seedDir       = "seed"
-	bootedFile    = "booted" // the output of the guest's second serial port
+	consoleSocket   = "console.sock"
+	controlSocket   = "control.sock"
+	backupSocket    = "backup.sock"
+	seedDir         = "seed"
+	agentPortSocket = "agent.sock"
+	cloudInitFile   = "cloud-init.json"
 )
 
 // machine locates one virtual machine. Only tests use other values than those in main.
@@ -31,17 +32,21 @@ type machine struct {
 	dataDir, runDir string
 	userData        string
 	sshAddress      string
+	agentSocket     string
 	stdout, stderr  io.Writer
 }
 
 func main() {
 	m := machine{
 		dataDir: vm.DataDir, runDir: vm.RunDir, userData: vm.UserData, sshAddress: fmt.Sprint("127.0.0.1:", vm.SSHPort),
-		stdout: os.Stdout, stderr: os.Stderr,
+		agentSocket: vm.AgentSocket, stdout: os.Stdout, stderr: os.Stderr,
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	err := m.dispatch(ctx, os.Args[1:])
 	stop()
+	if code, ok := errors.AsType[exitCode](err); ok {
+		os.Exit(int(code))
+	}
 	if err != nil {
 		m.logf("%v", err)
 		os.Exit(1)
@@ -59,12 +64,19 @@ func (m machine) dispatch(ctx context.Context, args []string) error {
 	if len(args) > 0 && args[0] == vm.CommandCheck {
 		return m.check(ctx, args[1:])
 	}
+	if len(args) > 2 && args[0] == vm.CommandExec {
+		return m.execInGuest(ctx, args[1], args[2:])
+	}
+	if len(args) == 3 && args[0] == commandAgent {
+		return runAgent(ctx, args[1], args[2])
+	}
 	commands := map[string]func(context.Context) error{
 		vm.CommandWait: m.waitBooted, vm.CommandCopyDisk: m.copyDisk,
-		vm.CommandConsole: func(ctx context.Context) error { return m.attachConsole(ctx, os.Stdin) },
+		vm.CommandCloudInit: func(ctx context.Context) error { return m.awaitCloudInit(ctx, cloudInitPollTime) },
+		vm.CommandConsole:   func(ctx context.Context) error { return m.attachConsole(ctx, os.Stdin) },
 	}
 	if len(args) != 1 || commands[args[0]] == nil {
-		return errors.New("usage: mesh-vm run CONFIG | check [PORT…] | wait | console | copy-disk")
+		return errors.New("usage: mesh-vm run CONFIG | check [PORT…] | wait | cloud-init | exec DIR COMMAND… | console | copy-disk | agent PORT SEED")
 	}
 	return commands[args[0]](ctx)
 }

@@ -27,6 +27,9 @@ func (m machine) run(ctx context.Context, config vm.Config, access sshAccess) er
 	if err := m.writeSeed(config, access); err != nil {
 		return fmt.Errorf("write the files for cloud-init: %w", err)
 	}
+	if err := m.startLink(ctx); err != nil {
+		return err
+	}
 	// QEMU opens its log by name, which this user may not be allowed to do with the container's own output.
 	serial, serialInput, err := os.Pipe()
 	if err != nil {
@@ -98,6 +101,9 @@ func (m machine) qemuArgs(config vm.Config) []string {
 		"-blockdev", "driver=vvfat,node-name=seed,label=CIDATA,read-only=on,dir=" + m.runPath(seedDir), "-device", "virtio-blk-pci,drive=seed",
 		"-netdev", m.networkOptions(config), "-device", "virtio-net-pci,netdev=net,romfile=",
 		"-device", "virtio-rng-pci",
+		// New devices go last. A guest names its network interface after the PCI slot.
+		"-chardev", "socket,id=agent,server=on,wait=off,path=" + m.runPath(agentPortSocket),
+		"-device", "virtio-serial-pci,max_ports=2", "-device", "virtserialport,chardev=agent,name=mesh.agent",
 		"-chardev", "socket,id=console,server=on,wait=off,logfile=/dev/fd/3,logappend=on,path=" + m.runPath(consoleSocket), "-serial", "chardev:console",
 		"-qmp", "unix:" + m.runPath(controlSocket) + ",server=on,wait=off", "-qmp", "unix:" + m.runPath(backupSocket) + ",server=on,wait=off",
 	}
@@ -108,9 +114,6 @@ func (m machine) qemuArgs(config vm.Config) []string {
 	}
 	if config.UEFI {
 		args = append(args, "-drive", "if=pflash,format=raw,readonly=on,file="+uefiCode, "-drive", "if=pflash,format=raw,file="+m.dataPath(uefiVariables))
-	}
-	if config.Sandbox {
-		args = append(args, "-serial", "file:"+m.runPath(bootedFile))
 	}
 	return args
 }

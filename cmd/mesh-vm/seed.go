@@ -3,8 +3,11 @@
 package main
 
 import (
+	"bytes"
 	"crypto/sha256"
 	_ "embed"
+	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -29,19 +32,47 @@ func (m machine) writeSeed(config vm.Config, access sshAccess) error {
 	if err != nil {
 		return err
 	}
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	env, _ := json.Marshal(userdata.Config(os.Environ())) // strings always marshal
 	// cloud-init applies user data once for each instance ID, so a deploy of a changed file needs another ID.
 	digest := sha256.Sum256(userData)
 	contents := map[string]string{
 		"meta-data": fmt.Sprintf("instance-id: mesh-%x\nlocal-hostname: %q\n", digest[:8], config.Hostname),
-		"user-data": string(userData), "vendor-data": bootHook, "mesh-ca.pub": access.authority + "\n", "mesh-principal": access.principal + "\n",
-		"mesh-env": userdata.EnvFile(os.Environ()),
+		"user-data": stopAtFirstFailure(userData), "vendor-data": bootHook, "mesh-ca.pub": access.authority + "\n", "mesh-principal": access.principal + "\n",
+		"mesh-env": userdata.EnvFile(os.Environ()), agentEnvFile: string(env),
 	}
-	if config.Sandbox {
-		contents["mesh-sandbox"] = "\n"
-	}
-	err = os.MkdirAll(m.runPath(seedDir), 0o700)
+	dir := m.runPath(seedDir)
+	err = errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700), os.Symlink(program, filepath.Join(dir, agentProgram))) // QEMU follows the link
 	for name, content := range contents {
-		err = errors.Join(err, os.WriteFile(filepath.Join(m.runPath(seedDir), name), []byte(content), 0o600))
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
 	return err
+}
+
+// strictUserData adds a second part to a cloud-config, which puts "set -e" before its commands.
+const strictUserData = `Content-Type: multipart/mixed; boundary="mesh"
+MIME-Version: 1.0
+
+--mesh
+Content-Type: text/plain; charset="utf-8"
+Content-Transfer-Encoding: base64
+
+%s
+--mesh
+Content-Type: text/cloud-config
+
+merge_how: list(prepend)+dict(no_replace,recurse_list)+str()
+runcmd: [set -e]
+--mesh--
+`
+
+// stopAtFirstFailure makes any command of runcmd fail cloud-init. By default, only the last one can.
+func stopAtFirstFailure(userData []byte) string {
+	if isMIME := !bytes.HasPrefix(bytes.TrimSpace(userData), []byte("#")); isMIME || !bytes.Contains(userData, []byte("runcmd")) {
+		return string(userData)
+	}
+	return fmt.Sprintf(strictUserData, base64.StdEncoding.EncodeToString(userData))
 }

@@ -5,10 +5,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -93,7 +91,7 @@ func (a *app) uploadFiles(ctx context.Context, client *apiclient.Client, in api.
 	if _, err := os.Stat(local); err != nil {
 		return result, usageError("%v", err)
 	}
-	root, name, err := openLocalPath(local)
+	root, name, err := filecopy.OpenPath(local)
 	if err != nil {
 		return result, err
 	}
@@ -128,7 +126,7 @@ func (a *app) uploadFiles(ctx context.Context, client *apiclient.Client, in api.
 }
 
 func (a *app) downloadFiles(ctx context.Context, client *apiclient.Client, in api.TunnelCopyIn, local string) (result filecopy.Result, _ error) {
-	root, name, err := openLocalPath(local)
+	root, name, err := filecopy.OpenPath(local)
 	if err != nil {
 		return result, err
 	}
@@ -151,25 +149,6 @@ func (a *app) downloadFiles(ctx context.Context, client *apiclient.Client, in ap
 		_, err = io.Copy(io.Discard, reader) // returns the host's error, if any
 	}
 	return result, err
-}
-
-// openLocalPath opens the innermost directory of a path that exists, and returns the path's name in it.
-func openLocalPath(local string) (_ *os.Root, name string, _ error) {
-	if resolved, err := filepath.EvalSymlinks(local); err == nil {
-		local = resolved
-	}
-	name = "."
-	for dir := filepath.Clean(local); ; dir = filepath.Dir(dir) {
-		switch info, err := os.Stat(dir); {
-		case errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir):
-		case err != nil:
-			return nil, "", err
-		case info.IsDir():
-			root, err := os.OpenRoot(dir)
-			return root, filepath.ToSlash(name), err
-		}
-		name = filepath.Join(filepath.Base(dir), name)
-	}
 }
 
 func (a *app) copyProgress() filecopy.Progress {

@@ -27,11 +27,15 @@ type Source struct {
 	path    string
 	list    list
 	special []string
+	include func(name string) bool // nil for all entries
 }
 
 // List reads the entries at a path in root. It follows a symbolic link only at the path itself. A file that is copied into a
 // directory gets the given name. A database includes its journals, which may have its latest writes.
-func List(root *os.Root, at, name string) (*Source, error) {
+func List(root *os.Root, at, name string) (*Source, error) { return ListSome(root, at, name, nil) }
+
+// ListSome is like [List], but omits each entry below the path that include rejects, with its contents.
+func ListSome(root *os.Root, at, name string, include func(name string) bool) (*Source, error) {
 	info, err := root.Stat(at)
 	if err != nil {
 		return nil, err
@@ -39,7 +43,7 @@ func List(root *os.Root, at, name string) (*Source, error) {
 	if !info.IsDir() && !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("%s is neither a file nor a directory", name)
 	}
-	s := &Source{root: root, path: at, list: list{name: name}}
+	s := &Source{root: root, path: at, list: list{name: name}, include: include}
 	if err := s.add(".", info); err != nil {
 		return nil, err
 	}
@@ -88,6 +92,9 @@ func (s *Source) addChildren(name string) error {
 	}
 	slices.Sort(children)
 	for _, child := range children {
+		if s.include != nil && !s.include(path.Join(name, child)) {
+			continue
+		}
 		info, err := s.root.Lstat(path.Join(s.path, name, child))
 		if err == nil {
 			err = s.add(path.Join(name, child), info)

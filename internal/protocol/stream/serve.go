@@ -21,6 +21,8 @@ import (
 type Target struct {
 	// Exec runs the program, at most once, and returns its exit code. It must stop the program when ctx ends.
 	Exec func(ctx context.Context, stdio Stdio) (int, error)
+	// Repeatable allows any number of calls of Exec, also concurrently.
+	Repeatable bool
 
 	Ports []uint16
 	// Dial connects to one of Ports.
@@ -82,7 +84,7 @@ func (h *handler) respond(serve func(*http.Request, *frameWriter) (int, error)) 
 }
 
 func (h *handler) exec(r *http.Request, frames *frameWriter) (int, error) {
-	if h.target.Exec == nil || h.started.Swap(true) {
+	if h.target.Exec == nil || (!h.target.Repeatable && h.started.Swap(true)) {
 		return 0, Errorf(reasonRefused, "this stream has no program to start")
 	}
 	return h.target.Exec(r.Context(), Stdio{

@@ -25,7 +25,15 @@ type Session struct {
 // Open waits on conn, an upgraded connection to the controller, until the host has connected. It calls waiting with
 // each reason for a delay. If Open fails, it closes conn, and nothing has run on the node.
 func Open(ctx context.Context, conn net.Conn, waiting func(note string)) (*Session, error) {
-	relayed := &relayedConn{Conn: conn, frames: frameReader{from: conn}}
+	return open(ctx, &relayedConn{Conn: conn, frames: frameReader{from: conn}}, waiting)
+}
+
+// Connect is like [Open] for a connection that leads to [Serve] without a [Relay].
+func Connect(ctx context.Context, conn net.Conn) (*Session, error) {
+	return open(ctx, &relayedConn{Conn: conn, direct: true}, nil)
+}
+
+func open(ctx context.Context, relayed *relayedConn, waiting func(note string)) (*Session, error) {
 	relayed.ctx, relayed.fail = context.WithCancelCause(context.Background())
 	defer context.AfterFunc(ctx, func() { relayed.Close() })()
 	err := relayed.awaitHost(waiting)
@@ -187,6 +195,7 @@ func (s Size) query() url.Values {
 // relayedConn is the client's connection to a [Relay], without the relay's framing.
 type relayedConn struct {
 	net.Conn
+	direct bool // there is no relay, and so no framing
 	frames frameReader
 	unread []byte
 	ctx    context.Context // ends with the tunnel
@@ -194,6 +203,9 @@ type relayedConn struct {
 }
 
 func (c *relayedConn) awaitHost(waiting func(string)) error {
+	if c.direct {
+		return nil
+	}
 	for {
 		kind, payload, err := c.next()
 		switch {
@@ -220,6 +232,13 @@ func (c *relayedConn) next() (frameType, []byte, error) {
 }
 
 func (c *relayedConn) Read(p []byte) (int, error) {
+	if c.direct {
+		n, err := c.Conn.Read(p)
+		if err != nil {
+			c.Close()
+		}
+		return n, err
+	}
 	for len(c.unread) == 0 {
 		kind, payload, err := c.next()
 		if err != nil {

@@ -32,7 +32,7 @@ const (
 // The user data must already be in machine.Files.
 func Container(module string, machine schema.Resource, disk schema.DiskImage) schema.Resource {
 	config := Config{
-		Hostname: module, Image: disk.Path, Format: disk.Format, Digest: disk.Digest,
+		Hostname: module, Image: disk.Path, Format: disk.Format, Digest: disk.Digest, Agent: true,
 		CPUs: cmp.Or(machine.CPUs, 1), Memory: cmp.Or(machine.Memory, defaultMemory) / mib * mib, Disk: (machine.Disk + mib - 1) / mib * mib,
 		UEFI: machine.Firmware == "uefi", Emulate: machine.Emulate, TCP: GuestPorts(machine, "tcp"), UDP: GuestPorts(machine, "udp"),
 	}

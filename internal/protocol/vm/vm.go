@@ -41,11 +41,13 @@ const (
 
 // Subcommands of [Program].
 const (
-	CommandRun      = "run"       // takes a [Config] as JSON
-	CommandCheck    = "check"     // succeeds if the guest's SSH server responds, and the ports in its arguments are open
-	CommandWait     = "wait"      // waits for the SSH server, and for cloud-init to finish
-	CommandConsole  = "console"   // connects standard input and output to the serial port
-	CommandCopyDisk = "copy-disk" // writes [DiskCopy]
+	CommandRun       = "run"        // takes a [Config] as JSON
+	CommandCheck     = "check"      // succeeds if the guest's SSH server responds, and the ports in its arguments are open
+	CommandWait      = "wait"       // waits for cloud-init to succeed
+	CommandCloudInit = "cloud-init" // waits a few seconds for cloud-init; see [ExitCloudInitFailed]
+	CommandExec      = "exec"       // see [ExecCommand]
+	CommandConsole   = "console"    // connects standard input and output to the serial port
+	CommandCopyDisk  = "copy-disk"  // writes [DiskCopy]
 )
 
 // Variables that the host sets for [CommandRun].
@@ -77,6 +79,7 @@ type Config struct {
 	Emulate    bool   `json:"emulate,omitempty"`
 	Sandbox    bool   `json:"sandbox,omitempty"`  // stop the guest without a shutdown
 	Warm       int    `json:"warm,omitempty"`     // see schema.Sandbox
+	Agent      bool   `json:"agent,omitempty"`    // its mesh-vm has [AgentSocket], which that of an earlier release lacks
 	Isolated   bool   `json:"isolated,omitempty"` // allow no outbound connection
 	TCP        []int  `json:"tcp,omitempty"`      // ports to forward to the guest
 	UDP        []int  `json:"udp,omitempty"`

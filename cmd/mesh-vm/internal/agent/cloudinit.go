@@ -1,0 +1,122 @@
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
+	"github.com/mesh-control/mesh/internal/protocol/vm"
+)
+
+// MaxReport limits the report of a failure of cloud-init, in bytes.
+const MaxReport = 8 << 10
+
+// reportLines leaves room for other lines in the end of the log that a failed deploy prints.
+const reportLines = 10
+
+// Files in the guest.
+const (
+	resultFile = "/run/cloud-init/result.json" // written when cloud-init has finished
+	outputFile = "/var/log/cloud-init-output.log"
+	// unfinishedFile makes the boot hook apply the user data again.
+	unfinishedFile = "/var/lib/cloud/instance/mesh-unfinished"
+)
+
+// AwaitCloudInit waits until cloud-init has finished in the guest behind the socket of a [Link].
+func AwaitCloudInit(ctx context.Context, socket string) (failed bool, report string, _ error) {
+	output, input := io.Pipe()
+	defer output.Close()
+	errFailed := errors.New("cloud-init failed")
+	go func() {
+		code, err := Call(ctx, socket, vm.Request{CloudInit: true}, nil, input, input)
+		if code != 0 {
+			err = errFailed
+		}
+		input.CloseWithError(err)
+	}()
+	text, err := io.ReadAll(io.LimitReader(output, MaxReport))
+	if errors.Is(err, errFailed) || len(text) == MaxReport {
+		return true, strings.ToValidUTF8(string(text), ""), nil
+	}
+	return false, "", err
+}
+
+// reportCloudInit waits for cloud-init. If that has failed, it prints the errors and the last output, and returns 1.
+func (a Agent) reportCloudInit(ctx context.Context, stdio stream.Stdio) (int, error) {
+	var result struct{ V1 struct{ Errors []string } }
+	for files.ReadJSON(filepath.Join(a.Root, resultFile), &result) != nil {
+		if !backoff.Sleep(ctx, 250*time.Millisecond) {
+			return 0, ctx.Err()
+		}
+	}
+	if len(result.V1.Errors) == 0 {
+		return 0, a.markFinished()
+	}
+	for _, line := range append(lastLines(result.V1.Errors, 3), lastLines(a.readOutput(), reportLines)...) {
+		fmt.Fprintf(stdio.Stdout, "%s\n", line)
+	}
+	return 1, nil
+}
+
+// markFinished first flushes what cloud-init has written, so that a power failure cannot lose it.
+func (a Agent) markFinished() error {
+	name := filepath.Join(a.Root, unfinishedFile)
+	marker, err := os.Open(name)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer marker.Close()
+	return errors.Join(withDescriptor(marker, unix.Syncfs), os.Remove(name), withDescriptor(marker, unix.Syncfs))
+}
+
+var (
+	bootStart = regexp.MustCompile(`^Cloud-init v\. \S+ running 'init-local'`)
+	// routineLine matches cloud-init's banners, tables and warnings, which repeat its errors, and the output of ssh-keygen.
+	routineLine = regexp.MustCompile(`^(Cloud-init v\. |ci-info: |\S+ \S+ - \S+\[WARNING\]: (Running|Failed to run) module |[+|].{17}[+|]$|` +
+		`Generating public/private |Your (identification|public key) has been saved|The key('s randomart image| fingerprint) is:|SHA256:\S+ root@|\s*$)`)
+)
+
+// readOutput returns the last lines that the user data's commands have printed during this boot.
+func (a Agent) readOutput() (lines []string) {
+	const maxBytes = 64 << 10
+	file, err := os.Open(filepath.Join(a.Root, outputFile))
+	if err != nil {
+		return nil // the image sends the output elsewhere
+	}
+	defer file.Close()
+	_, _ = file.Seek(-maxBytes, io.SeekEnd) // fails if the file is shorter
+	text, _ := io.ReadAll(io.LimitReader(file, maxBytes))
+	for line := range strings.SplitSeq(string(text), "\n") {
+		if bootStart.MatchString(line) {
+			lines = nil
+		} else if !routineLine.MatchString(line) {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
+
+// lastLines returns up to count lines that fit in half a report. It never cuts one, because the host redacts only complete secrets.
+func lastLines(lines []string, count int) []string {
+	lines = lines[max(0, len(lines)-count):]
+	for len(strings.Join(lines, "\n")) >= MaxReport/2-1 {
+		lines = lines[1:]
+	}
+	return lines
+}
