@@ -5,6 +5,9 @@ import "time"
 // Prune removes downloaded images and archives that the node's declarations no longer use.
 var Prune = Kind{Name: "node.prune", Lane: LaneProvision, RetrySafe: true, Destructive: true, Timeout: 15 * time.Minute, Payload: NodeIn{}}
 
+// PruneModuleWindow is the time from a module's removal until its [PruneModule] order expires.
+const PruneModuleWindow = time.Hour
+
 // PruneModule is like [Prune], but does not keep what the previous declaration has of a module that was removed.
 var PruneModule = Kind{Name: "module.prune", Lane: LaneProvision, RetrySafe: true, Destructive: true, Timeout: 15 * time.Minute, Payload: ModuleIn{}}
 

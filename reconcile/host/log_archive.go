@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/diskguard"
 	"github.com/mesh-control/mesh/reconcile/host/internal/logarchive"
+	"github.com/mesh-control/mesh/schema"
 )
 
 const (
@@ -119,8 +120,12 @@ func (h *Host) finishLog(ctx context.Context, c engine.Container) {
 }
 
 // pruneLogs deletes the logs of the modules that have left the node. Those of a stopped module stay.
-func (h *Host) pruneLogs(needed neededArtifacts) error {
-	err := h.logs.DeleteModules(func(module string) bool { return module == needed.removed || !needed.modules[module] })
+func (h *Host) pruneLogs(needed neededArtifacts, current schema.Declaration) error {
+	relaunched := declaredModules(current)[needed.removed] // while the order was waiting
+	err := h.logs.DeleteModules(func(module string) bool { return (module == needed.removed && !relaunched) || !needed.modules[module] })
+	if relaunched {
+		err = errors.Join(err, h.logs.DeleteFinished(needed.removed, needed.removedAt))
+	}
 	var keep []string
 	for module := range needed.modules {
 		keep = append(keep, h.logs.Resources(module)...)

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -63,6 +64,23 @@ func TestLongLogsOutliveContainersOnEachEngine(t *testing.T) {
 			t.Errorf("stat = %v, want the unassigned module's logs pruned", err)
 		}
 	})
+}
+
+func TestLongLatePruneKeepsTheLogsOfARelaunchedModule(t *testing.T) {
+	t.Parallel()
+	n := newNodeOn(t, testenv.Engine(t))
+	deploy := func(version string) {
+		n.mustApply(n.appContainer("m/c", version))
+		eventually(t, "the container has written", func() bool { return strings.Contains(n.readLog("m/c", false).Text, version) })
+	}
+	deploy("removed")
+	n.mustApply()
+	removedAt := time.Now()
+	deploy("relaunched")
+	deploy("current")
+	check(t, n.host.PruneModule(t.Context(), "m", removedAt))
+	n.restartHost()
+	assertEqual(t, "lines", n.searchLogs(command.LogsIn{Archive: &command.LogArchive{Module: "m"}}), "started [relaunched]\nstarted [current]\n")
 }
 
 func TestServiceLogSearchHidesReplacedSecrets(t *testing.T) {

@@ -35,7 +35,7 @@ func (h *Host) handlePruneModule(ctx context.Context, order command.Order) (any,
 		return nil, err
 	}
 	needed := newNeededArtifacts()
-	needed.removed = in.Module
+	needed.removed, needed.removedAt = in.Module, order.Expires.Add(-command.PruneModuleWindow)
 	return h.pruneExcept(ctx, needed)
 }
 
@@ -46,6 +46,7 @@ type neededArtifacts struct {
 	resources map[string]bool     // by ID, for their retained logs
 	modules   map[string]bool     // for their archived logs
 	removed   string              // a module that the previous declaration does not protect
+	removedAt time.Time
 }
 
 func newNeededArtifacts() neededArtifacts {
@@ -88,7 +89,7 @@ func (h *Host) pruneExcept(ctx context.Context, needed neededArtifacts) (command
 		return needed.removed != "" && schema.ModuleOf(r.ID) == needed.removed
 	})
 	needed.add(h, previous)
-	problems := []error{h.pruneLogs(needed)}
+	problems := []error{h.pruneLogs(needed, *current)}
 	for _, o := range h.owned.all() {
 		if o.Type == schema.TypeArchive {
 			problems = append(problems, pruneArchiveVersions(o.Path, needed.versions[o.Path], &out))

@@ -3,6 +3,8 @@ package host
 import (
 	"context"
 	"time"
+
+	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // AutoPruner returns the function that the main loop calls after each pass. If due is set, the interval has elapsed.
@@ -14,4 +16,10 @@ func (h *Host) AutoPruner() func(ctx context.Context, due bool) {
 		}
 		pruner.pruneIfDue(ctx, h)
 	}
+}
+
+// PruneModule runs the order that follows a module's removal.
+func (h *Host) PruneModule(ctx context.Context, module string, removedAt time.Time) error {
+	_, err := h.handlePruneModule(ctx, command.Order{Expires: removedAt.Add(command.PruneModuleWindow), Payload: []byte(`{"module": "` + module + `"}`)})
+	return err
 }

@@ -3,7 +3,6 @@ package removal
 import (
 	"context"
 	"math"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -67,7 +66,8 @@ func pruneNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, module str
 	}
 	for _, node := range nodes {
 		_, err := c.Commands.Enqueue(ctx, tx, extension.Command{
-			Node: node, Kind: command.PruneModule.Name, Payload: command.ModuleIn{Module: module}, By: "mesh rm", NotAfter: c.Clock.Now().Add(time.Hour),
+			Node: node, Kind: command.PruneModule.Name, Payload: command.ModuleIn{Module: module}, By: "mesh rm",
+			NotAfter: c.Clock.Now().Add(command.PruneModuleWindow),
 		})
 		if err != nil {
 			return err

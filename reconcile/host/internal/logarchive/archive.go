@@ -269,6 +269,25 @@ func (a *Archive) DeleteModules(unwanted func(module string) bool) (err error) {
 	return err
 }
 
+// DeleteFinished deletes the logs of a module's removed containers whose last line is older than before.
+func (a *Archive) DeleteFinished(module string, before time.Time) (err error) {
+	m := a.module(module)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, log := range m.logs {
+		if removed := log.Finished || log.Vanished; !removed || !log.Position.Time.Before(before) {
+			continue
+		}
+		log.stopCopy()
+		delete(m.logs, id)
+		for _, s := range log.Segments {
+			err = errors.Join(err, removeIfExists(m.segmentFile(id, s)))
+		}
+		err = errors.Join(err, removeIfExists(m.indexFile(id)))
+	}
+	return err
+}
+
 // Resources returns the sorted IDs of a module's resources that have, or had, stored lines.
 func (a *Archive) Resources(module string) []string {
 	m := a.module(module)
