@@ -75,10 +75,12 @@ func classify(event api.Event) alert {
 	case "disk.recovered":
 		return alert{alertEnd, "disk", ""}
 	case "backup.failed", "backup.skipped":
-		if data["kind"] == api.RunRestore || data["kind"] == api.RunMove {
+		if data["kind"] == api.RunRestore || data["kind"] == api.RunMove { // even a cancelled one can leave the module stopped
 			return alert{alertStart, "data " + data["kind"], ""}
 		}
-		return alert{alertRepeat, "data " + data["kind"], event.Type}
+		if data["cancelledBy"] == "" {
+			return alert{alertRepeat, "data " + data["kind"], event.Type}
+		}
 	case "backup.succeeded":
 		return alert{alertEnd, "data " + data["kind"], ""}
 	case "job.failed":

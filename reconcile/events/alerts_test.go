@@ -89,7 +89,8 @@ func TestAlertsReportEachProblemAndItsEndOnce(t *testing.T) {
 
 	m.deliver("stream.closed module/shop", "build.published module/shop", "backup.succeeded module/shop kind=backup", "certificate.issued certificate/a",
 		"job.failed module/shop job=migrate trigger=release", "job.failed module/shop job=x trigger=schedule state=cancelled",
-		"release.succeeded module/shop kind=scale", "release.failed module/shop cancelledBy=anna", "module.failing module/shop release=v2")
+		"release.succeeded module/shop kind=scale", "release.failed module/shop cancelledBy=anna", "module.failing module/shop release=v2",
+		"backup.failed module/blog kind=backup cancelledBy=anna")
 	expect()
 
 	repeats := []string{

@@ -204,6 +204,9 @@ func (r *run) outcomeEvent() extension.Event {
 	if r.status().Skipped {
 		return extension.Event{Type: "backup.skipped", Subject: subject, Data: data}
 	}
+	if r.CancelledBy != "" {
+		data["cancelledBy"] = r.CancelledBy
+	}
 	data["dataInPlace"] = r.status().DataInPlace
 	return extension.Event{Type: "backup.failed", Subject: subject, Data: data}
 }

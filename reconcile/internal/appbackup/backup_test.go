@@ -206,3 +206,11 @@ func TestBackupsFollowTheDeployedVersions(t *testing.T) {
 	m.release(api.ReleaseIn{Module: "postgres"})
 	m.wantFindings("backup.uncovered: the backups of shop no longer include database shop of n2, volume files of n1")
 }
+
+func TestEventOfACancelledBackupNamesTheOperator(t *testing.T) {
+	var r run
+	r.Kind, r.State, r.CancelledBy = api.RunBackup, api.RunFailed, "anna"
+	if got := r.outcomeEvent().Data.(map[string]any)["cancelledBy"]; got != "anna" {
+		t.Errorf("cancelledBy = %v, want anna", got)
+	}
+}
