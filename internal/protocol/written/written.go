@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -77,6 +78,17 @@ type Path struct {
 	Database bool   `json:"database,omitzero"`
 }
 
+// RestoredAt returns where a restore puts the files. Those of an added copy, such as web.2, get a directory of their own. At their
+// original path, they would replace the files of all the other copies.
+func (p Path) RestoredAt() string {
+	if container := path.Base(p.Resource); addedCopy.MatchString(container) {
+		return path.Join("/restored", container, p.Path)
+	}
+	return p.Path
+}
+
+var addedCopy = regexp.MustCompile(`^[^.]+\.\d+$`)
+
 // ScanIn asks a host for the [Path] list of a module.
 type ScanIn struct {
 	Module string `json:"module"`
@@ -110,7 +122,11 @@ func (p Point) Describe(node string) string {
 	if p.Failure != "" {
 		return text + ", which is lost because it could not be saved: " + p.Failure
 	}
-	return fmt.Sprintf("%s, which is now only in a restore point; to get it back and keep it: mesh backup restore %s %s", text, p.Module, p.ID)
+	purpose := "to get it back and keep it"
+	if first := p.Paths[0]; first.RestoredAt() != first.Path {
+		purpose = "to get it back under " + strings.TrimSuffix(first.RestoredAt(), first.Path)
+	}
+	return fmt.Sprintf("%s, which is now only in a restore point; %s: mesh backup restore %s %s", text, purpose, p.Module, p.ID)
 }
 
 // Report is a host's last knowledge of the written files.

@@ -64,7 +64,7 @@ func addWrittenPoint(ctx context.Context, c *extension.Context, tx pgx.Tx, node 
 	}
 	for i, p := range saved.Paths {
 		point.Parts = append(point.Parts, api.BackupPart{
-			Kind: api.PartVolume, Name: written.VolumeName(path.Base(copies.Original(p.Resource)), p.Path),
+			Kind: api.PartVolume, Name: written.VolumeName(path.Base(copies.Original(p.Resource)), p.RestoredAt()),
 			Node: node, Snapshot: fmt.Sprint(written.SnapshotPrefix, i), Bytes: p.Bytes,
 		})
 	}
