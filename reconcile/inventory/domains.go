@@ -163,8 +163,9 @@ ON CONFLICT (host) DO UPDATE SET container = $3 WHERE d.module = $2 AND NOT d.is
 func RemoveDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.Domain) error {
 	deleted, err := tx.Exec(ctx, `
 WITH released AS (DELETE FROM mesh.routes WHERE (host, module) = ($1, $2) AND stopped RETURNING host),
+retained AS (DELETE FROM mesh.retained_routes WHERE (host, module) = ($1, $2) RETURNING host),
 deleted AS (DELETE FROM mesh.domains WHERE (host, module) = ($1, $2) RETURNING host)
-SELECT host FROM released UNION SELECT host FROM deleted`, in.Host, in.Module)
+SELECT host FROM released UNION SELECT host FROM retained UNION SELECT host FROM deleted`, in.Host, in.Module)
 	if err != nil {
 		return fmt.Errorf("delete host name %s: %w", in.Host, err)
 	}
@@ -177,9 +178,9 @@ SELECT host FROM released UNION SELECT host FROM deleted`, in.Host, in.Module)
 	return InvalidateRouted(ctx, c, tx)
 }
 
-// ForgetDomains frees all of a module's added and default names.
+// ForgetDomains frees all of a module's added and default names, and those that it retains while it is stopped.
 func ForgetDomains(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
-	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.domains WHERE module = $1`, module)
+	deleted, err := tx.Exec(ctx, `WITH retained AS (DELETE FROM mesh.retained_routes WHERE module = $1) DELETE FROM mesh.domains WHERE module = $1`, module)
 	if err != nil {
 		return fmt.Errorf("delete the host names of %s: %w", module, err)
 	}

@@ -18,6 +18,12 @@ import (
 // routedModulesSQL selects the modules that have a route, and therefore require the ingress.
 const routedModulesSQL = `SELECT module FROM mesh.placed_manifests WHERE document @? '$.resources[*].routes'`
 
+// AllRoutesSQL is a table expression for the routes of all nodes, and those that only a stopped module retains. The latter have no node.
+const AllRoutesSQL = `(
+  SELECT node, module, host, path, route, removed_in, stopped FROM mesh.routes
+  UNION ALL SELECT NULL, module, host, path, route, NULL, true FROM mesh.retained_routes k
+  WHERE NOT EXISTS (SELECT FROM mesh.routes r WHERE (r.module, r.host, r.path) = (k.module, k.host, k.path))) all_routes`
+
 // declaredRoutesSQL defines the CTE "declared" from the list of declaredRoute in $1.
 const declaredRoutesSQL = `
 WITH declared (module, host, path, route) AS (
@@ -50,8 +56,8 @@ func RecordRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration) err
 idle AS (`+routedModulesSQL+` AND module = ANY($4)),
 retained AS (UPDATE mesh.routes SET stopped = true WHERE node = $2 AND removed_in IS NULL AND NOT stopped AND module IN (SELECT module FROM idle)),
 inherited AS (
-  INSERT INTO mesh.routes (node, module, host, path, route, stopped) SELECT $2, module, host, path, route, true FROM mesh.routes
-  WHERE node <> $2 AND stopped AND module IN (SELECT module FROM idle) ON CONFLICT DO NOTHING),
+  INSERT INTO mesh.routes (node, module, host, path, route, stopped) SELECT $2, module, host, path, route, true FROM `+AllRoutesSQL+`
+  WHERE node IS DISTINCT FROM $2 AND stopped AND module IN (SELECT module FROM idle) ON CONFLICT DO NOTHING),
 removed AS (
   UPDATE mesh.routes SET removed_in = $3
   WHERE node = $2 AND removed_in IS NULL AND (module, host, path) NOT IN (SELECT module, host, path FROM declared)
@@ -59,6 +65,17 @@ removed AS (
 INSERT INTO mesh.routes AS r (node, module, host, path, route) SELECT $2, module, host, path, route FROM declared
 ON CONFLICT (node, module, host, path) DO UPDATE SET route = excluded.route, removed_in = NULL, stopped = false
 WHERE r.route <> excluded.route OR r.removed_in IS NOT NULL OR r.stopped`, routes, pushed.Node, pushed.Generation, modulesWithoutContainers(pushed))
+}
+
+// retainRoutes reserves the host names of a module that has just been stopped, until it starts.
+func retainRoutes(ctx context.Context, tx pgx.Tx, module string) error {
+	_, err := tx.Exec(ctx, `
+INSERT INTO mesh.retained_routes SELECT module, host, path, route FROM mesh.routes WHERE module = $1 AND removed_in IS NULL
+ORDER BY route->>'password-id' NULLS LAST, node ON CONFLICT DO NOTHING`, module)
+	if err != nil {
+		return fmt.Errorf("retain the routes of module %s: %w", module, err)
+	}
+	return nil
 }
 
 // modulesWithoutContainers finds stopped modules by the declaration. [Stopped] omits one whose start still runs its release job.
@@ -201,7 +218,7 @@ func addHostNamesAndPasswords(ctx context.Context, q Queryer, mesh *compose.Mesh
 	err := q.QueryRow(ctx, `
 SELECT (`+passwordsSQL+`), jsonb_object_agg(host, jsonb_build_object('Claims', claims, 'SharedWith', modules)) FROM (
   SELECT host, jsonb_agg(DISTINCT jsonb_build_object('Module', module, 'Host', host, 'Path', path)) AS claims
-  FROM mesh.routes GROUP BY host) pushed FULL JOIN mesh.shared_hosts USING (host)`).Scan(&mesh.Passwords, &mesh.HostNames)
+  FROM `+AllRoutesSQL+` GROUP BY host) pushed FULL JOIN mesh.shared_hosts USING (host)`).Scan(&mesh.Passwords, &mesh.HostNames)
 	if err != nil {
 		return fmt.Errorf("list the owners and passwords of host names: %w", err)
 	}

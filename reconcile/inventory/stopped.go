@@ -52,6 +52,11 @@ func SetStopped(ctx context.Context, c *extension.Context, tx pgx.Tx, module str
 	if changed.RowsAffected() == 0 {
 		return nil
 	}
+	if stopped {
+		if err := retainRoutes(ctx, tx, module); err != nil {
+			return err
+		}
+	}
 	event.Subject = extension.Resource{Type: "module", ID: module}
 	if err := c.Events.Publish(ctx, tx, event); err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 // certificateKey is the primary key of a stored certificate.
@@ -135,7 +136,7 @@ func (s *meshState) renews(c certificate) bool {
 // expire, so that a route that returns does not count against the CA's rate limits.
 func pruneCertificates(ctx context.Context, c *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
 	rows, err := tx.Query(ctx, `
-WITH routed AS (SELECT host FROM mesh.routes UNION SELECT host FROM mesh.exposed_services),
+WITH routed AS (SELECT host FROM `+inventory.AllRoutesSQL+` UNION SELECT host FROM mesh.exposed_services),
 used AS (SELECT host FROM routed UNION SELECT regexp_replace(host, '^[^.]*', '*') FROM routed),
 abandoned AS (DELETE FROM mesh.acme_orders WHERE host NOT IN (SELECT host FROM used))
 DELETE FROM mesh.ingress_certificates WHERE id IN (

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/ingress/control"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -59,9 +60,9 @@ func readState(ctx context.Context, q extension.Queryer) (*meshState, error) {
 
 func (s *meshState) readRoutes(ctx context.Context, q extension.Queryer) error {
 	rows, err := q.Query(ctx, `
-SELECT module, (array_agg(route ORDER BY removed_in DESC NULLS FIRST, route->>'password-id' NULLS LAST, node))[1], array_agg(node ORDER BY node),
-  bool_and(stopped)
-FROM mesh.routes GROUP BY host, path, module ORDER BY host, path, module`)
+SELECT module, (array_agg(route ORDER BY removed_in DESC NULLS FIRST, route->>'password-id' NULLS LAST, node))[1],
+  array_remove(array_agg(node ORDER BY node), NULL), bool_and(stopped)
+FROM `+inventory.AllRoutesSQL+` GROUP BY host, path, module ORDER BY host, path, module`)
 	if err != nil {
 		return err
 	}

@@ -50,6 +50,21 @@ func TestLongStoppedModuleKeepsItsNamesAndCertificate(t *testing.T) {
 	m.deploy("shop", "n2")
 	awaitRoutes(shopHost + " [n2] true")
 
+	t.Log("the name, its page and its certificate also outlive the module's last node")
+	reconciletest.Do(m.Mesh, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n2"})
+	m.finish(reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale}))
+	awaitRoutes(shopHost + " [] true")
+	m.prune()
+	_, err = api.AssignmentAdd.Do(t.Context(), m.Mesh, api.AssignIn{Module: "other", Node: "n3"})
+	wantError(t, err, "belongs to shop")
+	m.build("blog", "blog.example.test", "")
+	m.deploy("blog", "n3") // waits until every ingress has the new table
+	_, err = m.nodes[2].get(shopHost, root)
+	wantError(t, err, "down for maintenance")
+	m.remove("blog")
+	m.deploy("shop", "n2")
+	awaitRoutes(shopHost + " [n2] true")
+
 	setStopped(false)
 	awaitRoutes(shopHost + " [n2] false")
 	if got := m.mustServe(shopHost, root); got != serial {
