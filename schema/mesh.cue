@@ -32,6 +32,8 @@ package schema
 	domains?: [...#MeshDomain]
 	// Modules that stay assigned but run nothing, as after `mesh stop`.
 	stopped?: [...#Name]
+	// Containers that run several times on each node, or not at all. Pruning returns one to the number that its module declares.
+	counts?: [...#MeshCount]
 	// The CA to order certificates from. `{}` turns ordering off.
 	acme?: #MeshACME
 }
@@ -191,6 +193,18 @@ package schema
 	tenant?: #Text
 	// Limits for `cpu` (thousandths of a core), `memory` and `disk` (bytes), `nodes`, `reservations` and device classes.
 	limits!: [string]: #Count
+}
+
+// The number of copies of a container, as set by `mesh scale MODULE CONTAINER=N`.
+#MeshCount: {
+	// The module that has the container.
+	module!: #Name
+	// The container's `id`. The web process of a Procfile is `server`.
+	container!: #Name
+	// The copies on each of the module's nodes.
+	count!: int & >=0 & <=100 @expect("0 to 100")
+	// Whether the copies may share writable volumes.
+	"share-volumes"?: bool
 }
 
 // A shared database, as set by `--share PROVISION=OWNER`.

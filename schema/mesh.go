@@ -30,6 +30,7 @@ type Mesh struct {
 	DefaultDomain string            `json:"default-domain,omitempty"`
 	Domains       []MeshDomain      `json:"domains,omitzero"`
 	Stopped       []string          `json:"stopped,omitzero"` // modules that stay assigned but run nothing
+	Counts        []MeshCount       `json:"counts,omitzero"`
 	ACME          *MeshACME         `json:"acme,omitzero"`
 }
 
@@ -127,6 +128,9 @@ func (m Mesh) Text() ([]byte, error) {
 		writeSortedList(out, "placements", m.Placements, func(a, b MeshPlacement) int { return strings.Compare(a.Name(), b.Name()) }),
 		writeSortedList(out, "suspended", m.Suspended, strings.Compare),
 		writeSortedList(out, "stopped", m.Stopped, strings.Compare),
+		writeSortedList(out, "counts", m.Counts, func(a, b MeshCount) int {
+			return cmp.Or(strings.Compare(a.Module, b.Module), strings.Compare(a.Container, b.Container))
+		}),
 		writeSortedList(out, "shares", m.Shares, func(a, b MeshShare) int {
 			return cmp.Or(strings.Compare(a.Module, b.Module), strings.Compare(a.Provision, b.Provision))
 		}),
@@ -199,6 +203,9 @@ func (c *checker) checkMeshFile(m *Mesh) {
 	}
 	for i, module := range m.Stopped {
 		checkUnique(jsonPath{"stopped", i}, module)
+	}
+	for i, count := range m.Counts {
+		checkUnique(jsonPath{"counts", i}, count.Module+"/"+count.Container)
 	}
 	c.checkPoolsAndQuotas(m)
 	c.checkSharing(m)

@@ -36,6 +36,14 @@ type MeshQuota struct {
 	Limits map[string]int64 `json:"limits"`
 }
 
+// MeshCount is the number of copies of a container on each of its module's nodes.
+type MeshCount struct {
+	Module       string `json:"module"`
+	Container    string `json:"container"`
+	Count        int    `json:"count"`
+	ShareVolumes bool   `json:"share-volumes,omitzero"`
+}
+
 // MeshShare makes Module use Owner's database.
 type MeshShare struct {
 	Module    string `json:"module"`

@@ -97,6 +97,7 @@ var nouns = map[reflect.Type]string{
 	reflect.TypeFor[MeshEnvironment](): "an environment",
 	reflect.TypeFor[MeshPool]():        "a pool",
 	reflect.TypeFor[MeshQuota]():       "a quota",
+	reflect.TypeFor[MeshCount]():       "a count",
 	reflect.TypeFor[MeshShare]():       "a share",
 	reflect.TypeFor[MeshDomain]():      "a domain",
 	reflect.TypeFor[MeshSharedHost]():  "a shared host",

@@ -123,7 +123,7 @@ var checkedSeparately = map[reflect.Type]bool{
 	reflect.TypeFor[MeshRepository](): true, reflect.TypeFor[MeshNode](): true, reflect.TypeFor[MeshAssignment](): true,
 	reflect.TypeFor[MeshPlacement](): true, reflect.TypeFor[MeshEnvironment](): true, reflect.TypeFor[MeshPool](): true,
 	reflect.TypeFor[MeshQuota](): true, reflect.TypeFor[MeshShare](): true, reflect.TypeFor[MeshSharedHost](): true,
-	reflect.TypeFor[MeshDomain](): true,
+	reflect.TypeFor[MeshDomain](): true, reflect.TypeFor[MeshCount](): true,
 }
 
 // definitionNameFor returns the name of the CUE definition that validates the JSON object n.

@@ -26,12 +26,16 @@ func TestExportApplyRoundTripWithPoliciesAndOverrides(t *testing.T) {
 	m.Source("worker", "1")
 	m.Hold(builtResult("worker", "1", func(m *schema.Manifest) {
 		m.Requires, m.Settings = []schema.Requirement{{Name: "postgresql"}}, map[string]schema.Setting{"threads": {Type: "integer"}}
+		for _, id := range []string{"mail", "queue"} {
+			m.Resources = append(m.Resources, schema.Resource{ID: id, Type: schema.TypeContainer, Image: m.Resources[0].Image})
+		}
 	}))
 	ca := httptest.NewTLSServer(http.NotFoundHandler())
 	defer ca.Close()
 	document := strings.Replace(readGuideCodeBlock("and sharing\n\n```json\n"), "https://ca.example", ca.URL, 1)
 	m.applyDocument(document, "--dry-run").wantExit(exitDone)
 	m.applyDocument(strings.Replace(document, `"cpu"`, `"ram"`, 1)).wantExit(exitUsage).wantStderr("quota sales", "use memory")
+	m.applyDocument(strings.Replace(document, `"queue"`, `"typo"`, 1)).wantExit(exitUsage).wantStderr("count worker/typo", "mail, queue")
 	m.wantRoundTrip(documentedExport())
 
 	m.applyDocument(document).wantExit(exitDone)
@@ -43,10 +47,10 @@ func TestExportApplyRoundTripWithPoliciesAndOverrides(t *testing.T) {
 	m.applyDocument(strings.Replace(exported, `"heal": true, `, "", 1)).wantExit(exitDone).wantStdout("worker  no heal (was true)\n")
 	m.wantRoundTrip(`{"threads": "2"}, ` + override)
 
-	const emptied = `"environments": [], "quotas": [], "stopped": [], "shares": [], "shared-hosts": [], "acme": {}, "nodes"`
+	const emptied = `"environments": [], "quotas": [], "stopped": [], "counts": [], "shares": [], "shared-hosts": [], "acme": {}, "nodes"`
 	original := strings.Replace(documentedExport(), `"nodes"`, emptied, 1)
 	m.applyDocument(original).wantExit(exitDone)
-	m.wantRoundTrip("staging", "sales", "owner", "shop.example.org")
+	m.wantRoundTrip("staging", "sales", "owner", "queue", "shop.example.org")
 	m.applyDocument(original, "--prune").wantExit(exitDone)
 	m.wantRoundTrip(documentedExport())
 	m.applyDocument(`{"schema": 1, "pools": []}`, "--prune").wantExit(exitDone).wantStdout("spare  archived", "1 removed")

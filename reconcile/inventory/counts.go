@@ -27,6 +27,14 @@ func Counts(ctx context.Context, q Queryer, module string) (counts api.Container
 	return counts, nil
 }
 
+// AllCounts returns the [Counts] of the modules that have any.
+func AllCounts(ctx context.Context, q Queryer) (counts map[string]api.ContainerCounts, _ error) {
+	if err := q.QueryRow(ctx, `SELECT `+allCountsSQL).Scan(&counts); err != nil {
+		return nil, fmt.Errorf("list container counts: %w", err)
+	}
+	return counts, nil
+}
+
 // SetCounts replaces a module's counts, without pushing or booking capacity.
 func SetCounts(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, counts api.ContainerCounts) error {
 	if err := lockModules(ctx, tx, module); err != nil {

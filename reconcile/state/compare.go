@@ -66,6 +66,7 @@ func computeChanges(current snapshot, wanted schema.Mesh) changeSet {
 		d.diffSuspendedModules(current.suspended, wanted.Suspended)
 	}
 	d.diffStopped(current.stopped, wanted.Stopped)
+	d.diffCounts(current.counts, wanted.Counts)
 	d.diffShares(current.shares, wanted.Shares)
 	d.diffSharedHosts(current.sharedHosts, wanted.SharedHosts)
 	d.diffDomains(current, wanted)

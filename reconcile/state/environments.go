@@ -61,6 +61,7 @@ func (s snapshot) withoutTransient(document schema.Mesh) snapshot {
 	s.assignments = reject(s.assignments, func(a api.Assignment) bool { return isHidden(a.Module) })
 	s.placements = reject(s.placements, func(p schema.MeshPlacement) bool { return isHidden(p.Module) })
 	s.shares = reject(s.shares, func(share schema.MeshShare) bool { return isHidden(share.Module) })
+	s.counts = reject(s.counts, func(count schema.MeshCount) bool { return isHidden(count.Module) })
 	s.suspended, s.stopped = without(s.suspended, hidden), without(s.stopped, hidden)
 	return s
 }
@@ -72,6 +73,9 @@ func modulesNamedIn(document schema.Mesh) []string {
 	}
 	for _, p := range document.Placements {
 		names = append(names, p.Module)
+	}
+	for _, count := range document.Counts {
+		names = append(names, count.Module)
 	}
 	for _, share := range document.Shares {
 		names = append(names, share.Module)

@@ -29,6 +29,7 @@ type snapshot struct {
 	oldest        map[string]schema.MeshOverride // the configuration of each placement's oldest replica
 	suspended     []string
 	stopped       []string
+	counts        []schema.MeshCount
 	transient     []string // modules of previews and of removed environments
 	environments  []schema.MeshEnvironment
 	pools         []schema.MeshPool
@@ -85,7 +86,7 @@ func readCurrentMeshConfig(ctx context.Context, c *extension.Context, tx pgx.Tx)
 	}
 	err = cmp.Or(
 		current.readModules(ctx, tx), current.readEnvironments(ctx, tx), current.readPoolsAndQuotas(ctx, tx), current.readIngress(ctx, tx),
-		current.readDomains(ctx, tx))
+		current.readDomains(ctx, tx), current.readCounts(ctx, tx))
 	return current, err
 }
 
@@ -96,7 +97,7 @@ func (s snapshot) toMeshDocument() schema.Mesh {
 	m := schema.Mesh{
 		Schema: schema.Version, Nodes: []schema.MeshNode{},
 		Assignments: []schema.MeshAssignment{}, Placements: append([]schema.MeshPlacement{}, s.placements...), Suspended: append([]string{}, s.suspended...),
-		Environments: s.environments, Pools: s.configuredPools(), Quotas: s.quotas,
+		Environments: s.environments, Pools: s.configuredPools(), Quotas: s.quotas, Counts: s.counts,
 		Shares: s.shares, SharedHosts: s.sharedHosts, Stopped: s.stopped, ACME: s.acme, Domains: s.domains, DefaultDomain: s.defaultDomain,
 	}
 	if s.repositories != nil {
