@@ -2,6 +2,7 @@ package builder_test
 
 import (
 	"fmt"
+	"net/http"
 	"testing"
 
 	"github.com/mesh-control/mesh/builder"
@@ -80,5 +81,39 @@ func TestLongBuildFollowsTheProcfile(t *testing.T) {
 	}
 	if want := "container server [httpd -f]\njob release [true]\ncontainer worker [sleep 9]\n"; got != want {
 		t.Errorf("resources = %q, want %q", got, want)
+	}
+}
+
+// emptyUpstream answers for every external registry, and has no image.
+type emptyUpstream struct{}
+
+func (emptyUpstream) RoundTrip(r *http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: http.StatusNotFound, Request: r, Body: http.NoBody}, nil
+}
+
+func TestLongMissingToolchainImageIsNamed(t *testing.T) {
+	t.Parallel()
+	r := newTestRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
+	config := r.registry.Config()
+	config.Outside, config.Attempts = emptyUpstream{}, 1
+	r.client = registrytest.Client(t, config)
+	r.Registry = r.client
+	r.Toolchains = r.containerToolchains(map[string]string{compile.Node: "docker.io/library/node:20", compile.Go: "docker.io/library/golang:1.26"})
+	for _, test := range []struct {
+		defaultVersion, image string
+		files                 projectFiles
+	}{
+		{"22", "node:24", shellProject.withFiles(projectFiles{".nvmrc": "24\n"})},
+		{"1.26", "golang:1.27", projectFiles{"go.mod": "module a\n\ngo 1.27.0\n", "main.go": "package main\n\nfunc main() {}\n"}},
+	} {
+		repo := testenv.Git(t)
+		for file, text := range test.files {
+			repo.Write(file, text)
+		}
+		repo.Write("module.json", `{"name": "m", "resources": [{"id": "run", "type": "container", "artifact": "prog"}],
+			"artifacts": {"prog": {"kind": "bundle", "path": ".", "default-version": "`+test.defaultVersion+`"}}}`)
+		repo.Commit("a bundle")
+		failed := r.mustFail(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonNoToolchain)
+		assertContains(t, "remedy", failed.Error.Remedy, "mesh registry import FILE docker.io/library/"+test.image)
 	}
 }

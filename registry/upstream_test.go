@@ -155,6 +155,16 @@ func TestLoginIsSentOnlyToItsHostOverTLS(t *testing.T) {
 	}
 }
 
+func TestRateLimitAdvisesALogin(t *testing.T) {
+	t.Parallel()
+	h, client := newFakeUpstream(t, registrytest.Start(t))
+	h.refuse = func(*http.Request) int { return http.StatusTooManyRequests }
+	const want = "mesh registry login hub.test"
+	if _, err := client.KeepBase(t.Context(), hubImage, onlyAMD64); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("error = %v, want it to advise %s", err, want)
+	}
+}
+
 func TestMirrorIsTriedBeforeItsRegistry(t *testing.T) {
 	t.Parallel()
 	h, client := newFakeUpstream(t, registrytest.Start(t))

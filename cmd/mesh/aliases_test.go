@@ -68,7 +68,7 @@ func TestCommandsOfOtherToolsGetTheRightHint(t *testing.T) {
 	for guess, want := range map[string]string{
 		"apps:create shop": "mesh launch", "ps:scale shop=1": "did you mean mesh scale?", "secrets:set shop": "did you mean mesh secret give?",
 		"pg:psql shop": "mesh database ls", "app logs shop": "did you mean mesh logs?", "open shop": "mesh route ls", "whoami": "Mesh has no such",
-		"details": "mesh status", "redeploy shop": "did you mean mesh deploy?",
+		"psql": "mesh database ls lists the databases, and mesh database shell", "details": "mesh status", "redeploy shop": "did you mean mesh deploy?",
 		"logs -a shop": "name the module as an argument", "logs -n 5 shop": "mesh logs MODULE --tail N", "env set shop a=b": "mesh env manages",
 		"run shop -- ls": "did you mean mesh exec shop -- ls?", "exec shop ls": "did you mean mesh exec shop -- ls?",
 		"scale count 1 shop": "did you mean mesh scale shop 1?", "scale web=1": "usage: mesh scale MODULE",
