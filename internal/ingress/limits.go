@@ -6,7 +6,7 @@ import (
 	"github.com/mesh-control/mesh/internal/ingress/control"
 )
 
-// docs/guides/ingress.md documents the limits and timeouts that make a request fail.
+// docs/reference/ingress.md documents the limits and timeouts that make a request fail.
 const (
 	maxConnections  = 20_000 // per listener
 	maxHeaderBytes  = 64 << 10
