@@ -75,7 +75,7 @@ func (a *app) nodeCommand() *cobra.Command {
 		},
 	}
 	addRelocateFlag(forget, &relocate)
-	command.AddCommand(list, show, a.inviteCommand(), a.historyCommand(), label, forget, a.nodeMIGCommand(), a.nodeSSHAccessCommand())
+	command.AddCommand(list, show, a.inviteCommand(), a.historyCommand(), label, forget, a.nodeMIGCommand(), a.nodeClearGPUCommand(), a.nodeSSHAccessCommand())
 	command.AddCommand(a.nodePruneCommand(), a.nodeDriftCommand(), a.nodeUpgradeCommand(), a.nodeCollectCommand(), a.nodeSetAddressCommand())
 	command.AddCommand(a.nodeSuspendOrResumeCommand(true), a.nodeSuspendOrResumeCommand(false), a.cordonCommand(), a.uncordonCommand(), a.drainCommand())
 	return command

@@ -101,7 +101,7 @@ func (c *Capacity) Extension() extension.Extension {
 		Projected:      listPoolsForAuthorization,
 		Gives:          extension.Ports{Capacity: c, Placer: c, Devices: c, Reservations: c},
 		TenantDeleted:  c.releaseDeletedTenantCapacity,
-		SelfCheck:      checkPendingReservations,
+		SelfCheck:      selfCheck,
 		Start: func(ctx context.Context, ext *extension.Context) error { // recheck device bookings and reservations after downtime
 			return ext.Transact(ctx, func(tx pgx.Tx) error {
 				return errors.Join(
@@ -137,6 +137,7 @@ func (c *Capacity) apiMethods(ext *extension.Context) []extension.Method {
 	}
 	ref := extension.Options{Resources: extension.On("pool", func(in api.ReservationRef) string { return in.Pool })}
 	return append(migAPIMethods(),
+		extension.Handle(api.GPUClearFault, extension.Options{Resources: extension.On("node", func(in api.MIGCardRef) string { return in.Node })}, clearGPUFault),
 		extension.Handle(api.PlacementPut, place, c.putPlacement),
 		extension.Handle(api.PlacementExplain, place, c.explainPlacement),
 		extension.Handle(api.PlacementRebalance, extension.Options{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/gpufault"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -18,7 +19,7 @@ import (
 func storeReportedCapacity(ctx context.Context, ext *extension.Context, tx pgx.Tx, report schema.Report) error {
 	reported := report.Inventory
 	sum, length := sha256.New(), 0
-	for _, key := range []string{schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryImages} {
+	for _, key := range []string{schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryImages, gpufault.InventoryKey} {
 		fmt.Fprintf(sum, "%d ", len(reported[key]))
 		sum.Write(reported[key])
 		length += len(reported[key])
@@ -37,13 +38,22 @@ func storeReportedCapacity(ctx context.Context, ext *extension.Context, tx pgx.T
 	var total schema.Capacity
 	var devices []schema.Device
 	images := []string{}
-	for key, into := range map[string]any{schema.InventoryCapacity: &total, schema.InventoryDevices: &devices, schema.InventoryImages: &images} {
+	var faults map[string]gpufault.Fault
+	for key, into := range map[string]any{
+		schema.InventoryCapacity: &total, schema.InventoryDevices: &devices, schema.InventoryImages: &images, gpufault.InventoryKey: &faults,
+	} {
 		if len(reported[key]) == 0 {
 			continue
 		}
 		if err := json.Unmarshal(reported[key], into); err != nil {
 			return fmt.Errorf("decode the report from node %s: inventory entry %s: %w", report.Node, key, err)
 		}
+	}
+	if err := recordGPUFaults(ctx, ext, tx, report.Node, faults); err != nil {
+		return err
+	}
+	if devices, err = withoutFaultyCards(ctx, tx, report.Node, devices); err != nil {
+		return err
 	}
 	batch := &pgx.Batch{}
 	batch.Queue(`

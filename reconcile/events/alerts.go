@@ -47,7 +47,7 @@ func classify(event api.Event) alert {
 			return alert{alertAlways, "release", ""}
 		}
 		return alert{alertEnd, "release", ""}
-	case "rollout.paused", "node.cloned", "backup.ahead", "backup.superseded":
+	case "rollout.paused", "node.cloned", "gpu.withdrawn", "backup.ahead", "backup.superseded":
 		return alert{action: alertAlways}
 	case "build.failed":
 		return alert{alertRepeat, "build", data["commit"]}

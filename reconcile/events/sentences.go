@@ -66,6 +66,8 @@ var sentences = map[string]string{
 	"job.failed state=timed-out": "Job {job} of {@} timed out[ on {node}]",
 	"job.failed state=unknown":   "The outcome of job {job} of {@}[ on {node}] is unknown",
 
+	"gpu.cleared":                   "The withdrawn card[ {gpu}] of node {@} was cleared[ by {by}]",
+	"gpu.withdrawn":                 "Node {@} has lost its card[ {gpu}] to a fatal error[, Xid {xid}]",
 	"node.cloned":                   "Several machines report as node {@}",
 	"node.drifted":                  "Node {@} keeps differing from its declaration",
 	"node.failing":                  "Node {@} reports a failure",

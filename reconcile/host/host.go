@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/lock"
+	"github.com/mesh-control/mesh/internal/protocol/gpufault"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/diskguard"
@@ -94,6 +95,7 @@ type Host struct {
 	recentChanges map[string]int64
 	// lastDevicesWarning is the last warning logged about the file that lists this machine's devices, or ""
 	// if the file is valid. It is kept so that the same warning is not logged again.
+	gpuFaults          map[string]gpufault.Fault // by PCI address
 	lastDevicesWarning string
 }
 
@@ -345,6 +347,7 @@ func (h *Host) Run(ctx context.Context) error {
 		return err
 	}
 	defer stopControl()
+	wg.Go(func() { h.watchGPUFaults(ctx) })
 	layoutsChecked := make(chan struct{})
 	wg.Go(func() { h.keepMIGLayouts(ctx, layoutsChecked) })
 	awaitMIGLayouts(layoutsChecked)

@@ -50,6 +50,8 @@ var eventTypes = []struct{ name, subjects, fields, when string }{
 	{"node.heard", "node/NAME", "", "A silent node reports again."},
 	{"node.drifted", "node/NAME", "what", "The node keeps differing from its declaration; see `mesh node drift`."},
 	{"node.settled", "node/NAME", "", "The drift has ended."},
+	{"gpu.withdrawn", "node/NAME", "gpu xid message", "An NVIDIA card logs a fatal error, and can no longer be booked."},
+	{"gpu.cleared", "node/NAME", "gpu by", "An operator lets that card be booked again."},
 	{"node.cloned", "node/NAME", "", "Several machines report as this node. The data is a list of the machines."},
 	{"registry.moved", "registry/NAME", "", "The mesh switches to this registry."},
 	{"machine.changed", "machine/NAME", "from to site", "The state of a bare-metal machine changes."},
