@@ -54,7 +54,7 @@ func (c *Capacity) newPlacementAttempt(ctx context.Context, tx pgx.Tx, r *reserv
 	s.options = placement.Options{
 		Plugins: c.plugins, Weights: c.config.Weights, TopN: c.config.TopN, Seed: uint64(r.seed), Avoid: s.refused, Surveys: &c.cache.surveys,
 	}
-	s.options.Cached, err = nodesWithImages(ctx, tx, s.needs.images)
+	s.options.Cached, err = nodesWithImages(ctx, tx, s.request.Images)
 	return s, "", err
 }
 
@@ -343,6 +343,9 @@ func (s *placementAttempt) copyNodeWithReservation(node *placement.Node, chosen 
 // assignModuleToBookedNodes assigns the reservation's module to the booked nodes and marks the reservation as bound.
 func (c *Capacity) assignModuleToBookedNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	for _, a := range r.Allocations {
+		if err := r.recordOwner(ctx, tx, a.Node); err != nil {
+			return err
+		}
 		as := r.assignment
 		as.Module, as.Node = r.Module, a.Node
 		err := inventory.Place(ctx, ext, tx, as)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/copies"
@@ -23,7 +24,7 @@ import (
 type requirements struct {
 	manifest     string // digest of the manifest that these requirements come from
 	amounts      placement.Amounts
-	assumed      placement.Amounts // the part of amounts that comes from defaultAmounts
+	assumed      placement.Amounts // the part of amounts that excludes no node
 	claims       []string
 	devices      []placement.DeviceRequest
 	capabilities []string
@@ -59,6 +60,9 @@ func manifestRequirements(digest string, document schema.Manifest, counts map[st
 		if r.Limits != nil && r.Limits.Memory > 0 {
 			amounts.Memory, assumed.Memory = r.Limits.Memory, 0
 		}
+		if guest, isVM := vm.ConfigOf(r); isVM { // the file is sparse, so it may be larger than the node's disk
+			amounts.Disk, assumed.Disk = guest.Disk, guest.Disk
+		}
 		n.amounts, n.assumed = n.amounts.Plus(amounts), n.assumed.Plus(assumed)
 	}
 	return n
@@ -72,6 +76,9 @@ func (n requirements) assumedUnless(wanted placement.Amounts) placement.Amounts 
 	}
 	if wanted.Memory > 0 {
 		assumed.Memory = 0
+	}
+	if wanted.Disk > 0 {
+		assumed.Disk = 0
 	}
 	return assumed
 }
@@ -146,6 +153,9 @@ func (r *reservation) placementRequest(n requirements, peers []string) placement
 		Claims: n.claims, Platforms: n.platforms, Images: n.images,
 		Capabilities: slices.Concat(n.capabilities, w.Capabilities), Topology: w.Topology, Apart: w.Apart, Peers: peers,
 		During: r.period(), Priority: w.Priority, ExcludeNodes: w.Exclude, NodeLabels: w.Where,
+	}
+	if r.workload != nil {
+		request.Module, request.Images = r.workload.Module, r.workload.Images
 	}
 	if w.Gang > 0 {
 		request.Gang = &placement.Gang{Size: w.Gang}

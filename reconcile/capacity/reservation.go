@@ -33,6 +33,7 @@ type reservation struct {
 	assignment  api.Assignment // the module's settings, bindings and pin; kept when the module moves to another node
 	heal        bool           // if the replica loses its node, it is deployed elsewhere without a push
 	replacement *replacement   // nil unless such a deploy is in progress or has failed
+	workload    *Workload      // nil if the reservation has a module, or only keeps capacity free
 	demand      map[string]int64
 	seed        int64 // seeds the random choice among the best nodes
 	starts      time.Time
@@ -356,12 +357,15 @@ func (c *Capacity) Release(ctx context.Context, tx pgx.Tx, allocation string) er
 func (c *Capacity) releaseDeletedTenantCapacity(ctx context.Context, ext *extension.Context, tenant string) (string, error) {
 	const batch = 100
 	outcome := extension.Done
+	// That extension releases the running replicas, each provider after its consumers.
+	keepReplicas := slices.Contains(ext.Registry.Extensions(), "operations")
 	err := ext.Transact(ctx, func(tx pgx.Tx) error {
 		if err := inventory.LockAssignments(ctx, tx); err != nil {
 			return err
 		}
 		reservations, err := readReservations(ctx, tx,
-			`WHERE r.tenant = $1 AND r.tenant <> '' AND r.ended_at IS NULL ORDER BY r.id LIMIT $2 FOR UPDATE`, tenant, batch)
+			`WHERE r.tenant = $1 AND r.tenant <> '' AND r.ended_at IS NULL AND NOT (r.state = 'bound' AND $3) ORDER BY r.id LIMIT $2 FOR UPDATE`,
+			tenant, batch, keepReplicas)
 		if err != nil {
 			return err
 		}

@@ -13,12 +13,12 @@ import (
 )
 
 const reservationColumns = `r.id, r.state, r.reason, r.module, r.replica, r.assignment, r.wanted, r.demand, r.seed,
-  r.starts_at, r.created_by, r.created_at, r.booked_at, r.ended_at, r.heal, r.replacement`
+  r.starts_at, r.created_by, r.created_at, r.booked_at, r.ended_at, r.heal, r.replacement, r.workload`
 
 func scanReservation(row pgx.CollectableRow) (r reservation, err error) {
 	var booked, ended *time.Time
 	err = row.Scan(&r.ID, &r.State, &r.Reason, &r.Module, &r.replica, &r.assignment, &r.Wanted, &r.demand, &r.seed,
-		&r.starts, &r.By, &r.Created, &booked, &ended, &r.heal, &r.replacement)
+		&r.starts, &r.By, &r.Created, &booked, &ended, &r.heal, &r.replacement, &r.workload)
 	r.Booked, r.Ended = zeroIfNil(booked), zeroIfNil(ended)
 	return r, err
 }
@@ -110,11 +110,11 @@ WHERE id = $1`, r.ID, r.State, r.Reason, nilIfZero(r.Ended), nilIfZero(r.Booked)
 	r.unsaved = false
 	batch.Queue(`
 INSERT INTO mesh.reservations (id, state, reason, tenant, pool, module, replica, assignment, wanted, demand, seed, priority, spot,
-  starts_at, ends_at, created_by, created_at, booked_at, counted_at)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, CASE WHEN $18::timestamptz IS NOT NULL THEN $14::timestamptz END)`,
+  starts_at, ends_at, created_by, created_at, booked_at, counted_at, workload)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, CASE WHEN $18::timestamptz IS NOT NULL THEN $14::timestamptz END, $19)`,
 		r.ID, r.State, r.Reason, r.Wanted.Tenant, r.Wanted.Pool, r.Module, r.replica, snapshotJSON(r.assignment),
 		snapshotJSON(r.Wanted), snapshotJSON(r.demand), r.seed,
-		r.Wanted.Priority, r.Wanted.Spot, r.starts, nilIfZero(r.Wanted.To), r.By, r.Created, nilIfZero(r.Booked))
+		r.Wanted.Priority, r.Wanted.Spot, r.starts, nilIfZero(r.Wanted.To), r.By, r.Created, nilIfZero(r.Booked), r.workload)
 }
 
 // snapshotJSON encodes value as JSON now, for a SQL statement that is sent later. pgx does not encode

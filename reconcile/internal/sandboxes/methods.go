@@ -61,20 +61,20 @@ func create(ctx context.Context, c *extension.MethodContext, in api.SandboxCreat
 	if err != nil {
 		return api.Sandbox{}, err
 	}
-	admission := c.Admission(replicas[0].Tenant, api.SandboxCreate.Action, extension.Resource{Type: "module", ID: in.Module})
+	if err := admit(ctx, c, replicas); err != nil {
+		return api.Sandbox{}, err
+	}
 	ttl := ttlOrDefault(in.Seconds)
-	id, err := claimWarm(ctx, c.Tx, replicas, c.Caller.Name, ttl)
+	id, err := claimWarm(ctx, c.Tx, ofFirstTenant(replicas), c.Caller.Name, ttl)
 	if errors.Is(err, pgx.ErrNoRows) {
-		id, err = reserve(ctx, c.Context, c.Tx, replicas, c.Caller.Name, ttl, &admission)
+		id, err = reserve(ctx, c.Context, c.Tx, replicas, c.Caller.Name, ttl)
 	}
 	if err != nil {
 		return api.Sandbox{}, err
 	}
 	s, err := get(ctx, c.Tx, id)
-	if err == nil && s.booted { // the scheduler's plugins have not seen a caller for its reservation yet
-		if err = c.Capacity.Admit(ctx, c.Tx, in.Module, s.Node, &admission); err == nil {
-			err = s.handOver(ctx, c.Context, c.Tx)
-		}
+	if err == nil && s.booted {
+		err = s.handOver(ctx, c.Context, c.Tx)
 	}
 	if err != nil {
 		return api.Sandbox{}, err

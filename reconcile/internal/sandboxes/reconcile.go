@@ -177,7 +177,7 @@ func fillWarmPool(ctx context.Context, run *extension.Run, replicas []replica) (
 	config, _ := vm.ConfigOf(replicas[0].Job)
 	for range config.Warm - len(unclaimed) {
 		err := run.Tx(ctx, func(tx pgx.Tx) error {
-			_, err := reserve(ctx, run.Context, tx, replicas, "", 0, nil)
+			_, err := reserve(ctx, run.Context, tx, replicas, "", 0)
 			return err
 		})
 		if refusal, refused := errors.AsType[*api.Error](err); refused {

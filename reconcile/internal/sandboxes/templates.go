@@ -14,8 +14,6 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/placement"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -88,21 +86,13 @@ func (t templates) usable(id string) []replica {
 
 // reserve creates a sandbox on one of the replicas' nodes, and returns its ID. by is empty for a warm one. If there is no room,
 // it returns an [*api.Error], and the caller must roll tx back.
-func reserve(
-	ctx context.Context, c *extension.Context, tx pgx.Tx, replicas []replica, by string, ttl time.Duration, admission *placement.Admission,
-) (string, error) {
+func reserve(ctx context.Context, c *extension.Context, tx pgx.Tx, replicas []replica, by string, ttl time.Duration) (string, error) {
 	first := replicas[0]
-	others, err := inventory.NodeNames(ctx, tx)
+	wanted, err := wantedFor(ctx, tx, replicas)
 	if err != nil {
 		return "", err
 	}
-	others = slices.DeleteFunc(others, func(node string) bool {
-		return slices.ContainsFunc(replicas, func(r replica) bool { return r.Node == node && r.Tenant == first.Tenant })
-	})
-	reservation, err := c.Capacity.Reserve(ctx, tx, api.ReservationIn{Wanted: api.Wanted{
-		Tenant: first.Tenant, Pool: first.Pool, Exclude: others,
-		Resources: placement.Amounts{CPU: cmp.Or(first.CPU, int64(first.Job.Limits.CPUs*1000)), Memory: first.Job.Limits.Memory},
-	}}, admission)
+	reservation, err := scheduler(c).ReserveWorkload(ctx, tx, first.workload(), wanted, cmp.Or(by, "an extension"))
 	if err != nil {
 		return "", err
 	}

@@ -1,0 +1,91 @@
+package capacity
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// Owner records that a module's last replica on a node belonged to a tenant.
+type Owner struct {
+	Node   string // empty if it is unknown, or not chosen yet
+	Tenant string // empty for a replica without one
+}
+
+// recordOwner gives the module's data on a node to the reservation's tenant. The previous one still shares the module's
+// databases. While a tenant is being deleted, it rejects that tenant's new replicas, and those that would inherit its volumes.
+func (r *reservation) recordOwner(ctx context.Context, tx pgx.Tx, node string) error {
+	leaving, err := queryStrings(ctx, tx, `
+WITH replaced AS (DELETE FROM mesh.module_tenants WHERE module = $1 AND node = $2 AND tenant <> $3 RETURNING tenant),
+added AS (
+  INSERT INTO mesh.module_tenants (module, node, tenant) SELECT $1, $2, $3
+  UNION SELECT $1, '', tenant FROM replaced WHERE tenant NOT IN (SELECT '' UNION SELECT tenant FROM mesh.mesh_tenant_states WHERE state = 'deleted')
+  ON CONFLICT DO NOTHING)
+SELECT tenant FROM mesh.mesh_tenant_states WHERE state = 'deleted' AND teardown_done_at IS NULL AND tenant IN (SELECT $3 WHERE $4 UNION SELECT tenant FROM replaced)`,
+		r.Module, node, r.Wanted.Tenant, r.State != api.ReservationBound)
+	if len(leaving) > 0 {
+		return &nodeRejection{node, "its replica of " + r.Module + " belongs to a tenant that is being deleted"}
+	}
+	return err
+}
+
+// RefreshOwners records the replicas that an older controller has placed after a rollback. The caller locks the assignments.
+func RefreshOwners(ctx context.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, `
+WITH placed AS (
+  SELECT r.module, l.node, r.tenant FROM mesh.reservations r JOIN mesh.allocations l ON l.reservation = r.id
+  WHERE r.ended_at IS NULL AND r.state = 'bound'),
+replaced AS (DELETE FROM mesh.module_tenants o USING placed p WHERE (o.module, o.node) = (p.module, p.node) AND o.tenant <> p.tenant)
+INSERT INTO mesh.module_tenants (module, node, tenant) SELECT * FROM placed ON CONFLICT DO NOTHING`)
+	if err != nil {
+		return fmt.Errorf("record the tenants of replicas: %w", err)
+	}
+	return nil
+}
+
+// TenantModules returns the sorted modules of which a tenant has or had a replica.
+func TenantModules(ctx context.Context, tx pgx.Tx, tenant string) ([]string, error) {
+	return queryStrings(ctx, tx, `SELECT DISTINCT module FROM mesh.module_tenants WHERE tenant = $1 ORDER BY 1`, tenant)
+}
+
+// Owners returns all owners of a module, including those whose replicas have yet to start.
+func Owners(ctx context.Context, q extension.Queryer, module string) ([]Owner, error) {
+	rows, err := q.Query(ctx, `
+SELECT node, tenant FROM mesh.module_tenants WHERE module = $1
+UNION SELECT '', tenant FROM mesh.reservations WHERE module = $1 AND module <> '' AND ended_at IS NULL ORDER BY 1, 2`, module)
+	if err != nil {
+		return nil, fmt.Errorf("list the tenants of %s: %w", module, err)
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[Owner])
+}
+
+// AddOwner adds a module to [TenantModules].
+func AddOwner(ctx context.Context, tx pgx.Tx, module, tenant string) error {
+	if _, err := tx.Exec(ctx, `INSERT INTO mesh.module_tenants (module, node, tenant) VALUES ($1, '', $2) ON CONFLICT DO NOTHING`, module, tenant); err != nil {
+		return fmt.Errorf("record the tenant of %s: %w", module, err)
+	}
+	return nil
+}
+
+// CedeModule removes a tenant from the owners of a module, unless that would leave the module's remaining data without one.
+func CedeModule(ctx context.Context, tx pgx.Tx, module, tenant string) error {
+	_, err := tx.Exec(ctx, `
+DELETE FROM mesh.module_tenants WHERE module = $1 AND tenant = $2 AND EXISTS (SELECT FROM mesh.module_tenants WHERE module = $1 AND tenant <> $2)`,
+		module, tenant)
+	if err != nil {
+		return fmt.Errorf("remove %s from the tenants of %s: %w", tenant, module, err)
+	}
+	return nil
+}
+
+// ForgetOwners keeps a later module of the same name from belonging to this one's tenants.
+func ForgetOwners(ctx context.Context, tx pgx.Tx, module string) error {
+	if _, err := tx.Exec(ctx, `DELETE FROM mesh.module_tenants WHERE module = $1`, module); err != nil {
+		return fmt.Errorf("delete the tenants of %s: %w", module, err)
+	}
+	return nil
+}
