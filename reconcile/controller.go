@@ -150,7 +150,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	// Order matters: an extension may read data written by those before it. Keep this order in sync with
 	// docs/development/plugins.md.
 	builtIn := []extension.Extension{
-		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.Extension(), quorum.Extension(config.Approvals),
+		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.ExtensionWith(operations.DescribeTenant), quorum.Extension(config.Approvals),
 		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), statusExt,
 		certificatesExtension(config), c.endpoints.Extension(), inventory.NetworkExtension(), inventoryExt.PortsExtension(),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval, Automatic: config.AutomaticRetention}).Extension(),

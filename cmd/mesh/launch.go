@@ -23,6 +23,7 @@ type launchOptions struct {
 	launch.Options
 	credentialFiles credentialFiles
 	typedName       string
+	tenant          string
 	dryRun          bool
 }
 
@@ -91,6 +92,7 @@ func (a *app) launchCommand() *cobra.Command {
 	flags.StringArrayVar(&o.Plain, "plain", nil, "write this Compose variable to module.json, as NAME=VALUE or as a NAME of .env; it is then not secret")
 	flags.StringArrayVar(&o.Grants, "grant", nil, "allow a Compose file this access to the node, which -y never does (see 'mesh module grant')")
 	flags.IntVar(&o.Replicas, "replicas", 0, "number of replicas (default: 1, or as many as it has)")
+	flags.StringVar(&o.tenant, "tenant", "", "tenant that owns the replicas; cannot be changed later")
 	flags.BoolVar(&o.dryRun, "dry-run", false, "only show what was found; also works without a context")
 	o.credentialFiles.addFlags(command)
 	addConfirmFlag(command, &o.typedName)

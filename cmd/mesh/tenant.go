@@ -1,13 +1,11 @@
 package main
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
 func (a *app) tenantCommand() *cobra.Command {
@@ -23,6 +21,10 @@ func (a *app) tenantCommand() *cobra.Command {
 				for _, t := range out.Tenants {
 					note := t.Reason
 					switch {
+					case t.WaitingFor != "":
+						note = "unfinished: " + t.WaitingFor
+					case t.Left != "":
+						note = "has left " + t.Left
 					case t.State == api.TenantDeleted && t.TornDown.IsZero():
 						note = "releasing its resources"
 					case t.State == api.TenantDeleted:
@@ -34,20 +36,7 @@ func (a *app) tenantCommand() *cobra.Command {
 			})
 		},
 	}
-	remove := &cobra.Command{
-		Use:     "delete TENANT",
-		Short:   "Delete a tenant and all its data permanently",
-		Example: "  mesh tenant delete acme",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.applyChangeIfConfirmed(cmd, "permanently delete tenant "+args[0]+" and all its resources?",
-				func(ctx context.Context, client *apiclient.Client) error {
-					_, err := api.TenantDelete.Do(ctx, client, api.TenantRef{Name: args[0]})
-					return err
-				}, "%s is deleted; mesh tenant ls shows when its resources are released", args[0])
-		},
-	}
-	root.AddCommand(list, a.tenantSuspendCommand(true), a.tenantSuspendCommand(false), remove)
+	root.AddCommand(list, a.tenantSuspendCommand(true), a.tenantSuspendCommand(false), a.tenantDeleteCommand())
 	return root
 }
 

@@ -179,6 +179,7 @@ type LaunchIn struct {
 	Revoke    []string `json:"revoke,omitempty"`    // grants of the replaced source to revoke
 	Replicas  int      `json:"replicas,omitempty"`  // 0 for one, or as many as the module has
 	BuildOnly bool     `json:"buildOnly,omitempty"` // stop before the release
+	Tenant    string   `json:"tenant,omitempty"`    // that owns the replicas
 }
 
 // RemoveIn is a request to remove a module.

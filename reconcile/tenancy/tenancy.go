@@ -39,6 +39,11 @@ var namePattern = regexp.MustCompile(`^[A-Za-z0-9._:-]{1,128}$`)
 
 // Extension returns the extension to register with the controller.
 func Extension() extension.Extension {
+	return ExtensionWith(func(context.Context, pgx.Tx, *api.Tenant) error { return nil })
+}
+
+// ExtensionWith is like [Extension], but lets describe complete each deleted tenant that is listed.
+func ExtensionWith(describe func(context.Context, pgx.Tx, *api.Tenant) error) extension.Extension {
 	type mc = extension.MethodContext
 	return extension.Extension{
 		Name:       "tenancy",
@@ -47,15 +52,20 @@ func Extension() extension.Extension {
 			return []extension.Method{
 				extension.Handle(api.TenantList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.TenantListOut, error) {
 					tenants, err := readTenants(ctx, c.Tx, "")
+					for i := 0; err == nil && i < len(tenants); i++ {
+						if tenants[i].State == api.TenantDeleted {
+							err = describe(ctx, c.Tx, &tenants[i])
+						}
+					}
 					return api.TenantListOut{Tenants: tenants}, err
 				}),
 				extension.Handle(api.TenantSuspend, extension.Options{
 					Resources: extension.On("tenant", func(in api.TenantSuspendIn) string { return in.Name }),
-					Validate:  extension.Valid(func(in api.TenantSuspendIn) error { return checkTenantName(in.Name) }),
+					Validate:  extension.Valid(func(in api.TenantSuspendIn) error { return CheckName(in.Name) }),
 				}, suspendOrResumeTenant),
 				extension.Handle(api.TenantDelete, extension.Options{
 					Resources: extension.On("tenant", func(in api.TenantRef) string { return in.Name }),
-					Validate:  extension.Valid(func(in api.TenantRef) error { return checkTenantName(in.Name) }),
+					Validate:  extension.Valid(func(in api.TenantRef) error { return CheckName(in.Name) }),
 				}, deleteTenant),
 			}
 		},
@@ -80,7 +90,8 @@ func rowDisablingTenantGrants(tenant string) extension.Projected {
 	return extension.Projected{Resource: extension.Resource{Type: "tenant", ID: tenant}, Tenant: tenant, Pending: true}
 }
 
-func checkTenantName(name string) error {
+// CheckName validates the name of a tenant.
+func CheckName(name string) error {
 	if !namePattern.MatchString(name) {
 		return fmt.Errorf("tenant name %q must match %s", name, namePattern)
 	}
@@ -160,6 +171,17 @@ func publishTenantEvent(ctx context.Context, c *extension.MethodContext, event, 
 	return c.Events.Publish(ctx, c.Tx, extension.Event{
 		Type: event, Tenant: tenant, Subject: rowDisablingTenantGrants(tenant).Resource, Data: map[string]string{"by": c.Caller.Name, "reason": reason},
 	})
+}
+
+// Delete deletes a tenant in c.Tx. For one that is already deleted, it runs the extensions' hooks again.
+func Delete(ctx context.Context, c *extension.MethodContext, name string) error {
+	if _, err := deleteTenant(ctx, c, api.TenantRef{Name: name}); err != nil {
+		return err
+	}
+	if _, err := c.Tx.Exec(ctx, `UPDATE mesh.mesh_tenant_states SET teardown_done_at = NULL WHERE tenant = $1`, name); err != nil {
+		return fmt.Errorf("resume the deletion of tenant %s: %w", name, err)
+	}
+	return c.Work.Enqueue(ctx, c.Tx, reconcilerName, tenantKeyPrefix+name, time.Time{})
 }
 
 func deleteTenant(ctx context.Context, c *extension.MethodContext, in api.TenantRef) (api.Tenant, error) {

@@ -164,7 +164,8 @@ func (m *mesh) extensions() []extension.Extension {
 	inventoryExt := inventory.New(inventory.Config{Admin: bus.Admin{URL: broker.URL}}).Extension()
 	inventoryExt.SelfCheck = nil
 	others := []extension.Extension{
-		nodes.Extension(), withoutBroker(inventoryExt), capacityExt.Extension(), tenancy.Extension(), iam.Extension(), secretStore.Extension(),
+		nodes.Extension(), withoutBroker(inventoryExt), capacityExt.Extension(), tenancy.ExtensionWith(storedoperations.DescribeTenant),
+		iam.Extension(), secretStore.Extension(),
 		{
 			Name: "builds", Migrations: builds.Migrations(),
 			Catalog: extension.Catalog{Actions: []string{api.BackupShow.Action, api.BackupWrite.Action}, ResourceTypes: []string{"module"}},
@@ -395,7 +396,7 @@ UPDATE mesh.reports SET received_at = mesh.mesh_now() WHERE node = ANY($1)`, con
 }
 
 func (m *mesh) runController() {
-	m.runDue(extension.PlaceKind, extension.ComposeKind, "capacity.heal", "operation", "release", "jobs.advance", workAdvance, workSweep, workRecover)
+	m.runDue(extension.PlaceKind, extension.ComposeKind, "capacity.heal", "operation", "operation.tenant", "tenancy", "release", "jobs.advance", workAdvance, workSweep, workRecover)
 }
 
 // until ticks until a condition holds.

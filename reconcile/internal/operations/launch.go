@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/tenancy"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -46,6 +47,10 @@ func validateLaunch(in api.LaunchIn) error {
 		return errors.New("a launch needs either a repository or a snapshot")
 	case in.Snapshot != "" && (in.Ref != "" || in.Credential != nil || len(in.Files) > 0):
 		return errors.New("a ref, a credential and generated files need a repository")
+	case in.Tenant != "" && in.BuildOnly:
+		return errors.New("a tenant owns replicas, so it cannot be set for a launch that only builds")
+	case in.Tenant != "" && tenancy.CheckName(in.Tenant) != nil:
+		return tenancy.CheckName(in.Tenant)
 	case in.Replicas < 0:
 		return errors.New("the number of replicas cannot be negative")
 	}
@@ -68,8 +73,11 @@ func (s *service) startLaunch(ctx context.Context, c *extension.MethodContext, i
 	}
 	in.Config, in.Credential = nil, nil
 	request := api.DeployIn{Module: in.Module, Snapshot: in.Snapshot, Retry: true}
+	if in.Replicas > 0 || in.Tenant != "" {
+		request.Place = &api.PlaceIn{Module: in.Module, Tenant: in.Tenant}
+	}
 	if in.Replicas > 0 {
-		request.Place = &api.PlaceIn{Module: in.Module, Replicas: &in.Replicas}
+		request.Place.Replicas = &in.Replicas
 	}
 	status := api.Operation{Kind: api.KindLaunch, Module: in.Module, Step: api.DeploySource}
 	op, err := s.start(ctx, c, status, &launch{deploy: deploy{Request: request, Before: before}, Launch: in})

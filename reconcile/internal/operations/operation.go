@@ -192,7 +192,7 @@ func (s *service) cancelAfterRestore(ctx context.Context, _ *extension.Context, 
 			return err
 		}
 	}
-	return nil
+	return s.keepTenantDataAfterRestore(ctx, tx)
 }
 
 func prune(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {

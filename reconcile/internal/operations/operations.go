@@ -57,13 +57,18 @@ type service struct {
 func Extension(points restorepoint.Service) extension.Extension {
 	s := &service{points: points, changed: make(chan struct{}), waits: map[string]bool{}}
 	return extension.Extension{
-		Name:         "operations",
-		Requires:     []string{"releases", "removal"},
-		Migrations:   extension.Migrations(migrations, "operations"),
-		API:          s.apiMethods,
-		Reconcilers:  []extension.Reconciler{{Name: workKind, ShardBy: extension.ShardNone, Run: s.reconcile}},
-		AfterRestore: s.cancelAfterRestore,
-		Prune:        prune,
+		Name:       "operations",
+		Requires:   []string{"releases", "removal", "tenancy"},
+		Migrations: extension.Migrations(migrations, "operations"),
+		API:        s.apiMethods,
+		Reconcilers: []extension.Reconciler{
+			{Name: workKind, ShardBy: extension.ShardNone, Run: s.reconcile},
+			{Name: tenantKind, ShardBy: extension.ShardNone, Run: s.reconcileTenant},
+		},
+		TenantDeleted: s.awaitTenantModules,
+		SelfCheck:     checkDeletedTenants,
+		AfterRestore:  s.cancelAfterRestore,
+		Prune:         prune,
 	}
 }
 
@@ -71,7 +76,7 @@ func (s *service) apiMethods(ext *extension.Context) []extension.Method {
 	s.ext = ext
 	byID := extension.Options{LongPoll: true, Own: true} // the handler checks the permission on the operation's subject
 	return []extension.Method{
-		s.deployMethod(), s.launchMethod(),
+		s.deployMethod(), s.launchMethod(), s.removeTenantMethod(),
 		extension.Handle(api.OperationWatch, byID, s.watch),
 		extension.Handle(api.OperationConfirm, byID, s.confirm),
 		extension.Handle(api.OperationCancel, byID, s.cancel),

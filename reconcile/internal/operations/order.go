@@ -24,6 +24,9 @@ func admitDeploy(ctx context.Context, tx pgx.Tx, module string) (before baseline
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return before, err
 	}
+	if err := checkTenantNotLeaving(ctx, tx, module); err != nil {
+		return before, err
+	}
 	removals, err := moduledata.Removals(ctx, tx)
 	if err != nil {
 		return before, err

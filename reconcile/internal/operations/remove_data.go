@@ -101,7 +101,7 @@ func (t *removalTask) awaitNodes(ctx context.Context, r *runner, mesh compose.Me
 			return err
 		}
 		if order != nil && slices.Contains(unreachable, order.Node) {
-			return r.wait(fmt.Sprintf("%s is unreachable; if it is lost, run mesh node forget %[1]s", order.Node))
+			return r.wait(describeUnreachable(order.Node))
 		}
 	}
 	volumes, err := inventory.Volumes(ctx, r.Store, api.VolumeListIn{Module: r.Module})
@@ -111,6 +111,10 @@ func (t *removalTask) awaitNodes(ctx context.Context, r *runner, mesh compose.Me
 		}
 	}
 	return err
+}
+
+func describeUnreachable(node string) string {
+	return fmt.Sprintf("%s is unreachable; if it is lost, run mesh node forget %[1]s", node)
 }
 
 // awaitDeletion returns nil once the data is gone.

@@ -24,7 +24,6 @@ func (s *service) startRemoval(ctx context.Context, c *extension.MethodContext, 
 	return op.Operation, nil
 }
 
-// startOrJoinRemoval stores the plan, holds the module and overrules its deploys, all in c.Tx.
 func (s *service) startOrJoinRemoval(ctx context.Context, c *extension.MethodContext, in api.RemoveIn, polled bool) (*operation, error) {
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
 		return nil, err
@@ -40,41 +39,61 @@ func (s *service) startOrJoinRemoval(ctx context.Context, c *extension.MethodCon
 	if err != nil {
 		return nil, err
 	}
-	status := api.Operation{Kind: api.KindRemove, Module: in.Module, Step: api.RemoveWait, Removal: new(plan.Describe())}
-	for _, item := range status.Removal.Removed {
-		if in.Confirmed != nil && !slices.Contains(in.Confirmed, item) {
-			return nil, &api.Error{
-				Code: api.CodeConflict, Message: in.Module + " changed after the plan was shown, which did not list " + item,
+	if err := checkConfirmed(in.Module, plan.Describe().Removed, in.Confirmed); err != nil {
+		return nil, err
+	}
+	return s.storeRemoval(ctx, c, &removalTask{Plan: plan, Polled: polled}, unfinished)
+}
+
+// checkConfirmed refuses to remove more than the operator has seen. A nil list confirms anything.
+func checkConfirmed(subject string, removed, confirmed []string) error {
+	for _, item := range removed {
+		if confirmed != nil && !slices.Contains(confirmed, item) {
+			return &api.Error{
+				Code: api.CodeConflict, Message: subject + " changed after the plan was shown, which did not list " + item,
 				Remedy: "nothing was removed; run the command again to see the current plan",
 			}
 		}
 	}
-	op, err := s.start(ctx, c, status, &removalTask{Plan: plan, Deleting: unfinished != "", Polled: polled})
+	return nil
+}
+
+// storeRemoval stores the plan, holds the module and overrules its deploys, all in c.Tx.
+func (s *service) storeRemoval(ctx context.Context, c *extension.MethodContext, t *removalTask, unfinished string) (*operation, error) {
+	t.Deleting = unfinished != ""
+	op, err := s.start(ctx, c, api.Operation{Kind: api.KindRemove, Module: t.Plan.Module, Step: api.RemoveWait, Removal: new(t.Plan.Describe())}, t)
 	if err != nil {
 		return nil, err
 	}
 	if err := moduledata.Release(ctx, c.Tx, unfinished); err != nil {
 		return nil, err
 	}
-	hold := moduledata.Hold{Run: op.holder(), Kind: moduledata.Removal, Owner: in.Module}
-	if err := hold.Take(ctx, c.Tx, []string{in.Module}); err != nil {
+	hold := moduledata.Hold{Run: op.holder(), Kind: moduledata.Removal, Owner: op.Module}
+	if err := hold.Take(ctx, c.Tx, []string{op.Module}); err != nil {
 		return nil, err
 	}
 	return op, s.overruleDeploys(ctx, c.Tx, op)
 }
 
-// planRemoval refuses a module that is held, unless the removal completes an unfinished one. It then returns that hold's run.
+// findUnfinishedRemoval refuses a module that is held, unless the removal completes an unfinished one. It then returns that hold's run.
+func findUnfinishedRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (string, error) {
+	holds, err := moduledata.Holds(ctx, tx)
+	if err != nil {
+		return "", err
+	}
+	hold, held := holds[in.Module]
+	if completes := hold.Kind == moduledata.UnfinishedRemoval && in.DeleteData; held && !completes {
+		return "", hold.Refusal(in.Module)
+	}
+	return hold.Run, nil
+}
+
 func (s *service) planRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (plan *removal.Plan, unfinished string, err error) {
 	if in.NoBackup && !in.DeleteData {
 		return nil, "", &api.Error{Code: api.CodeInvalidInput, Message: "--no-backup requires --delete-data"}
 	}
-	holds, err := moduledata.Holds(ctx, tx)
-	if err != nil {
+	if unfinished, err = findUnfinishedRemoval(ctx, tx, in); err != nil {
 		return nil, "", err
-	}
-	hold, held := holds[in.Module]
-	if completes := hold.Kind == moduledata.UnfinishedRemoval && in.DeleteData; held && !completes {
-		return nil, "", hold.Refusal(in.Module)
 	}
 	if plan, err = removal.NewPlan(ctx, tx, in.Module, in.DeleteData); err != nil {
 		return nil, "", err
@@ -83,10 +102,10 @@ func (s *service) planRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (
 		return nil, "", err
 	}
 	// The point of an unfinished removal has the complete data.
-	if plan.NoBackup = in.NoBackup; len(plan.Deletions()) > 0 && !in.NoBackup && !held {
+	if plan.NoBackup = in.NoBackup; len(plan.Deletions()) > 0 && !in.NoBackup && unfinished == "" {
 		plan.Saves, err = s.points.CheckRemoval(ctx, tx, in.Module)
 	}
-	return plan, hold.Run, restorepoint.OfferNoBackup(err)
+	return plan, unfinished, restorepoint.OfferNoBackup(err)
 }
 
 // lastRemoval returns a module's newest removal with the same choice about its data, or nil.

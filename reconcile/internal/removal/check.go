@@ -12,7 +12,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-func checkRemovable(ctx context.Context, q extension.Queryer, mesh compose.Mesh, module string) error {
+func (p *Plan) checkRemovable(ctx context.Context, q extension.Queryer, mesh compose.Mesh) error {
+	module := p.Module
 	refuse := func(message, remedy string) error {
 		return &api.Error{Code: api.CodeConflict, Message: module + message, Remedy: remedy}
 	}
@@ -23,7 +24,7 @@ func checkRemovable(ctx context.Context, q extension.Queryer, mesh compose.Mesh,
 	if own {
 		return refuse(" is part of Mesh", "to take it off a node, run mesh unassign "+module+" --node NODE")
 	}
-	if environment, ok := mesh.Environments[module]; ok {
+	if environment, ok := mesh.Environments[module]; ok && !p.InEnvironment {
 		return refuse(" belongs to the environment "+environment.Name, "mesh env rm "+environment.Name)
 	}
 	if dependent := findDependent(mesh, module); dependent != "" {

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -20,6 +21,44 @@ func (p *Plan) add(d Data) {
 	if d.Module = p.Module; !slices.Contains(p.Data, d) {
 		p.Data = append(p.Data, d)
 	}
+}
+
+func (p *Plan) addData(ctx context.Context, q extension.Queryer, mesh compose.Mesh) error {
+	if err := p.addFiles(ctx, q, mesh); err != nil {
+		return err
+	}
+	if err := p.addDatabases(ctx, q, mesh); err != nil {
+		return err
+	}
+	return p.addExtras(ctx, q)
+}
+
+// addExtras reads every version that a node is known to have had, because an extra database stays when a later one omits it.
+func (p *Plan) addExtras(ctx context.Context, q extension.Queryer) error {
+	if p.Extras != nil || !slices.ContainsFunc(p.Data, func(d Data) bool { return d.Provider != "" }) {
+		return nil
+	}
+	var digests []string
+	err := q.QueryRow(ctx, `SELECT ARRAY(SELECT DISTINCT body->'modules'->>$1::text FROM mesh.declarations WHERE body->'modules' ? $1)`, p.Module).Scan(&digests)
+	if err != nil {
+		return fmt.Errorf("list the past versions of %s: %w", p.Module, err)
+	}
+	last, _, err := releases.LastDeployed(ctx, q, p.Module) // it outlives the declarations
+	if err != nil {
+		return err
+	}
+	for _, version := range last {
+		digests = append(digests, version.Manifest)
+	}
+	documents, err := inventory.Documents(ctx, q, digests)
+	p.Extras = map[string][]string{}
+	for _, document := range documents {
+		for _, required := range document.Requires {
+			names := slices.Concat(p.Extras[required.Name], required.ExtraDatabases())
+			p.Extras[required.Name] = slices.Compact(slices.Sorted(slices.Values(names)))
+		}
+	}
+	return err
 }
 
 // addFiles adds the volumes and paths. It reads the deployed manifests too, because a node's report can lag behind them.

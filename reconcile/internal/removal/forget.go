@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -43,7 +44,7 @@ func Forget(ctx context.Context, c *extension.Context, tx pgx.Tx, module string)
 		return err
 	}
 	for _, forget := range []func(context.Context, pgx.Tx, string) error{
-		moduledata.ForgetPlace, inventory.ForgetManifest, releases.ForgetModule, jobs.ForgetModule, inventory.ForgetPasswords,
+		moduledata.ForgetPlace, inventory.ForgetManifest, releases.ForgetModule, jobs.ForgetModule, inventory.ForgetPasswords, capacity.ForgetOwners,
 	} {
 		if err := forget(ctx, tx, module); err != nil {
 			return err

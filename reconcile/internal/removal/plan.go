@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Plan is what a removal does. The same value is described to the operator, stored and run.
@@ -26,6 +27,8 @@ type Plan struct {
 	NoBackup   bool     `json:"noBackup,omitempty"`
 	Data       []Data   `json:"data,omitempty"`      // in the order of deletion
 	HostPaths  []string `json:"hostPaths,omitempty"` // that the module has chosen; they stay, because they may hold anything
+	// InEnvironment allows the removal of an environment's module, whose records stay with the environment.
+	InEnvironment bool `json:"inEnvironment,omitempty"`
 
 	// The remaining fields are only displayed.
 	Running []string `json:"running,omitempty"` // replicas and routes
@@ -34,6 +37,10 @@ type Plan struct {
 	Points  int      `json:"points,omitempty"`  // restore points, which stay like backups
 	Saves   bool     `json:"saves,omitempty"`   // a restore point precedes the deletions
 	Undo    string   `json:"undo,omitempty"`    // the command that restores it
+	// Extras has the short names of the extra databases that go with each main one, by provision.
+	Extras map[string][]string `json:"extras,omitempty"`
+
+	repository string // the URL of its source
 }
 
 // NewPlan plans the removal of a module, or refuses it.
@@ -58,13 +65,10 @@ func NewPlan(ctx context.Context, tx pgx.Tx, module string, deleteData bool) (*P
 // Update appends the data that the plan lacks, such as that of a release that was still running. It fails if the module
 // cannot be removed.
 func (p *Plan) Update(ctx context.Context, q extension.Queryer, mesh compose.Mesh) error {
-	if err := checkRemovable(ctx, q, mesh, p.Module); err != nil {
+	if err := p.checkRemovable(ctx, q, mesh); err != nil {
 		return err
 	}
-	if err := p.addFiles(ctx, q, mesh); err != nil {
-		return err
-	}
-	if err := p.addDatabases(ctx, q, mesh); err != nil {
+	if err := p.addData(ctx, q, mesh); err != nil {
 		return err
 	}
 	for _, d := range p.Deletions() {
@@ -87,24 +91,26 @@ func (p *Plan) hasData() bool { return len(p.Data)+len(p.HostPaths) > 0 }
 
 // KeepsRecords reports whether the module's secrets, builds and source stay. Data is often useless without the keys and
 // passwords that it was written with, so they stay together.
-func (p *Plan) KeepsRecords() bool { return p.hasData() && !p.DeleteData }
+func (p *Plan) KeepsRecords() bool { return p.InEnvironment || (p.hasData() && !p.DeleteData) }
 
 // Describe returns the plan for display.
 func (p *Plan) Describe() api.ModuleRemoval {
 	var withData []string
 	for _, d := range p.Data {
-		withData = append(withData, d.String())
+		withData = append(withData, p.describeData(d)...)
 	}
-	withData = append(withData, p.Records...)
 	out := api.ModuleRemoval{Removed: append([]string{}, p.Running...), Kept: []string{}, HasData: p.hasData(), Saves: p.Saves, Undo: p.Undo}
-	if p.KeepsRecords() {
-		out.Kept = withData
-	} else {
+	if p.DeleteData {
 		out.Removed = append(out.Removed, withData...)
+	} else {
+		out.Kept = append(out.Kept, withData...)
 	}
-	for _, dir := range p.HostPaths {
-		out.Kept = append(out.Kept, "the path "+dir+" on its nodes, until you delete it there")
+	if p.KeepsRecords() {
+		out.Kept = append(out.Kept, p.Records...)
+	} else {
+		out.Removed = append(out.Removed, p.Records...)
 	}
+	out.Kept = append(out.Kept, p.describeHostPaths()...)
 	if p.Saves {
 		out.Kept = append(out.Kept, "a restore point of its data for seven days")
 	}
@@ -115,13 +121,33 @@ func (p *Plan) Describe() api.ModuleRemoval {
 	return out
 }
 
+func describeReplica(node string) string { return "the replica and its jobs on " + node }
+
+// describeData also lists the extra databases, which a provider deletes with the main one.
+func (p *Plan) describeData(d Data) []string {
+	items := []string{d.String()}
+	for _, name := range p.Extras[d.Provision] {
+		extra := d
+		extra.Name = schema.ExtraDatabaseName(d.Name, name)
+		items = append(items, extra.String())
+	}
+	return items
+}
+
+func (p *Plan) describeHostPaths() (items []string) {
+	for _, dir := range p.HostPaths {
+		items = append(items, "the path "+dir+" on its nodes, until you delete it there")
+	}
+	return items
+}
+
 func (p *Plan) listRunning(ctx context.Context, q extension.Queryer, mesh compose.Mesh) error {
 	nodes, err := DeployedNodes(ctx, q, p.Module)
 	if err != nil {
 		return err
 	}
 	for _, node := range nodes {
-		p.Running = append(p.Running, "the replica and its jobs on "+node)
+		p.Running = append(p.Running, describeReplica(node))
 	}
 	for _, host := range slices.Sorted(maps.Keys(mesh.HostNames)) {
 		name := mesh.HostNames[host]
@@ -145,7 +171,8 @@ func (p *Plan) listRecords(ctx context.Context, tx pgx.Tx) error {
 	if err != nil {
 		return err
 	}
-	switch {
+	switch p.repository = source.URL; {
+	case p.InEnvironment:
 	case source.Shared:
 		p.Source = []string{fmt.Sprintf("%s in %s; the module is listed until you delete that file", path.Join(source.Path, "module.json"), source.URL)}
 	case upload.ModuleOf(source.URL) != "":

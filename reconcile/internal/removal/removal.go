@@ -1,5 +1,5 @@
-// Package removal plans the removal of a module, and has its steps. Package operations runs them for mesh rm, and package
-// environments for an environment that has been removed.
+// Package removal plans the removal of a module, and has its steps. Package operations runs them for mesh rm and for a
+// deleted tenant, and package environments for an environment that has been removed.
 package removal
 
 import (

@@ -1,0 +1,94 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func (a *app) tenantDeleteCommand() *cobra.Command {
+	var in api.TenantRemoveIn
+	var typed string
+	command := &cobra.Command{
+		Use:   "delete TENANT [--delete-data]",
+		Short: "Delete a tenant permanently, and stop its modules",
+		Long: "Delete a tenant with its reservations, sandboxes and plugin data, and stop its modules. --delete-data\n" +
+			"also deletes their volumes, databases and restore points, once you type the tenant's name. That cannot\n" +
+			"be undone. Other tenants' replicas and shared databases stay, as do backups at the backup target.\n\n" +
+			"The controller finishes the deletion even if this command ends.",
+		Example: "  mesh tenant delete acme\n  mesh tenant delete acme --delete-data --confirm acme",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in.Name = args[0]
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.deleteTenant(ctx, client, in, typed)
+			})
+		},
+	}
+	command.Flags().BoolVar(&in.DeleteData, "delete-data", false, "also delete its modules' volumes, databases and restore points")
+	command.Flags().BoolVar(&in.DryRun, "dry-run", false, "only list what would go and what would stay")
+	command.Flags().StringVar(&typed, "confirm", "", "the tenant's name, instead of typing it when asked")
+	return command
+}
+
+func (a *app) deleteTenant(ctx context.Context, client api.Caller, in api.TenantRemoveIn, typed string) error {
+	plan, err := api.TenantRemove.Do(ctx, client, api.TenantRemoveIn{Name: in.Name, DeleteData: in.DeleteData, DryRun: true})
+	if isMissingMethod(err, api.TenantRemove) { // that controller would leave the modules running
+		return controllerTooOldError("mesh tenant delete", "or use mesh tenant suspend "+in.Name+" meanwhile")
+	}
+	if err != nil {
+		return err
+	}
+	shown := api.ModuleRemoval{Removed: append([]string{"the tenant's reservations, sandboxes and plugin data"}, plan.Removed...), Kept: plan.Kept}
+	if in.DryRun {
+		return a.printResult(plan, func() { a.printRemoval(shown) })
+	}
+	a.withProgressOutput().printRemoval(shown)
+	if in.DeleteData {
+		err = a.confirmByName(ctx, in.Name, typed, "permanently delete tenant "+in.Name+" and its data")
+	} else if typed != in.Name {
+		err = a.confirm(ctx, "permanently delete tenant "+in.Name+"?")
+	}
+	if err != nil {
+		return err
+	}
+	in.Confirmed = plan.Removed
+	if _, err := api.TenantRemove.Do(ctx, client, in); err != nil {
+		return err
+	}
+	return a.followTenantDeletion(ctx, client, in.Name)
+}
+
+// followTenantDeletion waits for the tenant's modules, but not for plugins.
+func (a *app) followTenantDeletion(ctx context.Context, client api.Caller, name string) error {
+	for shown := ""; ; backoff.Sleep(ctx, 500*time.Millisecond) {
+		listed, err := api.TenantList.Do(ctx, client, api.None{})
+		if problem, ok := errors.AsType[*api.Error](err); ok && problem.Code == api.CodeForbidden { // the operator's role has ended with the tenant
+			return a.printDone("%s is deleted; mesh tenant ls shows when its resources are released", name)
+		}
+		i := slices.IndexFunc(listed.Tenants, func(t api.Tenant) bool { return t.Name == name })
+		if i < 0 {
+			if ctx.Err() == nil || shown == "" {
+				shown = fmt.Sprint(err)
+			}
+			return &exitError{code: exitPartly, message: name + " is not fully deleted yet: " + shown, hints: []string{"the controller continues; see mesh tenant ls"}}
+		}
+		switch t := listed.Tenants[i]; {
+		case t.Left != "":
+			return a.printDone("%s is deleted, and has left %s", name, t.Left)
+		case t.WaitingFor == "":
+			return a.printDone("%s is deleted", name)
+		case t.WaitingFor != shown:
+			shown = t.WaitingFor
+			fmt.Fprintln(a.stderr, "  "+shown)
+		}
+	}
+}
