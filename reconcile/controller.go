@@ -154,7 +154,9 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), statusExt,
 		certificatesExtension(config), c.endpoints.Extension(), inventory.NetworkExtension(), inventoryExt.PortsExtension(),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval, Automatic: config.AutomaticRetention}).Extension(),
-		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch, Releases: releases.Generations}).Extension(),
+		dispatch.New(dispatch.Config{
+			Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch, Releases: releases.Generations, Consoles: sandboxes.FindConsoles,
+		}).Extension(),
 		c.streams.Extension(), jobs.Extension(),
 		routing.Extension(config.Mesh, c.gateway), releasesExt, history.Extension(history.Default), state.Extension(),
 		backupExt.Extension(),

@@ -23,6 +23,23 @@ type execFlags struct {
 	node        string
 	interactive bool
 	tty         bool
+	sandbox     string
+	dir         string // in the sandbox
+}
+
+func (f *execFlags) addTerminalFlags(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&f.interactive, "interactive", "i", false, "forward standard input even if it is a terminal")
+	cmd.Flags().BoolVarP(&f.tty, "tty", "t", false, "give the command a terminal; implies -i")
+}
+
+func (a *app) checkExecFlags(flags execFlags) error {
+	if flags.tty && !a.isInteractive() {
+		return usageError("-t requires that standard input is a terminal; omit it to pipe data")
+	}
+	if a.output == "json" && a.needsStream(flags) {
+		return usageError("-o json prints the result at the end, and cannot be used with an interactive session")
+	}
+	return nil
 }
 
 func (a *app) execCommand() *cobra.Command {
@@ -32,11 +49,12 @@ func (a *app) execCommand() *cobra.Command {
 		Short: "Run a command or a shell in a module's container",
 		Long: "Run a command in a module's container and exit with its exit code. Input and output are streamed\n" +
 			"without a limit. Standard input is forwarded unless it is a terminal; use -it for a shell. The\n" +
-			"command is killed if the stream breaks, or after --timeout if you set that flag.\n\n" +
+			"command is killed if the stream breaks, or after --timeout if you set that flag.\n" +
+			"In a VM or sandbox, the command runs in the guest, as root.\n\n" +
 			"With -o json, or an older controller or host, the limits are ten minutes, 1 MiB of input and\n" +
 			"256 KiB of each output. Truncated output always causes a non-zero exit code.\n\n" + exitHelp,
 		Example: "  mesh exec shop/server --node n1 -- ls /data\n  mesh exec -it shop -- sh\n" +
-			"  mesh exec postgres -- pg_dump -U postgres shop > shop.sql",
+			"  mesh exec postgres -- pg_dump -U postgres shop > shop.sql\n  mesh exec --sandbox 4xw2k7abcdef -- uname -a",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
 				return fmt.Errorf("expected one module, followed by -- and the command")
@@ -44,20 +62,22 @@ func (a *app) execCommand() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if flags.tty && !a.isInteractive() {
-				return usageError("-t requires that standard input is a terminal; omit it to pipe data")
-			}
-			if a.output == "json" && a.needsStream(flags) {
-				return usageError("-o json prints the result at the end, and cannot be used with an interactive session")
+			if err := a.checkExecFlags(flags); err != nil {
+				return err
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				return a.exec(ctx, cmd, client, flags, args)
+				return explainSandboxEnd(cmd.Context(), client, flags.sandbox, a.exec(ctx, cmd, client, flags, args))
 			})
 		},
 	}
 	addSingleNodeFlag(cmd, &flags.node, "node to run the command on, if the module runs on several nodes")
-	cmd.Flags().BoolVarP(&flags.interactive, "interactive", "i", false, "forward standard input even if it is a terminal")
-	cmd.Flags().BoolVarP(&flags.tty, "tty", "t", false, "give the command a terminal; implies -i")
+	flags.addTerminalFlags(cmd)
+	addSandboxFlag(cmd, &flags.sandbox, func(cmd *cobra.Command, args []string) error {
+		if cmd.ArgsLenAtDash() != 0 || len(args) == 0 {
+			return errors.New("with --sandbox, expected only -- and the command")
+		}
+		return nil
+	})
 	cmd.SetFlagErrorFunc(a.execFlagError)
 	return cmd
 }
@@ -82,7 +102,7 @@ func (a *app) needsStream(flags execFlags) bool {
 func (a *app) exec(ctx context.Context, cmd *cobra.Command, client *apiclient.Client, flags execFlags, args []string) error {
 	in := api.TunnelExecIn{Target: a.parseResourceTarget(args[0], flags.node), Command: args[1:]}
 	if a.output == "json" {
-		return a.execBounded(ctx, client, in.Target, in.Command)
+		return a.execBounded(ctx, client, flags, in)
 	}
 	if flags.tty {
 		in.Terminal = cmp.Or(a.getenv("TERM"), "xterm")
@@ -91,18 +111,27 @@ func (a *app) exec(ctx context.Context, cmd *cobra.Command, client *apiclient.Cl
 	if cmd.Flags().Changed("timeout") {
 		sessionCtx, in.Seconds = ctx, a.remoteTimeout()
 	}
-	session, err := openStream(ctx, a, client, api.TunnelExec, in)
+	session, err := a.openExec(ctx, client, flags, in)
 	if isStreamUnavailable(err) && !a.needsStream(flags) {
 		if stream.ReasonOf(err) == command.ControllerUnreachable {
 			a.printError(err.Error() + "; running the command with limited input and output")
 		}
-		return a.execBounded(ctx, client, in.Target, in.Command)
+		return a.execBounded(ctx, client, flags, in)
 	}
 	if err != nil {
 		return streamError(err)
 	}
 	defer session.Close()
 	return a.execStreamed(sessionCtx, session, flags)
+}
+
+func (a *app) openExec(ctx context.Context, client *apiclient.Client, flags execFlags, in api.TunnelExecIn) (*stream.Session, error) {
+	if flags.sandbox == "" {
+		return openStream(ctx, a, client, api.TunnelExec, in)
+	}
+	return openStream(ctx, a, client, api.TunnelSandbox, api.TunnelSandboxIn{
+		ID: flags.sandbox, Within: in.Within, Command: in.Command, Dir: flags.dir, Terminal: in.Terminal, Seconds: in.Seconds,
+	})
 }
 
 func (a *app) execStreamed(ctx context.Context, session *stream.Session, flags execFlags) error {

@@ -13,12 +13,17 @@ import (
 
 // execBounded runs a command through the broker, which limits its duration, input and output. It works with every
 // controller and host, and returns the whole result at once.
-func (a *app) execBounded(ctx context.Context, client *apiclient.Client, target api.Target, args []string) error {
+func (a *app) execBounded(ctx context.Context, client *apiclient.Client, flags execFlags, in api.TunnelExecIn) error {
 	input, err := a.readStdinUnlessTerminal(ctx)
 	if err != nil {
 		return err
 	}
-	submitted, err := api.ResourceExec.Do(ctx, client, api.ResourceExecIn{Target: target, Command: args, Input: input, Seconds: a.remoteTimeout()})
+	var submitted api.CommandsOut
+	if seconds := a.remoteTimeout(); flags.sandbox == "" {
+		submitted, err = api.ResourceExec.Do(ctx, client, api.ResourceExecIn{Target: in.Target, Command: in.Command, Input: input, Seconds: seconds})
+	} else {
+		submitted, err = api.SandboxExec.Do(ctx, client, api.SandboxExecIn{ID: flags.sandbox, Command: in.Command, Dir: flags.dir, Input: input, Seconds: seconds})
+	}
 	if err != nil {
 		return err
 	}

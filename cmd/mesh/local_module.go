@@ -64,8 +64,8 @@ func (a *app) defaultToLocalModule(command *cobra.Command) {
 	command.Args = func(cmd *cobra.Command, args []string) error {
 		refusal := check(cmd, args)
 		startsWithValue := len(first) == 1 && len(args) > 0 && !mayNameModule(args[0])
-		if refusal == nil && !startsWithValue {
-			return nil
+		if (refusal == nil && !startsWithValue) || cmd.Flags().Changed("sandbox") {
+			return refusal
 		}
 		found, err := findLocalModule()
 		namesIt := len(args) > 0 && args[0] == found.name

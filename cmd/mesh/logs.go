@@ -62,6 +62,13 @@ func (a *app) logsCommand() *cobra.Command {
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				in.Target = a.parseResourceTarget(args[0], node)
+				if in.Sandbox != "" {
+					s, err := findSandbox(ctx, client, in.Sandbox)
+					if err != nil {
+						return err
+					}
+					in.Module = s.Module
+				}
 				return a.printLogs(ctx, client, in, options)
 			})
 		},
@@ -74,6 +81,7 @@ func (a *app) logsCommand() *cobra.Command {
 	cmd.Flags().BoolVarP(&options.follow, "follow", "f", false, "stream new lines until interrupted")
 	cmd.Flags().BoolVarP(&in.Previous, "previous", "p", false, "show the run before the current one, which crashed, was replaced or was rolled back")
 	cmd.Flags().BoolVarP(&options.timestamps, "timestamps", "t", false, "start each line with its time, in UTC")
+	addSandboxFlag(cmd, &in.Sandbox, cobra.ExactArgs(0))
 	return cmd
 }
 
@@ -83,6 +91,9 @@ func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.Re
 	submitted, err := api.ResourceLogs.Do(ctx, client, in)
 	if isUnknownField(err, "grep") || isUnknownField(err, "until") {
 		return controllerTooOldError("--grep and --until", "mesh logs "+in.Module+" --tail 0 prints the recent lines")
+	}
+	if isUnknownField(err, "sandbox") {
+		return controllerTooOldError("--sandbox", "mesh console --sandbox "+in.Sandbox+" shows new output")
 	}
 	if isUnknownField(err, "previous") {
 		return controllerTooOldError("--previous", "mesh status "+in.Module+" shows the last output of a failed release")

@@ -67,6 +67,9 @@ func (a *app) printModuleStatus(out moduleStatusOutput) {
 		counts := collect(out.Processes, func(p api.Process) string { return p.Name + "=" + strconv.Itoa(p.Count) })
 		fmt.Fprintln(a.stdout, "  copies on each node: "+strings.Join(counts, " "))
 	}
+	for _, p := range out.Sandboxes {
+		fmt.Fprintf(a.stdout, "  sandboxes of %s: %d/%d warm, %d starting, %d in use\n", p.Template, p.Warm, p.Wanted, p.Starting, p.InUse)
+	}
 	if out.Heal {
 		fmt.Fprintln(a.stdout, "  heal policy: on")
 	}

@@ -29,15 +29,16 @@ type forwardedPort struct {
 }
 
 func (a *app) portForwardCommand() *cobra.Command {
-	var node, address string
+	var node, address, sandbox string
 	cmd := &cobra.Command{
 		Use:   "port-forward MODULE[/RESOURCE] [LOCAL:]REMOTE…",
 		Short: "Forward local TCP ports to a module's container or service",
 		Long: "Forward local TCP ports to a module's container or service, until you interrupt the command or the\n" +
 			"stream breaks. LOCAL defaults to REMOTE; 0 chooses a free port. The remote port need not be\n" +
 			"published. --timeout ends the forwarding only if you set that flag.\n\n" + exitHelp,
-		Example: "  mesh port-forward postgres 15432:5432\n  mesh port-forward shop/server --node n1 3000 0:6060",
-		Args:    cobra.MinimumNArgs(2),
+		Example: "  mesh port-forward postgres 15432:5432\n  mesh port-forward shop/server --node n1 3000 0:6060\n" +
+			"  mesh port-forward --sandbox 4xw2k7abcdef 8080:80",
+		Args: cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ports, err := listenOnPorts(address, args[1:])
 			defer closeListeners(ports)
@@ -49,7 +50,7 @@ func (a *app) portForwardCommand() *cobra.Command {
 				in.Ports = append(in.Ports, int(port.Remote))
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				session, err := openStream(ctx, a, client, api.TunnelForward, in)
+				session, err := a.openForward(ctx, client, sandbox, in)
 				if err != nil {
 					return streamError(err)
 				}
@@ -57,13 +58,21 @@ func (a *app) portForwardCommand() *cobra.Command {
 				if !cmd.Flags().Changed("timeout") {
 					ctx = cmd.Context()
 				}
-				return a.forwardPorts(ctx, session, args[0], ports)
+				return explainSandboxEnd(ctx, client, sandbox, a.forwardPorts(ctx, session, cmp.Or(args[0], "sandbox "+sandbox), ports))
 			})
 		},
 	}
 	addSingleNodeFlag(cmd, &node, "node to connect to, if the module runs on several nodes")
 	cmd.Flags().StringVar(&address, "address", "127.0.0.1", "local IP address to listen on; anyone who can reach it can use the remote ports")
+	addSandboxFlag(cmd, &sandbox, cobra.MinimumNArgs(1))
 	return cmd
+}
+
+func (a *app) openForward(ctx context.Context, client *apiclient.Client, sandbox string, in api.TunnelForwardIn) (*stream.Session, error) {
+	if sandbox == "" {
+		return openStream(ctx, a, client, api.TunnelForward, in)
+	}
+	return openStream(ctx, a, client, api.TunnelSandbox, api.TunnelSandboxIn{ID: sandbox, Within: in.Within, Ports: in.Ports})
 }
 
 // parsePortMapping parses [LOCAL:]REMOTE. An empty LOCAL is 0.

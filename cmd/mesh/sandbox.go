@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -38,12 +37,12 @@ func (a *app) sandboxCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.AddCommand(list, remove, a.withTTL(a.createSandbox, &cobra.Command{
+	cmd.AddCommand(list, remove, a.sandboxRunCommand(), a.withTTL(a.createSandbox, &cobra.Command{
 		Use:   "create MODULE[/TEMPLATE]",
 		Short: "Create a sandbox, and print its ID when it is ready",
 		Long: "Create a sandbox from a VM that has the field \"sandbox\", and print its ID when it is ready. A warm sandbox\n" +
 			"is ready at once; otherwise a new one boots. It is deleted with its data when --ttl has passed.",
-		Example: "  mesh sandbox create ci/runner --ttl 30m\n  mesh ssh --sandbox 4xw2k7abcdef -- make test",
+		Example: "  mesh sandbox create ci/runner --ttl 30m\n  mesh exec --sandbox 4xw2k7abcdef -- uname -a",
 	}), a.withTTL(a.extendSandbox, &cobra.Command{
 		Use:     "extend ID",
 		Short:   "Set the time that a sandbox has left",
@@ -79,18 +78,56 @@ func (a *app) printSandboxes(out api.SandboxListOut) {
 }
 
 func (a *app) createSandbox(ctx context.Context, client *apiclient.Client, name string, seconds int) error {
-	module, template, _ := strings.Cut(name, "/")
-	s, err := api.SandboxCreate.Do(ctx, client, api.SandboxCreateIn{Module: module, Template: template, Seconds: seconds})
+	s, err := a.startSandbox(ctx, client, newSandboxRequest(name, seconds))
 	if err != nil {
 		return err
 	}
-	if err := a.awaitSandbox(ctx, client, &s); err != nil { // nobody would learn its ID
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-		defer cancel()
-		_, _ = api.SandboxRemove.Do(ctx, client, api.SandboxRef{ID: s.ID}) // otherwise it expires
-		return err
-	}
 	return a.printResult(s, func() { fmt.Fprintln(a.stdout, s.ID) })
+}
+
+func newSandboxRequest(name string, seconds int) api.SandboxCreateIn {
+	module, template, _ := strings.Cut(name, "/")
+	return api.SandboxCreateIn{Module: module, Template: template, Seconds: seconds}
+}
+
+// startSandbox returns a sandbox that is ready.
+func (a *app) startSandbox(ctx context.Context, client *apiclient.Client, in api.SandboxCreateIn) (api.Sandbox, error) {
+	s, err := api.SandboxCreate.Do(ctx, client, in)
+	if err != nil {
+		return s, err
+	}
+	if err = a.awaitSandbox(ctx, client, &s); err != nil { // nobody would learn its ID
+		a.removeSandbox(ctx, client, s.ID)
+	}
+	if s.State == api.SandboxDeleted {
+		a.printFailedBoot(ctx, client, s)
+	}
+	return s, err
+}
+
+// printFailedBoot prints the end of a sandbox's console, if the operator may read it.
+func (a *app) printFailedBoot(ctx context.Context, client *apiclient.Client, s api.Sandbox) {
+	ctx, cancel := context.WithTimeout(ctx, acceptTimeout)
+	defer cancel()
+	submitted, err := api.ResourceLogs.Do(ctx, client, api.ResourceLogsIn{Target: api.Target{Module: s.Module}, Sandbox: s.ID, Tail: 20})
+	if err != nil {
+		return
+	}
+	_ = a.awaitCommands(ctx, client, submitted, func(c api.Command) {
+		var out command.LogsOut
+		if decodeCommandResult(c, &out) == nil && len(out.Resources) > 0 {
+			printOutput(a.stderr, out.Resources[0].Text)
+		}
+	})
+}
+
+// removeSandbox also works after an interrupt.
+func (a *app) removeSandbox(ctx context.Context, client *apiclient.Client, id string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+	defer cancel()
+	if _, err := api.SandboxRemove.Do(ctx, client, api.SandboxRef{ID: id}); err != nil {
+		a.printError("sandbox "+id+" stays until it expires: "+err.Error(), "mesh sandbox rm "+id)
+	}
 }
 
 func (a *app) extendSandbox(ctx context.Context, client *apiclient.Client, id string, seconds int) error {
@@ -112,12 +149,9 @@ func (a *app) awaitSandbox(ctx context.Context, client *apiclient.Client, s *api
 		}
 		backoff.Sleep(ctx, 500*time.Millisecond)
 		err := a.retryWhileUnavailable(ctx, func() error {
-			out, err := api.SandboxList.Do(ctx, client, api.SandboxListIn{ID: s.ID})
-			if err == nil && len(out.Sandboxes) == 0 {
-				return errors.New("the controller no longer has a record of sandbox " + s.ID)
-			}
+			found, err := findSandbox(ctx, client, s.ID)
 			if err == nil {
-				*s = out.Sandboxes[0]
+				*s = found
 			}
 			return err
 		})

@@ -71,7 +71,7 @@ func (a *app) sshCommand() *cobra.Command {
 				case flags.printConfig:
 					return a.printSSHConfig(ctx, client, target, flags.user)
 				}
-				return a.runSSH(ctx, cmd, client, target, flags, remote)
+				return explainSandboxEnd(cmd.Context(), client, flags.sandbox, a.runSSH(ctx, cmd, client, target, flags, remote))
 			})
 		},
 	}

@@ -48,6 +48,8 @@ type ResourceLogsIn struct {
 	// Grep is a regular expression in Go's syntax. It selects lines after their secrets have been redacted.
 	Grep  string    `json:"grep,omitempty"`
 	Until time.Time `json:"until,omitzero"` // omit newer lines
+	// Sandbox is the ID of one of the module's sandboxes, and selects its console.
+	Sandbox string `json:"sandbox,omitempty"`
 }
 
 // IsSearch reports whether the request also covers the containers of earlier releases.

@@ -18,6 +18,8 @@ type ModuleReplicas struct {
 	Stopped bool      `json:"stopped,omitempty"` // an operator stopped the module
 	Heal    bool      `json:"heal,omitempty"`    // lost replicas are replaced automatically
 	Nodes   []Replica `json:"nodes"`
+	// Sandboxes has an entry for each deployed template.
+	Sandboxes []SandboxPool `json:"sandboxes,omitempty"`
 }
 
 // Replica is the state of a module on one node.

@@ -12,6 +12,10 @@ var (
 	SandboxExtend = Call[SandboxExtendIn, Sandbox]{"sandboxes", "extend", "mesh:sandboxes:write", Mutation}
 	// SandboxRemove deletes a sandbox with its data.
 	SandboxRemove = Call[SandboxRef, Sandbox]{"sandboxes", "remove", "mesh:sandboxes:write", Mutation}
+	// SandboxExec runs a command in a sandbox, with the limits of [ResourceExec]. [CommandWatch] returns the result.
+	SandboxExec = Call[SandboxExecIn, CommandsOut]{"sandboxes", "exec", "mesh:resources:ssh", Mutation}
+	// TunnelSandbox opens a stream to a command, files or ports of a sandbox, for `mesh exec`, `cp` and `port-forward`.
+	TunnelSandbox = Call[TunnelSandboxIn, None]{"tunnels", "sandbox", "mesh:resources:ssh", Mutation}
 )
 
 // The states of a [Sandbox].
@@ -64,4 +68,41 @@ type SandboxRef struct {
 type SandboxExtendIn struct {
 	ID      string `json:"id"`                // as returned by [SandboxCreate]
 	Seconds int    `json:"seconds,omitempty"` // counted from now; 15 minutes by default, at most 24 hours
+}
+
+// SandboxExecIn runs a command in a sandbox, as root.
+type SandboxExecIn struct {
+	ID      string   `json:"id"`                // as returned by [SandboxCreate]
+	Command []string `json:"command"`           // the program and its arguments
+	Dir     string   `json:"dir,omitempty"`     // the working directory; /root by default
+	Input   []byte   `json:"input,omitempty"`   // standard input; at most 1 MiB
+	Seconds int      `json:"seconds,omitempty"` // timeout; the default and maximum is 600
+}
+
+// TunnelSandboxIn has either a command, a path or ports. The request must upgrade its connection to mesh-tunnel/1.
+type TunnelSandboxIn struct {
+	ID     string `json:"id"`               // as returned by [SandboxCreate]
+	Within int    `json:"within,omitempty"` // seconds to wait for the node; at most 15 minutes, which is the default
+
+	Command  []string `json:"command,omitempty"`  // the program and its arguments
+	Dir      string   `json:"dir,omitempty"`      // the working directory; /root by default
+	Terminal string   `json:"terminal,omitempty"` // allocates a terminal, with this value of TERM
+	Seconds  int      `json:"seconds,omitempty"`  // timeout of the program; the default is none
+
+	Path      string `json:"path,omitempty"`     // absolute path to copy; a trailing slash marks a directory
+	Upload    bool   `json:"upload,omitzero"`    // the client sends the files
+	Overwrite bool   `json:"overwrite,omitzero"` // an upload may replace files
+
+	Ports []int `json:"ports,omitempty"` // TCP ports to forward; at most 64
+}
+
+// SandboxPool counts the sandboxes of one template.
+type SandboxPool struct {
+	Template string `json:"template"`          // ID of the VM within its module
+	Warm     int    `json:"warm"`              // booted, and not claimed yet
+	Wanted   int    `json:"wanted"`            // the number that should be warm
+	Starting int    `json:"starting"`          // still booting
+	InUse    int    `json:"inUse"`             // handed out
+	Failed   string `json:"failed,omitempty"`  // ID of the last sandbox, if it did not boot
+	Failure  string `json:"failure,omitempty"` // why it did not
 }

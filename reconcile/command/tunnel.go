@@ -32,6 +32,10 @@ type TunnelGrant struct {
 	Terminal string   `json:"terminal,omitempty"` // value of TERM; empty for no terminal
 	Seconds  int      `json:"seconds,omitempty"`  // timeout of the program; 0 for none
 
+	// Guest leads the stream to the agent in Resource, which is a VM. It requires [CapabilityGuestAgent].
+	Guest bool   `json:"guest,omitempty"`
+	Dir   string `json:"dir,omitempty"` // working directory in the guest
+
 	Copy *FileCopy `json:"copy,omitempty"`
 
 	Ports   []uint16 `json:"ports,omitempty"`

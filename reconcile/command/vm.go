@@ -2,6 +2,9 @@ package command
 
 import "time"
 
+// CapabilityGuestAgent is reported by a host that supports [TunnelGrant.Guest].
+const CapabilityGuestAgent = "guest-agent"
+
 // TunnelSSH has a host connect to a controller and run an SSH server on the stream. Its grant names no resource.
 var TunnelSSH = Kind{Name: "tunnel.ssh", Lane: LaneStream, Attested: true, Timeout: time.Minute, Payload: TunnelIn{}}
 

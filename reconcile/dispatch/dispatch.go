@@ -29,6 +29,8 @@ type Config struct {
 	Epoch int64
 	// Releases returns a module's releases by node, to attribute log lines to them. It may be nil.
 	Releases func(ctx context.Context, q extension.Queryer, module string) (map[string][]command.LogRelease, error)
+	// Consoles returns the containers of the sandboxes that a request selects, and whether their runs have ended. It may be nil.
+	Consoles func(ctx context.Context, q extension.Queryer, in api.ResourceLogsIn) (byNode map[string][]string, ended bool, _ error)
 }
 
 // Dispatch is the queue of commands to hosts. It is an [extension.Commands].

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -25,6 +26,14 @@ func enqueueContainerExec(ctx context.Context, c *extension.MethodContext, in ap
 	if err != nil {
 		return api.CommandsOut{}, err
 	}
+	declared, err := DeclaredResource(ctx, c.Tx, node, resource)
+	if err != nil {
+		return api.CommandsOut{}, err
+	}
+	args := in.Command
+	if config, _ := vm.ConfigOf(declared); config.Agent {
+		args = vm.ExecCommand("", args)
+	}
 	module, id, _ := strings.Cut(resource, "/")
 	target := api.Target{Module: module, Resource: id, Node: node, Within: in.Within}
 	seconds := in.Seconds
@@ -32,7 +41,7 @@ func enqueueContainerExec(ctx context.Context, c *extension.MethodContext, in ap
 		seconds = maxExecSeconds
 	}
 	out, err := enqueueCommandsForTarget(ctx, c, command.Exec, target, findTargetResources, func(api.NodeResources) any {
-		return command.ExecIn{Resource: resource, Command: in.Command, Input: in.Input, Seconds: seconds}
+		return command.ExecIn{Resource: resource, Command: args, Input: in.Input, Seconds: seconds}
 	})
 	if err != nil {
 		return out, err
@@ -48,6 +57,17 @@ func FindContainer(ctx context.Context, q extension.Queryer, t api.Target) (node
 		return "", "", err
 	}
 	return selectSingleContainer(found)
+}
+
+// DeclaredResource returns a resource of a node's last pushed declaration, or the zero value if it has none with that ID.
+func DeclaredResource(ctx context.Context, q extension.Queryer, node, id string) (resource schema.Resource, _ error) {
+	err := q.QueryRow(ctx, `
+SELECT coalesce((SELECT r FROM (SELECT body FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1) d,
+  jsonb_array_elements(d.body->'resources') r WHERE r->>'id' = $2 LIMIT 1), '{}')`, node, id).Scan(&resource)
+	if err != nil {
+		return resource, fmt.Errorf("read the definition of %s on %s: %w", id, node, err)
+	}
+	return resource, nil
 }
 
 // FindResource is like [FindContainer], but also accepts a service if no container matches.

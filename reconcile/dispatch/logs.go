@@ -46,7 +46,17 @@ func (d *Dispatch) requestLogsFromHosts(ctx context.Context, c *extension.Method
 		find = findEndedResources
 	}
 	declared, err := find(ctx, c.Tx, in.Target)
-	if problem, ok := errors.AsType[*api.Error](err); ok && problem.Code == api.CodeNotFound && len(archives) > 0 {
+	problem, _ := errors.AsType[*api.Error](err)
+	notFound := problem != nil && problem.Code == api.CodeNotFound
+	if d.config.Consoles != nil && (notFound || in.Sandbox != "") {
+		switch payloads, err := d.selectConsoles(ctx, c.Tx, in); {
+		case err != nil:
+			return out, err
+		case len(payloads) > 0:
+			return enqueueCommandPerNode(ctx, c, command.Logs, in.Within, payloads)
+		}
+	}
+	if notFound && len(archives) > 0 {
 		err = nil // only the hosts know which containers the module has had
 	}
 	if err != nil {
@@ -77,6 +87,19 @@ func (d *Dispatch) requestLogsFromHosts(ctx context.Context, c *extension.Method
 		out.Unsearched = slices.DeleteFunc(out.Unsearched, func(node string) bool { return payloads[node] != nil })
 	}
 	return out, err
+}
+
+// selectConsoles returns each node's request for the consoles of sandboxes.
+func (d *Dispatch) selectConsoles(ctx context.Context, q extension.Queryer, in api.ResourceLogsIn) (map[string]any, error) {
+	consoles, ended, err := d.config.Consoles(ctx, q, in)
+	payloads := map[string]any{}
+	for node, resources := range consoles {
+		payloads[node] = command.LogsIn{
+			Resources: resources, Tail: in.Tail, Since: in.Since, Wait: in.Wait, Cursors: in.Cursors[node], Previous: in.Previous || ended,
+			Grep: in.Grep, Until: in.Until,
+		}
+	}
+	return payloads, err
 }
 
 // findUnsearchedNodes returns the nodes that the module has left during the period, at most 30 days ago. Unless the request names a

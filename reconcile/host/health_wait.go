@@ -54,6 +54,7 @@ type healthWait struct {
 	// process that takes over from one that still works.
 	mustStayUp bool
 	mustServe  bool // even an exit with code 0 is a failure
+	cloudInit  bool // it is a VM whose cloud-init must succeed first
 	// onHealthy, if set, is called as soon as the check passes. The wait can still fail afterwards.
 	onHealthy func()
 	// progress, if set, carries the observed uptime from an interrupted wait to the next.
@@ -69,7 +70,7 @@ func (p *reconcilePass) newHealthWait(w DesiredResource, c engine.Container) hea
 		return p.inspectContainerState(ctx, c.ID)
 	}
 	return healthWait{
-		check: p.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect,
+		check: p.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect, cloudInit: reportsCloudInit(w.Resource),
 		since: time.Now(), uptime: p.waits.Uptime(w.Resource), mustStayUp: w.Handover, mustServe: mustServe(w.Resource),
 	}
 }
@@ -82,6 +83,8 @@ type uptime struct {
 	healthy  bool
 	pid      int
 	started  time.Time
+
+	cloudInit cloudInitWait
 }
 
 func newUptime(v runState) uptime {
@@ -133,6 +136,9 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 		if wait.check != nil && now.running && !up.healthy {
 			probeErr = p.probeStartingProcess(ctx, wait, now.pid, up)
 		}
+		if errors.Is(probeErr, errCloudInitFailed) {
+			return faultError{probeErr, schema.Fault{Reason: schema.FaultCheckFailed}}
+		}
 		pause := min(sampleInterval, wait.uptime/(requiredSamples-1))
 		if wait.check != nil && !up.healthy {
 			if limit := max(wait.check.startupTimeout(), wait.grace); time.Since(wait.since) > limit {
@@ -164,7 +170,7 @@ func notHealthyError(v runState, limit time.Duration, probeErr error, routes []s
 // probeStartingProcess runs the health check once, and records a success in up.
 func (p *prober) probeStartingProcess(ctx context.Context, wait healthWait, pid int, up *uptime) error {
 	wait.check.mainPID = pid
-	if err := p.runCheck(ctx, wait.check, wait.container); err != nil {
+	if err := p.runStartupCheck(ctx, wait, up); err != nil {
 		return err
 	}
 	up.healthy = true

@@ -55,6 +55,7 @@ func (j *jobRun) complete(ctx context.Context) {
 	j.callFaultInjectionHook(pointJobEnded)
 	report := func() error { return j.runner.publish(ctx, *outcome) }
 	if j.isSandbox() {
+		j.retainFailedBoot(ctx)
 		report = func() error { j.endSandbox(*outcome); return nil }
 	}
 	if j.retry(ctx, report) && j.retry(ctx, func() error { return j.cleanUp(ctx) }) {

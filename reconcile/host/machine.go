@@ -34,6 +34,7 @@ func (h *Host) detectCapabilities(ctx context.Context) []string {
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
 		command.CapabilityLogArchive, command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
 		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, schema.CapabilityWrittenFiles, command.CapabilityTrials, command.CapabilityCopy,
+		command.CapabilityGuestAgent,
 	}
 	if h.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, h.waits.ProbeTimeout)

@@ -54,6 +54,7 @@ func (j *jobRun) watchSandbox(ctx context.Context, c engine.Container) {
 	go func() {
 		defer close(booting)
 		if err := j.awaitBoot(ctx, c); err != nil && ctx.Err() == nil {
+			j.retainFailedBoot(ctx)
 			j.saveSandboxStatus(vm.SandboxStatus{Ended: true, Message: err.Error()})
 			cancel()
 		}
@@ -81,10 +82,20 @@ func (j *jobRun) awaitBoot(ctx context.Context, c engine.Container) error {
 			j.saveSandboxStatus(vm.SandboxStatus{})
 			return nil
 		case err == nil && code == 1:
-			return errors.New(strings.TrimSpace(string(stderr)))
+			return errors.New(strings.TrimPrefix(strings.TrimSpace(string(stderr)), "mesh-vm: "))
 		case !backoff.Sleep(ctx, time.Second): // the engine is down, or the container has just exited
 			return ctx.Err()
 		}
+	}
+}
+
+// retainFailedBoot stores the console as the template's previous run, unless the sandbox has booted or was cancelled.
+func (j *jobRun) retainFailedBoot(ctx context.Context) {
+	if _, err := os.Stat(j.sandboxPath(j.in.Run)); err == nil || j.wanted.Err() != nil || j.engine == nil {
+		return
+	}
+	if err := j.commandMachine().RetainLog(ctx, j.containerName()); err != nil {
+		j.log.Warn("failed to retain the console of a sandbox", "sandbox", j.in.Run, "error", err)
 	}
 }
 

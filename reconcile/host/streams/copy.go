@@ -17,6 +17,9 @@ func (s *Server) CopyHandler(run func(context.Context, command.TunnelGrant, stre
 		if grant.Copy == nil {
 			return nil, command.Refuse(command.Malformed, "the stream's grant names no files")
 		}
+		if grant.Guest {
+			return nil, s.openGuest(ctx, order, grant)
+		}
 		return nil, s.OpenProgram(ctx, order, func(ctx context.Context, stdio stream.Stdio) (int, error) { return 0, run(ctx, grant, stdio) })
 	}
 }

@@ -50,20 +50,26 @@ func (c containerPorts) dial(ctx context.Context, port uint16) (*net.TCPConn, er
 
 // dialInside connects from the container's network namespace. entered is false if the host cannot enter it.
 func (c containerPorts) dialInside(ctx context.Context, port uint16, addresses ...netip.Addr) (conn *net.TCPConn, entered bool, err error) {
+	entered = inNetworkOf(c.Container, func() { conn, err = dialFirst(ctx, c.Resource(), port, addresses...) })
+	return conn, entered, err
+}
+
+// inNetworkOf calls dial in the container's own network namespace, if the host can enter it.
+func inNetworkOf(c engine.Container, dial func()) (entered bool) {
 	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", c.PID))
 	if err != nil {
-		return nil, false, err
+		return false
 	}
 	defer namespace.Close()
 	if !engine.InContainer(c.PID, c.ID) || isHostNetwork(namespace) {
-		return nil, false, nil
+		return false
 	}
 	runOnDisposableThread(func() {
 		if entered = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET) == nil; entered {
-			conn, err = dialFirst(ctx, c.Resource(), port, addresses...)
+			dial()
 		}
 	})
-	return conn, entered, err
+	return entered
 }
 
 // isHostNetwork reports whether namespace may be the node's own, whose ports belong to many owners.

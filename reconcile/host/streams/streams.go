@@ -56,6 +56,9 @@ func (s *Server) Open(ctx context.Context, order command.Order) (any, error) {
 	if err != nil {
 		return nil, command.Refuse(command.Malformed, "open the stream's grant: %v", err)
 	}
+	if grant.Guest {
+		return nil, s.openGuest(ctx, order, grant)
+	}
 	if _, err := s.findOwner(ctx, grant); err != nil {
 		return nil, err
 	}
@@ -76,6 +79,11 @@ func (s *Server) OpenProgram(ctx context.Context, order command.Order, run func(
 
 // serve connects to the controller, and serves target in the background.
 func (s *Server) serve(ctx context.Context, order command.Order, grant command.TunnelGrant, target stream.Target) error {
+	return s.connect(ctx, order, grant, func(conn net.Conn) { stream.Serve(s.ctx, conn, target) })
+}
+
+// connect connects to the controller, and calls handle in the background, which must close the connection.
+func (s *Server) connect(ctx context.Context, order command.Order, grant command.TunnelGrant, handle func(net.Conn)) error {
 	select {
 	case s.slots <- struct{}{}:
 	default:
@@ -88,7 +96,7 @@ func (s *Server) serve(ctx context.Context, order command.Order, grant command.T
 	}
 	s.serving.Go(func() {
 		defer func() { <-s.slots }()
-		stream.Serve(s.ctx, conn, target)
+		handle(conn)
 		s.config.Log.Info("stream closed", "command", order.ID, "resource", grant.Resource, "by", order.By)
 	})
 	return nil

@@ -35,6 +35,7 @@ func apiMethods(*extension.Context) []extension.Method {
 			Filtered: true, Validate: extension.Valid(func(in api.SandboxExtendIn) error { return checkTTL(in.Seconds) }),
 		}, extend),
 		extension.Handle(api.SandboxRemove, extension.Options{Filtered: true}, remove),
+		extension.Handle(api.SandboxExec, extension.Options{Filtered: true, Validate: extension.Valid(validateExec)}, enqueueExec),
 	}
 }
 
@@ -135,7 +136,7 @@ func list(ctx context.Context, c *extension.MethodContext, in api.SandboxListIn)
 	out := api.SandboxListOut{Sandboxes: []api.Sandbox{}}
 	for _, s := range found {
 		if c.Scope.Module(s.Module) {
-			out.Sandboxes = append(out.Sandboxes, s.Sandbox)
+			out.Sandboxes = append(out.Sandboxes, s.describe())
 		}
 	}
 	return out, err

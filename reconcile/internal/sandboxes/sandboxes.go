@@ -41,7 +41,7 @@ func Extension() extension.Extension {
 		Migrations:   extension.Migrations(migrationFiles, "sandboxes"),
 		CommandKinds: []command.Kind{command.JobDeadline},
 		API:          apiMethods,
-		Catalog:      extension.Catalog{Actions: []string{api.SandboxList.Action, api.SandboxCreate.Action}},
+		Catalog:      extension.Catalog{Actions: []string{api.SandboxList.Action, api.SandboxCreate.Action, api.SandboxExec.Action}},
 		Reconcilers: []extension.Reconciler{
 			{Name: workKind, ShardBy: extension.ShardNone, Run: reconcile, Periodic: []extension.Periodic{{Key: workKey, Every: 15 * time.Second}}},
 		},
@@ -84,14 +84,12 @@ DELETE FROM mesh.sandboxes WHERE id IN (SELECT id FROM mesh.sandboxes WHERE clea
 
 // checkTemplates reports the templates whose sandboxes have recently failed to boot, unless one has booted since.
 func checkTemplates(ctx context.Context, c *extension.Context) (findings []api.Finding, _ error) {
-	failed, err := read(ctx, c.Store, `s.id IN (
-  SELECT DISTINCT ON (module, template) id FROM mesh.sandboxes WHERE failed OR booted_at IS NOT NULL
-  ORDER BY module, template, coalesce(booted_at, deleted_at) DESC) AND s.failed AND s.deleted_at > mesh.mesh_now() - interval '1 hour'`)
+	failed, err := read(ctx, c.Store, lastBootFailed)
 	for _, s := range failed {
 		findings = append(findings, api.Finding{
 			Check: "sandboxes.failed", Severity: extension.SeverityWarning,
 			Message: "a sandbox of " + s.templateID() + " did not start: " + s.Message,
-			Fix:     `deploy the template without "sandbox", and read the guest's console with mesh logs ` + s.Module,
+			Fix:     "mesh logs --sandbox " + s.ID,
 		})
 	}
 	return findings, err

@@ -21,7 +21,7 @@ type sandbox struct {
 	api.Sandbox
 	tenant, reservation, definition, startCommand string
 	ttl                                           time.Duration
-	booted                                        bool
+	booted, failed                                bool
 
 	now                                 time.Time // by the database's clock
 	reservationState, reservationReason string
@@ -36,7 +36,7 @@ func (s sandbox) templateID() string { return s.Module + "/" + s.Template }
 func read(ctx context.Context, q extension.Queryer, condition string, args ...any) ([]sandbox, error) {
 	rows, err := q.Query(ctx, `
 SELECT s.id, s.module, s.template, s.node, s.requested_by, s.message, s.created_at, s.expires_at, s.deadline_command, s.deleted_at IS NOT NULL,
-  s.tenant, s.reservation, s.definition, s.start_command, s.ttl, s.booted_at IS NOT NULL, mesh.mesh_now(),
+  s.tenant, s.reservation, s.definition, s.start_command, s.ttl, s.booted_at IS NOT NULL, s.failed, mesh.mesh_now(),
   coalesce(r.state, 'ended'), coalesce(r.reason, ''), coalesce((SELECT min(node) FROM mesh.allocations WHERE reservation = r.id), ''),
   coalesce((SELECT coalesce(nullif(message, ''), state) FROM mesh.commands WHERE id = s.start_command AND state IN ('failed', 'expired')), ''),
   (SELECT body->'inventory'->'`+vm.InventorySandboxes+`'->s.id FROM mesh.reports WHERE node = s.node)
@@ -52,7 +52,7 @@ func scan(row pgx.CollectableRow) (s sandbox, err error) {
 	var deleted bool
 	var status []byte
 	err = row.Scan(&s.ID, &s.Module, &s.Template, &s.Node, &s.By, &s.Message, &s.Created, &expires, &s.Command, &deleted,
-		&s.tenant, &s.reservation, &s.definition, &s.startCommand, &s.ttl, &s.booted, &s.now,
+		&s.tenant, &s.reservation, &s.definition, &s.startCommand, &s.ttl, &s.booted, &s.failed, &s.now,
 		&s.reservationState, &s.reservationReason, &s.reservedNode, &s.startRefusal, &status)
 	if json.Unmarshal(status, &s.status) != nil { // one node's malformed report must not stop the reconciler
 		s.status = nil

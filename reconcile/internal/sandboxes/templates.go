@@ -17,6 +17,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// templatePath selects the templates in a manifest or a declaration.
+const templatePath = `$.resources[*] ? (@.type == "job" && @.entrypoint[0] == "` + vm.Program + `")`
+
 // replica is a template as it is deployed on one node.
 type replica struct {
 	Job        schema.Resource
@@ -58,7 +61,7 @@ LEFT JOIN LATERAL (
   WHERE r.module = p.module AND r.module <> '' AND r.ended_at IS NULL AND l.node = p.node LIMIT 1) AS placed ON true
 WHERE split_part(job->>'id', '/', 1) = p.module AND latest.body->'modules' ? p.module
   AND NOT EXISTS (SELECT FROM mesh.stopped_modules WHERE module = p.module) ORDER BY p.node`,
-		module, api.SilentAfter, `$.resources[*] ? (@.type == "job" && @.entrypoint[0] == "`+vm.Program+`")`)
+		module, api.SilentAfter, templatePath)
 	if err != nil {
 		return nil, fmt.Errorf("list the templates of sandboxes: %w", err)
 	}

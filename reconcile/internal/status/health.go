@@ -49,7 +49,8 @@ func assess(summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delive
 	})
 	// The first check that applies sets the health. Work in progress may be the fix for an earlier failure.
 	for _, check := range []func() bool{
-		a.removing, a.releasing, a.replicasFail, a.building, a.sourceFails, a.deployFails, a.jobFails, a.ahead, a.starting, a.idle, a.behind,
+		a.removing, a.releasing, a.replicasFail, a.building, a.sourceFails, a.deployFails, a.jobFails, a.sandboxFails,
+		a.ahead, a.starting, a.idle, a.behind, a.warmingUp,
 	} {
 		if check() {
 			return
@@ -245,6 +246,26 @@ func (a assessment) jobFails() bool {
 		Stage: api.StageJob, Message: job.DescribeFailure(), Cause: job.Message, Node: job.Node,
 		Fault: schema.Fault{Reason: schema.FaultJobFailed, ExitCode: job.ExitCode},
 	}, "mesh job logs "+job.Job)
+}
+
+func (a assessment) sandboxFails() bool {
+	for _, pool := range a.Replicas.Sandboxes {
+		if pool.Failed != "" {
+			p := api.Problem{Stage: api.StageReplicas, Message: "a sandbox of " + pool.Template + " did not start", Cause: pool.Failure}
+			return a.problem(api.ModuleDegraded, p, "mesh logs --sandbox "+pool.Failed)
+		}
+	}
+	return false
+}
+
+// warmingUp ignores a pool that is empty only because its sandboxes are in use.
+func (a assessment) warmingUp() bool {
+	for _, pool := range a.Replicas.Sandboxes {
+		if pool.Wanted > 0 && pool.Warm+pool.InUse == 0 {
+			return a.set(api.HealthProgressing, api.ModulePending, "no sandbox of "+pool.Template+" is warm yet", "mesh logs "+a.Module+"/"+pool.Template)
+		}
+	}
+	return false
 }
 
 // nextAfterFailure returns the command to run after a failed release. A newer commit may be the fix; otherwise the

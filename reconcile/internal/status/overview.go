@@ -19,6 +19,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
+	"github.com/mesh-control/mesh/reconcile/internal/sandboxes"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -31,6 +32,7 @@ type snapshot struct {
 	builds    map[string]*api.Build
 	releases  map[string]*api.Release
 	schedules map[string][]jobs.Schedule
+	sandboxes map[string][]api.SandboxPool
 	removals  map[string]moduledata.Hold
 	routes    map[string][]api.Route
 	manifests map[string]schema.Manifest // by digest
@@ -91,6 +93,9 @@ func (s *statusService) loadModuleHistory(ctx context.Context, q extension.Query
 	if snap.removals, err = moduledata.Removals(ctx, q); err != nil {
 		return err
 	}
+	if snap.sandboxes, err = sandboxes.Pools(ctx, q, snap.modules); err != nil {
+		return err
+	}
 	schedules, err := jobs.Schedules(ctx, q)
 	snap.schedules = map[string][]jobs.Schedule{}
 	for _, schedule := range schedules {
@@ -147,6 +152,7 @@ func (snap *snapshot) summarize(module api.ModuleStatus) api.ModuleSummary {
 	if digest := commonManifest(summary.Replicas.Nodes); digest != "" {
 		summary.Deployed = &api.Version{Manifest: digest, Commit: snap.commit(snap.manifests[digest].Source.Commit)}
 	}
+	summary.Replicas.Sandboxes = snap.sandboxes[name]
 	assess(&summary, module, snap.replicas.nodesOf[name], snap.schedules[name], snap.removals[name])
 	return summary
 }

@@ -44,11 +44,11 @@ func validateCopy(in api.TunnelCopyIn) error {
 }
 
 func (t *Streams) requestCopy(ctx context.Context, c *extension.MethodContext, in api.TunnelCopyIn) (none api.None, _ error) {
-	node, grant, err := t.config.PlanCopy(ctx, c.Tx, in)
+	node, grant, hasData, err := t.planCopy(ctx, c, in)
 	if err != nil {
 		return none, err
 	}
-	if in.Upload && in.Overwrite && !in.NoBackup {
+	if hasData && in.Upload && in.Overwrite && !in.NoBackup {
 		grant.Copy.RestorePoint, err = t.config.Points.Start(ctx, c.Context, c.Tx, restorepoint.Request{
 			Module: in.Module, By: c.Caller.Name, Reason: "before the copy to " + in.Path, Only: api.OnlyFiles, Node: node,
 		})

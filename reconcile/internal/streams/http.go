@@ -17,7 +17,7 @@ const maxRequestBytes = 8 << 20
 
 // clientPaths are those of the methods that open a stream.
 var clientPaths = []string{api.TunnelExec.Path(), api.TunnelCopy.Path(), api.TunnelForward.Path(), api.TunnelSSH.Path(), api.TunnelSSHNode.Path(), api.TunnelConsole.Path(),
-	api.TunnelDatabase.Path(), api.TunnelExport.Path(), api.TunnelImport.Path()}
+	api.TunnelDatabase.Path(), api.TunnelExport.Path(), api.TunnelImport.Path(), api.TunnelSandbox.Path()}
 
 // Handler serves both ends of streams, and passes all other requests to next.
 func (t *Streams) Handler(host *extension.Host, auth extension.Authenticator, next http.Handler) http.Handler {

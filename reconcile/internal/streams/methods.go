@@ -42,7 +42,7 @@ func (t *Streams) apiMethods() []extension.Method {
 		extension.Handle(api.TunnelForward, extension.Options{
 			Resources: extension.On("module", func(in api.TunnelForwardIn) string { return in.Module }), Validate: extension.Valid(validateForward), Secret: true,
 		}, t.requestForward),
-		t.copyMethod(),
+		t.copyMethod(), t.sandboxMethod(),
 	}
 }
 
@@ -77,13 +77,28 @@ func (t *Streams) requestExec(ctx context.Context, c *extension.MethodContext, i
 	if err != nil {
 		return api.None{}, err
 	}
-	grant := command.TunnelGrant{Resource: resource, Command: in.Command, Terminal: in.Terminal, Seconds: in.Seconds}
+	config, err := readVMConfig(ctx, c.Tx, node, resource)
+	if err != nil {
+		return api.None{}, err
+	}
+	grant := command.TunnelGrant{Resource: resource, Guest: config.Agent, Command: in.Command, Terminal: in.Terminal, Seconds: in.Seconds}
 	s, err := t.start(ctx, c, request{kind: command.TunnelExec, action: api.TunnelExec.Action, node: node, within: in.Within, grant: grant})
 	if err != nil {
 		return api.None{}, err
 	}
-	program := in.Command[0][:min(len(in.Command[0]), 200)] // the arguments may contain a password
-	return api.None{}, s.publishEvent(ctx, c.Events, c.Tx, "resource.exec", map[string]any{"program": program})
+	return api.None{}, s.publishEvent(ctx, c.Events, c.Tx, "resource.exec", describeProgram(in.Command))
+}
+
+// describeProgram omits the arguments, which may contain a password.
+func describeProgram(args []string) map[string]any {
+	return map[string]any{"program": args[0][:min(len(args[0]), 200)]}
+}
+
+func portNumbers(ports []int) (numbers []uint16) {
+	for _, port := range ports {
+		numbers = append(numbers, uint16(port))
+	}
+	return numbers
 }
 
 func (t *Streams) requestForward(ctx context.Context, c *extension.MethodContext, in api.TunnelForwardIn) (api.None, error) {
@@ -91,9 +106,12 @@ func (t *Streams) requestForward(ctx context.Context, c *extension.MethodContext
 	if err != nil {
 		return api.None{}, err
 	}
-	grant := command.TunnelGrant{Resource: resource.ID, Service: resource.Type == schema.TypeService}
-	for _, port := range in.Ports {
-		grant.Ports = append(grant.Ports, uint16(port))
+	config, err := readVMConfig(ctx, c.Tx, node, resource.ID)
+	if err != nil {
+		return api.None{}, err
+	}
+	grant := command.TunnelGrant{
+		Resource: resource.ID, Service: resource.Type == schema.TypeService, Guest: needsAgent(config, in.Ports), Ports: portNumbers(in.Ports),
 	}
 	s, err := t.start(ctx, c, request{kind: command.TunnelForward, action: api.TunnelForward.Action, node: node, within: in.Within, grant: grant})
 	if err != nil {
@@ -177,6 +195,10 @@ func (t *Streams) sealGrant(ctx context.Context, tx pgx.Tx, r request, ticket st
 	case !slices.Contains(capabilities, command.CapabilityStreams):
 		return schema.Sealed{}, &api.Error{
 			Code: api.CodeUnsupported, Message: "the host on " + r.node + " does not support streams", Remedy: "upgrade mesh-host on " + r.node,
+		}
+	case r.grant.Guest && !slices.Contains(capabilities, command.CapabilityGuestAgent):
+		return schema.Sealed{}, &api.Error{
+			Code: api.CodeUnsupported, Message: "the host on " + r.node + " does not support streams to guests", Remedy: "upgrade mesh-host on " + r.node,
 		}
 	}
 	vantage, err := inventory.VantageOf(ctx, tx, r.node)

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/internal/protocol/filecopy"
+	"github.com/mesh-control/mesh/internal/worktree"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+// sandboxWorkDir is where `mesh sandbox run` puts the files.
+const sandboxWorkDir = "/work"
+
+func (a *app) sandboxRunCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "run MODULE[/TEMPLATE] -- COMMAND…",
+		Short: "Run a command on a copy of this directory in a new sandbox",
+		Long: "Create a sandbox, copy the working directory to /work, run a command there, and delete the sandbox.\n" +
+			"The copy omits .git and the files that git ignores. It exits with the command's exit code.",
+		Example: "  mesh sandbox run ci -- make test\n  mesh sandbox run ci --no-copy -it -- bash",
+	}
+	var flags execFlags
+	flags.addTerminalFlags(cmd)
+	noCopy := cmd.Flags().Bool("no-copy", false, "copy nothing, and run the command in root's home directory")
+	a.withTTL(func(ctx context.Context, client *apiclient.Client, name string, seconds int) error {
+		if err := a.checkExecFlags(flags); err != nil {
+			return err
+		}
+		if !*noCopy {
+			flags.dir = sandboxWorkDir
+		}
+		return a.runInSandbox(ctx, cmd, client, newSandboxRequest(name, seconds), flags)
+	}, cmd)
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
+			return errors.New("expected one module, followed by -- and the command")
+		}
+		return nil
+	}
+	return cmd
+}
+
+// runInSandbox copies the working directory if flags.dir is set. If the CLI is killed, the sandbox stays until it expires.
+func (a *app) runInSandbox(ctx context.Context, cmd *cobra.Command, client *apiclient.Client, in api.SandboxCreateIn, flags execFlags) error {
+	var source *filecopy.Source
+	if flags.dir != "" {
+		root, err := os.OpenRoot(".")
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		if source, err = listWorkingFiles(ctx, root); err != nil {
+			return fmt.Errorf("read the working directory: %w", err)
+		}
+	}
+	s, err := a.startSandbox(ctx, client, in)
+	if err != nil {
+		return err
+	}
+	defer a.removeSandbox(ctx, client, s.ID)
+	if flags.sandbox = s.ID; !cmd.Flags().Changed("timeout") {
+		ctx = cmd.Context() // --ttl is the limit
+	}
+	if source != nil {
+		_, err = a.sendFiles(ctx, client, copyRequest{api.TunnelCopyIn{Path: flags.dir, Upload: true, Overwrite: true}, s.ID}, source)
+	}
+	if err == nil {
+		err = a.exec(ctx, cmd, client, flags, cmd.Flags().Args())
+	}
+	return explainSandboxEnd(cmd.Context(), client, s.ID, streamError(err))
+}
+
+// listWorkingFiles lists the files that git tracks or would add.
+func listWorkingFiles(ctx context.Context, root *os.Root) (*filecopy.Source, error) {
+	tree, err := worktree.List(ctx, root.Name())
+	if err != nil {
+		return nil, err
+	}
+	included := map[string]bool{}
+	for name := range tree.Files {
+		for ; !included[name]; name = path.Dir(name) {
+			included[name] = true
+		}
+	}
+	return filecopy.ListSome(root, ".", ".", func(name string) bool { return included[name] })
+}

@@ -1,0 +1,73 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	// agentGrace is how long a healthy guest may take to start Mesh's agent. After that, it counts as a system that cannot run it.
+	agentGrace            = time.Minute
+	cloudInitProbeTimeout = 30 * time.Second
+)
+
+var errCloudInitFailed = errors.New("cloud-init failed in the guest")
+
+// cloudInitWait delays the first success of a VM's health check until cloud-init has succeeded. Until then, the services
+// of the previous version may be the ones that respond.
+type cloudInitWait struct {
+	succeeded    bool
+	healthySince time.Time // without an agent
+}
+
+// reportsCloudInit reports whether r is a VM with user data, whose result the host waits for.
+func reportsCloudInit(r schema.Resource) bool {
+	config, _ := vm.ConfigOf(r)
+	return config.Agent && len(r.Files) > 0 && r.Health != nil && !r.Health.Disable
+}
+
+// probe combines the exit code of [vm.CommandCloudInit] with the health check.
+func (w *cloudInitWait) probe(readState func() (int, error), check func() error) error {
+	if w.succeeded {
+		return check()
+	}
+	switch state, err := readState(); {
+	case err != nil:
+		return fmt.Errorf("read cloud-init's result: %w", err)
+	case state == 0:
+		w.succeeded = true
+		return check()
+	case state == vm.ExitCloudInitFailed:
+		return errCloudInitFailed
+	case state != vm.ExitNoAgent:
+		return errors.New(`cloud-init has not finished; if it needs longer, raise "window" in "health"`)
+	}
+	if err := check(); err != nil {
+		return err
+	}
+	if w.healthySince.IsZero() {
+		w.healthySince = time.Now()
+	}
+	if time.Since(w.healthySince) < agentGrace {
+		return vm.ErrNoAgent
+	}
+	return nil
+}
+
+// runStartupCheck runs the health check of a process that has not passed it yet.
+func (p *prober) runStartupCheck(ctx context.Context, wait healthWait, up *uptime) error {
+	check := func() error { return p.runCheck(ctx, wait.check, wait.container) }
+	if !wait.cloudInit {
+		return check()
+	}
+	return up.cloudInit.probe(func() (int, error) {
+		ctx, cancel := context.WithTimeout(ctx, cloudInitProbeTimeout)
+		defer cancel()
+		return p.engine.Exec(ctx, wait.container, []string{vm.Program, vm.CommandCloudInit})
+	}, check)
+}
