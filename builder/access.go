@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/cosign"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/registry"
@@ -44,6 +45,7 @@ func (r *buildRun) loadBuildAccess(ctx context.Context) (context.Context, error)
 	}
 	return registry.WithUpstream(git.WithServers(ctx, r.access.Servers), registry.UpstreamOptions{
 		Access: r.access, Platforms: r.job.Platforms, Digests: r.recordedDigests, Fallbacks: r.fallbackDigests(),
+		Trust: r.job.Trust, VerifySignature: cosign.Verify,
 		Note: func(line string) { r.logf("", "%s", line) },
 	}), nil
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -32,6 +33,7 @@ const (
 	ReasonOutOfMemory      = "BuildOutOfMemory"
 	ReasonDockerfile       = plan.ReasonDockerfile
 	ReasonUpstream         = "UpstreamUnavailable"
+	ReasonUntrusted        = "ImageNotTrusted"
 	ReasonUnpublished      = schema.ReasonBaseNotPublished
 	ReasonOwnOutput        = "MadeFromOwnOutput"
 	ReasonPlatform         = schema.ReasonPlatformUnavailable
@@ -52,7 +54,9 @@ const remedyDiskShort = "free up disk space on the builder's node, or reduce the
 func toBuildError(err error) (schema.Outcome, *schema.BuildError) {
 	out := &schema.BuildError{Reason: ReasonInternal, Message: err.Error()}
 	var f *fault.Error
-	if errors.As(err, &f) {
+	if errors.Is(err, registry.ErrUntrusted) { // whichever step needed the image
+		out.Reason, out.Remedy = ReasonUntrusted, remedyUntrusted
+	} else if errors.As(err, &f) {
 		out.Reason, out.Remedy = f.Reason, f.Remedy
 		if f.Refused {
 			return schema.OutcomeRefused, out

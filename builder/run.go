@@ -355,6 +355,9 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 		r.logf("", "image %s has changed since the last build: building it again", changedBase)
 		return nil
 	}
+	if !r.usesTrustedImages(ctx, &manifest) {
+		return nil
+	}
 	if outdated, err := r.hasOtherSupervisor(ctx, &manifest); err != nil {
 		return err
 	} else if outdated {

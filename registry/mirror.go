@@ -84,7 +84,7 @@ func (c *Client) Mirror(ctx context.Context, reference string, platforms []strin
 	if err != nil {
 		return Mirrored{}, permanentError{err}
 	}
-	from, root, err := c.findImage(ctx, r)
+	from, root, err := c.findTrustedImage(ctx, r)
 	if err != nil {
 		return Mirrored{}, fmt.Errorf("mirror image %s: %w", reference, err)
 	}

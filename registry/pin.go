@@ -20,13 +20,16 @@ var ErrNoPlatform = errors.New("image has no platform")
 
 // Pin resolves an image reference to a fixed digest. The first call for a reference and platform copies the image
 // into repository. Later calls return that copy, even if the upstream tag has moved, until [Client.Repin] replaces it.
+// An image under a trust rule is always resolved again, because the copy lacks the index that was signed.
 func (c *Client) Pin(ctx context.Context, reference, platform, repository string) (Image, error) {
 	tag := pinTag(reference, platform)
 	found, err := c.getRawManifest(ctx, repository, tag)
-	if err == nil {
+	r, _ := ParseReference(reference) // copyPlatformImage reports the error
+	if err == nil && !upstreamSessionFromContext(ctx).isRestricted(r) {
+		allowCopy(ctx, found.digest())
 		return Image{Digest: found.digest(), Size: int64(len(found.data)), MediaType: found.mediaType, Platforms: []string{platform}}, nil
 	}
-	if !NotFound(err) {
+	if err != nil && !NotFound(err) {
 		return Image{}, fmt.Errorf("look up pinned image %s: %w", reference, err)
 	}
 	image, err := c.copyPlatformImage(ctx, reference, platform, copyTarget{repository: repository, tag: tag})
@@ -70,7 +73,7 @@ func (c *Client) copyPlatformImage(ctx context.Context, reference, platform stri
 	if err != nil {
 		return Image{}, permanentError{err}
 	}
-	from, root, err := c.findImage(ctx, r)
+	from, root, err := c.findTrustedImage(ctx, r)
 	if err != nil {
 		return Image{}, err
 	}
@@ -96,5 +99,6 @@ func (c *Client) copyPlatformImage(ctx context.Context, reference, platform stri
 			return Image{}, err
 		}
 	}
+	allowCopy(ctx, root.digest())
 	return c.copyImage(ctx, from, root.digest(), to)
 }

@@ -112,7 +112,7 @@ func (c *Client) Inspect(ctx context.Context, reference string, platforms []stri
 	if err != nil {
 		return Mirrored{}, permanentError{err}
 	}
-	from, root, err := c.findImage(ctx, r)
+	from, root, err := c.findTrustedImage(ctx, r)
 	if err != nil {
 		return Mirrored{}, fmt.Errorf("look up image %s: %w", reference, err)
 	}

@@ -22,6 +22,10 @@ type UpstreamOptions struct {
 	Digests map[string]string
 	// Fallbacks maps image references to the digests of stored copies. They are used if a tag cannot be looked up.
 	Fallbacks map[string]string
+	// Trust lists the images that must be signed. VerifySignature must then be set; it checks one layer of a signature's
+	// manifest. It is a field so that only builders link the library for that.
+	Trust           TrustRules
+	VerifySignature func(keys []string, digest string, annotations map[string]string, content []byte) error
 	// Note, if not nil, receives messages for the build log. Duplicates are dropped.
 	Note func(line string)
 }
@@ -40,6 +44,8 @@ type upstreamSession struct {
 	documents sync.Map // downloaded OCI manifests by digest, so that none is pulled twice
 	noted     sync.Map
 	resolved  sync.Map // the digest of each Reference that has a fallback, so that one build gets one result
+
+	allowedCopies sync.Map // see allowCopy
 }
 
 func upstreamSessionFromContext(ctx context.Context) *upstreamSession {

@@ -38,11 +38,12 @@ func (c *Client) KeepBase(ctx context.Context, reference string, platforms []str
 	if err != nil {
 		return Base{}, permanentError{err}
 	}
-	from, root, err := c.findImage(ctx, r)
+	from, root, err := c.findTrustedImage(ctx, r)
 	if err != nil {
 		return Base{}, fmt.Errorf("look up base image %s: %w", reference, err)
 	}
 	if local, ok := from.(meshSource); ok {
+		allowCopy(ctx, root.digest())
 		return Base{Upstream: root.digest(), Repository: local.repository, Digest: root.digest(), Mapped: r.Host != schema.RegistryName}, nil
 	}
 	if supported := wantedPlatformsInIndex(root, platforms); len(supported) > 0 {
@@ -52,6 +53,7 @@ func (c *Client) KeepBase(ctx context.Context, reference string, platforms []str
 	if err != nil {
 		return Base{}, fmt.Errorf("copy base image %s into the mesh's registry: %w", reference, err)
 	}
+	allowCopy(ctx, digest)
 	return Base{Upstream: root.digest(), Repository: UpstreamRepository, Digest: digest}, nil
 }
 

@@ -48,6 +48,9 @@ type Job struct {
 	Images []UsedImage `json:"images,omitzero"`
 	// UpdateImages makes every image follow its tag, and the build fail if a tag cannot be looked up.
 	UpdateImages bool `json:"updateImages,omitempty"`
+	// Trust maps prefixes of image names to the PEM keys of which one must have signed such an image. It is not in Access,
+	// where an older builder would ignore it instead of refusing the job.
+	Trust map[string][]string `json:"trust,omitempty"`
 }
 
 // Targets tells a builder which platforms to build for, in a mesh whose nodes have more than one.

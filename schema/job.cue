@@ -22,6 +22,7 @@ package schema
 	toolchains?: {[#Text]: #Digest} @key("an image reference")
 	images?: [...#UsedImage]
 	updateImages?: bool
+	trust?: {[#Text]: [...string]} @key("a prefix of image names")
 }
 
 #UsedImage: {

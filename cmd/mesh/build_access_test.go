@@ -43,7 +43,7 @@ func (m *mesh) connectUpToDateBuilder(node string) func(api.BuildRequestIn) (sch
 	var account schema.Credential
 	json.Unmarshal(m.builderSecret(n, "broker"), &account)
 	conn := bus.Dial(t.Context(), bus.Config{URL: account.URL, Fingerprints: []string{m.Broker.Fingerprint},
-		Name: bus.WithFeatures(node, bus.FeatureApplications)})
+		Name: bus.WithFeatures(node, bus.FeatureTrust, bus.FeatureApplications)})
 	bodies := make(chan []byte, 8)
 	var consuming sync.WaitGroup
 	consuming.Go(func() {

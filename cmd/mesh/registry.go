@@ -19,7 +19,8 @@ func (a *app) registryCommand() *cobra.Command {
 	command := &cobra.Command{Use: "registry", Short: "Manage the mesh's registry, imported images and access to external registries"}
 	command.AddCommand(a.registryIssueCommand(), a.registryListCommand(), a.registryCopyCommand(), a.registryMoveCommand(), a.registryRetainCommand(),
 		a.registryLoginCommand(), a.registryLogoutCommand(), a.registryMirrorCommand(), a.registryHostsCommand(),
-		a.registryImportCommand(), a.registryMappingsCommand(), a.registryUnmapCommand())
+		a.registryImportCommand(), a.registryMappingsCommand(), a.registryUnmapCommand(),
+		a.registryTrustCommand(), a.registryUntrustCommand(), a.registrySignersCommand())
 	return command
 }
 

@@ -28,6 +28,9 @@ const FeatureImages = "images"
 // FeatureProjects is advertised by builders that accept the fields in schema.Module.ProjectFields.
 const FeatureProjects = "projects"
 
+// FeatureTrust is advertised by builders that enforce schema.Job.Trust.
+const FeatureTrust = "trust"
+
 // WithFeatures appends a client's supported features to its broker connection name, as in
 // "builder +applications". Use the result as [Config.Name].
 //

@@ -103,6 +103,8 @@ var Builds = Group{
 		{"BuildOutOfMemory", "a step exceeded the builder's memory limit", "raise the builder's memory setting"},
 		{"BaseNotPublished", "a base or toolchain image from another module is not published yet", "mesh build that module, then mesh build MODULE"},
 		{"MadeFromOwnOutput", "a base or toolchain image is itself built from this module", "build the module from a Dockerfile with a public base image"},
+		{"ImageNotTrusted", "an image lacks the signature that a trust rule requires", "use a signed image, or add its signer with mesh registry trust"},
+		{"ProvenanceUnverified", "the builder's signature on the result is missing, invalid or unreadable", "build again, or first run mesh builder issue"},
 		{"UpstreamUnavailable", "an upstream or base image cannot be pulled", "check that the image exists and its registry is reachable, then mesh build MODULE"},
 		{"StoredArtifactDiffers", "mesh build --verify got another archive or Go program from the source than the mesh has stored",
 			"find out where the stored one came from; mesh build MODULE --no-cache, then mesh deploy MODULE"},

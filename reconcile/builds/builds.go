@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/schema"
 )
 
 //go:embed migrations/*.sql
@@ -41,6 +42,8 @@ type Config struct {
 	UpstreamInterval time.Duration
 	// Deployed returns the digest of the manifest that a module runs, whose images a build keeps. If it is nil, the last build's are kept.
 	Deployed func(ctx context.Context, q inventory.Queryer, module string) (string, error)
+	// VerifyProvenance returns the reason why a signed result cannot be trusted, or "". If it is nil, results are not verified.
+	VerifyProvenance func(ctx context.Context, q inventory.Queryer, builder string, result schema.Result) (string, error)
 	// WebhookURL returns the URL at which the ingress accepts incoming webhooks, or "". It may be nil.
 	WebhookURL func(context.Context, extension.Queryer) (string, error)
 	Log        *slog.Logger
@@ -83,7 +86,7 @@ func (b *Builds) Extension() extension.Extension {
 		References: listRegistryReferences,
 		Prune:      pruneLogs,
 		API: func(*extension.Context) []extension.Method {
-			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.apiMethodsForBuildSecrets(), snapshotMethods(),
+			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.trustAPIMethods(), b.apiMethodsForBuildSecrets(), snapshotMethods(),
 				generatedFileMethods(), b.launchPlanMethods())
 		},
 		Reconcilers: []extension.Reconciler{
@@ -116,7 +119,7 @@ var actions = []string{
 	api.RepositoryAdd.Action, api.RepositoryList.Action, api.RepositoryRemove.Action, api.RepositoryRefresh.Action,
 	api.RepositorySuspend.Action, api.RepositoryState.Action, api.ModuleSuspend.Action, api.RepositoryCredential.Action, api.RepositoryHook.Action,
 	api.BuilderIssue.Action, api.BuilderList.Action, api.RegistryLogin.Action, api.RegistryMirror.Action, api.BuildSecretSet.Action,
-	api.ModuleAccept.Action, api.SnapshotPut.Action,
+	api.ModuleAccept.Action, api.SnapshotPut.Action, api.RegistryTrust.Action,
 }
 
 func (b *Builds) apiMethods() []extension.Method {

@@ -30,6 +30,9 @@ const reasonOutdated = "BuilderOutdated"
 // build fails and tells the user to upgrade the builder.
 func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.Run, job *schema.Job, module *schema.Module) (bool, error) {
 	required, forLaunch := requiredBuilderFeatures(*job, module)
+	if len(job.Trust) > 0 {
+		required = append(required, "trust rules")
+	}
 	forMachines, forImages, forProjects := module.MachineFields(), module.UpdateFields(), module.ProjectFields()
 	hasOptionalFields := job.Access != nil || len(job.Platforms) > 0 || job.Targets != nil || job.Images != nil || job.UpdateImages
 	if len(required)+len(forLaunch)+len(forMachines)+len(forImages)+len(forProjects) == 0 && !hasOptionalFields && !usesToolchains(module) {
@@ -55,6 +58,11 @@ func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.R
 			outdated, required = lacking, forImages
 		}
 	}
+	var beforeUpgrade string
+	if lacking := builders.lacking(bus.FeatureTrust); len(lacking) > 0 && len(job.Trust) > 0 {
+		outdated, required = lacking, []string{"trust rules"}
+		beforeUpgrade = "unassign that builder, or remove the rules with mesh registry untrust until you have run "
+	}
 	if len(outdated) > 0 && len(required) == 0 {
 		job.Access, job.Platforms, outdated = nil, nil, nil
 		known = known || job.Targets == nil
@@ -76,7 +84,7 @@ func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.R
 		return b.failBuild(ctx, tx, job.ID, schema.BuildError{
 			Reason:  reasonOutdated,
 			Message: fmt.Sprintf("the builder on %s is too old for %s", strings.Join(outdated, ", "), strings.Join(required, ", ")),
-			Remedy:  builderUpgradeCommand(outdated...),
+			Remedy:  beforeUpgrade + builderUpgradeCommand(outdated...),
 		})
 	})
 }

@@ -58,6 +58,9 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	if job.Access, err = b.sealBuildAccess(ctx, run.Store, job, &module); err != nil {
 		return "", err
 	}
+	if job.Trust, err = readTrustRules(ctx, run.Store); err != nil {
+		return "", err
+	}
 	if job.URL, err = addressForBuild(ctx, run.Store, job, &module); err != nil {
 		return "", err
 	}

@@ -43,6 +43,9 @@ func (b *Builds) handleBuildResultMessage(ctx context.Context, d bus.Delivery) e
 	case offered:
 		return nil
 	}
+	if err := b.enforceProvenance(ctx, builder, result); err != nil {
+		return requeueErrorWithBackoff(ctx, err)
+	}
 	err = b.host.Transact(ctx, func(tx pgx.Tx) error {
 		if err := b.Record(ctx, b.host, tx, builder, *result); err != nil {
 			return err

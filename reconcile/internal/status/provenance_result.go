@@ -1,0 +1,72 @@
+package status
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/provenance"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/registry"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// ResultVerifier checks a new build's provenance as `mesh trace` does.
+type ResultVerifier struct {
+	// Registries returns a client for each of the mesh's registries, because a builder uses the old one for a while after a move.
+	Registries func(context.Context, inventory.Queryer) ([]*registry.Client, error)
+}
+
+// Verify returns the reason why a result cannot be trusted, or "".
+func (v ResultVerifier) Verify(ctx context.Context, q inventory.Queryer, builder string, result schema.Result) (problem string, _ error) {
+	keys, err := builds.SigningKeys(ctx, q)
+	if err != nil {
+		return "", err
+	}
+	var now time.Time // by the clock that withdraws keys
+	if err := q.QueryRow(ctx, `SELECT mesh.mesh_now()`).Scan(&now); err != nil {
+		return "", err
+	}
+	clients, err := v.Registries(ctx, q)
+	if err != nil {
+		return "", err
+	}
+	for _, client := range clients {
+		defer client.Close()
+	}
+	for _, client := range clients {
+		registryCtx, cancel := context.WithTimeout(ctx, provenanceTimeout)
+		found := (&provenanceVerifier{ctx: registryCtx, keys: keys, registry: client}).findProblem(builder, result, now)
+		if cancel(); found == "" {
+			return "", nil
+		}
+		problem = cmp.Or(problem, found)
+	}
+	return cmp.Or(problem, "the mesh has no registry"), ctx.Err()
+}
+
+func (c *provenanceVerifier) findProblem(builder string, result schema.Result, now time.Time) string {
+	m := result.Manifest
+	record := provenance.Build{ID: result.ID, Builder: builder, Module: m.Module, Digest: result.Digest, Artifacts: m.Artifacts, Source: m.Source, Recipe: m.Recipe}
+	check := c.fetchAndVerifyProvenance(m.Module, result.Provenance, record, now)
+	for check.State == api.ProvenanceUnreachable && backoff.Sleep(c.ctx, time.Second) { // the registry may be restarting
+		check = c.fetchAndVerifyProvenance(m.Module, result.Provenance, record, now)
+	}
+	if check.State != api.ProvenanceVerified {
+		return check.Message
+	}
+	// The signature covers the registry's copy, but nodes get the result's.
+	signed, err := c.registry.Manifest(c.ctx, m.Module, result.Digest)
+	if err != nil {
+		return err.Error()
+	}
+	want, _ := schema.Canonical(signed) // a parsed manifest can be encoded
+	if got, _ := schema.Canonical(m); !bytes.Equal(got, want) {
+		return "the result has another manifest than the signed one"
+	}
+	return ""
+}
