@@ -7,6 +7,39 @@ seed=/run/mesh-agent/seed # stays mounted, because the agent runs from it
 [ ! -e $seed/meta-data ] || exit 0
 (umask 077 && mkdir -p $seed)
 mount -o ro -t vfat "$(blkid -L CIDATA)" $seed
+
+# The agent starts first, so that it works even if the guest's disk is full.
+modprobe -q virtio_console || true # it may be built in
+for _ in 1 2 3 4 5; do
+  port=$(grep -lsx mesh.agent /sys/class/virtio-ports/*/name) && break
+  sleep 1
+done
+agent="$seed/mesh-vm agent /dev/$(basename "${port%/name}") $seed"
+if [ -z "$port" ]; then
+  echo "mesh: the agent needs the driver virtio_console" >/dev/console
+elif [ -d /run/systemd/system ]; then
+  cat >/run/systemd/system/mesh-agent.service <<EOF
+[Unit]
+Description=Mesh guest agent
+DefaultDependencies=no
+IgnoreOnIsolate=yes
+Conflicts=shutdown.target
+Before=shutdown.target
+StartLimitIntervalSec=0
+
+[Service]
+ExecStart=/bin/sh -c 'exec $agent'
+Restart=always
+RestartSec=1
+KillMode=process
+OOMPolicy=continue
+TasksMax=infinity
+EOF
+  systemctl start --no-block mesh-agent.service || echo "mesh: the agent did not start" >/dev/console
+else
+  setsid sh -c "while :; do $agent; sleep 1; done" </dev/null >/dev/null 2>&1 &
+fi
+
 mkdir -p /etc/ssh /etc/mesh
 install -m 0600 "$seed/mesh-env" /etc/mesh/env # the module's config
 install -m 0644 "$seed/mesh-ca.pub" "$seed/mesh-principal" /etc/ssh/
@@ -26,34 +59,9 @@ elif ! grep -q mesh-ca.pub $config; then
   mv $config.new $config
 fi
 
-modprobe -q virtio_console || true # it may be built in
-port=$(grep -lx mesh.agent /sys/class/virtio-ports/*/name) || { echo "mesh: the agent needs the driver virtio_console"; exit 0; }
-agent="$seed/mesh-vm agent /dev/$(basename "${port%/name}") $seed"
-if [ -d /run/systemd/system ]; then
-  cat >/run/systemd/system/mesh-agent.service <<EOF
-[Unit]
-Description=Mesh guest agent
-DefaultDependencies=no
-IgnoreOnIsolate=yes
-Conflicts=shutdown.target
-Before=shutdown.target
-StartLimitIntervalSec=0
-
-[Service]
-ExecStart=/bin/sh -c 'exec $agent'
-Restart=always
-RestartSec=1
-KillMode=process
-OOMPolicy=continue
-TasksMax=infinity
-EOF
-  systemctl start --no-block mesh-agent.service
-else
-  setsid sh -c "while :; do $agent; sleep 1; done" </dev/null >/dev/null 2>&1 &
-fi
-
 # cloud-init skips a step that it has ever started with the same user data, and then reports a success. Make it repeat the steps
 # after a rollback, and until they have succeeded once. The agent then removes the marker.
+[ -n "$port" ] || exit 0
 cd /var/lib/cloud/instances
 for other in mesh-*; do
   [ "$other" = "$INSTANCE_ID" ] || rm -rf "$other/sem"

@@ -4,6 +4,7 @@ package machines
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/test/guest"
@@ -22,6 +23,10 @@ bootcmd:
   - systemd-run --no-block python3 -m http.server -d /srv 80
 runcmd: ["true"]
 `
+
+func withCommands(list string) string {
+	return strings.Replace(legacyUserData, `["true"]`, "["+list+"]", 1)
+}
 
 const (
 	getRoute = "curl -fsS -m 20 --cacert <(mesh cert ca) --resolve legacy.example.org:443:127.0.0.1 https://legacy.example.org/"
@@ -42,6 +47,7 @@ func TestVirtualMachine(t *testing.T) {
 		m.wantOutput(getRoute, "hello ${HOME}")
 	})
 	m.step("ssh", testSSH)
+	m.step("agent", func(m mesh) { testAgent(m, "legacy", "", "legacy:") })
 	m.step("console", func(m mesh) {
 		m.waitFor("echo | mesh console legacy | grep 'legacy login:'")
 		m.shell("mesh logs legacy --tail 5000 | grep -c Cloud-init")
@@ -56,12 +62,23 @@ func TestVirtualMachine(t *testing.T) {
 	m.step("other VM", testOtherVM)
 	m.step("deploy", func(m mesh) {
 		m.shell("mesh ssh legacy -- 'echo kept >/root/file'")
-		m.commitVM("legacy", fmt.Sprintf(legacyVM, 3<<30), legacyUserData)
+		m.commitVM("legacy", fmt.Sprintf(legacyVM, 3<<30), withCommands("sleep 20, echo second >/srv/index.html"))
 		m.shell("mesh deploy legacy --yes --timeout 20m")
+		m.wantOutput("mesh exec legacy -- cat /srv/index.html", "second") // the server responded long before
 		m.wantOutput("mesh ssh legacy -- 'cat /root/file; blockdev --getsize64 /dev/vda'", fmt.Sprint("kept\n", 3<<30))
+	})
+	m.step("failing runcmd", func(m mesh) {
+		m.commitVM("legacy", fmt.Sprintf(legacyVM, 3<<30), withCommands(`cat /root/token, echo, ls /no-such-file, "true"`))
+		token := m.shell("mesh exec legacy -- cat /root/token")
+		output, err := m.try("mesh deploy legacy --yes --timeout 20m 2>&1")
+		if m.t.Log(output); err == nil || !strings.Contains(output, "cannot access '/no-such-file'") || strings.Contains(output, token) {
+			m.t.Errorf("deploy: error = %v, want a failure with the command's output, and without the secret", err)
+		}
+		m.waitFor(getRoute + " | grep -x second")
 	})
 	m.step("rollback and unassignment", func(m mesh) {
 		m.shell("mesh rollback legacy --yes --timeout 20m")
+		m.wantOutput("mesh exec legacy -- cat /srv/index.html", "hello ${HOME}")
 		m.shell("mesh scale legacy 0 --yes; ! docker inspect mesh.m1.legacy.vm")
 		m.shell("mesh scale legacy 1 --yes --timeout 20m")
 		m.wantOutput("mesh ssh legacy -- 'cat /root/file; blockdev --getsize64 /dev/vda'", fmt.Sprint("kept\n", 3<<30))
