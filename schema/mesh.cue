@@ -183,7 +183,8 @@ package schema
 	class?: #Text
 	// The sharing mode of the devices of `class`.
 	sharing?: #Text
-	// Settings for plugins, and `prewarmImages`: a list of modules and images that the pool's nodes pull in advance.
+	// Settings for plugins; `modules`, a list of modules to assign to each of the pool's nodes; and
+	// `prewarmImages`, a list of modules and images that the pool's nodes pull in advance.
 	policy?: [string]: _
 }
 

@@ -188,16 +188,18 @@ func (a *app) poolCommand() *cobra.Command {
 			if p.Class != "" {
 				selectors = append(selectors, "with "+strings.TrimSpace(p.Sharing+" "+p.Class))
 			}
+			var modules []string
+			_ = json.Unmarshal(p.Policy[api.PolicyModules], &modules) // most pools have none
 			state := "open"
 			if !p.Archived.IsZero() {
 				state = "archived " + timeAgo(p.Archived)
 			}
 			rows = append(rows, []string{
 				p.Name, state, cmp.Or(p.Tenant, "shared"), cmp.Or(strings.TrimSpace(strings.Join(selectors, " ")), "every node"),
-				strconv.Itoa(len(p.Nodes)),
+				strconv.Itoa(len(p.Nodes)), orDash(strings.Join(modules, " ")),
 			})
 		}
-		printTable(a.stdout, "no pools", []string{"POOL", "STATE", "TENANT", "SELECTOR", "NODES"}, rows)
+		printTable(a.stdout, "no pools", []string{"POOL", "STATE", "TENANT", "SELECTOR", "NODES", "MODULES"}, rows)
 	}
 	all := &cobra.Command{
 		Use:     "ls",
@@ -209,11 +211,13 @@ func (a *app) poolCommand() *cobra.Command {
 		},
 	}
 	var in api.Pool
-	var labels, prewarm, policy []string
+	var labels, modules, prewarm, policy []string
 	put := &cobra.Command{
-		Use:   "put POOL [--where LABEL=VALUE] [--class CLASS] [--tenant TENANT] [--prewarm MODULE]",
+		Use:   "put POOL [--where LABEL=VALUE] [--class CLASS] [--tenant TENANT] [--module MODULE] [--prewarm MODULE]",
 		Short: "Create or replace a pool, a named set of nodes for scheduling",
 		Long: "Create or replace a pool, a named set of nodes for scheduling.\n\n" +
+			"With --module, each node is assigned the module while it is in the pool, also a node that joins\n" +
+			"later. Nothing changes on a node until you push or deploy.\n\n" +
 			"With --prewarm, the pool's nodes pull the images after their next push, even if they do not run the\n" +
 			"module, and a new build makes them behind. An image needs a tag or a registry, such as nginx:1.27.",
 		Example: "  mesh pool put training --where zone=eu --class gpu --prewarm trainer",
@@ -239,7 +243,16 @@ func (a *app) poolCommand() *cobra.Command {
 					return err
 				}
 			}
-			return callAndPrint(a, cmd, api.PoolPut, in, func(out api.Pool) { list(out) })
+			if len(modules) > 0 {
+				if in.Policy[api.PolicyModules], err = json.Marshal(modules); err != nil {
+					return err
+				}
+			}
+			return callAndPrint(a, cmd, api.PoolPut, in, func(out api.Pool) {
+				if list(out); len(modules) > 0 {
+					fmt.Fprintln(a.stdout, "its nodes get the modules at their next push: mesh push --behind")
+				}
+			})
 		},
 	}
 	put.Flags().StringArrayVar(&labels, "where", nil, "label that a node must have to be in the pool, as LABEL=VALUE; may be repeated")
@@ -247,11 +260,12 @@ func (a *app) poolCommand() *cobra.Command {
 	put.Flags().StringVar(&in.Sharing, "sharing", "",
 		"with --class, include only nodes whose device reports this sharing mode (how workloads can share the device)")
 	put.Flags().StringVar(&in.Tenant, "tenant", "", "allow only this tenant to use the pool")
+	put.Flags().StringSliceVar(&modules, "module", nil, "module to assign to each node of the pool; may be repeated")
 	put.Flags().StringSliceVar(&prewarm, "prewarm", nil, "images for the pool's nodes to pull in advance, given as module names or image references")
 	put.Flags().StringArrayVar(&policy, "policy", nil, "setting to store on the pool for controller extensions to read, as KEY=JSON; may be repeated")
 	archive := &cobra.Command{
 		Use:     "archive POOL",
-		Short:   "Close a pool to new reservations; 'mesh pool put' reopens it",
+		Short:   "Close a pool to new reservations and unassign its modules",
 		Example: "  mesh pool archive training",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -44,6 +44,8 @@ type Assignment struct {
 	// RolledBack is the digest of the manifest that the module was rolled back from. If set, the assignment's
 	// pin is temporary: it ends when a newer manifest is built.
 	RolledBack string `json:"rolledBack,omitempty"`
+	// Pool names the pool whose policy made the assignment. Its origin is then "hand".
+	Pool string `json:"pool,omitempty"`
 	// Config is the config that a declaration was composed with. It is zero elsewhere.
 	Config ConfigRevision `json:"config,omitzero"`
 }

@@ -158,11 +158,14 @@ type Pool struct {
 	Where   map[string]string `json:"where,omitempty"`   // labels that a member node must have
 	Class   string            `json:"class,omitempty"`   // if set, a member node must have a device of this class
 	Sharing string            `json:"sharing,omitempty"` // sharing mode for devices of Class
-	// Policy holds settings for extensions. Mesh itself reads only [PolicyPrewarmImages].
+	// Policy holds settings for extensions. Mesh itself reads only [PolicyModules] and [PolicyPrewarmImages].
 	Policy   map[string]json.RawMessage `json:"policy,omitempty"`
 	Archived time.Time                  `json:"archived,omitzero"` // when the pool stopped accepting reservations
 	Nodes    []string                   `json:"nodes,omitempty"`   // member nodes; set in responses, ignored in requests
 }
+
+// PolicyModules is a key in a pool's policy. Its value lists the modules that are assigned to each of the pool's nodes.
+const PolicyModules = "modules"
 
 // PolicyPrewarmImages is a key in a pool's policy. Its value lists modules and image references. The pool's
 // nodes pull those images in advance.

@@ -105,5 +105,6 @@ func checkGPUFaults(ctx context.Context, q extension.Queryer) ([]api.Finding, er
 func selfCheck(ctx context.Context, ext *extension.Context) ([]api.Finding, error) {
 	pending, pendingErr := checkPendingReservations(ctx, ext)
 	faults, err := checkGPUFaults(ctx, ext.Store)
-	return append(pending, faults...), errors.Join(pendingErr, err)
+	pools, poolsErr := checkPoolModules(ctx, ext.Store)
+	return slices.Concat(pending, faults, pools), errors.Join(pendingErr, err, poolsErr)
 }

@@ -133,6 +133,9 @@ func checkPool(in api.Pool) error {
 	if in.Class == "" && in.Sharing != "" {
 		return errors.New("a pool that sets a device sharing mode must also set a device class")
 	}
+	if _, err := PolicyModules(in.Policy); err != nil {
+		return err
+	}
 	return checkPrewarmPolicy(in)
 }
 
@@ -154,10 +157,10 @@ func PutPool(ctx context.Context, m *extension.MethodContext, in api.Pool) (api.
 	if len(before) == 0 || !poolPoliciesEqual(before[0].Policy, in.Policy) {
 		readers := m.Registry.Parts(extension.KindPoolPolicy)
 		for _, key := range slices.Sorted(maps.Keys(in.Policy)) {
-			if key != api.PolicyPrewarmImages && len(readers) == 0 {
+			if key != api.PolicyPrewarmImages && key != api.PolicyModules && len(readers) == 0 {
 				return in, &api.Error{
 					Code: api.CodeInvalidInput, Message: "policy: unknown key " + key,
-					Remedy: "use " + api.PolicyPrewarmImages + ", or add the extension that handles this key to the controller",
+					Remedy: "use " + api.PolicyModules + " or " + api.PolicyPrewarmImages + ", or add the extension that handles this key to the controller",
 				}
 			}
 		}
@@ -206,7 +209,7 @@ func propagatePoolChange(ctx context.Context, m *extension.MethodContext, name s
 	return updated.toAPI(all), scheduleReconcile(ctx, m.Context, m.Tx, time.Time{})
 }
 
-// ArchivePool closes a pool to new reservations.
+// ArchivePool closes a pool to new reservations, and has its modules unassigned.
 func ArchivePool(ctx context.Context, m *extension.MethodContext, in api.PoolRef) (api.Pool, error) {
 	if in.Name == defaultPool {
 		return api.Pool{}, &api.Error{Code: api.CodeConflict, Message: "the default pool cannot be archived: reservations without a pool use it"}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -41,7 +42,7 @@ func checkPrewarmPolicy(p api.Pool) error {
 	return err
 }
 
-// putPoolOfKnownModules is like [PutPool], but refuses to prewarm an unknown module. mesh.json may name one, because
+// putPoolOfKnownModules is like [PutPool], but refuses to prewarm or assign an unknown module. mesh.json may name one, because
 // it can add the module's repository at the same time.
 func putPoolOfKnownModules(ctx context.Context, m *extension.MethodContext, in api.Pool) (api.Pool, error) {
 	modules, _, err := prewarmEntries(in)
@@ -58,6 +59,19 @@ func putPoolOfKnownModules(ctx context.Context, m *extension.MethodContext, in a
 				Code: api.CodeNotFound, Message: "cannot prewarm " + module + ": there is no such module",
 				Remedy: "to name an image, add its tag or digest: " + module + ":TAG",
 			}
+		}
+	}
+	if modules, err = PolicyModules(in.Policy); err != nil {
+		return in, err
+	}
+	if len(modules) > 0 {
+		if err := iam.RequireAlso(ctx, m, api.AssignmentAdd.Action); err != nil {
+			return in, err
+		}
+	}
+	for _, module := range modules {
+		if err := checkModuleExists(ctx, m.Tx, module); err != nil {
+			return in, err
 		}
 	}
 	return PutPool(ctx, m, in)

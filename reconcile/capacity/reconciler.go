@@ -68,6 +68,8 @@ WHERE r.ended_at IS NULL AND r.state = 'bound' AND r.manifest <> coalesce(` + pi
 	}
 	if strings.Contains(key, timerKeyMarker) {
 		steps = steps[:3] // a timer only starts and ends reservations; the other steps are scheduled when a reservation ends
+	} else {
+		failed = append(failed, c.reconcilePoolModules(ctx, run))
 	}
 	for _, step := range steps {
 		failed = append(failed, c.forEachReservation(ctx, run, began, step.do, step.query, step.args...))

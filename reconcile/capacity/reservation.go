@@ -379,7 +379,10 @@ func (c *Capacity) releaseDeletedTenantCapacity(ctx context.Context, ext *extens
 			return nil
 		}
 		_, err = tx.Exec(ctx, `UPDATE mesh.pools SET archived_at = mesh.mesh_now() WHERE tenant = $1 AND archived_at IS NULL`, tenant)
-		return err
+		if err != nil {
+			return err
+		}
+		return scheduleReconcile(ctx, ext, tx, time.Time{}) // unassigns those pools' modules
 	})
 	return outcome, err
 }

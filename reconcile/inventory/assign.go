@@ -125,6 +125,10 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 	if assignment.Origin == OriginPlacer && origin != OriginPlacer {
 		out.Notes = append(out.Notes, "the scheduler placed this module and will remove it when its reservation ends")
 	}
+	if assignment.Pool != "" {
+		out.Notes = append(out.Notes, "the assignment no longer follows the pool "+assignment.Pool+"; mesh unassign returns it to the pool")
+		assignment.Pool = ""
+	}
 	if built {
 		if err := validateAssignment(mesh, node, manifest, in); err != nil {
 			return out, err
@@ -192,7 +196,7 @@ func mergeAssignment(
 		if before.Module == in.Module {
 			maps.Copy(out.Settings, before.Settings)
 			maps.Copy(out.Bindings, before.Bindings)
-			out.At, out.RolledBack = before.At, before.RolledBack
+			out.At, out.RolledBack, out.Pool = before.At, before.RolledBack, before.Pool
 			if before.Origin == OriginPlacer || (origin == OriginPlacer && before.Origin != OriginBrought) {
 				out.Origin = before.Origin // reassigning does not change whether the scheduler manages the assignment
 			}
@@ -330,6 +334,9 @@ func validateProviderBinding(mesh compose.Mesh, consumer schema.Manifest, provis
 // module, because the scheduler would assign it again.
 func unassignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.UnassignIn) (api.UnassignOut, error) {
 	if err := lockModules(ctx, tx, in.Module); err != nil {
+		return api.UnassignOut{}, err
+	}
+	if err := refusePoolAssignment(ctx, tx, in); err != nil {
 		return api.UnassignOut{}, err
 	}
 	placed, err := queryAssignments(ctx, tx, `module = $1 AND node = $2 AND origin = 'placer'`, in.Module, in.Node)

@@ -59,7 +59,7 @@ func AssignmentsTo(ctx context.Context, q Queryer, module string) ([]api.Assignm
 
 func queryAssignments(ctx context.Context, q Queryer, where string, args ...any) ([]api.Assignment, error) {
 	rows, err := q.Query(ctx, `
-SELECT module, node, settings, bindings, origin, coalesce(pinned, ''), coalesce(rolled_back, '')
+SELECT module, node, settings, bindings, origin, coalesce(pinned, ''), coalesce(rolled_back, ''), pool
 FROM mesh.assignments WHERE `+where+` ORDER BY node, module`, args...)
 	if err != nil {
 		return nil, fmt.Errorf("read assignments: %w", err)
@@ -72,7 +72,7 @@ FROM mesh.assignments WHERE `+where+` ORDER BY node, module`, args...)
 }
 
 func scanAssignment(row pgx.CollectableRow) (a api.Assignment, err error) {
-	err = row.Scan(&a.Module, &a.Node, (*stringMap)(&a.Settings), (*stringMap)(&a.Bindings), &a.Origin, &a.At, &a.RolledBack)
+	err = row.Scan(&a.Module, &a.Node, (*stringMap)(&a.Settings), (*stringMap)(&a.Bindings), &a.Origin, &a.At, &a.RolledBack, &a.Pool)
 	return a, err
 }
 
@@ -107,11 +107,11 @@ func upsertAssignment(ctx context.Context, tx pgx.Tx, a api.Assignment, overwrit
 	}
 	_, err := tx.Exec(ctx, `
 WITH occupied AS (`+occupyHomeSQL+`)
-INSERT INTO mesh.assignments (module, node, settings, bindings, origin, pinned, rolled_back)
-VALUES ($1, $2, $3, $4, $5, nullif($6, ''), nullif($7, ''))
+INSERT INTO mesh.assignments (module, node, settings, bindings, origin, pinned, rolled_back, pool)
+VALUES ($1, $2, $3, $4, $5, nullif($6, ''), nullif($7, ''), $9)
 ON CONFLICT (node, module) DO UPDATE SET settings = excluded.settings, bindings = excluded.bindings,
-  origin = excluded.origin, pinned = excluded.pinned, rolled_back = excluded.rolled_back
-WHERE $8`, a.Module, a.Node, a.Settings, a.Bindings, a.Origin, a.At, a.RolledBack, overwrite)
+  origin = excluded.origin, pinned = excluded.pinned, rolled_back = excluded.rolled_back, pool = excluded.pool
+WHERE $8`, a.Module, a.Node, a.Settings, a.Bindings, a.Origin, a.At, a.RolledBack, overwrite, a.Pool)
 	if pgErr := (*pgconn.PgError)(nil); errors.As(err, &pgErr) && pgErr.ConstraintName == "assignments_node_fkey" {
 		return api.NoNode(a.Node) // the node was deleted concurrently
 	}

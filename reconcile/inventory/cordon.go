@@ -14,9 +14,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 )
 
-// cordonNode blocks new assignments to a node. If the node is already cordoned, a non-empty reason replaces
+// Cordon blocks new assignments to a node. If the node is already cordoned, a non-empty reason replaces
 // the old one.
-func cordonNode(ctx context.Context, tx pgx.Tx, caller string, in api.NodeCordonIn) error {
+func Cordon(ctx context.Context, tx pgx.Tx, caller string, in api.NodeCordonIn) error {
 	if err := RequireNode(ctx, tx, in.Node); err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func uncordonNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node str
 		return out, err
 	}
 	rows, err := tx.Query(ctx, `
-SELECT module, node, settings, bindings, origin, coalesce(pinned, ''), coalesce(rolled_back, '') FROM mesh.drained_assignments d
+SELECT module, node, settings, bindings, origin, coalesce(pinned, ''), coalesce(rolled_back, ''), pool FROM mesh.drained_assignments d
 WHERE node = $1 AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = d.node AND a.module = d.module) ORDER BY module`, node)
 	if err != nil {
 		return out, fmt.Errorf("list assignments that a drain removed from node %s: %w", node, err)
@@ -122,7 +122,7 @@ func drainNode(ctx context.Context, c *extension.Context, tx pgx.Tx, caller stri
 	if err := moduledata.CheckNotHeld(ctx, tx, removable...); err != nil {
 		return plan, err
 	}
-	if err := cordonNode(ctx, tx, caller, api.NodeCordonIn{Node: in.Node, Reason: in.Reason}); err != nil {
+	if err := Cordon(ctx, tx, caller, api.NodeCordonIn{Node: in.Node, Reason: in.Reason}); err != nil {
 		return plan, err
 	}
 	if c.Capacity != nil {
@@ -146,11 +146,11 @@ func drainNode(ctx context.Context, c *extension.Context, tx pgx.Tx, caller stri
 	// Save the drained assignments so that uncordoning can restore them. Skip unpinned dependencies (origin
 	// 'brought'), because Mesh adds those again automatically.
 	_, err = tx.Exec(ctx, `
-INSERT INTO mesh.drained_assignments (node, module, settings, bindings, origin, pinned, rolled_back)
-SELECT node, module, settings, bindings, origin, pinned, rolled_back FROM mesh.assignments
+INSERT INTO mesh.drained_assignments (node, module, settings, bindings, origin, pinned, rolled_back, pool)
+SELECT node, module, settings, bindings, origin, pinned, rolled_back, pool FROM mesh.assignments
 WHERE node = $1 AND module = ANY($2) AND (origin <> 'brought' OR pinned IS NOT NULL)
 ON CONFLICT (node, module) DO UPDATE SET settings = excluded.settings, bindings = excluded.bindings,
-  origin = excluded.origin, pinned = excluded.pinned, rolled_back = excluded.rolled_back`, in.Node, removable)
+  origin = excluded.origin, pinned = excluded.pinned, rolled_back = excluded.rolled_back, pool = excluded.pool`, in.Node, removable)
 	if err != nil {
 		return plan, fmt.Errorf("save the assignments on node %s before draining it: %w", in.Node, err)
 	}

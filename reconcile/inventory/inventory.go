@@ -144,7 +144,7 @@ func (i *Inventory) apiMethods() []extension.Method {
 			}),
 		extension.Handle(api.NodeCordon, extension.Options{Resources: extension.On("node", func(in api.NodeCordonIn) string { return in.Node })},
 			func(ctx context.Context, c *mc, in api.NodeCordonIn) (api.None, error) {
-				return api.None{}, errors.Join(cordonNode(ctx, c.Tx, c.Caller.Name, in), enqueuePlacement(ctx, c.Context, c.Tx))
+				return api.None{}, errors.Join(Cordon(ctx, c.Tx, c.Caller.Name, in), enqueuePlacement(ctx, c.Context, c.Tx))
 			}),
 		extension.Handle(api.NodeUncordon, meshWide, func(ctx context.Context, c *mc, in api.NodeRef) (api.NodeUncordonOut, error) {
 			return uncordonNode(ctx, c.Context, c.Tx, in.Node)

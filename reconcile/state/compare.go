@@ -216,6 +216,7 @@ func pinnedDigestToMap(pinnedDigest string) map[string]string {
 // originDescriptions describes the origins of assignments that were created automatically.
 var originDescriptions = map[string]string{
 	inventory.OriginBrought: "added as a dependency", inventory.OriginGenesis: "installed by genesis", inventory.OriginPlacer: "placed",
+	inventory.OriginHand: "assigned by a pool",
 }
 
 func (d *changeSet) diffSuspendedModules(current, wanted []string) {

@@ -72,5 +72,9 @@ func (d *changeSet) diffPools(current, wanted []schema.MeshPool) {
 	if !slices.ContainsFunc(wanted, isDefaultPool) {
 		current = reject(current, isDefaultPool)
 	}
+	for _, p := range wanted {
+		modules, _ := capacity.PolicyModules(p.Policy) // PutPool refuses a malformed list
+		d.modules = append(d.modules, modules...)
+	}
 	pools.diff(d, current, wanted)
 }

@@ -118,7 +118,9 @@ func (s snapshot) toMeshDocument() schema.Mesh {
 }
 
 // isManualAssignment reports whether an operator created the assignment explicitly.
-func isManualAssignment(a api.Assignment) bool { return a.Origin == inventory.OriginHand }
+func isManualAssignment(a api.Assignment) bool {
+	return a.Origin == inventory.OriginHand && a.Pool == ""
+}
 
 // explicitPin returns the manifest digest that an operator pinned, or "". It ignores the temporary pin set by
 // a rollback, which ends with the next build.

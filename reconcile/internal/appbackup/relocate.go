@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
@@ -198,6 +199,9 @@ func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx,
 		}
 	}
 	if m.To != "" {
+		if err := capacity.RefusePoolModule(ctx, tx, m.Module, m.From); err != nil {
+			return err
+		}
 		if err := s.moveReplica(ctx, c, tx, m, planned.Volumes...); err != nil {
 			return err
 		}
@@ -241,7 +245,7 @@ func (s *service) moveReplica(ctx context.Context, c *extension.Context, tx pgx.
 	if moved.Origin == inventory.OriginPlacer {
 		return s.MoveReplica(ctx, tx, m.Module, m.From, m.To)
 	}
-	moved.Node, moved.Origin = m.To, inventory.OriginHand
+	moved.Node, moved.Origin, moved.Pool = m.To, inventory.OriginHand, ""
 	_, err = inventory.ChangeAssignments(ctx, c, tx, []api.Assignment{moved}, removals)
 	return err
 }

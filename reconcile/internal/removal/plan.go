@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -58,6 +59,13 @@ func NewPlan(ctx context.Context, tx pgx.Tx, module string, deleteData bool) (*P
 	}
 	if err := p.listRunning(ctx, tx, mesh); err != nil {
 		return nil, err
+	}
+	pools, err := capacity.PoolsWithModule(ctx, tx, module)
+	if err != nil {
+		return nil, err
+	}
+	for _, pool := range pools {
+		p.Running = append(p.Running, "its entry in the modules of the pool "+pool)
 	}
 	return p, p.listRecords(ctx, tx)
 }

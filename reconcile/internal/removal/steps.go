@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
@@ -95,7 +96,7 @@ SELECT ARRAY(SELECT name FROM mesh.nodes n WHERE true IN (
 	return nodes, err
 }
 
-// unassign ends the module's placements and manual assignments.
+// unassign ends the module's placements and manual assignments, and takes it out of the pools.
 func (s Steps) unassign(ctx context.Context) error {
 	if err := s.Tx(ctx, func(tx pgx.Tx) error { return inventory.RecordHomes(ctx, tx, s.Module) }); err != nil {
 		return err
@@ -110,6 +111,9 @@ func (s Steps) unassign(ctx context.Context) error {
 		}
 	}
 	return s.Tx(ctx, func(tx pgx.Tx) error {
+		if err := capacity.RemoveFromPools(ctx, tx, s.Module); err != nil {
+			return err
+		}
 		if err := inventory.ForgetDrained(ctx, tx, s.Module); err != nil {
 			return err
 		}
