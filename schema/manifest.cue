@@ -29,6 +29,7 @@ package schema
 	disk!:         #DiskImage
 	"cloud-init"?: string
 	labels?: {[=~"."]: string} @key("a label name")
+	steps?: [...#Text]
 }
 
 #DiskImage: {

@@ -50,6 +50,8 @@ package schema
 	"cloud-init"?: #SourcePath
 	// Labels of the node that the machine becomes.
 	labels?: {[=~"."]: string} @key("a label name")
+	// The steps that plugins run, in this order, before the disk is erased and again after the machine has joined.
+	steps?: [...#Text]
 }
 
 // A Docker Compose project in the module's directory.

@@ -7,6 +7,7 @@ type Profile struct {
 	Artifact  string            `json:"artifact"`             // an image or upstream artifact with one disk image in /disk
 	CloudInit string            `json:"cloud-init,omitempty"` // path of the user data, relative to the module's directory
 	Labels    map[string]string `json:"labels,omitempty"`     // for the node that the machine becomes
+	Steps     []string          `json:"steps,omitempty"`      // IDs of plugins' steps
 }
 
 // BuiltProfile is a [Profile] in a manifest.
@@ -15,6 +16,7 @@ type BuiltProfile struct {
 	Disk      DiskImage         `json:"disk"`
 	CloudInit string            `json:"cloud-init,omitempty"` // the file's text; ${…} is not expanded
 	Labels    map[string]string `json:"labels,omitempty"`
+	Steps     []string          `json:"steps,omitempty"`
 }
 
 // The formats of a disk image, as QEMU names them.

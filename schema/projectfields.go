@@ -9,6 +9,9 @@ func (m *Module) ProjectFields() []string {
 		names.addFieldIfUsed("a bundle's args", a.Kind == KindBundle && len(a.Args) > 0)
 		names.addFieldIfUsed("skip-migration", a.SkipMigration)
 	}
+	for _, profile := range m.Profiles {
+		names.addFieldIfUsed("profiles.steps", len(profile.Steps) > 0)
+	}
 	names.addFieldIfUsed("procfile", m.Procfile != nil)
 	names.addFieldIfUsed("compose.strict", m.Compose != nil && m.Compose.Strict)
 	names.addFieldIfUsed("build-variables", m.BuildVariables != nil)

@@ -36,7 +36,7 @@ func (m Module) InlineProfiles() (map[string]schema.BuiltProfile, error) {
 		if err != nil {
 			return nil, err
 		}
-		built[name] = schema.BuiltProfile{CloudInit: text, Labels: m.Profiles[name].Labels}
+		built[name] = schema.BuiltProfile{CloudInit: text, Labels: m.Profiles[name].Labels, Steps: m.Profiles[name].Steps}
 	}
 	return built, nil
 }

@@ -155,8 +155,21 @@ func printMachines(w io.Writer, machines []api.BareMachine) {
 		[]string{"MACHINE", "STATE", "SITE", "MAC", "FIRMWARE", "TENANT", "SINCE", "OPERATION"}, rows)
 }
 
+func printOperationDetails(w io.Writer, m api.BareMachine) {
+	if m.Operation == nil {
+		return
+	}
+	if m.Operation.Warning != "" {
+		fmt.Fprintf(w, "%s: warning: %s\n", m.Name, m.Operation.Warning)
+	}
+	if m.Operation.Output != "" {
+		fmt.Fprintf(w, "%s: cloud-init's last output:\n  %s\n", m.Name, strings.ReplaceAll(m.Operation.Output, "\n", "\n  "))
+	}
+}
+
 func (a *app) printMachine(m api.BareMachine) {
 	printMachines(a.stdout, []api.BareMachine{m})
+	printOperationDetails(a.stdout, m)
 	fmt.Fprintf(a.stdout, "\nBMC:     %s\n", orDash(m.BMC))
 	h := m.Hardware
 	if h == nil {

@@ -149,6 +149,7 @@ func (a *app) runMachineOperations(cmd *cobra.Command, start machineRequest) (al
 		}
 		var failed []string
 		for _, m := range all.Machines {
+			printOperationDetails(a.stderr, m)
 			if m.Operation != nil && m.Operation.Step == api.MachineStepFailed {
 				failed = append(failed, m.Name+": "+m.Operation.Message)
 			}

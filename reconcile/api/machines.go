@@ -24,10 +24,12 @@ const (
 const (
 	MachineStepApproval  = "approval"
 	MachineStepImage     = "image"
+	MachineStepPrepare   = "prepare"
 	MachineStepBoot      = "boot"
 	MachineStepErase     = "erase"
 	MachineStepConfigure = "configure"
 	MachineStepJoin      = "join"
+	MachineStepFinish    = "finish"
 	MachineStepDone      = "done"
 	MachineStepFailed    = "failed"
 )
@@ -73,12 +75,14 @@ type BareMachine struct {
 type MachineOperation struct {
 	ID      string `json:"id"`                // shared by the machines of one request
 	Kind    string `json:"kind"`              // inspect, install or erase
-	Step    string `json:"step"`              // approval, image, boot, erase, configure, join, done or failed
+	Step    string `json:"step"`              // approval, image, prepare, boot, erase, configure, join, finish, done or failed
 	Message string `json:"message,omitempty"` // what it waits for, or why it failed
 	Percent int    `json:"percent,omitempty"` // progress of the step erase
 	Profile string `json:"profile,omitempty"` // the profile that is installed
 	Batch   string `json:"batch,omitempty"`   // the batch that must be approved
 	By      string `json:"by"`                // the requester
+	Output  string `json:"output,omitempty"`  // the last lines of cloud-init's output, if it failed
+	Warning string `json:"warning,omitempty"` // a result that could not be verified
 }
 
 // Ended reports whether the operation has succeeded or failed.

@@ -73,6 +73,10 @@ func (f outputFilter) walkStruct(v reflect.Value, module string) {
 			value.Output = ""
 		}
 		return
+	case *api.MachineOperation:
+		if value.Output != "" && !f.logs().Module(module) {
+			value.Output = ""
+		}
 	case *api.Event:
 		f.filterOlderFailure(value)
 	}

@@ -68,6 +68,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	defer runner.Wait()
 	runner.Resume(ctx)
 	go h.watchSite(ctx)
+	go h.watchFirstBoot(ctx)
 	// Run the command under ctx instead of the broker message's context, so that it continues if the broker
 	// connection is lost.
 	err := conn.Consume(ctx, bus.CommandQueue(h.cfg.Node), 1, func(_ context.Context, d bus.Delivery) error {

@@ -38,8 +38,11 @@ func isSite(d *schema.Declaration) bool {
 
 func (h *Host) sitePath(name string) string { return h.layout.Path(path.Join(netboot.Dir, name)) }
 
-// reportNetboot passes on the status of the node's module mesh-netboot. The caller holds h.mu.
+// reportNetboot passes on the status of the node's module mesh-netboot, and that of its own installation. The caller holds h.mu.
 func (h *Host) reportNetboot(r *schema.Report) {
+	if state := readFirstBoot(h.layout); state != nil {
+		setInventory(r, netboot.InventoryCloudInit, state)
+	}
 	var status netboot.Status
 	if !isSite(h.declaration) {
 		return

@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "a disk is erased before a plugin's step has finished",
+		file: "reconcile/internal/machines/plugin_steps.go", check: `case s.op.pendingPluginStep() != "":`, without: "case false:",
+		pkg: "reconcile/internal/machines/", test: "TestFailedPluginStepStopsTheInstallation",
+	},
+	{
+		name: "a pool unassigns an operator's module",
+		file: "reconcile/inventory/assign.go", check: `assignment.Pool = ""`, without: "",
+		pkg: "reconcile/capacity/", test: "TestPoolModulesFollowItsNodes",
+	},
+	{
 		name: "copies share a writable volume without consent",
 		file: "reconcile/compose/copies.go", check: `case writablePath(r) != "" &&`, without: "case false &&",
 		pkg: "cmd/mesh/", test: "TestScaleRefusesCopiesThatCannotRun",

@@ -27,6 +27,9 @@ const maxSize = 16_000
 // directory holds the script and its inputs on the machine. The script removes it after joining.
 const directory = "/var/lib/mesh-join"
 
+// Script is the path of the script on the machine.
+const Script = directory + "/join.sh"
+
 //go:embed join.sh
 var script string
 
@@ -42,7 +45,7 @@ type Invitation struct {
 type cloudConfig struct {
 	MergeHow string     `yaml:"merge_how"`
 	Files    []file     `yaml:"write_files"`
-	Commands [][]string `yaml:"runcmd"`
+	Commands [][]string `yaml:"runcmd"` // must be last; see WithoutCommand
 }
 
 type file struct {
@@ -67,7 +70,7 @@ func UserData(in Invitation) (string, error) {
 	} {
 		fmt.Fprintf(&settings, "%s=%s\n", setting[0], shellword.Quote(setting[1]))
 	}
-	config := cloudConfig{MergeHow: "list(append)+dict(no_replace,recurse_list)+str()", Commands: [][]string{{"sh", directory + "/join.sh"}}}
+	config := cloudConfig{MergeHow: "list(append)+dict(no_replace,recurse_list)+str()", Commands: [][]string{{"sh", Script}}}
 	for _, f := range [][2]string{
 		{"settings", settings.String()}, {"token", in.Token.String() + "\n"}, {"request.json", string(request) + "\n"}, {"ca.pem", in.CA}, {"join.sh", script},
 	} {
@@ -86,4 +89,10 @@ func UserData(in Invitation) (string, error) {
 		}
 	}
 	return text, nil
+}
+
+// WithoutCommand returns the result of [UserData] without its runcmd. The caller must have the machine run [Script].
+func WithoutCommand(userData string) string {
+	files, _, _ := strings.Cut(userData, "\nruncmd:")
+	return files + "\n"
 }

@@ -13,13 +13,18 @@
 //
 //	approval   waits for the batch, if the request erases several machines
 //	image      the site converts and checks the disk image
+//	prepare    the plugins' steps that the profile lists
 //	boot       the site's table allows the machine to boot; the BMC restarts it; the ramdisk reports its hardware
 //	erase      the ramdisk writes the image, or zeros
 //	configure  the ramdisk adds cloud-init's partition, with a join token that is issued only now
-//	join       the machine has left the table, restarts from its disk and becomes a node
+//	join       the machine has left the table, restarts from its disk, becomes a node and reports cloud-init's result
+//	finish     the plugins' steps again
 //
 // One reconciler per site advances all its machines, because they share the table and the report. A step's command and the
-// step are stored in one transaction, so a crash neither loses nor repeats a command.
+// step are stored in one transaction, so a crash neither loses nor repeats a command. A second reconciler calls the plugins.
+//
+// A machine joins even if its user data has failed, because its host is the only authenticated way to report that. The node
+// is then cordoned.
 //
 // # Safety
 //

@@ -53,7 +53,7 @@ type mesh struct {
 	sequence                           int64
 }
 
-func newMesh(t *testing.T) *mesh {
+func newMesh(t *testing.T, plugins ...extension.Extension) *mesh {
 	t.Parallel()
 	commands := dispatch.New(dispatch.Config{}).Extension()
 	commands.Requires, commands.Catalog.ResourceTypes = nil, []string{"module"}
@@ -63,7 +63,7 @@ func newMesh(t *testing.T) *mesh {
 	nodes.Catalog.Actions = append(nodes.Catalog.Actions, api.NodeList.Action)
 	m := &mesh{t: t, failures: map[string]string{}, Simulation: simulator.New(t, extension.Config{
 		Extensions: []extension.Extension{nodes, tenancy.Extension(), quorum.Extension(1), iam.Extension(), commands, Extension()},
-		Plugins:    []extension.Extension{extension.Plugin("acme", extension.Extension{Profiles: []extension.Profile{{Name: "gpu", Image: imageSource}}})},
+		Plugins:    append(plugins, extension.Plugin("acme", extension.Extension{Profiles: []extension.Profile{{Name: "gpu", Image: imageSource}}})),
 	})}
 	m.disks = []api.HardwareDisk{
 		{Name: "vda", Serial: "A", Size: 1 << 30, SectorSize: 512, Head: "head-a"}, {Name: "vdb", Serial: "B", Size: 1 << 30, SectorSize: 512, Head: "head-b"},

@@ -54,7 +54,7 @@ func Extension() extension.Extension {
 				})
 				return outcome, err
 			},
-		}},
+		}, {Name: workSteps, ShardBy: extension.ShardNone, Run: runPluginStep}},
 		StatusHandlers: []extension.StatusHandler{func(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 			if report.Inventory[netboot.InventoryStatus] == nil {
 				return nil
@@ -78,6 +78,11 @@ func checkMachines(ctx context.Context, c *extension.Context) (findings []api.Fi
 		all, err := session{c, tx}.readMachines(ctx, `ORDER BY name`)
 		for _, m := range all {
 			switch {
+			case m.State == api.MachineFailed && m.Operation.Cordoned:
+				findings = append(findings, api.Finding{
+					Check: "machine.failed", Severity: extension.SeverityWarning, Fix: "mesh node forget " + m.Name + ", and mesh machine inspect " + m.Name,
+					Message: fmt.Sprintf("machine %s failed after it joined: %s", m.Name, m.Operation.Message),
+				})
 			case m.State == api.MachineFailed && !m.busy():
 				findings = append(findings, api.Finding{
 					Check: "machine.failed", Severity: extension.SeverityWarning, Fix: "mesh machine inspect " + m.Name,
@@ -121,10 +126,13 @@ func cancelAfterRestore(ctx context.Context, c *extension.Context, tx pgx.Tx, _ 
 		return err
 	}
 	for _, m := range all {
-		if m.busy() && m.Operation.Step != api.MachineStepJoin {
+		if m.busy() && !m.Operation.installed() {
 			if err := s.fail(ctx, m, "cancelled, because the mesh was restored from a backup; the operation may have run since that was taken"); err != nil {
 				return err
 			}
+		}
+		if err := s.schedulePluginStep(ctx, m); err != nil {
+			return err
 		}
 		m.invalidateDisks(func(string) bool { return true })
 		if err := s.recordUse(ctx, m); err != nil {

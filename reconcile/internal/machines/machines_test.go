@@ -56,7 +56,7 @@ func TestInstallSurvivesACrashAfterEveryStep(t *testing.T) {
 	if want := []netboot.Disk{{Serial: "B", Size: 1 << 30, Head: "head-b"}}; !slices.Equal(order.Disks, want) || order.UUID != uuidOf(macs["r1"]) {
 		t.Errorf("order = %+v, want the inspected UUID and %+v", order, want)
 	}
-	if parts := splitUserData(t, m.seed["user-data"]); len(parts) != 2 || !strings.Contains(parts[0], "[date]") || !strings.Contains(parts[1], "as node r1") {
+	if parts := splitUserData(t, m.seed["user-data"]); len(parts) != 4 || !strings.Contains(parts[0], "[date]") || !strings.Contains(parts[2], "as node r1") {
 		t.Errorf("user data = %q, want the profile's and then the invitation's", parts)
 	}
 	var rack string
@@ -308,7 +308,7 @@ func TestSecretsAreSealed(t *testing.T) {
 	if login, err := pki.Open(m.siteKey, power.Login); !strings.Contains(string(login), password) {
 		t.Errorf("login as the site opens it = %s, %v; want the password", login, err)
 	}
-	_, nonce, _ := strings.Cut(splitUserData(t, m.seed["user-data"])[1], `"nonce":"`)
+	_, nonce, _ := strings.Cut(splitUserData(t, m.seed["user-data"])[2], `"nonce":"`)
 	var database string
 	m.check(m.Store.QueryRow(t.Context(), `
 SELECT string_agg(query_to_xml(format('SELECT t::text FROM mesh.%I t', tablename), false, false, '')::text, '')

@@ -6,7 +6,30 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/protocol/netboot"
+	"github.com/mesh-control/mesh/reconcile/internal/cloudjoin"
 )
+
+// maxOutput limits the bytes of a profile's output that a failed operation stores.
+const maxOutput = 4000
+
+// stopAtFirstFailure makes any command of runcmd fail cloud-init. By default, only the last one can.
+const stopAtFirstFailure = `#cloud-config
+merge_how: list(prepend)+dict(no_replace,recurse_list)+str()
+runcmd: [set -e]
+`
+
+// joinPart is a script of its own, so that it runs after a failure of runcmd, and does not hide one. cloud-init runs scripts in
+// the order of their names. The pause lets their output reach the log.
+const joinPart = `Content-Type: text/x-shellscript
+Content-Disposition: attachment; filename="zz-mesh-join"
+
+#!/bin/sh
+sleep 1
+(umask 077 && tail -n 20 /var/log/cloud-init-output.log | tail -c %d >%s)
+exec sh %s
+`
 
 // seedFiles returns the files of cloud-init's NoCloud source. By itself, cloud-init could configure the wrong interface.
 func seedFiles(m *machine, invitation string) map[string]string {
@@ -17,16 +40,17 @@ func seedFiles(m *machine, invitation string) map[string]string {
 	}
 }
 
-// combineUserData puts the invitation last, because it appends to the profile's lists. cloud-init recognises the type of a
+// combineUserData puts the profile first, because the other parts add to its lists. cloud-init recognises the type of a
 // plain part by its first line.
 func combineUserData(profile, invitation string) string {
-	if profile == "" {
-		return invitation
+	parts := []string{cloudjoin.WithoutCommand(invitation), fmt.Sprintf(joinPart, maxOutput, netboot.ProfileOutputFile, cloudjoin.Script)}
+	if profile != "" {
+		parts = append([]string{profile, stopAtFirstFailure}, parts...)
 	}
 	boundary := rand.Text()
 	var text strings.Builder
 	fmt.Fprintf(&text, "Content-Type: multipart/mixed; boundary=%q\nMIME-Version: 1.0\n\n", boundary)
-	for _, part := range []string{profile, invitation} {
+	for _, part := range parts {
 		fmt.Fprintf(&text, "--%s\n", boundary)
 		if strings.HasPrefix(part, "Content-Type:") || strings.HasPrefix(part, "MIME-Version:") {
 			fmt.Fprintln(&text, part)

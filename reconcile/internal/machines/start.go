@@ -109,7 +109,13 @@ func (s session) install(ctx context.Context, in api.MachineInstallIn, by string
 	if err != nil {
 		return nil, err
 	}
+	for _, id := range profile.Steps {
+		if _, err := findPluginStep(s.Registry, in.Profile, id); err != nil {
+			return nil, err
+		}
+	}
 	op := newOperation(api.OperationInstall, by)
+	op.Steps = profile.Steps
 	op.Profile, op.Image.Source, op.CloudInit, op.Labels = in.Profile, profile.Image, profile.CloudInit, profile.Labels
 	for _, request := range requests {
 		m, err := s.lockIdleMachine(ctx, request.Name)
@@ -168,7 +174,7 @@ func (s session) findProfile(ctx context.Context, name string) (extension.Profil
 	for module, manifest := range manifests {
 		for short, built := range manifest.Document.Profiles {
 			if _, taken := profiles[module+"/"+short]; !taken && !manifest.Lost {
-				profiles[module+"/"+short] = extension.Profile{Image: built.Image, CloudInit: built.CloudInit, Labels: built.Labels}
+				profiles[module+"/"+short] = extension.Profile{Image: built.Image, CloudInit: built.CloudInit, Labels: built.Labels, Steps: built.Steps}
 			}
 		}
 	}

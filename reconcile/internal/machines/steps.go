@@ -32,6 +32,7 @@ const (
 var stepTimeouts = map[string]time.Duration{
 	api.MachineStepImage: command.SitePrepare.Timeout + 2*orderValidity, api.MachineStepBoot: 30 * time.Minute,
 	api.MachineStepErase: 15 * time.Minute, api.MachineStepConfigure: 15 * time.Minute, api.MachineStepJoin: joinTimeout,
+	api.MachineStepPrepare: pluginStepTimeout, api.MachineStepFinish: pluginStepTimeout,
 }
 
 // step advances one operation. Its methods return an [api.Error] to fail the operation.
@@ -51,16 +52,22 @@ func (s step) advance(ctx context.Context, caughtUp bool) error {
 	if refusal == nil {
 		return err
 	}
-	message := refusal.Message
-	if refusal.Remedy != "" {
-		message += " (" + refusal.Remedy + ")"
+	return s.fail(ctx, s.m, describeRefusal(refusal))
+}
+
+func describeRefusal(refusal *api.Error) string {
+	if refusal.Remedy == "" {
+		return refusal.Message
 	}
-	return s.fail(ctx, s.m, message)
+	return refusal.Message + " (" + refusal.Remedy + ")"
 }
 
 func (s step) run(ctx context.Context) error {
-	if s.op.Step == api.MachineStepJoin {
+	switch s.op.Step {
+	case api.MachineStepJoin:
 		return s.awaitNode(ctx)
+	case api.MachineStepPrepare, api.MachineStepFinish:
+		return s.awaitPluginSteps(ctx)
 	}
 	if s.at.sealingKey == nil {
 		return s.at.check()
@@ -144,7 +151,10 @@ func (s step) awaitImage(ctx context.Context) error {
 		return blocked("", "disk %s has %d bytes, but the image needs %d", disk.Serial, disk.Size, needed)
 	}
 	s.op.Image = image
-	return s.startBoot(ctx)
+	if err := s.refuseNode(ctx, s.m); err != nil {
+		return err
+	}
+	return s.startPluginSteps(ctx, api.MachineStepPrepare)
 }
 
 func (s step) startBoot(ctx context.Context) error {
@@ -294,14 +304,6 @@ func (s session) invite(ctx context.Context, tx pgx.Tx, m *machine, op *operatio
 	return s.PKI.IssueJoinToken(ctx, tx, api.NodeInviteIn{Node: m.Name, Labels: op.Labels, CloudInit: true, ValidSeconds: int(validity.Seconds())}, op.By)
 }
 
-func (s step) awaitNode(ctx context.Context) error {
-	var reported bool
-	if err := s.tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.reports WHERE node = $1)`, s.m.Name).Scan(&reported); !reported {
-		return err
-	}
-	return s.finish(ctx, api.MachineJoined)
-}
-
 func (s step) finish(ctx context.Context, state string) error {
 	s.enter(api.MachineStepDone, "")
 	s.op.CloudInit = ""
@@ -322,7 +324,13 @@ func (s session) fail(ctx context.Context, m *machine, reason string) error {
 			return err
 		}
 	}
-	if op.Ordered {
+	switch cordoned, err := s.cordonFailedNode(ctx, m); {
+	case err != nil:
+		return err
+	case cordoned:
+		op.Cordoned = true
+		state, reason = api.MachineFailed, fmt.Sprintf("%s; node %s is cordoned; to install it again, first run mesh node forget %[2]s", reason, m.Name)
+	case op.Ordered:
 		state, reason = api.MachineFailed, fmt.Sprintf("%s; the order to erase %s is not repeated", reason, describeDisks(op.Disks))
 	}
 	op.Step, op.Message, op.Percent, op.CloudInit = api.MachineStepFailed, reason, 0, ""

@@ -46,10 +46,13 @@ type operation struct {
 	Image     netboot.Image     `json:"image"` // only the source, until the site has prepared it
 	CloudInit string            `json:"cloudInit,omitempty"`
 	Labels    map[string]string `json:"labels,omitempty"`
+	Steps     []string          `json:"steps,omitempty"`     // of plugins
+	StepsDone int               `json:"stepsDone,omitempty"` // in the current phase
 
-	Key     []byte `json:"key,omitempty"` // of the ramdisk that received the erase order
-	Done    int64  `json:"done,omitempty"`
-	Ordered bool   `json:"ordered,omitempty"` // the erase order has been issued
+	Key      []byte `json:"key,omitempty"` // of the ramdisk that received the erase order
+	Done     int64  `json:"done,omitempty"`
+	Ordered  bool   `json:"ordered,omitempty"`  // the erase order has been issued
+	Cordoned bool   `json:"cordoned,omitempty"` // it failed after the machine had joined
 }
 
 func (m *machine) busy() bool { return m.Operation != nil && !m.Operation.Ended() }

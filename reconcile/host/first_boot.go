@@ -1,0 +1,57 @@
+package host
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/protocol/netboot"
+)
+
+// cloudInitResultFile appears when cloud-init's last stage has ended.
+const cloudInitResultFile = "/run/cloud-init/result.json"
+
+// readFirstBoot returns cloud-init's state, or nil unless this is the first boot of a machine that Mesh has installed.
+func readFirstBoot(layout Layout) *netboot.CloudInit {
+	output, err := os.ReadFile(layout.Path(netboot.ProfileOutputFile))
+	if err != nil {
+		return nil
+	}
+	var result struct{ V1 struct{ Errors []string } }
+	text, err := os.ReadFile(layout.Path(cloudInitResultFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return &netboot.CloudInit{}
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &result)
+	}
+	state := &netboot.CloudInit{Finished: true, Errors: result.V1.Errors}
+	if err != nil {
+		state.Errors = []string{"read " + cloudInitResultFile + ": " + err.Error()}
+	}
+	withoutNUL := strings.NewReplacer("\x00", "") // the controller cannot store it
+	for i, message := range state.Errors {
+		state.Errors[i] = withoutNUL.Replace(message)
+	}
+	if len(state.Errors) > 0 {
+		state.Output = strings.TrimSpace(withoutNUL.Replace(string(output)))
+	}
+	return state
+}
+
+// watchFirstBoot requests a report when cloud-init has finished, because the installation waits for its result.
+func (h *Host) watchFirstBoot(ctx context.Context) {
+	for state := readFirstBoot(h.layout); state != nil; state = readFirstBoot(h.layout) {
+		if state.Finished {
+			trySignal(h.reportDue)
+			return
+		}
+		if !backoff.Sleep(ctx, time.Second) {
+			return
+		}
+	}
+}
