@@ -198,7 +198,8 @@ var (
 	TenantList = Call[None, TenantListOut]{"tenants", "list", "mesh:tenants:read", Query}
 	// TenantSuspend suspends or resumes the roles that are limited to a tenant.
 	TenantSuspend = Call[TenantSuspendIn, Tenant]{"tenants", "suspend", "mesh:tenants:write", Mutation}
-	// TenantDelete permanently removes a tenant's data from every extension.
+	// TenantDelete permanently removes a tenant's data from every extension, and stops its modules. Only [TenantRemove] deletes
+	// their volumes and databases.
 	TenantDelete = Call[TenantRef, Tenant]{"tenants", "delete", "mesh:tenants:write", Mutation}
 
 	// BatchList lists the latest batches of host commands.

@@ -5,8 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -39,4 +42,22 @@ ALTER TABLE mesh.reservations DROP COLUMN workload;` + guestMigration)
 	expectAPIError(m, api.PlacementPut, api.PlaceIn{Module: "second", Tenant: "acme"}, api.CodeConflict, "disk")
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "second"})
 	expectEqual(t, "nodes of a second VM", m.assignedNodes("second"), []string{"n1"})
+}
+
+func TestWorkloadPrefersTheNodeWithItsImage(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t, func(s *setup) { s.capacity.TopN, s.capacity.Placer = 1, capacity.PlacerPoolLease }) // which reads the stored reservation
+	for _, node := range []string{"n1", "n2"} {
+		m.addNode(node, 0, func(*schema.Report) { m.setInventory(node, schema.InventoryImages, []string{"on-" + node}) })
+	}
+	for _, node := range []string{"n1", "n2"} {
+		var r api.Reservation
+		m.inTx(func(tx pgx.Tx) (err error) {
+			workload := capacity.Workload{Module: "ci", Images: []string{"on-" + node}}
+			r, err = m.Context().Capacity.(*capacity.Capacity).ReserveWorkload(t.Context(), tx, workload, coresRequest(1).Wanted, "anna")
+			return err
+		})
+		m.Settle()
+		expectEqual(t, "nodes", reservedNodes(m.getReservation(r.ID)), []string{node})
+	}
 }

@@ -56,7 +56,7 @@ func nextStep(event api.Event, data map[string]string) string {
 		return "mesh cert ls"
 	case "node.silent", "node.cloned":
 		return "mesh node show " + name
-	case "disk.low", "disk.full", "backup.ahead", "backup.superseded", "rollout.paused":
+	case "disk.low", "disk.full", "backup.ahead", "backup.superseded", "rollout.paused", "gpu.withdrawn":
 		return "mesh doctor"
 	}
 	return data["next"]

@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "a tenant's deletion removes a module that another tenant runs",
+		file: "reconcile/internal/removal/tenant.go", check: `"another tenant has deployed it too"`, without: `""`,
+		pkg: appbackup, test: "TestTenantDeletionKeepsAnotherTenantsReplicaAndDatabase",
+	},
+	{
+		name: "an application's Xid withdraws a card",
+		file: "internal/protocol/gpufault/gpufault.go", check: "slices.Contains(fatalXids, xid)", without: "!slices.Contains(fatalXids, 0)",
+		pkg: "internal/protocol/gpufault/", test: "TestParseFindsOnlyFatalErrors",
+	},
+	{
 		name: "a disk is erased before a plugin's step has finished",
 		file: "reconcile/internal/machines/plugin_steps.go", check: `case s.op.pendingPluginStep() != "":`, without: "case false:",
 		pkg: "reconcile/internal/machines/", test: "TestFailedPluginStepStopsTheInstallation",

@@ -11,4 +11,7 @@
 //   - A waiting operation occupies no worker. A goroutine long-polls the build or release, and then wakes the operation. The
 //     operation also runs every second, which covers a change of controller.
 //   - A restore of the mesh cancels the unfinished operations, so that an old removal cannot run again.
+//
+// The deletion of a tenant has a row of its own. It stops each of the tenant's modules with a release, and then starts a removal.
+// It deletes only what was the tenant's alone both at the request and at that moment.
 package operations

@@ -36,14 +36,14 @@ type mesh struct {
 	generation int
 }
 
-func newMesh(t *testing.T) *mesh {
+func newMesh(t *testing.T, parts ...extension.Part) *mesh {
 	t.Parallel()
 	commands := dispatch.New(dispatch.Config{}).Extension()
 	commands.Requires, commands.Reconcilers = nil, commands.Reconcilers[:1]
 	commands.Reconcilers[0].Run = func(context.Context, *extension.Run, string) (string, error) { return extension.Done, nil }
 	compose := extension.Reconciler{Name: extension.ComposeKind, ShardBy: extension.ShardNone, Run: commands.Reconcilers[0].Run}
 	scheduler, _ := capacity.New(capacity.Config{})
-	m := &mesh{t: t, Simulation: simulator.New(t, extension.Config{Extensions: []extension.Extension{
+	m := &mesh{t: t, Simulation: simulator.New(t, extension.Config{Parts: parts, Extensions: []extension.Extension{
 		{Name: "inventory", Migrations: inventory.Migrations(), Catalog: extension.Catalog{
 			Actions: []string{"mesh:nodes:read"}, ResourceTypes: []string{"module", "node"},
 		}},
@@ -93,6 +93,7 @@ const (
 func (m *mesh) deploy(warm int) {
 	m.generation++
 	job := vm.Container("ci", schema.Resource{ID: "ci/runner", Sandbox: &schema.Sandbox{Warm: warm}}, schema.DiskImage{Digest: fmt.Sprint(m.generation)})
+	job.Image = "guest"
 	declaration := schema.Declaration{Modules: map[string]string{"ci": "1"}, Resources: []schema.Resource{job}}
 	m.exec(`INSERT INTO mesh.manifests (module, digest, document, build) VALUES ('ci', '1', $1, '') ON CONFLICT DO NOTHING`,
 		schema.Manifest{Module: "ci", Resources: declaration.Resources})
