@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -74,6 +75,20 @@ func TestLoadControllerModuleConfig(t *testing.T) {
 	if pin := pki.ChainFingerprint(config.Certificate); pin != pki.Fingerprint(authority.Cert) {
 		t.Errorf("pin = %s, want the CA's fingerprint", pin)
 	}
+	t.Run("weights override the strategy", func(t *testing.T) {
+		t.Parallel()
+		load := func(weights string) (reconcile.Config, error) {
+			return reconcile.Load(strings.NewReplacer(`"pack"`, `"spread"`, `"placingWeights": "`, `"placingWeights": "`+weights).Replace(content))
+		}
+		got, err := load("binpack=0.5, racks.cool=-2")
+		if want := map[string]float64{"spread": 1, "binpack": 0.5, "racks.cool": -2}; err != nil || !maps.Equal(got.Scheduler.Weights, want) {
+			t.Errorf("Weights = %v, %v; want %v", got.Scheduler.Weights, err, want)
+		}
+		for _, invalid := range []string{"spread", "=1", "spread=NaN", "spread=inf"} {
+			_, err := load(invalid)
+			expectErrorContaining(t, err, "SCORER=NUMBER")
+		}
+	})
 	t.Run("credentials share a file", func(t *testing.T) {
 		t.Parallel()
 		shared, err := reconcile.Load(strings.ReplaceAll(content, filepath.Join(dir, "broker-admin"), filepath.Join(dir, "broker")))

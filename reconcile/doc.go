@@ -39,7 +39,7 @@
 //   - Routes, certificates: internal/routing, internal/dns01
 //   - Environments: internal/environments, internal/isolation
 //   - Observation: internal/dashboard, internal/status, internal/monitoring, nodes, fleet, events
-//   - Access, audit: iam, internal/signin, internal/exposure, tenancy, quorum, audit, auditsinks
+//   - Access, audit: iam, internal/signin, internal/exposure, internal/loadedplugins, tenancy, quorum, audit, auditsinks
 //   - High availability: internal/controlplane, internal/endpoints
 //   - Storage upkeep: registries, retention, history
 //   - Backups: backup (the mesh), internal/appbackup (modules' data), internal/moduledata (holds, generations)

@@ -26,7 +26,7 @@ var (
 	commandWord = regexp.MustCompile(`^[a-z][a-z-]*$`)
 	flagWord    = regexp.MustCompile(`^(--?)([a-z][a-z0-9-]*)(=|$)`)
 	// These follow "mesh" in a sentence, in names and in the command of the example plugin.
-	notACommand = regexp.MustCompile(`^(then|controller|provisioner|roles|poke)\b`)
+	notACommand = regexp.MustCompile(`^(then|controller|provisioner|roles|visit)\b`)
 )
 
 // A mention in prose may omit arguments and values, so this checks only names. TestHelp and

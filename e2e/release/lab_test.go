@@ -27,7 +27,7 @@ const commandTimeout = 25 * time.Minute
 var shared labtest.Shared
 
 func TestMain(m *testing.M) {
-	labtest.Main(m, &shared, &recoveryLab, &repairLab, &setupLab, &serversLab)
+	labtest.Main(m, &shared, &recoveryLab, &repairLab, &setupLab, &serversLab, &pluginLab)
 }
 
 // releaseURL is where the lab's git machine serves the release's files.

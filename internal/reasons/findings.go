@@ -55,6 +55,8 @@ var Findings = Group{
 		{"firewall.containers", "error: a node's firewall blocks its containers' connections to its own servers", "run the finding's command on the node"},
 		{"firewall.ports", "a node's iptables or ufw refuses a port that visitors or other nodes need", "run the finding's command on the node"},
 		{"firewall.admission", "a node's host has not applied the rules that close its internal ports", "mesh network access"},
+		{"plugins.missing", "error: the controller was rolled back or restored to a build without a plugin", "mesh-genesis plugin add, or mesh plugin forget"},
+		{"plugins.unknown-scorer", "the controller has a weight for a scorer that does not exist", "correct its setting placing-weights"},
 		{"exposure.ports", "the database, broker, registry and providers accept connections from machines that are not nodes", "mesh network close"},
 		{"exposure.plaintext", "a module reaches Redis or MySQL at another node's public address, without TLS", "run both on one node"},
 		{"exposure.git", "the built-in git server needs no token or TLS",

@@ -93,6 +93,16 @@ var mutants = []mutant{
 		pkg: "genesis/internal/images/", test: "TestDamagedReleaseIsRefusedUntilTheCompletePackageIsImported",
 	},
 	{
+		name: "a new controller starts without a plugin",
+		file: "reconcile/internal/loadedplugins/loadedplugins.go", check: "&& !exempt", without: "&& false",
+		pkg: "reconcile/", test: "TestOnlyARollbackOrRestoreStartsWithoutARequiredPlugin",
+	},
+	{
+		name: "an upgrade imports source without the added plugins",
+		file: "genesis/source.go", check: ` && len(set) == 0`, without: " && true",
+		pkg: "genesis/", test: "TestImportedSourceHasTheStoredPlugins",
+	},
+	{
 		name: "an upgrade uses packaged programs for changed source",
 		file: "genesis/internal/prebuilt/prebuilt.go", check: "tree == m.Tree", without: `tree != ""`,
 		pkg: "genesis/internal/initbuild/", test: "TestUpgradePublishesProgramsOnlyForTheirOwnSource",
