@@ -117,7 +117,7 @@ func (p *pluginMesh) checkPluginWorks() {
 	p.t.Helper()
 	p.expect("mesh plugin ls", `racks +running +added \w+ +scheduler:racks@1, step:switch-port@1`)
 	p.mustFail("mesh reservation create --tenant trial --memory 600M", "a trial may reserve at most 512 MiB")
-	p.expect("mesh place ingress --explain", `racks.cool × 2`)
+	p.expect("mesh place host --explain", `racks.cool × 2`)
 	p.expect("mesh visit rack=a", `"earlier": `+strconv.Itoa(p.visits))
 	p.visits++
 	p.checkControllerIsCurrent()

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -37,6 +39,10 @@ func (c Controller) Extension() extension.Extension {
 	return extension.Extension{
 		Name: name, Migrations: extension.Migrations(migrations, name), SelfCheck: c.selfCheck,
 		Catalog: extension.Catalog{Actions: []string{api.PluginForget.Action}},
+		AfterRestore: func(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
+			_, err := tx.Exec(ctx, `DELETE FROM mesh.started_controllers`) // lets the backup's controller start, whichever it is
+			return err
+		},
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
 				extension.Handle(api.PluginList, extension.Options{}, func(ctx context.Context, m *extension.MethodContext, _ api.None) (api.Plugins, error) {

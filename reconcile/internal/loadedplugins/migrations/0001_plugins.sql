@@ -9,4 +9,3 @@ CREATE TABLE started_controllers (
   plugins text[] NOT NULL,
   PRIMARY KEY (version, plugins)
 );
-COMMENT ON TABLE started_controllers IS 'mesh:no-backup';
