@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "a VM's deploy ignores a failure of cloud-init",
+		file: "reconcile/host/cloud_init.go", check: "return errCloudInitFailed", without: "return check()",
+		pkg: "reconcile/host/", test: "TestVMIsHealthyOnlyAfterCloudInit",
+	},
+	{
+		name: "a guest's endless report fills its supervisor's memory",
+		file: "cmd/mesh-vm/internal/agent/cloudinit.go", check: "io.LimitReader(output, MaxReport)", without: "output",
+		pkg: "cmd/mesh-vm/internal/agent/", test: "TestCloudInitReportIsLimited",
+	},
+	{
 		name: "a tenant's deletion removes a module that another tenant runs",
 		file: "reconcile/internal/removal/tenant.go", check: `"another tenant has deployed it too"`, without: `""`,
 		pkg: appbackup, test: "TestTenantDeletionKeepsAnotherTenantsReplicaAndDatabase",
