@@ -47,7 +47,7 @@ func (u *moduleUpdate) awaitGrants(ctx context.Context) {
 	if len(u.steps) > 0 { // a provider that does not run as root cannot read a new grant yet
 		u.logResourceSaveError(u.shareSecretsWithContainers(ctx))
 	}
-	wait, cancel := context.WithTimeout(u.active, u.waits.LoginWindow)
+	wait, cancel := context.WithTimeout(u.active, startupWindow(u.resources, u.steps)+u.waits.LoginWindow)
 	defer cancel()
 	if u.snapshotState().Outcome != "" || u.anyStepFailed() {
 		cancel() // check without waiting, so that a broken provider does not delay every pass
@@ -96,6 +96,16 @@ func (u *moduleUpdate) postponeIfLoginFailed() {
 			u.abort()
 		}
 	}
+}
+
+// startupWindow returns the longest health window that the steps' resources declare. A provider creates no login before it has started.
+func startupWindow(resources []DesiredResource, steps []Step) (longest time.Duration) {
+	for _, step := range steps {
+		if w, _ := findResourceByID(resources, step.ID); w.Health != nil {
+			longest = max(longest, seconds(w.Health.Window))
+		}
+	}
+	return longest
 }
 
 // extractRefusedGrants removes the refused grants from failures, and returns their causes by consumer.
