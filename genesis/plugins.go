@@ -19,7 +19,7 @@ import (
 // AddPlugin deploys a controller with the plugin whose Go package is in dir, and stores that source for upgrades and restores.
 // It replaces a plugin with the same ID. After a failure, the controller has its previous plugins. It is safe to repeat.
 func (in *Installer) AddPlugin(ctx context.Context, dir string) error {
-	return in.changePlugin(ctx, func(set plugins.Set) (string, error) { return set.Add(dir) })
+	return in.changePlugin(ctx, func(set plugins.Set) (string, error) { return set.Add(dir, in.Out) })
 }
 
 // RemovePlugin undoes [Installer.AddPlugin]. The plugin's tables remain.
@@ -75,6 +75,11 @@ func (c pluginChange) run(ctx context.Context) (string, error) {
 	case pending: // refusing would leave no way to remove a plugin that stops the upgrade
 		return c.removeAtUpgrade(ctx)
 	}
+	for _, id := range unstoredPlugins(before, c.stored) {
+		if id != c.id {
+			return "", fmt.Errorf("a change of the plugin %s was interrupted: first add it again", id)
+		}
+	}
 	others := slices.DeleteFunc(requiredPlugins(before), func(id string) bool { return id == c.id })
 	if err := c.in.tryPlugins(ctx, "", c.wanted, others); err != nil {
 		return "", fmt.Errorf("%w\nNothing was changed", err)
@@ -95,7 +100,7 @@ func (c pluginChange) upgradeCommand() string {
 	return "mesh-genesis upgrade --dir " + c.in.Dir + " --apply"
 }
 
-// isUpgradePending reports whether building the controller would also upgrade it. An interrupted change leaves the controller
+// isUpgradePending reports whether deploying the controller would also upgrade it. An interrupted change leaves the controller
 // behind too, but with other plugins in its source than the stored ones.
 func (c pluginChange) isUpgradePending(ctx context.Context) (bool, error) {
 	draft, interrupted, err := c.in.draftSource(ctx, "", c.stored)
@@ -103,8 +108,18 @@ func (c pluginChange) isUpgradePending(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	defer draft.Close()
+	if interrupted {
+		return false, nil
+	}
+	if err := c.mesh.run(ctx, "repo", "refresh", c.in.sourceURL()); err != nil {
+		return false, err
+	}
 	controller, err := c.mesh.module(ctx, "controller")
-	return controller.State == "behind" && !interrupted, err
+	if err != nil {
+		return false, err
+	}
+	running, err := api.SystemVersion.Do(ctx, c.mesh.client, api.None{})
+	return controller.State == "behind" || !strings.HasPrefix(controller.BuiltFrom, running.Version), err
 }
 
 func (c pluginChange) removeAtUpgrade(ctx context.Context) (string, error) {
@@ -177,8 +192,13 @@ func (c pluginChange) loadedSource(ctx context.Context) (string, error) {
 
 func (c pluginChange) forget(ctx context.Context) error {
 	_, err := api.PluginForget.Do(ctx, c.mesh.client, api.PluginRef{ID: c.id})
-	if refused, ok := errors.AsType[*api.Error](err); ok && refused.Code == api.CodeNotFound {
+	if isNotFound(err) {
 		return nil
 	}
 	return err
+}
+
+func isNotFound(err error) bool {
+	refused, ok := errors.AsType[*api.Error](err)
+	return ok && refused.Code == api.CodeNotFound
 }

@@ -39,24 +39,53 @@ func (in *Installer) draftSource(ctx context.Context, location string, set plugi
 	return draft, differs, nil
 }
 
-// checkUpgradeKeepsPlugins refuses a release that would lose a plugin, or cannot compile one. It then stores in.UpgradePlugins.
-func (in *Installer) checkUpgradeKeepsPlugins(ctx context.Context) (string, error) {
-	set, err := plugins.Load(in.layout())
+// pluginUpgrade has the phases of an upgrade that carry the plugins over.
+type pluginUpgrade struct {
+	in  *Installer
+	set plugins.Set // the stored plugins with in.UpgradePlugins; set by check
+}
+
+func (u *pluginUpgrade) check(ctx context.Context) (_ string, err error) {
+	if u.set, err = plugins.Load(u.in.layout()); err != nil {
+		return "", err
+	}
+	for _, dir := range u.in.UpgradePlugins {
+		if _, err := u.set.Add(dir, u.in.Out); err != nil {
+			return "", err
+		}
+	}
+	return u.in.checkReleaseKeepsPlugins(ctx, u.set)
+}
+
+// fetchSource stores changed plugins only after the release that they need.
+func (u *pluginUpgrade) fetchSource(ctx context.Context) (string, error) {
+	note, err := u.in.fetchSourceWith(ctx, u.set)
 	if err != nil {
 		return "", err
 	}
-	for _, dir := range in.UpgradePlugins {
-		if _, err := set.Add(dir); err != nil {
-			return "", err
-		}
+	if len(u.in.UpgradePlugins) == 0 {
+		return note, nil
 	}
+	return note, u.in.storePlugins(ctx, u.set)
+}
+
+// checkReleaseKeepsPlugins refuses a release that would lose a plugin, or cannot compile one.
+func (in *Installer) checkReleaseKeepsPlugins(ctx context.Context, set plugins.Set) (string, error) {
 	client := in.apiClient()
 	defer client.Close()
+	if _, err := (&serverMesh{in: in, client: client}).module(ctx, "controller"); err != nil { // waits for one that is restarting
+		return "", err
+	}
 	list, err := api.PluginList.Do(ctx, client, api.None{})
-	if err != nil { // the controller is of an earlier release, or is down
+	if isNotFound(err) { // the controller is of an earlier release
 		if err := in.checkForkIsKept(ctx); err != nil {
 			return "", err
 		}
+	} else if err != nil {
+		return "", fmt.Errorf("list the controller's plugins: %w; see mesh-genesis status, and run the upgrade again", err)
+	}
+	for _, id := range unstoredPlugins(list, set) {
+		fmt.Fprintf(in.Out, "      the running plugin %s has other source than the upgrade's, which replaces it\n", id)
 	}
 	required := requiredPlugins(list)
 	if len(set)+len(required) == 0 {
@@ -68,11 +97,6 @@ func (in *Installer) checkUpgradeKeepsPlugins(ctx context.Context) (string, erro
 				err, strings.Join(set.IDs(), " or "))
 		}
 		return "", fmt.Errorf("%w\nNothing was changed", err)
-	}
-	if len(in.UpgradePlugins) > 0 {
-		if err := in.storePlugins(ctx, set); err != nil {
-			return "", err
-		}
 	}
 	return "the release compiles with " + strings.Join(slices.Compact(slices.Sorted(slices.Values(append(required, set.IDs()...)))), ", "), nil
 }
@@ -100,6 +124,16 @@ func (in *Installer) checkForkIsKept(ctx context.Context) error {
 			"and pass that with --source. Afterwards, mesh-genesis plugin add makes the checkout unnecessary")
 	}
 	return nil
+}
+
+// unstoredPlugins returns the plugins of a set that run from other source.
+func unstoredPlugins(list api.Plugins, set plugins.Set) (ids []string) {
+	for _, p := range list.Plugins {
+		if p.Loaded && set.Has(p.ID) && p.Source != set[p.ID].Digest() {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
 }
 
 func requiredPlugins(list api.Plugins) (ids []string) {

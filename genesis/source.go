@@ -39,6 +39,10 @@ func (in *Installer) fetchSource(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	return in.fetchSourceWith(ctx, set)
+}
+
+func (in *Installer) fetchSourceWith(ctx context.Context, set plugins.Set) (string, error) {
 	commit, err := in.installSource(ctx, cmp.Or(in.Source, "."), set)
 	if err != nil {
 		return "", err

@@ -25,10 +25,11 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 	if check := preflight.CheckSource(in.Source); check.Level == preflight.Fail {
 		return fmt.Errorf("%s; %s", check.Message, check.Fix)
 	}
+	plugins := &pluginUpgrade{in: in}
 	return in.rerunPhases(ctx,
-		journal.Phase{Name: "plugins", Run: in.checkUpgradeKeepsPlugins},
+		journal.Phase{Name: "plugins", Run: plugins.check},
 		journal.Phase{Name: "carry", Run: in.importShippedImagesAndGoModules},
-		journal.Phase{Name: "source", Run: in.fetchSource},
+		journal.Phase{Name: "source", Run: plugins.fetchSource},
 		journal.Phase{Name: "go", Run: in.checkBuilderGoVersion},
 	)
 }

@@ -35,7 +35,8 @@ func TestOnlyARollbackOrRestoreStartsWithoutARequiredPlugin(t *testing.T) {
 	scorer := placement.Scorer{ID: "cool", Score: func(placement.Request, placement.NodeView) float64 { return 1 }}
 	rules := extension.Scheduler(placement.Define(placement.Hooks{ID: "rules", Scorers: []placement.Scorer{scorer}}))
 	m.Config.Scheduler.Weights = map[string]float64{"cool": 2}
-	m.restartWith([]extension.Extension{extension.Plugin("racks", extension.Extension{Parts: []extension.Part{rules}})})
+	racks := []extension.Extension{extension.Plugin("racks", extension.Extension{Parts: []extension.Part{rules}})}
+	m.restartWith(racks)
 	check(nil, api.Plugin{ID: "racks", Loaded: true, Required: true, Parts: []string{"scheduler:rules@1"}})
 
 	m.restartWith(nil) // a rollback
@@ -54,7 +55,9 @@ func TestOnlyARollbackOrRestoreStartsWithoutARequiredPlugin(t *testing.T) {
 
 	_, err = api.PluginForget.Do(t.Context(), m, api.PluginRef{ID: "rack"})
 	expectErrorContaining(t, err, `no plugin "rack"`)
+	m.restartWith(racks)
 	reconciletest.Do(m.Mesh, api.PluginForget, api.PluginRef{ID: "racks"})
+	m.restartWith(racks) // does not require it again
 	m.Config.Version = "later"
 	m.restartWith(nil)
 	check([]string{"unknown-scorer"})

@@ -23,9 +23,9 @@ func (a *app) pluginCommand() *cobra.Command {
 		},
 	}, &cobra.Command{
 		Use:   "forget ID",
-		Short: "Allow the next controller to lack a plugin",
-		Long: "Allow the next controller to lack a plugin that is missing, or that is in a fork's main.go. This stops\n" +
-			"nothing, and lasts until a controller starts with the plugin. To remove an added plugin, run\n" +
+		Short: "Allow the controller to start without a plugin",
+		Long: "Allow the controller to start without a plugin that is missing, or that is in a fork's main.go. This\n" +
+			"stops nothing, and lasts until a new build starts with the plugin. To remove an added plugin, run\n" +
 			"'mesh-genesis plugin rm' instead.",
 		Example: "  mesh plugin forget racks",
 		Args:    cobra.ExactArgs(1),
@@ -34,7 +34,7 @@ func (a *app) pluginCommand() *cobra.Command {
 				func(ctx context.Context, client *apiclient.Client) error {
 					_, err := api.PluginForget.Do(ctx, client, api.PluginRef{ID: args[0]})
 					return err
-				}, "the next controller may lack %s; if you added it, upgrades keep it until mesh-genesis plugin rm", args[0])
+				}, "the controller may start without %s; if you added it, upgrades keep it until mesh-genesis plugin rm", args[0])
 		},
 	})
 	return root

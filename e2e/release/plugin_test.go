@@ -117,7 +117,7 @@ func (p *pluginMesh) checkPluginWorks() {
 	p.t.Helper()
 	p.expect("mesh plugin ls", `racks +running +added \w+ +scheduler:racks@1, step:switch-port@1`)
 	p.mustFail("mesh reservation create --tenant trial --memory 600M", "a trial may reserve at most 512 MiB")
-	p.expect("mesh place host --explain", `racks.cool × 2`)
+	p.expect("mesh place wireguard --explain", `racks.cool × 2`)
 	p.expect("mesh visit rack=a", `"earlier": `+strconv.Itoa(p.visits))
 	p.visits++
 	p.checkControllerIsCurrent()
@@ -159,6 +159,9 @@ mesh backup target /srv/saved/backups --key-file recovery.key; mesh backup run`)
 
 func (p *pluginMesh) testUpgrade() {
 	p.simulateNextRelease()
+	p.writePlugin()
+	p.shell("mesh-genesis upgrade --dir /srv/mesh; mesh repo refresh; mesh build controller")
+	p.expectNoChange(addPlugin, "the imported release is not rolled out")
 	p.expect(applyUpgrade, "the release compiles with racks")
 	p.shell(`docker logs "$1" 2>&1 | grep 'the next release'`, p.containerIDs("controller")["controller"])
 	p.checkPluginWorks()
@@ -166,7 +169,6 @@ func (p *pluginMesh) testUpgrade() {
 
 // The release renames a function that the plugin uses, so no version of the plugin compiles with both releases.
 func (p *pluginMesh) testIncompatibleUpgrade() {
-	p.writePlugin()
 	p.shell(`echo 'package racks; import "github.com/mesh-control/mesh/reconcile"; var _ = reconcile.ReadKey' >/srv/racks/key.go; ` + addPlugin)
 	p.shell(`PATH=$PATH:/srv/git-only; cd "$(mktemp -d)"; git clone -q "$1/source.git" .
 sed -i s/ReadKey/LoadKey/ modules/controller/reconcile/*.go /srv/racks/key.go; git commit -qam Rename; git push -q origin main`, carriedDir)

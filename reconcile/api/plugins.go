@@ -4,7 +4,7 @@ package api
 var (
 	// PluginList lists the plugins that the controller has or should have.
 	PluginList = Call[None, Plugins]{"system", "listPlugins", "mesh:system:read", Query}
-	// PluginForget lets a controller start without a plugin, until one starts with it again.
+	// PluginForget lets a controller start without a plugin, until a new build starts with it.
 	PluginForget = Call[PluginRef, None]{"system", "forgetPlugin", "mesh:plugins:forget", Mutation}
 )
 

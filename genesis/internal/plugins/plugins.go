@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"slices"
@@ -51,9 +52,9 @@ func (s Set) Has(id string) bool {
 	return found
 }
 
-// Add reads the plugin in a directory, replaces any with the same ID, and returns that ID.
-func (s Set) Add(dir string) (string, error) {
-	plugin, err := readDirectory(dir)
+// Add reads the plugin in a directory, replaces any with the same ID, and returns that ID. It reports omitted files to out.
+func (s Set) Add(dir string, out io.Writer) (string, error) {
+	plugin, err := readDirectory(dir, out)
 	if err != nil {
 		return "", fmt.Errorf("read the plugin in %s: %w", dir, err)
 	}

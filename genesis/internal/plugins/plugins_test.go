@@ -28,14 +28,14 @@ func TestAddStoresOnlyWhatABuildNeeds(t *testing.T) {
 	t.Parallel()
 	set := Set{}
 	dir := writeDirectory(t, map[string]string{"a.go": racks, "a_test.go": racks, "sql/a.sql": "", ".env": "", ".git/HEAD": "", "vendor/a": "", "sql/testdata/a": ""})
-	id, err := set.Add(dir)
+	id, err := set.Add(dir, t.Output())
 	if got := slices.Sorted(maps.Keys(set["racks"].Files)); err != nil || id != "racks" || !slices.Equal(got, []string{"a.go", "sql/a.sql"}) {
 		t.Errorf("Add = %q, %v, with the files %q; want racks with a.go and sql/a.sql", id, err, got)
 	}
 	if err := os.Symlink(".env", filepath.Join(dir, "link")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := set.Add(dir); err == nil || !strings.Contains(err.Error(), "link is not a regular file") {
+	if _, err := set.Add(dir, t.Output()); err == nil || !strings.Contains(err.Error(), "link is not a regular file") {
 		t.Errorf("error = %v, want a refusal of the link", err)
 	}
 }
@@ -53,7 +53,7 @@ func TestUnusablePluginIsRefused(t *testing.T) {
 		"has the module path": {"a.go": racks, "go.mod": "module a.org/mesh\ngo 1.26\n"},
 	} {
 		set := Set{}
-		_, err := set.Add(writeDirectory(t, files))
+		_, err := set.Add(writeDirectory(t, files), t.Output())
 		if err == nil {
 			err = set.generate(map[string][]byte{"go.mod": []byte("module a.org/mesh\ngo 1.26\n")})
 		}

@@ -6,6 +6,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -20,7 +21,7 @@ import (
 var idPattern = regexp.MustCompile(`^[a-z][a-z0-9-]{0,63}$`)
 
 // readDirectory omits tests, vendored modules and hidden files, such as .git and .env.
-func readDirectory(dir string) (Plugin, error) {
+func readDirectory(dir string, out io.Writer) (Plugin, error) {
 	p, root, size := Plugin{Files: map[string][]byte{}}, os.DirFS(dir), int64(0)
 	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -28,10 +29,14 @@ func readDirectory(dir string) (Plugin, error) {
 		}
 		base := path.Base(name)
 		hidden := name != "." && strings.HasPrefix(base, ".")
-		switch omitted := hidden || name == "vendor" || base == "testdata" || strings.HasSuffix(base, "_test.go"); {
+		omitted := hidden || name == "vendor" || base == "testdata"
+		if omitted && !strings.HasPrefix(base, ".git") { // a pattern of go:embed may match it
+			fmt.Fprintf(out, "      leaving out %s\n", name)
+		}
+		switch {
 		case omitted && entry.IsDir():
 			return fs.SkipDir
-		case omitted || entry.IsDir():
+		case omitted || entry.IsDir() || strings.HasSuffix(base, "_test.go"):
 			return nil
 		case !entry.Type().IsRegular():
 			return fmt.Errorf("%s is not a regular file: replace it with a copy", name)

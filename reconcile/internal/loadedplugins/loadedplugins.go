@@ -48,7 +48,7 @@ func (c Controller) Extension() extension.Extension {
 				extension.Handle(api.PluginList, extension.Options{}, func(ctx context.Context, m *extension.MethodContext, _ api.None) (api.Plugins, error) {
 					return c.list(ctx, m.Tx)
 				}),
-				extension.Handle(api.PluginForget, extension.Options{}, c.forget),
+				extension.Handle(api.PluginForget, extension.Options{}, forget),
 			}
 		},
 	}
@@ -75,7 +75,7 @@ func (c Controller) CheckMayStart(ctx context.Context, pool *store.Pool) error {
 	var missing []string
 	var exempt bool
 	err := pool.QueryRow(ctx, `
-SELECT ARRAY(SELECT id FROM mesh.required_plugins WHERE id <> ALL ($2::text[]) ORDER BY id),
+SELECT ARRAY(SELECT id FROM mesh.required_plugins WHERE NOT forgotten AND id <> ALL ($2::text[]) ORDER BY id),
   (SELECT coalesce(bool_or(version = $1 AND plugins = $2::text[]), true) FROM mesh.started_controllers)`, c.Version, c.ids()).Scan(&missing, &exempt)
 	if err != nil {
 		return fmt.Errorf("read the required plugins: %w", err)
@@ -93,8 +93,10 @@ func remedy(id string) string {
 // RecordStart makes the plugins required. Call it once all of them have started.
 func (c Controller) RecordStart(ctx context.Context, pool *store.Pool) error {
 	_, err := pool.Exec(ctx, `
-WITH started AS (INSERT INTO mesh.started_controllers (version, plugins) VALUES ($1, $2::text[]) ON CONFLICT DO NOTHING)
-INSERT INTO mesh.required_plugins (id) SELECT unnest($2::text[]) ON CONFLICT DO NOTHING`, c.Version, c.ids())
+WITH started AS (INSERT INTO mesh.started_controllers (version, plugins) VALUES ($1, $2::text[]) ON CONFLICT DO NOTHING RETURNING 1),
+  removed AS (DELETE FROM mesh.required_plugins WHERE forgotten AND id <> ALL ($2::text[]))
+INSERT INTO mesh.required_plugins (id) SELECT unnest($2::text[])
+ON CONFLICT (id) DO UPDATE SET forgotten = false WHERE EXISTS (SELECT FROM started)`, c.Version, c.ids())
 	if err != nil {
 		return fmt.Errorf("record the controller's plugins: %w", err)
 	}
@@ -103,7 +105,7 @@ INSERT INTO mesh.required_plugins (id) SELECT unnest($2::text[]) ON CONFLICT DO 
 
 func (c Controller) list(ctx context.Context, q extension.Queryer) (api.Plugins, error) {
 	var required []string
-	if err := q.QueryRow(ctx, `SELECT ARRAY(SELECT id FROM mesh.required_plugins)`).Scan(&required); err != nil {
+	if err := q.QueryRow(ctx, `SELECT ARRAY(SELECT id FROM mesh.required_plugins WHERE NOT forgotten)`).Scan(&required); err != nil {
 		return api.Plugins{}, fmt.Errorf("read the required plugins: %w", err)
 	}
 	out := api.Plugins{Plugins: []api.Plugin{}}
@@ -122,12 +124,12 @@ func (c Controller) list(ctx context.Context, q extension.Queryer) (api.Plugins,
 	return out, nil
 }
 
-func (c Controller) forget(ctx context.Context, m *extension.MethodContext, in api.PluginRef) (api.None, error) {
-	deleted, err := m.Tx.Exec(ctx, `DELETE FROM mesh.required_plugins WHERE id = $1`, in.ID)
+func forget(ctx context.Context, m *extension.MethodContext, in api.PluginRef) (api.None, error) {
+	updated, err := m.Tx.Exec(ctx, `UPDATE mesh.required_plugins SET forgotten = true WHERE id = $1`, in.ID)
 	if err != nil {
 		return api.None{}, fmt.Errorf("forget plugin %s: %w", in.ID, err)
 	}
-	if deleted.RowsAffected() == 0 && !slices.Contains(c.ids(), in.ID) {
+	if updated.RowsAffected() == 0 {
 		return api.None{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no plugin %q", in.ID), Remedy: "see mesh plugin ls"}
 	}
 	return api.None{}, nil
@@ -160,7 +162,7 @@ func (c Controller) checkWeights(registry extension.Registry) (findings []api.Fi
 		if !slices.Contains(known, id) {
 			findings = append(findings, api.Finding{
 				Check: "plugins.unknown-scorer", Severity: extension.SeverityWarning,
-				Message: "the controller has a weight for " + id + ", which is no scorer",
+				Message: "the controller has a weight for " + id + ", which is not a scorer",
 				Fix:     "in its setting placing-weights, choose from " + strings.Join(known, ", "),
 			})
 		}
