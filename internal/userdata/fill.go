@@ -12,13 +12,13 @@ import (
 // nonString matches every unquoted scalar that YAML 1.1 reads as another type than a string, and a few strings.
 var nonString = regexp.MustCompile(`(?i)^([-+]?\.?\d[\da-fxotz_.:+ -]*|[-+]?\.(inf|nan)|yes|no|on|off|true|false|null|~|<<|)$`)
 
-func (t template) fillCloudConfig() (string, error) {
-	root, err := parseCloudConfig(t.marked)
+func (t template) fillCloudConfig(text string) (string, error) {
+	root, err := parseCloudConfig(text)
 	if err != nil {
 		return "", err
 	}
 	if root == nil {
-		return t.marked, nil
+		return strings.ReplaceAll(text, t.prefix, ""), nil // the references are in comments
 	}
 	for _, n := range nodesOf(root) {
 		if n.Kind == yaml.ScalarNode {
@@ -31,7 +31,7 @@ func (t template) fillCloudConfig() (string, error) {
 	}
 	// Prefer the author's text if it means the same. The instance ID is a hash of the result, so a mere change of format
 	// would run an existing guest's commands again.
-	pasted := t.paste(t.marked)
+	pasted := t.paste(text)
 	if other, _ := parseCloudConfig(pasted); other != nil {
 		if encoded, _ := encode(other); encoded == filled {
 			return pasted, nil

@@ -10,6 +10,7 @@
 package userdata
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -24,6 +25,9 @@ func Files(target, text string) ([]schema.ContainerFile, error) {
 	t, err := parseTemplate(text)
 	if err == nil {
 		err = Check(t.marked)
+	}
+	if err == nil {
+		_, err = fill(text, func(r schema.Reference) ([]byte, error) { return fmt.Appendf(nil, "v%x", r.String()), nil })
 	}
 	if err != nil {
 		return nil, err
@@ -87,28 +91,58 @@ func (t template) paste(text string) string {
 	return strings.NewReplacer(pairs...).Replace(text)
 }
 
-// syntaxInValue matches a value that YAML or Jinja could interpret.
-var syntaxInValue = regexp.MustCompile(`[\x00-\x1f"'\\]|:( |$)| #|\{[{%#]|^[ !&*|>%@#\[{]| $`)
-
 func fill(text string, lookUp func(schema.Reference) ([]byte, error)) (string, error) {
 	t, err := parseTemplate(text)
 	if err != nil {
 		return "", err
 	}
-	format := formatOf(text)
 	for _, reference := range t.references {
 		value, err := lookUp(reference)
 		if err != nil {
 			return "", err
 		}
-		if format != formatCloudConfig && format != formatScript && syntaxInValue.Match(value) {
+		t.values = append(t.values, string(value))
+	}
+	result := t.marked
+	err = forEachPart(t.marked, func(f format, part string) error {
+		if !strings.Contains(part, t.prefix) {
+			return nil
+		}
+		filled, err := t.fillPart(f, part)
+		result = strings.Replace(result, part, filled, 1)
+		return err
+	})
+	if err == nil && strings.Contains(result, t.prefix) {
+		err = errors.New("a reference cannot be in a MIME header, an encoded part or a YAML anchor")
+	}
+	return result, err
+}
+
+// jinjaSyntax and yamlSyntax match a value that is not safe to paste.
+var (
+	jinjaSyntax = regexp.MustCompile(`\{[{%#]`)
+	yamlSyntax  = regexp.MustCompile(`[\x00-\x1f"'\\\[\]{}]|[:,]( |$)| #|^[ !&*|>%@#]| $`)
+)
+
+func (t template) fillPart(f format, text string) (string, error) {
+	syntax := yamlSyntax
+	switch _, body, _ := strings.Cut(text, "\n"); {
+	case f == formatCloudConfig:
+		return t.fillCloudConfig(text)
+	case f == formatScript || f == formatUnknown:
+		return t.paste(text), nil
+	case f == formatJinja && formatOf(body) == formatScript:
+		syntax = jinjaSyntax
+	}
+	for i, reference := range t.references {
+		if strings.Contains(text, t.marker(i)) && syntax.MatchString(t.values[i]) {
 			return "", fmt.Errorf("%s has a line break or punctuation that would change the file's meaning; "+
 				"use a plain #cloud-config, which takes any value", reference)
 		}
-		t.values = append(t.values, string(value))
 	}
-	if format == formatCloudConfig {
-		return t.fillCloudConfig()
+	pasted := t.paste(text)
+	if Check(pasted) != nil { // the error could quote a secret
+		return "", errors.New("a value makes the YAML invalid; use a plain #cloud-config, which takes any value")
 	}
-	return t.paste(t.marked), nil
+	return pasted, nil
 }

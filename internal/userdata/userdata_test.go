@@ -51,6 +51,10 @@ func TestFill(t *testing.T) {
 		{header + "port: ${port}\n", "80", header + "port: 80\n"},
 		{header + "a: ${secret.key}\nb: yes\nc: 0644\nd: 'on'\ne:\n", "no", header + "\"a\": \"no\"\n\"b\": yes\n\"c\": 0644\n\"d\": \"on\"\n\"e\": null\n"},
 		{"#!/bin/sh\ncat <<'END'\n${secret.key}END\n", "a: b\nc\n", "#!/bin/sh\ncat <<'END'\na: b\nc\nEND\n"},
+		{
+			multipartStart + "a: ${secret.key}\n--b\n\n#!/bin/sh\n${secret.key}\n--b--\n", "x\ny",
+			multipartStart + header + "\"a\": \"x\\ny\"\n\n--b\n\n#!/bin/sh\nx\ny\n--b--\n",
+		},
 		{"## template: jinja\n{{ a }} ${secret.key}", "token", "## template: jinja\n{{ a }} token"},
 	} {
 		if got, err := fillWith(c.text, c.value); err != nil || got != c.want {
@@ -91,6 +95,9 @@ const multipartStart = "Content-Type: multipart/mixed; boundary=b\nMIME-Version:
 var checkCases = map[string]string{
 	header: "", header + "---\n": "", header + "a: &x {b: 1}\nc: {<<: *x, b: !!binary YQ==}\n": "",
 	header + "a: |\n  x:\n  \ty\nb: '\t' # \t\r\n": "", multipartStart + "a: 1\n": "", multipartStart + "a: 1\n--b--\n": "",
+
+	"## template: jinja\n" + header + "a: {{ b }}\n": "", "## template: jinja\n" + header + "{% if a %}\nb: 1\n{% endif %}\n": "",
+	"## template: jinja\n" + header + "a: {{ b }}\nc: 'd\n": "line 4",
 
 	"runcmd: []": "line 1: cloud-init would ignore",
 	header + "runcmd:\n  - \"echo unclosed\n": "line 3",

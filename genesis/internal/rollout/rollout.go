@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -192,7 +193,7 @@ func (u Upgrade) printSummary(ctx context.Context, before meshState) error {
 	if err != nil {
 		return fmt.Errorf("the release was rolled out, but its result is unknown: %w", err)
 	}
-	var skipped, unmanaged, behind []string
+	var skipped, unmanaged, behind, unbuilt []string
 	for name := range now.nodes {
 		switch {
 		case slices.Contains(before.hosts, name):
@@ -206,6 +207,9 @@ func (u Upgrade) printSummary(ctx context.Context, before meshState) error {
 		if module.Repository == now.modules[controller].Repository && module.State == "behind" && len(module.Nodes) > 0 {
 			behind = append(behind, name)
 		}
+		if name == vm.Module && module.State == "behind" { // its build needs the network, which the upgrade does not
+			unbuilt = append(unbuilt, name)
+		}
 	}
 	fmt.Fprintf(u.Out, "\nupgraded to commit %.12s of %s\n", now.modules[controller].Commit, now.modules[controller].Repository)
 	for _, rest := range []struct {
@@ -213,6 +217,7 @@ func (u Upgrade) printSummary(ctx context.Context, before meshState) error {
 		format string
 	}{
 		{skipped, "nodes     %s: unreachable or suspended; later, run mesh push NODE\n"},
+		{unbuilt, "VMs       keep running; before you next build one, run mesh build %s\n"},
 		{unmanaged, "hosts     %s: upgrade the package mesh-host there, or run mesh assign host --node NODE and push\n"},
 		{behind, "modules   %s: not replaced, because applications use them; upgrade with --all, or run mesh deploy MODULE\n"},
 	} {
