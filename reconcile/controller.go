@@ -115,7 +115,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	buildsExt := builds.New(builds.Config{
 		Bus: c.bus, Admin: config.Admin, Secrets: secretStore, Client: c.id, Toolchains: config.toolchainVersions(),
 		BrokerAddress: config.brokerAddress(), Fingerprint: strings.Join(config.Broker.Fingerprints, " "), BrokerCA: config.Broker.CA,
-		VerifyProvenance: status.ResultVerifier{Registries: registriesExt.Clients}.Verify,
+		VerifyProvenance: status.ResultVerifier{Registries: registriesExt.Clients}.Verify, RestoreNewest: registriesExt.RestoreNewest,
 		// Resolve upstream image tags through the mesh's registry, so that imported images override external
 		// ones.
 		Upstreams: func(ctx context.Context, q inventory.Queryer) (builds.Upstreams, error) {

@@ -38,10 +38,10 @@ func TestOnlyVerifiedBuildsCanBePushed(t *testing.T) {
 		change  func(*schema.Result)
 		problem string
 	}{
+		{reconciletest.Key(t), nil, "never issued"},
 		{n.key, unsigned, ""}, // the builder has never signed
 		{n.key, nil, ""},
 		{n.key, unsigned, "signed its earlier builds"},
-		{reconciletest.Key(t), nil, "never issued"},
 		{withdrawn, nil, "withdrawn"},
 		{n.key, func(r *schema.Result) { r.Manifest.Capabilities = []string{"kvm"} }, "another manifest"},
 		{n.key, moveRegistry, ""},
@@ -68,6 +68,9 @@ func TestOnlyVerifiedBuildsCanBePushed(t *testing.T) {
 SELECT coalesce(result->'error'->>'message', ''), EXISTS (SELECT FROM mesh.manifest_documents WHERE digest = $2)
 FROM mesh.builds WHERE id = $1 AND outcome <> ''`, r.ID, r.Digest).Scan(&problem, &deployable) == nil
 		})
+		if newest, _ := n.client.Newest(t.Context(), "web"); (newest.Source == r.Manifest.Source) != deployable {
+			t.Errorf("build %d: deployable = %t, but other builds would use %+v", i, deployable, newest.Source)
+		}
 		if deployable != (c.problem == "") || !strings.Contains(problem, c.problem) {
 			t.Errorf("build %d: deployable = %t, error = %q; want the error %q", i, deployable, problem, c.problem)
 		}

@@ -57,6 +57,12 @@ func (c *Client) SetNewest(ctx context.Context, module, digest string) error {
 	return nil
 }
 
+// RemoveNewest deletes a module's [NewestTag], if it has one.
+func (c *Client) RemoveNewest(ctx context.Context, module string) error {
+	_, err := c.deleteReference(ctx, ManifestRepository(module), NewestTag)
+	return err
+}
+
 // findMeshBuiltImage resolves a reference to an image that one of the mesh's modules built.
 func (c *Client) findMeshBuiltImage(ctx context.Context, r Reference) (imageReader, rawManifest, error) {
 	from := meshSource{client: c, repository: r.Path}

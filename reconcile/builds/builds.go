@@ -44,6 +44,8 @@ type Config struct {
 	Deployed func(ctx context.Context, q inventory.Queryer, module string) (string, error)
 	// VerifyProvenance returns the reason why a signed result cannot be trusted, or "". If it is nil, results are not verified.
 	VerifyProvenance func(ctx context.Context, q inventory.Queryer, builder string, result schema.Result) (string, error)
+	// RestoreNewest keeps other builds from using a module's refused build. VerifyProvenance requires it.
+	RestoreNewest func(ctx context.Context, q inventory.Queryer, module string) error
 	// WebhookURL returns the URL at which the ingress accepts incoming webhooks, or "". It may be nil.
 	WebhookURL func(context.Context, extension.Queryer) (string, error)
 	Log        *slog.Logger

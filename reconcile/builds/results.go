@@ -43,7 +43,7 @@ func (b *Builds) handleBuildResultMessage(ctx context.Context, d bus.Delivery) e
 	case offered:
 		return nil
 	}
-	if err := b.enforceProvenance(ctx, builder, result); err != nil {
+	if err := b.enforceProvenance(ctx, builder, result, d.Attempts); err != nil {
 		return requeueErrorWithBackoff(ctx, err)
 	}
 	err = b.host.Transact(ctx, func(tx pgx.Tx) error {

@@ -117,11 +117,15 @@ func describeRule(ctx context.Context, q inventory.Queryer, prefix string) (out 
 	if err != nil {
 		return out, err
 	}
+	var mirrors map[string]string
+	if err := q.QueryRow(ctx, `SELECT jsonb_object_agg(host, mirror) FROM mesh.registry_mirrors`).Scan(&mirrors); err != nil {
+		return out, fmt.Errorf("list the registries' mirrors: %w", err)
+	}
 	out.Prefix, out.Keys = prefix, len(rules[prefix])
 	manifests, err := inventory.Manifests(ctx, q)
 	for module, manifest := range manifests {
 		for reference := range recipe.BaseImages(&manifest.Document) {
-			if rules.PrefixFor(reference, nil) == prefix {
+			if rules.PrefixFor(reference, mirrors) == prefix {
 				out.Modules = append(out.Modules, module)
 				break
 			}

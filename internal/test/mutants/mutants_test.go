@@ -23,6 +23,16 @@ type mutant struct {
 
 var mutants = []mutant{
 	{
+		name: "an image passes with another image's signature",
+		file: "internal/cosign/cosign.go", check: "!slices.Contains(subjects, digest)", without: `slices.Contains(subjects, "")`,
+		pkg: "internal/cosign/", test: "TestVerifyRecordedSignatures",
+	},
+	{
+		name: "an unchanged module escapes a new trust rule",
+		file: "builder/run.go", check: "!r.usesTrustedImages(ctx, &manifest)", without: "false",
+		pkg: "builder/", test: "TestTrustRuleAppliesToCopies",
+	},
+	{
 		name: "a VM's deploy ignores a failure of cloud-init",
 		file: "reconcile/host/cloud_init.go", check: "return errCloudInitFailed", without: "return check()",
 		pkg: "reconcile/host/", test: "TestVMIsHealthyOnlyAfterCloudInit",

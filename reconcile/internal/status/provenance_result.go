@@ -2,11 +2,10 @@ package status
 
 import (
 	"bytes"
-	"cmp"
 	"context"
+	"errors"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/provenance"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
@@ -21,8 +20,8 @@ type ResultVerifier struct {
 	Registries func(context.Context, inventory.Queryer) ([]*registry.Client, error)
 }
 
-// Verify returns the reason why a result cannot be trusted, or "".
-func (v ResultVerifier) Verify(ctx context.Context, q inventory.Queryer, builder string, result schema.Result) (problem string, _ error) {
+// Verify returns the reason why a result cannot be trusted, or "". It fails if a registry that may have the provenance is unreachable.
+func (v ResultVerifier) Verify(ctx context.Context, q inventory.Queryer, builder string, result schema.Result) (string, error) {
 	keys, err := builds.SigningKeys(ctx, q)
 	if err != nil {
 		return "", err
@@ -38,35 +37,39 @@ func (v ResultVerifier) Verify(ctx context.Context, q inventory.Queryer, builder
 	for _, client := range clients {
 		defer client.Close()
 	}
+	var unreachable error
 	for _, client := range clients {
 		registryCtx, cancel := context.WithTimeout(ctx, provenanceTimeout)
-		found := (&provenanceVerifier{ctx: registryCtx, keys: keys, registry: client}).findProblem(builder, result, now)
-		if cancel(); found == "" {
+		check := (&provenanceVerifier{ctx: registryCtx, keys: keys, registry: client}).verifyResult(builder, result, now)
+		cancel()
+		switch check.State {
+		case api.ProvenanceVerified:
 			return "", nil
+		case api.ProvenanceMissing:
+		case api.ProvenanceUnreachable:
+			unreachable = errors.New(check.Message)
+		default:
+			return check.Message, nil
 		}
-		problem = cmp.Or(problem, found)
 	}
-	return cmp.Or(problem, "the mesh has no registry"), ctx.Err()
+	return "it is in none of the mesh's registries", unreachable
 }
 
-func (c *provenanceVerifier) findProblem(builder string, result schema.Result, now time.Time) string {
+func (c *provenanceVerifier) verifyResult(builder string, result schema.Result, now time.Time) api.ProvenanceCheck {
 	m := result.Manifest
 	record := provenance.Build{ID: result.ID, Builder: builder, Module: m.Module, Digest: result.Digest, Artifacts: m.Artifacts, Source: m.Source, Recipe: m.Recipe}
 	check := c.fetchAndVerifyProvenance(m.Module, result.Provenance, record, now)
-	for check.State == api.ProvenanceUnreachable && backoff.Sleep(c.ctx, time.Second) { // the registry may be restarting
-		check = c.fetchAndVerifyProvenance(m.Module, result.Provenance, record, now)
-	}
 	if check.State != api.ProvenanceVerified {
-		return check.Message
+		return check
 	}
 	// The signature covers the registry's copy, but nodes get the result's.
 	signed, err := c.registry.Manifest(c.ctx, m.Module, result.Digest)
 	if err != nil {
-		return err.Error()
+		return api.ProvenanceCheck{State: api.ProvenanceUnreachable, Message: err.Error()}
 	}
 	want, _ := schema.Canonical(signed) // a parsed manifest can be encoded
 	if got, _ := schema.Canonical(m); !bytes.Equal(got, want) {
-		return "the result has another manifest than the signed one"
+		return api.ProvenanceCheck{State: api.ProvenanceContradicts, Message: "the result has another manifest than the signed one"}
 	}
-	return ""
+	return check
 }
