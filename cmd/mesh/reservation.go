@@ -266,6 +266,7 @@ func (a *app) poolCommand() *cobra.Command {
 	archive := &cobra.Command{
 		Use:     "archive POOL",
 		Short:   "Close a pool to new reservations and unassign its modules",
+		Long:    "Close a pool to new reservations and unassign its modules. 'mesh pool put' reopens it.",
 		Example: "  mesh pool archive training",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -88,16 +88,18 @@ func TestPoolModulesAreChecked(t *testing.T) {
 			},
 		}))}
 	})
-	m.recordBuild("agent", nil)
+	good := m.recordBuild("agent", nil)
 	m.addNode("n1", 0, nil)
 	m.addNode("n2", 0, nil)
 	expectAPIError(m, api.PoolPut, poolWithModules("all", `"agent"`), api.CodeInvalidInput, "must be a list")
 	expectAPIError(m, api.PoolPut, poolWithModules("all", `["agnet"]`), api.CodeNotFound, "agnet")
-	limited := extension.Caller{Name: "ann", Actions: []string{api.PoolPut.Action}}
-	_, err := m.Hosts[0].Invoke(t.Context(), limited, "pools/put", []byte(`{"name": "all", "policy": {"modules": ["agent"]}}`))
-	if !strings.Contains(fmt.Sprint(err), "lacks permission "+api.AssignmentAdd.Action) {
-		t.Errorf("put without the permission to assign = %v, want a refusal", err)
+	expectForbidden := func(path, body string) {
+		_, err := m.Hosts[0].Invoke(t.Context(), extension.Caller{Name: "ann", Actions: []string{api.PoolPut.Action}}, path, []byte(body))
+		if !strings.Contains(fmt.Sprint(err), "lacks permission "+api.AssignmentAdd.Action) {
+			t.Errorf("%s %s without the permission to assign = %v, want a refusal", path, body, err)
+		}
 	}
+	expectForbidden("pools/put", `{"name": "all", "policy": {"modules": ["agent"]}}`)
 
 	reported := func() bool {
 		return strings.Contains(fmt.Sprint(m.Hosts[0].SelfCheck(t.Context())), "pool all cannot assign agent to n1: rule: not here")
@@ -105,8 +107,12 @@ func TestPoolModulesAreChecked(t *testing.T) {
 	mustCall(m, api.PoolPut, poolWithModules("all", `["agent"]`))
 	m.expectAgents("one node is refused", "n2:all")
 	expectEqual(t, "reported", reported(), true)
+	expectForbidden("pools/put", `{"name": "all"}`)
+	expectForbidden("pools/archive", `{"name": "all"}`)
+	m.exec(`UPDATE mesh.assignments SET pinned = $1, rolled_back = $2`, good, m.recordBuild("agent", nil))
 	closed = ""
 	m.advanceClockWithHeartbeats(time.Minute)
 	m.expectAgents("retried", "n1:all", "n2:all")
+	expectEqual(t, "nodes with the rollback's pin", m.queryInt(`SELECT count(*) FROM mesh.assignments WHERE pinned = $1`, good), 2)
 	expectEqual(t, "still reported", reported(), false)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
@@ -209,10 +210,25 @@ func propagatePoolChange(ctx context.Context, m *extension.MethodContext, name s
 	return updated.toAPI(all), scheduleReconcile(ctx, m.Context, m.Tx, time.Time{})
 }
 
+// authorizePoolModules requires the permission to assign modules for any change to a pool that has some, or gets some.
+func authorizePoolModules(ctx context.Context, m *extension.MethodContext, name string, modules []string) error {
+	current, err := readPools(ctx, m.Tx, `WHERE name = $1 AND archived_at IS NULL AND policy->'modules' <> '[]'`, name)
+	if err != nil {
+		return err
+	}
+	if len(current)+len(modules) == 0 {
+		return nil
+	}
+	return iam.RequireAlso(ctx, m, api.AssignmentAdd.Action)
+}
+
 // ArchivePool closes a pool to new reservations, and has its modules unassigned.
 func ArchivePool(ctx context.Context, m *extension.MethodContext, in api.PoolRef) (api.Pool, error) {
 	if in.Name == defaultPool {
 		return api.Pool{}, &api.Error{Code: api.CodeConflict, Message: "the default pool cannot be archived: reservations without a pool use it"}
+	}
+	if err := authorizePoolModules(ctx, m, in.Name, nil); err != nil {
+		return api.Pool{}, err
 	}
 	if _, err := m.Tx.Exec(ctx, `UPDATE mesh.pools SET archived_at = mesh.mesh_now() WHERE name = $1 AND archived_at IS NULL`, in.Name); err != nil {
 		return api.Pool{}, fmt.Errorf("archive pool %s: %w", in.Name, err)

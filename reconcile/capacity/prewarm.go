@@ -11,7 +11,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -64,10 +63,8 @@ func putPoolOfKnownModules(ctx context.Context, m *extension.MethodContext, in a
 	if modules, err = PolicyModules(in.Policy); err != nil {
 		return in, err
 	}
-	if len(modules) > 0 {
-		if err := iam.RequireAlso(ctx, m, api.AssignmentAdd.Action); err != nil {
-			return in, err
-		}
+	if err := authorizePoolModules(ctx, m, in.Name, modules); err != nil {
+		return in, err
 	}
 	for _, module := range modules {
 		if err := checkModuleExists(ctx, m.Tx, module); err != nil {

@@ -9,12 +9,17 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// AssignForPool assigns a module as an operator would, and records that the assignment belongs to a pool.
+// AssignForPool assigns a module as an operator would, and records that the assignment belongs to a pool. It copies the
+// pin of the pool's other nodes, so that a new node does not get a build that was rolled back.
 func AssignForPool(ctx context.Context, c *extension.Context, tx pgx.Tx, pool, module, node string) error {
 	if _, err := assignModule(ctx, c, tx, api.AssignIn{Module: module, Node: node}, OriginHand); err != nil {
 		return err
 	}
-	_, err := tx.Exec(ctx, `UPDATE mesh.assignments SET pool = $1 WHERE module = $2 AND node = $3`, pool, module, node)
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.assignments SET pool = $1, (pinned, rolled_back) = (
+  SELECT pinned, rolled_back FROM mesh.assignments
+  WHERE module = $2 AND pinned IS NOT NULL AND (node = $3 OR pool = $1) ORDER BY node <> $3, node LIMIT 1)
+WHERE module = $2 AND node = $3`, pool, module, node)
 	return err
 }
 
