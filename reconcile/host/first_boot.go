@@ -12,17 +12,14 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
 )
 
-// cloudInitResultFile appears when cloud-init's last stage has ended.
-const cloudInitResultFile = "/run/cloud-init/result.json"
-
-// readFirstBoot returns cloud-init's state, or nil unless this is the first boot of a machine that Mesh has installed.
+// readFirstBoot returns cloud-init's state in the first boot, or nil unless Mesh has installed the machine.
 func readFirstBoot(layout Layout) *netboot.CloudInit {
 	output, err := os.ReadFile(layout.Path(netboot.ProfileOutputFile))
 	if err != nil {
 		return nil
 	}
 	var result struct{ V1 struct{ Errors []string } }
-	text, err := os.ReadFile(layout.Path(cloudInitResultFile))
+	text, err := os.ReadFile(layout.Path(netboot.ProfileResultFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return &netboot.CloudInit{}
 	}
@@ -31,7 +28,7 @@ func readFirstBoot(layout Layout) *netboot.CloudInit {
 	}
 	state := &netboot.CloudInit{Finished: true, Errors: result.V1.Errors}
 	if err != nil {
-		state.Errors = []string{"read " + cloudInitResultFile + ": " + err.Error()}
+		state.Errors = []string{"read " + netboot.ProfileResultFile + ": " + err.Error()}
 	}
 	withoutNUL := strings.NewReplacer("\x00", "") // the controller cannot store it
 	for i, message := range state.Errors {

@@ -19,9 +19,9 @@ func TestReadFirstBoot(t *testing.T) {
 	}
 	for _, c := range []struct{ file, text, want string }{
 		{netboot.ProfileOutputFile, "no such\x00 disk\n", "&{false [] }"},
-		{cloudInitResultFile, `{"v1": {"errors": []}}`, "&{true [] }"},
-		{cloudInitResultFile, `{"v1": {"errors": ["runcmd\u0000"]}}`, "&{true [runcmd] no such disk}"},
-		{cloudInitResultFile, `{`, "&{true [read /run/cloud-init/result.json"},
+		{netboot.ProfileResultFile, `{"v1": {"errors": []}}`, "&{true [] }"},
+		{netboot.ProfileResultFile, `{"v1": {"errors": ["runcmd\u0000"]}}`, "&{true [runcmd] no such disk}"},
+		{netboot.ProfileResultFile, `{`, "&{true [read /var/lib/cloud/"},
 	} {
 		file := layout.Path(c.file)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(c.text), 0o600)); err != nil {

@@ -74,7 +74,7 @@ INSERT INTO mesh.invitations AS i (node, nonce_sha256, labels, rejoin, invited_b
 VALUES ($1, $2, $3, $4, $5, mesh.mesh_now() + $6::interval, nullif($7, ''), nullif($8, ''))
 ON CONFLICT (node) DO UPDATE SET nonce_sha256 = excluded.nonce_sha256, labels = excluded.labels, rejoin = excluded.rejoin,
   invited_by = excluded.invited_by, expires_at = excluded.expires_at, broker = NULL,
-  host_manifest = excluded.host_manifest, host_archive = excluded.host_archive
+  host_manifest = excluded.host_manifest, host_archive = excluded.host_archive, installing = false
 RETURNING expires_at`, in.Node, nonceHash(token.Nonce), labels, in.Rejoin, caller, validity, build.manifest, build.archive).Scan(&token.Expires)
 	if err != nil {
 		return api.NodeInviteOut{}, fmt.Errorf("store the invitation for node %s: %w", in.Node, err)

@@ -131,6 +131,9 @@ func (i *Inventory) addNode(ctx context.Context, c *extension.Context, tx pgx.Tx
 	if err := PutNode(ctx, tx, in); err != nil {
 		return api.Node{}, err
 	}
+	if err := cordonIfInstalling(ctx, tx, in.Name); err != nil {
+		return api.Node{}, err
+	}
 	if err := c.Project(ctx, tx, "inventory"); err != nil {
 		return api.Node{}, err
 	}

@@ -24,7 +24,7 @@
 // step are stored in one transaction, so a crash neither loses nor repeats a command. A second reconciler calls the plugins.
 //
 // A machine joins even if its user data has failed, because its host is the only authenticated way to report that. The node
-// is then cordoned.
+// is therefore cordoned until the operation has succeeded.
 //
 // # Safety
 //

@@ -13,28 +13,34 @@ import (
 
 func TestInstallEndsWithCloudInitsResult(t *testing.T) {
 	m := newMesh(t)
+	wantCordoned := func(want ...string) {
+		t.Helper()
+		if cordoned, err := inventory.Cordoned(t.Context(), m.Store); err != nil || !slices.Equal(cordoned, want) {
+			t.Errorf("cordoned nodes = %q, %v; want %q", cordoned, err, want)
+		}
+	}
 	install := func(result *netboot.CloudInit) {
 		m.forget("r1")
 		m.addInspected("r1", "")
 		do(m, api.MachineInstall, installation("r1", "A"))
 		m.runTo("r1", api.MachineStepJoin)
-		m.joinWith("r1", map[string]any{netboot.InventoryCloudInit: netboot.CloudInit{}})
+		do(m, api.NodeAdd, api.NodeAddIn{Name: "r1", Address: "192.0.2.9", Identity: make([]byte, 32), SealingKey: m.ramdiskPublic})
+		wantCordoned("r1")
+		if result == nil { // an earlier release
+			m.report("r1", nil)
+			return
+		}
+		m.report("r1", map[string]any{netboot.InventoryCloudInit: netboot.CloudInit{}})
 		m.tick()
 		if op := m.show("r1").Operation; op.Ended() {
 			t.Fatalf("operation while cloud-init runs = %+v, want it in progress", op)
 		}
-		sections := map[string]any{}
-		if result != nil {
-			sections[netboot.InventoryCloudInit] = result
-		}
-		m.report("r1", sections)
+		m.report("r1", map[string]any{netboot.InventoryCloudInit: result})
 	}
 
 	install(&netboot.CloudInit{Finished: true, Errors: []string{"1 failures\n(runcmd)"}, Output: "no such disk"})
 	m.wantFailure("r1", api.MachineFailed, "cloud-init failed: 1 failures (runcmd)")
-	if cordoned, err := inventory.Cordoned(t.Context(), m.Store); !slices.Equal(cordoned, []string{"r1"}) {
-		t.Errorf("cordoned nodes = %q, %v; want r1", cordoned, err)
-	}
+	wantCordoned("r1")
 	for actions, want := range map[string]string{"mesh:*:*": "no such disk", "mesh:*:read": ""} {
 		out, err := m.Hosts[0].Invoke(t.Context(), extension.Caller{Name: "ann", Actions: []string{actions}}, "machines/show", []byte(`{"name": "r1"}`))
 		m.check(err)
@@ -51,5 +57,6 @@ func TestInstallEndsWithCloudInitsResult(t *testing.T) {
 		if got := m.runTo("r1", api.MachineStepDone); got.State != api.MachineJoined || (got.Operation.Warning != "") != (result == nil) {
 			t.Errorf("with the result %v, r1 is %s with %+v; want joined, and a warning only without a result", result, got.State, got.Operation)
 		}
+		wantCordoned()
 	}
 }

@@ -80,7 +80,8 @@ func checkMachines(ctx context.Context, c *extension.Context) (findings []api.Fi
 			switch {
 			case m.State == api.MachineFailed && m.Operation.Cordoned:
 				findings = append(findings, api.Finding{
-					Check: "machine.failed", Severity: extension.SeverityWarning, Fix: "mesh node forget " + m.Name + ", and mesh machine inspect " + m.Name,
+					Check: "machine.failed", Severity: extension.SeverityWarning,
+					Fix:     fmt.Sprintf("mesh node forget %s, and inspect it; to keep it, repeat its mesh machine add, and run mesh node uncordon %[1]s", m.Name),
 					Message: fmt.Sprintf("machine %s failed after it joined: %s", m.Name, m.Operation.Message),
 				})
 			case m.State == api.MachineFailed && !m.busy():

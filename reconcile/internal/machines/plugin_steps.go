@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 const (
@@ -65,6 +66,9 @@ func (s step) awaitPluginSteps(ctx context.Context) error {
 		return nil
 	case s.op.Step == api.MachineStepPrepare:
 		return s.startBoot(ctx)
+	}
+	if err := inventory.UncordonInstalled(ctx, s.Context, s.tx, s.m.Name); err != nil {
+		return err
 	}
 	return s.finish(ctx, api.MachineJoined)
 }

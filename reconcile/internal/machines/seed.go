@@ -21,14 +21,22 @@ runcmd: [set -e]
 `
 
 // joinPart is a script of its own, so that it runs after a failure of runcmd, and does not hide one. cloud-init runs scripts in
-// the order of their names. The pause lets their output reach the log.
+// the order of their names. The pause lets their output reach the log. The result is copied, because the user data may restart
+// the machine, and cloud-init replaces it at each boot.
 const joinPart = `Content-Type: text/x-shellscript
 Content-Disposition: attachment; filename="zz-mesh-join"
 
 #!/bin/sh
 sleep 1
 (umask 077 && tail -n 20 /var/log/cloud-init-output.log | tail -c %d >%s)
-exec sh %s
+sh %s
+status=$? result=/run/cloud-init/result.json copy=%s
+(
+  trap '' HUP TERM
+  until [ -e $result ]; do sleep 0.2; done
+  cp $result $copy.new && mv $copy.new $copy
+) </dev/null >/dev/null 2>&1 &
+exit $status
 `
 
 // seedFiles returns the files of cloud-init's NoCloud source. By itself, cloud-init could configure the wrong interface.
@@ -43,7 +51,7 @@ func seedFiles(m *machine, invitation string) map[string]string {
 // combineUserData puts the profile first, because the other parts add to its lists. cloud-init recognises the type of a
 // plain part by its first line.
 func combineUserData(profile, invitation string) string {
-	parts := []string{cloudjoin.WithoutCommand(invitation), fmt.Sprintf(joinPart, maxOutput, netboot.ProfileOutputFile, cloudjoin.Script)}
+	parts := []string{cloudjoin.WithoutCommand(invitation), fmt.Sprintf(joinPart, maxOutput, netboot.ProfileOutputFile, cloudjoin.Script, netboot.ProfileResultFile)}
 	if profile != "" {
 		parts = append([]string{profile, stopAtFirstFailure}, parts...)
 	}

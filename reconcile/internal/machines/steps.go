@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 const (
@@ -286,6 +287,9 @@ func (s step) finishOrder(ctx context.Context) error {
 	s.enter(api.MachineStepConfigure, "waiting for the machine to store its configuration")
 	invitation, err := s.invite(ctx, s.tx, s.m, s.op)
 	if err != nil {
+		return err
+	}
+	if err := inventory.CordonAtJoin(ctx, s.tx, s.m.Name); err != nil {
 		return err
 	}
 	files, err := json.Marshal(seedFiles(s.m, invitation.CloudInit))
