@@ -180,7 +180,10 @@ SELECT host FROM released UNION SELECT host FROM retained UNION SELECT host FROM
 
 // ForgetDomains frees all of a module's added and default names, and those that it retains while it is stopped.
 func ForgetDomains(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
-	deleted, err := tx.Exec(ctx, `WITH retained AS (DELETE FROM mesh.retained_routes WHERE module = $1) DELETE FROM mesh.domains WHERE module = $1`, module)
+	deleted, err := tx.Exec(ctx, `
+WITH retained AS (DELETE FROM mesh.retained_routes WHERE module = $1 RETURNING host),
+deleted AS (DELETE FROM mesh.domains WHERE module = $1 RETURNING host)
+SELECT host FROM retained UNION SELECT host FROM deleted`, module)
 	if err != nil {
 		return fmt.Errorf("delete the host names of %s: %w", module, err)
 	}

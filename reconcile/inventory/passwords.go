@@ -120,7 +120,8 @@ func RewritePasswordURLs(ctx context.Context, tx pgx.Tx, from, to string) error 
 // DeleteUnusedPasswords deletes the removed passwords that no pushed route refers to, and returns their IDs.
 func DeleteUnusedPasswords(ctx context.Context, tx pgx.Tx) ([]string, error) {
 	rows, err := tx.Query(ctx, `
-DELETE FROM mesh.route_passwords WHERE removed AND NOT EXISTS (SELECT FROM `+AllRoutesSQL+` WHERE route->>'password-id' = id) RETURNING id`)
+DELETE FROM mesh.route_passwords WHERE removed AND NOT EXISTS (SELECT FROM mesh.routes WHERE route->>'password-id' = id)
+  AND NOT EXISTS (SELECT FROM mesh.retained_routes WHERE route->>'password-id' = id) RETURNING id`)
 	if err != nil {
 		return nil, fmt.Errorf("delete unused passwords: %w", err)
 	}

@@ -18,12 +18,6 @@ import (
 // routedModulesSQL selects the modules that have a route, and therefore require the ingress.
 const routedModulesSQL = `SELECT module FROM mesh.placed_manifests WHERE document @? '$.resources[*].routes'`
 
-// AllRoutesSQL is a table expression for the routes of all nodes, and those that only a stopped module retains. The latter have no node.
-const AllRoutesSQL = `(
-  SELECT node, module, host, path, route, removed_in, stopped FROM mesh.routes
-  UNION ALL SELECT NULL, module, host, path, route, NULL, true FROM mesh.retained_routes k
-  WHERE NOT EXISTS (SELECT FROM mesh.routes r WHERE (r.module, r.host, r.path) = (k.module, k.host, k.path))) all_routes`
-
 // declaredRoutesSQL defines the CTE "declared" from the list of declaredRoute in $1.
 const declaredRoutesSQL = `
 WITH declared (module, host, path, route) AS (
@@ -56,8 +50,10 @@ func RecordRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration) err
 idle AS (`+routedModulesSQL+` AND module = ANY($4)),
 retained AS (UPDATE mesh.routes SET stopped = true WHERE node = $2 AND removed_in IS NULL AND NOT stopped AND module IN (SELECT module FROM idle)),
 inherited AS (
-  INSERT INTO mesh.routes (node, module, host, path, route, stopped) SELECT $2, module, host, path, route, true FROM `+AllRoutesSQL+`
-  WHERE node IS DISTINCT FROM $2 AND stopped AND module IN (SELECT module FROM idle) ON CONFLICT DO NOTHING),
+  INSERT INTO mesh.routes (node, module, host, path, route, stopped) SELECT $2, module, host, path, route, true FROM (
+    SELECT module, host, path, route FROM mesh.routes WHERE node <> $2 AND stopped
+    UNION ALL SELECT module, host, path, route FROM mesh.retained_routes) elsewhere
+  WHERE module IN (SELECT module FROM idle) ON CONFLICT DO NOTHING),
 removed AS (
   UPDATE mesh.routes SET removed_in = $3
   WHERE node = $2 AND removed_in IS NULL AND (module, host, path) NOT IN (SELECT module, host, path FROM declared)
@@ -76,6 +72,16 @@ ORDER BY route->>'password-id' NULLS LAST, node ON CONFLICT DO NOTHING`, module)
 		return fmt.Errorf("retain the routes of module %s: %w", module, err)
 	}
 	return nil
+}
+
+// RetainedRoutes returns the routes of the stopped modules, including those without a node.
+func RetainedRoutes(ctx context.Context, q Queryer) (byModule map[string][]schema.Route, _ error) {
+	err := q.QueryRow(ctx, `
+SELECT jsonb_object_agg(module, list) FROM (SELECT module, jsonb_agg(route) AS list FROM mesh.retained_routes GROUP BY module) m`).Scan(&byModule)
+	if err != nil {
+		return nil, fmt.Errorf("list the routes of stopped modules: %w", err)
+	}
+	return byModule, nil
 }
 
 // modulesWithoutContainers finds stopped modules by the declaration. [Stopped] omits one whose start still runs its release job.
@@ -218,7 +224,8 @@ func addHostNamesAndPasswords(ctx context.Context, q Queryer, mesh *compose.Mesh
 	err := q.QueryRow(ctx, `
 SELECT (`+passwordsSQL+`), jsonb_object_agg(host, jsonb_build_object('Claims', claims, 'SharedWith', modules)) FROM (
   SELECT host, jsonb_agg(DISTINCT jsonb_build_object('Module', module, 'Host', host, 'Path', path)) AS claims
-  FROM `+AllRoutesSQL+` GROUP BY host) pushed FULL JOIN mesh.shared_hosts USING (host)`).Scan(&mesh.Passwords, &mesh.HostNames)
+  FROM (SELECT module, host, path FROM mesh.routes UNION ALL SELECT module, host, path FROM mesh.retained_routes) claimed
+  GROUP BY host) pushed FULL JOIN mesh.shared_hosts USING (host)`).Scan(&mesh.Passwords, &mesh.HostNames)
 	if err != nil {
 		return fmt.Errorf("list the owners and passwords of host names: %w", err)
 	}

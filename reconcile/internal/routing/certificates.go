@@ -14,7 +14,6 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 // certificateKey is the primary key of a stored certificate.
@@ -135,14 +134,18 @@ func (s *meshState) renews(c certificate) bool {
 // pruneCertificates deletes what was issued for hosts that no longer have a route. ACME certificates stay until they
 // expire, so that a route that returns does not count against the CA's rate limits.
 func pruneCertificates(ctx context.Context, c *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
+	var stopped meshState
+	if err := stopped.readRetainedRoutes(ctx, tx); err != nil {
+		return false, err
+	}
 	rows, err := tx.Query(ctx, `
-WITH routed AS (SELECT host FROM `+inventory.AllRoutesSQL+` UNION SELECT host FROM mesh.exposed_services),
+WITH routed AS (SELECT host FROM mesh.routes UNION SELECT unnest($2::text[]) UNION SELECT host FROM mesh.exposed_services),
 used AS (SELECT host FROM routed UNION SELECT regexp_replace(host, '^[^.]*', '*') FROM routed),
 abandoned AS (DELETE FROM mesh.acme_orders WHERE host NOT IN (SELECT host FROM used))
 DELETE FROM mesh.ingress_certificates WHERE id IN (
   SELECT id FROM mesh.ingress_certificates
   WHERE (source = 'mesh' OR source = 'acme' AND expires_at < mesh.mesh_now()) AND name NOT IN (SELECT host FROM used) LIMIT $1)
-RETURNING id`, limits.Batch)
+RETURNING id`, limits.Batch, stopped.hosts())
 	if err != nil {
 		return false, fmt.Errorf("delete unused certificates: %w", err)
 	}

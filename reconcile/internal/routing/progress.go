@@ -87,8 +87,8 @@ func (s *meshState) checkCertificate(r *Readiness, host string) {
 
 func (s *meshState) routeURL(route control.MeshRoute) string {
 	i := slices.IndexFunc(s.ingresses, func(i ingress) bool { return slices.Contains(route.Nodes, i.node) })
-	if i < 0 && len(s.ingresses) > 0 && s.serviceOf(route) != "" {
-		i = 0 // a controller's node needs no ingress
+	if i < 0 && len(s.ingresses) > 0 && (s.serviceOf(route) != "" || route.Stopped) {
+		i = 0 // a controller's node needs no ingress, and a stopped module may have no node
 	}
 	if i >= 0 && s.ingresses[i].port != 443 {
 		return fmt.Sprintf("https://%s:%d%s", route.Host, s.ingresses[i].port, route.Path)

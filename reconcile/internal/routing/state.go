@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -38,7 +39,7 @@ type meshState struct {
 func readState(ctx context.Context, q extension.Queryer) (*meshState, error) {
 	s := &meshState{certificates: map[certificateKey]certificate{}, orders: map[string]order{}}
 	for _, read := range []func(context.Context, extension.Queryer) error{
-		s.readRoutes, s.readExposed, s.readPasswords, s.readIngresses, s.readSuperseded, s.readCertificates, s.readOrders,
+		s.readRoutes, s.readRetainedRoutes, s.readExposed, s.readPasswords, s.readIngresses, s.readSuperseded, s.readCertificates, s.readOrders,
 	} {
 		if err := read(ctx, q); err != nil {
 			return nil, fmt.Errorf("read routes and certificates: %w", err)
@@ -60,9 +61,9 @@ func readState(ctx context.Context, q extension.Queryer) (*meshState, error) {
 
 func (s *meshState) readRoutes(ctx context.Context, q extension.Queryer) error {
 	rows, err := q.Query(ctx, `
-SELECT module, (array_agg(route ORDER BY removed_in DESC NULLS FIRST, route->>'password-id' NULLS LAST, node))[1],
-  array_remove(array_agg(node ORDER BY node), NULL), bool_and(stopped)
-FROM `+inventory.AllRoutesSQL+` GROUP BY host, path, module ORDER BY host, path, module`)
+SELECT module, (array_agg(route ORDER BY removed_in DESC NULLS FIRST, route->>'password-id' NULLS LAST, node))[1], array_agg(node ORDER BY node),
+  bool_and(stopped)
+FROM mesh.routes GROUP BY host, path, module ORDER BY host, path, module`)
 	if err != nil {
 		return err
 	}
@@ -71,6 +72,28 @@ FROM `+inventory.AllRoutesSQL+` GROUP BY host, path, module ORDER BY host, path,
 		return r, err
 	})
 	return err
+}
+
+// readRetainedRoutes adds the routes of the stopped modules that have no node.
+func (s *meshState) readRetainedRoutes(ctx context.Context, q extension.Queryer) error {
+	retained, err := inventory.RetainedRoutes(ctx, q)
+	if err != nil {
+		return err
+	}
+	if len(retained) == 0 {
+		return nil
+	}
+	for module, routes := range retained {
+		for _, route := range routes {
+			s.routes = append(s.routes, control.MeshRoute{Module: module, Route: control.Route(route), Nodes: []string{}, Stopped: true})
+		}
+	}
+	compare := func(a, b control.MeshRoute) int {
+		return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(schema.Route(a.Route).Prefix(), schema.Route(b.Route).Prefix()), cmp.Compare(a.Module, b.Module))
+	}
+	slices.SortStableFunc(s.routes, compare) // a pushed route precedes its retained twin, which is then dropped
+	s.routes = slices.CompactFunc(s.routes, func(a, b control.MeshRoute) bool { return compare(a, b) == 0 })
+	return nil
 }
 
 // readSuperseded includes nodes that have been forgotten. It leaves out reachable ones, or every move would change the table twice.
