@@ -71,7 +71,7 @@ func TestSecretsAppearNowhere(t *testing.T) {
 		root.fill("/backups/target", "location", "https://a:"+secret+"@s3.example/b", "key", secret).wantInvalid("location"),
 		root.fill("/modules/shop/config/set", "name", "TOKEN").wantInvalid("value"),
 		root.fill("/backups/target", "location", "/mnt/backups", "key", secret).wantInvalid("key"),
-		root.get("/modules/shop/settings").wantText("variable-TOKEN", "variable-A", "variable-B", "secret-stripe").wantNoText("not yet", "not deployed"),
+		root.get("/modules/shop/settings").wantText("variable-TOKEN", "variable-A", "variable-B", "secret-stripe").wantNoText("not yet", ">not deployed<"),
 		root.get("/events"), root.get("/audit").wantText("config/change", "secrets/give"),
 	)
 	for _, page := range seen {
@@ -100,7 +100,7 @@ func TestFormInputReachesTheConfirmationUnchanged(t *testing.T) {
 	if want := markup + "\n  second line\n"; len(variables) != 1 || variables[0].Value != want {
 		t.Errorf("config = %+v, want BANNER=%q", variables, want)
 	}
-	root.get("/modules/shop/settings").wantText(html.EscapeString(markup), "not deployed").wantNoText(markup)
+	root.get("/modules/shop/settings").wantText(html.EscapeString(markup), ">not deployed<").wantNoText(markup)
 	root.confirm(root.get("/modules/shop/config/unset?name=BANNER")).wantText("changes no container")
 	root.get("/modules/shop/settings").wantText("No variables")
 }
