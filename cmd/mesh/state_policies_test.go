@@ -36,6 +36,7 @@ func TestExportApplyRoundTripWithPoliciesAndOverrides(t *testing.T) {
 	m.applyDocument(document, "--dry-run").wantExit(exitDone)
 	m.applyDocument(strings.Replace(document, `"cpu"`, `"ram"`, 1)).wantExit(exitUsage).wantStderr("quota sales", "use memory")
 	m.applyDocument(strings.Replace(document, `"queue"`, `"typo"`, 1)).wantExit(exitUsage).wantStderr("count worker/typo", "mail, queue")
+	m.applyDocument(strings.Replace(document, `"count": 3`, `"count": 1`, 1)).wantExit(exitUsage).wantStderr("one copy shares no volume")
 	m.wantRoundTrip(documentedExport())
 
 	m.applyDocument(document).wantExit(exitDone)

@@ -95,3 +95,12 @@ func TestComputeChanges(t *testing.T) {
 		}
 	}
 }
+
+func TestCountsShrinkBeforeOthersGrow(t *testing.T) {
+	var d changeSet
+	d.diffCounts([]schema.MeshCount{{Module: "shop", Container: "queue", Count: 4}},
+		[]schema.MeshCount{{Module: "shop", Container: "mail", Count: 4}, {Module: "shop", Container: "queue", Count: 1}})
+	if len(d.summary) != 2 || d.summary[0].Name != "shop/queue" {
+		t.Errorf("changes = %+v, want shop/queue and then shop/mail", d.summary)
+	}
+}

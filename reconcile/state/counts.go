@@ -61,6 +61,9 @@ func checkScalable(ctx context.Context, tx pgx.Tx, entry schema.MeshCount) error
 	if ownmodules.Has(entry.Module) {
 		return &api.Error{Code: api.CodeInvalidInput, Message: "the module is part of Mesh, and runs once on a node", Remedy: "delete the entry"}
 	}
+	if entry.Count == 1 && entry.ShareVolumes { // a later mesh scale must ask again
+		return &api.Error{Code: api.CodeInvalidInput, Message: "one copy shares no volume", Remedy: `remove "share-volumes"`}
+	}
 	manifests, err := inventory.Manifests(ctx, tx)
 	if err != nil {
 		return err
@@ -96,5 +99,18 @@ func (d *changeSet) diffCounts(current, wanted []schema.MeshCount) {
 			d.modules = append(d.modules, entry.Module)
 		}
 	}
+	// Each entry books capacity by itself, so the decreases must come first.
+	before := map[string]int{}
+	for _, entry := range current {
+		before[containerCounts.name(entry)] = entry.Count
+	}
+	growth := func(entry schema.MeshCount) int {
+		if count, isSet := before[containerCounts.name(entry)]; isSet {
+			return entry.Count - count
+		}
+		return entry.Count - 1
+	}
+	wanted = slices.Clone(wanted)
+	slices.SortStableFunc(wanted, func(a, b schema.MeshCount) int { return growth(a) - growth(b) })
 	containerCounts.diff(d, current, wanted)
 }

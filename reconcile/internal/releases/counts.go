@@ -30,6 +30,8 @@ type countsChange struct {
 	ShareVolumes bool           `json:"shareVolumes,omitempty"`
 	// Replaced is set once the counts are stored. A failure restores it.
 	Replaced *api.ContainerCounts `json:"replaced,omitempty"`
+	// Containers are the IDs that Copies refers to. They are set with Replaced.
+	Containers []string `json:"containers,omitempty"`
 }
 
 func validateCounts(in api.ReleaseIn) error {
@@ -69,6 +71,9 @@ func (r *release) storeCounts(ctx context.Context, ext *extension.Context, tx pg
 		return err
 	}
 	r.Counts.Replaced = &before
+	for process := range r.Counts.Copies {
+		r.Counts.Containers = distinct(append(r.Counts.Containers, containerOf(process, resources)))
+	}
 	return capacity.BookCounts(ctx, ext, tx, r.Module, after)
 }
 
@@ -77,9 +82,31 @@ func (r *release) restoreCounts(ctx context.Context, ext *extension.Context, tx 
 	if r.Counts == nil || r.Counts.Replaced == nil {
 		return nil
 	}
-	replaced := *r.Counts.Replaced
+	current, err := inventory.Counts(ctx, tx, r.Module)
+	if err != nil {
+		return err
+	}
+	replaced := r.Counts.revert(current)
 	r.Counts.Replaced = nil
 	return capacity.RestoreCounts(ctx, ext, tx, r.Module, replaced)
+}
+
+// revert leaves the other containers alone, because mesh apply may have changed their counts meanwhile.
+func (c *countsChange) revert(current api.ContainerCounts) api.ContainerCounts {
+	reverted := api.ContainerCounts{Copies: map[string]int{}}
+	take := func(from api.ContainerCounts, own bool) {
+		for name, count := range from.Copies {
+			if slices.Contains(c.Containers, name) != own {
+				continue
+			}
+			if reverted.Copies[name] = count; slices.Contains(from.Sharing, name) {
+				reverted.Sharing = distinct(append(reverted.Sharing, name))
+			}
+		}
+	}
+	take(current, false)
+	take(*c.Replaced, true)
+	return reverted
 }
 
 // changesCounts reports whether one of the releases changes numbers of copies. A draft that waits for it would undo that.
