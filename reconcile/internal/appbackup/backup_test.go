@@ -208,9 +208,15 @@ func TestBackupsFollowTheDeployedVersions(t *testing.T) {
 }
 
 func TestEventOfACancelledBackupNamesTheOperator(t *testing.T) {
-	var r run
-	r.Kind, r.State, r.CancelledBy = api.RunBackup, api.RunFailed, "anna"
-	if got := r.outcomeEvent().Data.(map[string]any)["cancelledBy"]; got != "anna" {
+	m := newMesh(t)
+	do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"})
+	run := do(m, api.BackupCancel, api.BackupModuleIn{Module: "shop"})
+	m.wantEnd(run, api.RunFailed, "cancelled")
+	var got string
+	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		return tx.QueryRow(ctx, `SELECT data->>'cancelledBy' FROM mesh.outbox WHERE type = 'backup.failed'`).Scan(&got)
+	})
+	if got != "anna" {
 		t.Errorf("cancelledBy = %v, want anna", got)
 	}
 }

@@ -276,6 +276,8 @@ func cancelRun(ctx context.Context, c *extension.MethodContext, in api.BackupMod
 	if err := r.authorize(c); err != nil {
 		return api.BackupRun{}, err
 	}
-	r.CancelledBy = c.Caller.Name
+	if r.Failure == "" { // a run that is cleaning up after a failure must still report that
+		r.CancelledBy = c.Caller.Name
+	}
 	return r.status(), errors.Join(r.save(ctx, c.Tx), c.Work.Enqueue(ctx, c.Tx, workAdvance, r.Module, time.Time{}))
 }
