@@ -40,6 +40,10 @@ func (r *buildRun) classifyImageError(s plan.Step, defaultReason string, err err
 
 func (r *buildRun) stepErrorToBuildFailure(s plan.Step, reason string, step *buildkit.StepError) error {
 	remedy, enableNetwork := "see the step's output in the build log", r.networkAccessHint(s)
+	isBundle := s.Artifact.Kind == schema.KindBundle
+	if isBundle { // its user never sees the generated Dockerfile
+		step.Line = 0
+	}
 	switch limit := r.memory; {
 	case step.DiskFull():
 		return fault.Failed(ReasonDiskShort, remedyDiskShort, "BuildKit's disk is full: %w", step)
@@ -48,7 +52,7 @@ func (r *buildRun) stepErrorToBuildFailure(s plan.Step, reason string, step *bui
 			"a step was killed, most likely for exceeding the memory limit of %d MiB: %w", limit>>20, step)
 	case enableNetwork == "" && step.ConnectionReset():
 		remedy = `a connection was reset; if "mesh logs builder/buildkit" shows that Mesh refused it, add the address to the builder's "network-allow" setting`
-	case step.ExitCode == 0:
+	case step.ExitCode == 0 && !isBundle:
 		remedy = "correct the Dockerfile; mesh module check finds most errors before a commit"
 	case strings.Contains(step.Output, syscall.ENOEXEC.Error()):
 		remedy = "to run steps for another architecture, install qemu-user-static on node " + r.builder.Name

@@ -102,7 +102,7 @@ func TestLongAlertsReportBrokenCommitsAndCrashLoopsOnce(t *testing.T) {
 
 	l.mustRun("mesh", "exec", name, "--", "true")
 	broken := push("Tell <!channel>", "echo 'RUN exit 1' >>Dockerfile")
-	inbox.wantMessage("The build of .* failed\nCommit: `" + broken[:7] + " Tell &lt;!channel&gt;.*Cause: .*exit.*Next: `mesh builds show ")
+	inbox.wantMessage("The build of .* failed\nCommit: `" + broken[:7] + " Tell &lt;!channel&gt;.*Cause: .*exit.*Next: `mesh builds logs ")
 	inbox.wantStatus(broken, "build", "failure")
 
 	reverted := push("Revert", "git revert -n HEAD")

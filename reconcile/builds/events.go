@@ -76,8 +76,12 @@ ON CONFLICT (module) DO UPDATE SET failed_at = excluded.failed_at`, result.ID)
 	if err != nil {
 		return fmt.Errorf("record that module %s does not build: %w", source.module, err)
 	}
+	next := "mesh builds show "
+	if cause.Reason == "CompileFailed" || cause.Reason == "ImageBuildFailed" { // only the log has the step's output
+		next = "mesh builds logs "
+	}
 	return publishCommitEvent(ctx, c, tx, "build.failed", source, map[string]any{
-		"build": result.ID, "reason": cause.Reason, "message": eventText(cause.Message), "next": "mesh builds show " + api.Short(result.ID),
+		"build": result.ID, "reason": cause.Reason, "message": eventText(cause.Message), "next": next + api.Short(result.ID),
 	})
 }
 
