@@ -116,10 +116,11 @@ func (p *project) nxStartCommand(pkg nodePackage) string {
 var publicArg = regexp.MustCompile(`(?im)^\s*ARG\s+(\w+)`)
 
 // enableBuildVariables lets a build read the config if it has a build script, or a Dockerfile that declares a public variable.
+// A Node bundle needs neither, because it runs a build script that is added later.
 func (p *project) enableBuildVariables() {
 	declares := p.ownImage && slices.ContainsFunc(allGroups(publicArg, p.readFileStart(p.From)), buildrules.IsPublicVariable)
-	runsScripts := p.artifact.Kind == schema.KindImage || p.artifact.Language == buildrules.Node || p.Static
-	if declares || (runsScripts && p.readNodePackage().Scripts["build"] != "") {
+	runsScripts := p.artifact.Kind == schema.KindImage || p.Static
+	if declares || p.artifact.Language == buildrules.Node || (runsScripts && p.readNodePackage().Scripts["build"] != "") {
 		p.Module.BuildVariables = []string{}
 	}
 }

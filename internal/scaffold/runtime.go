@@ -31,6 +31,7 @@ func (p *project) configureRuntime() error {
 			return err
 		}
 	}
+	p.container.Init = p.artifact.Language == buildrules.Node                            // as PID 1, Node ignores SIGTERM unless the application handles it
 	if p.artifact.Language == buildrules.Node && p.options.Variables["NODE_ENV"] != "" { // so that a developer's value is not stored
 		setEnv(&p.container, "NODE_ENV", "production")
 	}
