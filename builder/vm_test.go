@@ -38,7 +38,7 @@ func TestVMBecomesAContainerOnQEMU(t *testing.T) {
 	result := r.mustBuild(job)
 	manifest, container := result.Manifest, result.Manifest.Resources[0]
 	want := vm.Config{
-		Hostname: "m", Image: "/disk/os.raw", Format: "raw", Digest: schema.Digest([]byte(rawDisk)), CPUs: 2, Memory: 1 << 30, Persistent: true, TCP: []int{80},
+		Hostname: "m", Image: "/disk/os.raw", Format: "raw", Digest: schema.Digest([]byte(rawDisk)), CPUs: 2, Memory: 1 << 30, Agent: true, Persistent: true, TCP: []int{80},
 	}
 	if got, _ := vm.ConfigOf(container); !reflect.DeepEqual(got, want) || string(container.Files[0].Data) != userData {
 		t.Errorf("config = %+v, files = %+v; want %+v and the user data", got, container.Files, want)

@@ -76,6 +76,9 @@ func (m machine) followCloudInit(ctx context.Context) {
 			m.saveCloudInitState(vm.ExitCloudInitFailed)
 			return
 		default:
+			if report != "" {
+				fmt.Fprintf(m.stdout, "\nwarning: cloud-init could not repeat user data that has succeeded before:\n%s", report)
+			}
 			// The guest loads the agent's code on first use, which would otherwise delay the operator's first command.
 			_, _ = agent.Call(ctx, m.agentSocket, vm.Request{Command: []string{"true"}}, nil, io.Discard, io.Discard)
 			m.saveCloudInitState(0)

@@ -60,12 +60,15 @@ elif ! grep -q mesh-ca.pub $config; then
 fi
 
 # cloud-init skips a step that it has ever started with the same user data, and then reports a success. Make it repeat the steps
-# after a rollback, and until they have succeeded once. The agent then removes the marker.
+# once after a rollback, and otherwise until they have succeeded. The agent then removes mesh-unfinished.
 [ -n "$port" ] || exit 0
 cd /var/lib/cloud/instances
 for other in mesh-*; do
-  [ "$other" = "$INSTANCE_ID" ] || rm -rf "$other/sem"
+  [ "$other" != "$INSTANCE_ID" ] || continue
+  [ ! -e "$other/sem/config_scripts_user" ] || [ -e "$other/mesh-unfinished" ] || : >"$other/mesh-succeeded"
+  rm -rf "$other/sem"
 done
 cd "$INSTANCE_ID"
 [ ! -e mesh-unfinished ] || rm -f sem/config_*
-[ -e sem/config_scripts_user ] || : >mesh-unfinished
+[ ! -e sem/config_scripts_user ] || exit 0
+if [ -e mesh-succeeded ]; then : >/run/mesh-agent/repeated; else : >mesh-unfinished; fi

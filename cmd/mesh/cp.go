@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -171,7 +173,7 @@ func (a *app) downloadFiles(ctx context.Context, client *apiclient.Client, in co
 	}()
 	result, err = filecopy.Receive(reader, filecopy.Destination{
 		Root: root, Path: name, Directory: os.IsPathSeparator(local[len(local)-1]), Overwrite: in.Overwrite, Owner: files.KeepOwner, Progress: a.copyProgress(),
-		CheckRoom: checkRoomIn(root.Name()),
+		CheckRoom: checkRoomIn(root.Name()), Name: path.Base(in.Path), NoMerge: in.sandbox != "" && !strings.HasSuffix(in.Path, "/"),
 	})
 	if err == nil {
 		_, err = io.Copy(io.Discard, io.LimitReader(reader, maxArchiveTrailer)) // returns the host's error, if any

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/internal/protocol/filecopy"
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/internal/worktree"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -23,7 +25,7 @@ func (a *app) sandboxRunCommand() *cobra.Command {
 		Use:   "run MODULE[/TEMPLATE] -- COMMAND…",
 		Short: "Run a command on a copy of this directory in a new sandbox",
 		Long: "Create a sandbox, copy the working directory to /work, run a command there, and delete the sandbox.\n" +
-			"The copy omits .git and the files that git ignores. It exits with the command's exit code.",
+			"The copy omits .git, ignored files and untracked env files. It exits with the command's exit code.",
 		Example: "  mesh sandbox run ci -- make test\n  mesh sandbox run ci --no-copy -it -- bash",
 	}
 	var flags execFlags
@@ -56,7 +58,7 @@ func (a *app) runInSandbox(ctx context.Context, cmd *cobra.Command, client *apic
 			return err
 		}
 		defer root.Close()
-		if source, err = listWorkingFiles(ctx, root); err != nil {
+		if source, err = listWorkingFiles(ctx, root, a.stderr); err != nil {
 			return fmt.Errorf("read the working directory: %w", err)
 		}
 	}
@@ -78,16 +80,23 @@ func (a *app) runInSandbox(ctx context.Context, cmd *cobra.Command, client *apic
 }
 
 // listWorkingFiles lists the files that git tracks or would add.
-func listWorkingFiles(ctx context.Context, root *os.Root) (*filecopy.Source, error) {
+func listWorkingFiles(ctx context.Context, root *os.Root, notes io.Writer) (*filecopy.Source, error) {
 	tree, err := worktree.List(ctx, root.Name())
 	if err != nil {
 		return nil, err
 	}
 	included := map[string]bool{}
-	for name := range tree.Files {
+	var count, size int64
+	for name, file := range tree.Files {
+		if (path.Base(name) == ".env" || upload.IsEnvFile(name)) && !file.Tracked {
+			fmt.Fprintf(notes, "not copied, because it may hold secrets and is not in git: %s\n", name)
+			continue
+		}
+		count, size = count+1, size+file.Size
 		for ; !included[name]; name = path.Dir(name) {
 			included[name] = true
 		}
 	}
+	fmt.Fprintf(notes, "copying %s to %s (files: %d)\n", formatBytes(size), sandboxWorkDir, count)
 	return filecopy.ListSome(root, ".", ".", func(name string) bool { return included[name] })
 }

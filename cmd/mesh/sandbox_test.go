@@ -31,10 +31,10 @@ func TestSandboxRunOmitsIgnoredFiles(t *testing.T) {
 	}
 	defer root.Close()
 	err = root.MkdirAll("src/app", 0o700)
-	for name, text := range map[string]string{".gitignore": ".env", "src/.env": "the password", "src/app/main.c": "the source"} {
+	for name, text := range map[string]string{".gitignore": "key", "key": "the password", "src/.env": "the password", "src/app/main.c": "the source"} {
 		err = errors.Join(err, root.WriteFile(name, []byte(text), 0o600))
 	}
-	source, listErr := listWorkingFiles(t.Context(), root)
+	source, listErr := listWorkingFiles(t.Context(), root, t.Output())
 	if err := errors.Join(err, listErr); err != nil {
 		t.Fatal(err)
 	}

@@ -62,7 +62,7 @@ func TestVirtualMachine(t *testing.T) {
 	m.step("other VM", testOtherVM)
 	m.step("deploy", func(m mesh) {
 		m.shell("mesh ssh legacy -- 'echo kept >/root/file'")
-		m.commitVM("legacy", fmt.Sprintf(legacyVM, 3<<30), withCommands("sleep 20, echo second >/srv/index.html"))
+		m.commitVM("legacy", fmt.Sprintf(legacyVM, 3<<30), withCommands("sleep 20, echo second >/srv/index.html, mkdir /root/only-once"))
 		m.shell("mesh deploy legacy --yes --timeout 20m")
 		m.wantOutput("mesh exec legacy -- cat /srv/index.html", "second") // the server responded long before
 		m.wantOutput("mesh ssh legacy -- 'cat /root/file; blockdev --getsize64 /dev/vda'", fmt.Sprint("kept\n", 3<<30))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/reconcile/host/streams"
@@ -141,7 +142,8 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 		}
 		pause := min(sampleInterval, wait.uptime/(requiredSamples-1))
 		if wait.check != nil && !up.healthy {
-			if limit := max(wait.check.startupTimeout(), wait.grace); time.Since(wait.since) > limit {
+			inAgentGrace := errors.Is(probeErr, vm.ErrNoAgent) // the check itself has passed
+			if limit := max(wait.check.startupTimeout(), wait.grace); time.Since(wait.since) > limit && !inAgentGrace {
 				return notHealthyError(now, limit, probeErr, wait.check.routes)
 			}
 			pause = startupPollInterval(time.Since(wait.since))

@@ -2,6 +2,7 @@ package filecopy
 
 import (
 	"archive/tar"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -23,8 +24,12 @@ type Destination struct {
 	Path      string
 	Directory bool // Path is a directory, even if it does not exist yet
 	Overwrite bool
-	InUse     bool // an application may have the files open, so no database may be replaced
-	Owner     files.Owner
+	// Name, if not empty, replaces the name that the sender gives a single file.
+	Name string
+	// NoMerge refuses a directory unless Path is new or empty, for a sender that could pass one off as the requested file.
+	NoMerge bool
+	InUse   bool // an application may have the files open, so no database may be replaced
+	Owner   files.Owner
 
 	// Each of these may be nil.
 	CheckPath func(name string) error // is called with the path in Root of every entry, before anything is written
@@ -51,12 +56,17 @@ func Receive(from io.Reader, to Destination) (Result, error) {
 	r := &receiver{Destination: to, dir: to.Path, entries: l.entries, existing: map[string]bool{}}
 	if file := &r.entries[0]; file.kind == tar.TypeReg {
 		if info, _ := to.Root.Stat(to.Path); to.Directory || (info != nil && info.IsDir()) {
-			file.name = l.name
+			file.name = cmp.Or(to.Name, l.name)
 		} else {
 			r.dir, file.name = path.Dir(to.Path), path.Base(to.Path)
 		}
 		for i := 1; i < len(r.entries); i++ {
 			r.entries[i].name = file.name + r.entries[i].name
+		}
+	}
+	if to.NoMerge && r.entries[0].kind == tar.TypeDir {
+		if present, _ := fs.ReadDir(to.Root.FS(), to.Path); len(present) > 0 {
+			return Result{}, errors.New("the source is a directory, and the destination is not empty; to merge them, end the source with a slash")
 		}
 	}
 	if err := r.checkEntries(); err != nil {

@@ -85,6 +85,9 @@ func FindConsoles(ctx context.Context, q extension.Queryer, in api.ResourceLogsI
 		case s.State != api.SandboxDeleted:
 			running[s.Node] = append(running[s.Node], vm.SandboxResource(s.templateID(), s.ID))
 		case s.failed && in.Wait == 0:
+			if err := s.checkConsoleRetained(ctx, q); err != nil {
+				return nil, false, err
+			}
 			failed[s.Node] = append(failed[s.Node], s.templateID())
 		}
 	}
@@ -108,6 +111,18 @@ func FindConsoles(ctx context.Context, q extension.Queryer, in api.ResourceLogsI
 		}
 	}
 	return nil, false, nil
+}
+
+// checkConsoleRetained fails if the console of a later failure has replaced that of s on its node.
+func (s sandbox) checkConsoleRetained(ctx context.Context, q extension.Queryer) error {
+	later, err := read(ctx, q, `s.failed AND EXISTS (SELECT FROM mesh.sandboxes e
+  WHERE e.id = $1 AND (e.module, e.template, e.node) = (s.module, s.template, s.node) AND e.deleted_at < s.deleted_at)`, s.ID)
+	if len(later) == 0 {
+		return err
+	}
+	return &api.Error{
+		Code: api.CodeNotFound, Message: s.Node + " retains only the console of the last sandbox that failed", Remedy: "mesh logs --sandbox " + later[len(later)-1].ID,
+	}
 }
 
 // describe reports an end that the reconciler has yet to record, so that a client can tell why its stream broke.

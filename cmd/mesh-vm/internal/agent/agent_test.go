@@ -151,6 +151,12 @@ func TestCopyInBothDirections(t *testing.T) {
 	f.want(upload, archive.String(), `"files":1,"bytes":5`)
 	f.want(upload, archive.String(), "already has file")
 	f.want(shell("cat b/c/file"), "", "0|text\n|")
+	database, err := os.Create(f.Home + "/b/c/file")
+	must(t, err)
+	defer database.Close()
+	io.WriteString(database, "SQLite format 3\x00"+strings.Repeat("\x00", 4080))
+	upload.Copy.Overwrite = true
+	f.want(upload, archive.String(), "first stop that process")
 	f.want(vm.Request{Copy: &vm.Copy{Path: "/"}}, "", "the kernel's files")
 	f.want(vm.Request{Copy: &vm.Copy{Path: "/missing"}}, "", "the guest has no /missing")
 }
@@ -171,6 +177,11 @@ func TestCloudInitResult(t *testing.T) {
 		if _, err := os.Stat(f.Root + unfinishedFile); failed != (c.errors != "") || report != c.report || failed != (err == nil) {
 			t.Errorf("with the errors [%s]: failed = %v, report = %q, marker: %v; want %q", c.errors, failed, report, err, c.report)
 		}
+	}
+	write(repeatedFile, "")
+	write(resultFile, `{"v1": {"errors": ["runcmd failed"]}}`)
+	if failed, report, err := AwaitCloudInit(t.Context(), f.socket); failed || report == "" {
+		t.Errorf("in a rollback: failed = %v, report = %q, %v; want only a warning", failed, report, err)
 	}
 }
 

@@ -33,9 +33,11 @@ const (
 	outputFile = "/var/log/cloud-init-output.log"
 	// unfinishedFile makes the boot hook apply the user data again.
 	unfinishedFile = "/var/lib/cloud/instance/mesh-unfinished"
+	// repeatedFile marks a rollback to user data that has succeeded before. A command that cannot run twice must not fail it.
+	repeatedFile = "/run/mesh-agent/repeated"
 )
 
-// AwaitCloudInit waits until cloud-init has finished in the guest behind the socket of a [Link].
+// AwaitCloudInit waits until cloud-init has finished in the guest behind the socket of a [Link]. A report without a failure is a warning.
 func AwaitCloudInit(ctx context.Context, socket string) (failed bool, report string, _ error) {
 	output, input := io.Pipe()
 	defer output.Close()
@@ -51,7 +53,7 @@ func AwaitCloudInit(ctx context.Context, socket string) (failed bool, report str
 	if errors.Is(err, errFailed) || len(text) == MaxReport {
 		return true, strings.ToValidUTF8(string(text), ""), nil
 	}
-	return false, "", err
+	return false, strings.ToValidUTF8(string(text), ""), err
 }
 
 // reportCloudInit waits for cloud-init. If that has failed, it prints the errors and the last output, and returns 1.
@@ -67,6 +69,9 @@ func (a Agent) reportCloudInit(ctx context.Context, stdio stream.Stdio) (int, er
 	}
 	for _, line := range append(lastLines(result.V1.Errors, 3), lastLines(a.readOutput(), reportLines)...) {
 		fmt.Fprintf(stdio.Stdout, "%s\n", line)
+	}
+	if _, err := os.Stat(filepath.Join(a.Root, repeatedFile)); err == nil {
+		return 0, nil
 	}
 	return 1, nil
 }

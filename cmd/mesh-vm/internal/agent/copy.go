@@ -10,12 +10,14 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/mountdata"
 	"github.com/mesh-control/mesh/internal/protocol/filecopy"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
@@ -63,9 +65,26 @@ func receiveFiles(c vm.Copy, root *os.Root, name string, stdio stream.Stdio) err
 	}
 	result, err := filecopy.Receive(stdio.Stdin, filecopy.Destination{
 		Root: root, Path: name, Directory: strings.HasSuffix(c.Path, "/"), Overwrite: c.Overwrite, Owner: files.Owner{UID: int(owner.Uid), GID: int(owner.Gid)},
+		CheckPath: func(name string) error { return checkNotOpenDatabase(root, name) },
 	})
 	if result.Files > 0 {
 		result.RestorePoint = c.RestorePoint
 	}
 	return cmp.Or(err, os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd()))), results.Encode(result))
+}
+
+// checkNotOpenDatabase refuses a database, or its journal, that a process would keep writing to after it has been replaced.
+func checkNotOpenDatabase(root *os.Root, name string) error {
+	database := mountdata.WithoutJournalSuffix(name)
+	if !mountdata.IsDatabase(root, database) {
+		return nil
+	}
+	info, err := root.Stat(database)
+	descriptors, _ := filepath.Glob("/proc/[0-9]*/fd/*") // fails only for an invalid pattern
+	for _, descriptor := range descriptors {
+		if open, _ := os.Stat(descriptor); os.SameFile(info, open) {
+			return fmt.Errorf("the database %s is open as %s; first stop that process", database, descriptor)
+		}
+	}
+	return err
 }

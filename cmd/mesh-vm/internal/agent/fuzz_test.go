@@ -79,6 +79,9 @@ func FuzzGuestReply(f *testing.F) {
 		if session.Exec(ctx, stream.Size{}, nil, &output, io.Discard); ctx.Err() != nil || output.Len() > len(reply) {
 			t.Fatalf("a reply of %d bytes printed %d, with the timeout %v; want no more, and no timeout", len(reply), output.Len(), ctx.Err())
 		}
+		if bytes.Equal(reply, validReply([]byte("text"))) && output.String() != "text" {
+			t.Errorf("output of the valid reply = %q, want text", &output)
+		}
 		if output.Len() == 0 {
 			return
 		}
