@@ -18,6 +18,7 @@ var Findings = Group{
 		{"node.address", "error: the first node's machine has lost the mesh's address", "mesh-genesis repair --dir DIR on that machine"},
 		{"node.cloned", "error: two machines share one identity", "mesh node invite NODE --rejoin"},
 		{"gpu.fault", "an NVIDIA card is withdrawn after a fatal error", "reset or replace it, then run mesh node clear-gpu NODE ADDRESS"},
+		{"pool.modules", "a pool's module cannot be assigned to a node, or unassigned from it", "remove the cause in the message, or change the pool"},
 		{"tenant.unfinished", "a deleted tenant's modules are not stopped or deleted yet", "follow the message"},
 		{"tenant.leftovers", "a deleted tenant has left replicas, volumes or databases", "mesh tenant delete TENANT --delete-data"},
 		{"broker.connection", "error: the controller cannot use the broker", "check the broker's log"},
