@@ -24,7 +24,7 @@ func (a *app) tenantCommand() *cobra.Command {
 					case t.WaitingFor != "":
 						note = "unfinished: " + t.WaitingFor
 					case t.Left != "":
-						note = "has left " + t.Left
+						note = "remaining: " + t.Left
 					case t.State == api.TenantDeleted && t.TornDown.IsZero():
 						note = "releasing its resources"
 					case t.State == api.TenantDeleted:

@@ -83,7 +83,7 @@ func (a *app) followTenantDeletion(ctx context.Context, client api.Caller, name 
 		}
 		switch t := listed.Tenants[i]; {
 		case t.Left != "":
-			return a.printDone("%s is deleted, and has left %s", name, t.Left)
+			return a.printDone("%s is deleted; remaining: %s", name, t.Left)
 		case t.WaitingFor == "":
 			return a.printDone("%s is deleted", name)
 		case t.WaitingFor != shown:

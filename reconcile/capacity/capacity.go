@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -113,6 +114,13 @@ func (c *Capacity) Extension() extension.Extension {
 			ResourceTypes: []string{"pool"},
 		},
 	}
+}
+
+func selfCheck(ctx context.Context, ext *extension.Context) ([]api.Finding, error) {
+	pending, pendingErr := checkPendingReservations(ctx, ext)
+	faults, err := checkGPUFaults(ctx, ext.Store)
+	pools, poolsErr := checkPoolModules(ctx, ext.Store)
+	return slices.Concat(pending, faults, pools), errors.Join(pendingErr, err, poolsErr)
 }
 
 // scheduleReconcile schedules reconcileReservations to run at the given time, or immediately if at is zero.

@@ -2,7 +2,6 @@ package capacity
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -100,11 +99,4 @@ func checkGPUFaults(ctx context.Context, q extension.Queryer) ([]api.Finding, er
 			Fix:     fmt.Sprintf("reset or replace the card, then run mesh node clear-gpu %s %s", node, gpu),
 		}, err
 	})
-}
-
-func selfCheck(ctx context.Context, ext *extension.Context) ([]api.Finding, error) {
-	pending, pendingErr := checkPendingReservations(ctx, ext)
-	faults, err := checkGPUFaults(ctx, ext.Store)
-	pools, poolsErr := checkPoolModules(ctx, ext.Store)
-	return slices.Concat(pending, faults, pools), errors.Join(pendingErr, err, poolsErr)
 }

@@ -175,5 +175,5 @@ func (c *Capacity) Admit(ctx context.Context, tx pgx.Tx, module, node string, ad
 			return reservedError(claim.Name+" on node "+node, claim.By)
 		}
 	}
-	return nil
+	return AddOwner(ctx, tx, module, Owner{Node: node}) // the data is no tenant's alone, even after the assignment has ended
 }

@@ -10,22 +10,31 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Owner records that a module's last replica on a node belonged to a tenant.
+// Owner records that a module has or had a replica of a tenant on a node.
 type Owner struct {
-	Node   string // empty if it is unknown, or not chosen yet
-	Tenant string // empty for a replica without one
+	Node    string // empty if it is unknown, or not chosen yet
+	Tenant  string // empty for a replica without one
+	Current bool   // the replica is assigned, or waits for a node
 }
 
-// recordOwner gives the module's data on a node to the reservation's tenant. The previous one still shares the module's
-// databases. While a tenant is being deleted, it rejects that tenant's new replicas, and those that would inherit its volumes.
+const (
+	// formerOwnersSQL selects the owners whose data on a node passes to the next replica there. Any other keeps its claim.
+	formerOwnersSQL = `(SELECT '' UNION SELECT tenant FROM mesh.mesh_tenant_states WHERE state = 'deleted')`
+	// placedSQL selects the replicas of the scheduler and of pools.
+	placedSQL = `
+SELECT r.module, l.node, r.tenant FROM mesh.reservations r JOIN mesh.allocations l ON l.reservation = r.id WHERE r.ended_at IS NULL AND r.state = 'bound'
+UNION SELECT a.module, a.node, p.tenant FROM mesh.assignments a JOIN mesh.pools p ON p.name = a.pool`
+)
+
+// recordOwner gives the module's data on a node to the reservation's tenant. While a tenant is being deleted, it rejects that
+// tenant's new replicas, and those that would inherit its volumes.
 func (r *reservation) recordOwner(ctx context.Context, tx pgx.Tx, node string) error {
 	leaving, err := queryStrings(ctx, tx, `
-WITH replaced AS (DELETE FROM mesh.module_tenants WHERE module = $1 AND node = $2 AND tenant <> $3 RETURNING tenant),
-added AS (
-  INSERT INTO mesh.module_tenants (module, node, tenant) SELECT $1, $2, $3
-  UNION SELECT $1, '', tenant FROM replaced WHERE tenant NOT IN (SELECT '' UNION SELECT tenant FROM mesh.mesh_tenant_states WHERE state = 'deleted')
-  ON CONFLICT DO NOTHING)
-SELECT tenant FROM mesh.mesh_tenant_states WHERE state = 'deleted' AND teardown_done_at IS NULL AND tenant IN (SELECT $3 WHERE $4 UNION SELECT tenant FROM replaced)`,
+WITH replaced AS (
+  DELETE FROM mesh.module_tenants WHERE module = $1 AND node = $2 AND tenant <> $3 AND tenant IN `+formerOwnersSQL+` RETURNING tenant),
+added AS (INSERT INTO mesh.module_tenants (module, node, tenant) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING)
+SELECT tenant FROM mesh.mesh_tenant_states
+WHERE state = 'deleted' AND teardown_done_at IS NULL AND tenant IN (SELECT $3 WHERE $4 UNION SELECT tenant FROM replaced)`,
 		r.Module, node, r.Wanted.Tenant, r.State != api.ReservationBound)
 	if len(leaving) > 0 {
 		return &nodeRejection{node, "its replica of " + r.Module + " belongs to a tenant that is being deleted"}
@@ -33,14 +42,15 @@ SELECT tenant FROM mesh.mesh_tenant_states WHERE state = 'deleted' AND teardown_
 	return err
 }
 
-// RefreshOwners records the replicas that an older controller has placed after a rollback. The caller locks the assignments.
-func RefreshOwners(ctx context.Context, tx pgx.Tx) error {
+// RefreshOwners records the current replicas of a module, or of all if it is empty. That covers those that an older controller
+// has placed after a rollback. The caller locks the assignments.
+func RefreshOwners(ctx context.Context, tx pgx.Tx, module string) error {
 	_, err := tx.Exec(ctx, `
-WITH placed AS (
-  SELECT r.module, l.node, r.tenant FROM mesh.reservations r JOIN mesh.allocations l ON l.reservation = r.id
-  WHERE r.ended_at IS NULL AND r.state = 'bound'),
-replaced AS (DELETE FROM mesh.module_tenants o USING placed p WHERE (o.module, o.node) = (p.module, p.node) AND o.tenant <> p.tenant)
-INSERT INTO mesh.module_tenants (module, node, tenant) SELECT * FROM placed ON CONFLICT DO NOTHING`)
+WITH placed AS (SELECT * FROM (`+placedSQL+`) AS replicas WHERE $1 IN ('', module)),
+replaced AS (
+  DELETE FROM mesh.module_tenants o USING placed p
+  WHERE (o.module, o.node) = (p.module, p.node) AND o.tenant <> p.tenant AND o.tenant IN `+formerOwnersSQL+`)
+INSERT INTO mesh.module_tenants (module, node, tenant) SELECT * FROM placed ON CONFLICT DO NOTHING`, module)
 	if err != nil {
 		return fmt.Errorf("record the tenants of replicas: %w", err)
 	}
@@ -55,17 +65,20 @@ func TenantModules(ctx context.Context, tx pgx.Tx, tenant string) ([]string, err
 // Owners returns all owners of a module, including those whose replicas have yet to start.
 func Owners(ctx context.Context, q extension.Queryer, module string) ([]Owner, error) {
 	rows, err := q.Query(ctx, `
-SELECT node, tenant FROM mesh.module_tenants WHERE module = $1
-UNION SELECT '', tenant FROM mesh.reservations WHERE module = $1 AND module <> '' AND ended_at IS NULL ORDER BY 1, 2`, module)
+SELECT node, tenant, false FROM mesh.module_tenants WHERE module = $1
+UNION SELECT node, tenant, true FROM (`+placedSQL+`) AS replicas WHERE module = $1
+UNION SELECT node, '', true FROM mesh.assignments WHERE module = $1 AND origin <> 'placer' AND pool = ''
+UNION SELECT '', tenant, true FROM mesh.reservations WHERE module = $1 AND module <> '' AND ended_at IS NULL ORDER BY 1, 2`, module)
 	if err != nil {
 		return nil, fmt.Errorf("list the tenants of %s: %w", module, err)
 	}
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[Owner])
 }
 
-// AddOwner adds a module to [TenantModules].
-func AddOwner(ctx context.Context, tx pgx.Tx, module, tenant string) error {
-	if _, err := tx.Exec(ctx, `INSERT INTO mesh.module_tenants (module, node, tenant) VALUES ($1, '', $2) ON CONFLICT DO NOTHING`, module, tenant); err != nil {
+// AddOwner records another owner of a module.
+func AddOwner(ctx context.Context, tx pgx.Tx, module string, owner Owner) error {
+	_, err := tx.Exec(ctx, `INSERT INTO mesh.module_tenants (module, node, tenant) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`, module, owner.Node, owner.Tenant)
+	if err != nil {
 		return fmt.Errorf("record the tenant of %s: %w", module, err)
 	}
 	return nil

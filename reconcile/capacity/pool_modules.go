@@ -130,7 +130,10 @@ func (c *Capacity) applyPoolChange(ctx context.Context, ext *extension.Context, 
 	if err := c.Admit(ctx, tx, change.Module, change.Node, &admission); err != nil {
 		return err
 	}
-	return inventory.AssignForPool(ctx, ext, tx, change.Pool, change.Module, change.Node)
+	if err := inventory.AssignForPool(ctx, ext, tx, change.Pool, change.Module, change.Node); err != nil {
+		return err
+	}
+	return RefreshOwners(ctx, tx, change.Module)
 }
 
 // storePoolProblems also schedules another attempt, because nothing announces that a cause, such as a restore, has ended.

@@ -95,8 +95,8 @@ type Host struct {
 	recentChanges map[string]int64
 	// lastDevicesWarning is the last warning logged about the file that lists this machine's devices, or ""
 	// if the file is valid. It is kept so that the same warning is not logged again.
-	gpuFaults          map[string]gpufault.Fault // by PCI address
 	lastDevicesWarning string
+	gpuFaults          map[string]gpufault.Fault // by PCI address
 }
 
 // ErrRunning means that another mesh-host process has locked the state directory.

@@ -1,6 +1,7 @@
 package appbackup
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"testing"
@@ -120,9 +121,10 @@ func TestLongTenantDeletionKeepsDataUnlessAsked(t *testing.T) {
 			}
 			m.wantRunningOn("shop")
 			m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1")
+			m.finishOperation(do(m, api.OperationRemove, api.RemoveIn{Module: "shop"}), api.OperationSucceeded)
 			do(m, api.TenantRemove, deleteAcme) // the module is no longer the tenant's
 			m.finishTenant("acme")
-			m.wantRunningOn("shop", "n1")
+			m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1")
 			m.wantNoLostWrites()
 		})
 	}
@@ -157,6 +159,39 @@ DROP TABLE mesh.module_tenants`)
 	m.wantShopData()
 }
 
+func TestLongTenantDeletionKeepsAVolumeThatAnotherTenantHasUsed(t *testing.T) {
+	m := newTenantMesh(t)
+	do(m, api.PlacementPut, api.PlaceIn{Module: "shop", Pool: "acme", Tenant: "acme", Replicas: new(0)})
+	m.deployFor("beta", "n1", api.PlaceIn{Module: "shop"})
+	do(m, api.TenantRemove, api.TenantRemoveIn{Name: "beta", DeleteData: true})
+	m.finishTenant("beta")
+	m.wantRunningOn("shop")
+	m.wantShopData("database shop", "volume shop/cache", "volume shop/files")
+}
+
+func TestLongTenantDeletionListsAVolumeOfUnknownOwner(t *testing.T) {
+	m := newTenantMesh(t)
+	m.deployFor("beta", "n3", api.PlaceIn{Module: "shop"})
+	do(m, api.PlacementPut, api.PlaceIn{Module: "shop", Pool: "acme", Tenant: "acme", Replicas: new(0)})
+	m.exec(`UPDATE mesh.module_tenants SET node = '' WHERE tenant = 'acme'`) // as after an upgrade
+	do(m, api.TenantRemove, deleteAcme)
+	if left := m.finishTenant("acme").Left; !strings.Contains(left, "mesh volume rm shop/files --node n1") || strings.Contains(left, "n3") {
+		t.Errorf("left = %q, want the volume on n1, and nothing on n3", left)
+	}
+}
+
+func TestLongTenantDeletionRemovesTheModulesOfItsPool(t *testing.T) {
+	m := newEmptyMesh(t)
+	m.record(application("shop", "1", withVolume))
+	do(m, api.PoolPut, api.Pool{Name: "own", Tenant: "acme", Policy: map[string]json.RawMessage{api.PolicyModules: []byte(`["shop"]`)}})
+	m.release(api.ReleaseIn{Module: "shop"})
+	m.wantRunningOn("shop", nodeNames...)
+	do(m, api.TenantRemove, deleteAcme)
+	m.finishTenant("acme")
+	m.wantRunningOn("shop")
+	m.wantShopData()
+}
+
 func TestLongTenantDeletionOfASharedDatabase(t *testing.T) {
 	for sharer, want := range map[string][]string{"acme": nil, "beta": {"database shop"}} {
 		t.Run(sharer, func(t *testing.T) {
@@ -179,7 +214,10 @@ func TestLongTenantDeletionStopsAProviderLast(t *testing.T) {
 		m.record(application(module, "1"))
 		m.deployFor(tenant, "n1", api.PlaceIn{Module: module})
 	}
-	wantError(m, api.TenantRemove, deleteAcme, "postgres is used by blog")
+	do(m, api.TenantRemove, deleteAcme)
+	m.until("only the provider is left", func() bool { return !strings.Contains(m.tenant("acme").WaitingFor, "shop:") })
+	m.wantRunningOn("postgres", "n2")
+	m.wantShopData("database blog")
 	for _, tenant := range []string{"beta", "acme"} {
 		do(m, api.TenantRemove, api.TenantRemoveIn{Name: tenant, DeleteData: true})
 		m.finishTenant(tenant)

@@ -78,7 +78,7 @@ func lockTenant(ctx context.Context, tx pgx.Tx, tenant string) (*tenantDeletion,
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return nil, nil, err
 	}
-	if err := capacity.RefreshOwners(ctx, tx); err != nil {
+	if err := capacity.RefreshOwners(ctx, tx, ""); err != nil {
 		return nil, nil, err
 	}
 	d, err := readTenantDeletion(ctx, tx, tenant)
@@ -112,7 +112,7 @@ func (s *service) removeTenant(ctx context.Context, c *extension.MethodContext, 
 			}
 		}
 		out.Removed, out.Kept = shares.Describe(in.DeleteData)
-		if err := d.checkRequest(in, shares, out.Removed); err != nil {
+		if err := d.checkRequest(in, out.Removed); err != nil {
 			return err
 		}
 		if in.DryRun {
@@ -126,14 +126,9 @@ func (s *service) removeTenant(ctx context.Context, c *extension.MethodContext, 
 	return out, err
 }
 
-func (d *tenantDeletion) checkRequest(in api.TenantRemoveIn, shares removal.Shares, removed []string) error {
+func (d *tenantDeletion) checkRequest(in api.TenantRemoveIn, removed []string) error {
 	if d.DeleteData && !in.DeleteData && !d.finished() {
 		return &api.Error{Code: api.CodeConflict, Message: "the data of " + in.Name + " is already being deleted", Remedy: "mesh tenant ls shows the progress"}
-	}
-	for _, module := range slices.Sorted(maps.Keys(shares)) {
-		if err := shares.CheckStoppable(shares[module]); err != nil {
-			return err
-		}
 	}
 	return checkConfirmed(in.Name, removed, in.Confirmed)
 }
@@ -150,7 +145,7 @@ func (s *service) startTenantDeletion(ctx context.Context, tx pgx.Tx, d *tenantD
 		m := d.Modules[i]
 		m.Whole, m.RetryAt, m.Message = shares[name].Whole(), time.Time{}, "starting"
 		if shares[name].Preview { // it outlives the original through which it was found
-			if err := capacity.AddOwner(ctx, tx, name, d.tenant); err != nil {
+			if err := capacity.AddOwner(ctx, tx, name, capacity.Owner{Tenant: d.tenant}); err != nil {
 				return err
 			}
 		}
@@ -244,7 +239,7 @@ func checkDeletedTenants(ctx context.Context, c *extension.Context) (findings []
 		case t.Left != "":
 			findings = append(findings, api.Finding{
 				Check: "tenant.leftovers", Severity: extension.SeverityWarning,
-				Message: "the deleted tenant " + t.Name + " has left " + t.Left, Fix: "mesh tenant delete " + t.Name + " --delete-data",
+				Message: "the deleted tenant " + t.Name + " still has " + t.Left, Fix: "mesh tenant delete " + t.Name + " --delete-data",
 			})
 		}
 	}

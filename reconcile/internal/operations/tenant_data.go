@@ -136,6 +136,9 @@ func (r tenantRunner) sendCommands(ctx context.Context, tx pgx.Tx, m *tenantModu
 	}
 	for _, order := range orders {
 		order.By, order.NotAfter = by, r.Clock.Now().Add(deleteWithin)
+		if order.Kind == command.PruneModule.Name {
+			order.NotAfter = r.Clock.Now().Add(command.PruneModuleWindow)
+		}
 		if _, err := r.Commands.Enqueue(ctx, tx, order); err != nil {
 			return err
 		}
@@ -189,7 +192,7 @@ func (r tenantRunner) cede(ctx context.Context, m *tenantModule) error {
 			return removal.PendingError(fmt.Sprintf("waiting for node %s to report its volume %s as deleted", d.Node, d.Name))
 		}
 	}
-	if len(volumes) > 0 {
+	if len(volumes)+len(share.Unattributed) > 0 {
 		return nil
 	}
 	return r.Tx(ctx, func(tx pgx.Tx) error {

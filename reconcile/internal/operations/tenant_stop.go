@@ -28,6 +28,7 @@ type tenantModule struct {
 	Whole     bool      `json:"whole,omitempty"` // when the deletion was requested; see [removal.Share.Whole]
 	Nodes     []string  `json:"nodes,omitempty"` // at that time
 	Release   int64     `json:"release,omitempty"`
+	Unrouted  bool      `json:"unrouted,omitempty"`  // its host names are released
 	Operation int64     `json:"operation,omitempty"` // the removal in progress
 	Removed   bool      `json:"removed,omitempty"`   // that removal has succeeded
 	Commands  []string  `json:"commands,omitempty"`  // that delete the rest
@@ -136,6 +137,12 @@ func (r tenantRunner) stop(ctx context.Context, m *tenantModule, share *removal.
 	if err := r.undeploy(ctx, m, share); err != nil {
 		return err
 	}
+	if share.Whole() && !m.Unrouted {
+		if err := r.Tx(ctx, func(tx pgx.Tx) error { return inventory.ForgetDomains(ctx, r.Context, tx, m.Name) }); err != nil {
+			return err
+		}
+		m.Unrouted = true
+	}
 	return r.awaitStopped(ctx, share)
 }
 
@@ -182,7 +189,13 @@ func (r tenantRunner) endReservations(ctx context.Context, share *removal.Share)
 	if len(own) > 0 { // the next run also sees a replica that has just moved
 		return removal.PendingError("stopping")
 	}
-	return nil
+	assignments, err := inventory.AssignmentsTo(ctx, r.Store, share.Module)
+	for _, a := range assignments {
+		if slices.Contains(share.Nodes, a.Node) { // by the tenant's pool, until that is archived
+			return removal.PendingError("waiting until it is unassigned from " + a.Node)
+		}
+	}
+	return err
 }
 
 func (r tenantRunner) undeploy(ctx context.Context, m *tenantModule, share *removal.Share) error {

@@ -25,8 +25,11 @@ type Share struct {
 	SharedBecause string
 	Consumers     []string // the modules that are bound to the tenant's replicas, or have a database there
 	Sharers       []string // the modules that use its database
+	// Unattributed lists the replicas and volumes of a shared module that may be the tenant's, from before owners were recorded.
+	Unattributed []string
 
-	plan *Plan // of the whole module
+	contested []string // the nodes whose files also belong to someone else
+	plan      *Plan    // of the whole module
 }
 
 // Whole reports whether no one else has or needs a part of the module.
@@ -68,9 +71,11 @@ func FindShares(ctx context.Context, tx pgx.Tx, tenant string) (Shares, error) {
 
 func findShare(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, tenant, module string) (*Share, error) {
 	s := &Share{Module: module, Preview: mesh.Environments[module].Preview, plan: newTenantPlan(mesh, module)}
-	if err := s.findNodes(ctx, tx, tenant); err != nil {
+	owners, err := capacity.Owners(ctx, tx, module)
+	if err != nil {
 		return nil, err
 	}
+	s.findNodes(owners, tenant)
 	if err := s.plan.addData(ctx, tx, mesh); err != nil {
 		return nil, err
 	}
@@ -98,11 +103,10 @@ func findShare(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, tenant, module
 			}
 		}
 	}
-	for _, node := range mesh.Nodes {
-		if slices.Contains(s.Nodes, node.Name) && slices.Contains(deployed, node.Name) {
-			s.Running = append(s.Running, node.Name)
-		}
+	if !s.Whole() && slices.Contains(owners, capacity.Owner{Tenant: tenant}) {
+		s.findUnattributed(owners, deployed)
 	}
+	s.Running = slices.DeleteFunc(deployed, func(node string) bool { return !slices.Contains(s.Nodes, node) })
 	s.Nodes = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(s.Nodes))), func(name string) bool {
 		return !slices.ContainsFunc(mesh.Nodes, func(n compose.Node) bool { return n.Name == name })
 	})
@@ -112,29 +116,39 @@ func findShare(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, tenant, module
 // Owns reports whether the module's replicas of owner are part of a tenant's share.
 func (s *Share) Owns(tenant, owner string) bool { return owner == tenant || (owner == "" && s.Preview) }
 
-func (s *Share) findNodes(ctx context.Context, tx pgx.Tx, tenant string) error {
-	owners, err := capacity.Owners(ctx, tx, s.Module)
-	if err != nil {
-		return err
-	}
+func (s *Share) findNodes(owners []capacity.Owner, tenant string) {
+	var taken []string
 	for _, owner := range owners {
 		switch {
 		case s.Owns(tenant, owner.Tenant):
 			s.Nodes = append(s.Nodes, owner.Node)
+			continue
 		case owner.Tenant == "":
 			s.SharedBecause = "it was also deployed without a tenant"
 		default:
 			s.SharedBecause = "another tenant has deployed it too"
 		}
-	}
-	assignments, err := inventory.AssignmentsTo(ctx, tx, s.Module)
-	for _, a := range assignments {
-		if a.Origin != inventory.OriginPlacer {
-			s.SharedBecause = "it is assigned to " + a.Node + " without a tenant"
-			s.Nodes = slices.DeleteFunc(s.Nodes, func(node string) bool { return node == a.Node })
+		if s.contested = append(s.contested, owner.Node); owner.Current {
+			taken = append(taken, owner.Node)
 		}
 	}
-	return err
+	s.Nodes = slices.DeleteFunc(s.Nodes, func(node string) bool { return slices.Contains(taken, node) })
+}
+
+func (s *Share) findUnattributed(owners []capacity.Owner, deployed []string) {
+	add := func(node, item, remedy string) {
+		if !slices.ContainsFunc(owners, func(o capacity.Owner) bool { return o.Node == node }) {
+			s.Unattributed = append(s.Unattributed, item+", whose tenant is unknown ("+remedy+")")
+		}
+	}
+	for _, node := range deployed {
+		add(node, "the replica on "+node, "mesh push "+node)
+	}
+	for _, d := range s.Data {
+		if d.Kind == Volume {
+			add(d.Node, d.String(), "mesh volume rm "+s.Module+"/"+d.Name+" --node "+d.Node)
+		}
+	}
 }
 
 // findUsers fills in the consumers and sharers, and takes out of each share the data that others need.
@@ -174,7 +188,9 @@ func (all Shares) findUsers(mesh compose.Mesh) {
 	}
 	for _, s := range all {
 		if !s.Whole() {
-			s.Data = slices.DeleteFunc(s.Data, func(d Data) bool { return d.Provider != "" || !slices.Contains(s.Nodes, d.Node) })
+			s.Data = slices.DeleteFunc(s.Data, func(d Data) bool {
+				return d.Provider != "" || !slices.Contains(s.Nodes, d.Node) || slices.Contains(s.contested, d.Node)
+			})
 		}
 	}
 }
@@ -194,7 +210,7 @@ func (all Shares) CheckStoppable(s *Share) error {
 	if outsider := all.firstOutsider(s.Consumers); outsider != "" {
 		return &api.Error{
 			Code: api.CodeConflict, Message: s.Module + " is used by " + outsider + ", which is not this tenant's alone",
-			Remedy: "first give that module another provider, or run mesh rm " + outsider + " --delete-data",
+			Remedy: "give that module another provider",
 		}
 	}
 	return nil
@@ -220,6 +236,10 @@ func (all Shares) Describe(deleteData bool) (removed, kept []string) {
 		for _, d := range s.Data {
 			add(deleteData, s.plan.describeData(d)...)
 		}
+		if outsider := all.firstOutsider(s.Consumers); outsider != "" {
+			add(false, "all of it, until "+outsider+" has another provider")
+		}
+		add(false, s.Unattributed...)
 		if !s.Whole() {
 			add(false, "all else, including databases and restore points, because "+s.SharedBecause)
 			continue
@@ -239,6 +259,9 @@ func (all Shares) Leftovers() (left []string) {
 		}
 		for _, d := range all[module].Data {
 			left = append(left, module+": "+d.String())
+		}
+		for _, item := range all[module].Unattributed {
+			left = append(left, module+": "+item)
 		}
 	}
 	return left
