@@ -38,9 +38,8 @@ func validReply(output []byte) []byte {
 	return slices.Concat(h2Frame(h2Settings, 0, 0, nil), h2Frame(h2Headers, 4, 1, []byte{0x88}), h2Frame(h2Data, 1, 1, body))
 }
 
-// replay sends the reply once the client's first request has arrived, and hangs up.
+// replay sends the reply once the client's first request has arrived.
 func replay(conn net.Conn, reply []byte) {
-	defer conn.Close()
 	const prefaceSize = 24
 	io.CopyN(io.Discard, conn, prefaceSize)
 	for header := make([]byte, 9); header[3] != h2Headers; {
@@ -51,6 +50,18 @@ func replay(conn net.Conn, reply []byte) {
 	}
 	go io.Copy(io.Discard, conn)
 	conn.Write(reply)
+}
+
+func TestFuzzSeedIsAValidReply(t *testing.T) {
+	client, guest := net.Pipe()
+	go replay(guest, validReply([]byte("text")))
+	session, err := stream.Connect(t.Context(), client)
+	must(t, err)
+	defer session.Close()
+	var output bytes.Buffer
+	if _, err := session.Exec(t.Context(), stream.Size{}, nil, &output, io.Discard); output.String() != "text" {
+		t.Errorf("output = %q, %v; want text", &output, err)
+	}
 }
 
 // FuzzGuestReply gives a download arbitrary bytes. The supervisor reads the serial port with the same client.
@@ -71,16 +82,16 @@ func FuzzGuestReply(f *testing.F) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		client, guest := net.Pipe()
-		go replay(guest, reply)
+		go func() {
+			replay(guest, reply)
+			guest.Close()
+		}()
 		session, err := stream.Connect(ctx, client)
 		must(t, err)
 		defer session.Close()
 		var output bytes.Buffer
 		if session.Exec(ctx, stream.Size{}, nil, &output, io.Discard); ctx.Err() != nil || output.Len() > len(reply) {
 			t.Fatalf("a reply of %d bytes printed %d, with the timeout %v; want no more, and no timeout", len(reply), output.Len(), ctx.Err())
-		}
-		if bytes.Equal(reply, validReply([]byte("text"))) && output.String() != "text" {
-			t.Errorf("output of the valid reply = %q, want text", &output)
 		}
 		if output.Len() == 0 {
 			return
