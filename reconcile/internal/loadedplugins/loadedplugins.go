@@ -64,6 +64,7 @@ func (c Controller) ids() []string {
 }
 
 // CheckMayStart refuses a new controller that lacks a plugin. Call it before the migrations, which a rollback does not undo.
+// It may therefore read only columns that every release with these tables has.
 func (c Controller) CheckMayStart(ctx context.Context, pool *store.Pool) error {
 	var migrated bool
 	if err := pool.QueryRow(ctx, `SELECT to_regclass('mesh.required_plugins') IS NOT NULL`).Scan(&migrated); err != nil {
