@@ -145,7 +145,8 @@ DROP TABLE mesh.module_tenants`)
 	}
 	m.restartController()
 	m.skip(time.Hour)
-	m.wantNoLostWrites()
+	m.wantRunningOn("shop", "n1")
+	m.wantShopData("database shop", "volume shop/cache", "volume shop/files")
 	findings, err := m.operationsExtension().SelfCheck(t.Context(), m.Context())
 	if m.check(err); len(findings) != 1 || !strings.Contains(findings[0].Message, "shop: the replica on n1; shop: the volume") {
 		t.Errorf("findings = %+v, want one with the replica and volumes", findings)
