@@ -16,7 +16,7 @@ func (a *app) registryTrustCommand() *cobra.Command {
 	var file string
 	command := &cobra.Command{
 		Use:   "trust PREFIX --key FILE",
-		Short: "Require a cosign signature on the external images under a prefix",
+		Short: "Add a cosign key that must have signed the external images under a prefix",
 		Long: `Require a cosign signature on the external images under a prefix, in every later build.
 
 PREFIX is HOST[/PATH]. Repeat the command to accept further keys. If several prefixes cover an image,

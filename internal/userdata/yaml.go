@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -96,7 +98,20 @@ func nodesOf(root *yaml.Node) (nodes []*yaml.Node) {
 
 func isUnquoted(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Style == 0 }
 
+var (
+	anchorPattern = regexp.MustCompile(`^[\w-]*$`)
+	datePattern   = regexp.MustCompile(`^\d{4}-\d\d-\d\d$`)
+)
+
 func checkNode(n *yaml.Node) error {
+	if !anchorPattern.MatchString(n.Anchor) {
+		return fmt.Errorf("line %d: invalid anchor; quote a value that starts with &", n.Line)
+	}
+	if isUnquoted(n) && datePattern.MatchString(n.Value) {
+		if _, err := time.Parse(time.DateOnly, n.Value); err != nil {
+			return fmt.Errorf("line %d: %s is not a valid date; correct or quote it", n.Line, n.Value)
+		}
+	}
 	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(safeTags, n.ShortTag()) {
 		return fmt.Errorf("line %d: unknown tag %s; quote a value that starts with !", n.Line, n.Tag)
 	}
@@ -104,10 +119,12 @@ func checkNode(n *yaml.Node) error {
 	for i, child := range n.Content {
 		isKey := n.Kind == yaml.MappingNode && i%2 == 0
 		isReserved := !isKey && (child.Value == "=" || child.Value == "<<")
-		breaksFlow := n.Style&yaml.FlowStyle != 0 && (strings.Contains(child.Value, "?") || strings.HasPrefix(child.Value, ":"))
+		breaksFlow := n.Style&yaml.FlowStyle != 0 && (strings.Contains(child.Value, "?") || strings.Trim(child.Value, ":") != child.Value)
 		switch {
 		case isUnquoted(child) && (isReserved || breaksFlow):
 			return fmt.Errorf("line %d: quote %q", child.Line, child.Value)
+		case isKey && isUnquoted(child) && child.Value == "<<" && n.Content[i+1].Kind == yaml.ScalarNode:
+			return fmt.Errorf("line %d: << needs a mapping, such as *name", child.Line)
 		case !isKey || child.Kind == yaml.AliasNode || child.Value == "<<":
 		case child.Kind != yaml.ScalarNode:
 			return fmt.Errorf("line %d: a key must be text; quote a value that starts with { or [", child.Line)
