@@ -24,11 +24,14 @@ import (
 // module.
 //
 // The control-plane modules are on the mesh's first node ($1), or on another member if that has no controller.
-// They are the builder ($2) and the modules that the installer assigned (origin $3). A pinned control-plane
-// module yields its pinned digest. Every other module yields its newest digest.
+// They are the builder ($2) and the modules that the installer assigned (origin $3). Changing a setting makes such an
+// assignment a manual one, so they are also recognised by name; the servers only beside the broker, which marks a container
+// foundation. A pinned control-plane module yields its pinned digest. Every other module yields its newest digest.
 const modulesSQL = `
 SELECT m.module, coalesce(a.pinned, m.digest), coalesce(m.document->'source'->>'repository', ''), a.module IS NOT NULL
-FROM mesh.manifests m LEFT JOIN mesh.assignments a ON a.module = m.module AND (a.origin = $3 OR a.module = $2)
+FROM mesh.manifests m LEFT JOIN mesh.assignments a ON a.module = m.module
+  AND (a.origin = $3 OR a.module IN ($2, 'controller', 'catalogue', 'broker')
+    OR (a.origin = 'hand' AND a.module IN ('postgres', 'registry') AND a.node IN (SELECT node FROM mesh.assignments WHERE module = 'broker')))
   AND a.node = coalesce((SELECT node FROM mesh.assignments WHERE module = 'controller' ORDER BY node <> $1, node LIMIT 1), $1)
 ORDER BY m.module`
 
