@@ -1,6 +1,14 @@
 package diskguard
 
-import "context"
+import (
+	"context"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+)
+
+// brokerRetryInterval is the pause after a failed restart of the broker.
+const brokerRetryInterval = time.Minute
 
 // recordExhaustion notes that the servers' disk has no space at all, or only what [MakeRoom] has released.
 func (g *Guard) recordExhaustion(space Space) {
@@ -11,14 +19,23 @@ func (g *Guard) recordExhaustion(space Space) {
 
 // recoverBroker restarts the broker once an exhausted disk has room again. After a failed write to its log, RabbitMQ keeps running
 // and accepts connections, but its quorum queues stay down. mesh restart cannot help, because commands use those queues.
-func (g *Guard) recoverBroker(ctx context.Context) {
+func (g *Guard) recoverBroker(ctx context.Context) error {
 	if ReadSpace(g.Dir).IsFull() || !g.swapExhausted(false) {
-		return
+		return nil
 	}
-	if err := g.Machine.RestartBroker(ctx); ctx.Err() != nil {
-		g.swapExhausted(true) // for the next host
-	} else if err != nil {
-		g.Log.Error("failed to restart the broker after the disk was full", "error", err)
+	if err := g.Machine.RestartBroker(ctx); err != nil {
+		g.swapExhausted(true) // for the next attempt, or the next host
+		return err
+	}
+	return nil
+}
+
+func (g *Guard) recoverBrokerWhenNeeded(ctx context.Context) {
+	for backoff.Sleep(ctx, 2*pollInterval) {
+		if err := g.recoverBroker(ctx); err != nil {
+			g.Log.Error("failed to restart the broker after the disk was full", "error", err)
+			backoff.Sleep(ctx, brokerRetryInterval)
+		}
 	}
 }
 

@@ -133,11 +133,7 @@ func (g *Guard) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { g.cleanUpWhileLow(ctx) })
-	background.Go(func() {
-		for backoff.Sleep(ctx, 2*pollInterval) {
-			g.recoverBroker(ctx)
-		}
-	})
+	background.Go(func() { g.recoverBrokerWhenNeeded(ctx) })
 	background.Go(func() {
 		for pause := time.Duration(0); backoff.Sleep(ctx, pause); {
 			started := time.Now()

@@ -25,6 +25,7 @@ type node struct {
 	t              *testing.T
 	stopped        map[string]bool
 	brokerRestarts int
+	brokerError    error
 }
 
 func newNode(t *testing.T) *node {
@@ -52,7 +53,7 @@ func (n *node) Suspend(_ context.Context, containers []string) bool {
 }
 
 func (n *node) Resume(containers []string)             { delete(n.stopped, containers[0]) }
-func (n *node) RestartBroker(context.Context) error    { n.brokerRestarts++; return nil }
+func (n *node) RestartBroker(context.Context) error    { n.brokerRestarts++; return n.brokerError }
 func (n *node) RunsServers() bool                      { return true }
 func (n *node) StatusChanged()                         {}
 func (n *node) DeleteImages(context.Context) error     { return os.RemoveAll(n.Dir + "/images") }
@@ -201,5 +202,17 @@ func TestBrokerRestartsOnceAfterTheDiskWasExhausted(t *testing.T) {
 		if n.recoverBroker(t.Context()); n.brokerRestarts != step.restarts {
 			t.Errorf("restarts after writing %d MiB = %d, want %d", step.mebibytes, n.brokerRestarts, step.restarts)
 		}
+	}
+}
+
+func TestFailedRestartOfTheBrokerIsRepeated(t *testing.T) {
+	n := newNode(t)
+	n.check(t.Context())
+	n.write("not-a-module", 50)
+	for _, n.brokerError = range []error{os.ErrDeadlineExceeded, nil, nil} {
+		n.recoverBroker(t.Context())
+	}
+	if n.brokerRestarts != 2 {
+		t.Errorf("restarts = %d, want one that fails and one that succeeds", n.brokerRestarts)
 	}
 }
