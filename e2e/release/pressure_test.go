@@ -64,7 +64,7 @@ func (m machine) awaitOutput(script string, texts ...string) {
 		out = m.shell(curlPage + "(" + script + ") 2>&1 || true")
 		for _, text := range texts {
 			if !strings.Contains(out, text) {
-				time.Sleep(time.Second)
+				time.Sleep(time.Second) // faster polling would add to the pressure on the machine
 				return false
 			}
 		}

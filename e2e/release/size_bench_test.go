@@ -60,7 +60,7 @@ func BenchmarkSize(b *testing.B) {
 	const samples = 6
 	var total, unreclaimable [2]float64
 	for range samples {
-		time.Sleep(7 * time.Second)
+		time.Sleep(7 * time.Second) // memory varies with garbage collection, so the samples are spread out
 		for i, m := range []machine{current, baseline} {
 			total[i] += m.mebibytes(memoryScript, "Pss") / samples
 			unreclaimable[i] += m.mebibytes(memoryScript, "Pss_Anon|Pss_Shmem") / samples

@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 )
 
-// maxLiterals bounds the passes over a segment.
+// maxLiterals limits how many literal strings a search looks for, because each takes one pass over the text.
 const maxLiterals = 32
 
 // Pattern is a regular expression for lines. Package regexp is many times slower than grep, so a Pattern first looks for
