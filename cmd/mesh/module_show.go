@@ -80,7 +80,11 @@ func (a *app) printModuleDetail(m api.ModuleDetail) {
 	})
 	if len(running) > 0 {
 		fmt.Fprintln(a.stdout)
-		a.printResources(running)
+		commits := map[string]api.Commit{}
+		if m.Deployed != nil {
+			commits[m.Deployed.Commit.Hash] = m.Deployed.Commit
+		}
+		a.printResources(running, commits)
 	}
 	if len(m.Settings) > 0 {
 		fmt.Fprintln(a.stdout)

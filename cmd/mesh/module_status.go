@@ -57,6 +57,9 @@ func (a *app) printModuleStatus(out moduleStatusOutput) {
 	if next := out.Health.Next; next != "" && next != "mesh status "+out.Module {
 		fmt.Fprintln(a.stdout, "  next: "+next)
 	}
+	if out.Stopped && out.State != api.ModuleStopped {
+		fmt.Fprintln(a.stdout, "  it is stopped; to start it: mesh start "+out.Module)
+	}
 	if out.Deployed != nil && out.Deployed.Commit.Hash != "" {
 		fmt.Fprintln(a.stdout, "  deployed: "+describeCommit(out.Deployed.Commit))
 	}

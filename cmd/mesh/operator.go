@@ -16,7 +16,13 @@ import (
 )
 
 func (a *app) operatorCommand() *cobra.Command {
-	root := &cobra.Command{Use: "operator", Short: "Manage operators (user and service accounts) and their permissions"}
+	root := &cobra.Command{
+		Use:   "operator",
+		Short: "Manage operators (user and service accounts) and their permissions",
+		Long: `Manage operators (user and service accounts) and their permissions.
+
+To invite a person who signs in with a password, run 'mesh dashboard' and choose People.`,
+	}
 	list := &cobra.Command{
 		Use:     "ls",
 		Short:   "List operators and their roles",

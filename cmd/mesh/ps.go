@@ -27,7 +27,7 @@ func (a *app) psCommand() *cobra.Command {
 					fmt.Fprintf(a.stdout, "%s is stopped; mesh start %[1]s starts it\n", in.Module)
 				}
 				if !out.Stopped || len(out.Resources) > 0 {
-					a.printResources(out.Resources)
+					a.printResources(out.Resources, out.Commits)
 				}
 			})
 			if isMissingMethod(err, api.ResourceList) {
@@ -41,7 +41,7 @@ func (a *app) psCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) printResources(resources []api.DeployedResource) {
+func (a *app) printResources(resources []api.DeployedResource, commits map[string]api.Commit) {
 	rows := make([][]string, len(resources))
 	for i, r := range resources {
 		state, note := r.Phase, cmp.Or(firstLine(schema.JoinOutput(r.Message, r.Fault.Output)), r.Drift)
@@ -52,7 +52,8 @@ func (a *app) printResources(resources []api.DeployedResource) {
 		} else if note == "" && r.LastExit != nil {
 			note = fmt.Sprintf("last exit code %d", *r.LastExit)
 		}
-		rows[i] = []string{r.ID, r.Node, r.Type, state, timeAgoOrDash(r.Since), strconv.Itoa(r.Restarts), shortID(r.Commit), orDash(note)}
+		commit := shortCommit(r.Commit, commits[r.Commit])
+		rows[i] = []string{r.ID, r.Node, r.Type, state, timeAgoOrDash(r.Since), strconv.Itoa(r.Restarts), commit, orDash(note)}
 	}
 	printTable(a.stdout, "no containers or services", []string{"RESOURCE", "NODE", "TYPE", "STATE", "SINCE", "RESTARTS", "COMMIT", "NOTE"}, rows)
 }

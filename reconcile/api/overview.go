@@ -220,6 +220,8 @@ type ResourceListIn struct {
 type ResourceListOut struct {
 	Resources []DeployedResource `json:"resources"`
 	Stopped   bool               `json:"stopped,omitempty"` // an operator stopped the requested module
+	// Commits describes the commits of the resources, keyed by hash.
+	Commits map[string]Commit `json:"commits,omitempty"`
 }
 
 // DeployedResource is a resource as its node last reported it.

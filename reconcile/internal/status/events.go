@@ -87,6 +87,9 @@ func healthEvent(m api.ModuleSummary, reason, previous string) extension.Event {
 	health := verdict(m)
 	subject, data := extension.Resource{Type: "module", ID: health.Module}, map[string]string{"state": health.State}
 	if reason == "" {
+		if m.Replicas.Stopped { // the verdict may name a failed build instead
+			data["state"] = api.ModuleStopped
+		}
 		return extension.Event{Type: "module.recovered", Subject: subject, Data: data}
 	}
 	reason, releasing := strings.CutSuffix(reason, duringRelease)

@@ -26,3 +26,11 @@ func TestOnlyNewFailuresAreAttributedToARelease(t *testing.T) {
 		}
 	}
 }
+
+func TestStoppingAfterAFailedBuildIsReportedAsAStop(t *testing.T) {
+	var m api.ModuleSummary
+	m.State, m.Replicas.Stopped = "failed", true
+	if state := healthEvent(m, "", "Exited").Data.(map[string]string)["state"]; state != api.ModuleStopped {
+		t.Errorf("state = %q, want stopped", state)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -93,7 +94,15 @@ func (s *statusService) listResources(ctx context.Context, c *extension.MethodCo
 		digests[i] = resource.Manifest
 	}
 	manifests, err := inventory.Documents(ctx, c.Tx, distinctNonEmpty(digests))
+	if err != nil {
+		return out, err
+	}
 	addCommits(out.Resources, manifests)
+	var hashes []string
+	for _, resource := range out.Resources {
+		hashes = append(hashes, resource.Commit)
+	}
+	out.Commits, err = builds.Commits(ctx, c.Tx, distinctNonEmpty(hashes))
 	return out, err
 }
 
