@@ -169,12 +169,14 @@ while mesh builds --module kv | grep -E 'queued|running|building|started'; do sl
 func useUpgradedServers(m machine) {
 	m.keepingData(func() {
 		const firstBuild = `$(mesh builds --module mesh-mysql | awk 'END { print $4 }')`
-		m.mustFail("mesh deploy mesh-mysql --yes --at "+firstBuild, "serve.lock")
-		m.shell("mesh deploy mesh-mysql --latest --retry --yes")
+		m.shell("mesh assign mesh-mysql --node n1 --at " + firstBuild)
+		m.mustFail("mesh deploy mesh-mysql --yes", "serve.lock")
+		m.shell("mesh assign mesh-mysql --node n1 --latest; mesh deploy mesh-mysql --retry --yes")
 		m.runDocumented(versionsPage, upgradeServers+"postgres --delete-old-data")
 		m.mustFail(upgradeServers+"postgres --revert --discard-writes", "no data of version 15")
 	})
 	m.keepingData(func() { m.shell(`for app in wiki kv; do mesh backup run $app; mesh backup restore $app --yes; done`) })
+	m.useSharedBackupTarget()
 	m.t.Log(m.shell("mesh backup schedule '0 0 29 2 *'; " + upgradeServers + "mesh-redis --revert --discard-writes; mesh backup status | grep '^_mesh.*succeeded'"))
 	m.wantVersions(map[string]string{"mesh-redis": "7.0"})
 }
@@ -182,7 +184,21 @@ func useUpgradedServers(m machine) {
 func upgradeCluster(m machine) {
 	m.mustFail(upgradeServers+"postgres-cluster", "one version")
 	m.shell("for node in n2 n3; do mesh assign host --node $node --latest; mesh push $node --yes; done")
-	// Any member may dump or load the database, so all need the same target.
+	m.useSharedBackupTarget()
+	defer m.shell("mesh backup target /srv/backups --key-file /srv/recovery.key")
+	m.keepingData(func() {
+		m.runDocumented(clusterPage, "mesh move shop --provider postgres@n1")
+		m.shell("mv /srv/mesh/node/var/lib/mesh/postgres-cluster /srv/postgres-cluster-15")
+		for _, name := range []string{"m2", "m3"} {
+			serversMachine(m.t.(*testing.T), name).runDocumented(clusterPage, "mv /var/lib/mesh/postgres-cluster")
+		}
+		m.runDocumented(clusterPage, upgradeServers+"postgres-cluster")
+	})
+	m.wantVersions(map[string]string{"postgres-cluster": "17"})
+}
+
+// useSharedBackupTarget serves a new bucket until the step ends. Any member of the cluster may dump or load its databases.
+func (m machine) useSharedBackupTarget() {
 	t, bucket := m.t.(*testing.T), s3mem.New()
 	must(t, bucket.CreateBucket("backups"))
 	s3 := gofakes3.New(bucket).Server()
@@ -191,14 +207,4 @@ func upgradeCluster(m machine) {
 	}
 	m.shell(`printf 'AWS_ACCESS_KEY_ID=access\nAWS_SECRET_ACCESS_KEY=secret\n' >/srv/s3.env
 mesh backup target "$1" --key-file /srv/recovery.key --s3-credentials-file /srv/s3.env`, s3Target)
-	defer m.shell("mesh backup target /srv/backups --key-file /srv/recovery.key")
-	m.keepingData(func() {
-		m.runDocumented(clusterPage, "mesh move shop --provider postgres@n1")
-		m.shell("mv /srv/mesh/node/var/lib/mesh/postgres-cluster /srv/postgres-cluster-15")
-		for _, name := range []string{"m2", "m3"} {
-			serversMachine(t, name).runDocumented(clusterPage, "mv /var/lib/mesh/postgres-cluster")
-		}
-		m.runDocumented(clusterPage, upgradeServers+"postgres-cluster")
-	})
-	m.wantVersions(map[string]string{"postgres-cluster": "17"})
 }
