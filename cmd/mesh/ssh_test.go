@@ -70,7 +70,9 @@ func TestSSHCertificatesAndPermissions(t *testing.T) {
 	m.run("ssh", "--node", "n1").wantExit(exitFailed).wantStderr("SSH access to n1 is off")
 	m.run("node", "ssh-access", "n1", "on").wantExit(exitDone)
 	m.wantCertificate(t, "node:n1", "--node", "n1")
-	m.run("plan", "n1").wantStdout("host.access")
+	if plan := m.run("plan", "n1"); !strings.Contains(plan.stdout, "1 change") || strings.Contains(plan.stdout, "ignores") {
+		t.Errorf("plan = %q, want the change without a warning", plan.stdout)
+	}
 	m.run("ssh", "", "--node", "n1").wantExit(exitUsage).wantStderr("is empty")
 	m.run("ssh", "--sandbox", "", "--node", "n1").wantExit(exitUsage).wantStderr("is empty")
 	m.run("role", "put", "machinists", "mesh:nodes:*").wantExit(exitDone)

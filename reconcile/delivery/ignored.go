@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -23,8 +24,11 @@ func describeIgnoredSections(d schema.Declaration) string {
 	if len(d.Host.Telemetry) > 0 {
 		names = append(names, "host.telemetry")
 	}
-	if len(d.Host.Access) > 0 {
-		names = append(names, "host.access")
+	for key := range d.Host.Access {
+		if key != vm.AccessAuthorities {
+			names = append(names, "host.access")
+			break
+		}
 	}
 	if len(names) == 0 {
 		return ""

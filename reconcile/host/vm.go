@@ -44,6 +44,19 @@ func (h *Host) addVMSettings(w DesiredResource, d *engine.Definition) error {
 	return nil
 }
 
+// disposableVMPaths returns the directory of a VM's disk, unless that is persistent. d may be nil.
+func disposableVMPaths(d *schema.Declaration, resource string) []string {
+	if d == nil {
+		return nil
+	}
+	for _, r := range d.Resources {
+		if config, isVM := vm.ConfigOf(r); isVM && r.ID == resource && !config.Persistent {
+			return []string{vm.DataDir}
+		}
+	}
+	return nil
+}
+
 func vmCapabilities() []string {
 	switch {
 	case runtime.GOARCH != "amd64":

@@ -136,6 +136,7 @@ func (h *Host) findData(ctx context.Context, c engine.Container, settled []strin
 	for _, v := range layer.Carried(c) {
 		settled = append(slices.Clip(settled), v.Path)
 	}
+	settled = slices.Concat(settled, disposableVMPaths(h.currentDeclaration(), c.Resource()))
 	var err error
 	survey.Layer, err = h.readLayer(ctx, c, func(name, dir string) bool { return written.Covers(settled, name) || layer.IsDisposable(name, dir) })
 	if err != nil {
