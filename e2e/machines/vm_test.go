@@ -38,7 +38,7 @@ const (
 func TestVirtualMachine(t *testing.T) {
 	m := meshWithQEMU(t)
 	m.commitVM("legacy", fmt.Sprintf(legacyVM, 2<<30), legacyUserData)
-	t.Cleanup(func() { _, _ = m.try("mesh stop legacy --yes") })
+	t.Cleanup(func() { _, _ = m.try("mesh stop legacy --yes; mesh rm legacy --yes") }) // its failed version would make later pushes partial
 	m.shell("mesh start legacy --yes || true; mesh deploy legacy --cpu 0.1 --yes --timeout 20m")
 	m.shell("mesh ssh legacy --sign /root/vms/early\n" + fmt.Sprintf(loginWith, "early"))
 
