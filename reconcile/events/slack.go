@@ -72,7 +72,7 @@ var eventTitles = map[string]string{
 	"node.heard":       "Node reports again",
 	"node.pushed":      "Pushed to node",
 	"node.settled":     "Node no longer drifts",
-	"gpu.withdrawn":    "A GPU was withdrawn after a fatal error",
+	"gpu.withdrawn":    "Graphics card withdrawn after a fatal error",
 	"node.cloned":      "Several machines report as one node",
 	"resource.exec":    "Command requested in a container",
 	"resource.restart": "Restart requested",
