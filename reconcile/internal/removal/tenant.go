@@ -41,8 +41,11 @@ type Shares map[string]*Share
 // FindShares returns a tenant's modules, with the previews of those that it does not share.
 func FindShares(ctx context.Context, tx pgx.Tx, tenant string) (Shares, error) {
 	modules, err := capacity.TenantModules(ctx, tx, tenant)
-	if len(modules) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(modules) == 0 {
+		return Shares{}, nil
 	}
 	mesh, err := inventory.Mesh(ctx, tx)
 	if err != nil {
