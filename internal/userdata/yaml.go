@@ -113,7 +113,7 @@ func checkNode(n *yaml.Node) error {
 		}
 	}
 	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(safeTags, n.ShortTag()) {
-		return fmt.Errorf("line %d: unknown tag %s; quote a value that starts with !", n.Line, n.Tag)
+		return fmt.Errorf("line %d: unknown tag %s; quote a value that starts with an exclamation mark", n.Line, n.Tag)
 	}
 	keyLines := map[string]int{}
 	for i, child := range n.Content {
