@@ -2,9 +2,13 @@ package e2e
 
 import (
 	"crypto/rand"
+	"os"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // diaryModule takes a name.
@@ -55,6 +59,10 @@ func TestLongDeletedTenantLeavesNothingOnTheNode(t *testing.T) {
 
 	wantOutput("mesh tenant delete $APP --delete-data --confirm $APP", diary.name+"__queue")
 	other.wantInside(countDatabases, "0")
+	testenv.Eventually(t, 3*time.Minute, "the provider's next pass removes its receipt for the deletion", func() bool {
+		_, err := os.Stat(nodePath("/var/lib/mesh/postgres/grants/receipts/" + diary.name + ".drop"))
+		return os.IsNotExist(err)
+	})
 	if left := diary.run(`docker volume ls -q --filter name=$APP; find ` + nodePath("/") + ` -ignore_readdir_race -name "*$APP*"`); left != "" {
 		t.Errorf("the node still has:\n%s", left)
 	}
