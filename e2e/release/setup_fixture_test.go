@@ -15,25 +15,25 @@ var setupLab labtest.Shared
 
 const sudoPassword = "it's $ecret"
 
-// publicServers is two blank servers with Debian's sshd and a default-deny ufw, a workstation with only the CLI, and a
+// publicServers is three blank servers with Debian's sshd and a default-deny ufw, a workstation with only the CLI, and a
 // machine with the release's files, DNS and Pebble. The lab has no internet access.
-type publicServers struct{ server, node, workstation, internet machine }
+type publicServers struct{ server, node, thirdNode, workstation, internet machine }
 
 func setupMachines(t *testing.T) publicServers {
 	t.Helper()
-	setupLab.Require(t, commandTimeout, func(ctx context.Context) error { return startLab(ctx, &setupLab, "setup", 3) })
+	setupLab.Require(t, commandTimeout, func(ctx context.Context) error { return startLab(ctx, &setupLab, "setup", 4) })
 	find := func(name string) machine {
 		m, err := setupLab.Lab.Machine(name)
 		must(t, err)
 		return machine{m, t}
 	}
-	return publicServers{find("m1"), find("m2"), find("m3"), find("git")}
+	return publicServers{find("m1"), find("m2"), find("m4"), find("m3"), find("git")}
 }
 
 func (p publicServers) prepare(t *testing.T) {
 	key := p.workstation.shell(`rm -rf /root/.ssh /root/.config/mesh /usr/local/bin/mesh-*
 mkdir -m 700 /root/.ssh; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519; cat /root/.ssh/id_ed25519.pub`)
-	for _, m := range []machine{p.server, p.node} {
+	for _, m := range []machine{p.server, p.node, p.thirdNode} {
 		must(t, m.EnableUFW(t.Context()))
 		m.installDebianPackages("openssh-server", "sudo")
 		m.shell(`umount /usr/src/mesh; rm /usr/local/bin/mesh /usr/local/bin/mesh-*

@@ -4,6 +4,7 @@ package release
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,7 +13,7 @@ import (
 
 const throughSSH = "connecting through ssh"
 
-// TestSetUpPublicServer follows one user from two blank servers to a mesh. Each step builds on the earlier ones.
+// TestSetUpPublicServer follows one user from three blank servers to a mesh. Each step builds on the earlier ones.
 func TestSetUpPublicServer(t *testing.T) {
 	setupMachines(t).prepare(t)
 	step := func(name string, test func(publicServers, *testing.T)) bool {
@@ -26,6 +27,7 @@ func TestSetUpPublicServer(t *testing.T) {
 	step("refuses a changed host key", publicServers.testChangedHostKey)
 	step("rolls back a broken ingress", publicServers.testBrokenIngress)
 	step("adds a node with sudo", publicServers.testJoin)
+	step("the GitOps tutorial updates three nodes", publicServers.testGitOpsTutorial)
 	step("recovers from a lost token", publicServers.testLostToken)
 	step("upgrades", publicServers.testUpgrade)
 	step("internal ports answer only nodes", func(p publicServers, t *testing.T) { checkClosedPorts(t, p.server, p.node, p.workstation) })
@@ -104,6 +106,28 @@ func (p publicServers) testJoin(*testing.T) {
 	p.node.shell("echo 'ada ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ada")
 	p.user(join+"n2", "is the node n2")
 	p.user("mesh deploy shop --replicas 2 --yes; mesh exec shop --node n2 -- cat /www/index.html", "hello")
+}
+
+func (p publicServers) testGitOpsTutorial(t *testing.T) {
+	blocks, err := testenv.CodeBlocks("../../docs/getting-started/gitops.md")
+	must(t, err)
+	toLab := strings.NewReplacer(
+		"203.0.113.6", p.node.Address, "203.0.113.7", p.thirdNode.Address, "--release dist", "--release /srv/dist",
+		"https://git.example.org/team", "http://"+p.internet.Address, "example.org", "example.test",
+	)
+	var pages []string
+	for _, block := range blocks {
+		out := p.user("mkdir -p /srv/news; cd /srv/news\n" + toLab.Replace(block))
+		if strings.HasPrefix(block, "curl") {
+			pages = append(pages, out)
+			for _, node := range []string{"n1", "n2", "n3"} {
+				p.user("mesh exec news --node "+node+" -- cat /www/index.html", out)
+			}
+		}
+	}
+	if want := []string{"first edition", "first edition", "second edition", "first edition"}; !slices.Equal(pages, want) {
+		t.Errorf("pages = %q, want %q", pages, want)
+	}
 }
 
 func (p publicServers) testLostToken(*testing.T) {
