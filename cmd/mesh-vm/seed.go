@@ -3,10 +3,8 @@
 package main
 
 import (
-	"bytes"
 	"crypto/sha256"
 	_ "embed"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -41,7 +39,8 @@ func (m machine) writeSeed(config vm.Config, access sshAccess) error {
 	digest := sha256.Sum256(userData)
 	contents := map[string]string{
 		"meta-data": fmt.Sprintf("instance-id: mesh-%x\nlocal-hostname: %q\n", digest[:8], config.Hostname),
-		"user-data": stopAtFirstFailure(userData), "vendor-data": bootHook, "mesh-ca.pub": access.authority + "\n", "mesh-principal": access.principal + "\n",
+		"user-data": userdata.StopAtFirstFailure(string(userData)), "vendor-data": bootHook,
+		"mesh-ca.pub": access.authority + "\n", "mesh-principal": access.principal + "\n",
 		"mesh-env": userdata.EnvFile(os.Environ()), agentEnvFile: string(env),
 	}
 	dir := m.runPath(seedDir)
@@ -50,29 +49,4 @@ func (m machine) writeSeed(config vm.Config, access sshAccess) error {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
 	return err
-}
-
-// strictUserData adds a second part to a cloud-config, which puts "set -e" before its commands.
-const strictUserData = `Content-Type: multipart/mixed; boundary="mesh"
-MIME-Version: 1.0
-
---mesh
-Content-Type: text/plain; charset="utf-8"
-Content-Transfer-Encoding: base64
-
-%s
---mesh
-Content-Type: text/cloud-config
-
-merge_how: list(prepend)+dict(no_replace,recurse_list)+str()
-runcmd: [set -e]
---mesh--
-`
-
-// stopAtFirstFailure makes any command of runcmd fail cloud-init. By default, only the last one can.
-func stopAtFirstFailure(userData []byte) string {
-	if isMIME := !bytes.HasPrefix(bytes.TrimSpace(userData), []byte("#")); isMIME || !bytes.Contains(userData, []byte("runcmd")) {
-		return string(userData)
-	}
-	return fmt.Sprintf(strictUserData, base64.StdEncoding.EncodeToString(userData))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/cloudinit"
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
 )
 
@@ -18,7 +19,7 @@ func readFirstBoot(layout Layout) *netboot.CloudInit {
 	if err != nil {
 		return nil
 	}
-	var result struct{ V1 struct{ Errors []string } }
+	var result cloudinit.Result
 	text, err := os.ReadFile(layout.Path(netboot.ProfileResultFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return &netboot.CloudInit{}
@@ -35,7 +36,7 @@ func readFirstBoot(layout Layout) *netboot.CloudInit {
 		state.Errors[i] = withoutNUL.Replace(message)
 	}
 	if len(state.Errors) > 0 {
-		state.Output = strings.TrimSpace(withoutNUL.Replace(string(output)))
+		state.Output = withoutNUL.Replace(strings.Join(cloudinit.CommandOutput(string(output)), "\n"))
 	}
 	return state
 }

@@ -18,7 +18,7 @@ func TestReadFirstBoot(t *testing.T) {
 		t.Errorf("state of an ordinary node = %+v, want nil", got)
 	}
 	for _, c := range []struct{ file, text, want string }{
-		{netboot.ProfileOutputFile, "no such\x00 disk\n", "&{false [] }"},
+		{netboot.ProfileOutputFile, "+----[SHA256]-----+\nno such\x00 disk\n", "&{false [] }"},
 		{netboot.ProfileResultFile, `{"v1": {"errors": []}}`, "&{true [] }"},
 		{netboot.ProfileResultFile, `{"v1": {"errors": ["runcmd\u0000"]}}`, "&{true [runcmd] no such disk}"},
 		{netboot.ProfileResultFile, `{`, "&{true [read /var/lib/cloud/"},

@@ -9,13 +9,13 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/cloudinit"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
@@ -58,7 +58,7 @@ func AwaitCloudInit(ctx context.Context, socket string) (failed bool, report str
 
 // reportCloudInit waits for cloud-init. If that has failed, it prints the errors and the last output, and returns 1.
 func (a Agent) reportCloudInit(ctx context.Context, stdio stream.Stdio) (int, error) {
-	var result struct{ V1 struct{ Errors []string } }
+	var result cloudinit.Result
 	for files.ReadJSON(filepath.Join(a.Root, resultFile), &result) != nil {
 		if !backoff.Sleep(ctx, 250*time.Millisecond) {
 			return 0, ctx.Err()
@@ -90,15 +90,8 @@ func (a Agent) markFinished() error {
 	return errors.Join(withDescriptor(marker, unix.Syncfs), os.Remove(name), withDescriptor(marker, unix.Syncfs))
 }
 
-var (
-	bootStart = regexp.MustCompile(`^Cloud-init v\. \S+ running 'init-local'`)
-	// routineLine matches cloud-init's banners, tables and warnings, which repeat its errors, and the output of ssh-keygen.
-	routineLine = regexp.MustCompile(`^(Cloud-init v\. |ci-info: |\S+ \S+ - \S+\[WARNING\]: (Running|Failed to run) module |[+|].{17}[+|]$|` +
-		`Generating public/private |Your (identification|public key) has been saved|The key('s randomart image| fingerprint) is:|SHA256:\S+ root@|\s*$)`)
-)
-
 // readOutput returns the last lines that the user data's commands have printed during this boot.
-func (a Agent) readOutput() (lines []string) {
+func (a Agent) readOutput() []string {
 	const maxBytes = 64 << 10
 	file, err := os.Open(filepath.Join(a.Root, outputFile))
 	if err != nil {
@@ -107,14 +100,7 @@ func (a Agent) readOutput() (lines []string) {
 	defer file.Close()
 	_, _ = file.Seek(-maxBytes, io.SeekEnd) // fails if the file is shorter
 	text, _ := io.ReadAll(io.LimitReader(file, maxBytes))
-	for line := range strings.SplitSeq(string(text), "\n") {
-		if bootStart.MatchString(line) {
-			lines = nil
-		} else if !routineLine.MatchString(line) {
-			lines = append(lines, line)
-		}
-	}
-	return lines
+	return cloudinit.CommandOutput(string(text))
 }
 
 // lastLines returns up to count lines that fit in half a report. It never cuts one, because the host redacts only complete secrets.
