@@ -109,7 +109,7 @@ type NodePush struct {
 	Release int64 `json:"release,omitempty"`
 	// Fault is the cause behind Message, if the push failed on the node.
 	Fault schema.Fault `json:"fault,omitzero"`
-	// Warnings name the data outside volumes that the push has moved into restore points.
+	// Warnings name the data outside volumes that the push has moved into restore points, and the VMs that run without an agent.
 	Warnings []PlanWarning `json:"warnings,omitempty"`
 }
 

@@ -167,7 +167,8 @@ func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *a
 		return err
 	}
 	databases, err := secrets.DatabaseChanges(ctx, p.q, before, after)
-	plan.Warnings = slices.Concat(plan.Warnings, empty, databases, syncedDataWarnings(last.Report, before, after))
+	plan.Warnings = slices.Concat(plan.Warnings, empty, databases, syncedDataWarnings(last.Report, before, after),
+		uncheckedCloudInitWarnings(f.Capabilities, plan.Changes, after))
 	return err
 }
 

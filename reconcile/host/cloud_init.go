@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
@@ -70,4 +71,30 @@ func (p *prober) runStartupCheck(ctx context.Context, wait healthWait, up *uptim
 		defer cancel()
 		return p.engine.Exec(ctx, wait.container, []string{vm.Program, vm.CommandCloudInit})
 	}, check)
+}
+
+// recordCloudInitWait stores whether a VM has become healthy without cloud-init's result, so that the controller can warn of that.
+func (h *Host) recordCloudInitWait(id string, wait cloudInitWait) {
+	h.updateState(func(s *state) {
+		s.NoAgent = slices.DeleteFunc(slices.Clone(s.NoAgent), func(other string) bool { return other == id })
+		if !wait.succeeded {
+			s.NoAgent = append(s.NoAgent, id)
+		}
+	})
+}
+
+// reportMissingAgents lists the declared VMs that have become healthy without an agent. The caller holds h.mu.
+func (h *Host) reportMissingAgents(r *schema.Report) {
+	if h.declaration == nil {
+		return
+	}
+	var ids []string
+	for _, resource := range h.declaration.Resources {
+		if slices.Contains(h.state.NoAgent, resource.ID) && reportsCloudInit(resource) {
+			ids = append(ids, resource.ID)
+		}
+	}
+	if ids != nil {
+		setInventory(r, vm.InventoryNoAgent, ids)
+	}
 }

@@ -42,3 +42,17 @@ func TestHostDoesNotAskAnOlderVMForCloudInit(t *testing.T) {
 		t.Errorf("reportsCloudInit = %v for a current VM and %v for an older one, want true and false", current, older)
 	}
 }
+
+func TestHostReportsVMUntilItsAgentStarts(t *testing.T) {
+	machine := vm.Container("m", schema.Resource{ID: "m/vm", Files: []schema.ContainerFile{{Target: vm.UserData}}}, schema.DiskImage{})
+	h := &Host{layout: Layout{State: t.TempDir()}, declaration: &schema.Declaration{Resources: []schema.Resource{machine}}}
+	h.recordCloudInitWait("removed/vm", cloudInitWait{})
+	for _, want := range []string{`["m/vm"]`, `["m/vm"]`, ""} {
+		h.recordCloudInitWait(machine.ID, cloudInitWait{succeeded: want == ""})
+		var report schema.Report
+		h.reportMissingAgents(&report)
+		if got := string(report.Inventory[vm.InventoryNoAgent]); got != want {
+			t.Errorf("VMs without an agent = %s, want %s", got, want)
+		}
+	}
+}

@@ -159,8 +159,14 @@ func (u *moduleUpdate) awaitHealth(w DesiredResource, wait healthWait) error {
 	if err == nil || u.current.Err() == nil {
 		u.waitingSince.Delete(w.ID)
 	}
-	if err == nil && wait.check != nil {
+	if err != nil {
+		return err
+	}
+	if wait.check != nil {
 		u.recordHealthCheckResult(w.ID, nil)
 	}
-	return err
+	if wait.cloudInit {
+		u.recordCloudInitWait(w.ID, wait.progress.cloudInit)
+	}
+	return nil
 }

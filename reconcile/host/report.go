@@ -330,6 +330,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	h.reportClusterStatus(&r)
 	h.reportDatabaseConnections(&r)
 	h.reportNetboot(&r)
+	h.reportMissingAgents(&r)
 	h.reportGPUFaults(&r)
 	if images != nil {
 		setInventory(&r, schema.InventoryImages, images)

@@ -53,6 +53,8 @@ type state struct {
 	Modules map[string]schema.ModuleStatus `json:"modules,omitempty"`
 	// Repairs lists the latest repairs, oldest first.
 	Repairs []schema.Repair `json:"repairs,omitempty"`
+	// NoAgent lists the VMs that have passed their health check without cloud-init's result.
+	NoAgent []string `json:"noAgent,omitempty"`
 	// HasGate is set if the gate's file has been created, so that its absence means that the machine has booted.
 	HasGate bool `json:"hasGate,omitempty"`
 	// Serving is a time after the last at which the gate was open. ServedUntil is that time as of the last new declaration.

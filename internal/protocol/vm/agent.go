@@ -19,6 +19,9 @@ const (
 	ExitNoAgent          = 12
 )
 
+// InventoryNoAgent is the key in a report's inventory for the IDs of the VMs that have user data, and became healthy without an agent.
+const InventoryNoAgent = "vms-without-agent"
+
 // ErrNoAgent means that the guest has not booted yet, or does not run the agent.
 var ErrNoAgent = errors.New("the guest's agent is not running; it starts with cloud-init, whose progress mesh logs shows")
 

@@ -34,6 +34,8 @@ type lab struct {
 	broken   string   // the log entry that fails
 	crashed  string   // the node that applies its declarations, but reports no running container
 	holdJobs bool     // leaves job runs unfinished
+
+	editReport func(*schema.Report) // optional
 }
 
 func newLab(t *testing.T) *lab {
@@ -128,6 +130,9 @@ func (l *lab) report(node string, r schema.Report) {
 	r.Schema, r.Node, r.Epoch, r.Sequence = 1, node, 1, l.sequence
 	r.Agent = schema.Agent{Schema: 1, Platform: "linux/amd64", Clock: time.Now()}
 	r.Capabilities = []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases}
+	if l.editReport != nil {
+		l.editReport(&r)
+	}
 	l.Transact(func(tx pgx.Tx) error { return inventory.Report(l.T.Context(), l.Host.Context(), tx, r) })
 }
 

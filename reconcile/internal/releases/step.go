@@ -160,6 +160,7 @@ func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
 	switch {
 	case !waiting:
 		s.State = api.StepDone
+		r.warnOfUnknownCloudInit(*s, last)
 	case last.Report.Node == "":
 		r.giveUp(s)
 	case s.Unconfirmed && r.awaitsBatch(*s):
@@ -169,6 +170,12 @@ func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
 		s.State, s.Message = api.StepFailed, "timed out; see mesh node show "+s.Node
 	}
 	return nil
+}
+
+func (r *runner) warnOfUnknownCloudInit(s step, last delivery.Pushed) {
+	if s.Kind == api.StepReplica && s.Module == r.Module {
+		r.Warnings = append(r.Warnings, last.CloudInitWarnings(s.Module)...)
+	}
 }
 
 // awaitedModules returns the modules that the node must apply to complete a step. A push is awaited only if a job or

@@ -1,0 +1,94 @@
+package delivery
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const causeNoAgent = "the guest did not start Mesh's agent"
+
+func unknownCloudInit(resource, node, cause string) api.PlanWarning {
+	module := schema.ModuleOf(resource)
+	return api.PlanWarning{Module: module, Message: fmt.Sprintf(
+		"cloud-init's result in %s on %s is unknown, because %s; mesh logs %s shows the boot", resource, node, cause, module)}
+}
+
+// explainUncheckedCloudInit returns why a host does not wait for the result of a VM's user data, or "" if it does or r has none.
+func explainUncheckedCloudInit(r schema.Resource, capabilities []string) string {
+	switch config, isVM := vm.ConfigOf(r); {
+	case !isVM, config.Sandbox, len(r.Files) == 0:
+		return ""
+	case r.Health == nil, r.Health.Disable:
+		return "the VM's health check is disabled"
+	case !config.Agent:
+		return "an earlier release built the VM (run mesh build mesh-qemu, and deploy it again)"
+	case !slices.Contains(capabilities, command.CapabilityGuestAgent):
+		return "mesh-host is from an earlier release (run mesh deploy host)"
+	}
+	return ""
+}
+
+// uncheckedCloudInitWarnings warns of each VM that the changes would boot without waiting for cloud-init.
+func uncheckedCloudInitWarnings(capabilities []string, changes []api.Change, after *schema.Declaration) (warnings []api.PlanWarning) {
+	for _, r := range after.Resources {
+		boots := func(c api.Change) bool { return c.Resource == r.ID && c.Action != "update" }
+		if cause := explainUncheckedCloudInit(r, capabilities); cause != "" && slices.ContainsFunc(changes, boots) {
+			warnings = append(warnings, unknownCloudInit(r.ID, after.Node, cause))
+		}
+	}
+	return warnings
+}
+
+// CloudInitWarnings warns of each VM of a module that the node has applied without cloud-init's result.
+func (p Pushed) CloudInitWarnings(module string) (warnings []string) {
+	withoutAgent := decodeVMsWithoutAgent(p.Report.Inventory[vm.InventoryNoAgent])
+	for _, r := range p.Resources {
+		if schema.ModuleOf(r.ID) != module {
+			continue
+		}
+		cause := explainUncheckedCloudInit(r, p.Report.Capabilities)
+		if slices.Contains(withoutAgent, r.ID) {
+			cause = causeNoAgent
+		}
+		if cause != "" {
+			warnings = append(warnings, unknownCloudInit(r.ID, p.Node, cause).Message)
+		}
+	}
+	return warnings
+}
+
+func decodeVMsWithoutAgent(section json.RawMessage) (resources []string) {
+	_ = json.Unmarshal(section, &resources) // most reports have no such section
+	return resources
+}
+
+// warnAboutMissingAgents adds the only cause of an unknown result that the plan of a push cannot predict.
+func warnAboutMissingAgents(ctx context.Context, q inventory.Queryer, pushes []api.NodePush) error {
+	var applied []string
+	for _, push := range pushes {
+		if push.State == api.NodeApplied {
+			applied = append(applied, push.Node)
+		}
+	}
+	var sections map[string]json.RawMessage
+	err := q.QueryRow(ctx, `
+SELECT coalesce(jsonb_object_agg(node, body->'inventory'->$2::text), '{}') FROM mesh.reports
+WHERE node IN (SELECT unnest($1::text[])) AND body->'inventory' ? $2::text`, applied, vm.InventoryNoAgent).Scan(&sections)
+	if err != nil {
+		return fmt.Errorf("list the VMs without an agent: %w", err)
+	}
+	for i, push := range pushes {
+		for _, resource := range decodeVMsWithoutAgent(sections[push.Node]) {
+			pushes[i].Warnings = append(pushes[i].Warnings, unknownCloudInit(resource, push.Node, causeNoAgent))
+		}
+	}
+	return nil
+}
