@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Restorer restores a mesh on a bare machine. It needs only a backup and its key.
@@ -39,6 +40,7 @@ type Restorer struct {
 	backup       archive.Summary
 	installation backup.Installation
 	state        restoreState
+	built        []schema.Result // the control-plane modules that the backup lacked
 }
 
 // restoreState is stored on disk so that an interrupted restore can resume.
@@ -117,7 +119,7 @@ func (r *Restorer) phases() []journal.Phase {
 		{Name: "carry", Run: r.importShippedImagesAndGoModules},
 		{Name: "modules", Run: r.restoreArtifacts},
 		{Name: "source", Run: r.withoutGitHost(r.fetchSource)},
-		{Name: "foundation", Run: r.startFoundation},
+		{Name: "foundation", Run: r.restoreFoundation},
 		{Name: "database", Run: r.restoreDatabase},
 		{Name: "hand-over", Run: r.resumeControlPlane},
 		{Name: "watch", Run: r.withoutGitHost(r.waitForCatalogueToReadSource)},

@@ -14,7 +14,6 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/internal/upload"
@@ -23,7 +22,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/schema"
 )
 
 func (r *Restorer) restoreKeys(ctx context.Context) (string, error) {
@@ -125,18 +123,12 @@ func (r *Restorer) restoreArtifacts(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	names := make([]string, len(r.backup.Held))
-	for i, m := range r.backup.Held {
-		names[i] = m.Module
-		manifest, err := client.Manifest(ctx, m.Module, m.Digest)
-		if err != nil {
-			return "", err
-		}
-		if err := fsutil.WriteJSON(r.layout().ResultFile(m.Module), schema.Result{Module: m.Module, Digest: m.Digest, Manifest: &manifest}); err != nil {
+	for _, m := range r.backup.Held {
+		if err := r.saveRestoredResult(ctx, client, m); err != nil {
 			return "", err
 		}
 	}
-	return strings.Join(names, ", "), nil
+	return strings.Join(moduleNames(r.backup.Held), ", "), nil
 }
 
 func (r *Restorer) blobTempPath() string { return filepath.Join(r.layout().TempDir(), "blob") }
@@ -176,7 +168,7 @@ func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
 }
 
 func (r *Restorer) collectRestoredControllerInput(ctx context.Context) (reconcile.ResumeInput, error) {
-	input := reconcile.ResumeInput{Backup: r.backup, Epoch: r.state.Epoch, Address: r.Address}
+	input := reconcile.ResumeInput{Backup: r.backup, Epoch: r.state.Epoch, Address: r.Address, Built: r.built}
 	var err error
 	if input.Config, err = r.controllerConfig(); err != nil {
 		return input, err

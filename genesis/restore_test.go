@@ -24,6 +24,7 @@ import (
 type shell struct {
 	t         *testing.T
 	work, bin string
+	source    string            // the checkout that mesh-genesis installs
 	docPaths  *strings.Replacer // replaces the example paths in commands from the docs with the test's paths
 }
 
@@ -40,10 +41,11 @@ func newShell(t *testing.T, engine, base string) *shell {
 			t.Fatal(err)
 		}
 	}
+	s.source = checkoutWithPlugin(t, checkout)
 	script := fmt.Sprintf("#!/bin/sh\nverb=$1; shift\n"+
 		"case $verb in install|restore) set -- \"$@\" --engine %s --source %s --programs %s --carried %s;; esac\n"+
 		"exec %s/mesh-genesis $verb \"$@\"\n",
-		engine, checkoutWithPlugin(t, checkout), programs, filepath.Join(checkout, ".cache", "carried"), programs)
+		engine, s.source, programs, filepath.Join(checkout, ".cache", "carried"), programs)
 	if err := os.WriteFile(filepath.Join(s.bin, "mesh-genesis"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -229,6 +231,7 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 		}
 	}
 	s.run(useMesh(second) + "mesh backup -o next && mesh backup verify next --key-file recovery.key && mesh-genesis verify --dir " + second)
+	s.checkRestoreOfOmittedModules(second, useMesh(second))
 }
 
 // runScheduledBackups runs the documented cron and systemd commands.

@@ -1,10 +1,15 @@
 package reconcile_test
 
 import (
-	"slices"
+	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
@@ -12,16 +17,43 @@ import (
 func TestBackupHoldsManuallyAssignedControlPlane(t *testing.T) {
 	m := newMesh(t)
 	m.addNode("n1")
-	for _, step := range []struct{ assign, want []string }{
-		{[]string{"controller", "catalogue", "postgres", "web"}, []string{"catalogue", "controller"}},
-		{[]string{"broker"}, []string{"broker", "catalogue", "controller", "postgres"}},
+	for _, module := range []string{"controller", "catalogue", "broker", "postgres", "registry", "web"} {
+		m.recordBuilds(newManifest(module, "1", nil))
+		m.Transact(func(tx pgx.Tx) error {
+			return inventory.PutAssignment(t.Context(), tx, api.Assignment{Module: module, Node: "n1", Origin: inventory.OriginHand})
+		})
+	}
+	for _, test := range []struct{ foundation, external, want string }{
+		{"processes", "", "catalogue controller"},
+		{"containers", "", "broker catalogue controller postgres registry"},
+		{"containers", `{"broker": {"url": "amqps://broker.example"}}`, "catalogue controller postgres registry"},
+		{"containers", `{"database": {"url": "postgres://db.example"}}`, "broker catalogue controller registry"},
 	} {
-		for _, module := range step.assign {
-			m.recordBuilds(newManifest(module, "1", nil))
-			m.assign(module, "n1")
+		files := map[string][]byte{"genesis/foundation": []byte(test.foundation), external.File: []byte(test.external)}
+		m.Transact(func(tx pgx.Tx) error {
+			return backup.KeepInstallation(t.Context(), tx, m.Config.DeclarationKey, backup.Installation{Node: "n1", Files: files})
+		})
+		if got := strings.Join(reconciletest.Do(m.Mesh, api.BackupShow, api.None{}).Held, " "); got != test.want {
+			t.Errorf("%s %s: held modules = %q, want %q", test.foundation, test.external, got, test.want)
 		}
-		if got := reconciletest.Do(m.Mesh, api.BackupShow, api.None{}).Held; !slices.Equal(got, step.want) {
-			t.Errorf("held modules = %q, want %q", got, step.want)
+	}
+}
+
+func TestClearLostPinKeepsRestoredVersion(t *testing.T) {
+	m := newMesh(t)
+	m.addNode("n1")
+	m.recordBuilds(newManifest("controller", "1", nil))
+	m.assign("controller", "n1")
+	var pin string
+	m.Transact(func(tx pgx.Tx) error {
+		return tx.QueryRow(t.Context(), `UPDATE mesh.assignments a SET pinned = digest FROM mesh.manifests m WHERE m.module = a.module RETURNING pinned`).Scan(&pin)
+	})
+	for _, step := range []struct{ restored, want string }{{pin, pin}, {"sha256:other", ""}} {
+		m.Transact(func(tx pgx.Tx) error {
+			return inventory.ClearLostPin(t.Context(), tx, "n1", "controller", []string{step.restored})
+		})
+		if got := mustCall(m, api.AssignmentList, api.None{}).Assignments[0].At; got != step.want {
+			t.Errorf("with %s restored: pin = %q, want %q", step.restored, got, step.want)
 		}
 	}
 }

@@ -41,6 +41,8 @@ type ResumeInput struct {
 	// Node and Host, if set, describe the machine. They are needed if the node had left the control plane.
 	Node *api.NodeAddIn
 	Host schema.Report
+	// Built holds the installer's builds of control-plane modules that the backup lacked. Backup.Held must list them.
+	Built []schema.Result
 }
 
 // Resume puts a restored database into service. It starts a new epoch and updates the control-plane node's
@@ -75,6 +77,9 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	if err := in.reinstateNode(ctx, tx); err != nil {
 		return AdoptOutput{}, err
 	}
+	if err := in.selectControlPlaneVersions(ctx, tx); err != nil {
+		return AdoptOutput{}, err
+	}
 	if err := appbackup.PrepareRecovery(ctx, c, tx, in.Backup); err != nil {
 		return AdoptOutput{}, err
 	}
@@ -101,6 +106,33 @@ func (in ResumeInput) reinstateNode(ctx context.Context, tx pgx.Tx) error {
 	return inventory.SetPlatform(ctx, tx, in.Node.Name, in.Host.Agent.Platform, in.Host.Agent.Schema, in.Host.Capabilities)
 }
 
+// selectControlPlaneVersions makes the node run only versions of the control plane that the registry has.
+func (in ResumeInput) selectControlPlaneVersions(ctx context.Context, tx pgx.Tx) error {
+	for _, result := range in.Built {
+		if err := builds.Adopt(ctx, tx, adoptedBy, result); err != nil {
+			return err
+		}
+	}
+	for _, m := range in.Backup.Held {
+		if err := inventory.ClearLostPin(ctx, tx, in.Backup.Node, m.Module, in.restoredDigests()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restoredDigests returns the manifests whose artifacts are in the registry.
+func (in ResumeInput) restoredDigests() []string {
+	backedUp := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
+	for _, m := range in.Backup.Held {
+		backedUp = append(backedUp, m.Digest)
+	}
+	for _, release := range in.Backup.Releases {
+		backedUp = append(backedUp, release.Digest)
+	}
+	return backedUp
+}
+
 // Resumed reports whether [Resume] has finished on the restored database at url. Each restore assigns a new
 // epoch number, so Resume has finished once the database's epoch equals the given one.
 func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err error) {
@@ -116,19 +148,12 @@ func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err er
 // hooks. The hooks use only tx, so the extensions need no configuration. This code runs in the installer,
 // which contains no plugins. The plugins' hooks therefore run later, when the controller starts.
 func (in ResumeInput) recordRestoreAndRunHooks(ctx context.Context, tx pgx.Tx) error {
-	backedUp := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
-	for _, m := range in.Backup.Held {
-		backedUp = append(backedUp, m.Digest)
-	}
-	for _, release := range in.Backup.Releases {
-		backedUp = append(backedUp, release.Digest)
-	}
 	host, err := newUnconfiguredExtensionHost()
 	if err != nil {
 		return err
 	}
 	return host.RecordRestore(ctx, tx, extension.Restore{
-		Epoch: in.Epoch, Backup: in.Backup.ID, BackupTime: in.Backup.Made, Node: in.Backup.Node, Manifests: backedUp,
+		Epoch: in.Epoch, Backup: in.Backup.ID, BackupTime: in.Backup.Made, Node: in.Backup.Node, Manifests: in.restoredDigests(),
 	})
 }
 

@@ -117,11 +117,11 @@ func (b *Backup) listBackups(ctx context.Context, tx pgx.Tx) (api.Backups, error
 	if out.Key, err = readRecoveryKey(ctx, tx); err != nil {
 		return out, err
 	}
-	var node string
-	if err := tx.QueryRow(ctx, `SELECT coalesce((SELECT node FROM mesh.installation), '')`).Scan(&node); err != nil {
-		return out, fmt.Errorf("look up the node that the mesh was installed on: %w", err)
+	installation, err := b.Installation(ctx, tx)
+	if err != nil && !errors.Is(err, errNoInstallation) {
+		return out, err
 	}
-	held, rebuilt, err := classifyModulesForBackup(ctx, tx, node)
+	held, rebuilt, err := classifyModulesForBackup(ctx, tx, installation)
 	if err != nil {
 		return out, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -26,6 +27,27 @@ type Installation struct {
 	Files map[string][]byte `json:"files"`
 	// Identity holds the node's key files, by name. They are required to decrypt the node's sealed secrets.
 	Identity map[string][]byte `json:"identity"`
+}
+
+// RequiredModules returns the modules without which a restored mesh cannot start. A server is not among them if it is
+// external or runs as a process.
+func (in Installation) RequiredModules() ([]string, error) {
+	modules := []string{"controller", "catalogue"}
+	if string(in.Files["genesis/foundation"]) != "containers" {
+		return modules, nil
+	}
+	services, err := external.Decode(in.Files[external.File])
+	if err != nil {
+		return nil, err
+	}
+	modules = append(modules, inventory.RegistryModule)
+	if !services.HasDatabase() {
+		modules = append(modules, "postgres")
+	}
+	if !services.HasBroker() {
+		modules = append(modules, "broker")
+	}
+	return modules, nil
 }
 
 const installationInfo = "mesh-installation/1"

@@ -24,14 +24,11 @@ import (
 // module.
 //
 // The control-plane modules are on the mesh's first node ($1), or on another member if that has no controller.
-// They are the builder ($2) and the modules that the installer assigned (origin $3). Changing a setting makes such an
-// assignment a manual one, so they are also recognised by name; the servers only beside the broker, which marks a container
-// foundation. A pinned control-plane module yields its pinned digest. Every other module yields its newest digest.
+// They are the modules that the installer assigned (origin $3), and those named in $2, because changing a setting makes an
+// assignment a manual one. A pinned control-plane module yields its pinned digest. Every other module yields its newest digest.
 const modulesSQL = `
 SELECT m.module, coalesce(a.pinned, m.digest), coalesce(m.document->'source'->>'repository', ''), a.module IS NOT NULL
-FROM mesh.manifests m LEFT JOIN mesh.assignments a ON a.module = m.module
-  AND (a.origin = $3 OR a.module IN ($2, 'controller', 'catalogue', 'broker')
-    OR (a.origin = 'hand' AND a.module IN ('postgres', 'registry') AND a.node IN (SELECT node FROM mesh.assignments WHERE module = 'broker')))
+FROM mesh.manifests m LEFT JOIN mesh.assignments a ON a.module = m.module AND (a.origin = $3 OR a.module = ANY($2))
   AND a.node = coalesce((SELECT node FROM mesh.assignments WHERE module = 'controller' ORDER BY node <> $1, node LIMIT 1), $1)
 ORDER BY m.module`
 
@@ -39,8 +36,12 @@ const builderModule = "builder"
 
 // classifyModulesForBackup splits the modules into two lists: those whose artifacts every backup includes,
 // and those that can be rebuilt after a restore.
-func classifyModulesForBackup(ctx context.Context, q inventory.Queryer, node string) (backedUp, toRebuild []archive.Module, err error) {
-	rows, err := q.Query(ctx, modulesSQL, node, builderModule, inventory.OriginGenesis)
+func classifyModulesForBackup(ctx context.Context, q inventory.Queryer, installation Installation) (backedUp, toRebuild []archive.Module, err error) {
+	required, err := installation.RequiredModules()
+	if err != nil {
+		return nil, nil, err
+	}
+	rows, err := q.Query(ctx, modulesSQL, installation.Node, append(required, builderModule), inventory.OriginGenesis)
 	if err != nil {
 		return nil, nil, fmt.Errorf("list modules for the backup: %w", err)
 	}
@@ -86,7 +87,7 @@ func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, 
 		return nil, err
 	}
 	defer store.Close()
-	held, _, err := classifyModulesForBackup(ctx, c.Store, installation.Node)
+	held, _, err := classifyModulesForBackup(ctx, c.Store, installation)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +137,7 @@ func (b *Backup) streamBackup(
 		if err := database.AllowSlowReader(ctx, tx); err != nil {
 			return err
 		}
-		if err := fillSummary(ctx, tx, &summary); err != nil {
+		if err := fillSummary(ctx, tx, installation, &summary); err != nil {
 			return err
 		}
 		if err := addImagesToSummary(ctx, tx, store, &summary, includeImages); err != nil {
@@ -166,7 +167,7 @@ func (b *Backup) streamBackup(
 }
 
 // fillSummary adds the migrations, nodes and modules to summary.
-func fillSummary(ctx context.Context, tx pgx.Tx, summary *archive.Summary) (err error) {
+func fillSummary(ctx context.Context, tx pgx.Tx, installation Installation, summary *archive.Summary) (err error) {
 	if summary.Migrations, err = appliedMigrations(ctx, tx); err != nil {
 		return err
 	}
@@ -176,7 +177,7 @@ func fillSummary(ctx context.Context, tx pgx.Tx, summary *archive.Summary) (err 
 	if summary.Nodes, err = inventory.NodeNames(ctx, tx); err != nil {
 		return err
 	}
-	summary.Held, summary.Rebuilt, err = classifyModulesForBackup(ctx, tx, summary.Node)
+	summary.Held, summary.Rebuilt, err = classifyModulesForBackup(ctx, tx, installation)
 	return err
 }
 

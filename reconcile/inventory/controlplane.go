@@ -85,6 +85,16 @@ ON CONFLICT DO NOTHING`, node.Name, RegistryModule)
 	return nil
 }
 
+// ClearLostPin unpins an assignment unless it is pinned to one of the restored manifests.
+func ClearLostPin(ctx context.Context, tx pgx.Tx, node, module string, restored []string) error {
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.assignments SET pinned = NULL, rolled_back = NULL WHERE node = $1 AND module = $2 AND pinned <> ALL($3)`, node, module, restored)
+	if err != nil {
+		return fmt.Errorf("unpin module %s on node %s: %w", module, node, err)
+	}
+	return nil
+}
+
 // RestartForCredentials makes the next push restart a node's controller, catalogue or registry, if it is assigned.
 // They read their credentials only at startup, and a changed secret alone does not restart a container.
 func RestartForCredentials(ctx context.Context, tx pgx.Tx, node, module string) error {
