@@ -27,7 +27,7 @@ func TestGuessedCommandsWork(t *testing.T) {
 		"tenant rm a": "tenant delete", "batches list": "batch ls", "registries list": "registry ls", "builds log web": "builds logs",
 		"apps": "module", "apps list": "module ls", "app show web": "module show", "releases web": "history",
 		"destroy web": "rm", "remove web": "rm", "secrets unset web key": "secret rm", "secrets list": "secret ls", "certs list": "cert ls",
-		"volumes list": "volume ls", "logs --tail 5 web": "logs",
+		"volumes list": "volume ls", "logs --tail 5 web": "logs", "config rm web A": "config unset",
 	} {
 		cmd, rest, err := rootWithAliases().Find(strings.Fields(guess))
 		if err == nil {
@@ -125,4 +125,23 @@ func TestAliasesDoNotHidePluginCommands(t *testing.T) {
 	for _, name := range []string{"nodes", "diff", "shell"} {
 		o.run(name).wantExit(exitDone).wantStdout("the plugin")
 	}
+}
+
+func TestConfirmFlagMustRepeatTheName(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t, respond(api.BackupErase, api.BackupEraseOut{}), respond(api.EnvironmentRemove, api.None{}))
+	for _, command := range []string{"env rm shop", "backup erase shop"} {
+		for flags, want := range map[string]int{"": exitUsage, "--confirm blog -y": exitUsage, "--confirm=": exitUsage, "--confirm shop": exitDone} {
+			o.run(strings.Fields(command + " " + flags)...).wantExit(want)
+		}
+	}
+}
+
+func TestSecretListSelectsModule(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t, respond(api.SecretList, api.SecretListOut{Secrets: []api.SecretInfo{{Module: "shop"}, {Module: "blog"}}}))
+	if got := decodeOutput[api.SecretListOut](o.run("secret", "ls", "blog", "-o", "json")).Secrets; len(got) != 1 || got[0].Module != "blog" {
+		t.Errorf("secrets = %+v, want that of blog", got)
+	}
+	o.run("secret", "ls", "wiki").wantExit(exitDone).wantStdout("no secrets of wiki")
 }

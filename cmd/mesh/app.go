@@ -104,7 +104,7 @@ func (a *app) setCommandName(cmd *cobra.Command) {
 // unknown subcommand instead.
 func (a *app) flagError(cmd *cobra.Command, err error) error {
 	a.setCommandName(cmd)
-	if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
+	if words := cmd.Flags().Args(); takesOnlySubcommands(cmd) && len(words) > 0 {
 		return unknownCommandError(cmd, words[0])
 	}
 	message := err.Error()
@@ -143,7 +143,7 @@ func (a *app) checkOutputFormat(cmd *cobra.Command) error {
 // treatArgErrorsAsUsageErrors makes command and all its subcommands exit with exitUsage when given invalid
 // arguments or an unknown subcommand.
 func (a *app) treatArgErrorsAsUsageErrors(command *cobra.Command) {
-	if command.HasSubCommands() {
+	if takesOnlySubcommands(command) {
 		command.Args = func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				a.setCommandName(cmd)
@@ -166,6 +166,11 @@ func (a *app) treatArgErrorsAsUsageErrors(command *cobra.Command) {
 	for _, child := range command.Commands() {
 		a.treatArgErrorsAsUsageErrors(child)
 	}
+}
+
+// takesOnlySubcommands reports whether any other argument of cmd is an unknown command.
+func takesOnlySubcommands(cmd *cobra.Command) bool {
+	return cmd.HasSubCommands() && !strings.Contains(cmd.Use, "[MODULE]")
 }
 
 // argCountPattern matches cobra's errors for too few or too many arguments.

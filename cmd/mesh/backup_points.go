@@ -119,7 +119,7 @@ func (a *app) awaitEnvironmentPoints(ctx context.Context, client *apiclient.Clie
 }
 
 func (a *app) backupEraseCommand() *cobra.Command {
-	return &cobra.Command{
+	return a.acceptConfirmFlag(&cobra.Command{
 		Use:   "erase MODULE [POINT]",
 		Short: "Delete a module's restore points before they expire",
 		Long: "Delete all restore points of a module, also of one that was removed, or only the named one. The steps\n" +
@@ -134,7 +134,7 @@ func (a *app) backupEraseCommand() *cobra.Command {
 				return a.erasePoints(ctx, client, api.BackupEraseIn{Module: args[0], Point: strings.Join(args[1:], "")})
 			})
 		},
-	}
+	})
 }
 
 func (a *app) erasePoints(ctx context.Context, client *apiclient.Client, in api.BackupEraseIn) error {

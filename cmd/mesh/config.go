@@ -36,7 +36,8 @@ func (a *app) configCommand() *cobra.Command {
 		Args:    cobra.MinimumNArgs(2),
 	}, a.parseVariables)
 	unset := a.configChangeCommand(&cobra.Command{
-		Use: "unset MODULE NAME...", Short: "Remove variables", Example: "  mesh config unset shop LOG_LEVEL", Args: cobra.MinimumNArgs(2),
+		Use: "unset MODULE NAME...", Aliases: []string{"rm", "remove", "delete"}, Short: "Remove variables",
+		Example: "  mesh config unset shop LOG_LEVEL", Args: cobra.MinimumNArgs(2),
 	}, func(_ context.Context, args []string, in *api.ConfigChangeIn) error { in.Unset = args; return nil })
 	fromFile := a.configChangeCommand(&cobra.Command{
 		Use: "import MODULE FILE", Short: "Set the variables of a .env file, read as Docker Compose does",

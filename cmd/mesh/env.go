@@ -87,7 +87,7 @@ func (a *app) envRemoveCommand() *cobra.Command {
 	command.Flags().StringVar(&in.URL, "repo", "", envRepoUsage)
 	command.Flags().BoolVar(&in.DeleteData, "delete-data", false, "also delete volumes, databases and secrets, without a grace period")
 	addNoBackupFlag(command, &in.NoBackup)
-	return command
+	return a.acceptConfirmFlag(command)
 }
 
 func (a *app) removeEnvironment(ctx context.Context, client *apiclient.Client, in api.EnvironmentRemoveIn) error {

@@ -125,3 +125,19 @@ func (a *app) confirmByName(ctx context.Context, module, typed, action string) (
 	}
 	return nil
 }
+
+// acceptConfirmFlag lets --confirm with the first argument answer a command's yes-or-no question, as it does for mesh rm.
+func (a *app) acceptConfirmFlag(command *cobra.Command) *cobra.Command {
+	typed := command.Flags().String("confirm", "", "repeat the name to skip the confirmation, like -y")
+	command.PreRunE = func(cmd *cobra.Command, args []string) error {
+		if !cmd.Flags().Changed("confirm") {
+			return nil
+		}
+		if *typed != args[0] {
+			return usageError("--confirm %q does not match %s; nothing was changed", *typed, args[0])
+		}
+		a.yes = true
+		return nil
+	}
+	return command
+}

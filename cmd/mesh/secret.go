@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -55,26 +56,42 @@ func (a *app) secretCommand() *cobra.Command {
 	give.Flags().BoolVar(&in.Previews, "previews", false, "give the value to all of the module's previews, also future ones, instead of to the module")
 	give.Flags().StringVar(&file, "file", "", "read the secret's value from this file instead of standard input")
 	list := &cobra.Command{
-		Use:     "ls",
+		Use:     "ls [MODULE]",
 		Short:   "List module secrets with their origin and creation time; values are never shown",
-		Example: "  mesh secret ls",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return callAndPrint(a, cmd, api.SecretList, api.None{}, func(out api.SecretListOut) {
-				rows := make([][]string, 0, len(out.Secrets))
-				for _, s := range out.Secrets {
-					usable := "yes"
-					if !s.Usable {
-						usable = "no, sealed to an older key"
-					}
-					rows = append(rows, []string{cmp.Or(s.Node, "(shared)"), s.Module, s.Name, s.Origin, cmp.Or(s.Provider, "-"), timeAgo(s.Made), usable})
-				}
-				printTable(a.stdout, "no secrets", []string{"NODE", "MODULE", "SECRET", "ORIGIN", "PROVIDER", "CREATED", "USABLE"}, rows)
+		Example: "  mesh secret ls\n  mesh secret ls shop",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.listSecrets(ctx, client, strings.Join(args, ""))
 			})
 		},
 	}
 	command.AddCommand(give, a.secretRotateCommand(), a.secretRemoveCommand(), list)
 	return command
+}
+
+// listSecrets prints the secrets of a module, or of all modules for "".
+func (a *app) listSecrets(ctx context.Context, client api.Caller, module string) error {
+	out, err := api.SecretList.Do(ctx, client, api.None{})
+	if err != nil {
+		return err
+	}
+	empty := "no secrets"
+	if module != "" {
+		out.Secrets = slices.DeleteFunc(out.Secrets, func(s api.SecretInfo) bool { return s.Module != module })
+		empty = "no secrets of " + module + "; mesh secret ls lists all"
+	}
+	return a.printResult(out, func() {
+		rows := make([][]string, 0, len(out.Secrets))
+		for _, s := range out.Secrets {
+			usable := "yes"
+			if !s.Usable {
+				usable = "no, sealed to an older key"
+			}
+			rows = append(rows, []string{cmp.Or(s.Node, "(shared)"), s.Module, s.Name, s.Origin, cmp.Or(s.Provider, "-"), timeAgo(s.Made), usable})
+		}
+		printTable(a.stdout, empty, []string{"NODE", "MODULE", "SECRET", "ORIGIN", "PROVIDER", "CREATED", "USABLE"}, rows)
+	})
 }
 
 func (a *app) secretRotateCommand() *cobra.Command {

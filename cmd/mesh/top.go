@@ -37,13 +37,19 @@ func (a *app) topCommand() *cobra.Command {
 	}
 	workloadSorts := []string{"cpu", "memory", "name"}
 	root := &cobra.Command{
-		Use:   "top [--sort KEY] [--watch]",
+		Use:   "top [MODULE] [--sort KEY] [--watch]",
 		Short: "Show the CPU, memory and disk that nodes, modules and containers use",
-		Long: "Show the CPU, memory and disk that nodes use, or with a subcommand, what modules and containers use.\n" +
+		Long: "Show the CPU, memory and disk that nodes use, or with a module or subcommand, what modules and containers use.\n" +
 			"Hosts report every 15 seconds. A dash marks a value that was not measured.\n" +
 			"For the amounts that are reserved, use 'mesh capacity'.",
-		Example: "  mesh top\n  mesh top modules --sort memory\n  mesh top containers shop --watch",
-		RunE:    runNodes,
+		Example: "  mesh top\n  mesh top modules --sort memory\n  mesh top shop --watch",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return runNodes(cmd, nil)
+			}
+			return a.runTop(cmd, options, workloadSorts, options.containersView(api.WorkloadUsageIn{Module: args[0]}))
+		},
 	}
 	nodes := &cobra.Command{
 		Use:     "nodes [NODE…]",
@@ -215,7 +221,8 @@ func addMeasured(a, b *int64) *int64 {
 
 func noWorkloadsMessage(filter api.WorkloadUsageIn) string {
 	if filter.Module != "" {
-		return fmt.Sprintf("no containers or services of %s on %s; see mesh status %[1]s", filter.Module, cmp.Or(filter.Node, "a reachable node"))
+		return fmt.Sprintf("no containers or services of %s on %s; see mesh status %[1]s, or for a node, mesh top nodes",
+			filter.Module, cmp.Or(filter.Node, "a reachable node"))
 	}
 	return "no containers or services on " + cmp.Or(filter.Node, "a reachable node")
 }

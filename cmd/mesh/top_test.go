@@ -44,6 +44,7 @@ INSERT INTO mesh.node_capacity (node, cpu, memory, disk, reported) VALUES ('node
 	m.run("top", "modules").wantTable("app-0001 3 3 0.95 65MiB", "app-0000 3 3 0.05 64MiB", "ingress 3 3 0.05 64MiB")
 	m.run("top", "containers", "app-0001").wantTable(
 		"app-0001/run node-0002 running 0.9 1MiB 0", "app-0001/run node-0001 running 0.05 of 0.5 (10%) 64MiB of 256MiB (25%) 0", "app-0001/run node-0000 running - - 0")
+	m.run("top", "app-0001").wantExit(exitDone).wantStdout("app-0001/", "RESTARTS")
 	m.run("top", "containers", "shpo").wantExit(exitDone).wantStdout("no containers or services of shpo")
 	m.run("top", "modules", "--node", "n9").wantExit(exitFailed).wantStderr("node n9 not found")
 	m.run("top", "modules", "--sort", "disk").wantExit(exitUsage).wantStderr("expected one of cpu, memory, name")
