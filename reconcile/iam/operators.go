@@ -188,7 +188,12 @@ func checkNewGrant(ctx context.Context, c *extension.MethodContext, grant api.Gr
 	if err := checkCanGrant(ctx, c, role); err != nil {
 		return err
 	}
-	if invalid := validateGrantScope(c.Registry.ResourceTypes(), grant.Scope); invalid != nil {
+	return CheckScope(c.Context, grant.Scope)
+}
+
+// CheckScope returns an error if a grant cannot be limited to scope.
+func CheckScope(c *extension.Context, scope string) error {
+	if invalid := validateGrantScope(c.Registry.ResourceTypes(), scope); invalid != nil {
 		invalid.Reason, invalid.Subject = api.ReasonInvalidField, "scope"
 		return invalid
 	}

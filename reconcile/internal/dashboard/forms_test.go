@@ -215,6 +215,9 @@ func issuedText(page response) string {
 func TestInvitedPersonSignsInWithTheirRole(t *testing.T) {
 	t.Parallel()
 	m, root := newShop(t, 1)
+	for _, path := range []string{"/people/invite", "/people/grant"} {
+		root.fill(path, "name", "guest", "role", "deployer", "scope", "shop").wantText("invalid scope").wantNoText(`id="confirm"`)
+	}
 	plan := root.fill("/people/invite", "name", "guest", "role", "deployer", "scope", "module/shop")
 	links := make([]string, 3)
 	var clicks sync.WaitGroup

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/signin"
 )
 
@@ -43,8 +44,9 @@ func (r *request) grantFields() ([]field, error) {
 	return []field{role, {Name: "scope", Label: "Limited to", Help: "Optional, such as module/shop, environment/staging, tenant/a or node/n1."}}, err
 }
 
-func (r *request) grantValue() api.Grant {
-	return api.Grant{Role: r.value("role"), Scope: r.value("scope")}
+func (r *request) grantValue() (api.Grant, error) {
+	grant := api.Grant{Role: r.value("role"), Scope: r.value("scope")}
+	return grant, inField("scope", iam.CheckScope(r.Host.Context(), grant.Scope))
 }
 
 func invitePersonForm(r *request) (*form, error) {
@@ -54,7 +56,11 @@ func invitePersonForm(r *request) (*form, error) {
 }
 
 func planInvitePerson(r *request) (*plan, error) {
-	in := api.OperatorAddIn{Name: r.value("name"), Grants: []api.Grant{r.grantValue()}}
+	grant, err := r.grantValue()
+	if err != nil {
+		return nil, err
+	}
+	in := api.OperatorAddIn{Name: r.value("name"), Grants: []api.Grant{grant}}
 	return &plan{
 		Title: "Invite a person", Verb: "Invite", Back: backToPeople,
 		Steps: []planStep{{Title: "create the operator " + in.Name + " as " + in.Grants[0].String()}, {Title: "create a link with which they choose a password"}},
@@ -102,7 +108,11 @@ func grantForm(r *request) (*form, error) {
 }
 
 func planGrant(r *request) (*plan, error) {
-	in := api.OperatorGrantIn{Name: r.value("name"), Grant: r.grantValue()}
+	grant, err := r.grantValue()
+	if err != nil {
+		return nil, err
+	}
+	in := api.OperatorGrantIn{Name: r.value("name"), Grant: grant}
 	step := planStep{Title: "grant " + in.String() + " to " + in.Name}
 	return callPlan("Grant a role", "Grant", backToPeople, api.OperatorGrant, in, step).blaming("name"), nil
 }
