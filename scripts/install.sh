@@ -53,7 +53,7 @@ fetch() {
   line=$(grep -E "^[0-9a-f]{64} [ *]$1_[A-Za-z0-9.+~]+_$2\$" SHA256SUMS) || fail "the release's SHA256SUMS lists no file $1_VERSION_$2"
   [ "$(echo "$line" | wc -l)" -eq 1 ] || fail "the release's SHA256SUMS lists several versions of $1"
   name=$(echo "$line" | cut -c 67-)
-  echo "downloading $name"
+  if [ -d "${base#file://}" ]; then echo "verifying $name"; else echo "downloading $name"; fi
   download "$name"
   [ "$(checksum "$name")" = "${line%% *}" ] || fail "$name is damaged: it does not match SHA256SUMS. Nothing was installed; try again"
   files="$files ./$name"
