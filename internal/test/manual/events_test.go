@@ -44,7 +44,7 @@ var eventTypes = []struct{ name, subjects, fields, when string }{
 	{"node.recovered", "node/NAME", "", "The host no longer reports a failure."},
 	{"disk.low", "node/NAME", "path cause", "A node's disk is 80% full."},
 	{"disk.full", "node/NAME", "path cause", "A node's disk has no space left, and the host uses its reserve."},
-	{"disk.recovered", "node/NAME", "", "The node's disks are less than 75% full again."},
+	{"disk.recovered", "node/NAME", "", "The node's disks have been less than 75% full for an hour."},
 	{"resource.repaired", "node/NAME", "resource action cause", "The host restores a stopped, missing, edited or unhealthy resource."},
 	{"node.silent", "node/NAME", "", "No heartbeat has arrived for 90 seconds."},
 	{"node.heard", "node/NAME", "", "A silent node reports again."},

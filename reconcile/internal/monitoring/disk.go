@@ -3,6 +3,7 @@ package monitoring
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -11,6 +12,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// diskRecoveryDelay is how long a disk must stay normal to count as recovered. On a small disk, each build and the
+// clean-up after it cross both of the host's thresholds.
+const diskRecoveryDelay = time.Hour
+
 // publishDiskPressure publishes an event when a node's disk becomes low or full, and when it recovers.
 func publishDiskPressure(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	status, reported := pressure.FromInventory(report.Inventory)
@@ -18,15 +23,28 @@ func publishDiskPressure(ctx context.Context, c *extension.Context, tx pgx.Tx, r
 		return nil
 	}
 	disk, before := status.WorstDisk(), pressure.Normal
-	if err := tx.QueryRow(ctx, `SELECT coalesce(max(level), 0) FROM mesh.disk_levels WHERE node = $1`, report.Node).Scan(&before); err != nil {
+	var normalSince *time.Time
+	err := tx.QueryRow(ctx, `SELECT coalesce(max(level), 0), max(normal_since) FROM mesh.disk_levels WHERE node = $1`, report.Node).Scan(&before, &normalSince)
+	if err != nil {
 		return fmt.Errorf("read the disk level of node %s: %w", report.Node, err)
+	}
+	if disk.Level == before && normalSince == nil {
+		return nil
+	}
+	if disk.Level == pressure.Normal {
+		now := c.Clock.Now()
+		if normalSince == nil {
+			return storeDiskLevel(ctx, tx, report.Node, pressure.Low, &now)
+		}
+		if now.Sub(*normalSince) < diskRecoveryDelay {
+			return nil
+		}
+	}
+	if err := storeDiskLevel(ctx, tx, report.Node, disk.Level, nil); err != nil {
+		return err
 	}
 	if disk.Level == before {
 		return nil
-	}
-	_, err := tx.Exec(ctx, `INSERT INTO mesh.disk_levels (node, level) VALUES ($1, $2) ON CONFLICT (node) DO UPDATE SET level = $2`, report.Node, disk.Level)
-	if err != nil {
-		return fmt.Errorf("store the disk level of node %s: %w", report.Node, err)
 	}
 	subject, data := extension.Resource{Type: "node", ID: report.Node}, map[string]string{"path": disk.Path, "cause": disk.String()}
 	var events []extension.Event
@@ -40,4 +58,14 @@ func publishDiskPressure(ctx context.Context, c *extension.Context, tx pgx.Tx, r
 		events = append(events, extension.Event{Type: "disk.recovered", Subject: subject})
 	}
 	return c.Events.Publish(ctx, tx, events...)
+}
+
+func storeDiskLevel(ctx context.Context, tx pgx.Tx, node string, level pressure.Level, normalSince *time.Time) error {
+	_, err := tx.Exec(ctx, `
+INSERT INTO mesh.disk_levels (node, level, normal_since) VALUES ($1, $2, $3)
+ON CONFLICT (node) DO UPDATE SET level = $2, normal_since = $3`, node, level, normalSince)
+	if err != nil {
+		return fmt.Errorf("store the disk level of node %s: %w", node, err)
+	}
+	return nil
 }

@@ -1,0 +1,2 @@
+-- Set while the node reports no pressure and disk.recovered is not yet published.
+ALTER TABLE disk_levels ADD COLUMN normal_since timestamptz;
