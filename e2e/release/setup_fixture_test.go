@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/lab/labtest"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 var setupLab labtest.Shared
@@ -62,9 +63,23 @@ curl -fsS --retry 60 --retry-delay 1 --retry-connrefused --cacert /srv/pebble.pe
 		p.internet.Address)
 }
 
-// setupCommand installs the server from the workstation's copy of the release, with Pebble in place of Let's Encrypt.
+// tutorial returns a page's command blocks, with the lab's addresses and the workstation's copy of the release.
+func (p publicServers) tutorial(page string) []string {
+	blocks, err := testenv.CodeBlocks("../../docs/getting-started/" + page)
+	must(p.workstation.t, err)
+	toLab := strings.NewReplacer(
+		"203.0.113.5", p.server.Address, "203.0.113.6", p.node.Address, "203.0.113.7", p.thirdNode.Address,
+		"https://git.example.org/team", "http://"+p.internet.Address, "example.org", "example.test", "--release dist", "--release /srv/dist",
+	)
+	for i, block := range blocks {
+		blocks[i] = toLab.Replace(block)
+	}
+	return blocks
+}
+
+// setupCommand is the first tutorial's first command, with Pebble in place of Let's Encrypt.
 func (p publicServers) setupCommand() string {
-	return "mesh setup root@" + p.server.Address + " --domain example.test --release /srv/dist" +
+	return strings.TrimSpace(p.tutorial("tutorial.md")[0]) +
 		" --acme-directory https://" + p.internet.Address + ":14000/dir --acme-directory-ca /srv/pebble.pem"
 }
 

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const throughSSH = "connecting through ssh"
@@ -45,13 +43,9 @@ cat /srv/log; kill -`+stop[0]+` $!; if wait $!; then exit 1; fi`, stop[1])
 }
 
 func (p publicServers) testTutorial(t *testing.T) {
-	blocks, err := testenv.CodeBlocks("../../docs/getting-started/tutorial.md")
-	must(t, err)
 	var out string
-	for _, block := range blocks {
-		if !strings.Contains(block, "mesh setup") { // which has run, with Pebble as the CA
-			out += p.user(strings.ReplaceAll(block, "example.org", "example.test"))
-		}
+	for _, block := range p.tutorial("tutorial.md")[1:] { // the first is setupCommand, which has run
+		out += p.user(block)
 	}
 	if !strings.Contains(out, "teapot") || !strings.HasSuffix(out, "hello again") {
 		t.Error("the output lacks the restored row or the pipeline's page")
@@ -109,15 +103,9 @@ func (p publicServers) testJoin(*testing.T) {
 }
 
 func (p publicServers) testGitOpsTutorial(t *testing.T) {
-	blocks, err := testenv.CodeBlocks("../../docs/getting-started/gitops.md")
-	must(t, err)
-	toLab := strings.NewReplacer(
-		"203.0.113.6", p.node.Address, "203.0.113.7", p.thirdNode.Address, "--release dist", "--release /srv/dist",
-		"https://git.example.org/team", "http://"+p.internet.Address, "example.org", "example.test",
-	)
 	var pages []string
-	for _, block := range blocks {
-		out := p.user("mkdir -p /srv/news; cd /srv/news\n" + toLab.Replace(block))
+	for _, block := range p.tutorial("gitops.md") {
+		out := p.user("mkdir -p /srv/news; cd /srv/news\n" + block)
 		if strings.HasPrefix(block, "curl") {
 			pages = append(pages, out)
 			for _, node := range []string{"n1", "n2", "n3"} {
