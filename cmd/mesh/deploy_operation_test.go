@@ -225,6 +225,12 @@ func TestDeployHintRepeatsTheRequest(t *testing.T) {
 	o.run("deploy", "shop", "--no-build", "--set", "a=b c", "-y").wantExit(exitBlocked).wantStderr("mesh deploy shop --no-build --set='a=b c' --retry\n")
 }
 
+func TestRotationHintKeepsTheDeployedBuild(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t, respond(api.SecretRotate, api.SecretRotateOut{Nodes: []string{"n1"}}))
+	o.run("secret", "rotate", "shop", "postgresql").wantExit(exitDone).wantStdout("mesh deploy shop --keep-build\n")
+}
+
 // requireClock makes new commits of shop require a provider that is in another repository and has not been built.
 func (m *buildingMesh) requireClock() {
 	m.Source("clock", "1")

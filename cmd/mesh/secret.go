@@ -104,7 +104,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Module, in.Name = args[0], args[1]
 			return callAndPrint(a, cmd, api.SecretRotate, in, func(out api.SecretRotateOut) {
-				next := "mesh deploy " + in.Module
+				next := "mesh deploy " + in.Module + " --keep-build"
 				if in.Node != "" {
 					next = "mesh push " + strings.Join(out.Nodes, " ")
 				}
