@@ -20,19 +20,26 @@ type Fault struct {
 	Message  string `json:"message"`
 }
 
-// fatalXids are the errors after which a card needs a reset. An application must not be able to withdraw a card, so unknown
-// codes are ignored.
+// fatalXids are the errors for which NVIDIA's Xid catalogue prescribes a reset or a reboot, with 48 and 74, which have
+// their own procedures. An application must not be able to withdraw a card, so unknown codes are ignored. So is 109, which
+// NVIDIA's device plugin counts as an application's error.
 var fatalXids = []int{
+	46,  // stopped processing
 	48,  // double-bit ECC error
 	62,  // internal micro-controller halt
 	64,  // failure to retire a page or remap a row
 	74,  // NVLink error
 	79,  // fallen off the bus
 	95,  // uncontained memory error
+	110, // security fault
 	119, // GSP timeout
 	120, // GSP error
+	136, // link training failed
 	140, // unrecovered ECC error
 	143, // initialisation error
+	155, // software-defined NVLink error
+	156, // resource retirement
+	158, // fatal timeout
 }
 
 const (

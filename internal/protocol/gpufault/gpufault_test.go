@@ -17,6 +17,8 @@ var records = []struct {
 	{"3,9,1,-,caller=T7;NVRM: Xid (PCI:0018:01:00 GPU-I:05 GPU-CI:00): 95, pid=7062, Uncontained", "0018:01:00.0", 95},
 	{header + "NVRM: Xid (PCI:0000:01:00): 154, GPU recovery action changed from 0x0 (None) to 0x1 (GPU Reset Required)", "0000:01:00.0", 154},
 	{text: header + "NVRM: Xid (PCI:0000:01:00): 154, GPU recovery action changed from 0x1 (GPU Reset Required) to 0x0 (None)"},
+	{header + "NVRM: Xid (PCI:0000:01:00): 158, timeout", "0000:01:00.0", 158},
+	{text: header + "NVRM: Xid (PCI:0000:3b:00): 109, pid=4242, name=python, CTX SWITCH TIMEOUT"},
 	{text: header + "NVRM: Xid (PCI:0000:3b:00): 13, pid=4242, name=python, Graphics Exception"},
 	{text: header + "NVRM: Xid (PCI:0000:3b:00): 31, pid=79, name=): 79, MMU Fault"},
 	{text: header + "NVRM: Xid (PCI:0000:01:00 GPU-I:05): 94, pid=7194, Contained"},
