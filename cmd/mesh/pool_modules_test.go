@@ -16,4 +16,10 @@ func TestPoolModulesAreExportedWithThePool(t *testing.T) {
 		t.Errorf("the export names the module %d times, want only in its pool:\n%s", count, exported)
 	}
 	m.applyDocument(strings.Replace(exported, `"agent"`, `"agnet"`, 1)).wantExit(exitBlocked)
+
+	m.run("pool", "put", "all", "--module", "agent", "--policy", "modules=[]").wantExit(exitUsage)
+	if got := m.run("pool", "put", "all", "--module", "agent").wantExit(exitDone).stderr; strings.Contains(got, "no longer") {
+		t.Errorf("stderr = %q, want no warning for the same modules", got)
+	}
+	m.run("pool", "put", "all").wantExit(exitDone).wantStderr("no longer assigns agent")
 }

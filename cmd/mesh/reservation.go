@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -14,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
@@ -188,15 +190,13 @@ func (a *app) poolCommand() *cobra.Command {
 			if p.Class != "" {
 				selectors = append(selectors, "with "+strings.TrimSpace(p.Sharing+" "+p.Class))
 			}
-			var modules []string
-			_ = json.Unmarshal(p.Policy[api.PolicyModules], &modules) // most pools have none
 			state := "open"
 			if !p.Archived.IsZero() {
 				state = "archived " + timeAgo(p.Archived)
 			}
 			rows = append(rows, []string{
 				p.Name, state, cmp.Or(p.Tenant, "shared"), cmp.Or(strings.TrimSpace(strings.Join(selectors, " ")), "every node"),
-				strconv.Itoa(len(p.Nodes)), orDash(strings.Join(modules, " ")),
+				strconv.Itoa(len(p.Nodes)), orDash(strings.Join(poolModules(p), " ")),
 			})
 		}
 		printTable(a.stdout, "no pools", []string{"POOL", "STATE", "TENANT", "SELECTOR", "NODES", "MODULES"}, rows)
@@ -244,15 +244,14 @@ func (a *app) poolCommand() *cobra.Command {
 				}
 			}
 			if len(modules) > 0 {
+				if in.Policy[api.PolicyModules] != nil {
+					return usageError("--module and --policy modules set the same list; use one of them")
+				}
 				if in.Policy[api.PolicyModules], err = json.Marshal(modules); err != nil {
 					return err
 				}
 			}
-			return callAndPrint(a, cmd, api.PoolPut, in, func(out api.Pool) {
-				if list(out); len(modules) > 0 {
-					fmt.Fprintln(a.stdout, "its nodes get the modules at their next push: mesh push --behind")
-				}
-			})
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.putPool(ctx, client, in, list) })
 		},
 	}
 	put.Flags().StringArrayVar(&labels, "where", nil, "label that a node must have to be in the pool, as LABEL=VALUE; may be repeated")
