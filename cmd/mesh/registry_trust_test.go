@@ -33,7 +33,15 @@ func TestTrustRulesAreListedAndRemoved(t *testing.T) {
 	oldFile, oldKey := writeSignerKey(t, "PUBLIC KEY")
 	newFile, newKey := writeSignerKey(t, "PUBLIC KEY")
 	m.run("registry", "trust", "acme/*", "--key", oldFile).wantStderr("HOST[/PATH]")
-	m.run("registry", "trust", "Hub.test/acme/", "--key", oldFile).wantExit(exitDone).wantStdout("under hub.test/acme must be signed")
+	for module, base := range map[string]string{"shop": "hub.test/acme/base:1", "blog": "hub.test/other/base:1"} {
+		m.Source(module, "1")
+		m.Hold(builtResult(module, "1", func(manifest *schema.Manifest) {
+			server := manifest.Artifacts["server"]
+			server.Bases = map[string]string{base: schema.Digest(nil)}
+			manifest.Artifacts["server"] = server
+		}))
+	}
+	m.run("registry", "trust", "Hub.test/acme/", "--key", oldFile).wantExit(exitDone).wantStdout("under hub.test/acme must be signed", "mesh build shop\n")
 	m.run("registry", "trust", "hub.test/acme", "--key", newFile).wantStdout("2 keys")
 	m.run("registry", "signers").wantStdout(oldKey, newKey)
 	m.run("registry", "untrust", "hub.test/acme", oldKey).wantStdout("1 key")
