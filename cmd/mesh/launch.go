@@ -23,7 +23,7 @@ type launchOptions struct {
 	launch.Options
 	credentialFiles credentialFiles
 	typedName       string
-	tenant          string
+	tenant, pool    string
 	dryRun          bool
 }
 
@@ -93,6 +93,7 @@ func (a *app) launchCommand() *cobra.Command {
 	flags.StringArrayVar(&o.Grants, "grant", nil, "allow a Compose file this access to the node, which -y never does (see 'mesh module grant')")
 	flags.IntVar(&o.Replicas, "replicas", 0, "number of replicas (default: 1, or as many as it has)")
 	flags.StringVar(&o.tenant, "tenant", "", "tenant that owns the replicas; cannot be changed later")
+	flags.StringVar(&o.pool, "pool", "", "pool whose nodes run the replicas (default: its present one, or the default pool)")
 	flags.BoolVar(&o.dryRun, "dry-run", false, "only show what was found; also works without a context")
 	o.credentialFiles.addFlags(command)
 	addConfirmFlag(command, &o.typedName)
@@ -128,7 +129,7 @@ func (a *app) launch(ctx context.Context, client *apiclient.Client, o launchOpti
 		plan.Folded = nil
 	}
 	a.withProgressOutput().printLaunchPlan(plan)
-	action := strings.TrimSuffix("launch "+name+" as "+out.URL, " as ")
+	action := strings.TrimSuffix("launch "+name+" as "+out.URL, " as ") + o.describePlacement()
 	if o.dryRun {
 		return a.printResult(out, func() { fmt.Fprintln(a.stdout, "would "+action) })
 	}
@@ -150,6 +151,16 @@ func (a *app) launch(ctx context.Context, client *apiclient.Client, o launchOpti
 	a.warnIfUnprotected(ctx, client, name)
 	out.Live = out.URL != ""
 	return a.printResult(out, func() { fmt.Fprintln(a.stdout, cmp.Or(out.URL, name+" runs, and has no route")) })
+}
+
+func (o launchOptions) describePlacement() (text string) {
+	if o.tenant != "" {
+		text += " for the tenant " + o.tenant
+	}
+	if o.pool != "" {
+		text += " in the pool " + o.pool
+	}
+	return text
 }
 
 // explainComposeNeeds adds notes on the missing variables and grants. Unless this is a dry run, it fails if a grant is lacking.

@@ -23,7 +23,7 @@ func (a *app) applyLaunch(ctx context.Context, client *apiclient.Client, plan *l
 	if err != nil {
 		return err
 	}
-	in.Replicas, in.Tenant, in.TakeOver = o.Replicas, o.tenant, in.TakeOver || o.typedName == in.Module
+	in.Replicas, in.Tenant, in.Pool, in.TakeOver = o.Replicas, o.tenant, o.pool, in.TakeOver || o.typedName == in.Module
 	op, release, err := a.runLaunch(ctx, client, in)
 	if in.Tentative && op.Error != nil && op.Error.Reason == api.ReasonUnreadableSource {
 		fmt.Fprintf(a.stderr, "%s\nthe mesh cannot read the remote, so it gets a snapshot\n", op.Error.Message)

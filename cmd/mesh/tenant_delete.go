@@ -47,14 +47,20 @@ func (a *app) deleteTenant(ctx context.Context, client api.Caller, in api.Tenant
 	if err != nil {
 		return err
 	}
+	if len(plan.Removed)+len(plan.Kept) == 0 { // tenants are not registered, so a mistyped name is valid
+		fmt.Fprintf(a.stderr, "note: no module belongs to a tenant named %s\n", in.Name)
+	}
 	shown := api.ModuleRemoval{Removed: append([]string{"the tenant's reservations, sandboxes and plugin data"}, plan.Removed...), Kept: plan.Kept}
 	if in.DryRun {
 		return a.printResult(plan, func() { a.printRemoval(shown) })
 	}
 	a.withProgressOutput().printRemoval(shown)
-	if in.DeleteData {
+	switch {
+	case in.DeleteData:
 		err = a.confirmByName(ctx, in.Name, typed, "permanently delete tenant "+in.Name+" and its data")
-	} else if typed != in.Name {
+	case typed != "":
+		err = a.confirmByName(ctx, in.Name, typed, "permanently delete tenant "+in.Name)
+	default:
 		err = a.confirm(ctx, "permanently delete tenant "+in.Name+"?")
 	}
 	if err != nil {

@@ -7,7 +7,8 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-func TestLongTenantDeleteRemovesPreviewsToo(t *testing.T) {
+// newTenantFixture returns a mesh with one usable node, and a repository whose shop has a volume.
+func newTenantFixture(t *testing.T) *environmentFixture {
 	host := newHostFixture(t)
 	f := &environmentFixture{pipelineFixture: newPipelineOn(host.mesh, host.store), host: host, port: testenv.FreePort(t)}
 	f.url = f.repo.URL()
@@ -17,6 +18,40 @@ func TestLongTenantDeleteRemovesPreviewsToo(t *testing.T) {
 	for _, branch := range []string{"main", "preview/a"} {
 		f.commitShop(branch, branch, `"mounts": [{"volume": "data", "target": "/data"}]`)
 	}
+	return f
+}
+
+func TestLongDeletedTenantsModuleStartsOnlyForANewOwner(t *testing.T) {
+	f := newTenantFixture(t)
+	f.run("pool", "put", "own", "--tenant", "acme").wantExit(exitDone)
+	f.run("launch", f.url, "--ref", "main", "--tenant", "acme", "--pool", "own", "-y").wantExit(exitDone)
+	f.run("launch", f.url, "--ref", "main", "--tenant", "acme", "--pool", "default", "-y").wantStderr("already has replicas outside the pool default")
+	f.run("tenant", "delete", "acme", "-y").wantExit(exitDone)
+
+	f.run("deploy", "shop", "-y").wantStderr("belongs to the deleted tenant acme")
+	f.run("launch", f.url, "--ref", "main", "-y").wantStderr("belongs to the deleted tenant acme")
+	f.run("pool", "put", "own", "--tenant", "acme", "--module", "shop").wantStderr("its tenant acme was deleted")
+	if running := f.containers(); len(running) > 0 {
+		t.Errorf("containers = %v, want none", running)
+	}
+	f.awaitTeardown()
+	f.run("deploy", "shop", "--tenant", "beta", "-y").wantExit(exitDone)
+	f.run("tenant", "delete", "beta", "-y").wantExit(exitDone)
+	f.awaitTeardown()
+	f.run("place", "shop").wantExit(exitDone)
+	f.run("deploy", "shop", "-y").wantExit(exitDone)
+	f.awaitVersion("shop", "main")
+}
+
+func (f *environmentFixture) awaitTeardown() {
+	f.await("the deleted tenants are torn down", func() bool {
+		listed := f.run("tenant", "ls", "-o", "json").wantExit(exitDone).stdout
+		return strings.Count(listed, `"tornDown"`) == strings.Count(listed, `"deleted"`)
+	})
+}
+
+func TestLongTenantDeleteRemovesPreviewsToo(t *testing.T) {
+	f := newTenantFixture(t)
 	f.run("repo", "add", f.url, "--ref", "main").wantExit(exitDone)
 	f.run("deploy", "shop", "--tenant", "acme", "-y").wantExit(exitDone)
 	f.run("repo", "add", f.url, "--previews", "preview/*").wantExit(exitDone)
@@ -29,4 +64,9 @@ func TestLongTenantDeleteRemovesPreviewsToo(t *testing.T) {
 		t.Errorf("containers = %v, volumes = %q; want none", running, volumes)
 	}
 	f.await("acme is torn down", func() bool { return strings.Contains(f.run("tenant", "ls").stdout, "all resources released") })
+}
+
+func TestTenantDeleteRefusesAnotherConfirmedName(t *testing.T) {
+	newMesh(t).run("tenant", "delete", "acmee", "--confirm", "acme", "-y").wantExit(exitUsage).
+		wantStderr("no module belongs to a tenant named acmee", "nothing was changed")
 }

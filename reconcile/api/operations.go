@@ -180,6 +180,7 @@ type LaunchIn struct {
 	Replicas  int      `json:"replicas,omitempty"`  // 0 for one, or as many as the module has
 	BuildOnly bool     `json:"buildOnly,omitempty"` // stop before the release
 	Tenant    string   `json:"tenant,omitempty"`    // that owns the replicas
+	Pool      string   `json:"pool,omitempty"`      // in which the replicas run
 }
 
 // RemoveIn is a request to remove a module.

@@ -175,5 +175,14 @@ func (c *Capacity) Admit(ctx context.Context, tx pgx.Tx, module, node string, ad
 			return reservedError(claim.Name+" on node "+node, claim.By)
 		}
 	}
+	if admission != nil { // unlike mesh apply, mesh assign leaves a replica with the scheduler, and so with its tenant
+		placed, err := queryStrings(ctx, tx, `SELECT node FROM mesh.assignments WHERE module = $1 AND node = $2 AND origin = 'placer'`, module, node)
+		if err != nil {
+			return err
+		}
+		if len(placed) > 0 {
+			return nil
+		}
+	}
 	return AddOwner(ctx, tx, module, Owner{Node: node}) // the data is no tenant's alone, even after the assignment has ended
 }

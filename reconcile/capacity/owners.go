@@ -3,6 +3,7 @@ package capacity
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -68,11 +69,33 @@ func Owners(ctx context.Context, q extension.Queryer, module string) ([]Owner, e
 SELECT node, tenant, false FROM mesh.module_tenants WHERE module = $1
 UNION SELECT node, tenant, true FROM (`+placedSQL+`) AS replicas WHERE module = $1
 UNION SELECT node, '', true FROM mesh.assignments WHERE module = $1 AND origin <> 'placer' AND pool = ''
+UNION SELECT '', tenant, true FROM mesh.pools WHERE archived_at IS NULL AND policy->'modules' ? $1
 UNION SELECT '', tenant, true FROM mesh.reservations WHERE module = $1 AND module <> '' AND ended_at IS NULL ORDER BY 1, 2`, module)
 	if err != nil {
 		return nil, fmt.Errorf("list the tenants of %s: %w", module, err)
 	}
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[Owner])
+}
+
+// DeletedOwner returns the deleted tenant that has left a module behind, or "" if there is none or the module has a current owner.
+func DeletedOwner(ctx context.Context, q extension.Queryer, module string) (tenant string, _ error) {
+	err := q.QueryRow(ctx, `
+SELECT coalesce(min(tenant), '') FROM mesh.module_tenants JOIN mesh.mesh_tenant_states USING (tenant) WHERE module = $1 AND state = 'deleted'`,
+		module).Scan(&tenant)
+	if err != nil {
+		return "", fmt.Errorf("list the deleted tenants of %s: %w", module, err)
+	}
+	if tenant == "" {
+		return "", nil
+	}
+	owners, err := Owners(ctx, q, module)
+	if err != nil {
+		return "", err
+	}
+	if slices.ContainsFunc(owners, func(o Owner) bool { return o.Current }) {
+		return "", nil
+	}
+	return tenant, nil
 }
 
 // AddOwner records another owner of a module.

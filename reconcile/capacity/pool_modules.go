@@ -63,6 +63,24 @@ func PolicyModules(policy map[string]json.RawMessage) (modules []string, _ error
 	return modules, nil
 }
 
+// refuseModulesOfDeletedTenant keeps an outdated mesh.json or script from starting that tenant's modules again.
+func refuseModulesOfDeletedTenant(ctx context.Context, tx pgx.Tx, p api.Pool) error {
+	if modules, _ := PolicyModules(p.Policy); len(modules) == 0 { // checkPool reports the error
+		return nil
+	}
+	deleted, err := queryStrings(ctx, tx, `SELECT tenant FROM mesh.mesh_tenant_states WHERE tenant = $1 AND state = 'deleted'`, p.Tenant)
+	if err != nil {
+		return fmt.Errorf("read the state of tenant %s: %w", p.Tenant, err)
+	}
+	if len(deleted) == 0 {
+		return nil
+	}
+	return &api.Error{
+		Code: api.CodeConflict, Message: "the pool " + p.Name + " cannot have modules: its tenant " + p.Tenant + " was deleted",
+		Remedy: "omit the pool, or give it another tenant",
+	}
+}
+
 func readPoolChanges(ctx context.Context, q extension.Queryer, node string) ([]poolChange, error) {
 	rows, err := q.Query(ctx, poolChangesSQL, node)
 	if err != nil {

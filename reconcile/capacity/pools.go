@@ -149,6 +149,9 @@ func PutPool(ctx context.Context, m *extension.MethodContext, in api.Pool) (api.
 	if err != nil {
 		return in, err
 	}
+	if err := refuseModulesOfDeletedTenant(ctx, m.Tx, in); err != nil {
+		return in, err
+	}
 	if in.Where == nil {
 		in.Where = map[string]string{}
 	}
@@ -265,6 +268,11 @@ FROM mesh.pools WHERE name = $1`, poolNameOrDefault(w), w.Tenant)
 		return p, &api.Error{Code: api.CodeConflict, Message: "the tenant " + w.Tenant + " was deleted"}
 	}
 	return p, nil
+}
+
+// ReplicaPools returns the pools in which a module has replicas.
+func ReplicaPools(ctx context.Context, tx pgx.Tx, module string) ([]string, error) {
+	return queryStrings(ctx, tx, `SELECT DISTINCT pool FROM mesh.reservations WHERE module = $1 AND replica AND ended_at IS NULL`, module)
 }
 
 func poolNotFound(name string) error {

@@ -184,7 +184,7 @@ func TestLongTenantDeletionListsAVolumeOfUnknownOwner(t *testing.T) {
 func TestLongTenantDeletionRemovesTheModulesOfItsPool(t *testing.T) {
 	m := newEmptyMesh(t)
 	m.record(application("shop", "1", withVolume))
-	do(m, api.PoolPut, api.Pool{Name: "own", Tenant: "acme", Policy: map[string]json.RawMessage{api.PolicyModules: []byte(`["shop"]`)}})
+	do(m, api.PoolPut, poolWithShop("acme", nil))
 	m.release(api.ReleaseIn{Module: "shop"})
 	m.wantRunningOn("shop", nodeNames...)
 	do(m, api.TenantRemove, deleteAcme)
@@ -262,4 +262,29 @@ func TestLongTenantDeletionSparesALaterModuleOfTheSameName(t *testing.T) {
 	if plan := do(m, api.TenantRemove, deleteAcme); len(plan.Removed) > 0 {
 		t.Errorf("removed = %q, want nothing", plan.Removed)
 	}
+}
+
+func poolWithShop(tenant string, where map[string]string) api.Pool {
+	return api.Pool{Name: "own", Tenant: tenant, Where: where, Policy: map[string]json.RawMessage{api.PolicyModules: []byte(`["shop"]`)}}
+}
+
+func TestLongTenantDeletionIncludesAReplicaThatAnOperatorHasConfigured(t *testing.T) {
+	m := newTenantMesh(t)
+	do(m, api.AssignmentAdd, api.AssignIn{Module: "shop", Node: "n1"})
+	m.finishOperation(do(m, api.OperationRemove, api.RemoveIn{Module: "shop"}), api.OperationSucceeded)
+	do(m, api.TenantRemove, deleteAcme)
+	m.finishTenant("acme")
+	m.wantShopData()
+}
+
+func TestLongTenantDeletionKeepsAModuleOfAnotherTenantsEmptyPool(t *testing.T) {
+	m := newTenantMesh(t)
+	rack := map[string]string{"rack": "b"}
+	do(m, api.PoolPut, poolWithShop("beta", rack))
+	do(m, api.TenantRemove, deleteAcme)
+	m.finishTenant("acme")
+	m.wantShopData("database shop")
+	do(m, api.NodeLabel, api.NodeLabelIn{Node: "n3", Labels: rack})
+	m.release(api.ReleaseIn{Module: "shop"})
+	m.wantRunningOn("shop", "n3")
 }

@@ -37,7 +37,7 @@ type deploy struct {
 func (s *service) deployMethod() extension.Method {
 	options := extension.Options{Validate: extension.Valid(validateDeploy), Resources: extension.On("module", func(in api.DeployIn) string { return in.Module })}
 	return extension.Handle(api.OperationDeploy, options, func(ctx context.Context, c *extension.MethodContext, in api.DeployIn) (api.Operation, error) {
-		before, err := admitDeploy(ctx, c.Tx, in.Module)
+		before, err := admitDeploy(ctx, c.Tx, in.Module, in.Place != nil && in.Place.Tenant != "")
 		if err != nil {
 			return api.Operation{}, err
 		}

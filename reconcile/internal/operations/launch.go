@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/tenancy"
@@ -47,8 +48,8 @@ func validateLaunch(in api.LaunchIn) error {
 		return errors.New("a launch needs either a repository or a snapshot")
 	case in.Snapshot != "" && (in.Ref != "" || in.Credential != nil || len(in.Files) > 0):
 		return errors.New("a ref, a credential and generated files need a repository")
-	case in.Tenant != "" && in.BuildOnly:
-		return errors.New("a tenant owns replicas, so it cannot be set for a launch that only builds")
+	case (in.Tenant != "" || in.Pool != "") && in.BuildOnly:
+		return errors.New("a tenant and a pool apply to replicas, so they cannot be set for a launch that only builds")
 	case in.Tenant != "" && tenancy.CheckName(in.Tenant) != nil:
 		return tenancy.CheckName(in.Tenant)
 	case in.Replicas < 0:
@@ -62,9 +63,30 @@ func validateLaunch(in api.LaunchIn) error {
 	return api.ConfigChangeIn{Set: in.Config}.Check()
 }
 
-func (s *service) startLaunch(ctx context.Context, c *extension.MethodContext, in api.LaunchIn) (api.Operation, error) {
-	before, err := admitDeploy(ctx, c.Tx, in.Module)
+// checkLaunchPool refuses another pool for a placed module. That would add replicas with empty volumes, and a launch shows no plan.
+func checkLaunchPool(ctx context.Context, c *extension.MethodContext, in api.LaunchIn, before baseline) error {
+	if in.Pool == "" {
+		return nil
+	}
+	pools, err := capacity.ReplicaPools(ctx, c.Tx, in.Module)
 	if err != nil {
+		return err
+	}
+	if unplaced := len(pools) == 0 && !before.Assigned; unplaced || slices.Contains(pools, in.Pool) {
+		return nil
+	}
+	return &api.Error{
+		Code: api.CodeConflict, Message: in.Module + " already has replicas outside the pool " + in.Pool,
+		Remedy: "omit --pool; to add replicas there, run mesh deploy " + in.Module + " --pool " + in.Pool,
+	}
+}
+
+func (s *service) startLaunch(ctx context.Context, c *extension.MethodContext, in api.LaunchIn) (api.Operation, error) {
+	before, err := admitDeploy(ctx, c.Tx, in.Module, in.Tenant != "")
+	if err != nil {
+		return api.Operation{}, err
+	}
+	if err := checkLaunchPool(ctx, c, in, before); err != nil {
 		return api.Operation{}, err
 	}
 	secrets, err := json.Marshal(launchSecrets{in.Config, in.Credential})
@@ -73,8 +95,8 @@ func (s *service) startLaunch(ctx context.Context, c *extension.MethodContext, i
 	}
 	in.Config, in.Credential = nil, nil
 	request := api.DeployIn{Module: in.Module, Snapshot: in.Snapshot, Retry: true}
-	if in.Replicas > 0 || in.Tenant != "" {
-		request.Place = &api.PlaceIn{Module: in.Module, Tenant: in.Tenant}
+	if in.Replicas > 0 || in.Tenant != "" || in.Pool != "" {
+		request.Place = &api.PlaceIn{Module: in.Module, Tenant: in.Tenant, Pool: in.Pool}
 	}
 	if in.Replicas > 0 {
 		request.Place.Replicas = &in.Replicas

@@ -19,13 +19,18 @@ type baseline struct {
 	Assigned bool  `json:"assigned"`
 }
 
-// admitDeploy refuses a deploy during a removal. It locks the assignments.
-func admitDeploy(ctx context.Context, tx pgx.Tx, module string) (before baseline, _ error) {
+// admitDeploy refuses a deploy during a removal, and one of a deleted tenant's module. It locks the assignments.
+func admitDeploy(ctx context.Context, tx pgx.Tx, module string, namesTenant bool) (before baseline, _ error) {
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return before, err
 	}
 	if err := checkTenantNotLeaving(ctx, tx, module); err != nil {
 		return before, err
+	}
+	if !namesTenant {
+		if err := checkNotLeftByTenant(ctx, tx, module); err != nil {
+			return before, err
+		}
 	}
 	removals, err := moduledata.Removals(ctx, tx)
 	if err != nil {

@@ -200,6 +200,22 @@ WHERE NOT finished AND progress->'modules' @> jsonb_build_array(jsonb_build_obje
 	return nil
 }
 
+// checkNotLeftByTenant does the same after the deletion. The deploy would serve the tenant's data again, and --delete-data would
+// no longer find it.
+func checkNotLeftByTenant(ctx context.Context, tx pgx.Tx, module string) error {
+	tenant, err := capacity.DeletedOwner(ctx, tx, module)
+	if err != nil {
+		return err
+	}
+	if tenant == "" {
+		return nil
+	}
+	return &api.Error{
+		Code: api.CodeConflict, Message: "cannot deploy " + module + ": it belongs to the deleted tenant " + tenant,
+		Remedy: "to give it and its data to another tenant, pass --tenant; to run it without one, first run mesh place " + module,
+	}
+}
+
 // keepTenantDataAfterRestore lets the deletions in a backup only stop modules. Their names may have been reused since.
 func (s *service) keepTenantDataAfterRestore(ctx context.Context, tx pgx.Tx) error {
 	var tenants []string
