@@ -3,8 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"strings"
 	"time"
 
@@ -38,10 +40,20 @@ func (a *app) awaitAnswer(ctx context.Context, client *apiclient.Client, module 
 			failure = err
 		}
 		if !backoff.Sleep(ctx, backoff.Exponential(100*time.Millisecond, 2*time.Second, attempt)) {
-			return "", &exitError{code: exitPartly, message: fmt.Sprintf("%s is deployed, but does not serve: %v", module.Name, failure), hints: []string{
-				"mesh logs " + module.Name + " shows its output", "mesh route ls shows the ingresses, which this machine must be able to reach",
-			}}
+			return "", notServingError(module.Name, failure)
 		}
+	}
+}
+
+// notServingError suspects the path to the ingress only if the request got no response.
+func notServingError(module string, failure error) *exitError {
+	routes := "mesh route ls shows the ingresses"
+	if errors.As(failure, new(*url.Error)) {
+		routes += ", which this machine must be able to reach"
+	}
+	return &exitError{
+		code: exitPartly, message: fmt.Sprintf("%s is deployed, but does not serve: %v", module, failure),
+		hints: []string{"mesh logs " + module + " shows its output", routes},
 	}
 }
 

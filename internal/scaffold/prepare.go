@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/buildrules"
 )
 
 // prepareFramework adapts the row to the project, before its artifact is configured.
@@ -124,9 +126,21 @@ func (p *project) preparePhoenix() error {
 	return nil
 }
 
+var (
+	// literalSecretKey matches an assignment of a string, also as a keyword argument or in a dictionary.
+	literalSecretKey = regexp.MustCompile(`(\bSECRET_KEY["']?\]?|\.secret_key) *[=:] *b?["']`)
+	readsSecretKey   = regexp.MustCompile(`(environ\[|\()\s*["']SECRET_KEY["']`)
+)
+
 func (p *project) prepareFlask() error {
-	if p.dependsOn("flask-sqlalchemy") && p.glob("instance/*.py") == nil && p.serverDatabase() == "" {
-		p.framework.data = []string{"instance"} // where a relative SQLite URL leads
+	source := p.concatenateSourceFiles(buildrules.Python)
+	// Flask-SQLAlchemy resolves a relative SQLite URL in the instance directory.
+	storesInInstance := p.dependsOn("flask-sqlalchemy") || (strings.Contains(source, "sqlite3") && strings.Contains(source, ".instance_path"))
+	if storesInInstance && p.glob("instance/*.py") == nil && p.serverDatabase() == "" {
+		p.framework.data = []string{"instance"}
+	}
+	if literalSecretKey.MatchString(source) && !readsSecretKey.MatchString(source) {
+		p.addDecision(`the source has a fixed secret key, and Flask does not read the variable SECRET_KEY; set app.secret_key = os.environ["SECRET_KEY"]`)
 	}
 	if target, _ := p.findPythonApplication(); target != "" && !p.ownImage {
 		p.framework.env["FLASK_APP"] = target
