@@ -121,6 +121,9 @@ func formatRequirements(w api.Wanted) string {
 	if len(w.Where) > 0 {
 		words = append(words, "where "+formatLabels(w.Where))
 	}
+	if w.Tenant != "" {
+		words = append(words, "for the tenant "+w.Tenant)
+	}
 	if when := formatPeriod(w); when != "" {
 		words = append(words, when)
 	}

@@ -50,7 +50,7 @@ func (a *app) deleteTenant(ctx context.Context, client api.Caller, in api.Tenant
 	if len(plan.Removed)+len(plan.Kept) == 0 { // tenants are not registered, so a mistyped name is valid
 		fmt.Fprintf(a.stderr, "note: no module belongs to a tenant named %s\n", in.Name)
 	}
-	shown := api.ModuleRemoval{Removed: append([]string{"the tenant's reservations, sandboxes and plugin data"}, plan.Removed...), Kept: plan.Kept}
+	shown := api.ModuleRemoval{Removed: append([]string{"the tenant's pools, reservations, sandboxes and plugin data"}, plan.Removed...), Kept: plan.Kept}
 	if in.DryRun {
 		return a.printResult(plan, func() { a.printRemoval(shown) })
 	}

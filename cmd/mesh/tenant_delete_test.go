@@ -7,8 +7,8 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-// newTenantFixture returns a mesh with one usable node, and a repository whose shop has a volume.
-func newTenantFixture(t *testing.T) *environmentFixture {
+// newTenantFixture returns a mesh with one usable node, and a repository whose shop has a container with these fields.
+func newTenantFixture(t *testing.T, fields string) *environmentFixture {
 	host := newHostFixture(t)
 	f := &environmentFixture{pipelineFixture: newPipelineOn(host.mesh, host.store), host: host, port: testenv.FreePort(t)}
 	f.url = f.repo.URL()
@@ -16,16 +16,18 @@ func newTenantFixture(t *testing.T) *environmentFixture {
 	f.startBuilder("n1")
 	f.run("node", "cordon", "n1").wantExit(exitDone)
 	for _, branch := range []string{"main", "preview/a"} {
-		f.commitShop(branch, branch, `"mounts": [{"volume": "data", "target": "/data"}]`)
+		f.commitShop(branch, branch, fields)
 	}
 	return f
 }
 
 func TestLongDeletedTenantsModuleStartsOnlyForANewOwner(t *testing.T) {
-	f := newTenantFixture(t)
+	f := newTenantFixture(t, `"stop-signal": "SIGKILL"`)
 	f.run("pool", "put", "own", "--tenant", "acme").wantExit(exitDone)
 	f.run("launch", f.url, "--ref", "main", "--tenant", "acme", "--pool", "own", "-y").wantExit(exitDone)
 	f.run("launch", f.url, "--ref", "main", "--tenant", "acme", "--pool", "default", "-y").wantStderr("already has replicas outside the pool default")
+	f.run("reservation", "ls").wantStdout("for the tenant acme")
+	f.run("tenant", "delete", "acme", "--delete-data", "--dry-run").wantStdout("keeps shop: its images in the registry")
 	f.run("tenant", "delete", "acme", "-y").wantExit(exitDone)
 
 	f.run("deploy", "shop", "-y").wantStderr("belongs to the deleted tenant acme")
@@ -51,7 +53,7 @@ func (f *environmentFixture) awaitTeardown() {
 }
 
 func TestLongTenantDeleteRemovesPreviewsToo(t *testing.T) {
-	f := newTenantFixture(t)
+	f := newTenantFixture(t, `"mounts": [{"volume": "data", "target": "/data"}]`)
 	f.run("repo", "add", f.url, "--ref", "main").wantExit(exitDone)
 	f.run("deploy", "shop", "--tenant", "acme", "-y").wantExit(exitDone)
 	f.run("repo", "add", f.url, "--previews", "preview/*").wantExit(exitDone)
