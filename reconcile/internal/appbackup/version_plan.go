@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -228,8 +229,9 @@ func (p *planner) pointForUnmounted(r *run) []step {
 	return r.pointSteps(unsaved, false)
 }
 
+// describeBuild omits the commit of a snapshot, which is not in the user's repository.
 func describeBuild(digest string, manifest schema.Manifest) string {
-	if manifest.Source.Commit == "" {
+	if manifest.Source.Commit == "" || upload.ModuleOf(manifest.Source.Repository) != "" {
 		return "build " + api.Short(digest)
 	}
 	return fmt.Sprintf("build %s of commit %.12s", api.Short(digest), manifest.Source.Commit)
