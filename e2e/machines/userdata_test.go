@@ -3,6 +3,7 @@
 package machines
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -49,4 +50,26 @@ func TestGuestReceivesSecretsAndConfig(t *testing.T) {
 	m.waitFor(getNewDomain)
 	m.wantOutput(getNewDomain, "configured")
 	m.wantOutput(bootID, before)
+}
+
+func TestDeployReportsFailedAndUnknownResultOfCloudInit(t *testing.T) {
+	const (
+		fields = `"resources": [{"id": "vm", "type": "vm", "artifact": "os", "emulate": true, "memory": 536870912, "root": "reset",
+			"cloud-init": "user-data.yaml", "health": {"window": 900}}]`
+		mimeFile = "Content-Type: multipart/mixed; boundary=b\nMIME-Version: 1.0\n\n--b\nContent-Type: text/cloud-config\n\n%s\n--b--\n"
+		deploy   = "mesh deploy parts --cpu 0.1 --yes --timeout 20m 2>&1"
+	)
+	m := meshWithQEMU(t)
+	t.Cleanup(func() { _, _ = m.try("mesh rm parts --yes") })
+	m.commitVM("parts", fields, fmt.Sprintf(mimeFile, "runcmd: [ls /no-such-file, echo last]"))
+	output, err := m.try(deploy)
+	if t.Log(output); err == nil || !strings.Contains(output, "cannot access '/no-such-file'") {
+		t.Errorf("deploy: error = %v, want a failure with the first command's output", err)
+	}
+
+	m.commitVM("parts", fields, fmt.Sprintf(mimeFile, "vendor_data: {enabled: false}")) // the vendor data starts the agent
+	output = m.shell(deploy)
+	if t.Log(output); !strings.Contains(output, "warning: cloud-init's result in parts/vm on m1 is unknown") {
+		t.Error("the deploy of a guest without an agent printed no warning about cloud-init")
+	}
 }
