@@ -72,7 +72,7 @@ func (m machine) followCloudInit(ctx context.Context) {
 			m.logf("read cloud-init's result: %v", err)
 		case failed:
 			backoff.Sleep(ctx, consoleSettleTime)
-			fmt.Fprintf(m.stdout, "\ncloud-init failed:\n%s", report)
+			fmt.Fprint(m.stdout, vm.CloudInitFailedHeading+report)
 			m.saveCloudInitState(vm.ExitCloudInitFailed)
 			return
 		default:

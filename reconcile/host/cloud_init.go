@@ -1,10 +1,12 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
@@ -97,4 +99,13 @@ func (h *Host) reportMissingAgents(r *schema.Report) {
 	if ids != nil {
 		setInventory(r, vm.InventoryNoAgent, ids)
 	}
+}
+
+// withoutConsole reduces the end of a log to cloud-init's report, if err is its failure.
+func withoutConsole(err error, tail string) string {
+	if !errors.Is(err, errCloudInitFailed) {
+		return tail
+	}
+	_, report, _ := strings.Cut(tail, vm.CloudInitFailedHeading)
+	return cmp.Or(report, tail)
 }

@@ -13,7 +13,7 @@ const tailLines = 20
 // cause, into the message's first line, because CLI tables show only the first line. The controller separates the two
 // again with [schema.CutOutput], so do not reword the text between them.
 func withLogTail(err error, tail string) error {
-	tail = strings.TrimSpace(tail)
+	tail = strings.TrimSpace(withoutConsole(err, tail))
 	if tail == "" {
 		return err
 	}

@@ -94,7 +94,7 @@ func (s *Secrets) setOperatorSecret(ctx context.Context, c *extension.Context, t
 	}
 	manifest := mesh.On(in.Module, in.Node)
 	if manifest.Digest == "" {
-		return &api.Error{Code: api.CodeNotFound, Message: "no manifest has been built for module " + in.Module, Remedy: "mesh build --behind"}
+		return &api.Error{Code: api.CodeNotFound, Message: "no manifest has been built for module " + in.Module, Remedy: "mesh build " + in.Module}
 	}
 	declared, ok := manifest.Document.OwnSecrets[in.Name]
 	switch {

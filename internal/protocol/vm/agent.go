@@ -19,6 +19,9 @@ const (
 	ExitNoAgent          = 12
 )
 
+// CloudInitFailedHeading separates the console's output in a VM's log from cloud-init's errors and last output.
+const CloudInitFailedHeading = "\ncloud-init failed:\n"
+
 // InventoryNoAgent is the key in a report's inventory for the IDs of the VMs that have user data, and became healthy without an agent.
 const InventoryNoAgent = "vms-without-agent"
 

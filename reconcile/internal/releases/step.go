@@ -115,7 +115,7 @@ func (r *runner) send(ctx context.Context, tx pgx.Tx, s *step) (err error) {
 // timeout returns how long a node may take to apply a step.
 func (r *release) timeout(s step) time.Duration {
 	if s.Unconfirmed {
-		return unconfirmedTimeout
+		return unconfirmedTimeout + r.guestShutdownTime(s)
 	}
 	timeout := stepTimeout
 	for _, resource := range r.Targets[s.Node].State.Resources {
@@ -168,14 +168,10 @@ func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
 		s.State, s.Message = api.StepDeferred, "the node has not responded, and applies this when it can; see mesh node show "+s.Node
 	case r.now.After(s.Deadline):
 		s.State, s.Message = api.StepFailed, "timed out; see mesh node show "+s.Node
+	case s.Kind == api.StepReplica && len(r.guests(*s)) > 0:
+		s.Message = "a VM can take minutes to boot; mesh logs " + s.Module + " shows its console"
 	}
 	return nil
-}
-
-func (r *runner) warnOfUnknownCloudInit(s step, last delivery.Pushed) {
-	if s.Kind == api.StepReplica && s.Module == r.Module {
-		r.Warnings = append(r.Warnings, last.CloudInitWarnings(s.Module)...)
-	}
 }
 
 // awaitedModules returns the modules that the node must apply to complete a step. A push is awaited only if a job or
