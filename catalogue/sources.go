@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/catalogue/source"
+	"github.com/mesh-control/mesh/internal/upload"
 )
 
 // sourceRow is a row of catalogue.sources. ID is 0 until it is stored.
@@ -253,8 +254,12 @@ func (p *sourceChangePlanner) resolveNameOwner(name string, rows []*sourceRow) {
 		holder = successor
 	}
 	for _, claim := range claims {
-		claim.Error = fmt.Sprintf("module %q is defined twice: %s in %s, which came first and is used, and %s in %s; rename one of them",
-			name, p.moduleFilePath(holder.Path), holder.URL, p.moduleFilePath(claim.Path), claim.URL)
+		remedy := "rename one of them"
+		if upload.ModuleOf(holder.URL) == name {
+			remedy += ", or replace the snapshot: mesh repo add " + claim.URL + " --confirm " + name
+		}
+		claim.Error = fmt.Sprintf("module %q is defined twice: %s in %s, which came first and is used, and %s in %s; %s",
+			name, p.moduleFilePath(holder.Path), holder.URL, p.moduleFilePath(claim.Path), claim.URL, remedy)
 		p.rows[claim] = true
 		p.report.Conflicts = append(p.report.Conflicts, name)
 	}

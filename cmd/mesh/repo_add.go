@@ -46,7 +46,7 @@ func (a *app) repoAddCommand() *cobra.Command {
 				if environment.Name == "" {
 					return a.addRepository(ctx, client, repository, o.typedName)
 				}
-				return a.addEnvironment(ctx, client, repository, environment)
+				return a.addEnvironment(ctx, client, repository, environment, o.typedName)
 			})
 		},
 	}
@@ -90,7 +90,7 @@ func (o repoAddOptions) requests(given func(flag string) bool) (repository api.R
 }
 
 // addEnvironment adds an environment or preview rule, and prints the result of its first poll.
-func (a *app) addEnvironment(ctx context.Context, client *apiclient.Client, repository api.RepositoryAddIn, in api.EnvironmentIn) error {
+func (a *app) addEnvironment(ctx context.Context, client *apiclient.Client, repository api.RepositoryAddIn, in api.EnvironmentIn, typedName string) error {
 	if err := a.confirmEnvironmentChange(ctx, client, in); err != nil {
 		return err
 	}
@@ -101,6 +101,9 @@ func (a *app) addEnvironment(ctx context.Context, client *apiclient.Client, repo
 		return err
 	}
 	if _, err := a.launcher(client).AwaitRefresh(ctx, []api.Repository{{URL: in.URL}}); err != nil {
+		return err
+	}
+	if err := a.offerTakeovers(ctx, client, in.URL, typedName); err != nil {
 		return err
 	}
 	out, err := api.EnvironmentList.Do(ctx, client, api.None{})

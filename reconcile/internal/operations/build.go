@@ -234,6 +234,7 @@ func (d *deploy) build(ctx context.Context, r *runner) error {
 func (d *deploy) requestBuild(ctx context.Context, r *runner, module string) (api.BuildRequestOut, error) {
 	in, client := api.BuildRequestIn{Modules: []string{module}}, r.once("build "+module)
 	in.UpdateImages = module == r.Module && d.Request.UpdateImages
+	in.NoCache = module == r.Module && d.NoCache
 	if module == r.Module && d.Commit != "" {
 		if err := r.authorize(ctx, api.BuildRequest.Action); err != nil {
 			return api.BuildRequestOut{}, err

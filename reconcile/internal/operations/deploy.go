@@ -28,6 +28,7 @@ type deploy struct {
 	Unbuilt  []string `json:"unbuilt,omitempty"`  // the modules whose builds have yet to be requested
 	Manifest string   `json:"manifest,omitempty"` // the build to release, so that a later one cannot take its place
 	Rebuilds string   `json:"rebuilds,omitempty"` // the deployed manifest, if its commit is built again with other variables
+	NoCache  bool     `json:"noCache,omitempty"`  // build the module even if its files are unchanged
 
 	Release api.ReleaseIn `json:"release,omitzero"` // as planned
 	Planned time.Time     `json:"planned,omitzero"`

@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/tenancy"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -200,7 +201,15 @@ func (l *launch) adoptSource(ctx context.Context, r *runner) error {
 	if err := l.configure(ctx, r); err != nil {
 		return err
 	}
-	return l.chooseBuilds(ctx, r, stale)
+	if l.Launch.TakeOver { // only a build from the new source records the handover that [launch.grant] accepts
+		manifests, err := inventory.Manifests(ctx, r.Store)
+		if err != nil {
+			return err
+		}
+		current, built := manifests[r.Module]
+		l.NoCache = built && current.Document.Source.Repository != l.URL
+	}
+	return l.chooseBuilds(ctx, r, stale || l.NoCache)
 }
 
 func (l *launch) failUnreadable(ctx context.Context, r *runner, repository api.Repository) error {
