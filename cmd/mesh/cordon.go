@@ -73,7 +73,8 @@ func (a *app) uncordonNode(ctx context.Context, client *apiclient.Client, node s
 	err = a.planAndPush(ctx, client, api.PlanIn{Nodes: []string{node}}, waveOptions{})
 	if declined := (*exitError)(nil); errors.As(err, &declined) && declined.declined {
 		return &exitError{
-			code: declined.code, message: "the restored modules of " + node + " are not pushed yet", hints: []string{"run mesh push " + node},
+			code: declined.code, message: "the restored modules of " + node + " are not pushed yet",
+			hints: []string{"run mesh push " + node + ", with -y if there is no terminal"},
 		}
 	}
 	return err
@@ -91,7 +92,7 @@ func (a *app) drainCommand() *cobra.Command {
 			"user-supplied secrets.\n\n" +
 			"A module stays on the node if the mesh or another node depends on it. Stateful modules scheduled\n" +
 			"by 'mesh place' also stay, unless you pass --relocate-stateful. The ingress stays to forward\n" +
-			"requests. If any other module stays, the exit code is 4.\n\n" +
+			"requests, and so does the host module. If any other module stays, the exit code is 4.\n\n" +
 			"The controller finishes the drain even if this command ends. Repeat the command to follow it.\n\n" + exitHelp,
 		Example: "  mesh node drain n2 --reason \"kernel upgrade\"",
 		Args:    cobra.ExactArgs(1),

@@ -101,3 +101,15 @@ func TestDrainRejectsStalePlan(t *testing.T) {
 		t.Errorf("drain error = %v, want a stale plan error", err)
 	}
 }
+
+func TestDrainKeepsTheHostModule(t *testing.T) {
+	m := newMesh(t)
+	m.Hold(builtResult("host", "1", nil))
+	startFakeHost(m.Join("n1"), applySucceeds)
+	m.run("assign", "host", "--node", "n1").wantExit(exitDone)
+	m.run("node", "drain", "n1", "-y").wantExit(exitDone).wantStdout("stays")
+	if left := m.Node("n1").Modules; len(left) != 1 {
+		t.Errorf("modules after the drain = %+v, want host", left)
+	}
+	m.run("node", "forget", "n1", "-y").wantExit(exitDone)
+}

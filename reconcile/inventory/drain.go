@@ -112,6 +112,7 @@ func exemptEssentialModulesFromDrain(mesh compose.Mesh, node string, reasonsToSt
 		}
 	}
 	reasonsToStay[schema.IngressModule], required[schema.IngressModule] = "it forwards requests to the other nodes", true
+	reasonsToStay[hostModule], required[hostModule] = "the node would return to the mesh-host that was first installed", true
 	for _, used := range mesh.InUse {
 		if used.Node == node {
 			reasonsToStay[used.Module], required[used.Module] = "the whole mesh uses it; switch to another with mesh registry move", true

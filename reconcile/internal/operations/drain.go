@@ -202,11 +202,14 @@ func checkPushWasCurrent(ctx context.Context, r *runner) error {
 	return nil
 }
 
-// checkNoneStays reports the modules that a drain cannot remove. The ingress is meant to stay.
+// hostModule supplies a node's mesh-host.
+const hostModule = "host"
+
+// checkNoneStays reports the modules that a drain cannot remove. The ingress and the host are meant to stay.
 func checkNoneStays(plan api.DrainPlan) error {
 	var reasons []string
 	for _, m := range plan.Modules {
-		if m.Stays != "" && m.Module != schema.IngressModule {
+		if m.Stays != "" && m.Module != schema.IngressModule && m.Module != hostModule {
 			reasons = append(reasons, m.Module+" stays: "+m.Stays)
 		}
 	}
