@@ -33,6 +33,7 @@ var Findings = Group{
 		{"backup.uncovered", "a volume or database of a module's last backup still exists, but the deployed version leaves it out", "mesh history MODULE"},
 		{"backup.unrestorable", "a trial could not restore a module's newest backup, or found it damaged", "repair the cause, then mesh backup run MODULE and mesh backup trial MODULE"},
 		{"backup.untried", "the trial restore of a module's backup was skipped, for example for lack of space", "remove the cause, then mesh backup trial MODULE"},
+		{"backup.directory", "the target is a directory, and a node with data has not written to it yet", "mount it there or use S3, then mesh backup run MODULE"},
 		{"backup.none", "a module has data, and the mesh has no backup target", "mesh backup target, or mesh backup schedule --exclude MODULE"},
 		{"backup.inconsistent", "the files of a module's last backup changed while they were read", "remove the cause in the message, then mesh backup run MODULE"},
 		{"backup.key", "the recovery key was replaced, and the target still needs the old one", "choose an empty target"},

@@ -98,11 +98,11 @@ func CheckMounted(target Target, prepared bool) error {
 	if !IsDirectory(target.Location) {
 		return nil
 	}
-	if _, err := os.Stat(target.Location); err != nil {
+	if _, err := os.Stat(target.Location); err != nil && !prepared {
 		return fmt.Errorf("open the backup target: %w; create or mount the directory on this node", err)
 	}
 	if _, err := os.Stat(target.Location + repositoryPath(meshModule) + "/config"); err != nil && prepared {
-		return fmt.Errorf("%s is not the mesh's backup target: %w; mount the same shared directory on every node with data", target.Location, err)
+		return fmt.Errorf("%s is not the mesh's backup target: %w; mount the same shared directory on every node with data, or use S3", target.Location, err)
 	}
 	return nil
 }

@@ -75,3 +75,11 @@ func TestDoctorWarnsOfDataWithoutATargetUntilTheOperatorOptsOut(t *testing.T) {
 	do(m, api.BackupTargetRemove, api.None{})
 	m.wantFindings(warning)
 }
+
+func TestDoctorWarnsOfANodeThatHasNotReachedADirectoryTarget(t *testing.T) {
+	m := newMesh(t)
+	m.exec(`UPDATE mesh.backup_settings SET location = '/srv/backups', node = 'n1'`)
+	m.wantFindings("backup.directory: shop has data on n2, which has written no backup to the directory /srv/backups")
+	m.backUp()
+	m.wantFindings()
+}

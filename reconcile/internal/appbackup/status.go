@@ -180,6 +180,7 @@ func (p *planner) checkCoverage(ctx context.Context) (findings []api.Finding, er
 	if findings, err = p.checkVersionsComplete(ctx); err != nil {
 		return nil, err
 	}
+	findings = append(findings, p.checkDirectoryShared(newest)...)
 	for _, module := range slices.Sorted(maps.Keys(newest)) {
 		findings = append(findings, p.checkConsistent(module, newest[module])...)
 		if uncovered := p.uncoveredData(module, newest[module]); len(uncovered) > 0 && len(p.deployed[module]) > 0 && !p.settings.excludes(module) {

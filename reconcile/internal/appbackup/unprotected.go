@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -48,6 +49,37 @@ func checkUnprotected(ctx context.Context, q extension.Queryer) ([]api.Finding, 
 		Check: "backup.none", Severity: extension.SeverityWarning, Message: "the data of " + names + " has no backup off its machine",
 		Fix: "create a key with mesh backup key, and run " + errNoTarget.Remedy + "; or opt out with mesh backup schedule --exclude '*'",
 	}}, nil
+}
+
+// checkDirectoryShared reports the nodes with data that have not shown that they reach a directory target. newest holds each
+// module's newest backup.
+func (p *planner) checkDirectoryShared(newest map[string]api.DataBackup) (findings []api.Finding) {
+	if !backupstore.IsDirectory(p.settings.Location) {
+		return nil
+	}
+	seen := map[string]bool{p.settings.Node: true}
+	for _, backup := range newest {
+		for _, part := range backup.Parts {
+			seen[part.Node] = true
+		}
+	}
+	for _, module := range p.modulesWithData() {
+		if p.settings.excludes(module) || p.mesh.Environments[module].Preview {
+			continue
+		}
+		for _, part := range p.deployedData(module) {
+			if seen[part.Node] {
+				continue
+			}
+			seen[part.Node] = true
+			findings = append(findings, api.Finding{
+				Check: "backup.directory", Severity: extension.SeverityWarning,
+				Message: fmt.Sprintf("%s has data on %s, which has written no backup to the directory %s", module, part.Node, p.settings.Location),
+				Fix:     "mount the same shared directory there, or use an S3 target; then run mesh backup run " + module,
+			})
+		}
+	}
+	return findings
 }
 
 func readExemptions(ctx context.Context, q extension.Queryer) (patterns []string, err error) {
