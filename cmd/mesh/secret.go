@@ -48,7 +48,8 @@ func (a *app) secretCommand() *cobra.Command {
 				if in.Previews {
 					return a.printDone("secret %s is set for the previews of %s; each gets it with its next deploy", in.Name, in.Module)
 				}
-				return a.printDone("secret %s of %s is sealed to %s", in.Name, in.Module, cmp.Or(in.Node, "all of its nodes"))
+				return a.printDone("secret %s of %s is sealed to %s; deploy it with: mesh deploy %[2]s",
+					in.Name, in.Module, cmp.Or(in.Node, "all of its nodes"))
 			})
 		},
 	}

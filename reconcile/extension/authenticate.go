@@ -50,7 +50,8 @@ SELECT name, actions FROM mesh.operators WHERE token_sha256 = $1 AND coalesce(ex
 func unauthenticatedError(message string) error {
 	return &api.Error{
 		Code: api.CodeUnauthenticated, Message: message,
-		Remedy: "use the operator token from your context file; if none works, run mesh setup USER@HOST again; on the first node, run mesh-genesis repair as root",
+		Remedy: "use the operator token from your context file, or ask an administrator for a new one; " +
+			"if none works, run mesh setup USER@HOST again; on the first node, run mesh-genesis repair as root",
 	}
 }
 

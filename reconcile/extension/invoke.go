@@ -199,8 +199,23 @@ func Forbidden(caller Caller, action string, resources ...Resource) error {
 	return &api.Error{
 		Code:    api.CodeForbidden,
 		Message: fmt.Sprintf("%s lacks permission %s%s", caller.Name, action, on),
-		Remedy:  "ask an administrator for a role with this permission: mesh operator grant " + caller.Name + " ROLE",
+		Remedy:  "ask an administrator for a role with this permission: mesh operator grant " + caller.Name + " ROLE" + scopeFlag(resources),
 	}
+}
+
+// scopeFlag returns the flag that limits a grant to the resources, so that a copied hint does not cover the whole mesh.
+func scopeFlag(resources []Resource) string {
+	if len(resources) == 0 {
+		return ""
+	}
+	var scopes []string
+	for _, r := range resources {
+		if r.ID == "" || r.ID == "*" {
+			return ""
+		}
+		scopes = append(scopes, r.String())
+	}
+	return " --on " + strings.Join(scopes, ",")
 }
 
 func asInvalidInputError(err error) error {

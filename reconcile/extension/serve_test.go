@@ -394,3 +394,16 @@ func TestMetricsCountCallsAndRuns(t *testing.T) {
 		}
 	}
 }
+
+func TestForbiddenSuggestsALimitedGrant(t *testing.T) {
+	t.Parallel()
+	for want, resources := range map[string][]Resource{
+		"dev ROLE":                          nil,
+		"dev ROLE --on module/shop,node/n1": {{Type: "module", ID: "shop"}, {Type: "node", ID: "n1"}},
+	} {
+		refusal, _ := errors.AsType[*api.Error](Forbidden(Caller{Name: "dev"}, "mesh:resources:logs", resources...))
+		if !strings.HasSuffix(refusal.Remedy, want) {
+			t.Errorf("remedy = %q, want it to end with %q", refusal.Remedy, want)
+		}
+	}
+}

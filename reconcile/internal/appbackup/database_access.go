@@ -84,6 +84,11 @@ func (p *planner) chooseDatabase(ref api.DatabaseRef) (api.BackupPart, error) {
 			return found[0], nil
 		}
 	}
+	if _, built := p.mesh.Manifests[ref.Module]; !built {
+		return api.BackupPart{}, &api.Error{
+			Code: api.CodeNotFound, Message: fmt.Sprintf("there is no built module %.70s", ref.Module), Remedy: "mesh status lists the modules",
+		}
+	}
 	return api.BackupPart{}, &api.Error{
 		Code: api.CodeNotFound, Message: fmt.Sprintf("%.70s has no %.70s database", ref.Module, cmp.Or(ref.Provision, "provided")),
 		Remedy: `list postgresql, mysql or redis under "requires" in its module.json, and deploy it`,

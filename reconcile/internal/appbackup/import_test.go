@@ -1,6 +1,7 @@
 package appbackup
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -46,4 +47,11 @@ func TestLongImportIntoAClusterUsesTheMemberThatHasTheDump(t *testing.T) {
 	}
 	m.serving = true
 	m.wantNoLostWrites()
+}
+
+func TestChooseDatabaseReportsAnUnknownModule(t *testing.T) {
+	_, err := new(planner).chooseDatabase(api.DatabaseRef{Module: "shpo"})
+	if want := "there is no built module shpo"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("error = %v, want %q", err, want)
+	}
 }

@@ -119,7 +119,7 @@ func (t *removalTask) undeploy(ctx context.Context, r *runner) error {
 		return err
 	}
 	if !release.Done() {
-		return r.wait("waiting for " + release.Name() + " to finish")
+		return r.wait("waiting for " + release.Name() + " to finish removing it")
 	}
 	nodes, err := removal.DeployedNodes(ctx, r.Store, r.Module)
 	if err != nil {

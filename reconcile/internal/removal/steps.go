@@ -46,7 +46,7 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 	if err != nil {
 		return err
 	}
-	return PendingError("waiting for " + release.Name() + " to finish")
+	return PendingError("waiting for " + release.Name() + " to finish removing it")
 }
 
 // AwaitReleases is pending while the module has an unfinished release.
