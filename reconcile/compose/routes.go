@@ -221,10 +221,13 @@ func StopFirstWarnings(before, after *schema.Declaration) []api.PlanWarning {
 			continue
 		}
 		if reason := cmp.Or(stopFirstReason(resource), stopFirstReason(before.Resources[old])); reason != "" {
+			effect := "stops before its replacement starts, because it " + reason
+			if resource.Env[schema.EnvVMConfigPrefix] != "" { // the user has not declared its mount or device
+				effect = "reboots"
+			}
 			warnings = append(warnings, api.PlanWarning{
-				Module: schema.ModuleOf(resource.ID),
-				Message: fmt.Sprintf("%s stops before its replacement starts, because it %s; "+
-					"meanwhile the ingress holds requests or sends them to another replica", resource.ID, reason),
+				Module:  schema.ModuleOf(resource.ID),
+				Message: fmt.Sprintf("%s %s; meanwhile the ingress holds requests or sends them to another replica", resource.ID, effect),
 			})
 		}
 	}
