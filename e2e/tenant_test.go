@@ -59,6 +59,9 @@ func TestLongDeletedTenantLeavesNothingOnTheNode(t *testing.T) {
 
 	wantOutput("mesh tenant delete $APP --delete-data --confirm $APP", diary.name+"__queue")
 	other.wantInside(countDatabases, "0")
+	if stored := diary.run("mesh registry retain --plan -o json"); strings.Contains(stored, `"modules/`+diary.name+`"`) {
+		t.Errorf("the registry still has builds of %s:\n%s", diary.name, stored)
+	}
 	testenv.Eventually(t, 3*time.Minute, "the provider's next pass removes its receipt for the deletion", func() bool {
 		_, err := os.Stat(nodePath("/var/lib/mesh/postgres/grants/receipts/" + diary.name + ".drop"))
 		return os.IsNotExist(err)

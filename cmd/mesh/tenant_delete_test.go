@@ -27,7 +27,6 @@ func TestLongDeletedTenantsModuleStartsOnlyForANewOwner(t *testing.T) {
 	f.run("launch", f.url, "--ref", "main", "--tenant", "acme", "--pool", "own", "-y").wantExit(exitDone)
 	f.run("launch", f.url, "--ref", "main", "--tenant", "acme", "--pool", "default", "-y").wantStderr("already has replicas outside the pool default")
 	f.run("reservation", "ls").wantStdout("for the tenant acme")
-	f.run("tenant", "delete", "acme", "--delete-data", "--dry-run").wantStdout("keeps shop: its images in the registry")
 	f.run("tenant", "delete", "acme", "-y").wantExit(exitDone)
 
 	f.run("deploy", "shop", "-y").wantStderr("belongs to the deleted tenant acme")
@@ -43,6 +42,16 @@ func TestLongDeletedTenantsModuleStartsOnlyForANewOwner(t *testing.T) {
 	f.run("place", "shop").wantExit(exitDone)
 	f.run("deploy", "shop", "-y").wantExit(exitDone)
 	f.awaitVersion("shop", "main")
+}
+
+func TestLongTenantDeleteErasesItsImages(t *testing.T) {
+	f := newTenantFixture(t, `"stop-signal": "SIGKILL"`)
+	f.run("launch", f.url, "--ref", "main", "--tenant", "acme", "-y").wantExit(exitDone)
+	f.run("registry", "retain", "--plan", "-o", "json").wantStdout(`"modules/shop"`)
+	f.run("tenant", "delete", "acme", "--delete-data", "--confirm", "acme").wantExit(exitDone).wantStdout("acme is deleted\n")
+	if stored := f.run("registry", "retain", "--plan", "-o", "json").wantExit(exitDone).stdout; strings.Contains(stored, "modules/shop") {
+		t.Errorf("the registry still has builds of shop:\n%s", stored)
+	}
 }
 
 func (f *environmentFixture) awaitTeardown() {

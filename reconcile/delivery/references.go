@@ -10,11 +10,21 @@ import (
 )
 
 // referencesSQL selects the registry content that nodes still need. For each node, it reads the desired
-// declaration, the running declaration and any declarations kept for rollback.
+// declaration, the running declaration and any declarations kept for rollback. From the latter, it omits the modules
+// that have been removed, whose builds would otherwise stay for as long as the node does not change.
 const referencesSQL = `
-WITH declared AS (
+WITH standing AS (
+  SELECT body, ARRAY(
+    SELECT name FROM jsonb_object_keys(CASE jsonb_typeof(body -> 'modules') WHEN 'object' THEN body -> 'modules' END) AS name
+    WHERE NOT EXISTS (SELECT FROM mesh.manifests WHERE module = name)
+      AND EXISTS (SELECT FROM mesh.reports r WHERE r.node = d.node AND r.epoch = d.epoch AND r.applied > d.generation)) AS removed
+  FROM mesh.declarations d JOIN mesh.standing_declarations USING (node, epoch, generation)
+), declared AS (
   SELECT document FROM mesh.node_state
-  UNION ALL SELECT body FROM mesh.declarations JOIN mesh.standing_declarations USING (node, epoch, generation)
+  UNION ALL SELECT body FROM standing WHERE removed = '{}'
+  UNION ALL SELECT body || jsonb_build_object('modules', (body -> 'modules') - removed, 'resources', (
+    SELECT jsonb_agg(resource) FROM jsonb_path_query(body, '$.resources[*]') AS resource WHERE split_part(resource ->> 'id', '/', 1) <> ALL (removed)))
+  FROM standing WHERE removed <> '{}'
 )
 SELECT 'modules/' || key, value, 'declared', 'declared for a node or needed for rollback'
   FROM declared, jsonb_each_text(CASE jsonb_typeof(document -> 'modules') WHEN 'object' THEN document -> 'modules' END)

@@ -114,7 +114,7 @@ FROM mesh.retentions WHERE asked_by = '' AND grace = interval '0'`, relieveInter
 
 // restartGracePeriods runs after a restore of the mesh, because content may have been needed again since the backup.
 func restartGracePeriods(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
-	if _, err := tx.Exec(ctx, `WITH runs AS (DELETE FROM mesh.retentions WHERE asked_by = '') DELETE FROM mesh.unneeded`); err != nil {
+	if _, err := tx.Exec(ctx, `WITH runs AS (DELETE FROM mesh.retentions WHERE asked_by = '' OR erases <> '{}') DELETE FROM mesh.unneeded`); err != nil {
 		return fmt.Errorf("restart the grace periods of registry content: %w", err)
 	}
 	return nil

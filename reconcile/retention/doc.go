@@ -4,7 +4,7 @@
 // for an operator to confirm the plan, "deleting" deletes the planned manifests, and "collecting" has the
 // registry free unreferenced blobs. The registry.retain reconciler does the work, so any controller can
 // resume a run. With [Config.Automatic], the controller confirms its own daily plan. While the registry's disk is low, it also
-// starts a run without a grace period after each build.
+// starts a run without a grace period after each build. [StartErasure] starts one for the modules of a deleted tenant.
 //
 // # What is retained
 //

@@ -39,7 +39,7 @@ func (r *Retention) advanceRetentionRun(ctx context.Context, run *extension.Run,
 		if err != nil || found == nil {
 			return extension.Done, err
 		}
-		if r.config.Automatic && found.AskedBy == "" {
+		if (r.config.Automatic && found.AskedBy == "") || len(found.erases) > 0 {
 			steps[api.RetentionPlanned] = (*retentionStep).confirmPlan
 		}
 		if steps[found.State] == nil {
@@ -166,9 +166,13 @@ func (s *retentionStep) scanRegistry(ctx context.Context) error {
 			return err
 		}
 		plan := Make(facts, Rules{Grace: s.gracePeriod(), Carried: s.Carried})
-		summary := plan.Summary(s.gracePeriod())
+		selected, spared, err := s.splitPlan(ctx, tx, plan)
+		if err != nil {
+			return err
+		}
+		summary := selected.Summary(s.gracePeriod())
 		summary.Unnamed, summary.ByHand = unnamed, offlineOnly
-		return saveRetentionPlan(ctx, tx, s.ID, plan, summary)
+		return saveRetentionPlan(ctx, tx, s.ID, slices.Concat(selected, spared), summary)
 	})
 }
 

@@ -39,6 +39,7 @@ func secondsToDuration(n int64) time.Duration { return time.Duration(n) * time.S
 type retentionRun struct {
 	api.Retention
 	started time.Time
+	erases  []string // see [StartErasure]
 }
 
 // gracePeriod returns how long unneeded content is retained.
@@ -49,12 +50,12 @@ func readRetentionRun(ctx context.Context, q inventory.Queryer, id string) (*ret
 	var r retentionRun
 	var started *time.Time
 	err := q.QueryRow(ctx, `
-SELECT id, state, keep, extract(epoch FROM grace)::bigint, carried, asked_by, asked_at, plan, trouble, freed, begun_at,
+SELECT id, state, keep, extract(epoch FROM grace)::bigint, carried, asked_by, asked_at, plan, trouble, freed, begun_at, erases,
   (SELECT count(*) FROM mesh.retention_items WHERE retention = id AND state = 'deleted'),
   (SELECT count(*) FROM mesh.retention_items WHERE retention = id AND state = 'left'),
   (SELECT count(*) FROM mesh.retention_items WHERE retention = id AND state = 'failed')
 FROM mesh.retentions WHERE id = $1`, id).Scan(&r.ID, &r.State, &r.Keep, &r.Grace, &r.Carried, &r.AskedBy, &r.AskedAt, &r.Plan,
-		&r.Trouble, &r.Freed, &started, &r.Deleted, &r.Left, &r.Failed)
+		&r.Trouble, &r.Freed, &started, &r.erases, &r.Deleted, &r.Left, &r.Failed)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil
 	}

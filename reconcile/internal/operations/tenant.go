@@ -28,6 +28,7 @@ type tenantDeletion struct {
 	DeleteData bool            `json:"deleteData,omitempty"`
 	Modules    []*tenantModule `json:"modules,omitempty"`
 	Missed     []string        `json:"missed,omitempty"` // what a host has failed to delete, and deletes by itself later
+	Images     tenantImages    `json:"images,omitzero"`
 
 	tenant   string
 	revision int64 // 0 until it is stored
@@ -35,12 +36,15 @@ type tenantDeletion struct {
 
 func (d *tenantDeletion) name() string { return "the deletion of tenant " + d.tenant }
 
-// waitingFor describes the modules that are not done.
+// waitingFor describes the modules that are not done, and then their images.
 func (d *tenantDeletion) waitingFor() (reasons []string) {
 	for _, m := range d.Modules {
 		if !m.Done {
 			reasons = append(reasons, m.Name+": "+m.Message)
 		}
+	}
+	if len(reasons) == 0 && len(d.Images.Modules) > 0 {
+		return []string{strings.TrimSuffix("deleting its images in the registry: "+d.Images.Obstacle, ": ")}
 	}
 	return reasons
 }
@@ -135,7 +139,7 @@ func (d *tenantDeletion) checkRequest(in api.TenantRemoveIn, removed []string) e
 
 // startTenantDeletion stores the shares as the most that may be deleted. A repeated request retries at once.
 func (s *service) startTenantDeletion(ctx context.Context, tx pgx.Tx, d *tenantDeletion, shares removal.Shares, deleteData bool) error {
-	d.DeleteData, d.Missed = deleteData, nil
+	d.DeleteData, d.Missed, d.Images = deleteData, nil, tenantImages{Modules: slices.Concat(d.Images.Modules, d.Images.Missed)}
 	d.Modules = slices.DeleteFunc(d.Modules, func(m *tenantModule) bool { return m.Done })
 	for _, name := range slices.Sorted(maps.Keys(shares)) {
 		i := slices.IndexFunc(d.Modules, func(m *tenantModule) bool { return m.Name == name })

@@ -67,6 +67,11 @@ func (s *service) reconcileTenant(ctx context.Context, run *extension.Run, tenan
 			return "", fmt.Errorf("remove %s of tenant %s: %w", m.Name, tenant, err)
 		}
 	}
+	if err := r.eraseImages(ctx); errors.Is(err, errStale) {
+		return extension.SyncAgain, nil
+	} else if err != nil {
+		return "", fmt.Errorf("delete the images of tenant %s: %w", tenant, err)
+	}
 	if r.finished() {
 		return extension.Done, nil
 	}
@@ -82,6 +87,9 @@ func (r tenantRunner) advance(ctx context.Context, m *tenantModule) error {
 	switch {
 	case err == nil:
 		m.Done, m.Message = true, ""
+		if r.DeleteData && m.Whole && slices.Contains(r.Registry.Extensions(), "retention") {
+			r.Images.Modules = append(r.Images.Modules, m.Name)
+		}
 	case isPending:
 		m.Message = string(pending)
 	case !refused, errors.Is(err, errStale):

@@ -249,9 +249,6 @@ func (all Shares) Describe(deleteData bool) (removed, kept []string) {
 		}
 		add(deleteData, "its restore points")
 		add(deleteData && !s.plan.KeepsRecords(), s.plan.Records...)
-		if deleteData {
-			add(false, "its images in the registry, until mesh registry retain deletes them")
-		}
 		add(false, append(s.plan.describeHostPaths(), s.plan.Source...)...)
 	}
 	return removed, kept
