@@ -141,8 +141,12 @@ func (m machine) fillDiskAndReboot() {
 	m.shell("mesh registry retain --grace 0 --keep 1 -y; mesh node prune n1 -y")
 	m.writeNotes()
 	m.awaitOutput("mesh doctor | grep -c node.disk", "0")
+	// The builds may have raised disk.low. Skip the hour after which the disk counts as recovered.
+	m.awaitOutput(`mesh exec postgres/server -- psql -U postgres mesh -At -c "UPDATE mesh.disk_levels SET normal_since = normal_since - interval '1 hour'" \
+  -c "SELECT 'level ' || coalesce(max(level), 0) FROM mesh.disk_levels"`, "level 0")
+	nextEvent := m.shell("echo $(($(mesh events --type disk.low 2>/dev/null | grep -c node/n1) + 1))")
 	m.shell(`size=$(df -B1 --output=avail /srv | tail -1); mesh exec hog -- fallocate -l $((size - 900000000)) /www/upload`)
-	m.awaitOutput("mesh events --type disk.low", "node/n1") // possibly from the builds, because a recovery takes an hour
+	m.awaitOutput("mesh events --type disk.low | tail -n +"+nextEvent, "disk.low")
 	m.awaitOutput("mesh doctor", "node.disk", ": hog (")
 
 	// As root, the writer also takes the blocks that ext4 reserves, and it takes whatever is freed.
