@@ -309,3 +309,18 @@ func TestEventSinkIsRetriedUntilItSucceeds(t *testing.T) {
 		t.Errorf("received = %v, want a, b, c", received)
 	}
 }
+
+func TestBacklogIsDeliveredOnceACrashedControllersLeasesExpire(t *testing.T) {
+	var m *mesh
+	r := startWebhookReceiver(t, func() time.Time { return m.Now() })
+	m = newMesh(t, events.Config{})
+	m.addWebhook(r)
+	m.AddController()
+	m.Kill(m.Hosts[0])
+	want := []string{"a", "a", "a", "a", "a"}
+	m.publishEvents("x", want...)
+	m.Advance(time.Minute)
+	if !slices.Equal(r.accepted, want) {
+		t.Errorf("delivered = %v, want %v", r.accepted, want)
+	}
+}

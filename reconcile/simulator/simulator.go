@@ -13,6 +13,7 @@
 package simulator
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -48,10 +49,15 @@ type Simulation struct {
 	config extension.Config
 	now    time.Time
 	random *mathrand.Rand
+
+	takeover time.Time // when the leases of all killed controllers have expired
 }
 
 // Start is the initial time of every simulation.
 var Start = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// defaultLeaseTTL is the same as in a real controller.
+const defaultLeaseTTL = 15 * time.Second
 
 // clockSQL makes the database's mesh_now return the simulated time. PostgreSQL would plan a function in plain SQL again
 // for each statement that calls it.
@@ -65,6 +71,7 @@ func New(t testing.TB, config extension.Config) *Simulation {
 	t.Helper()
 	s := &Simulation{t: t, now: Start}
 	config.Manual, config.Clock = true, s
+	config.Work.LeaseTTL = cmp.Or(config.Work.LeaseTTL, defaultLeaseTTL)
 	config.Extensions = append([]extension.Extension{{
 		Name: "simulated-clock", Migrations: []extension.Migration{{Name: "simulated-clock/0001_clock", SQL: clockSQL}},
 	}}, config.Extensions...)
@@ -132,6 +139,7 @@ func (s *Simulation) AddController() *extension.Host {
 // Kill removes a controller as if its machine had crashed, without releasing its leases.
 func (s *Simulation) Kill(host *extension.Host) {
 	s.Hosts = slices.DeleteFunc(s.Hosts, func(h *extension.Host) bool { return h == host })
+	s.takeover = s.now.Add(s.config.Work.LeaseTTL)
 }
 
 // Context returns the first controller's Context.
@@ -222,13 +230,16 @@ func (s *Simulation) reconcilersWithDueWork() []string {
 	return kinds
 }
 
-// nextDueTime returns the next future time at which an item in the work queue is due, or the zero time if
-// there is none.
+// nextDueTime returns the next future time at which an item in the work queue is due, or at which a killed
+// controller's overdue work can be taken over. It returns the zero time if there is none.
 func (s *Simulation) nextDueTime() time.Time {
 	s.t.Helper()
 	var next *time.Time
 	if err := s.Store.QueryRow(s.t.Context(), `SELECT min(due) FROM mesh.work WHERE due > mesh.mesh_now()`).Scan(&next); err != nil {
 		s.t.Fatal(err)
+	}
+	if s.takeover.After(s.now) && (next == nil || s.takeover.Before(*next)) {
+		return s.takeover
 	}
 	if next == nil {
 		return time.Time{}
