@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -30,6 +31,18 @@ func (n *node) wantPreviousLog(id, after, want string) command.Log {
 		n.t.Errorf("after %s, the previous log = %+v, want %q with a time for each line", after, log, want)
 	}
 	return log
+}
+
+// createCrashFile avoids an exec if the container's processes are visible. Docker 20.10 can fail to restart a container
+// that has exited with one attached.
+func (n *node) createCrashFile(c engine.Container) {
+	n.t.Helper()
+	if engine.InContainer(c.PID, c.ID) {
+		check(n.t, os.WriteFile(fmt.Sprintf("/proc/%d/root/dev/crash", c.PID), nil, 0o600))
+		return
+	}
+	// The crash can cut this command short, so its result means nothing.
+	_, _ = n.engine.Run(n.t.Context(), c.ID, []string{"/app", "append", "/dev/crash", "x"}, nil, io.Discard, io.Discard)
 }
 
 func TestPreviousContainerLogOnEachEngine(t *testing.T) {
@@ -52,8 +65,7 @@ func TestPreviousContainerLogOnEachEngine(t *testing.T) {
 		}
 
 		for crashes := 1; crashes <= 2; crashes++ {
-			// The crash can cut this command short, so its result means nothing.
-			_, _ = n.engine.Run(t.Context(), n.inspectContainer("m/c").ID, []string{"/app", "append", "/dev/crash", "x"}, nil, io.Discard, io.Discard)
+			n.createCrashFile(n.inspectContainer("m/c"))
 			eventually(t, "the container runs again", func() bool {
 				return strings.Count(n.readLog("m/c", false).Text, "started") == crashes+1 && n.inspectContainer("m/c").Running()
 			})
