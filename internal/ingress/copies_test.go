@@ -21,8 +21,8 @@ func TestCopiesShareRequests(t *testing.T) {
 			check(t, back.Set(t.Context(), b))
 			return kill
 		}
-		// spread sends six requests, each when no more than the given number are in progress.
-		spread := func(inProgress int) map[string]int {
+		// sample sends six requests, each when no more than the given number are in progress.
+		sample := func(inProgress int) map[string]int {
 			responses := map[string]int{}
 			for range 6 {
 				eventually(t, "the earlier requests have ended", func() bool {
@@ -34,6 +34,15 @@ func TestCopiesShareRequests(t *testing.T) {
 				})
 				responses[post(front.client(true), "")]++
 			}
+			return responses
+		}
+		// spread discards a sample during which the poll reloaded the routes, because that restarts the copies' turns.
+		spread := func(inProgress int) (responses map[string]int) {
+			eventually(t, "six requests use the same routes", func() bool {
+				before := back.server.inputs.current.Load()
+				responses = sample(inProgress)
+				return back.server.inputs.current.Load() == before
+			})
 			return responses
 		}
 		start("renamed", "shop/earlier-name", "")
