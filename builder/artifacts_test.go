@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/engine"
+	"github.com/mesh-control/mesh/internal/goflags"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
@@ -28,7 +29,7 @@ func compileProgram(t testing.TB, source string) string {
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(source), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", "prog", "main.go")
+	cmd := exec.Command("go", "build", goflags.TrimPath, goflags.NoDWARF, "-buildvcs=false", "-ldflags=-s -w", "-o", "prog", "main.go")
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/internal/goflags"
 )
 
 // goBuildCache is the name of the builder's cache directory for compiled Go packages (GOCACHE).
@@ -95,7 +96,7 @@ func planGoBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	j.Steps = append(j.Steps, Step{
 		What: "compile", Dir: o.Dir, Caches: !o.CGO,
 		// These flags make the program depend only on its source and the compiler's version.
-		Args: slices.Concat([]string{"go", "build", "-trimpath", "-buildvcs=false", ldflags}, tags, []string{"-o", at.Out + "/", pkg}),
+		Args: slices.Concat([]string{"go", "build", goflags.TrimPath, goflags.NoDWARF, "-buildvcs=false", ldflags}, tags, []string{"-o", at.Out + "/", pkg}),
 		Env:  mergeEnv(goEnvironment(false, "", mode), env),
 	})
 	return j, nil

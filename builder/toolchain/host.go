@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -34,6 +35,8 @@ type Host struct {
 	// Trusted allows project code to run with this process's permissions. It is for users who build their own
 	// code from the command line.
 	Trusted bool
+	// Env holds further variables for each step, as NAME=value. They must not affect the output.
+	Env []string
 }
 
 // locateCommands holds, by language, a command that prints where the toolchain is installed. Searching PATH
@@ -129,7 +132,7 @@ func (h Host) Compile(ctx context.Context, c Compilation) (compile.Product, erro
 	for _, s := range j.Steps {
 		p := process{
 			program: h.findProgram(s.Args[0]), args: s.Args, dir: s.Directory(at), network: s.Network,
-			env: append([]string{"HOME=" + at.Home, "TMPDIR=" + at.Tmp, "PATH=" + h.pathEnvValue()}, s.Env...),
+			env: slices.Concat([]string{"HOME=" + at.Home, "TMPDIR=" + at.Tmp, "PATH=" + h.pathEnvValue()}, h.Env, s.Env),
 		}
 		if err := p.run(ctx, c.Log); err != nil {
 			return compile.Product{}, wrapStepError(s, err)

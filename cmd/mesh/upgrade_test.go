@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/goflags"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/host"
@@ -140,7 +141,7 @@ func TestLongHostUpgradeKeepsServicesRunning(t *testing.T) {
 		t.Fatalf("host %d exited although the new binary is broken", first)
 	}
 
-	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w -X main.version=next", "-o", next, "../mesh-host")
+	build := exec.Command("go", "build", goflags.TrimPath, goflags.NoDWARF, "-buildvcs=false", "-ldflags=-s -w -X main.version=next", "-o", next, "../mesh-host")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

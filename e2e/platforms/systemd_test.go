@@ -92,6 +92,6 @@ rm -r /srv/mesh/node/state`)
 func (m machine) buildCarried() {
 	m.t.Helper()
 	m.copyCheckout("/srv/checkout")
-	m.shell(`cd /srv/checkout; CGO_ENABLED=0 go build -trimpath -buildvcs=false -o /usr/local/bin/ ./cmd/mesh-carried
+	m.shell(`cd /srv/checkout; . scripts/goenv; go build -o /usr/local/bin/ ./cmd/mesh-carried
 scripts/carried /srv/carried /usr/local/bin go`)
 }

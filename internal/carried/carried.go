@@ -24,7 +24,7 @@ type Image struct {
 }
 
 // format is part of every cache key. Change it whenever the same input files would produce a different image.
-const format = "5"
+const format = "6"
 
 // Maker assembles an image, or returns it from the cache directory.
 type Maker func(ctx context.Context, cache string) (Image, error)

@@ -10,6 +10,8 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/goflags"
 )
 
 const imageGoRoot = "usr/local/go"
@@ -67,7 +69,7 @@ func (t imageFiles) checkGoCanCompile(ctx context.Context) error {
 		return err
 	}
 	root := filepath.Join(dir, imageGoRoot)
-	build := exec.CommandContext(ctx, filepath.Join(root, "bin", "go"), "build", "-trimpath", "-o", "program", "main.go")
+	build := exec.CommandContext(ctx, filepath.Join(root, "bin", "go"), "build", goflags.TrimPath, goflags.NoDWARF, "-o", "program", "main.go")
 	build.Dir = dir
 	build.Env = append(os.Environ(), "GOROOT="+root, "GOTOOLCHAIN=local", "GO111MODULE=off", "GOFLAGS=", "CGO_ENABLED=0")
 	if _, err := runCommand(build); err != nil {

@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"github.com/mesh-control/mesh/internal/goflags"
 )
 
 // ToolchainReference is the name of the official Go image, without a tag. [Toolchain] assembles a local
@@ -85,8 +87,9 @@ func (s System) goToolchainImageFiles(ctx context.Context, goRoot string) (image
 // The cache format is undocumented, so entries that do not look as expected are skipped. Go compiles those
 // packages on demand.
 func (t imageFiles) addStdlibCache(ctx context.Context) error {
-	cmd := exec.CommandContext(ctx, "go", "list", "-export", "-trimpath", "-f", "{{.BuildID}} {{.Export}}", "std")
+	cmd := exec.CommandContext(ctx, "go", "list", "-export", goflags.TrimPath, goflags.NoDWARF, "-f", "{{.BuildID}} {{.Export}}", "std")
 	cmd.Env = append(os.Environ(), "GOENV=off", "GOWORK=off", "GOFLAGS=", "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+t.system.arch())
+	cmd.Env = append(cmd.Env, goflags.RareGC()...)
 	out, err := runCommand(cmd)
 	if err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
 	"github.com/mesh-control/mesh/internal/clock"
+	"github.com/mesh-control/mesh/internal/goflags"
 )
 
 // installedPrograms lists the binaries on every machine's PATH. It omits the controller, catalogue and
@@ -62,7 +63,7 @@ func (l *Lab) installPrograms(ctx context.Context, c Config) error {
 }
 
 func (l *Lab) compilePrograms(ctx context.Context, checkout string) error {
-	args := []string{"build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w " + clock.LinkerFlag(clockFile), "-o", l.programDir() + "/"}
+	args := []string{"build", goflags.TrimPath, goflags.NoDWARF, "-buildvcs=false", "-ldflags=-s -w " + clock.LinkerFlag(clockFile), "-o", l.programDir() + "/"}
 	for _, program := range installedPrograms {
 		args = append(args, "./cmd/"+program)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/mesh-control/mesh/builder/internal/carriedtest"
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/goflags"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
@@ -168,7 +169,7 @@ func TestLongGoToolchain(t *testing.T) {
 func checkShellGitAndCgo(t *testing.T, image carried.Image, reference string) {
 	t.Helper()
 	id := mustRunDocker(t, "create", "--network", "none", "-w", "/src", reference,
-		"sh", "-c", "git init -q && GOCACHE=/cache/build go run -trimpath -ldflags=-extldflags=-static main.go")
+		"sh", "-c", "git init -q && GOCACHE=/cache/build go run -trimpath "+goflags.NoDWARF+" -ldflags=-extldflags=-static main.go")
 	t.Cleanup(func() { _, _ = tryRunDocker(t, "rm", "-f", id) })
 	dir := t.TempDir()
 	program := "package main\n\nimport \"C\"\nimport \"runtime\"\n\nfunc main() { print(runtime.Version()) }\n"
@@ -197,7 +198,7 @@ func checkPrecompiledStdlib(t *testing.T, reference string) {
 	volume := fmt.Sprintf("carried-cache-%d", os.Getpid())
 	id := mustRunDocker(t, "create", "--network", "none", "-w", "/src", "-v", volume+":"+cache,
 		"-e", "GOCACHE="+cache, "-e", "GOFLAGS=-mod=readonly", "-e", "CGO_ENABLED=0",
-		reference, "go", "build", "-v", "-trimpath", "-buildvcs=false", "-o", "/dev/null", ".")
+		reference, "go", "build", "-v", goflags.TrimPath, goflags.NoDWARF, "-buildvcs=false", "-o", "/dev/null", ".")
 	t.Cleanup(func() { _, _ = tryRunDocker(t, "rm", "-f", id); _, _ = tryRunDocker(t, "volume", "rm", volume) })
 	mustRunDocker(t, "cp", dir+"/.", id+":/src")
 	if got := mustRunDocker(t, "start", "-a", id); got != "example.com/server" {

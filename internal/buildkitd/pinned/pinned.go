@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/goflags"
 	"github.com/mesh-control/mesh/internal/lock"
 )
 
@@ -85,10 +86,11 @@ func compileBuildKitBinary(ctx context.Context, arch, outputPath string) error {
 		}
 	}
 	// The compiler flags match those of Mesh's own programs, so that they share Go's build cache.
-	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-mod=readonly",
+	build := exec.CommandContext(ctx, "go", "build", goflags.TrimPath, goflags.NoDWARF, "-buildvcs=false", "-mod=readonly",
 		"-ldflags=-s -w -buildid= -X "+module+"/version.Version=v"+Version, "-o", outputPath+".part", module+"/cmd/"+name)
 	build.Dir = dir
 	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off", "GOFLAGS=", "GOOS=linux", "GOARCH="+arch)
+	build.Env = append(build.Env, goflags.RareGC()...)
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, out[max(0, len(out)-2000):])
 	}
