@@ -230,7 +230,7 @@ func (c *Controller) Serve(ctx context.Context) error {
 	c.server.HTTP2 = c.gateway.HTTP2Config()
 	failed := make(chan error, len(c.config.Listen))
 	var serving sync.WaitGroup
-	for _, address := range c.config.Listen {
+	for _, address := range slices.Compact(slices.Sorted(slices.Values(c.config.Listen))) { // the node's address may be the loopback one
 		listener, err := net.Listen("tcp", address)
 		if err != nil {
 			return errors.Join(fmt.Errorf("listen on %s: %w", address, err), c.server.Close())

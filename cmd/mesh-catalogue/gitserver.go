@@ -39,7 +39,7 @@ func serveRepositories(ctx context.Context, group *errgroup.Group, log *slog.Log
 	if secret != nil {
 		handler = withSnapshots(handler, secret.GitAccess, service)
 	}
-	for _, address := range slices.Compact(slices.Clone(o.serve)) { // the node's address may be the loopback one
+	for _, address := range slices.Compact(slices.Sorted(slices.Values(o.serve))) { // the node's address may be the loopback one
 		listener, err := net.Listen("tcp", address)
 		if err != nil {
 			return started, fmt.Errorf("start repositories listener: %w", err)
