@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestLongImageMustNotContainPrivateVariables(t *testing.T) {
+func TestImageMustNotContainPrivateVariables(t *testing.T) {
 	t.Parallel()
 	const token, run = "canary&private-token", "RUN --mount=type=secret,id=TOKEN,env=TOKEN "
 	r, repo := newImageRig(t), testenv.Git(t)

@@ -69,9 +69,6 @@ type testMesh struct{ t testing.TB }
 func sharedMesh(t testing.TB) testMesh {
 	t.Helper()
 	engine := testenv.Engine(t) // skips under -short
-	if os.Getuid() != 0 {
-		t.Skip("running the foundation's servers as other users requires root")
-	}
 	if _, err := net.InterfaceByName("docker0"); err != nil {
 		t.Skip("the engine has no docker0 bridge")
 	}

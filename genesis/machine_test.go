@@ -32,9 +32,7 @@ func newMachine(t *testing.T) *machine {
 	if testing.Short() {
 		t.Skip("installs a complete mesh")
 	}
-	if os.Getuid() != 0 {
-		t.Skip("a network namespace requires root")
-	}
+	testenv.RequirePrivileges(t)
 	for _, program := range []string{"ip", "nsenter", "dockerd", "iptables-save"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("%s is not installed", program)

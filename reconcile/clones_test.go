@@ -88,11 +88,7 @@ func TestClonedNodeIsDetected(t *testing.T) {
 	m.assign("web", "n2")
 	m.planAndPush("n2")
 	n2.consumeDeclarations()
-	waitUntil(t, "the delivery has been processed", func() bool {
-		var open int
-		err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.work WHERE kind = 'node.deliver' AND key = 'n2'`).Scan(&open)
-		return err == nil && open == 0
-	})
+	m.AwaitWork("node.deliver")
 	select {
 	case d := <-n2.received:
 		t.Errorf("cloned node received generation %d", d.Generation)

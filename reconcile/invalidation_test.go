@@ -133,11 +133,11 @@ func TestLongChangesInvalidateAffectedNodes(t *testing.T) {
 // checkDeclarationsUpToDate fails if recomposing changes any node's declaration.
 func (c *meshMutator) checkDeclarationsUpToDate(t rapid.TB, changeDescription string) {
 	t.Helper()
-	c.waitComposed()
+	c.AwaitWork("node.compose")
 	c.checkPartialLoadGivesSameDeclarations(t, changeDescription)
 	before := c.declarationsByNode()
 	c.Recompose(c.nodeNames()...)
-	c.waitComposed()
+	c.AwaitWork("node.compose")
 	for node, after := range c.declarationsByNode() {
 		if before[node] != after {
 			t.Fatalf("after %s, node %s is stale; recomposing changes:\n%s", changeDescription, node, diffLines(before[node], after))
@@ -149,7 +149,7 @@ func (c *meshMutator) checkDeclarationsUpToDate(t rapid.TB, changeDescription st
 func (c *meshMutator) resetMesh() {
 	c.t.Helper()
 	c.keys = map[string]api.NodeAddIn{}
-	c.waitComposed()
+	c.AwaitWork("node.compose")
 	for _, table := range []string{"nodes", "manifests", "manifest_documents", "builds"} {
 		if _, err := c.Pool.Exec(c.t.Context(), `DELETE FROM mesh.`+table); err != nil {
 			c.t.Fatal(err)
@@ -164,18 +164,6 @@ func (c *meshMutator) nodeNames() []string {
 		c.t.Fatal(err)
 	}
 	return names
-}
-
-// waitComposed waits until no composition is queued.
-func (c *meshMutator) waitComposed() {
-	c.t.Helper()
-	waitUntil(c.t, "every node is composed", func() bool {
-		var left int
-		if err := c.Pool.QueryRow(c.t.Context(), `SELECT count(*) FROM mesh.work WHERE kind = 'node.compose'`).Scan(&left); err != nil {
-			c.t.Fatal(err)
-		}
-		return left == 0
-	})
 }
 
 // declarationsByNode returns each node's declaration and blocked modules as text.
@@ -328,7 +316,7 @@ func (c *meshMutator) populateMesh(t *rapid.T) {
 		}
 		t.Log(text, err)
 	}
-	c.waitComposed()
+	c.AwaitWork("node.compose")
 }
 
 func (c *meshMutator) drawChangeAddressStep(t *rapid.T) func() (string, error) {

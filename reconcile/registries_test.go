@@ -303,13 +303,7 @@ func TestLongRegistryFailsOverToCopy(t *testing.T) {
 	}
 	// n3's declaration still points to the registry that went down. That must not block new builds.
 	m.runFakeBuild("n2", m.publishArchive(m.adminClient("registry@n3"), "blog", "1"))
-	waitUntil(t, "registry.follow has finished", func() bool {
-		var left int
-		if err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.work WHERE kind = 'registry.follow'`).Scan(&left); err != nil {
-			t.Fatal(err)
-		}
-		return left == 0
-	})
+	m.AwaitWork("registry.follow")
 }
 
 // This simulates a controller crash after the new registry became active but before the remaining content was

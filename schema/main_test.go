@@ -1,9 +1,9 @@
-package schema
+package schema_test
 
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { testenv.Run(m) }

@@ -9,6 +9,24 @@ on:
 permissions: {}
 
 jobs:
+  # The whole check outlasts a hosted runner. It needs a Debian machine on which the runner is root, and skips the stages that
+  # this commit has already passed there.
+  check:
+    runs-on: [self-hosted, linux]
+    timeout-minutes: 1440
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the compatibility tests install earlier releases
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+          cache: false
+      - run: make check-release
+
   build:
     runs-on: ubuntu-24.04
     container: debian:12 # for apt and dpkg; scripts/sysroot chooses the images' Debian release
@@ -37,7 +55,7 @@ jobs:
           retention-days: 1
 
   publish:
-    needs: build
+    needs: [check, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:

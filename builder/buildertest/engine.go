@@ -28,9 +28,10 @@ func engineResponds(ctx context.Context, host string) bool {
 // namespace.
 func PrivateEngine(t testing.TB) string {
 	t.Helper()
+	testenv.RequirePrivileges(t)
 	dockerd, err := exec.LookPath("dockerd")
-	if err != nil || os.Getuid() != 0 {
-		t.Skip("a private container engine requires dockerd and root")
+	if err != nil {
+		t.Skip("a private container engine requires dockerd")
 	}
 	// Avoid t.TempDir, whose paths can be too long for a Unix socket.
 	dir, err := os.MkdirTemp("", "eng")

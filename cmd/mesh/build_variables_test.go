@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-func TestLongChangedBuildVariableRebuildsTheDeployedCommit(t *testing.T) {
+func TestChangedBuildVariableRebuildsTheDeployedCommit(t *testing.T) {
 	f, buildKit := newTagsFixture(t, time.Hour), testenv.BuildKit(t)
 	f.configureBuilder = func(b *builder.Builder) { b.BuildKit = buildKit }
 	f.push("base:stable", "")

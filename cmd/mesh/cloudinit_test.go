@@ -114,9 +114,7 @@ func (j *joinableMesh) inviteByCloudInit(args ...string) string {
 }
 
 func TestCloudInitJoinsMachine(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("a private mount namespace requires root")
-	}
+	testenv.RequirePrivileges(t)
 	address, _, network := remoteNetwork(t)
 	j := newJoinableMesh(t, address)
 	program, err := archive.OnDisk("mesh-host", j.program)
@@ -165,9 +163,7 @@ func checkCloudInitSchema(t *testing.T, userData string) {
 }
 
 func TestCloudInitInstallsOnlyTheInvitedHost(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("a private mount namespace requires root")
-	}
+	testenv.RequirePrivileges(t)
 	address, _, network := remoteNetwork(t)
 	j := newJoinableMesh(t, address)
 	j.run("node", "invite", "n4", "--cloud-init").wantExit(exitBlocked).wantStderr("has no build", "mesh build host")

@@ -184,8 +184,8 @@ func (n *hostMachine) readFile(name string) string {
 // second machine's, and the command prefix that enters the namespace. Without root it falls back to loopback.
 func remoteNetwork(t testing.TB) (host, remote string, commandPrefix []string) {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Log("not root: the machine that joins shares this one's network")
+	if !testenv.HasPrivileges() {
+		t.Log("no network namespace: the machine that joins shares this one's network")
 		return "127.0.0.1", "127.0.0.1", nil
 	}
 	n := testenv.StartNeighbour(t)

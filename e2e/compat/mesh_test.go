@@ -39,9 +39,7 @@ func installRelease(t *testing.T, commit, fixture string) *installation {
 func installEmptyRelease(t *testing.T, commit string) *installation {
 	t.Helper()
 	old := releasedCheckout(t, commit)
-	if os.Getuid() != 0 {
-		t.Skip("installing a mesh requires root")
-	}
+	testenv.RequirePrivileges(t)
 	parent, err := os.MkdirTemp("/var/tmp", "compat") // not t.TempDir, which the postgres user cannot access
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(parent)) })

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/lab"
+	"github.com/mesh-control/mesh/internal/lab/labtest"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
@@ -39,9 +40,7 @@ func TestLongRentedMachines(t *testing.T) {
 }
 
 func rentMachines(t *testing.T) fleet {
-	if testing.Short() || os.Getuid() != 0 {
-		t.Skip("a lab requires root, and -short starts no servers")
-	}
+	labtest.SkipIfUnavailable(t)
 	l, err := lab.Up(t.Context(), lab.Config{Name: fmt.Sprintf("cloud-%d", os.Getpid()), Machines: 2, Checkout: "../..", Owned: true, Out: t.Output()})
 	f := fleet{TB: t, lab: l}
 	if l != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/lab"
+	"github.com/mesh-control/mesh/internal/lab/labtest"
 	"github.com/mesh-control/mesh/internal/test/golden"
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/internal/test/testenv"
@@ -72,9 +73,7 @@ func newLedgers(t *testing.T) *ledgers {
 }
 
 func startLedgerLab(t *testing.T) *lab.Lab {
-	if testing.Short() || os.Getuid() != 0 {
-		t.Skip("a lab requires root, and -short starts no servers")
-	}
+	labtest.SkipIfUnavailable(t)
 	if name := os.Getenv("MESH_TEST_LAB"); name != "" {
 		existing, err := lab.Open(name)
 		fleet{TB: t}.must(err)

@@ -105,7 +105,7 @@ func TestLongInterruptedPullKeepsContainerAndIsRetried(t *testing.T) {
 	}
 }
 
-func TestContainerLifecycleOnDockerAndPodman(t *testing.T) {
+func TestContainerLifecycleOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		n := newNodeOn(t, address)

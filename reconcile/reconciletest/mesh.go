@@ -270,6 +270,21 @@ func (m *Mesh) AwaitReader(queue string) {
 	})
 }
 
+// AwaitWork waits until the controller has done all work that is due. With kinds, it waits only for those reconcilers, but also for
+// their retries and later work. An item stays queued while it runs.
+func (m *Mesh) AwaitWork(kinds ...string) {
+	m.T.Helper()
+	var queued []string
+	testenv.Eventually(m.T, testenv.Timeout, "the queued work is done", func() bool {
+		err := m.Pool.QueryRow(m.T.Context(), `
+SELECT ARRAY(SELECT concat_ws(' ', kind, key, last_error) FROM mesh.work WHERE coalesce(kind = ANY($1), due <= mesh.mesh_now()))`, kinds).Scan(&queued)
+		if err != nil {
+			m.T.Fatal(err)
+		}
+		return len(queued) == 0
+	}, func() string { return strings.Join(queued, "\n") })
+}
+
 const retryInterval = 20 * time.Millisecond
 
 // Until polls until condition is true, and fails the test on timeout.

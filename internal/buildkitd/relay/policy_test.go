@@ -13,14 +13,14 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // enterTestNetworkNamespace moves the test's thread into a new network namespace with an uplink and a container bridge.
 func enterTestNetworkNamespace(t *testing.T) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("a network namespace requires root")
-	}
+	testenv.RequirePrivileges(t)
 	runtime.LockOSThread() // never unlocked, so Go discards this thread and its network namespace when the test ends
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Fatal(err)

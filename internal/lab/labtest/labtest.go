@@ -50,16 +50,19 @@ func (e cleanupRunner) Run() int {
 	return code
 }
 
-// Require runs setUp once per test binary, and fails the test if setUp returned an error. It skips the test
-// under -short or without root.
+// SkipIfUnavailable skips a test under -short, in a plain go test, and without the privileges for a lab.
+func SkipIfUnavailable(t testing.TB) {
+	t.Helper()
+	if testing.Short() || !testenv.SelectedByName() {
+		t.Skip("a lab takes minutes; make test-long starts one")
+	}
+	testenv.RequirePrivileges(t)
+}
+
+// Require calls [SkipIfUnavailable], runs setUp once per test binary, and fails the test if setUp returned an error.
 func (s *Shared) Require(t testing.TB, timeout time.Duration, setUp func(context.Context) error) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("-short starts no servers; make test does")
-	}
-	if os.Getuid() != 0 {
-		t.Skip("a lab requires root")
-	}
+	SkipIfUnavailable(t)
 	s.once.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()

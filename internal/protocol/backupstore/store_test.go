@@ -21,6 +21,7 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -94,9 +95,7 @@ func TestStore(t *testing.T) {
 }
 
 func mountSmallDisk(t *testing.T, dir string) {
-	if os.Getuid() != 0 {
-		t.Skip("mounting a small file system requires root")
-	}
+	testenv.RequirePrivileges(t)
 	must(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=2m"))
 	t.Cleanup(func() { must(t, syscall.Unmount(dir, 0)) })
 }

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/goflags"
 )
 
 func TestEachMutantIsCaught(t *testing.T) {
@@ -23,7 +25,7 @@ func TestEachMutantIsCaught(t *testing.T) {
 			}
 			run := func(flags ...string) (string, error) {
 				pattern := "^" + strings.ReplaceAll(m.test, "/", "$/^") + "$"
-				cmd := exec.CommandContext(t.Context(), "go", append([]string{"test", "./" + m.pkg, "-trimpath", "-vet=off", "-run", pattern}, flags...)...)
+				cmd := exec.CommandContext(t.Context(), "go", append([]string{"test", "./" + m.pkg, goflags.TrimPath, goflags.NoDWARF, "-vet=off", "-run", pattern}, flags...)...)
 				cmd.Dir, cmd.Env = checkout, append(os.Environ(), "MESH_HISTORY_SHORTEN=no")
 				output, err := cmd.CombinedOutput()
 				return string(output), err

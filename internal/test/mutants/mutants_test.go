@@ -4,7 +4,13 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/test/golden"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const (
@@ -175,12 +181,12 @@ var mutants = []mutant{
 	{
 		name: "an image may contain a private variable",
 		file: "builder/image.go", check: "len(values) > 0", without: "len(values) > 99",
-		pkg: "builder/", test: "TestLongImageMustNotContainPrivateVariables",
+		pkg: "builder/", test: "TestImageMustNotContainPrivateVariables",
 	},
 	{
 		name: "a preview's build gets private variables",
 		file: "reconcile/builds/variables.go", check: "!environment.Preview", without: `environment.Name != ""`,
-		pkg: "cmd/mesh/", test: "TestLongChangedBuildVariableRebuildsTheDeployedCommit",
+		pkg: "cmd/mesh/", test: "TestChangedBuildVariableRebuildsTheDeployedCommit",
 	},
 	{
 		name: "an import accepts a truncated dump",
@@ -331,5 +337,16 @@ func (m mutant) apply(t *testing.T) []byte {
 func TestEachMutantMatchesTheSource(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) { m.apply(t) })
+	}
+}
+
+func TestEachMutantIsCaughtByATestOfMakeTest(t *testing.T) {
+	for _, m := range mutants {
+		name, _, _ := strings.Cut(m.test, "/")
+		files, _ := filepath.Glob(filepath.Join(checkout, m.pkg, "*_test.go"))
+		exists := slices.ContainsFunc(files, func(file string) bool { return strings.Contains(golden.Read(t, file), "func "+name+"(") })
+		if !exists || regexp.MustCompile(testenv.LongTests).MatchString(name) {
+			t.Errorf("make test does not run %s, which catches the mutant %q", name, m.name)
+		}
 	}
 }

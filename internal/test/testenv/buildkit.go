@@ -85,9 +85,7 @@ func pathToBuildKitBinary(t testing.TB, name string) string {
 
 func newBuildKit(t testing.TB, options BuildKitOptions) *BuildKitDaemon {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("buildkitd requires root")
-	}
+	RequirePrivileges(t)
 	program := pathToBuildKitBinary(t, "buildkitd")
 	dir, err := servers.tempDir("buildkit")
 	must(t, err)

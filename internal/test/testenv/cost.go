@@ -32,7 +32,7 @@ func Measure(t testing.TB, cmd *exec.Cmd) Cost {
 	var stderr Buffer
 	cmd.Stderr = &stderr
 	peak := filepath.Join(t.TempDir(), "peak")
-	cmd.Env = append(cmd.Environ(), peakVariable+"="+peak, "GOGC=100") // measure with the default GOGC, which scripts/test overrides
+	cmd.Env = append(cmd.Environ(), peakVariable+"="+peak, "GOGC=100", "GOMEMLIMIT=off") // measure with the default GOGC, which scripts/test overrides
 	start := time.Now()
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("%s: %v: %s", cmd.Path, err, stderr.String())

@@ -1,7 +1,6 @@
 package testenv
 
 import (
-	"flag"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -29,10 +28,7 @@ func (p *serverPool) tempDirInMemory(name string) (string, error) {
 	return p.tempDirIn(sharedMemory, name)
 }
 
-func isBenchmarkRun() bool {
-	bench := flag.Lookup("test.bench")
-	return bench != nil && bench.Value.String() != ""
-}
+func isBenchmarkRun() bool { return testFlag("bench") != "" }
 
 func (p *serverPool) tempDirIn(parent, name string) (string, error) {
 	p.mu.Lock()

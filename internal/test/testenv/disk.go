@@ -1,7 +1,6 @@
 package testenv
 
 import (
-	"os"
 	"syscall"
 	"testing"
 )
@@ -18,9 +17,7 @@ func SmallDisk(t testing.TB) string {
 // with new options or flags, for example read-only.
 func Disk(t testing.TB, dir, options string) (remount func(flags uintptr, options string)) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("mounting a tmpfs requires root")
-	}
+	RequirePrivileges(t)
 	must(t, syscall.Mount("none", dir, "tmpfs", 0, options))
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {

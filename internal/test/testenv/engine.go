@@ -32,6 +32,12 @@ const defaultEngine = "unix:///var/run/docker.sock"
 // they must use unique names and clean up.
 func Engine(t testing.TB) string {
 	t.Helper()
+	skipShort(t)
+	RequirePrivileges(t)
+	// Under go test ./..., each package would start a daemon, and they would assign the same addresses on one bridge.
+	if !SelectedByName() && os.Getenv(EngineVariable) == "" && pingEngine(t.Context(), defaultEngine) != nil {
+		t.Skip("no container engine is running; make test and go test -run start one")
+	}
 	return servers.engine.getOrStart(t, func(ctx context.Context) (string, error) {
 		if address := os.Getenv(EngineVariable); address != "" {
 			if err := pingEngine(ctx, address); err != nil {
@@ -61,9 +67,6 @@ func startEngine(ctx context.Context) (string, error) {
 	dockerd, err := exec.LookPath("dockerd")
 	if err != nil {
 		return "", errors.New("no container engine is running and dockerd is not installed; install it with: apt install docker.io")
-	}
-	if os.Geteuid() != 0 {
-		return "", fmt.Errorf("no container engine is running, and starting dockerd requires root; set $%s to the address of a running engine", EngineVariable)
 	}
 	dir, err := servers.tempDir("docker")
 	if err != nil {
@@ -115,9 +118,10 @@ done`
 func NewPrivateEngine(t testing.TB) *PrivateEngine {
 	t.Helper()
 	skipShort(t)
+	RequirePrivileges(t)
 	dockerd, err := exec.LookPath("dockerd")
-	if err != nil || os.Geteuid() != 0 {
-		t.Skip("a private engine requires root and dockerd")
+	if err != nil {
+		t.Skip("a private engine requires dockerd")
 	}
 	dir, err := servers.tempDir("docker")
 	must(t, err)

@@ -50,9 +50,7 @@ func StartNeighbour(t testing.TB) *Neighbour {
 func StartUnconnectedNeighbour(t testing.TB) *Neighbour {
 	t.Helper()
 	skipShort(t)
-	if os.Getuid() != 0 {
-		t.Skip("a network namespace requires root")
-	}
+	RequirePrivileges(t)
 	n := &Neighbour{number: int(neighbours.Add(1))}
 	n.name = fmt.Sprintf("mesh%dn%d", os.Getpid(), n.number)
 	must(t, runIP("netns", "add", n.name))

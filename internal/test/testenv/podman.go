@@ -25,6 +25,7 @@ func EachEngine(t *testing.T, test func(t *testing.T, address string)) {
 // only each other.
 func Podman(t testing.TB) string {
 	t.Helper()
+	RequirePrivileges(t)
 	return servers.podman.getOrStart(t, startPodman)
 }
 
@@ -63,9 +64,6 @@ func startPodman(ctx context.Context) (string, error) {
 	podman, err := exec.LookPath("podman")
 	if err != nil {
 		return "", errors.New("find podman: it is not installed; install it with: apt install podman")
-	}
-	if os.Geteuid() != 0 {
-		return "", errors.New("start podman: requires root")
 	}
 	dir, err := servers.tempDir("podman")
 	if err != nil {

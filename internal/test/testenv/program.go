@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/goflags"
 )
 
 // Program compiles the main package in dir, which may belong to another Go module, and returns the path of
@@ -89,9 +91,10 @@ func goBuild(dir, program string) error {
 		}
 		cgo = "CGO_ENABLED=1"
 	}
-	build := exec.Command("go", slices.Concat([]string{"build", "-trimpath", "-buildvcs=false"}, flags, []string{"-o", program, "."})...)
+	build := exec.Command("go", slices.Concat([]string{"build", goflags.TrimPath, goflags.NoDWARF, "-buildvcs=false"}, flags, []string{"-o", program, "."})...)
 	build.Dir = dir
 	build.Env = append(build.Environ(), cgo, "GOWORK=off")
+	build.Env = append(build.Env, goflags.RareGC()...)
 	return runCommand(build)
 }
 

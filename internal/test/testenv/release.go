@@ -14,10 +14,11 @@ const (
 	Version1 = "6ae49ab"
 	Version2 = "3d9fd597"
 	Version3 = "37aa4c8b"
+	Version4 = "83dabc0a"
 )
 
 // Releases lists the commits of all releases, oldest first.
-var Releases = []string{Version1, Version2, Version3}
+var Releases = []string{Version1, Version2, Version3, Version4}
 
 // ReleasedCheckout returns a checkout of a release's commit with the named programs in bin/. The checkout and
 // the programs are cached in the user's cache directory. The test is skipped if the clone lacks the commit.
@@ -27,6 +28,7 @@ func ReleasedCheckout(t testing.TB, commit string, programs ...string) string {
 		t.Helper()
 		cmd := exec.Command(name, args...)
 		cmd.Dir = dir
+		cmd.Env = append(cmd.Environ(), "GOFLAGS=") // with other flags than its own, a release's installer would compile it again
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", cmd, err, out)

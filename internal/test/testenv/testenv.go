@@ -6,7 +6,8 @@
 //
 //	func TestMain(m *testing.M) { testenv.Run(m) }
 //
-// Under -short, tests that request a server are skipped. Run also checks for leaked goroutines. If
+// Without -run, the long tests are left out. Under -short, tests that request a server are skipped.
+// Run also checks for leaked goroutines. If
 // the test binary is killed or times out, a watchdog process sees its pipe close, kills the servers
 // and removes their directories.
 package testenv
@@ -50,6 +51,7 @@ type cleanupRunner struct{ inner TestingM }
 
 func (w cleanupRunner) Run() int {
 	_ = os.Setenv("MESH_HOST_PROTECT", "off") // the tests' hosts share this machine's disk and memory
+	leaveOutLongTests()
 	code := w.inner.Run()
 	if err := StopServers(); err != nil {
 		fmt.Fprintln(os.Stderr, "testenv:", err)
@@ -133,7 +135,7 @@ func RemoveMounted(dir string) error {
 		return err
 	}
 	for line := range strings.Lines(string(mounts)) {
-		if point := strings.Fields(line)[1]; strings.HasPrefix(point, dir+"/") {
+		if point := strings.ReplaceAll(strings.Fields(line)[1], `\040`, " "); strings.HasPrefix(point, dir+"/") {
 			_ = syscall.Unmount(point, syscall.MNT_DETACH) // RemoveAll reports anything that stays mounted
 		}
 	}

@@ -21,6 +21,7 @@ const cpuLine = "testrun: %f s of CPU time\n"
 func runMeasured(args []string) int {
 	cmd := exec.Command(args[0], args[1:]...) //nolint:gosec // go test names the binary that it has built
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	cmd.Env = append(os.Environ(), "GOGC=400", "GOMEMLIMIT=off") // those of scripts/goenv are for the compiler
 	// go test kills only this wrapper. The kernel sends Pdeathsig when the thread that started the child exits.
 	runtime.LockOSThread()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

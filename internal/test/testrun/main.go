@@ -4,9 +4,12 @@
 // Usage:
 //
 //	testrun [flags] -- [go test flags]
+//	testrun deps GROUPS    print the purposes for scripts/deps
+//	testrun check [flags]  run make check-release
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -30,7 +33,6 @@ type options struct {
 	packages string
 	tier     string
 	groups   string
-	base     string
 	skips    string
 	log      string
 	races    string // directory of the race reports of programs; "" without the race detector
@@ -41,11 +43,43 @@ func main() {
 	if len(os.Args) > 2 && os.Args[1] == measureArgument {
 		os.Exit(runMeasured(os.Args[2:]))
 	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	var err error
+	switch {
+	case len(os.Args) > 1 && os.Args[1] == "check":
+		err = runCheck(ctx, os.Args[2:])
+	case len(os.Args) == 3 && os.Args[1] == "deps":
+		err = printDeps(strings.Fields(os.Args[2]))
+	default:
+		err = errors.Join(runTestStages(ctx, parseOptions(), os.Stdout), testenv.StopServers())
+	}
+	if err != nil {
+		if !errors.Is(err, errFailed) {
+			fmt.Fprintln(os.Stderr, "testrun:", err)
+		}
+		os.Exit(1)
+	}
+}
+
+func printDeps(groups []string) error {
+	found, err := findTestStages(groups)
+	if err != nil {
+		return err
+	}
+	var purposes []string
+	for _, s := range found {
+		purposes = append(purposes, cmp.Or(s.deps, "long"))
+	}
+	fmt.Println(strings.Join(slices.Compact(purposes), " "))
+	return nil
+}
+
+func parseOptions() options {
 	var o options
 	flag.StringVar(&o.packages, "packages", "./...", "package patterns, separated by spaces")
 	flag.StringVar(&o.tier, "tier", "all", "tests to run: unit, integration, e2e, standard, long or all")
-	flag.StringVar(&o.groups, "groups", "", "groups of the long tier, separated by spaces, or auto to choose one; the default is every group")
-	flag.StringVar(&o.base, "base", "", "commit after which changes count for -groups=auto")
+	flag.StringVar(&o.groups, "groups", "", "stages for the long tier, separated by spaces; the default is every long one")
 	flag.StringVar(&o.skips, "skips", "any", "which skipped tests to allow without failing the run: any, expected (those listed in skips.go) or none")
 	flag.StringVar(&o.log, "log", os.DevNull, "file that receives the output of go test -json")
 	flag.Parse()
@@ -53,14 +87,7 @@ func main() {
 	if slices.Contains(o.goFlags, "-race") {
 		o.races = testenv.RaceReports()
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	defer stop()
-	if err := errors.Join(runTestStages(ctx, o, os.Stdout), testenv.StopServers()); err != nil {
-		if !errors.Is(err, errFailed) {
-			fmt.Fprintln(os.Stderr, "testrun:", err)
-		}
-		os.Exit(1)
-	}
+	return o
 }
 
 // errFailed means that the run failed and the summary has already explained why, so main prints nothing more.
@@ -71,7 +98,7 @@ func runTestStages(ctx context.Context, o options, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	stages, err := plan(ctx, o)
+	commands, err := plan(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -86,9 +113,9 @@ func runTestStages(ctx context.Context, o options, out io.Writer) error {
 		}
 	}
 	r := newReport(out, slices.Contains(o.goFlags, "-v"))
-	for _, s := range stages {
-		r.startStage(s)
-		if err := runStage(ctx, o, s, r, log); err != nil {
+	for _, s := range commands {
+		r.startInvocation(s)
+		if err := runInvocation(ctx, o, s, r, log); err != nil {
 			r.problems = append(r.problems, fmt.Sprintf("%s: go test: %v", s.name, err))
 			if ctx.Err() != nil || slices.Contains(o.goFlags, "-failfast") {
 				break
@@ -102,24 +129,29 @@ func runTestStages(ctx context.Context, o options, out io.Writer) error {
 	return nil
 }
 
-func plan(ctx context.Context, o options) ([]stage, error) {
+func plan(ctx context.Context, o options) ([]invocation, error) {
 	packages, err := listPackages(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	if o.tier != "long" {
-		return planStages(o.tier, packages)
+	parts, err := findTier(o.tier, strings.Fields(o.groups))
+	if err != nil {
+		return nil, err
 	}
-	if o.groups == "auto" {
-		if o.groups, err = groupForChange(ctx, o.dir, o.base); err != nil {
+	if o.tier == "long" {
+		tests, err := findTestFunctions(cmp.Or(o.dir, "."))
+		if err != nil {
 			return nil, err
 		}
+		for i, part := range parts {
+			parts[i].tests = part.tests.withoutUnmatchedPackages(tests)
+		}
 	}
-	return planLongStages(strings.Fields(o.groups), packages)
+	return planInvocations(parts, packages), nil
 }
 
-// runStage runs one go test command and feeds its events to the report and the log.
-func runStage(ctx context.Context, o options, s stage, r *report, log io.Writer) error {
+// runInvocation runs one go test command and feeds its events to the report and the log.
+func runInvocation(ctx context.Context, o options, s invocation, r *report, log io.Writer) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err

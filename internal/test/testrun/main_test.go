@@ -102,24 +102,24 @@ func TestReportShowsCPUTimeOfPackage(t *testing.T) {
 	}
 }
 
-func TestPlanStagesSelectsEachPackageOnce(t *testing.T) {
+func TestTierSelectsEachPackageOnce(t *testing.T) {
 	t.Parallel()
 	packages := []string{"./schema", "./e2e/new", "./genesis", "./reconcile", "./e2e/lab"}
 	for tier, want := range map[string][]string{
-		"unit":        {"./schema ./e2e/new ./genesis ./reconcile ./e2e/lab"},
+		"unit":        {"./e2e/lab ./genesis ./reconcile ./schema ./e2e/new"},
 		"integration": {"./reconcile ./schema"},
 		"e2e":         {"./genesis ./e2e/new"},
-		"standard":    {"./reconcile ./schema", "./genesis ./e2e/new"},
+		"standard":    {"./genesis ./reconcile ./schema ./e2e/new"},
 		"all":         {"./reconcile ./schema", "./e2e/lab ./genesis ./e2e/new"},
 		"typo":        nil,
 	} {
-		stages, err := planStages(tier, packages)
+		parts, err := findTier(tier, nil)
 		var got []string
-		for _, s := range stages {
+		for _, s := range planInvocations(parts, packages) {
 			got = append(got, strings.Join(s.packages, " "))
 		}
 		if !slices.Equal(got, want) || (err != nil) != (want == nil) {
-			t.Errorf("planStages(%q) = %q, %v; want %q", tier, got, err, want)
+			t.Errorf("packages of tier %q = %q, %v; want %q", tier, got, err, want)
 		}
 	}
 }

@@ -36,6 +36,7 @@ type result struct {
 	seconds float64
 	cpu     float64 // a package's CPU time in seconds
 	output  []byte
+	tags    []string // the -tags flag of a failure's stage
 }
 
 // report is an io.Writer that collects results from the output of go test -json.
@@ -50,14 +51,16 @@ type report struct {
 	running                 map[testID]*result
 	passed, failed, skipped []*result
 	packages                []*result
-	done, total             int // finished and total packages of the current go test command
+	tags                    []string // the -tags flag of the current go test command
+	done, total             int      // finished and total packages of the current go test command
 }
 
 func newReport(out io.Writer, verbose bool) *report {
 	return &report{out: out, verbose: verbose, started: time.Now(), running: map[testID]*result{}}
 }
 
-func (r *report) startStage(s stage) {
+func (r *report) startInvocation(s invocation) {
+	r.tags = extractBuildTagFlags(s.flags)
 	r.done, r.total = 0, len(s.packages)
 	fmt.Fprintf(r.out, "== %s tests\n", s.name)
 }
@@ -132,6 +135,7 @@ func (r *report) recordTestResult(test *result, action string) {
 	case "skip":
 		r.skipped = append(r.skipped, test)
 	default:
+		test.tags = r.tags
 		r.failed = append(r.failed, test)
 		fmt.Fprintf(r.out, "--- FAIL: %s (%.1fs)\n", test, test.seconds)
 		r.printFailureOutput(test)

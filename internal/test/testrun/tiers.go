@@ -6,58 +6,69 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const module = "github.com/mesh-control/mesh"
-
-// stage is one go test command.
-type stage struct {
-	name     string
-	flags    []string
-	packages []string
-}
 
 // slowest lists the packages with the longest tests. They start first, so that none is left running alone at
 // the end.
 var slowest = []string{
 	"./e2e/lab", "./e2e", "./e2e/bare", "./genesis",
-	"./reconcile/host", "./cmd/mesh", "./reconcile", "./builder", "./modules", "./cmd/mesh-builder", "./internal/bus",
+	"./reconcile/host", "./cmd/mesh", "./reconcile", "./reconcile/internal/appbackup", "./reconcile/internal/releases",
+	"./reconcile/internal/dashboard", "./reconcile/internal/routing", "./builder", "./modules", "./cmd/mesh-builder", "./internal/bus",
 }
 
-// planStages groups packages into go test commands for a tier. The e2e tests run separately, because installing
-// a mesh would starve the integration tests of CPU.
-func planStages(tier string, packages []string) ([]stage, error) {
-	integration := newStage("unit and integration", packages, isIntegration)
-	e2e := newStage("e2e", packages, isEndToEnd)
-	stages, ok := map[string][]stage{
-		"unit":        {{name: "unit", flags: []string{"-short"}, packages: packages}},
-		"integration": {withoutLongTests(integration)},
-		"e2e":         {withoutLongTests(e2e)},
-		"standard":    {withoutLongTests(integration), withoutLongTests(e2e)},
-		"all":         {integration, e2e},
-	}[tier]
-	if !ok {
-		return nil, fmt.Errorf("unknown tier %q: use unit, integration, e2e, standard, long or all", tier)
+// standardTests returns the tests of make test in some packages.
+func standardTests(packages func(dir string) bool) selection {
+	return selection{
+		packages: func(dir string) bool { return packages(dir) && !slices.Contains(longPackages, dir) },
+		skip:     testenv.LeftOutByDefault(),
 	}
-	return withoutEmptyStages(stages), nil
 }
 
-// newStage returns a stage for the packages whose relative directories are selected.
-func newStage(name string, packages []string, selected func(dir string) bool, flags ...string) stage {
-	// Test GOMAXPROCS+1 packages in parallel, because tests with servers spend about half their time waiting.
-	// Higher parallelism can trigger Mesh's own timeouts, such as those of health checks.
-	s := stage{name: name, flags: append([]string{fmt.Sprintf("-p=%d", runtime.GOMAXPROCS(0)+1)}, flags...)}
-	for _, importPath := range slices.SortedStableFunc(slices.Values(packages), comparePackagesSlowestFirst) {
-		if selected(relativePackagePath(importPath)) {
-			s.packages = append(s.packages, importPath)
+// longPackages contain only long tests.
+var longPackages = []string{"./e2e/lab", "./e2e/bare"}
+
+// findTier returns the parts of a tier.
+func findTier(tier string, groups []string) ([]stage, error) {
+	integration := stage{name: "unit and integration", tests: standardTests(isIntegration)}
+	e2e := stage{name: "e2e", tests: standardTests(isEndToEnd)}
+	switch tier {
+	case "unit":
+		return []stage{{name: "unit", tests: selection{packages: isAnyPackage, flags: []string{"-short"}}}}, nil
+	case "integration":
+		return []stage{integration}, nil
+	case "e2e":
+		return []stage{e2e}, nil
+	case "standard":
+		// The e2e tests mostly wait for their mesh, so they run beside the others, as one more package.
+		all := standardTests(isAnyPackage)
+		all.flags = []string{fmt.Sprintf("-p=%d", runtime.GOMAXPROCS(0)+2)}
+		return []stage{{name: "unit, integration and e2e", tests: all}}, nil
+	case "long":
+		return findTestStages(groups)
+	case "all": // labs would starve the integration tests of CPU
+		integration.tests = selection{packages: isIntegration}
+		e2e.tests = selection{packages: isEndToEnd}
+		return []stage{integration, e2e}, nil
+	}
+	return nil, fmt.Errorf("unknown tier %q: use unit, integration, e2e, standard, long or all", tier)
+}
+
+// planInvocations returns a go test command for each stage that selects some of the packages.
+func planInvocations(parts []stage, packages []string) []invocation {
+	var commands []invocation
+	for _, part := range parts {
+		if command := part.tests.invocation(part.name, packages); len(command.packages) > 0 {
+			commands = append(commands, command)
 		}
 	}
-	return s
+	return commands
 }
 
-func withoutEmptyStages(stages []stage) []stage {
-	return slices.DeleteFunc(stages, func(s stage) bool { return len(s.packages) == 0 })
-}
+func isAnyPackage(string) bool { return true }
 
 func isIntegration(dir string) bool { return !isEndToEnd(dir) }
 

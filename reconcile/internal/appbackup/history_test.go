@@ -19,9 +19,10 @@ import (
 // The history test overlaps random operations and faults while two ledgers acknowledge writes. It then removes the faults,
 // follows Mesh's advice, and checks that every write is present or was reported, and that every success was true.
 
-func TestHistory(t *testing.T) { checkHistories(t, 1, 20) }
+// The first four seeds have each kind of provider.
+func TestHistory(t *testing.T) { checkHistories(t, 1, 4) }
 
-func TestSoakHistory(t *testing.T) { checkHistories(t, testenv.Scale(21, 1), testenv.Scale(10, 2000)) }
+func TestSoakHistory(t *testing.T) { checkHistories(t, testenv.Scale(5, 1), testenv.Scale(26, 2000)) }
 
 // checkHistories runs the histories of count seeds, or those that MESH_HISTORY selects, as FIRST or FIRST-LAST.
 func checkHistories(t *testing.T, first, count int) {

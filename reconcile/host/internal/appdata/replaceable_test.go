@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
@@ -28,9 +29,7 @@ func (n *node) assertExists(name string) {
 }
 
 func TestRestoreSparesAFileSystemMountedBelowThePath(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("mounting a file system requires root")
-	}
+	testenv.RequirePrivileges(t)
 	n := newStagedNode(t, "/srv/app")
 	mount := func(dir string) {
 		n.must(os.Mkdir(n.Path(dir), 0o755))

@@ -1,0 +1,50 @@
+package testenv
+
+import (
+	"flag"
+	"fmt"
+)
+
+// Names decide which tests are long. These patterns have the syntax of go test -run and -skip.
+const (
+	SlowTests = "^TestLong[A-Z]"
+	SoakTests = "^TestSoak"
+	LongTests = SlowTests + "|" + SoakTests
+	// EachEngineTests have a subtest for Docker and one for Podman, at the first or second level.
+	EachEngineTests = "OnEachEngine$"
+)
+
+// EngineSubtests returns the pattern of one engine's half of the [EachEngineTests].
+func EngineSubtests(engine string) string {
+	return fmt.Sprintf("%[1]s/^%[2]s$|%[1]s/./^%[2]s$", EachEngineTests, engine)
+}
+
+// LeftOutByDefault returns the pattern of the tests that neither make test nor a plain go test runs.
+func LeftOutByDefault() string { return LongTests + "|" + EngineSubtests("podman") }
+
+// SelectedByName reports whether go test was given -run, -bench or -fuzz. scripts/test always passes -run.
+func SelectedByName() bool {
+	return testFlag("run") != "" || testFlag("bench") != "" || testFlag("fuzz") != ""
+}
+
+func testFlag(name string) string {
+	if f := flag.Lookup("test." + name); f != nil {
+		return f.Value.String()
+	}
+	return ""
+}
+
+// leaveOutLongTests keeps a plain go test within its limit of ten minutes.
+func leaveOutLongTests() {
+	if !flag.Parsed() {
+		flag.Parse()
+	}
+	if SelectedByName() {
+		return
+	}
+	pattern := LeftOutByDefault()
+	if skip := testFlag("skip"); skip != "" {
+		pattern += "|" + skip
+	}
+	_ = flag.Set("test.skip", pattern) // it accepts any string
+}
