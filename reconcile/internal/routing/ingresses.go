@@ -25,6 +25,7 @@ const unreachableAfter = 15 * time.Second
 type ingress struct {
 	node, address                string
 	publicAddress                string
+	listenAddress                string // the node's address, unless the ingress listens only on another
 	remote                       bool
 	port                         int
 	sealingKey                   []byte
@@ -70,16 +71,19 @@ func (s *meshState) isStuck(i ingress) bool {
 func (s *meshState) readIngresses(ctx context.Context, q extension.Queryer) error {
 	rows, err := q.Query(ctx, `
 SELECT i.node, n.address, n.public_address, n.remote, i.port,
+  coalesce(nullif(nullif(a.settings->>'listen-address', ''), '0.0.0.0'), n.address),
   n.sealing_key, i.reported_version, i.sent_version, i.sent_digest, i.command, i.sent_at, i.confirmed_at,
   i.unanswered_since IS NULL,
   coalesce(i.unanswered_since > mesh.mesh_now() - $1::interval, true) AND coalesce(r.received_at > mesh.mesh_now() - $2::interval, false)
-FROM mesh.ingresses i JOIN mesh.nodes n ON n.name = i.node LEFT JOIN mesh.reports r ON r.node = i.node ORDER BY i.node`,
-		unreachableAfter, api.SilentAfter)
+FROM mesh.ingresses i JOIN mesh.nodes n ON n.name = i.node LEFT JOIN mesh.reports r ON r.node = i.node
+  LEFT JOIN mesh.assignments a ON a.node = i.node AND a.module = $3
+ORDER BY i.node`,
+		unreachableAfter, api.SilentAfter, schema.IngressModule)
 	if err != nil {
 		return err
 	}
 	s.ingresses, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (i ingress, err error) {
-		err = row.Scan(&i.node, &i.address, &i.publicAddress, &i.remote, &i.port,
+		err = row.Scan(&i.node, &i.address, &i.publicAddress, &i.remote, &i.port, &i.listenAddress,
 			&i.sealingKey, &i.reportedVersion, &i.sentVersion, &i.sentDigest, &i.command,
 			&i.sentAt, &i.confirmedAt, &i.answered, &i.reachable)
 		return i, err

@@ -52,7 +52,7 @@ func (s *meshState) probeIngress(ctx context.Context, i ingress, service string)
 	fingerprint, _ := pki.FingerprintPEM([]byte(s.certificateFor(host).chain)) // without one, the handshake fails
 	dialer := tls.Dialer{Config: pki.ClientConfig(fingerprint)}
 	dialer.Config.ServerName = host
-	conn, err := dialer.DialContext(ctx, "tcp", i.httpsAt(i.address))
+	conn, err := dialer.DialContext(ctx, "tcp", i.httpsAt(i.listenAddress))
 	if err != nil {
 		return "", ""
 	}

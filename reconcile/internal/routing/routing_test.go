@@ -204,3 +204,17 @@ func TestSuppliedCertificateTakesPrecedenceUntilRemoved(t *testing.T) {
 		t.Errorf("keys after pruning = %d, want those of two CAs, the peer identity and one host", got)
 	}
 }
+
+// A launch requests its application at the listed address.
+func TestIngressIsListedAtItsListenAddress(t *testing.T) {
+	m := newMesh(t)
+	reconciletest.Do(m.Mesh, api.AssignmentAdd, api.AssignIn{
+		Module: schema.IngressModule, Node: "n1", Settings: map[string]string{"listen-address": "127.0.0.9"},
+	})
+	m.deploy(schema.IngressModule)
+	m.AwaitWork()
+	listed := reconciletest.Do(m.Mesh, api.RouteList, api.None{}).Ingresses
+	if len(listed) != 1 || !strings.HasPrefix(listed[0].Address, "127.0.0.9:") {
+		t.Errorf("ingresses = %+v, want one at 127.0.0.9", listed)
+	}
+}
