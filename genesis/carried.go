@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/environment"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/images"
+	"github.com/mesh-control/mesh/genesis/internal/noengine"
 	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/foundation"
 )
@@ -23,6 +24,14 @@ const releaseFile = "release"
 // (--carried). If no images were shipped, it assembles the required ones from this machine's installed
 // packages.
 func (in *Installer) importShippedImagesAndGoModules(ctx context.Context) (string, error) {
+	in.machineGoProxy = environment.GoProxy(ctx)
+	in.builderGoProxy = in.omitURLWithCredentials(controlplane.BuilderModule, "go-proxy", in.machineGoProxy)
+	if in.Engine == noengine.Name {
+		if err := (images.Importer{Layout: in.layout(), Offline: in.Offline}).RecordNoImages(); err != nil {
+			return "", err
+		}
+		return "no images; the builder uses this machine's Go", noengine.ShareGoCaches(ctx, in.layout())
+	}
 	all, err := carried.ReadIndex(in.carriedDirectory())
 	fromBundle := len(all) > 0
 	if err == nil && !fromBundle {
@@ -51,8 +60,6 @@ func (in *Installer) importShippedImagesAndGoModules(ctx context.Context) (strin
 		return "", err
 	}
 	in.toolchains = images.Toolchains(all)
-	in.machineGoProxy = environment.GoProxy(ctx)
-	in.builderGoProxy = in.omitURLWithCredentials(controlplane.BuilderModule, "go-proxy", in.machineGoProxy)
 	if release.Defer && release.URL != "" {
 		return fmt.Sprintf("%d images; optional ones are downloaded on first use from %s", len(all), release.URL), nil
 	}

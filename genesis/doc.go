@@ -22,6 +22,9 @@
 // ordinary modules. A process foundation runs them from the machine's packages, under one directory
 // and on unprivileged ports; they then have no images to verify, and the proof phase reports that.
 //
+// Without a container engine, the control plane runs as services; see package internal/noengine. A later installation with an
+// engine moves it into containers. `make run` takes both steps, so that it shows the loop before it compiles BuildKit.
+//
 // [Restorer.Restore] runs the same phases, but loads the keys, the built modules and the database
 // from a backup. From a backup target, it also loads all images and hosted repositories, and then watches the
 // controller recover the modules; see package reconcile/internal/appbackup.

@@ -1,9 +1,11 @@
 package genesis
 
 import (
+	"os"
 	"strings"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/noengine"
 )
 
 // podmanEngine is the socket of a Podman that runs as root.
@@ -17,4 +19,26 @@ func findEngine() string {
 		}
 	}
 	return defaultEngine
+}
+
+// engineSocket returns the engine's address, or "" for a mesh without one.
+func (in *Installer) engineSocket() string {
+	if in.Engine == noengine.Name {
+		return ""
+	}
+	return in.Engine
+}
+
+// runsAsServices reports whether the control plane was installed without an engine, and has not moved into containers since.
+func (in *Installer) runsAsServices() bool { return fsutil.Exists(in.layout().ServicesFile()) }
+
+// recordServices stores how a new installation runs its control plane.
+func (in *Installer) recordServices() error {
+	switch {
+	case in.layout().PortsAreFinal():
+		return nil
+	case in.Engine == noengine.Name:
+		return fsutil.WriteFile(in.layout().ServicesFile(), nil, 0o600)
+	}
+	return os.RemoveAll(in.layout().ServicesFile())
 }

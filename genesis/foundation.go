@@ -97,7 +97,7 @@ func (in *Installer) startHost(ctx context.Context) (hasDeclaration bool, err er
 	}
 	public, _ := in.keys.Declaration.Public().(ed25519.PublicKey)
 	return in.localNodeHost().Start(ctx, host.Config{
-		Mesh: in.Mesh, Node: in.Node, Address: in.Address, DeclarationKey: public, Engine: in.Engine, ProxyPort: in.ports.Proxy,
+		Mesh: in.Mesh, Node: in.Node, Address: in.Address, DeclarationKey: public, Engine: in.engineSocket(), ProxyPort: in.ports.Proxy,
 		Broker: &broker,
 	})
 }

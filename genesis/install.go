@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/noengine"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/genesis/internal/runlock"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
@@ -26,7 +27,7 @@ type Installer struct {
 	Mesh     string // name of the mesh; default "mesh"
 	Node     string // node name of this machine; default "n1"
 	Address  string // IP address at which containers and other machines reach this machine; default is its container bridge address
-	Engine   string // container engine socket as unix:///path; default is Docker's
+	Engine   string // container engine socket as unix:///path, or "none" for a trial without containers; default is Docker's
 	Source   string // path or URL of a Mesh checkout, or of a repository created by [AssembleSource]
 	Programs string // directory that contains the Mesh binaries
 	Carried  string // directory of images and Go modules for air-gapped installs; also caches locally built images; default Dir/carried
@@ -107,6 +108,9 @@ func (in *Installer) Install(ctx context.Context) error {
 	}
 	defer unlock()
 	defer in.servers.StopBootstrapRegistry()
+	if in.runsAsServices() && in.Engine != noengine.Name && in.layout().HandedOver() {
+		return journal.Run(ctx, in.layout(), in.Out, engineAdder{in}.phases())
+	}
 	return journal.Run(ctx, in.layout(), in.Out, in.installationPhases())
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/keys"
+	"github.com/mesh-control/mesh/genesis/internal/noengine"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/foundation"
@@ -49,7 +50,7 @@ func (in *Installer) loadSavedOptions() error {
 	if err != nil {
 		return err
 	}
-	in.Mesh, in.Node, in.Address, in.Engine = config.Mesh, config.Node, config.Address, config.Engine
+	in.Mesh, in.Node, in.Address, in.Engine = config.Mesh, config.Node, config.Address, cmp.Or(config.Engine, noengine.Name)
 	return nil
 }
 
@@ -96,7 +97,7 @@ func (in *Installer) setDefaultAddress() {
 		in.Address = address
 		return
 	}
-	if address, ok := foundation.BridgeAddress(); ok {
+	if address, ok := foundation.BridgeAddress(); ok && in.Engine != noengine.Name {
 		in.Address = address
 		return
 	}

@@ -28,7 +28,7 @@ func (in *Installer) draftSource(ctx context.Context, location string, set plugi
 		return nil, false, err
 	}
 	if location != "" {
-		err = draft.Import(ctx, location, in.unusedModules()...)
+		err = draft.Import(ctx, location, in.moduleEdit(ctx))
 	}
 	if err == nil {
 		differs, err = draft.SetPlugins(ctx, set)

@@ -59,7 +59,7 @@ func (in *Installer) Preflight(ctx context.Context) ([]Check, error) {
 
 func (in *Installer) preflightTarget() preflight.Target {
 	return preflight.Target{
-		Layout: in.layout(), Mesh: in.Mesh, Node: in.Node, Address: in.Address, PublicAddress: in.PublicAddress, Engine: in.Engine,
+		Layout: in.layout(), Mesh: in.Mesh, Node: in.Node, Address: in.Address, PublicAddress: in.PublicAddress, Engine: in.engineSocket(),
 		Source: in.Source, Programs: in.Programs, Carried: in.carriedDirectory(), Toolchains: in.Toolchains,
 		Port: in.Port, Containers: in.Foundation == FoundationContainers, External: in.services, Restoring: in.restoring,
 	}
@@ -120,6 +120,9 @@ func (in *Installer) chooseAndSaveServerSettings() (err error) {
 	}
 	fixed := servers.FixedPorts(in.Foundation == FoundationContainers, in.services)
 	if in.ports, err = ports.Choose(in.layout(), in.Address, cmp.Or(in.Port, ports.DefaultFirst), fixed); err != nil {
+		return err
+	}
+	if err := in.recordServices(); err != nil {
 		return err
 	}
 	if in.PublicAddress != "" {

@@ -101,7 +101,7 @@ func (r *repairer) repairAddress(ctx context.Context) (string, error) {
 
 // checkEngineIfAddressIsLost keeps a repair from taking over the address of a stopped engine's bridge.
 func (r *repairer) checkEngineIfAddressIsLost(ctx context.Context) error {
-	if !lostaddress.IsLost(r.Address) {
+	if !lostaddress.IsLost(r.Address) || r.engineSocket() == "" {
 		return nil
 	}
 	e, err := engine.Open(r.Engine)

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/genesis/internal/initbuild"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/noengine"
 	"github.com/mesh-control/mesh/genesis/internal/plugins"
 	"github.com/mesh-control/mesh/genesis/internal/source"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -30,7 +31,7 @@ import (
 // An unchanged checkout adds no commit. The first commit is reproducible, because it uses the checkout's
 // commit time.
 func AssembleSource(ctx context.Context, checkout, bareRepo string, excludedModules ...string) (string, error) {
-	return source.Assemble(ctx, checkout, bareRepo, excludedModules...)
+	return source.Assemble(ctx, checkout, bareRepo, source.Without(excludedModules...))
 }
 
 // fetchSource imports Mesh's source, with the installation's plugins, into the repository that the catalogue will watch.
@@ -64,7 +65,7 @@ func (in *Installer) installSource(ctx context.Context, location string, set plu
 
 func (in *Installer) writeLocalSource(ctx context.Context, location string, set plugins.Set) (string, error) {
 	if location != "" && len(set) == 0 {
-		return source.Import(ctx, in.layout(), location, in.unusedModules()...)
+		return source.Import(ctx, in.layout(), location, in.moduleEdit(ctx))
 	}
 	draft, _, err := in.draftSource(ctx, location, set)
 	if err != nil {
@@ -74,12 +75,15 @@ func (in *Installer) writeLocalSource(ctx context.Context, location string, set 
 	return draft.Install(ctx)
 }
 
-// unusedModules returns the modules to omit from a checkout.
-func (in *Installer) unusedModules() []string {
-	if in.Foundation == FoundationProcesses || in.services.HasBroker() {
-		return []string{"broker"}
+// moduleEdit adapts a checkout's modules to this installation.
+func (in *Installer) moduleEdit(ctx context.Context) source.Edit {
+	switch {
+	case in.Engine == noengine.Name:
+		return noengine.Edit(ctx, in.layout())
+	case in.Foundation == FoundationProcesses || in.services.HasBroker():
+		return source.Without("broker")
 	}
-	return nil
+	return source.Without()
 }
 
 func (in *Installer) gitServerURL() string { return in.gitServerURLAt(in.Address) }

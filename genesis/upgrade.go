@@ -25,6 +25,9 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 	if check := preflight.CheckSource(in.Source); check.Level == preflight.Fail {
 		return fmt.Errorf("%s; %s", check.Message, check.Fix)
 	}
+	if in.runsAsServices() {
+		return errors.New("this trial mesh has no container engine: add one with mesh-genesis install --engine, or install the mesh again")
+	}
 	plugins := &pluginUpgrade{in: in}
 	return in.rerunPhases(ctx,
 		journal.Phase{Name: "plugins", Run: plugins.check},

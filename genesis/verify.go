@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
+	"github.com/mesh-control/mesh/genesis/internal/noengine"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -81,7 +82,11 @@ func (in *Installer) verifyImages(ctx context.Context) (string, error) {
 	})
 	waitCtx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	verified, err := retry.Do(waitCtx, func() ([]string, error) { return findRunningImagesInRegistry(ctx, client, store, containers) })
+	kind := imageArtifact
+	if in.runsAsServices() {
+		kind = archiveArtifact
+	}
+	verified, err := retry.Do(waitCtx, func() ([]string, error) { return kind.findRunningInRegistry(ctx, client, store, containers) })
 	for _, line := range verified {
 		fmt.Fprintln(in.Out, line)
 	}
@@ -91,43 +96,66 @@ func (in *Installer) verifyImages(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%d components run images from the mesh's own registry", len(containers)), nil
+	return fmt.Sprintf("%d components run %ss from the mesh's own registry", len(containers), kind), nil
 }
 
-// findRunningImagesInRegistry looks up each component's running images in the registry. It returns a line to
-// print for each image found, and an error that lists the images not found.
-func findRunningImagesInRegistry(ctx context.Context, client *apiclient.Client, store *registry.Client, parts []component) (verified []string, err error) {
+// artifactKind is the form in which a node gets a component's program.
+type artifactKind string
+
+const (
+	imageArtifact   artifactKind = "image"
+	archiveArtifact artifactKind = "archive" // in a mesh without an engine
+)
+
+// findRunningInRegistry looks up each component's running artifact in the registry. It returns a line to
+// print for each one found, and an error that lists the others.
+func (k artifactKind) findRunningInRegistry(ctx context.Context, client *apiclient.Client, store *registry.Client, parts []component) (verified []string, err error) {
 	var problems []error
 	for _, c := range parts {
-		images, err := runningImages(ctx, client, c)
+		digests, err := k.runningDigests(ctx, client, c)
 		if err != nil {
 			return nil, err
 		}
-		if len(images) == 0 {
-			problems = append(problems, fmt.Errorf("no image of module %s is reported as running on node %s; see mesh node show %s", c.module, c.node, c.node))
+		if len(digests) == 0 {
+			problems = append(problems, fmt.Errorf("no %s of module %s is reported as running on node %s; see mesh node show %s", k, c.module, c.node, c.node))
 		}
-		for _, image := range images {
-			if err := store.Resolve(ctx, registry.ImageRepository(c.module, c.artifact), image); err != nil {
-				problems = append(problems, fmt.Errorf("module %s runs image %q, which could not be found in the mesh's registry: %w", c.module, image, err))
+		for _, digest := range digests {
+			if err := k.resolve(ctx, store, c, digest); err != nil {
+				problems = append(problems, fmt.Errorf("module %s runs %s %q, which could not be found in the mesh's registry: %w", c.module, k, digest, err))
 				continue
 			}
-			verified = append(verified, fmt.Sprintf("      ok    %-11s %.19s", c.module, image))
+			verified = append(verified, fmt.Sprintf("      ok    %-11s %.19s", c.module, digest))
 		}
 	}
 	return verified, errors.Join(problems...)
 }
 
-// runningImages returns the digests of the images that a component runs.
-func runningImages(ctx context.Context, client *apiclient.Client, c component) ([]string, error) {
+// runningDigests returns the digests that a component's node reports for its program.
+func (k artifactKind) runningDigests(ctx context.Context, client *apiclient.Client, c component) ([]string, error) {
 	shown, err := api.NodeShow.Do(ctx, client, api.NodeRef{Node: c.node})
 	if err != nil {
 		return nil, err
 	}
-	var images []string
+	want := schema.Resource{ID: c.module + "/" + c.artifact, Type: schema.TypeContainer}
+	if k == archiveArtifact {
+		want = schema.Resource{ID: c.module + "/" + noengine.ArchiveID, Type: schema.TypeArchive}
+	}
+	var digests []string
 	for _, resource := range shown.Resources {
-		if resource.ID == c.module+"/"+c.artifact && resource.Type == schema.TypeContainer && resource.Digest != "" {
-			images = append(images, resource.Digest)
+		if resource.ID == want.ID && resource.Type == want.Type && resource.Digest != "" {
+			digests = append(digests, resource.Digest)
 		}
 	}
-	return images, nil
+	return digests, nil
+}
+
+func (k artifactKind) resolve(ctx context.Context, store *registry.Client, c component, digest string) error {
+	if k == imageArtifact {
+		return store.Resolve(ctx, registry.ImageRepository(c.module, c.artifact), digest)
+	}
+	blob, _, err := store.Blob(ctx, registry.ManifestRepository(c.module), digest)
+	if err != nil {
+		return err
+	}
+	return blob.Close()
 }

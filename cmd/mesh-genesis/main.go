@@ -158,7 +158,8 @@ func addInstallerFlags(cmd *cobra.Command, in *genesis.Installer) {
 		"IP address at which containers and other machines reach this machine (default: its address on the container engine's bridge network)")
 	flags.StringVar(&in.PublicAddress, "public-address", "",
 		"IP address or host name that 1:1 NAT maps to --address, which then defaults to the address of the default route")
-	flags.StringVar(&in.Engine, "engine", "", "the container engine's socket (default: unix:///var/run/docker.sock, or else Podman's)")
+	flags.StringVar(&in.Engine, "engine", "",
+		"the container engine's socket, or none for a trial without containers (default: unix:///var/run/docker.sock, or else Podman's)")
 	flags.BoolVar(&in.Offline, "offline", false,
 		"use images assembled from local packages in place of public ones such as busybox:1.35 (implied by a directory from make carried)")
 	programs, _, _ := defaultReleasePaths()

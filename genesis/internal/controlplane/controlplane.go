@@ -121,7 +121,9 @@ func pushPlan(ctx context.Context, client *apiclient.Client, plan api.PlanOut, r
 func awaitApplied(ctx context.Context, client *apiclient.Client, generations map[string]int64) error {
 	for {
 		waiting := false
-		watched, err := api.DeliveryWatch.Do(ctx, client, api.DeliveryWatchIn{Generations: generations})
+		watched, err := retry.Do(ctx, func() (api.DeliveryWatchOut, error) { // the push may replace the controller
+			return api.DeliveryWatch.Do(ctx, client, api.DeliveryWatchIn{Generations: generations})
+		})
 		if err != nil {
 			return err
 		}

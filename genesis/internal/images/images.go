@@ -56,6 +56,12 @@ func (im Importer) Import(ctx context.Context, client *registry.Client, images [
 	return im.aliasServerImages(ctx, client, record, images)
 }
 
+// RecordNoImages writes the record for a mesh without an engine, which would otherwise look like one from before that record.
+func (im Importer) RecordNoImages() error {
+	_, err := im.updateImageRecord(nil, im.Offline)
+	return err
+}
+
 // imageRecord is the content of [layout.ImageRecordFile]. It records the image aliases chosen at
 // installation, which an upgrade or a restore must not change.
 type imageRecord struct {

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/environment"
 	"github.com/mesh-control/mesh/genesis/internal/prebuilt"
 	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/goflags"
 )
 
 // toolchains provides the programs of each module.
@@ -76,6 +77,6 @@ func LocalGoToolchain(ctx context.Context) (toolchain.Host, error) {
 	}
 	return toolchain.Host{
 		Language: compile.Go, Program: program, Caches: map[string]string{"build": values[0], "mod": values[1]}, Proxy: values[2],
-		CABundle: os.Getenv("SSL_CERT_FILE"),
+		CABundle: os.Getenv("SSL_CERT_FILE"), Env: goflags.RareGC(),
 	}, nil
 }

@@ -4,10 +4,15 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
+	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/mesh-control/mesh/genesis/internal/prebuilt"
+	"github.com/mesh-control/mesh/genesis/internal/source"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -47,6 +52,41 @@ func (b Build) PublishPrebuilt(ctx context.Context, required string, current map
 		b.printResult(result, started, origin)
 	}
 	return results, done, nil
+}
+
+// PublishAll builds all of Mesh's modules for a running mesh, and returns the results.
+func (b Build) PublishAll(ctx context.Context) ([]schema.Result, error) {
+	tools, err := b.findToolchains(ctx)
+	if err != nil {
+		return nil, err
+	}
+	modules, err := source.Modules(ctx, b.Layout)
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	var results []schema.Result
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(runtime.GOMAXPROCS(0))
+	for _, module := range modules {
+		group.Go(func() error {
+			started := time.Now()
+			compiler, origin := tools.forModule(module)
+			result, err := b.runBuilder(ctx, compiler, module, nil)
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			results = append(results, result)
+			b.printResult(result, started, origin)
+			return nil
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	return results, nil
 }
 
 func (b Build) printResult(result schema.Result, started time.Time, origin string) {

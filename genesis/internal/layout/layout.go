@@ -90,6 +90,10 @@ func (l Layout) HandOverFile() string { return l.Path("genesis", "adopted.json")
 // containers.
 func (l Layout) FoundationFile() string { return l.Path("genesis", "foundation") }
 
+// ServicesFile returns the path of the file that exists while the control plane runs as services: from an installation without
+// an engine until the end of its move into containers.
+func (l Layout) ServicesFile() string { return l.Path("genesis", "services") }
+
 // PublicAddressFile returns the path that holds --public-address until the controller has it.
 func (l Layout) PublicAddressFile() string { return l.Path("genesis", "public-address") }
 

@@ -19,8 +19,7 @@ func (h Host) EnsureRunning(ctx context.Context) error {
 
 // Readdress restarts the host with another address for the node, and for a broker on it. Containers and services keep running.
 func (h Host) Readdress(ctx context.Context, from, to string) error {
-	file := h.Layout.Host().ConfigFile()
-	config, err := host.LoadConfig(file)
+	config, err := host.LoadConfig(h.Layout.Host().ConfigFile())
 	if err != nil {
 		return err
 	}
@@ -30,10 +29,27 @@ func (h Host) Readdress(ctx context.Context, from, to string) error {
 	if config.Address = to; config.Broker != nil {
 		config.Broker.URL = strings.Replace(config.Broker.URL, "@"+from+":", "@"+to+":", 1)
 	}
+	return h.restartWith(ctx, config)
+}
+
+// SetEngine restarts the host with a container engine, unless it has that one. Services keep running.
+func (h Host) SetEngine(ctx context.Context, engine string) error {
+	config, err := host.LoadConfig(h.Layout.Host().ConfigFile())
+	if err != nil {
+		return err
+	}
+	if config.Engine == engine {
+		return h.EnsureRunning(ctx)
+	}
+	config.Engine = engine
+	return h.restartWith(ctx, config)
+}
+
+func (h Host) restartWith(ctx context.Context, config host.Config) error {
 	if err := h.runProgram(ctx, "mesh-host", "stop", "--root", h.Layout.NodeRoot()); err != nil {
 		return err
 	}
-	if err := host.SaveConfig(file, config); err != nil {
+	if err := host.SaveConfig(h.Layout.Host().ConfigFile(), config); err != nil {
 		return fmt.Errorf("write mesh-host configuration: %w", err)
 	}
 	return h.EnsureRunning(ctx)

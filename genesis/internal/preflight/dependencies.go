@@ -16,7 +16,6 @@ import (
 	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/foundation"
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -42,20 +41,6 @@ func CheckSource(sourceLocation string) Check {
 	}
 }
 
-func (t Target) checkEngine(ctx context.Context) Check {
-	if err := engine.Answers(ctx, t.Engine); err != nil {
-		start := "apt-get install docker.io"
-		if _, err := exec.LookPath("dockerd"); err == nil {
-			start = "systemctl enable --now docker, or without systemd: dockerd &"
-		}
-		return Check{
-			Level: Fail, Message: "no container engine is responding at " + t.Engine,
-			Fix: "start one (" + start + "), or pass its socket with --engine",
-		}
-	}
-	return okCheck("responding at %s", t.Engine)
-}
-
 // checkPrograms checks for the programs that the installer runs or copies.
 func (t Target) checkPrograms(ctx context.Context) []Check {
 	var missing []Check
@@ -75,7 +60,7 @@ func (t Target) checkPrograms(ctx context.Context) []Check {
 			missing = append(missing, Check{Level: Fail, Message: "RabbitMQ is not installed", Fix: "apt-get install rabbitmq-server"})
 		}
 	}
-	if _, err := pinned.FindRuntime(); err != nil {
+	if _, err := pinned.FindRuntime(); err != nil && t.Engine != "" {
 		missing = append(missing, Check{Level: Fail, Message: "runc is not installed; BuildKit requires it", Fix: "apt-get install runc"})
 	}
 	for _, program := range layout.Programs {
@@ -118,6 +103,9 @@ func (t Target) checkImages() Check {
 	}
 	if len(images) > 0 {
 		return okCheck("%d carried images in %s", len(images), cache)
+	}
+	if t.Engine == "" {
+		return okCheck("none are needed without an engine")
 	}
 	if _, err := carried.Toolchains(t.Toolchains...); err != nil {
 		return Check{Level: Fail, Message: err.Error(), Fix: "correct --toolchains"}

@@ -71,6 +71,9 @@ func (t Target) checkConflictingFiles() (Check, bool) {
 // checkConflictingContainers looks for containers that another mesh created under the same node name.
 // Container names include the node name, so they could collide with this installation's containers.
 func (t Target) checkConflictingContainers(ctx context.Context) []Check {
+	if t.Engine == "" {
+		return nil
+	}
 	e, err := engine.Open(t.Engine)
 	if err != nil {
 		return nil // checkEngine reports an unreachable container engine

@@ -158,6 +158,9 @@ func (t Target) ownsListener(ctx context.Context, pid, port int) bool {
 			return true
 		}
 	}
+	if t.Engine == "" {
+		return false
+	}
 	e, err := engine.Open(t.Engine)
 	if err != nil {
 		return false

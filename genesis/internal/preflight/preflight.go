@@ -16,7 +16,7 @@ type Target struct {
 	Layout     layout.Layout
 	Mesh, Node string
 	Address    string
-	Engine     string   // container engine socket
+	Engine     string   // container engine socket; "" installs a trial without containers
 	Source     string   // path or URL of Mesh's source
 	Programs   string   // directory of the Mesh binaries
 	Carried    string   // directory of the images and Go modules for an air-gapped install

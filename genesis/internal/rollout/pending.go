@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -26,6 +27,21 @@ func CheckCanPush(ctx context.Context, caller api.Caller, node string, pushPendi
 		}
 		if pending := append(pendingModules(p), p.RolledBack...); len(pending) > 0 && !pushPending {
 			return fmt.Errorf("it would also push the pending changes to %s; review them with mesh plan %s, and undo them or pass --push-pending", abbreviate(pending), node)
+		}
+	}
+	return nil
+}
+
+// CheckOnlyControlPlaneIsPending returns an error if a push of the node would also change another module.
+func CheckOnlyControlPlaneIsPending(ctx context.Context, caller api.Caller, node string) error {
+	plan, err := api.DeliveryPlan.Do(ctx, caller, api.PlanIn{Nodes: []string{node}})
+	if err != nil {
+		return fmt.Errorf("plan a push of node %s: %w", node, err)
+	}
+	for _, p := range plan.Nodes {
+		others := slices.DeleteFunc(append(pendingModules(p), p.RolledBack...), func(module string) bool { return slices.Contains(controlPlane, module) })
+		if len(others) > 0 {
+			return fmt.Errorf("a push would also change %s; review that with mesh plan %s, push or undo it, and run this command again", abbreviate(others), node)
 		}
 	}
 	return nil

@@ -16,10 +16,23 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// Edit returns the module.json that the assembled repository gets in place of a checkout's, or nil to omit the module.
+type Edit func(module string, document []byte) ([]byte, error)
+
+// Without omits the named modules.
+func Without(modules ...string) Edit {
+	return func(module string, document []byte) ([]byte, error) {
+		if slices.Contains(modules, module) {
+			return nil, nil
+		}
+		return document, nil
+	}
+}
+
 // Assemble creates a Git repository from which Mesh's own modules can be built. It copies each module from
-// checkout, together with the Go source it needs, and skips excludedModules. It commits the copies to
+// checkout, together with the Go source it needs, and applies the edits. It commits the copies to
 // bareRepo and returns the head commit.
-func Assemble(ctx context.Context, checkout, bareRepo string, excludedModules ...string) (string, error) {
+func Assemble(ctx context.Context, checkout, bareRepo string, edits ...Edit) (string, error) {
 	bareRepo, err := filepath.Abs(bareRepo)
 	if err != nil {
 		return "", err
@@ -36,10 +49,10 @@ func Assemble(ctx context.Context, checkout, bareRepo string, excludedModules ..
 	var programs []mainPackage
 	for _, entry := range entries {
 		dir := filepath.Join("modules", entry.Name())
-		if !entry.IsDir() || slices.Contains(excludedModules, entry.Name()) || !fsutil.Exists(filepath.Join(checkout, dir, "module.json")) {
+		if !entry.IsDir() || !fsutil.Exists(filepath.Join(checkout, dir, "module.json")) {
 			continue
 		}
-		found, err := copyModuleDirectory(checkout, dir, work)
+		found, err := copyModuleDirectory(checkout, dir, work, edits)
 		if err != nil {
 			return "", fmt.Errorf("copy module %s from the Mesh checkout: %w", entry.Name(), err)
 		}
@@ -60,12 +73,23 @@ type mainPackage struct{ name, targetDir string }
 
 // copyModuleDirectory copies a module's directory from the checkout into workTree. It returns the module's Go main
 // packages, whose source files the caller must still copy.
-func copyModuleDirectory(checkout, dir, workTree string) ([]mainPackage, error) {
+func copyModuleDirectory(checkout, dir, workTree string, edits []Edit) ([]mainPackage, error) {
+	text, err := os.ReadFile(filepath.Join(checkout, dir, "module.json"))
+	if err != nil {
+		return nil, err
+	}
+	for _, edit := range edits {
+		if text, err = edit(filepath.Base(dir), text); err != nil {
+			return nil, err
+		}
+		if text == nil {
+			return nil, nil
+		}
+	}
 	if err := fsutil.CopyTree(filepath.Join(checkout, dir), filepath.Join(workTree, dir)); err != nil {
 		return nil, err
 	}
-	text, err := os.ReadFile(filepath.Join(checkout, dir, "module.json"))
-	if err != nil {
+	if err := fsutil.WriteFile(filepath.Join(workTree, dir, "module.json"), text, 0o644); err != nil {
 		return nil, err
 	}
 	module, err := schema.ParseModule(filepath.Join(dir, "module.json"), text)

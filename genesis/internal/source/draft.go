@@ -43,8 +43,8 @@ func (d *Draft) Close() error { return os.RemoveAll(d.private.Dir) }
 func (d *Draft) Repository() string { return d.private.SourceDir() }
 
 // Import replaces the draft's files, like [Import].
-func (d *Draft) Import(ctx context.Context, location string, excludedModules ...string) error {
-	_, err := Import(ctx, d.private, location, excludedModules...)
+func (d *Draft) Import(ctx context.Context, location string, edits ...Edit) error {
+	_, err := Import(ctx, d.private, location, edits...)
 	return err
 }
 

@@ -34,8 +34,8 @@ func RequiredTools(location string) []string {
 }
 
 // Import copies Mesh's source into the local repository that the catalogue will watch. The source is a
-// checkout, a bare repository or a remote URL. It returns the head commit.
-func Import(ctx context.Context, l layout.Layout, location string, excludedModules ...string) (string, error) {
+// checkout, a bare repository or a remote URL. The edits apply only to a checkout. It returns the head commit.
+func Import(ctx context.Context, l layout.Layout, location string, edits ...Edit) (string, error) {
 	if strings.Contains(location, "://") {
 		clone := l.Path("genesis", "source")
 		if err := cloneSource(ctx, location, clone); err != nil {
@@ -43,18 +43,18 @@ func Import(ctx context.Context, l layout.Layout, location string, excludedModul
 		}
 		location = clone
 	}
-	return importLocalSource(ctx, l, location, excludedModules)
+	return importLocalSource(ctx, l, location, edits)
 }
 
 // importLocalSource creates the Git repository that Mesh's own modules are built from. If location is a Mesh
 // checkout, [Assemble] creates the repository from it. Otherwise location must be the output of an earlier
 // Assemble, and is copied.
-func importLocalSource(ctx context.Context, l layout.Layout, location string, excludedModules []string) (commit string, err error) {
+func importLocalSource(ctx context.Context, l layout.Layout, location string, edits []Edit) (commit string, err error) {
 	if fsutil.Exists(filepath.Join(location, "go.mod")) {
 		if err := CheckGo(ctx, location); err != nil {
 			return "", fmt.Errorf("import a checkout of Mesh: %w; %s", err, RemedyGo)
 		}
-		return Assemble(ctx, location, l.SourceDir(), excludedModules...)
+		return Assemble(ctx, location, l.SourceDir(), edits...)
 	}
 	bare, err := git.Directory(location)
 	if err != nil {

@@ -16,9 +16,9 @@ import (
 // unreachable.
 var ErrEngineGone = errors.New("the container engine is not responding")
 
-// requireEngine returns [ErrEngineGone], wrapped with a remedy, if the engine does not respond.
+// requireEngine returns [ErrEngineGone], wrapped with a remedy, if the node has an engine that does not respond.
 func requireEngine(ctx context.Context, config host.Config) error {
-	if hostengine.Answers(ctx, config.Engine) == nil {
+	if config.Engine == "" || hostengine.Answers(ctx, config.Engine) == nil {
 		return nil
 	}
 	return fmt.Errorf(`%w at %s; the containers, images and volumes of node %s were not removed.

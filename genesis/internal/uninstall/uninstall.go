@@ -70,7 +70,7 @@ func tearDownNode(ctx context.Context, l layout.Layout, out io.Writer, keepData 
 	if err := stopHost(ctx, hostLayout); err != nil {
 		return err
 	}
-	address, engineErr := config.Engine, requireEngine(ctx, config)
+	engineErr := requireEngine(ctx, config)
 	if engineErr != nil {
 		config.Engine = ""
 	}
@@ -86,12 +86,11 @@ func tearDownNode(ctx context.Context, l layout.Layout, out io.Writer, keepData 
 	if err := tearDown(ctx); err != nil {
 		return err
 	}
-	if engineErr != nil {
+	if config.Engine == "" {
 		fmt.Fprintln(out, "stopped the host and its services")
 		return engineErr
 	}
 	fmt.Fprintln(out, "stopped the host and its containers and services")
-	config.Engine = address
 	if err := removeImagesAndCachesWithRetry(ctx, config); err != nil {
 		fmt.Fprintf(out, "could not remove images and build caches from the container engine at %s:\n%v\n", config.Engine, err)
 	} else {

@@ -1,0 +1,58 @@
+package preflight
+
+import (
+	"context"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/journal"
+	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+)
+
+func (t Target) checkEngine(ctx context.Context) Check {
+	if t.Engine == "" {
+		return t.checkWithoutEngine()
+	}
+	if t.isUnfinishedWithoutEngine() {
+		return Check{Level: Fail, Message: "an installation without an engine is unfinished in " + t.Layout.Dir, Fix: "first finish it with --engine none"}
+	}
+	if err := engine.Answers(ctx, t.Engine); err != nil {
+		start := "apt-get install docker.io"
+		if _, err := exec.LookPath("dockerd"); err == nil {
+			start = "systemctl enable --now docker, or without systemd: dockerd &"
+		}
+		return Check{
+			Level: Fail, Message: "no container engine is responding at " + t.Engine,
+			Fix: "start one (" + start + "), or pass its socket with --engine",
+		}
+	}
+	return okCheck("responding at %s", t.Engine)
+}
+
+func (t Target) isUnfinishedWithoutEngine() bool {
+	finished, _ := journal.Succeeded(t.Layout, "builder") // an unreadable journal fails the first phase
+	return !finished && t.Layout.PortsAreFinal() && fsutil.Exists(t.Layout.ServicesFile())
+}
+
+// checkWithoutEngine refuses the options that need containers.
+func (t Target) checkWithoutEngine() Check {
+	refuse := func(message string) Check { return Check{Level: Fail, Message: message, Fix: "omit --engine none"} }
+	existing, _ := host.LoadConfig(t.Layout.Host().ConfigFile()) // a new installation has none
+	shipped, _ := carried.ReadIndex(t.Carried)                   // checkImages reports a damaged index
+	switch {
+	case existing.Engine != "":
+		return refuse("the mesh in " + t.Layout.Dir + " uses the container engine at " + existing.Engine)
+	case t.Restoring:
+		return refuse("a restore needs a container engine")
+	case t.Containers || len(shipped) > 0:
+		return refuse("Mesh's packages, external servers and --foundation containers need a container engine")
+	case len(t.Toolchains) > 0:
+		return refuse("--toolchains needs a container engine")
+	case !fsutil.Exists(filepath.Join(t.Source, "go.mod")):
+		return refuse("without a container engine, --source must be a checkout of Mesh")
+	}
+	return okCheck("none: the control plane will run as services")
+}
