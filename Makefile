@@ -7,7 +7,8 @@ export CGO_ENABLED ?= 0
 BIN      := bin
 PROGRAMS := mesh mesh-controller mesh-catalogue mesh-builder mesh-host mesh-registry mesh-ingress mesh-genesis mesh-lab
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-GOBUILD  := go build -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
+GOENV    := scripts/machine go; . scripts/goenv;
+GOBUILD  := go build -ldflags '-s -w -X main.version=$(VERSION)'
 GOLANGCI := v2.15.0
 NFPM     := v2.48.0
 CONCURRENT := ./internal/bus ./internal/ingress/... ./internal/protocol/stream ./reconcile/work ./reconcile/extension \
@@ -19,7 +20,13 @@ help: ## List the targets
 
 .PHONY: deps
 deps: ## Install missing Debian packages (requires root)
+	@scripts/machine debian go
 	@scripts/deps
+
+.PHONY: deps-test
+deps-test: ## Install only what `make test` needs
+	@scripts/machine debian go
+	@scripts/deps test
 
 .PHONY: deps-run
 deps-run: ## Install only what a mesh and `make run` need
@@ -27,88 +34,93 @@ deps-run: ## Install only what a mesh and `make run` need
 
 .PHONY: build
 build: ## Build the programs into bin/
+	@scripts/machine go
 	@echo "compiling the programs into $(BIN)/, which takes a few minutes the first time"
-	@$(GOBUILD) -o $(BIN)/ $(addprefix ./cmd/,$(PROGRAMS))
+	@. scripts/goenv; exec $(GOBUILD) -o $(BIN)/ $(addprefix ./cmd/,$(PROGRAMS))
 
 .PHONY: cross-compile
 cross-compile: ## Check that the CLI compiles for every platform of a release
-	@while read -r target; do echo "compiling the CLI for $$target"; \
+	@$(GOENV) while read -r target; do echo "compiling the CLI for $$target"; \
 		GOOS=$${target%/*} GOARCH=$${target#*/} $(GOBUILD) -o /dev/null ./cmd/mesh; done <packages/targets
 
 .PHONY: packages
 packages: ## Build a release into dist/ (TARGETS="linux/amd64 darwin/arm64" selects platforms)
+	@scripts/machine debian go
 	@scripts/deps packages
 	@scripts/packages $(NFPM) $(VERSION) $(or $(DIST),dist) $(TARGETS)
 
 .PHONY: run
-run: PROGRAMS := mesh mesh-host mesh-registry mesh-genesis # the mesh builds the others
-run: deps-run build ## Install a mesh here, deploy an application and update it
-	@scripts/run
+run: ## Install a trial mesh here, release two commits, and deploy and update an application
+	@scripts/run 2>&1 | scripts/progress
 
 .PHONY: carried
 carried: deps build ## Build dist/mesh, the installer for air-gapped machines
-	@$(GOBUILD) -o $(BIN)/ ./cmd/mesh-carried
+	@$(GOENV) $(GOBUILD) -o $(BIN)/ ./cmd/mesh-carried
 	@scripts/carried dist/mesh $(BIN) $(or $(LANGUAGES),go)
 
 .PHONY: test
-test: deps ## Run the unit and integration tests, and those on one installed mesh
+test: deps-test ## Run the unit and integration tests, and those on one installed mesh
 	@TIER=standard scripts/test
 
+.PHONY: check-release
+check-release: ## Run every stage that this commit has not passed yet (STAGES='lab cli' or BUDGET=20m selects some)
+	@scripts/machine debian
+	@$(GOENV) go build -ldflags='-s -w' -o .cache/testrun ./internal/test/testrun
+	@exec .cache/testrun check -stages '$(STAGES)' -budget '$(BUDGET)' -results '$(RESULTS)'
+
+# $(call stages,NAMES) runs stages of internal/test/testrun/stages.go in this checkout, and records no result.
+stages = TIER=long GROUP='$(1)' TEST_LOG=.cache/$@.json scripts/test
+
 .PHONY: test-long
-test-long: deps ## Run the tests that `make test` leaves out (GROUP=lab selects groups, GROUP=auto chooses one)
-	@TIER=long TEST_LOG=.cache/test-long.json scripts/test
+test-long: ## Run the tests that `make test` leaves out (GROUP=lab selects stages)
+	@$(if $(filter auto,$(GROUP)),$(MAKE) check-release STAGES=auto,$(call stages,$(GROUP)))
 
 .PHONY: test-short
 test-short: ## Run the unit tests, which need no server or engine
 	@TIER=unit scripts/test
 
 .PHONY: test-integration
-test-integration: deps ## Run the part of `make test` that installs no mesh
+test-integration: deps-test ## Run the part of `make test` that installs no mesh
 	@TIER=integration scripts/test
 
 .PHONY: test-e2e
-test-e2e: deps ## Run the part of `make test` that installs a mesh
+test-e2e: deps-test ## Run the part of `make test` that installs a mesh
 	@TIER=e2e scripts/test
 
 .PHONY: test-api
-test-api: deps ## Check the Go API, commands, routes and migrations against each release
-	@PACKAGES=./e2e/compat TEST_LOG=.cache/test-api.json scripts/test -tags compat -run '^TestReleased'
+test-api: ## Check the Go API, commands, routes and migrations against each release
+	@$(call stages,api)
 
 .PHONY: test-compat
-test-compat: deps ## Run test-api's checks, and upgrade a mesh of each release
-	@PACKAGES=./e2e/compat TEST_LOG=.cache/test-compat.json scripts/test -tags compat
+test-compat: ## Run test-api's checks, and upgrade a mesh of each release
+	@$(call stages,api version1 version2 version3 version4)
 
 .PHONY: test-ha
 test-ha: ## Power off each machine of a replicated control plane during builds and deploys, and a database's leader (ONLY=Database)
-	@scripts/deps $(if $(filter Database,$(ONLY)),cluster,ha)
-	@PACKAGES=./e2e/lab TEST_LOG=.cache/test-ha.json scripts/test -tags ha -v -run '^TestHA$(ONLY)'
+	@$(call stages,$(if $(filter Database%,$(ONLY)),ha-database,$(if $(ONLY),ha,ha ha-database))) -v $(if $(ONLY),-run '^TestHA$(ONLY)')
 
 .PHONY: test-packages
-test-packages: deps ## Install and upgrade a mesh from the packages, on lab machines
-	@PACKAGES='./e2e/release ./genesis/internal/convert' TEST_LOG=.cache/test-packages.json scripts/test -tags packages -timeout 1h
+test-packages: ## Install and upgrade a mesh from the packages, on lab machines
+	@$(call stages,packages)
 
 .PHONY: test-platforms
 test-platforms: ## Test on Debian 13, under systemd in QEMU, an arm64 build under emulation, and the Windows CLI under Wine
-	@scripts/deps platforms
-	@PACKAGES=./e2e TEST_LOG=.cache/test-windows.json scripts/test -tags platforms -timeout 1h -run TestWindowsCLI
-	@PACKAGES=./builder TEST_LOG=.cache/test-arm64.json scripts/test -tags platforms -run TestARM64
-	@PACKAGES=./e2e/platforms TEST_LOG=.cache/test-platforms.json scripts/test -tags platforms -timeout 2h
+	@$(call stages,windows arm64 platforms)
 
 .PHONY: test-machines
 test-machines: ## Test cloud-init joins, virtual machines and network installation with QEMU guests (ONLY=name selects tests)
-	@scripts/deps machines
-	@PACKAGES=./e2e/machines TEST_LOG=.cache/test-machines.json scripts/test -tags machines -parallel 16 -timeout 2h -run 'Test.*$(ONLY)'
+	@$(call stages,machines) -run 'Test.*$(ONLY)'
 
 .PHONY: test-mutants
-test-mutants: deps ## Remove each listed safety check in turn, and require a test to fail
-	@PACKAGES=./internal/test/mutants TEST_LOG=.cache/test-mutants.json scripts/test -tags mutants -timeout 1h -v
+test-mutants: ## Remove each listed safety check in turn, and require a test to fail
+	@$(call stages,mutants) -v
 
 .PHONY: race
 race: deps ## Run all tests under the race detector, including the programs that they start
 	@TEST_LOG=.cache/race.json scripts/test -race -timeout 3h
 
 .PHONY: race-short
-race-short: deps ## Run the tests of the most concurrent packages under the race detector
+race-short: deps-test ## Run the tests of the most concurrent packages under the race detector
 	@PACKAGES='$(CONCURRENT)' TIER=integration TEST_LOG=.cache/race-short.json scripts/test -race
 
 .PHONY: soak
@@ -120,7 +132,9 @@ fuzz: ## Run each fuzz target for a minute
 	@scripts/fuzz 60s
 
 .PHONY: lint
-lint: deps ## Check formatting and types, and run the linters
+lint: ## Check formatting and types, and run the linters
+	@scripts/machine linux go
+	@scripts/deps lint
 	@scripts/lint $(GOLANGCI)
 
 .PHONY: bench
@@ -131,7 +145,7 @@ bench: ## Run the benchmarks (ONLY=queue selects by directory)
 .PHONY: generate
 generate: ## Regenerate the JSON Schemas, the reference pages, the systemd unit and the example plugin's go.mod
 	@go -C examples/plugin-widgets mod tidy
-	@go test -trimpath -vet=off ./schema ./internal/test/manual ./internal/reasons ./reconcile ./reconcile/host/systemd \
+	@$(GOENV) go test -vet=off ./schema ./internal/test/manual ./internal/reasons ./reconcile ./reconcile/host/systemd \
 		./controller $(addprefix ./cmd/,$(PROGRAMS)) \
 		-run '^Test(Manual|ParseErrorsMatchGoldenFiles|JSONSchemasAreUpToDate|PackagedUnitIsUpToDate|ReasonsPage|(Event|Field|Method|Metric|Settings)Reference)$$' -update
 

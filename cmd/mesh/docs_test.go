@@ -79,13 +79,13 @@ func TestQuickStartMatchesCLIOutput(t *testing.T) {
 	for command, show := range map[string]func(a *app){
 		"behind": func(a *app) {
 			a.printOutOfDateModulesAndNodes(api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}, Modules: []api.ModuleStatus{{
-				Module: "uploads", Commit: second, BuiltFrom: first,
+				Module: "page", Commit: second, BuiltFrom: first,
 				Reasons: []api.Reason{{Message: "source changed from commit " + first + " to " + second}},
 			}}})
 		},
 		"build": func(a *app) {
 			a.printBuildResult(api.Build{
-				Module: "uploads", State: "built", Digest: "sha256:17fea922b8f2" + strings.Repeat("0", 52),
+				Module: "page", State: "built", Digest: "sha256:17fea922b8f2" + strings.Repeat("0", 52),
 				Started: now, Ended: now.Add(2400 * time.Millisecond),
 			})
 		},
