@@ -67,7 +67,7 @@ func newUpstreamMesh(t *testing.T) (*mesh, *registry.Client) {
 	return m, store.Client(t)
 }
 
-func TestMovedUpstreamTagMarksModuleBehind(t *testing.T) {
+func TestLongMovedUpstreamTagMarksModuleBehind(t *testing.T) {
 	m, client := newUpstreamMesh(t)
 	n := m.addNode("n1")
 	n.consumeDeclarations()

@@ -113,7 +113,7 @@ func (j *joinableMesh) inviteByCloudInit(args ...string) string {
 	return j.run(append([]string{"node", "invite", "--cloud-init"}, args...)...).wantExit(exitDone).wantStderr("as user data").stdout
 }
 
-func TestCloudInitJoinsMachine(t *testing.T) {
+func TestLongCloudInitJoinsMachine(t *testing.T) {
 	testenv.RequirePrivileges(t)
 	address, _, network := remoteNetwork(t)
 	j := newJoinableMesh(t, address)

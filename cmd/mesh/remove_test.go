@@ -80,7 +80,7 @@ func TestRemoveRefusesChangesUntilItIsCancelled(t *testing.T) {
 	m.run("place", "shop").wantExit(exitDone)
 }
 
-func TestRemoveContinuesWithoutItsClientAtEachStep(t *testing.T) {
+func TestLongRemoveContinuesWithoutItsClientAtEachStep(t *testing.T) {
 	t.Parallel()
 	m := newShopMesh(t)
 	m.change("assign shop --node n2", "")

@@ -135,7 +135,7 @@ func TestRapidPushesConvergeOnLastGeneration(t *testing.T) {
 	n.assertOnlyContainer("m/c", "5")
 }
 
-func TestUpdateLeavesOtherModulesRunning(t *testing.T) {
+func TestLongUpdateLeavesOtherModulesRunning(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	var all []schema.Resource

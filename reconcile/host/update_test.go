@@ -47,7 +47,7 @@ func TestLongArchiveThatFailsTheHealthPathIsRolledBack(t *testing.T) {
 	assertEqual(t, "release after the rollback", reportedInventory[map[string]string](n, schema.InventoryReleases), first)
 }
 
-func TestRollbackUndoesAdditionsRemovalsAndRenames(t *testing.T) {
+func TestLongRollbackUndoesAdditionsRemovalsAndRenames(t *testing.T) {
 	t.Parallel()
 	for name, lost := range map[string][]string{
 		"stored release":   nil,

@@ -22,7 +22,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestRetentionPreservesRunningAndRollbackReleases(t *testing.T) {
+func TestLongRetentionPreservesRunningAndRollbackReleases(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		l := newRetentionFixture(t, store)

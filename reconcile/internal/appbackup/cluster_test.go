@@ -220,7 +220,7 @@ func TestDatabaseMovesIntoClusterAndOut(t *testing.T) {
 	}
 }
 
-func TestClusterWorksWhileAnyMemberIsFaulty(t *testing.T) {
+func TestLongClusterWorksWhileAnyMemberIsFaulty(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []string{poweredOff, cutOff, diskFull} {
 		t.Run(fault, func(t *testing.T) {
@@ -304,7 +304,7 @@ func TestRestoreIsRevertedThroughAnotherMember(t *testing.T) {
 	m.wantNoLostWrites()
 }
 
-func TestLostClusterIsRestoredElsewhere(t *testing.T) {
+func TestLongLostClusterIsRestoredElsewhere(t *testing.T) {
 	m := newEmptyMesh(t)
 	m.addCluster()
 	m.record(application("shop", "1"))

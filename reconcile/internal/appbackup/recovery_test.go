@@ -184,7 +184,7 @@ func TestLongRecoveryReplacesAMemberOfTheCluster(t *testing.T) {
 	m.wantNoLostWrites()
 }
 
-func TestRecoveryGivesAReplacedNodeTheVersionAndSecretsOfItsData(t *testing.T) {
+func TestLongRecoveryGivesAReplacedNodeTheVersionAndSecretsOfItsData(t *testing.T) {
 	m, _ := newVersionedMesh(t)
 	lose := m.backUpForRecovery()
 	m.record(application("shop", "2", withVolume, withJobs, withSecrets))

@@ -127,7 +127,7 @@ func TestRestoreWithVersionIsAtomicAndCanBeUndone(t *testing.T) {
 	m.wantShop("after a restore of only the data", "n1", second)
 }
 
-func TestRestoreRecreatesARemovedModuleFromTheTarget(t *testing.T) {
+func TestLongRestoreRecreatesARemovedModuleFromTheTarget(t *testing.T) {
 	m, backup := newVersionedMesh(t)
 	want, shop := m.shopOn("n1"), api.BackupModuleIn{Module: "shop"}
 	m.finishOperation(do(m, api.OperationRemove, removeWithData), api.OperationSucceeded)

@@ -26,7 +26,7 @@ func (l *lab) restartAtEachStep(id int64) {
 	}
 }
 
-func TestControllerRestartAtEachStep(t *testing.T) {
+func TestLongControllerRestartAtEachStep(t *testing.T) {
 	l := newDeployedLab(t)
 	l.build("shop", "2")
 	l.move("n3", "n4")
@@ -39,7 +39,7 @@ func TestControllerRestartAtEachStep(t *testing.T) {
 	l.wantLog("migrate, n1 shop=3, n2 shop=3, n4 shop=3 fails, n2 shop=2, n1 shop=2")
 }
 
-func TestHostLostAtEachStep(t *testing.T) {
+func TestLongHostLostAtEachStep(t *testing.T) {
 	l := newDeployedLab(t)
 	from, to := "n3", "n4"
 	for i, test := range []struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
-func TestApplyRefusesDuplicateHostName(t *testing.T) {
+func TestLongApplyRefusesDuplicateHostName(t *testing.T) {
 	const assigned = `"assignments": [{"module": "api", "node": "n2"}]`
 	m, ctx := newMesh(t), t.Context()
 	m.build("shop", shopHost, "")
