@@ -52,6 +52,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/internal/environments", "assignments manifests suspended_modules catalogue.repositories catalogue.sources"},
 	{"reconcile/internal/monitoring", "assignments declarations manifests nodes reports reservations"},
 	{"reconcile", "declarations"},
+	{"reconcile/reconciletest", "work"},
 	{"reconcile/simulator", "work"},
 	{"bench/queue", "work"},
 }

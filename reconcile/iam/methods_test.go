@@ -151,7 +151,8 @@ func TestNoMethodExceedsARole(t *testing.T) {
 			for _, body := range requests(methods[route], values) {
 				calls.Go(func() error {
 					call(operator, route, body)
-					_, err := m.Pool.Exec(t.Context(), `DELETE FROM mesh.work`) // plans would wait for it
+					// Plans would wait for the work. Waiting for a row could deadlock with another call, which deletes it afterwards anyway.
+					_, err := m.Pool.Exec(t.Context(), `DELETE FROM mesh.work WHERE (kind, key) IN (SELECT kind, key FROM mesh.work FOR UPDATE SKIP LOCKED)`)
 					return err
 				})
 			}

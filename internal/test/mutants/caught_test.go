@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,6 +16,7 @@ import (
 )
 
 func TestEachMutantIsCaught(t *testing.T) {
+	unchanged := map[string]string{} // the output of each package's tests with all checks
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -23,20 +25,36 @@ func TestEachMutantIsCaught(t *testing.T) {
 			if err := errors.Join(err, os.WriteFile(source, m.apply(t), 0o600), os.WriteFile(overlay, replacement, 0o600)); err != nil {
 				t.Fatal(err)
 			}
-			run := func(flags ...string) (string, error) {
-				pattern := "^" + strings.ReplaceAll(m.test, "/", "$/^") + "$"
-				cmd := exec.CommandContext(t.Context(), "go", append([]string{"test", "./" + m.pkg, goflags.TrimPath, goflags.NoDWARF, "-vet=off", "-run", pattern}, flags...)...)
-				cmd.Dir, cmd.Env = checkout, append(os.Environ(), "MESH_HISTORY_SHORTEN=no")
-				output, err := cmd.CombinedOutput()
-				return string(output), err
+			if _, found := unchanged[m.pkg]; !found {
+				unchanged[m.pkg] = runTests(t, m.pkg, testsOf(m.pkg), "-v")
 			}
-			if output, err := run(); err != nil {
-				t.Fatalf("%s fails even with the check: %v\n%s", m.test, err, output)
+			if !strings.Contains(unchanged[m.pkg], "--- PASS: "+m.test+" ") {
+				t.Fatalf("%s does not pass even with the check:\n%s", m.test, unchanged[m.pkg])
 			}
-			output, _ := run("-overlay", overlay)
+			output := runTests(t, m.pkg, []string{m.test}, "-overlay", overlay)
 			if t.Logf("%.2000s", output); !strings.Contains(output, "--- FAIL: "+m.test+" ") {
 				t.Errorf("%s has not failed without the check", m.test)
 			}
 		})
 	}
+}
+
+func testsOf(pkg string) (tests []string) {
+	for _, m := range mutants {
+		if m.pkg == pkg {
+			tests = append(tests, m.test)
+		}
+	}
+	return tests
+}
+
+// runTests returns the output of go test, which shows any failure.
+func runTests(t *testing.T, pkg string, tests []string, flags ...string) string {
+	pattern := "^" + strings.ReplaceAll(strings.Join(tests, "$|^"), "/", "$/^") + "$"
+	args := append([]string{"test", "./" + pkg, goflags.TrimPath, goflags.NoDWARF, "-vet=off", "-run", pattern}, flags...)
+	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd.Dir = checkout
+	cmd.Env = slices.Concat(os.Environ(), goflags.RareGC(), []string{"MESH_HISTORY_SHORTEN=no"})
+	output, _ := cmd.CombinedOutput()
+	return string(output)
 }
