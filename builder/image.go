@@ -143,7 +143,7 @@ func (r *buildRun) runBuildKit(
 	ctx context.Context, s plan.Step, spec buildkit.Spec, export func(*buildkit.Build, *buildkit.Daemon) error,
 ) (*baseImages, error) {
 	if r.builder.BuildKit == "" {
-		return nil, fault.Failed(ReasonNoEngine, "start the builder with --buildkit and the address of a buildkitd", "this builder has no BuildKit daemon")
+		return nil, fault.Failed(ReasonNoEngine, "start the builder with --buildkit and the address of a buildkitd; a trial without a container engine builds no images", "this builder has no BuildKit daemon")
 	}
 	if err := r.checkShouldEmulate(spec.Platforms); err != nil {
 		return nil, err

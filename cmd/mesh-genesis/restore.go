@@ -45,6 +45,7 @@ func restoreCommand() *cobra.Command {
 	for _, name := range []string{"mesh", "node"} { // hide these flags, because the mesh and node names come from the backup
 		_ = cmd.Flags().MarkHidden(name)
 	}
+	cmd.Flags().Lookup("engine").Usage = "the container engine's socket (default: unix:///var/run/docker.sock, or else Podman's)"
 	cmd.Flags().Lookup("address").Usage = "IP address at which containers and other machines reach this machine " +
 		"(default: the address saved in the backup, if this machine has that address)"
 	cmd.Flags().StringVar(&r.From, "from", "", "backup target: the directory or S3 URL that 'mesh backup target' was given")

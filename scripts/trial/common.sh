@@ -31,6 +31,7 @@ create_repository() {
   # Save the user's uncommitted changes before the examples overwrite them.
   examples_git add -A
   examples_git diff --cached --quiet || examples_git commit -qm "Save local changes"
+  if examples_git ls-remote --exit-code origin main >/dev/null; then examples_git pull -q --no-rebase --no-edit origin main; fi
 }
 
 watch_repository() {

@@ -18,10 +18,10 @@ deploy_providers() {
 deploy_application() {
   local module providers
   step "deploying an application with a Dockerfile, a database and uploaded files"
+  copy_examples uploads site motd cache
   deploy_providers &>"$dir/providers.log" &
   providers=$!
   show mesh registry import "$(scripts/base-image)" local.mesh/debian-node:latest
-  copy_examples uploads site motd cache
   echo "$first_greeting" >"$work/uploads/greeting.txt"
   echo "$stamp" >"$work/site/files/built.txt"
   echo "$stamp" >"$work/motd/built.txt"

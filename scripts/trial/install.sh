@@ -12,10 +12,10 @@ check_machine() {
     echo "hint: run make as that user, or first remove the trial with make clean as that user" >&2
     exit 1
   fi
+  dir=$(scripts/meshdir)
   # A trial holds the ports of the examples that it has deployed.
   [ -d .mesh/examples/page ] || scripts/machine 127.0.0.1:8084
-  [ -f .mesh/providers.log ] || [ -n "$no_containers" ] || scripts/machine 127.0.0.1:{8443,8480} '*:'{5432,8081,8082,8083}
-  dir=$(scripts/meshdir)
+  [ -d .mesh/examples/uploads ] || [ -n "$no_containers" ] || scripts/machine 127.0.0.1:{8443,8480} '*:'{5432,8081,8082,8083}
 }
 
 install_packages_and_compile() {

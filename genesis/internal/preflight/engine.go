@@ -2,6 +2,7 @@ package preflight
 
 import (
 	"context"
+	"os"
 	"os/exec"
 	"path/filepath"
 
@@ -18,6 +19,9 @@ func (t Target) checkEngine(ctx context.Context) Check {
 	}
 	if t.isUnfinishedWithoutEngine() {
 		return Check{Level: Fail, Message: "an installation without an engine is unfinished in " + t.Layout.Dir, Fix: "first finish it with --engine none"}
+	}
+	if t.Layout.HandedOver() && fsutil.Exists(t.Layout.ServicesFile()) && os.Getuid() != 0 {
+		return Check{Level: Fail, Message: "only a mesh that root has installed can add an engine", Fix: "install a new mesh as root"}
 	}
 	if err := engine.Answers(ctx, t.Engine); err != nil {
 		start := "apt-get install docker.io"

@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"runtime"
 	"strings"
 	"time"
@@ -29,6 +31,11 @@ func runCheck(ctx context.Context, args []string) error {
 	results := flags.String("results", "", "directory of the results and logs")
 	if err := flags.Parse(args); err != nil {
 		return err
+	}
+	// This program was compiled from the checkout, so an edited stage would record a pass for a commit that lacks the edit.
+	changes, _ := exec.CommandContext(ctx, "git", "status", "--porcelain", "internal/test/testrun").Output() // the check explains a missing clone
+	if len(changes) > 0 {
+		return errors.New("internal/test/testrun, which defines the stages, has uncommitted changes: commit or stash them")
 	}
 	request := check.Request{Names: strings.Fields(*names)}
 	if *budget != "" {
