@@ -3,6 +3,7 @@ package reconcile_test
 import (
 	"encoding/json"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -130,4 +131,31 @@ func TestRestartedHostIsNotReportedAsClone(t *testing.T) {
 		t.Errorf("agent version = %q, want again", version)
 	}
 	expectNotCloned("restored")
+}
+
+func TestClonesThatDisconnectEachOtherAreDetected(t *testing.T) {
+	m := newMeshWithAnAddress(t)
+	m.addNode("n2", "containers")
+	sessions := 0
+	connectFrom := func(addresses ...string) string {
+		for _, address := range addresses {
+			sessions++
+			machine := schema.Machine{Session: strconv.Itoa(sessions), Hostname: "web", Address: address}
+			(&hostSession{m, "n2", machine, 100}).sendReport("")
+		}
+		return m.clonedMessage("n2")
+	}
+	const one, other = "10.0.0.2", "10.0.0.9"
+	if message := connectFrom(one, one, one, other, other, one); message != "" {
+		t.Fatalf("a machine that reconnects, moves and returns is reported: %s", message)
+	}
+	if message := connectFrom(other, one); strings.Count(message, one) != 1 || strings.Count(message, other) != 1 {
+		t.Fatalf("message = %q, want each machine once", message)
+	}
+	if _, err := m.Pool.Exec(t.Context(), `UPDATE mesh.speakers SET heard_at = heard_at - interval '1 hour' WHERE session = '1'`); err != nil {
+		t.Fatal(err)
+	}
+	if connectFrom(other) == "" {
+		t.Error("the clones are no longer reported after their first session has expired")
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,6 +26,15 @@ const sessionTTL = 10 * time.Minute
 
 // eventCloned is published when two machines report as the same node.
 const eventCloned = "node.cloned"
+
+// inheritedReturnsSQL counts a new session of the machine $4 as a return if another machine has reported since its last one.
+// Closed internal ports admit one address for each node, so clones disconnect each other, and no session of theirs lasts.
+// One machine may switch between addresses too, but it keeps its name and ID, and its sequence number rises.
+const inheritedReturnsSQL = `coalesce((
+  SELECT latest.returns + (latest.sequence >= $3::bigint OR latest.machine - 'session' - 'address' <> $4::jsonb - 'session' - 'address')::int
+  FROM (SELECT * FROM mesh.speakers WHERE node = $1 ORDER BY heard_at DESC, id DESC LIMIT 1) latest
+  WHERE latest.machine - 'session' <> $4::jsonb - 'session'
+    AND EXISTS (SELECT FROM mesh.speakers WHERE node = $1 AND machine - 'session' = $4::jsonb - 'session')), 0)`
 
 // recordHostSession records which broker connection (session) sent a node's report, to detect cloned
 // machines. Reports from clones alternate between sessions.
@@ -49,7 +59,7 @@ FROM mesh.speakers WHERE node = $1`, report.Node, machine.Session).Scan(&known, 
 	}
 	var returns int
 	rows, err := tx.Query(ctx, `
-INSERT INTO mesh.speakers AS s (node, session, sequence, machine) VALUES ($1, $2, $3, $4)
+INSERT INTO mesh.speakers AS s (node, session, sequence, machine, returns) VALUES ($1::text, $2, $3, $4::jsonb, `+inheritedReturnsSQL+`)
 ON CONFLICT (node, session) DO UPDATE SET sequence = excluded.sequence, machine = excluded.machine, heard_at = excluded.heard_at,
   returns = s.returns + (EXISTS (SELECT FROM mesh.speakers l WHERE l.node = s.node AND l.id > s.id AND l.heard_at > s.heard_at))::int
 WHERE s.sequence < excluded.sequence RETURNING returns`, report.Node, machine.Session, report.Sequence, machine)
@@ -61,12 +71,14 @@ WHERE s.sequence < excluded.sequence RETURNING returns`, report.Node, machine.Se
 	}
 	if err == nil {
 		// Delete the host sessions that have stopped reporting. A deleted session may have been the clone, so
-		// also restart clone detection by resetting "returns" on the remaining sessions. That column counts
+		// also restart clone detection by resetting "returns" if only one machine remains. That column counts
 		// how often a session has reported after a newer session did.
 		_, err = tx.Exec(ctx, `
 WITH gone AS (DELETE FROM mesh.speakers WHERE node = $1 AND heard_at < mesh.mesh_now() - $2::interval RETURNING session)
 UPDATE mesh.speakers s SET returns = 0 WHERE node = $1 AND returns > 0
-  AND EXISTS (SELECT FROM gone) AND NOT EXISTS (SELECT FROM gone WHERE gone.session = s.session)`, report.Node, sessionTTL)
+  AND EXISTS (SELECT FROM gone) AND NOT EXISTS (SELECT FROM gone WHERE gone.session = s.session)
+  AND (SELECT count(DISTINCT machine - 'session') FROM mesh.speakers WHERE node = $1 AND session NOT IN (SELECT session FROM gone)) = 1`,
+			report.Node, sessionTTL)
 	}
 	if err == nil && returns == cloneThreshold && !last {
 		err = publishEventIfNodeIsCloned(ctx, c, tx, report.Node)
@@ -113,7 +125,12 @@ func DescribeMachines(machines []api.Machine) string {
 		if m.ID != "" {
 			name += " (machine id " + m.ID + ")"
 		}
-		names = append(names, name)
+		if !slices.Contains(names, name) { // a machine can have several sessions
+			names = append(names, name)
+		}
+	}
+	if len(names) == 1 && len(machines) > 1 {
+		names = append(names, "a copy with the same name and address")
 	}
 	return strings.Join(names, " and ")
 }
