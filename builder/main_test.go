@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"os/exec"
@@ -95,7 +96,7 @@ func newTestRig(t testing.TB, name string, reg *registrytest.Registry) *testRig 
 }
 
 // sharedCacheDir persists between runs, to avoid repeated compilation and image assembly.
-var sharedCacheDir = filepath.Join(os.TempDir(), "mesh-builder-test-cache")
+var sharedCacheDir = filepath.Join(os.TempDir(), fmt.Sprint("mesh-builder-test-cache-", os.Getuid()))
 
 // withEngine gives the builder the container engine at an address.
 func (r *testRig) withEngine(address string) *testRig {

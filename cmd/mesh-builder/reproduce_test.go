@@ -108,7 +108,7 @@ func machineGoCache(t *testing.T) string {
 // persistentGoCacheDir returns a cache directory that persists between runs, to avoid recompiling the standard library.
 func persistentGoCacheDir(t *testing.T) string {
 	t.Helper()
-	dir := filepath.Join(os.TempDir(), "mesh-builder-test-go", "build")
+	dir := filepath.Join(os.TempDir(), fmt.Sprint("mesh-builder-test-go-", os.Getuid()), "build")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ func StartNeighbour(t testing.TB) *Neighbour {
 	subnet := 4 * ((pid*8 + n.number) % 16384) // offset of a /30 in 10.213.0.0/16
 	address := func(last int) string { return fmt.Sprintf("10.213.%d.%d", subnet/256, subnet%256+last) }
 	n.LocalAddress, n.RemoteAddress = address(1), address(2)
-	link := fmt.Sprintf("m%dn%d", pid, n.number)
+	link := fmt.Sprintf("mesh%xn%d", pid, n.number) // scripts/network admits this prefix to a trial's bridge
 	for _, args := range [][]string{
 		{"link", "add", link, "type", "veth", "peer", "name", "mesh0", "netns", n.name},
 		{"address", "add", n.LocalAddress + "/30", "dev", link},
