@@ -98,7 +98,8 @@ func (l *ledgers) testFullDisk() {
 	l.whileWriting(func() {
 		previous, next := l.replica(l.m2, shopHost).version(), l.commitVersion("shop", "good")
 		free := l.fillDisk(l.machine("m4"))
-		l.assertMeshFails("no space left on device", "deploy", "shop", "-y")
+		// To fit a restore point, the host would delete earlier ones, and the disk would no longer be full.
+		l.assertMeshFails("no space left on device", "deploy", "shop", "--no-backup", "-y")
 		l.waitServes(previous, "m2", "m3", "m4")
 		if out, _ := l.tryRun(l.m1, "mesh", "doctor"); !strings.Contains(out, "m4") || !strings.Contains(out, "disk") {
 			l.Errorf("mesh doctor does not name the disk of m4:\n%s", out)
