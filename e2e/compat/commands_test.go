@@ -26,7 +26,7 @@ func TestReleasedCommandsAndFlagsRemain(t *testing.T) {
 		programs, err := os.ReadDir(filepath.Join(dir, "cmd"))
 		must(t, err)
 		for _, program := range programs {
-			if _, found := commands[program.Name()]; !found {
+			if _, found := commands[program.Name()]; !found && program.Name() != "internal" { // which holds packages
 				t.Errorf("no reference page describes %s: add it to testdata/commands-%s.txt", program.Name(), commit)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 )
 
@@ -43,9 +44,7 @@ func findServiceProcess(state string) string {
 // Services are launched through the mesh-host binary. A service must start even if it runs as a user who has
 // no permission to execute that binary.
 func TestServiceRunsAsUserWithCleanEnvironment(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("switching users requires root")
-	}
+	testenv.RequirePrivileges(t) // root in a container may not read another user's environment
 	self, err := os.Executable()
 	check(t, err)
 	check(t, os.Chmod(self, 0o700))

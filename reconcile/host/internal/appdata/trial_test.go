@@ -7,14 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 func TestSQLiteCheckTellsDamageFromAMissingCollation(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("running sqlite3 as another user requires root")
-	}
+	testenv.RequirePrivileges(t) // sqlite3 runs as another user, in a namespace
 	const create = "CREATE TABLE t (a, b); CREATE INDEX i ON t (a); INSERT INTO t VALUES (1, 2), (3, 4);"
 	redefine := func(index string) string {
 		return `sqlite3 app '.dbconfig defensive off' "PRAGMA writable_schema = ON; UPDATE sqlite_master SET sql = 'CREATE INDEX i ON t (` + index + `)' WHERE name = 'i'"`
