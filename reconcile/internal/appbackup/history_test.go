@@ -19,10 +19,10 @@ import (
 // The history test overlaps random operations and faults while two ledgers acknowledge writes. It then removes the faults,
 // follows Mesh's advice, and checks that every write is present or was reported, and that every success was true.
 
-// The first four seeds have each kind of provider.
-func TestHistory(t *testing.T) { checkHistories(t, 1, 4) }
+// Seeds 8 to 11 have each kind of provider, and three of them complete a restore, which a mutant requires.
+func TestHistory(t *testing.T) { checkHistories(t, 8, 4) }
 
-func TestSoakHistory(t *testing.T) { checkHistories(t, testenv.Scale(5, 1), testenv.Scale(26, 2000)) }
+func TestSoakHistory(t *testing.T) { checkHistories(t, 1, testenv.Scale(30, 2000)) }
 
 // checkHistories runs the histories of count seeds, or those that MESH_HISTORY selects, as FIRST or FIRST-LAST.
 func checkHistories(t *testing.T, first, count int) {
