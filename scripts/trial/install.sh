@@ -21,7 +21,6 @@ check_machine() {
 install_packages_and_compile() {
   [ "$(id -u)" -eq 0 ] || scripts/deps trial # it can only name what is missing, and must do that first
   step "compiling Mesh"
-  (. scripts/goenv; exec go build net/http) & # keeps the cores busy while Go downloads the modules
   make --no-print-directory build PROGRAMS='mesh mesh-host mesh-registry mesh-genesis' 2> >(grep --line-buffered -v '^go: downloading' >&2) &
   local compiler=$!
   scripts/deps trial
