@@ -129,6 +129,7 @@ func (a *app) pushReachableNodes(ctx context.Context, client *apiclient.Client, 
 			return isControlPlaneModule(w.Module)
 		})
 	}
+	waves.whole = true // a member's modules and the addresses of the others work only together
 	if err := a.confirmAndPush(ctx, client, plan, true, waves); err != nil && !errors.Is(err, errAllHeldBack) {
 		return err
 	}

@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,7 +17,9 @@ func (a *app) planCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "plan [NODE…] | plan MODULE",
 		Short: "Show what a push would change on nodes, or what deploying a module's last build would do",
-		Long: "Show what a push would change on nodes, or what deploying a module's last build would do.\n\n" +
+		Long: "Show what a push would change on nodes, or what deploying a module's last build would do.\n" +
+			"Each changed module is listed with its commit, settings, steps and resources. The plan ends with\n" +
+			"the commits that are not built or applied yet.\n\n" +
 			"    create, remove  the resource is added or removed\n" +
 			"    update          it changes in place; a service restarts unless only \"health\", \"after\" or\n" +
 			"                    \"restart-on\" changed\n" +
@@ -53,11 +53,14 @@ func (a *app) planCommand() *cobra.Command {
 
 // planNodes prints the plan for the named nodes or, without names, for all nodes that are behind.
 func (a *app) planNodes(ctx context.Context, client *apiclient.Client, nodes []string, exitCode, retry bool) error {
-	plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: nodes, Behind: len(nodes) == 0, Retry: retry})
+	plan, err := planPush(ctx, client, api.PlanIn{Nodes: nodes, Behind: len(nodes) == 0, Retry: retry})
 	if err != nil {
 		return err
 	}
-	err = a.printResult(plan, func() { a.printPlan(plan) })
+	err = a.printResult(plan, func() {
+		a.printPlan(plan)
+		a.printNotInPlan(ctx, client)
+	})
 	if err == nil && exitCode && pushWouldChangeNodes(plan, len(nodes) > 0) {
 		return silentExit(exitBehind)
 	}
@@ -89,34 +92,10 @@ func pushWouldChangeNodes(plan api.PlanOut, nodesNamedByUser bool) bool {
 
 var actionSymbols = map[string]string{"create": "+", "update": "~", "recreate": "±", "restart": "±", "retry": "±", "remove": "-"}
 
-func (a *app) printPlan(plan api.PlanOut) {
-	if len(plan.Nodes) == 0 {
-		fmt.Fprintln(a.stdout, "nothing would change")
-		return
-	}
-	for _, node := range plan.Nodes {
-		fmt.Fprintln(a.stdout, planTitle(node))
-		a.printChanges("  ", node.Changes)
-		for _, module := range slices.Sorted(maps.Keys(node.Pins)) {
-			fmt.Fprintf(a.stdout, "  = %s is %s\n", module, node.Pins[module])
-		}
-		a.printPlanWarnings(node)
-	}
-}
-
 func (a *app) printChanges(indent string, changes []api.Change) {
 	for _, c := range changes {
 		line := fmt.Sprintf("%s%s %-9s %-9s %s  %s", indent, actionSymbols[c.Action], c.Action, c.Type, c.Resource, shortHashes(c.Detail))
 		fmt.Fprintln(a.stdout, strings.TrimRight(line, " "))
-	}
-}
-
-// printPlanSummary prints each node's number of changes, interruptions and warnings. With --yes, it is shown
-// instead of the full plan.
-func (a *app) printPlanSummary(plan api.PlanOut) {
-	for _, node := range plan.Nodes {
-		fmt.Fprintln(a.stdout, planTitle(node))
-		a.printPlanWarnings(node)
 	}
 }
 
@@ -139,14 +118,6 @@ func (a *app) printPlanWarnings(node api.NodePlan) {
 		}
 	}
 	a.printHeldBackModules(node.Blocked)
-}
-
-func planTitle(node api.NodePlan) string {
-	title := fmt.Sprintf("%s (%s): %s", node.Node, shortID(node.Hash), pluralize(len(node.Changes), "change"))
-	if node.Suspended != "" {
-		title += "; " + node.Suspended
-	}
-	return title
 }
 
 func (a *app) printHeldBackModules(blocked []api.Blocked) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // promotion is the JSON output of `mesh promote`.
@@ -110,7 +111,8 @@ func commonRunningDigest(nodes []api.Node, module, label string) (digest string,
 	for _, instance := range instancesWithLabel(nodes, module, label) {
 		name := instance.node.Name
 		unknown := slices.Contains([]string{api.NodeSilent, api.NodeNeverHeard, api.NodePushed}, instance.node.State)
-		if unknown || api.ApplyFailed(instance.node.State) || instance.module.Running == "" ||
+		failed := api.ApplyFailed(instance.module.Outcome) || schema.ModuleOf(instance.node.FailedResource) == module
+		if unknown || failed || instance.module.Running == "" ||
 			(instance.module.State != api.NodeModuleRunning && instance.module.State != api.NodeModuleBehind) {
 			return "", nil, &exitError{
 				code: exitBlocked, message: fmt.Sprintf("%s is not healthy on %s: the node is %s, the module is %s",

@@ -23,12 +23,14 @@ func (a *app) pushCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "push --behind [--wave 10%] | push NODE…",
 		Short: "Deploy pending changes to nodes",
-		Long: "Send each node its declaration: the desired state computed from its assignments. The plan is\n" +
-			"shown first, and exactly that plan is pushed. Providers get their new grants first, then\n" +
-			"release jobs run. A version that was rolled back is held back unless you pass --retry.\n\n" +
+		Long: "Release every module that has changed on the nodes. The plan is shown first, and exactly that plan\n" +
+			"is pushed. Each module gets a numbered release, as in a deploy: providers, a restore point, release\n" +
+			"jobs, one replica, and then a quarter of the replicas at a time. A module that fails is rolled\n" +
+			"back, the changed modules that require it are held back, and the others finish. A version that was\n" +
+			"rolled back is held back unless you pass --retry. The push continues if this command ends.\n\n" +
 			"With --wave, nodes are updated in groups, ordered by name. The push stops if any node in a wave\n" +
 			"does not apply its declaration.\n\n" +
-			"Each push creates a numbered generation, and reports its result. Any but \"applied\" exits with 4.\n" +
+			"The result lists each release, and each node's state. Any but \"applied\" exits with 4.\n" +
 			"--timeout covers all waves together.\n\n" +
 			"    applied          every resource was applied, and the health checks passed\n" +
 			"    rolled-back      a module failed and was restored; other modules were applied\n" +
@@ -36,7 +38,7 @@ func (a *app) pushCommand() *cobra.Command {
 			"    refused          the host rejected the declaration and changed nothing\n" +
 			"    superseded       a newer generation arrived before the host reported a result\n" +
 			"    conflict         the plan changed after it was shown; nothing was pushed\n" +
-			"    not-pushed       a provider, a release job or an earlier wave failed first\n" +
+			"    not-pushed       a module or an earlier wave failed before it reached the node\n" +
 			"    pushed, waiting  there is no result yet\n\n" + exitHelp,
 		Example: "  mesh push n1\n  mesh push --behind --wave 10% --detach --soak 5m",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -50,7 +52,7 @@ func (a *app) pushCommand() *cobra.Command {
 				return err
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				err := a.planAndPush(ctx, client, api.PlanIn{Nodes: args, Behind: behind, Retry: waves.retry}, waves)
+				err := a.planAndPush(ctx, client, waves.planRequest(args), waves)
 				return explainPushOfModule(ctx, client, args, err)
 			})
 		},
@@ -62,6 +64,8 @@ func (a *app) pushCommand() *cobra.Command {
 		"return immediately and let the controller run the push in the background (see 'mesh rollout ls')")
 	command.Flags().DurationVar(&waves.soak, "soak", 0, "with --detach, how long each wave of nodes must stay healthy before the next wave starts")
 	command.Flags().BoolVar(&waves.retry, "retry", false, "try versions again that were rolled back")
+	command.Flags().BoolVar(&waves.noBackup, "no-backup", false, "write no restore points before release jobs and new outside images")
+	command.Flags().BoolVar(&waves.whole, "whole", false, "send all nodes their whole declarations at once, without trying one replica first")
 	return command
 }
 
@@ -78,7 +82,7 @@ func explainPushOfModule(ctx context.Context, client *apiclient.Client, names []
 }
 
 func (a *app) planAndPush(ctx context.Context, client *apiclient.Client, in api.PlanIn, waves waveOptions) error {
-	plan, err := api.DeliveryPlan.Do(ctx, client, in)
+	plan, err := planPush(ctx, client, in)
 	if err != nil {
 		return err
 	}
@@ -93,13 +97,22 @@ var errAllHeldBack = silentExit(exitBlocked)
 func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan api.PlanOut, allBehind bool, waves waveOptions) (err error) {
 	nothing := api.PushOut{Nodes: []api.NodePush{}}
 	if len(plan.Nodes) == 0 {
-		return a.printResult(nothing, func() { fmt.Fprintln(a.stdout, "nothing is behind") })
+		return a.printResult(nothing, func() {
+			fmt.Fprintln(a.stdout, "nothing is behind")
+			a.printNotInPlan(ctx, client)
+		})
 	}
+	planned := len(plan.Nodes)
 	if plan, err = a.excludeUnpushableNodes(plan, a.pendingRolloutsByNode(ctx, client), allBehind); err != nil {
 		return err
 	}
 	if len(plan.Nodes) == 0 {
 		return a.printResult(nothing, func() { fmt.Fprintln(a.stdout, "nothing else is behind") })
+	}
+	if len(plan.Nodes) < planned && len(plan.Modules) > 0 { // their steps name the excluded nodes
+		if plan, err = planPush(ctx, client, waves.planRequest(nodeNames(plan.Nodes))); err != nil {
+			return err
+		}
 	}
 	if allBehind {
 		behind, held := splitHeldBackNodes(plan)
@@ -113,31 +126,57 @@ func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan
 		}
 		plan = behind
 	}
-	size, err := waves.resolveWaveSize(len(plan.Nodes))
-	if err != nil {
+	in, err := waves.request(plan)
+	switch {
+	case err != nil:
 		return err
+	case in.NoBackup && !plan.Staged:
+		return controllerTooOldError("a push with --no-backup", "or run mesh deploy MODULE --no-backup")
+	case in.Wave != "" && !waves.detach && !plan.Staged:
+		return controllerTooOldError("waves that this command follows", "or add --detach")
 	}
-	printPlan := a.printPlan
-	if a.yes {
-		printPlan = a.printPlanSummary
+	show := func() {
+		if a.yes {
+			a.printPlanSummary(plan)
+		} else {
+			a.printPlan(plan)
+		}
+		a.printNotInPlan(ctx, client)
 	}
-	if err := a.confirmPlan(ctx, func() { printPlan(plan) }, "push this?"); err != nil {
+	if err := a.confirmPlan(ctx, show, "push this?"); err != nil {
 		return err
 	}
 	if waves.detach {
-		return a.startRollout(ctx, client, plan, waves)
+		return a.startRollout(ctx, client, in, waves.soak)
 	}
-	if size < len(plan.Nodes) {
-		plan.Nodes = slices.Concat(splitNewProviders(plan.Nodes))
+	out, err := a.push(ctx, client, in)
+	return a.reportPushResult(out, plan, err)
+}
+
+// push starts a push and waits for the results. A repeated push changes nothing more, so it is retried while the controller is
+// unavailable.
+func (a *app) push(ctx context.Context, client *apiclient.Client, in api.PushIn) (out api.PushOut, err error) {
+	err = a.retryWhileUnavailable(ctx, func() (err error) {
+		out, err = api.DeliveryPush.Do(ctx, client, in)
+		return err
+	})
+	if err != nil {
+		return out, err
 	}
-	return a.pushWaves(ctx, client, plan, size, waves.retry)
+	if i := slices.IndexFunc(out.Nodes, func(n api.NodePush) bool { return n.Release != 0 }); i >= 0 {
+		if out.Parts, err = a.followPush(ctx, client, out.Nodes[i].Release); err != nil {
+			return out, err
+		}
+	}
+	out.Nodes, err = a.watchPush(ctx, client, out.Nodes)
+	return out, err
 }
 
 // excludeUnpushableNodes checks the plan for nodes that are suspended or part of an unfinished rollout. If
 // the user selected the nodes by name, such a node is an error. If the user passed --behind (all out-of-date
 // nodes), the node is dropped with a warning.
 func (a *app) excludeUnpushableNodes(plan api.PlanOut, rollouts map[string]string, behind bool) (api.PlanOut, error) {
-	var rest api.PlanOut
+	rest := api.PlanOut{Modules: plan.Modules, Staged: plan.Staged}
 	for _, node := range plan.Nodes {
 		rollout := rollouts[node.Node]
 		switch {
@@ -162,6 +201,7 @@ func (a *app) excludeUnpushableNodes(plan api.PlanOut, rollouts map[string]strin
 // splitHeldBackNodes splits a plan in two. behind has the nodes that a push would change. held has the nodes
 // with nothing to push, because all their pending changes are blocked.
 func splitHeldBackNodes(plan api.PlanOut) (behind, held api.PlanOut) {
+	behind = api.PlanOut{Modules: plan.Modules, Staged: plan.Staged}
 	for _, node := range plan.Nodes {
 		if node.Behind {
 			behind.Nodes = append(behind.Nodes, node)
@@ -184,10 +224,9 @@ func (a *app) watchPush(ctx context.Context, client *apiclient.Client, nodes []a
 			if node.Again {
 				status = "is current; there is nothing new to push"
 			}
-			if node.Release != 0 {
-				status = fmt.Sprintf("is queued as release %d", node.Release)
+			if node.Release == 0 {
+				fmt.Fprintf(a.stderr, "  %s: generation %d %s\n", node.Node, node.Generation, status)
 			}
-			fmt.Fprintf(a.stderr, "  %s: generation %d %s\n", node.Node, node.Generation, status)
 		}
 	}
 	collect := func() []api.NodePush {
@@ -261,15 +300,23 @@ func pushExitCode(nodes []api.NodePush, plan api.PlanOut) int {
 }
 
 // reportPushResult prints the result of a push and returns an error that carries the exit code.
-func (a *app) reportPushResult(states []api.NodePush, plan api.PlanOut, err error) error {
+func (a *app) reportPushResult(out api.PushOut, plan api.PlanOut, err error) error {
+	states := out.Nodes
 	if errors.Is(err, context.DeadlineExceeded) && len(states) > 0 {
 		a.printError("timed out waiting for "+formatPendingNodeNames(states)+"; an unreachable host applies the push when it reconnects",
 			"mesh node ls shows each node's progress")
 	} else if err != nil {
 		return err
 	}
-	if err := a.printResult(api.PushOut{Nodes: states}, func() { a.printPushResults(states) }); err != nil {
+	err = a.printResult(out, func() {
+		a.printPushParts(out.Parts)
+		a.printPushResults(states)
+	})
+	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(out.Parts, func(part api.PushPart) bool { return part.Release().Failed() }) {
+		return silentExit(exitPartly)
 	}
 	return silentExit(pushExitCode(states, plan))
 }

@@ -85,7 +85,7 @@ func (a *app) rollBackNode(ctx context.Context, client *apiclient.Client, in api
 		return err
 	}
 	states, err := a.watchPush(ctx, client, pushed.Nodes)
-	return a.reportPushResult(states, plan, err)
+	return a.reportPushResult(api.PushOut{Nodes: states}, plan, err)
 }
 
 func (a *app) historyCommand() *cobra.Command {

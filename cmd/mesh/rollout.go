@@ -117,10 +117,9 @@ func (a *app) printRollout(r api.Rollout) {
 }
 
 // startRollout asks the controller to roll out the confirmed plan.
-func (a *app) startRollout(ctx context.Context, client *apiclient.Client, plan api.PlanOut, waves waveOptions) error {
-	in := api.RolloutStartIn{Plans: planHashesByNode(plan.Nodes), Wave: waves.size, Soak: int(waves.soak / time.Second), Retry: waves.retry}
-	if providers, others := splitNewProviders(plan.Nodes); waves.size != "" && len(others) > 0 {
-		in.First = nodeNames(providers)
+func (a *app) startRollout(ctx context.Context, client *apiclient.Client, push api.PushIn, soak time.Duration) error {
+	in := api.RolloutStartIn{
+		Plans: push.Plans, Wave: push.Wave, Soak: int(soak / time.Second), Retry: push.Retry, First: push.First, Whole: push.Whole, NoBackup: push.NoBackup,
 	}
 	started, err := api.RolloutStart.Do(ctx, client, in)
 	if err != nil {

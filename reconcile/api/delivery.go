@@ -14,11 +14,19 @@ type PlanIn struct {
 	Nodes  []string `json:"nodes,omitempty"`  // names of the nodes to plan
 	Behind bool     `json:"behind,omitempty"` // plan every node that is behind
 	Retry  bool     `json:"retry,omitempty"`  // see [PushIn.Retry]
+	// Modules requests [PlanOut.Modules].
+	Modules  bool `json:"modules,omitempty"`
+	Whole    bool `json:"whole,omitempty"`    // see [PushIn.Whole]
+	NoBackup bool `json:"noBackup,omitempty"` // see [PushIn.NoBackup]
 }
 
 // PlanOut holds one plan per node. It is empty if nothing would change.
 type PlanOut struct {
 	Nodes []NodePlan `json:"nodes"`
+	// Modules has the release of each changed module that the caller may read. The changed resources are in Nodes.
+	Modules []ReleasePlan `json:"modules,omitempty"`
+	// Staged is set by controllers that give each changed module a release. Older ones always send whole nodes, and refuse [PushIn.Whole].
+	Staged bool `json:"staged,omitempty"`
 }
 
 // PlanWithRetry plans a push that tries rolled-back modules again, and returns the value for [PushIn.Retry]. It sends
@@ -87,11 +95,20 @@ type PushIn struct {
 	Plans map[string]string `json:"plans"` // plan hashes by node name; an outdated hash results in a conflict
 	// Retry tries modules again whose pending version was rolled back.
 	Retry bool `json:"retry,omitempty"`
+	// Whole sends all nodes their whole declarations at once, after the release jobs. No replica tests a version first, and each
+	// host rolls back only its own failures.
+	Whole    bool `json:"whole,omitempty"`
+	NoBackup bool `json:"noBackup,omitempty"` // see [ReleaseIn.NoBackup]
+	// Wave is the number or percentage of nodes to push at a time; empty for all. A failure stops the later waves.
+	Wave  string   `json:"wave,omitempty"`
+	First []string `json:"first,omitempty"` // nodes for the first waves
 }
 
 // PushOut holds the push result for each node.
 type PushOut struct {
 	Nodes []NodePush `json:"nodes"`
+	// Parts has each module's result in the output of mesh push. The API returns them in [Release.Parts].
+	Parts []PushPart `json:"parts,omitempty"`
 }
 
 // NodePush is the status of a push to one node.
@@ -104,7 +121,7 @@ type NodePush struct {
 	Message    string    `json:"message,omitempty"`
 	Blocked    []Blocked `json:"blocked,omitempty"`
 	LastReport time.Time `json:"lastReport,omitzero"`
-	// Release is set if the push waits for providers, release jobs or another release. Generation is then
+	// Release is set if the push changes modules or has waves. Generation is then
 	// provisional: watching it returns the generation that was eventually sent.
 	Release int64 `json:"release,omitempty"`
 	// Fault is the cause behind Message, if the push failed on the node.

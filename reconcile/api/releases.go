@@ -188,11 +188,13 @@ const (
 	ReleaseSucceeded   = "succeeded"
 	ReleaseRolledBack  = "rolled-back" // it failed or was cancelled, and the changed replicas were restored
 	ReleaseFailed      = "failed"      // it failed or was cancelled, and no replica needed restoring or one could not be restored
+	// ReleaseUnconfirmed means that a push has sent the version, but its nodes were unreachable or got another push before they reported.
+	ReleaseUnconfirmed = "pushed"
 )
 
 // Release is the progress or result of a release.
 type Release struct {
-	ID       int64         `json:"id"` // zero for a push in a module's history
+	ID       int64         `json:"id"` // zero for a change in a module's history that had no release
 	Module   string        `json:"module,omitempty"`
 	Kind     string        `json:"kind"`
 	Manifest string        `json:"manifest,omitempty"`
@@ -215,6 +217,26 @@ type Release struct {
 	Position int `json:"position,omitempty"`
 	// Written is the data outside volumes because of which a deploy has stopped before its first step.
 	Written []WrittenPath `json:"written,omitempty"`
+	// Push is the ID of the push that started this release of a module.
+	Push int64 `json:"push,omitempty"`
+	// Consumers lists the modules that still use the address which this release of their provider has changed.
+	Consumers []string `json:"consumers,omitempty"`
+	// Parts lists the releases that a push has started.
+	Parts []PushPart `json:"parts,omitempty"`
+}
+
+// PushPart summarises a release that a push has started.
+type PushPart struct {
+	ID      int64  `json:"id"` // ID of the release
+	Module  string `json:"module"`
+	Version int64  `json:"version"` // see [Release.Version]
+	State   string `json:"state"`
+	Message string `json:"message,omitempty"`
+}
+
+// Release returns a release with only the summary's fields.
+func (p PushPart) Release() Release {
+	return Release{ID: p.ID, Module: p.Module, Version: p.Version, State: p.State, Message: p.Message}
 }
 
 // Name returns the release's name for display, such as "shop v7". Without a version, it uses the ID.
@@ -235,8 +257,11 @@ func (r Release) DescribeState() string {
 
 // Done reports whether the release has reached its final state.
 func (r Release) Done() bool {
-	return r.State == ReleaseSucceeded || r.State == ReleaseRolledBack || r.State == ReleaseFailed
+	return r.State == ReleaseSucceeded || r.State == ReleaseUnconfirmed || r.Failed()
 }
+
+// Failed reports whether the release has ended after a failure or a cancellation.
+func (r Release) Failed() bool { return r.State == ReleaseRolledBack || r.State == ReleaseFailed }
 
 // PushedGenerations returns the last generation that a [ReleasePush] sent to each node that it pushed as a whole.
 func (r Release) PushedGenerations() map[string]int64 {

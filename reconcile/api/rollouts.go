@@ -14,6 +14,9 @@ type RolloutStartIn struct {
 	Soak  int               `json:"soak,omitempty"`  // seconds that a wave must stay healthy before the next starts
 	Retry bool              `json:"retry,omitempty"` // see [PushIn.Retry]; resuming a rollout sets it
 	First []string          `json:"first,omitempty"` // nodes to push before the others
+
+	Whole    bool `json:"whole,omitempty"`    // see [PushIn.Whole]
+	NoBackup bool `json:"noBackup,omitempty"` // see [ReleaseIn.NoBackup]
 }
 
 // Rollout is a push in waves that the controller carries out.

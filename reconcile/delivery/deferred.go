@@ -3,66 +3,35 @@ package delivery
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/work"
 )
 
-// WorkflowPush is the kind of workflow that sends a push after its providers and release jobs. Its input is a
-// [Push]. Starting it returns no ID if the push need not wait for anything.
-const WorkflowPush = "push"
-
-// Push is a reviewed push to several nodes. Its states are outlines (see [splice.Outlines]), which are enough to decide
-// whether it must wait.
-type Push struct {
-	Targets []splice.State
-	By      string
-	Retry   bool
-	Last    map[string]Pushed // for the node of each target
-
-	records map[string]*pushRecord
-}
-
-// CompleteTarget returns the whole state of which a node's entry in Targets is the outline.
-func (p Push) CompleteTarget(node string) (splice.State, error) { return p.records[node].state() }
-
-// deferPush hands a push over to a release, and returns the release's ID. It returns 0 if the push can be sent now.
-func deferPush(ctx context.Context, c *extension.MethodContext, pushes []*nodePush, retry bool) (int64, error) {
-	if c.Workflows == nil || len(pushes) == 0 {
-		return 0, nil
-	}
-	push := Push{By: c.Caller.Name, Retry: retry, Last: map[string]Pushed{}, records: map[string]*pushRecord{}}
-	for _, p := range pushes {
-		push.Targets, push.Last[p.result.Node], push.records[p.result.Node] = append(push.Targets, p.next), p.last, p.record
-	}
-	id, err := c.Workflows.Start(ctx, c.Tx, WorkflowPush, push)
-	if err != nil || id == "" {
-		return 0, err
-	}
-	return strconv.ParseInt(id, 10, 64)
-}
-
-// reserveGenerations adds to the results of deferred pushes the generations by which clients watch them. Clients
-// need not know about releases.
-func reserveGenerations(ctx context.Context, tx pgx.Tx, pushes []*nodePush, release int64) error {
-	progress, err := readProgress(ctx, tx, lastPushes(pushes), release)
+// ReserveGenerations returns, by node, the generations by which clients watch a push. They need not know about releases.
+func ReserveGenerations(ctx context.Context, tx pgx.Tx, nodes []string, release int64) (reserved map[string]int64, err error) {
+	err = tx.QueryRow(ctx, `
+WITH locked AS (SELECT node, pushed FROM mesh.node_state WHERE node = ANY($1) ORDER BY node COLLATE "C" FOR UPDATE),
+added AS (
+  INSERT INTO mesh.deferred_pushes (node, reserved, release, message)
+  SELECT s.node, 1 + greatest(s.pushed, r.seen, (SELECT max(reserved) FROM mesh.deferred_pushes WHERE node = s.node)), $2, 'queued'
+  FROM locked s LEFT JOIN mesh.reports r USING (node) RETURNING node, reserved)
+SELECT jsonb_object_agg(node, reserved) FROM added`, nodes, release).Scan(&reserved)
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("reserve the generations of push %d: %w", release, err)
 	}
-	for i, p := range pushes {
-		p.result.Release, p.result.Generation = release, progress[i].Next
-		err := work.QueueExec(ctx, tx, "reserve a generation of node "+p.result.Node,
-			`INSERT INTO mesh.deferred_pushes (node, reserved, release, message) VALUES ($1, $2, $3, 'queued')`, p.result.Node, p.result.Generation, release)
-		if err != nil {
-			return err
-		}
+	return reserved, nil
+}
+
+// RecordPushFailures stores, by node, the results that clients get in place of the nodes' own reports.
+func RecordPushFailures(ctx context.Context, tx pgx.Tx, release int64, failures map[string]api.NodePush) error {
+	_, err := tx.Exec(ctx, `UPDATE mesh.deferred_pushes SET failure = $2::jsonb->node WHERE release = $1 AND $2::jsonb ? node`, release, failures)
+	if err != nil {
+		return fmt.Errorf("record the failures of push %d: %w", release, err)
 	}
 	return nil
 }
@@ -81,9 +50,10 @@ UPDATE mesh.deferred_pushes SET message = $2, sent = CASE WHEN $3 THEN coalesce(
 
 // deferredPush is a row of mesh.deferred_pushes.
 type deferredPush struct {
-	Release int64  `json:"release"`
-	Sent    *int64 `json:"sent"`
-	Message string `json:"message"`
+	Release int64         `json:"release"`
+	Sent    *int64        `json:"sent"`
+	Message string        `json:"message"`
+	Failure *api.NodePush `json:"failure"`
 }
 
 // readDeferredPushes returns, by node, the pushes that reserved the given generations.
@@ -104,10 +74,15 @@ func (f nodeStatus) watchedPushStatus(
 ) (api.NodePush, bool, error) {
 	unsent := api.NodePush{Node: f.Name, Release: deferred.Release, Message: deferred.Message}
 	switch {
-	case deferred.Release == 0:
+	case deferred.Release == 0, deferred.Sent == nil && f.Clones != nil: // delivery to cloned machines is paused
 	case deferred.Sent == nil:
 		unsent.State, unsent.Generation = api.PushWaiting, generation
 		return unsent, false, nil
+	case deferred.Failure != nil:
+		failure := *deferred.Failure
+		failure.Release = deferred.Release
+		failure.Generation = *deferred.Sent
+		return failure, true, nil
 	case *deferred.Sent == 0:
 		unsent.State = api.PushLeft
 		return unsent, true, nil

@@ -33,9 +33,10 @@ type Config struct {
 
 // Delivery composes declarations from assignments and pushes them to nodes.
 type Delivery struct {
-	config  Config
-	running sync.WaitGroup
-	stop    context.CancelFunc
+	config   Config
+	releaser Releaser
+	running  sync.WaitGroup
+	stop     context.CancelFunc
 
 	mu      sync.Mutex
 	changed chan struct{}
@@ -90,7 +91,7 @@ func (d *Delivery) apiMethods() []extension.Method {
 	}
 	return []extension.Method{
 		extension.Handle(api.DeliveryPlan, planned, func(ctx context.Context, c *mc, in api.PlanIn) (api.PlanOut, error) {
-			return d.planPush(ctx, c.Context, in)
+			return d.planPush(ctx, c, in)
 		}),
 		extension.Handle(api.DeliveryPush, pushed, func(ctx context.Context, c *mc, in api.PushIn) (api.PushOut, error) {
 			return d.pushPlans(ctx, c, in)

@@ -7,8 +7,8 @@
 // plan's hash, allocates the next generation, and signs and stores the declaration. An outdated hash is a
 // conflict.
 //
-// A push that must wait for providers or release jobs is handed to the releases extension. Releases change a
-// node one module at a time, through [Delivery.Send].
+// A push that changes modules is handed to a [Releaser]. Releases change a node one module at a time, through
+// [Delivery.SendAll].
 //
 // The node.deliver reconciler publishes the newest declaration to the broker. A periodic sweep resends it
 // until the node acknowledges it, which recovers from lost messages and purged queues.
@@ -27,10 +27,8 @@
 //   - The last push is read only if a module is blocked. It decides nothing else in a composition.
 //   - A plan reads 50 nodes at a time, on at most half of the database connections. It compares what runs with what
 //     was pushed only for a node that has not applied its last push.
-//   - A push is one transaction, but it too decodes only 50 nodes at a time. It locks them in name order, and signs
-//     one batch while it reads the next. It then retains the encoded declarations, and the outlines that decide
-//     whether it must wait ([splice.Outlines]). It stores nothing until then. Its writes are queued, so only nodes
-//     with routes or secrets need further round trips.
+//   - Declarations are signed for 50 nodes at a time, which are locked in name order. The writes are queued, so only
+//     nodes with routes or secrets need further round trips.
 //   - Watching a push reads no declaration until the end, and pauses between reads. Every report wakes the watcher,
 //     which would otherwise compete with the reports that it is waiting for.
 //   - The reports of different nodes are stored concurrently, each in its own transaction. One transaction for many

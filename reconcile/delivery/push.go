@@ -2,17 +2,13 @@ package delivery
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
-	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/reconcile/work"
@@ -26,8 +22,8 @@ const batchSize = 50
 
 // planPush returns the changes that a push would make. It first waits until the nodes' declarations reflect
 // any recent configuration changes.
-func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.PlanIn) (api.PlanOut, error) {
-	out := api.PlanOut{Nodes: []api.NodePlan{}}
+func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in api.PlanIn) (api.PlanOut, error) {
+	out := api.PlanOut{Nodes: []api.NodePlan{}, Staged: d.releaser != nil}
 	if in.Behind == (len(in.Nodes) > 0) {
 		return out, &api.Error{Code: api.CodeInvalidInput, Message: "either name nodes or select all out-of-date nodes", Remedy: "mesh plan, or mesh plan NODE"}
 	}
@@ -46,7 +42,7 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.Pl
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
-	if err := d.Await(ctx, c, names); err != nil {
+	if err := d.Await(ctx, c.Context, names); err != nil {
 		return out, err
 	}
 	planner := &pushPlanner{q: c.Store, retry: in.Retry}
@@ -61,7 +57,18 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.Pl
 		return out, err
 	}
 	out.Nodes = append(out.Nodes, slices.Concat(plans...)...)
-	return out, secrets.WarnAboutOtherNodes(ctx, c.Store, out.Nodes)
+	if err := secrets.WarnAboutOtherNodes(ctx, c.Store, out.Nodes); err != nil {
+		return out, err
+	}
+	if !in.Modules || !out.Staged {
+		return out, nil
+	}
+	push := api.PushIn{Plans: map[string]string{}, Retry: in.Retry, Whole: in.Whole, NoBackup: in.NoBackup}
+	for _, plan := range out.Nodes {
+		push.Plans[plan.Node] = plan.Hash
+	}
+	out.Modules, err = d.releaser.PlanModules(ctx, c, push)
+	return out, err
 }
 
 // Await waits until the named nodes' declarations have been recomputed, so that callers see their own recent
@@ -96,104 +103,51 @@ func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil { // releases take this lock too
 		return out, err
 	}
-	all, err := d.preparePushes(ctx, c.Tx, in.Plans, in.Retry)
-	if err != nil {
-		return out, err
+	var err error
+	if d.releaser == nil {
+		out.Nodes, err = d.PushAtOnce(ctx, c, in.Plans, in.Retry)
+	} else {
+		out.Nodes, err = d.releaser.StartPush(ctx, c, in)
 	}
-	allowed := allowedPushes(all)
-	release, err := deferPush(ctx, c, allowed, in.Retry)
-	switch {
-	case err != nil:
-	case release == 0:
-		err = d.pushNow(ctx, c, allowed)
-	default:
-		err = reserveGenerations(ctx, c.Tx, allowed, release)
-	}
-	if err != nil {
-		return out, err
-	}
-	for _, p := range all {
-		out.Nodes = append(out.Nodes, p.result)
-	}
-	return out, nil
+	return out, err
 }
 
-// nodePush is a checked push to a locked node. It may be sent if its result's state is [api.NodePushed].
-type nodePush struct {
-	result api.NodePush
-	last   Pushed
-	next   splice.State
-	retry  []string
-	record *pushRecord // next, encoded; last and next are only outlines once this is set
-}
-
-// preparePushes locks the nodes in plans in name order, checks that their composed declarations still have the given
-// hashes, and signs them. It sends nothing. The result is sorted by node.
-func (d *Delivery) preparePushes(ctx context.Context, tx pgx.Tx, plans map[string]string, retry bool) ([]*nodePush, error) {
-	all := make([]*nodePush, 0, len(plans))
-	signing := newWorkers(1) // a batch is signed while the next one is read
-	for nodes := range slices.Chunk(slices.Sorted(maps.Keys(plans)), batchSize) {
-		checked, err := checkPushes(ctx, tx, nodes, plans, retry)
-		allowed := allowedPushes(checked)
-		var progress []nodeProgress
-		if err == nil {
-			progress, err = readProgress(ctx, tx, lastPushes(allowed), 0)
-		}
-		if err != nil {
-			return nil, errors.Join(err, signing.wait())
-		}
-		all = append(all, checked...)
-		signing.start(func() error {
-			return inParallel(len(allowed), func(i int) error { return d.signAndOutline(allowed[i], progress[i]) })
-		})
-	}
-	if err := signing.wait(); err != nil {
-		return nil, err
-	}
+// PushAtOnce locks the nodes in name order, and sends each its whole reviewed declaration, without releases.
+func (d *Delivery) PushAtOnce(ctx context.Context, c *extension.MethodContext, plans map[string]string, retry bool) ([]api.NodePush, error) {
+	var results []api.NodePush
 	var retried []string
-	for _, p := range all {
-		retried = append(retried, p.retry...)
+	for nodes := range slices.Chunk(slices.Sorted(maps.Keys(plans)), batchSize) {
+		in, err := readPushInputs(ctx, c.Tx, nodes, true)
+		if err != nil {
+			return nil, err
+		}
+		checked, err := in.checkPushes(nodes, plans, retry)
+		if err != nil {
+			return nil, err
+		}
+		var allowed []outgoing
+		for _, p := range checked {
+			if p.Result.State == api.NodePushed {
+				allowed = append(allowed, outgoing{last: p.Last, next: p.Next, retry: p.Retry, whole: true})
+				retried = append(retried, p.Retry...)
+			}
+		}
+		sent, err := d.signAndDeliver(ctx, c.Context, c.Tx, Update{By: c.Caller.Name}, allowed)
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range checked {
+			if now, wasSent := sent[p.Result.Node]; wasSent {
+				p.Result.Generation = now.Generation
+				p.Result.Again = now.Generation == p.Last.Generation && now.Epoch == p.Last.Epoch
+			}
+			results = append(results, p.Result)
+		}
 	}
 	if len(retried) == 0 {
-		return all, nil
+		return results, nil
 	}
-	return all, ForgetRejections(ctx, tx, retried...)
-}
-
-// checkPushes locks the nodes, and decides what each may be sent.
-func checkPushes(ctx context.Context, tx pgx.Tx, nodes []string, plans map[string]string, retry bool) ([]*nodePush, error) {
-	in, err := readPushInputs(ctx, tx, nodes, true)
-	if err != nil {
-		return nil, err
-	}
-	all := make([]*nodePush, len(nodes))
-	err = inParallel(len(nodes), func(i int) (err error) {
-		all[i], err = in.checkPush(nodes[i], plans[nodes[i]], retry)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return all, nil
-}
-
-func allowedPushes(all []*nodePush) []*nodePush {
-	return slices.DeleteFunc(slices.Clone(all), func(p *nodePush) bool { return p.result.State != api.NodePushed })
-}
-
-func lastPushes(pushes []*nodePush) []Pushed {
-	last := make([]Pushed, len(pushes))
-	for i, p := range pushes {
-		last[i] = p.last
-	}
-	return last
-}
-
-// signAndOutline sets p.record, and drops most of the decoded states, which are ten times as large.
-func (d *Delivery) signAndOutline(p *nodePush, progress nodeProgress) (err error) {
-	p.record, err = d.signIfNeeded(outgoing{last: p.last, next: p.next, retry: p.retry, whole: true}, progress)
-	p.last.State, p.next = splice.Outlines(p.last.State, p.next)
-	return err
+	return results, ForgetRejections(ctx, c.Tx, retried...)
 }
 
 // pushInputs holds the stored state from which plans and pushes are computed.
@@ -232,9 +186,18 @@ func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lo
 	return in, err
 }
 
-func (in pushInputs) checkPush(node, hash string, retry bool) (*nodePush, error) {
-	refuse := func(state, message string) (*nodePush, error) {
-		return &nodePush{result: api.NodePush{Node: node, State: state, Message: message}}, nil
+// checkPushes decides what each node may be sent.
+func (in pushInputs) checkPushes(nodes []string, plans map[string]string, retry bool) ([]Reviewed, error) {
+	all := make([]Reviewed, len(nodes))
+	return all, inParallel(len(nodes), func(i int) (err error) {
+		all[i], err = in.checkPush(nodes[i], plans[nodes[i]], retry)
+		return err
+	})
+}
+
+func (in pushInputs) checkPush(node, hash string, retry bool) (Reviewed, error) {
+	refuse := func(state, message string) (Reviewed, error) {
+		return Reviewed{Result: api.NodePush{Node: node, State: state, Message: message}}, nil
 	}
 	current, last, conflicts := in.composed[node], in.last[node], in.conflicts.On(node)
 	switch {
@@ -252,33 +215,24 @@ func (in pushInputs) checkPush(node, hash string, retry bool) (*nodePush, error)
 	if doubt := in.possibleMove(last); doubt != nil {
 		return refuse(api.PushConflict, doubt.Message+"; "+doubt.Remedy)
 	}
-	p := &nodePush{result: api.NodePush{Node: node, State: api.NodePushed, Blocked: current.blocked}, last: last, next: current.state()}
+	p := Reviewed{Result: api.NodePush{Node: node, State: api.NodePushed, Blocked: current.blocked}, Last: last, Next: current.state()}
 	for _, blocked := range current.blocked {
-		if p.next.Has(blocked.Module) && len(last.Assignments) > 0 { // it keeps running with its old settings
-			p.next = p.next.WithAssignment(last.State, blocked.Module)
+		if p.Next.Has(blocked.Module) && len(last.Assignments) > 0 { // it keeps running with its old settings
+			p.Next = p.Next.WithAssignment(last.State, blocked.Module)
 		}
 	}
-	next, busy, err := withoutBusyModules(in.heldOn(node), last.State, p.next)
+	next, busy, err := withoutBusyModules(in.heldOn(node), last.State, p.Next)
 	if err != nil {
-		return nil, err
+		return p, err
 	}
-	p.next, p.result.Blocked = next, append(p.result.Blocked, busy...)
-	allowed, held, err := in.rejections.HoldBack(last, p.next)
+	p.Next, p.Result.Blocked = next, append(p.Result.Blocked, busy...)
+	allowed, held, err := in.rejections.HoldBack(last, p.Next)
 	if err != nil || !retry {
-		p.next, p.result.Blocked = allowed, append(p.result.Blocked, held...)
+		p.Next, p.Result.Blocked = allowed, append(p.Result.Blocked, held...)
 		return p, err
 	}
 	for _, blocked := range held {
-		p.retry = append(p.retry, blocked.Module)
+		p.Retry = append(p.Retry, blocked.Module)
 	}
 	return p, nil
-}
-
-// pushNow sends the pushes, and adds their generations to their results.
-func (d *Delivery) pushNow(ctx context.Context, c *extension.MethodContext, pushes []*nodePush) error {
-	records := make([]*pushRecord, len(pushes))
-	for i, p := range pushes {
-		records[i], p.result.Generation, p.result.Again = p.record, p.record.generation, p.record.again
-	}
-	return storeAndDeliver(ctx, c.Context, c.Tx, Update{By: c.Caller.Name}, records...)
 }

@@ -3,14 +3,12 @@ package delivery
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/reconcile/work"
@@ -43,7 +41,6 @@ func Record(ctx context.Context, tx pgx.Tx, signed schema.Declaration, pushedBy 
 type pushRecord struct {
 	node, hash        string
 	generation        int64
-	again             bool // the node's last generation has the same content, so this one is neither signed nor stored
 	body, assignments []byte
 	assignmentsHash   string
 }
@@ -61,26 +58,6 @@ func newPushRecord(signed schema.Declaration, assignments []api.Assignment) (*pu
 		return nil, fmt.Errorf("encode the assignments on node %s: %w", signed.Node, err)
 	}
 	return r, nil
-}
-
-// decodeRecords returns the declarations in records.
-func decodeRecords(records []*pushRecord) ([]schema.Declaration, error) {
-	all := make([]schema.Declaration, len(records))
-	return all, inParallel(len(records), func(i int) error {
-		if err := decodeDeclaration(records[i].body, &all[i]); err != nil {
-			return fmt.Errorf("decode declaration for node %s: %w", records[i].node, err)
-		}
-		return nil
-	})
-}
-
-// state returns the state that r was made from, without what signing has added.
-func (r *pushRecord) state() (s splice.State, err error) {
-	if err := errors.Join(decodeDeclaration(r.body, &s.Declaration), decodeStored(r.assignments, &s.Assignments)); err != nil {
-		return s, fmt.Errorf("decode declaration for node %s: %w", r.node, err)
-	}
-	s.Epoch, s.Generation, s.Retries, s.Signature = 0, 0, nil, nil
-	return s, nil
 }
 
 // store makes r the node's latest push. Its writes are queued, so a push to many nodes needs few round trips.

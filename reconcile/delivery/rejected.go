@@ -83,11 +83,11 @@ SELECT module, node, version, content, cause FROM mesh.rejected_versions WHERE $
 func FindRejection(ctx context.Context, q inventory.Queryer, last Pushed, next splice.State, module string) (*api.Blocked, error) {
 	rejections, err := ReadRejections(ctx, q, module)
 	outcome, cause := last.Outcome(module)
-	return rejections.find(last, next, module, outcome, cause), err
+	return rejections.Find(last, next, module, outcome, cause), err
 }
 
-// find is [FindRejection], given the module's outcome in the last push.
-func (r Rejections) find(last Pushed, next splice.State, module, outcome, cause string) *api.Blocked {
+// Find is [FindRejection], given the module's outcome in the last push.
+func (r Rejections) Find(last Pushed, next splice.State, module, outcome, cause string) *api.Blocked {
 	switch {
 	case !next.Has(module), len(r[module]) == 0 && outcome != api.NodeRolledBack:
 	case !splice.SameModule(last.State, next, module):
@@ -135,7 +135,7 @@ func (r Rejections) HoldBack(last Pushed, next splice.State) (splice.State, []ap
 	result, outcomeOf := next, last.Report.ModuleOutcomes(last.Generation)
 	for _, module := range slices.Sorted(maps.Keys(next.Modules)) {
 		outcome, cause := outcomeOf(module)
-		blocked := r.find(last, next, module, outcome, cause)
+		blocked := r.Find(last, next, module, outcome, cause)
 		if blocked == nil {
 			continue
 		}

@@ -73,18 +73,14 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 				Remedy: fmt.Sprintf("mesh rollback %s --to %d shows the current plan", in.Node, state.generation),
 			}
 		}
-		all, err := d.preparePushes(ctx, c.Tx, map[string]string{in.Node: state.current.declaration.Hash}, true)
+		all, err := d.PushAtOnce(ctx, c, map[string]string{in.Node: state.current.declaration.Hash}, true)
 		if err != nil {
 			return err
 		}
-		p := all[0]
-		if p.result.State != api.NodePushed { // the node was suspended concurrently; returning an error undoes the assignment changes
-			return &api.Error{Code: api.CodeConflict, Message: in.Node + " was not rolled back: " + p.result.Message}
+		pushed := all[0]
+		if pushed.State != api.NodePushed { // the node was suspended concurrently; returning an error undoes the assignment changes
+			return &api.Error{Code: api.CodeConflict, Message: in.Node + " was not rolled back: " + pushed.Message}
 		}
-		if err := d.pushNow(ctx, c, all); err != nil {
-			return err
-		}
-		pushed := p.result
 		out.Nodes = []api.NodePush{pushed}
 		if !pushed.Again {
 			_, err = c.Tx.Exec(ctx, `UPDATE mesh.declarations SET rolled_back_to = $4 WHERE node = $1 AND epoch = $2 AND generation = $3`,

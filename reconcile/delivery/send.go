@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -45,7 +46,7 @@ type Update struct {
 	Order splice.State
 	// Retry lists the modules that the host should try again if it has failed to apply them.
 	Retry []string
-	// Release is the ID of the release that makes the change. Push is set if it does so on behalf of a push.
+	// Release is the ID of the release that makes the change. Push is set if the changed modules have no releases of their own.
 	Release int64
 	Push    bool
 }
@@ -53,74 +54,121 @@ type Update struct {
 // Send edits and pushes a node's last pushed state under the node's lock, so that concurrent updates lose nothing.
 // It returns the generation that contains the edit, which is the current one if nothing changed.
 func (d *Delivery) Send(ctx context.Context, c *extension.Context, tx pgx.Tx, update Update) (int64, error) {
-	composed, err := readComposedDeclaration(ctx, tx, update.Node, true)
-	if err != nil {
-		return 0, err
-	}
-	last, err := ReadPushed(ctx, tx, update.Node)
-	switch {
-	case err != nil:
-		return 0, err
-	case composed == nil:
-		return 0, fmt.Errorf("no declaration has been composed yet for node %s", update.Node)
-	case last.Suspended != "":
-		return 0, &api.Error{Code: api.CodeBlocked, Message: update.Node + " is " + last.Suspended, Remedy: "mesh node resume " + update.Node}
-	}
-	next, err := update.Edit(last)
-	if err == nil {
-		next, err = next.Arranged(composed.state(), update.Order)
-	}
-	if err != nil {
-		return 0, err
-	}
-	progress, err := readProgress(ctx, tx, []Pushed{last}, update.Release)
-	if err != nil {
-		return 0, err
-	}
-	record, err := d.signIfNeeded(outgoing{last: last, next: next, retry: update.Retry}, progress[0])
-	if err != nil {
-		return 0, err
-	}
-	return record.generation, storeAndDeliver(ctx, c, tx, update, record)
+	sent, err := d.SendAll(ctx, c, tx, []Update{update}, nil)
+	return sent[update.Node].Generation, err
 }
 
-// storeAndDeliver stores the new generations among records on behalf of update, and schedules the delivery of all.
+// SendAll is like [Delivery.Send] for one release's updates of different nodes, and returns their new states. It does not read
+// a node again whose entry in known is current.
+func (d *Delivery) SendAll(ctx context.Context, c *extension.Context, tx pgx.Tx, updates []Update, known map[string]Pushed) (map[string]Pushed, error) {
+	if len(updates) == 0 {
+		return nil, nil
+	}
+	nodes := make([]string, len(updates))
+	for i, update := range updates {
+		nodes[i] = update.Node
+	}
+	composed, err := readComposedStates(ctx, tx, nodes, true)
+	if err != nil {
+		return nil, err
+	}
+	current, err := rereadPushed(ctx, tx, nodes, known)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]outgoing, len(updates))
+	for i, update := range updates {
+		last, exists := current[update.Node]
+		switch {
+		case !exists:
+			return nil, api.NoNode(update.Node)
+		case composed[update.Node] == nil:
+			return nil, fmt.Errorf("no declaration has been composed yet for node %s", update.Node)
+		case last.Suspended != "":
+			return nil, &api.Error{Code: api.CodeBlocked, Message: update.Node + " is " + last.Suspended, Remedy: "mesh node resume " + update.Node}
+		}
+		all[i] = outgoing{last: last, retry: update.Retry}
+		if all[i].next, err = update.Edit(last); err != nil {
+			return nil, err
+		}
+	}
+	err = inParallel(len(all), func(i int) (err error) {
+		wanted := composed[nodes[i]].state()
+		all[i].next, err = all[i].next.WithDependencies(wanted).Arranged(wanted, updates[i].Order)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return d.signAndDeliver(ctx, c, tx, updates[0], all)
+}
+
+// rereadPushed is [ReadPushedToAll], but takes from known the nodes that have not been pushed to or suspended since.
+func rereadPushed(ctx context.Context, q inventory.Queryer, nodes []string, known map[string]Pushed) (map[string]Pushed, error) {
+	var generations map[string]int64
+	err := q.QueryRow(ctx, `
+SELECT jsonb_object_agg(node, pushed) FROM mesh.node_state WHERE node = ANY($1) AND node NOT IN (SELECT node FROM mesh.suspended_nodes)`,
+		nodes).Scan(&generations)
+	if err != nil {
+		return nil, fmt.Errorf("read the nodes' generations: %w", err)
+	}
+	current := map[string]Pushed{}
+	var outdated []string
+	for _, node := range nodes {
+		if last := known[node]; last.Generation > 0 && last.Generation == generations[node] {
+			current[node] = last
+		} else {
+			outdated = append(outdated, node)
+		}
+	}
+	if len(outdated) == 0 {
+		return current, nil
+	}
+	read, err := ReadPushedToAll(ctx, q, outdated)
+	maps.Copy(current, read)
+	return current, err
+}
+
+// signAndDeliver stores the new generations on behalf of update, schedules the delivery of all, and returns the nodes' states.
 // The caller must hold the nodes' locks.
-func storeAndDeliver(ctx context.Context, c *extension.Context, tx pgx.Tx, update Update, records ...*pushRecord) error {
+func (d *Delivery) signAndDeliver(ctx context.Context, c *extension.Context, tx pgx.Tx, update Update, all []outgoing) (map[string]Pushed, error) {
+	states := make([]Pushed, len(all))
+	for i, o := range all {
+		states[i] = o.last
+	}
+	progress, err := readProgress(ctx, tx, states, update.Release)
+	if err != nil {
+		return nil, err
+	}
+	records := make([]*pushRecord, len(all))
+	err = inParallel(len(all), func(i int) (err error) {
+		states[i], records[i], err = d.signIfNeeded(all[i], progress[i])
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
 	if update.Push {
 		update.Release = 0
 	}
-	nodes := make([]string, len(records))
+	sent := make(map[string]Pushed, len(all))
 	for i, r := range records {
-		nodes[i] = r.node
-	}
-	added := slices.DeleteFunc(slices.Clone(records), func(r *pushRecord) bool { return r.again })
-	for batch := range slices.Chunk(added, batchSize) {
-		if err := storeAndAnnounce(ctx, c, tx, update, batch); err != nil {
-			return err
+		sent[states[i].Node] = states[i]
+		if r == nil {
+			continue
 		}
-	}
-	return c.Work.EnqueueMany(ctx, tx, workDeliver, nodes)
-}
-
-func storeAndAnnounce(ctx context.Context, c *extension.Context, tx pgx.Tx, update Update, records []*pushRecord) error {
-	signed, err := decodeRecords(records)
-	if err != nil {
-		return err
-	}
-	for i, r := range records {
-		if err := r.store(ctx, tx, signed[i], update.By, update.Release); err != nil {
-			return err
+		if err := r.store(ctx, tx, states[i].Declaration, update.By, update.Release); err != nil {
+			return nil, err
 		}
 		err := c.Events.Publish(ctx, tx, extension.Event{
 			Type: "node.pushed", Subject: extension.Resource{Type: "node", ID: r.node},
 			Data: map[string]any{"generation": r.generation, "hash": r.hash, "by": update.By},
 		})
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return nil
+	return sent, c.Work.EnqueueMany(ctx, tx, workDeliver, slices.Sorted(maps.Keys(sent)))
 }
 
 // outgoing is a state that is being sent to a node.
@@ -131,8 +179,8 @@ type outgoing struct {
 	whole bool     // an operator pushes the node's whole desired state
 }
 
-// signIfNeeded encodes o.next. It signs it as a new generation, unless delivering the last one again is enough.
-func (d *Delivery) signIfNeeded(o outgoing, progress nodeProgress) (*pushRecord, error) {
+// signIfNeeded signs and encodes o.next as a new generation. It returns no record if delivering the last one again is enough.
+func (d *Delivery) signIfNeeded(o outgoing, progress nodeProgress) (Pushed, *pushRecord, error) {
 	last, next := o.last, o.next
 	retry := slices.DeleteFunc(slices.Clone(o.retry), func(module string) bool {
 		outcome, _ := last.Outcome(module)
@@ -141,11 +189,7 @@ func (d *Delivery) signIfNeeded(o outgoing, progress nodeProgress) (*pushRecord,
 	retryable := progress.Failed && last.Report.Outcome != api.NodeRolledBack
 	renumber := o.whole && progress.Abandoned
 	if last.Hash == next.Hash && !last.Restored && !retryable && !renumber && len(retry) == 0 && progress.Seen <= last.Generation {
-		record, err := newPushRecord(next.Declaration, next.Assignments)
-		if err == nil {
-			record.again, record.generation = true, last.Generation
-		}
-		return record, err
+		return last, nil, nil
 	}
 	next.Generation, next.Retries, next.Signature = progress.Next, nil, nil
 	if slices.Contains(last.Report.Capabilities, schema.CapabilityReleases) {
@@ -153,9 +197,11 @@ func (d *Delivery) signIfNeeded(o outgoing, progress nodeProgress) (*pushRecord,
 	}
 	signed, err := Sign(d.config.Key, d.config.Epoch, next.Declaration, next.Generation)
 	if err != nil {
-		return nil, err
+		return last, nil, err
 	}
-	return newPushRecord(signed, next.Assignments)
+	next.Declaration = signed
+	record, err := newPushRecord(signed, next.Assignments)
+	return Pushed{State: next, Report: last.Report}, record, err
 }
 
 // nodeProgress determines the generation of a node's next push.
@@ -182,7 +228,7 @@ func readProgress(ctx context.Context, q inventory.Queryer, last []Pushed, relea
 SELECT coalesce(r.seen, 0),
   coalesce(r.seen = l.generation AND r.outcome IN ('failed', 'rolled-back') OR (r.body->>'refused')::bigint = l.generation
     OR r.applied = l.generation AND r.applied_hash NOT IN ('', l.hash), false),
-  EXISTS (SELECT FROM mesh.deferred_pushes WHERE node = l.node AND reserved = l.generation AND sent = 0),
+  EXISTS (SELECT FROM mesh.deferred_pushes WHERE node = l.node AND reserved = l.generation AND (sent = 0 OR failure IS NOT NULL)),
   1 + greatest(s.pushed, r.seen, (SELECT max(reserved) FROM mesh.deferred_pushes WHERE node = l.node AND release <> $4))
 FROM unnest($1::text[], $2::bigint[], $3::text[]) WITH ORDINALITY AS l (node, generation, hash, position)
 LEFT JOIN mesh.node_state s USING (node) LEFT JOIN mesh.reports r USING (node) ORDER BY position`, nodes, generations, hashes, release)

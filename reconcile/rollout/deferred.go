@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// checkDeferredPush reports whether the current wave still waits for its providers or release jobs. Once the wave
-// has been sent, it records the nodes' real generations and schedules another check.
+// checkDeferredPush reports whether the current wave still releases its modules. Once the push
+// has ended, it records the nodes' real generations and schedules another check.
 func checkDeferredPush(ctx context.Context, run *extension.Run, rollout string) (waiting bool, problem string, err error) {
 	var id int64
 	err = run.Store.QueryRow(ctx, `SELECT coalesce(max(release), 0) FROM mesh.rollout_nodes WHERE rollout = $1 AND state = 'pushed'`, rollout).

@@ -3,7 +3,7 @@
 //
 // A wave starts once every node of the earlier waves has applied its declaration and stayed healthy for the
 // soak time. If a node fails, or its desired state no longer matches the reviewed plan, the rollout pauses
-// and records why. It undoes no pushes, because each host rolls back its own failed updates. Rollouts use the
+// and records why. It undoes no wave: each push rolls back the modules that fail in it. Rollouts use the
 // same API methods as an operator.
 package rollout
 
@@ -124,8 +124,8 @@ WHERE n.node = ANY($1) AND n.state <> 'applied' AND r.state IN ('running', 'paus
 	if !errors.Is(err, pgx.ErrNoRows) {
 		return api.Rollout{}, fmt.Errorf("check whether the nodes are already in another rollout: %w", err)
 	}
-	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.rollouts (id, by, state, soak, retry) VALUES ($1, $2, $3, $4, $5)`,
-		id, c.Caller.Name, api.RolloutRunning, time.Duration(in.Soak)*time.Second, in.Retry)
+	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.rollouts (id, by, state, soak, retry, whole, no_backup) VALUES ($1, $2, $3, $4, $5, $6, $7)`,
+		id, c.Caller.Name, api.RolloutRunning, time.Duration(in.Soak)*time.Second, in.Retry, in.Whole, in.NoBackup)
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("create rollout: %w", err)
 	}

@@ -115,18 +115,19 @@ func groupByWave(nodes []api.RolloutNode) [][]api.RolloutNode {
 func pushWave(ctx context.Context, run *extension.Run, rollout api.Rollout, wave []api.RolloutNode) (problem string, err error) {
 	// An operator may have paused the rollout since it was read, so check its state again. A pause that
 	// arrives just after this check is too late to stop this wave.
-	var running, retry bool
-	err = run.Store.QueryRow(ctx, `SELECT state = 'running', retry FROM mesh.rollouts WHERE id = $1`, rollout.ID).Scan(&running, &retry)
+	var running bool
+	in := api.PushIn{Plans: map[string]string{}}
+	err = run.Store.QueryRow(ctx, `SELECT state = 'running', retry, whole, no_backup FROM mesh.rollouts WHERE id = $1`, rollout.ID).
+		Scan(&running, &in.Retry, &in.Whole, &in.NoBackup)
 	if err != nil || !running {
 		return "", err
 	}
-	plans := map[string]string{}
 	for _, node := range wave {
 		if node.State == api.RolloutWaiting {
-			plans[node.Node] = node.Hash
+			in.Plans[node.Node] = node.Hash
 		}
 	}
-	out, err := api.DeliveryPush.Do(ctx, run.API.For(rollout.By), api.PushIn{Plans: plans, Retry: retry})
+	out, err := api.DeliveryPush.Do(ctx, run.API.For(rollout.By), in)
 	if err != nil {
 		return "", err
 	}

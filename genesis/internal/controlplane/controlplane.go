@@ -101,7 +101,8 @@ func pushPlan(ctx context.Context, client *apiclient.Client, plan api.PlanOut, r
 	for _, node := range plan.Nodes {
 		hashes[node.Node] = node.Hash
 	}
-	pushed, err := api.DeliveryPush.Do(ctx, client, api.PushIn{Plans: hashes, Retry: retry})
+	// The installer changes modules of the control plane that work only together.
+	pushed, err := api.DeliveryPush.Do(ctx, client, api.PushIn{Plans: hashes, Retry: retry, Whole: plan.Staged})
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,9 @@ const configPrefix = "data."
 // ConfigKey returns the key in a declaration's host configuration for the list of the records that a module uses.
 func ConfigKey(module string) string { return configPrefix + module }
 
+// ModuleOfKey is the inverse of [ConfigKey].
+func ModuleOfKey(key string) (module string, ok bool) { return strings.CutPrefix(key, configPrefix) }
+
 // Record is the place of a module's data after its last completed restore, move or change of database. A module whose data has never
 // changed place has none.
 type Record struct {

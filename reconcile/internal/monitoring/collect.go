@@ -105,7 +105,7 @@ func (m *Monitoring) collectReleases(ctx context.Context, s *series) error {
 		s.add(releasesUnfinished, float64(r.Unfinished), r.Module)
 		s.add(releaseAge, r.UnfinishedFor.Seconds(), r.Module)
 		if r.Last != nil {
-			s.addBool(releaseSucceeded, r.Last.State == api.ReleaseSucceeded, r.Module)
+			s.addBool(releaseSucceeded, !r.Last.Failed(), r.Module)
 			s.addTime(releaseFinished, &r.Last.Finished, r.Module)
 			s.add(releaseDuration, r.Last.Finished.Sub(r.Last.Created).Seconds(), r.Module)
 		}

@@ -174,7 +174,7 @@ func (t *drainTask) sendPush(ctx context.Context, r *runner) error {
 	if len(plan.Nodes) == 0 {
 		return api.NoNode(r.Node)
 	}
-	pushed, err := api.DeliveryPush.Do(ctx, r.asRequester(), api.PushIn{Plans: map[string]string{r.Node: plan.Nodes[0].Hash}})
+	pushed, err := api.DeliveryPush.Do(ctx, r.asRequester(), api.PushIn{Plans: map[string]string{r.Node: plan.Nodes[0].Hash}, Whole: true})
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 )
 
 func (s step) sharesBatch(other step) bool {
@@ -24,6 +23,9 @@ func (p *planner) formBatches() error {
 	running := slices.DeleteFunc(replicas, func(node string) bool { return !p.reachable(node) || !p.last[node].Has(p.Module) })
 	batch, members, replaced := 1, 0, 0
 	for i := first + 1; i < len(p.steps) && p.steps[i].Kind == api.StepReplica; i++ {
+		if s := p.steps[i]; s.Joint || s.Whole || s.Together {
+			continue
+		}
 		replaces := slices.Contains(running, p.steps[i].Node)
 		isLastRunning := replaces && replaced > 0 && replaced == len(running)-1
 		if members == size || isLastRunning {
@@ -51,9 +53,11 @@ func (r *runner) limitBatch(ctx context.Context, steps []step) ([]step, error) {
 		if s.Kind != api.StepReplica || inBatch || !qualifies || slices.Contains(r.unreachable, s.Node) {
 			continue
 		}
-		last, err := delivery.ReadPushed(ctx, r.tx, s.Node)
-		if err != nil || last.Report.ReadyModules()[s.Module] {
-			return steps, err
+		if err := r.cache.load(ctx, r.tx, []string{s.Node}); err != nil {
+			return nil, err
+		}
+		if r.cache.pushed[s.Node].Report.ReadyModules()[s.Module] {
+			return steps, nil
 		}
 	}
 	steps[0].Batch = 0

@@ -31,8 +31,10 @@ const (
 // planModule plans a drafted release of one module, and returns the reasons why it cannot start.
 func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
 	p.plan()
-	if err := p.checkNotRemoved(ctx, q); err != nil {
-		return nil, err
+	if !p.isPart() || len(p.replicas(p.Module)) > 0 { // a push may complete a removal
+		if err := p.checkNotRemoved(ctx, q); err != nil {
+			return nil, err
+		}
 	}
 	if err := p.formBatches(); err != nil {
 		return nil, err
@@ -45,6 +47,12 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 		return nil, err
 	}
 	if err := p.checkJobsHaveData(ctx, q); err != nil {
+		return nil, err
+	}
+	if p.Part.Whole { // the last means of repair has only the checks of its request
+		return p.checkNotRejected(), nil
+	}
+	if err := p.findStrandedConsumers(ctx, q); err != nil {
 		return nil, err
 	}
 	conflicts, err := moduledata.ReadConflicts(ctx, q)
@@ -61,7 +69,7 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 			blocked = append(blocked, api.Blocked{Module: p.Module, Reason: nodeNotReady, Message: c.String(), Remedy: c.Remedy()})
 		}
 		if t := p.Targets[node]; t.changes(p.Module) {
-			blocked = slices.Concat(blocked, t.blockedReasons(p.Module), p.checkProviders(node))
+			blocked = slices.Concat(blocked, t.blockedReasons(p.Module), p.checkProviders(node), p.checkProvidersRun(node))
 		}
 	}
 	for _, s := range p.steps {
@@ -116,7 +124,7 @@ func (p *planner) skipSilentNodes() {
 // checkAnyReplicaReachable keeps a deploy or start that has nothing to change from succeeding while no replica can run.
 func (p *planner) checkAnyReplicaReachable(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
 	replicas := sortedKeys(p.versions.After)
-	promisesToRun := p.Kind != api.ReleaseScale || p.StopsOrStarts
+	promisesToRun := (p.Kind != api.ReleaseScale || p.StopsOrStarts) && !p.isPart()
 	reachable := func(node string) bool { return !slices.Contains(p.unreachable, node) }
 	if !promisesToRun || len(replicas) == 0 || slices.ContainsFunc(replicas, reachable) {
 		return nil, nil
@@ -150,7 +158,7 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 	}
 	p.Warnings = distinct(append(p.Warnings, warnings...))
 	if p.Kind == api.ReleaseDeploy && !p.Retry {
-		return delivery.FindRejection(ctx, q, p.last[node], next, p.Module)
+		return p.findRejection(node), nil
 	}
 	if p.Kind != api.ReleaseDeploy && p.switching[replica{Module: p.Module, Node: node}] && len(jobs.ReleaseJobs(p.Module, next.Resources)) > 0 {
 		return &api.Blocked{
@@ -171,6 +179,21 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 	}, nil
 }
 
+func (p *planner) findRejection(node string) *api.Blocked {
+	outcome, cause := p.cache.lastOutcome(node, p.Module)
+	return p.rejections.Find(p.last[node], p.Targets[node].State, p.Module, outcome, cause)
+}
+
+// checkNotRejected holds back a version that has failed while the release was waiting.
+func (p *planner) checkNotRejected() []api.Blocked {
+	for _, node := range p.replicas(p.Module) {
+		if reason := p.findRejection(node); reason != nil && !p.Retry {
+			return []api.Blocked{*reason}
+		}
+	}
+	return nil
+}
+
 // warnAboutOtherDatabases warns if the release jobs reach only one of the module's databases.
 func (p *planner) warnAboutOtherDatabases(ctx context.Context, q extension.Queryer) error {
 	i := slices.IndexFunc(p.steps, func(s step) bool { return s.Kind == api.StepJob && s.Module == p.Module })
@@ -188,7 +211,7 @@ func (p *planner) warnAboutOtherDatabases(ctx context.Context, q extension.Query
 
 // recordVersions notes the module's versions before and after the release.
 func (p *planner) recordVersions(ctx context.Context, q extension.Queryer) error {
-	before, err := deployedVersions(ctx, q, p.Module)
+	before, err := p.cache.deployedVersions(ctx, q, p.Module)
 	if err != nil {
 		return err
 	}
@@ -201,7 +224,23 @@ func (p *planner) recordVersions(ctx context.Context, q extension.Queryer) error
 	maps.DeleteFunc(after, func(_ string, v splice.Version) bool { return v.Manifest == "" })
 	p.versions = versionChange{Before: before, After: after}
 	p.Previous, p.Manifest = before.pick().Manifest, after.pick().Manifest
+	if p.isPart() { // most replicas may be outside the push
+		changed := sortedKeys(p.targetVersions())
+		p.Previous = before.pick(changed...).Manifest
+		p.Manifest = after.pick(changed...).Manifest
+	}
 	return nil
+}
+
+// targetVersions returns the versions of the replicas that the release adds or updates.
+func (r *release) targetVersions() versions {
+	all := versions{}
+	for node, t := range r.Targets {
+		if t.changes(r.Module) && t.State.Has(r.Module) {
+			all[node] = t.State.Version(r.Module)
+		}
+	}
+	return all
 }
 
 func (t target) blockedReasons(module string) []api.Blocked {
@@ -238,13 +277,18 @@ func (p *planner) checkStep(s step) []api.Blocked {
 		return block(nodeNotReady, s.Node+" is "+last.Suspended, "mesh node resume "+s.Node)
 	case !s.Optional && !p.reachable(s.Node):
 		return block(nodeNotReady, s.Node+" is unreachable", "mesh node show "+s.Node)
+	case s.Joint, s.Whole: // another module frees what it needs in the same declaration
+		return nil
+	case s.Install && !canConflict(p.Targets[s.Node].State, s.Module):
+		return p.Targets[s.Node].blockedReasons(s.Module)
 	case s.Install:
 		return append(p.Targets[s.Node].blockedReasons(s.Module), findConflicts(p.apply(s, last.State), s.Module)...)
 	}
 	for _, id := range s.Grants {
 		grant, _ := schema.ParseGrantID(id)
 		file, _ := p.Targets[s.Node].State.Resource(id)
-		if grant.Serial > 0 && !schema.AcceptsSharedGrants(last.Resources, path.Dir(file.Path)) {
+		upgradedFirst := p.Push == previewedPush && slices.Contains(p.Part.Awaits, s.Module)
+		if grant.Serial > 0 && !upgradedFirst && !schema.AcceptsSharedGrants(last.Resources, path.Dir(file.Path)) {
 			return block(providerNotReady, "the "+s.Module+" that runs on "+s.Node+" is too old for shared databases", "mesh deploy "+s.Module)
 		}
 	}
@@ -253,11 +297,24 @@ func (p *planner) checkStep(s step) []api.Blocked {
 
 // findConflicts reports the paths and ports that a module needs and that only a pending change would free.
 func findConflicts(state splice.State, module string) []api.Blocked {
+	if !canConflict(state, module) {
+		return nil
+	}
 	conflicts := compose.Conflicts(state.Resources, module)
 	for i := range conflicts {
 		conflicts[i].Remedy = "deploy the other module first, or both together: mesh push " + state.Node
 	}
 	return conflicts
+}
+
+// canConflict is a cheap test for the modules that have no path or port on the node.
+func canConflict(state splice.State, module string) bool {
+	for i := range state.Resources {
+		if r := &state.Resources[i]; (r.Path != "" || len(r.Ports) > 0) && schema.ModuleOf(r.ID) == module {
+			return true
+		}
+	}
+	return false
 }
 
 func blockedError(blocked []api.Blocked) error {

@@ -125,22 +125,14 @@ func (p *planner) orderMembers(steps []step) {
 	}
 }
 
-// planMembersBeforePush updates the working members among a push's nodes in the order of a deploy, because the push itself would
-// restart them all at once. A restored mesh cannot send a node one module alone.
-func (p *planner) planMembersBeforePush(nodes []string) {
-	var steps []step
-	for _, node := range p.outdated(dbcluster.Module, p.replicasAmong(nodes, dbcluster.Module)) {
-		role, last := p.roleOf(node), p.last[node]
-		if works := role == clusterstatus.Leader || role == clusterstatus.Standby; works && !last.Restored && last.Suspended == "" {
-			s := newStep(api.StepReplica, node, dbcluster.Module)
-			s.Install = true
-			steps = append(steps, s)
-		}
+// isWorkingMember reports whether the release changes a member that must not restart together with the others, not even in a push of
+// whole nodes. A restored mesh cannot send a node one module alone.
+func (p *planner) isWorkingMember(node string) bool {
+	if !p.isCluster(p.Module) || p.last[node].Restored {
+		return false
 	}
-	if len(steps) > 1 {
-		p.orderMembers(steps)
-		p.steps = append(p.steps, steps...)
-	}
+	role := p.roleOf(node)
+	return role == clusterstatus.Leader || role == clusterstatus.Standby
 }
 
 // grantsOfOtherMembers returns the grants of a new member that have been released to another.

@@ -1,5 +1,4 @@
-// Package releases is the extension that deploys one module at a time, and orders the pushes that have providers
-// or release jobs.
+// Package releases is the extension that deploys one module at a time, and divides a push into such releases.
 //
 // A release has three stages. Drafting composes the affected nodes and stores the results as its targets. When its
 // turn comes, planning compares them with the nodes' last pushed states and lists the steps. Each step then copies
@@ -37,7 +36,7 @@
 // databases. --retry runs them again if no node kept the version.
 //
 // A restore point precedes the jobs, or else the first replica with a new outside image. A point that is late or impossible only
-// adds a warning, unless the request requires it. Any other failure stops a deploy, but no push, which may be the repair.
+// adds a warning, unless the request requires it. Any other failure stops the release, except in a push of whole nodes.
 //
 // # Failures
 //
@@ -63,23 +62,28 @@
 //
 // # Pushes
 //
-// A push that has nothing to wait for is sent in the caller's transaction. Any other becomes a release, which queues
-// behind the releases of the modules that it changes. The response reserves a generation for each node, and watching
-// that generation follows the release. Older clients thus get the same order without knowing about releases.
+// A push is a row without a module, and one ordinary release for each changed module, called a part. divide.go drafts the parts
+// from the reviewed declarations, and link.go finds their order. The response reserves a generation for each node, and watching that
+// generation follows the push, so older clients need not know about releases. A push that changes no module is sent at once.
+//
+// One transaction, a pass, advances all parts. They share one read of each node (nodeCache), and the steps that start for one node
+// share a declaration (outbox). A later wave gets its parts when it starts, so it blocks no other request until then.
 //
 // A failed version is held back when a push is planned or sent, and stays in the desired state. --retry thus needs no
 // recomposition. A changed secret counts as a correction, except on a node whose replica was added, removed, stopped or
 // started since the failure.
 //
-// A push that becomes a release has these steps:
+// siblings.go orders the parts:
 //
-//   - It waits for unfinished deploys of the modules that it changes.
-//   - Providers get the logins that the pushed modules need, also on nodes that the push does not name. Nothing else
-//     changes on those nodes, except that a provider is started if a release job needs it. Only such a job waits for an
-//     unreachable or suspended provider.
-//   - Release jobs run. If one fails, the push ends.
-//   - The nodes are pushed together. Each host rolls back its own failures.
-//   - The logins that are no longer used are revoked.
+//   - A consumer starts after its providers, and is held back if one fails. A provider loses no replica before its former consumers
+//     have succeeded.
+//   - Partners exchange a port, path or claim. They change each such node in one declaration, and are rolled back together.
+//   - Providers get their logins also on nodes that the push does not name. One is started there only for a release job.
+//   - A node's own sections go first. The grants that no part has sent go last.
+//   - A node whose host may lack its last declaration is sent whole, once all parts have done everything else. A part that has only
+//     such nodes records their results, and undoes nothing.
+//
+// A push can replace the controller by an older one. That ends the push's own row, and finishes each part as a deploy.
 //
 // A rollback waits 20 seconds for a node that never confirmed the new version, and then continues without it.
 package releases

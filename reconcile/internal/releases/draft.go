@@ -210,14 +210,11 @@ func (r *release) addProviderNodes(ctx context.Context, q extension.Queryer, add
 			queue = append(queue, provider{Module: module, Node: node})
 		}
 	}
-	var holders []string
-	err := q.QueryRow(ctx, `
-SELECT ARRAY(SELECT DISTINCT node FROM (`+lastPushedSQL+`) d, jsonb_array_elements(body->'resources') r
-  WHERE split_part(split_part(r->>'id', '/grant.', 2), '.', 2) = ANY($1))`, r.locks).Scan(&holders)
+	holders, err := grantHolders(ctx, q, r.locks)
 	if err != nil {
-		return fmt.Errorf("list the nodes that hold grants: %w", err)
+		return err
 	}
-	for _, node := range holders {
+	for _, node := range holders[r.Module] {
 		queue = append(queue, provider{Node: node})
 	}
 	for seen := map[provider]bool{}; len(queue) > 0; queue = queue[1:] {
@@ -232,4 +229,18 @@ SELECT ARRAY(SELECT DISTINCT node FROM (`+lastPushedSQL+`) d, jsonb_array_elemen
 		}
 	}
 	return nil
+}
+
+// grantHolders returns, by consumer, the nodes whose last declaration has one of its grants.
+func grantHolders(ctx context.Context, q extension.Queryer, consumers []string) (holders map[string][]string, err error) {
+	err = q.QueryRow(ctx, `
+SELECT jsonb_object_agg(consumer, names) FROM (
+  SELECT consumer, array_agg(DISTINCT node) AS names
+  FROM (`+lastPushedSQL+`) d, jsonb_path_query(body, '$.resources[*].id ? (@ like_regex "/grant[.]")') id,
+    split_part(split_part(id #>> '{}', '/grant.', 2), '.', 2) consumer
+  WHERE consumer = ANY($1) GROUP BY consumer) grouped`, consumers).Scan(&holders)
+	if err != nil {
+		return nil, fmt.Errorf("list the nodes that hold grants: %w", err)
+	}
+	return holders, nil
 }

@@ -23,6 +23,9 @@ func (r *runner) fail(ctx context.Context, cause string) error {
 	committed := r.committed()
 	r.skipRemaining(cause)
 	if committed {
+		if r.hostRolledBack() {
+			r.State = api.ReleaseRollingBack
+		}
 		return nil
 	}
 	blamesNode := func(s step) bool { // a job that may still be running must not be repeated unasked
@@ -33,8 +36,39 @@ func (r *runner) fail(ctx context.Context, cause string) error {
 			return err
 		}
 	}
+	r.planRestores()
+	return nil
+}
+
+func (r *release) planRestores() {
 	if restores := restoreSteps(r.Plan); len(restores) > 0 {
-		r.State, r.Plan = api.ReleaseRollingBack, append(r.Plan, restores...)
+		r.State = api.ReleaseRollingBack
+		r.Plan = append(r.Plan, restores...)
+	}
+}
+
+// hostRolledBack reports whether a node that got its whole declaration has restored the module by itself.
+func (r *runner) hostRolledBack() bool {
+	s := r.findStep(api.StepReplica, api.StepFailed)
+	if s == nil || !s.Whole {
+		return false
+	}
+	outcome, _ := r.cache.outcome(s.Node, s.Module, s.Generation)
+	return outcome == api.NodeRolledBack
+}
+
+// failForSibling stops a release because of another one of its push. Its own version may be good, so the next push tries it again.
+func (r *runner) failForSibling(ctx context.Context, cause string) error {
+	if err := r.cancelPoint(ctx, r.By); err != nil {
+		return err
+	}
+	if r.State == api.ReleaseQueued {
+		r.Manifest = r.targetVersions().pick().Manifest
+	}
+	undo := !r.committed() && slices.ContainsFunc(r.Part.Partners, r.siblings.hasFailed)
+	r.skipRemaining(cause)
+	if undo {
+		r.planRestores()
 	}
 	return nil
 }
@@ -43,7 +77,7 @@ func (r *runner) fail(ctx context.Context, cause string) error {
 func (r *release) committed() bool {
 	return slices.ContainsFunc(r.Plan, func(s step) bool {
 		attempted := s.Generation > 0 || s.State == api.StepFailed
-		return attempted && (s.cleansUp() || s.Kind == api.StepPush)
+		return attempted && (s.cleansUp() || s.Kind == api.StepPush || (s.Whole && r.Part.Whole))
 	})
 }
 
@@ -88,7 +122,8 @@ func restoreSteps(plan []step) []step {
 	var grants, replicas []step
 	for _, done := range slices.Backward(plan) {
 		s := newStep(api.StepRestore, done.Node, done.Module)
-		s.Before, s.Optional, s.Install = done.Before, true, done.Kind == api.StepReplica
+		s.Before, s.Optional, s.Install = done.Before, true, done.Kind == api.StepReplica || done.Joint
+		s.Joint = done.Joint
 		s.Unconfirmed, s.Batch = done.State != api.StepDone, done.Batch
 		s.Grants = done.Before.Grants(func(schema.GrantID) bool { return true })
 		switch {
@@ -134,23 +169,33 @@ func describeCancellation(by string) string { return "cancelled by " + by }
 // cancel stops a release's job and rolls the release back. It has no effect on one that has finished or failed.
 func (s *service) cancel(ctx context.Context, tx pgx.Tx, id int64, by string) (api.Release, error) {
 	return s.update(ctx, tx, id, func(r *runner) error {
-		if r.Failure != "" && !r.WithData { // that one continues with its other replicas
-			return nil
+		if r.Pushing != nil {
+			return r.push.cancel(ctx, by)
 		}
-		if job := r.findStep(api.StepJob, api.StepRunning); job != nil {
-			if err := jobs.Cancel(ctx, s.ext, tx, job.Run, by); err != nil {
-				return err
-			}
-		}
-		if save := r.findStep(api.StepSave, api.StepRunning); save != nil {
-			if err := s.points.Cancel(ctx, s.ext, tx, save.RestorePoint, by); err != nil {
-				return err
-			}
-		}
-		r.CancelledBy = by
-		if err := r.fail(ctx, describeCancellation(by)); err != nil {
+		return r.abort(ctx, by)
+	})
+}
+
+func (r *runner) abort(ctx context.Context, by string) error {
+	if r.Failure != "" && !r.WithData { // that one continues with its other replicas
+		return nil
+	}
+	if job := r.findStep(api.StepJob, api.StepRunning); job != nil {
+		if err := jobs.Cancel(ctx, r.ext, r.tx, job.Run, by); err != nil {
 			return err
 		}
-		return r.advance(ctx, nil)
-	})
+	}
+	if err := r.cancelPoint(ctx, by); err != nil {
+		return err
+	}
+	r.CancelledBy = by
+	return r.fail(ctx, describeCancellation(by))
+}
+
+func (r *runner) cancelPoint(ctx context.Context, by string) error {
+	save := r.findStep(api.StepSave, api.StepRunning)
+	if save == nil {
+		return nil
+	}
+	return r.points.Cancel(ctx, r.ext, r.tx, save.RestorePoint, by)
 }

@@ -1,6 +1,7 @@
 package releases_test
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -34,6 +35,8 @@ type lab struct {
 	broken   string   // the log entry that fails
 	crashed  string   // the node that applies its declarations, but reports no running container
 	holdJobs bool     // leaves job runs unfinished
+	// perModule makes a host roll back only the broken module. The oldest hosts stop at the first failure.
+	perModule bool
 
 	editReport func(*schema.Report) // optional
 }
@@ -69,7 +72,7 @@ func (l *lab) check(err error) {
 	}
 }
 
-func (l *lab) build(module, version string) {
+func (l *lab) build(module, version string, edits ...func(*schema.Manifest)) {
 	l.T.Helper()
 	l.Hold(reconciletest.Result(reconciletest.Manifest(module, version, func(m *schema.Manifest) {
 		m.Resources[0].Env = map[string]string{"VERSION": version}
@@ -83,6 +86,9 @@ func (l *lab) build(module, version string) {
 			job := m.Resources[0]
 			job.ID, job.Type, job.When = "migrate", schema.TypeJob, schema.WhenRelease
 			m.Resources = append(m.Resources, job)
+		}
+		for _, edit := range edits {
+			edit(m)
 		}
 	})))
 }
@@ -121,7 +127,13 @@ func (l *lab) plans(nodes ...string) map[string]string {
 
 func (l *lab) push(nodes ...string) api.NodePush {
 	l.T.Helper()
-	return reconciletest.Do(l.Mesh, api.DeliveryPush, api.PushIn{Plans: l.plans(nodes...)}).Nodes[0]
+	return l.pushWith(api.PushIn{}, nodes...)[0]
+}
+
+func (l *lab) pushWith(in api.PushIn, nodes ...string) []api.NodePush {
+	l.T.Helper()
+	in.Plans = l.plans(nodes...)
+	return reconciletest.Do(l.Mesh, api.DeliveryPush, in).Nodes
 }
 
 func (l *lab) report(node string, r schema.Report) {
@@ -181,6 +193,7 @@ func (l *lab) apply(d schema.Declaration) {
 	_, err = schema.ParseDeclaration("declaration", text)
 	l.check(err)
 	l.seen[d.Node] = d.Generation
+	var failed string
 	before, after := l.running[d.Node], map[string]string{}
 	for _, r := range d.Resources {
 		if _, isGrant := schema.ParseGrantID(r.ID); !isGrant && r.Type != schema.TypeContainer {
@@ -191,7 +204,11 @@ func (l *lab) apply(d schema.Declaration) {
 			continue
 		}
 		entry := strings.TrimSuffix(d.Node+" "+shorten(r.ID)+"="+after[r.ID], "=")
-		if entry == l.broken {
+		if entry == l.broken && l.perModule {
+			failed = r.ID
+			after[r.ID] = before[r.ID]
+			entry += " fails"
+		} else if entry == l.broken {
 			l.log = append(l.log, entry+" fails")
 			l.report(d.Node, schema.Report{Seen: d.Generation, Outcome: api.NodeRolledBack, Cause: r.ID + ": unhealthy"})
 			return
@@ -211,7 +228,21 @@ func (l *lab) apply(d schema.Declaration) {
 			report.Resources = append(report.Resources, schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: "running"})
 		}
 	}
+	if failed != "" {
+		reportRollback(&report, d, failed)
+	}
 	l.report(d.Node, report)
+}
+
+func reportRollback(r *schema.Report, d schema.Declaration, resource string) {
+	*r = schema.Report{Seen: d.Generation, Outcome: api.NodeRolledBack, Cause: resource + ": unhealthy", Resources: r.Resources}
+	statuses := map[string]schema.ModuleStatus{}
+	for module := range d.Modules {
+		statuses[module] = schema.ModuleStatus{Outcome: api.NodeApplied, Ready: true}
+	}
+	statuses[schema.ModuleOf(resource)] = schema.ModuleStatus{Outcome: r.Outcome, Cause: r.Cause, Ready: true}
+	text, _ := json.Marshal(statuses)
+	r.Inventory = map[string]json.RawMessage{schema.InventoryModules: text}
 }
 
 func shorten(id string) string {

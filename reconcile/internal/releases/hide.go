@@ -27,9 +27,13 @@ func anonymousStep(s api.ReleaseStep) api.ReleaseStep {
 // limitRelease removes the details of other modules from a release.
 func limitRelease(scope extension.Scope, r *api.Release) {
 	inferCancellation(r)
+	if r.State == api.ReleaseSucceeded {
+		r.Warnings = append(r.Warnings, describeStranded(scope, r.Module, r.Consumers)...)
+	}
 	if !scope.Limited {
 		return
 	}
+	r.Consumers = slices.DeleteFunc(r.Consumers, func(module string) bool { return !scope.Module(module) })
 	r.Message = limitMessage(scope, r)
 	for _, s := range r.Steps {
 		if s.Job != "" && !scope.Module(s.Module) {
@@ -53,12 +57,25 @@ func limitMessage(scope extension.Scope, r *api.Release) string {
 	switch {
 	case failedInPlanning(r): // the message is free text, which may name any module
 		return "the release could not be planned; run mesh why " + r.Module + ", or ask an administrator"
+	case mayNameSibling(r):
+		return "the push has stopped the release; an administrator can see why"
 	case failedElsewhere && r.State != api.ReleaseSucceeded:
 		return describeFailuresWithin(scope, r)
 	case r.State == api.ReleaseRunning && current >= 0 && !scope.Module(r.Steps[current].Module):
 		return describeProgress(anonymousStep(r.Steps[current]))
 	}
 	return r.Message
+}
+
+// mayNameSibling reports whether a push's release may have stopped because another one failed; see [siblings.failure].
+func mayNameSibling(r *api.Release) bool {
+	has := func(state string) bool {
+		return slices.ContainsFunc(r.Steps, func(s api.ReleaseStep) bool {
+			return s.State == state && s.Kind != api.StepRestore && s.Kind != api.StepSave
+		})
+	}
+	stopped := r.Failed() || r.State == api.ReleaseRollingBack || has(api.StepSkipped)
+	return r.Push != 0 && stopped && !has(api.StepFailed) && r.CancelledBy == "" && len(r.Written) == 0
 }
 
 func failedInPlanning(r *api.Release) bool {

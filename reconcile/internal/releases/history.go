@@ -26,7 +26,7 @@ func list(ctx context.Context, c *extension.MethodContext, in api.ReleaseListIn)
 	// Releases and pushes are merged, so both are read from their start. One more shows whether there is another page.
 	end := in.Offset + min(cmp.Or(max(in.Limit, 0), defaultListLimit), maxListLimit)
 	var all []api.Release
-	// A push that was sent is listed from its declarations, which have its outcome.
+	// An older controller's push that was sent is listed from its declarations, which have its outcome.
 	err = c.Tx.QueryRow(ctx, `
 SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases
   WHERE ($1 IN ('', module) OR $1 = ANY(locks) AND status->>'state' <> 'succeeded') AND (finished_at IS NULL OR NOT $2)
@@ -76,7 +76,8 @@ SELECT CASE WHEN $2 OR last.status->>'state' <> 'succeeded' THEN last.status ELS
 	return newest, err
 }
 
-// listPushes returns the pushes that changed a module's manifest, one per node and newest first.
+// listPushes returns the declarations that changed a module's manifest without a release, one per node and newest first. They come from
+// an older controller's pushes, the installer, a recovery or the rollback of a node.
 func listPushes(ctx context.Context, q extension.Queryer, module string, limit int) ([]api.Release, error) {
 	rows, err := q.Query(ctx, `
 SELECT manifest, previous, pushed_by, 'to ' || node, pushed_at, cause,

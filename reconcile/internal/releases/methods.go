@@ -82,6 +82,9 @@ func (s *service) preview(ctx context.Context, c *extension.MethodContext, in ap
 		}
 		plan, err = d.describe(ctx, tx, d.blocked)
 		plan.Placed, plan.Warnings = d.placed, append(plan.Warnings, d.warnOfMissingLimits(in.Place)...)
+		for _, warning := range describeStranded(c.Scope, in.Module, d.Consumers) {
+			plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: in.Module, Message: warning})
+		}
 		limitPlan(c.Scope, &plan)
 		return cmp.Or(err, errDryRun)
 	})
@@ -221,7 +224,7 @@ func (s *service) draftRequest(
 	if err := s.newDrafter(c.Tx, r, sections).draftModule(ctx); err != nil {
 		return d, err
 	}
-	if d.planner, err = newPlanner(ctx, c.Tx, r); err != nil {
+	if d.planner, err = newPlanner(ctx, c.Tx, r, newNodeCache()); err != nil {
 		return d, err
 	}
 	blocked, err := d.planModule(ctx, c.Tx)

@@ -3,14 +3,12 @@ package releases
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/nodes"
@@ -21,15 +19,17 @@ import (
 // planner lists the steps that take the nodes from their last pushed states to a release's targets.
 type planner struct {
 	*release
+	cache       *nodeCache
 	last        map[string]delivery.Pushed
 	unchanged   delivery.Unchanged  // nil if each node must confirm its whole declaration
-	declared    map[string]versions // by module; only for those with release jobs
+	declared    map[string]versions // by module; only for the release's own, and those with release jobs
+	rejections  delivery.Rejections
 	unreachable []string
 	switching   map[replica]bool    // running replicas that get another database
 	runningJobs map[string][]string // by node: the modules with an unfinished job run
 
 	steps    []step
-	lateJobs []step           // release jobs that follow the pushes; see lacksLoginUntilPushed
+	lateJobs []step           // release jobs that follow the whole nodes; see lacksLoginUntilPushed
 	prepared map[replica]bool // replicas whose providers have been planned
 	migrated map[string]bool  // modules whose release jobs have been planned
 }
@@ -37,23 +37,24 @@ type planner struct {
 type replica struct{ Module, Node string }
 
 // newPlanner reads everything that planning needs. It drops the targets of nodes that have left the mesh.
-func newPlanner(ctx context.Context, q extension.Queryer, r *release) (*planner, error) {
-	return newPlannerFrom(ctx, q, r, nil)
-}
-
-// newPlannerFrom is newPlanner for a caller that has already read some nodes' last pushes.
-func newPlannerFrom(ctx context.Context, q extension.Queryer, r *release, known map[string]delivery.Pushed) (*planner, error) {
-	p := &planner{
-		release: r, declared: map[string]versions{},
+func newPlanner(ctx context.Context, q extension.Queryer, r *release, cache *nodeCache) (p *planner, err error) {
+	p = &planner{
+		release: r, cache: cache, last: map[string]delivery.Pushed{}, declared: map[string]versions{},
 		switching: map[replica]bool{}, prepared: map[replica]bool{}, migrated: map[string]bool{},
 	}
-	unread := slices.DeleteFunc(sortedKeys(r.Targets), func(node string) bool { return known[node].Node != "" })
-	var err error
-	if p.last, err = delivery.ReadPushedToAll(ctx, q, unread); err != nil {
+	for _, module := range r.Part.Providers { // their own releases run their jobs
+		p.migrated[module] = true
+	}
+	if err := cache.load(ctx, q, sortedKeys(r.Targets)); err != nil {
 		return nil, err
 	}
-	maps.Copy(p.last, known)
-	if !p.isPush() && !p.WithData {
+	if p.declared[r.Module], err = cache.declaredVersions(ctx, q, r.Module); err != nil {
+		return nil, err
+	}
+	if p.rejections, err = delivery.ReadRejections(ctx, q, r.Module); err != nil {
+		return nil, err
+	}
+	if !p.WithData {
 		if p.unchanged, err = delivery.ReadUnchanged(ctx, q, sortedKeys(r.Targets)); err != nil {
 			return nil, err
 		}
@@ -65,7 +66,8 @@ func newPlannerFrom(ctx context.Context, q extension.Queryer, r *release, known 
 		return nil, err
 	}
 	for node, t := range r.Targets {
-		if _, exists := p.last[node]; !exists {
+		var exists bool
+		if p.last[node], exists = cache.pushed[node]; !exists {
 			p.last[node] = delivery.Pushed{State: splice.Empty(node)}
 			delete(r.Targets, node)
 		}
@@ -92,8 +94,6 @@ func (p *planner) readJobInputs(ctx context.Context, q extension.Queryer, last, 
 	return err
 }
 
-func (p *planner) isPush() bool { return p.Kind == api.ReleasePush }
-
 func (p *planner) reachable(node string) bool {
 	return p.last[node].Report.Node != "" && !slices.Contains(p.unreachable, node)
 }
@@ -103,33 +103,14 @@ func (p *planner) outcome(module, node string) string {
 	if p.unchanged.StillApplied(p.last[node], module) {
 		return api.NodeApplied
 	}
-	outcome, _ := p.last[node].Outcome(module)
+	outcome, _ := p.cache.lastOutcome(node, module)
 	return outcome
 }
 
 func (p *planner) plan() {
-	changedOn := map[string][]string{} // by module
-	for _, node := range sortedKeys(p.Targets) {
-		for _, module := range distinct(p.Targets[node].Modules) {
-			changedOn[module] = append(changedOn[module], node)
-		}
-	}
-	if p.isPush() {
-		p.planMembersBeforePush(changedOn[dbcluster.Module])
-	}
-	for _, module := range p.locks {
-		replicas := p.replicasAmong(changedOn[module], module)
-		if p.isPush() {
-			replicas = p.outdated(module, replicas)
-		}
-		p.prepare(module, replicas, !p.isPush())
-	}
-	if p.isPush() {
-		p.planPushes()
-		p.steps = append(p.steps, p.lateJobs...)
-	} else {
-		p.planReplicas()
-	}
+	p.prepare(p.Module, p.replicas(p.Module), !p.Part.Whole)
+	p.planReplicas()
+	p.steps = append(p.steps, p.lateJobs...)
 	p.planRevocations()
 	p.requireMajority()
 }
@@ -137,12 +118,8 @@ func (p *planner) plan() {
 // replicas returns the nodes to which the release deploys a module: new ones first, so that capacity never drops,
 // and unreachable ones last.
 func (p *planner) replicas(module string) []string {
-	return p.replicasAmong(sortedKeys(p.Targets), module)
-}
-
-func (p *planner) replicasAmong(nodes []string, module string) []string {
 	var added, updated, unreachable []string
-	for _, node := range nodes {
+	for _, node := range sortedKeys(p.Targets) {
 		switch t := p.Targets[node]; {
 		case !t.changes(module) || !t.State.Has(module):
 		case !p.reachable(node):
@@ -168,7 +145,10 @@ func (p *planner) outdated(module string, replicas []string) []string {
 // is set, the module is sent together with the providers on its own node, which the host applies first.
 func (p *planner) prepare(module string, replicas []string, alone bool) {
 	due := p.dueJobs(module, p.outdated(module, replicas))
-	if len(due) > 0 && p.isPush() && p.lacksLoginUntilPushed(module, due[0].Node) {
+	if len(due) > 0 && p.Part.Whole && p.lacksLoginUntilPushed(module, due[0].Node) {
+		for i := range due {
+			due[i].Late = true
+		}
 		p.lateJobs, due = append(p.lateJobs, due...), nil
 	}
 	consumers := map[string]map[string][]string{} // by the provider's module and node
@@ -183,7 +163,7 @@ func (p *planner) prepare(module string, replicas []string, alone bool) {
 		}
 	}
 	for _, name := range sortedKeys(consumers) {
-		p.planProvider(name, module, consumers[name], !p.isPush() || len(due) > 0)
+		p.planProvider(name, module, consumers[name], len(due) > 0)
 	}
 	p.steps = append(p.steps, due...)
 }
@@ -201,27 +181,29 @@ func (p *planner) lacksLoginUntilPushed(module, node string) bool {
 // pushSkipsProvider reports whether a push leaves a provider on one of its nodes as it is.
 func (p *planner) pushSkipsProvider(module, node string, required bool) bool {
 	last := p.last[node]
-	if !p.Targets[node].State.Has(module) || last.Restored {
+	if !p.Targets[node].State.Has(module) || (last.Restored && p.Part.Whole) {
 		return true
 	}
 	return !required && (last.Suspended != "" || !p.reachable(node))
 }
 
 // planProvider plans the steps that make a provider ready for a consumer. replicas maps the provider's nodes to
-// those of the consumer. A provider that is not required is neither started unasked nor awaited if unreachable.
-func (p *planner) planProvider(module, consumer string, replicas map[string][]string, required bool) {
+// those of the consumer. Unless a release job needs the provider, a push does not start it unasked, and one of whole nodes
+// does not await it if it is unreachable.
+func (p *planner) planProvider(module, consumer string, replicas map[string][]string, forJob bool) {
+	required := forJob || !p.Part.Whole
 	var steps []step
 	var installed []string
 	needed := false
 	for _, node := range sortedKeys(replicas) {
 		t, last := p.Targets[node], p.last[node]
-		if (p.isPush() && p.pushSkipsProvider(module, node, required)) || p.skipsNewMember(module, node) {
+		if (p.isPart() && p.pushSkipsProvider(module, node, required)) || p.skipsNewMember(module, node) {
 			continue
 		}
 		s := newStep(api.StepProvider, node, module)
 		s.Optional = !required || !slices.ContainsFunc(replicas[node], p.reachable)
-		updated := t.changes(module) && p.differs(module, node)
-		missing := required && !last.Has(module)
+		updated := t.updates(module) && p.differs(module, node)
+		missing := (forJob || !p.isPart()) && !last.Has(module)
 		s.Install = updated || missing
 		s.Grants = p.newGrants(node, module, consumer, replicas[node])
 		if key := (replica{Module: module, Node: node}); s.Install && !p.prepared[key] {
@@ -331,15 +313,8 @@ func (p *planner) planReplicas() {
 	if p.isCluster(p.Module) {
 		p.orderMembers(p.steps[first:])
 	}
-}
-
-func (p *planner) planPushes() {
-	for _, node := range sortedKeys(p.Targets) {
-		if p.Targets[node].Whole {
-			s := newStep(api.StepPush, node, "")
-			s.Grants, s.Optional = p.unusedGrants(node), true
-			p.steps = append(p.steps, s)
-		}
+	if p.isPart() {
+		p.arrangePart(p.steps[first:])
 	}
 }
 
@@ -376,12 +351,13 @@ func (p *planner) unusedGrants(node string) []string {
 		if p.WithData && g.Consumer == p.Module && !slices.Contains(t.Providers[p.Module], provider{Module: g.Provider, Node: node, Grants: true}) {
 			return true
 		}
-		updatesConsumer := t.changes(g.Consumer) && (!p.isPush() || p.differs(g.Consumer, g.Node))
+		updatesConsumer := t.changes(g.Consumer)
 		keepsLogin := t.State.Has(g.Consumer) && !p.reachable(g.Node) // an unreachable replica may still use its old one
 		if !updatesConsumer || keepsLogin {
 			return false
 		}
 		_, composed := state.Resource(g.String())
-		return !composed || superseded[g.String()]
+		leavesWithNode := p.Targets[node].Whole
+		return (!composed && !leavesWithNode) || superseded[g.String()]
 	})
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// planPoints inserts a restore point before each module's release jobs, or before its first replica with a new outside image.
+// planPoints inserts a restore point before the module's release jobs, or before its first replica with a new outside image.
 func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points restorepoint.Service) error {
 	if p.Kind == api.ReleaseRollback {
 		return p.namePointBeforeJobs(ctx, q, points)
@@ -26,26 +26,24 @@ func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points re
 	if p.Kind == api.ReleaseScale || p.WithData || p.NoBackup {
 		return nil
 	}
-	for _, module := range p.locks {
-		deploy, first, err := p.describeDeploy(ctx, q, module)
-		if err != nil {
-			return err
-		}
-		if len(deploy.Jobs) == 0 && !deploy.NewImage {
-			continue
-		}
-		planned, err := points.PlanDeploy(ctx, q, deploy)
-		if err != nil {
-			return err
-		}
-		for _, point := range planned {
-			s := newStep(api.StepSave, point.Parts[0].Node, point.Module)
-			s.Save = &plannedPoint{Planned: point, Change: deploy.Change(), Shared: point.Module != module}
-			if point.Obstacle != "" && !p.requiresPoint() {
-				p.Warnings = distinct(append(p.Warnings, s.Save.describeLoss(point.Obstacle)))
-			} else {
-				p.steps = slices.Insert(p.steps, first, s)
-			}
+	deploy, first, err := p.describeDeploy(ctx, q, p.Module)
+	if err != nil {
+		return err
+	}
+	if len(deploy.Jobs) == 0 && !deploy.NewImage {
+		return nil
+	}
+	planned, err := points.PlanDeploy(ctx, q, deploy)
+	if err != nil {
+		return err
+	}
+	for _, point := range planned {
+		s := newStep(api.StepSave, point.Parts[0].Node, point.Module)
+		s.Save = &plannedPoint{Planned: point, Change: deploy.Change(), Shared: point.Module != p.Module}
+		if point.Obstacle != "" && !p.requiresPoint() {
+			p.Warnings = distinct(append(p.Warnings, s.Save.describeLoss(point.Obstacle)))
+		} else {
+			p.steps = slices.Insert(p.steps, first, s)
 		}
 	}
 	return nil
@@ -56,6 +54,11 @@ type plannedPoint struct {
 	restorepoint.Planned
 	Change string `json:"change"`           // that it precedes, for display
 	Shared bool   `json:"shared,omitempty"` // the data belongs to another module, which the operator may not be allowed to read
+}
+
+// pauses reports whether the point saves data on a node.
+func (p plannedPoint) pauses(node string) bool {
+	return slices.ContainsFunc(p.Parts, func(data api.BackupPart) bool { return data.Node == node })
 }
 
 func (p plannedPoint) describeLoss(cause string) string {
@@ -76,7 +79,7 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 	for _, s := range p.steps {
 		t := p.Targets[s.Node]
 		isJob := s.Kind == api.StepJob && s.Module == module
-		replaces := (s.Kind == api.StepReplica || s.Kind == api.StepPush) && t.changes(module) && t.State.Has(module)
+		replaces := s.Kind == api.StepReplica && t.changes(module) && t.State.Has(module)
 		if (!isJob && !replaces) || p.last[s.Node].Restored || !p.mayHaveData(module, s.Node) {
 			continue
 		}
@@ -89,7 +92,7 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 	if len(deploy.Jobs)+len(previous) == 0 {
 		return deploy, 0, nil
 	}
-	if !p.isPush() && len(p.versions.Before) == 0 { // it may return to the data that it has left
+	if len(p.versions.Before) == 0 { // it may return to the data that it has left
 		last, err := lastVersions(ctx, q, module)
 		if err != nil {
 			return deploy, 0, err
@@ -105,19 +108,19 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 		return digest != "" && hasNewOutsideImage(documents[digest], deploy.Manifest)
 	})
 	first = slices.IndexFunc(p.steps, func(s step) bool {
-		return s.Kind == api.StepPush || (s.Module == module && (s.Kind == api.StepJob || s.Kind == api.StepReplica))
+		return s.Module == module && (s.Kind == api.StepJob || s.Kind == api.StepReplica)
 	})
 	return deploy, first, nil
 }
 
-// mayHaveData decides from the states that the planner has already read. A push has only their outlines.
+// mayHaveData decides from the states that the planner has already read.
 func (p *planner) mayHaveData(module, node string) bool {
 	t := p.Targets[node]
 	hasLogin := slices.ContainsFunc(t.Providers[module], func(used provider) bool { return used.Grants })
 	hasFiles := func(r schema.Resource) bool {
 		return r.Type == schema.TypeDirectory || slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly && !m.Disposable })
 	}
-	return p.isPush() || hasLogin || slices.ContainsFunc(t.State.ResourcesOf(module), hasFiles) || reportsVolume(p.last[node].Report, module)
+	return hasLogin || slices.ContainsFunc(t.State.ResourcesOf(module), hasFiles) || reportsVolume(p.last[node].Report, module)
 }
 
 // reportsVolume finds the volumes for an image's VOLUME, which no manifest lists.
@@ -146,7 +149,7 @@ func (r *runner) advancePoint(ctx context.Context, s *step) error {
 			return err
 		}
 	}
-	switch tolerated := !r.requiresPoint() && (status.Impossible || r.Kind == api.ReleasePush); {
+	switch tolerated := !r.requiresPoint() && (status.Impossible || r.Part.Whole || r.isOlderPush()); {
 	case status.Failure != "" && !tolerated:
 		s.State, s.RestorePoint, s.Message = api.StepFailed, "", status.Failure+"; to deploy without a way back, run mesh deploy "+r.Module+" --no-backup"
 	case status.Failure != "":

@@ -47,7 +47,7 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		return plan, err
 	}
 	for _, s := range p.steps {
-		if s.Kind != api.StepJob && s.Kind != api.StepSave {
+		if s.Kind != api.StepJob && s.Kind != api.StepSave && !p.isPart() { // a push's plan has the changes by node
 			update, err := delivery.DescribeUpdate(ctx, q, p.last[s.Node], p.apply(s, p.last[s.Node].State))
 			if err != nil {
 				return plan, err

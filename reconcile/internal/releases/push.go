@@ -2,137 +2,355 @@ package releases
 
 import (
 	"context"
+	"fmt"
 	"slices"
-
-	"github.com/jackc/pgx/v5"
+	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
-	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/secrets"
-	"github.com/mesh-control/mesh/schema"
 )
 
-// startPush queues a release for a push, unless the push has nothing to wait for.
-func (s *service) startPush(ctx context.Context, tx pgx.Tx, push delivery.Push) (string, error) {
-	r, err := draftPush(ctx, tx, push)
-	if err != nil || len(r.locks) == 0 {
-		return "", err
-	}
-	ahead, err := releasesAhead(ctx, tx, r)
-	if err != nil {
-		return "", err
-	}
-	scaling, err := changesCounts(ctx, tx, ahead)
-	if err != nil {
-		return "", err
-	}
-	if scaling {
-		return "", &api.Error{Code: api.CodeConflict, Message: "a module that the push would change is being scaled", Remedy: "push again when that has ended; mesh status shows it"}
-	}
-	if len(ahead) == 0 {
-		p, err := newPlannerFrom(ctx, tx, r, push.Last)
-		if err != nil {
-			return "", err
-		}
-		p.plan()
-		if err := p.planPoints(ctx, tx, s.points); err != nil {
-			return "", err
-		}
-		if !slices.ContainsFunc(p.steps, p.defersPush) {
-			return "", nil
-		}
-	}
-	for _, outline := range push.Targets {
-		t := r.Targets[outline.Node]
-		if t.State, err = push.CompleteTarget(outline.Node); err != nil {
-			return "", err
-		}
-		r.Targets[outline.Node] = t
-	}
-	if err := s.insert(ctx, tx, r); err != nil {
-		return "", err
-	}
-	return r.key(), nil
+// pushProgress is the state of an unfinished push. Its plan only records results, so that an older controller has nothing to send.
+type pushProgress struct {
+	Whole bool `json:"whole,omitempty"` // see [api.PushIn.Whole]
+	// Wave counts from 1. Later holds the reviewed plans of the waves that have not started.
+	Wave  int                 `json:"wave"`
+	Later []map[string]string `json:"later,omitempty"`
+	// Nodes holds the current wave.
+	Nodes map[string]*pushedNode `json:"nodes"`
+	// Failures holds the nodes that have not received all their changes.
+	Failures map[string]api.NodePush `json:"failures"`
 }
 
-// defersPush reports whether a step must precede the push, or revokes a replaced login after it.
-func (p *planner) defersPush(s step) bool {
-	if s.Kind != api.StepRevoke {
-		return s.Kind != api.StepPush
-	}
-	superseded := schema.SupersededGrants(p.Targets[s.Node].State.Resources)
-	return slices.ContainsFunc(s.Grants, func(id string) bool { return superseded[id] })
+// pushedNode holds the changes to a node that belong to no release.
+type pushedNode struct {
+	Hash  string `json:"hash"` // of the reviewed declaration, without the changes that are held back
+	Whole bool   `json:"whole,omitempty"`
+	// Sections is sent first, and is nil afterwards. Rest is sent last.
+	Sections *splice.State `json:"sections,omitempty"`
+	Rest     splice.Rest   `json:"rest,omitzero"`
+	Retry    []string      `json:"retry,omitempty"`
+	// Step is the index of the node's entry in the plan, which has the last generation that the push has sent.
+	Step      int       `json:"step"`
+	Completed time.Time `json:"completed,omitzero"` // when Rest was sent
 }
 
-// draftPush returns a release whose targets are the outlines of the reviewed declarations, and the declarations of
-// their providers.
-func draftPush(ctx context.Context, tx pgx.Tx, push delivery.Push) (*release, error) {
-	r := newRelease(api.ReleaseIn{Kind: api.ReleasePush, Retry: push.Retry}, push.By)
-	r.Targets, r.locks = map[string]target{}, nil
-	mesh, err := inventory.MeshOfDependencies(ctx, tx)
-	if err != nil {
-		return nil, err
-	}
-	for _, state := range push.Targets {
-		changed := splice.Changed(push.Last[state.Node].State, state)
-		r.Targets[state.Node] = target{State: state, Modules: changed, Whole: true, Providers: providersOf(compose.Resolve(mesh, state.Node))}
-		r.locks = append(r.locks, changed...)
-	}
-	slices.Sort(r.locks)
-	r.locks = slices.Compact(r.locks)
-	return r, r.addProviderNodes(ctx, tx, func(ctx context.Context, node string) error {
-		state, err := delivery.ReadComposed(ctx, tx, node)
-		r.Targets[node] = target{State: state, Providers: providersOf(compose.Resolve(mesh, node))}
-		return err
-	})
+// pushRunner advances a push and its releases within one transaction.
+type pushRunner struct {
+	*pushProgress
+	own   *runner
+	parts []*runner // those that were unfinished at some time in this pass
+	order *siblings
 }
 
-// dropRejected removes from a push the modules whose release failed while the push was waiting for it.
-func (p *planner) dropRejected(ctx context.Context, q extension.Queryer) error {
-	rejections, err := delivery.ReadRejections(ctx, q)
-	if err != nil {
-		return err
-	}
-	for _, node := range sortedKeys(p.Targets) {
-		t := p.Targets[node]
-		if !t.Whole || p.Retry {
-			continue
-		}
-		state, held, err := rejections.HoldBack(p.last[node], t.State)
+func newPushRunner(own *runner) *pushRunner {
+	own.push = &pushRunner{pushProgress: own.Pushing, own: own, order: &siblings{active: map[string]*runner{}, failed: map[string]bool{}}}
+	return own.push
+}
+
+// loadPush sets r.push if r is a push or one of its releases. A release continues alone if an older controller has ended its push.
+func loadPush(ctx context.Context, r *runner) error {
+	own := r
+	if r.isPart() {
+		stored, err := load(ctx, r.tx, r.Push)
 		if err != nil {
 			return err
 		}
-		for _, blocked := range held {
-			if t.changes(blocked.Module) {
-				p.Warnings = append(p.Warnings, blocked.Module+" is held back from "+node+": "+blocked.Message)
-			}
+		own = r.newRunner(stored)
+	}
+	if own.Pushing == nil {
+		return nil
+	}
+	p := newPushRunner(own)
+	unfinished, err := loadUnfinished(ctx, r.tx, `push = $1`, own.ID)
+	if err != nil {
+		return err
+	}
+	for _, stored := range unfinished {
+		if stored.ID == r.ID {
+			p.addPart(r)
+		} else {
+			p.addPart(r.newRunner(stored))
 		}
-		t.State = state
-		p.Targets[node] = t
+	}
+	return p.readEndedParts(ctx)
+}
+
+func (p *pushRunner) addPart(r *runner) {
+	r.Push = p.own.ID
+	r.push = p
+	r.siblings = p.order
+	p.parts = append(p.parts, r)
+	p.order.active[r.Module] = r
+}
+
+// startWave queues the wave's releases.
+func (p *pushRunner) startWave(ctx context.Context, w *wave) error {
+	own := p.own
+	p.Wave++
+	p.Nodes = w.nodes
+	var retried []string
+	for _, result := range w.results {
+		n := w.nodes[result.Node]
+		if n == nil {
+			p.Failures[result.Node] = result
+			continue
+		}
+		n.Step = len(own.Plan)
+		own.Plan = append(own.Plan, step{ReleaseStep: api.ReleaseStep{Kind: api.StepPush, Node: result.Node, State: api.StepDeferred}})
+		retried = append(retried, n.Retry...)
+	}
+	if err := delivery.ForgetRejections(ctx, own.tx, retried...); err != nil {
+		return err
+	}
+	for _, module := range sortedKeys(w.parts) {
+		r := w.parts[module]
+		r.Push = own.ID
+		if err := own.insert(ctx, own.tx, r); err != nil {
+			return err
+		}
+		p.addPart(own.newRunner(r))
+		own.Parts = append(own.Parts, summarise(r.Release))
 	}
 	return nil
 }
 
-// keepGrantsInUse adds to a push the grants that replicas have gone back to while it was waiting, because a rotation
-// was rolled back.
-func (p *planner) keepGrantsInUse(ctx context.Context, tx pgx.Tx) error {
-	byNode, err := secrets.ReplacedGrantsInUse(ctx, tx, sortedKeys(p.Targets))
-	if err != nil {
+// run advances the push as far as it can go, and stores it.
+func (p *pushRunner) run(ctx context.Context) error {
+	for moved := true; moved; {
+		advanced, err := p.advanceParts(ctx)
+		if err != nil {
+			return err
+		}
+		if advanced { // more steps may become ready, and share the declarations
+			continue
+		}
+		if moved, err = p.send(ctx); err != nil {
+			return err
+		}
+		if !moved && p.all((*release).Done) {
+			if moved, err = p.endWave(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	if !p.own.Done() {
+		p.own.Message = p.describeProgress()
+	}
+	return p.own.store(ctx, append(p.parts, p.own)...)
+}
+
+func (p *pushRunner) all(test func(*release) bool) bool {
+	return !slices.ContainsFunc(p.parts, func(r *runner) bool { return !test(r.release) })
+}
+
+// advanceParts reports whether a release has reached a point for which others may wait.
+func (p *pushRunner) advanceParts(ctx context.Context) (advanced bool, _ error) {
+	if err := p.preload(ctx); err != nil {
+		return false, err
+	}
+	for _, r := range p.parts {
+		before := r.milestone()
+		if err := r.advance(ctx); err != nil {
+			return false, err
+		}
+		advanced = advanced || r.milestone() != before
+		p.noteProgress(r)
+	}
+	return advanced, nil
+}
+
+// milestone changes whenever a release may have unblocked another.
+type milestone struct {
+	state, failure string
+	openStep       int
+	delivered      bool
+}
+
+func (r *release) milestone() milestone {
+	return milestone{r.State, r.Failure, slices.IndexFunc(r.Plan, step.open), r.delivered()}
+}
+
+// preload reads in a few queries what the releases would each read for themselves.
+func (p *pushRunner) preload(ctx context.Context) (err error) {
+	own := p.own
+	var queued, awaited []string
+	var late bool
+	p.order.saving = nil
+	for _, r := range p.parts {
+		if r.State == api.ReleaseQueued && !p.order.awaitsProvider(r) {
+			queued = append(queued, r.Module)
+		}
+		if r.State == api.ReleaseQueued || slices.ContainsFunc(r.Plan, func(s step) bool { return s.Save != nil && s.open() }) {
+			p.order.saving = append(p.order.saving, r)
+		}
+		for _, s := range r.currentSteps() {
+			awaited = append(awaited, s.Node)
+			late = late || s.Late
+		}
+	}
+	if err := own.cache.loadModules(ctx, own.tx, queued...); err != nil {
 		return err
 	}
-	for node, inUse := range byNode {
-		t := p.Targets[node]
-		missing := slices.DeleteFunc(inUse, func(id string) bool {
-			_, present := t.State.Resource(id)
-			return present || !t.State.Has(schema.ModuleOf(id))
-		})
-		if len(missing) > 0 {
-			t.State = t.State.WithGrants(p.last[node].State, missing)
-			p.Targets[node] = t
+	if err := own.cache.load(ctx, own.tx, awaited); err != nil {
+		return err
+	}
+	if !late {
+		return nil
+	}
+	waiting, _, err := p.checkNodes(ctx, func(n *pushedNode) bool { return n.Whole })
+	p.order.wholeApplied = len(waiting) == 0
+	return err
+}
+
+// send sends the steps that have started, with the push's own changes that are due. It reports whether there were any.
+func (p *pushRunner) send(ctx context.Context) (bool, error) {
+	delivered, done := p.all((*release).delivered), p.all((*release).Done)
+	out := newOutbox(p.own)
+	for _, r := range p.parts {
+		for i := range r.Plan {
+			if s := &r.Plan[i]; delivered && s.Whole && s.State == api.StepPending {
+				s.start()
+			}
+		}
+		out.addStarted(r)
+	}
+	if done {
+		if err := p.own.cache.load(ctx, p.own.tx, sortedKeys(p.Nodes)); err != nil {
+			return false, err
+		}
+	}
+	for _, n := range p.Nodes {
+		p.addOwnChanges(out, n, done || (delivered && n.Whole))
+	}
+	if err := out.send(ctx); err != nil {
+		return false, err
+	}
+	for node, changes := range out.byNode {
+		p.noteSent(node, changes)
+	}
+	return !out.empty(), nil
+}
+
+// addOwnChanges adds a node's sections at the start, and the rest if the push completes the node now.
+func (p *pushRunner) addOwnChanges(out *outbox, n *pushedNode, complete bool) {
+	if !n.Completed.IsZero() || p.own.CancelledBy != "" {
+		return
+	}
+	entry := &p.own.Plan[n.Step]
+	s := newStep(api.StepPush, entry.Node, "")
+	s.Whole = n.Whole
+	if sections := n.Sections; sections != nil && (complete || !n.Whole) {
+		n.Sections = nil
+		out.add(change{owner: p.own, step: &s, edit: func(state splice.State) splice.State { return state.WithSections(*sections) }})
+	}
+	if !complete {
+		return
+	}
+	n.Completed = p.own.now
+	entry.State = api.StepDone
+	if !n.Whole && entry.Generation > 0 && len(n.Retry) == 0 && p.own.cache.pushed[s.Node].Hash == n.Hash {
+		return
+	}
+	out.add(change{
+		owner: p.own, step: &s, retry: slices.DeleteFunc(n.Retry, p.order.hasFailed),
+		edit: func(state splice.State) splice.State { return state.WithRest(n.Rest, p.order.hasFailed) },
+	})
+	n.Retry = nil
+}
+
+// endWave starts the next wave once every node has applied this one, or else ends the push. It reports whether it started one.
+func (p *pushRunner) endWave(ctx context.Context) (bool, error) {
+	own := p.own
+	if len(p.Later) == 0 {
+		return false, p.finish(ctx)
+	}
+	stopped := fmt.Sprintf("stopped after wave %d", p.Wave)
+	if own.CancelledBy != "" || len(p.order.failed)+len(p.Failures) > 0 {
+		return false, p.stop(ctx, stopped)
+	}
+	waiting, failed, err := p.checkNodes(ctx, func(*pushedNode) bool { return true })
+	switch {
+	case err != nil:
+		return false, err
+	case len(waiting) > 0:
+		return false, nil
+	case len(failed) > 0:
+		return false, p.stop(ctx, stopped+", which "+failed[0]+" has not applied")
+	}
+	// The next wave's releases must find these ones finished.
+	if err := own.store(ctx, p.parts...); err != nil {
+		return false, err
+	}
+	p.parts = nil
+	next, err := own.prepareWave(ctx, own.tx, api.PushIn{Plans: p.Later[0], Retry: own.Retry, Whole: p.Whole, NoBackup: own.NoBackup}, own.By)
+	if refused := refusal(err); refused != "" {
+		return false, p.stop(ctx, stopped+": "+refused)
+	}
+	if err != nil {
+		return false, err
+	}
+	p.Later = p.Later[1:]
+	own.cache = newNodeCache()
+	return true, p.startWave(ctx, next)
+}
+
+// checkNodes returns the selected nodes that have yet to apply their complete declarations, and those that will not.
+func (p *pushRunner) checkNodes(ctx context.Context, selected func(*pushedNode) bool) (waiting, failed []string, _ error) {
+	own := p.own
+	if err := own.cache.load(ctx, own.tx, sortedKeys(p.Nodes)); err != nil {
+		return nil, nil, err
+	}
+	for _, node := range sortedKeys(p.Nodes) {
+		n := p.Nodes[node]
+		report := own.cache.pushed[node].Report
+		generation := own.Plan[n.Step].Generation
+		timeout := stepTimeout
+		if slices.Contains(own.unreachable, node) {
+			timeout = outageGrace
+		}
+		switch {
+		case !selected(n):
+		case n.Completed.IsZero():
+			waiting = append(waiting, node)
+		case report.Applied >= generation:
+		case report.Refused >= generation, report.Seen >= generation && api.ApplyFailed(report.Outcome),
+			report.Node == "", slices.Contains(own.lost, node), own.now.Sub(n.Completed) > timeout:
+			failed = append(failed, node)
+		default:
+			waiting = append(waiting, node)
+		}
+	}
+	return waiting, failed, nil
+}
+
+// cancel rolls back the unfinished releases. Those that have succeeded stay.
+func (p *pushRunner) cancel(ctx context.Context, by string) error {
+	p.own.CancelledBy = by
+	for _, r := range p.parts {
+		if err := r.abort(ctx, by); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stopObserving ends the wait of some modules' releases for the whole nodes that have not reported yet.
+func (p *pushRunner) stopObserving(ctx context.Context, modules []string) error {
+	if p == nil { // an older controller has stored the push since
+		return nil
+	}
+	for _, module := range modules {
+		r := p.order.active[module]
+		if err := r.advance(ctx); err != nil {
+			return err
+		}
+		for i := range r.Plan {
+			if s := &r.Plan[i]; s.open() {
+				s.State = api.StepDeferred
+				s.Message = "another push followed before the node reported a result"
+			}
 		}
 	}
 	return nil

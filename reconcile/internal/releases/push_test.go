@@ -46,8 +46,8 @@ func TestPushWaitsForProviderAndMigration(t *testing.T) {
 	l.finish(l.start(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback}), api.ReleaseSucceeded)
 	l.wantLog("n1 shop=1, n2 shop=1, n3 shop=1")
 	history := reconciletest.Do(l.Mesh, api.ReleaseList, api.ReleaseListIn{Module: "shop", Limit: 2}).Releases
-	if len(history) != 2 || history[0].Kind != api.ReleaseRollback || history[1].Kind != api.ReleasePush {
-		t.Errorf("history = %+v, want the rollback and a push", history)
+	if len(history) != 2 || history[0].Kind != api.ReleaseRollback || history[1].Push == 0 || history[1].Version != 5 {
+		t.Errorf("history = %+v, want the rollback, and the last wave as v5", history)
 	}
 }
 
@@ -55,13 +55,13 @@ func TestPushDoesNotRepeatFailedVersion(t *testing.T) {
 	l := newDeployedLab(t)
 	l.build("shop", "2")
 	l.broken = "n1 shop=2"
-	id := l.deploy("shop")
+	id := l.runUntil(l.deploy("shop"), 0).ID
 	l.build("blog", "1")
 	l.assign("blog", "n2")
 	push := l.push("n2")
 	l.finish(id, api.ReleaseRolledBack)
-	l.finish(push.Release, api.ReleaseSucceeded)
-	l.wantLog("migrate, n1 shop=2 fails, n2 blog=1")
+	l.wantParts(l.finish(push.Release, api.ReleaseFailed), "blog succeeded, shop failed")
+	l.wantLog("n2 blog=1, migrate, n1 shop=2 fails")
 
 	for _, move := range [][2]string{{"n1", "n4"}, {"n4", "n1"}} { // n1 gets a new login, which corrects nothing
 		l.move(move[0], move[1])
@@ -80,10 +80,9 @@ func TestPushDoesNotRepeatFailedVersion(t *testing.T) {
 
 	l.build("blog", "2")
 	l.broken = "n2 blog=2"
-	for range 2 {
-		l.push("n2")
-		l.respond()
-	}
+	l.finish(l.pushWith(api.PushIn{Whole: true}, "n2")[0].Release, api.ReleaseFailed)
+	l.push("n2")
+	l.respond()
 	l.wantLog("n2 blog=2 fails")
 	l.wantRefused(api.ReleaseIn{Module: "blog"}, "failed before")
 	l.broken = ""

@@ -50,6 +50,9 @@ type progress struct {
 
 	NoBackup      bool `json:"noBackup,omitempty"`      // see [api.ReleaseIn.NoBackup]
 	BackupSeconds int  `json:"backupSeconds,omitempty"` // see [api.ReleaseIn.BackupSeconds]
+
+	Part    part          `json:"part,omitzero"`
+	Pushing *pushProgress `json:"pushing,omitempty"` // only for a push itself
 }
 
 // target is the state from which a release copies changes to a node.
@@ -57,13 +60,22 @@ type target struct {
 	State splice.State `json:"state"`
 	// Modules lists the modules to add, update or remove here. It is empty on a node that only hosts a provider.
 	Modules []string `json:"modules,omitempty"`
-	// Whole is set if the node was named in a push.
-	Whole     bool                  `json:"whole,omitempty"`
-	Providers map[string][]provider `json:"providers,omitempty"` // by consumer
-	Blocked   []api.Blocked         `json:"blocked,omitempty"`
+	// Whole is set if a push sends the node its whole declaration. Early lists the providers that change in it, which the release may
+	// need before that.
+	Whole bool     `json:"whole,omitempty"`
+	Early []string `json:"early,omitempty"`
+	// JointOrder is set if the module changes together with its partners here. They all visit such nodes in this order.
+	JointOrder int                   `json:"jointOrder,omitempty"`
+	Providers  map[string][]provider `json:"providers,omitempty"` // by consumer
+	Blocked    []api.Blocked         `json:"blocked,omitempty"`
 }
 
 func (t target) changes(module string) bool { return slices.Contains(t.Modules, module) }
+
+// updates reports whether the release may replace the version of a module that the node has.
+func (t target) updates(module string) bool {
+	return t.changes(module) || slices.Contains(t.Early, module)
+}
 
 type provider struct {
 	Module string `json:"module"`
@@ -91,7 +103,7 @@ type step struct {
 	api.ReleaseStep
 	// Install is set if the step copies the module itself, and not only grants.
 	Install bool `json:"install,omitempty"`
-	// Grants lists the grants to copy or revoke. A push step keeps them for a later revoke step.
+	// Grants lists the grants to copy or revoke.
 	Grants []string `json:"grants,omitempty"`
 	// Generations is set if the step tells a provider that the module's data has arrived on its node.
 	Generations bool `json:"generations,omitempty"`
@@ -114,6 +126,26 @@ type step struct {
 	Before           splice.State `json:"before,omitzero"`
 	Deadline         time.Time    `json:"deadline,omitzero"`
 	UnreachableSince time.Time    `json:"unreachableSince,omitzero"`
+	// Whole is set if the push sends the step with the node's whole declaration. Late is set for a job that must follow that.
+	Whole bool `json:"whole,omitempty"`
+	Late  bool `json:"late,omitempty"`
+	// Joint is set if the step shares a declaration with those of the module's partners.
+	Joint bool `json:"joint,omitempty"`
+
+	// These last for one pass.
+	arrived  bool // the joint step waits only for its partners
+	justSent bool
+	refused  string // why it could not be sent
+}
+
+func (s *step) start() {
+	s.State = api.StepRunning
+	s.Message = ""
+}
+
+// unsent reports whether the step has started, and waits for its declaration; see [outbox].
+func (s step) unsent() bool {
+	return s.State == api.StepRunning && s.Kind != api.StepJob && s.Kind != api.StepSave && s.Generation == 0 && s.refused == ""
 }
 
 func newStep(kind, node, module string) step {
@@ -123,10 +155,15 @@ func newStep(kind, node, module string) step {
 func (s step) open() bool { return s.State == api.StepPending || s.State == api.StepRunning }
 
 // cleansUp reports whether the step follows the point at which the release can no longer be rolled back.
-func (s step) cleansUp() bool { return s.Kind == api.StepRemove || s.Kind == api.StepRevoke }
+func (s step) cleansUp() bool {
+	return (s.Kind == api.StepRemove && !s.Joint) || s.Kind == api.StepRevoke
+}
 
 // runsWith reports whether two adjacent steps run at the same time.
 func (s step) runsWith(other step) bool {
+	if s.Whole || other.Whole {
+		return s.Whole == other.Whole
+	}
 	concurrent := s.Kind == api.StepProvider || s.Kind == api.StepPush || (s.cleansUp() && !s.Alone) || (s.Together && other.Together)
 	return s.sharesBatch(other) || (concurrent && s.Kind == other.Kind && s.Module == other.Module)
 }
@@ -147,11 +184,15 @@ func newRelease(in api.ReleaseIn, by string) *release {
 	return r
 }
 
+// isOlderPush reports whether r is a push that an older controller has stored, with steps in place of releases.
+func (r *release) isOlderPush() bool { return r.Kind == api.ReleasePush && r.Pushing == nil }
+
 func (r *release) key() string { return strconv.FormatInt(r.ID, 10) }
 
 // status returns the release as the API shows it.
 func (r *release) status() api.Release {
 	status := r.Release
+	status.Parts = slices.Clone(r.Parts)
 	if status.State != api.ReleaseQueued {
 		status.Position = 0
 	}
@@ -162,7 +203,7 @@ func (r *release) status() api.Release {
 	return status
 }
 
-// currentSteps returns the steps to start or wait for now. The slice aliases the plan.
+// currentSteps returns the next steps that run together. The slice aliases the plan.
 func (r *release) currentSteps() []step {
 	first := slices.IndexFunc(r.Plan, step.open)
 	if first < 0 {
@@ -188,7 +229,7 @@ func (r *release) apply(s step, state splice.State) splice.State {
 			state = state.WithModule(s.Before, s.Module)
 		}
 		return state.WithGrants(s.Before, s.Grants)
-	case api.StepPush:
+	case api.StepPush: // see isOlderPush; a later step revokes s.Grants
 		next := t.State
 		for _, module := range splice.Changed(state, next) {
 			if !t.changes(module) { // held back, or released since the push was requested
@@ -197,7 +238,7 @@ func (r *release) apply(s step, state splice.State) splice.State {
 		}
 		return next.WithGrants(state, s.Grants)
 	}
-	if s.Install && (t.changes(s.Module) || !state.Has(s.Module)) { // another release may have started a dependency meanwhile
+	if s.Install && (t.updates(s.Module) || !state.Has(s.Module)) { // another release may have started a dependency meanwhile
 		state = state.WithModule(t.State, s.Module).WithRegistry(t.State)
 	}
 	if s.Generations {

@@ -37,6 +37,9 @@ type service struct {
 // Extension returns the extension to register with the controller.
 func Extension(d *delivery.Delivery, points restorepoint.Service) extension.Extension {
 	s := &service{delivery: d, points: points, started: time.Now(), changed: make(chan struct{})}
+	if d != nil {
+		d.UseReleaser(s)
+	}
 	return extension.Extension{
 		Name:           "releases",
 		Requires:       []string{"delivery"},
@@ -54,7 +57,7 @@ func Extension(d *delivery.Delivery, points restorepoint.Service) extension.Exte
 // AcceptsInput identifies the workflows of this extension, so that a plugin can implement [extension.Workflows] too.
 func (s *service) AcceptsInput(input any) bool {
 	switch input.(type) {
-	case delivery.Push, api.ReleaseWorkflow, Restore:
+	case api.ReleaseWorkflow, Restore:
 		return true
 	}
 	return false
@@ -64,9 +67,6 @@ func (s *service) AcceptsInput(input any) bool {
 func (s *service) Start(ctx context.Context, tx pgx.Tx, kind string, input any) (string, error) {
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return "", err
-	}
-	if push, ok := input.(delivery.Push); ok && kind == delivery.WorkflowPush {
-		return s.startPush(ctx, tx, push)
 	}
 	in, ok := input.(Restore)
 	if !ok {
@@ -101,10 +101,12 @@ func wakeOnReport(ctx context.Context, c *extension.Context, tx pgx.Tx, report s
 	return wake(ctx, c, tx, `awaited IS NULL OR $1 = ANY(awaited)`, report.Node)
 }
 
-// wake schedules the unfinished releases that match an SQL condition.
+// wake schedules the unfinished releases that match an SQL condition, or the pushes that advance them.
 func wake(ctx context.Context, c *extension.Context, tx pgx.Tx, condition string, arg any) error {
 	var keys []string
-	err := tx.QueryRow(ctx, `SELECT ARRAY(SELECT id::text FROM mesh.releases WHERE finished_at IS NULL AND (`+condition+`))`, arg).Scan(&keys)
+	err := tx.QueryRow(ctx, `
+SELECT ARRAY(SELECT DISTINCT (CASE WHEN push IN (SELECT id FROM mesh.releases WHERE finished_at IS NULL AND module = '') THEN push ELSE id END)::text
+  FROM mesh.releases WHERE finished_at IS NULL AND (`+condition+`))`, arg).Scan(&keys)
 	if err != nil {
 		return fmt.Errorf("list waiting releases: %w", err)
 	}

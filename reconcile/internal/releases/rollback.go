@@ -128,7 +128,7 @@ func rollbackTarget(ctx context.Context, q extension.Queryer, module string, to 
 		return nil, err
 	case r.Module != module:
 		missing.Message = fmt.Sprintf("the release with the ID %d is not a successful deploy of %s; a version is written v%[1]d", to, module)
-	case r.State != api.ReleaseSucceeded || len(r.versions.After) == 0:
+	case !r.Done() || r.Failed() || len(r.versions.After) == 0:
 		missing.Message = r.Name() + " is not a successful deploy"
 	default:
 		return r.versions.After, nil
@@ -155,7 +155,7 @@ func previousVersions(ctx context.Context, q extension.Queryer, module string) (
 			Remedy: fmt.Sprintf("choose a release from mesh history %s, then run mesh rollback %[1]s --to VERSION", module),
 		}
 	}
-	return changes[i].Before, nil
+	return beforeWaves(changes[i:]), nil
 }
 
 // versionsBeforePush undoes the module's last change by a push. Replicas that it did not reach keep their version.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,17 +19,16 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
 )
 
-// runner advances one release within one transaction.
+// runner advances one release within one pass.
 type runner struct {
-	*service
+	*pass
 	*release
-	tx  pgx.Tx
-	now time.Time
-	// unreachable and lost are read once, because a push checks a step for each of its nodes.
-	unreachable, lost []string
+	stored   api.Release                  // the status at the start of the pass
+	sections map[string]extension.Section // for drafting
+	push     *pushRunner                  // set for a push and its releases
+	siblings *siblings                    // set for the releases of a push
 }
 
 // reconcile advances a release as far as it can go. Reports and finished jobs wake it; it also runs every second,
@@ -54,51 +52,24 @@ func (s *service) reconcile(ctx context.Context, run *extension.Run, key string)
 		return "", fmt.Errorf("prepare release %d: %w", id, err)
 	}
 	var status api.Release
+	var advancedByPush bool
 	err = run.Tx(ctx, func(tx pgx.Tx) (err error) {
 		status, err = s.update(ctx, tx, id, func(r *runner) error {
-			if r.awaitsFirstReports() {
-				r.Message = "waiting for the nodes to report after the controller's restart"
-				return nil
-			}
-			return r.advance(ctx, sections)
+			r.sections = sections
+			advancedByPush = r.siblings != nil
+			return nil
 		})
 		return err
 	})
-	if status.Done() {
+	if status.Done() || advancedByPush {
 		return extension.Done, err
 	}
 	return extension.SyncAgain, err
 }
 
-// update calls change on a release unless it has finished, and stores the result.
-func (s *service) update(ctx context.Context, tx pgx.Tx, id int64, change func(*runner) error) (api.Release, error) {
-	if err := inventory.LockAssignments(ctx, tx); err != nil {
-		return api.Release{}, err
-	}
-	r, err := load(ctx, tx, id)
-	if err != nil || r.Done() {
-		return r.Release, err
-	}
-	before := r.status()
-	run := &runner{service: s, release: r, tx: tx, now: s.ext.Clock.Now()}
-	if run.unreachable, err = nodes.Unreachable(ctx, tx); len(run.unreachable) > 0 {
-		run.lost, err = nodes.Lost(ctx, tx)
-	}
-	if err != nil {
-		return before, err
-	}
-	if err := change(run); err != nil {
-		return before, err
-	}
-	if !reflect.DeepEqual(before, r.status()) { // every change of progress shows in a state or message
-		err = s.save(ctx, tx, r)
-	}
-	return r.status(), err
-}
-
 // awaitsFirstReports reports whether a node of the release may look unreachable only because the controller was down.
 func (r *runner) awaitsFirstReports() bool {
-	if r.Created.After(r.started) || time.Since(r.started) > api.UnreachableAfter {
+	if r.CancelledBy != "" || r.Created.After(r.started) || time.Since(r.started) > api.UnreachableAfter {
 		return false
 	}
 	return slices.ContainsFunc(r.unreachable, func(node string) bool {
@@ -107,10 +78,26 @@ func (r *runner) awaitsFirstReports() bool {
 	})
 }
 
-func (r *runner) advance(ctx context.Context, sections map[string]extension.Section) error {
-	if r.State == api.ReleaseQueued {
-		if err := r.begin(ctx, sections); err != nil || r.State == api.ReleaseQueued {
+// advance starts and checks steps until one must wait. The caller sends the steps that it has started, and then calls it again.
+func (r *runner) advance(ctx context.Context) error {
+	if r.Done() {
+		return nil
+	}
+	if r.awaitsFirstReports() {
+		r.Message = "waiting for the nodes to report after the controller's restart"
+		return nil
+	}
+	if cause := r.siblings.failure(r); cause != "" {
+		if err := r.failForSibling(ctx, cause); err != nil {
 			return err
+		}
+	}
+	if r.State == api.ReleaseQueued {
+		if err := r.begin(ctx); err != nil {
+			return err
+		}
+		if r.State == api.ReleaseQueued || r.siblings != nil { // a push plans all its releases before any takes a step
+			return nil
 		}
 	}
 	if waiting, err := r.awaitScans(ctx); err != nil {
@@ -120,7 +107,14 @@ func (r *runner) advance(ctx context.Context, sections map[string]extension.Sect
 	}
 	for {
 		current := r.currentSteps()
-		removalIsNext := len(current) > 0 && current[0].Kind == api.StepRemove && current[0].State == api.StepPending
+		removalIsNext := len(current) > 0 && current[0].Kind == api.StepRemove && current[0].State == api.StepPending && !current[0].Joint
+		if r.siblings.awaitsPartner(r) && r.delivered() {
+			r.Message = "waiting for " + anotherModule
+			return nil
+		}
+		if removalIsNext && r.isLastReachable(current[0].Node) {
+			r.skipRemaining("it stays on " + current[0].Node + ", because none of its other nodes is reachable")
+		}
 		if len(current) == 0 || removalIsNext {
 			if waiting, err := r.awaitRouting(ctx); err != nil || waiting {
 				return err
@@ -141,38 +135,41 @@ func (r *runner) advance(ctx context.Context, sections map[string]extension.Sect
 }
 
 // begin plans a queued release once the earlier releases, restores and moves of its modules have ended.
-func (r *runner) begin(ctx context.Context, sections map[string]extension.Section) error {
+func (r *runner) begin(ctx context.Context) error {
+	if r.siblings.awaitsProvider(r) {
+		r.Message = "waiting for a provider in the same push"
+		return nil
+	}
 	waits, err := r.mustWait(ctx)
 	if err != nil || waits {
 		return err
 	}
 	r.State = api.ReleaseRunning
-	if r.Failure, err = r.attempt(ctx, func(tx pgx.Tx) error { return r.plan(ctx, tx, sections) }); err != nil {
+	if r.Failure, err = r.attempt(ctx, func(tx pgx.Tx) error { return r.plan(ctx, tx) }); err != nil {
 		return err
 	}
 	return r.publishEvent(ctx, "release.started")
 }
 
-func (r *runner) plan(ctx context.Context, tx pgx.Tx, sections map[string]extension.Section) error {
+func (r *runner) plan(ctx context.Context, tx pgx.Tx) error {
+	if r.isOlderPush() {
+		return &api.Error{Code: api.CodeConflict, Message: "the controller was upgraded before the push had started", Remedy: "push again"}
+	}
 	if r.Targets == nil {
-		if err := r.newDrafter(tx, r.release, sections).draftModule(ctx); err != nil {
+		if err := r.newDrafter(tx, r.release, r.sections).draftModule(ctx); err != nil {
 			return err
 		}
 	}
-	p, err := newPlanner(ctx, tx, r.release)
+	p, err := newPlanner(ctx, tx, r.release, r.cache)
 	if err != nil {
 		return err
 	}
-	if p.isPush() {
-		if err := p.dropRejected(ctx, tx); err != nil {
-			return err
-		}
-		if err := p.keepGrantsInUse(ctx, tx); err != nil {
-			return err
-		}
-		p.plan()
-	} else if blocked, err := p.planModule(ctx, tx); err != nil || len(blocked) > 0 {
-		return cmp.Or(err, blockedError(blocked))
+	blocked, err := p.planModule(ctx, tx)
+	if err != nil {
+		return err
+	}
+	if len(blocked) > 0 {
+		return blockedError(blocked)
 	}
 	if r.Requested != "" && r.Requested != r.Manifest {
 		return &api.Error{Code: api.CodeConflict, Message: r.Module + " changed while the release was waiting", Remedy: "mesh deploy " + r.Module}
@@ -185,15 +182,6 @@ func (r *runner) plan(ctx context.Context, tx pgx.Tx, sections map[string]extens
 	}
 	r.Plan = p.steps
 	return nil
-}
-
-// attempt runs fn in a savepoint. It returns an [api.Error] as a failure, because trying again would not help.
-func (r *runner) attempt(ctx context.Context, fn func(pgx.Tx) error) (failure string, err error) {
-	err = pgx.BeginFunc(ctx, r.tx, fn)
-	if failure = refusal(err); failure != "" {
-		return failure, nil
-	}
-	return "", err
 }
 
 // refusal returns the message and remedy of an [api.Error], or "" for any other error.
@@ -219,6 +207,9 @@ func (r *runner) advanceSteps(ctx context.Context, steps []step) (waiting bool, 
 	i := slices.IndexFunc(steps, step.open)
 	if i >= 0 {
 		r.Message = cmp.Or(r.Failure, describeProgress(steps[i].ReleaseStep))
+		if steps[i].State == api.StepPending {
+			r.Message = cmp.Or(r.Failure, steps[i].Message)
+		}
 	}
 	return i >= 0, nil
 }
@@ -226,7 +217,7 @@ func (r *runner) advanceSteps(ctx context.Context, steps []step) (waiting bool, 
 // awaitRouting reports whether an ingress still lacks the module's current replicas or certificates. If that takes
 // too long, it fails the release.
 func (r *runner) awaitRouting(ctx context.Context) (waiting bool, err error) {
-	if r.Failure != "" || r.Kind == api.ReleasePush {
+	if r.Failure != "" || r.isOlderPush() || r.Part.Whole || r.unconfirmed() {
 		return false, nil
 	}
 	readiness, err := routing.Progress(ctx, r.ext, r.tx, r.Module)
@@ -262,6 +253,9 @@ func (r *runner) finish(ctx context.Context) error {
 	r.Finished, r.Message = r.now, r.Failure
 	event := "release.failed"
 	switch unrestored := r.findStep(api.StepRestore, api.StepFailed); {
+	case r.Failure == "" && r.unconfirmed():
+		r.State = api.ReleaseUnconfirmed
+		r.Message = r.findStep(api.StepReplica, api.StepDeferred).Message
 	case r.Failure == "":
 		r.State, event = api.ReleaseSucceeded, "release.succeeded"
 	case unrestored != nil:
@@ -301,11 +295,14 @@ func (r *runner) finish(ctx context.Context) error {
 		}
 	}
 	// A module that is held back is composed from the last pushed declaration, which has changed.
-	if err := r.ext.Work.EnqueueMany(ctx, r.tx, extension.ComposeKind, sortedKeys(r.Targets)); err != nil {
-		return err
+	for node := range r.Targets {
+		r.outdated[node] = true
 	}
 	if err := wake(ctx, r.ext, r.tx, `locks && $1`, r.locks); err != nil {
 		return err
+	}
+	if r.State == api.ReleaseUnconfirmed {
+		return nil
 	}
 	return r.publishEvent(ctx, event)
 }

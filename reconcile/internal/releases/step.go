@@ -26,33 +26,42 @@ const (
 )
 
 // advanceStep starts a pending step, and checks whether a running one has ended.
-func (r *runner) advanceStep(ctx context.Context, s *step) error {
-	if !s.open() {
+func (r *runner) advanceStep(ctx context.Context, s *step) (err error) {
+	if s.State == api.StepPending {
+		if obstacle := r.siblings.obstacle(r, s); obstacle != "" {
+			s.Message = "waiting for " + obstacle
+			return nil
+		}
+		s.start()
+	}
+	if !s.open() || s.unsent() {
 		return nil
 	}
 	if s.Save != nil {
 		return r.advancePoint(ctx, s)
 	}
-	starting := s.State == api.StepPending
-	failure, err := r.attempt(ctx, func(tx pgx.Tx) error {
-		s.State, s.Message = api.StepRunning, ""
-		if s.Kind == api.StepJob {
-			return r.advanceJob(ctx, tx, s)
-		}
-		if starting {
-			if err := r.send(ctx, tx, s); err != nil {
-				return err
-			}
-		}
-		return r.checkOutcome(ctx, tx, s)
-	})
-	if failure != "" {
-		s.State, s.Message = api.StepFailed, failure
+	s.Message = ""
+	failure := s.refused
+	switch {
+	case failure != "":
+	case s.Kind == api.StepJob:
+		failure, err = r.attempt(ctx, func(tx pgx.Tx) error { return r.advanceJob(ctx, tx, s) })
+	default:
+		err = r.checkOutcome(ctx, s)
+		failure = refusal(err)
 	}
-	if err != nil || s.State != api.StepRunning {
+	if failure != "" {
+		s.State = api.StepFailed
+		s.Message = failure
+		return nil
+	}
+	if err != nil {
 		return err
 	}
-	return r.checkReachable(ctx, s, starting)
+	if s.State != api.StepRunning {
+		return nil
+	}
+	return r.checkReachable(ctx, s)
 }
 
 func (r *runner) advanceJob(ctx context.Context, tx pgx.Tx, s *step) (err error) {
@@ -80,36 +89,29 @@ func (r *runner) advanceJob(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	return nil
 }
 
-// send pushes a step's change, and notes what it replaces.
-func (r *runner) send(ctx context.Context, tx pgx.Tx, s *step) (err error) {
-	t := r.Targets[s.Node]
-	update := delivery.Update{Node: s.Node, By: r.By, Order: t.State, Release: r.ID, Push: r.Kind == api.ReleasePush}
+// retriedModules returns the value of [delivery.Update.Retry] for a step.
+func (r *release) retriedModules(s step) []string {
 	switch {
 	case r.Retry && s.Kind == api.StepPush:
-		update.Retry = sortedKeys(t.State.Modules)
+		return sortedKeys(r.Targets[s.Node].State.Modules)
 	case (r.Retry || r.StopsOrStarts || r.WithData) && s.Kind == api.StepReplica:
-		update.Retry = []string{s.Module}
+		return []string{s.Module}
 	}
-	update.Edit = func(last delivery.Pushed) (splice.State, error) {
-		next := r.apply(*s, last.State)
-		if s.Kind == api.StepProvider || s.Kind == api.StepReplica {
-			running, err := delivery.ReadRunning(ctx, tx, last, s.Module)
-			if err != nil {
-				return next, err
-			}
-			s.Before = splice.Empty(s.Node).WithModule(running, s.Module).WithGrants(last.State, s.Grants)
-		}
-		if s.Install {
-			return next, blockedError(findConflicts(next, s.Module))
-		}
-		return next, nil
+	return nil
+}
+
+// noteReplaced stores what a failure would have to restore.
+func (r *runner) noteReplaced(ctx context.Context, tx pgx.Tx, s *step, last delivery.Pushed) error {
+	undoable := s.Kind == api.StepProvider || s.Kind == api.StepReplica || (s.Kind == api.StepRemove && s.Joint)
+	if !undoable || (s.Whole && r.Part.Whole) {
+		return nil
 	}
-	s.Deadline = r.now.Add(r.timeout(*s))
-	s.Generation, err = r.delivery.Send(ctx, r.ext, tx, update)
-	if err == nil && r.Kind == api.ReleaseScale && s.Module == r.Module {
-		return delivery.WidenRejection(ctx, tx, s.Module, s.Node)
+	running, err := delivery.ReadRunning(ctx, tx, last, s.Module)
+	if err != nil {
+		return err
 	}
-	return err
+	s.Before = splice.State{}.WithModule(running, s.Module).WithGrants(last.State, s.Grants)
+	return nil
 }
 
 // timeout returns how long a node may take to apply a step.
@@ -129,13 +131,16 @@ func (r *release) timeout(s step) time.Duration {
 	return timeout
 }
 
-func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
-	last, err := delivery.ReadPushed(ctx, tx, s.Node)
+func (r *runner) checkOutcome(ctx context.Context, s *step) error {
+	last, err := r.cache.get(ctx, r.tx, s.Node)
 	if err != nil {
 		return err
 	}
-	if s.Kind == api.StepReplica && last.Content(s.Module) != r.Targets[s.Node].State.Content(s.Module) {
+	if s.Kind == api.StepReplica && last.Generation != s.Generation && !splice.SameModule(last.State, r.Targets[s.Node].State, s.Module) {
 		s.State, s.Message = api.StepFailed, fmt.Sprintf("generation %d replaced it", last.Generation)
+		if r.Part.Whole {
+			s.State = api.StepDeferred
+		}
 		return nil
 	}
 	// A host attributes an unsaved grant to its consumer, so the provider's outcome does not show it.
@@ -146,7 +151,7 @@ func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
 	}
 	waiting := false
 	for _, module := range r.awaitedModules(*s) {
-		outcome, cause := last.Report.ModuleOutcome(module, s.Generation)
+		outcome, cause := r.cache.outcome(s.Node, module, s.Generation)
 		if api.ApplyFailed(outcome) {
 			s.State, s.Message, s.Fault = api.StepFailed, cmp.Or(cause, outcome), last.Report.ModuleFault(module)
 			return nil
@@ -174,7 +179,7 @@ func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
 	return nil
 }
 
-// awaitedModules returns the modules that the node must apply to complete a step. A push is awaited only if a job or
+// awaitedModules returns the modules that the node must apply to complete a step. An older push is awaited only if a job or
 // a revocation follows it, so that a corrected push can interrupt a health wait.
 func (r *release) awaitedModules(s step) []string {
 	switch {
@@ -187,13 +192,13 @@ func (r *release) awaitedModules(s step) []string {
 }
 
 // checkReachable ends a running step whose node is down.
-func (r *runner) checkReachable(ctx context.Context, s *step, starting bool) error {
+func (r *runner) checkReachable(ctx context.Context, s *step) error {
 	if !slices.Contains(r.unreachable, s.Node) {
 		s.UnreachableSince = time.Time{}
 		return nil
 	}
 	s.Message, s.UnreachableSince = "waiting for the node to report", cmp.Or(s.UnreachableSince, r.now)
-	needNotWait := starting && s.Optional
+	needNotWait := s.justSent && s.Optional
 	if needNotWait || slices.Contains(r.lost, s.Node) || r.now.Sub(s.UnreachableSince) > outageGrace {
 		r.giveUp(s)
 		return r.abandonJob(ctx, s)
@@ -220,7 +225,7 @@ func (r *runner) abandonJob(ctx context.Context, s *step) error {
 }
 
 // giveUp ends a step whose node is unreachable. A replica is deferred if another one can test the version, so that it
-// makes no difference whether the node was lost before the release or during it.
+// makes no difference whether the node was lost before the release or during it. A push always defers it.
 func (r *runner) giveUp(s *step) {
 	testsVersion := func(other step) bool {
 		isOtherReplica := other.Kind == api.StepReplica && other.Node != s.Node
@@ -228,7 +233,7 @@ func (r *runner) giveUp(s *step) {
 		return isOtherReplica && (other.State == api.StepDone || isNext)
 	}
 	switch {
-	case s.Optional, s.Kind == api.StepReplica && (r.WithData || slices.ContainsFunc(r.Plan, testsVersion)):
+	case s.Optional, s.Kind == api.StepReplica && (r.WithData || r.isPart() || slices.ContainsFunc(r.Plan, testsVersion)):
 		s.State, s.Message = api.StepDeferred, "the node is unreachable, and applies this when it returns"
 		if s.Kind == api.StepReplica && !r.WithData {
 			r.keepLogins(s.Module, s.Node)

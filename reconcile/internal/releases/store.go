@@ -24,7 +24,7 @@ func (s *service) insert(ctx context.Context, tx pgx.Tx, r *release) error {
 	if err != nil {
 		return err
 	}
-	if len(ahead) >= maxUnfinished && r.Kind != api.ReleasePush && !r.WithData {
+	if len(ahead) >= maxUnfinished && !r.isPart() && !r.WithData {
 		return &api.Error{
 			Code: api.CodeConflict, Message: fmt.Sprintf("%s already has %d unfinished releases", r.Module, len(ahead)),
 			Remedy: "wait for them, or run mesh deploy " + r.Module + " --cancel",
@@ -35,10 +35,14 @@ func (s *service) insert(ctx context.Context, tx pgx.Tx, r *release) error {
 	}
 	r.Revision = 1
 	err = tx.QueryRow(ctx, `
-INSERT INTO mesh.releases (id, module, locks, status, versions, progress, awaited) VALUES ($1, $2, $3, $4, $5, $6, '{}')
-RETURNING coalesce((status->>'version')::bigint, 0)`, r.ID, r.Module, r.locks, r.status(), r.versions, r.progress).Scan(&r.Version)
+INSERT INTO mesh.releases (id, module, locks, status, versions, progress, awaited, push) VALUES ($1, $2, $3, $4, $5, $6, $7, nullif($8::bigint, 0))
+RETURNING coalesce((status->>'version')::bigint, 0)`, r.ID, r.Module, r.locks, r.status(), r.versions, r.progress, r.awaitedNodes(), r.Push).
+		Scan(&r.Version)
 	if err != nil {
 		return fmt.Errorf("store release %d: %w", r.ID, err)
+	}
+	if r.isPart() {
+		return nil
 	}
 	return s.ext.Work.Enqueue(ctx, tx, workKind, r.key(), time.Time{})
 }
@@ -59,6 +63,18 @@ func load(ctx context.Context, q extension.Queryer, id int64) (*release, error) 
 	err := q.QueryRow(ctx, `SELECT status, locks, versions, coalesce(progress, '{}') FROM mesh.releases WHERE id = $1`, id).
 		Scan(&r.Release, &r.locks, &r.versions, &r.progress)
 	return r, readError(id, err)
+}
+
+// loadUnfinished returns the unfinished releases that match an SQL condition, oldest first.
+func loadUnfinished(ctx context.Context, q extension.Queryer, condition string, arg any) ([]*release, error) {
+	rows, err := q.Query(ctx, `SELECT status, locks, versions, coalesce(progress, '{}') FROM mesh.releases WHERE finished_at IS NULL AND `+condition+` ORDER BY id`, arg)
+	if err != nil {
+		return nil, fmt.Errorf("read unfinished releases: %w", err)
+	}
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (*release, error) {
+		r := &release{}
+		return r, row.Scan(&r.Release, &r.locks, &r.versions, &r.progress)
+	})
 }
 
 func loadStatus(ctx context.Context, q extension.Queryer, id int64) (status api.Release, err error) {
@@ -89,20 +105,26 @@ func readError(id int64, err error) error {
 	return nil
 }
 
-// save stores a changed release and wakes its watchers.
-func (s *service) save(ctx context.Context, tx pgx.Tx, r *release) error {
-	r.Revision++
+// awaitedNodes returns the nodes whose reports wake the release, or nil for all. Any report wakes the releases of a push, so that an
+// older controller finds them.
+func (r *release) awaitedNodes() []string {
+	if !r.RoutingSince.IsZero() || r.isPart() || r.Pushing != nil {
+		return nil
+	}
 	awaited := []string{}
 	for _, current := range r.currentSteps() {
 		awaited = append(awaited, current.Node)
 	}
-	if !r.RoutingSince.IsZero() {
-		awaited = nil
-	}
+	return awaited
+}
+
+// save stores a changed release and wakes its watchers.
+func (s *service) save(ctx context.Context, tx pgx.Tx, r *release) error {
+	r.Revision++
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.releases SET status = $2, versions = $3, awaited = $4,
   progress = CASE WHEN NOT $6 THEN $5::jsonb END, finished_at = CASE WHEN $6 THEN mesh.mesh_now() END
-WHERE id = $1`, r.ID, r.status(), r.versions, awaited, r.progress, r.Done())
+WHERE id = $1`, r.ID, r.status(), r.versions, r.awaitedNodes(), r.progress, r.Done())
 	if err != nil {
 		return fmt.Errorf("store release %d: %w", r.ID, err)
 	}
@@ -119,7 +141,7 @@ func listReferences(ctx context.Context, _ *extension.Context, q extension.Query
 	return extension.QueryReferences(ctx, q, `
 WITH latest AS (
   SELECT DISTINCT ON (module, status->>'kind' = 'scale') module, versions FROM mesh.releases
-  WHERE status->>'state' = 'succeeded' AND versions->'before' <> versions->'after'
+  WHERE status->>'state' IN ('succeeded', 'pushed') AND versions->'before' <> versions->'after'
     AND (module IN (SELECT module FROM mesh.assignments) OR finished_at > mesh.mesh_now() - interval '30 days')
   ORDER BY module, status->>'kind' = 'scale', id DESC
 )

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 )
@@ -79,18 +78,32 @@ WHERE body->'modules' ? $1`, module).Scan(&all)
 	return all, nil
 }
 
+// declaredVersions is like the function of that name, but loads the module's nodes.
+func (c *nodeCache) declaredVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
+	if err := c.loadModules(ctx, q, module); err != nil {
+		return nil, err
+	}
+	all := versions{}
+	for node := range c.pushed {
+		if c.pushed[node].Modules[module] != "" {
+			all[node] = c.pushed[node].Version(module)
+		}
+	}
+	return all, nil
+}
+
 // deployedVersions is like declaredVersions, but returns the version that still runs where an update failed.
 func deployedVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
-	all, err := declaredVersions(ctx, q, module)
+	return newNodeCache().deployedVersions(ctx, q, module)
+}
+
+func (c *nodeCache) deployedVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
+	all, err := c.declaredVersions(ctx, q, module)
 	if err != nil {
 		return nil, err
 	}
 	for node, declared := range all {
-		last, err := delivery.ReadPushed(ctx, q, node)
-		if err != nil {
-			return nil, err
-		}
-		if outcome, _ := last.Outcome(module); !api.ApplyFailed(outcome) {
+		if outcome, _ := c.lastOutcome(node, module); !api.ApplyFailed(outcome) {
 			continue
 		}
 		applied, err := appliedVersions(ctx, q, module, node)
@@ -103,12 +116,16 @@ func deployedVersions(ctx context.Context, q extension.Queryer, module string) (
 }
 
 // appliedVersions returns the module's versions that a node has applied, newest first, except those of failed
-// releases. An empty node selects all nodes.
+// releases. An empty node selects all nodes. A declaration counts only if all its modules were applied, so the module's own
+// releases count too.
 func appliedVersions(ctx context.Context, q extension.Queryer, module, node string) (all []splice.Version, err error) {
 	err = q.QueryRow(ctx, `
-SELECT coalesce(jsonb_agg(`+versionSQL+` ORDER BY pushed_at DESC, generation DESC), '[]') FROM mesh.declarations d
-WHERE $2 IN ('', node) AND outcome = 'applied' AND body->'modules' ? $1 AND (release IS NULL
-  OR release IN (SELECT id FROM mesh.releases WHERE module = $1 AND status->>'state' = 'succeeded'))`, module, node).Scan(&all)
+SELECT coalesce(jsonb_agg(version ORDER BY at DESC, number DESC), '[]') FROM (
+  SELECT `+versionSQL+` AS version, pushed_at AS at, generation AS number FROM mesh.declarations d
+  WHERE $2 IN ('', node) AND outcome = 'applied' AND body->'modules' ? $1 AND (release IS NULL
+    OR release IN (SELECT push FROM mesh.releases WHERE module = $1 AND status->>'state' = 'pushed'))
+  UNION ALL SELECT after.value, finished_at, id FROM mesh.releases, jsonb_each(nullif(versions->'after', 'null')) after
+  WHERE module = $1 AND status->>'state' = 'succeeded' AND $2 IN ('', after.key)) applied`, module, node).Scan(&all)
 	if err != nil {
 		return nil, fmt.Errorf("read the earlier versions of module %s: %w", module, err)
 	}
@@ -118,19 +135,50 @@ WHERE $2 IN ('', node) AND outcome = 'applied' AND body->'modules' ? $1 AND (rel
 // pastChange is the effect of a successful release.
 type pastChange struct {
 	versionChange
-	Kind string `json:"kind"`
+	Kind   string `json:"kind"`
+	Pushed bool   `json:"pushed"` // a push started it
 }
 
 // pastChanges returns the changes made by the module's successful releases, newest first.
 func pastChanges(ctx context.Context, q extension.Queryer, module string) (all []pastChange, err error) {
 	err = q.QueryRow(ctx, `
-SELECT coalesce(jsonb_agg(versions || jsonb_build_object('kind', status->'kind') ORDER BY id DESC), '[]')
-FROM mesh.releases WHERE module = $1 AND status->>'state' = 'succeeded'`,
+SELECT coalesce(jsonb_agg(versions || jsonb_build_object('kind', status->'kind', 'pushed', push IS NOT NULL) ORDER BY id DESC), '[]')
+FROM mesh.releases WHERE module = $1 AND status->>'state' IN ('succeeded', 'pushed')`,
 		module).Scan(&all)
 	if err != nil {
 		return nil, fmt.Errorf("read the releases of module %s: %w", module, err)
 	}
 	return all, nil
+}
+
+// beforeWaves returns the versions before the first of changes. If pushes have brought one version to a few nodes at a time, it returns
+// those before the earliest.
+func beforeWaves(changes []pastChange) versions {
+	before, after := changes[0].Before, changes[0].After
+	for _, earlier := range changes[1:] {
+		if !changes[0].Pushed || !earlier.Pushed {
+			break
+		}
+		for node, version := range earlier.After {
+			changed := earlier.Before[node].Digest() != version.Digest()
+			if changed && (after[node].Digest() != version.Digest() || !changes[0].makes(earlier.Before[node], version)) {
+				return before
+			}
+		}
+		before = earlier.Before
+	}
+	return before
+}
+
+// makes reports whether c has made the same change to another replica: between the same manifests, or else to the same settings.
+func (c versionChange) makes(from, to splice.Version) bool {
+	for node, after := range c.After {
+		sameManifests := c.Before[node].Manifest == from.Manifest && after.Manifest == to.Manifest
+		if sameManifests && c.Before[node].Digest() != after.Digest() && (from.Manifest != to.Manifest || after.Digest() == to.Digest()) {
+			return true
+		}
+	}
+	return false
 }
 
 // lastVersions returns the versions that a module had before it lost its last replica, or none.

@@ -41,7 +41,9 @@ type commandOutcomes interface {
 }
 
 // stopsForData reports whether the release is refused if it would delete data outside volumes.
-func (r *release) stopsForData() bool { return r.Kind == api.ReleaseDeploy || r.Counts != nil }
+func (r *release) stopsForData() bool {
+	return (r.Kind == api.ReleaseDeploy && !r.Part.Whole) || r.Counts != nil
+}
 
 // startScans asks all nodes at once, before the first step. Their reports would miss the latest writes.
 func (r *runner) startScans(ctx context.Context, tx pgx.Tx, p *planner) error {

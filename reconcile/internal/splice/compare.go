@@ -61,8 +61,13 @@ func (s State) resourcesNamedAfter(module string) (found []*schema.Resource) {
 func SameResource(a, b State, id string) bool {
 	x, _ := a.Resource(id)
 	y, _ := b.Resource(id)
-	return reflect.DeepEqual(x, y) || digest(x) == digest(y)
+	return same(x, y)
 }
+
+// SameAddresses reports whether two states have the same configuration of the registry and the broker.
+func SameAddresses(a, b State) bool { return same(State{}.WithRegistry(a), State{}.WithRegistry(b)) }
+
+func same[T any](a, b T) bool { return reflect.DeepEqual(a, b) || digest(a) == digest(b) }
 
 // SameDataGeneration reports whether two states have the same records of a module's data.
 func SameDataGeneration(a, b State, module string) bool {
@@ -74,13 +79,8 @@ func SameDataGeneration(a, b State, module string) bool {
 // consumer, which may be on another node.
 func Changed(a, b State) []string {
 	changed := map[string]bool{}
-	modules := map[string]string{}
-	maps.Copy(modules, a.Modules)
-	maps.Copy(modules, b.Modules)
-	for module := range modules {
-		if !SameModule(a, b, module) {
-			changed[module] = true
-		}
+	for _, module := range ChangedModules(a, b) {
+		changed[module] = true
 	}
 	for _, state := range []State{a, b} {
 		for _, resource := range state.Resources {
@@ -90,6 +90,14 @@ func Changed(a, b State) []string {
 		}
 	}
 	return slices.Sorted(maps.Keys(changed))
+}
+
+// ChangedModules is like [Changed], but ignores grants.
+func ChangedModules(a, b State) []string {
+	modules := map[string]string{}
+	maps.Copy(modules, a.Modules)
+	maps.Copy(modules, b.Modules)
+	return filter(slices.Sorted(maps.Keys(modules)), func(module string) bool { return !SameModule(a, b, module) })
 }
 
 func digest(value any) string {

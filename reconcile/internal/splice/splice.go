@@ -43,7 +43,15 @@ func replace[T any](dst, src []T, match func(T) bool) []T {
 	if at < 0 {
 		at = len(dst)
 	}
-	return slices.Insert(filter(dst, func(item T) bool { return !match(item) }), at, filter(src, match)...)
+	added := filter(src, match)
+	out := append(make([]T, 0, len(dst)+len(added)), dst[:at]...)
+	out = append(out, added...)
+	for _, item := range dst[at:] {
+		if !match(item) {
+			out = append(out, item)
+		}
+	}
+	return out
 }
 
 func withEntry[V any](dst, src map[string]V, key string) map[string]V {
@@ -58,8 +66,11 @@ func withEntry[V any](dst, src map[string]V, key string) map[string]V {
 
 func ownedBy(module string) func(schema.Resource) bool {
 	return func(r schema.Resource) bool {
+		if schema.ModuleOf(r.ID) != module {
+			return false
+		}
 		_, isGrant := schema.ParseGrantID(r.ID)
-		return schema.ModuleOf(r.ID) == module && !isGrant
+		return !isGrant
 	}
 }
 
@@ -85,9 +96,7 @@ func (s State) WithModule(from State, module string) State {
 	}
 	s.Modules = withEntry(s.Modules, from.Modules, module)
 	s.Resources = replace(s.Resources, from.Resources, match)
-	s.Devices.Assignments = replace(s.Devices.Assignments, from.Devices.Assignments,
-		func(text json.RawMessage) bool { return deviceOwner(text) == module })
-	return s.WithAssignment(from, module).WithDataGeneration(from, module)
+	return s.withRecords(from, module)
 }
 
 // WithDataGeneration returns s with the records of the module's data as they are in from.
@@ -133,6 +142,9 @@ func (s State) Resource(id string) (schema.Resource, bool) {
 // WithGrants returns s with the listed grants as they are in from. It removes those that from lacks, and skips
 // those whose provider s lacks.
 func (s State) WithGrants(from State, ids []string) State {
+	if len(ids) == 0 {
+		return s
+	}
 	s.Resources = replace(s.Resources, from.Resources, func(r schema.Resource) bool {
 		return slices.Contains(ids, r.ID) && s.Has(schema.ModuleOf(r.ID))
 	})

@@ -211,7 +211,7 @@ func (a assessment) sourceFails() bool {
 
 func (a assessment) deployFails() bool {
 	// A failed release stops mattering once there is a newer build, or nothing is left to deploy.
-	if r := a.Release; r != nil && r.State != api.ReleaseSucceeded && !a.source.Published.After(r.Finished) && len(a.deployments) > 0 && !a.resolved(r) {
+	if r := a.Release; r != nil && r.State != api.ReleaseSucceeded && r.State != api.ReleaseUnconfirmed && !a.source.Published.After(r.Finished) && len(a.deployments) > 0 && !a.resolved(r) {
 		p := api.Problem{Stage: api.StageRelease, Message: r.Name() + " " + describeReleaseState(r.State), Cause: r.Message}
 		if len(r.Steps) > 0 { // the first failure
 			if p.Node = r.Steps[0].Node; r.Steps[0].Kind == api.StepJob {

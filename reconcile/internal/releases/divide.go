@@ -1,0 +1,198 @@
+package releases
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// division splits the reviewed declarations of a push into one release for each changed module.
+type division struct {
+	in      api.PushIn
+	results []api.NodePush         // of all nodes in the request
+	nodes   map[string]*nodeChange // those that may be pushed, and the nodes of their providers
+	parts   map[string]*release    // by module
+	// rewired names the server whose new address makes the push send whole nodes.
+	rewired string
+}
+
+// nodeChange is what a push means for one node.
+type nodeChange struct {
+	delivery.Reviewed
+	named     bool     // otherwise the node only hosts a provider
+	whole     bool     // it gets its whole declaration at once
+	changed   []string // the modules to add, update or remove
+	providers map[string][]provider
+}
+
+// servers are the modules through which the controller reaches its data and the hosts.
+var servers = []string{"broker", "postgres", "registry"}
+
+// divide drafts the releases of a push. It changes nothing.
+func divide(ctx context.Context, q extension.Queryer, in api.PushIn, by string) (*division, error) {
+	reviewed, err := delivery.ReadReviewed(ctx, q, in.Plans, in.Retry)
+	if err != nil {
+		return nil, err
+	}
+	d := &division{in: in, nodes: map[string]*nodeChange{}, parts: map[string]*release{}}
+	for _, r := range reviewed {
+		d.results = append(d.results, r.Result)
+		if r.Result.State == api.NodePushed {
+			d.addNode(r, by)
+		}
+	}
+	d.chooseWholeNodes()
+	if len(d.parts) == 0 {
+		return d, nil
+	}
+	if err := d.draftTargets(ctx, q); err != nil {
+		return nil, err
+	}
+	return d, d.linkParts(ctx, q)
+}
+
+func (d *division) addNode(r delivery.Reviewed, by string) {
+	n := &nodeChange{Reviewed: r, named: true, changed: splice.ChangedModules(r.Last.State, r.Next)}
+	d.nodes[r.Result.Node] = n
+	for _, module := range n.changed {
+		if d.parts[module] == nil {
+			d.parts[module] = newRelease(api.ReleaseIn{Module: module, Reason: "push", Batch: pushBatch, Retry: d.in.Retry, NoBackup: d.in.NoBackup}, by)
+			d.parts[module].Targets = map[string]target{}
+		}
+		d.parts[module].Targets[r.Result.Node] = target{Modules: []string{module}}
+	}
+}
+
+// chooseWholeNodes finds the nodes on which no single module can be changed, because the host does not have their last declaration.
+func (d *division) chooseWholeNodes() {
+	d.rewired = d.findRewiredServer()
+	all := d.in.Whole || d.rewired != ""
+	for _, n := range d.nodes {
+		all = all || n.Last.Restored
+	}
+	for _, n := range d.nodes {
+		last, report := n.Last, n.Last.Report
+		unknown := last.Generation == 0 || report.Seen == 0 || report.Seen > last.Generation
+		n.whole = all || unknown || report.Refused == last.Generation
+	}
+}
+
+// findRewiredServer returns a server whose change may cut off the controller or the hosts until they have their part of the push. The
+// controller could then send no further step.
+func (d *division) findRewiredServer() string {
+	var server string
+	clientsChange := d.parts["controller"] != nil
+	for _, node := range sortedKeys(d.nodes) {
+		last, next := d.nodes[node].Last.State, d.nodes[node].Next
+		if last.Generation == 0 {
+			continue
+		}
+		clientsChange = clientsChange || !splice.SameAddresses(last, next)
+		for _, module := range servers {
+			if last.Has(module) != next.Has(module) || !maps.Equal(last.Version(module).Settings, next.Version(module).Settings) {
+				server = module
+			}
+		}
+	}
+	if !clientsChange {
+		return ""
+	}
+	return server
+}
+
+// draftTargets gives each release the parts of the declarations that concern its module and its providers.
+func (d *division) draftTargets(ctx context.Context, q extension.Queryer) error {
+	mesh, err := inventory.MeshOfDependencies(ctx, q)
+	if err != nil {
+		return err
+	}
+	holders, err := grantHolders(ctx, q, sortedKeys(d.parts))
+	if err != nil {
+		return err
+	}
+	for module, r := range d.parts {
+		var queue []replica
+		for node := range r.Targets {
+			queue = append(queue, replica{Module: module, Node: node})
+		}
+		modulesOn := map[string][]string{}
+		for _, node := range holders[module] {
+			if _, err := d.resolve(ctx, q, mesh, node); err != nil {
+				return err
+			}
+			modulesOn[node] = nil
+		}
+		for ; len(queue) > 0; queue = queue[1:] {
+			next := queue[0]
+			if slices.Contains(modulesOn[next.Node], next.Module) {
+				continue
+			}
+			modulesOn[next.Node] = append(modulesOn[next.Node], next.Module)
+			n, err := d.resolve(ctx, q, mesh, next.Node)
+			if err != nil {
+				return err
+			}
+			for _, used := range n.providers[next.Module] {
+				queue = append(queue, replica{Module: used.Module, Node: used.Node})
+			}
+		}
+		d.fillTargets(r, modulesOn)
+	}
+	return nil
+}
+
+// resolve returns a node with its modules' providers. It reads the node if the push does not name it.
+func (d *division) resolve(ctx context.Context, q extension.Queryer, mesh compose.Mesh, node string) (*nodeChange, error) {
+	if d.nodes[node] == nil {
+		state, err := delivery.ReadComposed(ctx, q, node)
+		if err != nil {
+			return nil, err
+		}
+		d.nodes[node] = &nodeChange{Reviewed: delivery.Reviewed{Next: state}}
+	}
+	n := d.nodes[node]
+	if n.providers == nil {
+		n.providers = providersOf(compose.Resolve(mesh, node))
+	}
+	return n, nil
+}
+
+func (d *division) fillTargets(r *release, modulesOn map[string][]string) {
+	involved := map[string]bool{}
+	for _, modules := range modulesOn {
+		for _, module := range modules {
+			involved[module] = true
+		}
+	}
+	r.Part.Providers = slices.DeleteFunc(sortedKeys(involved), func(module string) bool { return module == r.Module || d.parts[module] == nil })
+	r.Part.Whole = true
+	for node, modules := range modulesOn {
+		n, t := d.nodes[node], r.Targets[node]
+		t.State = n.Next.Only(modules, func(g schema.GrantID) bool { return involved[g.Consumer] || g.Provider == r.Module }).
+			WithDataGeneration(n.Next, r.Module)
+		t.Whole = n.whole
+		t.Providers = map[string][]provider{}
+		for _, module := range modules {
+			if used := n.providers[module]; used != nil {
+				t.Providers[module] = used
+			}
+			if module == r.Module {
+				continue
+			}
+			t.Blocked = append(t.Blocked, target{Blocked: n.Result.Blocked}.blockedReasons(module)...)
+			if n.whole && slices.Contains(n.changed, module) {
+				t.Early = append(t.Early, module)
+			}
+		}
+		r.Targets[node] = t
+		r.Part.Whole = r.Part.Whole && (n.whole || !t.changes(r.Module))
+	}
+}

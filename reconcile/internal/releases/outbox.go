@@ -1,0 +1,156 @@
+package releases
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+)
+
+// outbox collects the changes that are ready, so that those for one node share a declaration.
+type outbox struct {
+	sender *runner // the release, or the push of all releases
+	byNode map[string][]change
+}
+
+// change is a step that has started and must be sent, or a push's own edit of a node.
+type change struct {
+	owner *runner
+	step  *step
+	edit  func(splice.State) splice.State // only for a push
+	retry []string                        // see [delivery.Update.Retry]
+}
+
+func newOutbox(sender *runner) *outbox { return &outbox{sender: sender, byNode: map[string][]change{}} }
+
+func (o *outbox) empty() bool { return len(o.byNode) == 0 }
+
+func (o *outbox) add(c change) { o.byNode[c.step.Node] = append(o.byNode[c.step.Node], c) }
+
+// addStarted adds a release's unsent steps. Its plan must not grow until they are sent.
+func (o *outbox) addStarted(r *runner) {
+	for i := range r.Plan {
+		if s := &r.Plan[i]; s.unsent() {
+			o.add(change{owner: r, step: s, retry: r.retriedModules(*s)})
+		}
+	}
+}
+
+// send gives each step its generation, or a refusal.
+func (o *outbox) send(ctx context.Context) error {
+	for names := range slices.Chunk(sortedKeys(o.byNode), nodesPerQuery) {
+		if err := o.sender.cache.load(ctx, o.sender.tx, names); err != nil {
+			return err
+		}
+		var declarations [][]change
+		for _, node := range names {
+			declarations = append(declarations, o.byNode[node])
+		}
+		if err := o.sendDeclarations(ctx, declarations...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendDeclarations sends each list of changes as one declaration. After a refusal it sends them in smaller groups, so that
+// only the cause fails.
+func (o *outbox) sendDeclarations(ctx context.Context, declarations ...[]change) error {
+	r := o.sender
+	var sent map[string]delivery.Pushed
+	refused, err := r.attempt(ctx, func(tx pgx.Tx) (err error) {
+		updates := make([]delivery.Update, len(declarations))
+		for i, changes := range declarations {
+			updates[i] = o.update(ctx, tx, changes)
+		}
+		sent, err = r.delivery.SendAll(ctx, r.ext, tx, updates, r.cache.pushed)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if refused == "" {
+		maps.Copy(r.cache.pushed, sent)
+		return noteSent(ctx, slices.Concat(declarations...), sent)
+	}
+	if len(declarations) == 1 {
+		declarations = separate(declarations[0])
+	}
+	if len(declarations) == 1 {
+		for _, c := range declarations[0] {
+			c.step.refused = refused
+		}
+		return nil
+	}
+	for _, changes := range declarations {
+		if err := o.sendDeclarations(ctx, changes); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// separate splits a node's changes, except for those that must arrive together.
+func separate(changes []change) (groups [][]change) {
+	var together []change
+	for _, c := range changes {
+		if c.step.Joint || c.step.Whole {
+			together = append(together, c)
+		} else {
+			groups = append(groups, []change{c})
+		}
+	}
+	if together != nil {
+		groups = append(groups, together)
+	}
+	return groups
+}
+
+func (o *outbox) update(ctx context.Context, tx pgx.Tx, changes []change) delivery.Update {
+	r, node := o.sender, changes[0].step.Node
+	update := delivery.Update{Node: node, By: r.By, Order: r.Targets[node].State, Release: r.ID, Push: r.isOlderPush()}
+	for _, c := range changes {
+		update.Retry = append(update.Retry, c.retry...)
+	}
+	update.Edit = func(last delivery.Pushed) (splice.State, error) {
+		next := last.State
+		for _, c := range changes {
+			if c.edit != nil {
+				next = c.edit(next)
+				continue
+			}
+			if err := c.owner.noteReplaced(ctx, tx, c.step, last); err != nil {
+				return next, err
+			}
+			next = c.owner.apply(*c.step, next)
+		}
+		var conflicts []api.Blocked
+		for _, c := range changes {
+			if c.step.Install && !c.step.Whole {
+				conflicts = append(conflicts, findConflicts(next, c.step.Module)...)
+			}
+		}
+		return next, blockedError(conflicts)
+	}
+	return update
+}
+
+func noteSent(ctx context.Context, changes []change, sent map[string]delivery.Pushed) error {
+	for _, c := range changes {
+		r, s := c.owner, c.step
+		s.Generation = sent[s.Node].Generation
+		s.Deadline = r.now.Add(r.timeout(*s))
+		s.justSent = true
+		if r.Kind == api.ReleaseScale && s.Module == r.Module {
+			if err := delivery.WidenRejection(ctx, r.tx, s.Module, s.Node); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,114 @@
+package releases
+
+import (
+	"context"
+	"reflect"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/nodes"
+)
+
+// nodesPerQuery limits how many declarations are read or signed at a time.
+const nodesPerQuery = 50
+
+// pass is one transaction's work on a release, or on all releases of a push.
+type pass struct {
+	*service
+	tx                pgx.Tx
+	now               time.Time
+	cache             *nodeCache
+	unreachable, lost []string
+	outdated          map[string]bool // the nodes to compose again
+}
+
+func (s *service) newPass(ctx context.Context, tx pgx.Tx) (p *pass, err error) {
+	p = &pass{service: s, tx: tx, now: s.ext.Clock.Now(), cache: newNodeCache(), outdated: map[string]bool{}}
+	if p.unreachable, err = nodes.Unreachable(ctx, tx); err != nil {
+		return nil, err
+	}
+	if len(p.unreachable) > 0 {
+		p.lost, err = nodes.Lost(ctx, tx)
+	}
+	return p, err
+}
+
+func (p *pass) newRunner(r *release) *runner { return &runner{pass: p, release: r, stored: r.status()} }
+
+// update calls change on a release unless it has finished, advances it as far as it can go, and stores the result. If the
+// release belongs to a push, the whole push advances.
+func (s *service) update(ctx context.Context, tx pgx.Tx, id int64, change func(*runner) error) (api.Release, error) {
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return api.Release{}, err
+	}
+	stored, err := load(ctx, tx, id)
+	if err != nil {
+		return api.Release{}, err
+	}
+	if stored.Done() {
+		return stored.Release, nil
+	}
+	p, err := s.newPass(ctx, tx)
+	if err != nil {
+		return api.Release{}, err
+	}
+	r := p.newRunner(stored)
+	if err := loadPush(ctx, r); err != nil {
+		return api.Release{}, err
+	}
+	if err := change(r); err != nil {
+		return api.Release{}, err
+	}
+	if r.push != nil {
+		err = r.push.run(ctx)
+	} else {
+		err = r.runAlone(ctx)
+	}
+	if err != nil {
+		return api.Release{}, err
+	}
+	return r.status(), nil
+}
+
+// runAlone advances and stores a release that belongs to no push.
+func (r *runner) runAlone(ctx context.Context) error {
+	for {
+		if err := r.advance(ctx); err != nil {
+			return err
+		}
+		out := newOutbox(r)
+		out.addStarted(r)
+		if out.empty() {
+			return r.store(ctx, r)
+		}
+		if err := out.send(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// store ends the pass by saving the releases that have changed.
+func (p *pass) store(ctx context.Context, runners ...*runner) error {
+	for _, r := range runners {
+		if reflect.DeepEqual(r.stored, r.status()) { // every change of progress shows in a state or message
+			continue
+		}
+		if err := p.save(ctx, p.tx, r.release); err != nil {
+			return err
+		}
+	}
+	return p.ext.Work.EnqueueMany(ctx, p.tx, extension.ComposeKind, sortedKeys(p.outdated))
+}
+
+// attempt runs fn in a savepoint. It returns an [api.Error] as a failure, because trying again would not help.
+func (p *pass) attempt(ctx context.Context, fn func(pgx.Tx) error) (failure string, err error) {
+	err = pgx.BeginFunc(ctx, p.tx, fn)
+	if failure = refusal(err); failure != "" {
+		return failure, nil
+	}
+	return "", err
+}

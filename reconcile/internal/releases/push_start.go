@@ -1,0 +1,174 @@
+package releases
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// StartPush implements [delivery.Releaser]. It takes the first steps in the caller's transaction.
+func (s *service) StartPush(ctx context.Context, c *extension.MethodContext, in api.PushIn) ([]api.NodePush, error) {
+	waves, err := splitWaves(in)
+	if err != nil {
+		return nil, err
+	}
+	in.Plans = waves[0]
+	d, err := s.prepareWave(ctx, c.Tx, in, c.Caller.Name)
+	if err != nil {
+		return nil, err
+	}
+	if len(waves) == 1 && len(d.parts) == 0 && !d.leavesGrants {
+		return s.delivery.PushAtOnce(ctx, c, in.Plans, in.Retry)
+	}
+	own := newRelease(api.ReleaseIn{Kind: api.ReleasePush, Retry: in.Retry, NoBackup: in.NoBackup}, c.Caller.Name)
+	own.State = api.ReleaseRunning
+	own.locks = []string{}
+	own.Targets = map[string]target{}
+	own.Pushing = &pushProgress{Whole: in.Whole, Later: waves[1:], Failures: map[string]api.NodePush{}}
+	if err := s.insert(ctx, c.Tx, own); err != nil {
+		return nil, err
+	}
+	results, err := reserveGenerations(ctx, c.Tx, own, d.results)
+	if err != nil {
+		return nil, err
+	}
+	p, err := s.newPass(ctx, c.Tx)
+	if err != nil {
+		return nil, err
+	}
+	push := newPushRunner(p.newRunner(own))
+	if err := push.startWave(ctx, d); err != nil {
+		return nil, err
+	}
+	return results, push.run(ctx)
+}
+
+// splitWaves returns the plans of each wave.
+func splitWaves(in api.PushIn) (waves []map[string]string, _ error) {
+	size, err := api.WaveSize(in.Wave, len(in.Plans))
+	if err != nil {
+		return nil, err
+	}
+	var first, others []string
+	for _, node := range sortedKeys(in.Plans) {
+		if slices.Contains(in.First, node) {
+			first = append(first, node)
+		} else {
+			others = append(others, node)
+		}
+	}
+	for names := range slices.Chunk(slices.Concat(first, others), size) {
+		wave := map[string]string{}
+		for _, node := range names {
+			wave[node] = in.Plans[node]
+		}
+		waves = append(waves, wave)
+	}
+	return waves, nil
+}
+
+// reserveGenerations completes the results of the first wave, and adds those of the later ones.
+func reserveGenerations(ctx context.Context, tx pgx.Tx, push *release, results []api.NodePush) ([]api.NodePush, error) {
+	results = slices.Clone(results)
+	for _, wave := range push.Pushing.Later {
+		for _, node := range sortedKeys(wave) {
+			results = append(results, api.NodePush{Node: node, State: api.NodePushed})
+		}
+	}
+	var names []string
+	for _, result := range results {
+		if result.State == api.NodePushed {
+			names = append(names, result.Node)
+		}
+	}
+	reserved, err := delivery.ReserveGenerations(ctx, tx, names, push.ID)
+	if err != nil {
+		return nil, err
+	}
+	for i, result := range results {
+		if result.State != api.NodePushed {
+			continue
+		}
+		if reserved[result.Node] == 0 {
+			return nil, api.NoNode(result.Node)
+		}
+		results[i].Release = push.ID
+		results[i].Generation = reserved[result.Node]
+	}
+	return results, nil
+}
+
+// wave is a division that is ready to start.
+type wave struct {
+	results []api.NodePush
+	parts   map[string]*release
+	nodes   map[string]*pushedNode
+	// leavesGrants is set if some changed grants are left to their consumers' unfinished releases.
+	leavesGrants bool
+}
+
+func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, by string) (*wave, error) {
+	d, err := divide(ctx, tx, in, by)
+	if err != nil {
+		return nil, err
+	}
+	busy, err := s.makeWay(ctx, tx, d.parts)
+	if err != nil {
+		return nil, err
+	}
+	w := &wave{results: d.results, parts: d.parts, nodes: map[string]*pushedNode{}}
+	for node, n := range d.nodes {
+		if !n.named {
+			continue
+		}
+		rest := splice.RestOf(n.Last.State, n.Next, n.changed)
+		rest.Grants = slices.DeleteFunc(rest.Grants, func(id string) bool {
+			grant, _ := schema.ParseGrantID(id)
+			if r := d.parts[grant.Consumer]; r != nil && r.Targets[grant.Node].changes(grant.Consumer) {
+				_, stays := n.Next.Resource(id)
+				return !stays && !n.whole // only its release knows when the login is unused
+			}
+			left := busy[grant.Consumer] && !n.whole
+			w.leavesGrants = w.leavesGrants || left
+			return left
+		})
+		w.nodes[node] = &pushedNode{Hash: n.Next.Hash, Whole: n.whole, Sections: splice.ChangedSections(n.Last.State, n.Next), Rest: rest, Retry: n.Retry}
+	}
+	return w, nil
+}
+
+// makeWay ends the earlier releases of the given modules that only wait for whole nodes, so that a corrected push can interrupt a
+// health check. It returns the modules that have other unfinished releases.
+func (s *service) makeWay(ctx context.Context, tx pgx.Tx, parts map[string]*release) (busy map[string]bool, _ error) {
+	unfinished, err := loadUnfinished(ctx, tx, `module <> $1`, "")
+	if err != nil {
+		return nil, err
+	}
+	busy = map[string]bool{}
+	observers := map[int64][]string{} // by push
+	for _, r := range unfinished {
+		switch changes := parts[r.Module] != nil; {
+		case changes && r.Counts != nil:
+			return nil, &api.Error{
+				Code: api.CodeConflict, Message: "a module that the push would change is being scaled", Remedy: "push again when that has ended; mesh status shows it",
+			}
+		case !r.onlyObserves():
+			busy[r.Module] = true
+		case changes:
+			observers[r.Push] = append(observers[r.Push], r.Module)
+		}
+	}
+	for id, modules := range observers {
+		if _, err := s.update(ctx, tx, id, func(r *runner) error { return r.push.stopObserving(ctx, modules) }); err != nil {
+			return nil, err
+		}
+	}
+	return busy, nil
+}
