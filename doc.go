@@ -19,11 +19,11 @@
 // Declared. The controller composes each node's declaration from its assignments. Composition is
 // a pure function, so plan and push compute the same result. Secrets stay sealed to their node.
 //
-// Pushed. "mesh push" checks that the declaration still matches the plan shown, then signs and
-// stores it with the next generation number. A reconciler publishes it until the host
-// acknowledges it. "mesh deploy" instead starts an operation, in which the controller polls, builds
-// and releases one module. The release sends its changes the same way: providers first, then
-// release jobs, then one replica at a time.
+// Pushed. "mesh push" checks that the declarations still match the plan shown, and starts a release
+// of each changed module. Each step signs and stores a node's next generation, and a reconciler
+// publishes it until the host acknowledges it. "mesh deploy" starts an operation, in which the
+// controller polls, builds and releases one module. Every release has the same order: providers,
+// release jobs, one replica, and then the others.
 //
 // Applied. The host verifies the signature, node, epoch and generation, and saves the declaration
 // to disk. It fetches the artifacts, updates each module's resources in order, and rolls back a

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -49,24 +50,25 @@ func BenchmarkFleet(b *testing.B) {
 	before := measure(b, baseline, release, hosts, *fleetSize)
 	after := measure(b, "this checkout", current, hosts, *fleetSize)
 
-	atMost := func(name string, ratio, target float64) {
-		b.ReportMetric(ratio, name)
-		if ratio > target {
-			b.Errorf("%s = %.2f, want at most %g", name, ratio, target)
-		}
-	}
-	atMost("composition-time-of-"+baseline, after.compose/before.compose, 1.2)
-	atMost("push-time-of-"+baseline, after.push/before.push, 0.5)
-	atMost("memory-of-"+baseline, after.peak/before.peak, 0.5)
+	requireAtMost(b, "composition-time-of-"+baseline, after.compose/before.compose, 1.2)
+	requireAtMost(b, "push-time-of-"+baseline, after.push/before.push, 0.5)
+	requireAtMost(b, "memory-of-"+baseline, after.peak/before.peak, 0.5)
 	b.ReportMetric(0, "ns/op")
 	if !*measureGrowth {
 		return
 	}
 	large := measure(b, "this checkout", current, hosts, *fleetSize*2)
 	growth := fmt.Sprintf("-per-node-at-%d-of-%d", large.nodes, small.nodes)
-	atMost("composition"+growth, large.compose/small.compose, 1.5)
-	atMost("push"+growth, large.push/small.push, 1.5)
-	atMost("memory"+growth, large.memory/small.memory, 1.5)
+	requireAtMost(b, "composition"+growth, large.compose/small.compose, 1.5)
+	requireAtMost(b, "push"+growth, large.push/small.push, 1.5)
+	requireAtMost(b, "memory"+growth, large.memory/small.memory, 1.5)
+}
+
+func requireAtMost(b *testing.B, name string, value, target float64) {
+	b.ReportMetric(value, name)
+	if value > target {
+		b.Errorf("%s = %.2f, want at most %g", name, value, target)
+	}
 }
 
 type result struct {
@@ -82,17 +84,13 @@ func measure(b *testing.B, name, program string, hosts *hosts, nodes int) result
 	defer c.stop()
 	empty := c.cost()
 	f := newFleet(c, hosts)
-	f.awaitFirstReports(hosts)
-	c.exec(`ANALYZE`)
-	f.compose()
-	f.push() // the first push has nothing to compare with, and is not timed
-	c.exec(`ANALYZE`)
+	f.install(hosts)
 	var composed, pushed, ownCPU, hostsCPU []float64
 	for round := range rounds {
-		f.rebuildModules(round + 2)
+		f.rebuildModules(round+2, nodes)
 		composed = append(composed, f.compose().Seconds())
 		own, others := c.cost(), hosts.cost()
-		pushed = append(pushed, f.push().Seconds())
+		pushed = append(pushed, f.push(nodes, modulesPerNode).Seconds())
 		ownCPU = append(ownCPU, (c.cost().Processor - own.Processor).Seconds())
 		hostsCPU = append(hostsCPU, (hosts.cost().Processor - others.Processor).Seconds())
 	}
@@ -107,7 +105,8 @@ func median(values []float64) float64 { return slices.Sorted(slices.Values(value
 // fleet is a mesh of all connected hosts. It is seeded with SQL that both releases' schemas accept.
 type fleet struct {
 	*controller
-	nodes []string
+	nodes  []string
+	staged bool // see [api.PlanOut.Staged]
 }
 
 func newFleet(c *controller, hosts *hosts) *fleet {
@@ -122,24 +121,29 @@ func newFleet(c *controller, hosts *hosts) *fleet {
 	c.exec(`
 INSERT INTO mesh.nodes (name, address, identity, sealing_key, fingerprint, platform, schema)
 SELECT name, name || '.test', $2, $2, $3, 'linux/amd64', 1 FROM unnest($1::text[]) name`, f.nodes, key, pki.KeyFingerprint(key))
-	f.rebuildModules(1)
+	f.rebuildModules(1, len(f.nodes))
 	c.exec(`
 INSERT INTO mesh.assignments (node, module, origin)
 SELECT 'n' || i, 'm' || (i + j) % $1, 'hand' FROM generate_series(0, $1::int - 1) i, generate_series(1, $2::int) j`, len(f.nodes), modulesPerNode)
 	return f
 }
 
-func (f *fleet) awaitFirstReports(hosts *hosts) {
+// install gives each node its first declaration.
+func (f *fleet) install(hosts *hosts) {
 	hosts.each(hosts.all, func(ctx context.Context, h *host) error {
 		return h.send(ctx, schema.Report{Resources: []schema.ResourceStatus{}})
 	})
 	f.await("all hosts have reported", `SELECT count(*) = $1 FROM mesh.reports`, len(f.nodes))
+	f.exec(`ANALYZE`)
+	f.compose()
+	f.push(len(f.nodes), modulesPerNode)
+	f.exec(`ANALYZE`)
 }
 
-// rebuildModules gives every module a new manifest with one container.
-func (f *fleet) rebuildModules(version int) {
+// rebuildModules gives count modules a new manifest with one container.
+func (f *fleet) rebuildModules(version, count int) {
 	var modules, digests, documents []string
-	for i := range f.nodes {
+	for i := range count {
 		manifest := reconciletest.Manifest(fmt.Sprintf("m%d", i), fmt.Sprint(version), nil)
 		document, err := schema.Canonical(manifest)
 		must(f.b, err)
@@ -173,13 +177,32 @@ func (f *fleet) await(description, conditionSQL string, args ...any) {
 	}
 }
 
-// push makes the calls of `mesh push --behind`, and returns the time until all nodes have applied the result.
-func (f *fleet) push() time.Duration {
+// keepReachable stands in for the hosts' heartbeats until stop is called. A release does not wait for an unreachable node.
+func (f *fleet) keepReachable() (stop func()) {
+	ctx, cancel := context.WithCancel(f.b.Context())
+	beat := func() {
+		_, _ = f.pool.Exec(ctx, `
+UPDATE mesh.node_health SET heard = now() WHERE node IN (SELECT node FROM mesh.node_health FOR UPDATE SKIP LOCKED)`)
+	}
+	beat()
+	go func() {
+		for backoff.Sleep(ctx, 5*time.Second) {
+			beat()
+		}
+	}()
+	return cancel
+}
+
+// push makes the calls of `mesh push --behind`, and returns the time until the nodes that were behind have applied the result.
+func (f *fleet) push(behind, changesPerNode int) time.Duration {
+	defer f.keepReachable()()
 	start := time.Now()
 	plans, generations := map[string]string{}, map[string]int64{}
-	for _, plan := range call(f.controller, api.DeliveryPlan, api.PlanIn{Behind: true}).Nodes {
-		if len(plan.Changes) < modulesPerNode {
-			f.b.Fatalf("the plan of %s has %d changes, want at least %d; blocked: %v", plan.Node, len(plan.Changes), modulesPerNode, plan.Blocked)
+	planned := call(f.controller, api.DeliveryPlan, api.PlanIn{Behind: true, Modules: f.staged})
+	f.staged = planned.Staged
+	for _, plan := range planned.Nodes {
+		if len(plan.Changes) < changesPerNode {
+			f.b.Fatalf("the plan of %s has %d changes, want at least %d; blocked: %v", plan.Node, len(plan.Changes), changesPerNode, plan.Blocked)
 		}
 		plans[plan.Node] = plan.Hash
 	}
@@ -191,8 +214,8 @@ func (f *fleet) push() time.Duration {
 		watched = call(f.controller, api.DeliveryWatch, api.DeliveryWatchIn{Generations: generations})
 	}
 	took := time.Since(start)
-	if applied := slices.DeleteFunc(watched.Nodes, func(n api.NodePush) bool { return n.State != api.NodeApplied }); len(applied) != len(f.nodes) {
-		f.b.Fatalf("%d nodes have applied the push, want %d", len(applied), len(f.nodes))
+	if applied := slices.DeleteFunc(watched.Nodes, func(n api.NodePush) bool { return n.State != api.NodeApplied }); len(applied) != behind {
+		f.b.Fatalf("%d nodes have applied the push, want %d", len(applied), behind)
 	}
 	return took
 }

@@ -97,7 +97,7 @@ type ModuleSummary struct {
 	Built bool   `json:"built"` // the module needs no build
 	// Manifest is the digest of the newest manifest.
 	Manifest string `json:"manifest,omitempty"`
-	// Release is the newest release, with only its failed steps. A push of a whole node is not included.
+	// Release is the newest release, with only its failed steps.
 	Release *Release `json:"release,omitempty"`
 	// Deployed is the version on most replicas, or nil if none runs the module.
 	Deployed *Version `json:"deployed,omitempty"`

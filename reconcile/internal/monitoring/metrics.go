@@ -60,7 +60,7 @@ var (
 	releaseFinished    = gauge("mesh_release_last_finished_timestamp_seconds", "When the last release finished.", "module")
 	releaseDuration    = gauge("mesh_release_last_duration_seconds", "Time from the request to the end of the last finished release.", "module")
 	releaseSucceeded   = gauge("mesh_release_last_succeeded",
-		"Whether the last finished release succeeded. A cancelled release counts as failed; pushes of whole nodes are not included.", "module")
+		"Whether the last finished release succeeded. A cancelled release counts as failed, and an unconfirmed push does not.", "module")
 
 	// Prometheus reserves the label "job" for the scrape configuration.
 	jobActive      = gauge("mesh_job_active_runs", "Runs that have not ended.", "module", "name")

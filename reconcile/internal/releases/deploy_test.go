@@ -104,7 +104,7 @@ func TestFailureCancelAndRollbackRestoreEveryReplica(t *testing.T) {
 func TestRotationRevokesOldLoginsLast(t *testing.T) {
 	l := newDeployedLab(t)
 	rotation := api.SecretRotateIn{Module: "shop", Name: "sql", Node: "n2"}
-	for _, start := range []func() int64{func() int64 { return l.deploy("shop") }, func() int64 { return l.push("n2").Release }} {
+	for _, start := range []func() int64{func() int64 { return l.deploy("shop") }, func() int64 { return l.firstPart(l.push("n2")) }} {
 		reconciletest.Do(l.Mesh, api.SecretRotate, rotation)
 		id := start()
 		l.runUntil(id, 1)

@@ -67,7 +67,7 @@
 // generation follows the push, so older clients need not know about releases. A push that changes no module is sent at once.
 //
 // One transaction, a pass, advances all parts. They share one read of each node (nodeCache), and the steps that start for one node
-// share a declaration (outbox). A later wave gets its parts when it starts, so it blocks no other request until then.
+// share a declaration (sendQueue). A later wave gets its parts when it starts, so it blocks no other request until then.
 //
 // A failed version is held back when a push is planned or sent, and stays in the desired state. --retry thus needs no
 // recomposition. A changed secret counts as a correction, except on a node whose replica was added, removed, stopped or

@@ -172,8 +172,7 @@ func TestFailedDeployRestoresTheVersionThatRan(t *testing.T) {
 	l.build("blog", "2")
 	reconciletest.Do(l.Mesh, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n1"})
 	l.broken = "n1 blog=2"
-	l.push("n1")
-	l.respond()
+	l.finish(l.pushWith(api.PushIn{Whole: true}, "n1")[0].Release, api.ReleaseFailed) // only the host rolls it back
 
 	l.build("blog", "3")
 	l.broken, l.log = "n2 blog=3", nil

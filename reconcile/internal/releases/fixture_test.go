@@ -332,3 +332,9 @@ func (l *lab) wantWarning(r api.Release, text string) {
 		l.T.Errorf("warnings = %q, want %q", r.Warnings, text)
 	}
 }
+
+// firstPart returns the ID of the first release that a push has started.
+func (l *lab) firstPart(push api.NodePush) int64 {
+	l.T.Helper()
+	return reconciletest.Do(l.Mesh, api.ReleaseWatch, api.ReleaseWatchIn{ID: push.Release}).Parts[0].ID
+}

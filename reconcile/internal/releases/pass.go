@@ -80,7 +80,7 @@ func (r *runner) runAlone(ctx context.Context) error {
 		if err := r.advance(ctx); err != nil {
 			return err
 		}
-		out := newOutbox(r)
+		out := newSendQueue(r)
 		out.addStarted(r)
 		if out.empty() {
 			return r.store(ctx, r)

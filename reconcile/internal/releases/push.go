@@ -207,7 +207,7 @@ func (p *pushRunner) preload(ctx context.Context) (err error) {
 // send sends the steps that have started, with the push's own changes that are due. It reports whether there were any.
 func (p *pushRunner) send(ctx context.Context) (bool, error) {
 	delivered, done := p.all((*release).delivered), p.all((*release).Done)
-	out := newOutbox(p.own)
+	out := newSendQueue(p.own)
 	for _, r := range p.parts {
 		for i := range r.Plan {
 			if s := &r.Plan[i]; delivered && s.Whole && s.State == api.StepPending {
@@ -234,7 +234,7 @@ func (p *pushRunner) send(ctx context.Context) (bool, error) {
 }
 
 // addOwnChanges adds a node's sections at the start, and the rest if the push completes the node now.
-func (p *pushRunner) addOwnChanges(out *outbox, n *pushedNode, complete bool) {
+func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool) {
 	if !n.Completed.IsZero() || p.own.CancelledBy != "" {
 		return
 	}

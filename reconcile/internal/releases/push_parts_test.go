@@ -72,7 +72,7 @@ func TestPushKeepsAFailureWithItsModule(t *testing.T) {
 	}
 	var failures []string
 	l.check(l.Pool.QueryRow(t.Context(), `
-SELECT ARRAY(SELECT subject::text FROM mesh.events WHERE type IN ('release.failed', 'release.rolled-back'))`).Scan(&failures))
+SELECT ARRAY(SELECT subject::text FROM mesh.outbox WHERE type IN ('release.failed', 'release.rolled-back'))`).Scan(&failures))
 	if len(failures) != 1 || !strings.Contains(failures[0], "blog") {
 		t.Errorf("subjects of failure events = %q, want only blog", failures)
 	}
@@ -209,7 +209,10 @@ func TestPlanOfAPushListsEachModulesRelease(t *testing.T) {
 			got = append(got, step.String())
 		}
 	}
-	want := []string{"deploy db on n4", "run shop/migrate on n1", "deploy shop on n1", "deploy shop on n2", "deploy shop on n3"}
+	want := []string{
+		"deploy db on n4", "prepare db on n4", "run shop/migrate on n1", "deploy shop on n1", "deploy shop on n2", "deploy shop on n3",
+		"revoke unused grants of db on n4",
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("steps = %q, want %q", got, want)
 	}
@@ -223,7 +226,12 @@ func TestLongPushSurvivesAControllerRestartAtEachStep(t *testing.T) {
 	}
 	l.broken = "n3 blog=2"
 	id := l.push(nodeNames...).Release
-	l.restartAtEachStep(id)
+	for push := (api.Release{}); !push.Done(); {
+		l.Stop()
+		l.Start()
+		push = reconciletest.Do(l.Mesh, api.ReleaseWatch, api.ReleaseWatchIn{ID: id, After: push.Revision})
+		l.respond()
+	}
 	l.wantParts(l.finish(id, api.ReleaseFailed), "blog rolled-back, db succeeded, shop succeeded")
 	l.wantVersions("blog", "n1=1 n2=1 n3=1")
 	l.wantVersions("shop", "n1=2 n2=2 n3=2")

@@ -143,7 +143,7 @@ func (s *step) start() {
 	s.Message = ""
 }
 
-// unsent reports whether the step has started, and waits for its declaration; see [outbox].
+// unsent reports whether the step has started, and waits for its declaration; see [sendQueue].
 func (s step) unsent() bool {
 	return s.State == api.StepRunning && s.Kind != api.StepJob && s.Kind != api.StepSave && s.Generation == 0 && s.refused == ""
 }

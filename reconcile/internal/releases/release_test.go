@@ -32,7 +32,7 @@ func TestRollbackWaitsForOneReplicaOfAnUnconfirmedBatch(t *testing.T) {
 		s.State, s.Generation, s.Batch = api.StepSkipped, 1, min(i, 1)
 		plan = append(plan, s)
 	}
-	r := runner{release: &release{progress: progress{Plan: restoreSteps(plan)}}}
+	r := runner{pass: &pass{}, release: &release{progress: progress{Plan: restoreSteps(plan)}}}
 	waits := func(after time.Duration, index int, want bool) {
 		t.Helper()
 		r.now = r.Plan[index].Deadline.Add(after)
@@ -48,7 +48,7 @@ func TestRollbackWaitsForOneReplicaOfAnUnconfirmedBatch(t *testing.T) {
 }
 
 func TestRoutingTimeoutKeepsHealedReplica(t *testing.T) {
-	r := runner{release: newRelease(api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale}, "heal policy")}
+	r := runner{pass: &pass{}, release: newRelease(api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale}, "heal policy")}
 	r.Plan = []step{newStep(api.StepReplica, "n2", "shop"), newStep(api.StepRemove, "n1", "shop")}
 	r.Plan[0].State, r.Plan[0].Generation = api.StepDone, 1
 	if err := r.failRouting(t.Context(), "timed out"); err != nil || r.Failure == "" || len(r.currentSteps()) > 0 {

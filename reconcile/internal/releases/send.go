@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 )
 
-// outbox collects the changes that are ready, so that those for one node share a declaration.
-type outbox struct {
+// sendQueue collects the changes that are ready, so that those for one node share a declaration.
+type sendQueue struct {
 	sender *runner // the release, or the push of all releases
 	byNode map[string][]change
 }
@@ -26,14 +26,16 @@ type change struct {
 	retry []string                        // see [delivery.Update.Retry]
 }
 
-func newOutbox(sender *runner) *outbox { return &outbox{sender: sender, byNode: map[string][]change{}} }
+func newSendQueue(sender *runner) *sendQueue {
+	return &sendQueue{sender: sender, byNode: map[string][]change{}}
+}
 
-func (o *outbox) empty() bool { return len(o.byNode) == 0 }
+func (o *sendQueue) empty() bool { return len(o.byNode) == 0 }
 
-func (o *outbox) add(c change) { o.byNode[c.step.Node] = append(o.byNode[c.step.Node], c) }
+func (o *sendQueue) add(c change) { o.byNode[c.step.Node] = append(o.byNode[c.step.Node], c) }
 
 // addStarted adds a release's unsent steps. Its plan must not grow until they are sent.
-func (o *outbox) addStarted(r *runner) {
+func (o *sendQueue) addStarted(r *runner) {
 	for i := range r.Plan {
 		if s := &r.Plan[i]; s.unsent() {
 			o.add(change{owner: r, step: s, retry: r.retriedModules(*s)})
@@ -42,7 +44,7 @@ func (o *outbox) addStarted(r *runner) {
 }
 
 // send gives each step its generation, or a refusal.
-func (o *outbox) send(ctx context.Context) error {
+func (o *sendQueue) send(ctx context.Context) error {
 	for names := range slices.Chunk(sortedKeys(o.byNode), nodesPerQuery) {
 		if err := o.sender.cache.load(ctx, o.sender.tx, names); err != nil {
 			return err
@@ -60,7 +62,7 @@ func (o *outbox) send(ctx context.Context) error {
 
 // sendDeclarations sends each list of changes as one declaration. After a refusal it sends them in smaller groups, so that
 // only the cause fails.
-func (o *outbox) sendDeclarations(ctx context.Context, declarations ...[]change) error {
+func (o *sendQueue) sendDeclarations(ctx context.Context, declarations ...[]change) error {
 	r := o.sender
 	var sent map[string]delivery.Pushed
 	refused, err := r.attempt(ctx, func(tx pgx.Tx) (err error) {
@@ -111,7 +113,7 @@ func separate(changes []change) (groups [][]change) {
 	return groups
 }
 
-func (o *outbox) update(ctx context.Context, tx pgx.Tx, changes []change) delivery.Update {
+func (o *sendQueue) update(ctx context.Context, tx pgx.Tx, changes []change) delivery.Update {
 	r, node := o.sender, changes[0].step.Node
 	update := delivery.Update{Node: node, By: r.By, Order: r.Targets[node].State, Release: r.ID, Push: r.isOlderPush()}
 	for _, c := range changes {
