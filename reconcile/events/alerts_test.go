@@ -42,7 +42,7 @@ func (m *mesh) deliver(lines ...string) {
 		m.t.Fatal(err)
 	}
 	testenv.AwaitReadableEvents(m.t, m.Store)
-	m.Advance(8 * time.Second) // a subject gets one message a second
+	m.Advance(8 * time.Second) // fan-out and delivery are periodic
 }
 
 func (m *mesh) exec(statement string) {

@@ -33,8 +33,7 @@ const deliveriesPerRun = 50
 // maxRunTime limits how long one reconciler run keeps delivering events to a single webhook.
 const maxRunTime = 3 * time.Second
 
-// delivery is an event that is ready to be posted to a webhook. To preserve ordering, an event is not ready
-// while an older event about the same subject, such as a node, is still waiting.
+// delivery is an event that is ready to be posted to a webhook.
 type delivery struct {
 	position int64
 	event    string
@@ -106,8 +105,8 @@ func isReceiverUnavailable(problem error) bool {
 // readDueDeliveries returns a webhook's receiver and the events to post now. It returns no events if the webhook
 // is backing off or was removed.
 //
-// Events about the same subject, such as one node, must arrive in order. Only each subject's oldest
-// undelivered event is therefore considered.
+// For a receiver that needs strict order, only the oldest undelivered event of each sequence is considered. The column
+// subject holds the sequence.
 func readDueDeliveries(ctx context.Context, run *extension.Run, webhook string) (to receiver, due []delivery, err error) {
 	err = run.Tx(ctx, func(tx pgx.Tx) error {
 		found, err := readReceivers(ctx, tx, `id = $1 AND `+isDue, webhook)
@@ -118,9 +117,12 @@ func readDueDeliveries(ctx context.Context, run *extension.Run, webhook string) 
 			return nil
 		}
 		to = found[0]
+		waiting := `SELECT * FROM mesh.webhook_deliveries WHERE webhook = $1 AND NOT dead`
+		if to.needsStrictOrder() {
+			waiting = `SELECT DISTINCT ON (subject) * FROM mesh.webhook_deliveries WHERE webhook = $1 AND NOT dead ORDER BY subject, position`
+		}
 		rows, err := tx.Query(ctx, `
-SELECT position, event, body, attempts FROM (
-  SELECT DISTINCT ON (subject) * FROM mesh.webhook_deliveries WHERE webhook = $1 AND NOT dead ORDER BY subject, position) AS first
+SELECT position, event, body, attempts FROM (`+waiting+`) AS waiting
 WHERE `+isDue+` ORDER BY position LIMIT $2`, webhook, deliveriesPerRun)
 		if err != nil {
 			return fmt.Errorf("list events waiting to be sent to webhook %s: %w", webhook, err)
@@ -150,7 +152,11 @@ func (e *events) recordDeliveryAttempt(ctx context.Context, tx pgx.Tx, webhook s
 	}
 	var err error
 	if problem == nil || errors.Is(problem, errSomeRecipients) {
-		_, err = tx.Exec(ctx, `DELETE FROM mesh.webhook_deliveries WHERE position = $1`, d.position)
+		// A retry of a superseded event would report a failure after its recovery.
+		_, err = tx.Exec(ctx, `
+DELETE FROM mesh.webhook_deliveries d USING mesh.webhook_deliveries sent
+WHERE sent.position = $1 AND (d.webhook, d.subject) = (sent.webhook, sent.subject) AND NOT d.dead
+  AND (d.position = $1 OR (d.position < $1 AND d.attempts > 0))`, d.position)
 	} else {
 		_, err = tx.Exec(ctx, `
 UPDATE mesh.webhook_deliveries SET attempts = attempts + 1, due = mesh.mesh_now() + $2::interval,

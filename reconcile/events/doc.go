@@ -4,7 +4,7 @@
 // reconciler copies events, in order, to each matching webhook's queue. It advances its outbox cursor in the
 // same transaction as the copy, so a crash loses no events.
 //
-// Events about the same subject, such as one node, are delivered in order. Each waits until the previous one
+// A program receives the events about one subject, such as a node, in order. Each waits until the previous one
 // is accepted or becomes a dead letter. Delivery is at least once, with a stable event ID. Signatures follow
 // the Standard Webhooks specification.
 //
@@ -12,7 +12,8 @@
 //
 // A delivery is retried unless its response is 2xx. After 429, 5xx, or no response within 10 seconds, all events for
 // the webhook wait, for at least the time in Retry-After, up to an hour. After any other, only later events about the
-// same subject wait.
+// same subject wait, and only for a program. A later alert or commit status passes a refused one, which is dropped if both are
+// about the same problem.
 //
 // # Alerts and commit statuses
 //

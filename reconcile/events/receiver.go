@@ -49,19 +49,30 @@ SELECT id, url, format, types, coalesce((options->>'after')::bigint, after), opt
 
 func (to receiver) wantsAlerts() bool { return to.Options.Sentences && len(to.Types) == 0 }
 
-// selectEvent reports whether the webhook receives an event. Events with the same sequence are delivered in order.
+// needsStrictOrder reports whether a refused event holds back the later ones of its sequence. Only programs need that. For
+// other receivers, a later event passes the refused one and supersedes it.
+func (to receiver) needsStrictOrder() bool { return to.Format == api.WebhookStandard }
+
+// selectEvent reports whether the webhook receives an event. Events with the same sequence never arrive out of order.
 func (to receiver) selectEvent(ctx context.Context, tx pgx.Tx, event api.Event) (sequence string, selected bool, err error) {
 	switch {
 	case to.wantsAlerts():
 		selected, err = recordAlert(ctx, tx, to.ID, event)
-		return event.Subject, selected, err
+		return problemSequence(event), selected, err
 	case !matchesEventType(to.Types, event.Type):
 		return "", false, nil
-	case isForge(to.Format): // a commit that the forge has lost must not delay later ones
+	case isForge(to.Format):
 		status, found := commitStatusOf(event)
-		return event.Subject + "@" + status.commit, found && to.coversRepository(status.repository), nil
+		return status.name + "@" + status.commit, found && to.coversRepository(status.repository), nil
+	case to.needsStrictOrder():
+		return event.Subject, true, nil
 	}
-	return event.Subject, true, nil
+	return problemSequence(event), true, nil
+}
+
+// problemSequence groups the messages about one problem. Any other message has a sequence of its own.
+func problemSequence(event api.Event) string {
+	return event.Subject + " " + cmp.Or(classify(event).problem, event.ID)
 }
 
 // display adds to w the configuration that callers may see. Anyone who knows the path of a chat or topic can post to it.
