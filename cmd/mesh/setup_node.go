@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/reconcile/compose"
 )
 
 // addNode joins the server to the current context's mesh, and gives it the module host, so that it is upgraded with the mesh.
@@ -43,13 +44,44 @@ func (s *serverSetup) addNode(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if !slices.ContainsFunc(known.Modules, func(m api.NodeModule) bool { return m.Module == "host" && m.Running != "" }) {
+	if !runsHostModule(known) {
 		s.announce("letting the mesh upgrade this node's host")
-		if err := s.deployOwnModule(ctx, api.NewestBuild, api.AssignIn{Module: "host", Node: s.join}); err != nil {
+		if err := s.addHostModule(ctx); err != nil {
 			return err
 		}
 	}
 	return s.printDone("%s is the node %s", s.server.Host.Destination, s.join)
+}
+
+// addHostModule gives the new node the build of host that the other nodes run.
+func (s *serverSetup) addHostModule(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	list, err := api.NodeList.Do(ctx, s.client, api.None{})
+	if err != nil {
+		return err
+	}
+	assignment := api.AssignIn{Module: "host", Node: s.join}
+	if !slices.ContainsFunc(list.Nodes, func(n api.Node) bool { return n.Name != s.join && runsHostModule(n) }) {
+		return s.deployOwnModule(ctx, api.NewestBuild, assignment)
+	}
+	if _, err := api.AssignmentAdd.Do(ctx, s.client, assignment); err != nil {
+		return err
+	}
+	in := api.ReleaseIn{Module: "host", Kind: api.ReleaseScale, Nodes: []string{s.join}, Reason: "join " + s.join}
+	plan, err := api.ReleasePreview.Do(ctx, s.client, in)
+	if err != nil {
+		return explainMissingReleases(err)
+	}
+	if slices.ContainsFunc(plan.Blocked, func(b api.Blocked) bool { return b.Reason == compose.PlatformMissing }) {
+		fmt.Fprintf(s.stderr, "the deployed host is not built for the platform of %s, which keeps its packaged host until the next upgrade\n", s.join)
+		return nil
+	}
+	return s.quietly().release(ctx, s.client, in, "", false)
+}
+
+func runsHostModule(node api.Node) bool {
+	return slices.ContainsFunc(node.Modules, func(m api.NodeModule) bool { return m.Module == "host" && m.Running != "" })
 }
 
 // checkJoinable allows a new machine under a new name, and the repetition of a join. It never lets one machine replace another.
