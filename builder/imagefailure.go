@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/internal/buildkit"
 	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -81,5 +82,5 @@ func (r *buildRun) cliCommandToChangeSetting(setting string) string {
 	if r.builder.AllowLocal {
 		return "mesh-builder build --" + setting
 	}
-	return fmt.Sprintf("mesh assign builder --node %[1]s --set %[2]s && mesh push %[1]s", r.builder.Name, setting)
+	return fmt.Sprintf("mesh assign builder --node %s --set %s && %s", r.builder.Name, setting, hint.Apply("builder"))
 }

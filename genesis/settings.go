@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/environment"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/hint"
 )
 
 // initialSettings returns a module's settings for a new mesh: this machine's proxies and mirrors, plus
@@ -69,7 +70,7 @@ func (in *Installer) omitURLWithCredentials(module, setting, url string) string 
 	}
 	fmt.Fprintf(in.Out, "      warning: this machine's %[1]s URL contains credentials and is not copied to the %[2]s.\n"+
 		"      Plans and mesh export show settings. To set it anyway:\n"+
-		"        mesh assign %[2]s --node %[3]s --set %[1]s=URL && mesh push %[3]s\n", setting, module, in.Node)
+		"        mesh assign %[2]s --node %[3]s --set %[1]s=URL && %[4]s\n", setting, module, in.Node, hint.Apply(module))
 	return ""
 }
 

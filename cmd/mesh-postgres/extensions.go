@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/provider/grants"
 )
 
@@ -34,7 +35,7 @@ func (s *server) checkExtensions(ctx context.Context, g grants.Grant) error {
 	for _, name := range requestedExtensions(g) {
 		if !slices.Contains(s.allowedExtensions, name) {
 			return grants.Refuse("extension %s is not allowed, because a superuser would install it; to allow it, run "+
-				"%s --set extensions=%s and mesh deploy %s", name, set, strings.Join(append(slices.Clip(s.allowedExtensions), name), ","), module)
+				"%s --set extensions=%s and %s", name, set, strings.Join(append(slices.Clip(s.allowedExtensions), name), ","), hint.Apply(module))
 		}
 		var available bool
 		var major int

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/protocol/clusterstatus"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -76,7 +77,7 @@ func (a *app) databaseUseCommand() *cobra.Command {
 				in.Name = args[1]
 			}
 			return callAndPrint(a, cmd, api.DatabaseUse, in, func(out api.DatabaseUseOut) {
-				fmt.Fprintf(a.stdout, "%s will use database %s on %s; switch with: mesh deploy %[1]s\n", in.Module, out.Database.Name, out.Database.Provider)
+				fmt.Fprintf(a.stdout, "%s will use database %s on %s; switch with: %s\n", in.Module, out.Database.Name, out.Database.Provider, hint.Apply(in.Module))
 				for _, d := range out.Unused {
 					fmt.Fprintf(a.stdout, "  database %s on %s will no longer be used; it is not deleted\n", d.Name, d.Provider)
 				}

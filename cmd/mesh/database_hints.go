@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -13,7 +14,7 @@ var databaseErrors = []struct {
 	hint   string
 }{
 	{regexp.MustCompile(`pg_hba\.conf rejects connection`),
-		"PostgreSQL requires TLS: enable it in the driver, or allow plaintext with mesh deploy postgres --set tls=on"},
+		"PostgreSQL requires TLS: enable it in the driver, or allow plaintext with " + hint.Apply("postgres") + " --set tls=on"},
 	{regexp.MustCompile(`unexpected keyword argument 'sslmode'`), "asyncpg needs a URL without a query: use ${provision.postgresql.bare-url} in module.json"},
 	{regexp.MustCompile(`permission denied to create database`),
 		`declare further databases in module.json, as in "requires": [{"name": "postgresql", "databases": ["queue"]}]`},

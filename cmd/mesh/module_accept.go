@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -24,7 +25,7 @@ func (a *app) moduleAcceptCommand() *cobra.Command {
 			return a.applyChangeIfConfirmed(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
 				_, err := api.ModuleAccept.Do(ctx, client, in)
 				return err
-			}, "accepted %s; release it with: mesh deploy %[1]s", in.Module)
+			}, "accepted %s; release it with: %s", in.Module, hint.ReleaseBuild(in.Module))
 		},
 	}
 	addShareFlag(command, &in.Shares)

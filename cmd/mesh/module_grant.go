@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -24,7 +25,7 @@ func (a *app) moduleGrantCommands() []*cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.applyChangeIfConfirmed(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
 				return launch.ChangeGrants(ctx, client, api.ModuleGrantIn{Module: args[0], Grant: args[1:]})
-			}, "granted %s to %s; release it with: mesh deploy %[2]s", strings.Join(args[1:], ", "), args[0])
+			}, "granted %s to %s; release it with: %s", strings.Join(args[1:], ", "), args[0], hint.ReleaseBuild(args[0]))
 		},
 	}
 	revoke := &cobra.Command{

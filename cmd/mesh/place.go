@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/mesh-control/mesh/internal/clock"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
@@ -161,7 +162,10 @@ func (a *app) placeCommand() *cobra.Command {
 func (a *app) printPlacementResult(in api.PlaceIn, out api.PlaceOut) {
 	var nodes []string
 	var waiting []api.Reservation
-	nextStep := "mesh push --behind deploys it"
+	nextStep := hint.Apply(in.Module) + " deploys it"
+	if in.At != "" || in.Latest {
+		nextStep = hint.ReleaseBuild(in.Module) + " deploys it"
+	}
 	for _, r := range out.Reservations {
 		if r.State == api.ReservationBooked {
 			nextStep = "a push deploys it after " + r.Wanted.From.Local().Format(time.DateTime)
@@ -177,7 +181,7 @@ func (a *app) printPlacementResult(in api.PlaceIn, out api.PlaceOut) {
 	switch {
 	case len(out.Reservations) == 0 && len(out.ByHand) > 0: // only manual assignments remain, and they are printed after this switch
 	case len(out.Reservations) == 0:
-		fmt.Fprintf(a.stdout, "%s has no replicas left; mesh push --behind removes it from its nodes\n", in.Module)
+		fmt.Fprintf(a.stdout, "%s has no replicas left; %s --replicas 0 removes it from its nodes\n", in.Module, hint.Apply(in.Module))
 	case len(nodes) > 0:
 		fmt.Fprintf(a.stdout, "%s is placed on %s; %s\n", in.Module, strings.Join(nodes, ", "), nextStep)
 	}

@@ -28,7 +28,7 @@ func TestPlaceSchedulesReplicas(t *testing.T) {
 	m.Hold(builtResult("web", "1", func(m *schema.Manifest) { m.Claims = []schema.Claim{{Port: 80}} }))
 	joinWithCapacity(m, "n1")
 	joinWithCapacity(m, "n2")
-	m.run("place", "web", "--replicas", "2").wantExit(exitDone).wantStdout("web is placed on n1, n2; mesh push --behind deploys it")
+	m.run("place", "web", "--replicas", "2").wantExit(exitDone).wantStdout("web is placed on n1, n2; mesh deploy web --keep-build deploys it")
 	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
 	m.run("place", "web", "--replicas", "3").wantExit(exitDone).
 		wantStdout("1 of 3 pending: no node fits (2 nodes): 2 × excluded: already has the module", "mesh place web --explain")

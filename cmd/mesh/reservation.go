@@ -14,6 +14,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/placement"
@@ -41,7 +42,7 @@ func (a *app) reservationCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.ReservationCreate, in, func(r api.Reservation) {
 				a.printReservation(r)
 				if r.State == api.ReservationBound {
-					fmt.Fprintf(a.stdout, "  mesh push --behind deploys %s\n", r.Module)
+					fmt.Fprintf(a.stdout, "  %s deploys it\n", hint.Apply(r.Module))
 				}
 			})
 		},

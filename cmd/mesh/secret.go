@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -48,8 +49,8 @@ func (a *app) secretCommand() *cobra.Command {
 				if in.Previews {
 					return a.printDone("secret %s is set for the previews of %s; each gets it with its next deploy", in.Name, in.Module)
 				}
-				return a.printDone("secret %s of %s is sealed to %s; deploy it with: mesh deploy %[2]s",
-					in.Name, in.Module, cmp.Or(in.Node, "all of its nodes"))
+				return a.printDone("secret %s of %s is sealed to %s; deploy it with: %s",
+					in.Name, in.Module, cmp.Or(in.Node, "all of its nodes"), hint.Apply(in.Module))
 			})
 		},
 	}
@@ -105,11 +106,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Module, in.Name = args[0], args[1]
 			return callAndPrint(a, cmd, api.SecretRotate, in, func(out api.SecretRotateOut) {
-				next := "mesh deploy " + in.Module + " --keep-build"
-				if in.Node != "" {
-					next = "mesh push " + strings.Join(out.Nodes, " ")
-				}
-				fmt.Fprintf(a.stdout, "rotated secret %s of %s; deploy it with: %s\n", in.Name, in.Module, cmp.Or(out.Next, next))
+				fmt.Fprintf(a.stdout, "rotated secret %s of %s; deploy it with: %s\n", in.Name, in.Module, cmp.Or(out.Next, hint.Apply(in.Module)))
 			})
 		},
 	}

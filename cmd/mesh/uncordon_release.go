@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -30,7 +31,7 @@ func (a *app) startWaitingReplicas(ctx context.Context, client *apiclient.Client
 		in := api.ReleaseIn{Module: replica.Module, Kind: api.ReleaseScale, Nodes: []string{node}, Reason: "uncordon " + node}
 		err := a.withProgressOutput().release(ctx, client, in, "start "+in.Module+" on "+node+"?", false)
 		if isReleaseRefusal(err) {
-			fmt.Fprintf(a.stderr, "%s was not started on %s (%v); mesh deploy %[1]s starts it\n", in.Module, node, err)
+			fmt.Fprintf(a.stderr, "%s was not started on %s (%v); %s starts it\n", in.Module, node, err, hint.Apply(in.Module))
 			continue
 		}
 		failures = append(failures, err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 )
@@ -43,7 +44,7 @@ func (a *app) setPathRules(method api.Call[api.PathRulesIn, api.PathRulesOut]) f
 		}
 		return callAndPrint(a, cmd, method, in, func(out api.PathRulesOut) {
 			a.printPathRules("", in.Module, out.Rules)
-			fmt.Fprintf(a.stdout, "this applies from the next deploy; to apply it now: mesh deploy %s --keep-build\n", in.Module)
+			fmt.Fprintf(a.stdout, "this applies from the next deploy; to apply it now: %s\n", hint.Apply(in.Module))
 		})
 	}
 }

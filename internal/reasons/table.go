@@ -1,5 +1,7 @@
 package reasons
 
+import "github.com/mesh-control/mesh/internal/hint"
+
 // Repositories lists the reasons why the catalogue cannot read a repository.
 var Repositories = Group{
 	"Why a repository cannot be read",
@@ -116,7 +118,7 @@ var Builds = Group{
 		{"NoToolchain", "the builder has no toolchain for a bundle's language", "start a builder that has the toolchain"},
 		{"NoContainerEngine", "the build needs a container engine, and the builder has none", "start a builder on a machine that has one"},
 		{"EngineDoesNotConfine", "a builder without BuildKit refused to use an engine that does not confine builds", "upgrade the builder"},
-		{"CredentialUnusable", "the repository's credential is not sealed to this builder", "mesh builder issue --node NODE, mesh push NODE, then mesh build MODULE"},
+		{"CredentialUnusable", "the repository's credential is not sealed to this builder", "mesh builder issue --node NODE, " + hint.Apply("builder") + ", then mesh build MODULE"},
 		{"MalformedJob", "the builder cannot parse the job", "upgrade the builder and controller to the same release"},
 		{"OtherRecipe", "the builder and controller use different versions of the build rules", "upgrade the builder and controller to the same release"},
 		{"TooManyAttempts", "the build started several times without finishing", "mesh builds logs ID, then mesh build MODULE"},
@@ -164,7 +166,7 @@ var HeldBack = Group{
 		{"DataAhead", "the module's data moved after the backup that the mesh was restored from", "mesh backup adopt MODULE"},
 		{"NodeNotReady", "a node that the release needs is unreachable, suspended, or not pushed to since a restore", "mesh node show NODE"},
 		{"TooFewMembers", "postgres-cluster would have fewer than three members, or lose a majority at once", "mesh deploy postgres-cluster --replicas 3"},
-		{"DatabasePending", "no replica can be added until the module's change of database is deployed", "mesh deploy MODULE"},
+		{"DatabasePending", "no replica can be added until the module's change of database is deployed", hint.Apply("MODULE")},
 		{"ProviderNotReady", "the running provider is too old for the module's grants", "mesh deploy PROVIDER"},
 		{"SettingMissing", "a setting has neither a value nor a default", "mesh assign MODULE --node NODE --set NAME=VALUE"},
 		{"SettingInvalid", "a setting's value has the wrong type or is out of range", "mesh assign MODULE --node NODE --set NAME=VALUE"},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -134,7 +135,7 @@ func checkDroppable(mesh compose.Mesh, module string) error {
 			if cmp.Or(mesh.Shares[a.Module][d.Provision], a.Module) == module {
 				return &api.Error{
 					Code: api.CodeConflict, Message: fmt.Sprintf("cannot drop database %s: %s on %s uses it", d.Name, a.Module, a.Node),
-					Remedy: "remove " + a.Module + " from all nodes, then mesh push --behind",
+					Remedy: "remove " + a.Module + " from all nodes with mesh rm " + a.Module,
 				}
 			}
 		}
@@ -156,7 +157,7 @@ func sendDrop(ctx context.Context, c *extension.MethodContext, d compose.Databas
 	}
 	failure := &api.Error{
 		Code: api.CodeUnavailable, Message: fmt.Sprintf("drop database %s on %s: ", d.Name, d.Location()),
-		Remedy: fmt.Sprintf("run mesh assign %s --node %s and mesh push %[2]s, and try again", d.Provider, d.Node),
+		Remedy: fmt.Sprintf("run mesh assign %s --node %s and %s, and try again", d.Provider, d.Node, hint.Apply(d.Provider)),
 	}
 	ctx, cancel := c.Linger(ctx, dropTimeout)
 	defer cancel()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/issuer"
 	"github.com/mesh-control/mesh/internal/protocol/revocation"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -74,12 +75,12 @@ WITH cleared AS (UPDATE mesh.credentials SET variant = '' WHERE provider = $1 RE
 }
 
 func commandAfterRotation(in api.SecretRotateIn, nodes []string) string {
-	switch push := "mesh push " + strings.Join(nodes, " "); {
+	switch {
 	case issuerOf(in.Module, in.Name) == nil:
 		return ""
 	case in.Name == issuer.DatabaseSecretName: // its consumers change too
-		return push
+		return "mesh push " + strings.Join(nodes, " ")
 	default: // read at startup
-		return push + " && mesh restart " + in.Module
+		return hint.Apply(in.Module) + " && mesh restart " + in.Module
 	}
 }

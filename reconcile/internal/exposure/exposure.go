@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -83,7 +84,7 @@ func checkSwitch(name, setting string, instances []instance, problem string) []a
 		return nil
 	}
 	return warning(name, fmt.Sprintf("the %s on %s %s", open[0].Module, strings.Join(nodesOf(open), ", "), problem),
-		setAndPush(setting, "true", open...))
+		setAndRelease(setting, "true", open...))
 }
 
 // checkPostgres reports a server that accepts plaintext. The fix moves the consumers to TLS before it rejects plaintext.
@@ -94,16 +95,16 @@ func checkPostgres(mesh compose.Mesh, server instance) []api.Finding {
 	message := "postgres on " + server.Node + " accepts connections without TLS"
 	var fix []string
 	if server.settings["tls"] != "on" {
-		fix = append(set("tls", "on", server), deploy(server.Module))
+		fix = append(set("tls", "on", server), hint.ReleaseBuild(server.Module))
 	}
 	if consumers := consumersOf(mesh, server); len(consumers) > 0 {
 		message += ". The fix restarts " + strings.Join(consumers, ", ") + ", but not the server. It keeps their deployed builds, " +
 			"and sets PGSSLMODE, PGSSLROOTCERT and NODE_EXTRA_CA_CERTS, which also affect their other connections: see docs/guides/databases.md"
 		for _, module := range consumers {
-			fix = append(fix, "mesh deploy "+module+" --keep-build")
+			fix = append(fix, hint.Apply(module))
 		}
 	}
-	return warning("exposure.postgres", message, append(fix, assign(server, "tls", "required"), deploy(server.Module)))
+	return warning("exposure.postgres", message, append(fix, assign(server, "tls", "required"), hint.ReleaseBuild(server.Module)))
 }
 
 func consumersOf(mesh compose.Mesh, server instance) []string {
@@ -134,7 +135,7 @@ func checkBroker(mesh compose.Mesh, broker instance, controllers []instance) []a
 		address = mesh.Nodes[slices.IndexFunc(mesh.Nodes, func(n compose.Node) bool { return n.Name == broker.Node })].Address
 	}
 	return warning("exposure.broker", "the broker on "+broker.Node+" publishes its management port on all interfaces, which ufw does not filter",
-		setAndPush("management-address", address, broker))
+		setAndRelease("management-address", address, broker))
 }
 
 func warning(name, message string, commands []string) []api.Finding {
@@ -161,16 +162,14 @@ func (i instance) lacks(setting string) bool {
 	return !declared
 }
 
-func setAndPush(setting, value string, instances ...instance) []string {
-	return append(set(setting, value, instances...), "mesh push "+strings.Join(nodesOf(instances), " "))
+// setAndRelease releases the last build, because the deployed one may lack the setting.
+func setAndRelease(setting, value string, instances ...instance) []string {
+	return append(set(setting, value, instances...), hint.ReleaseBuild(instances[0].Module))
 }
 
 func assign(i instance, setting, value string) string {
 	return fmt.Sprintf("mesh assign %s --node %s --set %s=%s", i.Module, i.Node, setting, value)
 }
-
-// deploy does not build, because that would release the module's newest commit along with the fix.
-func deploy(module string) string { return "mesh deploy " + module + " --no-build" }
 
 func nodesOf(instances []instance) (nodes []string) {
 	for _, i := range instances {

@@ -51,14 +51,14 @@ func TestNewInstallationHasNoFindings(t *testing.T) {
 func TestFixesSetValidSettingsAndClearTheFindings(t *testing.T) {
 	mesh := shippedMesh(t, true)
 	got, want := fixes(mesh), []string{
-		"mesh assign catalogue --node n1 --set git-auth=true && mesh push n1",
-		"mesh assign controller --node n1 --set metrics-auth=true && mesh push n1",
-		"mesh assign catalogue --node n1 --set metrics-auth=true && mesh push n1",
-		"mesh assign builder --node n1 --set metrics-auth=true && mesh push n1",
-		"mesh assign ingress --node n1 --set metrics-auth=true && mesh push n1",
+		"mesh assign catalogue --node n1 --set git-auth=true && mesh deploy catalogue --no-build",
+		"mesh assign controller --node n1 --set metrics-auth=true && mesh deploy controller --no-build",
+		"mesh assign catalogue --node n1 --set metrics-auth=true && mesh deploy catalogue --no-build",
+		"mesh assign builder --node n1 --set metrics-auth=true && mesh deploy builder --no-build",
+		"mesh assign ingress --node n1 --set metrics-auth=true && mesh deploy ingress --no-build",
 		"mesh assign postgres --node n1 --set tls=on && mesh deploy postgres --no-build && mesh deploy shop --keep-build && " +
 			"mesh assign postgres --node n1 --set tls=required && mesh deploy postgres --no-build",
-		"mesh assign broker --node n1 --set management-address=127.0.0.1 && mesh push n1",
+		"mesh assign broker --node n1 --set management-address=127.0.0.1 && mesh deploy broker --no-build",
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("fixes = %q, want %q", got, want)
@@ -85,7 +85,7 @@ func TestFixUpdatesModuleThatLacksTheSetting(t *testing.T) {
 	delete(old.Document.Settings, "management-address")
 	mesh.Assignments[slices.IndexFunc(mesh.Assignments, func(a compose.Assignment) bool { return a.Module == "broker" })].Pinned = &old
 	mesh.Assignments = append(mesh.Assignments, compose.Assignment{Module: "controller", Node: "n2"}) // cannot reach n1's loopback
-	want := []string{"mesh build broker && mesh assign broker --node n1 --set management-address=10.0.0.1 --latest && mesh push n1"}
+	want := []string{"mesh build broker && mesh assign broker --node n1 --set management-address=10.0.0.1 --latest && mesh deploy broker --no-build"}
 	if got := fixes(mesh); !slices.Equal(got, want) {
 		t.Errorf("fixes = %q, want %q", got, want)
 	}

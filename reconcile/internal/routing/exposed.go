@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/ingress/control"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -257,7 +258,7 @@ func (s *meshState) checkExposed(service string) (finding api.Finding, found boo
 		node = s.controllers[0].node
 	}
 	return api.Finding{
-		Check: "ingress.exposed", Severity: extension.SeverityWarning, Fix: fmt.Sprintf("mesh assign %s --node %s && mesh deploy %[1]s", module, node),
+		Check: "ingress.exposed", Severity: extension.SeverityWarning, Fix: fmt.Sprintf("mesh assign %s --node %s && %s", module, node, hint.Apply(module)),
 		Message: fmt.Sprintf("%s cannot be served at %s: %s", service, s.exposed[service], cause),
 	}, true
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -65,7 +66,7 @@ func unconfiguredForBalancer(ingresses []api.Assignment) (findings []api.Finding
 			findings = append(findings, api.Finding{
 				Check: "ingress.balancer", Severity: extension.SeverityWarning,
 				Message: setting + " is set on some ingresses, but not on " + shortlist.Join(lacking, ", ", 5) + ", where the balancer's requests may fail",
-				Fix:     fmt.Sprintf("mesh assign ingress --node %s --set %q && mesh deploy ingress", strings.Join(lacking, " --node "), setting+"="+value),
+				Fix:     fmt.Sprintf("mesh assign ingress --node %s --set %q && %s", strings.Join(lacking, " --node "), setting+"="+value, hint.Apply("ingress")),
 			})
 		}
 	}

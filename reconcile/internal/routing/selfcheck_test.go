@@ -9,7 +9,7 @@ import (
 func TestDoctorReportsIngressesWithoutTheBalancersSetting(t *testing.T) {
 	trusting := map[string]string{"trusted-proxies": "10.0.0.0/24"}
 	ingresses := []api.Assignment{{Node: "n1"}, {Node: "n2", Settings: trusting}, {Node: "n3"}}
-	want := `mesh assign ingress --node n1 --node n3 --set "trusted-proxies=10.0.0.0/24" && mesh deploy ingress`
+	want := `mesh assign ingress --node n1 --node n3 --set "trusted-proxies=10.0.0.0/24" && mesh deploy ingress --keep-build`
 	if got := unconfiguredForBalancer(ingresses); len(got) != 1 || got[0].Fix != want {
 		t.Errorf("findings = %+v, want one with the fix %s", got, want)
 	}
