@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -276,7 +277,7 @@ func (b *Builds) selfCheck(ctx context.Context, c *extension.Context) ([]api.Fin
 		findings = append(findings, api.Finding{
 			Check: "builds.no-builder", Severity: extension.SeverityWarning, Count: open,
 			Message: "builds are queued but no builder is connected",
-			Fix:     "assign the builder module to a node, then run mesh builder issue --node NODE and mesh push NODE",
+			Fix:     "assign the builder module to a node, then run mesh builder issue --node NODE and " + hint.Apply(builderModule),
 		})
 	}
 	var refused int

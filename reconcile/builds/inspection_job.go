@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -157,7 +158,7 @@ func (b *Builds) awaitInspection(ctx context.Context, pending *pendingInspection
 		if err != nil {
 			return out, &api.Error{
 				Code: api.CodeConflict, Message: fmt.Sprintf("the builder on %s could not read the project: %v", answer.builder, err),
-				Remedy: "mesh builder issue --node " + answer.builder + ", then mesh push " + answer.builder,
+				Remedy: "mesh builder issue --node " + answer.builder + ", then " + hint.Apply(builderModule),
 			}
 		}
 		return out, nil

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -78,7 +79,7 @@ func (b *Builds) checkBuilders(ctx context.Context, q inventory.Queryer) ([]api.
 			fix = "mesh node uncordon " + builder.Node + ", which also restores its drained modules"
 		default:
 			message = "the builder module is not assigned to the node"
-			fix = "mesh assign " + builderModule + " --node " + builder.Node + ", then mesh push " + builder.Node
+			fix = "mesh assign " + builderModule + " --node " + builder.Node + ", then " + hint.Apply(builderModule)
 		}
 		findings = append(findings, api.Finding{
 			Check: "builder.away", Severity: extension.SeverityWarning, Fix: fix,

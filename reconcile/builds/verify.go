@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -29,7 +30,7 @@ func (b *Builds) enforceProvenance(ctx context.Context, builder string, result *
 		return nil
 	}
 	problem, err := b.findProvenanceProblem(ctx, builder, *result)
-	remedy := fmt.Sprintf("run mesh builder issue --node %s && mesh push %[1]s, and build again", builder)
+	remedy := fmt.Sprintf("run mesh builder issue --node %s && %s, and build again", builder, hint.Apply(builderModule))
 	switch {
 	case err != nil:
 		if attempts < provenanceAttempts || time.Since(result.Ended).Abs() < provenanceRetryTime {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/protocol/connlimits"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -27,7 +28,7 @@ func (f nodeStatus) connectionFindings() (findings []api.Finding) {
 			}
 			findings = append(findings, api.Finding{
 				Check: "databases.connections", Severity: extension.SeverityWarning, Message: message,
-				Fix: fmt.Sprintf("fix the leak or shrink the pool, and run mesh restart %s; or allow more: mesh deploy %s --set %s=N", d.Module, provider, setting),
+				Fix: fmt.Sprintf("fix the leak or shrink the pool, and run mesh restart %s; or allow more: %s --set %s=N", d.Module, hint.Apply(provider), setting),
 			})
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -174,7 +175,7 @@ func (i *Inventory) checkAccounts(ctx context.Context, c *extension.Context) ([]
 		}
 		fix := "mesh node invite " + account.Node + " --rejoin, then run the printed command on the machine"
 		if strings.HasPrefix(account.Name, bus.BuilderName("")) {
-			fix = "mesh builder issue --node " + account.Node + ", then mesh push " + account.Node
+			fix = "mesh builder issue --node " + account.Node + ", then " + hint.Apply("builder")
 		}
 		findings = append(findings, api.Finding{
 			Check: "broker.accounts", Severity: extension.SeverityError, Fix: fix,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -143,7 +144,7 @@ func (t *removalTask) awaitDeletion(ctx context.Context, r *runner, d removal.Da
 	default:
 		remedy := "mesh node show " + sent.Node
 		if d.Provider != "" {
-			remedy = fmt.Sprintf("if the provider does not run, run mesh assign %s --node %s and mesh push %[2]s", d.Provider, sent.Node)
+			remedy = fmt.Sprintf("if the provider does not run, run mesh assign %s --node %s and %s", d.Provider, sent.Node, hint.Apply(d.Provider))
 		}
 		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("cannot delete %s: %s", d, sent.Message), Remedy: remedy}
 	}
