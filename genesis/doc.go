@@ -82,8 +82,8 @@
 // A module whose programs are in the package is built by the installer instead, as in an installation, and recorded in the
 // database. The running builder cannot do that: it is of the earlier release.
 //
-// It pushes nodes and does not deploy modules, because the first release's controller cannot deploy. A push applies all
-// of a node's pending changes, so the upgrade refuses to start while other modules have any.
+// It deploys one module at a time. It pushes whole nodes only if the controller has no operations, as in the first three
+// releases, or if a suspended node would block the deploy of host. It then refuses pending changes to other modules.
 //
 // # Replacing the controller
 //

@@ -22,15 +22,15 @@ func upgradeCommand() *cobra.Command {
 			"compile one, is not imported.\n\n" +
 			"With --apply, the command continues with these steps. It prints each mesh command that it runs, and\n" +
 			"stops at the first failure; run it again to continue.\n\n" +
-			"1. Stop if a node of the control plane is unreachable or suspended, a module to upgrade is pinned, or\n" +
-			"   a node to push has pending changes to other modules.\n" +
+			"1. Stop if a node of the control plane is unreachable or suspended, or a module to upgrade is pinned.\n" +
+			"   Back up the mesh, if backups are scheduled.\n" +
 			"2. If the mesh's Go is older than the release's, give the new one to the builders of this machine's\n" +
 			"   architecture.\n" +
 			"3. Build the controller, catalogue, builder and host from the release's programs. A module with changed\n" +
 			"   source, plugins or a node of another architecture is compiled, which takes several minutes.\n" +
-			"4. Push the control plane's nodes one at a time. A single controller is briefly unreachable.\n" +
+			"4. Deploy the catalogue, controller and builder. A single controller is briefly unreachable.\n" +
 			"5. Give the module registry, if it is assigned, the release's program.\n" +
-			"6. Give the first node the module host, then push the other nodes that have it in waves of 10%.\n" +
+			"6. Give the first node the module host, and deploy that in batches of 10%.\n" +
 			"7. With --all, deploy the modules that applications use, such as postgres and ingress. This restarts\n" +
 			"   the servers that have changed, within their major versions.\n\n" +
 			"It ends with a list of what it left: nodes that are unreachable, suspended or without the module\n" +

@@ -124,6 +124,8 @@ func (p publicServers) testLostToken(*testing.T) {
 }
 
 func (p publicServers) testUpgrade(*testing.T) {
+	p.user("mesh config set shop THEME=dark")
 	p.user("mesh setup root@"+p.server.Address+" --upgrade --yes --release /srv/dist", "already has this release", "upgraded to commit")
+	p.user("mesh deploy shop --keep-build --yes", "config THEME: added") // it was still pending
 	p.checkShopResponds()
 }

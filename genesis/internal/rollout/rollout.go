@@ -1,4 +1,4 @@
-// Package rollout builds an imported release of Mesh and pushes it to the nodes. It reads the mesh's state through the
+// Package rollout builds an imported release of Mesh and deploys its modules. It reads the mesh's state through the
 // API, and makes each change with a mesh command that it prints first, so that an operator can repeat any step by hand.
 // The import of packaged programs has no command, but gives the same artifacts as mesh build.
 package rollout
@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -56,6 +57,21 @@ func (s *step) add(args ...string) {
 	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error { return u.runCommand(ctx, args...) })
 }
 
+// addRelease appends the commands that release the last builds of modules, in the given order.
+func (s *step) addRelease(state meshState, modules ...string) {
+	if state.wholeNodes != "" {
+		for _, node := range state.nodesOf(modules...) {
+			s.add("push", node)
+		}
+		return
+	}
+	for _, module := range modules {
+		if len(state.nodesOf(module)) > 0 { // a deploy would give it a replica
+			s.add("deploy", module, "--no-build", longTimeout)
+		}
+	}
+}
+
 // addImport appends the import of packaged programs. If compile is set, the mesh builds the modules that have none.
 func (s *step) addImport(compile bool, modules ...string) {
 	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error {
@@ -79,7 +95,7 @@ func (u Upgrade) runCommand(ctx context.Context, args ...string) error {
 	return nil
 }
 
-// Run checks that the upgrade would push nothing else, and runs its steps until one fails.
+// Run checks that the upgrade would change nothing else, backs up the mesh, and runs the steps until one fails.
 func (u Upgrade) Run(ctx context.Context) error {
 	state, err := readMeshState(ctx, u.Controller, u.Node)
 	if err != nil {
@@ -93,6 +109,9 @@ func (u Upgrade) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := u.backUpMesh(ctx); err != nil {
+		return err
+	}
 	steps := u.steps(state, pending, builders)
 	for i, s := range steps {
 		fmt.Fprintf(u.Out, "\n%d/%d %s\n", i+1, len(steps), s.title)
@@ -103,6 +122,26 @@ func (u Upgrade) Run(ctx context.Context) error {
 		}
 	}
 	return u.printSummary(ctx, state)
+}
+
+// backUpMesh precedes the release's migrations, which cannot be undone. It respects a schedule that is off or paused: the
+// backup of a partly restored mesh must not become the newest.
+func (u Upgrade) backUpMesh(ctx context.Context) error {
+	status, err := api.BackupStatusShow.Do(ctx, u.Controller, api.None{})
+	if isMissingMethod(err) { // the first release has no backup target
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("look up the backup target: %w", err)
+	}
+	if status.Location == "" || status.Next.IsZero() {
+		fmt.Fprintln(u.Out, "no backups are scheduled, so the upgrade writes none")
+		return nil
+	}
+	if err := u.runCommand(ctx, "backup", "run", api.MeshBackups, longTimeout); err != nil {
+		return fmt.Errorf("%w; to upgrade without a backup, first run mesh backup schedule off", err)
+	}
+	return nil
 }
 
 // buildersForGoImage returns the nodes whose builder should get u.GoImage, which is new only for this machine's architecture.
@@ -135,7 +174,9 @@ func (u Upgrade) steps(state meshState, pending, builders []string) []step {
 	toolchain := step{title: "replace the builders' Go toolchain"}
 	for _, node := range builders {
 		toolchain.add("assign", builder, "--node", node, "--set", "toolchain-go="+u.GoImage)
-		toolchain.add("push", node)
+	}
+	if len(builders) > 0 {
+		toolchain.addRelease(state, builder)
 	}
 
 	build := step{title: "build the release"}
@@ -143,32 +184,37 @@ func (u Upgrade) steps(state meshState, pending, builders []string) []step {
 	build.addImport(true, controller, catalogue, builder, host)
 
 	control := step{title: "upgrade the control plane, one node at a time"}
-	for _, node := range state.nodesOf(controller, catalogue, builder) {
-		control.add("push", node)
-	}
+	control.addRelease(state, catalogue, controller, builder) // the controller reads tables that the catalogue migrates
 
 	// The registry's program is in an imported image, which builders of earlier releases read again only with
 	// --no-cache. The first release's controller lacks that option, so this step follows the control plane.
 	store := step{title: "upgrade the registry"}
-	if nodes := state.nodesOf(registry); len(nodes) > 0 {
+	if len(state.nodesOf(registry)) > 0 {
 		store.add("build", registry, "--no-cache")
-		for _, node := range nodes {
-			store.add("push", node)
-		}
+		store.addRelease(state, registry)
 	}
 
+	all := []step{resume, toolchain, build, control, store, u.hostsStep(state), u.otherModulesStep(state)}
+	return slices.DeleteFunc(all, func(s step) bool { return len(s.actions) == 0 })
+}
+
+func (u Upgrade) hostsStep(state meshState) step {
 	hosts := step{title: "upgrade the hosts"}
-	if slices.Contains(state.hosts, u.Node) {
-		if !slices.Contains(state.nodesOf(host), u.Node) {
-			hosts.add("assign", host, "--node", u.Node)
-		}
+	includesOwnNode := slices.Contains(state.hosts, u.Node)
+	if includesOwnNode && !slices.Contains(state.nodesOf(host), u.Node) {
+		hosts.add("assign", host, "--node", u.Node)
+	}
+	if state.wholeNodes == "" && len(state.hosts) > 0 {
+		hosts.add("deploy", host, "--no-build", "--batch=10%", longTimeout)
+		return hosts
+	}
+	if includesOwnNode {
 		hosts.add("push", u.Node)
 	}
 	if others := slices.DeleteFunc(slices.Clone(state.hosts), func(node string) bool { return node == u.Node }); len(others) > 0 {
 		hosts.add(slices.Concat([]string{"push", "--wave=10%", longTimeout}, others)...)
 	}
-	all := []step{resume, toolchain, build, control, store, hosts, u.otherModulesStep(state)}
-	return slices.DeleteFunc(all, func(s step) bool { return len(s.actions) == 0 })
+	return hosts
 }
 
 // otherModulesStep imports a module that is in use only to deploy it, because the next push of its node would restart it.
@@ -216,9 +262,9 @@ func (u Upgrade) printSummary(ctx context.Context, before meshState) error {
 		names  []string
 		format string
 	}{
-		{skipped, "nodes     %s: unreachable or suspended; later, run mesh push NODE\n"},
+		{skipped, "nodes     %s: unreachable or suspended; later, run " + hint.ReleaseBuild(host) + "\n"},
 		{unbuilt, "VMs       keep running; before you next build one, run mesh build %s\n"},
-		{unmanaged, "hosts     %s: upgrade the package mesh-host there, or run mesh assign host --node NODE and push\n"},
+		{unmanaged, "hosts     %s: upgrade the package mesh-host there, or run mesh assign host --node NODE and " + hint.Apply(host) + "\n"},
 		{behind, "modules   %s: not replaced, because applications use them; upgrade with --all, or run mesh deploy MODULE\n"},
 	} {
 		if len(rest.names) > 0 {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -20,6 +21,8 @@ type fakeMesh struct {
 	plan     []api.NodePlan
 	failing  string   // a command that fails
 	packaged []string // the modules whose programs the release has
+	missing  []string // the paths of the methods that the controller lacks
+	backups  api.BackupStatus
 	all      bool
 	commands []string
 	out      strings.Builder
@@ -40,16 +43,27 @@ func newFakeMesh() *fakeMesh {
 	return m
 }
 
+// newFirstReleaseMesh has a controller that can neither deploy nor write scheduled backups.
+func newFirstReleaseMesh() *fakeMesh {
+	m := newFakeMesh()
+	m.missing = []string{api.OperationList.Path(), api.BackupStatusShow.Path()}
+	return m
+}
+
 func (m *fakeMesh) Post(_ context.Context, path string, body []byte) ([]byte, error) {
+	if slices.Contains(m.missing, path) {
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "there is no method " + path}
+	}
 	agent := schema.Agent{Platform: "linux/" + runtime.GOARCH}
 	if strings.Contains(string(body), `"ci"`) {
 		agent.Platform = "linux/riscv64"
 	}
 	return json.Marshal(map[string]any{
-		api.ModuleList.Path():   api.ModuleListOut{Modules: m.modules},
-		api.NodeList.Path():     api.NodeListOut{Nodes: m.nodes},
-		api.NodeShow.Path():     api.NodeShowOut{Agent: agent},
-		api.DeliveryPlan.Path(): api.PlanOut{Nodes: m.plan},
+		api.ModuleList.Path():       api.ModuleListOut{Modules: m.modules},
+		api.NodeList.Path():         api.NodeListOut{Nodes: m.nodes},
+		api.NodeShow.Path():         api.NodeShowOut{Agent: agent},
+		api.DeliveryPlan.Path():     api.PlanOut{Nodes: m.plan},
+		api.BackupStatusShow.Path(): m.backups,
 	}[path])
 }
 
@@ -74,9 +88,9 @@ func (m *fakeMesh) upgrade(ctx context.Context, goImage string) error {
 	return Upgrade{Controller: m, RunCLI: run, ImportPackaged: importPackaged, All: m.all, Node: "n1", GoImage: goImage, Out: &m.out}.Run(ctx)
 }
 
-func TestUpgradeBuildsThenPushesControlPlaneThenHosts(t *testing.T) {
+func TestUpgradeOfFirstReleasePushesControlPlaneThenHosts(t *testing.T) {
 	t.Parallel()
-	m := newFakeMesh()
+	m := newFirstReleaseMesh()
 	// An interrupted upgrade leaves its own changes pending, and a failing application is retried by every push.
 	m.plan = []api.NodePlan{{Node: "n2", Changes: []api.Change{
 		{Resource: "controller/server", Action: "recreate"}, {Resource: "shop/server", Action: "retry"},
@@ -85,7 +99,7 @@ func TestUpgradeBuildsThenPushesControlPlaneThenHosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{
-		"assign builder --node n1 --set toolchain-go=go@digest", "push n1",
+		"assign builder --node n1 --set toolchain-go=go@digest", "push ci", "push n1",
 		"repo refresh mesh.git", "build controller catalogue builder host --timeout=2h",
 		"push n1", "push n2", "push ci",
 		"build registry --no-cache", "push n2",
@@ -104,7 +118,7 @@ func TestUpgradeBuildsThenPushesControlPlaneThenHosts(t *testing.T) {
 func TestUpgradeCompilesOnlyModulesWithoutPackagedPrograms(t *testing.T) {
 	t.Parallel()
 	for all, last := range map[bool][]string{false: nil, true: {"import postgres", "deploy postgres --no-build --timeout=2h"}} {
-		m := newFakeMesh()
+		m := newFirstReleaseMesh()
 		m.all, m.packaged = all, []string{catalogue, builder, host, "postgres", "resolver", "mesh-redis"}
 		m.modules = append(m.modules,
 			api.ModuleStatus{Module: "postgres", Repository: "mesh.git", Digest: "built", Nodes: []string{"n1"}},
@@ -127,7 +141,7 @@ func TestUpgradeCompilesOnlyModulesWithoutPackagedPrograms(t *testing.T) {
 
 func TestUpgradeOfAllModulesDeploysAPendingServerBeforeAnyPush(t *testing.T) {
 	t.Parallel()
-	m := newFakeMesh()
+	m := newFirstReleaseMesh()
 	m.all = true
 	m.modules = append(m.modules, api.ModuleStatus{Module: "postgres", Repository: "mesh.git", Digest: "built", Nodes: []string{"n1"}})
 	m.plan = []api.NodePlan{{Node: "n1", Changes: []api.Change{{Resource: "postgres/server", Action: "recreate"}}}}
@@ -138,7 +152,7 @@ func TestUpgradeOfAllModulesDeploysAPendingServerBeforeAnyPush(t *testing.T) {
 
 func TestUpgradeStopsAtFirstFailedNode(t *testing.T) {
 	t.Parallel()
-	m := newFakeMesh()
+	m := newFirstReleaseMesh()
 	m.failing = "push n1"
 	err := m.upgrade(t.Context(), "")
 	if err == nil || !strings.Contains(err.Error(), `"mesh push n1"`) || slices.Contains(m.commands, "push n2") {
@@ -155,12 +169,53 @@ func TestUpgradeChangesNothingInMeshThatIsNotReady(t *testing.T) {
 		"changes to shop on up": func(m *fakeMesh) {
 			m.plan = []api.NodePlan{{Node: "up", Changes: []api.Change{{Resource: "shop/server", Action: "recreate"}}}}
 		},
+		"node up is suspended, so": func(m *fakeMesh) {
+			m.missing = nil
+			m.nodes[3].Suspended = "maintenance"
+			m.plan = []api.NodePlan{{Node: "n1", Changes: []api.Change{{Resource: "shop/server", Action: "recreate"}}}}
+		},
 		"changes to blog on n1": func(m *fakeMesh) { m.plan = []api.NodePlan{{Node: "n1", Blocked: []api.Blocked{{Module: "blog"}}}} },
 	} {
-		m := newFakeMesh()
+		m := newFirstReleaseMesh()
 		change(m)
 		if err := m.upgrade(t.Context(), "go@digest"); err == nil || !strings.Contains(err.Error(), want) || len(m.commands) > 0 {
 			t.Errorf("error = %v, commands = %q; want %q and no command", err, m.commands, want)
 		}
+	}
+}
+
+func TestUpgradeBacksUpAndDeploysOnlyItsModules(t *testing.T) {
+	t.Parallel()
+	all := []string{
+		"backup run _mesh --timeout=2h",
+		"repo refresh mesh.git", "build controller catalogue builder host --timeout=2h",
+		"deploy catalogue --no-build --timeout=2h", "deploy controller --no-build --timeout=2h", "deploy builder --no-build --timeout=2h",
+		"build registry --no-cache", "deploy registry --no-build --timeout=2h",
+		"assign host --node n1", "deploy host --no-build --batch=10% --timeout=2h",
+	}
+	scheduled := api.BackupStatus{Location: "/backups", Next: time.Now()}
+	for _, c := range []struct {
+		name, failing string
+		backups       api.BackupStatus
+		want          []string
+	}{
+		{name: "scheduled backups", backups: scheduled, want: all},
+		{name: "no target", want: all[1:]},
+		{name: "paused backups", backups: api.BackupStatus{Location: "/backups"}, want: all[1:]},
+		{name: "failed backup", backups: scheduled, failing: all[0], want: all[:1]},
+		{name: "failed controller", backups: scheduled, failing: all[4], want: all[:5]},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			m := newFakeMesh()
+			m.backups = c.backups
+			m.failing = c.failing
+			m.plan = []api.NodePlan{{Node: "n1", Changes: []api.Change{{Resource: "shop/server", Action: "recreate"}}}}
+			if err := m.upgrade(t.Context(), ""); (err != nil) != (c.failing != "") {
+				t.Errorf("error = %v, want one only if a command fails", err)
+			}
+			if !slices.Equal(m.commands, c.want) {
+				t.Errorf("commands = %q, want %q", m.commands, c.want)
+			}
+		})
 	}
 }

@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,6 +17,8 @@ type meshState struct {
 	modules map[string]api.ModuleStatus
 	nodes   map[string]api.Node
 	hosts   []string // the nodes whose host can be upgraded now
+	// wholeNodes is the reason why the upgrade must push nodes. It is empty if the upgrade can deploy single modules.
+	wholeNodes string
 }
 
 func readMeshState(ctx context.Context, caller api.Caller, installationNode string) (meshState, error) {
@@ -37,7 +40,30 @@ func readMeshState(ctx context.Context, caller api.Caller, installationNode stri
 			s.hosts = append(s.hosts, node.Name)
 		}
 	}
-	return s, nil
+	s.wholeNodes, err = s.whyPushWholeNodes(ctx, caller)
+	return s, err
+}
+
+func (s meshState) whyPushWholeNodes(ctx context.Context, caller api.Caller) (string, error) {
+	_, err := api.OperationList.Do(ctx, caller, api.OperationListIn{Limit: 1})
+	if isMissingMethod(err) {
+		return "the controller is too old for this release's mesh deploy", nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("list the operations: %w", err)
+	}
+	for _, node := range s.nodesOf(host) {
+		if s.nodes[node].Suspended != "" { // a deploy of host would be refused
+			return "node " + node + " is suspended", nil
+		}
+	}
+	return "", nil
+}
+
+// isMissingMethod is for calls that name no object. It ignores the error's reason, which the first releases lack.
+func isMissingMethod(err error) bool {
+	problem, ok := errors.AsType[*api.Error](err)
+	return ok && problem.Code == api.CodeNotFound
 }
 
 func canPush(node api.Node) bool {
@@ -73,7 +99,7 @@ func (s meshState) otherModules() (assigned, unused []string) {
 }
 
 // checkReady requires the whole control plane to be available, because the upgrade stops one of its nodes at a time.
-// It also refuses pending changes to other modules on the nodes to be pushed: a push applies all of a node's changes.
+// If it must push whole nodes, it also refuses their pending changes to other modules, which a push would apply.
 // With all, it returns those of Mesh's own modules instead, which an interrupted upgrade may have left.
 func (s meshState) checkReady(ctx context.Context, caller api.Caller, all bool) (deployFirst []string, _ error) {
 	own, _ := s.otherModules()
@@ -95,6 +121,9 @@ func (s meshState) checkReady(ctx context.Context, caller api.Caller, all bool) 
 				return nil, fmt.Errorf("%s is pinned on %s; unpin it with mesh assign %[1]s --node %[2]s --latest", module, node.Node)
 			}
 		}
+		if s.wholeNodes == "" {
+			continue
+		}
 		for _, module := range pendingModules(node) {
 			if all && slices.Contains(own, module) {
 				deployFirst = append(deployFirst, module)
@@ -104,7 +133,8 @@ func (s meshState) checkReady(ctx context.Context, caller api.Caller, all bool) 
 		}
 	}
 	if len(pending) > 0 {
-		return nil, fmt.Errorf("it would also push the pending changes to %s; review them with mesh plan, and push or undo them first", abbreviate(pending))
+		return nil, fmt.Errorf("%s, so the upgrade would also push the pending changes to %s; review them with mesh plan, and push or undo them first",
+			s.wholeNodes, abbreviate(pending))
 	}
 	return slices.Compact(slices.Sorted(slices.Values(deployFirst))), nil
 }
