@@ -85,6 +85,16 @@ func (c *checkout) run(format string, args ...any) {
 	mustSucceed(c.t, err)
 }
 
+func (c *checkout) wantExit(want int, line string) {
+	c.t.Helper()
+	cmd := c.command(line)
+	out, err := cmd.CombinedOutput()
+	c.t.Logf("%s", out)
+	if got := cmd.ProcessState.ExitCode(); got != want {
+		c.t.Fatalf("exit code = %d (%v), want %d", got, err, want)
+	}
+}
+
 // save writes the files of the checkout's revision.
 func (c *checkout) save(image string) {
 	for file, text := range map[string]string{

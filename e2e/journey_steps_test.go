@@ -18,7 +18,7 @@ type journeyStep struct {
 	take func(*journey, *checkout)
 }
 
-// journeySteps and dataSteps have a step for each command that changes a module.
+// journeySteps, releaseSteps and dataSteps have a step for each command that changes a module.
 var journeySteps = []journeyStep{
 	{"edit", (*journey).edit},
 	{"commit", (*journey).commit},
@@ -30,6 +30,9 @@ var journeySteps = []journeyStep{
 	{"set config", func(j *journey, c *checkout) { c.run("%s", j.nextConfigCommand()) }},
 	{"set and deploy config", (*journey).deployConfig},
 	{"deploy config after a build", func(j *journey, c *checkout) { j.buildOnly(c); j.deployConfig(c) }},
+	{"decline a change of config", (*journey).declineConfig},
+	{"commit, build and push", (*journey).pushCommit},
+	{"push after a branch's build", (*journey).pushAfterBranchBuild},
 	{"add a domain", (*journey).addDomain},
 	{"roll back", (*journey).rollBack},
 	{"roll back during a deploy", (*journey).rollBackDuringDeploy},
@@ -131,6 +134,14 @@ func (j *journey) deployConfig(c *checkout) {
 	j.expect(j.model.afterReconfiguring())
 }
 
+// declineConfig does not confirm a change, which the next deploy must therefore lack.
+func (j *journey) declineConfig(c *checkout) {
+	if _, err := c.try(fmt.Sprintf("mesh config set GREETING=%d --deploy", j.nextNumber())); err == nil {
+		j.t.Fatal("the change succeeded without a confirmation")
+	}
+	j.deploy(c)
+}
+
 func (j *journey) addDomain(c *checkout) {
 	host := fmt.Sprintf("%s-%d.localhost", j.module, j.nextNumber())
 	c.run("mesh domain add %s --deploy -y", host)
@@ -149,8 +160,10 @@ func (j *journey) rollBack(c *checkout) {
 	version := choose(j, j.rollbackTargets()...)
 	next := j.model.releases[version]
 	j.followHints(c, fmt.Sprintf("mesh rollback %s --to v%d", j.module, version))
+	if pending := j.model.greeting != j.model.deployed.greeting; !pending {
+		j.model.greeting = next.greeting
+	}
 	j.expect(next)
-	j.model.greeting = next.greeting
 }
 
 func (j *journey) rollbackTargets() []int64 {

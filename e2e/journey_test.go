@@ -25,8 +25,12 @@ func TestJourney(t *testing.T) { newJourney(t).play(journeySteps, len(journeySte
 
 func TestLongJourneyUndoesMistakes(t *testing.T) { newJourney(t).play(dataSteps, len(dataSteps)) }
 
+func TestLongJourneySurvivesFailedReleases(t *testing.T) {
+	newJourney(t).play(releaseSteps, len(releaseSteps))
+}
+
 func TestSoakJourney(t *testing.T) {
-	kinds := slices.Concat(journeySteps, dataSteps)
+	kinds := slices.Concat(journeySteps, releaseSteps, dataSteps)
 	newJourney(t).play(kinds, testenv.Scale(3*len(kinds), 500))
 }
 
@@ -40,6 +44,7 @@ type journey struct {
 	serial int
 
 	owner, teammate, pipeline *checkout
+	watched                   *watchedRepository
 }
 
 func newJourney(t *testing.T) *journey {
@@ -54,6 +59,7 @@ func newJourney(t *testing.T) *journey {
 	j.owner.save(j.image.String())
 	bare := t.TempDir()
 	j.owner.run("git init -q --bare -b main %s; git init -q -b main; git remote add origin %[1]s; git add .; git commit -qm Start", bare)
+	j.watched = newWatchedRepository(j.owner, j.module)
 	t.Cleanup(j.deleteModule)
 	j.launch()
 	j.owner.run("git add module.json; git commit -qm Launch; git push -qu origin main")
@@ -97,6 +103,7 @@ func (j *journey) request(host, query string) (string, error) {
 // check adds a write, and compares the application with the model. It does not wait or retry.
 func (j *journey) check() {
 	j.t.Helper()
+	j.watched.check()
 	if j.model.stopped {
 		if running := j.listContainers(j.module); len(running) > 0 {
 			j.t.Fatalf("the module has %d containers, want none", len(running))
@@ -131,7 +138,7 @@ func (j *journey) lastRelease() api.Release {
 func (j *journey) expect(next inputs) {
 	j.t.Helper()
 	j.model.deployed = next
-	if last := j.lastRelease(); last.Kind != api.ReleaseScale {
+	if last := j.lastRelease(); last.Kind != api.ReleaseScale && last.State == api.ReleaseSucceeded {
 		j.model.releases[last.Version] = next
 	}
 	j.check()
