@@ -14,6 +14,8 @@ const (
 	ledgerTests = "^TestSoakLedgers$"
 	// cloudTests do too.
 	cloudTests = "^TestLongRentedMachines$"
+	// loopTests build and push everything that is behind, so they share their lab with no others.
+	loopTests = "^TestLongLoop"
 )
 
 // stage is a row of make check-release. It either runs tests or has a script.
@@ -44,7 +46,8 @@ var stages = []stage{
 	{name: "race-short", minutes: 5, kind: always, script: "make race-short"},
 	{name: "api", minutes: 3, kind: always, deps: "test", tests: compatTests("^TestReleased")},
 
-	{name: "lab", minutes: 20, tests: selection{packages: in("./e2e/lab"), skip: ledgerTests + "|" + cloudTests}},
+	{name: "lab", minutes: 20, tests: selection{packages: in("./e2e/lab"), skip: ledgerTests + "|" + cloudTests + "|" + loopTests}},
+	{name: "loop", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: loopTests}},
 	{name: "ledgers", minutes: 10, tests: selection{packages: in("./e2e/lab"), run: ledgerTests}},
 	{name: "cloud", minutes: 8, tests: selection{packages: in("./e2e/lab"), run: cloudTests}},
 	{name: "air-gapped", minutes: 20, tests: selection{packages: in("./e2e/bare")}},
