@@ -122,8 +122,9 @@ func TestOwnSecretIsStable(t *testing.T) {
 	m.recordBuilds(newManifest("db", "3", withSecret("superuser", false)))
 	expectUnchanged("a restart of the controller")
 	mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "db", Node: "n1"})
+	n.reportApplied(declaration)
 	m.planAndPush("n1")
-	n.reportApplied(n.waitForDeclarationAfter(declaration))
+	declaration = n.waitForDeclarationAfter(declaration)
 	m.assign("db", "n1")
 	expectUnchanged("unassigning and reassigning the module")
 }

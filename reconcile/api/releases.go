@@ -230,7 +230,7 @@ type PushPart struct {
 	ID      int64  `json:"id"` // ID of the release
 	Module  string `json:"module"`
 	Version int64  `json:"version"` // see [Release.Version]
-	State   string `json:"state"`
+	State   string `json:"state"`   // see [Release.State]
 	Message string `json:"message,omitempty"`
 }
 
