@@ -178,6 +178,25 @@ SELECT host FROM released UNION SELECT host FROM retained UNION SELECT host FROM
 	return InvalidateRouted(ctx, c, tx)
 }
 
+// UndoRemoveDomain returns a name to its module, unless another module has taken the name. A default name replaces its successor.
+func UndoRemoveDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.Domain) error {
+	err := RestoreDomain(ctx, c, tx, in)
+	if _, taken := errors.AsType[*api.Error](err); taken {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if !in.Default {
+		return nil
+	}
+	_, err = tx.Exec(ctx, `DELETE FROM mesh.domains WHERE host <> $1 AND (module, container) = ($2, $3) AND is_default`, in.Host, in.Module, in.Container)
+	if err != nil {
+		return fmt.Errorf("restore the default host name %s: %w", in.Host, err)
+	}
+	return nil
+}
+
 // ForgetDomains frees all of a module's added and default names, and those that it retains while it is stopped.
 func ForgetDomains(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
 	deleted, err := tx.Exec(ctx, `

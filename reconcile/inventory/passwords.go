@@ -68,6 +68,14 @@ UPDATE mesh.route_passwords SET removed = true WHERE (previews, target, host, pa
 	return p, InvalidateRouted(ctx, c, tx)
 }
 
+// RestorePassword undoes [UnprotectRoutes].
+func RestorePassword(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
+	if _, err := tx.Exec(ctx, `UPDATE mesh.route_passwords SET removed = false WHERE id = $1`, id); err != nil {
+		return fmt.Errorf("restore the password %s: %w", id, err)
+	}
+	return InvalidateRouted(ctx, c, tx)
+}
+
 // resolveSelector returns a selector in its stored form, and for previews reports whether the repository is known.
 func resolveSelector(ctx context.Context, q Queryer, in api.RouteSelector) (_ api.RouteSelector, known bool, _ error) {
 	route := schema.Route{Host: in.Host, Path: in.Path}
