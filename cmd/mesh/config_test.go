@@ -45,7 +45,8 @@ func TestConfigIsDeployedAndRolledBack(t *testing.T) {
 	if got := m.versions(); got != "n2=a n3=a" {
 		t.Errorf("versions after a failed deploy = %q, want the earlier config", got)
 	}
-	m.run("rollback", "shop", "--to", "v1", "-y").wantExit(exitPartly).wantStdout("drops the changes that have not been deployed")
+	m.change("config set shop VERSION=c --plain", "n2=a n3=a")
+	m.run("rollback", "shop", "--to", "v1", "-y").wantExit(exitPartly).wantStdout("--keep-config")
 	m.run("config", "ls", "shop").wantStdout(`"c"`, "not deployed")
 	m.locked(func() { m.broken = "" })
 	m.run("config", "unset", "shop", "VERSION").wantExit(exitDone)

@@ -112,6 +112,7 @@ type Operation struct {
 	Drain    *DrainPlan     `json:"drain,omitempty"`    // what a drain does to each module
 	Push     *NodePush      `json:"push,omitempty"`     // the push that ends a drain
 	Commands []Command      `json:"commands,omitempty"` // of a restart
+	SetAside int64          `json:"setAside,omitempty"` // identifies the change of a failed deploy, for [DeployIn.Reapply]
 }
 
 // Done reports whether the operation has reached its final state.
@@ -158,6 +159,20 @@ type DeployIn struct {
 
 	NoBackup      bool `json:"noBackup,omitzero"`      // see [ReleaseIn.NoBackup]
 	BackupSeconds int  `json:"backupSeconds,omitzero"` // see [ReleaseIn.BackupSeconds]
+
+	// Change is stored only once the plan is accepted or held back, and is undone if the deploy fails. It requires [DeployedBuild].
+	Change *DeployChange `json:"change,omitempty"`
+	// Reapply is like Change, but takes the change that [Operation.SetAside] identifies.
+	Reapply int64 `json:"reapply,omitempty"`
+}
+
+// DeployChange is a change that a deploy carries. Set one field. It needs the permission of the method that it stands for.
+type DeployChange struct {
+	Config       *ConfigChangeIn `json:"config,omitempty"`       // see [ConfigChange]
+	AddDomain    *Domain         `json:"addDomain,omitempty"`    // see [DomainAdd]
+	RemoveDomain *Domain         `json:"removeDomain,omitempty"` // see [DomainRemove]
+	Protect      *RouteProtectIn `json:"protect,omitempty"`      // see [RouteProtect]
+	Unprotect    *RouteSelector  `json:"unprotect,omitempty"`    // see [RouteUnprotect]
 }
 
 // LaunchIn is a request to launch a module. Set either Repository or Snapshot.

@@ -170,6 +170,8 @@ type ModuleDetail struct {
 	Written     []WrittenPath      `json:"written,omitempty"`     // its data outside volumes, as last reported
 	// Processes lists the long-running containers of the deployed version, sorted by name.
 	Processes []Process `json:"processes,omitempty"`
+	// HeldBy identifies the restore, move or deletion of data that the module's other changes wait for.
+	HeldBy *BackupRunRef `json:"heldBy,omitempty"`
 	// Placed reports whether the scheduler chooses the module's nodes.
 	Placed bool `json:"placed,omitempty"`
 	// Versions holds the commits of the module's recent manifests, keyed by manifest digest.

@@ -58,6 +58,8 @@ type ReleaseIn struct {
 	To int64 `json:"to,omitempty"`
 	// ToVersion is like To, but selects the release by its [Release.Version].
 	ToVersion int64 `json:"toVersion,omitempty"`
+	// KeepConfig makes a rollback keep the deployed config. Its default target is then the previous build or settings.
+	KeepConfig bool `json:"keepConfig,omitempty"`
 	// Batch is how many replicas to replace at once after the first is healthy: a number, or a percentage such as "25%",
 	// which is rounded up. The default is 1.
 	Batch string `json:"batch,omitempty"`
@@ -211,6 +213,8 @@ type Release struct {
 	Finished time.Time     `json:"finished,omitzero"`
 	// CancelledBy names the operator who cancelled the release. It is empty if nobody did.
 	CancelledBy string `json:"cancelledBy,omitempty"`
+	// OverruledBy names the operator whose later rollback stops the release, once its running job has ended.
+	OverruledBy string `json:"overruledBy,omitempty"`
 	// Version counts the module's releases from 1, whereas ID counts those of the mesh. A push has none.
 	Version int64 `json:"version,omitempty"`
 	// Position is a queued release's place among those that wait for the same module. The first is 1.

@@ -57,7 +57,7 @@ func (s *service) advance(ctx context.Context, work *extension.Run, module strin
 
 func (r runner) advanceSteps(ctx context.Context, tx pgx.Tx) error {
 	if r.Request != nil {
-		if waiting, err := r.awaitTurn(ctx, tx); err != nil || waiting {
+		if waiting, err := r.planWhenReady(ctx, tx); err != nil || waiting {
 			return err
 		}
 	}

@@ -56,6 +56,23 @@ func TestMoveRefusesOrQueuesEveryOtherChange(t *testing.T) {
 	m.wantNoLostWrites()
 }
 
+func TestRollbackWaitsForAMove(t *testing.T) {
+	m := newReplicatedMesh(t)
+	m.record(application("shop", "2", withJobs))
+	deploy := m.finishRelease(do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop"}))
+	run := do(m, api.BackupMove, moveDatabase)
+	m.untilLogged("n2 backup.save")
+	rollback := do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback})
+	if want := "waiting for the move of shop"; rollback.Message != want {
+		t.Errorf("message = %q, want %q", rollback.Message, want)
+	}
+	m.wantEnd(run, api.RunSucceeded)
+	if r := m.finishRelease(rollback); r.State != api.ReleaseSucceeded || r.Previous != deploy.Manifest || r.Manifest != deploy.Previous {
+		t.Errorf("rollback = %+v, want it to undo %s after the move", r, deploy.Name())
+	}
+	m.wantNoLostWrites()
+}
+
 func TestMoveWaitsForAnEarlierDeploy(t *testing.T) {
 	m := newReplicatedMesh(t)
 	m.record(application("shop", "2", withJobs))

@@ -14,6 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/queue"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 )
@@ -104,9 +106,9 @@ func releaseAbandonedHolds(ctx context.Context, tx pgx.Tx) error {
 const abandonedHoldsSQL = `
 SELECT run FROM mesh.module_holds WHERE kind IN ('restore', 'move', 'deletion') EXCEPT SELECT id FROM mesh.backup_runs WHERE ended_at IS NULL`
 
-// awaitTurn reports whether a restore or move must still wait before it changes anything. Once it need not, it is planned
+// planWhenReady reports whether a restore or move must still wait before it changes anything. Once it need not, it is planned
 // again, because a deploy may have changed the module's data, or a node may have turned out to be lost.
-func (r runner) awaitTurn(ctx context.Context, tx pgx.Tx) (waiting bool, err error) {
+func (r runner) planWhenReady(ctx context.Context, tx pgx.Tx) (waiting bool, err error) {
 	if r.CancelledBy != "" {
 		r.abandon("cancelled by " + r.CancelledBy)
 		return false, nil
@@ -152,22 +154,38 @@ func (r *run) obstacle(ctx context.Context, q extension.Queryer) (string, error)
 	if err != nil {
 		return "", err
 	}
-	var release *int64
+	decision, err := r.checkQueue(ctx, q)
+	if err != nil {
+		return "", err
+	}
+	if decision.Action == queue.Wait { // the release may be of a module that the operator cannot read
+		return fmt.Sprintf("release %d", decision.Cause.Number.Release), nil
+	}
 	var node *string
-	err = q.QueryRow(ctx, `
-SELECT (SELECT min(id) FROM mesh.releases r JOIN mesh.module_holds h ON h.module = ANY(r.locks)
-    WHERE h.run = $1 AND r.finished_at IS NULL AND r.id <= h.after_release),
-  (SELECT min(node) FROM mesh.node_health WHERE node = ANY($2) AND heard < $3)`,
-		r.ID, without(r.Request.Nodes, unreachable), r.Started).Scan(&release, &node)
-	switch {
-	case err != nil:
-		return "", fmt.Errorf("check for earlier releases and silent nodes: %w", err)
-	case release != nil:
-		return fmt.Sprintf("release %d", *release), nil
-	case node != nil:
+	err = q.QueryRow(ctx, `SELECT min(node) FROM mesh.node_health WHERE node = ANY($1) AND heard < $2`,
+		without(r.Request.Nodes, unreachable), r.Started).Scan(&node)
+	if err != nil {
+		return "", fmt.Errorf("check for silent nodes: %w", err)
+	}
+	if node != nil {
 		return "a report from " + *node, nil
 	}
 	return r.runningJob(ctx, q, unreachable)
+}
+
+// checkQueue returns whether it is the run's turn in the queues of all the modules that it holds.
+func (r *run) checkQueue(ctx context.Context, q extension.Queryer) (queue.Decision, error) {
+	holds, err := moduledata.Holds(ctx, q)
+	if err != nil {
+		return queue.Decision{}, err
+	}
+	maps.DeleteFunc(holds, func(_ string, hold moduledata.Hold) bool { return hold.Run != r.ID })
+	own := holds[r.Module].Entry()
+	others, err := releases.Entries(ctx, q, own.Number, slices.Collect(maps.Keys(holds))...)
+	if err != nil {
+		return queue.Decision{}, err
+	}
+	return queue.Decide(own, others), nil
 }
 
 // nodesToCheck returns the nodes that must report before a restore to another place begins. Such a restore usually follows

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/queue"
 )
 
 // Hold gives one run the exclusive right to change some modules.
@@ -21,11 +22,23 @@ type Hold struct {
 // String describes the run for display.
 func (h Hold) String() string { return "the " + h.Kind + " of " + h.Owner }
 
+// Entry returns the hold's entry in the queue of each of its modules.
+func (h Hold) Entry() queue.Entry {
+	entry := queue.Entry{Number: queue.Number{Release: h.AfterRelease, Offset: 1}, Kind: queue.DataChange, Phase: queue.Running, Name: h.String()}
+	if h.IsRemoval() {
+		entry.Kind = queue.Removal
+	}
+	if h.Kind == UnfinishedRemoval {
+		entry.Phase = queue.Failed
+	}
+	return entry
+}
+
 // Remedy tells an operator how to end the hold.
 func (h Hold) Remedy() string {
 	switch h.Kind {
 	case Removal:
-		return "wait for it, or run mesh rm " + h.Owner + " --cancel"
+		return "wait for it, or run mesh cancel " + h.Owner
 	case UnfinishedRemoval:
 		return fmt.Sprintf("its data may be partly deleted: finish with mesh rm %s --delete-data, or accept what is left with mesh backup adopt %[1]s", h.Owner)
 	}
@@ -79,6 +92,9 @@ func AsHolder(ctx context.Context, run string) context.Context {
 	return context.WithValue(ctx, holderKey{}, run)
 }
 
+// IsHolder reports whether ctx comes from [AsHolder] for the hold's run.
+func (h Hold) IsHolder(ctx context.Context) bool { return ctx.Value(holderKey{}) == h.Run }
+
 // CheckNotHeld returns a conflict if one of the modules is held. Otherwise none can be held until tx ends. A caller that
 // locks the assignments must do so first.
 func CheckNotHeld(ctx context.Context, tx pgx.Tx, modules ...string) error {
@@ -87,7 +103,7 @@ func CheckNotHeld(ctx context.Context, tx pgx.Tx, modules ...string) error {
 	}
 	holds, err := Holds(ctx, tx)
 	for _, module := range modules {
-		if hold, held := holds[module]; held && ctx.Value(holderKey{}) != hold.Run {
+		if hold, held := holds[module]; held && !hold.IsHolder(ctx) {
 			return hold.Refusal(module)
 		}
 	}

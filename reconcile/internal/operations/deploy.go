@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,8 +21,9 @@ const reviewTimeout = time.Hour
 
 // deploy polls a module's source, builds it with its missing dependencies, plans its release, and runs that.
 type deploy struct {
-	Request api.DeployIn `json:"request"`
-	Before  baseline     `json:"before"`
+	Request api.DeployIn   `json:"request"`
+	Before  baseline       `json:"before"`
+	Change  *carriedChange `json:"change,omitempty"`
 
 	Poll     poll     `json:"poll,omitzero"`
 	Commit   string   `json:"commit,omitempty"`   // to build; empty for the newest
@@ -47,14 +49,19 @@ func (s *service) deployMethod() extension.Method {
 			status.Step = api.DeployPlan
 		}
 		task := &deploy{Request: in, Before: before}
-		if err := task.rebuildForVariables(ctx, c.Tx, &status); err != nil {
+		task.Request.Change = nil // it may be secret
+		if task.Change, err = admitChange(ctx, c.Tx, in); err != nil {
 			return api.Operation{}, err
 		}
-		op, err := s.start(ctx, c, status, task)
+		draft := &operation{Operation: status}
+		if err := task.rebuildForVariables(ctx, c.Tx, draft); err != nil {
+			return api.Operation{}, err
+		}
+		op, err := s.start(ctx, c, draft.Operation, task)
 		if err != nil {
 			return api.Operation{}, err
 		}
-		return op.Operation, nil
+		return op.Operation, storeChange(ctx, c, op, in.Change)
 	})
 }
 
@@ -79,11 +86,24 @@ func validateDeploy(in api.DeployIn) error {
 		return fmt.Errorf("a deploy of %s cannot place the module %q", in.Module, in.Place.Module)
 	}
 	_, err := api.ReleaseIn{Batch: in.Batch}.BatchSize(1)
-	return cmp.Or(err, inventory.CheckReason(in.Reason))
+	return cmp.Or(err, validateChange(in), inventory.CheckReason(in.Reason))
 }
 
 func (d *deploy) advance(ctx context.Context, r *runner) error {
-	return d.runStages(ctx, r, []stage{{api.DeployPoll, d.pollSource}, {api.DeployBuild, d.build}, {api.DeployPlan, d.plan}, {api.DeployRelease, d.release}})
+	err := d.runStages(ctx, r, []stage{{api.DeployPoll, d.pollSource}, {api.DeployBuild, d.build}, {api.DeployPlan, d.plan}, {api.DeployRelease, d.release}})
+	if failure, failed := errors.AsType[*api.Error](err); failed && d.Change != nil {
+		if err := d.Change.keepIfHeldBack(ctx, r, failure); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+func (d *deploy) cleanUp(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation) error {
+	if d.Change == nil {
+		return nil
+	}
+	return d.Change.conclude(ctx, c, tx, op)
 }
 
 // runStages resumes the deploy, unless a later request has overruled it.
@@ -102,7 +122,7 @@ func (d *deploy) runStages(ctx context.Context, r *runner, stages []stage) error
 
 // plan waits for the module's earlier changes, so that it starts from their result.
 func (d *deploy) plan(ctx context.Context, r *runner) error {
-	if err := awaitTurn(ctx, r); err != nil {
+	if err := r.waitInQueue(ctx); err != nil {
 		return err
 	}
 	in, err := d.releaseRequest(ctx, r)
@@ -112,7 +132,7 @@ func (d *deploy) plan(ctx context.Context, r *runner) error {
 	if err := d.checkImages(ctx, r, in.Manifest); err != nil {
 		return err
 	}
-	plan, err := api.ReleasePreview.Do(ctx, r.asRequester(), in)
+	plan, err := d.Change.preview(ctx, r, in)
 	if err != nil {
 		return err
 	}
@@ -129,6 +149,9 @@ func (d *deploy) plan(ctx context.Context, r *runner) error {
 	if commit := d.Request.Commit; commit != "" && plan.Source.Hash != "" && commit != plan.Source.Hash {
 		r.note("%s has the same files in commit %s as in %s, whose build is used", r.Module, api.Commit{Hash: commit}.Label(), plan.Source.Label())
 	}
+	if d.rebuildsAfterReview(plan) {
+		r.note(rebuildNote, strings.Join(plan.ChangedVariables, ", "))
+	}
 	d.Release, d.Planned = in, r.Clock.Now()
 	if d.Request.Review && d.changesAnything(plan) { // without a review, concurrent deploys queue instead of conflicting
 		r.State, d.Release.Hash = api.OperationConfirming, plan.Hash
@@ -137,7 +160,7 @@ func (d *deploy) plan(ctx context.Context, r *runner) error {
 }
 
 func (d *deploy) changesAnything(plan api.ReleasePlan) bool {
-	return len(plan.Steps) > 0 || d.Release.Place != nil
+	return len(plan.Steps) > 0 || d.Release.Place != nil || d.rebuildsAfterReview(plan)
 }
 
 func (d *deploy) releaseRequest(ctx context.Context, r *runner) (api.ReleaseIn, error) {
@@ -167,8 +190,8 @@ func (d *deploy) release(ctx context.Context, r *runner) error {
 		}
 		return &api.Error{Code: api.CodeConflict, Message: "the plan was not confirmed within an hour; nothing was deployed"}
 	}
-	if len(r.Releases) == 0 && d.changesAnything(*r.Plan) {
-		if err := r.startRelease(ctx, d.Release, func(tx pgx.Tx) error { return d.checkNoLaterVersion(ctx, tx, r.operation) }); err != nil {
+	if len(r.Releases) == 0 {
+		if err := d.startPlan(ctx, r); err != nil {
 			return err
 		}
 	}
@@ -179,4 +202,20 @@ func (d *deploy) release(ctx context.Context, r *runner) error {
 		return d.Delayed
 	}
 	return nil
+}
+
+// startPlan starts to carry out the accepted plan.
+func (d *deploy) startPlan(ctx context.Context, r *runner) error {
+	if d.Change.isUnapplied() { // requests that started during the review must not get the change
+		if err := r.waitInQueue(ctx); err != nil {
+			return err
+		}
+	}
+	switch {
+	case d.rebuildsAfterReview(*r.Plan):
+		return d.rebuildWithChange(ctx, r)
+	case !d.changesAnything(*r.Plan):
+		return d.Change.apply(ctx, r, nil)
+	}
+	return d.Change.startRelease(ctx, r, d.Release, func(tx pgx.Tx) error { return checkQueue(ctx, tx, r.operation) })
 }

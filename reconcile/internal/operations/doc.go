@@ -10,6 +10,9 @@
 //   - A write succeeds only at the revision that was read. A cancellation therefore also rolls back a step in progress.
 //   - A waiting operation occupies no worker. A goroutine long-polls the build or release, and then wakes the operation. The
 //     operation also runs every second, which covers a change of controller.
+//   - Package queue decides whether an operation runs, waits or is overruled.
+//   - A deploy can carry a change of config, domain or password. It is planned in a transaction that is rolled back, stored in
+//     the one that starts the release, and undone in the one that fails the operation.
 //   - A restore of the mesh cancels the unfinished operations, so that an old removal cannot run again.
 //
 // The deletion of a tenant has a row of its own. It stops each of the tenant's modules with a release, and then starts a removal.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/queue"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -32,6 +33,14 @@ type operation struct {
 }
 
 func (op *operation) key() string { return strconv.FormatInt(op.ID, 10) }
+
+func (op *operation) storedStatus() api.Operation {
+	status := op.Operation
+	if d, ok := op.task.(*deploy); ok && d.Change.isUnapplied() && !op.Done() {
+		status.Kind = kindDeployWithChange
+	}
+	return status
+}
 
 // subject returns the resource against which access to the operation is checked.
 func (op *operation) subject() extension.Resource {
@@ -63,7 +72,7 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, status 
 	err = c.Tx.QueryRow(ctx, `
 INSERT INTO mesh.operations (module, node, revision, status, requester, task) SELECT $1, $2, 1, $3, $4, $5
 WHERE (SELECT count(*) FROM mesh.operations WHERE finished_at IS NULL AND module = $1 AND node = $2) < $6 RETURNING id`,
-		op.Module, op.Node, status, by, t, maxUnfinished).Scan(&op.ID)
+		op.Module, op.Node, op.storedStatus(), by, t, maxUnfinished).Scan(&op.ID)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, &api.Error{
 			Code: api.CodeConflict, Message: fmt.Sprintf("%s already has %d unfinished operations", op.subject().ID, maxUnfinished),
@@ -87,6 +96,9 @@ func query(ctx context.Context, q extension.Queryer, condition string, args ...a
 		var stored []byte
 		if err := row.Scan(&op.Operation, &op.ID, &op.Revision, &op.requester, &stored); err != nil {
 			return nil, fmt.Errorf("read an operation: %w", err)
+		}
+		if op.Kind == kindDeployWithChange {
+			op.Kind = api.KindDeploy
 		}
 		k, known := kinds[op.Kind]
 		if !known {
@@ -128,7 +140,7 @@ func lockUnfinished(ctx context.Context, tx pgx.Tx, module string) ([]*operation
 func (s *service) save(ctx context.Context, tx pgx.Tx, op *operation) error {
 	saved, err := tx.Exec(ctx, `
 UPDATE mesh.operations SET revision = revision + 1, status = $3, task = $4, finished_at = CASE WHEN $5 THEN mesh.mesh_now() END
-WHERE id = $1 AND revision = $2`, op.ID, op.Revision, op.Operation, op.task, op.Done())
+WHERE id = $1 AND revision = $2`, op.ID, op.Revision, op.storedStatus(), op.task, op.Done())
 	if err != nil {
 		return fmt.Errorf("store %s: %w", op.Name(), err)
 	}
@@ -158,14 +170,16 @@ func (s *service) wake(ctx context.Context, tx pgx.Tx, op *operation) error {
 	return s.ext.Work.Enqueue(ctx, tx, workKind, op.key(), time.Time{})
 }
 
-// overruleDeploys ends the unfinished deploys and launches of the module of a later operation. It leaves their releases alone.
+// overruleDeploys ends the unfinished deploys and launches of the module of a later removal. It leaves their releases alone.
 func (s *service) overruleDeploys(ctx context.Context, tx pgx.Tx, later *operation) error {
 	unfinished, err := lockUnfinished(ctx, tx, later.Module)
 	if err != nil {
 		return err
 	}
+	entries := []queue.Entry{{Number: queue.Last(), Kind: queue.Removal, Phase: queue.Ready}}
 	for _, op := range unfinished {
-		if op.Kind != api.KindDeploy && op.Kind != api.KindLaunch {
+		task, queued := op.task.(queuedTask)
+		if !queued || queue.Decide(task.entry(op), entries).Action != queue.Overruled {
 			continue
 		}
 		if err := s.finish(ctx, tx, op, api.OperationOverruled, overruledError(op, "the "+string(later.Kind), later.By)); err != nil {
@@ -195,14 +209,22 @@ func (s *service) cancelAfterRestore(ctx context.Context, _ *extension.Context, 
 	return s.keepTenantDataAfterRestore(ctx, tx)
 }
 
-func prune(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
-	pruned, err := tx.Exec(ctx, `
-DELETE FROM mesh.operations WHERE id IN (
+// prune deletes old operations, with the changes that they have set aside.
+func prune(ctx context.Context, c *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
+	var modules map[int64]string // by operation
+	err := tx.QueryRow(ctx, `
+WITH pruned AS (DELETE FROM mesh.operations WHERE id IN (
   SELECT id FROM (
     SELECT id, finished_at, row_number() OVER (PARTITION BY module, node ORDER BY id DESC) AS place FROM mesh.operations WHERE finished_at IS NOT NULL
-  ) AS ranked WHERE place > $2 OR finished_at < mesh.mesh_now() - interval '30 days' LIMIT $1)`, limits.Batch, keptOperations)
+  ) AS ranked WHERE place > $2 OR finished_at < mesh.mesh_now() - interval '30 days' LIMIT $1) RETURNING id, module)
+SELECT jsonb_object_agg(id, module) FROM pruned`, limits.Batch, keptOperations).Scan(&modules)
 	if err != nil {
 		return false, fmt.Errorf("prune operations: %w", err)
 	}
-	return pruned.RowsAffected() == int64(limits.Batch), nil
+	for id, module := range modules {
+		if err := c.Secrets.Delete(ctx, tx, changeSecret(module, id)); err != nil {
+			return false, err
+		}
+	}
+	return len(modules) == limits.Batch, nil
 }

@@ -2,7 +2,6 @@ package operations
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -10,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/queue"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -51,7 +51,7 @@ SELECT coalesce(max(id), 0), EXISTS (SELECT FROM mesh.assignments WHERE module =
 // checkNotOverruled fails if the deploy would undo a later request. It reads the effects of those requests, so that it also
 // covers the ones that are not operations.
 func (d *deploy) checkNotOverruled(ctx context.Context, q extension.Queryer, op *operation) error {
-	if err := d.checkNoLaterVersion(ctx, q, op); err != nil {
+	if err := checkQueue(ctx, q, op); err != nil {
 		return err
 	}
 	assignments, err := inventory.AssignmentsTo(ctx, q, op.Module)
@@ -64,64 +64,34 @@ func (d *deploy) checkNotOverruled(ctx context.Context, q extension.Queryer, op 
 	return nil
 }
 
-// laterVersionSQL finds a rollback of module $1 after release $2, a rollback of a node that changed the module after the time $3,
-// a deploy after operation $4 that has built and released another manifest than $5, or any later release of a newer manifest.
-const laterVersionSQL = `
-SELECT 'the rollback (v' || coalesce(status->>'version', '?') || ')', status->>'by' FROM mesh.releases
-WHERE module = $1 AND id > $2 AND status->>'kind' = 'rollback'
-UNION ALL
-SELECT 'the rollback of ' || d.node, d.pushed_by FROM mesh.assignments a JOIN mesh.declarations d USING (node)
-JOIN mesh.declarations previous ON (previous.node, previous.epoch, previous.generation) = (d.node, d.epoch, d.generation - 1)
-WHERE a.module = $1 AND d.rolled_back_to IS NOT NULL AND d.pushed_at > $3 AND d.body->'modules'->>$1 <> previous.body->'modules'->>$1
-UNION ALL
-SELECT 'the ' || (status->>'kind'), status->>'by' FROM mesh.operations
-WHERE module = $1 AND id > $4 AND $5 <> '' AND task->>'manifest' NOT IN ('', $5)
-  AND (status->>'state' = 'succeeded' OR (finished_at IS NULL AND status @> '{"applying": true}'))
-UNION ALL
-SELECT 'the deploy', r.status->>'by' FROM mesh.releases r
-JOIN mesh.manifest_documents released ON (released.module, released.digest) = ($1, r.status->>'manifest')
-JOIN mesh.manifest_documents own ON (own.module, own.digest) = ($1, $5)
-WHERE r.module = $1 AND r.id > $2 AND r.status->>'state' = 'succeeded' AND released.recorded_at > own.recorded_at
-  AND released.digest IS DISTINCT FROM r.status->>'previous'
-  AND NOT EXISTS (SELECT FROM mesh.operations WHERE module = $1 AND id < $4 AND status->'releases' @> to_jsonb(r.id))
-LIMIT 1`
-
-func (d *deploy) checkNoLaterVersion(ctx context.Context, q extension.Queryer, op *operation) error {
-	var request, by string
-	err := q.QueryRow(ctx, laterVersionSQL, op.Module, d.Before.Release, op.Created, op.ID, d.Manifest).Scan(&request, &by)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("look for later changes of %s: %w", op.Module, err)
-	}
-	return overruledError(op, request, by)
-}
-
-// awaitTurn waits for a restore or move of the module, for its unfinished releases, and for earlier deploys that are ready too.
-func awaitTurn(ctx context.Context, r *runner) error {
-	holds, err := moduledata.Holds(ctx, r.Store)
+// checkQueue fails if a later change has overruled a deploy.
+func checkQueue(ctx context.Context, q extension.Queryer, op *operation) error {
+	decision, err := decideDeploy(ctx, q, op)
 	if err != nil {
 		return err
 	}
-	if hold, held := holds[r.Module]; held && !hold.IsRemoval() {
-		return r.wait("waiting for " + hold.String())
-	}
-	earlier, err := query(ctx, r.Store, `
-finished_at IS NULL AND module = $1 AND id < $2 AND status->>'state' = $3 AND status->>'step' IN ($4, $5) AND NOT status @> '{"applying": true}'`,
-		r.Module, r.ID, api.OperationRunning, api.DeployPlan, api.DeployRelease)
-	if err != nil {
-		return err
-	}
-	active, err := api.ReleaseList.Do(ctx, r.API, api.ReleaseListIn{Module: r.Module, Active: true})
-	switch {
-	case err != nil:
-		return err
-	case len(active.Releases) > 0:
-		r.wakeAfterRelease(ctx, active.Releases[0])
-		return r.wait("waiting for " + active.Releases[0].Name())
-	case len(earlier) > 0:
-		return r.wait("waiting for an earlier deploy by " + earlier[0].By)
+	if decision.Action == queue.Overruled {
+		return overruledError(op, decision.Cause.Name, decision.Cause.By)
 	}
 	return nil
+}
+
+// waitInQueue returns nil once it is a deploy's turn.
+func (r *runner) waitInQueue(ctx context.Context) error {
+	decision, err := decideDeploy(ctx, r.Store, r.operation)
+	if err != nil {
+		return err
+	}
+	cause := decision.Cause
+	switch {
+	case decision.Action == queue.Run:
+		return nil
+	case decision.Action == queue.Overruled:
+		return overruledError(r.operation, cause.Name, cause.By)
+	case cause.Kind == queue.Deploy:
+		return r.wait("waiting for another deploy by " + cause.By)
+	case cause.Kind != queue.DataChange:
+		r.wakeAfterRelease(ctx, api.Release{ID: cause.Number.Release})
+	}
+	return r.wait("waiting for " + cause.Name)
 }

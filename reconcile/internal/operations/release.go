@@ -51,6 +51,8 @@ func (r *runner) awaitRelease(ctx context.Context) error {
 		return errWaiting
 	case release.State == api.ReleaseSucceeded:
 		return nil
+	case release.OverruledBy != "" && release.CancelledBy != "":
+		return overruledError(r.operation, "the rollback", release.OverruledBy)
 	}
 	// The message can name other modules, which the requester may be unable to read.
 	visible, _ := api.ReleaseWatch.Do(ctx, r.asRequester(), api.ReleaseWatchIn{ID: release.ID})

@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
 // removalTask removes a module, which it holds throughout. One permission covers all its steps, so they do not run as the requester.
@@ -49,7 +50,7 @@ func (t *removalTask) advance(ctx context.Context, r *runner) error {
 
 func (t *removalTask) runSteps(ctx context.Context, r *runner) error {
 	stages := []stage{
-		{api.RemoveWait, t.awaitTurn}, {api.RemoveUndeploy, t.undeploy}, {api.RemoveData, t.deleteData},
+		{api.RemoveWait, t.prepare}, {api.RemoveUndeploy, t.undeploy}, {api.RemoveData, t.deleteData},
 		{api.RemoveRecords, t.cancelBuild}, // cleanUp then deletes the records
 	}
 	return r.resume(ctx, stages, func() { r.Applying = true })
@@ -82,9 +83,9 @@ func (r *runner) removalSteps() removal.Steps {
 	}}
 }
 
-// awaitTurn lets a running release or backup finish. The hold fails those that have not started.
-func (t *removalTask) awaitTurn(ctx context.Context, r *runner) error {
-	if err := r.removalSteps().AwaitReleases(ctx); err != nil {
+// prepare completes the plan once a running release or backup has finished. The hold fails those that have not started.
+func (t *removalTask) prepare(ctx context.Context, r *runner) error {
+	if err := r.removalSteps().WaitInQueue(ctx); err != nil {
 		return err
 	}
 	var backingUp bool
@@ -217,7 +218,7 @@ UPDATE mesh.operations SET status = status - 'plan', task = '{}' WHERE module = 
 	if err != nil {
 		return fmt.Errorf("delete the operations of %s: %w", op.Module, err)
 	}
-	return nil
+	return secrets.DeleteByPrefix(ctx, tx, "operations/"+changePrefix(op.Module))
 }
 
 // markPartlyDone adds to the error of an operation that some of its changes remain.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
@@ -129,14 +128,7 @@ func (r tenantRunner) stop(ctx context.Context, m *tenantModule, share *removal.
 	if err := r.awaitModules(m, share.Consumers); err != nil { // a provider must run to delete their databases
 		return err
 	}
-	holds, err := moduledata.Holds(ctx, r.Store)
-	if err != nil {
-		return err
-	}
-	if hold, held := holds[m.Name]; held && hold.Kind != moduledata.UnfinishedRemoval {
-		return removal.PendingError(hold.String() + " is in progress; " + hold.Remedy())
-	}
-	if err := (removal.Steps{Context: r.Context, Module: m.Name}).AwaitReleases(ctx); err != nil {
+	if err := (removal.Steps{Context: r.Context, Module: m.Name}).WaitInQueue(ctx); err != nil {
 		return err
 	}
 	if err := r.endReservations(ctx, share); err != nil {

@@ -1,8 +1,11 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"strings"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
@@ -10,22 +13,45 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
+const rebuildNote = "building the deployed commit again, for %s"
+
 // rebuildForVariables makes a deploy that keeps the deployed build compile that build's commit again, if its build variables have
 // changed. The commit needs no authorisation, because it already runs.
-func (d *deploy) rebuildForVariables(ctx context.Context, q extension.Queryer, status *api.Operation) error {
-	if d.Request.Build != api.DeployedBuild {
+func (d *deploy) rebuildForVariables(ctx context.Context, q extension.Queryer, op *operation) error {
+	if d.Request.Build != api.DeployedBuild || d.Change.isUnapplied() {
 		return nil
 	}
-	deployed, err := delivery.DeployedManifest(ctx, q, status.Module)
+	deployed, err := delivery.DeployedManifest(ctx, q, op.Module)
 	if err != nil {
 		return err
 	}
 	changed, commit, err := builds.ChangedVariables(ctx, q, deployed)
 	if len(changed) > 0 {
-		d.Rebuilds, d.Commit, d.Unbuilt, status.Step = deployed, commit, []string{status.Module}, api.DeployBuild
-		status.Notes = append(status.Notes, "building the deployed commit again, for "+strings.Join(changed, ", "))
+		d.Rebuilds = deployed
+		d.Commit = commit
+		d.Unbuilt = []string{op.Module}
+		op.Step = api.DeployBuild
+		op.note(rebuildNote, strings.Join(changed, ", "))
 	}
 	return err
+}
+
+// rebuildsAfterReview reports whether the deploy's change needs a build. That follows the review, because the next push could
+// send a build that contains a declined value.
+func (d *deploy) rebuildsAfterReview(plan api.ReleasePlan) bool {
+	return d.Change.isUnapplied() && len(plan.ChangedVariables) > 0
+}
+
+// rebuildWithChange applies the change, and returns the deploy to its build step.
+func (d *deploy) rebuildWithChange(ctx context.Context, r *runner) error {
+	err := d.Change.apply(ctx, r, func(tx pgx.Tx) error {
+		d.Request.Review = false
+		if err := d.rebuildForVariables(ctx, tx, r.operation); err != nil {
+			return err
+		}
+		return r.service.wake(ctx, tx, r.operation)
+	})
+	return cmp.Or(err, errWaiting)
 }
 
 // checkVariables refuses the deploy's own build if its variables have changed since it started. It also refuses a rebuild

@@ -35,7 +35,7 @@ type Kind int
 const (
 	Deploy     Kind = iota // a deploy or launch, which builds and plans before it starts a Release
 	Release                // releases the module's desired version, for a deploy or a push
-	Adjustment             // a release that no rollback undoes: scaling, or the push of whole nodes
+	Adjustment             // a release that no rollback undoes: scaling, or an older controller's push
 	Rollback               // of the module, or of one of its nodes
 	DataChange             // a restore, move or deletion of data
 	DataStep               // a release that a DataChange has started

@@ -35,6 +35,9 @@ func (s *service) newDrafter(tx pgx.Tx, r *release, sections map[string]extensio
 // draftModule composes the nodes that run or will run the release's module, and those of its providers.
 func (d *drafter) draftModule(ctx context.Context) error {
 	r := d.release
+	if r.Rollback != nil {
+		return d.draftRollback(ctx)
+	}
 	endsRollback := r.Kind == api.ReleaseDeploy && !r.KeepBuild && (r.Retry || r.Build != "")
 	if err := alignRollbackPins(ctx, d.tx, r.Module, endsRollback); err != nil {
 		return err

@@ -2,46 +2,53 @@ package releases
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/queue"
 )
 
-// holdOn returns the hold on a release's module that was taken before the release was requested, or nil. A push has none,
-// because it leaves out the modules that are held. No release waits for a removal; see [planner.checkNotRemoved].
+// holdOn returns the hold on a release's module that was taken before the release was requested, or nil.
+// No release waits for a removal; see [planner.checkNotRemoved].
 func holdOn(ctx context.Context, q extension.Queryer, r *release) (*moduledata.Hold, error) {
 	holds, err := moduledata.Holds(ctx, q)
-	if hold, held := holds[r.Module]; held && !hold.IsRemoval() && (r.ID == 0 || r.ID > hold.AfterRelease) {
+	if err != nil {
+		return nil, err
+	}
+	if hold, held := holds[r.Module]; held && queue.Decide(entryOf(r.Release), []queue.Entry{hold.Entry()}).Action == queue.Wait {
 		return &hold, nil
 	}
-	return nil, err
+	return nil, nil
 }
 
-// mustWait reports whether a queued release waits for an earlier operation. The releases of a restore or move pass those
-// that wait for it.
-func (r *runner) mustWait(ctx context.Context) (bool, error) {
-	hold, err := holdOn(ctx, r.tx, r.release)
-	if err != nil || (hold != nil && r.WithData) {
+// mustWait reports whether a queued release waits for an earlier change.
+func (r *runner) mustWait(ctx context.Context) (bool, error) { return r.checkQueue(ctx, r.tx) }
+
+// checkQueue is like [release.noteWait], and reads the earlier changes itself.
+func (r *release) checkQueue(ctx context.Context, q extension.Queryer) (waits bool, _ error) {
+	hold, err := holdOn(ctx, q, r)
+	if err != nil {
 		return false, err
 	}
-	ahead, err := releasesAhead(ctx, r.tx, r.release)
-	return r.noteWait(hold, ahead), err
+	ahead, err := releasesAhead(ctx, q, r)
+	if err != nil {
+		return false, err
+	}
+	return r.noteWait(hold, ahead), nil
 }
 
 // noteWait records what the release waits for and its position, and reports whether it waits.
 func (r *release) noteWait(hold *moduledata.Hold, ahead []api.Release) bool {
-	switch {
-	case hold != nil:
-		r.Message = "waiting for " + hold.String()
-	case len(ahead) == 0:
-		return false
-	case r.Kind == api.ReleasePush: // its operator may not be allowed to read the module
-		r.Message = fmt.Sprintf("waiting for release %d", ahead[0].ID)
-	default:
-		r.Message = "waiting for " + ahead[0].Name()
+	others := entriesOf(ahead)
+	if hold != nil {
+		others = append(others, hold.Entry())
 	}
+	decision := queue.Decide(r.entry(), others)
+	if decision.Action == queue.Run {
+		return false
+	}
+	r.Message = "waiting for " + decision.Cause.Name
 	r.Position = 1
 	for _, earlier := range ahead {
 		if earlier.State == api.ReleaseQueued {

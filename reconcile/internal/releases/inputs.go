@@ -43,6 +43,9 @@ func (p *planner) describeInputs(ctx context.Context, q extension.Queryer, plan 
 	if from, to := strings.Join(sortedKeys(p.versions.Before), ", "), strings.Join(plan.Nodes, ", "); from != to {
 		plan.Inputs = append(plan.Inputs, api.InputChange{Input: api.InputPlacement, From: from, To: cmp.Or(to, "no node")})
 	}
+	if err := p.describeOverruled(ctx, q, plan); err != nil {
+		return err
+	}
 	return p.warnAboutBuildVariables(ctx, q, plan)
 }
 

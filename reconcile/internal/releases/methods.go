@@ -57,6 +57,8 @@ func validateRequest(in api.ReleaseIn) error {
 		return errors.New(`"to" requires the kind rollback`)
 	case in.ToVersion != 0 && (in.Kind != api.ReleaseRollback || in.To != 0):
 		return errors.New(`"toVersion" requires the kind rollback, and cannot be combined with "to"`)
+	case in.KeepConfig && in.Kind != api.ReleaseRollback:
+		return errors.New(`"keepConfig" requires the kind rollback`)
 	case in.ToVersion < 0:
 		return errors.New(`"toVersion" must be at least 1`)
 	case (in.Manifest != "" || in.KeepBuild) && cmp.Or(in.Kind, api.ReleaseDeploy) != api.ReleaseDeploy, in.Manifest != "" && in.KeepBuild:
@@ -128,6 +130,9 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 		if err := s.insert(ctx, tx, d.release); err != nil {
 			return err
 		}
+		if err := s.overrule(ctx, tx, d.release); err != nil {
+			return err
+		}
 		status = d.status()
 		limitRelease(c.Scope, &status)
 		return runStartHook(ctx, tx, status.ID)
@@ -140,19 +145,14 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 func prepareToWait(ctx context.Context, q extension.Queryer, r *release, namesTarget bool) error {
 	hold, holdErr := holdOn(ctx, q, r)
 	ahead, err := releasesAhead(ctx, q, r)
-	waits := r.noteWait(hold, ahead)
+	waits := r.noteWait(hold, ahead) || (r.Rollback != nil && !r.Rollback.Applied) // a hold can end after the draft
 	switch {
 	case holdErr != nil || err != nil || !waits:
 		return cmp.Or(holdErr, err)
 	case r.Kind == api.ReleaseScale || r.KeepBuild:
 		r.Targets = nil // the deployed version is not known yet
-	case r.Kind == api.ReleaseRollback && hold != nil:
-		return hold.Refusal(r.Module) // it changes the assignments at once
-	case r.Kind == api.ReleaseRollback && !namesTarget:
-		return &api.Error{
-			Code: api.CodeConflict, Message: ahead[0].Name() + " is still in progress",
-			Remedy: "mesh deploy " + r.Module + " --cancel rolls it back",
-		}
+	case r.Kind == api.ReleaseRollback:
+		return r.prepareRollbackToWait(ahead, namesTarget)
 	case hold != nil:
 		r.Targets, r.Requested = nil, r.Manifest // the nodes and the database are not known yet
 	default:
@@ -204,6 +204,11 @@ func (s *service) draftRequest(
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
 		return d, err
 	}
+	if hook := draftHook(ctx); hook != nil {
+		if err := hook(c.Tx); err != nil {
+			return d, err
+		}
+	}
 	if d.placed, d.blocked, err = placeReplicas(ctx, c, in); err != nil {
 		return d, err
 	}
@@ -214,10 +219,7 @@ func (s *service) draftRequest(
 	}
 	r := newRelease(in, c.Caller.Name)
 	if in.Kind == api.ReleaseRollback {
-		if r.ReplacedConfig, err = inventory.CurrentConfig(ctx, c.Tx, in.Module); err != nil {
-			return d, err
-		}
-		if err := restoreAssignments(ctx, c.Context, c.Tx, in); err != nil {
+		if r.Rollback, err = newRollbackRequest(ctx, c.Tx, in); err != nil {
 			return d, err
 		}
 	}

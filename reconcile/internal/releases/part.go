@@ -100,6 +100,16 @@ func (r *release) onlyObserves() bool {
 	return r.Part.Whole && r.State == api.ReleaseRunning && !slices.ContainsFunc(r.Plan, acts)
 }
 
+// deferOpenSteps ends the wait of a release that only observes.
+func (r *release) deferOpenSteps() {
+	for i := range r.Plan {
+		if s := &r.Plan[i]; s.open() {
+			s.State = api.StepDeferred
+			s.Message = "another change followed before the node reported a result"
+		}
+	}
+}
+
 // unconfirmed reports whether a push has sent replicas of which no node has confirmed one.
 func (r *release) unconfirmed() bool {
 	return r.isPart() && r.findStep(api.StepReplica, api.StepDeferred) != nil && r.findStep(api.StepReplica, api.StepDone) == nil

@@ -77,7 +77,8 @@ func describeChangedVariables(ctx context.Context, q extension.Queryer, plan *ap
 	if plan.Kind != api.ReleaseDeploy || plan.Manifest == "" {
 		return nil
 	}
-	if plan.ChangedVariables, _, err = builds.ChangedVariables(ctx, q, plan.Manifest); len(plan.ChangedVariables) > 0 {
+	plan.ChangedVariables, _, err = builds.ChangedVariables(ctx, q, plan.Manifest)
+	if len(plan.ChangedVariables) > 0 && draftHook(ctx) == nil { // a deploy that carries a change builds again by itself
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{
 			Module: plan.Module, Message: "this build has other values of " + strings.Join(plan.ChangedVariables, ", ") + " than the config",
 			Remedy: "mesh deploy " + plan.Module + " --keep-build builds the deployed commit again",
@@ -114,12 +115,8 @@ func (p *planner) warnings() []api.PlanWarning {
 	for _, message := range p.Warnings {
 		warn(message, "")
 	}
-	switch {
-	case p.Kind != api.ReleaseRollback || p.ReplacedConfig == p.versions.After.pick().Config.Own:
-	case p.ReplacedConfig != p.versions.Before.pick().Config.Own:
-		warn("the rollback restores that release's config, and drops the changes that have not been deployed", "set them again afterwards")
-	default:
-		warn("the rollback also restores that release's config, which later deploys keep", "mesh config ls "+p.Module)
+	if p.Kind == api.ReleaseRollback && p.versions.Before.pick().Config.Own != p.versions.After.pick().Config.Own {
+		warn("the rollback also restores that release's config, which later deploys keep", "to keep the deployed config, add --keep-config")
 	}
 	for _, s := range p.steps {
 		if s.Kind != api.StepSave && !p.reachable(s.Node) {

@@ -346,12 +346,7 @@ func (p *pushRunner) stopObserving(ctx context.Context, modules []string) error 
 		if err := r.advance(ctx); err != nil {
 			return err
 		}
-		for i := range r.Plan {
-			if s := &r.Plan[i]; s.open() {
-				s.State = api.StepDeferred
-				s.Message = "another push followed before the node reported a result"
-			}
-		}
+		r.deferOpenSteps()
 	}
 	return nil
 }

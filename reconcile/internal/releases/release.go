@@ -36,6 +36,8 @@ type progress struct {
 	Settings []string `json:"settings,omitempty"`
 	// Counts is set if the request changes numbers of copies.
 	Counts *countsChange `json:"counts,omitempty"`
+	// Rollback is set for a rollback.
+	Rollback *rollbackRequest `json:"rollback,omitempty"`
 	// ReplacedConfig is the revision of the config that was current before a rollback's request. A failure restores it.
 	ReplacedConfig int `json:"replacedConfig,omitempty"`
 	// Requested is the manifest that the request was for, if the release must be drafted again when its turn comes.

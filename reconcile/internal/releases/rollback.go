@@ -12,26 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/secrets"
 )
-
-// restoreAssignments gives a module's assignments the manifest and settings of an earlier release. Bindings stay,
-// because the module's data is with its current providers.
-func restoreAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.ReleaseIn) (err error) {
-	if in.ToVersion != 0 {
-		if in.To, err = findVersion(ctx, tx, in.Module, in.ToVersion); err != nil {
-			return err
-		}
-	}
-	earlier, err := rollbackTarget(ctx, tx, in.Module, in.To)
-	if err != nil {
-		return err
-	}
-	if err := secrets.RestoreConfig(ctx, tx, in.Module, earlier.pick().Config.Own); err != nil {
-		return err
-	}
-	return assignVersions(ctx, c, tx, in.Module, earlier)
-}
 
 func assignVersions(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, earlier versions) error {
 	newest, err := inventory.Manifests(ctx, tx)
@@ -113,10 +94,10 @@ func editAssignments(ctx context.Context, tx pgx.Tx, module string, edit func(*a
 }
 
 // rollbackTarget returns the versions that release to deployed, or the module's previous versions if to is zero.
-func rollbackTarget(ctx context.Context, q extension.Queryer, module string, to int64) (versions, error) {
+func rollbackTarget(ctx context.Context, q extension.Queryer, module string, to int64, keepConfig bool) (versions, error) {
 	missing := &api.Error{Code: api.CodeNotFound, Message: module + " has no earlier version to roll back to", Remedy: "mesh history " + module}
 	if to == 0 {
-		previous, err := previousVersions(ctx, q, module)
+		previous, err := previousVersions(ctx, q, module, keepConfig)
 		if err == nil && len(previous) == 0 {
 			return nil, missing
 		}
@@ -136,7 +117,15 @@ func rollbackTarget(ctx context.Context, q extension.Queryer, module string, to 
 	return nil, missing
 }
 
-func previousVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
+// previousVersions returns the versions before the module's last change. With keepConfig, a change of only the config is none.
+func previousVersions(ctx context.Context, q extension.Queryer, module string, keepConfig bool) (versions, error) {
+	replaced, err := versionsBeingReplaced(ctx, q, module)
+	if err != nil {
+		return nil, err
+	}
+	if len(replaced) > 0 {
+		return replaced, nil
+	}
 	declared, err := declaredVersions(ctx, q, module)
 	if err != nil || len(declared) == 0 {
 		return nil, err
@@ -145,9 +134,16 @@ func previousVersions(ctx context.Context, q extension.Queryer, module string) (
 	if err != nil {
 		return nil, err
 	}
+	if keepConfig {
+		declared.clearConfig()
+		for _, change := range changes {
+			change.Before.clearConfig()
+			change.After.clearConfig()
+		}
+	}
 	i := slices.IndexFunc(changes, pastChange.replacesVersion)
 	if i < 0 || (versionChange{Before: changes[i].After, After: declared}).replacesVersion() {
-		return versionsBeforePush(ctx, q, module, declared)
+		return versionsBeforePush(ctx, q, module, declared, keepConfig)
 	}
 	if changes[i].Kind == api.ReleaseRollback {
 		return nil, &api.Error{
@@ -159,7 +155,7 @@ func previousVersions(ctx context.Context, q extension.Queryer, module string) (
 }
 
 // versionsBeforePush undoes the module's last change by a push. Replicas that it did not reach keep their version.
-func versionsBeforePush(ctx context.Context, q extension.Queryer, module string, declared versions) (versions, error) {
+func versionsBeforePush(ctx context.Context, q extension.Queryer, module string, declared versions, keepConfig bool) (versions, error) {
 	pushes, err := listPushes(ctx, q, module, 1)
 	if err != nil {
 		return nil, err
@@ -170,7 +166,12 @@ func versionsBeforePush(ctx context.Context, q extension.Queryer, module string,
 		if err != nil {
 			return nil, err
 		}
-		i := slices.IndexFunc(applied, func(v splice.Version) bool { return v.Digest() != current.Digest() })
+		i := slices.IndexFunc(applied, func(v splice.Version) bool {
+			if keepConfig {
+				v.Config = current.Config
+			}
+			return v.Digest() != current.Digest()
+		})
 		switch {
 		case len(pushes) > 0 && current.Manifest == pushes[0].Previous:
 			previous[node] = current
@@ -179,4 +180,11 @@ func versionsBeforePush(ctx context.Context, q extension.Queryer, module string,
 		}
 	}
 	return previous, nil
+}
+
+func (v versions) clearConfig() {
+	for node, version := range v {
+		version.Config = api.ConfigRevision{}
+		v[node] = version
+	}
 }

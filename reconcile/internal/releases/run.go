@@ -87,6 +87,9 @@ func (r *runner) advance(ctx context.Context) error {
 		r.Message = "waiting for the nodes to report after the controller's restart"
 		return nil
 	}
+	if err := r.stopIfOverruled(ctx); err != nil {
+		return err
+	}
 	if cause := r.siblings.failure(r); cause != "" {
 		if err := r.failForSibling(ctx, cause); err != nil {
 			return err
@@ -106,6 +109,9 @@ func (r *runner) advance(ctx context.Context) error {
 		return nil
 	}
 	for {
+		if err := r.stopIfOverruled(ctx); err != nil {
+			return err
+		}
 		current := r.currentSteps()
 		removalIsNext := len(current) > 0 && current[0].Kind == api.StepRemove && current[0].State == api.StepPending && !current[0].Joint
 		if r.siblings.awaitsPartner(r) && r.delivered() {

@@ -2,7 +2,6 @@ package releases
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
 // undoRequest returns the assignments that a failed release's request has changed to the version that still runs.
@@ -27,7 +25,7 @@ func (r *runner) undoRequest(ctx context.Context) error {
 	}
 	refused, err := r.attempt(ctx, func(tx pgx.Tx) error {
 		if r.Kind == api.ReleaseRollback {
-			return errors.Join(r.restoreConfig(ctx, tx), assignVersions(ctx, r.ext, tx, r.Module, r.versions.Before))
+			return r.undoRollback(ctx, tx)
 		}
 		return editAssignments(ctx, tx, r.Module, r.restoreSettings)
 	})
@@ -38,15 +36,6 @@ func (r *runner) undoRequest(ctx context.Context) error {
 		r.Warnings = append(r.Warnings, "the assignments keep the version that failed: "+refused)
 	}
 	return inventory.InvalidateUsers(ctx, r.ext, r.tx, r.Module)
-}
-
-// restoreConfig undoes a rollback's choice of config, unless someone has changed the config since.
-func (r *release) restoreConfig(ctx context.Context, tx pgx.Tx) error {
-	current, err := inventory.CurrentConfig(ctx, tx, r.Module)
-	if err != nil || current != r.versions.After.pick().Config.Own {
-		return err
-	}
-	return secrets.RestoreConfig(ctx, tx, r.Module, r.ReplacedConfig)
 }
 
 // restoreSettings leaves alone a setting that someone has changed again since the request.

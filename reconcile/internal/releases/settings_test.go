@@ -37,4 +37,12 @@ func TestFailedReleaseRestoresWhatItsRequestChanged(t *testing.T) {
 	l.broken = "n2 blog=fine"
 	l.finish(l.start(api.ReleaseIn{Module: "blog", Kind: api.ReleaseRollback}), api.ReleaseRolledBack)
 	wantUpToDate("better")
+
+	t.Log("a pending setting outlasts a rollback")
+	l.broken = ""
+	reconciletest.Do(l.Mesh, api.PlacementPut, *set("pending").Place)
+	l.finish(l.start(api.ReleaseIn{Module: "blog", Kind: api.ReleaseRollback}), api.ReleaseSucceeded)
+	l.wantVersions("blog", "n1=fine n2=fine n3=fine n4=fine")
+	l.finish(l.deploy("blog"), api.ReleaseSucceeded)
+	l.wantVersions("blog", "n1=pending n2=pending n3=pending n4=pending")
 }

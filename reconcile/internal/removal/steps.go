@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/queue"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -35,7 +36,7 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 	if err := s.unassign(ctx); err != nil {
 		return err
 	}
-	if err := s.AwaitReleases(ctx); err != nil {
+	if err := s.WaitInQueue(ctx); err != nil {
 		return err
 	}
 	needed, err := s.needsRelease(ctx)
@@ -49,16 +50,29 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 	return PendingError("waiting for " + release.Name() + " to finish removing it")
 }
 
-// AwaitReleases is pending while the module has an unfinished release.
-func (s Steps) AwaitReleases(ctx context.Context) error {
-	active, err := api.ReleaseList.Do(ctx, s.API, api.ReleaseListIn{Module: s.Module, Active: true})
+// WaitInQueue is pending until it is the removal's turn.
+func (s Steps) WaitInQueue(ctx context.Context) error {
+	own := queue.Entry{Number: queue.Last(), Kind: queue.Removal, Phase: queue.Ready}
+	others, err := releases.Entries(ctx, s.Store, own.Number, s.Module)
 	if err != nil {
 		return err
 	}
-	if len(active.Releases) > 0 {
-		return PendingError("waiting for " + active.Releases[0].Name() + " to finish")
+	holds, err := moduledata.Holds(ctx, s.Store)
+	if err != nil {
+		return err
 	}
-	return nil
+	hold, held := holds[s.Module]
+	if held && !hold.IsHolder(ctx) {
+		others = append(others, hold.Entry())
+	}
+	decision := queue.Decide(own, others)
+	switch {
+	case decision.Action == queue.Run:
+		return nil
+	case decision.Cause == hold.Entry():
+		return PendingError(hold.String() + " is in progress; " + hold.Remedy())
+	}
+	return PendingError("waiting for " + decision.Cause.Name + " to finish")
 }
 
 // needsRelease reports whether a node has the module, or a failed deploy or a drain may have left it a login.

@@ -206,6 +206,7 @@ type node struct {
 	declaration schema.Declaration
 	version     int64
 	dropTables  bool
+	failing     int64 // the generation that the node reports as failed
 }
 
 func (m *mesh) startNode(name string) *node {
@@ -255,6 +256,11 @@ func (n *node) update(change func()) {
 		}
 		if n.declaration.Generation > 0 {
 			reconciletest.Applied(r, n.declaration)
+		}
+		if n.failing > 0 && n.failing == n.declaration.Generation {
+			r.Applied = n.failing - 1
+			r.Outcome = api.NodeRolledBack
+			r.Cause = "shop/run: unhealthy"
 		}
 		if n.declaration.Modules[schema.IngressModule] != "" {
 			status := must(json.Marshal(schema.IngressStatus{Port: portOf(n.https), Table: n.version}))

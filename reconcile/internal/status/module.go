@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/copies"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -48,6 +49,13 @@ func (s *statusService) showModule(ctx context.Context, c *extension.MethodConte
 	counts, err := inventory.Counts(ctx, c.Store, in.Module)
 	if err != nil {
 		return detail, err
+	}
+	holds, err := moduledata.Holds(ctx, c.Store)
+	if err != nil {
+		return detail, err
+	}
+	if hold, held := holds[in.Module]; held && !hold.IsRemoval() && c.Scope.Module(hold.Owner) {
+		detail.HeldBy = &api.BackupRunRef{Module: hold.Owner, ID: hold.Run}
 	}
 	if detail.Deployed != nil {
 		detail.Processes = describeProcesses(snap.manifests[detail.Deployed.Manifest].Resources, counts)
