@@ -73,7 +73,7 @@ func (a *app) rootCommand() *cobra.Command {
 	add("look", a.statusCommand(), a.psCommand(), a.dashboardCommand(), a.behindCommand(), a.planCommand(), a.whyCommand(), a.traceCommand(),
 		a.buildsCommand(), a.graphCommand(), a.doctorCommand(), a.logsCommand(), a.eventsCommand(),
 		a.auditCommand(), a.exportCommand(), a.capacityCommand(), a.topCommand(), a.monitoringCommand(), a.releaseHistoryCommand())
-	add("change", a.deployCommand(), a.scaleCommand(), a.stopCommand(), a.startCommand(),
+	add("change", a.deployCommand(), a.cancelCommand(), a.scaleCommand(), a.stopCommand(), a.startCommand(),
 		a.buildCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(), a.pushCommand(), a.rollbackCommand(),
 		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.copyCommand(), a.portForwardCommand(),
 		a.volumeCommand(), a.moveCommand(), a.runJobCommand(), a.jobCommand(),

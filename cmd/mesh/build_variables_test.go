@@ -46,6 +46,9 @@ func TestChangedBuildVariableRebuildsTheDeployedCommit(t *testing.T) {
 	run("repo refresh")
 	run("deploy shop --keep-build")
 	wantImage("shop", "one b 8 0")
+	f.run("config", "set", "shop", "VITE_API=declined", "--deploy").wantExit(exitUsage).wantStderr("commit again, for VITE_API")
+	run("deploy shop --no-build")
+	wantImage("shop", "one b 8 0")
 	run("config set shop TOKEN=canary-22 --deploy")
 	wantImage("shop", "one b 9 0")
 	if r := run("config set shop OTHER=canary-unread --deploy"); strings.Contains(r.stdout+r.stderr, "commit again") {

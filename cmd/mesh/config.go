@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -26,7 +27,8 @@ func (a *app) configCommand() *cobra.Command {
 			"override its literal \"env\" values, but none that refers to a provision, a secret or a route. Values are\n" +
 			"stored encrypted and not listed, unless they were set with --plain. In a Compose module, they only\n" +
 			"fill ${NAME} and env_file.\n\n" +
-			"A change is pending until the next deploy. A rollback restores the config of the earlier release.\n" +
+			"A change is pending until the next deploy. With --deploy, it is dropped if you decline the plan, and set\n" +
+			"aside if the deploy fails. A rollback restores the earlier release's config, unless it has --keep-config.\n" +
 			"Inside a module's directory, MODULE can be left out.",
 	}
 	set := a.configChangeCommand(&cobra.Command{
@@ -105,22 +107,20 @@ func (a *app) parseVariables(ctx context.Context, args []string, in *api.ConfigC
 }
 
 func (a *app) changeConfig(ctx context.Context, client *apiclient.Client, options configOptions) error {
-	config, err := a.launcher(client).StoreConfig(ctx, options.ConfigChangeIn)
+	if err := launch.CheckUTF8(options.Set); err != nil {
+		return err
+	}
+	if options.deploy {
+		return a.deployConfig(ctx, client, options.ConfigChangeIn)
+	}
+	config, err := api.ConfigChange.Do(ctx, client, options.ConfigChangeIn)
 	if isMissingMethod(err, api.ConfigChange) {
 		return controllerTooOldError("mesh config", "or declare a secret in module.json")
 	}
 	if err != nil {
 		return err
 	}
-	for _, v := range config.Variables {
-		if _, wasSet := options.Set[v.Name]; wasSet && v.Unused {
-			fmt.Fprintf(a.stderr, "warning: the last build's Compose file gives %s to no container; use it in a service, "+
-				"or set it in compose.variables of module.json if it decides an image, a port or a build argument\n", v.Name)
-		}
-	}
-	if options.deploy {
-		return a.deployChange(ctx, client, options.Module)
-	}
+	a.warnOfIneffectiveVariables(config, options.Set)
 	return a.printResult(config, func() {
 		changed := pluralize(len(options.Set)+len(options.Unset), "variable")
 		if options.Previews {
@@ -129,6 +129,31 @@ func (a *app) changeConfig(ctx context.Context, client *apiclient.Client, option
 			fmt.Fprintf(a.stdout, "changed %s of %s; deploy the change with: mesh deploy %[2]s --keep-build\n", changed, options.Module)
 		}
 	})
+}
+
+func (a *app) deployConfig(ctx context.Context, client *apiclient.Client, in api.ConfigChangeIn) error {
+	err := a.deployChange(ctx, client, in.Module, api.DeployChange{Config: &in}, func() error {
+		_, err := api.ConfigChange.Do(ctx, client, in)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	config, _ := api.ConfigList.Do(ctx, client, in.ConfigRef) // a role that cannot read the config gets no warnings
+	a.warnOfIneffectiveVariables(config, in.Set)
+	return nil
+}
+
+func (a *app) warnOfIneffectiveVariables(config api.Config, set map[string]string) {
+	for _, v := range config.Variables {
+		switch _, wasSet := set[v.Name]; {
+		case wasSet && v.Shadowed:
+			fmt.Fprintf(a.stderr, "warning: module.json takes %s from a provision, a secret or a route, which the config does not override\n", v.Name)
+		case wasSet && v.Unused:
+			fmt.Fprintf(a.stderr, "warning: the last build's Compose file gives %s to no container; use it in a service, "+
+				"or set it in compose.variables of module.json if it decides an image, a port or a build argument\n", v.Name)
+		}
+	}
 }
 
 func (a *app) configListCommand() *cobra.Command {

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -42,7 +40,7 @@ func (a *app) deployCommand() *cobra.Command {
 			"Later deploys keep the placement, but a declined or refused deploy does not store it. If too few\n" +
 			"nodes fit, the command deploys as many replicas as it can, and warns. With -y, it prints the steps\n" +
 			"without the changed resources. --cancel also cancels a push that is waiting for the module.\n\n" + exitHelp,
-		Example: "  mesh deploy shop --replicas 3 --heal\n  mesh deploy shop --batch 25% -y\n  mesh deploy shop --commit HEAD -y\n  mesh deploy shop --cancel",
+		Example: "  mesh deploy shop --replicas 3 --heal\n  mesh deploy shop --batch 25% -y\n  mesh deploy shop --commit HEAD -y",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			options.request.Module, options.command = args[0], repeatCommand(cmd, args[0])
@@ -73,6 +71,7 @@ func (a *app) deployCommand() *cobra.Command {
 	flags.StringVar(&options.request.Batch, "batch", "", "replicas to replace at once after the first is healthy, as a number or a percentage (default 1)")
 	flags.BoolVar(&options.noBuild, "no-build", false, "release the last build without checking the repository for new commits")
 	flags.BoolVar(&options.keepBuild, "keep-build", false, "release pending config, domains and settings with the build that is already deployed")
+	flags.Int64Var(&options.request.Reapply, "reapply", 0, "release the change that a failed --deploy has set aside under this `number`")
 	flags.StringVar(&options.request.Commit, "commit", "", "deploy this commit instead of the newest: a full hash, or a revision of the local checkout")
 	flags.BoolVar(&options.request.UpdateImages, "update-images", false, "also update the outside images that move only on request")
 	addNoBackupFlag(command, &options.request.NoBackup)
@@ -88,7 +87,7 @@ func (a *app) deployCommand() *cobra.Command {
 // check refuses flags that contradict each other, and completes the request.
 func (o *deployOptions) check(cmd *cobra.Command) error {
 	in := &o.request
-	exclusive := slices.DeleteFunc([]string{"commit", "no-build", "keep-build", "replace", "follow", "cancel"}, func(name string) bool {
+	exclusive := slices.DeleteFunc([]string{"commit", "no-build", "keep-build", "reapply", "replace", "follow", "cancel"}, func(name string) bool {
 		if name == "replace" && cmd.Flags().Changed("commit") { // the commit may be uploaded from this directory
 			return true
 		}
@@ -106,6 +105,12 @@ func (o *deployOptions) check(cmd *cobra.Command) error {
 		return usageError("--%s cannot be combined with --no-backup or --backup-timeout", exclusive[0])
 	case in.UpdateImages && (o.cancel || o.follow || o.noBuild || o.keepBuild):
 		return usageError("--%s cannot be combined with --update-images", exclusive[0])
+	case cmd.Flags().Changed("reapply"):
+		if in.Reapply < 1 {
+			return usageError("--reapply %d: expected the number that the failed command printed", in.Reapply)
+		}
+		in.Build = api.DeployedBuild
+		in.Retry = true
 	case o.noBuild:
 		in.Build = api.LastBuild
 	case o.keepBuild:
@@ -146,10 +151,22 @@ func repeatCommand(cmd *cobra.Command, module string) string {
 	return line
 }
 
-// deployChange releases a change of a module's config, domains or routes, and no new code.
-func (a *app) deployChange(ctx context.Context, client *apiclient.Client, module string) error {
-	request := api.DeployIn{Module: module, Build: api.DeployedBuild}
-	return a.deploy(ctx, client, deployOptions{command: "mesh deploy " + module + " --keep-build", request: request})
+// deployChange releases a change of a module's config, domains or routes, and no new code. store makes the same change without
+// a deploy, for a controller that cannot carry it.
+func (a *app) deployChange(ctx context.Context, client *apiclient.Client, module string, change api.DeployChange, store func() error) error {
+	options := deployOptions{
+		command: "mesh deploy " + module + " --keep-build",
+		request: api.DeployIn{Module: module, Build: api.DeployedBuild, Change: &change},
+	}
+	if err := a.deploy(ctx, client, options); !isUnknownField(err, "change") {
+		return err
+	}
+	if err := store(); err != nil {
+		return err
+	}
+	fmt.Fprintln(a.stderr, "warning: this older controller has stored the change already; it stays pending if the deploy is declined or fails")
+	options.request.Change = nil
+	return a.deploy(ctx, client, options)
 }
 
 func (a *app) deploy(ctx context.Context, client *apiclient.Client, options deployOptions) error {
@@ -165,6 +182,9 @@ func (a *app) deploy(ctx context.Context, client *apiclient.Client, options depl
 		}
 	}
 	op, err := startOperation(ctx, client, api.OperationDeploy, in)
+	if isUnknownField(err, "reapply") {
+		return controllerTooOldError("--reapply", "or repeat the original command")
+	}
 	if err != nil {
 		return err
 	}
@@ -176,6 +196,9 @@ func (a *app) deploy(ctx context.Context, client *apiclient.Client, options depl
 		for i, blocked := range op.Plan.Blocked {
 			if blocked.Reason == reasonFailedBefore { // the controller's hint is for a plain deploy, which may release other code
 				op.Plan.Blocked[i].Remedy = "change its source or settings, or try it again: " + options.command + " --retry"
+				if op.SetAside != 0 { // reportDeploy prints the command
+					op.Plan.Blocked[i].Remedy = ""
+				}
 				op.Error = op.Plan.Refusal()
 			}
 		}
@@ -192,8 +215,8 @@ func (a *app) deploy(ctx context.Context, client *apiclient.Client, options depl
 }
 
 // listDeploys returns a module's deploys and launches, newest first.
-func listDeploys(ctx context.Context, client api.Caller, module string, active bool) ([]api.Operation, error) {
-	list, err := api.OperationList.Do(ctx, client, api.OperationListIn{Module: module, Active: active})
+func listDeploys(ctx context.Context, client api.Caller, module string) ([]api.Operation, error) {
+	list, err := api.OperationList.Do(ctx, client, api.OperationListIn{Module: module})
 	if isMissingMethod(err, api.OperationList) {
 		return nil, errNoOperations
 	}
@@ -202,7 +225,7 @@ func listDeploys(ctx context.Context, client api.Caller, module string, active b
 
 // followDeploy prints the progress and result of a module's newest unfinished deploy, or else of its last one.
 func (a *app) followDeploy(ctx context.Context, client *apiclient.Client, module string, logs bool) error {
-	deploys, err := listDeploys(ctx, client, module, false)
+	deploys, err := listDeploys(ctx, client, module)
 	if err != nil {
 		return err
 	}
@@ -219,64 +242,4 @@ func (a *app) followDeploy(ctx context.Context, client *apiclient.Client, module
 		return err
 	}
 	return a.reportDeploy(op, release)
-}
-
-// awaitActiveReleases follows a module's unfinished releases to their end.
-func (a *app) awaitActiveReleases(ctx context.Context, client *apiclient.Client, module string) error {
-	active, err := api.ReleaseList.Do(ctx, client, api.ReleaseListIn{Module: module, Active: true})
-	if err != nil {
-		return explainMissingReleases(err)
-	}
-	for _, release := range slices.Backward(active.Releases) {
-		fmt.Fprintf(a.stderr, "following %s, which %s started %s\n", release.Name(), startedBy(release), timeAgo(release.Created))
-		if release, err = a.followRelease(ctx, client, release); err != nil {
-			return err
-		}
-		fmt.Fprintln(a.stderr, describeRelease(release))
-	}
-	return nil
-}
-
-func (a *app) cancelDeploys(ctx context.Context, client *apiclient.Client, module string, detach bool) error {
-	active, err := api.ReleaseList.Do(ctx, client, api.ReleaseListIn{Module: module, Active: true})
-	if err != nil {
-		return explainMissingReleases(err)
-	}
-	deploys, err := listDeploys(ctx, client, module, true)
-	if err != nil && !errors.Is(err, errNoOperations) {
-		return err
-	}
-	deploys = slices.DeleteFunc(deploys, func(op api.Operation) bool { // cancelling the release ends those
-		return slices.ContainsFunc(active.Releases, func(r api.Release) bool { return slices.Contains(op.Releases, r.ID) })
-	})
-	if len(active.Releases)+len(deploys) == 0 {
-		return &exitError{code: exitFailed, message: module + " has no unfinished release", hints: []string{"mesh history " + module}}
-	}
-	what := pluralize(len(active.Releases)+len(deploys), "release") + " of " + module
-	for _, release := range active.Releases {
-		if release.Kind == api.ReleasePush {
-			fmt.Fprintf(a.stderr, "warning: release %d is a push by %s; cancelling it also drops its changes to other modules\n", release.ID, startedBy(release))
-		}
-	}
-	if err := a.confirm(ctx, "cancel "+what+"?"); err != nil {
-		return err
-	}
-	err = nil
-	for _, op := range deploys {
-		_, cancelErr := api.OperationCancel.Do(ctx, client, api.OperationCancelIn{ID: op.ID})
-		err = cmp.Or(err, cancelErr)
-	}
-	for _, release := range active.Releases { // newest first, so that no queued release starts meanwhile
-		_, cancelErr := api.ReleaseCancel.Do(ctx, client, api.ReleaseRef{ID: release.ID})
-		err = cmp.Or(err, cancelErr) // a step of a restore or move is refused, but the releases that wait for it are not
-	}
-	if err != nil {
-		return err
-	}
-	if !detach {
-		if err := a.awaitActiveReleases(ctx, client, module); err != nil {
-			return err
-		}
-	}
-	return a.printDone("cancelled %s", what)
 }

@@ -139,7 +139,7 @@ func TestLongDeployOutlivesItsClientAndController(t *testing.T) {
 			r := (<-exited).wantExit(exitInterrupted)
 			resume()
 			if step == api.DeployRelease {
-				r.wantStderr("mesh deploy shop --follow", "mesh deploy shop --cancel")
+				r.wantStderr("mesh deploy shop --follow", "mesh cancel shop")
 				m.wantResult(api.OperationSucceeded, version)
 			} else {
 				m.wantResult(api.OperationCancelled, old)

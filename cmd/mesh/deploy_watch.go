@@ -18,12 +18,13 @@ type deployWatcher struct {
 	operationWatcher
 	logs, hidePlan bool
 
-	built, planned bool // what has been printed
+	built   bool             // the builds have been printed
+	planned *api.ReleasePlan // the last plan printed; a change of a build variable has another after its build
 }
 
 // watchDeploy follows a deploy or launch. It returns its release, or a stand-in if it has none.
 func (a *app) watchDeploy(ctx context.Context, client *apiclient.Client, op api.Operation, w *deployWatcher) (api.Operation, api.Release, error) {
-	w.resume = fmt.Sprintf("to follow it: mesh deploy %s --follow; to cancel it: mesh deploy %[1]s --cancel", op.Module)
+	w.resume = fmt.Sprintf("to follow it: mesh deploy %s --follow; to cancel it: mesh cancel %[1]s", op.Module)
 	w.onChange = func(ctx context.Context, op api.Operation) error {
 		if len(op.Builds) > 0 && !w.built {
 			w.built = true
@@ -31,10 +32,13 @@ func (a *app) watchDeploy(ctx context.Context, client *apiclient.Client, op api.
 				return err
 			}
 		}
-		if w.planned || w.hidePlan || op.Plan == nil || (op.State != api.OperationConfirming && !op.Applying) {
+		if w.hidePlan || op.Plan == nil || (op.State != api.OperationConfirming && !op.Applying) {
 			return nil
 		}
-		w.planned = true
+		if w.planned != nil && w.planned.Hash == op.Plan.Hash {
+			return nil
+		}
+		w.planned = op.Plan
 		return a.reviewDeployPlan(ctx, client, op, w.observe)
 	}
 	op, err := a.watchOperation(ctx, client, op, &w.operationWatcher)
@@ -135,6 +139,15 @@ func (a *app) printBuildProgress(ctx context.Context, client *apiclient.Client, 
 
 // reportDeploy prints the result of a deploy, and returns an error that carries the exit code.
 func (a *app) reportDeploy(op api.Operation, release api.Release) error {
+	err := a.reportDeployResult(op, release)
+	if failure, failed := errors.AsType[*exitError](err); failed && op.SetAside != 0 {
+		hint := fmt.Sprintf("the change was set aside; to apply it again: mesh deploy %s --reapply %d", op.Module, op.SetAside)
+		failure.hints = slices.Insert(failure.hints, 0, hint)
+	}
+	return err
+}
+
+func (a *app) reportDeployResult(op api.Operation, release api.Release) error {
 	switch failure := operationError(op); {
 	case release.Done() && release.State != api.ReleaseSucceeded && op.State != api.OperationOverruled:
 		return a.reportRelease(release)

@@ -27,42 +27,53 @@ func (a *app) domainCommand() *cobra.Command {
 	var container string
 	add := a.domainChangeCommand(&cobra.Command{
 		Use: "add MODULE HOST", Short: "Serve a module under another host name too", Example: "  mesh domain add shop www.example.org --deploy",
-	}, func(ctx context.Context, client *apiclient.Client, in api.Domain) (api.Domains, error) {
+	}, api.DomainAdd, func(in *api.Domain) api.DeployChange {
 		in.Container = container
-		all, err := api.DomainAdd.Do(ctx, client, in)
-		if err == nil {
-			fmt.Fprintf(a.stderr, "%s: %s\n", in.Host, dnscheck.Describe(ctx, net.DefaultResolver, in.Host, all.Ingresses))
-		}
-		return all, err
+		return api.DeployChange{AddDomain: in}
 	})
 	add.Flags().StringVar(&container, "container", "", "container whose routes the name gets (default: that of the module's first route)")
 	remove := a.domainChangeCommand(&cobra.Command{
 		Use: "rm MODULE HOST", Short: "Remove an added host name, or move a default one to the present domain", Example: "  mesh domain rm shop shop.localhost",
-	}, func(ctx context.Context, client *apiclient.Client, in api.Domain) (api.Domains, error) {
-		return api.DomainRemove.Do(ctx, client, in)
-	})
+	}, api.DomainRemove, func(in *api.Domain) api.DeployChange { return api.DeployChange{RemoveDomain: in} })
 	command.AddCommand(a.domainDefaultCommand(), add, remove, a.domainListCommand())
 	return command
 }
 
-func (a *app) domainChangeCommand(command *cobra.Command, change func(context.Context, *apiclient.Client, api.Domain) (api.Domains, error)) *cobra.Command {
+// domainChangeCommand completes a command that makes call. complete fills in its input, and returns that as a change for a deploy.
+func (a *app) domainChangeCommand(command *cobra.Command, call api.Call[api.Domain, api.Domains], complete func(*api.Domain) api.DeployChange) *cobra.Command {
 	deploy := command.Flags().Bool("deploy", false, "release the change now, with the build that is already deployed")
 	command.Args = cobra.ExactArgs(2)
 	command.RunE = func(cmd *cobra.Command, args []string) error {
 		return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-			all, err := change(ctx, client, api.Domain{Module: args[0], Host: strings.ToLower(args[1])})
+			in := api.Domain{Module: args[0], Host: strings.ToLower(args[1])}
+			change := complete(&in)
+			if *deploy {
+				if all, err := api.DomainList.Do(ctx, client, api.None{}); err == nil { // the role may not allow it
+					a.checkAddedDomain(ctx, change, all)
+				}
+				return a.deployChange(ctx, client, in.Module, change, func() error {
+					_, err := call.Do(ctx, client, in)
+					return err
+				})
+			}
+			all, err := call.Do(ctx, client, in)
 			if err != nil {
 				return err
 			}
-			if *deploy {
-				return a.deployChange(ctx, client, args[0])
-			}
+			a.checkAddedDomain(ctx, change, all)
 			return a.printResult(all, func() {
 				fmt.Fprintf(a.stdout, "changed the names of %s; deploy the change with: mesh deploy %[1]s --keep-build\n", args[0])
 			})
 		})
 	}
 	return command
+}
+
+// checkAddedDomain prints whether DNS points a new host name at an ingress.
+func (a *app) checkAddedDomain(ctx context.Context, change api.DeployChange, all api.Domains) {
+	if added := change.AddDomain; added != nil {
+		fmt.Fprintf(a.stderr, "%s: %s\n", added.Host, dnscheck.Describe(ctx, net.DefaultResolver, added.Host, all.Ingresses))
+	}
 }
 
 func (a *app) domainDefaultCommand() *cobra.Command {

@@ -24,6 +24,7 @@ type moduleStatusOutput struct {
 	PathRules   []api.PathRule    `json:"pathRules,omitempty"`
 	Written     []api.WrittenPath `json:"written,omitempty"`
 	Processes   []api.Process     `json:"processes,omitempty"`
+	Changes     moduleChanges     `json:"changes,omitzero"` // the unfinished ones
 	newestBuild api.Commit
 }
 
@@ -48,6 +49,9 @@ func (a *app) showModuleStatus(ctx context.Context, client *apiclient.Client, na
 	detail, _ := api.ModuleShow.Do(ctx, client, api.ModuleRef{Module: name}) // an older controller or a narrower role shows no commit
 	out.Deployed, out.newestBuild = detail.Deployed, status.Commits[out.Source.BuiltFrom]
 	out.PathRules, out.Written, out.Processes = detail.PathRules, detail.Written, detail.Processes
+	if out.Changes, err = listChanges(ctx, client, name, detail.HeldBy); err != nil {
+		return err
+	}
 	return a.printResult(out, func() { a.printModuleStatus(out) })
 }
 
@@ -83,6 +87,9 @@ func (a *app) printModuleStatus(out moduleStatusOutput) {
 				fmt.Fprintln(a.stdout, "    "+describeStep(step))
 			}
 		}
+	}
+	if lines := out.Changes.describe(); len(lines) > 0 {
+		fmt.Fprintf(a.stdout, "  unfinished changes, which mesh cancel %s stops:\n    %s\n", out.Module, strings.Join(lines, "\n    "))
 	}
 	a.printPathRules("  ", out.Module, out.PathRules)
 	a.printWrittenPaths(out.Written)

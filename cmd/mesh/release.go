@@ -19,6 +19,8 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 	switch {
 	case isUnknownField(err, "toVersion"):
 		return controllerTooOldError("versions of releases", "or pass --to the number that mesh history "+in.Module+" shows")
+	case isUnknownField(err, "keepConfig"):
+		return controllerTooOldError("--keep-config", "or roll back without it, and set the variables again")
 	case isUnknownField(err, "counts"):
 		return controllerTooOldError("copies of a container", "or add nodes, and run mesh scale "+in.Module+" REPLICAS")
 	case err != nil:
@@ -134,7 +136,7 @@ func (a *app) printReleasePlan(plan api.ReleasePlan, details bool) {
 func (a *app) followRelease(ctx context.Context, client *apiclient.Client, release api.Release) (api.Release, error) {
 	release, err := a.printReleaseProgress(ctx, client, release)
 	if err != nil {
-		fmt.Fprintf(a.stderr, "%s continues; mesh status %s shows it, and mesh deploy %[2]s --cancel cancels it\n", release.Name(), release.Module)
+		fmt.Fprintf(a.stderr, "%s continues; mesh status %s shows it, and mesh cancel %[2]s cancels it\n", release.Name(), release.Module)
 	}
 	return release, err
 }

@@ -77,7 +77,7 @@ func (a *app) removeModule(ctx context.Context, client *apiclient.Client, in api
 	if err != nil {
 		return err
 	}
-	w := &operationWatcher{resume: "repeat the command to follow it, or run mesh rm " + in.Module + " --cancel", observe: plan.WaitingFor != ""}
+	w := &operationWatcher{resume: "repeat the command to follow it, or run mesh cancel " + in.Module, observe: plan.WaitingFor != ""}
 	op, err = a.watchOperation(ctx, client, op, w)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return &exitError{code: exitPartly, message: strings.TrimSuffix(in.Module+" is not fully removed yet: "+op.Message, ": ")}

@@ -72,7 +72,7 @@ func TestRemoveRefusesChangesUntilItIsCancelled(t *testing.T) {
 	removal := m.start(t, "waiting for shop v", "rm", "shop", "--delete-data", "--no-backup", "--confirm", "shop")
 	m.run("status", "shop").wantStdout("it is being removed")
 	for _, again := range []string{"assign shop --node n3", "place shop", "deploy shop --no-build -y"} {
-		m.run(strings.Fields(again)...).wantExit(exitFailed).wantStderr("during the removal of shop", "mesh rm shop --cancel")
+		m.run(strings.Fields(again)...).wantExit(exitFailed).wantStderr("during the removal of shop", "mesh cancel shop")
 	}
 	m.run("rm", "shop", "--cancel").wantExit(exitDone).wantStdout("no data was deleted")
 	removal.wait().wantExit(exitPartly).wantStderr("cancelled by anna")

@@ -57,7 +57,7 @@ func (a *app) restart(ctx context.Context, client *apiclient.Client, target api.
 	}
 	ended := api.CommandsOut{Commands: []api.Command{}}
 	op, err = a.watchOperation(ctx, client, op, &operationWatcher{
-		resume: "mesh restart " + target.Module + " --cancel stops it",
+		resume: "mesh cancel " + target.Module + " stops it",
 		onChange: func(_ context.Context, op api.Operation) error {
 			for _, c := range op.Commands[min(len(ended.Commands), len(op.Commands)):] {
 				if c.Ended {

@@ -14,22 +14,24 @@ import (
 
 func (a *app) rollbackCommand() *cobra.Command {
 	var to string
+	var keepConfig bool
 	var module moduleFlag
 	command := &cobra.Command{
 		Use:   "rollback MODULE [--to VERSION] | rollback NODE [--to GENERATION]",
 		Short: "Roll a module back to an earlier release, or a node to an earlier push",
-		Long: "Return a module to the manifest and settings of an earlier release, one replica at a time. Release\n" +
-			"jobs, such as migrations, are neither undone nor run again.\n\n" +
+		Long: "Return a module to the manifest, settings and config of an earlier release, one replica at a time.\n" +
+			"Release jobs, such as migrations, are neither undone nor run again. Pending changes to the config\n" +
+			"and settings stay pending. A release in progress is rolled back once its running job has ended.\n\n" +
 			"Or restore the modules, manifests, settings and bindings of a node's earlier generation. Secrets\n" +
 			"keep their current values. The plan is shown first, and exactly that plan is pushed as a new\n" +
 			"generation. A rolled-back module stays on the earlier manifest until a newer one is built.\n\n" +
 			"A second rollback of a node undoes the first; a second rollback of a module needs --to. To release\n" +
 			"the newer manifest again, use 'mesh deploy --retry'. If a manifest or a given secret no longer\n" +
 			"exists, the command names it and changes nothing.\n\n" + exitHelp,
-		Example: "  mesh rollback shop\n  mesh rollback shop --to v7\n  mesh rollback n1 --to 12",
+		Example: "  mesh rollback shop\n  mesh rollback shop --to v7\n  mesh rollback shop --keep-config\n  mesh rollback n1 --to 12",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in := api.ReleaseIn{Module: args[0], Kind: api.ReleaseRollback}
+			in := api.ReleaseIn{Module: args[0], Kind: api.ReleaseRollback, KeepConfig: keepConfig}
 			if cmd.Flags().Changed("to") {
 				if err := parseRollbackTarget(&in, to); err != nil {
 					return err
@@ -37,7 +39,7 @@ func (a *app) rollbackCommand() *cobra.Command {
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				forModule := func() error { return a.release(ctx, client, in, "roll back "+args[0]+"?", false) }
-				if in.ToVersion != 0 { // only modules have versions
+				if in.ToVersion != 0 || keepConfig { // only modules have versions and a config
 					return forModule()
 				}
 				return module.dispatch(ctx, client, args[0], func() error { return a.rollBackNode(ctx, client, api.RollbackIn{Node: args[0], To: in.To}) }, forModule)
@@ -45,6 +47,7 @@ func (a *app) rollbackCommand() *cobra.Command {
 		},
 	}
 	module.addTo(command)
+	command.Flags().BoolVar(&keepConfig, "keep-config", false, "keep the module's deployed config, and return only to the earlier build and settings")
 	command.Flags().StringVar(&to, "to", "",
 		"version such as v7, release ID or generation to restore, from 'mesh history' (default: the latest successful one that differs)")
 	return command

@@ -15,6 +15,7 @@ import (
 type passwordOptions struct {
 	api.RouteSelector
 	deploy bool
+	change api.DeployChange // the request, for a deploy to carry
 }
 
 func (o *passwordOptions) addFlags(command *cobra.Command) {
@@ -59,6 +60,7 @@ func (a *app) routeProtectCommand() *cobra.Command {
 				return usageError("the password is not UTF-8 text")
 			}
 			in := api.RouteProtectIn{RouteSelector: options.RouteSelector, User: user, Password: password}
+			options.change.Protect = &in
 			return changePassword(a, cmd, options, api.RouteProtect, in, "set the password for %s\n", "%s does not require it until you run: mesh deploy %[1]s --keep-build\n")
 		},
 	}
@@ -79,6 +81,7 @@ func (a *app) routeUnprotectCommand() *cobra.Command {
 			if err := options.parse(args); err != nil {
 				return err
 			}
+			options.change.Unprotect = &options.RouteSelector
 			return changePassword(a, cmd, options, api.RouteUnprotect, options.RouteSelector,
 				"removed the password for %s\n", "%s requires it until you run: mesh deploy %[1]s --keep-build\n")
 		},
@@ -90,14 +93,18 @@ func (a *app) routeUnprotectCommand() *cobra.Command {
 // changePassword makes the call and reports its result. done formats the selector, and pending each module that needs a deploy.
 func changePassword[In any](a *app, cmd *cobra.Command, options passwordOptions, call api.Call[In, api.RoutePasswordOut], in In, done, pending string) error {
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+		if options.deploy {
+			return a.deployChange(ctx, client, options.Target, options.change, func() error {
+				_, err := call.Do(ctx, client, in)
+				return err
+			})
+		}
 		out, err := call.Do(ctx, client, in)
 		switch {
 		case isMissingMethod(err, call):
 			return controllerTooOldError(cmd.CommandPath(), "")
 		case err != nil:
 			return err
-		case options.deploy:
-			return a.deployChange(ctx, client, options.Target)
 		}
 		return a.printResult(out, func() {
 			fmt.Fprintf(a.stdout, done, describeSelector(out.RouteSelector))

@@ -49,6 +49,7 @@ func TestDeployStopsForDataOutsideVolumes(t *testing.T) {
 	m.run("status", "notes").wantStdout("/app/my uploads in notes/run on n1: 2 files, 12B", "mesh volume add"+paths)
 	before := m.Node("n1").Pushed
 	m.run("config", "set", "notes", "A=b", "--deploy", "-y").wantExit(exitBlocked).wantStderr("mesh volume add"+paths, "mesh volume discard"+paths)
+	m.run("config", "get", "notes", "A").wantExit(exitDone).wantStdout("b\n")
 	m.run("volume", "add", "notes", "/app/my uploads/").wantExit(exitDone).wantStdout("notes/run needs a deploy to keep /app/my uploads")
 	m.run("deploy", "notes", "--keep-build", "--no-backup", "-y").wantExit(exitBlocked).wantStderr("mesh volume add notes/run /app/thumbnails")
 	if after := m.Node("n1").Pushed; after != before {

@@ -249,6 +249,11 @@ var mutants = []mutant{
 		pkg: appbackup, test: "TestRestoreFromAnotherModule",
 	},
 	{
+		name: "a failed change of config ships with the next deploy",
+		file: "reconcile/internal/operations/change.go", check: "c.Applied.undo(ctx, ext, tx, op.Module)", without: "error(nil)",
+		pkg: "cmd/mesh/", test: "TestDeployCarriesItsConfigChange",
+	},
+	{
 		name: "a deploy does not wait for a move",
 		file: "reconcile/internal/releases/hold.go", check: "r.noteWait(hold, ahead)", without: "r.noteWait(nil, ahead)",
 		pkg: appbackup, test: "TestMoveRefusesOrQueuesEveryOtherChange",

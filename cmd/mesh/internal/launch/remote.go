@@ -50,7 +50,7 @@ func (e *CredentialError) Unwrap() error { return e.refusal }
 
 // planRemote plans a module for a git URL or an image.
 func (c *Client) planRemote(ctx context.Context, o Options) (*Plan, error) {
-	if err := checkUTF8(o.Variables); err != nil {
+	if err := CheckUTF8(o.Variables); err != nil {
 		return nil, err
 	}
 	in := api.InspectIn{Options: o.LaunchOptions, Repository: o.Target, Ref: o.Ref, Credential: o.Credential, Image: o.Image, BuildLimits: true}

@@ -15,7 +15,7 @@ func (c *Client) Prepare(ctx context.Context, p *Plan) (api.LaunchIn, error) {
 		Module: p.Module.Name, Repository: p.Source.url, Ref: p.Source.ref, Credential: p.Source.credential, Tentative: p.Source.files != nil,
 		TakeOver: p.Replaces != "", Config: p.Config, Missing: p.Missing, Grant: p.newGrants, Revoke: p.staleGrants, Files: map[string]string{},
 	}
-	if err := checkUTF8(p.Config); err != nil {
+	if err := CheckUTF8(p.Config); err != nil {
 		return in, err
 	}
 	if err := p.writeFiles(); err != nil {
@@ -38,8 +38,8 @@ func (c *Client) WithSnapshot(ctx context.Context, p *Plan, in api.LaunchIn) (ap
 	return in, err
 }
 
-// checkUTF8 refuses the values whose invalid bytes JSON would replace.
-func checkUTF8(variables map[string]string) error {
+// CheckUTF8 refuses the values whose invalid bytes JSON would replace.
+func CheckUTF8(variables map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
 		if !utf8.ValidString(variables[name]) {
 			return usageError("the value of %s is not UTF-8 text; encode it, for example as base64", name)
