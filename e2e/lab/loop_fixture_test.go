@@ -33,7 +33,7 @@ func newSites(t *testing.T, name string) sites {
 	for _, m := range s.nodes {
 		s.runMesh("assign", "ingress", "--node", m.Name)
 	}
-	s.runMesh("push", "--behind", "-y") // a node's first declaration is sent whole, without releases
+	s.runMesh("push", "--behind", "-y") // a node's first declaration is sent whole
 	s.roots.AppendCertsFromPEM([]byte(s.runMesh("cert", "ca")))
 	s.inbox = newInbox(f, s.url)
 	return s

@@ -2,7 +2,6 @@ package lab
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,19 +17,19 @@ type releaseScenario struct {
 	disturb  func(s sites, module string) (restore func())
 	state    string // of the release; empty if none may start
 	migrates bool
-	pushExit []int
+	pushExit int
 }
 
 var releaseScenarios = []releaseScenario{
-	{name: "good", state: api.ReleaseSucceeded, migrates: true, pushExit: []int{0}},
-	{name: "crash", edit: func(m *site) { m.prelude = "exit 1"; m.window = 10 }, state: api.ReleaseRolledBack, migrates: true, pushExit: []int{4}},
-	{name: "hang", edit: func(m *site) { m.prelude = "sleep 9999"; m.window = 10 }, state: api.ReleaseRolledBack, migrates: true, pushExit: []int{4}},
-	{name: "failed job", edit: func(m *site) { m.migration = "exit 1" }, state: api.ReleaseFailed, pushExit: []int{4}},
-	{name: "written files", disturb: sites.writeUpload, state: api.ReleaseFailed, pushExit: []int{4}},
+	{name: "good", state: api.ReleaseSucceeded, migrates: true, pushExit: 0},
+	{name: "crash", edit: func(m *site) { m.prelude = "exit 1"; m.window = 10 }, state: api.ReleaseRolledBack, migrates: true, pushExit: 4},
+	{name: "hang", edit: func(m *site) { m.prelude = "sleep 9999"; m.window = 10 }, state: api.ReleaseRolledBack, migrates: true, pushExit: 4},
+	{name: "failed job", edit: func(m *site) { m.migration = "exit 1" }, state: api.ReleaseFailed, pushExit: 4},
+	{name: "written files", disturb: sites.writeUpload, state: api.ReleaseFailed, pushExit: 4},
 	// The push's exit code is about its nodes, of which one has not applied it.
-	{name: "unreachable node", disturb: sites.disconnectM3, state: api.ReleaseSucceeded, migrates: true, pushExit: []int{0, 4, 6}},
+	{name: "unreachable node", disturb: sites.disconnectM3, state: api.ReleaseSucceeded, migrates: true, pushExit: 4},
 	// This one is last, because repo auto keeps repeating a refused deploy.
-	{name: "missing secret", edit: func(m *site) { m.secret = true }, pushExit: []int{5}},
+	{name: "missing secret", edit: func(m *site) { m.secret = true }, pushExit: 5},
 }
 
 // releaseOutcome is what must not depend on the way in which a commit is released.
@@ -131,8 +130,8 @@ func (s sites) releaseByDeploy(module string, c releaseScenario) string {
 func (s sites) releaseByPush(_ string, c releaseScenario) string {
 	commit := s.commitAll(c.name)
 	s.runMesh("build", "--behind")
-	if code := s.meshExitCode("push", "--behind", "-y", "--timeout=2m"); !slices.Contains(c.pushExit, code) {
-		s.Errorf("exit code = %d, want one of %v", code, c.pushExit)
+	if code := s.meshExitCode("push", "--behind", "-y", "--timeout=2m"); code != c.pushExit {
+		s.Errorf("exit code = %d, want %d", code, c.pushExit)
 	}
 	return commit
 }

@@ -63,7 +63,7 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 			return out, nil
 		}
 		poll := time.After(watchPollInterval)
-		pauseUntilApplied(ctx, c.Store, in.Generations, min(watchPauseFactor*time.Since(start), maxWatchPause))
+		PauseUntilApplied(ctx, c.Store, in.Generations, min(watchPauseFactor*time.Since(start), maxWatchPause))
 		select {
 		case <-ctx.Done():
 		case <-wake:
@@ -72,8 +72,8 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 	}
 }
 
-// pauseUntilApplied returns after limit, or as soon as every node has applied its generation.
-func pauseUntilApplied(ctx context.Context, q inventory.Queryer, generations map[string]int64, limit time.Duration) {
+// PauseUntilApplied returns after limit, or as soon as every node has applied its generation.
+func PauseUntilApplied(ctx context.Context, q inventory.Queryer, generations map[string]int64, limit time.Duration) {
 	nodes, wanted := splitGenerations(generations)
 	for end := time.Now().Add(limit); backoff.Sleep(ctx, min(time.Until(end), watchCheckInterval)) && time.Now().Before(end); {
 		var pending bool

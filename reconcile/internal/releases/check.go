@@ -144,7 +144,7 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 		return nil, nil
 	}
 	next := p.Targets[node].State
-	leavesVolume, warnings, err := delivery.CheckVolumes(ctx, q, p.last[node], p.Module, next.Modules[p.Module])
+	leavesVolume, warnings, err := p.checkVolumes(ctx, q, node)
 	if err != nil {
 		return nil, err
 	}
@@ -177,6 +177,13 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 		Module: p.Module, Reason: databasePending, Remedy: "mesh deploy " + p.Module,
 		Message: "a new replica would use the database " + database + ", which the running ones do not use yet",
 	}, nil
+}
+
+func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node string) (_ *api.Blocked, warnings []string, _ error) {
+	if !reportsVolume(p.last[node].Report, p.Module) { // saves a query for each replica
+		return nil, nil, nil
+	}
+	return delivery.CheckVolumes(ctx, q, p.last[node], p.Module, p.Targets[node].State.Modules[p.Module])
 }
 
 func (p *planner) findRejection(node string) *api.Blocked {

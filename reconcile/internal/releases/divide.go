@@ -174,10 +174,12 @@ func (d *division) fillTargets(r *release, modulesOn map[string][]string) {
 	}
 	r.Part.Providers = slices.DeleteFunc(sortedKeys(involved), func(module string) bool { return module == r.Module || d.parts[module] == nil })
 	r.Part.Whole = true
+	var shared splice.Pool
 	for node, modules := range modulesOn {
 		n, t := d.nodes[node], r.Targets[node]
 		t.State = n.Next.Only(modules, func(g schema.GrantID) bool { return involved[g.Consumer] || g.Provider == r.Module }).
 			WithDataGeneration(n.Next, r.Module)
+		t.State = shared.Get(shared.Add(t.State), node)
 		t.Whole = n.whole
 		t.Providers = map[string][]provider{}
 		for _, module := range modules {

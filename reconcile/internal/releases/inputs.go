@@ -30,7 +30,7 @@ func (p *planner) describeInputs(ctx context.Context, q extension.Queryer, plan 
 	described := map[[2]string]bool{}
 	for _, node := range sortedKeys(p.versions.After) {
 		before, after := p.versions.Before.pick(node), p.versions.After[node]
-		if pair := [2]string{before.Digest(), after.Digest()}; !described[pair] {
+		if pair := [2]string{before.Key(), after.Key()}; !described[pair] {
 			described[pair] = true
 			changes, err := p.compareVersions(ctx, q, commits, before, after)
 			if err != nil {

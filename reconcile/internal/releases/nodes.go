@@ -9,14 +9,16 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/nodes"
 )
 
 // nodeCache reads each node's last push and report once in a transaction, however many releases concern the node.
 type nodeCache struct {
-	pushed   map[string]delivery.Pushed // lacks the nodes that have left the mesh
-	read     map[string]bool
-	complete map[string]bool // the modules whose nodes have all been read
-	outcomes map[nodeGeneration]func(module string) (outcome, cause string)
+	pushed      map[string]delivery.Pushed // lacks the nodes that have left the mesh
+	read        map[string]bool
+	complete    map[string]bool // the modules whose nodes have all been read
+	unreachable *[]string       // nil until it is read
+	outcomes    map[nodeGeneration]func(module string) (outcome, cause string)
 }
 
 type nodeGeneration struct {
@@ -88,4 +90,15 @@ func (c *nodeCache) outcome(node, module string, generation int64) (outcome, cau
 // lastOutcome returns a module's result in a loaded node's last push.
 func (c *nodeCache) lastOutcome(node, module string) (outcome, cause string) {
 	return c.outcome(node, module, c.pushed[node].Generation)
+}
+
+func (c *nodeCache) unreachableNodes(ctx context.Context, q extension.Queryer) ([]string, error) {
+	if c.unreachable == nil {
+		names, err := nodes.Unreachable(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		c.unreachable = &names
+	}
+	return *c.unreachable, nil
 }

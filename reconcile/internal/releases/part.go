@@ -2,6 +2,7 @@ package releases
 
 import (
 	"cmp"
+	"hash/crc32"
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
@@ -118,4 +119,12 @@ func (r *release) unconfirmed() bool {
 // isLastReachable reports whether removing a push's replica from a node would leave only replicas that no node has confirmed.
 func (r *runner) isLastReachable(node string) bool {
 	return r.unconfirmed() && len(r.targetVersions()) == len(r.versions.After) && !slices.Contains(r.unreachable, node)
+}
+
+// scatter sorts nodes in a fixed order that is unrelated to their names. Each node is then in about the same quarter of all its
+// modules' replicas, and so needs few declarations.
+func scatter(names []string) {
+	slices.SortFunc(names, func(a, b string) int {
+		return cmp.Or(cmp.Compare(crc32.ChecksumIEEE([]byte(a)), crc32.ChecksumIEEE([]byte(b))), cmp.Compare(a, b))
+	})
 }

@@ -28,7 +28,7 @@ type pass struct {
 
 func (s *service) newPass(ctx context.Context, tx pgx.Tx) (p *pass, err error) {
 	p = &pass{service: s, tx: tx, now: s.ext.Clock.Now(), cache: newNodeCache(), outdated: map[string]bool{}}
-	if p.unreachable, err = nodes.Unreachable(ctx, tx); err != nil {
+	if p.unreachable, err = p.cache.unreachableNodes(ctx, tx); err != nil {
 		return nil, err
 	}
 	if len(p.unreachable) > 0 {

@@ -11,7 +11,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
-	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -59,7 +58,7 @@ func newPlanner(ctx context.Context, q extension.Queryer, r *release, cache *nod
 			return nil, err
 		}
 	}
-	if p.unreachable, err = nodes.Unreachable(ctx, q); err != nil {
+	if p.unreachable, err = cache.unreachableNodes(ctx, q); err != nil {
 		return nil, err
 	}
 	if p.runningJobs, err = jobs.ActiveModules(ctx, q); err != nil {
@@ -129,6 +128,9 @@ func (p *planner) replicas(module string) []string {
 		default:
 			added = append(added, node)
 		}
+	}
+	if p.isPart() && len(updated) > manyNodes {
+		scatter(updated)
 	}
 	return slices.Concat(added, updated, unreachable)
 }

@@ -31,8 +31,11 @@ func (r *release) hash() string {
 // describe returns the plan for an operator to review.
 func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []api.Blocked) (api.ReleasePlan, error) {
 	plan := api.ReleasePlan{
-		Module: p.Module, Kind: p.Kind, Hash: p.hash(), Manifest: p.Manifest, Previous: p.Previous,
+		Module: p.Module, Kind: p.Kind, Manifest: p.Manifest, Previous: p.Previous,
 		Nodes: append([]string{}, sortedKeys(p.versions.After)...), Steps: []api.ReleaseStep{}, Blocked: blocked,
+	}
+	if !p.isPart() { // a push has a hash for each node
+		plan.Hash = p.hash()
 	}
 	if len(blocked) > 0 {
 		return plan, nil

@@ -239,3 +239,19 @@ func TestLongPushSurvivesAControllerRestartAtEachStep(t *testing.T) {
 		t.Errorf("the migration has run %d times, want once for each of two versions", got)
 	}
 }
+
+func TestRollbackOverrulesAPushAndOneThatFollowsBeforeItsTurn(t *testing.T) {
+	l := newPushLab(t)
+	l.build("shop", "2")
+	l.holdJobs = true
+	first := l.push(nodeNames...).Release
+	rollback := l.start(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback})
+	l.build("blog", "2")
+	l.pushAll("blog succeeded, shop failed")
+	l.holdJobs = false
+	l.respond()
+	l.wantParts(l.finish(first, api.ReleaseFailed), "shop failed")
+	l.finish(rollback, api.ReleaseSucceeded)
+	l.wantVersions("shop", "n1=1 n2=1 n3=1")
+	l.wantBehind()
+}

@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// StartPush implements [delivery.Releaser]. It takes the first steps in the caller's transaction.
+// StartPush implements [delivery.Releaser]. A small push takes its first steps in the caller's transaction.
 func (s *service) StartPush(ctx context.Context, c *extension.MethodContext, in api.PushIn) ([]api.NodePush, error) {
 	waves, err := splitWaves(in)
 	if err != nil {
@@ -46,6 +46,9 @@ func (s *service) StartPush(ctx context.Context, c *extension.MethodContext, in 
 	push := newPushRunner(p.newRunner(own))
 	if err := push.startWave(ctx, d); err != nil {
 		return nil, err
+	}
+	if len(d.nodes) > nodesPerQuery { // the client would wait too long for the response
+		return results, p.store(ctx, push.own)
 	}
 	return results, push.run(ctx)
 }
@@ -159,6 +162,8 @@ func (s *service) makeWay(ctx context.Context, tx pgx.Tx, parts map[string]*rele
 			return nil, &api.Error{
 				Code: api.CodeConflict, Message: "a module that the push would change is being scaled", Remedy: "push again when that has ended; mesh status shows it",
 			}
+		case changes && r.Rollback != nil && !r.Rollback.Applied: // the reviewed plan still has the version that it rejects
+			parts[r.Module].OverruledBy = r.By
 		case !r.onlyObserves():
 			busy[r.Module] = true
 		case changes:

@@ -21,6 +21,12 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
+// After a pass, a large push waits for its nodes for at most pauseFactor times as long as the pass took.
+const (
+	pauseFactor = 4
+	maxPause    = 10 * time.Second
+)
+
 // runner advances one release within one pass.
 type runner struct {
 	*pass
@@ -53,6 +59,7 @@ func (s *service) reconcile(ctx context.Context, run *extension.Run, key string)
 	}
 	var status api.Release
 	var advancedByPush bool
+	start := time.Now()
 	err = run.Tx(ctx, func(tx pgx.Tx) (err error) {
 		status, err = s.update(ctx, tx, id, func(r *runner) error {
 			r.sections = sections
@@ -63,6 +70,9 @@ func (s *service) reconcile(ctx context.Context, run *extension.Run, key string)
 	})
 	if status.Done() || advancedByPush {
 		return extension.Done, err
+	}
+	if sent := status.PushedGenerations(); len(sent) > manyNodes { // a pass for each report would starve the others
+		delivery.PauseUntilApplied(ctx, run.Store, sent, min(pauseFactor*time.Since(start), maxPause))
 	}
 	return extension.SyncAgain, err
 }

@@ -101,14 +101,16 @@ func (r *release) retriedModules(s step) []string {
 }
 
 // noteReplaced stores what a failure would have to restore.
-func (r *runner) noteReplaced(ctx context.Context, tx pgx.Tx, s *step, last delivery.Pushed) error {
+func (r *runner) noteReplaced(ctx context.Context, tx pgx.Tx, s *step, last delivery.Pushed) (err error) {
 	undoable := s.Kind == api.StepProvider || s.Kind == api.StepReplica || (s.Kind == api.StepRemove && s.Joint)
 	if !undoable || (s.Whole && r.Part.Whole) {
 		return nil
 	}
-	running, err := delivery.ReadRunning(ctx, tx, last, s.Module)
-	if err != nil {
-		return err
+	running := last.State
+	if last.Report.Applied != last.Generation { // otherwise the host has rolled nothing back
+		if running, err = delivery.ReadRunning(ctx, tx, last, s.Module); err != nil {
+			return err
+		}
 	}
 	s.Before = splice.State{}.WithModule(running, s.Module).WithGrants(last.State, s.Grants)
 	return nil

@@ -36,7 +36,7 @@ func (s *service) insert(ctx context.Context, tx pgx.Tx, r *release) error {
 	r.Revision = 1
 	err = tx.QueryRow(ctx, `
 INSERT INTO mesh.releases (id, module, locks, status, versions, progress, awaited, push) VALUES ($1, $2, $3, $4, $5, $6, $7, nullif($8::bigint, 0))
-RETURNING coalesce((status->>'version')::bigint, 0)`, r.ID, r.Module, r.locks, r.status(), r.versions, r.progress, r.awaitedNodes(), r.Push).
+RETURNING coalesce((status->>'version')::bigint, 0)`, r.ID, r.Module, r.locks, r.status(), r.versions, r.pack(), r.awaitedNodes(), r.Push).
 		Scan(&r.Version)
 	if err != nil {
 		return fmt.Errorf("store release %d: %w", r.ID, err)
@@ -59,22 +59,26 @@ SELECT to_jsonb(ARRAY(SELECT status - 'steps' FROM mesh.releases WHERE finished_
 }
 
 func load(ctx context.Context, q extension.Queryer, id int64) (*release, error) {
-	r := &release{}
-	err := q.QueryRow(ctx, `SELECT status, locks, versions, coalesce(progress, '{}') FROM mesh.releases WHERE id = $1`, id).
-		Scan(&r.Release, &r.locks, &r.versions, &r.progress)
+	r, err := scanRelease(q.QueryRow(ctx, `SELECT status, locks, versions, coalesce(progress, '{}') FROM mesh.releases WHERE id = $1`, id))
 	return r, readError(id, err)
+}
+
+func scanRelease(row pgx.Row) (*release, error) {
+	r := &release{}
+	var stored storedProgress
+	err := row.Scan(&r.Release, &r.locks, &r.versions, &stored)
+	r.progress = stored.unpack()
+	return r, err
 }
 
 // loadUnfinished returns the unfinished releases that match an SQL condition, oldest first.
 func loadUnfinished(ctx context.Context, q extension.Queryer, condition string, arg any) ([]*release, error) {
-	rows, err := q.Query(ctx, `SELECT status, locks, versions, coalesce(progress, '{}') FROM mesh.releases WHERE finished_at IS NULL AND `+condition+` ORDER BY id`, arg)
+	rows, err := q.Query(ctx, `
+SELECT status - 'steps', locks, versions, coalesce(progress, '{}') FROM mesh.releases WHERE finished_at IS NULL AND `+condition+` ORDER BY id`, arg)
 	if err != nil {
 		return nil, fmt.Errorf("read unfinished releases: %w", err)
 	}
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (*release, error) {
-		r := &release{}
-		return r, row.Scan(&r.Release, &r.locks, &r.versions, &r.progress)
-	})
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (*release, error) { return scanRelease(row) })
 }
 
 func loadStatus(ctx context.Context, q extension.Queryer, id int64) (status api.Release, err error) {
@@ -121,10 +125,14 @@ func (r *release) awaitedNodes() []string {
 // save stores a changed release and wakes its watchers.
 func (s *service) save(ctx context.Context, tx pgx.Tx, r *release) error {
 	r.Revision++
+	var unfinished *storedProgress
+	if !r.Done() {
+		unfinished = new(r.pack())
+	}
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.releases SET status = $2, versions = $3, awaited = $4,
-  progress = CASE WHEN NOT $6 THEN $5::jsonb END, finished_at = CASE WHEN $6 THEN mesh.mesh_now() END
-WHERE id = $1`, r.ID, r.status(), r.versions, r.awaitedNodes(), r.progress, r.Done())
+  progress = $5, finished_at = CASE WHEN $6 THEN mesh.mesh_now() END
+WHERE id = $1`, r.ID, r.status(), r.versions, r.awaitedNodes(), unfinished, r.Done())
 	if err != nil {
 		return fmt.Errorf("store release %d: %w", r.ID, err)
 	}

@@ -28,9 +28,9 @@ func (v versions) pick(preferred ...string) splice.Version {
 	var best splice.Version
 	counts, most := map[string]int{}, 0
 	for _, node := range sortedKeys(v) {
-		digest := v[node].Digest()
-		if counts[digest]++; counts[digest] > most {
-			best, most = v[node], counts[digest]
+		key := v[node].Key()
+		if counts[key]++; counts[key] > most {
+			best, most = v[node], counts[key]
 		}
 	}
 	return best
@@ -39,7 +39,7 @@ func (v versions) pick(preferred ...string) splice.Version {
 // contains reports whether any node has the version.
 func (v versions) contains(version splice.Version) bool {
 	for _, other := range v {
-		if other.Manifest == version.Manifest && other.Digest() == version.Digest() {
+		if other.Manifest == version.Manifest && other.Key() == version.Key() {
 			return true
 		}
 	}
@@ -50,7 +50,7 @@ func (v versions) contains(version splice.Version) bool {
 func (c versionChange) replacesVersion() bool {
 	for node, after := range c.After {
 		before, existed := c.Before[node]
-		updated := existed && before.Digest() != after.Digest()
+		updated := existed && before.Key() != after.Key()
 		addedWithNewVersion := !existed && len(c.Before) > 0 && !c.Before.contains(after)
 		if updated || addedWithNewVersion {
 			return true
@@ -160,8 +160,8 @@ func beforeWaves(changes []pastChange) versions {
 			break
 		}
 		for node, version := range earlier.After {
-			changed := earlier.Before[node].Digest() != version.Digest()
-			if changed && (after[node].Digest() != version.Digest() || !changes[0].makes(earlier.Before[node], version)) {
+			changed := earlier.Before[node].Key() != version.Key()
+			if changed && (after[node].Key() != version.Key() || !changes[0].makes(earlier.Before[node], version)) {
 				return before
 			}
 		}
@@ -174,7 +174,7 @@ func beforeWaves(changes []pastChange) versions {
 func (c versionChange) makes(from, to splice.Version) bool {
 	for node, after := range c.After {
 		sameManifests := c.Before[node].Manifest == from.Manifest && after.Manifest == to.Manifest
-		if sameManifests && c.Before[node].Digest() != after.Digest() && (from.Manifest != to.Manifest || after.Digest() == to.Digest()) {
+		if sameManifests && c.Before[node].Key() != after.Key() && (from.Manifest != to.Manifest || after.Key() == to.Key()) {
 			return true
 		}
 	}

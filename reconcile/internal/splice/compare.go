@@ -1,6 +1,7 @@
 package splice
 
 import (
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -20,6 +21,11 @@ type Version struct {
 
 // Digest identifies the version.
 func (v Version) Digest() string { return digest(v) }
+
+// Key is equal for two versions exactly if their digests are. It is much cheaper, but must not be stored.
+func (v Version) Key() string {
+	return fmt.Sprintf("%s %q %q %v", v.Manifest, v.Settings, v.Bindings, v.Config)
+}
 
 // Version returns the module's version. Its manifest is empty if the module is not declared.
 func (s State) Version(module string) Version {
