@@ -16,7 +16,7 @@ import (
 
 // applyLaunch uploads a plan's source if necessary, and has the controller launch it.
 func (a *app) applyLaunch(ctx context.Context, client *apiclient.Client, plan *launch.Plan, o launchOptions) error {
-	if _, err := listDeploys(ctx, client, plan.Module.Name, true); errors.Is(err, errNoOperations) { // before any file is written
+	if _, err := listDeploys(ctx, client, plan.Module.Name); errors.Is(err, errNoOperations) { // before any file is written
 		return err
 	}
 	in, err := a.launcher(client).Prepare(ctx, plan)
