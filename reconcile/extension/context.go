@@ -180,24 +180,46 @@ func (l namedLeases) Acquire(ctx context.Context, name string, ttl time.Duration
 	return l.Leases.Acquire(ctx, name, ttl)
 }
 
-// clock extrapolates the database's time using the local monotonic clock.
+// clock extrapolates the database's time using the local monotonic clock. It steps back only if the database's clock is
+// set back by more than maxClockDrift. For a smaller correction, it pauses.
 type clock struct {
-	mu   sync.Mutex
-	base time.Time // the database's clock when it was last read
-	at   time.Time // local monotonic time when the database's clock was last read
+	mu    sync.Mutex
+	base  time.Time // the database's time at the last correction
+	at    time.Time // local monotonic time of the last correction
+	floor time.Time // Now returns no earlier time
 }
 
-func (c *clock) syncWithDatabase(ctx context.Context, pool *store.Pool) error {
-	var base time.Time
-	before := time.Now()
-	if err := pool.QueryRow(ctx, `SELECT mesh.mesh_now()`).Scan(&base); err != nil {
-		return fmt.Errorf("read database clock: %w", err)
+// syncWithDatabase returns the correction, which is negative if the clock was ahead.
+func (c *clock) syncWithDatabase(ctx context.Context, pool *store.Pool) (time.Duration, error) {
+	var reading time.Time
+	requested := time.Now()
+	if err := pool.QueryRow(ctx, `SELECT mesh.mesh_now()`).Scan(&reading); err != nil {
+		return 0, fmt.Errorf("read database clock: %w", err)
 	}
+	return c.correct(reading, requested), nil
+}
+
+// correct applies and returns the smallest correction that agrees with a reading. The database may have taken the reading at
+// any moment since it was requested, so a slow query alone corrects nothing.
+func (c *clock) correct(reading, requested time.Time) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// Assume that the database read its clock halfway through the round trip.
-	c.base, c.at = base, before.Add(time.Since(before)/2)
-	return nil
+	now := time.Now()
+	estimate := reading
+	if !c.at.IsZero() {
+		estimate = c.base.Add(now.Sub(c.at))
+	}
+	least := reading.Sub(estimate)
+	most := least + now.Sub(requested)
+	step := min(max(0, least), most)
+	if step < -maxClockDrift {
+		c.floor = time.Time{}
+	} else if estimate.After(c.floor) {
+		c.floor = estimate
+	}
+	c.base = estimate.Add(step)
+	c.at = now
+	return step
 }
 
 // clockSyncInterval is how often the clock is synchronised with the database.
@@ -219,12 +241,11 @@ func (c *clock) syncLoop(
 			return
 		case <-time.After(every):
 		}
-		before := c.Now()
-		err := c.syncWithDatabase(ctx, pool)
-		if step := before.Sub(c.Now()); err == nil && step.Abs() > maxClockDrift {
-			log.Warn("database clock jumped", "back", step)
-			if step > 0 {
-				err = onBackwardJump(ctx, step)
+		step, err := c.syncWithDatabase(ctx, pool)
+		if step.Abs() > maxClockDrift {
+			log.Warn("database clock jumped", "back", -step)
+			if step < 0 {
+				err = onBackwardJump(ctx, -step)
 			}
 		}
 		if err != nil && ctx.Err() == nil {
@@ -240,5 +261,8 @@ func (c *clock) Now() time.Time {
 	if c.at.IsZero() {
 		return time.Now()
 	}
-	return c.base.Add(time.Since(c.at))
+	if now := c.base.Add(time.Since(c.at)); now.After(c.floor) {
+		return now
+	}
+	return c.floor
 }

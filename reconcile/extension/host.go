@@ -276,7 +276,7 @@ func (h *Host) Initialize(ctx context.Context) error {
 	if err := store.Migrate(ctx, h.config.Store, Schema, h.migrations); err != nil {
 		return err
 	}
-	if err := h.clock.syncWithDatabase(ctx, h.config.Store); err != nil {
+	if _, err := h.clock.syncWithDatabase(ctx, h.config.Store); err != nil {
 		return err
 	}
 	if err := h.transact(ctx, func(tx pgx.Tx) error { return h.runRestoreHooks(ctx, tx) }); err != nil {
