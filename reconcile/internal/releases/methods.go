@@ -105,6 +105,9 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 		if err := blockedError(plan.Blocked); err != nil {
 			return err
 		}
+		if err := d.checkNotEmpty(); err != nil {
+			return err
+		}
 		hash := d.hash()
 		changedSinceReview := in.Hash != "" && in.Hash != hash
 		changedSinceAuthorization := authorized != "" && authorized != hash
