@@ -77,7 +77,7 @@ func TestRollbackRestoresManifestsAndSettings(t *testing.T) {
 		t.Errorf("licence = %s, want new: secrets are not rolled back", licence)
 	}
 
-	// The rollback lasts until a newer manifest is built.
+	// The rollback lasts until the source changes.
 	if behind := m.countNodesBehind(); behind != 0 {
 		t.Errorf("nodes behind after a rollback = %d, want 0", behind)
 	}

@@ -43,7 +43,7 @@ func TestRollbackRestoresPreviousGeneration(t *testing.T) {
 		wantStdout("back to generation 1, which anna pushed", "± recreate", "= web is rolled back from ").wantStderr("cannot ask for confirmation")
 	m.run("rollback", "n1", "--to", "0").wantExit(exitUsage)
 	m.run("rollback", "n1", "-y").wantExit(exitDone).wantStdout("n1    3           applied").wantStderr("n1: generation 3 pushed")
-	pinNote := "rolled back from " + shortID(two.Digest) + " to " + shortID(one.Digest) + " until a newer one is built"
+	pinNote := "rolled back from " + shortID(two.Digest) + " to " + shortID(one.Digest) + " until its source changes"
 	m.run("behind", "--exit-code").wantExit(exitDone) // also waits until the node is composed, which status does not
 	m.run("status").wantExit(exitDone).wantStdout("on n1 " + pinNote)
 	m.run("node", "show", "n1").wantExit(exitDone).wantStdout(pinNote)

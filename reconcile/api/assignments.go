@@ -42,7 +42,7 @@ type Assignment struct {
 	Origin   string            `json:"origin"`             // creator: "hand" (operator), "placer" (scheduler), "genesis" (installer) or "brought" (dependency)
 	At       string            `json:"at,omitempty"`       // digest of the pinned manifest; empty follows the newest
 	// RolledBack is the digest of the manifest that the module was rolled back from. If set, the assignment's
-	// pin is temporary: it ends when a newer manifest is built.
+	// pin is temporary: it ends when a change of the module's own source is built.
 	RolledBack string `json:"rolledBack,omitempty"`
 	// Pool names the pool whose policy made the assignment. Its origin is then "hand".
 	Pool string `json:"pool,omitempty"`
@@ -68,7 +68,7 @@ type Pin struct {
 func (p Pin) String() string {
 	switch {
 	case p.RolledBack != "":
-		return "rolled back from " + Short(p.RolledBack) + " to " + Short(p.At) + " until a newer one is built"
+		return "rolled back from " + Short(p.RolledBack) + " to " + Short(p.At) + " until its source changes"
 	case p.Newest != p.At:
 		return "pinned to " + Short(p.At) + "; " + Short(p.Newest) + " is the newest"
 	}

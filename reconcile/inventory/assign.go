@@ -22,16 +22,19 @@ import (
 // Place assigns a module to the node that the scheduler has chosen.
 //
 // It drops the assignment's pin if the pinned manifest has been deleted. It also drops a pin that a rollback
-// set, once the module has a newer manifest.
+// set, once the module's source has changed.
 func Place(ctx context.Context, c *extension.Context, tx pgx.Tx, assignment api.Assignment) error {
 	in := api.AssignIn{Module: assignment.Module, Node: assignment.Node, Settings: assignment.Settings, Bindings: assignment.Bindings}
 	var pinValid bool
-	err := tx.QueryRow(ctx, `
-SELECT EXISTS (SELECT FROM mesh.manifest_documents WHERE module = $1 AND digest = $2)
-  AND ($3 = '' OR EXISTS (SELECT FROM mesh.manifests WHERE module = $1 AND digest = $3))`,
-		assignment.Module, assignment.At, assignment.RolledBack).Scan(&pinValid)
+	err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.manifest_documents WHERE module = $1 AND digest = $2)`,
+		assignment.Module, assignment.At).Scan(&pinValid)
 	if err != nil {
 		return fmt.Errorf("check that the pinned manifest of module %s still exists: %w", assignment.Module, err)
+	}
+	if pinValid && assignment.RolledBack != "" {
+		if pinValid, err = RollbackHolds(ctx, tx, assignment.Module, assignment.RolledBack); err != nil {
+			return err
+		}
 	}
 	if pinValid {
 		in.At = assignment.At
@@ -297,7 +300,13 @@ func validateAssignment(mesh compose.Mesh, node compose.Node, manifest compose.M
 		}
 	}
 	if err := compose.CheckSettings(document.Settings, a.Settings); err != nil {
-		return invalidInputError("module %s: %v", a.Module, err)
+		refusal := &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("module %s: %v", a.Module, err)}
+		for name := range a.Settings {
+			if _, declared := document.Settings[name]; !declared {
+				refusal.Remedy = "if a new commit adds the setting, build it first: mesh build " + a.Module
+			}
+		}
+		return refusal
 	}
 	for provision, bound := range a.Bindings {
 		if err := validateProviderBinding(mesh, document, provision, bound); err != nil {

@@ -133,6 +133,9 @@ func RecordManifest(ctx context.Context, tx pgx.Tx, digest string, manifest sche
 	if err := LockAssignments(ctx, tx); err != nil {
 		return fmt.Errorf("store manifest for module %s: acquire the database lock on assignments: %w", manifest.Module, err)
 	}
+	if err := endRollback(ctx, tx, digest, manifest); err != nil {
+		return err
+	}
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.manifests (module, digest, document, build) VALUES ($1, $2, $3, $4)
 ON CONFLICT (module) DO UPDATE SET digest = excluded.digest, document = excluded.document,
@@ -146,7 +149,7 @@ ON CONFLICT (module) DO UPDATE SET digest = excluded.digest, document = excluded
 	return nil
 }
 
-// RecordEarlierManifest stores a manifest that a newer one has overtaken, so that it can still be released or pinned.
+// RecordEarlierManifest stores a manifest without making it current, so that it can still be released or pinned.
 func RecordEarlierManifest(ctx context.Context, tx pgx.Tx, digest string, manifest schema.Manifest) error {
 	document, err := schema.Canonical(manifest)
 	if err == nil {
@@ -168,18 +171,10 @@ func FoundManifest(ctx context.Context, tx pgx.Tx, module string) error {
 }
 
 // addToManifestHistory stores a module manifest so that it stays available after newer builds.
-//
-// It also removes the module's rollback pins. A rollback pins an assignment to an older manifest, but only
-// until a new manifest is built.
 func addToManifestHistory(ctx context.Context, tx pgx.Tx, module, digest string, document []byte) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.manifest_documents (module, digest, document) VALUES ($1, $2, $3)
 ON CONFLICT (module, digest) DO UPDATE SET recorded_at = excluded.recorded_at`, module, digest, document)
-	if err != nil {
-		return err
-	}
-	_, err = tx.Exec(ctx, `
-UPDATE mesh.assignments SET pinned = NULL, rolled_back = NULL WHERE module = $1 AND rolled_back <> $2`, module, digest)
 	return err
 }
 
