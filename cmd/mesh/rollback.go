@@ -22,7 +22,7 @@ func (a *app) rollbackCommand() *cobra.Command {
 			"jobs, such as migrations, are neither undone nor run again.\n\n" +
 			"Or restore the modules, manifests, settings and bindings of a node's earlier generation. Secrets\n" +
 			"keep their current values. The plan is shown first, and exactly that plan is pushed as a new\n" +
-			"generation. A rolled-back module stays on the earlier manifest until a newer one is built.\n\n" +
+			"generation. A rolled-back module stays on the earlier manifest until its source changes.\n\n" +
 			"A second rollback of a node undoes the first; a second rollback of a module needs --to. To release\n" +
 			"the newer manifest again, use 'mesh deploy --retry'. If a manifest or a given secret no longer\n" +
 			"exists, the command names it and changes nothing.\n\n" + exitHelp,

@@ -69,14 +69,20 @@ func alignRollbackPins(ctx context.Context, tx pgx.Tx, module string, retry bool
 	if err != nil || len(declared) == 0 {
 		return err
 	}
-	newest, err := inventory.Manifests(ctx, tx)
+	last, err := delivery.ReadPushed(ctx, tx, sortedKeys(declared)[0])
 	if err != nil {
 		return err
 	}
-	last, err := delivery.ReadPushed(ctx, tx, sortedKeys(declared)[0])
 	pin := rollbackPin(last.State, module)
-	if err != nil || pin == nil || pin.RolledBack != newest[module].Digest || pin.At != declared.pick().Manifest {
+	if pin == nil || pin.At != declared.pick().Manifest {
+		return nil
+	}
+	holds, err := inventory.RollbackHolds(ctx, tx, module, pin.RolledBack)
+	if err != nil {
 		return err
+	}
+	if !holds {
+		return nil
 	}
 	return editAssignments(ctx, tx, module, func(a *api.Assignment) error {
 		if _, running := declared[a.Node]; !running && a.At == "" {
