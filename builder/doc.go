@@ -54,8 +54,8 @@
 //
 // An image that the mesh built can be a toolchain or a base. Publishing moves the tag "newest" last, so builders
 // resolve it without a controller, at the start of each build. Bases are recorded in the manifest, because the
-// controller computes the recipe without the Dockerfile. Cycles are refused. Builds are not ordered: one that runs
-// too early fails with BaseNotPublished, and the next `mesh build --behind` retries it.
+// controller computes the recipe without the Dockerfile. Cycles are refused. The controller orders builds: one that
+// runs too early fails with BaseNotPublished and names its base, and is sent again after that module's build.
 //
 // Packages plan, compile, toolchain and internal/buildkit explain how artifacts are built.
 //

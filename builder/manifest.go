@@ -148,7 +148,11 @@ func (r *buildRun) publishArtifactsAndManifest(ctx context.Context) error {
 	if err := r.describeImages(ctx, r.result.Manifest); err != nil {
 		return err
 	}
-	digest, err := r.builder.Registry.PublishManifest(ctx, *r.result.Manifest, layers, r.attachProvenance)
+	publish := r.builder.Registry.PublishManifest
+	if r.job.Candidate {
+		publish = r.builder.Registry.PublishCandidate
+	}
+	digest, err := publish(ctx, *r.result.Manifest, layers, r.attachProvenance)
 	if err != nil {
 		return fault.Failed(ReasonPublish, "build again when the registry is reachable", "%w", err)
 	}

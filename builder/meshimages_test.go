@@ -61,6 +61,13 @@ func TestImageFollowsMeshBuiltBase(t *testing.T) {
 		t.Errorf("rebuild with the same SDK: outcome = %s (%+v), want unchanged", result.Outcome, result.Error)
 	}
 
+	repo.Write("sdk/sdk", "of a pull request")
+	repo.Commit("an unmerged SDK")
+	r.mustBuild(schema.Job{Repository: repo.URL(), Path: "sdk", Candidate: true})
+	if result := r.build(newRebuildJob(repo, toolchain)); result.Outcome != schema.OutcomeUnchanged {
+		t.Errorf("rebuild after a candidate of the SDK: outcome = %s (%+v), want unchanged", result.Outcome, result.Error)
+	}
+
 	repo.Write("sdk/sdk", "of a newer sdk")
 	repo.Commit("a newer SDK")
 	newer := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "sdk"})

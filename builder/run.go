@@ -367,8 +367,10 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 	// Set the module's "newest" registry tag even though the module is unchanged. The tag may be missing,
 	// because older Mesh versions did not set it. It may also point to a build that the controller never
 	// accepted.
-	if err := r.builder.Registry.SetNewest(ctx, r.module.Name, current.Digest); err != nil {
-		return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
+	if !r.job.Candidate {
+		if err := r.builder.Registry.SetNewest(ctx, r.module.Name, current.Digest); err != nil {
+			return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
+		}
 	}
 	r.logf("", "unchanged: manifest %s was built from this tree by this recipe", current.Digest)
 	if err := r.describeImages(ctx, &manifest); err != nil {
@@ -395,6 +397,9 @@ func (r *buildRun) finalizeResult(ctx context.Context, err error) schema.Result 
 		r.result.Digest, r.result.Manifest, r.result.Provenance = "", nil, ""
 		r.result.Outcome, r.result.Error = r.classifyBuildFailure(ctx, err)
 		r.result.Error.Message = r.log.redact(r.result.Error.Message)
+		if missing, ok := errors.AsType[*registry.UnpublishedError](err); ok && r.job.ReportBase {
+			r.result.Error.Base = missing.Module
+		}
 		r.logf("", "%s: %s: %s", r.result.Outcome, r.result.Error.Reason, r.result.Error.Message)
 	}
 	if err == nil && r.job.Toolchains != nil {

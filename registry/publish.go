@@ -65,6 +65,17 @@ var emptyDescriptor = ociDescriptor{MediaType: emptyType, Digest: schema.Digest(
 func (c *Client) PublishManifest(
 	ctx context.Context, manifest schema.Manifest, layers []Layer, attach func(context.Context, Subject) error,
 ) (string, error) {
+	digest, err := c.uploadLayersAndManifest(ctx, manifest, layers, attach, NewestTag)
+	if err != nil {
+		return "", fmt.Errorf("publish module %s: %w", manifest.Module, err)
+	}
+	return digest, nil
+}
+
+// PublishCandidate is like [Client.PublishManifest], but does not move the module's [NewestTag].
+func (c *Client) PublishCandidate(
+	ctx context.Context, manifest schema.Manifest, layers []Layer, attach func(context.Context, Subject) error,
+) (string, error) {
 	digest, err := c.uploadLayersAndManifest(ctx, manifest, layers, attach)
 	if err != nil {
 		return "", fmt.Errorf("publish module %s: %w", manifest.Module, err)
@@ -72,7 +83,9 @@ func (c *Client) PublishManifest(
 	return digest, nil
 }
 
-func (c *Client) uploadLayersAndManifest(ctx context.Context, manifest schema.Manifest, layers []Layer, attach func(context.Context, Subject) error) (string, error) {
+func (c *Client) uploadLayersAndManifest(
+	ctx context.Context, manifest schema.Manifest, layers []Layer, attach func(context.Context, Subject) error, tags ...string,
+) (string, error) {
 	repository := ManifestRepository(manifest.Module)
 	if !IsRepository(repository) || manifest.Module == "" {
 		return "", permanentError{fmt.Errorf("invalid module name %q", manifest.Module)}
@@ -99,7 +112,7 @@ func (c *Client) uploadLayersAndManifest(ctx context.Context, manifest schema.Ma
 			return "", err
 		}
 	}
-	for _, tag := range []string{ContentTag(d.digest()), NewestTag} {
+	for _, tag := range append([]string{ContentTag(d.digest())}, tags...) {
 		if err := c.putManifest(ctx, repository, tag, d); err != nil {
 			return "", err
 		}

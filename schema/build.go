@@ -51,6 +51,10 @@ type Job struct {
 	// Trust maps prefixes of image names to the PEM keys of which one must have signed such an image. It is not in Access,
 	// where an older builder would ignore it instead of refusing the job.
 	Trust map[string][]string `json:"trust,omitempty"`
+	// Candidate publishes the manifest without moving the tag through which other modules' builds find its images.
+	Candidate bool `json:"candidate,omitempty"`
+	// ReportBase permits [BuildError.Base] in the result. Older controllers refuse that field.
+	ReportBase bool `json:"reportBase,omitempty"`
 }
 
 // Targets tells a builder which platforms to build for, in a mesh whose nodes have more than one.
@@ -207,6 +211,7 @@ type BuildError struct {
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
 	Remedy  string `json:"remedy,omitempty"`
+	Base    string `json:"base,omitempty"` // the module whose image is not published yet
 }
 
 // Progress is one log line of a running build, published with routing key build.progress.<id>.

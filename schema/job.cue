@@ -23,6 +23,8 @@ package schema
 	images?: [...#UsedImage]
 	updateImages?: bool
 	trust?: {[#Text]: [...string]} @key("a prefix of image names")
+	candidate?:  bool
+	reportBase?: bool
 }
 
 #UsedImage: {
@@ -95,4 +97,5 @@ package schema
 	reason!:  =~"^[A-Z][A-Za-z0-9]*$" @expect("a reason code such as RepositoryUnreachable")
 	message!: string
 	remedy?:  string
+	base?:    string
 }

@@ -31,6 +31,9 @@ const FeatureProjects = "projects"
 // FeatureTrust is advertised by builders that enforce schema.Job.Trust.
 const FeatureTrust = "trust"
 
+// FeatureBases is advertised by builders that accept the fields "candidate" and "reportBase" in a job.
+const FeatureBases = "bases"
+
 // WithFeatures appends a client's supported features to its broker connection name, as in
 // "builder +applications". Use the result as [Config.Name].
 //
