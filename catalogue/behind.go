@@ -30,6 +30,7 @@ const (
 	VariableChanged = "VariableChanged"
 	LastBuildFailed = "LastBuildFailed"
 	Suspended       = "Suspended"
+	NotDeployed     = "NotDeployed"
 )
 
 // Reason explains why a module is behind, with a stable code and a human-readable message.
@@ -46,6 +47,8 @@ type SourceFacts struct {
 	// Suspended is empty unless an operator has suspended the module or its repository. It then explains why
 	// the module is not being built.
 	Suspended string
+	// Uploaded is true if the source is a snapshot, and not a ref of a repository.
+	Uploaded bool
 }
 
 // ManifestFacts describes the inputs that a module's current manifest was built from.
@@ -88,6 +91,7 @@ type BuildFacts struct {
 //
 // The list may end with reasons not to build (see [Buildable]). [LastBuildFailed] means that the same source
 // and recipe have already failed. [Suspended] means that the module or its repository is suspended.
+// [NotDeployed] means that the source is an upload, which only its deploy may release.
 func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, recipe string) []Reason {
 	if source.State != StateOK {
 		return nil
@@ -128,6 +132,9 @@ func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, 
 		}
 		reasons = append(reasons, Reason{LastBuildFailed, message})
 	}
+	if source.Uploaded && hasReasonCode(reasons, SourceChanged) && !hasReasonCode(reasons, LastBuildFailed) {
+		reasons = append(reasons, Reason{NotDeployed, "its last upload was not deployed; mesh deploy releases it"})
+	}
 	if len(reasons) > 0 && source.Suspended != "" {
 		reasons = append(reasons, Reason{Suspended, source.Suspended})
 	}
@@ -162,10 +169,11 @@ func State(source SourceFacts, reasons []Reason) string {
 }
 
 // Buildable reports whether `mesh build --behind` should build a module, given the reasons that [Behind]
-// returned for it. The module must be out of date and not suspended. A module whose last build failed with
-// the same source and recipe is built only if retry is set.
+// returned for it. The module must be out of date and neither suspended nor an undeployed upload. A module whose
+// last build failed with the same source and recipe is built only if retry is set.
 func Buildable(reasons []Reason, retry bool) bool {
-	return len(reasons) > 0 && !hasReasonCode(reasons, Suspended) && (retry || !hasReasonCode(reasons, LastBuildFailed))
+	skipped := hasReasonCode(reasons, Suspended) || hasReasonCode(reasons, NotDeployed)
+	return len(reasons) > 0 && !skipped && (retry || !hasReasonCode(reasons, LastBuildFailed))
 }
 
 func hasReasonCode(reasons []Reason, code string) bool {

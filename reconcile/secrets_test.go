@@ -259,7 +259,7 @@ func TestBuilderIssueSealsScopedAccount(t *testing.T) {
 	if !strings.HasPrefix(credential.URL, "amqps://builder.n1:") || credential.Fingerprint != m.Broker.Fingerprint {
 		t.Errorf("broker URL = %s, fingerprint = %s; want builder.n1 at the test broker", credential.URL, credential.Fingerprint)
 	}
-	if store.URL != "https://10.0.0.1:5000" || store.Password == "" || store.Fingerprint != "sha256:aa" || store.CA == "" {
+	if store.URL != "https://10.0.0.1:99999" || store.Password == "" || store.Fingerprint != "sha256:aa" || store.CA == "" {
 		t.Errorf("registry credential = %+v, want the active registry with a token and CA", store)
 	}
 	moved := *findResource(t, d, "builder/secret.broker").Sealed

@@ -53,6 +53,7 @@ var Behind = Group{
 		{"VariableChanged", "a variable that the build reads has changed in the config", "mesh deploy MODULE"},
 		{"LastBuildFailed", "the current source failed to build, so mesh build --behind skips it",
 			"mesh builds show ID, then commit a correction, or mesh build MODULE"},
+		{"NotDeployed", "the module's last upload was not deployed, so mesh build --behind skips it", "mesh deploy MODULE"},
 		{"Suspended", "an operator suspended the module or its repository", "mesh module resume MODULE, or mesh repo resume URL"},
 	},
 }
@@ -123,6 +124,7 @@ var Builds = Group{
 		{"BuildersLost", "every builder that started the build disconnected before reporting a result", "check the builders' logs, then mesh build MODULE"},
 		{"AnswersRefused", "the controller rejected the result of every attempt", "upgrade the builder and controller to the same release"},
 		{"Cancelled", "an operator cancelled the build", "mesh build MODULE"},
+		{"BaseFailed", "the module is built on the image of another module, whose build did not succeed", "fix that module, then mesh build --behind"},
 		{"Superseded", "a newer build of the same module replaced this one", "mesh builds --module MODULE"},
 		{"InternalError", "the builder had an internal error", "mesh builds logs ID, and report the bug"},
 	},

@@ -54,6 +54,8 @@ type Build struct {
 	Requested  time.Time          `json:"requested"`         // when the build was requested
 	Started    time.Time          `json:"started,omitzero"`
 	Ended      time.Time          `json:"ended,omitzero"`
+	// Candidate reports that no push sends this build, because it is not of the watched ref or its deploy was cancelled.
+	Candidate bool `json:"candidate,omitempty"`
 	// Joined reports that the request was merged into a build that was already queued.
 	Joined bool `json:"joined,omitempty"`
 	// Reproducible holds the result of building each artifact twice, if Verify was requested.

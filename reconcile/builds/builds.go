@@ -44,7 +44,7 @@ type Config struct {
 	Deployed func(ctx context.Context, q inventory.Queryer, module string) (string, error)
 	// VerifyProvenance returns the reason why a signed result cannot be trusted, or "". If it is nil, results are not verified.
 	VerifyProvenance func(ctx context.Context, q inventory.Queryer, builder string, result schema.Result) (string, error)
-	// RestoreNewest keeps other builds from using a module's refused build. VerifyProvenance requires it.
+	// RestoreNewest keeps other builds from using a module's build that is not current. VerifyProvenance requires it.
 	RestoreNewest func(ctx context.Context, q inventory.Queryer, module string) error
 	// WebhookURL returns the URL at which the ingress accepts incoming webhooks, or "". It may be nil.
 	WebhookURL func(context.Context, extension.Queryer) (string, error)
@@ -59,6 +59,7 @@ type Builds struct {
 	running  sync.WaitGroup
 	stop     context.CancelFunc
 	unlisted unlistedConsumers
+	order    baseOrder
 
 	inspections sync.Map // *pendingInspection by job ID
 
@@ -71,7 +72,9 @@ func New(config Config) *Builds {
 	if config.Log == nil {
 		config.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Builds{config: config, progress: newProgressFeed(), started: map[string]bool{}}
+	b := &Builds{config: config, progress: newProgressFeed(), started: map[string]bool{}}
+	b.order = baseOrder{loadModules: b.loadModules}
+	return b
 }
 
 // Migrations returns the extension's migrations. The installer applies them before the first controller
@@ -93,6 +96,7 @@ func (b *Builds) Extension() extension.Extension {
 		},
 		Reconcilers: []extension.Reconciler{
 			{Name: workPublish, ShardBy: extension.ShardNone, Run: b.publishJob},
+			{Name: workRepairTag, ShardBy: extension.ShardNone, Run: tagRepairer{b.config.RestoreNewest}.repair},
 			{Name: workCancel, ShardBy: extension.ShardNone, Run: b.syncCancellationSignal},
 			{Name: workRecipients, ShardBy: extension.ShardNone, Run: b.syncBuilderKeysToCatalogue, Periodic: []extension.Periodic{{Key: "all", Every: time.Minute}}},
 			{Name: workSourceEvents, ShardBy: extension.ShardNone, Run: b.announceSourceChanges, Periodic: []extension.Periodic{{Key: "all", Every: 15 * time.Second}}},

@@ -21,6 +21,7 @@ const (
 	reasonResultsRejected = "AnswersRefused"
 	reasonCancelled       = "Cancelled"
 	reasonSuperseded      = "Superseded"
+	reasonBaseFailed      = "BaseFailed"
 )
 
 // cancelTimeout is how long a builder has to confirm a cancellation. After that the controller records the

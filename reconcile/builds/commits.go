@@ -67,10 +67,11 @@ func CommitsOfManifests(ctx context.Context, q inventory.Queryer, digests []stri
 	return commits, err
 }
 
-// Newest returns the most recently requested build of each module that has one, without its phases.
+// Newest returns the most recently requested build of each module that has one, without its phases. It skips candidates.
 func Newest(ctx context.Context, q inventory.Queryer, modules []string) (map[string]*api.Build, error) {
 	found, err := queryBuilds(ctx, q, `
-WHERE id = ANY(ARRAY(SELECT (SELECT id FROM mesh.builds WHERE module = name ORDER BY requested_at DESC LIMIT 1) FROM unnest($1::text[]) name))`, modules)
+WHERE id = ANY(ARRAY(
+  SELECT (SELECT id FROM mesh.builds WHERE module = name AND purpose <> 'candidate' ORDER BY requested_at DESC LIMIT 1) FROM unnest($1::text[]) name))`, modules)
 	newest := make(map[string]*api.Build, len(found))
 	for i := range found {
 		found[i].Phases = nil

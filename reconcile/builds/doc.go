@@ -8,8 +8,11 @@
 // only from a builder's broker account and only for a requested build. A job that keeps crashing builders is
 // dead-lettered and recorded as failed.
 //
-// A result with a new manifest makes it the module's current manifest and recomposes the declarations of the
-// module's nodes. Nothing is pushed.
+// A new manifest of the watched ref becomes the module's current manifest, and the declarations of the module's nodes
+// are recomposed. Nothing is pushed. That of another ref is a candidate: it is stored, and changes nothing.
+//
+// A deploy's build becomes current at once, because the plan and the remedies of a refusal work on the current manifest.
+// If the deploy is cancelled, [Withdraw] restores the previous manifest, and the build becomes a candidate.
 //
 // Progress messages arrive on this process's reply queue and are buffered in memory only. Anything that must
 // persist is part of the result.
@@ -24,6 +27,12 @@
 // queue builds.cancelled to that key: a returned message means continue, and a routed one means stop. The binding
 // survives restarts, and an outage cancels nothing. A queued build is recorded as cancelled at once, and a running
 // one within a minute; later results are ignored.
+//
+// # Bases
+//
+// A job waits for the builds of the modules whose images its last build used. Only a builder reads a Dockerfile, so the
+// controller learns of a new base from the result. If the build ran too early, its job is sent again under the same ID.
+// A request for the modules that are behind includes their users, so its response lists every build that a client must await.
 //
 // # Moved tags
 //

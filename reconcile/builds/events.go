@@ -58,7 +58,7 @@ func announceManifest(ctx context.Context, c *extension.Context, tx pgx.Tx, resu
 func announceFailure(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result) error {
 	cause := cmp.Or(result.Error, &schema.BuildError{})
 	failed := result.Outcome == schema.OutcomeFailed || result.Outcome == schema.OutcomeRefused
-	if !failed || cause.Reason == schema.ReasonBaseNotPublished {
+	if !failed || lacksBase(cause.Reason) {
 		return nil
 	}
 	source := moduleCommit{repository: result.Repository}
@@ -149,7 +149,8 @@ func (b *Builds) announceRecoveries(ctx context.Context, c *extension.Context, t
 		m := index.getOrCreate(name)
 		// The state is also ok if a rebuild has failed, or a commit that the catalogue has not seen yet.
 		var builtSince bool
-		err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.builds WHERE module = $1 AND requested_at > $2 AND outcome IN ('built', 'unchanged'))`,
+		err := tx.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM mesh.builds WHERE module = $1 AND requested_at > $2 AND purpose <> 'candidate' AND outcome IN ('built', 'unchanged'))`,
 			name, failedAt[name]).Scan(&builtSince)
 		if err != nil {
 			return fmt.Errorf("look for a later build of module %s: %w", name, err)

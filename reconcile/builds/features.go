@@ -34,8 +34,10 @@ func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.R
 		required = append(required, "trust rules")
 	}
 	forMachines, forImages, forProjects := module.MachineFields(), module.UpdateFields(), module.ProjectFields()
-	hasOptionalFields := job.Access != nil || len(job.Platforms) > 0 || job.Targets != nil || job.Images != nil || job.UpdateImages
-	if len(required)+len(forLaunch)+len(forMachines)+len(forImages)+len(forProjects) == 0 && !hasOptionalFields && !usesToolchains(module) {
+	job.ReportBase = mayHaveBases(module)
+	hasOptionalFields := job.Access != nil || len(job.Platforms) > 0 || job.Targets != nil || job.Images != nil || job.UpdateImages ||
+		job.Candidate || job.ReportBase
+	if len(required)+len(forLaunch)+len(forMachines)+len(forImages)+len(forProjects) == 0 && !hasOptionalFields {
 		return true, nil
 	}
 	builders, known, err := b.connectedBuilders(ctx)
@@ -57,6 +59,10 @@ func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.R
 		if len(forImages) > 0 {
 			outdated, required = lacking, forImages
 		}
+	}
+	if len(builders.lacking(bus.FeatureBases)) > 0 {
+		job.Candidate = false // see [tagRepairer]
+		job.ReportBase = false
 	}
 	var beforeUpgrade string
 	if lacking := builders.lacking(bus.FeatureTrust); len(lacking) > 0 && len(job.Trust) > 0 {

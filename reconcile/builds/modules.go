@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/catalogue/graph"
 	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -44,6 +45,7 @@ type moduleBuildState struct {
 type moduleIndex struct {
 	modules   map[string]*moduleBuildState
 	refs      map[string]string // watched ref by repository URL
+	bases     baseGraph         // according to the current manifests
 	platforms []string          // of the mesh's nodes; the first is the default for a module that no node needs yet
 
 	only          []string // if not nil, the entries of other modules are incomplete
@@ -51,7 +53,7 @@ type moduleIndex struct {
 }
 
 func newModuleIndex(only []string, withDocuments bool) *moduleIndex {
-	return &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}, only: only, withDocuments: withDocuments}
+	return &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}, bases: baseGraph{}, only: only, withDocuments: withDocuments}
 }
 
 func (index *moduleIndex) sortedNames() []string { return slices.Sorted(maps.Keys(index.modules)) }
@@ -117,9 +119,13 @@ func (b *Builds) fillIndex(ctx context.Context, q inventory.Queryer, index *modu
 		m.recipe = recipe.ForRebuild(&row.Document, toolchains)
 		source := row.Document.Source
 		m.refuseTakenName(source)
+		used := baseImages(row)
+		bases := findBaseImages(used.digests, toolchainImages[name].digests)
+		index.bases[name] = modulesOf(bases)
+		updateBaseTags(upstreams, bases, manifests)
 		m.manifest = &catalogue.ManifestFacts{
 			Digest: row.Digest, Commit: source.Commit, Tree: source.Tree,
-			Recipe: row.Document.Recipe, Moved: movedTags(upstreams, baseImages(row), toolchainImages[name]), Lost: row.Lost,
+			Recipe: row.Document.Recipe, Moved: movedTags(upstreams, used, toolchainImages[name]), Lost: row.Lost,
 		}
 		m.recorded, m.build, m.artifacts = row.Recorded, row.Build, row.Document.Artifacts
 		if m.repository == "" {
@@ -204,6 +210,7 @@ WHERE s.module <> '' AND ($2::text[] IS NULL OR s.module = ANY($2)) ORDER BY s.m
 		}
 		m.repository, m.path, m.ref, m.source, m.problem, m.seen = url, path, ref, source, problem, seen
 		m.environment = environment
+		m.source.Uploaded = upload.ModuleOf(url) == name
 		if suspended {
 			m.source.Suspended = "its repository is suspended and is not polled"
 		}
@@ -232,9 +239,10 @@ WITH RECURSIVE names AS (
 SELECT last.* FROM (SELECT module FROM names UNION ALL SELECT unnest($1)) n CROSS JOIN LATERAL (
   SELECT module, id, outcome, commit, tree, recipe, coalesce(result->'error'->>'message', ''), coalesce(result->'error'->>'reason', ''),
     CASE WHEN outcome IN ('built', 'unchanged') THEN job->'targets'->'required' END
-  FROM mesh.builds b WHERE b.module = n.module AND outcome <> '' AND outcome <> 'cancelled' ORDER BY requested_at DESC LIMIT 1) AS last`
+  FROM mesh.builds b WHERE b.module = n.module AND outcome <> '' AND outcome <> 'cancelled' AND purpose <> 'candidate'
+  ORDER BY requested_at DESC LIMIT 1) AS last`
 
-// addLastBuildsToIndex adds each module's last finished build to the index, ignoring cancelled builds.
+// addLastBuildsToIndex adds each module's last finished build to the index, ignoring cancelled builds and candidates.
 func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) error {
 	rows, err := q.Query(ctx, lastBuildsSQL, index.only)
 	if err != nil {
@@ -245,7 +253,7 @@ func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, index *modul
 	var targets []string
 	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason, &targets}, func() error {
 		build := last
-		build.Failed = (outcome == string(schema.OutcomeFailed) && reason != schema.ReasonBaseNotPublished && reason != reasonOutdated) ||
+		build.Failed = (outcome == string(schema.OutcomeFailed) && !lacksBase(reason) && reason != reasonOutdated) ||
 			outcome == string(schema.OutcomeRefused)
 		m := index.getOrCreate(name)
 		m.last, m.lastTargets = &build, slices.Clone(targets)

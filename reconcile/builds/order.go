@@ -31,7 +31,7 @@ SELECT EXISTS (
   SELECT FROM mesh.builds b JOIN mesh.builds earlier ON earlier.requested_at < b.requested_at
   WHERE b.id = $1 AND b.module NOT IN (SELECT module FROM mesh.assignments)
     AND earlier.requested_at > now() - interval '10 seconds' AND earlier.outcome = '' AND earlier.published_at IS NULL
-    AND earlier.module IN (SELECT module FROM mesh.assignments))`, id).Scan(&yields)
+    AND earlier.bases = '{}' AND earlier.module IN (SELECT module FROM mesh.assignments))`, id).Scan(&yields)
 	if err != nil {
 		return false, fmt.Errorf("look for builds that precede build %s: %w", id, err)
 	}

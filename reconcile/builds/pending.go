@@ -71,6 +71,9 @@ func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Cont
 		current := other.started.IsZero() || (!job.seen.IsZero() && other.started.After(job.seen))
 		switch {
 		case same && current:
+			if err := addPurpose(ctx, tx, other.id, job.purpose); err != nil {
+				return api.Build{}, err
+			}
 			build, err := findBuild(ctx, tx, extension.Scope{}, other.id, false)
 			build.Joined = true
 			return build, err
@@ -93,7 +96,7 @@ func (b *Builds) cancelOlderPendingBuilds(ctx context.Context, c *extension.Cont
 	rows, err := tx.Query(ctx, `
 SELECT o.id FROM mesh.builds o JOIN mesh.builds n ON n.id = $1
 WHERE o.outcome = '' AND o.repository = n.repository AND o.path = n.path AND o.ref = n.ref AND o.requested_at < $2 AND o.id <> n.id
-  AND o.job->'environment' IS NOT DISTINCT FROM n.job->'environment'`, result.ID, requested)
+  AND (n.purpose <> 'candidate' OR o.purpose = 'candidate') AND o.job->'environment' IS NOT DISTINCT FROM n.job->'environment'`, result.ID, requested)
 	if err != nil {
 		return fmt.Errorf("list older pending builds to cancel: %w", err)
 	}

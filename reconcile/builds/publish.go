@@ -18,15 +18,26 @@ import (
 // the job was lost.
 func (b *Builds) publishJob(ctx context.Context, run *extension.Run, id string) (string, error) {
 	var document []byte
-	var requested time.Time
+	var build orderedBuild
+	var repeats int
 	var published *time.Time
 	err := run.Store.QueryRow(ctx, `
-SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcome = ''`, id).Scan(&document, &requested, &published)
+SELECT job, requested_at, published_at, module, bases, behind, repeats FROM mesh.builds WHERE id = $1 AND outcome = ''`, id).
+		Scan(&document, &build.requested, &published, &build.module, &build.bases, &build.behind, &repeats)
 	if errors.Is(err, pgx.ErrNoRows) || (err == nil && published != nil) {
 		return extension.Done, nil
 	}
 	if err != nil {
 		return "", fmt.Errorf("read the job for build %s: %w", id, err)
+	}
+	switch waits, held, err := b.order.check(ctx, run.Store, build); {
+	case err != nil:
+		return "", err
+	case waits:
+		return extension.SyncAgain, nil
+	case held != nil:
+		defer b.progress.notifyBuildEnded()
+		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error { return b.failBuild(ctx, tx, id, *held) })
 	}
 	if yields, err := yieldsToAssignedModule(ctx, run.Store, id); err != nil || yields {
 		return extension.SyncAgain, err
@@ -44,7 +55,7 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	if err != nil {
 		return "", err
 	}
-	if !ready && time.Since(requested) < sealTimeout {
+	if !ready && time.Since(build.requested) < sealTimeout {
 		return extension.SyncAgain, nil
 	}
 	job.Credentials = credentials
@@ -85,11 +96,11 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 		return "", fmt.Errorf("send the job for build %s to the broker: %w", id, err)
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		// A builder may already have declined the job. That changes the stored job and queues it to be sent again.
+		// A builder may already have declined the job, or run it before a base. That changes the row and queues it to be sent again.
 		// Targets that an old builder did not receive are removed, so that the module stays behind for them.
 		_, err := tx.Exec(ctx, `
 UPDATE mesh.builds SET published_at = mesh.mesh_now(), job = CASE WHEN $3 THEN job - 'targets' ELSE job END
-WHERE id = $1 AND job = $2`, id, document, job.Targets == nil)
+WHERE id = $1 AND job = $2 AND repeats = $4`, id, document, job.Targets == nil, repeats)
 		return err
 	})
 }

@@ -25,7 +25,8 @@ const (
 )
 
 const buildColumns = `id, repository, path, ref, module, outcome, result, digest, commit, noticed_commit,
-  noticed_tree <> '' AND tree <> '' AND tree <> noticed_tree, builder, requested_at, started_at, ended_at, cancelled_at IS NOT NULL`
+  noticed_tree <> '' AND tree <> '' AND tree <> noticed_tree, builder, requested_at, started_at, ended_at, cancelled_at IS NOT NULL,
+  purpose = 'candidate'`
 
 func scanBuild(row pgx.CollectableRow) (api.Build, error) {
 	var b api.Build
@@ -33,7 +34,7 @@ func scanBuild(row pgx.CollectableRow) (api.Build, error) {
 	var started, ended *time.Time
 	var cancelled bool
 	err := row.Scan(&b.ID, &b.Repository, &b.Path, &b.Ref, &b.Module, &b.State, &result, &b.Digest, &b.Commit, &b.Noticed, &b.Moved, &b.Builder,
-		&b.Requested, &started, &ended, &cancelled)
+		&b.Requested, &started, &ended, &cancelled, &b.Candidate)
 	if err != nil {
 		return b, err
 	}
@@ -149,9 +150,9 @@ func showBuild(ctx context.Context, c *extension.MethodContext, in api.BuildShow
 	return out, err
 }
 
-// Last returns the most recently requested build of a module, or nil.
+// Last returns the most recently requested build of a module that is not a candidate, or nil.
 func (b *Builds) Last(ctx context.Context, q inventory.Queryer, module string) (*api.Build, error) {
-	found, err := queryBuilds(ctx, q, `WHERE module = $1 ORDER BY requested_at DESC LIMIT 1`, module)
+	found, err := queryBuilds(ctx, q, `WHERE module = $1 AND purpose <> 'candidate' ORDER BY requested_at DESC LIMIT 1`, module)
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}

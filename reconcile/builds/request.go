@@ -55,7 +55,15 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 	if err := LockRequestsShared(ctx, tx); err != nil {
 		return api.BuildRequestOut{}, err
 	}
-	jobs, err := b.jobsForBuildRequest(ctx, tx, in)
+	forDeploy, err := checkDeploy(ctx, tx)
+	if err != nil {
+		return api.BuildRequestOut{}, err
+	}
+	facts, err := b.loadModules(ctx, tx)
+	if err != nil {
+		return api.BuildRequestOut{}, err
+	}
+	jobs, err := b.jobsForBuildRequest(facts, in)
 	if err != nil {
 		return api.BuildRequestOut{}, err
 	}
@@ -65,6 +73,18 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 		if in.NoCache {
 			job.Current = nil
 		}
+		if forDeploy {
+			job.purpose = purposeDeploy
+			err = offerCandidate(ctx, tx, &job)
+		} else {
+			job.purpose, err = choosePurpose(ctx, tx, job.Job, facts.modules[job.Module])
+		}
+		if err != nil {
+			return out, err
+		}
+		job.Candidate = job.purpose == purposeCandidate
+		job.bases = facts.bases[job.Module]
+		job.behind = in.Behind
 		build, err := b.queueOrReusePendingBuild(ctx, c, tx, caller, job)
 		if err != nil {
 			return out, err
@@ -79,18 +99,17 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 // expected to use.
 type plannedJob struct {
 	schema.Job
-	recipe string
+	recipe  string
+	purpose purpose
+	bases   []string // the modules whose builds must end first
+	behind  bool     // requested with --behind
 	// The module's latest Git commit and tree according to the catalogue, and when the catalogue saw them.
 	// All three are zero if the catalogue does not know the module.
 	commit, tree string
 	seen         time.Time
 }
 
-func (b *Builds) jobsForBuildRequest(ctx context.Context, tx pgx.Tx, in api.BuildRequestIn) ([]plannedJob, error) {
-	facts, err := b.loadModules(ctx, tx)
-	if err != nil {
-		return nil, err
-	}
+func (b *Builds) jobsForBuildRequest(facts *moduleIndex, in api.BuildRequestIn) ([]plannedJob, error) {
 	if in.Verify && !in.Behind {
 		for _, module := range facts.modules {
 			if module.manifest != nil {
@@ -105,11 +124,11 @@ func (b *Builds) jobsForBuildRequest(ctx context.Context, tx pgx.Tx, in api.Buil
 	}
 	var jobs []plannedJob
 	if in.Behind {
-		for _, name := range facts.assignedFirst() {
-			module := facts.modules[name]
-			if catalogue.Buildable(b.reasonsModuleNeedsBuild(module), in.Retry) {
-				jobs = append(jobs, b.jobForModule(module, facts.platforms))
-			}
+		behind := slices.DeleteFunc(facts.assignedFirst(), func(name string) bool {
+			return !catalogue.Buildable(b.reasonsModuleNeedsBuild(facts.modules[name]), in.Retry)
+		})
+		for _, name := range facts.withUsers(behind) {
+			jobs = append(jobs, b.jobForModule(facts.modules[name], facts.platforms))
 		}
 		return jobs, nil
 	}
@@ -210,9 +229,10 @@ func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn) pla
 func (b *Builds) queueBuild(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, job plannedJob) (api.Build, error) {
 	requested := time.Time{}
 	err := tx.QueryRow(ctx, `
-INSERT INTO mesh.builds (id, repository, path, ref, module, job, recipe, noticed_commit, noticed_tree, requested_by)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) RETURNING requested_at`,
-		job.ID, job.Repository, job.Path, job.Ref, job.Module, job.Job, job.recipe, job.commit, job.tree, caller).Scan(&requested)
+INSERT INTO mesh.builds (id, repository, path, ref, module, job, recipe, noticed_commit, noticed_tree, requested_by, purpose, bases, behind)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, coalesce($12::text[], '{}'), $13) RETURNING requested_at`,
+		job.ID, job.Repository, job.Path, job.Ref, job.Module, job.Job, job.recipe, job.commit, job.tree, caller,
+		job.purpose, job.bases, job.behind).Scan(&requested)
 	if err != nil {
 		return api.Build{}, fmt.Errorf("queue a build for repository %s, path %q: %w", job.Repository, job.Path, err)
 	}
@@ -221,7 +241,7 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) RETURNING requested_at`,
 	}
 	return api.Build{
 		ID: job.ID, Repository: job.Repository, Path: job.Path, Ref: job.Ref, Module: job.Module,
-		State: stateQueued, Noticed: job.commit, Requested: requested,
+		State: stateQueued, Noticed: job.commit, Requested: requested, Candidate: job.Candidate,
 	}, nil
 }
 

@@ -130,8 +130,14 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 	var repository, path, outcome string
 	var requested time.Time
 	var job schema.Job
-	err := tx.QueryRow(ctx, `SELECT repository, path, outcome, requested_at, job FROM mesh.builds WHERE id = $1 FOR UPDATE`, result.ID).
-		Scan(&repository, &path, &outcome, &requested, &job)
+	var use purpose
+	if result.Manifest != nil { // before the build's row, as in [Withdraw]
+		if err := inventory.LockAssignments(ctx, tx); err != nil {
+			return err
+		}
+	}
+	err := tx.QueryRow(ctx, `SELECT repository, path, outcome, requested_at, job, purpose FROM mesh.builds WHERE id = $1 FOR UPDATE`, result.ID).
+		Scan(&repository, &path, &outcome, &requested, &job, &use)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return fmt.Errorf("%w: build %s was never requested", errRefused, result.ID)
@@ -155,19 +161,30 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 	if err := enforcePermissions(ctx, tx, job, &result); err != nil {
 		return err
 	}
+	switch repeated, err := b.order.repeatIfEarly(ctx, c, tx, result); {
+	case err != nil:
+		return err
+	case repeated:
+		return nil
+	}
 	if err := addCancelReason(ctx, tx, &result); err != nil {
 		return err
 	}
 	if err := storeBuildResult(ctx, tx, builder, result); err != nil {
 		return err
 	}
-	if err := announceFailure(ctx, c, tx, result); err != nil {
-		return err
-	}
 	if err := b.cancelOlderPendingBuilds(ctx, c, tx, result, requested); err != nil {
 		return err
 	}
-	if err := b.makeManifestCurrent(ctx, c, tx, result, requested); err != nil {
+	if use != purposeCandidate {
+		if err := announceFailure(ctx, c, tx, result); err != nil {
+			return err
+		}
+	}
+	if err := b.storeManifest(ctx, c, tx, result, requested, use); err != nil {
+		return err
+	}
+	if err := checkTag(ctx, c, tx, job, result); err != nil {
 		return err
 	}
 	return recordImages(ctx, tx, result, requested)
@@ -204,11 +221,11 @@ func recipeHashOfResult(result schema.Result) string {
 	return ""
 }
 
-// makeManifestCurrent makes the manifest in a build result the module's current version.
+// storeManifest stores the manifest in a build result. Unless it is a candidate, it becomes the module's current version.
 //
 // It ignores the result if a more recently requested build has already produced the current version. It also
 // ignores the result if another repository or directory owns the module's name.
-func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
+func (b *Builds) storeManifest(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time, use purpose) error {
 	succeeded := result.Outcome == schema.OutcomeBuilt || result.Outcome == schema.OutcomeUnchanged
 	if result.Manifest == nil || !succeeded {
 		return nil
@@ -218,9 +235,16 @@ func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, 
 		return err
 	}
 	existing, exists := current[result.Module]
-	unchanged := existing.Digest == result.Digest || result.Outcome == schema.OutcomeUnchanged
+	reused, err := reusesCandidate(ctx, tx, result)
+	if err != nil {
+		return err
+	}
+	unchanged := existing.Digest == result.Digest || (result.Outcome == schema.OutcomeUnchanged && !reused)
 	if exists && unchanged {
 		if existing.Digest == result.Digest {
+			if err := addPurpose(ctx, tx, existing.Build, use); err != nil {
+				return err
+			}
 			if err := recordToolchainImages(ctx, tx, result); err != nil {
 				return err
 			}
@@ -243,10 +267,16 @@ func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, 
 	if err != nil || !ownsName {
 		return err
 	}
-	if !exists || existing.Document.Source.Repository != result.Repository {
-		if err := recordHandovers(ctx, tx, *result.Manifest, exists); err != nil {
-			return err
-		}
+	switch {
+	case use == purposeCandidate:
+		return inventory.RecordEarlierManifest(ctx, tx, result.Digest, *result.Manifest)
+	case !exists || existing.Document.Source.Repository != result.Repository:
+		err = recordHandovers(ctx, tx, *result.Manifest, exists)
+	case use == purposeDeploy:
+		err = saveReplaced(ctx, tx, result.ID, existing)
+	}
+	if err != nil {
+		return err
 	}
 	if err := inventory.RecordManifest(ctx, tx, result.Digest, *result.Manifest, result.ID); err != nil {
 		return err

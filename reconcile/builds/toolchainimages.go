@@ -60,9 +60,11 @@ func readToolchainImages(ctx context.Context, q inventory.Queryer, manifests map
 	return found, nil
 }
 
-// usesToolchains reports whether a module has bundles.
-func usesToolchains(module *schema.Module) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(module.Artifacts)), func(a schema.Artifact) bool { return a.Kind == schema.KindBundle })
+// mayHaveBases reports whether a module's build uses toolchains or images, which other modules may provide.
+func mayHaveBases(module *schema.Module) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(module.Artifacts)), func(a schema.Artifact) bool {
+		return a.Kind == schema.KindBundle || a.Kind == schema.KindImage || a.Kind == schema.KindUpstream
+	})
 }
 
 // addToolchainImagesToJob sets [schema.Job.Toolchains], if every builder accepts it.

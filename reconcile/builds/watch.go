@@ -122,7 +122,7 @@ func (b *Builds) handleBuilderReply(ctx context.Context, d bus.Delivery) error {
 	if err := json.Unmarshal(d.Body, &progress); err != nil || progress.ID != d.CorrelationID {
 		return b.rejectMessage(ctx, d, "progress message is malformed or does not match its correlation ID")
 	}
-	if err := b.recordBuildStart(ctx, progress.ID, builder); err != nil {
+	if err := b.recordBuildStart(ctx, progress, builder); err != nil {
 		b.config.Log.Warn("failed to record build start", "build", progress.ID, "error", err)
 	}
 	b.progress.addProgress(progress)
@@ -131,10 +131,11 @@ func (b *Builds) handleBuilderReply(ctx context.Context, d bus.Delivery) error {
 
 // recordBuildStart stores a build's start time and builder in the database. It skips the write if this
 // process has already recorded them.
-func (b *Builds) recordBuildStart(ctx context.Context, id, builder string) error {
+func (b *Builds) recordBuildStart(ctx context.Context, progress schema.Progress, builder string) error {
+	id := progress.ID
 	b.mu.Lock()
-	key := id + " " + builder // a declined build starts again on another builder
-	known := b.started[key]
+	key := id + " " + builder                                      // a declined build starts again on another builder
+	known := b.started[key] && progress.Phase != schema.PhaseClone // a repeated build may start again on the same one
 	if len(b.started) > ringSize {
 		clear(b.started)
 	}

@@ -39,8 +39,9 @@ var databases = testenv.Migrated(func(ctx context.Context, pool *store.Pool) err
 	return errors.Join(catalogue.Migrate(ctx, pool), reconcile.Migrate(ctx, pool))
 })
 
-// placeholderRegistry is recorded for tests that need no running registry.
-var placeholderRegistry = inventory.Registry{URL: "https://10.0.0.1:5000", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"}
+// placeholderRegistry is recorded for tests that need no running registry. Its port is invalid, so a request fails
+// without reaching the network.
+var placeholderRegistry = inventory.Registry{URL: "https://10.0.0.1:99999", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"}
 
 // Mesh is a test controller that uses a real database and broker. Its methods can be called while it runs.
 type Mesh struct {
