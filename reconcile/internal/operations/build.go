@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -243,7 +245,58 @@ func (d *deploy) requestBuild(ctx context.Context, r *runner, module string) (ap
 		in.Commit = d.Commit
 		client = r.API.(delegator).As(extension.Caller{Name: r.By, Actions: []string{api.BuildRequest.Action}}, r.idempotencyKey("build"))
 	}
-	return api.BuildRequest.Do(ctx, client, in)
+	if module != r.Module {
+		return api.BuildRequest.Do(ctx, client, in)
+	}
+	return api.BuildRequest.Do(builds.ForDeploy(ctx, func(tx pgx.Tx) error {
+		unfinished, err := query(ctx, tx, `id = $1 AND finished_at IS NULL FOR SHARE`, r.ID)
+		if err != nil {
+			return err
+		}
+		if len(unfinished) == 0 {
+			return errStale
+		}
+		return nil
+	}), client, in)
+}
+
+// concludeBuilds keeps the next push from releasing the build of a deploy that was cancelled, or whose plan nobody confirmed. Deploys
+// can share a build, so the module's last one withdraws it.
+func (d *deploy) concludeBuilds(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation) error {
+	unfinished, err := lockUnfinished(ctx, tx, op.Module)
+	if err != nil {
+		return err
+	}
+	var stored api.OperationState // op already has its final state
+	var othersRemain bool
+	for _, other := range unfinished {
+		if other.ID == op.ID {
+			stored = other.State
+		} else if other.Kind == api.KindDeploy || other.Kind == api.KindLaunch {
+			othersRemain = true
+		}
+	}
+	policyEnded := op.requester.Caller.Extension != "" && op.CancelledBy == op.By // the repository may still ask for builds
+	cancelled := op.State == api.OperationCancelled && !policyEnded
+	expired := op.State == api.OperationFailed && stored == api.OperationConfirming
+	if !cancelled && !expired {
+		manifest := d.Manifest
+		if op.Plan != nil {
+			manifest = cmp.Or(manifest, op.Plan.Manifest)
+		}
+		if err := builds.Confirm(ctx, tx, op.Module, op.Builds, manifest); err != nil {
+			return err
+		}
+	}
+	if d.Rebuilds != "" && op.State != api.OperationOverruled {
+		if err := builds.ResumeRollback(ctx, c, tx, op.Module, d.Manifest, op.State == api.OperationSucceeded); err != nil {
+			return err
+		}
+	}
+	if othersRemain {
+		return nil
+	}
+	return builds.Withdraw(ctx, c, tx, op.Module)
 }
 
 func (d *deploy) takeResults(r *runner, results []api.Build) error {

@@ -86,6 +86,10 @@ func (d *deploy) advance(ctx context.Context, r *runner) error {
 	return d.runStages(ctx, r, []stage{{api.DeployPoll, d.pollSource}, {api.DeployBuild, d.build}, {api.DeployPlan, d.plan}, {api.DeployRelease, d.release}})
 }
 
+func (d *deploy) cleanUp(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation) error {
+	return d.concludeBuilds(ctx, c, tx, op)
+}
+
 // runStages resumes the deploy, unless a later request has overruled it.
 func (d *deploy) runStages(ctx context.Context, r *runner, stages []stage) error {
 	if !r.Applying {
@@ -178,5 +182,5 @@ func (d *deploy) release(ctx context.Context, r *runner) error {
 	if d.Delayed != nil {
 		return d.Delayed
 	}
-	return nil
+	return checkReplicasReleased(ctx, r)
 }

@@ -119,6 +119,9 @@ func readLaunchSecrets(ctx context.Context, r *runner) (secrets launchSecrets, _
 }
 
 func (l *launch) cleanUp(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation) error {
+	if err := l.concludeBuilds(ctx, c, tx, op); err != nil {
+		return err
+	}
 	return c.Secrets.Delete(ctx, tx, extension.Secret{Name: op.key()})
 }
 

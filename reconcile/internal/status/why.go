@@ -255,6 +255,8 @@ func (d moduleDetails) explainWhyBuildIsNeeded(e *explanation) {
 			next = "mesh repo resume " + d.module.Repository
 		case d.module.Suspended != "":
 			next = "mesh module resume " + d.module.Module
+		case slices.ContainsFunc(d.module.Reasons, func(r api.Reason) bool { return r.Code == catalogue.NotDeployed }):
+			next = "mesh deploy " + d.module.Module
 		}
 		e.addFact(api.Fact{Fact: "behind", Reason: reason.Code, Message: reason.Message}, next)
 	}
