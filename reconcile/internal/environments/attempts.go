@@ -17,10 +17,11 @@ import (
 
 // The automatic actions. Each must be safe to repeat, because it is recorded after it has run.
 const (
-	actionBuild  = "build"
-	actionDeploy = "deploy"
-	actionRemove = "remove"
-	actionDelete = "delete"
+	actionBuild   = "build"
+	actionDeploy  = "deploy"
+	actionRebuild = "rebuild"
+	actionRemove  = "remove"
+	actionDelete  = "delete"
 )
 
 const (

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -65,10 +66,16 @@ func applyPolicies(ctx context.Context, run *extension.Run, _ string) (string, e
 	if err != nil {
 		return "", err
 	}
+	var movedBases map[string][]string
+	if len(sources) > 0 {
+		if movedBases, err = builds.MovedBases(ctx, run.Store); err != nil {
+			return "", err
+		}
+	}
 	modes := map[string]string{}
 	for _, s := range sources {
 		modes[s.Module] = s.Mode
-		if err := applyPolicy(ctx, tried, s); err != nil {
+		if err := applyPolicy(ctx, tried, s, movedBases[s.Module]); err != nil {
 			return "", err
 		}
 	}
@@ -76,7 +83,8 @@ func applyPolicies(ctx context.Context, run *extension.Run, _ string) (string, e
 		return "", err
 	}
 	err = tried.forget(ctx, func(t task) bool {
-		return (t.action == actionBuild && modes[t.module] == "") || (t.action == actionDeploy && modes[t.module] != api.AutoDeploy)
+		isBuild := t.action == actionBuild || t.action == actionRebuild
+		return (isBuild && modes[t.module] == "") || (t.action == actionDeploy && modes[t.module] != api.AutoDeploy)
 	})
 	if err != nil || !hasPolicy {
 		return extension.Done, err
@@ -84,7 +92,7 @@ func applyPolicies(ctx context.Context, run *extension.Run, _ string) (string, e
 	return extension.SyncAgain, nil
 }
 
-func applyPolicy(ctx context.Context, tried attempts, s source) (err error) {
+func applyPolicy(ctx context.Context, tried attempts, s source, movedBases []string) (err error) {
 	if !s.Active {
 		return nil
 	}
@@ -94,12 +102,33 @@ func applyPolicy(ctx context.Context, tried attempts, s source) (err error) {
 			return err
 		}
 	}
+	if s.Built && !deploying && len(movedBases) > 0 {
+		return followBases(ctx, tried, s, movedBases)
+	}
 	if s.Built {
 		return nil
 	}
 	_, err = tried.try(ctx, task{s.Module, actionBuild}, s.buildRevision(), func() error {
 		if deploying {
 			return nil
+		}
+		_, err := api.BuildRequest.Do(ctx, tried.run.API, api.BuildRequestIn{Modules: []string{s.Module}})
+		return err
+	})
+	return err
+}
+
+// followBases starts one build or one deploy for each new version of the modules on whose images a module is built.
+func followBases(ctx context.Context, tried attempts, s source, manifests []string) error {
+	_, err := tried.try(ctx, task{s.Module, actionRebuild}, strings.Join(manifests, " "), func() error {
+		if s.Mode == api.AutoDeploy {
+			op, err := startDeploy(ctx, tried.run, s, "new base image")
+			if err != nil {
+				return err
+			}
+			if op.ID != 0 { // deployCommit records its result, and repeats it after a refusal
+				return tried.record(ctx, task{s.Module, actionDeploy}, attempt{revision: s.revision(), operation: op.ID})
+			}
 		}
 		_, err := api.BuildRequest.Do(ctx, tried.run.API, api.BuildRequestIn{Modules: []string{s.Module}})
 		return err

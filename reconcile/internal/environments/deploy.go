@@ -40,7 +40,7 @@ func deployCommit(ctx context.Context, tried attempts, s source) (builds bool, _
 	if !due {
 		return true, nil
 	}
-	op, err := startDeploy(ctx, tried.run, s)
+	op, err := startDeploy(ctx, tried.run, s, "new commit "+api.Short(s.Commit))
 	switch {
 	case err != nil:
 		next = next.failed(err)
@@ -76,7 +76,7 @@ func recordResult(ctx context.Context, tried attempts, s source) error {
 
 // startDeploy deploys a module where it already runs. Except for previews, the first deploy is an operator's decision, and the
 // result is then the zero value.
-func startDeploy(ctx context.Context, run *extension.Run, s source) (none api.Operation, _ error) {
+func startDeploy(ctx context.Context, run *extension.Run, s source, reason string) (none api.Operation, _ error) {
 	assignments, err := inventory.AssignmentsTo(ctx, run.Store, s.Module)
 	if err != nil {
 		return none, err
@@ -94,7 +94,7 @@ func startDeploy(ctx context.Context, run *extension.Run, s source) (none api.Op
 			return none, err
 		}
 	}
-	return api.OperationDeploy.Do(ctx, run.API, api.DeployIn{Module: s.Module, Reason: "new commit " + api.Short(s.Commit)})
+	return api.OperationDeploy.Do(ctx, run.API, api.DeployIn{Module: s.Module, Reason: reason})
 }
 
 // cancelObsoleteDeploys cancels the deploys whose policy has been withdrawn, unless their release has started.
