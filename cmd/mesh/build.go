@@ -23,7 +23,8 @@ func (a *app) buildCommand() *cobra.Command {
 		Use:   "build --behind | build MODULE… | build URL [PATH] [--ref REF]",
 		Short: "Build modules and publish them to the registry",
 		Long: "Build all modules that are behind (out of date), the named modules, or the module at a path in a\n" +
-			"repository. Building does not deploy: nodes change only when you push.\n\n" + exitHelp,
+			"repository. Building does not deploy: nodes change only when you push. A push never sends the\n" +
+			"build of another ref than the watched one; deploy it with mesh deploy --commit.\n\n" + exitHelp,
 		Example: "  mesh build --behind\n" +
 			"  mesh build shop --logs\n" +
 			"  mesh build https://git.example.org/shop.git services/api --ref main",
@@ -90,6 +91,9 @@ func parseBuildArgs(in *api.BuildRequestIn, args []string) error {
 }
 
 func (a *app) buildAndWait(ctx context.Context, client *apiclient.Client, in api.BuildRequestIn, logs bool) error {
+	if in.Behind {
+		a.printUnreadRepositories(a.pollRepositories(ctx, client, a.stderr))
+	}
 	unverifiable, err := unverifiableModules(ctx, client, in)
 	if err != nil {
 		return err
@@ -97,11 +101,6 @@ func (a *app) buildAndWait(ctx context.Context, client *apiclient.Client, in api
 	requested, err := api.BuildRequest.Do(ctx, client, in)
 	if err != nil {
 		return err
-	}
-	if len(requested.Builds) == 0 && a.launcher(client).TryRefreshAllRepositories(ctx) {
-		if requested, err = api.BuildRequest.Do(ctx, client, in); err != nil {
-			return err
-		}
 	}
 	if len(requested.Builds) == 0 {
 		return a.explainNothingToBuild(ctx, client)
@@ -156,6 +155,10 @@ func (a *app) explainNothingToBuild(ctx context.Context, client *apiclient.Clien
 	}
 	var names []string
 	for _, m := range behind.Modules {
+		if slices.ContainsFunc(m.Reasons, func(r api.Reason) bool { return r.Code == "NotDeployed" }) {
+			fmt.Fprintf(a.stderr, "note: the last upload of %s was not deployed; to release it: mesh deploy %[1]s\n", m.Module)
+			continue
+		}
 		names = append(names, m.Module)
 	}
 	if len(names) == 0 {
@@ -307,6 +310,9 @@ func (a *app) printBuildResult(build api.Build) {
 	}
 	for _, artifact := range slices.Sorted(maps.Keys(build.Reproducible)) {
 		fmt.Fprintf(a.stdout, "          %-14s %s\n", artifact, describeReproducibility(build.Reproducible[artifact]))
+	}
+	if build.Candidate && build.State == string(schema.OutcomeBuilt) {
+		fmt.Fprintf(a.stderr, "hint: no push sends this build; to deploy it: mesh deploy %s --commit %s\n", build.Module, build.Commit)
 	}
 	if build.Error == nil {
 		return

@@ -39,9 +39,7 @@ func newBuildingMesh(t *testing.T) *buildingMesh {
 		(*handler).ServeHTTP(w, r)
 	}))
 	m.Transact(func(tx pgx.Tx) error { return extension.PutOperator(t.Context(), tx, "anna", m.file.Token) })
-	m.execSQL(`
-CREATE FUNCTION catalogue.poll_at_once() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.last_checked = NEW.refresh_requested; RETURN NEW; END $$;
-CREATE TRIGGER poll_at_once BEFORE UPDATE ON catalogue.repositories FOR EACH ROW EXECUTE FUNCTION catalogue.poll_at_once()`)
+	m.execSQL(`CREATE OR REPLACE TRIGGER poll_at_once BEFORE UPDATE ON catalogue.repositories FOR EACH ROW EXECUTE FUNCTION catalogue.poll_at_once()`)
 	m.Builder("n1", m.build)
 	m.AwaitReader(bus.Builds)
 	m.commit()

@@ -114,8 +114,17 @@ func newMesh(t testing.TB, changes ...func(*reconcile.Config)) *mesh {
 	reconciletest.Until(t, "the controller is ready", m.Host.Ready)
 	o := newOperator(t, m.Handler())
 	m.Transact(func(tx pgx.Tx) error { return extension.PutOperator(t.Context(), tx, "anna", o.file.Token) })
+	if _, err := m.Pool.Exec(t.Context(), pollAtOnceSQL); err != nil {
+		t.Fatal(err)
+	}
 	return &mesh{m, o}
 }
+
+// pollAtOnceSQL completes each refresh of a fake repository, which no catalogue polls.
+const pollAtOnceSQL = `
+CREATE FUNCTION catalogue.poll_at_once() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.last_checked = NEW.refresh_requested; RETURN NEW; END $$;
+CREATE TRIGGER poll_at_once BEFORE UPDATE OF refresh_requested ON catalogue.repositories
+FOR EACH ROW WHEN (NEW.url LIKE 'https://forge.example/%') EXECUTE FUNCTION catalogue.poll_at_once()`
 
 // result is a command's output and exit code.
 type result struct {

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -44,9 +46,30 @@ func (a *app) warnOfSlowPoll(urls []string) {
 	a.warnedOfSlowPoll = true
 }
 
-// printPollHint reminds an interactive user that a recent commit may not have been detected yet.
-func (a *app) printPollHint() {
-	if a.isInteractive() && a.output != "json" {
-		fmt.Fprintln(a.stderr, "hint: repositories are polled about once a minute; mesh repo refresh polls them now")
+// pollRepositories has the catalogue look for new commits, and returns the repositories that it could not read. It returns no
+// error, so that an operator who may not refresh repositories can still work with the last known commits.
+func (a *app) pollRepositories(ctx context.Context, client *apiclient.Client, log io.Writer) (unread []api.Repository) {
+	watched, err := launch.SelectRepositories(ctx, client, nil)
+	if err != nil {
+		return nil // the command's own request reports an unreachable controller
+	}
+	if len(watched) == 0 {
+		return nil
+	}
+	poller := a.launcher(client)
+	poller.Log = log
+	if watched, err = poller.RefreshRepositories(ctx, watched); err != nil {
+		fmt.Fprintf(a.stderr, "warning: new commits may not be known yet: poll the repositories: %v\n", err)
+	}
+	return slices.DeleteFunc(watched, func(r api.Repository) bool { return r.State == "ok" })
+}
+
+func (a *app) printUnreadRepositories(unread []api.Repository) {
+	for _, r := range unread {
+		read := "last read " + timeAgo(r.LastSuccess)
+		if r.LastSuccess.IsZero() {
+			read = "never read"
+		}
+		fmt.Fprintf(a.stderr, "%s is %s, %s: %s\n", r.URL, r.State, read, shortHashes(launch.RepositoryMessage(r)))
 	}
 }

@@ -32,7 +32,7 @@ func TestBuildBehindRefreshesRepositories(t *testing.T) {
 	p.commit("second")
 	p.runAndRecordOutput("build", "--behind").wantExit(exitDone).wantStdout("built ")
 	p.commit("third")
-	p.runAndRecordOutput("behind").wantExit(exitDone).wantStdout("nothing is behind")
+	p.runAndRecordOutput("behind").wantExit(exitDone).wantStdout("source changed")
 	p.runAndRecordOutput("repo", "refresh").wantExit(exitDone).wantStdout(f.url, "ok")
 	before := p.waitForState(f.url, "ok").LastChecked
 	p.runAndRecordOutput("repo", "refresh", f.url).wantExit(exitDone)
@@ -73,4 +73,36 @@ func TestPollInProgressDoesNotCompleteARefresh(t *testing.T) {
 	}
 	release <- struct{}{}
 	reconciletest.Until(t, "the second refresh is complete", func() bool { return !launch.IsPollPending(before, p.waitForState(url, "ok")) })
+}
+
+func TestBehindCommandsPollFirst(t *testing.T) {
+	p := newPipelineFixture(t)
+	var down atomic.Bool
+	url := p.repo.URLWithMiddleware(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter {
+		if down.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return nil
+		}
+		return w
+	})
+	p.startCatalogueWith(t.TempDir(), func(c *catalogue.Config) { c.Poll = time.Hour })
+	p.startBuilder("n1")
+	p.run("repo", "add", url, "--state").wantExit(exitDone)
+
+	p.repo.Write("blog/module.json", `{"name": "blog", "resources": [{"id": "files", "type": "directory", "path": "/srv/blog"}]}`)
+	p.repo.Commit("Add a module while another is behind")
+	p.run("build", "--behind").wantExit(exitDone).wantStdout("built     site", "built     blog")
+
+	p.repo.Write("blog/module.json", `{"name": "blog", "settings": {"dir": {"type": "string", "default": "blog"}},
+		"resources": [{"id": "files", "type": "directory", "path": "/srv/${dir}"}]}`)
+	p.repo.Write("mesh.json", `{"schema": 1, "assignments": [{"module": "blog", "node": "n1", "settings": {"dir": "news"}}]}`)
+	p.repo.Commit("Add a setting, and use it")
+	p.run("apply", "--behind", "-y").wantStderr("no such setting", "build it first: mesh build blog")
+	p.run("build", "blog").wantExit(exitDone)
+	p.run("apply", "--behind", "-y").wantExit(exitDone).wantStdout("1 added")
+
+	down.Store(true)
+	for _, command := range []string{"behind", "build --behind", "apply --behind"} {
+		p.run(strings.Fields(command)...).wantExit(exitDone).wantStderr(url + " is Unreachable, last read")
+	}
 }

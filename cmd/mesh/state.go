@@ -69,6 +69,9 @@ func (a *app) applyCommand() *cobra.Command {
 				}
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				if behind {
+					a.printUnreadRepositories(a.pollRepositories(ctx, client, a.stderr))
+				}
 				plan, err := api.StatePlan.Do(ctx, client, in)
 				if err != nil {
 					return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -201,15 +202,13 @@ func (a *app) behindCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				a.pollRepositories(ctx, client, io.Discard) // the result describes the catalogue and the unread repositories
 				behind, err := api.ModuleBehind.Do(ctx, client, api.None{})
 				if err != nil {
 					return err
 				}
 				if err := a.printResult(behind, func() { a.printOutOfDateModulesAndNodes(behind) }); err != nil {
 					return err
-				}
-				if len(behind.Modules) == 0 && behind.Catalogue.State == api.CatalogueOK {
-					a.printPollHint()
 				}
 				switch {
 				case exitCode && (len(behind.Modules)+len(behind.Nodes) > 0 || differsFromMeshJSON(behind.State)):
@@ -231,13 +230,7 @@ func (a *app) printOutOfDateModulesAndNodes(behind api.BehindOut) {
 	defer a.printBrokenModules(behind.Broken)
 	defer a.printMeshJSONDifferences(behind.State)
 	a.warnIfCatalogueDown(behind.Catalogue)
-	for _, r := range behind.Unread {
-		read := "last read " + timeAgo(r.LastSuccess)
-		if r.LastSuccess.IsZero() {
-			read = "never read"
-		}
-		fmt.Fprintf(a.stderr, "%s is %s, %s: %s\n", r.URL, r.State, read, shortHashes(launch.RepositoryMessage(r)))
-	}
+	a.printUnreadRepositories(behind.Unread)
 	if len(behind.Modules)+len(behind.Nodes) == 0 {
 		switch {
 		case behind.Catalogue.State != api.CatalogueOK:

@@ -33,7 +33,7 @@ func TestCommandsSupportJSONOutput(t *testing.T) {
 		if value := decodeOutput[map[string]json.RawMessage](r); len(value) == 0 {
 			t.Errorf("%s: output is an empty object", command)
 		}
-		if args := strings.Fields(command); strings.HasPrefix(command, "repo add") || strings.HasPrefix(command, "repo refresh") {
+		if args := strings.Fields(command); strings.HasPrefix(command, "repo add") {
 			r.wantStderr("did not finish polling " + args[2]) // this mesh has only a catalogue's heartbeat
 		} else if r.stderr != "" {
 			t.Errorf("%s: stderr = %q, want none", command, r.stderr)

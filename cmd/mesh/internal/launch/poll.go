@@ -90,18 +90,6 @@ func IsPollPending(before, now api.Repository) bool {
 	return now.State != api.RepositorySuspended && (now.Pending || now.LastChecked.Equal(before.LastChecked))
 }
 
-// TryRefreshAllRepositories polls all repositories for new commits and reports whether it succeeded. It
-// returns no error, so that an operator who may not refresh repositories can still build the last known
-// commits.
-func (c *Client) TryRefreshAllRepositories(ctx context.Context) bool {
-	all, err := SelectRepositories(ctx, c.API, nil)
-	if err != nil || len(all) == 0 {
-		return false
-	}
-	_, err = c.RefreshRepositories(ctx, all)
-	return err == nil
-}
-
 // urlsWithPendingEnvironments returns the repositories with an environment that the catalogue has yet to poll. There
 // are none if the controller has no environments or the operator may not list them.
 func urlsWithPendingEnvironments(ctx context.Context, client api.Caller) map[string]bool {
