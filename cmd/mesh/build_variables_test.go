@@ -56,6 +56,9 @@ func TestChangedBuildVariableRebuildsTheDeployedCommit(t *testing.T) {
 	run("rollback shop")
 	run("config unset shop VITE_API --deploy")
 	wantImage("shop", "one 9 0")
+	run("build --behind")
+	run("push n2")
+	wantImage("shop", "one 9 0") // the rollback still holds
 
 	run("config set shop --previews VITE_API=preview TOKEN=canary-preview")
 	f.repo.Run("branch", "preview/a")

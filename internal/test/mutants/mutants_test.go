@@ -184,6 +184,16 @@ var mutants = []mutant{
 		pkg: "builder/", test: "TestImageMustNotContainPrivateVariables",
 	},
 	{
+		name: "a push sends the build of a pull request",
+		file: "reconcile/builds/purpose.go", check: "return purposeCandidate, nil", without: "return purposePush, nil",
+		pkg: "cmd/mesh/", test: "TestPushSendsOnlyTheDesiredCommit",
+	},
+	{
+		name: "a push sends the build of a cancelled deploy",
+		file: "reconcile/internal/operations/build.go", check: "!cancelled && !expired", without: "!cancelled || !expired",
+		pkg: "cmd/mesh/", test: "TestPushSendsOnlyTheDesiredCommit",
+	},
+	{
 		name: "a preview's build gets private variables",
 		file: "reconcile/builds/variables.go", check: "!environment.Preview", without: `environment.Name != ""`,
 		pkg: "cmd/mesh/", test: "TestChangedBuildVariableRebuildsTheDeployedCommit",
