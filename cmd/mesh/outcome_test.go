@@ -61,7 +61,7 @@ func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 		r.Inventory = map[string]json.RawMessage{schema.InventoryReleases: fmt.Appendf(nil, `{"site":%q,"web":%q}`, good, d.Modules["web"])}
 	})
 	m.run("assign", "site", "--node", "n1", "--set", "v=2").wantExit(exitDone)
-	m.run("push", "n1", "-y").wantExit(exitPartly).wantStdout("interrupts: site/run", "rolled-back")
+	m.run("push", "n1", "--whole", "-y").wantExit(exitPartly).wantStdout("interrupts: site/run", "rolled-back")
 	m.run("why", "site", "n1").wantStdout("with its previous configuration", "rolled back: unhealthy")
 	m.run("node", "show", "n1").wantStdout("rolled back: unhealthy")
 	m.run("status").wantStdout("the last push failed on n1: site/run: rolled back: unhealthy; mesh why site n1")
@@ -74,7 +74,7 @@ func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 
 	web := builtResult("web", "2", nil)
 	m.Hold(siteModule("2"), web)
-	m.run("push", "n1", "-y").wantExit(exitPartly)
+	m.run("push", "n1", "--whole", "-y").wantExit(exitPartly)
 	m.run("why", "site", "n1").wantStdout("n1 runs sha256:" + shortID(good))
 	m.run("why", "web", "n1").wantStdout("n1 runs sha256:" + shortID(web.Digest))
 	m.run("plan", "--retry").wantStdout("2 changes", "site/files changed", "interrupts: site/run\n")
@@ -95,7 +95,7 @@ func TestWhyNamesAnArchiveThatAnOldHostLeftInPlace(t *testing.T) {
 	})
 	web := builtResult("web", "2", nil)
 	m.Hold(siteModule("2"), web)
-	m.run("push", "n1", "-y").wantExit(exitPartly)
+	m.run("push", "n1", "--whole", "-y").wantExit(exitPartly)
 	m.run("why", "site", "n1").wantStdout("n1 runs part of sha256:" + shortID(siteModule("2").Digest) + " (site/files)")
 	m.run("why", "web", "n1").wantStdout("n1 runs sha256:" + shortID(web.Digest))
 	m.run("plan").wantStdout("± retry", "site/run")

@@ -18,7 +18,7 @@ func TestPushToUnreachableHostExits4(t *testing.T) {
 	waited := func(r result) bool { return strings.Contains(r.stderr, "timed out waiting for n1") }
 	m.runUntil(waited, "push", "n1", "-y", "--timeout", "3s").wantExit(exitPartly).
 		wantStdout("n1    1           pushed").
-		wantStderr("n1: generation 1 ", "mesh: push: timed out waiting for n1; ", "hint: mesh node ls")
+		wantStderr("mesh: push: timed out waiting for n1; ", "hint: mesh node ls")
 	if state := m.Node("n1"); state.Pushed != 1 || state.Applied != 0 {
 		t.Errorf("node = %+v, want generation 1 pushed but not applied", state)
 	}

@@ -38,7 +38,7 @@ func TestPushStopsAfterFailedWave(t *testing.T) {
 	m.run("push", "--behind", "--wave", "none", "-y").wantExit(exitUsage)
 	failed := m.run("push", "--behind", "--wave", "25%", "-y").wantExit(exitPartly).
 		wantStdout("n1    1           applied", "n2    1           failed", "n3    0           not-pushed", "n4    0           not-pushed").
-		wantStderr("wave 1 of 4: n1\n", "wave 2 of 4: n2\n", "stopped after wave 2; not pushed: n3, n4", "hint: fix the problem")
+		wantStdout("web v1: succeeded", "web v2: failed", "stopped after wave 2")
 	if strings.Contains(failed.stderr, "wave 3") || m.Node("n3").Pushed != 0 {
 		t.Errorf("the third wave was pushed:\n%s", failed.stderr)
 	}

@@ -100,10 +100,12 @@ func (d *deploy) advance(ctx context.Context, r *runner) error {
 }
 
 func (d *deploy) cleanUp(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation) error {
-	if d.Change == nil {
-		return nil
+	if d.Change != nil {
+		if err := d.Change.conclude(ctx, c, tx, op); err != nil {
+			return err
+		}
 	}
-	return d.Change.conclude(ctx, c, tx, op)
+	return d.concludeBuilds(ctx, c, tx, op)
 }
 
 // runStages resumes the deploy, unless a later request has overruled it.
@@ -201,7 +203,7 @@ func (d *deploy) release(ctx context.Context, r *runner) error {
 	if d.Delayed != nil {
 		return d.Delayed
 	}
-	return nil
+	return checkReplicasReleased(ctx, r)
 }
 
 // startPlan starts to carry out the accepted plan.

@@ -27,7 +27,7 @@ func (s *service) insert(ctx context.Context, tx pgx.Tx, r *release) error {
 	if len(ahead) >= maxUnfinished && !r.isPart() && !r.WithData {
 		return &api.Error{
 			Code: api.CodeConflict, Message: fmt.Sprintf("%s already has %d unfinished releases", r.Module, len(ahead)),
-			Remedy: "wait for them, or run mesh deploy " + r.Module + " --cancel",
+			Remedy: "wait for them, or run mesh cancel " + r.Module,
 		}
 	}
 	if err := tx.QueryRow(ctx, `SELECT coalesce(max(id), 0) + 1, mesh.mesh_now() FROM mesh.releases`).Scan(&r.ID, &r.Created); err != nil {
