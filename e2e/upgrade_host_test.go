@@ -43,8 +43,9 @@ func TestLongHostUpgradeAndRollback(t *testing.T) {
 	if out, err := l.tryRun("mesh", "push", "--behind", "-y"); err == nil || !strings.Contains(out, api.NodeRolledBack) {
 		t.Errorf("push of a crashing host: err = %v, want a rollback\n%s", err, out)
 	}
-	if version, status := l.hostVersion(); version != first || !strings.Contains(status.Cause, "it exited before sending its first report") {
-		t.Errorf("%s: host = %s, want %s; cause = %q, want an early exit", node, version, first, status.Cause)
+	history := l.mustRun("mesh", "history", "host")
+	if version, _ := l.hostVersion(); version != first || !strings.Contains(history, "it exited before sending its first report") {
+		t.Errorf("%s: host = %s, want %s; history = %q, want an early exit", node, version, first, history)
 	}
 
 	s.mustRun("git", "-C", s.dir, "revert", "--no-edit", "HEAD")

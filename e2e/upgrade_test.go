@@ -268,9 +268,9 @@ func TestLongBrokenControlPlaneUpgradeRollsBack(t *testing.T) {
 		if now := l.runningImage(module); now != before[module] {
 			t.Errorf("%s: image = %s, want %s", module, now, before[module])
 		}
-		for _, command := range [][]string{{"why", module, node}, {"node", "show", node}} {
-			if out := l.mustRun("mesh", command...); !strings.Contains(out, words) {
-				t.Errorf("mesh %s does not print %q:\n%s", strings.Join(command, " "), words, out)
+		for command, text := range map[string]string{"push": fmt.Sprint(out, err), "status": l.mustRun("mesh", "status", module)} {
+			if !strings.Contains(text, words) {
+				t.Errorf("mesh %s does not print %q:\n%s", command, words, text)
 			}
 		}
 	}

@@ -92,7 +92,14 @@ func parseBuildArgs(in *api.BuildRequestIn, args []string) error {
 
 func (a *app) buildAndWait(ctx context.Context, client *apiclient.Client, in api.BuildRequestIn, logs bool) error {
 	if in.Behind {
-		a.printUnreadRepositories(a.pollRepositories(ctx, client, a.stderr))
+		err := a.retryWhileUnavailable(ctx, func() error {
+			unread, err := a.pollRepositories(ctx, client, a.stderr)
+			a.printUnreadRepositories(unread)
+			return err
+		})
+		if err != nil {
+			return err
+		}
 	}
 	unverifiable, err := unverifiableModules(ctx, client, in)
 	if err != nil {

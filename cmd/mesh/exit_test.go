@@ -30,6 +30,9 @@ func stubController(t *testing.T, responses map[string]func(call int) (status in
 		if !ok && r.URL.Path == api.RolloutList.Path() { // mesh push always lists rollouts, so provide a default response
 			respond, ok = func(int) (int, any) { return http.StatusOK, api.RolloutListOut{} }, true
 		}
+		if !ok && r.URL.Path == api.ModuleBehind.Path() { // and the modules that are not built
+			respond, ok = func(int) (int, any) { return http.StatusOK, api.BehindOut{} }, true
+		}
 		if !ok {
 			t.Errorf("unexpected request to %s", r.URL.Path)
 			respond = func(int) (int, any) { return http.StatusNotFound, nil }

@@ -66,7 +66,7 @@ func TestHeldBackModuleCausesNoRepeatedPush(t *testing.T) {
 	}))
 	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
 	m.run("assign", "shop", "--node", "n1").wantExit(exitDone)
-	m.run("push", "--behind", "-y").wantExit(exitPartly).wantStdout("! shop is held back", "applied").wantStderr("n1: generation 1 pushed")
+	m.run("push", "--behind", "-y").wantExit(exitPartly).wantStdout("! shop is held back", "n1    1           applied")
 
 	held := m.run("push", "--behind", "-y").wantExit(exitBlocked).wantStdout("! shop is held back").
 		wantStderr("hint: mesh secret give shop licence --node n1")
@@ -115,7 +115,7 @@ func TestFailedApplyIsReported(t *testing.T) {
 	m.run("assign", "site", "--node", "n1").wantExit(exitDone)
 	m.run("push", "n1", "-y").wantExit(exitDone)
 	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
-	m.run("push", "n1", "-y").wantExit(exitPartly)
+	m.run("push", "n1", "--whole", "-y").wantExit(exitPartly) // leaves the failed version on the node
 	m.run("status").wantExit(exitDone).wantStdout("site    ok", "web     failed", "mesh why web n1")
 	m.run("doctor").wantExit(exitFailed).wantStdout("last apply failed: web/run: it ended", "fix: mesh why web n1")
 	m.run("why", "web", "n1").wantExit(exitDone).wantStdout("next: correct it and commit, then mesh build --behind and mesh push n1")

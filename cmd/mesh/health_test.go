@@ -285,6 +285,7 @@ func TestFullDiskFailsDeployWithItsCause(t *testing.T) {
 	m.run("push", "n1", "-y", "--retry").wantExit(exitPartly).wantStdout(cause)
 
 	m.report(func(*schema.Report, schema.Declaration) {})
+	m.run("push", "n1", "-y").wantExit(exitDone)
 	m.run("status", "web").wantStdout("web: ok")
 }
 

@@ -57,7 +57,12 @@ func (a *app) printPushProblems(ctx context.Context, client *apiclient.Client, p
 	}
 	for _, step := range push.Steps {
 		if step.Run != "" && step.State == api.StepFailed {
+			fmt.Fprintf(a.stderr, "log of %s:\n", step.Job)
 			a.printFailedJobLog(ctx, client, step)
+		}
+		if step.Fault.Output != "" {
+			fmt.Fprintf(a.stderr, "last output of %s on %s:\n", step.Module, step.Node)
+			printOutput(a.stderr, step.Fault.Output)
 		}
 	}
 	a.printUndoCommands(push.UndoCommands()...)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -46,22 +47,25 @@ func (a *app) warnOfSlowPoll(urls []string) {
 	a.warnedOfSlowPoll = true
 }
 
-// pollRepositories has the catalogue look for new commits, and returns the repositories that it could not read. It returns no
-// error, so that an operator who may not refresh repositories can still work with the last known commits.
-func (a *app) pollRepositories(ctx context.Context, client *apiclient.Client, log io.Writer) (unread []api.Repository) {
+// pollRepositories has the catalogue look for new commits, and returns the repositories that it could not read. It fails only if the
+// controller does not respond, so that an operator who may not refresh repositories can still work with the last known commits.
+func (a *app) pollRepositories(ctx context.Context, client *apiclient.Client, log io.Writer) (unread []api.Repository, _ error) {
 	watched, err := launch.SelectRepositories(ctx, client, nil)
+	if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Code != api.CodeUnavailable {
+		return nil, nil
+	}
 	if err != nil {
-		return nil // the command's own request reports an unreachable controller
+		return nil, err
 	}
 	if len(watched) == 0 {
-		return nil
+		return nil, nil
 	}
 	poller := a.launcher(client)
 	poller.Log = log
 	if watched, err = poller.RefreshRepositories(ctx, watched); err != nil {
 		fmt.Fprintf(a.stderr, "warning: new commits may not be known yet: poll the repositories: %v\n", err)
 	}
-	return slices.DeleteFunc(watched, func(r api.Repository) bool { return r.State == "ok" })
+	return slices.DeleteFunc(watched, func(r api.Repository) bool { return r.State == "ok" }), nil
 }
 
 func (a *app) printUnreadRepositories(unread []api.Repository) {

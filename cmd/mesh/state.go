@@ -70,7 +70,11 @@ func (a *app) applyCommand() *cobra.Command {
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				if behind {
-					a.printUnreadRepositories(a.pollRepositories(ctx, client, a.stderr))
+					unread, err := a.pollRepositories(ctx, client, a.stderr)
+					if err != nil {
+						return err
+					}
+					a.printUnreadRepositories(unread)
 				}
 				plan, err := api.StatePlan.Do(ctx, client, in)
 				if err != nil {

@@ -202,7 +202,9 @@ func (a *app) behindCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				a.pollRepositories(ctx, client, io.Discard) // the result describes the catalogue and the unread repositories
+				if _, err := a.pollRepositories(ctx, client, io.Discard); err != nil { // the result names the unread repositories
+					return err
+				}
 				behind, err := api.ModuleBehind.Do(ctx, client, api.None{})
 				if err != nil {
 					return err

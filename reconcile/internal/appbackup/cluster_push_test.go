@@ -15,6 +15,7 @@ func TestPushUpdatesOneMemberAtATime(t *testing.T) {
 		if id == 0 {
 			t.Fatalf("version %s was pushed to all members at once", c.version)
 		}
+		id = m.showRelease(id).Parts[0].ID
 		m.tick()
 		if got, want := describeSteps(m.showRelease(id), api.StepReplica), "replica n3 running, replica n4 pending, replica n2 pending"; got != want {
 			t.Errorf("push of version %s: %s; want %s", c.version, got, want)

@@ -37,8 +37,8 @@ func (p *pushRunner) readEndedParts(ctx context.Context) error {
 	return nil
 }
 
-// noteProgress updates a release's summary. When the release ends, the push also takes over its warnings, jobs and restore points,
-// because that is where clients look for them.
+// noteProgress updates a release's summary. When the release ends, the push also takes over its warnings, jobs, restore points and
+// last output, because that is where clients look for them.
 func (p *pushRunner) noteProgress(r *runner) {
 	own := p.own
 	i, _ := slices.BinarySearchFunc(own.Parts, r.ID, func(summary api.PushPart, id int64) int { return cmp.Compare(summary.ID, id) })
@@ -49,7 +49,7 @@ func (p *pushRunner) noteProgress(r *runner) {
 	}
 	own.Warnings = distinct(append(own.Warnings, r.Warnings...))
 	for _, s := range r.Plan {
-		if s.Run != "" || s.Undo != "" {
+		if s.Run != "" || s.Undo != "" || s.Fault.Output != "" {
 			own.Plan = append(own.Plan, step{ReleaseStep: s.ReleaseStep})
 		}
 	}

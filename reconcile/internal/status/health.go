@@ -211,7 +211,7 @@ func (a assessment) sourceFails() bool {
 
 func (a assessment) deployFails() bool {
 	// A failed release stops mattering once there is a newer build, or nothing is left to deploy.
-	if r := a.Release; r != nil && r.State != api.ReleaseSucceeded && r.State != api.ReleaseUnconfirmed && !a.source.Published.After(r.Finished) && len(a.deployments) > 0 && !a.resolved(r) {
+	if r := a.Release; r != nil && r.State != api.ReleaseSucceeded && !a.nodesKnowBetter(r) && !a.source.Published.After(r.Finished) && len(a.deployments) > 0 && !a.resolved(r) {
 		p := api.Problem{Stage: api.StageRelease, Message: r.Name() + " " + describeReleaseState(r.State), Cause: r.Message}
 		if len(r.Steps) > 0 { // the first failure
 			if p.Node = r.Steps[0].Node; r.Steps[0].Kind == api.StepJob {
@@ -234,6 +234,12 @@ func (a assessment) deployFails() bool {
 		}
 	}
 	return false
+}
+
+// nodesKnowBetter reports whether a push has left its version on nodes, whose reports then give the current result.
+func (a assessment) nodesKnowBetter(r *api.Release) bool {
+	failsThere := func(d deployment) bool { return api.ApplyFailed(d.Outcome) && d.Told == r.Manifest }
+	return r.State == api.ReleaseUnconfirmed || (r.Push != 0 && slices.ContainsFunc(a.deployments, failsThere))
 }
 
 func (a assessment) jobFails() bool {
