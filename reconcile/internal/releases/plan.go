@@ -107,7 +107,7 @@ func (p *planner) outcome(module, node string) string {
 }
 
 func (p *planner) plan() {
-	p.prepare(p.Module, p.replicas(p.Module), !p.Part.Whole)
+	p.prepare(p.Module, p.replicas(p.Module))
 	p.planReplicas()
 	p.steps = append(p.steps, p.lateJobs...)
 	p.planRevocations()
@@ -143,9 +143,9 @@ func (p *planner) outdated(module string, replicas []string) []string {
 	return slices.DeleteFunc(slices.Clone(replicas), func(node string) bool { return !p.differs(module, node) })
 }
 
-// prepare plans what must precede a module on the given nodes: its providers, then its release jobs. Unless alone
-// is set, the module is sent together with the providers on its own node, which the host applies first.
-func (p *planner) prepare(module string, replicas []string, alone bool) {
+// prepare plans what must precede a module on the given nodes: its providers, then its release jobs. A whole node
+// gets the release's module together with the providers on that node, which the host applies first.
+func (p *planner) prepare(module string, replicas []string) {
 	due := p.dueJobs(module, p.outdated(module, replicas))
 	if len(due) > 0 && p.Part.Whole && p.lacksLoginUntilPushed(module, due[0].Node) {
 		for i := range due {
@@ -155,6 +155,7 @@ func (p *planner) prepare(module string, replicas []string, alone bool) {
 	}
 	consumers := map[string]map[string][]string{} // by the provider's module and node
 	for _, node := range replicas {
+		alone := module != p.Module || !p.Targets[node].Whole
 		for _, used := range p.Targets[node].Providers[module] {
 			if alone || len(due) > 0 || used.Node != node {
 				if consumers[used.Module] == nil {
@@ -225,7 +226,7 @@ func (p *planner) planProvider(module, consumer string, replicas map[string][]st
 		return
 	}
 	if len(installed) > 0 {
-		p.prepare(module, installed, true)
+		p.prepare(module, installed)
 	}
 	for _, s := range steps {
 		p.addOrMerge(s)
