@@ -86,3 +86,20 @@ func TestBehindAndPlanExitCodes(t *testing.T) {
 	m.run("push", "--behind", "-y").wantExit(exitDone)
 	m.run("behind", "--exit-code").wantExit(exitDone)
 }
+
+func TestPlanReadsByModuleAndEndsWithWhatIsNotBuilt(t *testing.T) {
+	m := newMesh(t)
+	m.Hold(siteModule("1"), builtResult("web", "1", nil))
+	for _, name := range []string{"n1", "n2"} {
+		startFakeHost(m.Join(name), applySucceeds)
+		m.run("assign", "site", "--node", name).wantExit(exitDone)
+	}
+	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("1. deploy site on n1, n2", "site v1: succeeded")
+	m.Hold(siteModule("2"))
+	m.Source("web", "2")
+	m.run("assign", "site", "--node", "n1", "--node", "n2", "--set", "v=2").wantExit(exitDone)
+	m.run("plan").wantStdout("source: "+hex40("site1")[:7]+" → "+hex40("site2")[:7], "setting v: added",
+		"  1. deploy site on n1\n  2. deploy site on n2\n  on n1, n2:\n", "not built yet: web; run mesh build --behind")
+	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("site v2: succeeded")
+	m.run("rollback", "site", "--to", "v1", "-y").wantExit(exitDone)
+}

@@ -87,3 +87,15 @@ func TestPromotePinsTargetNodes(t *testing.T) {
 	m.run("promote", "web", "--from", "stage=none", "--to", "stage=live").wantExit(exitFailed).wantStderr("no node with label stage=none has module web")
 	m.run("promote", "web", "--from", "stage=test", "--to", "live").wantExit(exitUsage)
 }
+
+func TestPromoteJudgesOnlyItsModule(t *testing.T) {
+	m := newMeshWithFailingSiteModule(t, func(r *schema.Report, _ schema.Declaration) {
+		r.Outcome = api.NodeRolledBack
+		r.Resources[1].Message = "rolled back: unhealthy"
+	})
+	m.run("node", "label", "n1", "stage=test").wantExit(exitDone)
+	m.Hold(siteModule("2"))
+	m.run("push", "n1", "--whole", "-y").wantExit(exitPartly)
+	m.run("promote", "site", "--from", "stage=test", "--to", "stage=test", "-y").wantExit(exitBlocked)
+	m.run("promote", "web", "--from", "stage=test", "--to", "stage=test", "-y").wantExit(exitDone)
+}

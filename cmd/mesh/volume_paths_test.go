@@ -151,7 +151,10 @@ func TestLongWrittenFilesAreKeptOrSaved(t *testing.T) {
 
 	write("/other.json", "before the push")
 	build("2", "web")
-	c.run("push", "n2", "-y").wantExit(exitDone).wantStderr("(/other.json), which is now only in a restore point")
+	c.run("push", "n2", "-y").wantExit(exitPartly).wantStdout("mesh volume add notes/web /other.json")
+	want("/other.json", "before the push")
+	c.runUntil(func(r result) bool { return strings.Contains(r.stdout, "notes will be held back") }, "plan").wantStdout("/other.json")
+	c.run("push", "n2", "--whole", "-y").wantExit(exitDone).wantStderr("(/other.json), which is now only in a restore point")
 	c.run("backup", "ls", "notes").wantStdout("files outside volumes")
 	c.run("backup", "erase", "notes", "-y").wantExit(exitDone)
 

@@ -209,6 +209,11 @@ var mutants = []mutant{
 		pkg: appdata, test: "TestImportLoadsAForeignDumpWithTheOwnersPermissions",
 	},
 	{
+		name: "a push releases a consumer after its provider has failed",
+		file: "reconcile/internal/releases/run.go", check: "r.siblings.failure(r)", without: `""`,
+		pkg: "reconcile/internal/releases", test: "TestPushHoldsBackTheConsumersOfAFailedProvider",
+	},
+	{
 		name: "a host encrypts secrets to any key",
 		file: "reconcile/host/internal/appdata/escrow.go", check: "t.pinRecipient(t.Version.Recipient)", without: "error(nil)",
 		pkg: "reconcile/host/internal/appdata/", test: "TestEscrowEncryptsOnlyOwnSecretsToThePinnedKey",

@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -162,7 +163,7 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 	}
 	if p.Kind != api.ReleaseDeploy && p.switching[replica{Module: p.Module, Node: node}] && len(jobs.ReleaseJobs(p.Module, next.Resources)) > 0 {
 		return &api.Blocked{
-			Module: p.Module, Reason: databasePending, Remedy: "mesh deploy " + p.Module,
+			Module: p.Module, Reason: databasePending, Remedy: hint.Apply(p.Module),
 			Message: "it would switch to another database, and only a deploy runs its release jobs there",
 		}, nil
 	}
@@ -174,7 +175,7 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 		return nil, err
 	}
 	return &api.Blocked{
-		Module: p.Module, Reason: databasePending, Remedy: "mesh deploy " + p.Module,
+		Module: p.Module, Reason: databasePending, Remedy: hint.Apply(p.Module),
 		Message: "a new replica would use the database " + database + ", which the running ones do not use yet",
 	}, nil
 }
