@@ -57,7 +57,7 @@ func (a *app) printPushProblems(ctx context.Context, client *apiclient.Client, p
 	}
 	for _, step := range push.Steps {
 		if step.Run != "" && step.State == api.StepFailed {
-			fmt.Fprintf(a.stderr, "log of %s:\n", step.Job)
+			fmt.Fprintf(a.stderr, "%s failed: %s\n", step.Job, step.Message)
 			a.printFailedJobLog(ctx, client, step)
 		}
 		if step.Fault.Output != "" {

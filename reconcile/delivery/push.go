@@ -45,7 +45,8 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in 
 	if err := d.Await(ctx, c.Context, names); err != nil {
 		return out, err
 	}
-	planner := &pushPlanner{q: c.Store, retry: in.Retry}
+	// A caller who may plan the whole mesh sees each job among its module's steps.
+	planner := &pushPlanner{q: c.Store, retry: in.Retry, skipsJobs: in.Modules && in.Behind}
 	batches := slices.Collect(slices.Chunk(names, batchSize))
 	plans := make([][]api.NodePlan, len(batches))
 	// Use at most half of the database connections, so that a large plan does not stall the controller.

@@ -161,6 +161,7 @@ func (r *runner) begin(ctx context.Context) error {
 		return err
 	}
 	r.State = api.ReleaseRunning
+	r.Message = ""
 	if r.Failure, err = r.attempt(ctx, func(tx pgx.Tx) error { return r.plan(ctx, tx) }); err != nil {
 		return err
 	}
