@@ -99,7 +99,7 @@ func TestPlanReadsByModuleAndEndsWithWhatIsNotBuilt(t *testing.T) {
 	m.Source("web", "2")
 	m.run("assign", "site", "--node", "n1", "--node", "n2", "--set", "v=2").wantExit(exitDone)
 	m.run("plan").wantStdout("source: "+hex40("site1")[:7]+" → "+hex40("site2")[:7], "setting v: added",
-		"  1. deploy site on n1\n  2. deploy site on n2\n  on n1, n2:\n", "not built yet: web; run mesh build --behind")
+		"  1. deploy site on n1\n  2. deploy site on n2\n", "\n  on n1, n2:\n", "not built yet: web; run mesh build --behind")
 	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("site v2: succeeded")
 	m.run("rollback", "site", "--to", "v1", "-y").wantExit(exitDone)
 }

@@ -50,7 +50,7 @@ func TestLongVolumeIsListedUntilRemoved(t *testing.T) {
 	c.Hold(builtResult("app", "2", func(m *schema.Manifest) {
 		m.Resources = []schema.Resource{{ID: "web", Type: schema.TypeContainer, Image: c.image, Entrypoint: []string{"/none"}, Networks: []string{"host"}}}
 	}))
-	c.run("push", "n2", "-y").wantExit(exitPartly).wantStdout("app/web loses its mount at /data", "rolled-back")
+	c.run("push", "n2", "--whole", "-y").wantExit(exitPartly).wantStdout("app/web loses its mount at /data", "rolled-back")
 	c.run("why", "app", "n2").wantStdout("n2 runs sha256:" + shortID(good))
 	c.run("plan").wantStdout("app is held back: this version failed before")
 	c.run("plan", "--retry").wantStdout("interrupts: app/web, app/daemon", "retries the release of app")
