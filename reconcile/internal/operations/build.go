@@ -165,7 +165,7 @@ SELECT EXISTS (SELECT FROM catalogue.repositories WHERE url = $1 AND commit = $2
 	if seen {
 		return nil
 	}
-	caller, err := r.requester.current(ctx, r.Store)
+	caller, err := r.requester.Current(ctx, r.Store)
 	if err != nil {
 		return err
 	}

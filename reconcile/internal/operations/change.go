@@ -151,7 +151,7 @@ func (c *carriedChange) prepare(ctx context.Context, r *runner) (run, audit func
 	if err != nil {
 		return nil, nil, fmt.Errorf("encode the change of %s: %w", r.Module, err)
 	}
-	caller, err := r.requester.current(ctx, r.Store)
+	caller, err := r.requester.Current(ctx, r.Store)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/queue"
+	"github.com/mesh-control/mesh/reconcile/internal/requesters"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -28,7 +29,7 @@ var errStale = &api.Error{Code: api.CodeUnavailable, Message: "the operation has
 // operation is a row of mesh.operations.
 type operation struct {
 	api.Operation
-	requester requester
+	requester requesters.Requester
 	task      task
 }
 
@@ -63,7 +64,7 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, status 
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
 		return nil, err
 	}
-	by, err := newRequester(ctx, c.Tx, c.Caller)
+	by, err := requesters.New(ctx, c.Tx, c.Caller)
 	if err != nil {
 		return nil, err
 	}

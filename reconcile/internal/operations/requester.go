@@ -1,58 +1,13 @@
 package operations
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/requesters"
 )
-
-// requester is the caller that started an operation.
-type requester struct {
-	Caller extension.Caller `json:"caller"`
-	// Registered is set if the caller is an operator, rather than an extension or the identity of another authenticator.
-	Registered bool `json:"registered,omitempty"`
-	// TokenHash identifies the operator's token at the request. The operations of earlier releases lack it.
-	TokenHash []byte `json:"tokenHash,omitempty"`
-}
-
-func newRequester(ctx context.Context, q extension.Queryer, caller extension.Caller) (requester, error) {
-	r := requester{Caller: caller}
-	if err := q.QueryRow(ctx, `SELECT (SELECT token_sha256 FROM mesh.operators WHERE name = $1)`, caller.Name).Scan(&r.TokenHash); err != nil {
-		return r, fmt.Errorf("look up operator %s: %w", caller.Name, err)
-	}
-	r.Registered = r.TokenHash != nil
-	return r, nil
-}
-
-// current returns the requester with the permissions that it has now. It fails if the operator was removed or has expired,
-// or if its token was replaced.
-func (r requester) current(ctx context.Context, q extension.Queryer) (extension.Caller, error) {
-	if !r.Registered {
-		return r.Caller, nil
-	}
-	caller := extension.Caller{Name: r.Caller.Name}
-	var tokenHash []byte
-	err := q.QueryRow(ctx, `SELECT actions, token_sha256 FROM mesh.operators WHERE name = $1 AND coalesce(expires > mesh.mesh_now(), true)`, caller.Name).
-		Scan(&caller.Actions, &tokenHash)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return caller, &api.Error{Code: api.CodeForbidden, Message: "the operator " + caller.Name + " was removed or has expired"}
-	}
-	if err != nil {
-		return caller, fmt.Errorf("look up operator %s: %w", caller.Name, err)
-	}
-	if r.TokenHash != nil && !bytes.Equal(r.TokenHash, tokenHash) {
-		return extension.Caller{}, &api.Error{
-			Code: api.CodeForbidden, Message: "the token of the operator " + caller.Name + " was replaced", Remedy: "repeat the command with the new token",
-		}
-	}
-	return caller, nil
-}
 
 // delegator is implemented by [extension.Context.API]. It is not part of the contract with plugins.
 type delegator interface {
@@ -62,12 +17,12 @@ type delegator interface {
 // requesterAPI calls the API with the requester's present permissions.
 type requesterAPI struct {
 	run            *extension.Run
-	requester      requester
+	requester      requesters.Requester
 	idempotencyKey string
 }
 
 func (c requesterAPI) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
-	caller, err := c.requester.current(ctx, c.run.Store)
+	caller, err := c.requester.Current(ctx, c.run.Store)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +45,7 @@ func (op *operation) idempotencyKey(name string) string {
 
 // authorize checks that the requester still has a permission on the operation's subject, for a step that calls no method.
 func (r *runner) authorize(ctx context.Context, action string) error {
-	caller, err := r.requester.current(ctx, r.Store)
+	caller, err := r.requester.Current(ctx, r.Store)
 	if err != nil {
 		return err
 	}
