@@ -203,6 +203,9 @@ func (d *deploy) release(ctx context.Context, r *runner) error {
 	if d.Delayed != nil {
 		return d.Delayed
 	}
+	if !d.changesAnything(*r.Plan) {
+		return checkUnchangedReplicasRun(ctx, r)
+	}
 	return checkReplicasReleased(ctx, r)
 }
 

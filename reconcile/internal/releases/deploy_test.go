@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestDeployMigratesOnceAndLeavesOtherChangesPending(t *testing.T) {
@@ -231,4 +232,32 @@ func TestReleaseNeedsPermissionOnEveryReplicaNode(t *testing.T) {
 	}
 	l.wantBehind()
 	l.check(stopAs("production", "module/shop", "node/n1", "node/n2", "node/n3"))
+}
+
+func TestDeployWithNothingToChangeFailsIfNoReplicaRuns(t *testing.T) {
+	l := newDeployedLab(t)
+	for _, c := range []struct {
+		name    string
+		crashed []string
+		want    api.OperationState
+	}{
+		{"one replica is down", []string{"n1"}, api.OperationSucceeded},
+		{"all replicas are down", []string{"n2", "n3"}, api.OperationFailed},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			for _, node := range c.crashed {
+				l.report(node, schema.Report{
+					Seen: l.seen[node], Applied: l.seen[node], Outcome: api.NodeApplied,
+					Resources: []schema.ResourceStatus{{ID: "shop/run", Type: schema.TypeContainer, Phase: "failing"}},
+				})
+			}
+			op := reconciletest.Do(l.Mesh, api.OperationDeploy, api.DeployIn{Module: "shop", Build: api.LastBuild})
+			for !op.Done() {
+				op = reconciletest.Do(l.Mesh, api.OperationWatch, api.OperationWatchIn{ID: op.ID, After: op.Revision})
+			}
+			if op.State != c.want || len(op.Plan.Steps) > 0 {
+				t.Errorf("deploy = %+v (%v), want %s without steps", op, op.Error, c.want)
+			}
+		})
+	}
 }
