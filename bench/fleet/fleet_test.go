@@ -177,12 +177,16 @@ func (f *fleet) await(description, conditionSQL string, args ...any) {
 	}
 }
 
-// keepReachable stands in for the hosts' heartbeats until stop is called. A release does not wait for an unreachable node.
+// keepReachable simulates the hosts' heartbeats until stop is called. A release does not wait for an unreachable node, and the
+// controller examines every node that has stopped reporting.
 func (f *fleet) keepReachable() (stop func()) {
 	ctx, cancel := context.WithCancel(f.b.Context())
 	beat := func() {
 		_, _ = f.pool.Exec(ctx, `
 UPDATE mesh.node_health SET heard = now() WHERE node IN (SELECT node FROM mesh.node_health FOR UPDATE SKIP LOCKED)`)
+		_, _ = f.pool.Exec(ctx, `
+UPDATE mesh.reports SET received_at = now() WHERE node IN (
+  SELECT node FROM mesh.reports WHERE received_at < now() - interval '10 seconds' FOR UPDATE SKIP LOCKED)`)
 	}
 	beat()
 	go func() {
