@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -29,7 +28,7 @@ func (a *app) followPush(ctx context.Context, client *apiclient.Client, id int64
 	for !push.Done() {
 		var err error
 		push, err = a.awaitReleaseChange(ctx, client, push)
-		if problem, ok := errors.AsType[*api.Error](err); ok && problem.Code == api.CodeForbidden {
+		if hasErrorCode(err, api.CodeForbidden) {
 			return nil, nil
 		}
 		if err != nil {

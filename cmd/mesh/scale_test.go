@@ -119,9 +119,9 @@ func TestLongCountsOutlastOtherReleases(t *testing.T) {
 		reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Counts: counts})
 	}
 	deploy := reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop"})
-	push := m.run("push", "n1", "-y")
+	plan := m.run("plan", "n1")
 	m.mu.Unlock()
-	push.wantStderr("is being scaled")
+	plan.wantStdout("is being scaled")
 	testenv.Eventually(t, testenv.Timeout, "the deploy ends", func() bool {
 		return reconciletest.Do(m.Mesh, api.ReleaseWatch, api.ReleaseWatchIn{ID: deploy.ID}).Done()
 	})

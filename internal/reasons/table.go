@@ -163,6 +163,7 @@ var HeldBack = Group{
 		},
 		{"PathConflict", "another resource on the node uses the same path", "change one of the paths and commit"},
 		{"RolledBack", "this version failed before, and is not tried again unasked", "change its source or settings, or mesh deploy MODULE --retry"},
+		{"BeingScaled", "the numbers of the module's copies are changing", "mesh status"},
 		{"DataBusy", "a restore, move or removal of the module is in progress, or its data is incomplete", "mesh backup status"},
 		{"DataDeleted", "a removal did not finish, and may have deleted part of the module's data", "mesh rm MODULE --delete-data"},
 		{"DataAhead", "the module's data moved after the backup that the mesh was restored from", "mesh backup adopt MODULE"},

@@ -23,13 +23,24 @@ const workSourceEvents = "build.source-events"
 // AddCommitFields adds the fields that describe a commit to an event's data.
 func AddCommitFields(ctx context.Context, q inventory.Queryer, data map[string]any, repository, hash string) error {
 	commits, err := Commits(ctx, q, []string{hash})
+	if err != nil {
+		return err
+	}
 	commit := commits[hash]
-	data["repository"], data["commit"] = repository, hash
-	data["commitSubject"], data["author"] = eventText(commit.Subject), eventText(commit.Author)
+	commit.Hash = hash
+	SetCommitFields(data, repository, commit)
+	return nil
+}
+
+// SetCommitFields is [AddCommitFields] for a commit that has been read.
+func SetCommitFields(data map[string]any, repository string, commit api.Commit) {
+	data["repository"] = repository
+	data["commit"] = commit.Hash
+	data["commitSubject"] = eventText(commit.Subject)
+	data["author"] = eventText(commit.Author)
 	if commit.Head != "" {
 		data["checkout"] = commit.Label()
 	}
-	return err
 }
 
 // eventText bounds a text, because an oversized event fails its transaction.

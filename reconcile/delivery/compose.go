@@ -196,6 +196,15 @@ func composeAgainstLastPush(ctx context.Context, tx pgx.Tx, input compose.Input)
 	return compose.Compose(input)
 }
 
+// NodesWithBlockedModules returns those of the nodes whose composition depends on their last push.
+func NodesWithBlockedModules(ctx context.Context, q inventory.Queryer, nodes []string) (blocked []string, err error) {
+	err = q.QueryRow(ctx, `SELECT ARRAY(SELECT node FROM mesh.node_state WHERE node IN (SELECT unnest($1::text[])) AND blocked <> '[]')`, nodes).Scan(&blocked)
+	if err != nil {
+		return nil, fmt.Errorf("list the nodes that hold a module back: %w", err)
+	}
+	return blocked, nil
+}
+
 // LastPushed returns the last declaration pushed to a node, or nil if there is none.
 func LastPushed(ctx context.Context, q inventory.Queryer, node string) (*schema.Declaration, error) {
 	var body []byte

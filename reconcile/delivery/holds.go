@@ -11,20 +11,24 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// Reason codes for a module whose data is changing place or being deleted.
+// Reason codes for a module that another change is working on.
 const (
 	dataBusy    = "DataBusy"
 	dataAhead   = "DataAhead"
 	dataDeleted = "DataDeleted"
+	beingScaled = "BeingScaled"
 )
 
-// readBusyModules returns why a push must leave alone each module that is being restored, moved or removed, or is left incomplete.
-func readBusyModules(ctx context.Context, q inventory.Queryer) (map[string]api.Blocked, error) {
+// readBusyModules returns why a push must leave alone each module that is being restored, moved, removed or scaled, or is left incomplete.
+func readBusyModules(ctx context.Context, q inventory.Queryer, unfinished Unfinished) (map[string]api.Blocked, error) {
 	incomplete, err := inventory.IncompleteData(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	busy := map[string]api.Blocked{}
+	for _, module := range unfinished.Scaled {
+		busy[module] = api.Blocked{Module: module, Reason: beingScaled, Message: "it is being scaled", Remedy: "push again when that has ended; mesh status shows it"}
+	}
 	for module, refusal := range incomplete {
 		busy[module] = api.Blocked{Module: module, Reason: dataBusy, Message: refusal.Message, Remedy: refusal.Remedy}
 	}

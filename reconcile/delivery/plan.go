@@ -23,30 +23,63 @@ import (
 
 // pushPlanner computes the plan of each node for one API request.
 type pushPlanner struct {
-	q         inventory.Queryer
-	retry     bool // plan to try rolled-back modules again
-	skipsJobs bool
+	q          inventory.Queryer
+	unfinished Unfinished
+	retry      bool // plan to try rolled-back modules again
+	skipsJobs  bool
+	reviews    bool // the modules' releases will be planned too
+	compactor  splice.Compactor
 	// volumes and pastNodes are loaded on first use and shared by the plans of all nodes.
 	mu        sync.Mutex
 	volumes   []api.Volume
 	pastNodes map[string][]string // maps a module to the nodes that it was ever pushed to
 }
 
-// planBatch returns the plans of the named nodes. If onlyBehind is set, it omits the nodes that need no attention.
-func (p *pushPlanner) planBatch(ctx context.Context, names []string, onlyBehind bool) (plans []api.NodePlan, err error) {
+// plannedNode is a node's plan, with the input for the plans of its modules.
+type plannedNode struct {
+	plan     api.NodePlan
+	reviewed *Reviewed // see [pushPlanner.reviews]
+}
+
+// planBatch returns the plans of the named nodes that have been composed. If onlyBehind is set, it omits those that need no attention.
+func (p *pushPlanner) planBatch(ctx context.Context, names []string, onlyBehind bool) ([]plannedNode, error) {
 	all, err := readPlanStatuses(ctx, p.q, names)
 	if err != nil {
 		return nil, err
 	}
 	upToDate := func(f nodeStatus) bool { return onlyBehind && !f.isBehind() }
-	all = slices.DeleteFunc(all, func(f nodeStatus) bool { return upToDate(f) && len(f.Blocked) == 0 })
-	planned, err := p.planNodes(ctx, all)
-	for i, plan := range planned {
-		if plan != nil && (!upToDate(all[i]) || len(plan.Blocked) > 0) {
-			plans = append(plans, *plan)
-		}
+	all = slices.DeleteFunc(all, func(f nodeStatus) bool { return upToDate(f) && len(f.Blocked)+len(p.unfinished.Targets[f.Name]) == 0 })
+	if len(all) == 0 {
+		return nil, nil
 	}
-	return plans, err
+	names = make([]string, len(all))
+	for i := range all {
+		names[i] = all[i].Name
+	}
+	in, err := readPushInputs(ctx, p.q, names, p.unfinished, false)
+	if err != nil {
+		return nil, err
+	}
+	var planned []plannedNode
+	for _, f := range all {
+		plan, err := p.planNode(ctx, f, in)
+		if err != nil {
+			return nil, err
+		}
+		if plan == nil || (upToDate(f) && !plan.Behind && len(plan.Blocked) == 0) {
+			continue
+		}
+		node := plannedNode{plan: *plan}
+		if p.reviews {
+			reviewed, err := in.review(f.Name, plan.Hash, p.retry, &p.compactor)
+			if err != nil {
+				return nil, err
+			}
+			node.reviewed = &reviewed
+		}
+		planned = append(planned, node)
+	}
+	return planned, nil
 }
 
 // readPlanStatuses is like readNodeStatuses. For a node that has applied its last push, a plan needs no comparison of
@@ -76,25 +109,7 @@ func readPlanStatuses(ctx context.Context, q inventory.Queryer, names []string) 
 	return all, err
 }
 
-// planNodes returns the changes that a push would make on each node, or nil for a node that has not been composed.
-func (p *pushPlanner) planNodes(ctx context.Context, all []nodeStatus) ([]*api.NodePlan, error) {
-	names := make([]string, len(all))
-	for i := range all {
-		names[i] = all[i].Name
-	}
-	in, err := readPushInputs(ctx, p.q, names, false)
-	if err != nil {
-		return nil, err
-	}
-	plans := make([]*api.NodePlan, len(all))
-	for i, f := range all {
-		if plans[i], err = p.planNode(ctx, f, in); err != nil {
-			return nil, err
-		}
-	}
-	return plans, nil
-}
-
+// planNode returns the changes that a push would make on a node, or nil if the node has not been composed.
 func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs) (*api.NodePlan, error) {
 	now := in.composed[f.Name]
 	last, exists := in.last[f.Name]
@@ -127,6 +142,13 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 			return schema.ModuleOf(c.Resource) == blocked.Module && splice.SameResource(last.State, next, c.Resource)
 		})
 		plan.Warnings = slices.DeleteFunc(plan.Warnings, func(w api.PlanWarning) bool { return w.Module == blocked.Module })
+	}
+	for _, module := range in.unfinished.unwanted(last.State, next, plan.Blocked) {
+		plan.Behind = true
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{
+			Module: module, Message: "an unfinished release is about to change " + module + " here, and this push then changes it back",
+			Remedy: "to stop that release now: mesh cancel " + module,
+		})
 	}
 	if doubt := in.possibleMove(last); doubt != nil {
 		plan.Warnings = append(plan.Warnings, *doubt)

@@ -9,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/reconcile/work"
@@ -45,10 +46,14 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in 
 	if err := d.Await(ctx, c.Context, names); err != nil {
 		return out, err
 	}
+	unfinished, err := d.readUnfinished(ctx, c.Store)
+	if err != nil {
+		return out, err
+	}
 	// A caller who may plan the whole mesh sees each job among its module's steps.
-	planner := &pushPlanner{q: c.Store, retry: in.Retry, skipsJobs: in.Modules && in.Behind}
+	planner := &pushPlanner{q: c.Store, unfinished: unfinished, retry: in.Retry, skipsJobs: in.Modules && in.Behind, reviews: in.Modules && out.Staged}
 	batches := slices.Collect(slices.Chunk(names, batchSize))
-	plans := make([][]api.NodePlan, len(batches))
+	plans := make([][]plannedNode, len(batches))
 	// Use at most half of the database connections, so that a large plan does not stall the controller.
 	err = inParallelUpTo(max(1, int(c.Store.Stat().MaxConns())/2), len(batches), func(i int) (err error) {
 		plans[i], err = planner.planBatch(ctx, batches[i], in.Behind)
@@ -57,18 +62,20 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in 
 	if err != nil {
 		return out, err
 	}
-	out.Nodes = append(out.Nodes, slices.Concat(plans...)...)
+	var reviewed []Reviewed
+	for _, node := range slices.Concat(plans...) {
+		out.Nodes = append(out.Nodes, node.plan)
+		if node.reviewed != nil {
+			reviewed = append(reviewed, *node.reviewed)
+		}
+	}
 	if err := secrets.WarnAboutOtherNodes(ctx, c.Store, out.Nodes); err != nil {
 		return out, err
 	}
-	if !in.Modules || !out.Staged {
+	if !planner.reviews {
 		return out, nil
 	}
-	push := api.PushIn{Plans: map[string]string{}, Retry: in.Retry, Whole: in.Whole, NoBackup: in.NoBackup}
-	for _, plan := range out.Nodes {
-		push.Plans[plan.Node] = plan.Hash
-	}
-	out.Modules, err = d.releaser.PlanModules(ctx, c, push)
+	out.Modules, err = d.releaser.PlanModules(ctx, c, api.PushIn{Retry: in.Retry, Whole: in.Whole, NoBackup: in.NoBackup}, reviewed)
 	return out, err
 }
 
@@ -115,10 +122,14 @@ func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in
 
 // PushAtOnce locks the nodes in name order, and sends each its whole reviewed declaration, without releases.
 func (d *Delivery) PushAtOnce(ctx context.Context, c *extension.MethodContext, plans map[string]string, retry bool) ([]api.NodePush, error) {
+	unfinished, err := d.readUnfinished(ctx, c.Tx)
+	if err != nil {
+		return nil, err
+	}
 	var results []api.NodePush
 	var retried []string
 	for nodes := range slices.Chunk(slices.Sorted(maps.Keys(plans)), batchSize) {
-		in, err := readPushInputs(ctx, c.Tx, nodes, true)
+		in, err := readPushInputs(ctx, c.Tx, nodes, unfinished, true)
 		if err != nil {
 			return nil, err
 		}
@@ -128,9 +139,9 @@ func (d *Delivery) PushAtOnce(ctx context.Context, c *extension.MethodContext, p
 		}
 		var allowed []outgoing
 		for _, p := range checked {
-			if p.Result.State == api.NodePushed {
-				allowed = append(allowed, outgoing{last: p.Last, next: p.Next, retry: p.Retry, whole: true})
-				retried = append(retried, p.Retry...)
+			if p.result.State == api.NodePushed {
+				allowed = append(allowed, outgoing{last: p.last, next: p.next, retry: p.retry, whole: true})
+				retried = append(retried, p.retry...)
 			}
 		}
 		sent, err := d.signAndDeliver(ctx, c.Context, c.Tx, Update{By: c.Caller.Name}, allowed)
@@ -138,11 +149,11 @@ func (d *Delivery) PushAtOnce(ctx context.Context, c *extension.MethodContext, p
 			return nil, err
 		}
 		for _, p := range checked {
-			if now, wasSent := sent[p.Result.Node]; wasSent {
-				p.Result.Generation = now.Generation
-				p.Result.Again = now.Generation == p.Last.Generation && now.Epoch == p.Last.Epoch
+			if now, wasSent := sent[p.result.Node]; wasSent {
+				p.result.Generation = now.Generation
+				p.result.Again = now.Generation == p.last.Generation && now.Epoch == p.last.Epoch
 			}
-			results = append(results, p.Result)
+			results = append(results, p.result)
 		}
 	}
 	if len(retried) == 0 {
@@ -156,20 +167,22 @@ type pushInputs struct {
 	composed    map[string]*composedState
 	last        map[string]Pushed
 	rejections  Rejections
+	unfinished  Unfinished
 	busy        map[string]api.Blocked
 	conflicts   moduledata.Conflicts
 	leftVolumes map[string]map[string]api.Blocked // by node and module
 	silent      []string                          // the nodes that have not reported since the mesh was restored; read only if it matters
 }
 
-func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lock bool) (in pushInputs, err error) {
+func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, unfinished Unfinished, lock bool) (in pushInputs, err error) {
+	in.unfinished = unfinished
 	if in.composed, err = readComposedStates(ctx, q, nodes, lock); err != nil {
 		return in, err
 	}
-	if in.last, err = readPushed(ctx, q, nodes, briefReportSQL); err != nil {
+	if in.last, err = ReadPushedBriefly(ctx, q, nodes); err != nil {
 		return in, err
 	}
-	if in.busy, err = readBusyModules(ctx, q); err != nil {
+	if in.busy, err = readBusyModules(ctx, q, unfinished); err != nil {
 		return in, err
 	}
 	if in.leftVolumes, err = in.findLeftVolumes(ctx, q); err != nil {
@@ -187,18 +200,26 @@ func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, lo
 	return in, err
 }
 
+// checkedPush is what a node may be sent; see [Reviewed].
+type checkedPush struct {
+	result api.NodePush
+	last   Pushed
+	next   splice.State
+	retry  []string
+}
+
 // checkPushes decides what each node may be sent.
-func (in pushInputs) checkPushes(nodes []string, plans map[string]string, retry bool) ([]Reviewed, error) {
-	all := make([]Reviewed, len(nodes))
+func (in pushInputs) checkPushes(nodes []string, plans map[string]string, retry bool) ([]checkedPush, error) {
+	all := make([]checkedPush, len(nodes))
 	return all, inParallel(len(nodes), func(i int) (err error) {
 		all[i], err = in.checkPush(nodes[i], plans[nodes[i]], retry)
 		return err
 	})
 }
 
-func (in pushInputs) checkPush(node, hash string, retry bool) (Reviewed, error) {
-	refuse := func(state, message string) (Reviewed, error) {
-		return Reviewed{Result: api.NodePush{Node: node, State: state, Message: message}}, nil
+func (in pushInputs) checkPush(node, hash string, retry bool) (checkedPush, error) {
+	refuse := func(state, message string) (checkedPush, error) {
+		return checkedPush{result: api.NodePush{Node: node, State: state, Message: message}}, nil
 	}
 	current, last, conflicts := in.composed[node], in.last[node], in.conflicts.On(node)
 	switch {
@@ -216,24 +237,24 @@ func (in pushInputs) checkPush(node, hash string, retry bool) (Reviewed, error) 
 	if doubt := in.possibleMove(last); doubt != nil {
 		return refuse(api.PushConflict, doubt.Message+"; "+doubt.Remedy)
 	}
-	p := Reviewed{Result: api.NodePush{Node: node, State: api.NodePushed, Blocked: current.blocked}, Last: last, Next: current.state()}
+	p := checkedPush{result: api.NodePush{Node: node, State: api.NodePushed, Blocked: current.blocked}, last: last, next: current.state()}
 	for _, blocked := range current.blocked {
-		if p.Next.Has(blocked.Module) && len(last.Assignments) > 0 { // it keeps running with its old settings
-			p.Next = p.Next.WithAssignment(last.State, blocked.Module)
+		if p.next.Has(blocked.Module) && len(last.Assignments) > 0 { // it keeps running with its old settings
+			p.next = p.next.WithAssignment(last.State, blocked.Module)
 		}
 	}
-	next, busy, err := withoutBusyModules(in.heldOn(node), last.State, p.Next)
+	next, busy, err := withoutBusyModules(in.heldOn(node), last.State, p.next)
 	if err != nil {
 		return p, err
 	}
-	p.Next, p.Result.Blocked = next, append(p.Result.Blocked, busy...)
-	allowed, held, err := in.rejections.HoldBack(last, p.Next)
+	p.next, p.result.Blocked = next, append(p.result.Blocked, busy...)
+	allowed, held, err := in.rejections.HoldBack(last, p.next)
 	if err != nil || !retry {
-		p.Next, p.Result.Blocked = allowed, append(p.Result.Blocked, held...)
+		p.next, p.result.Blocked = allowed, append(p.result.Blocked, held...)
 		return p, err
 	}
 	for _, blocked := range held {
-		p.Retry = append(p.Retry, blocked.Module)
+		p.retry = append(p.retry, blocked.Module)
 	}
 	return p, nil
 }

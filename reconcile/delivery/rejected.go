@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -41,10 +42,7 @@ INSERT INTO mesh.rejected_versions (module, node, version, content, cause) SELEC
 
 // ForgetRejections allows the modules' failed versions to be tried again.
 func ForgetRejections(ctx context.Context, tx pgx.Tx, modules ...string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.rejected_versions WHERE module = ANY($1)`, modules); err != nil {
-		return fmt.Errorf("forget failed releases: %w", err)
-	}
-	return nil
+	return work.QueueExec(ctx, tx, "forget failed releases", `DELETE FROM mesh.rejected_versions WHERE module = ANY($1)`, slices.Clone(modules))
 }
 
 // WidenRejection holds a module's failed version back from a node whatever its resources are. Call it when a replica is
@@ -80,6 +78,8 @@ SELECT module, node, version, content, cause FROM mesh.rejected_versions WHERE $
 
 // FindRejection explains why going from last to next would repeat a failed release of the module, or returns nil.
 // Either a release was rejected, or the node's host rolled back a push.
+//
+// Deprecated: Use [ReadRejections] and [Rejections.Find].
 func FindRejection(ctx context.Context, q inventory.Queryer, last Pushed, next splice.State, module string) (*api.Blocked, error) {
 	rejections, err := ReadRejections(ctx, q, module)
 	outcome, cause := last.Outcome(module)

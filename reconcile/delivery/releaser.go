@@ -9,12 +9,15 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Releaser turns a push into releases of the changed modules. The built-in releases extension implements it.
 type Releaser interface {
-	// PlanModules returns the releases that pushing the plans would start. It changes nothing.
-	PlanModules(ctx context.Context, c *extension.MethodContext, in api.PushIn) ([]api.ReleasePlan, error)
+	// ReadUnfinished returns what a push must know about the releases that precede it.
+	ReadUnfinished(ctx context.Context, q inventory.Queryer) (Unfinished, error)
+	// PlanModules returns the releases that pushing the nodes would start. It changes nothing.
+	PlanModules(ctx context.Context, c *extension.MethodContext, in api.PushIn, nodes []Reviewed) ([]api.ReleasePlan, error)
 	// StartPush returns a result for each node in the plans. The caller has locked the assignments.
 	StartPush(ctx context.Context, c *extension.MethodContext, in api.PushIn) ([]api.NodePush, error)
 }
@@ -22,29 +25,103 @@ type Releaser interface {
 // UseReleaser must be called before the API is served. Without a Releaser, a push sends whole nodes at once.
 func (d *Delivery) UseReleaser(r Releaser) { d.releaser = r }
 
+// Unfinished describes the releases that are queued or running.
+type Unfinished struct {
+	// Targets holds, by node and module, the state that the module's last release will send.
+	Targets map[string]map[string]splice.State
+	// Scaled lists the modules whose desired numbers of copies last only if a release succeeds.
+	Scaled []string
+}
+
+func (d *Delivery) readUnfinished(ctx context.Context, q inventory.Queryer) (Unfinished, error) {
+	if d.releaser == nil {
+		return Unfinished{}, nil
+	}
+	return d.releaser.ReadUnfinished(ctx, q)
+}
+
+// unwanted returns the modules that are as desired in a node's last push, but to which a release is about to send another version.
+func (u Unfinished) unwanted(last, next splice.State, blocked []api.Blocked) (modules []string) {
+	for module, target := range u.Targets[next.Node] {
+		held := slices.ContainsFunc(blocked, func(b api.Blocked) bool { return b.Module == module })
+		if !held && splice.SameModule(last, next, module) && target.Version(module).Key() != next.Version(module).Key() {
+			modules = append(modules, module)
+		}
+	}
+	slices.Sort(modules)
+	return modules
+}
+
 // Reviewed is a node's part of a push. It may be sent if its result's state is [api.NodePushed].
 type Reviewed struct {
-	Result api.NodePush
-	Last   Pushed       // with a shortened report
-	Next   splice.State // the reviewed declaration, without the changes that are held back
-	Retry  []string     // the modules whose version has failed before
+	Result  api.NodePush
+	Last    CompactPushed
+	Next    splice.Compact // the reviewed declaration, without the changes that are held back
+	Changed []string       // the modules to add, update or remove
+	Retry   []string       // the modules whose version has failed before
 }
 
 // ReadReviewed checks that the nodes' composed declarations still have the hashes in plans. The result is sorted by node.
-func ReadReviewed(ctx context.Context, q inventory.Queryer, plans map[string]string, retry bool) ([]Reviewed, error) {
+func (d *Delivery) ReadReviewed(ctx context.Context, q inventory.Queryer, plans map[string]string, retry bool) ([]Reviewed, error) {
+	unfinished, err := d.readUnfinished(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	var all []Reviewed
+	var compactor splice.Compactor
 	for nodes := range slices.Chunk(slices.Sorted(maps.Keys(plans)), batchSize) {
-		in, err := readPushInputs(ctx, q, nodes, false)
+		in, err := readPushInputs(ctx, q, nodes, unfinished, false)
 		if err != nil {
 			return nil, err
 		}
-		checked, err := in.checkPushes(nodes, plans, retry)
+		batch := make([]Reviewed, len(nodes))
+		err = inParallel(len(nodes), func(i int) (err error) {
+			batch[i], err = in.review(nodes[i], plans[nodes[i]], retry, &compactor)
+			return err
+		})
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, checked...)
+		all = append(all, batch...)
 	}
 	return all, nil
+}
+
+func (in pushInputs) review(node, hash string, retry bool, compactor *splice.Compactor) (Reviewed, error) {
+	p, err := in.checkPush(node, hash, retry)
+	if err != nil {
+		return Reviewed{}, err
+	}
+	return Reviewed{
+		Result:  p.result,
+		Last:    p.last.Compact(compactor),
+		Next:    compactor.Compact(p.next),
+		Changed: slices.Concat(splice.ChangedModules(p.last.State, p.next), in.unfinished.unwanted(p.last.State, p.next, p.result.Blocked)),
+		Retry:   p.retry,
+	}, nil
+}
+
+// CompactPushed is a [Pushed] that takes little memory.
+type CompactPushed struct {
+	State     splice.Compact
+	Report    schema.Report
+	Suspended string
+	Restored  bool
+}
+
+// Compact returns p with its resources stored in the compactor.
+func (p Pushed) Compact(compactor *splice.Compactor) CompactPushed {
+	return CompactPushed{State: compactor.Compact(p.State), Report: p.Report, Suspended: p.Suspended, Restored: p.Restored}
+}
+
+// Expand reverses [Pushed.Compact].
+func (p CompactPushed) Expand() Pushed { return p.with(p.State.Expand()) }
+
+// Select is like Expand; see [splice.Compact.Select].
+func (p CompactPushed) Select(modules ...string) Pushed { return p.with(p.State.Select(modules...)) }
+
+func (p CompactPushed) with(state splice.State) Pushed {
+	return Pushed{State: state, Report: p.Report, Suspended: p.Suspended, Restored: p.Restored}
 }
 
 // WorkflowPush was the kind of workflow that sent a push after its providers and release jobs.

@@ -47,11 +47,18 @@ func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext,
 		if err != nil {
 			return err
 		}
-		plans, err := (&pushPlanner{q: c.Tx, retry: true, skipsJobs: true}).planNodes(ctx, all)
+		unfinished, err := d.readUnfinished(ctx, c.Tx)
 		if err != nil {
 			return err
 		}
-		plan := plans[0]
+		inputs, err := readPushInputs(ctx, c.Tx, []string{in.Node}, Unfinished{Scaled: unfinished.Scaled}, false)
+		if err != nil {
+			return err
+		}
+		plan, err := (&pushPlanner{q: c.Tx, retry: true, skipsJobs: true}).planNode(ctx, all[0], inputs)
+		if err != nil {
+			return err
+		}
 		plan.Hash, plan.Behind = state.planHash, true
 		out = api.RollbackPlan{To: state.generation, PushedAt: state.pushedAt, PushedBy: state.pushedBy, Plan: *plan}
 		return errDryRun

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -115,12 +114,18 @@ func ReadPushedToAll(ctx context.Context, q inventory.Queryer, nodes []string) (
 	return readPushed(ctx, q, nodes, `r.body`)
 }
 
-// briefReportSQL selects the parts of a report that plans and pushes read. They need the resources' statuses only if
-// the node has not simply applied its last push.
-var briefReportSQL = `(
-  SELECT coalesce(jsonb_set(body, '{inventory}', nullif(body->'inventory', 'null') - '{` + strings.Join(bulkyInventory, ",") + `}'::text[]), body)
+// ReadPushedBriefly is like [ReadPushedToAll], but reads only the parts of a report that plans, pushes and releases need.
+func ReadPushedBriefly(ctx context.Context, q inventory.Queryer, nodes []string) (map[string]Pushed, error) {
+	return readPushed(ctx, q, nodes, briefReportSQL)
+}
+
+// briefReportSQL leaves out the resources' statuses if the node has simply applied its last push, and reports by module too.
+const briefReportSQL = `(
+  SELECT coalesce(jsonb_set(body, '{inventory}', nullif(body->'inventory', 'null') - '{` + unplannedInventory + `}'::text[]), body)
   FROM (SELECT r.body - CASE WHEN (r.seen, r.applied, r.applied_hash, r.outcome) = (s.pushed, s.pushed, nullif(s.pushed_hash, ''), 'applied')
-    THEN 'resources' ELSE '' END OFFSET 0) brief (body))`
+    AND r.body->'inventory' ? '` + schema.InventoryModules + `' THEN 'resources' ELSE '' END OFFSET 0) brief (body))`
+
+const unplannedInventory = schema.InventoryUsage + "," + schema.InventoryImages + "," + schema.InventoryDevices + "," + schema.InventoryRepairs
 
 // readPushed is [ReadPushedToAll] with an SQL expression for the report.
 func readPushed(ctx context.Context, q inventory.Queryer, nodes []string, reportSQL string) (map[string]Pushed, error) {

@@ -83,6 +83,8 @@ func collectGrants(rows pgx.Rows) (map[string][]compose.Grant, error) {
 
 // ReplacedGrantsInUse returns, for each of the nodes, the IDs of its grants whose logins have been replaced, but that
 // a replica may still be running with.
+//
+// Deprecated: A consumer's release revokes its old logins.
 func ReplacedGrantsInUse(ctx context.Context, tx pgx.Tx, nodes []string) (map[string][]string, error) {
 	var byNode map[string][]compose.Grant
 	rows, err := tx.Query(ctx, grantsSQL(`= ANY($1)`), append(slices.Clip(nodes), dbcluster.AllMembers))

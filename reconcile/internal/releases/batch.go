@@ -56,7 +56,7 @@ func (r *runner) limitBatch(ctx context.Context, steps []step) ([]step, error) {
 		if err := r.cache.load(ctx, r.tx, []string{s.Node}); err != nil {
 			return nil, err
 		}
-		if r.cache.pushed[s.Node].Report.ReadyModules()[s.Module] {
+		if r.cache.nodes[s.Node].serves(s.Module) {
 			return steps, nil
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
-	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
@@ -33,7 +32,7 @@ const (
 func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
 	p.plan()
 	if !p.isPart() || len(p.replicas(p.Module)) > 0 { // a push may complete a removal
-		if err := p.checkNotRemoved(ctx, q); err != nil {
+		if err := p.checkNotRemoved(); err != nil {
 			return nil, err
 		}
 	}
@@ -56,17 +55,13 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 	if err := p.findStrandedConsumers(ctx, q); err != nil {
 		return nil, err
 	}
-	conflicts, err := moduledata.ReadConflicts(ctx, q)
-	if err != nil {
-		return nil, err
-	}
 	blocked, err := p.checkImageVolumes(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	blocked = append(blocked, p.checkMembers()...)
 	for _, node := range sortedKeys(p.Targets) {
-		for _, c := range conflicts.On(node) {
+		for _, c := range p.conflicts.On(node) {
 			blocked = append(blocked, api.Blocked{Module: p.Module, Reason: nodeNotReady, Message: c.String(), Remedy: c.Remedy()})
 		}
 		if t := p.Targets[node]; t.changes(p.Module) {
@@ -92,7 +87,7 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 	if len(blocked) > 0 {
 		return distinct(blocked), nil
 	}
-	return p.checkAnyReplicaReachable(ctx, q)
+	return p.checkAnyReplicaReachable(), nil
 }
 
 // checkJobsHaveData refuses release jobs on incomplete data, because the next restore would erase their work. The data is also
@@ -101,11 +96,7 @@ func (p *planner) checkJobsHaveData(ctx context.Context, q extension.Queryer) er
 	if !slices.ContainsFunc(p.steps, func(s step) bool { return s.Kind == api.StepJob }) {
 		return nil
 	}
-	hold, err := holdOn(ctx, q, p.release)
-	if err != nil {
-		return err
-	}
-	if hold != nil && !p.WithData {
+	if p.findHold(p.holds) != nil && !p.WithData {
 		return nil
 	}
 	return inventory.CheckDataComplete(ctx, q, p.Module)
@@ -123,18 +114,14 @@ func (p *planner) skipSilentNodes() {
 }
 
 // checkAnyReplicaReachable keeps a deploy or start that has nothing to change from succeeding while no replica can run.
-func (p *planner) checkAnyReplicaReachable(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
+func (p *planner) checkAnyReplicaReachable() []api.Blocked {
 	replicas := sortedKeys(p.versions.After)
 	promisesToRun := (p.Kind != api.ReleaseScale || p.StopsOrStarts) && !p.isPart()
 	reachable := func(node string) bool { return !slices.Contains(p.unreachable, node) }
-	if !promisesToRun || len(replicas) == 0 || slices.ContainsFunc(replicas, reachable) {
-		return nil, nil
+	if !promisesToRun || len(replicas) == 0 || slices.ContainsFunc(replicas, reachable) || slices.Contains(p.stopped, p.Module) {
+		return nil
 	}
-	stopped, err := inventory.Stopped(ctx, q)
-	if err != nil || slices.Contains(stopped, p.Module) {
-		return nil, err
-	}
-	return []api.Blocked{{Module: p.Module, Reason: nodeNotReady, Message: replicas[0] + " is unreachable", Remedy: "mesh node show " + replicas[0]}}, nil
+	return []api.Blocked{{Module: p.Module, Reason: nodeNotReady, Message: replicas[0] + " is unreachable", Remedy: "mesh node show " + replicas[0]}}
 }
 
 // checkReplica keeps a deploy from repeating a failed version, a replica from switching to a database that no release
@@ -188,7 +175,7 @@ func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node st
 }
 
 func (p *planner) findRejection(node string) *api.Blocked {
-	outcome, cause := p.cache.lastOutcome(node, p.Module)
+	outcome, cause := p.cache.nodes[node].lastOutcome(p.Module)
 	return p.rejections.Find(p.last[node], p.Targets[node].State, p.Module, outcome, cause)
 }
 
@@ -318,12 +305,14 @@ func findConflicts(state splice.State, module string) []api.Blocked {
 // canConflict is a cheap test for the modules that have no path or port on the node.
 func canConflict(state splice.State, module string) bool {
 	for i := range state.Resources {
-		if r := &state.Resources[i]; (r.Path != "" || len(r.Ports) > 0) && schema.ModuleOf(r.ID) == module {
+		if schema.ModuleOf(state.Resources[i].ID) == module && hasPathOrPort(state.Resources[i]) {
 			return true
 		}
 	}
 	return false
 }
+
+func hasPathOrPort(r schema.Resource) bool { return r.Path != "" || len(r.Ports) > 0 }
 
 func blockedError(blocked []api.Blocked) error {
 	if len(blocked) == 0 {
@@ -334,8 +323,10 @@ func blockedError(blocked []api.Blocked) error {
 
 func distinct[T comparable](all []T) []T {
 	var out []T
+	seen := make(map[T]bool, len(all))
 	for _, item := range all {
-		if !slices.Contains(out, item) {
+		if !seen[item] {
+			seen[item] = true
 			out = append(out, item)
 		}
 	}

@@ -3,6 +3,7 @@ package releases
 import (
 	"context"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -27,9 +28,8 @@ type division struct {
 // nodeChange is what a push means for one node.
 type nodeChange struct {
 	delivery.Reviewed
-	named     bool     // otherwise the node only hosts a provider
-	whole     bool     // it gets its whole declaration at once
-	changed   []string // the modules to add, update or remove
+	named     bool // otherwise the node only hosts a provider
+	whole     bool // it gets its whole declaration at once
 	providers map[string][]provider
 }
 
@@ -37,11 +37,7 @@ type nodeChange struct {
 var servers = []string{"broker", "postgres", "registry"}
 
 // divide drafts the releases of a push. It changes nothing.
-func divide(ctx context.Context, q extension.Queryer, in api.PushIn, by string) (*division, error) {
-	reviewed, err := delivery.ReadReviewed(ctx, q, in.Plans, in.Retry)
-	if err != nil {
-		return nil, err
-	}
+func divide(ctx context.Context, q extension.Queryer, in api.PushIn, reviewed []delivery.Reviewed, by string) (*division, error) {
 	d := &division{in: in, nodes: map[string]*nodeChange{}, parts: map[string]*release{}}
 	for _, r := range reviewed {
 		d.results = append(d.results, r.Result)
@@ -60,15 +56,27 @@ func divide(ctx context.Context, q extension.Queryer, in api.PushIn, by string) 
 }
 
 func (d *division) addNode(r delivery.Reviewed, by string) {
-	n := &nodeChange{Reviewed: r, named: true, changed: splice.ChangedModules(r.Last.State, r.Next)}
+	n := &nodeChange{Reviewed: r, named: true}
 	d.nodes[r.Result.Node] = n
-	for _, module := range n.changed {
+	for _, module := range n.Changed {
 		if d.parts[module] == nil {
 			d.parts[module] = newRelease(api.ReleaseIn{Module: module, Reason: "push", Batch: pushBatch, Retry: d.in.Retry, NoBackup: d.in.NoBackup}, by)
 			d.parts[module].Targets = map[string]target{}
 		}
 		d.parts[module].Targets[r.Result.Node] = target{Modules: []string{module}}
 	}
+}
+
+// changedManifests returns the digests of the changed modules, before and after the push.
+func (d *division) changedManifests() []string {
+	digests := map[string]bool{}
+	for _, n := range d.nodes {
+		for _, module := range n.Changed {
+			digests[n.Last.State.Outline.Modules[module]] = true
+			digests[n.Next.Outline.Modules[module]] = true
+		}
+	}
+	return sortedKeys(digests)
 }
 
 // chooseWholeNodes finds the nodes on which no single module can be changed, because the host does not have their last declaration.
@@ -79,7 +87,7 @@ func (d *division) chooseWholeNodes() {
 		all = all || n.Last.Restored
 	}
 	for _, n := range d.nodes {
-		last, report := n.Last, n.Last.Report
+		last, report := n.Last.State.Outline, n.Last.Report
 		unknown := last.Generation == 0 || report.Seen == 0 || report.Seen > last.Generation
 		n.whole = all || unknown || report.Refused == last.Generation
 	}
@@ -91,7 +99,7 @@ func (d *division) findRewiredServer() string {
 	var server string
 	clientsChange := d.parts["controller"] != nil
 	for _, node := range sortedKeys(d.nodes) {
-		last, next := d.nodes[node].Last.State, d.nodes[node].Next
+		last, next := d.nodes[node].Last.State.Outline, d.nodes[node].Next.Outline
 		if last.Generation == 0 {
 			continue
 		}
@@ -156,7 +164,7 @@ func (d *division) resolve(ctx context.Context, q extension.Queryer, mesh compos
 		if err != nil {
 			return nil, err
 		}
-		d.nodes[node] = &nodeChange{Reviewed: delivery.Reviewed{Next: state}}
+		d.nodes[node] = &nodeChange{Reviewed: delivery.Reviewed{Next: new(splice.Compactor).Compact(state)}}
 	}
 	n := d.nodes[node]
 	if n.providers == nil {
@@ -174,12 +182,15 @@ func (d *division) fillTargets(r *release, modulesOn map[string][]string) {
 	}
 	r.Part.Providers = slices.DeleteFunc(sortedKeys(involved), func(module string) bool { return module == r.Module || d.parts[module] == nil })
 	r.Part.Whole = true
-	var shared splice.Pool
+	var previous splice.State
 	for node, modules := range modulesOn {
 		n, t := d.nodes[node], r.Targets[node]
-		t.State = n.Next.Only(modules, func(g schema.GrantID) bool { return involved[g.Consumer] || g.Provider == r.Module }).
-			WithDataGeneration(n.Next, r.Module)
-		t.State = shared.Get(shared.Add(t.State), node)
+		t.State = n.Next.Select(modules...).Only(modules, func(g schema.GrantID) bool { return involved[g.Consumer] || g.Provider == r.Module }).
+			WithDataGeneration(n.Next.Outline, r.Module)
+		if shared := previous.On(node); reflect.DeepEqual(&shared, &t.State) { // most replicas are equal
+			t.State = shared
+		}
+		previous = t.State
 		t.Whole = n.whole
 		t.Providers = map[string][]provider{}
 		for _, module := range modules {
@@ -190,7 +201,7 @@ func (d *division) fillTargets(r *release, modulesOn map[string][]string) {
 				continue
 			}
 			t.Blocked = append(t.Blocked, target{Blocked: n.Result.Blocked}.blockedReasons(module)...)
-			if n.whole && slices.Contains(n.changed, module) {
+			if n.whole && slices.Contains(n.Changed, module) {
 				t.Early = append(t.Early, module)
 			}
 		}

@@ -66,8 +66,9 @@
 // from the reviewed declarations, and link.go finds their order. The response reserves a generation for each node, and watching that
 // generation follows the push, so older clients need not know about releases. A push that changes no module is sent at once.
 //
-// One transaction, a pass, advances all parts. They share one read of each node (nodeCache), and the steps that start for one node
-// share a declaration (sendQueue). A later wave gets its parts when it starts, so it blocks no other request until then.
+// One transaction, a pass, advances all parts. They share one read of each node (nodeCache) and of the mesh (meshFacts), and the
+// steps that start for one node share a declaration (sendQueue). A later wave gets its parts when it starts, so it blocks no other
+// request until then. A module also counts as changed on a node to which an earlier release has yet to send another version.
 //
 // A failed version is held back when a push is planned or sent, and stays in the desired state. --retry thus needs no
 // recomposition. A changed secret counts as a correction, except on a node whose replica was added, removed, stopped or

@@ -45,15 +45,20 @@ func newLab(t *testing.T) *lab {
 	t.Helper()
 	l := &lab{Mesh: reconciletest.New(t), running: map[string]map[string]string{}, seen: map[string]int64{}}
 	for _, node := range nodeNames {
-		reconciletest.Do(l.Mesh, api.NodeAdd, l.Machine(node).Keys)
-		l.running[node] = map[string]string{}
-		l.report(node, schema.Report{})
+		l.addNode(node)
 	}
 	l.build("db", "1")
 	l.build("shop", "1")
 	l.assign("db", "n4")
 	l.assign("shop", "n1", "n2", "n3")
 	return l
+}
+
+func (l *lab) addNode(node string) {
+	l.T.Helper()
+	reconciletest.Do(l.Mesh, api.NodeAdd, l.Machine(node).Keys)
+	l.running[node] = map[string]string{}
+	l.report(node, schema.Report{})
 }
 
 // newDeployedLab is like newLab, with version 1 of shop running.

@@ -27,8 +27,8 @@ func (r *release) guestShutdownTime(s step) (total time.Duration) {
 	return total
 }
 
-func (r *runner) warnOfUnknownCloudInit(s step, last delivery.Pushed) {
+func (r *runner) warnOfUnknownCloudInit(s step, last delivery.CompactPushed) {
 	if s.Kind == api.StepReplica && s.Module == r.Module {
-		r.Warnings = append(r.Warnings, last.CloudInitWarnings(s.Module)...)
+		r.Warnings = append(r.Warnings, last.Select(s.Module).CloudInitWarnings(s.Module)...)
 	}
 }

@@ -16,14 +16,25 @@ func holdOn(ctx context.Context, q extension.Queryer, r *release) (*moduledata.H
 	if err != nil {
 		return nil, err
 	}
-	if hold, held := holds[r.Module]; held && queue.Decide(entryOf(r.Release), []queue.Entry{hold.Entry()}).Action == queue.Wait {
-		return &hold, nil
+	return r.findHold(holds), nil
+}
+
+// findHold is [holdOn] for the holds of all modules.
+func (r *release) findHold(holds map[string]moduledata.Hold) *moduledata.Hold {
+	hold, held := holds[r.Module]
+	if !held || queue.Decide(entryOf(r.Release), []queue.Entry{hold.Entry()}).Action != queue.Wait {
+		return nil
 	}
-	return nil, nil
+	return &hold
 }
 
 // mustWait reports whether a queued release waits for an earlier change.
-func (r *runner) mustWait(ctx context.Context) (bool, error) { return r.checkQueue(ctx, r.tx) }
+func (r *runner) mustWait(ctx context.Context) (bool, error) {
+	if r.siblings == nil {
+		return r.checkQueue(ctx, r.tx)
+	}
+	return r.noteWait(r.findHold(r.facts.holds), r.push.ahead[r.Module]), nil
+}
 
 // checkQueue is like [release.noteWait], and reads the earlier changes itself.
 func (r *release) checkQueue(ctx context.Context, q extension.Queryer) (waits bool, _ error) {
@@ -72,17 +83,13 @@ func checkCancellable(ctx context.Context, q extension.Queryer, id int64) error 
 }
 
 // checkNotRemoved refuses to deploy or start a module that is being removed, also as another module's provider.
-func (p *planner) checkNotRemoved(ctx context.Context, q extension.Queryer) error {
-	removals, err := moduledata.Removals(ctx, q)
-	if err != nil {
-		return err
-	}
-	if hold, held := removals[p.Module]; held && p.Kind != api.ReleaseScale {
+func (p *planner) checkNotRemoved() error {
+	if hold, held := p.holds[p.Module]; held && hold.IsRemoval() && p.Kind != api.ReleaseScale {
 		return hold.Refusal(p.Module)
 	}
 	for _, s := range p.steps {
 		starts := s.Kind == api.StepReplica || (s.Install && !s.cleansUp())
-		if hold, held := removals[s.Module]; held && starts {
+		if hold, held := p.holds[s.Module]; held && hold.IsRemoval() && starts {
 			return hold.Refusal(s.Module)
 		}
 	}

@@ -34,7 +34,8 @@ func compareImages(before, after schema.Manifest) (changes []api.InputChange) {
 
 // warnAboutBuildVariables warns of each changed config variable that a Compose file also uses for an image, a port or the like.
 func (p *planner) warnAboutBuildVariables(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) error {
-	if p.Previous == "" { // a launch stores such variables in both places
+	changesConfig := slices.ContainsFunc(plan.Inputs, func(c api.InputChange) bool { return c.Input == api.InputConfig })
+	if !changesConfig || p.Previous == "" { // a launch stores such variables in both places
 		return nil
 	}
 	names, err := inventory.BuildVariables(ctx, q, p.Module, p.Manifest)

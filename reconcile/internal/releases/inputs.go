@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -22,17 +21,16 @@ func (p *planner) describeInputs(ctx context.Context, q extension.Queryer, plan 
 	for _, version := range slices.AppendSeq(slices.Collect(maps.Values(p.versions.Before)), maps.Values(p.versions.After)) {
 		digests = append(digests, version.Manifest)
 	}
-	commits, err := builds.CommitsOfManifests(ctx, q, distinct(digests))
-	if err != nil {
+	if err := p.commits.load(ctx, q, digests...); err != nil {
 		return err
 	}
-	plan.Source = commits[p.Manifest]
+	plan.Source = p.commits[p.Manifest]
 	described := map[[2]string]bool{}
 	for _, node := range sortedKeys(p.versions.After) {
 		before, after := p.versions.Before.pick(node), p.versions.After[node]
 		if pair := [2]string{before.Key(), after.Key()}; !described[pair] {
 			described[pair] = true
-			changes, err := p.compareVersions(ctx, q, commits, before, after)
+			changes, err := p.compareVersions(ctx, q, before, after)
 			if err != nil {
 				return err
 			}
@@ -49,10 +47,8 @@ func (p *planner) describeInputs(ctx context.Context, q extension.Queryer, plan 
 	return p.warnAboutBuildVariables(ctx, q, plan)
 }
 
-func (p *planner) compareVersions(
-	ctx context.Context, q extension.Queryer, commits map[string]api.Commit, before, after splice.Version,
-) (changes []api.InputChange, _ error) {
-	switch from, to := commits[before.Manifest], commits[after.Manifest]; {
+func (p *planner) compareVersions(ctx context.Context, q extension.Queryer, before, after splice.Version) (changes []api.InputChange, _ error) {
+	switch from, to := p.commits[before.Manifest], p.commits[after.Manifest]; {
 	case before.Manifest == after.Manifest:
 	case from.Hash == to.Hash:
 		changes = append(changes, api.InputChange{Input: api.InputSource, To: "another build of " + to.String()})
@@ -64,19 +60,30 @@ func (p *planner) compareVersions(
 		return nil, err
 	}
 	changes = append(changes, compareImages(manifests[before.Manifest], manifests[after.Manifest])...)
-	oldConfig, err := secrets.VariableIDs(ctx, q, p.Module, before.Config.Own)
+	variables, err := p.compareConfigs(ctx, q, before.Config.Own, after.Config.Own)
 	if err != nil {
 		return nil, err
 	}
-	newConfig, err := secrets.VariableIDs(ctx, q, p.Module, after.Config.Own)
-	if err != nil {
-		return nil, err
-	}
-	changes = append(changes, compareNamed(api.InputConfig, oldConfig, newConfig)...)
+	changes = append(changes, variables...)
 	if before.Config.Previews != after.Config.Previews {
 		changes = append(changes, api.InputChange{Input: api.InputConfig, To: "the variables of all previews have changed"})
 	}
 	return append(changes, compareNamed(api.InputSetting, before.Settings, after.Settings)...), nil
+}
+
+func (r *release) compareConfigs(ctx context.Context, q extension.Queryer, before, after int) ([]api.InputChange, error) {
+	if before == after {
+		return nil, nil
+	}
+	oldConfig, err := secrets.VariableIDs(ctx, q, r.Module, before)
+	if err != nil {
+		return nil, err
+	}
+	newConfig, err := secrets.VariableIDs(ctx, q, r.Module, after)
+	if err != nil {
+		return nil, err
+	}
+	return compareNamed(api.InputConfig, oldConfig, newConfig), nil
 }
 
 func (p *planner) compareDomains() []api.InputChange {

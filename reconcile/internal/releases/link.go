@@ -6,6 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/schema"
@@ -16,14 +17,7 @@ func (d *division) linkParts(ctx context.Context, q extension.Queryer) error {
 	if len(d.parts) == 1 {
 		return nil
 	}
-	digests := map[string]bool{}
-	for _, n := range d.nodes {
-		for _, module := range n.changed {
-			digests[n.Last.Modules[module]] = true
-			digests[n.Next.Modules[module]] = true
-		}
-	}
-	manifests, err := inventory.Documents(ctx, q, sortedKeys(digests))
+	manifests, err := inventory.Documents(ctx, q, d.changedManifests())
 	if err != nil {
 		return err
 	}
@@ -63,8 +57,9 @@ func (d *division) findPartners(manifests map[string]schema.Manifest, unreachabl
 			t.JointOrder = order
 			d.parts[module].Targets[node] = t
 		}
-		for _, taker := range n.changed {
-			for _, holder := range n.holdersOf(taker, manifests) {
+		last, next := n.Last.State.Expand(), n.Next.Expand()
+		for _, taker := range n.Changed {
+			for _, holder := range holdersOf(taker, n.Changed, last, next, manifests) {
 				link(taker, holder)
 				link(holder, taker)
 			}
@@ -74,20 +69,20 @@ func (d *division) findPartners(manifests map[string]schema.Manifest, unreachabl
 }
 
 // holdersOf returns the other changed modules whose present version has a port, path or claim that a module's next version needs.
-func (n *nodeChange) holdersOf(module string, manifests map[string]schema.Manifest) []string {
-	claims := slices.DeleteFunc(slices.Clone(manifests[n.Next.Modules[module]].Claims), func(c schema.Claim) bool {
-		return slices.Contains(manifests[n.Last.Modules[module]].Claims, c)
+func holdersOf(module string, changed []string, last, next splice.State, manifests map[string]schema.Manifest) []string {
+	claims := slices.DeleteFunc(slices.Clone(manifests[next.Modules[module]].Claims), func(c schema.Claim) bool {
+		return slices.Contains(manifests[last.Modules[module]].Claims, c)
 	})
-	conflicts := canConflict(n.Next, module) && len(findConflicts(n.Last.WithModule(n.Next, module), module)) > 0
+	conflicts := canConflict(next, module) && len(findConflicts(last.WithModule(next, module), module)) > 0
 	if len(claims) == 0 && !conflicts {
 		return nil
 	}
 	var holders []string
-	for _, other := range n.changed {
+	for _, other := range changed {
 		releases := func(c schema.Claim) bool {
-			return slices.Contains(manifests[n.Last.Modules[other]].Claims, c) && !slices.Contains(manifests[n.Next.Modules[other]].Claims, c)
+			return slices.Contains(manifests[last.Modules[other]].Claims, c) && !slices.Contains(manifests[next.Modules[other]].Claims, c)
 		}
-		both := slices.Concat(n.Last.ResourcesOf(other), n.Next.ResourcesOf(module))
+		both := slices.Concat(last.ResourcesOf(other), next.ResourcesOf(module))
 		if other != module && (slices.ContainsFunc(claims, releases) || len(compose.Conflicts(both, module)) > 0) {
 			holders = append(holders, other)
 		}
@@ -99,11 +94,11 @@ func (n *nodeChange) holdersOf(module string, manifests map[string]schema.Manife
 func (d *division) findUsers(manifests map[string]schema.Manifest) graph {
 	users := graph{}
 	for _, n := range d.nodes {
-		for _, module := range n.changed {
-			if n.Next.Has(module) {
+		for _, module := range n.Changed {
+			if n.Next.Outline.Has(module) {
 				continue
 			}
-			for _, provision := range manifests[n.Last.Modules[module]].Provides {
+			for _, provision := range manifests[n.Last.State.Outline.Modules[module]].Provides {
 				for _, other := range d.nodes {
 					if other == n || provision.Scope == "mesh" {
 						users.add(module, other.changedConsumers(provision.Name, manifests)...)
@@ -117,8 +112,8 @@ func (d *division) findUsers(manifests map[string]schema.Manifest) graph {
 
 // changedConsumers returns the changed modules whose present version requires a provision.
 func (n *nodeChange) changedConsumers(provision string, manifests map[string]schema.Manifest) []string {
-	return slices.DeleteFunc(slices.Clone(n.changed), func(module string) bool {
-		m := manifests[n.Last.Modules[module]]
+	return slices.DeleteFunc(slices.Clone(n.Changed), func(module string) bool {
+		m := manifests[n.Last.State.Outline.Modules[module]]
 		return !slices.ContainsFunc(schema.Requirements(m.Requires, m.Resources), func(r schema.Requirement) bool { return r.Name == provision })
 	})
 }

@@ -229,7 +229,7 @@ func (s *service) draftRequest(
 	if err := s.newDrafter(c.Tx, r, sections).draftModule(ctx); err != nil {
 		return d, err
 	}
-	if d.planner, err = newPlanner(ctx, c.Tx, r, newNodeCache()); err != nil {
+	if d.planner, err = newPlanner(ctx, c.Tx, r, newNodeCache(), nil); err != nil {
 		return d, err
 	}
 	blocked, err := d.planModule(ctx, c.Tx)

@@ -3,50 +3,52 @@ package releases
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/nodes"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
 )
 
 // nodeCache reads each node's last push and report once in a transaction, however many releases concern the node.
 type nodeCache struct {
-	pushed      map[string]delivery.Pushed // lacks the nodes that have left the mesh
-	read        map[string]bool
-	complete    map[string]bool // the modules whose nodes have all been read
-	unreachable *[]string       // nil until it is read
-	outcomes    map[nodeGeneration]func(module string) (outcome, cause string)
+	nodes     map[string]*cachedNode // nil for a node that has left the mesh
+	complete  map[string]bool        // the modules whose nodes have all been read
+	compactor splice.Compactor
 }
 
-type nodeGeneration struct {
-	node       string
-	generation int64
+type cachedNode struct {
+	delivery.CompactPushed
+	// These are decoded from the report on first use.
+	outcomes map[int64]func(module string) (outcome, cause string) // by generation
+	ready    map[string]bool
 }
 
 func newNodeCache() *nodeCache {
-	return &nodeCache{
-		pushed: map[string]delivery.Pushed{}, read: map[string]bool{}, complete: map[string]bool{},
-		outcomes: map[nodeGeneration]func(string) (string, string){},
-	}
+	return &nodeCache{nodes: map[string]*cachedNode{}, complete: map[string]bool{}}
+}
+
+func (c *nodeCache) put(node string, last delivery.Pushed) {
+	c.nodes[node] = &cachedNode{CompactPushed: last.Compact(&c.compactor)}
 }
 
 func (c *nodeCache) load(ctx context.Context, q extension.Queryer, names []string) error {
 	var unread []string
 	for _, node := range names {
-		if !c.read[node] {
-			c.read[node] = true
+		if _, read := c.nodes[node]; !read {
+			c.nodes[node] = nil
 			unread = append(unread, node)
 		}
 	}
 	for chunk := range slices.Chunk(unread, nodesPerQuery) {
-		found, err := delivery.ReadPushedToAll(ctx, q, chunk)
+		found, err := delivery.ReadPushedBriefly(ctx, q, chunk)
 		if err != nil {
 			return err
 		}
-		maps.Copy(c.pushed, found)
+		for node, last := range found {
+			c.put(node, last)
+		}
 	}
 	return nil
 }
@@ -57,7 +59,9 @@ func (c *nodeCache) loadModules(ctx context.Context, q extension.Queryer, module
 		return nil
 	}
 	var names []string
-	err := q.QueryRow(ctx, `SELECT ARRAY(SELECT node FROM (`+lastPushedSQL+`) d WHERE body->'modules' ?| $1)`, modules).Scan(&names)
+	err := q.QueryRow(ctx, `
+SELECT ARRAY(SELECT node FROM (`+lastPushedSQL+`) d WHERE node NOT IN (SELECT unnest($2::text[])) AND body->'modules' ?| $1)`,
+		modules, sortedKeys(c.nodes)).Scan(&names)
 	if err != nil {
 		return fmt.Errorf("list the nodes of module %s: %w", modules[0], err)
 	}
@@ -67,38 +71,54 @@ func (c *nodeCache) loadModules(ctx context.Context, q extension.Queryer, module
 	return c.load(ctx, q, names)
 }
 
-func (c *nodeCache) get(ctx context.Context, q extension.Queryer, node string) (delivery.Pushed, error) {
+func (c *nodeCache) get(ctx context.Context, q extension.Queryer, node string) (*cachedNode, error) {
 	if err := c.load(ctx, q, []string{node}); err != nil {
-		return delivery.Pushed{}, err
+		return nil, err
 	}
-	last, exists := c.pushed[node]
-	if !exists {
-		return last, api.NoNode(node)
+	if c.nodes[node] == nil {
+		return nil, api.NoNode(node)
 	}
-	return last, nil
+	return c.nodes[node], nil
 }
 
-// outcome is [schema.Report.ModuleOutcome] for a loaded node.
-func (c *nodeCache) outcome(node, module string, generation int64) (outcome, cause string) {
-	key := nodeGeneration{node, generation}
-	if c.outcomes[key] == nil {
-		c.outcomes[key] = c.pushed[node].Report.ModuleOutcomes(generation)
+// outcome is [schema.Report.ModuleOutcome]. A node that has left the mesh has none.
+func (n *cachedNode) outcome(module string, generation int64) (outcome, cause string) {
+	if n == nil {
+		return "", ""
 	}
-	return c.outcomes[key](module)
+	if n.outcomes == nil {
+		n.outcomes = map[int64]func(string) (string, string){}
+	}
+	if n.outcomes[generation] == nil {
+		n.outcomes[generation] = n.Report.ModuleOutcomes(generation)
+	}
+	return n.outcomes[generation](module)
 }
 
-// lastOutcome returns a module's result in a loaded node's last push.
-func (c *nodeCache) lastOutcome(node, module string) (outcome, cause string) {
-	return c.outcome(node, module, c.pushed[node].Generation)
+// lastOutcome returns a module's result in the node's last push.
+func (n *cachedNode) lastOutcome(module string) (outcome, cause string) {
+	if n == nil {
+		return "", ""
+	}
+	return n.outcome(module, n.State.Outline.Generation)
 }
 
-func (c *nodeCache) unreachableNodes(ctx context.Context, q extension.Queryer) ([]string, error) {
-	if c.unreachable == nil {
-		names, err := nodes.Unreachable(ctx, q)
-		if err != nil {
-			return nil, err
-		}
-		c.unreachable = &names
+// serves reports whether a version of the module runs on the node and is healthy.
+func (n *cachedNode) serves(module string) bool {
+	if n == nil {
+		return false
 	}
-	return *c.unreachable, nil
+	if n.ready == nil {
+		n.ready = n.Report.ReadyModules()
+	}
+	return n.ready[module]
+}
+
+// readPushedHashes returns the hash of each node's last pushed declaration.
+func readPushedHashes(ctx context.Context, q extension.Queryer, names []string) (hashes map[string]string, err error) {
+	err = q.QueryRow(ctx, `SELECT jsonb_object_agg(node, hash) FROM (`+lastPushedSQL+`) d WHERE node IN (SELECT unnest($1::text[]))`, names).Scan(&hashes)
+	if err != nil {
+		return nil, fmt.Errorf("read the hashes of the last declarations: %w", err)
+	}
+	return hashes, nil
 }

@@ -93,6 +93,9 @@ func (r *runner) stopIfOverruled(ctx context.Context) error {
 
 // describeOverruled adds to a plan the releases that it stops.
 func (p *planner) describeOverruled(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) error {
+	if p.Kind != api.ReleaseRollback { // no other release overrules
+		return nil
+	}
 	overruled, err := overruledBy(ctx, q, p.release)
 	if err != nil {
 		return err

@@ -1,11 +1,18 @@
 package releases
 
 import (
+	"reflect"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 )
 
 // manyNodes is the size above which a push trades simplicity for less work. Each pass reads and writes all its releases.
 const manyNodes = 16
+
+// searchedGroups bounds the search for an equal value, for a module whose replicas all differ.
+const searchedGroups = 4
 
 // storedProgress is the column progress.
 type storedProgress struct {
@@ -13,22 +20,103 @@ type storedProgress struct {
 	Packed *packedProgress `json:"packed,omitempty"`
 }
 
-// packedProgress replaces the fields of the same names for a push's release with many nodes. It has equal states only once.
+// packedProgress replaces the targets, plan and failure of a push's release with many nodes, and saves reading its versions.
+// Most replicas differ only in their node, so each distinct value is stored once.
 type packedProgress struct {
-	States  splice.Pool             `json:"states"`
-	Targets map[string]packedTarget `json:"targets"`
-	Plan    []packedStep            `json:"plan"`
-	Failure string                  `json:"failure,omitempty"`
+	packedTargets
+	Plan    []stepRun `json:"plan"`
+	Failure string    `json:"failure,omitempty"`
 }
 
-type packedTarget struct {
-	target
-	State int `json:"state"`
+// packedTargets is the part that does not change once the release has been planned.
+type packedTargets struct {
+	Targets []group[target]         `json:"targets"`
+	Before  []group[splice.Version] `json:"before"`
+	After   []group[splice.Version] `json:"after"`
 }
 
-type packedStep struct {
-	step
-	Before *int `json:"before,omitempty"` // nil until the step is sent
+// group is a value that several nodes have.
+type group[T any] struct {
+	Value T        `json:"value"`
+	Nodes []string `json:"nodes"`
+}
+
+// stepRun holds consecutive steps that differ only in their nodes and generations.
+type stepRun struct {
+	group[step]
+	Generations []int64 `json:"generations"`
+}
+
+// withNode returns a value for another node. In a group, the node is "".
+type withNode[T any] func(value T, node string) T
+
+func (t target) on(node string) target {
+	t.State = t.State.On(node)
+	return t
+}
+
+func (s step) on(node string) step {
+	s.Node = node
+	if s.Before.Modules != nil {
+		s.Before = s.Before.On(node)
+	}
+	return s
+}
+
+func versionOn(v splice.Version, _ string) splice.Version { return v }
+
+func groupByValue[T any](byNode map[string]T, on withNode[T]) (groups []group[T]) {
+	for _, node := range sortedKeys(byNode) {
+		value := on(byNode[node], "")
+		recent := groups[max(0, len(groups)-searchedGroups):]
+		if i := slices.IndexFunc(recent, func(g group[T]) bool { return reflect.DeepEqual(&g.Value, &value) }); i >= 0 {
+			recent[i].Nodes = append(recent[i].Nodes, node)
+		} else {
+			groups = append(groups, group[T]{Value: value, Nodes: []string{node}})
+		}
+	}
+	return groups
+}
+
+func ungroup[T any](groups []group[T], on withNode[T]) map[string]T {
+	byNode := map[string]T{}
+	for _, g := range groups {
+		for _, node := range g.Nodes {
+			byNode[node] = on(g.Value, node)
+		}
+	}
+	return byNode
+}
+
+func packSteps(plan []step) (runs []stepRun) {
+	for _, s := range plan {
+		common := s.on("")
+		common.Generation = 0
+		if len(runs) == 0 || !reflect.DeepEqual(&runs[len(runs)-1].Value, &common) {
+			runs = append(runs, stepRun{group: group[step]{Value: common}})
+		}
+		run := &runs[len(runs)-1]
+		run.Nodes = append(run.Nodes, s.Node)
+		run.Generations = append(run.Generations, s.Generation)
+	}
+	return runs
+}
+
+func unpackSteps(runs []stepRun) []step {
+	count := 0
+	for _, run := range runs {
+		count += len(run.Nodes)
+	}
+	plan := make([]step, 0, count)
+	for _, run := range runs {
+		for i, node := range run.Nodes {
+			s := run.Value.on(node)
+			s.Generation = run.Generations[i]
+			s.Grants = slices.Clone(s.Grants) // keepLogins edits them in place
+			plan = append(plan, s)
+		}
+	}
+	return plan
 }
 
 func (r *release) pack() storedProgress {
@@ -36,18 +124,14 @@ func (r *release) pack() storedProgress {
 	if !r.isPart() || len(r.Targets) <= manyNodes {
 		return stored
 	}
-	packed := &packedProgress{Targets: map[string]packedTarget{}, Failure: r.Failure}
-	for node, t := range r.Targets {
-		packed.Targets[node] = packedTarget{t, packed.States.Add(t.State)}
+	stored.Packed = &packedProgress{Plan: packSteps(r.Plan), Failure: r.Failure}
+	if r.planned != nil {
+		stored.Packed.packedTargets = *r.planned
+	} else {
+		stored.Packed.Targets = groupByValue(r.Targets, target.on)
+		stored.Packed.Before = groupByValue(r.versions.Before, versionOn)
+		stored.Packed.After = groupByValue(r.versions.After, versionOn)
 	}
-	for _, s := range r.Plan {
-		entry := packedStep{step: s}
-		if s.Before.Modules != nil {
-			entry.Before = new(packed.States.Add(s.Before))
-		}
-		packed.Plan = append(packed.Plan, entry)
-	}
-	stored.Packed = packed
 	// An older controller cannot read that. These make it fail the release without changing a node, whether it is queued or running.
 	stored.Targets = map[string]target{}
 	stored.Plan = nil
@@ -56,24 +140,19 @@ func (r *release) pack() storedProgress {
 	return stored
 }
 
-func (s storedProgress) unpack() progress {
-	p, packed := s.progress, s.Packed
+// unpack reverses pack. The release must already have its status.
+func (r *release) unpack(stored storedProgress) {
+	r.progress = stored.progress
+	packed := stored.Packed
 	if packed == nil {
-		return p
+		return
 	}
-	p.Requested = ""
-	p.Failure = packed.Failure
-	p.Targets = make(map[string]target, len(packed.Targets))
-	for node, t := range packed.Targets {
-		t.target.State = packed.States.Get(t.State, node)
-		p.Targets[node] = t.target
+	r.Requested = ""
+	r.Failure = packed.Failure
+	r.Targets = ungroup(packed.Targets, target.on)
+	r.Plan = unpackSteps(packed.Plan)
+	if r.State != api.ReleaseQueued {
+		r.versions = versionChange{Before: ungroup(packed.Before, versionOn), After: ungroup(packed.After, versionOn)}
+		r.planned = &packed.packedTargets
 	}
-	p.Plan = make([]step, len(packed.Plan))
-	for i, entry := range packed.Plan {
-		p.Plan[i] = entry.step
-		if entry.Before != nil {
-			p.Plan[i].Before = packed.States.Get(*entry.Before, entry.Node)
-		}
-	}
-	return p
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
@@ -22,13 +23,16 @@ type pass struct {
 	tx                pgx.Tx
 	now               time.Time
 	cache             *nodeCache
+	commits           commitCache
+	facts             *meshFacts // set while a push has releases to plan
 	unreachable, lost []string
-	outdated          map[string]bool // the nodes to compose again
+	outdated          map[string]bool // see [runner.outdateNodes]
+	unlocked          []string        // the modules of the releases that have ended
 }
 
 func (s *service) newPass(ctx context.Context, tx pgx.Tx) (p *pass, err error) {
-	p = &pass{service: s, tx: tx, now: s.ext.Clock.Now(), cache: newNodeCache(), outdated: map[string]bool{}}
-	if p.unreachable, err = p.cache.unreachableNodes(ctx, tx); err != nil {
+	p = &pass{service: s, tx: tx, now: s.ext.Clock.Now(), cache: newNodeCache(), commits: commitCache{}, outdated: map[string]bool{}}
+	if p.unreachable, err = nodes.Unreachable(ctx, tx); err != nil {
 		return nil, err
 	}
 	if len(p.unreachable) > 0 {
@@ -101,7 +105,24 @@ func (p *pass) store(ctx context.Context, runners ...*runner) error {
 			return err
 		}
 	}
-	return p.ext.Work.EnqueueMany(ctx, p.tx, extension.ComposeKind, sortedKeys(p.outdated))
+	if len(p.unlocked) > 0 {
+		if err := wake(ctx, p.ext, p.tx, `locks && $1`, p.unlocked); err != nil {
+			return err
+		}
+	}
+	return p.composeHeldBack(ctx)
+}
+
+// composeHeldBack composes the outdated nodes that hold a module back.
+func (p *pass) composeHeldBack(ctx context.Context) error {
+	if len(p.outdated) == 0 {
+		return nil
+	}
+	names, err := delivery.NodesWithBlockedModules(ctx, p.tx, sortedKeys(p.outdated))
+	if err != nil {
+		return err
+	}
+	return p.ext.Work.EnqueueMany(ctx, p.tx, extension.ComposeKind, names)
 }
 
 // attempt runs fn in a savepoint. It returns an [api.Error] as a failure, because trying again would not help.

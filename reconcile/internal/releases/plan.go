@@ -9,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/secrets"
@@ -18,14 +19,11 @@ import (
 // planner lists the steps that take the nodes from their last pushed states to a release's targets.
 type planner struct {
 	*release
-	cache       *nodeCache
-	last        map[string]delivery.Pushed
-	unchanged   delivery.Unchanged  // nil if each node must confirm its whole declaration
-	declared    map[string]versions // by module; only for the release's own, and those with release jobs
-	rejections  delivery.Rejections
-	unreachable []string
-	switching   map[replica]bool    // running replicas that get another database
-	runningJobs map[string][]string // by node: the modules with an unfinished job run
+	meshFacts
+	cache     *nodeCache
+	last      map[string]delivery.Pushed // see [release.relevantPart]
+	declared  map[string]versions        // by module; only for the release's own, and those with release jobs
+	switching map[replica]bool           // running replicas that get another database
 
 	steps    []step
 	lateJobs []step           // release jobs that follow the whole nodes; see lacksLoginUntilPushed
@@ -35,38 +33,31 @@ type planner struct {
 
 type replica struct{ Module, Node string }
 
-// newPlanner reads everything that planning needs. It drops the targets of nodes that have left the mesh.
-func newPlanner(ctx context.Context, q extension.Queryer, r *release, cache *nodeCache) (p *planner, err error) {
+// newPlanner reads everything that planning needs, including the facts if they are nil. It drops the targets of nodes that have left the mesh.
+func newPlanner(ctx context.Context, q extension.Queryer, r *release, cache *nodeCache, facts *meshFacts) (p *planner, err error) {
+	targets := targetsOf(r)
+	if facts == nil {
+		if facts, err = readMeshFacts(ctx, q, targets); err != nil {
+			return nil, err
+		}
+	}
 	p = &planner{
-		release: r, cache: cache, last: map[string]delivery.Pushed{}, declared: map[string]versions{},
+		release: r, meshFacts: *facts, cache: cache, last: make(map[string]delivery.Pushed, len(targets)), declared: map[string]versions{},
 		switching: map[replica]bool{}, prepared: map[replica]bool{}, migrated: map[string]bool{},
 	}
 	for _, module := range r.Part.Providers { // their own releases run their jobs
 		p.migrated[module] = true
 	}
-	if err := cache.load(ctx, q, sortedKeys(r.Targets)); err != nil {
+	if err := cache.load(ctx, q, targets); err != nil {
 		return nil, err
 	}
 	if p.declared[r.Module], err = cache.declaredVersions(ctx, q, r.Module); err != nil {
 		return nil, err
 	}
-	if p.rejections, err = delivery.ReadRejections(ctx, q, r.Module); err != nil {
-		return nil, err
-	}
-	if !p.WithData {
-		if p.unchanged, err = delivery.ReadUnchanged(ctx, q, sortedKeys(r.Targets)); err != nil {
-			return nil, err
-		}
-	}
-	if p.unreachable, err = cache.unreachableNodes(ctx, q); err != nil {
-		return nil, err
-	}
-	if p.runningJobs, err = jobs.ActiveModules(ctx, q); err != nil {
-		return nil, err
-	}
 	for node, t := range r.Targets {
-		var exists bool
-		if p.last[node], exists = cache.pushed[node]; !exists {
+		if last := cache.nodes[node]; last != nil {
+			p.last[node] = r.relevantPart(last.CompactPushed, t)
+		} else {
 			p.last[node] = delivery.Pushed{State: splice.Empty(node)}
 			delete(r.Targets, node)
 		}
@@ -77,11 +68,21 @@ func newPlanner(ctx context.Context, q extension.Queryer, r *release, cache *nod
 	return p, nil
 }
 
+// relevantPart returns a node's last push. For a release of a push, which may be one of thousands, it leaves out the resources of
+// unrelated modules.
+func (r *release) relevantPart(last delivery.CompactPushed, t target) delivery.Pushed {
+	mayConflict := slices.ContainsFunc(t.State.Resources, hasPathOrPort)
+	if !r.isPart() || mayConflict {
+		return last.Expand()
+	}
+	return last.Select(append(sortedKeys(t.State.Modules), r.Module, dbcluster.Module)...)
+}
+
 // readJobInputs reads the facts that decide whether a node's release jobs are due.
 func (p *planner) readJobInputs(ctx context.Context, q extension.Queryer, last, next splice.State) (err error) {
 	for _, resource := range next.Resources {
 		if module := schema.ModuleOf(resource.ID); resource.When == schema.WhenRelease && p.declared[module] == nil {
-			if p.declared[module], err = declaredVersions(ctx, q, module); err != nil {
+			if p.declared[module], err = p.cache.declaredVersions(ctx, q, module); err != nil {
 				return err
 			}
 		}
@@ -99,10 +100,10 @@ func (p *planner) reachable(node string) bool {
 
 // outcome returns a node's result for the last pushed version of a module, or "" if there is none yet.
 func (p *planner) outcome(module, node string) string {
-	if p.unchanged.StillApplied(p.last[node], module) {
+	if !p.WithData && p.unchanged.StillApplied(p.last[node], module) { // for a restore or move, a node confirms its whole declaration
 		return api.NodeApplied
 	}
-	outcome, _ := p.cache.lastOutcome(node, module)
+	outcome, _ := p.cache.nodes[node].lastOutcome(module)
 	return outcome
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -62,18 +61,15 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		plan.Steps = append(plan.Steps, s.ReleaseStep)
 	}
 	plan.Warnings = distinct(slices.Concat(plan.Warnings, p.warnings(), p.warnOfUnscannedNodes()))
-	hold, err := holdOn(ctx, q, p.release)
-	if hold != nil {
+	if hold := p.findHold(p.holds); hold != nil {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: "the release waits for " + hold.String() + ", and is then planned again"})
+		return plan, nil
 	}
-	if err != nil || hold != nil {
-		return plan, err
-	}
-	stopped, err := inventory.Stopped(ctx, q)
-	if plan.Stopped = slices.Contains(stopped, p.Module); plan.Stopped {
+	plan.Stopped = slices.Contains(p.stopped, p.Module)
+	if plan.Stopped {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: p.Module + " stays stopped until mesh start " + p.Module})
 	}
-	return plan, err
+	return plan, nil
 }
 
 func describeChangedVariables(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) (err error) {

@@ -8,12 +8,16 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/requesters"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // pushProgress is the state of an unfinished push. Its plan only records results, so that an older controller has nothing to send.
 type pushProgress struct {
 	Whole bool `json:"whole,omitempty"` // see [api.PushIn.Whole]
+	// Requester must still have access when a later wave starts.
+	Requester requesters.Requester `json:"requester"`
 	// Wave counts from 1. Later holds the reviewed plans of the waves that have not started.
 	Wave  int                 `json:"wave"`
 	Later []map[string]string `json:"later,omitempty"`
@@ -42,6 +46,7 @@ type pushRunner struct {
 	own   *runner
 	parts []*runner // those that were unfinished at some time in this pass
 	order *siblings
+	ahead map[string][]api.Release // by module: the unfinished releases that precede a queued part
 }
 
 func newPushRunner(own *runner) *pushRunner {
@@ -104,12 +109,15 @@ func (p *pushRunner) startWave(ctx context.Context, w *wave) error {
 	if err := delivery.ForgetRejections(ctx, own.tx, retried...); err != nil {
 		return err
 	}
+	var parts []*release
 	for _, module := range sortedKeys(w.parts) {
-		r := w.parts[module]
-		r.Push = own.ID
-		if err := own.insert(ctx, own.tx, r); err != nil {
-			return err
-		}
+		w.parts[module].Push = own.ID
+		parts = append(parts, w.parts[module])
+	}
+	if err := insertRows(ctx, own.tx, parts...); err != nil {
+		return err
+	}
+	for _, r := range parts {
 		p.addPart(own.newRunner(r))
 		own.Parts = append(own.Parts, summarise(r.Release))
 	}
@@ -175,13 +183,18 @@ func (r *release) milestone() milestone {
 // preload reads in a few queries what the releases would each read for themselves.
 func (p *pushRunner) preload(ctx context.Context) (err error) {
 	own := p.own
-	var queued, awaited []string
+	var queued []*release
+	var awaited, manifests []string
 	var late bool
 	p.order.saving = nil
 	for _, r := range p.parts {
-		if r.State == api.ReleaseQueued && !p.order.awaitsProvider(r) {
-			queued = append(queued, r.Module)
+		if r.State == api.ReleaseQueued {
+			queued = append(queued, r.release)
+			for _, t := range r.Targets {
+				manifests = append(manifests, t.State.Modules[r.Module])
+			}
 		}
+		manifests = append(manifests, r.Manifest)
 		if r.State == api.ReleaseQueued || slices.ContainsFunc(r.Plan, func(s step) bool { return s.Save != nil && s.open() }) {
 			p.order.saving = append(p.order.saving, r)
 		}
@@ -190,7 +203,10 @@ func (p *pushRunner) preload(ctx context.Context) (err error) {
 			late = late || s.Late
 		}
 	}
-	if err := own.cache.loadModules(ctx, own.tx, queued...); err != nil {
+	if err := own.commits.load(ctx, own.tx, manifests...); err != nil {
+		return err
+	}
+	if err := p.preloadQueued(ctx, queued); err != nil {
 		return err
 	}
 	if err := own.cache.load(ctx, own.tx, awaited); err != nil {
@@ -202,6 +218,27 @@ func (p *pushRunner) preload(ctx context.Context) (err error) {
 	waiting, _, err := p.checkNodes(ctx, func(n *pushedNode) bool { return n.Whole })
 	p.order.wholeApplied = len(waiting) == 0
 	return err
+}
+
+// preloadQueued reads what the queued releases need to find their turn, and the nodes of those that can be planned at once.
+func (p *pushRunner) preloadQueued(ctx context.Context, queued []*release) (err error) {
+	if len(queued) == 0 {
+		return nil
+	}
+	own := p.own
+	if own.facts, err = readMeshFacts(ctx, own.tx, targetsOf(queued...)); err != nil {
+		return err
+	}
+	if p.ahead, err = releasesAheadOfPush(ctx, own.tx, own.ID); err != nil {
+		return err
+	}
+	var due []string
+	for _, r := range queued {
+		if len(p.ahead[r.Module]) == 0 && !p.order.awaitsProvider(p.order.active[r.Module]) {
+			due = append(due, r.Module)
+		}
+	}
+	return own.cache.loadModules(ctx, own.tx, due...)
 }
 
 // send sends the steps that have started, with the push's own changes that are due. It reports whether there were any.
@@ -216,13 +253,15 @@ func (p *pushRunner) send(ctx context.Context) (bool, error) {
 		}
 		out.addStarted(r)
 	}
+	var hashes map[string]string
 	if done {
-		if err := p.own.cache.load(ctx, p.own.tx, sortedKeys(p.Nodes)); err != nil {
+		var err error
+		if hashes, err = readPushedHashes(ctx, p.own.tx, sortedKeys(p.Nodes)); err != nil {
 			return false, err
 		}
 	}
-	for _, n := range p.Nodes {
-		p.addOwnChanges(out, n, done || (delivered && n.Whole))
+	for node, n := range p.Nodes {
+		p.addOwnChanges(out, n, done || (delivered && n.Whole), hashes[node])
 	}
 	if err := out.send(ctx); err != nil {
 		return false, err
@@ -234,7 +273,7 @@ func (p *pushRunner) send(ctx context.Context) (bool, error) {
 }
 
 // addOwnChanges adds a node's sections at the start, and the rest if the push completes the node now.
-func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool) {
+func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool, pushedHash string) {
 	if !n.Completed.IsZero() || p.own.CancelledBy != "" {
 		return
 	}
@@ -250,7 +289,7 @@ func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool)
 	}
 	n.Completed = p.own.now
 	entry.State = api.StepDone
-	if !n.Whole && entry.Generation > 0 && len(n.Retry) == 0 && p.own.cache.pushed[s.Node].Hash == n.Hash {
+	if !n.Whole && entry.Generation > 0 && len(n.Retry) == 0 && pushedHash == n.Hash {
 		return
 	}
 	out.add(change{
@@ -284,7 +323,7 @@ func (p *pushRunner) endWave(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	p.parts = nil
-	next, err := own.prepareWave(ctx, own.tx, api.PushIn{Plans: p.Later[0], Retry: own.Retry, Whole: p.Whole, NoBackup: own.NoBackup}, own.By)
+	next, err := p.prepareNextWave(ctx)
 	if refused := refusal(err); refused != "" {
 		return false, p.stop(ctx, stopped+": "+refused)
 	}
@@ -296,6 +335,14 @@ func (p *pushRunner) endWave(ctx context.Context) (bool, error) {
 	return true, p.startWave(ctx, next)
 }
 
+func (p *pushRunner) prepareNextWave(ctx context.Context) (*wave, error) {
+	own := p.own
+	if _, err := p.Requester.Current(ctx, own.tx); err != nil {
+		return nil, err
+	}
+	return own.prepareWave(ctx, own.tx, api.PushIn{Plans: p.Later[0], Retry: own.Retry, Whole: p.Whole, NoBackup: own.NoBackup}, own.By)
+}
+
 // checkNodes returns the selected nodes that have yet to apply their complete declarations, and those that will not.
 func (p *pushRunner) checkNodes(ctx context.Context, selected func(*pushedNode) bool) (waiting, failed []string, _ error) {
 	own := p.own
@@ -304,7 +351,10 @@ func (p *pushRunner) checkNodes(ctx context.Context, selected func(*pushedNode) 
 	}
 	for _, node := range sortedKeys(p.Nodes) {
 		n := p.Nodes[node]
-		report := own.cache.pushed[node].Report
+		var report schema.Report
+		if last := own.cache.nodes[node]; last != nil {
+			report = last.Report
+		}
 		generation := own.Plan[n.Step].Generation
 		timeout := stepTimeout
 		if slices.Contains(own.unreachable, node) {

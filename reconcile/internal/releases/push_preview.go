@@ -9,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -17,26 +18,38 @@ import (
 const previewedPush = -1
 
 // PlanModules implements [delivery.Releaser]. Providers precede their consumers.
-func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, in api.PushIn) ([]api.ReleasePlan, error) {
+func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, in api.PushIn, nodes []delivery.Reviewed) ([]api.ReleasePlan, error) {
 	scopes, err := c.Scopes(ctx, api.ReleasePreview.Action)
 	if err != nil {
 		return nil, err
 	}
 	scope := scopes[api.ReleasePreview.Action]
-	d, err := divide(ctx, c.Store, in, c.Caller.Name)
+	d, err := divide(ctx, c.Store, in, nodes, c.Caller.Name)
 	if err != nil {
 		return nil, err
 	}
-	d.nodes = nil // so that a large mesh is not in memory twice
 	modules := slices.DeleteFunc(sortedKeys(d.parts), func(module string) bool { return !scope.Module(module) })
 	slices.SortStableFunc(modules, func(a, b string) int { return len(d.parts[a].Part.Providers) - len(d.parts[b].Part.Providers) })
 	cache := newNodeCache()
+	for node, n := range d.nodes {
+		if n.named {
+			cache.nodes[node] = &cachedNode{CompactPushed: n.Last}
+		}
+	}
 	if err := cache.loadModules(ctx, c.Store, modules...); err != nil {
+		return nil, err
+	}
+	facts, err := readMeshFacts(ctx, c.Store, sortedKeys(d.nodes))
+	if err != nil {
+		return nil, err
+	}
+	if err := facts.commits.load(ctx, c.Store, d.changedManifests()...); err != nil {
 		return nil, err
 	}
 	var plans []api.ReleasePlan
 	for _, module := range modules {
 		r := d.parts[module]
+		delete(d.parts, module) // its plan needs much less memory
 		r.Push = previewedPush
 		if d.rewired != "" && !in.Whole {
 			r.Warnings = append(r.Warnings, "all replicas change at once, because the control plane's connection to "+d.rewired+" may change")
@@ -44,7 +57,7 @@ func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, i
 		if len(r.Part.Partners) > 0 && !scope.Limited {
 			r.Warnings = append(r.Warnings, "it succeeds or fails together with "+strings.Join(r.Part.Partners, ", ")+", because a port, path or claim passes between them")
 		}
-		plan, err := s.previewPart(ctx, c.Store, r, cache)
+		plan, err := s.previewPart(ctx, c.Store, r, cache, facts)
 		if refused := refusal(err); refused != "" {
 			plan = api.ReleasePlan{Module: module, Kind: r.Kind, Blocked: []api.Blocked{{Module: module, Reason: nodeNotReady, Message: refused}}}
 		} else if err != nil {
@@ -56,8 +69,8 @@ func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, i
 	return plans, nil
 }
 
-func (s *service) previewPart(ctx context.Context, q extension.Queryer, r *release, cache *nodeCache) (plan api.ReleasePlan, _ error) {
-	p, err := newPlanner(ctx, q, r, cache)
+func (s *service) previewPart(ctx context.Context, q extension.Queryer, r *release, cache *nodeCache, facts *meshFacts) (plan api.ReleasePlan, _ error) {
+	p, err := newPlanner(ctx, q, r, cache, facts)
 	if err != nil {
 		return plan, err
 	}
@@ -88,12 +101,16 @@ func (p *planner) warnOfWrittenFiles(ctx context.Context, q extension.Queryer) e
 		return err
 	}
 	found := slices.DeleteFunc(known.Written, func(file api.WrittenPath) bool {
-		if !p.Targets[file.Node].changes(p.Module) || (known.Unchecked && !file.Database) {
+		if !p.Targets[file.Node].changes(p.Module) {
 			return true
 		}
 		covered, replaced := p.replacedContainers(file.Node)[file.Resource]
 		return !replaced || written.Covers(covered, file.Path)
 	})
+	found, err = p.undecidedData(ctx, q, known, found)
+	if err != nil {
+		return err
+	}
 	if len(found) > 0 {
 		p.Warnings = append(p.Warnings,
 			p.Module+" will be held back, because the push would delete data outside volumes\n    "+strings.Join(compose.DescribeWritten(found), "\n    "))

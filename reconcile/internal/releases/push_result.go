@@ -156,6 +156,11 @@ func (p *pushRunner) finish(ctx context.Context) error {
 			causes = append(causes, describeFailure(entry.ReleaseStep))
 		}
 	}
+	for _, node := range sortedKeys(p.Failures) {
+		if failure := p.Failures[node]; failure.State == api.PushConflict {
+			causes = append(causes, node+": "+failure.Message)
+		}
+	}
 	if own.Failure != "" {
 		causes = append(causes, own.Failure)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/requesters"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -27,11 +28,15 @@ func (s *service) StartPush(ctx context.Context, c *extension.MethodContext, in 
 	if len(waves) == 1 && len(d.parts) == 0 && !d.leavesGrants {
 		return s.delivery.PushAtOnce(ctx, c, in.Plans, in.Retry)
 	}
+	requester, err := requesters.New(ctx, c.Tx, c.Caller)
+	if err != nil {
+		return nil, err
+	}
 	own := newRelease(api.ReleaseIn{Kind: api.ReleasePush, Retry: in.Retry, NoBackup: in.NoBackup}, c.Caller.Name)
 	own.State = api.ReleaseRunning
 	own.locks = []string{}
 	own.Targets = map[string]target{}
-	own.Pushing = &pushProgress{Whole: in.Whole, Later: waves[1:], Failures: map[string]api.NodePush{}}
+	own.Pushing = &pushProgress{Whole: in.Whole, Requester: requester, Later: waves[1:], Failures: map[string]api.NodePush{}}
 	if err := s.insert(ctx, c.Tx, own); err != nil {
 		return nil, err
 	}
@@ -118,7 +123,11 @@ type wave struct {
 }
 
 func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, by string) (*wave, error) {
-	d, err := divide(ctx, tx, in, by)
+	reviewed, err := s.delivery.ReadReviewed(ctx, tx, in.Plans, in.Retry)
+	if err != nil {
+		return nil, err
+	}
+	d, err := divide(ctx, tx, in, reviewed, by)
 	if err != nil {
 		return nil, err
 	}
@@ -131,18 +140,19 @@ func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, by 
 		if !n.named {
 			continue
 		}
-		rest := splice.RestOf(n.Last.State, n.Next, n.changed)
+		last, next := n.Last.State.Expand(), n.Next.Expand()
+		rest := splice.RestOf(last, next, n.Changed)
 		rest.Grants = slices.DeleteFunc(rest.Grants, func(id string) bool {
 			grant, _ := schema.ParseGrantID(id)
 			if r := d.parts[grant.Consumer]; r != nil && r.Targets[grant.Node].changes(grant.Consumer) {
-				_, stays := n.Next.Resource(id)
+				_, stays := next.Resource(id)
 				return !stays && !n.whole // only its release knows when the login is unused
 			}
 			left := busy[grant.Consumer] && !n.whole
 			w.leavesGrants = w.leavesGrants || left
 			return left
 		})
-		w.nodes[node] = &pushedNode{Hash: n.Next.Hash, Whole: n.whole, Sections: splice.ChangedSections(n.Last.State, n.Next), Rest: rest, Retry: n.Retry}
+		w.nodes[node] = &pushedNode{Hash: next.Hash, Whole: n.whole, Sections: splice.ChangedSections(last, next), Rest: rest, Retry: n.Retry}
 	}
 	return w, nil
 }
@@ -158,10 +168,6 @@ func (s *service) makeWay(ctx context.Context, tx pgx.Tx, parts map[string]*rele
 	observers := map[int64][]string{} // by push
 	for _, r := range unfinished {
 		switch changes := parts[r.Module] != nil; {
-		case changes && r.Counts != nil:
-			return nil, &api.Error{
-				Code: api.CodeConflict, Message: "a module that the push would change is being scaled", Remedy: "push again when that has ended; mesh status shows it",
-			}
 		case changes && r.Rollback != nil && !r.Rollback.Applied: // the reviewed plan still has the version that it rejects
 			parts[r.Module].OverruledBy = r.By
 		case !r.onlyObserves():

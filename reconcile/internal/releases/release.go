@@ -19,6 +19,7 @@ type release struct {
 	progress
 	locks    []string
 	versions versionChange
+	planned  *packedTargets // set if the targets and versions are final, and were stored in that form
 }
 
 // progress is the state that only an unfinished release needs.

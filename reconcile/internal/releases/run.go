@@ -177,7 +177,7 @@ func (r *runner) plan(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	p, err := newPlanner(ctx, tx, r.release, r.cache)
+	p, err := newPlanner(ctx, tx, r.release, r.cache, r.facts)
 	if err != nil {
 		return err
 	}
@@ -311,17 +311,26 @@ func (r *runner) finish(ctx context.Context) error {
 			return err
 		}
 	}
-	// A module that is held back is composed from the last pushed declaration, which has changed.
-	for node := range r.Targets {
-		r.outdated[node] = true
-	}
-	if err := wake(ctx, r.ext, r.tx, `locks && $1`, r.locks); err != nil {
+	if err := r.outdateNodes(ctx); err != nil {
 		return err
 	}
+	r.unlocked = append(r.unlocked, r.locks...)
 	if r.State == api.ReleaseUnconfirmed {
 		return nil
 	}
 	return r.publishEvent(ctx, event)
+}
+
+// outdateNodes has the release's nodes composed again, because a module that is held back is composed from the last pushed
+// declaration. A push collects the nodes of all its releases.
+func (r *runner) outdateNodes(ctx context.Context) error {
+	if !r.isPart() {
+		return r.ext.Work.EnqueueMany(ctx, r.tx, extension.ComposeKind, sortedKeys(r.Targets))
+	}
+	for node := range r.Targets {
+		r.outdated[node] = true
+	}
+	return nil
 }
 
 func (r *release) findStep(kind, state string) *step {
@@ -353,10 +362,10 @@ func (r *runner) publishEvent(ctx context.Context, event string) error {
 		if err != nil {
 			return err
 		}
-		source := manifests[r.Manifest].Source
-		if err := builds.AddCommitFields(ctx, r.tx, data, source.Repository, source.Commit); err != nil {
+		if err := r.commits.load(ctx, r.tx, r.Manifest); err != nil {
 			return err
 		}
+		builds.SetCommitFields(data, manifests[r.Manifest].Source.Repository, r.commits[r.Manifest])
 	}
 	return r.ext.Events.Publish(ctx, r.tx, extension.Event{Type: event, Subject: subject, Data: data})
 }

@@ -2,7 +2,6 @@ package releases
 
 import (
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -64,20 +63,28 @@ func (o *sendQueue) send(ctx context.Context) error {
 // only the cause fails.
 func (o *sendQueue) sendDeclarations(ctx context.Context, declarations ...[]change) error {
 	r := o.sender
+	known := map[string]delivery.Pushed{}
+	for _, changes := range declarations {
+		if last := r.cache.nodes[changes[0].step.Node]; last != nil {
+			known[changes[0].step.Node] = last.Expand()
+		}
+	}
 	var sent map[string]delivery.Pushed
 	refused, err := r.attempt(ctx, func(tx pgx.Tx) (err error) {
 		updates := make([]delivery.Update, len(declarations))
 		for i, changes := range declarations {
 			updates[i] = o.update(ctx, tx, changes)
 		}
-		sent, err = r.delivery.SendAll(ctx, r.ext, tx, updates, r.cache.pushed)
+		sent, err = r.delivery.SendAll(ctx, r.ext, tx, updates, known)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	if refused == "" {
-		maps.Copy(r.cache.pushed, sent)
+		for node, last := range sent {
+			r.cache.put(node, last)
+		}
 		return noteSent(ctx, slices.Concat(declarations...), sent)
 	}
 	if len(declarations) == 1 {
@@ -120,17 +127,12 @@ func (o *sendQueue) update(ctx context.Context, tx pgx.Tx, changes []change) del
 		update.Retry = append(update.Retry, c.retry...)
 	}
 	update.Edit = func(last delivery.Pushed) (splice.State, error) {
-		next := last.State
 		for _, c := range changes {
-			if c.edit != nil {
-				next = c.edit(next)
-				continue
-			}
 			if err := c.owner.noteReplaced(ctx, tx, c.step, last); err != nil {
-				return next, err
+				return last.State, err
 			}
-			next = c.owner.apply(*c.step, next)
 		}
+		next := applyChanges(last.State, changes)
 		var conflicts []api.Blocked
 		for _, c := range changes {
 			if c.step.Install && !c.step.Whole {
@@ -140,6 +142,35 @@ func (o *sendQueue) update(ctx context.Context, tx pgx.Tx, changes []change) del
 		return next, blockedError(conflicts)
 	}
 	return update
+}
+
+// applyChanges returns a node's state after the changes. The plain updates at their start, of which a push may have many, share one copy.
+func applyChanges(state splice.State, changes []change) splice.State {
+	updates := map[string]splice.State{}
+	for ; len(changes) > 0 && changes[0].onlyUpdates(state); changes = changes[1:] {
+		s := changes[0].step
+		updates[s.Module] = changes[0].owner.Targets[s.Node].State
+		state = state.WithRegistry(updates[s.Module])
+	}
+	if len(updates) > 0 {
+		state = state.WithUpdates(updates)
+	}
+	for _, c := range changes {
+		if c.edit != nil {
+			state = c.edit(state)
+		} else {
+			state = c.owner.apply(*c.step, state)
+		}
+	}
+	return state
+}
+
+// onlyUpdates reports whether the change replaces the version of a module that the node has, and does nothing else.
+func (c change) onlyUpdates(state splice.State) bool {
+	s := c.step
+	t := c.owner.Targets[s.Node]
+	isPlain := s.Kind == api.StepReplica && s.Install && !s.Generations && len(s.Grants) == 0
+	return isPlain && t.updates(s.Module) && state.Has(s.Module) && t.State.Has(s.Module)
 }
 
 func noteSent(ctx context.Context, changes []change, sent map[string]delivery.Pushed) error {

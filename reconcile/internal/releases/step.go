@@ -138,8 +138,9 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	if err != nil {
 		return err
 	}
-	if s.Kind == api.StepReplica && last.Generation != s.Generation && !splice.SameModule(last.State, r.Targets[s.Node].State, s.Module) {
-		s.State, s.Message = api.StepFailed, fmt.Sprintf("generation %d replaced it", last.Generation)
+	newest := last.State.Outline.Generation
+	if s.Kind == api.StepReplica && newest != s.Generation && !splice.SameModule(last.State.Select(s.Module), r.Targets[s.Node].State, s.Module) {
+		s.State, s.Message = api.StepFailed, fmt.Sprintf("generation %d replaced it", newest)
 		if r.Part.Whole {
 			s.State = api.StepDeferred
 		}
@@ -153,7 +154,7 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	}
 	waiting := false
 	for _, module := range r.awaitedModules(*s) {
-		outcome, cause := r.cache.outcome(s.Node, module, s.Generation)
+		outcome, cause := last.outcome(module, s.Generation)
 		if api.ApplyFailed(outcome) {
 			s.State, s.Message, s.Fault = api.StepFailed, cmp.Or(cause, outcome), last.Report.ModuleFault(module)
 			return nil
@@ -167,7 +168,7 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	switch {
 	case !waiting:
 		s.State = api.StepDone
-		r.warnOfUnknownCloudInit(*s, last)
+		r.warnOfUnknownCloudInit(*s, last.CompactPushed)
 	case last.Report.Node == "":
 		r.giveUp(s)
 	case s.Unconfirmed && r.awaitsBatch(*s):

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/go-json-experiment/json"
+	jsonv1 "github.com/go-json-experiment/json/v1"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/work"
 )
 
 const (
@@ -17,34 +20,46 @@ const (
 	keptReleases  = 100 // finished releases per module
 )
 
-// insert queues a release. The caller's lock on the assignments makes IDs increase in commit order. A trigger
-// assigns the version.
+// insert queues a release that belongs to no push.
 func (s *service) insert(ctx context.Context, tx pgx.Tx, r *release) error {
 	ahead, err := releasesAhead(ctx, tx, r)
 	if err != nil {
 		return err
 	}
-	if len(ahead) >= maxUnfinished && !r.isPart() && !r.WithData {
+	if len(ahead) >= maxUnfinished && !r.WithData {
 		return &api.Error{
 			Code: api.CodeConflict, Message: fmt.Sprintf("%s already has %d unfinished releases", r.Module, len(ahead)),
 			Remedy: "wait for them, or run mesh cancel " + r.Module,
 		}
 	}
-	if err := tx.QueryRow(ctx, `SELECT coalesce(max(id), 0) + 1, mesh.mesh_now() FROM mesh.releases`).Scan(&r.ID, &r.Created); err != nil {
-		return fmt.Errorf("number the release: %w", err)
-	}
-	r.Revision = 1
-	err = tx.QueryRow(ctx, `
-INSERT INTO mesh.releases (id, module, locks, status, versions, progress, awaited, push) VALUES ($1, $2, $3, $4, $5, $6, $7, nullif($8::bigint, 0))
-RETURNING coalesce((status->>'version')::bigint, 0)`, r.ID, r.Module, r.locks, r.status(), r.versions, r.pack(), r.awaitedNodes(), r.Push).
-		Scan(&r.Version)
-	if err != nil {
-		return fmt.Errorf("store release %d: %w", r.ID, err)
-	}
-	if r.isPart() {
-		return nil
+	if err := insertRows(ctx, tx, r); err != nil {
+		return err
 	}
 	return s.ext.Work.Enqueue(ctx, tx, workKind, r.key(), time.Time{})
+}
+
+// insertRows numbers and stores releases. The caller's lock on the assignments makes IDs increase in commit order. A trigger
+// assigns the version.
+func insertRows(ctx context.Context, tx pgx.Tx, all ...*release) error {
+	var lastID int64
+	var now time.Time
+	if err := tx.QueryRow(ctx, `SELECT coalesce(max(id), 0), mesh.mesh_now() FROM mesh.releases`).Scan(&lastID, &now); err != nil {
+		return fmt.Errorf("number the release: %w", err)
+	}
+	batch := &pgx.Batch{}
+	for i, r := range all {
+		r.ID = lastID + 1 + int64(i)
+		r.Created = now
+		r.Revision = 1
+		batch.Queue(`
+INSERT INTO mesh.releases (id, module, locks, status, versions, progress, awaited, push) VALUES ($1, $2, $3, $4, $5, $6, $7, nullif($8::bigint, 0))
+RETURNING coalesce((status->>'version')::bigint, 0)`, r.ID, r.Module, r.locks, r.status(), r.versions, r.pack(), r.awaitedNodes(), r.Push).
+			QueryRow(func(row pgx.Row) error { return row.Scan(&r.Version) })
+	}
+	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
+		return fmt.Errorf("store release %d: %w", lastID+1, err)
+	}
+	return nil
 }
 
 // releasesAhead returns the unfinished releases that r must wait for, oldest first and without their steps.
@@ -58,23 +73,47 @@ SELECT to_jsonb(ARRAY(SELECT status - 'steps' FROM mesh.releases WHERE finished_
 	return ahead, nil
 }
 
+// releasesAheadOfPush is [releasesAhead] for all unfinished releases of a push, by module.
+func releasesAheadOfPush(ctx context.Context, q extension.Queryer, push int64) (ahead map[string][]api.Release, err error) {
+	err = q.QueryRow(ctx, `
+WITH others AS MATERIALIZED (
+  SELECT id, status - 'steps' AS status, unnest(locks) AS module FROM mesh.releases WHERE finished_at IS NULL AND push IS DISTINCT FROM $1)
+SELECT jsonb_object_agg(module, statuses) FROM (
+  SELECT part.module, jsonb_agg(others.status ORDER BY others.id) AS statuses
+  FROM others JOIN mesh.releases part ON part.module = others.module AND part.id > others.id
+  WHERE part.push = $1 AND part.finished_at IS NULL GROUP BY part.module) grouped`, push).Scan(&ahead)
+	if err != nil {
+		return nil, fmt.Errorf("list the releases ahead of push %d: %w", push, err)
+	}
+	return ahead, nil
+}
+
 func load(ctx context.Context, q extension.Queryer, id int64) (*release, error) {
-	r, err := scanRelease(q.QueryRow(ctx, `SELECT status, locks, versions, coalesce(progress, '{}') FROM mesh.releases WHERE id = $1`, id))
+	r, err := scanRelease(q.QueryRow(ctx, `SELECT `+releaseColumns+` FROM mesh.releases WHERE id = $1`, id))
 	return r, readError(id, err)
 }
 
+// releaseColumns selects the input of scanRelease. The steps of an unfinished release are in its plan.
+const releaseColumns = `CASE WHEN finished_at IS NULL THEN status - 'steps' ELSE status END, locks,
+  CASE WHEN progress ? 'packed' THEN '{}' ELSE versions END, coalesce(progress, '{}')`
+
 func scanRelease(row pgx.Row) (*release, error) {
 	r := &release{}
+	var text []byte
+	if err := row.Scan(&r.Release, &r.locks, &r.versions, &text); err != nil {
+		return nil, err
+	}
 	var stored storedProgress
-	err := row.Scan(&r.Release, &r.locks, &r.versions, &stored)
-	r.progress = stored.unpack()
-	return r, err
+	if err := json.Unmarshal(text, &stored, jsonv1.FormatDurationAsNano(true)); err != nil { // much faster than scanning into it
+		return nil, err
+	}
+	r.unpack(stored)
+	return r, nil
 }
 
 // loadUnfinished returns the unfinished releases that match an SQL condition, oldest first.
 func loadUnfinished(ctx context.Context, q extension.Queryer, condition string, arg any) ([]*release, error) {
-	rows, err := q.Query(ctx, `
-SELECT status - 'steps', locks, versions, coalesce(progress, '{}') FROM mesh.releases WHERE finished_at IS NULL AND `+condition+` ORDER BY id`, arg)
+	rows, err := q.Query(ctx, `SELECT `+releaseColumns+` FROM mesh.releases WHERE finished_at IS NULL AND `+condition+` ORDER BY id`, arg)
 	if err != nil {
 		return nil, fmt.Errorf("read unfinished releases: %w", err)
 	}
@@ -129,12 +168,16 @@ func (s *service) save(ctx context.Context, tx pgx.Tx, r *release) error {
 	if !r.Done() {
 		unfinished = new(r.pack())
 	}
-	_, err := tx.Exec(ctx, `
-UPDATE mesh.releases SET status = $2, versions = $3, awaited = $4,
+	var changedVersions *versionChange
+	if r.planned == nil {
+		changedVersions = &r.versions
+	}
+	err := work.QueueExec(ctx, tx, "store release "+r.key(), `
+UPDATE mesh.releases SET status = $2, versions = coalesce($3, versions), awaited = $4,
   progress = $5, finished_at = CASE WHEN $6 THEN mesh.mesh_now() END
-WHERE id = $1`, r.ID, r.status(), r.versions, r.awaitedNodes(), unfinished, r.Done())
+WHERE id = $1`, r.ID, r.status(), changedVersions, r.awaitedNodes(), unfinished, r.Done())
 	if err != nil {
-		return fmt.Errorf("store release %d: %w", r.ID, err)
+		return err
 	}
 	s.ext.AfterCommit(tx, s.notifyWatchers)
 	if r.Kind == api.ReleasePush {

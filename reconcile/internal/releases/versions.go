@@ -62,31 +62,21 @@ func (c versionChange) replacesVersion() bool {
 // lastPushedSQL selects each node's last pushed declaration.
 const lastPushedSQL = `
 SELECT d.* FROM mesh.nodes n, LATERAL (
-  SELECT node, body, assignments FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d`
+  SELECT node, hash, body, assignments FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d`
 
 // versionSQL is the [splice.Version] of module $1 in the declaration d.
 const versionSQL = `jsonb_build_object('manifest', d.body->'modules'->$1::text) ||
   coalesce(jsonb_path_query_first(d.assignments, '$[*] ? (@.module == $m)', jsonb_build_object('m', $1::text)), '{}')`
 
 // declaredVersions returns the module's versions in the nodes' last pushed declarations.
-func declaredVersions(ctx context.Context, q extension.Queryer, module string) (all versions, err error) {
-	err = q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(node, `+versionSQL+`), '{}') FROM (`+lastPushedSQL+`) d
-WHERE body->'modules' ? $1`, module).Scan(&all)
-	if err != nil {
-		return nil, fmt.Errorf("read the deployed versions of module %s: %w", module, err)
-	}
-	return all, nil
-}
-
-// declaredVersions is like the function of that name, but loads the module's nodes.
 func (c *nodeCache) declaredVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
 	if err := c.loadModules(ctx, q, module); err != nil {
 		return nil, err
 	}
 	all := versions{}
-	for node := range c.pushed {
-		if c.pushed[node].Modules[module] != "" {
-			all[node] = c.pushed[node].Version(module)
+	for node, last := range c.nodes {
+		if last != nil && last.State.Outline.Modules[module] != "" {
+			all[node] = last.State.Outline.Version(module)
 		}
 	}
 	return all, nil
@@ -103,7 +93,7 @@ func (c *nodeCache) deployedVersions(ctx context.Context, q extension.Queryer, m
 		return nil, err
 	}
 	for node, declared := range all {
-		if outcome, _ := c.lastOutcome(node, module); !api.ApplyFailed(outcome) {
+		if outcome, _ := c.nodes[node].lastOutcome(module); !api.ApplyFailed(outcome) {
 			continue
 		}
 		applied, err := appliedVersions(ctx, q, module, node)

@@ -198,21 +198,36 @@ func (r *runner) stopForData(ctx context.Context, found []api.WrittenPath) error
 	if err != nil {
 		return err
 	}
-	mesh, err := inventory.MeshOf(ctx, r.tx, found[0].Node)
+	found, err = r.undecidedData(ctx, r.tx, known, found)
 	if err != nil {
 		return err
 	}
-	found = slices.DeleteFunc(found, func(p api.WrittenPath) bool {
-		_, stays := r.Targets[p.Node].State.Resource(p.Resource)
-		return !stays && known.Covers(p) // no new container carries the rule; the files go into a restore point
-	})
-	hasDatabase := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return p.Database })
-	if len(found) == 0 || mesh.Environments[r.Module].Preview || (known.Unchecked && !hasDatabase) {
+	if len(found) == 0 {
 		return nil
 	}
 	r.Written = found
 	r.skipRemaining("nothing was changed, because the deploy would delete data outside volumes\n  " + strings.Join(compose.DescribeWritten(found), "\n  "))
 	return nil
+}
+
+// undecidedData returns the files for which the release stops, among those that it would delete.
+func (r *release) undecidedData(ctx context.Context, q extension.Queryer, known inventory.Paths, found []api.WrittenPath) ([]api.WrittenPath, error) {
+	found = slices.DeleteFunc(found, func(p api.WrittenPath) bool {
+		_, stays := r.Targets[p.Node].State.Resource(p.Resource)
+		return !stays && known.Covers(p) // no new container carries the rule; the files go into a restore point
+	})
+	hasDatabase := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return p.Database })
+	if len(found) == 0 || (known.Unchecked && !hasDatabase) {
+		return nil, nil
+	}
+	mesh, err := inventory.MeshOf(ctx, q, found[0].Node)
+	if err != nil {
+		return nil, err
+	}
+	if mesh.Environments[r.Module].Preview {
+		return nil, nil
+	}
+	return found, nil
 }
 
 // DescribeWrittenPoints names the restore points that hosts have written during a release.

@@ -67,7 +67,7 @@ func (s State) resourcesNamedAfter(module string) (found []*schema.Resource) {
 func SameResource(a, b State, id string) bool {
 	x, _ := a.Resource(id)
 	y, _ := b.Resource(id)
-	return same(x, y)
+	return x.Image == y.Image && same(x, y) // the first test usually saves encoding both
 }
 
 // SameAddresses reports whether two states have the same configuration of the registry and the broker.
@@ -103,7 +103,7 @@ func ChangedModules(a, b State) []string {
 	modules := map[string]string{}
 	maps.Copy(modules, a.Modules)
 	maps.Copy(modules, b.Modules)
-	return filter(slices.Sorted(maps.Keys(modules)), func(module string) bool { return !SameModule(a, b, module) })
+	return filter(slices.Sorted(maps.Keys(modules)), func(module *string) bool { return !SameModule(a, b, *module) })
 }
 
 func digest(value any) string {

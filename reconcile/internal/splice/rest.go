@@ -33,10 +33,20 @@ func (s State) Only(modules []string, match func(schema.GrantID) bool) State {
 	return part
 }
 
+// On returns a part of a node's state for another node.
+func (s State) On(node string) State {
+	s.Node = node
+	s.Assignments = slices.Clone(s.Assignments)
+	for i := range s.Assignments {
+		s.Assignments[i].Node = node
+	}
+	return s
+}
+
 // withRecords copies what belongs to a module besides its manifest and resources.
 func (s State) withRecords(from State, module string) State {
 	s.Devices.Assignments = replace(s.Devices.Assignments, from.Devices.Assignments,
-		func(text json.RawMessage) bool { return deviceOwner(text) == module })
+		func(text *json.RawMessage) bool { return deviceOwner(*text) == module })
 	return s.WithAssignment(from, module).WithDataGeneration(from, module)
 }
 
@@ -101,7 +111,7 @@ func RestOf(last, next State, changed []string) Rest {
 		}
 	}
 	if len(grants) > 0 {
-		differs := func(r schema.Resource) bool { return grants[r.ID] }
+		differs := func(r *schema.Resource) bool { return grants[r.ID] }
 		rest.Grants = slices.Sorted(maps.Keys(grants))
 		rest.From.Resources = filter(last.Resources, differs)
 		rest.To.Resources = filter(next.Resources, differs)
@@ -138,9 +148,9 @@ func (s State) WithRest(rest Rest, skip func(module string) bool) State {
 			s = s.withRecords(rest.To, module)
 		}
 	}
-	return s.WithGrants(rest.To, filter(rest.Grants, func(id string) bool {
-		grant, _ := schema.ParseGrantID(id)
-		return !skip(grant.Consumer) && !skip(grant.Provider) && SameResource(s, rest.From, id)
+	return s.WithGrants(rest.To, filter(rest.Grants, func(id *string) bool {
+		grant, _ := schema.ParseGrantID(*id)
+		return !skip(grant.Consumer) && !skip(grant.Provider) && SameResource(s, rest.From, *id)
 	}))
 }
 

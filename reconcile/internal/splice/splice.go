@@ -8,6 +8,7 @@ package splice
 import (
 	"encoding/json"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -27,31 +28,30 @@ type State struct {
 // Empty returns the state of a node that has never received a declaration.
 func Empty(node string) State { return State{Declaration: compose.Empty(node)} }
 
-func filter[T any](all []T, keep func(T) bool) []T {
+// filter and replace pass pointers to their functions, because a resource is large.
+func filter[T any](all []T, keep func(*T) bool) []T {
 	kept := []T{}
-	for _, item := range all {
-		if keep(item) {
-			kept = append(kept, item)
+	for i := range all {
+		if keep(&all[i]) {
+			kept = append(kept, all[i])
 		}
 	}
 	return kept
 }
 
 // replace returns dst with its matching elements replaced by those of src, at the position of the first.
-func replace[T any](dst, src []T, match func(T) bool) []T {
-	at := slices.IndexFunc(dst, match)
-	if at < 0 {
-		at = len(dst)
-	}
+func replace[T any](dst, src []T, match func(*T) bool) []T {
 	added := filter(src, match)
-	out := append(make([]T, 0, len(dst)+len(added)), dst[:at]...)
-	out = append(out, added...)
-	for _, item := range dst[at:] {
-		if !match(item) {
-			out = append(out, item)
+	out := make([]T, 0, len(dst)+len(added))
+	for i := range dst {
+		if match(&dst[i]) {
+			out = append(out, added...)
+			added = nil
+		} else {
+			out = append(out, dst[i])
 		}
 	}
-	return out
+	return append(out, added...)
 }
 
 func withEntry[V any](dst, src map[string]V, key string) map[string]V {
@@ -64,8 +64,8 @@ func withEntry[V any](dst, src map[string]V, key string) map[string]V {
 	return out
 }
 
-func ownedBy(module string) func(schema.Resource) bool {
-	return func(r schema.Resource) bool {
+func ownedBy(module string) func(*schema.Resource) bool {
+	return func(r *schema.Resource) bool {
 		if schema.ModuleOf(r.ID) != module {
 			return false
 		}
@@ -92,11 +92,39 @@ func (s State) ResourcesOf(module string) []schema.Resource {
 func (s State) WithModule(from State, module string) State {
 	match := ownedBy(module)
 	if !from.Has(module) {
-		match = func(r schema.Resource) bool { return schema.ModuleOf(r.ID) == module }
+		match = func(r *schema.Resource) bool { return schema.ModuleOf(r.ID) == module }
 	}
 	s.Modules = withEntry(s.Modules, from.Modules, module)
 	s.Resources = replace(s.Resources, from.Resources, match)
 	return s.withRecords(from, module)
+}
+
+// WithUpdates is like [State.WithModule] for several modules that both s and their own states have. It copies s only once.
+func (s State) WithUpdates(updates map[string]State) State {
+	resources := make([]schema.Resource, 0, len(s.Resources))
+	added := map[string]bool{}
+	for i := range s.Resources {
+		module := schema.ModuleOf(s.Resources[i].ID)
+		from, updated := updates[module]
+		switch {
+		case !updated || !ownedBy(module)(&s.Resources[i]):
+			resources = append(resources, s.Resources[i])
+		case !added[module]:
+			added[module] = true
+			resources = append(resources, from.ResourcesOf(module)...)
+		}
+	}
+	s.Modules = maps.Clone(s.Modules)
+	for _, module := range slices.Sorted(maps.Keys(updates)) {
+		from := updates[module]
+		if !added[module] {
+			resources = append(resources, from.ResourcesOf(module)...)
+		}
+		s.Modules[module] = from.Modules[module]
+		s = s.withRecords(from, module)
+	}
+	s.Resources = resources
+	return s
 }
 
 // WithDataGeneration returns s with the records of the module's data as they are in from.
@@ -107,7 +135,11 @@ func (s State) WithDataGeneration(from State, module string) State {
 
 // WithAssignment returns s with the module's assignment as it is in from.
 func (s State) WithAssignment(from State, module string) State {
-	s.Assignments = replace(s.Assignments, from.Assignments, func(a api.Assignment) bool { return a.Module == module })
+	match := func(a *api.Assignment) bool { return a.Module == module }
+	if own := filter(s.Assignments, match); len(own) > 0 && reflect.DeepEqual(own, filter(from.Assignments, match)) {
+		return s // a new build leaves the assignment as it is
+	}
+	s.Assignments = replace(s.Assignments, from.Assignments, match)
 	slices.SortFunc(s.Assignments, func(a, b api.Assignment) int { return strings.Compare(a.Module, b.Module) })
 	return s
 }
@@ -122,9 +154,9 @@ func (s State) WithRegistry(from State) State {
 // Grants returns the IDs of the grants that match.
 func (s State) Grants(match func(schema.GrantID) bool) []string {
 	var ids []string
-	for _, resource := range s.Resources {
-		if grant, ok := schema.ParseGrantID(resource.ID); ok && match(grant) {
-			ids = append(ids, resource.ID)
+	for i := range s.Resources {
+		if grant, ok := schema.ParseGrantID(s.Resources[i].ID); ok && match(grant) {
+			ids = append(ids, s.Resources[i].ID)
 		}
 	}
 	return ids
@@ -145,7 +177,7 @@ func (s State) WithGrants(from State, ids []string) State {
 	if len(ids) == 0 {
 		return s
 	}
-	s.Resources = replace(s.Resources, from.Resources, func(r schema.Resource) bool {
+	s.Resources = replace(s.Resources, from.Resources, func(r *schema.Resource) bool {
 		return slices.Contains(ids, r.ID) && s.Has(schema.ModuleOf(r.ID))
 	})
 	return s
