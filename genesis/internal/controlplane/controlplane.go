@@ -119,10 +119,10 @@ func pushPlan(ctx context.Context, client *apiclient.Client, plan api.PlanOut, r
 	return err
 }
 
-func awaitApplied(ctx context.Context, client *apiclient.Client, generations map[string]int64) error {
+func awaitApplied(ctx context.Context, client api.Caller, generations map[string]int64) error {
 	for {
 		waiting := false
-		watched, err := retry.Do(ctx, func() (api.DeliveryWatchOut, error) { // the push may replace the controller
+		watched, err := retry.WhileUnavailable(ctx, func() (api.DeliveryWatchOut, error) { // the push may replace the controller
 			return api.DeliveryWatch.Do(ctx, client, api.DeliveryWatchIn{Generations: generations})
 		})
 		if err != nil {
