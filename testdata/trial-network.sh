@@ -27,12 +27,25 @@ mount -t tmpfs tmpfs .mesh/engine/exec/left
 iptables -S | grep -x -- '-P FORWARD DROP'
 
 address=$(ip -4 -o address show docker0 | awk -F '[ /]+' '{ print $4 }')
-busybox httpd -p "$address:8081"
-fetch=(curl -fsS --noproxy '*' -o /dev/null "http://$address:8081/go.mod")
-ip netns exec neighbour "${fetch[@]}"
-scripts/network close .mesh/engine "$address"
-"${fetch[@]}"
-if ip netns exec neighbour "${fetch[@]}" --max-time 1; then exit 1; fi
+for port in 7400 7405 8081 9000; do busybox httpd -p "$address:$port"; done
+fetch=(curl -fsS --noproxy '*' -o /dev/null)
+want_open() { ip netns exec neighbour "${fetch[@]}" --max-time 30 "http://$address:$1/go.mod"; }
+want_closed() {
+  "${fetch[@]}" "http://$address:$1/go.mod"
+  if ip netns exec neighbour "${fetch[@]}" --max-time 1 "http://$address:$1/go.mod"; then exit 1; fi
+}
+want_open 8081
+. scripts/trial/install.sh
+dir=.mesh
+close_ports
+want_closed 7400
+want_open 9000
+mkdir .mesh/genesis
+echo '{"registry": 7401, "controller": 7405}' >.mesh/genesis/ports.json # another program has 7400
+close_ports
+want_closed 7405
+want_closed 8081
+want_open 7400
 
 iptables -A INPUT -p tcp --dport 2222 -j ACCEPT # the owner's, while the trial runs
 make clean

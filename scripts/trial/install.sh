@@ -42,7 +42,14 @@ start_engine() {
     return
   fi
   address=$(ip -4 -o address show docker0 | awk -F '[ /]+' '{ print $4; exit }')
-  scripts/network close "$dir/engine" "$address"
+  close_ports
+}
+
+# Closes the examples' and the installer's ports. Until the installer has chosen its own, that is every port that it may choose.
+close_ports() {
+  local chosen=(7400:8401)
+  if [ -f "$dir/genesis/ports.json" ]; then mapfile -t chosen < <(grep -oE '[0-9]+' "$dir/genesis/ports.json"); fi
+  scripts/network close "$dir/engine" "$address" 5432 8081:8083 "${chosen[@]}"
 }
 
 # Uses the time in which the loop waits for servers. timeout passes a signal on to all of a command's processes.
@@ -66,6 +73,7 @@ install_mesh() {
   else
     run_installer --engine none
   fi
+  [ -n "$no_containers" ] || close_ports
   # shellcheck disable=SC1091
   . "$dir/addresses.sh" # address, controller_port, git_url, repositories
 }
