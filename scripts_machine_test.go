@@ -77,6 +77,28 @@ func TestMissingCapabilityIsNamed(t *testing.T) {
 	}
 }
 
+func TestTestsRunWithoutContainersIfDockerdFails(t *testing.T) {
+	t.Parallel()
+	const machine = `mkdir path .cache
+fake() { printf '#!/bin/sh\n%s\n' "$2" >$1; chmod +x $1; }
+fake path/go true; fake scripts/machine true; fake .cache/testrun 'echo "tests use $MESH_TEST_DOCKER"'
+fake scripts/engine "[ \$1 = stop ] && exit; $engine"
+PATH=$PWD/path:$PATH MESH_TEST_DOCKER= TIER=standard scripts/test`
+	for name, c := range map[string]struct{ engine, want string }{
+		"starts": {"echo warning >&2; echo /run/engine.sock", "tests use unix:///run/engine.sock\n"},
+		"fails": {
+			"echo dockerd did not start >&2; exit 1",
+			"Tests with containers, mounts or network namespaces will be skipped: dockerd did not start.\ntests use none\n",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if out, err := runBash(t, machine, "engine="+c.engine); err != nil || out != c.want {
+				t.Errorf("scripts/test = %q, %v; want %q", out, err, c.want)
+			}
+		})
+	}
+}
+
 func TestScriptsCompileWithTheBuildersFlags(t *testing.T) {
 	t.Parallel()
 	out, err := runBash(t, `GOFLAGS=; . scripts/goenv; echo "$GOFLAGS"`)

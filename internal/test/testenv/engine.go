@@ -24,6 +24,9 @@ import (
 // EngineVariable is the environment variable that selects a container engine for tests, as unix:///path.
 const EngineVariable = "MESH_TEST_DOCKER"
 
+// noEngine is the value of [EngineVariable] on a machine where dockerd fails although the tests have its capabilities.
+const noEngine = "none"
+
 // defaultEngine is the address of the machine's Docker daemon.
 const defaultEngine = "unix:///var/run/docker.sock"
 

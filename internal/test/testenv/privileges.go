@@ -10,7 +10,7 @@ import (
 )
 
 // RequirePrivileges skips a test unless it may run containers, mount file systems and create network namespaces. Root in an
-// unprivileged container may not.
+// unprivileged container may not, and neither may a test on a machine where dockerd has failed to start.
 func RequirePrivileges(t testing.TB) {
 	t.Helper()
 	if missing := missingPrivilege(); missing != "" {
@@ -21,7 +21,14 @@ func RequirePrivileges(t testing.TB) {
 // HasPrivileges reports whether [RequirePrivileges] lets a test continue.
 func HasPrivileges() bool { return missingPrivilege() == "" }
 
-var missingPrivilege = sync.OnceValue(func() string {
+func missingPrivilege() string {
+	if os.Getenv(EngineVariable) == noEngine {
+		return "a machine on which dockerd starts"
+	}
+	return missingPermission()
+}
+
+var missingPermission = sync.OnceValue(func() string {
 	if os.Geteuid() != 0 {
 		return "root"
 	}
