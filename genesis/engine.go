@@ -1,6 +1,7 @@
 package genesis
 
 import (
+	"errors"
 	"os"
 	"strings"
 
@@ -31,6 +32,19 @@ func (in *Installer) engineSocket() string {
 
 // runsAsServices reports whether the control plane was installed without an engine, and has not moved into containers since.
 func (in *Installer) runsAsServices() bool { return fsutil.Exists(in.layout().ServicesFile()) }
+
+var errNoEngine = errors.New("this trial mesh has no container engine: add one with mesh-genesis install --engine, or install the mesh again")
+
+// checkHasEngine guards the commands that replace the control plane's containers.
+func (in *Installer) checkHasEngine() error {
+	if err := in.resolveInstallDir(); err != nil {
+		return err
+	}
+	if in.runsAsServices() {
+		return errNoEngine
+	}
+	return nil
+}
 
 // recordServices stores how a new installation runs its control plane.
 func (in *Installer) recordServices() error {

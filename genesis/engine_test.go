@@ -1,6 +1,8 @@
 package genesis
 
 import (
+	"context"
+	"errors"
 	"strings"
 	"testing"
 
@@ -37,6 +39,27 @@ func TestPreflightRefusesOptionsThatConflictWithTheEngine(t *testing.T) {
 			}
 			if check := preflightChecksNamed(t, &c.in, "engine")[0]; check.Level != Fail || !strings.Contains(check.Message, c.want) {
 				t.Errorf("check = %+v, want a failure with %q", check, c.want)
+			}
+		})
+	}
+}
+
+func TestCommandsThatReplaceContainersRefuseAMeshWithoutAnEngine(t *testing.T) {
+	t.Parallel()
+	for name, run := range map[string]func(*Installer, context.Context) error{
+		"upgrade":         (*Installer).Upgrade,
+		"upgrade-servers": func(in *Installer, ctx context.Context) error { return in.UpgradeServers(ctx, ServerOptions{}) },
+		"move":            (*Installer).Move,
+		"plugin add":      func(in *Installer, ctx context.Context) error { return in.AddPlugin(ctx, "widgets") },
+		"plugin remove":   func(in *Installer, ctx context.Context) error { return in.RemovePlugin(ctx, "widgets") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			in := &Installer{Dir: t.TempDir(), Source: ".."}
+			if err := fsutil.WriteFile(in.layout().ServicesFile(), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if err := run(in, t.Context()); !errors.Is(err, errNoEngine) {
+				t.Errorf("error = %v, want %v", err, errNoEngine)
 			}
 		})
 	}

@@ -66,6 +66,9 @@ func (s *moveState) untouched() external.Services {
 // Move moves the running mesh in Dir to the servers in External, with its data and its nodes. Applications keep
 // running; the control plane is unavailable while its database is copied. Run it again to resume.
 func (in *Installer) Move(ctx context.Context) error {
+	if err := in.checkHasEngine(); err != nil {
+		return err
+	}
 	options := in.External
 	in.External = ExternalOptions{} // first load the installation as it is
 	m := &mover{Installer: in}

@@ -44,6 +44,9 @@ type pluginChange struct {
 }
 
 func (in *Installer) changePlugin(ctx context.Context, edit func(plugins.Set) (id string, err error)) error {
+	if err := in.checkHasEngine(); err != nil {
+		return err
+	}
 	if err := in.checkCLIIsInstalled(); err != nil {
 		return err
 	}

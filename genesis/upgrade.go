@@ -25,8 +25,8 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 	if check := preflight.CheckSource(in.Source); check.Level == preflight.Fail {
 		return fmt.Errorf("%s; %s", check.Message, check.Fix)
 	}
-	if in.runsAsServices() {
-		return errors.New("this trial mesh has no container engine: add one with mesh-genesis install --engine, or install the mesh again")
+	if err := in.checkHasEngine(); err != nil {
+		return err
 	}
 	plugins := &pluginUpgrade{in: in}
 	return in.rerunPhases(ctx,

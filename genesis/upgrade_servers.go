@@ -51,6 +51,9 @@ func (in *Installer) UpgradeServers(ctx context.Context, options ServerOptions, 
 	if err := options.check(modules); err != nil {
 		return err
 	}
+	if err := in.checkHasEngine(); err != nil {
+		return err
+	}
 	return in.rerunPhases(ctx, journal.Phase{Name: "servers", Run: func(ctx context.Context) (string, error) {
 		client := in.apiClient()
 		defer client.Close()
