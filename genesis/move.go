@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
@@ -178,7 +179,7 @@ func checkBuildersCanFollow(builders []api.Builder) error {
 	var problems []error
 	for _, builder := range builders {
 		if builder.Outdated {
-			problems = append(problems, fmt.Errorf("the builder on node %[1]s cannot change brokers: run mesh build builder && mesh push %[1]s", builder.Node))
+			problems = append(problems, fmt.Errorf("the builder on node %s cannot change brokers: run %s", builder.Node, hint.Upgrade("builder")))
 		}
 	}
 	return errors.Join(problems...)

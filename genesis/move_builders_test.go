@@ -12,7 +12,7 @@ func TestMoveRefusesOutdatedBuilder(t *testing.T) {
 	if err := checkBuildersCanFollow(builders[:1]); err != nil {
 		t.Errorf("error with a current builder = %v, want none", err)
 	}
-	if err := checkBuildersCanFollow(builders); err == nil || !strings.HasSuffix(err.Error(), "mesh push n2") {
+	if err := checkBuildersCanFollow(builders); err == nil || !strings.HasSuffix(err.Error(), "n2 cannot change brokers: run mesh build builder && mesh deploy builder --no-build") {
 		t.Errorf("error = %v, want the command that upgrades n2", err)
 	}
 }

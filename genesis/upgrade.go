@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
 	"github.com/mesh-control/mesh/genesis/internal/rollout"
+	"github.com/mesh-control/mesh/internal/hint"
 )
 
 // Upgrade imports the images, Go modules and source code of a newer Mesh release into a running mesh. It
@@ -127,7 +128,13 @@ func (in *Installer) checkBuilderGoVersion(ctx context.Context) (string, error) 
 		return "no Go toolchain was carried; builders need " + runtime.Version(), nil
 	}
 	current, replacement, err := in.builderGoVersion(ctx)
-	return goUpgradeAdvice(current, runtime.Version(), in.Node, replacement), err
+	if err != nil {
+		return "", err
+	}
+	client := in.apiClient()
+	defer client.Close()
+	canDeploy, _ := rollout.CanDeploy(ctx, client) // an import needs no controller, and each accepts a push
+	return goUpgradeAdvice(current, runtime.Version(), in.Node, replacement, canDeploy), nil
 }
 
 // builderGoVersion returns the Go version that the mesh compiles with. If that is older than this release's, it also
@@ -147,12 +154,16 @@ func (in *Installer) builderGoVersion(ctx context.Context) (current, replacement
 	return current, image + "@" + digest, err
 }
 
-func goUpgradeAdvice(currentVersion, requiredVersion, node, image string) string {
+func goUpgradeAdvice(currentVersion, requiredVersion, node, image string, canDeploy bool) string {
 	if version.Compare(currentVersion, requiredVersion) >= 0 {
 		return "the mesh compiles with " + currentVersion
 	}
+	release := "mesh push " + node
+	if canDeploy {
+		release = hint.Apply(controlplane.BuilderModule)
+	}
 	return fmt.Sprintf("this release uses %s, and the mesh was built with %s. Unless you use --apply, run this for each builder:\n"+
-		"        mesh assign builder --node %s --set toolchain-go=%s && mesh push %[3]s", requiredVersion, cmp.Or(currentVersion, "an unknown version"), node, image)
+		"        mesh assign builder --node %s --set toolchain-go=%s && %s", requiredVersion, cmp.Or(currentVersion, "an unknown version"), node, image, release)
 }
 
 // InstallationOf reports whether repoPath is an installation's git repository of Mesh's own source code. If

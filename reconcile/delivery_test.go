@@ -298,8 +298,8 @@ func TestWhyAndBehindWaitForComposition(t *testing.T) {
 	m.Source("web", "2")
 	m.recordBuilds(newManifest("web", "2", withCurrentRecipe))
 	why := mustCall(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"})
-	if why.Next != "mesh push n1" {
-		t.Errorf("next = %q, want mesh push n1; facts: %+v", why.Next, why.Facts)
+	if want := "mesh deploy web --no-build"; why.Next != want {
+		t.Errorf("next = %q, want %q; facts: %+v", why.Next, want, why.Facts)
 	}
 	for _, fact := range why.Facts {
 		if fact.Fact == "declared" && !strings.Contains(fact.Message, buildResult(newManifest("web", "2", withCurrentRecipe)).Digest) {

@@ -81,7 +81,7 @@ func TestTraceShowsDeploymentStage(t *testing.T) {
 	if stateOnNode(pushed, "n1") != "running" || stateOnNode(pushed, "n2") != "" || pushed.Current {
 		t.Errorf("trace of the deployed commit = %+v, want running on n1 only", pushed)
 	}
-	if stateOnNode(built, "n1") != "declared" || stateOnNode(built, "n2") != "declared" || !built.Current || built.Next != "mesh push n1 n2" {
+	if stateOnNode(built, "n1") != "declared" || stateOnNode(built, "n2") != "declared" || !built.Current || built.Next != "mesh deploy web --no-build" {
 		t.Errorf("trace of the built commit = %+v, want declared on n1 and n2", built)
 	}
 	if len(seen.Nodes) != 0 || seen.Digest != "" || seen.Next != "mesh build --behind" {

@@ -135,7 +135,7 @@ func TestLongOutdatedBuilderHoldsBackOnlyBuildsThatNeedNewFields(t *testing.T) {
 		}
 		return new(builtResult(w.Module, "1", nil))
 	})
-	m.run("build", "--behind").wantExit(exitPartly).wantStdout("built", "too old for inputs").wantStderr("mesh build builder && mesh push n1")
+	m.run("build", "--behind").wantExit(exitPartly).wantStdout("built", "too old for inputs").wantStderr("mesh build builder && mesh deploy builder --no-build")
 	// A build that failed because of an outdated builder is retried even without --retry.
 	m.run("build", "--behind").wantExit(exitFailed).wantStdout("BuilderOutdated")
 	m.run("build", "plain", "--no-cache").wantExit(exitFailed).wantStdout("too old for --no-cache")

@@ -118,7 +118,7 @@ func TestFailedApplyIsReported(t *testing.T) {
 	m.run("push", "n1", "--whole", "-y").wantExit(exitPartly) // leaves the failed version on the node
 	m.run("status").wantExit(exitDone).wantStdout("site    ok", "web     failed", "mesh why web n1")
 	m.run("doctor").wantExit(exitFailed).wantStdout("last apply failed: web/run: it ended", "fix: mesh why web n1")
-	m.run("why", "web", "n1").wantExit(exitDone).wantStdout("next: correct it and commit, then mesh build --behind and mesh push n1")
+	m.run("why", "web", "n1").wantExit(exitDone).wantStdout("next: correct it and commit, then mesh deploy web\n")
 	m.run("trace", "web").wantExit(exitDone).wantStdout("n1    failed", "web/run: it ended", "it could not be applied by n1", "mesh why web n1")
 }
 

@@ -181,7 +181,7 @@ func (a *app) printPlacementResult(in api.PlaceIn, out api.PlaceOut) {
 	switch {
 	case len(out.Reservations) == 0 && len(out.ByHand) > 0: // only manual assignments remain, and they are printed after this switch
 	case len(out.Reservations) == 0:
-		fmt.Fprintf(a.stdout, "%s has no replicas left; %s --replicas 0 removes it from its nodes\n", in.Module, hint.Apply(in.Module))
+		fmt.Fprintf(a.stdout, "%s has no replicas left; %s removes it from its nodes\n", in.Module, hint.RemoveReplicas(in.Module))
 	case len(nodes) > 0:
 		fmt.Fprintf(a.stdout, "%s is placed on %s; %s\n", in.Module, strings.Join(nodes, ", "), nextStep)
 	}

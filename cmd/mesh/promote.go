@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
@@ -82,8 +83,22 @@ func (a *app) promoteModule(ctx context.Context, client *apiclient.Client, modul
 		p.To = append(p.To, target.node.Name)
 	}
 	return a.printResult(p, func() {
-		fmt.Fprintf(a.stdout, "%s is pinned on %s; mesh push %s deploys it\n", module, strings.Join(p.To, ", "), strings.Join(p.To, " "))
+		fmt.Fprintf(a.stdout, "%s is pinned on %s; %s deploys it\n", module, strings.Join(p.To, ", "), hint.ReleaseBuild(module))
+		if others := otherNodesBehind(list.Nodes, module, p.To); len(others) > 0 {
+			fmt.Fprintf(a.stdout, "that also updates %s on %s; mesh push %s does not, but includes other modules' pending changes\n",
+				module, strings.Join(others, ", "), strings.Join(p.To, " "))
+		}
 	})
+}
+
+// otherNodesBehind returns the nodes besides targets on which a deploy would change the module's build.
+func otherNodesBehind(nodes []api.Node, module string, targets []string) (names []string) {
+	for _, node := range nodes {
+		if on := node.On(module); on != nil && on.Declared != on.Told && !slices.Contains(targets, node.Name) {
+			names = append(names, node.Name)
+		}
+	}
+	return names
 }
 
 // moduleInstance is a module on a node.
@@ -124,7 +139,7 @@ func commonRunningDigest(nodes []api.Node, module, label string) (digest string,
 			return "", nil, &exitError{
 				code: exitBlocked, message: fmt.Sprintf("node %s runs version %s of module %s, but node %s runs version %s", names[0],
 					shortID(digest), module, name, shortID(instance.module.Running)),
-				hints: []string{"mesh push --behind", "mesh node show " + name},
+				hints: []string{hint.ReleaseBuild(module), "mesh node show " + name},
 			}
 		}
 		digest, names = instance.module.Running, append(names, name)

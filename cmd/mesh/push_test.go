@@ -82,7 +82,7 @@ func TestBehindAndPlanExitCodes(t *testing.T) {
 	if len(behind.Modules) != 0 || len(behind.Nodes) != 1 {
 		t.Errorf("behind = %+v, want one node and no modules", behind)
 	}
-	m.run("why", "web", "n1").wantExit(exitDone).wantStdout("next: mesh push n1")
+	m.run("why", "web", "n1").wantExit(exitDone).wantStdout("next: mesh deploy web --no-build")
 	m.run("push", "--behind", "-y").wantExit(exitDone)
 	m.run("behind", "--exit-code").wantExit(exitDone)
 }

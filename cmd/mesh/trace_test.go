@@ -24,7 +24,7 @@ func TestTraceFollowsCommitToNode(t *testing.T) {
 	m.run("build", repository, "modules/web").wantExit(exitDone)
 	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
 	m.run("trace", commit[:6]).wantExit(exitDone).
-		wantStdout("built", "n1    declared", "answer    it is built and not pushed to n1\n", "next      mesh push n1\n")
+		wantStdout("built", "n1    declared", "answer    it is built and not pushed to n1\n", "next      mesh deploy web --no-build\n")
 	m.run("push", "n1", "-y").wantExit(exitDone)
 	m.run("trace", commit).wantExit(exitDone).wantStdout("n1    running", "answer    it runs on n1\n")
 	m.run("trace", "n1").wantExit(exitDone).wantStdout("module    web\n")

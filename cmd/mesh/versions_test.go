@@ -74,7 +74,8 @@ func TestPromotePinsTargetNodes(t *testing.T) {
 	m.Hold(builtResult("web", "3", nil))
 
 	m.run(promote...).wantExit(exitUsage).wantStdout("web "+shortID(two.Digest)+", which runs on n1", "n3: ").wantStderr("cannot ask for confirmation")
-	m.run(append(promote, "-y")...).wantExit(exitDone).wantStdout("web is pinned on n3; mesh push n3 deploys it")
+	m.run(append(promote, "-y")...).wantExit(exitDone).
+		wantStdout("web is pinned on n3; mesh deploy web --no-build deploys it", "that also updates web on n1, n2; mesh push n3 does not")
 	m.run("push", "n3", "-y").wantExit(exitDone)
 	for _, on := range m.Node("n3").Modules {
 		if on.Running != two.Digest {

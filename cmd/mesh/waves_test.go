@@ -67,7 +67,7 @@ func TestPushSkipsSuspendedNode(t *testing.T) {
 	m.run("plan", "--exit-code").wantExit(exitDone)
 	m.run("status").wantExit(exitDone).wantStdout("suspended", why)
 	m.run("doctor").wantExit(exitDone).wantStdout("delivery.suspended", "fix: mesh node resume n2")
-	m.run("why", "web", "n2").wantExit(exitDone).wantStdout(why, "next: mesh node resume n2, then mesh push n2")
+	m.run("why", "web", "n2").wantExit(exitDone).wantStdout(why, "next: mesh node resume n2, then mesh deploy web --no-build")
 	// The controller also skips a node that was suspended after planning.
 	plan, err := api.DeliveryPlan.Do(t.Context(), m.Mesh, api.PlanIn{Nodes: []string{"n2"}})
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -90,13 +91,9 @@ func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.R
 		return b.failBuild(ctx, tx, job.ID, schema.BuildError{
 			Reason:  reasonOutdated,
 			Message: fmt.Sprintf("the builder on %s is too old for %s", strings.Join(outdated, ", "), strings.Join(required, ", ")),
-			Remedy:  beforeUpgrade + builderUpgradeCommand(outdated...),
+			Remedy:  beforeUpgrade + hint.Upgrade(builderModule),
 		})
 	})
-}
-
-func builderUpgradeCommand(nodes ...string) string {
-	return "mesh build " + builderModule + " && mesh push " + strings.Join(nodes, " ")
 }
 
 // requiredBuilderFeatures lists the build options and module.json fields of a job that need [bus.FeatureApplications], and

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/recipe"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -73,7 +74,7 @@ func (b *Builds) addSigner(ctx context.Context, c *extension.MethodContext, in a
 	}
 	if outdated := builders.lacking(bus.FeatureTrust); len(outdated) > 0 {
 		return out, &api.Error{
-			Code: api.CodeBlocked, Remedy: builderUpgradeCommand(outdated...),
+			Code: api.CodeBlocked, Remedy: hint.Upgrade(builderModule),
 			Message: "the builder on " + strings.Join(outdated, ", ") + " is too old for trust rules",
 		}
 	}

@@ -166,7 +166,7 @@ func (m Mesh) chooseDatabase(a Assignment, b Binding) (Access, *api.Blocked) {
 	case !accepts && (owner != a.Module || slices.ContainsFunc(all, func(d Database) bool { return d.Shared })):
 		return block(SharingUnsupported,
 			fmt.Sprintf("%s does not accept shared grants, so it cannot give access to the database of %s", b.providerName(), owner),
-			fmt.Sprintf("mesh build %s && mesh assign %[1]s --node %s --latest && mesh push %[2]s", b.Module, b.Node))
+			upgradeCommands(b.Module, b.Node))
 	case !accepts:
 		return Access{Owner: owner, Database: perNode}, nil
 	case len(all) == 0:

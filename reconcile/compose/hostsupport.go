@@ -37,9 +37,14 @@ func (n Node) unsupportedFields(resources []schema.Resource) []string {
 	return slices.Compact(fields)
 }
 
-// UpgradeHost returns the commands that upgrade a node's host.
+// UpgradeHost returns the commands that upgrade a node's host, with those of the other nodes that have the module host.
 func UpgradeHost(node string) string {
-	return fmt.Sprintf("mesh build host && mesh assign host --node %s --latest && mesh push %s", node, node)
+	return upgradeCommands("host", node)
+}
+
+// upgradeCommands returns the commands that give a node the newest build of a module, and release no other module.
+func upgradeCommands(module, node string) string {
+	return fmt.Sprintf("mesh build %s && mesh assign %[1]s --node %s --latest && mesh deploy %[1]s --no-build", module, node)
 }
 
 // checkHostSupport returns a reason to hold back a module if its resources need a newer mesh-host, and nil

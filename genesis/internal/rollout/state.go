@@ -44,13 +44,25 @@ func readMeshState(ctx context.Context, caller api.Caller, installationNode stri
 	return s, err
 }
 
-func (s meshState) whyPushWholeNodes(ctx context.Context, caller api.Caller) (string, error) {
+// CanDeploy reports whether the controller is new enough for this release's mesh deploy.
+func CanDeploy(ctx context.Context, caller api.Caller) (bool, error) {
 	_, err := api.OperationList.Do(ctx, caller, api.OperationListIn{Limit: 1})
 	if isMissingMethod(err) {
-		return "the controller is too old for this release's mesh deploy", nil
+		return false, nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("list the operations: %w", err)
+		return false, fmt.Errorf("list the operations: %w", err)
+	}
+	return true, nil
+}
+
+func (s meshState) whyPushWholeNodes(ctx context.Context, caller api.Caller) (string, error) {
+	canDeploy, err := CanDeploy(ctx, caller)
+	if err != nil {
+		return "", err
+	}
+	if !canDeploy {
+		return "the controller is too old for this release's mesh deploy", nil
 	}
 	for _, node := range s.nodesOf(host) {
 		if s.nodes[node].Suspended != "" { // a deploy of host would be refused

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -244,7 +245,7 @@ func (t *deploymentTracer) appendManifestTrace(
 		}
 		for _, node := range t.nodes {
 			push, pushed := pushes[node.Name]
-			if on := manifestStateOnNode(node, module.Module, digest, push, pushed); on.State != stateAbsent {
+			if on := manifestStateOnNode(node, module, digest, push, pushed); on.State != stateAbsent {
 				chain.Nodes = append(chain.Nodes, on)
 			}
 		}
@@ -288,9 +289,9 @@ WHERE body->'modules'->>$1 = $2 ORDER BY node, epoch, generation`, module, diges
 
 // manifestStateOnNode returns entry with the manifest's deployment state on node filled in. pushed indicates
 // whether the manifest was ever pushed to the node. If so, entry must already describe the first push.
-func manifestStateOnNode(node api.Node, module, digest string, entry api.TraceNode, pushed bool) api.TraceNode {
+func manifestStateOnNode(node api.Node, module api.ModuleStatus, digest string, entry api.TraceNode, pushed bool) api.TraceNode {
 	entry.Node, entry.State = node.Name, stateAbsent
-	deployed := node.On(module)
+	deployed := node.On(module.Module)
 	if deployed == nil {
 		if pushed {
 			entry.State, entry.Note = stateReplaced, "it was pushed, and the module is no longer assigned"
@@ -304,7 +305,7 @@ func manifestStateOnNode(node api.Node, module, digest string, entry api.TraceNo
 	case deployed.Running == digest:
 		entry.State, entry.AppliedAt = stateRunning, node.AppliedAt
 		if deployed.Declared == "" {
-			entry.Note = "no longer assigned: mesh push " + node.Name + " removes it"
+			entry.Note = "no longer assigned: " + removeReplicaCommand(module) + " removes it"
 		}
 	case len(deployed.Blocked) > 0:
 		entry.State, entry.Note = stateBlocked, api.Messages(deployed.Blocked)
@@ -366,7 +367,7 @@ func summarizeDeployment(chain api.TraceChain, module api.ModuleStatus) (text, n
 	case len(parts) == 0:
 		return "it is built and was replaced before it was pushed anywhere", "mesh trace " + chain.Module
 	case len(nodesByState[stateDeclared]) > 0:
-		next = "mesh push " + strings.Join(nodesByState[stateDeclared], " ")
+		next = hint.ReleaseBuild(chain.Module)
 	case len(nodesByState[stateBlocked]) > 0:
 		next = "mesh why " + chain.Module + " " + nodesByState[stateBlocked][0]
 	case len(nodesByState[stateFailed]) > 0:

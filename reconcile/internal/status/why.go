@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
@@ -297,18 +298,22 @@ func (d moduleDetails) explainDeploymentOnNode(e *explanation, node api.Node) {
 		e.addFact(declared, "")
 	}
 	pushed := api.Fact{Fact: "pushed", At: node.PushedAt, Message: fmt.Sprintf("pushed to %s in generation %d", node.Name, node.Pushed)}
+	release := hint.ReleaseBuild(name)
 	if deployed.Told != deployed.Declared {
 		pushed.Reason, pushed.Message = delivery.DeclarationChanged, "not pushed to "+node.Name+" yet"
+		if deployed.Declared == "" {
+			release = removeReplicaCommand(d.module)
+		}
 	} else if onlyConfigChanged(node) {
 		pushed.Reason = delivery.DeclarationChanged
 		pushed.Message += ", and its configuration changed since"
+		release = hint.Apply(name) + ", or mesh plan " + node.Name + " if the change is to another module"
 	}
-	push := "mesh push " + node.Name
 	if node.Suspended != "" {
 		pushed.Message += "; it is " + node.Suspended
-		push = "mesh node resume " + node.Name + ", then " + push
+		release = "mesh node resume " + node.Name + ", then " + release
 	}
-	e.addFact(pushed, push)
+	e.addFact(pushed, release)
 	applied := describeAppliedState(node, *deployed, replica)
 	applied.Fault = d.faults[node.Name]
 	next := "mesh node show " + node.Name
@@ -316,9 +321,17 @@ func (d moduleDetails) explainDeploymentOnNode(e *explanation, node api.Node) {
 	case applied.Reason == delivery.Silent || applied.Reason == delivery.NeverHeard:
 		next = "check that mesh-host is running on " + node.Name + " and can reach the broker"
 	case applied.Reason != "" && node.Cause != "" && (deployed.Cause != "" || schema.ModuleOf(node.FailedResource) == name): // this module caused the failure
-		next = "correct it and commit, then mesh build --behind and mesh push " + node.Name
+		next = "correct it and commit, then mesh deploy " + name
 	}
 	e.addFact(applied, next)
+}
+
+// removeReplicaCommand returns the command that removes a module from the nodes to which it is no longer assigned.
+func removeReplicaCommand(module api.ModuleStatus) string {
+	if len(module.Nodes) == 0 {
+		return hint.RemoveReplicas(module.Module)
+	}
+	return hint.Apply(module.Module)
 }
 
 // replicaOn returns the module's replica on a node, or the zero value.

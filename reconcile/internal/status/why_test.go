@@ -119,13 +119,13 @@ func TestWhyReasonsAndNextStep(t *testing.T) {
 		},
 		"not pushed": {
 			func(k *moduleDetails) { k.nodes[0].Modules[0].Declared = "sha256:new" },
-			[]string{"DeclarationChanged", "NotApplied"}, "mesh push n1",
+			[]string{"DeclarationChanged", "NotApplied"}, "mesh deploy web --no-build",
 		},
 		"a setting changed and is not pushed": {
 			func(k *moduleDetails) {
 				k.nodes[0].Reasons = []api.Reason{{Code: "DeclarationChanged", Message: "its configuration changed"}}
 			},
-			[]string{"DeclarationChanged"}, "mesh push n1",
+			[]string{"DeclarationChanged"}, "mesh deploy web --keep-build, or mesh plan n1",
 		},
 		"another module of its node changed": {
 			func(k *moduleDetails) {
@@ -145,7 +145,7 @@ func TestWhyReasonsAndNextStep(t *testing.T) {
 				k.nodes[0].Modules[0].Declared, k.nodes[0].Modules[0].Told = "sha256:new", "sha256:new"
 				k.nodes[0].Outcome, k.nodes[0].Cause, k.nodes[0].FailedResource = "failed", "web/server: it does not stay up", "web/server"
 			},
-			[]string{"NotApplied"}, "correct it and commit, then mesh build --behind and mesh push n1",
+			[]string{"NotApplied"}, "correct it and commit, then mesh deploy web",
 		},
 		"apply of another module failed": {
 			func(k *moduleDetails) {
@@ -159,7 +159,7 @@ func TestWhyReasonsAndNextStep(t *testing.T) {
 				k.nodes[0].Modules[0].State = api.NodeModuleFailing
 				k.nodes[0].Outcome, k.nodes[0].Cause, k.nodes[0].FailedResource = "failed", "web/server: it does not stay up", "web/server"
 			},
-			[]string{"Failing"}, "correct it and commit, then mesh build --behind and mesh push n1",
+			[]string{"Failing"}, "correct it and commit, then mesh deploy web",
 		},
 		"applied and failing": {
 			func(k *moduleDetails) { k.nodes[0].Modules[0].State = api.NodeModuleFailing }, []string{"Failing"}, "mesh node show n1",
@@ -168,7 +168,12 @@ func TestWhyReasonsAndNextStep(t *testing.T) {
 			func(k *moduleDetails) { k.nodes[0].State = api.NodeSilent }, []string{"Silent"}, "check that mesh-host is running on n1",
 		},
 		"unassigned and still running": {
-			func(k *moduleDetails) { k.nodes[0].Modules[0].Declared = "" }, []string{"DeclarationChanged", "NotApplied"}, "mesh push n1",
+			func(k *moduleDetails) { k.nodes[0].Modules[0].Declared, k.module.Nodes = "", []string{"n2"} },
+			[]string{"DeclarationChanged", "NotApplied"}, "mesh deploy web --keep-build",
+		},
+		"the last replica is unassigned and still running": {
+			func(k *moduleDetails) { k.nodes[0].Modules[0].Declared, k.module.Nodes = "", nil },
+			[]string{"DeclarationChanged", "NotApplied"}, "mesh deploy web --keep-build --replicas 0",
 		},
 		"not assigned": {
 			func(k *moduleDetails) { k.nodes = nil }, []string{"NotAssigned"}, "mesh assign web --node NODE",
