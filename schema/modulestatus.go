@@ -136,3 +136,13 @@ type Repair struct {
 	Action   string    `json:"action"` // create, update, start or restart
 	Cause    string    `json:"cause"`
 }
+
+// InventoryWaits is a key in a report's inventory. Read it with [Report.Waits].
+const InventoryWaits = "waits"
+
+// Waits returns, by module, what its update has been waiting for. Each value completes the sentence "it waits for", and is only for
+// display. Short waits are left out, and older hosts report none.
+func (r Report) Waits() (waits map[string]string) {
+	_ = json.Unmarshal(r.Inventory[InventoryWaits], &waits) // absent if nothing waits
+	return waits
+}

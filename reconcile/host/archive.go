@@ -44,14 +44,17 @@ func isArchiveVersionDir(dirName, archiveName string) bool {
 	return found && versionPattern.MatchString(rest)
 }
 
+func (h *Host) isArchiveStaged(w DesiredResource) bool {
+	name := h.layout.Path(w.Path)
+	_, err := os.Stat(filepath.Join(filepath.Dir(name), archiveVersionDirName(name, w.Resource)))
+	return err == nil
+}
+
 // stageArchive downloads, verifies and unpacks an archive into its version directory. The directory is
 // renamed into place last, so an existing one is always complete.
 func (h *Host) stageArchive(ctx context.Context, w DesiredResource) error {
 	name := h.layout.Path(w.Path)
 	version := filepath.Join(filepath.Dir(name), archiveVersionDirName(name, w.Resource))
-	if _, err := os.Stat(version); err == nil {
-		return nil
-	}
 	if err := files.MakeParents(name); err != nil {
 		return err
 	}
@@ -202,7 +205,7 @@ func (h *Host) activateArchiveVersion(w DesiredResource) error {
 }
 
 // syncWritableArchiveCopy copies an unpacked archive's files into the writable directory w.SyncTo. Before
-// copying, it marks the installed version as unknown, so that the next reconcile pass repeats an interrupted
+// copying, it marks the installed version as unknown, so that the next update repeats an interrupted
 // copy.
 func (h *Host) syncWritableArchiveCopy(w DesiredResource, version string) error {
 	if record := h.owned.get(w.ID); record.Type != "" {

@@ -17,7 +17,7 @@ import (
 func (h *Host) ingressClient() control.Client { return control.Client{Dir: h.layout.Path(control.Dir)} }
 
 // backends returns the ingress's backends by resource id. They are the only record of which container gets a
-// resource's requests. If their file is damaged, it is deleted, and the next reconcile pass rebuilds it.
+// resource's requests. If their file is damaged, it is deleted, and the next update rebuilds it.
 func (h *Host) backends() map[string]control.Backend {
 	list, err := h.ingressClient().Backends()
 	if err != nil {
@@ -74,7 +74,7 @@ func (h *Host) routeTo(ctx context.Context, r schema.Resource, container string)
 	}
 	b := newBackend(r, container)
 	b.Address, b.PID = h.prober.findListeningAddress(ctx, c, routePorts(r.Routes), ""), c.PID
-	defer trySignal(h.monitorDue)
+	defer h.monitorsDue.add(schema.ModuleOf(r.ID))
 	return h.ingressClient().Switch(ctx, b)
 }
 

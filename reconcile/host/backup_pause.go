@@ -10,7 +10,7 @@ import (
 )
 
 func (m dataMachine) RunsService(module string) bool {
-	for resource, status := range m.supervisor.Status() {
+	for resource, status := range m.host.supervisor.Status() {
 		if schema.ModuleOf(resource) == module && status.Pid != 0 {
 			return true
 		}
@@ -18,19 +18,19 @@ func (m dataMachine) RunsService(module string) bool {
 	return false
 }
 
-// WhilePaused locks the machine, so that no pass stops or replaces a paused container.
+// WhilePaused locks the module, so that no update stops or replaces a paused container.
 func (m dataMachine) WhilePaused(ctx context.Context, module string, limit time.Duration, do func(context.Context) error) error {
-	if m.engine == nil {
+	if m.host.engine == nil {
 		return do(ctx)
 	}
-	unlock, err := m.lockMachine(ctx)
+	unlock, err := m.host.runners.Lock(ctx, module)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	labels := m.ownerLabels()
+	labels := m.host.ownerLabels()
 	labels[engine.LabelModule] = module
-	containers, err := m.engine.List(ctx, labels)
+	containers, err := m.host.engine.List(ctx, labels)
 	if err != nil {
 		return err
 	}
@@ -40,5 +40,5 @@ func (m dataMachine) WhilePaused(ctx context.Context, module string, limit time.
 			writers = append(writers, c.ID)
 		}
 	}
-	return m.engine.WhilePaused(ctx, writers, limit, do)
+	return m.host.engine.WhilePaused(ctx, writers, limit, do)
 }

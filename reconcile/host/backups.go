@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/commands"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -29,24 +30,24 @@ func (h *Host) backupHandlers(machine *commands.Machine) (handlers []commands.Ha
 
 // dataMachine implements [appdata.Machine].
 type dataMachine struct {
-	*Host
+	host       *Host
 	containers *commands.Machine
 }
 
 func (m dataMachine) Path(declared string) string {
 	var resources []schema.Resource
-	if d := m.currentDeclaration(); d != nil {
+	if d := m.host.currentDeclaration(); d != nil {
 		resources = d.Resources
 	}
-	return newPathResolver(m.layout, resources).resolvePath(declared)
+	return newPathResolver(m.host.layout, resources).resolvePath(declared)
 }
 
 func (m dataMachine) PathsByModule() map[string][]string {
-	d := m.currentDeclaration()
+	d := m.host.currentDeclaration()
 	if d == nil {
 		return nil
 	}
-	paths, resolver := map[string][]string{}, newPathResolver(m.layout, d.Resources)
+	paths, resolver := map[string][]string{}, newPathResolver(m.host.layout, d.Resources)
 	for _, r := range d.Resources {
 		module := schema.ModuleOf(r.ID)
 		if r.Type == schema.TypeDirectory {
@@ -62,15 +63,15 @@ func (m dataMachine) PathsByModule() map[string][]string {
 }
 
 func (m dataMachine) Volume(ctx context.Context, module, name string, create bool) (string, error) {
-	if m.engine == nil {
-		return "", command.Refuse(command.NotRunning, "node %s has no container engine", m.cfg.Node)
+	if m.host.engine == nil {
+		return "", command.Refuse(command.NotRunning, "node %s has no container engine", m.host.cfg.Node)
 	}
 	if create {
-		if _, err := m.ensureVolume(ctx, module, name); err != nil {
+		if _, err := m.host.ensureVolume(ctx, module, name); err != nil {
 			return "", err
 		}
 	}
-	volumes, err := m.listVolumes(ctx, nil)
+	volumes, err := m.host.listVolumes(ctx, nil)
 	for _, v := range volumes {
 		if v.Module == module && v.HasName(name) {
 			return v.Path, nil
@@ -85,7 +86,7 @@ func (m dataMachine) Exec(ctx context.Context, resource string, program []string
 		return err
 	}
 	var stderr headBuffer
-	code, err := m.engine.Run(ctx, container.ID, program, stdin, stdout, &stderr)
+	code, err := m.host.engine.Run(ctx, container.ID, program, stdin, stdout, &stderr)
 	if err == nil && code != 0 {
 		err = fmt.Errorf("%s in %s exited with code %d: %s", program[0], resource, code, strings.Join(strings.Fields(string(stderr)), " "))
 	}
@@ -93,7 +94,7 @@ func (m dataMachine) Exec(ctx context.Context, resource string, program []string
 }
 
 func (m dataMachine) LockUnused(ctx context.Context, module string) (func(), error) {
-	unlock, err := m.lockMachine(ctx)
+	unlock, err := m.host.runners.Lock(ctx, module)
 	if err != nil {
 		return nil, err
 	}
@@ -101,21 +102,27 @@ func (m dataMachine) LockUnused(ctx context.Context, module string) (func(), err
 		unlock()
 		return nil, err
 	}
-	return unlock, nil
+	m.host.locks.directories.Lock() // another module may declare the same one
+	return func() {
+		m.host.locks.directories.Unlock()
+		unlock()
+	}, nil
 }
 
 func (m dataMachine) CheckNotRunning(ctx context.Context, module string) error {
-	for resource, status := range m.supervisor.Status() {
+	for resource, status := range m.host.supervisor.Status() {
 		if schema.ModuleOf(resource) == module && status.Pid != 0 {
 			return fmt.Errorf("service %s is running", resource)
 		}
 	}
-	if m.engine == nil {
+	if m.host.engine == nil {
 		return nil
 	}
-	containers, err := m.engine.List(ctx, m.ownerLabels())
+	labels := m.host.ownerLabels()
+	labels[engine.LabelModule] = module
+	containers, err := m.host.engine.List(ctx, labels)
 	for _, c := range containers {
-		if schema.ModuleOf(c.Resource()) == module && c.Running() {
+		if c.Running() {
 			return fmt.Errorf("container %s is running", c.Resource())
 		}
 	}

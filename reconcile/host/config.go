@@ -104,13 +104,13 @@ func (c Config) reportInterval() time.Duration {
 	return time.Duration(c.ReportSeconds) * time.Second
 }
 
-// Point is a fault injection point between two changes that a reconcile pass makes to the machine.
+// Point is a fault injection point between two changes that an update makes to the machine.
 type Point string
 
-// Fault injection points, in the order in which a reconcile pass reaches them.
+// Fault injection points, in the order in which an update reaches them.
 const (
 	PointAccepted    Point = "accepted"     // the declaration is on disk, but its broker message is not acknowledged
-	PointStaged      Point = "staged"       // all images and archives are downloaded, but no resource has changed yet
+	PointStaged      Point = "staged"       // a module's images and archives are downloaded, but no resource has changed yet
 	PointFile        Point = "file"         // a file is written, but not yet recorded as created by this host
 	PointUnpacked    Point = "unpacked"     // an archive is unpacked but its symlink is not switched
 	PointArchive     Point = "archive"      // an archive's symlink is switched to the new version, but the host has not yet saved that fact
@@ -125,7 +125,7 @@ const (
 	PointRollingBack Point = "rolling-back" // the decision to roll back is saved, but nothing is restored yet
 	PointRolledBack  Point = "put-back"     // the module's previous version is restored, but the outcome is not yet saved
 	PointRemoved     Point = "removed"      // a resource that is no longer declared is removed, but the host's record of it remains
-	PointSettled     Point = "settled"      // all steps are done but the outcome is not recorded
+	PointSettled     Point = "settled"      // every module has its outcome, but the node's is not recorded
 )
 
 // Fault injection points that only containers with routes reach.

@@ -13,13 +13,13 @@ import (
 func (u *moduleUpdate) applyContainerStep(ctx context.Context, step Step, w DesiredResource) error {
 	current, previous := u.snapshot.containers[w.ID], u.snapshot.previous[w.ID]
 	id := current.ID
-	u.markHealthPending(w, step)
+	u.host.markHealthPending(w, step)
 	var err error
 	switch {
 	case step.Action == Start:
 		id, err = u.startOrRecreateContainer(ctx, w, current)
 	case step.Action == Restart:
-		err = u.restartContainer(ctx, current)
+		err = u.host.restartContainer(ctx, current)
 	case previous.Labels[engine.LabelSpec] == w.Spec:
 		id, err = previous.ID, u.restoreContainer(ctx, previous)
 	default:
@@ -28,19 +28,19 @@ func (u *moduleUpdate) applyContainerStep(ctx context.Context, step Step, w Desi
 	if err != nil {
 		return err
 	}
-	if err := u.owned.set(w.ID, ownedResource{Type: w.Type, Spec: w.Spec, Trigger: w.Trigger}); err != nil {
+	if err := u.host.owned.set(w.ID, ownedResource{Type: w.Type, Spec: w.Spec, Trigger: w.Trigger}); err != nil {
 		return err
 	}
 	return u.startContainerHealthCheck(ctx, w, id)
 }
 
 func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredResource, id string) error {
-	tail := func() string { return u.engine.Tail(ctx, id, tailLines) }
+	tail := func() string { return u.host.engine.Tail(ctx, id, tailLines) }
 	if w.RunOnce { // wait for the container to exit even if the update fails: a rollback must not interrupt, say, a database migration
 		u.startHealthCheck(u.current, w, func() error { return u.awaitRunOnceExit(u.current, w, id) }, tail)
 		return nil
 	}
-	c, err := u.engine.Inspect(ctx, id)
+	c, err := u.host.engine.Inspect(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredR
 			err = u.awaitHealth(w, wait)
 		}
 		if err == nil {
-			u.recordReady(ctx, c)
+			u.host.recordReady(ctx, c)
 		}
 		return err
 	}, tail)
@@ -73,13 +73,13 @@ func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w DesiredRe
 		return c.ID, nil
 	}
 	if when, manual := stoppedManually(c); manual {
-		u.updateState(func(s *state) { s.Stopped[w.ID] = when })
+		u.host.updateState(func(s *state) { s.Stopped[w.ID] = when })
 	}
-	err := u.startWithDeclaredRestartPolicy(ctx, c)
+	err := u.host.startWithDeclaredRestartPolicy(ctx, c)
 	if err == nil || ctx.Err() != nil {
 		return c.ID, err
 	}
-	u.log.Warn("recreating a container that cannot be started", "resource", w.ID, "error", err)
+	u.host.log.Warn("recreating a container that cannot be started", "resource", w.ID, "error", err)
 	return u.replaceContainer(ctx, w, func() error { return u.saveDataAndRemove(ctx, c) })
 }
 
@@ -91,18 +91,18 @@ func (u *moduleUpdate) replaceContainer(ctx context.Context, w DesiredResource, 
 	if err != nil {
 		return "", err
 	}
-	u.callFaultInjectionHook(PointCreated)
+	u.host.callFaultInjectionHook(PointCreated)
 	if err := freeName(); err != nil {
 		return "", err
 	}
-	u.callFaultInjectionHook(PointSetAside)
-	if err := u.engine.Rename(ctx, id, engine.Name(u.cfg.Node, w.ID)); err != nil {
+	u.host.callFaultInjectionHook(PointSetAside)
+	if err := u.host.engine.Rename(ctx, id, engine.Name(u.host.cfg.Node, w.ID)); err != nil {
 		return "", err
 	}
-	if err := u.startContainer(ctx, id); err != nil {
+	if err := u.host.startContainer(ctx, id); err != nil {
 		return "", err
 	}
-	u.callFaultInjectionHook(PointStarted)
+	u.host.callFaultInjectionHook(PointStarted)
 	return id, nil
 }
 
@@ -121,7 +121,7 @@ func (u *moduleUpdate) freeContainerName(ctx context.Context, resource string) e
 		if err := u.suspendUnlessServing(ctx, c); err != nil {
 			return err
 		}
-		return u.engine.Rename(ctx, c.ID, engine.PreviousName(u.cfg.Node, resource))
+		return u.host.engine.Rename(ctx, c.ID, engine.PreviousName(u.host.cfg.Node, resource))
 	}
 	if exists {
 		if err := u.stopAndRemoveContainer(ctx, c); err != nil {
@@ -147,13 +147,15 @@ func (u *moduleUpdate) suspend(ctx context.Context, c engine.Container) error {
 	if _, done := u.suspended.Load(c.ID); done {
 		return nil
 	}
+	u.releaseStartSlot()
+	defer u.turn.Note(c.Resource() + " to stop")()
 	u.drainContainer(ctx, c)
 	if !hasFinished(c) && c.Labels[engine.LabelRestart] != "always" {
-		u.updateState(func(s *state) { s.Suspended[c.Resource()] = true })
+		u.host.updateState(func(s *state) { s.Suspended[c.Resource()] = true })
 	}
 	// Clear the old container's restart policy first, or an engine restart would start it alongside its
 	// replacement.
-	if err := errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.stopContainer(ctx, c.ID)); err != nil {
+	if err := errors.Join(u.host.engine.SetRestart(ctx, c.ID, "no"), u.host.stopContainer(ctx, c.ID)); err != nil {
 		return err
 	}
 	u.suspended.Store(c.ID, true)
@@ -163,10 +165,12 @@ func (u *moduleUpdate) suspend(ctx context.Context, c engine.Container) error {
 // stopAndRemoveContainer drains, stops and removes a container. A container that was never healthy and
 // has no writable mount is killed instead, because it has no data to save.
 func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Container) error {
+	u.releaseStartSlot()
+	defer u.turn.Note(c.Resource() + " to stop")()
 	u.drainContainer(ctx, c)
 	unproven := u.snapshot.unproven[c.Resource()] == c.Labels[engine.LabelSpec] && c.Labels[engine.LabelRestart] != "no"
 	if c.Running() && (!unproven || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Writable })) {
-		_ = u.stopContainer(ctx, c.ID) // if this fails, Remove kills the container
+		_ = u.host.stopContainer(ctx, c.ID) // if this fails, Remove kills the container
 	}
 	return u.saveDataAndRemove(ctx, c)
 }
@@ -191,11 +195,11 @@ func (u *moduleUpdate) restoreContainer(ctx context.Context, c engine.Container)
 	if err != nil {
 		return err
 	}
-	if !hasFinished(c) || u.snapshotState().Suspended[c.Resource()] {
-		err = u.startWithDeclaredRestartPolicy(ctx, c)
+	if !hasFinished(c) || u.host.snapshotState().Suspended[c.Resource()] {
+		err = u.host.startWithDeclaredRestartPolicy(ctx, c)
 	}
-	err = errors.Join(err, u.engine.Rename(ctx, c.ID, engine.Name(u.cfg.Node, c.Resource())))
-	u.clearStoppedByHostFlag(c.Resource())
+	err = errors.Join(err, u.host.engine.Rename(ctx, c.ID, engine.Name(u.host.cfg.Node, c.Resource())))
+	u.host.clearStoppedByHostFlag(c.Resource())
 	return err
 }
 
@@ -219,10 +223,8 @@ func (h *Host) startWithDeclaredRestartPolicy(ctx context.Context, c engine.Cont
 
 // listContainers returns the module's containers, including old ones that are kept for rollback.
 func (u *moduleUpdate) listContainers(ctx context.Context) ([]engine.Container, error) {
-	labels := u.ownerLabels()
-	labels[engine.LabelModule] = u.module
-	all, err := u.engine.List(ctx, labels)
-	return slices.DeleteFunc(all, engine.Container.IsJob), err
+	listing := u.host.listModuleContainers(ctx, u.module)
+	return listing.containers, listing.err
 }
 
 // cleanUpContainers removes the module's leftover containers, which an update created under a temporary
@@ -243,19 +245,17 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersion
 		// however, keep exited containers so that the failed version's log can still be read.
 		abandonedRun := w.RunOnce && c.Labels[engine.LabelSpec] != w.Spec && (!u.restoring || !hasFinished(c))
 		obsolete := removeOtherVersions && (c.Previous || abandonedRun)
-		switch {
-		case c.Labels[engine.LabelModule] != u.module:
-		case c.Next || obsolete:
-			if err := u.stopAndRemoveContainer(ctx, c); err != nil {
-				return err
-			}
-			u.clearStoppedByHostFlag(c.Resource())
-		default:
+		if !c.Next && !obsolete {
 			remaining = append(remaining, c)
+			continue
 		}
+		if err := u.stopAndRemoveContainer(ctx, c); err != nil {
+			return err
+		}
+		u.host.clearStoppedByHostFlag(c.Resource())
 	}
 	u.syncBackends(ctx, remaining)
-	return errors.Join(u.pruneContainerFiles(u.module, remaining), u.grantContainersSecretAccess(ctx, remaining))
+	return errors.Join(u.host.pruneContainerFiles(u.module, remaining), u.grantContainersSecretAccess(ctx, remaining))
 }
 
 func (h *Host) inspectContainerState(ctx context.Context, id string) (runState, error) {

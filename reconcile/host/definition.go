@@ -34,15 +34,15 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 	if err != nil {
 		return "", err
 	}
-	id, err := u.engine.Create(ctx, definition)
+	id, err := u.host.engine.Create(ctx, definition)
 	if errors.Is(err, engine.ErrNotFound) && u.pullImageIfMissing(ctx, w) == nil { // the image or the container's new network was just pruned, so retry once
-		id, err = u.engine.Create(ctx, definition)
+		id, err = u.host.engine.Create(ctx, definition)
 	}
 	if err != nil {
 		return "", err
 	}
-	u.saveStartup(id, layer.Startup{})
-	if err := errors.Join(handover.finish(ctx, id), u.chownContainerFiles(ctx, w, id)); err != nil {
+	u.host.saveStartup(id, layer.Startup{})
+	if err := errors.Join(handover.finish(ctx, id), u.host.chownContainerFiles(ctx, w, id)); err != nil {
 		return "", err
 	}
 	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, isPrivateSecretFileWithoutOwner) {
@@ -57,41 +57,41 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 
 // containerDefinition converts a declared container into an [engine.Definition], with the image name,
 // networks, environment and mounts resolved for this machine.
-func (p *reconcilePass) containerDefinition(ctx context.Context, w DesiredResource) (engine.Definition, error) {
+func (u *moduleUpdate) containerDefinition(ctx context.Context, w DesiredResource) (engine.Definition, error) {
 	expanded, err := w.expandCommands()
 	if err != nil {
 		return engine.Definition{}, err
 	}
 	d := engine.Definition{
-		Name: engine.NextName(p.cfg.Node, w.ID), Image: p.store.engineImageName(w.Image), Resource: expanded,
-		Maker: p.ownerLabels(), Networks: map[string]string{}, OOMScore: oomScore(schema.ModuleOf(w.ID)),
+		Name: engine.NextName(u.host.cfg.Node, w.ID), Image: u.host.store.engineImageName(w.Image), Resource: expanded,
+		Maker: u.host.ownerLabels(), Networks: map[string]string{}, OOMScore: oomScore(schema.ModuleOf(w.ID)),
 	}
 	for _, name := range w.Networks {
-		d.Networks[name] = p.engineNetworkName(name)
+		d.Networks[name] = u.host.engineNetworkName(name)
 	}
 	if w.RunOnce {
 		d.Resource.Restart = "no"
 	}
-	image, err := p.engine.InspectImage(ctx, d.Image)
+	image, err := u.host.engine.InspectImage(ctx, d.Image)
 	if err != nil {
 		return d, err
 	}
-	if d.Env, err = containerEnv(w, p.paths); err != nil {
+	if d.Env, err = containerEnv(w, u.paths); err != nil {
 		return d, err
 	}
-	if err := p.addVMSettings(w, &d); err != nil {
+	if err := u.host.addVMSettings(w, &d); err != nil {
 		return d, err
 	}
-	if d.Resource.Mounts, err = p.prepareMounts(ctx, w, image); err != nil {
+	if d.Resource.Mounts, err = u.prepareMounts(ctx, w, image); err != nil {
 		return d, err
 	}
-	d.OwnedSources = p.ownedSources(d.Resource.Mounts)
-	if d.Resource.Mounts, err = p.withGateMount(w, d.Resource.Mounts); err != nil {
+	d.OwnedSources = u.ownedSources(d.Resource.Mounts)
+	if d.Resource.Mounts, err = u.withGateMount(w, d.Resource.Mounts); err != nil {
 		return d, err
 	}
-	check, err := json.Marshal(p.imageHealthcheck(ctx, w, image))
+	check, err := json.Marshal(u.host.imageHealthcheck(ctx, w, image))
 	module, id, _ := strings.Cut(w.ID, "/")
-	d.NoModuleAlias = slices.ContainsFunc(filterByModule(p.wanted, module), func(other DesiredResource) bool {
+	d.NoModuleAlias = slices.ContainsFunc(u.resources, func(other DesiredResource) bool {
 		return other.Type == schema.TypeContainer && (other.ID == module+"/"+module || other.Hostname == module || slices.Contains(other.Aliases, module))
 	})
 	if w.Hostname == module {
@@ -99,12 +99,12 @@ func (p *reconcilePass) containerDefinition(ctx context.Context, w DesiredResour
 	}
 	d.Labels = map[string]string{}
 	maps.Copy(d.Labels, w.Labels)
-	maps.Copy(d.Labels, p.ownerLabels())
+	maps.Copy(d.Labels, u.host.ownerLabels())
 	maps.Copy(d.Labels, map[string]string{
 		engine.LabelModule: module, engine.LabelID: id,
 		engine.LabelSpec: w.Spec, engine.LabelRestart: cmp.Or(d.Resource.Restart, "always"),
-		engine.LabelEpoch:       strconv.FormatInt(p.declaration.Epoch, 10),
-		engine.LabelGeneration:  strconv.FormatInt(p.declaration.Generation, 10),
+		engine.LabelEpoch:       strconv.FormatInt(u.declaration.Epoch, 10),
+		engine.LabelGeneration:  strconv.FormatInt(u.declaration.Generation, 10),
 		engine.LabelHealthcheck: string(check),
 	})
 	return d, err
@@ -112,17 +112,17 @@ func (p *reconcilePass) containerDefinition(ctx context.Context, w DesiredResour
 
 // prepareMounts creates the volumes, directories and files that a container mounts. The returned mounts use
 // the actual paths on this machine and the container engine's volume names.
-func (p *reconcilePass) prepareMounts(ctx context.Context, w DesiredResource, image engine.Image) ([]schema.Mount, error) {
+func (u *moduleUpdate) prepareMounts(ctx context.Context, w DesiredResource, image engine.Image) ([]schema.Mount, error) {
 	mounts := slices.Concat(w.Mounts, imageVolumeMounts(w.Resource, image))
 	for i, m := range mounts {
 		var err error
 		switch {
 		case m.Volume != "":
-			mounts[i].Volume, err = p.ensureVolume(ctx, schema.ModuleOf(w.ID), m.Volume)
-		case m.Source == certificateDir && m.ReadOnly && p.paths.resolvePath(m.Source) == m.Source && !usesOwnCertificateFile(w.Resource, m):
+			mounts[i].Volume, err = u.host.ensureVolume(ctx, schema.ModuleOf(w.ID), m.Volume)
+		case m.Source == certificateDir && m.ReadOnly && u.paths.resolvePath(m.Source) == m.Source && !usesOwnCertificateFile(w.Resource, m):
 			mounts[i] = mountCertificateBundle(m, otherCertificateBundles)
 		default:
-			mounts[i].Source = p.paths.resolvePath(m.Source)
+			mounts[i].Source = u.paths.resolvePath(m.Source)
 			if _, missing := os.Lstat(mounts[i].Source); m.Create && missing != nil {
 				err = os.MkdirAll(mounts[i].Source, 0o755)
 			}
@@ -131,7 +131,7 @@ func (p *reconcilePass) prepareMounts(ctx context.Context, w DesiredResource, im
 			return nil, fmt.Errorf("prepare container mount %s: %w", m.Target, err)
 		}
 	}
-	fileMounts, err := p.writeContainerFiles(w)
+	fileMounts, err := u.host.writeContainerFiles(w)
 	return append(mounts, fileMounts...), err
 }
 

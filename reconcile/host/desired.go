@@ -34,22 +34,67 @@ type DesiredResource struct {
 	run      string            // for a job: the ID of the run
 }
 
-// withoutJobs returns the resources that a reconcile pass applies. Jobs run only on command.
+// withoutJobs returns the resources that an update applies. Jobs run only on command.
 func withoutJobs(resources []schema.Resource) []schema.Resource {
 	return slices.DeleteFunc(slices.Clone(resources), func(r schema.Resource) bool { return r.Type == schema.TypeJob })
 }
 
-// resolveResources unseals the secrets of declared resources and hashes their definitions. It omits jobs.
-func (h *Host) resolveResources(resources []schema.Resource) []DesiredResource {
-	resources = withoutJobs(resources)
-	p := newPathResolver(h.layout, resources)
+// resolveModule resolves one module's resources, without its jobs. Of the node's other resources it reads only those that their
+// hashes depend on.
+func (h *Host) resolveModule(node []schema.Resource, module string, rollbacks map[string]rollbackReason) []DesiredResource {
+	selected := resourcesOf(node, module)
+	for at := 0; at < len(selected); at++ {
+		for i := range node {
+			other := &node[i]
+			isSelected := func(r schema.Resource) bool { return r.ID == other.ID }
+			if refersTo(&selected[at], other) && other.Type != schema.TypeJob && !slices.ContainsFunc(selected, isSelected) {
+				selected = append(selected, *other)
+			}
+		}
+	}
+	wanted := filterByModule(h.resolveResources(selected, node), module)
+	_, rolledBack := rollbacks[module]
+	for i, w := range wanted {
+		if rolledBack && isContainerOrService(w.Type) {
+			wanted[i].Spec = h.releases.findResource(w.ID).Spec // use the stored hash: a recomputed one would differ if an env-file has changed
+		}
+	}
+	return wanted
+}
+
+// refersTo reports whether the hashes of r depend on other.
+func refersTo(r, other *schema.Resource) bool {
+	isEnvFile := func(name string) bool { return path.Clean(name) == path.Clean(other.Path) }
+	return restartsOn(r, other) || (other.Type == schema.TypeFile && slices.ContainsFunc(r.EnvFiles, isEnvFile))
+}
+
+// restartsOn reports whether a change of other restarts r.
+func restartsOn(r, other *schema.Resource) bool {
+	isArchive := other.Type == schema.TypeArchive
+	switch r.Type {
+	case schema.TypeService:
+		return containsResourceID(r.RestartOn, r.ID, other.ID) || (isArchive && isWithinDir(path.Clean(r.Exec), path.Clean(other.Path)))
+	case schema.TypeContainer:
+		// An archive's path is a symlink to its current version. A bind mount resolves the symlink only
+		// when the container starts, so the container must restart when a mounted archive changes.
+		return isArchive && slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool {
+			source := path.Clean(m.Source)
+			return isWithinDir(source, path.Clean(other.Path)) || (other.SyncTo != "" && isWithinDir(source, path.Clean(other.SyncTo)))
+		})
+	}
+	return false
+}
+
+// resolveResources unseals the secrets of some of the node's resources and hashes their definitions.
+func (h *Host) resolveResources(resources, node []schema.Resource) []DesiredResource {
+	p := newPathResolver(h.layout, node)
 	all := make([]DesiredResource, len(resources))
 	files := map[string][]byte{} // declared content, by declared path
 	for i, r := range resources {
 		all[i] = DesiredResource{Resource: r}
 		if r.Type == schema.TypeFile {
 			if all[i].Content, all[i].Err = h.fileContent(r); all[i].Err == nil {
-				all[i].Content = withConnectionURL(r, all[i].Content, resources)
+				all[i].Content = withConnectionURL(r, all[i].Content, node)
 				all[i].Spec = hashFileSpec(all[i])
 			}
 			files[path.Clean(r.Path)] = all[i].Content
@@ -137,21 +182,8 @@ func hashDefinition(r schema.Resource, p pathResolver, files map[string][]byte) 
 func hashRestartTriggers(w DesiredResource, all []DesiredResource) string {
 	specs := map[string]string{}
 	for _, other := range all {
-		archive := other.Type == schema.TypeArchive
-		switch w.Type {
-		case schema.TypeService:
-			if containsResourceID(w.RestartOn, w.ID, other.ID) || (archive && isWithinDir(path.Clean(w.Exec), path.Clean(other.Path))) {
-				specs[other.ID] = other.Spec
-			}
-		case schema.TypeContainer:
-			// An archive's path is a symlink to its current version. A bind mount resolves the symlink only
-			// when the container starts, so the container must restart when a mounted archive changes.
-			if archive && slices.ContainsFunc(w.Mounts, func(m schema.Mount) bool {
-				source := path.Clean(m.Source)
-				return isWithinDir(source, path.Clean(other.Path)) || (other.SyncTo != "" && isWithinDir(source, path.Clean(other.SyncTo)))
-			}) {
-				specs[other.ID] = other.Spec
-			}
+		if restartsOn(&w.Resource, &other.Resource) {
+			specs[other.ID] = other.Spec
 		}
 	}
 	if len(specs) == 0 {

@@ -21,7 +21,7 @@ func (u *moduleUpdate) applyDirectory(w DesiredResource) error {
 	if err != nil {
 		return err
 	}
-	if created || u.owned.get(w.ID).Path != "" {
+	if created || u.host.owned.get(w.ID).Path != "" {
 		return u.recordOwnedPath(w)
 	}
 	return nil
@@ -30,11 +30,13 @@ func (u *moduleUpdate) applyDirectory(w DesiredResource) error {
 // makeDirectory creates a declared directory or updates its mode and owner, and reports whether it created
 // the directory.
 func (u *moduleUpdate) makeDirectory(declared, mode, owner string) (bool, error) {
+	u.host.locks.directories.Lock()
+	defer u.host.locks.directories.Unlock()
 	outer := u.containerWritableAncestor(path.Clean(declared))
 	if outer == "" {
-		return files.MakeDirectory(u.layout.Path(declared), mode, owner)
+		return files.MakeDirectory(u.host.layout.Path(declared), mode, owner)
 	}
-	created, err := makeDirectoryIn(u.layout.Path(outer), "."+path.Clean(declared)[len(outer):], mode, owner)
+	created, err := makeDirectoryIn(u.host.layout.Path(outer), "."+path.Clean(declared)[len(outer):], mode, owner)
 	if err != nil {
 		err = fmt.Errorf("set up directory %s: %w (a container can write to %s, so symlinks must not point outside that directory)", declared, err, outer)
 	}

@@ -27,7 +27,7 @@ const (
 	reserveFile         = "disk-reserve"
 	diskStateFile       = "disk.json"
 	engineDiskStateFile = "engine-disk.json"
-	// cleanUpTimeout bounds each step of a clean-up. On a full disk, the engine or a reconcile pass may hang.
+	// cleanUpTimeout bounds each step of a clean-up. On a full disk, the engine or an update may hang.
 	cleanUpTimeout = time.Minute
 )
 
@@ -38,7 +38,7 @@ type protection struct {
 	mu        sync.Mutex
 	guards    []*diskguard.Guard
 	kills     []pressure.Kill
-	workloads map[string]usage.Workload // a recent copy of Host.workloads
+	workloads map[string]usage.Workload // a recent copy of the modules' workloads
 }
 
 func (p *protection) diskGuards() []*diskguard.Guard {
@@ -207,68 +207,68 @@ func (h *Host) relieveStateDisk(ctx context.Context) pressure.Disk {
 }
 
 // guardedMachine implements [diskguard.Machine].
-type guardedMachine struct{ *Host }
+type guardedMachine struct{ host *Host }
 
-func (m guardedMachine) StatusChanged() { trySignal(m.resultDue) }
+func (m guardedMachine) StatusChanged() { trySignal(m.host.resultDue) }
 
-func (m guardedMachine) RunsServers() bool { return holdsServerData(m.currentDeclaration()) }
+func (m guardedMachine) RunsServers() bool { return holdsServerData(m.host.currentDeclaration()) }
 
 func (m guardedMachine) RestartBroker(ctx context.Context) error {
 	ids := []string{"broker/server", "foundation/broker"}
 	isBroker := func(r schema.Resource) bool { return slices.Contains(ids, r.ID) }
-	if d := m.currentDeclaration(); d == nil || !slices.ContainsFunc(d.Resources, isBroker) {
+	if d := m.host.currentDeclaration(); d == nil || !slices.ContainsFunc(d.Resources, isBroker) {
 		return nil
 	}
 	payload, err := json.Marshal(command.RestartIn{Resources: ids})
 	if err != nil {
 		return err
 	}
-	m.log.Warn("restarting the broker, because its disk was full")
-	_, err = m.handleRestart(ctx, command.Order{Payload: payload})
+	m.host.log.Warn("restarting the broker, because its disk was full")
+	_, err = m.host.handleRestart(ctx, command.Order{Payload: payload})
 	return err
 }
 
 func (m guardedMachine) DeleteImages(ctx context.Context) error {
-	if m.cfg.PruneSeconds < 0 {
+	if m.host.cfg.PruneSeconds < 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 	defer cancel()
-	_, err := m.Prune(ctx)
+	_, err := m.host.Prune(ctx)
 	return err
 }
 
 func (m guardedMachine) DeleteBuildCache(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 	defer cancel()
-	return pressure.DeleteBuildCache(ctx, m.layout.Path(pressure.BuilderDirectory))
+	return pressure.DeleteBuildCache(ctx, m.host.layout.Path(pressure.BuilderDirectory))
 }
 
 func (m guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, error) {
 	paths := map[string][]string{}
 	add := func(module, name string) {
-		if name != "" && !isWithinDir(m.layout.State, name) { // a mount of / does not make the whole disk the module's
+		if name != "" && !isWithinDir(m.host.layout.State, name) { // a mount of / does not make the whole disk the module's
 			paths[module] = append(paths[module], name)
 		}
 	}
-	add("stored logs", m.layout.statePath(logArchiveDirectory))
-	add("restore points", appdata.PointsPath(m.layout.State))
-	if d := m.currentDeclaration(); d != nil {
+	add("stored logs", m.host.layout.statePath(logArchiveDirectory))
+	add("restore points", appdata.PointsPath(m.host.layout.State))
+	if d := m.host.currentDeclaration(); d != nil {
 		for _, r := range d.Resources {
 			if r.Type == schema.TypeDirectory {
-				add(schema.ModuleOf(r.ID), m.layout.Path(r.Path))
+				add(schema.ModuleOf(r.ID), m.host.layout.Path(r.Path))
 			}
 		}
 	}
-	if m.engine == nil {
+	if m.host.engine == nil {
 		return paths, nil
 	}
-	containers, err := m.engine.List(ctx, m.ownerLabels())
+	containers, err := m.host.engine.List(ctx, m.host.ownerLabels())
 	if err != nil {
 		return paths, err
 	}
 	for _, c := range containers {
-		layer, err := m.engine.LayerDirectory(ctx, c.ID)
+		layer, err := m.host.engine.LayerDirectory(ctx, c.ID)
 		if err != nil && !errors.Is(err, engine.ErrNotFound) {
 			return paths, err
 		}
@@ -279,7 +279,7 @@ func (m guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, e
 			}
 		}
 	}
-	volumes, err := m.listVolumes(ctx, containers)
+	volumes, err := m.host.listVolumes(ctx, containers)
 	for _, v := range volumes {
 		add(v.Module, v.Path)
 	}
@@ -287,12 +287,12 @@ func (m guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, e
 }
 
 func (m guardedMachine) ApplicationContainers(ctx context.Context, module string) (ids []string) {
-	if m.engine == nil || isServer(module) {
+	if m.host.engine == nil || isServer(module) {
 		return nil
 	}
-	containers, err := m.engine.List(ctx, m.ownerLabels())
+	containers, err := m.host.engine.List(ctx, m.host.ownerLabels())
 	if err != nil {
-		m.log.Warn("failed to suspend a module that is filling the disk", "module", module, "error", err)
+		m.host.log.Warn("failed to suspend a module that is filling the disk", "module", module, "error", err)
 	}
 	for _, c := range containers {
 		if c.Labels[engine.LabelModule] == module {
@@ -304,16 +304,16 @@ func (m guardedMachine) ApplicationContainers(ctx context.Context, module string
 
 // Suspend uses SIGSTOP and not the engine's pause. That needs no disk space, and mesh exec can still delete the container's files.
 func (m guardedMachine) Suspend(ctx context.Context, containers []string) (exist bool) {
-	if m.engine == nil {
+	if m.host.engine == nil {
 		return false
 	}
 	for _, id := range containers {
-		c, err := m.engine.Inspect(ctx, id)
+		c, err := m.host.engine.Inspect(ctx, id)
 		exist = exist || !errors.Is(err, engine.ErrNotFound)
 		if !c.Running() {
 			continue
 		}
-		if last, _ := m.protection.suspended.Swap(id, c.Started.UnixNano()); last != c.Started.UnixNano() {
+		if last, _ := m.host.protection.suspended.Swap(id, c.Started.UnixNano()); last != c.Started.UnixNano() {
 			signalContainer(id, syscall.SIGSTOP)
 		}
 	}
@@ -322,7 +322,7 @@ func (m guardedMachine) Suspend(ctx context.Context, containers []string) (exist
 
 func (m guardedMachine) Resume(containers []string) {
 	for _, id := range containers {
-		m.protection.suspended.Delete(id)
+		m.host.protection.suspended.Delete(id)
 		signalContainer(id, syscall.SIGCONT)
 	}
 }

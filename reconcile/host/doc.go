@@ -3,25 +3,39 @@
 //
 // # Applying a declaration
 //
-//	accept   verify signature, node, epoch and generation, and save the declaration before
-//	         reporting it as seen; report a failure to save, and retry ([Host.Accept], [Verifier])
-//	plan     compare declared and observed state, without side effects ([Plan])
-//	stage    pull images by digest, download and unpack archives, unseal secrets in memory
+// [Host.Accept] verifies a declaration's signature, node, epoch and generation ([Verifier]), and saves it before it reports it as seen.
+// It then wakes the runner of each module whose part has changed (renew.go). The other modules keep their outcomes, and their updates
+// continue. Package internal/runner schedules the runners. In one turn (turn.go), a runner takes these steps:
+//
+//	plan     compare the module's declared and observed state, without side effects (plan_module.go, [Plan])
+//	stage    pull images by digest, download and unpack archives, unseal secrets in memory (download.go)
+//	release  remove what is no longer declared, and free the ports and devices that others now declare (claims.go)
+//	wait     for the module's providers, and for the ports and devices that it takes over (ordering.go)
 //	switch   activate resources in dependency order: rename a file or an archive's symlink into
 //	         place, or set the old container aside (rename it, and stop it unless it can keep
-//	         serving its routes) and start the new one
-//	check    wait for each container and service to stay up and pass its health check, if any
-//	route    switch the ingress to the module's new containers
-//	commit   record each module's new version as working, or roll the whole module back to its previous one
-//	upgrade  exit if the declaration specifies a different host binary (package succession)
-//	report   publish the outcome and resource statuses, on change and periodically ([Host.Report])
+//	         serving its routes) and start the new one (update.go, container.go, service.go)
+//	check    wait for each container and service to stay up and pass its health check, if any (health_wait.go)
+//	route    switch the ingress to the module's new containers (traffic.go)
+//	commit   record the new version as working, or roll the whole module back to its previous one (rollback.go)
+//	upgrade  exit if the module specifies a different host binary (handover.go, package succession)
+//	report   publish the module's statuses and its outcome ([Host.Report])
 //
-// The steps from plan to upgrade form a reconcile pass ([Host.Converge]). [Host.Run] starts a pass whenever
-// something changes. The host also runs one-off commands from the controller, such as restarting a
-// resource or reading its log (package commands). Only one pass or command changes the machine at a time.
+// A generation is applied when every module has applied its part (converge.go). [Host.Converge] gives each runner one turn, and
+// [Host.Run] another whenever its module changes. The host also runs one-off commands from the controller, such as restarting a
+// resource or reading its log (package commands). Only one turn or command changes a module at a time.
 //
-// A pass may be interrupted anywhere, even by SIGKILL or a power failure: the next one starts from the observed state
+// A turn may be interrupted anywhere, even by SIGKILL or a power failure: the next one starts from the observed state
 // and converges. [Points] lists the places at which tests interrupt it.
+//
+// # What modules share
+//
+//   - Downloads have three slots, and the starts of containers one for each core, or at least four. A stop and a rollback take none. A
+//     slot is released before a wait, and expires if its work stalls.
+//   - Directories, volumes, pruning and GPU partitioning have short locks (node_locks.go), as networks do in package engine and the
+//     firewall's rules in firewall.go.
+//   - A declaration names a module's providers only through their grants. Modules that one generation changes therefore start in
+//     order, if the earlier one listens on the node or shares a network with the later one.
+//   - A runner lists only its own containers. The periodic poll lists all once, and gives each runner its share (survey.go).
 //
 // # Updates and rollbacks
 //
@@ -34,15 +48,15 @@
 //     module. A lost engine connection causes none either.
 //   - A missing release is inferred from the running resources. An older host drops a marker from state.json, which
 //     invalidates releases stored before a downgrade.
-//   - A newer declaration cancels waits, not changes. Engine calls, downloads and the commands of health checks finish.
-//     The interrupted version never becomes a release, and keeps its health deadline and its observed uptime if it is
-//     still declared.
-//   - A module that waits lets the next one start, unless that may rely on it (see ordering.go). Its outcome waits for
-//     no other module's health check, and "applied" carries over to declarations that do not change the module.
-//   - A rollback outlasts unrelated pushes. The host stores a digest of the failed module's resources and its entry
+//   - A newer part cancels waits, not changes. Engine calls and the commands of health checks finish, and so does a download that
+//     the module still needs. The interrupted version never becomes a release, and keeps its health deadline and its observed uptime
+//     if it is still declared.
+//   - A failure outlasts unrelated pushes, or frequent ones would hide it. They only bring the next attempt forward. A provider's
+//     failure is cleared instead, because the release of each consumer reads that outcome.
+//   - So does a rollback. The host stores a digest of the failed module's resources and its entry
 //     in the declaration's "retries". The entry is a generation, not a flag, so a host that skips a declaration still
 //     sees the request.
-//   - Outcomes and readiness are reported per module, as each update ends. They and the repairs are in the report's
+//   - Outcomes and readiness are reported per module, as each update ends. They, the waits and the repairs are in the report's
 //     "inventory", where older controllers accept unknown keys.
 //
 // # Crash loops
@@ -77,7 +91,7 @@
 //   - A health check is trusted at once, and an open port is not. Many programs listen before they connect to their
 //     database. In both cases the old container runs until the new one has stayed up, so switching back starts
 //     nothing.
-//   - A pass chooses the container, and a monitor follows it. A pass can spend minutes on a download, but a restarted
+//   - An update chooses the container, and a monitor follows it. An update can spend minutes on a download, but a restarted
 //     container needs its new address published at once. The monitor writes by compare-and-swap, so it cannot undo a
 //     switch.
 //   - Routes are part of the definition hash. A wrong port then fails a health check instead of breaking a working
@@ -97,7 +111,7 @@
 // them, therefore wait at a gate; docs/concepts/data-safety.md has the rules.
 //
 //   - The gate is open while a file in /run exists. Containers mount that file, so the engine cannot start them at boot.
-//     Removing their restart policy would do that too, but then no crashed database would restart during a long pass or
+//     Removing their restart policy would do that too, but then no crashed database would restart during a long update or
 //     without a host. Docker also restarts "on-failure" containers at boot.
 //   - Containers that were created without the mount get no request from the ingress. They are stopped, unless they
 //     restart only on failure: a clean exit would end those permanently.
@@ -107,10 +121,11 @@
 //
 // # Source layout
 //
-//	host.go, state.go         lifecycle, main loop and persistent state
+//	host.go, state.go         lifecycle and persistent state
 //	broker.go, control.go     input from the broker and the local control socket
 //	gate.go                   waiting after a boot; see also gate_modules.go and gate_answers.go
-//	converge.go, pass.go      a pass and its outcome
+//	converge.go, renew.go     waking the runners, and the node's outcome
+//	turn.go, outcome.go       one turn of a module's runner, and its outcome; see also module_status.go
 //	desired.go, observe.go    the inputs of a plan: declared and observed state
 //	update.go                 one module's steps and commit
 //	release.go, rollback.go   a module's last working version, and rolling back to it

@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (p *reconcilePass) writeDeclaredFile(w DesiredResource) error {
+func (u *moduleUpdate) writeDeclaredFile(w DesiredResource) error {
 	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
 	if err != nil {
 		return err
@@ -18,13 +18,13 @@ func (p *reconcilePass) writeDeclaredFile(w DesiredResource) error {
 	if err != nil {
 		return err
 	}
-	name := p.layout.Path(w.Path)
+	name := u.host.layout.Path(w.Path)
 	if err := files.MakeParents(name); err != nil {
 		return err
 	}
 	var readers []int
 	if isPrivateSecretFileWithoutOwner(w) {
-		readers = p.owned.get(w.ID).Readers
+		readers = u.host.owned.get(w.ID).Readers
 	}
 	if len(readers) > 0 {
 		err = writeSharedSecret(name, w.Content, mode, readers)
@@ -34,26 +34,29 @@ func (p *reconcilePass) writeDeclaredFile(w DesiredResource) error {
 	if err != nil {
 		return err
 	}
-	p.callFaultInjectionHook(PointFile)
-	return p.recordOwnedPath(w, readers...)
+	u.host.callFaultInjectionHook(PointFile)
+	return u.recordOwnedPath(w, readers...)
 }
 
 // recordOwnedPath records that this host created the path of resource w. If the resource had a different path
 // before, the old one is removed.
-func (p *reconcilePass) recordOwnedPath(w DesiredResource, readers ...int) error {
-	name, before := p.layout.Path(w.Path), p.owned.get(w.ID)
-	if before.Path != "" && before.Path != name && before.Type == w.Type && !p.isPathStillDeclared(before) {
+func (u *moduleUpdate) recordOwnedPath(w DesiredResource, readers ...int) error {
+	name, before := u.host.layout.Path(w.Path), u.host.owned.get(w.ID)
+	if before.Path != "" && before.Path != name && before.Type == w.Type && !u.isPathStillDeclared(before) {
 		if err := removeOwnedPath(before); err != nil {
 			return err
 		}
 	}
-	return p.owned.set(w.ID, ownedResource{Type: w.Type, Path: name, Spec: w.Spec, Readers: readers})
+	return u.host.owned.set(w.ID, ownedResource{Type: w.Type, Path: name, Spec: w.Spec, Readers: readers})
 }
 
 // isPathStillDeclared reports whether any desired resource has o's type and path. That happens when a
-// resource's id changes but its path does not.
-func (p *reconcilePass) isPathStillDeclared(o ownedResource) bool {
-	return slices.ContainsFunc(p.wanted, func(w DesiredResource) bool { return w.Type == o.Type && p.layout.Path(w.Path) == o.Path })
+// resource's id changes but its path does not, or another module takes the path over.
+func (u *moduleUpdate) isPathStillDeclared(o ownedResource) bool {
+	declaresPath := func(r schema.Resource) bool { return r.Type == o.Type && u.host.layout.Path(r.Path) == o.Path }
+	return slices.ContainsFunc(u.nodeResources, declaresPath) || slices.ContainsFunc(u.host.currentDeclaration().Resources, func(r schema.Resource) bool {
+		return schema.ModuleOf(r.ID) != u.module && declaresPath(r)
+	})
 }
 
 // removeOwnedPath removes a file or archive that this host created. Directories are never removed.

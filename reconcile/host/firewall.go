@@ -191,7 +191,7 @@ func (h *Host) findBlockedServers(ctx context.Context) (blocked []string) {
 	if h.engine == nil {
 		return nil
 	}
-	containers, _ := h.engine.List(ctx, h.ownerLabels()) // a reconcile pass reports an engine that is down
+	containers, _ := h.engine.List(ctx, h.ownerLabels()) // an update reports an engine that is down
 	clients := map[bool]int{}
 	for _, c := range containers {
 		if c.Running() && c.PID != 0 && !c.IsJob() && len(c.Networks) > 0 && c.Networks[0] != "host" && c.Networks[0] != "none" {
@@ -229,4 +229,10 @@ func (h *Host) reportFirewall(r *schema.Report) {
 	if status := h.firewall.status.Load(); status != nil {
 		setInventory(r, firewall.InventoryKey, status)
 	}
+}
+
+// updateFirewall adapts the rules to the declared ports, before anything listens on them.
+func (h *Host) updateFirewall(ctx context.Context) {
+	h.guardPorts(ctx, false)
+	h.allowContainers(ctx, false)
 }

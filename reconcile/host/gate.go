@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/clock"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/internal/datagate"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -31,6 +32,11 @@ type dataGate struct {
 	deadline time.Time // for an answer
 	refused  bool      // by the broker, at the last attempt that reached it
 	updated  bool      // a declaration has arrived since the boot, so the host knows more than its peers
+
+	// The inputs from which modules was last extended.
+	declaration *schema.Declaration
+	containers  []engine.Container
+	listed      bool
 }
 
 // verdict is the best answer so far. The zero value is no answer.
@@ -54,12 +60,33 @@ func (g *dataGate) currentQuestion() string {
 	return g.question
 }
 
-// add makes more modules wait, and returns all that do.
-func (g *dataGate) add(modules map[string]bool) map[string]bool {
+// add makes the modules wait that have data according to d or to their containers, and returns all that do.
+func (g *dataGate) add(d *schema.Declaration, containers []engine.Container) map[string]bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	maps.Copy(g.modules, modules)
+	g.listed = true
+	g.containers = containers
+	g.include(d)
 	return maps.Clone(g.modules)
+}
+
+// lets reports whether a module may be updated to d. None may before the containers have been listed.
+func (g *dataGate) lets(module string, d *schema.Declaration) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.question == "" {
+		return true
+	}
+	if d != g.declaration {
+		g.include(d)
+	}
+	return g.listed && !g.modules[module]
+}
+
+// include requires g.mu.
+func (g *dataGate) include(d *schema.Declaration) {
+	g.declaration = d
+	maps.Copy(g.modules, modulesWithData(d.Resources, g.containers))
 }
 
 // record replaces the verdict, unless that comes from a better informed source.
@@ -120,7 +147,7 @@ func (h *Host) openGate() {
 	h.gate.question = ""
 }
 
-// awaitConfirmation returns when the gate is open or ctx is done. Meanwhile it keeps the other modules running.
+// awaitConfirmation returns when the gate is open or ctx is done. Meanwhile it keeps the modules with data stopped.
 func (h *Host) awaitConfirmation(ctx context.Context) {
 	if h.gate.currentQuestion() == "" {
 		return
@@ -130,10 +157,11 @@ func (h *Host) awaitConfirmation(ctx context.Context) {
 	running.Go(func() { h.askPeers(waiting) })
 	running.Go(func() {
 		for waiting.Err() == nil {
-			if err := h.convergeBehindGate(ctx, waiting); err != nil && waiting.Err() == nil {
-				h.log.Warn("reconcile pass aborted", "error", err)
+			if err := h.stopGatedModules(ctx); err != nil && waiting.Err() == nil {
+				h.log.Warn("failed to stop the modules with data", "error", err)
 			}
-			h.waitForNextReconcile(waiting, h.waits.FirstRetry, true)
+			h.refreshStatuses(waiting)
+			backoff.Sleep(waiting, h.waits.FirstRetry)
 		}
 	})
 	reason := h.reasonToOpenGate()

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
@@ -75,56 +76,67 @@ func writesToDisk(r schema.Resource, all []schema.Resource) bool {
 // withGateMount adds the gate's file to the mounts of a container that must wait after a boot. The engine cannot start the
 // container while that file is missing. It fails until the file has been created after a boot, which stops jobs and
 // `mesh-host apply` too.
-func (p *reconcilePass) withGateMount(w DesiredResource, mounts []schema.Mount) ([]schema.Mount, error) {
-	if p.cfg.Broker == nil || !p.snapshotState().HasGate || p.runsTheBroker(p.declaration) {
+func (u *moduleUpdate) withGateMount(w DesiredResource, mounts []schema.Mount) ([]schema.Mount, error) {
+	if u.host.cfg.Broker == nil || !u.host.snapshotState().HasGate || u.host.runsTheBroker(u.declaration) {
 		return mounts, nil
 	}
-	resources := append(slices.Clone(p.declaration.Resources), schema.Resource{ID: w.ID, Mounts: mounts})
+	resources := append(slices.Clone(u.declaration.Resources), schema.Resource{ID: w.ID, Mounts: mounts})
 	switch {
 	case !modulesWithData(resources, nil)[schema.ModuleOf(w.ID)]:
 		return mounts, nil
-	case !p.gateFileExists():
-		return nil, errors.New(p.describeClosedGate())
+	case !u.host.gateFileExists():
+		return nil, errors.New(u.host.describeClosedGate())
 	case w.run != "", slices.ContainsFunc(mounts, func(m schema.Mount) bool { return m.Target == "/dev" }):
 		return mounts, nil
 	}
-	return append(mounts, schema.Mount{Source: p.layout.gateFile(), Target: gateTarget, ReadOnly: true}), nil
+	return append(mounts, schema.Mount{Source: u.host.layout.gateFile(), Target: gateTarget, ReadOnly: true}), nil
 }
 
-// convergeBehindGate stops the modules that must wait, and updates the others. It records no outcome.
-func (h *Host) convergeBehindGate(ctx, waiting context.Context) error {
-	unlock, err := h.lockMachine(waiting)
+// awaitGate returns when the module need not wait at the gate, or the turn is interrupted.
+func (t *moduleTurn) awaitGate() error {
+	h := t.host
+	if h.gate.currentQuestion() == "" {
+		return nil
+	}
+	defer t.Note("a confirmation that its data is current")()
+	for !h.gate.lets(t.Module, h.currentDeclaration()) {
+		if !backoff.Sleep(t.Current, h.waits.Debounce) {
+			return t.Current.Err()
+		}
+	}
+	return nil
+}
+
+// stopGatedModules stops what the engine has started at boot: the containers that were created without the gate's mount.
+func (h *Host) stopGatedModules(ctx context.Context) error {
+	listing := h.listModuleContainers(ctx, "")
+	gated := h.gate.add(h.currentDeclaration(), listing.containers)
+	var stopping errgroup.Group
+	for module := range gated {
+		stopping.Go(func() error { return h.stopGatedContainers(ctx, module, listing.of(module).containers) })
+	}
+	err := stopping.Wait()
+	if h.engine != nil {
+		err = errors.Join(listing.err, err)
+	}
+	h.gate.mu.Lock()
+	defer h.gate.mu.Unlock()
+	h.gate.stopped = err == nil
+	return err
+}
+
+func (h *Host) stopGatedContainers(ctx context.Context, module string, containers []engine.Container) error {
+	unlock, err := h.runners.Lock(ctx, module)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	d := *h.currentDeclaration()
-	configureErr := h.store.configure(d)
-	p, err := h.planReconcilePass(ctx, d)
-	if err != nil {
-		return err
-	}
-	gated := h.gate.add(modulesWithData(d.Resources, p.snapshot.allContainers()))
-	stopErr := p.stopGatedContainers(ctx, gated)
-	h.gate.mu.Lock()
-	h.gate.stopped = stopErr == nil
-	h.gate.mu.Unlock()
-	p.updateSelectedModules(ctx, waiting, slices.DeleteFunc(p.orderedModules(), func(module string) bool { return gated[module] })...)
-	h.refreshStatuses(waiting)
-	return errors.Join(configureErr, stopErr)
-}
-
-// stopGatedContainers stops what the engine has started at boot: the containers that were created without the gate's mount.
-func (p *reconcilePass) stopGatedContainers(ctx context.Context, gated map[string]bool) error {
-	if p.engine == nil {
-		return nil
-	}
 	var stopping errgroup.Group
-	for _, c := range p.snapshot.allContainers() {
+	for _, c := range containers {
 		started := c.Running() || c.Status == "restarting"
-		if started && gated[schema.ModuleOf(c.Resource())] && c.Labels[engine.LabelRestart] == "always" {
-			stopping.Go(func() error { return errors.Join(p.engine.SetRestart(ctx, c.ID, "no"), p.stopContainer(ctx, c.ID)) })
+		if started && c.Labels[engine.LabelRestart] == "always" {
+			stopping.Go(func() error { return errors.Join(h.engine.SetRestart(ctx, c.ID, "no"), h.stopContainer(ctx, c.ID)) })
 		}
 	}
-	return errors.Join(p.snapshot.engineErr, stopping.Wait())
+	return stopping.Wait()
 }

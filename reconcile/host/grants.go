@@ -11,12 +11,14 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -47,22 +49,38 @@ func (u *moduleUpdate) awaitGrants(ctx context.Context) {
 	if len(u.steps) > 0 { // a provider that does not run as root cannot read a new grant yet
 		u.logResourceSaveError(u.shareSecretsWithContainers(ctx))
 	}
-	wait, cancel := context.WithTimeout(u.active, startupWindow(u.resources, u.steps)+u.waits.LoginWindow)
+	wait, cancel := context.WithTimeout(u.active, startupWindow(u.resources, u.steps)+u.host.waits.LoginWindow)
 	defer cancel()
-	if u.snapshotState().Outcome != "" || u.anyStepFailed() {
-		cancel() // check without waiting, so that a broken provider does not delay every pass
+	if u.hasOutcome() || u.anyStepFailed() {
+		cancel() // check without waiting, so that a broken provider does not delay every turn
 	}
+	defer u.turn.Note("the module to create its consumers' logins")()
+	var waiting sync.WaitGroup
 	for _, w := range grants {
-		err := errors.New("the running version does not accept shared grants; upgrade it with mesh deploy " + u.module)
-		if wish := ignoredWish(resources, w.Content); wish != "" {
-			err = fmt.Errorf("%w: the running version does not support %q; upgrade it with mesh deploy %s", errProviderRefused, wish, u.module)
-		} else if schema.AcceptsSharedGrants(resources, path.Dir(w.Path)) {
-			err = awaitReceipt(wait, u.layout.Path(w.Path), w.Content, u.yielded.fire)
-		}
-		if err != nil && u.active.Err() == nil {
-			u.recordFailure(w.ID, resourceFailure{cause: u.secrets.redactSecrets(w.ID, err.Error()), refused: errors.Is(err, errProviderRefused)})
-		}
+		waiting.Go(func() { u.awaitGrant(wait, w, resources) })
 	}
+	waiting.Wait()
+}
+
+func (u *moduleUpdate) awaitGrant(ctx context.Context, w DesiredResource, provider []schema.Resource) {
+	err := errors.New("the running version does not accept shared grants; upgrade it with mesh deploy " + u.module)
+	if wish := ignoredWish(provider, w.Content); wish != "" {
+		err = fmt.Errorf("%w: the running version does not support %q; upgrade it with mesh deploy %s", errProviderRefused, wish, u.module)
+	} else if schema.AcceptsSharedGrants(provider, path.Dir(w.Path)) {
+		err = awaitReceipt(ctx, u.host.layout.Path(w.Path), w.Content)
+	}
+	if u.active.Err() != nil {
+		return
+	}
+	if err != nil {
+		u.recordFailure(w.ID, resourceFailure{cause: u.host.secrets.redactSecrets(w.ID, err.Error()), refused: errors.Is(err, errProviderRefused)})
+	}
+	u.turn.SetReady(map[string]runner.Readiness{w.ID: u.readinessOf(w.ID)})
+}
+
+func isGrant(id string) bool {
+	_, ok := schema.ParseGrantID(id)
+	return ok
 }
 
 // ignoredWish returns a wish in a grant that its provider would ignore, or "". The controller has checked the provider's newest
@@ -78,20 +96,20 @@ func ignoredWish(provider []schema.Resource, content []byte) string {
 	return ""
 }
 
-// postponeIfLoginFailed leaves a consumer unchanged until the next pass if a provider on this node has not
+// postponeIfLoginFailed leaves a consumer unchanged until its next turn if a provider on this node has not
 // created its new login.
 func (u *moduleUpdate) postponeIfLoginFailed() {
 	at := slices.IndexFunc(u.resources, u.usesNewCredential)
 	if at < 0 || u.restoring {
 		return
 	}
-	for _, w := range u.wanted {
+	for _, w := range u.nodeResources {
 		grant, ok := schema.ParseGrantID(w.ID)
-		if !ok || grant.Consumer != u.module || grant.Node != u.cfg.Node {
+		if !ok || grant.Consumer != u.module || grant.Node != u.host.cfg.Node {
 			continue
 		}
-		if f, failed := u.lookupFailure(w.ID); failed {
-			u.recordFailure(u.resources[at].ID, resourceFailure{cause: "waits for its login: " + f.cause, secondary: true})
+		if failure := u.turn.Readiness(schema.ModuleOf(w.ID), w.ID).Failure; failure != "" {
+			u.recordFailure(u.resources[at].ID, resourceFailure{cause: "waits for its login: " + failure, secondary: true})
 			u.retry.Store(true)
 			u.abort()
 		}
@@ -121,7 +139,7 @@ func extractRefusedGrants(failures map[string]resourceFailure) map[string]string
 }
 
 func (u *moduleUpdate) shareSecretsWithContainers(ctx context.Context) error {
-	if u.engine == nil {
+	if u.host.engine == nil {
 		return nil
 	}
 	containers, err := u.listContainers(ctx)
@@ -132,7 +150,7 @@ func (u *moduleUpdate) shareSecretsWithContainers(ctx context.Context) error {
 }
 
 // awaitReceipt waits for the provider's response to a file in its grants directory. It checks at least once.
-func awaitReceipt(ctx context.Context, file string, content []byte, onWait func()) error {
+func awaitReceipt(ctx context.Context, file string, content []byte) error {
 	name, digest := path.Join(schema.ReceiptsDirectory(path.Dir(file)), path.Base(file)), schema.Digest(content)
 	for {
 		switch receipt := readReceipt(name); {
@@ -142,7 +160,6 @@ func awaitReceipt(ctx context.Context, file string, content []byte, onWait func(
 		default:
 			return nil
 		}
-		onWait()
 		if !backoff.Sleep(ctx, receiptPollInterval) {
 			return errors.New("the provider has not responded; see its logs")
 		}
@@ -202,5 +219,5 @@ func (h *Host) handleDropDatabase(ctx context.Context, order command.Order) (any
 		return nil, err
 	}
 	defer os.Remove(file)
-	return nil, awaitReceipt(ctx, file, content, func() {})
+	return nil, awaitReceipt(ctx, file, content)
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
@@ -28,55 +29,73 @@ var ErrHandover = errors.New("handing over to a new host process")
 // needs to send its first report.
 const handoverBrokerTimeout = 30 * time.Second
 
-// handOverToDeclaredBinary upgrades the host at the end of a reconcile pass. If the declared host binary
-// differs from the running one, it prepares the new binary and returns [ErrHandover]. The declaration's
+// handOverToDeclaredBinary upgrades the host after the update of its module. If the declared host binary
+// differs from the running one, it prepares the new binary and returns [ErrHandover]. The module's
 // outcome is then reported by the new binary, or by the old one if the upgrade is rolled back.
-func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *reconcilePass) error {
-	if !h.canUpgrade.Load() {
+//
+// It first waits for the updates in progress, because the new binary has a time limit for its first turns.
+func (t *moduleTurn) handOverToDeclaredBinary(ctx context.Context, u *moduleUpdate) error {
+	h := t.host
+	if !h.canUpgrade.Load() || hostModule(u.declaration) != t.Module || t.Current.Err() != nil {
 		return nil
 	}
-	next, w := h.declaredHostBinary(p)
+	next, w := u.declaredHostBinary()
 	if next.Digest == h.cfg.Program.Digest {
 		return nil
 	}
-	if _, failed := p.lookupFailure(w.ID); failed || h.snapshotState().Held[w.ID].Attempt != "" {
+	if _, failed := u.lookupFailure(w.ID); failed || h.snapshotState().Held[w.ID].Attempt != "" {
 		return nil
 	}
+	d := h.currentDeclaration()
+	if f := succession.Read(h.layout.State).Failed; f != nil && f.Digest == next.Digest && f.Epoch == d.Epoch && f.Generation == d.Generation {
+		u.recordFailedUpgrade(w, "new host binary failed: "+f.Cause)
+		return nil
+	}
+	t.SetReady(u.readiness())
+	if err := t.AwaitOthers(); err != nil {
+		return err
+	}
+	if !h.waitForBroker(t.Current) {
+		u.recordFailure(cmp.Or(w.ID, t.Module), resourceFailure{cause: "cannot upgrade the host while the broker is unreachable"})
+		return nil
+	}
+	d = h.currentDeclaration()
 	record := succession.Read(h.layout.State)
-	trial := succession.Trial{Program: next, Epoch: p.declaration.Epoch, Generation: p.declaration.Generation}
-	if f := record.Failed; f != nil && f.Digest == next.Digest && f.Epoch == trial.Epoch && f.Generation == trial.Generation {
-		h.recordFailedUpgrade(p, w, "new host binary failed: "+f.Cause)
-		return nil
-	}
-	if !h.waitForBroker(ctx) {
-		p.recordFailure(w.ID, resourceFailure{cause: "cannot upgrade the host while the broker is unreachable"})
-		return nil
-	}
-	if err := record.Prepare(ctx, trial); err != nil {
-		h.recordFailedUpgrade(p, w, err.Error())
+	if err := record.Prepare(ctx, succession.Trial{Program: next, Epoch: d.Epoch, Generation: d.Generation}); err != nil {
+		u.recordFailedUpgrade(w, err.Error())
 		return nil
 	}
 	h.log.Info("handing over to new host binary", "node", h.cfg.Node, "version", next.Version, "digest", next.Digest)
 	return ErrHandover
 }
 
+// hostModule returns the module whose runner upgrades the host. If d has no binary, that runner returns to the installed one.
+func hostModule(d schema.Declaration) string {
+	for i := range d.Resources {
+		if r := &d.Resources[i]; r.Type == schema.TypeArchive && r.Path == programPath {
+			return schema.ModuleOf(r.ID)
+		}
+	}
+	return "host"
+}
+
 // recordFailedUpgrade records that switching to a new mesh-host binary failed, so that the switch is not
 // retried. If the binary was installed locally instead of pushed, the failure is only logged.
-func (h *Host) recordFailedUpgrade(p *reconcilePass, w DesiredResource, cause string) {
+func (u *moduleUpdate) recordFailedUpgrade(w DesiredResource, cause string) {
 	if w.ID == "" { // the locally installed binary has no declared resource to mark as failed
-		h.log.Warn("upgrade failed; keeping the current host binary", "error", cause)
+		u.host.log.Warn("upgrade failed; keeping the current host binary", "error", cause)
 		return
 	}
-	p.markResourceRolledBack(w, resourceFailure{cause: cause})
+	u.markResourceRolledBack(w, resourceFailure{cause: cause})
 }
 
 // declaredHostBinary returns the mesh-host executable that the declaration specifies, and the archive
 // resource that contains it.
-func (h *Host) declaredHostBinary(p *reconcilePass) (program succession.Program, from DesiredResource) {
-	for _, w := range p.wanted {
+func (u *moduleUpdate) declaredHostBinary() (program succession.Program, from DesiredResource) {
+	for _, w := range u.resources {
 		switch {
 		case w.Type == schema.TypeArchive && w.Path == programPath:
-			program.Path, program.Digest, from = filepath.Join(h.layout.Path(w.Path), "mesh-host"), w.Digest, w
+			program.Path, program.Digest, from = filepath.Join(u.host.layout.Path(w.Path), "mesh-host"), w.Digest, w
 		case w.Type == schema.TypeFile && w.Path == programVersion:
 			program.Version = strings.TrimSpace(string(w.Content))
 		}
@@ -104,10 +123,10 @@ func (h *Host) waitForBroker(ctx context.Context) bool {
 	}
 }
 
-// markBinaryHealthy records that the running mesh-host binary works. It does nothing until the first
-// reconcile pass has completed. A host that uses a broker must deliver a status report before calling it.
+// markBinaryHealthy records that the running mesh-host binary works. It does nothing until each
+// module has had its first turn. A host that uses a broker must deliver a status report before calling it.
 func (h *Host) markBinaryHealthy() {
-	if !h.canUpgrade.Load() || !h.passCompleted.Load() || h.reported.Swap(true) {
+	if !h.canUpgrade.Load() || !h.started.Load() || h.reported.Swap(true) {
 		return
 	}
 	record := succession.Read(h.layout.State)
@@ -115,4 +134,18 @@ func (h *Host) markBinaryHealthy() {
 		h.log.Error("failed to mark the host binary as healthy", "error", err)
 		h.reported.Store(false)
 	}
+}
+
+// markStarted records that each module has had its first turn.
+func (h *Host) markStarted() {
+	h.started.Store(true)
+	if h.cfg.Broker == nil {
+		h.markBinaryHealthy()
+	}
+}
+
+func (h *Host) canObserveModules() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.modules.firstError() == nil
 }

@@ -135,13 +135,13 @@ func (h *Host) imageHealthcheck(ctx context.Context, w DesiredResource, image en
 	return document.Config.Healthcheck
 }
 
-// forgetHealthProgress discards the uptimes that the update has observed, unless the next pass is going to resume it.
+// forgetHealthProgress discards the uptimes that the update has observed, unless the next update is going to resume it.
 func (u *moduleUpdate) forgetHealthProgress() {
 	if u.current.Err() != nil {
 		return
 	}
 	for _, step := range u.steps {
-		u.healthProgress.Delete(step.ID)
+		u.host.healthProgress.Delete(step.ID)
 	}
 }
 
@@ -151,22 +151,22 @@ func (u *moduleUpdate) forgetHealthProgress() {
 // could keep an unhealthy resource from timing out and being rolled back. Nor does it reset the observed uptime,
 // or they could keep a healthy resource from succeeding.
 func (u *moduleUpdate) awaitHealth(w DesiredResource, wait healthWait) error {
-	since, _ := u.waitingSince.LoadOrStore(w.ID, wait.since)
+	since, _ := u.host.waitingSince.LoadOrStore(w.ID, wait.since)
 	wait.since, wait.grace = since.(time.Time), u.startupGrace(w)
-	progress, _ := u.healthProgress.LoadOrStore(w.ID, &uptime{})
+	progress, _ := u.host.healthProgress.LoadOrStore(w.ID, &uptime{})
 	wait.progress = progress.(*uptime)
-	err := u.prober.waitHealthy(u.active, wait)
+	err := u.host.prober.waitHealthy(u.active, wait)
 	if err == nil || u.current.Err() == nil {
-		u.waitingSince.Delete(w.ID)
+		u.host.waitingSince.Delete(w.ID)
 	}
 	if err != nil {
 		return err
 	}
 	if wait.check != nil {
-		u.recordHealthCheckResult(w.ID, nil)
+		u.host.recordHealthCheckResult(w.ID, nil)
 	}
 	if wait.cloudInit {
-		u.recordCloudInitWait(w.ID, wait.progress.cloudInit)
+		u.host.recordCloudInitWait(w.ID, wait.progress.cloudInit)
 	}
 	return nil
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// checkCommands runs the commands of health checks until they exit or time out, even if the caller stops waiting. Any
-// module's deploy interrupts the callers, and must not kill the processes of another module.
+// checkCommands runs the commands of health checks until they exit or time out, even if the caller stops waiting. A
+// newer declaration interrupts the callers, and must not kill a process in a container that serves.
 type checkCommands struct {
 	mu      sync.Mutex
 	running map[string]*checkCommand

@@ -63,16 +63,16 @@ type healthWait struct {
 }
 
 // newHealthWait returns a wait that starts now. c is w's container, or the zero value for a service.
-func (p *reconcilePass) newHealthWait(w DesiredResource, c engine.Container) healthWait {
+func (u *moduleUpdate) newHealthWait(w DesiredResource, c engine.Container) healthWait {
 	inspect := func(ctx context.Context) (runState, error) {
 		if w.Type == schema.TypeService {
-			return p.inspectServiceState(w.ID)
+			return u.host.inspectServiceState(w.ID)
 		}
-		return p.inspectContainerState(ctx, c.ID)
+		return u.host.inspectContainerState(ctx, c.ID)
 	}
 	return healthWait{
-		check: p.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect, cloudInit: reportsCloudInit(w.Resource),
-		since: time.Now(), uptime: p.waits.Uptime(w.Resource), mustStayUp: w.Handover, mustServe: mustServe(w.Resource),
+		check: u.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect, cloudInit: reportsCloudInit(w.Resource),
+		since: time.Now(), uptime: u.host.waits.Uptime(w.Resource), mustStayUp: w.Handover, mustServe: mustServe(w.Resource),
 	}
 }
 

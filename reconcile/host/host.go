@@ -23,6 +23,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/internal/diskguard"
 	"github.com/mesh-control/mesh/reconcile/host/internal/logarchive"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mig"
+	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
 	"github.com/mesh-control/mesh/reconcile/host/services"
@@ -33,38 +34,41 @@ import (
 // Host reconciles one node. Create it with [Open], then call [Host.Run], or drive it step by step with
 // [Host.Accept] and [Host.Converge].
 type Host struct {
-	cfg            Config
-	layout         Layout
-	waits          *timing.Waits
-	log            *slog.Logger
-	identity       Identity
-	lock           *os.File
-	engine         *engine.Engine // nil if no engine is configured
-	supervisor     *services.Supervisor
-	owned          *ownedResourceStore
-	releases       *lastGoodStore
-	ingressTable   ingressTable
-	adopted        *adoptedVolumes
-	store          *artifactStore
-	logs           *logarchive.Archive
-	prober         *prober
-	sampler        *usage.Sampler
-	cards          *mig.Cards
-	deviceRoot     string // the directory with /dev and /proc, which is "" except in tests
-	httpClient     *http.Client
-	passDue        chan struct{} // starts a reconcile pass without waiting for backoff; signalled on a new declaration or engine reconnect
-	machineChanged chan struct{} // a container or service changed state
-	reportDue      chan struct{} // requests a report
-	resultDue      chan struct{} // requests a report at once, because a release may be waiting for it
-	monitorDue     chan struct{} // wakes the container monitors
-	machineLock    chan struct{} // semaphore held by the reconcile pass or command that is changing the machine
+	cfg          Config
+	layout       Layout
+	waits        *timing.Waits
+	log          *slog.Logger
+	identity     Identity
+	lock         *os.File
+	engine       *engine.Engine // nil if no engine is configured
+	supervisor   *services.Supervisor
+	owned        *ownedResourceStore
+	releases     *lastGoodStore
+	ingressTable ingressTable
+	adopted      *adoptedVolumes
+	store        *artifactStore
+	logs         *logarchive.Archive
+	prober       *prober
+	sampler      *usage.Sampler
+	cards        *mig.Cards
+	deviceRoot   string // the directory with /dev and /proc, which is "" except in tests
+	httpClient   *http.Client
+	runners      *runner.Set
+	locks        *nodeLocks
+	surveyDue    chan struct{} // something has changed in an unknown module
+	reportDue    chan struct{} // requests a report
+	resultDue    chan struct{} // requests a report at once, because a release may be waiting for it
+	monitorsDue  dueModules
 
-	broker        atomic.Pointer[bus.Conn] // nil before Run, or if no broker is configured
-	canUpgrade    atomic.Bool              // self-upgrade is possible: Run is active and Config.Succession is set
-	passCompleted atomic.Bool              // at least one reconcile pass has completed
-	reported      atomic.Bool              // the broker has confirmed a report since the first reconcile pass
-	restarting    atomic.Bool              // Run should return, so that the host can restart
-	acceptMu      sync.Mutex               // serialises declarations from the broker and the control socket
+	broker     atomic.Pointer[bus.Conn] // nil before Run, or if no broker is configured
+	canUpgrade atomic.Bool              // self-upgrade is possible: Run is active and Config.Succession is set
+	started    atomic.Bool              // each module has had its first turn
+	reported   atomic.Bool              // the broker has confirmed a report since then
+	restarting atomic.Bool              // Run should return, so that the host can restart
+	acceptMu   sync.Mutex               // serialises declarations from the broker and the control socket
+
+	saveMu       sync.Mutex // serialises writes of the state file
+	savedChanges int64
 
 	gate           dataGate
 	firewall       firewallState
@@ -74,25 +78,22 @@ type Host struct {
 	protection     protection
 	prefetcher     imagePrefetcher
 	secrets        redactor
+	presentImages  sync.Map // has the declared images that the engine had since the last survey
 	users          sync.Map // caches the results of lookupUser
 	waitingSince   sync.Map // maps a resource id to the time at which the host began waiting for it to become healthy
 	healthProgress sync.Map // maps a resource id to the *uptime that its wait has observed
 
-	mu          sync.Mutex
-	state       state
-	declaration *schema.Declaration
-	unsaved     *unsavedDeclaration // newer than declaration; usually nil
-	interrupt   context.CancelFunc  // makes the current reconcile pass stop waiting for health checks and dependencies; may be nil
-	volumes     []schema.Volume     // volumes for the next report; nil if they could not be listed
-	failures    map[string]resourceFailure
-	statuses    []observedStatus
-	readiness   map[string]bool           // by module
-	workloads   map[string]usage.Workload // replaced, never modified
-	health      map[string]probeResult
-	restarts    map[string]restartHistory
-	observedAt  time.Time // when the machine was observed for statuses
-	// recentChanges has the generation that last changed each module, since the last complete pass.
-	recentChanges map[string]int64
+	mu            sync.Mutex
+	state         state
+	declaration   *schema.Declaration
+	unsaved       *unsavedDeclaration // newer than declaration; usually nil
+	modules       moduleRecords
+	surveyed      bool            // the containers of all modules have been listed
+	volumes       []schema.Volume // volumes for the next report; nil if they could not be listed
+	volumesListed time.Time
+	health        map[string]probeResult
+	restarts      map[string]restartHistory
+	changes       int64 // counts the changes of state
 	// lastDevicesWarning is the last warning logged about the file that lists this machine's devices, or ""
 	// if the file is valid. It is kept so that the same warning is not logged again.
 	lastDevicesWarning string
@@ -125,11 +126,12 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 		cfg: cfg, layout: layout, waits: &timing.Default, log: log, lock: lockFile,
 		owned: openOwnedResourceStore(layout), adopted: loadAnonymousVolumeRecords(layout),
 		httpClient: &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
-		passDue:    make(chan struct{}, 1), machineChanged: make(chan struct{}, 1), reportDue: make(chan struct{}, 1),
-		resultDue: make(chan struct{}, 1), monitorDue: make(chan struct{}, 1), machineLock: make(chan struct{}, 1), recentChanges: map[string]int64{},
-		written:  writtenFiles{newVolumes: loadNameFile(layout.statePath("volumes-new.json")), found: map[string][]written.Path{}},
-		failures: map[string]resourceFailure{}, health: map[string]probeResult{}, restarts: map[string]restartHistory{},
+		locks:      newNodeLocks(), modules: moduleRecords{}, monitorsDue: dueModules{signal: make(chan struct{}, 1)},
+		surveyDue: make(chan struct{}, 1), reportDue: make(chan struct{}, 1), resultDue: make(chan struct{}, 1),
+		written: writtenFiles{newVolumes: loadNameFile(layout.statePath("volumes-new.json")), found: map[string][]written.Path{}},
+		health:  map[string]probeResult{}, restarts: map[string]restartHistory{},
 	}
+	h.runners = runner.NewSet(h.waits, func() { trySignal(h.reportDue) })
 	if err := h.loadStateAndOpenSubsystems(); err != nil {
 		lockFile.Close()
 		return nil, err
@@ -157,11 +159,12 @@ func (h *Host) loadStateAndOpenSubsystems() error {
 	if h.declaration, err = loadDeclaration(h.layout); err != nil {
 		h.log.Warn("stored declaration is damaged; making no changes until the next one arrives", "error", err)
 	}
+	everyModule := func(string) bool { return true }
 	if d := h.declaration; d != nil && (d.Epoch > h.state.Epoch || (d.Epoch == h.state.Epoch && d.Generation > h.state.Seen)) {
-		h.state.startGeneration(*d)
+		h.state.startGeneration(*d, everyModule)
 	}
 	if h.cfg.Epoch > h.state.Epoch {
-		h.state.startGeneration(schema.Declaration{Epoch: h.cfg.Epoch})
+		h.state.startGeneration(schema.Declaration{Epoch: h.cfg.Epoch}, everyModule)
 	}
 	if h.releases, err = openLastGoodStore(h.layout, h.state.TracksReleases); err != nil {
 		return err
@@ -176,7 +179,7 @@ func (h *Host) loadStateAndOpenSubsystems() error {
 	h.logs = h.openLogArchive()
 	h.prober, h.sampler = newProber(h.engine), usage.NewSampler(os.DirFS("/"))
 	if h.supervisor, err = services.Open(services.Config{
-		State: h.layout.State, Root: h.layout.Root, Log: h.log, Changed: h.notifyMachineChanged,
+		State: h.layout.State, Root: h.layout.Root, Log: h.log, Changed: func() { h.notifyModuleChanged("") },
 		Held: func() { h.callFaultInjectionHook(PointHeld) }, Recorded: func() { h.callFaultInjectionHook(PointRecorded) },
 	}); err != nil {
 		return err
@@ -185,7 +188,16 @@ func (h *Host) loadStateAndOpenSubsystems() error {
 		h.supervisor.Close()
 		return err
 	}
+	if h.declaration != nil {
+		h.configureStore(*h.declaration)
+	}
 	return nil
+}
+
+func (h *Host) configureStore(d schema.Declaration) {
+	if err := h.store.configure(d); err != nil {
+		h.log.Warn("failed to configure the registry client", "error", err)
+	}
 }
 
 // Close releases the host's connections and lock. Containers and services keep running.
@@ -203,9 +215,13 @@ func (h *Host) Close() {
 	h.lock.Close()
 }
 
-// notifyMachineChanged wakes the host's main loop and triggers a report to the controller.
-func (h *Host) notifyMachineChanged() {
-	trySignal(h.machineChanged)
+// notifyModuleChanged wakes a module's runner, or all if the module is unknown, and triggers a report to the controller.
+func (h *Host) notifyModuleChanged(module string) {
+	if module == "" {
+		trySignal(h.surveyDue)
+	} else {
+		h.runners.Notify(module)
+	}
 	trySignal(h.reportDue)
 }
 
@@ -224,14 +240,28 @@ func (h *Host) snapshotState() state {
 	return h.state.clone()
 }
 
-// updateState calls modify on the host's state while holding the lock, then saves the state to disk.
+// updateState calls modify on the host's state while holding the lock, and returns when the state is on disk. Concurrent
+// calls share a write, and nobody waits for the lock during one.
 func (h *Host) updateState(modify func(*state)) {
 	h.mu.Lock()
-	defer h.mu.Unlock()
 	modify(&h.state)
-	if err := files.WriteJSON(h.layout.statePath(stateFile), h.state); err != nil {
-		h.log.Error("failed to save the host's state file", "error", err)
+	h.changes++
+	own := h.changes
+	h.mu.Unlock()
+
+	h.saveMu.Lock()
+	defer h.saveMu.Unlock()
+	if h.savedChanges >= own {
+		return
 	}
+	h.mu.Lock()
+	s, changes := h.state.clone(), h.changes
+	h.mu.Unlock()
+	if err := files.WriteJSON(h.layout.statePath(stateFile), s); err != nil {
+		h.log.Error("failed to save the host's state file", "error", err)
+		return
+	}
+	h.savedChanges = changes
 }
 
 func (h *Host) currentDeclaration() *schema.Declaration {
@@ -262,23 +292,19 @@ func (h *Host) Accept(name string, data []byte) error {
 	}
 	h.recordReplacedSecrets(d)
 	h.callFaultInjectionHook(PointAccepted)
+	h.configureStore(d)
 	h.updateState(func(s *state) {
 		isNew := !s.isCurrent(d)
-		if isNew {
-			h.startModuleGenerations(d)
-		}
-		h.declaration = &d
+		h.switchDeclaration(d)
 		if !h.unsaved.supersedes(d) {
 			h.unsaved = nil
 		}
 		if isNew {
 			h.recordEndOfServing(s)
 			h.gate.askAgain(h.waits.Confirmation)
-			h.interruptReconcilePass()
 		}
 	})
 	h.log.Info("declaration accepted", "node", d.Node, "generation", d.Generation, "epoch", d.Epoch)
-	trySignal(h.passDue)
 	trySignal(h.reportDue)
 	return nil
 }
@@ -300,26 +326,6 @@ func unverifiedGeneration(data []byte) int64 {
 	}
 	_ = json.Unmarshal(data, &claimed)
 	return max(claimed.Generation, 1)
-}
-
-// Plan returns the steps that [Host.Converge] would take now.
-func (h *Host) Plan(ctx context.Context) ([]Step, error) {
-	d := h.currentDeclaration()
-	if d == nil {
-		return nil, nil
-	}
-	p, err := h.planReconcilePass(ctx, *d)
-	return p.steps, err
-}
-
-// PlanFor verifies a declaration and returns the steps needed to apply it, without accepting it.
-func (h *Host) PlanFor(ctx context.Context, name string, data []byte) ([]Step, error) {
-	d, err := h.newDeclarationVerifier().Verify(name, data)
-	if err != nil {
-		return nil, err
-	}
-	p, err := h.planReconcilePass(ctx, d)
-	return p.steps, err
 }
 
 // Run receives declarations and commands from the broker, and reconciles the machine whenever something
@@ -355,103 +361,26 @@ func (h *Host) Run(ctx context.Context) error {
 		wg.Go(func() { h.runBrokerClient(ctx) })
 	}
 	h.log.Info("host started", "node", h.cfg.Node, "state", h.layout.State, "version", h.cfg.Version)
-	h.awaitConfirmation(ctx)
-	return h.reconcileLoop(ctx)
+	wg.Go(func() { h.awaitConfirmation(ctx) })
+	return h.newNodeLoop().run(ctx)
 }
 
-func (h *Host) reconcileLoop(ctx context.Context) error {
-	retry := h.waits.FirstRetry
-	var pruner autoPruner
-	releasedVolumes := map[string]bool{}
-	defer h.prefetcher.stopStalePrefetch(nil)
-	for ctx.Err() == nil {
-		if h.restarting.Load() {
-			return ErrHandover
-		}
-		d := h.currentDeclaration()
-		h.prefetcher.stopStalePrefetch(d)
-		outcome, _, err := h.Converge(ctx)
-		if errors.Is(err, ErrHandover) {
-			return err
-		}
-		if err == nil {
-			h.prefetcher.start(ctx, h, d)
-			h.passCompleted.Store(true)
-			if h.cfg.Broker == nil {
-				h.markBinaryHealthy()
-			}
-		}
-		if err != nil && ctx.Err() == nil {
-			h.log.Warn("reconcile pass aborted", "error", err)
-		}
-		if err := h.holdUnusedVolumes(ctx, releasedVolumes); err != nil && ctx.Err() == nil {
-			h.log.Warn("failed to protect unused volumes from the engine's pruning", "error", err)
-		}
-		h.supervisor.TrimLogs()
-		pruner.pruneIfDue(ctx, h)
-		switch {
-		case err == nil && outcome != OutcomeFailed:
-			h.waitForNextReconcile(ctx, h.waits.Poll, false)
-			retry = h.waits.FirstRetry
-		case h.waitForNextReconcile(ctx, retry, true):
-			retry = h.waits.FirstRetry
-		default:
-			retry = min(2*retry, h.waits.MaxRetry)
-		}
-	}
-	return nil
-}
-
-// waitForNextReconcile waits until a reconcile pass is requested, a container or service changes state, or
-// maxWait elapses. It reports whether a pass was requested.
-//
-// After a failed pass (lastFailed), a state change only refreshes the reported statuses, and the wait
-// continues. This avoids a busy loop: each failed container start is a state change, which would trigger the
-// next attempt.
-func (h *Host) waitForNextReconcile(ctx context.Context, maxWait time.Duration, lastFailed bool) (requested bool) {
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	waiting, stop := context.WithTimeout(ctx, maxWait)
-	defer stop()
-	watching.Go(func() {
-		defer stop()
-		for h.awaitMachineChange(waiting) && lastFailed {
-			h.refreshStatuses(waiting)
-		}
-	})
-	select {
-	case <-waiting.Done():
-		return false
-	case <-h.passDue:
-		return true
-	}
-}
-
-// awaitMachineChange waits for a burst of state changes. It returns false if ctx is done first.
-func (h *Host) awaitMachineChange(ctx context.Context) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-h.machineChanged:
-		return backoff.Sleep(ctx, h.waits.Debounce)
-	}
-}
-
-// watchEngineEvents wakes the main loop and the monitors whenever one of the host's containers starts or stops.
+// watchEngineEvents wakes a module's runner and monitors whenever one of its containers starts or stops.
 func (h *Host) watchEngineEvents(ctx context.Context) {
 	if h.engine == nil {
 		return
 	}
 	for ctx.Err() == nil {
-		err := h.engine.Events(ctx, h.ownerLabels(), func() {
-			h.notifyMachineChanged()
-			trySignal(h.monitorDue)
+		err := h.engine.ModuleEvents(ctx, h.ownerLabels(), func(module string) {
+			h.notifyModuleChanged(module)
+			h.monitorsDue.add(module)
 		})
 		if ctx.Err() != nil {
 			return
 		}
 		h.log.Debug("engine event stream closed", "error", err)
-		trySignal(h.passDue)
+		h.runners.RetryFailed()
+		trySignal(h.surveyDue)
 		backoff.Sleep(ctx, h.waits.EngineReconnect)
 	}
 }

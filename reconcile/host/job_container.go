@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path"
-	"slices"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
@@ -20,7 +19,8 @@ import (
 func (j *jobRun) resolve() []DesiredResource {
 	container := j.in.Job
 	container.Type, container.Restart = schema.TypeContainer, "no"
-	resources := j.resolveResources(append(slices.Clone(j.in.Paths), container))
+	declared := append(withoutJobs(j.in.Paths), container)
+	resources := j.host.resolveResources(declared, declared)
 	job := &resources[len(resources)-1]
 	job.Type, job.run = schema.TypeJob, j.in.Run
 	return resources
@@ -31,10 +31,9 @@ func (j *jobRun) create(resources []DesiredResource) error {
 	ctx, cancel := context.WithTimeout(j.wanted, j.in.StartBy.Sub(clock.Now()))
 	defer cancel()
 	// The update is never run. It only provides the steps that jobs share with other containers.
-	pass := &reconcilePass{Host: j.Host, paths: newPathResolver(j.layout, j.in.Paths)}
-	err := j.createContainer(ctx, &moduleUpdate{reconcilePass: pass, resources: resources})
+	err := j.createContainer(ctx, &moduleUpdate{host: j.host, paths: newPathResolver(j.host.layout, j.in.Paths), resources: resources})
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return fmt.Errorf("node %s could not prepare the run by %s; check its connection and its clock", j.cfg.Node, j.in.StartBy.Format(time.RFC3339))
+		return fmt.Errorf("node %s could not prepare the run by %s; check its connection and its clock", j.host.cfg.Node, j.in.StartBy.Format(time.RFC3339))
 	}
 	return err
 }
@@ -47,7 +46,7 @@ func (j *jobRun) createContainer(ctx context.Context, u *moduleUpdate) error {
 	if err := u.pullImageIfMissing(ctx, job); err != nil {
 		return err
 	}
-	copies := jobFiles{moduleUpdate: u, root: path.Join(jobFilesPath, j.in.Run, "root")}
+	copies := jobFiles{update: u, root: path.Join(jobFilesPath, j.in.Run, "root")}
 	job, err := copies.prepare(ctx, job)
 	if err != nil {
 		return err
@@ -62,39 +61,39 @@ func (j *jobRun) createContainer(ctx context.Context, u *moduleUpdate) error {
 	}
 	definition.Name, definition.Labels[engine.LabelRun] = j.containerName(), j.in.Run
 	definition.Resource.Health = &schema.Health{Disable: true}
-	id, err := j.engine.Create(ctx, definition)
+	id, err := j.host.engine.Create(ctx, definition)
 	// The image or network may just have been pruned, or the engine has just finished a killed host's request.
 	if err != nil && backoff.Sleep(ctx, time.Second) && errors.Join(j.removeContainer(ctx), u.pullImageIfMissing(ctx, job)) == nil {
-		id, err = j.engine.Create(ctx, definition)
+		id, err = j.host.engine.Create(ctx, definition)
 	}
 	if err != nil {
 		return err
 	}
-	return errors.Join(handover.finish(ctx, id), j.chownContainerFiles(ctx, job, id), copies.chownSecrets(ctx, id))
+	return errors.Join(handover.finish(ctx, id), j.host.chownContainerFiles(ctx, job, id), copies.chownSecrets(ctx, id))
 }
 
-// configureRegistry covers runs that precede the first reconcile pass, or the node's first declaration.
+// configureRegistry covers runs that precede the node's first declaration.
 func (j *jobRun) configureRegistry() error {
-	if d := j.currentDeclaration(); d != nil && d.Host.Config[schema.ConfigArtifactStore] != nil {
-		return j.store.configure(*d)
+	if d := j.host.currentDeclaration(); d != nil && d.Host.Config[schema.ConfigArtifactStore] != nil {
+		return nil
 	}
 	if j.in.Registry == nil {
 		return nil
 	}
 	config := map[string]json.RawMessage{schema.ConfigArtifactStore: j.in.Registry}
-	return j.store.configure(schema.Declaration{Host: schema.HostSection{Config: config}})
+	return j.host.store.configure(schema.Declaration{Host: schema.HostSection{Config: config}})
 }
 
 func (j *jobRun) removeContainer(ctx context.Context) error {
-	if j.engine == nil {
+	if j.host.engine == nil {
 		return nil
 	}
-	return j.engine.RemoveWithVolumes(ctx, j.containerName())
+	return j.host.engine.RemoveWithVolumes(ctx, j.containerName())
 }
 
 func (j *jobRun) cleanUp(ctx context.Context) error {
 	if err := j.removeContainer(ctx); err != nil {
 		return err
 	}
-	return os.RemoveAll(j.layout.Path(path.Join(jobFilesPath, j.in.Run)))
+	return os.RemoveAll(j.host.layout.Path(path.Join(jobFilesPath, j.in.Run)))
 }

@@ -22,18 +22,18 @@ const jobFilesPath = "/var/lib/mesh/host.jobs"
 // jobFiles gives a run private copies of the module's files and archives. A release job needs the new
 // versions while the replica on its node still uses the old ones.
 type jobFiles struct {
-	*moduleUpdate
-	root string // the copy of a declared path is at root + path
+	update *moduleUpdate
+	root   string // the copy of a declared path is at root + path
 }
 
 func (f jobFiles) copyOf(declared string) string { return f.root + path.Clean(declared) }
 
 // prepare creates the paths that a job uses, and returns the job with its mounts and env-files redirected.
 func (f jobFiles) prepare(ctx context.Context, job DesiredResource) (DesiredResource, error) {
-	if err := errors.Join(files.MakeParents(f.layout.Path(jobFilesPath)), os.MkdirAll(f.layout.Path(f.root), 0o700)); err != nil {
+	if err := errors.Join(files.MakeParents(f.update.host.layout.Path(jobFilesPath)), os.MkdirAll(f.update.host.layout.Path(f.root), 0o700)); err != nil {
 		return job, err
 	}
-	for _, w := range f.resources {
+	for _, w := range f.update.resources {
 		if w.Path == "" || !usesPath(job, w.Path) {
 			continue
 		}
@@ -70,7 +70,7 @@ func pathsOverlap(a, b string) bool {
 }
 
 func (f jobFiles) overlapsDirectory(name string) bool {
-	return slices.ContainsFunc(f.resources, func(w DesiredResource) bool { return w.Type == schema.TypeDirectory && pathsOverlap(w.Path, name) })
+	return slices.ContainsFunc(f.update.resources, func(w DesiredResource) bool { return w.Type == schema.TypeDirectory && pathsOverlap(w.Path, name) })
 }
 
 func isFileOrArchive(w DesiredResource) bool {
@@ -78,13 +78,13 @@ func isFileOrArchive(w DesiredResource) bool {
 }
 
 func (f jobFiles) isCopied(name string) bool {
-	return slices.ContainsFunc(f.resources, func(w DesiredResource) bool {
+	return slices.ContainsFunc(f.update.resources, func(w DesiredResource) bool {
 		return isFileOrArchive(w) && isWithinDir(path.Clean(name), path.Clean(w.Path))
 	})
 }
 
 func (f jobFiles) exists(declared string) bool {
-	_, err := os.Lstat(f.layout.Path(declared))
+	_, err := os.Lstat(f.update.host.layout.Path(declared))
 	return err == nil
 }
 
@@ -94,10 +94,10 @@ func (f jobFiles) createPath(ctx context.Context, w DesiredResource) error {
 		if f.exists(w.Path) {
 			return nil
 		}
-		_, err := f.makeDirectory(w.Path, w.Mode, w.Owner)
+		_, err := f.update.makeDirectory(w.Path, w.Mode, w.Owner)
 		return err
 	}
-	name := f.layout.Path(f.copyOf(w.Path))
+	name := f.update.host.layout.Path(f.copyOf(w.Path))
 	if err := files.MakeParents(name); err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (f jobFiles) createPath(ctx context.Context, w DesiredResource) error {
 }
 
 func (f jobFiles) unpack(ctx context.Context, w DesiredResource, dir string) error {
-	name, size, err := f.downloadArchive(ctx, w.Resource)
+	name, size, err := f.update.host.downloadArchive(ctx, w.Resource)
 	if err != nil {
 		return err
 	}
@@ -130,8 +130,8 @@ func (f jobFiles) unpack(ctx context.Context, w DesiredResource, dir string) err
 }
 
 // redirect returns the mounts that replace m. A directory of the node stays mounted, with the copies mounted
-// over the files in it. That needs the files to exist: the engine would create them, and the next reconcile
-// pass would refuse to replace files that the host did not write.
+// over the files in it. That needs the files to exist: the engine would create them, and the next
+// update would refuse to replace files that the host did not write.
 func (f jobFiles) redirect(m schema.Mount) ([]schema.Mount, error) {
 	source := path.Clean(m.Source)
 	private := []schema.Mount{{Source: f.copyOf(source), Target: m.Target, ReadOnly: m.ReadOnly}}
@@ -140,7 +140,7 @@ func (f jobFiles) redirect(m schema.Mount) ([]schema.Mount, error) {
 	}
 	mayHoldData := func() bool { return m.Create || f.overlapsDirectory(source) }
 	mounts := []schema.Mount{m}
-	for _, w := range f.resources {
+	for _, w := range f.update.resources {
 		switch {
 		case !isFileOrArchive(w) || !isWithinDir(path.Clean(w.Path), source):
 		case f.exists(w.Path):
@@ -158,19 +158,19 @@ func (f jobFiles) redirect(m schema.Mount) ([]schema.Mount, error) {
 
 // chownSecrets lets a container's user read the copies of secret files.
 func (f jobFiles) chownSecrets(ctx context.Context, id string) error {
-	for _, w := range f.resources {
+	for _, w := range f.update.resources {
 		if !isPrivateSecretFileWithoutOwner(w) || !f.exists(f.copyOf(w.Path)) {
 			continue
 		}
-		c, err := f.engine.Inspect(ctx, id)
+		c, err := f.update.host.engine.Inspect(ctx, id)
 		if err != nil {
 			return err
 		}
-		user, err := f.lookupUser(ctx, c, c.User)
+		user, err := f.update.host.lookupUser(ctx, c, c.User)
 		if err != nil {
 			return err
 		}
-		if err := os.Lchown(f.layout.Path(f.copyOf(w.Path)), user.UID, -1); err != nil {
+		if err := os.Lchown(f.update.host.layout.Path(f.copyOf(w.Path)), user.UID, -1); err != nil {
 			return err
 		}
 	}

@@ -23,7 +23,7 @@ const (
 
 // jobRun takes one run from its record to its reported outcome.
 type jobRun struct {
-	*Host
+	host   *Host
 	runner *jobRunner
 	in     command.StartJobIn
 	wanted context.Context // ends when the run is cancelled or the host stops
@@ -31,12 +31,14 @@ type jobRun struct {
 	unobserved bool
 }
 
-func (j *jobRun) containerName() string { return engine.RunName(j.cfg.Node, j.in.Job.ID, j.in.Run) }
+func (j *jobRun) containerName() string {
+	return engine.RunName(j.host.cfg.Node, j.in.Job.ID, j.in.Run)
+}
 
 // note updates the record. A full disk must not keep the host from stopping a run or reporting its outcome.
 func (j *jobRun) note(change func(*jobRecord)) {
 	if err := j.runner.update(j.in.Run, change); err != nil {
-		j.log.Error("failed to save the state of a job", "job", j.in.Job.ID, "error", err)
+		j.host.log.Error("failed to save the state of a job", "job", j.in.Job.ID, "error", err)
 	}
 }
 
@@ -47,12 +49,12 @@ func (j *jobRun) complete(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		status.Run, status.Message = j.in.Run, j.secrets.redactSecrets(j.in.Job.ID, status.Message)
+		status.Run, status.Message = j.in.Run, j.host.secrets.redactSecrets(j.in.Job.ID, status.Message)
 		outcome = &status
 		j.note(func(r *jobRecord) { r.Outcome = outcome })
-		j.log.Info("job ended", "job", j.in.Job.ID, "run", j.in.Run, "state", status.State)
+		j.host.log.Info("job ended", "job", j.in.Job.ID, "run", j.in.Run, "state", status.State)
 	}
-	j.callFaultInjectionHook(pointJobEnded)
+	j.host.callFaultInjectionHook(pointJobEnded)
 	report := func() error { return j.runner.publish(ctx, *outcome) }
 	if j.isSandbox() {
 		j.retainFailedBoot(ctx)
@@ -70,7 +72,7 @@ func (j *jobRun) retry(ctx context.Context, step func() error) bool {
 	return ctx.Err() == nil && backoff.Retry(ctx, backoff.Policy{
 		Delay: time.Second,
 		OnRetry: func(err error, _ time.Duration) {
-			j.log.Debug("retrying a step of a job", "job", j.in.Job.ID, "error", err)
+			j.host.log.Debug("retrying a step of a job", "job", j.in.Job.ID, "error", err)
 		},
 	}, step) == nil
 }
@@ -82,7 +84,7 @@ func (j *jobRun) execute(ctx context.Context) command.JobStatus {
 		return j.await(ctx)
 	}
 	err := j.create(resources)
-	j.callFaultInjectionHook(pointJobCreated)
+	j.host.callFaultInjectionHook(pointJobCreated)
 	if j.wanted.Err() != nil {
 		return j.stoppedStatus(api.JobCancelled)
 	}
@@ -100,12 +102,12 @@ func (j *jobRun) execute(ctx context.Context) command.JobStatus {
 
 // start returns an error only if the container has certainly not started.
 func (j *jobRun) start(ctx context.Context) error {
-	j.callFaultInjectionHook(pointJobStarting)
-	defer j.callFaultInjectionHook(pointJobStarted)
+	j.host.callFaultInjectionHook(pointJobStarting)
+	defer j.host.callFaultInjectionHook(pointJobStarted)
 	// An orderly shutdown waits for the engine's response, so that it leaves no doubt.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
-	if err := j.engine.Start(ctx, j.containerName()); ctx.Err() == nil && !engine.Unreachable(err) {
+	if err := j.host.engine.Start(ctx, j.containerName()); ctx.Err() == nil && !engine.Unreachable(err) {
 		return err
 	}
 	j.unobserved = true
@@ -115,7 +117,7 @@ func (j *jobRun) start(ctx context.Context) error {
 // await waits for the container to exit. The result is meaningless if ctx is done.
 func (j *jobRun) await(ctx context.Context) command.JobStatus {
 	for since := time.Now(); ctx.Err() == nil; {
-		c, err := j.engine.Inspect(ctx, j.containerName())
+		c, err := j.host.engine.Inspect(ctx, j.containerName())
 		switch {
 		case errors.Is(err, engine.ErrNotFound):
 			return command.JobStatus{State: api.JobUnknown, Message: "the container was removed before the host saw it exit"}
@@ -128,7 +130,7 @@ func (j *jobRun) await(ctx context.Context) command.JobStatus {
 				continue
 			}
 			j.unobserved = true
-		case time.Since(since) > j.waits.JobStartGrace:
+		case time.Since(since) > j.host.waits.JobStartGrace:
 			return command.JobStatus{State: api.JobUnknown, Message: "the host or the container engine stopped while starting the container"}
 		}
 		backoff.Sleep(ctx, time.Second)
@@ -148,7 +150,7 @@ func (j *jobRun) supervise(ctx context.Context, c engine.Container) error {
 		defer time.AfterFunc(time.Until(c.Started.Add(j.in.Job.JobTimeout())), cancel).Stop()
 		reporting.Go(func() { j.reportProgress(allowed, c) })
 	}
-	if err := j.engine.Wait(allowed, c.ID); err == nil || allowed.Err() == nil || ctx.Err() != nil {
+	if err := j.host.engine.Wait(allowed, c.ID); err == nil || allowed.Err() == nil || ctx.Err() != nil {
 		return err
 	}
 	state := api.JobTimedOut
@@ -156,7 +158,7 @@ func (j *jobRun) supervise(ctx context.Context, c engine.Container) error {
 		state = api.JobCancelled
 	}
 	j.note(func(r *jobRecord) { r.StoppedAs = state })
-	return j.stopContainer(ctx, c.ID)
+	return j.host.stopContainer(ctx, c.ID)
 }
 
 func (j *jobRun) exitStatus(ctx context.Context, c engine.Container) command.JobStatus {

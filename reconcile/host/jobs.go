@@ -33,7 +33,7 @@ type jobRecord struct {
 	Reported bool `json:"reported,omitempty"`
 }
 
-// jobRunner runs jobs, independently of reconcile passes and of the broker connection.
+// jobRunner runs jobs, independently of updates and of the broker connection.
 type jobRunner struct {
 	host    *Host
 	life    context.Context // ends when the host stops; the containers keep running
@@ -157,7 +157,7 @@ func (r *jobRunner) spawn(record jobRecord) {
 	if record.CancelledBy != "" {
 		cancel()
 	}
-	run := &jobRun{Host: r.host, runner: r, in: record.StartJobIn, wanted: wanted}
+	run := &jobRun{host: r.host, runner: r, in: record.StartJobIn, wanted: wanted}
 	r.running.Go(func() {
 		run.complete(r.life)
 		r.mu.Lock()

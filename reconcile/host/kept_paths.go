@@ -23,7 +23,7 @@ import (
 
 // fileHandover brings the files of kept paths and of new volumes into a container that is being created. See package layer.
 type fileHandover struct {
-	*moduleUpdate
+	update   *moduleUpdate
 	w        DesiredResource
 	old      engine.Container  // the predecessor; zero if there is none
 	declared []schema.Mount    // with the image's volumes
@@ -35,11 +35,11 @@ type fileHandover struct {
 // startFileHandover stops the predecessor if its files must be copied. Create the container from the result's w, which has
 // the mounts of the kept paths, and then call finish.
 func (u *moduleUpdate) startFileHandover(ctx context.Context, w DesiredResource) (*fileHandover, error) {
-	t := &fileHandover{moduleUpdate: u, w: w, old: u.snapshot.containers[w.ID]}
+	t := &fileHandover{update: u, w: w, old: u.snapshot.containers[w.ID]}
 	if t.old.ID == "" {
 		t.old = u.snapshot.previous[w.ID]
 	}
-	image, err := u.engine.InspectImage(ctx, u.store.engineImageName(w.Image))
+	image, err := u.host.engine.InspectImage(ctx, u.host.store.engineImageName(w.Image))
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (u *moduleUpdate) startFileHandover(ctx context.Context, w DesiredResource)
 }
 
 func (t *fileHandover) locateVolumes(ctx context.Context) error {
-	volumes, err := t.listVolumes(ctx, nil)
+	volumes, err := t.update.host.listVolumes(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -99,10 +99,10 @@ func (t *fileHandover) keptMounts() (kept []schema.Mount) {
 // recordNewVolumes notes the volumes that no working version has used yet. Only those may be overwritten with a predecessor's
 // files, even if a release job or a failed attempt has written to them.
 func (t *fileHandover) recordNewVolumes(mounts []schema.Mount) error {
-	if t.releases.get(schema.ModuleOf(t.w.ID)) == nil && t.old.ID == "" {
+	if t.update.host.releases.get(schema.ModuleOf(t.w.ID)) == nil && t.old.ID == "" {
 		return nil
 	}
-	return t.written.newVolumes.updateAndSaveNames(func(names map[string]string) {
+	return t.update.host.written.newVolumes.updateAndSaveNames(func(names map[string]string) {
 		for _, m := range mounts {
 			if m.Volume != "" && t.dirs[m.Volume] == "" {
 				names[schema.ModuleOf(t.w.ID)+"/"+m.Volume] = m.Target
@@ -112,14 +112,14 @@ func (t *fileHandover) recordNewVolumes(mounts []schema.Mount) error {
 }
 
 func (u *moduleUpdate) forgetNewVolumes() error {
-	return u.written.newVolumes.updateAndSaveNames(func(names map[string]string) {
+	return u.host.written.newVolumes.updateAndSaveNames(func(names map[string]string) {
 		maps.DeleteFunc(names, func(key, _ string) bool { return strings.HasPrefix(key, u.module+"/") })
 	})
 }
 
 func (t *fileHandover) addKeptMounts(ctx context.Context, kept []schema.Mount) error {
 	for _, m := range kept {
-		if _, err := t.ensureVolume(ctx, schema.ModuleOf(t.w.ID), m.Volume); err != nil {
+		if _, err := t.update.host.ensureVolume(ctx, schema.ModuleOf(t.w.ID), m.Volume); err != nil {
 			return err
 		}
 	}
@@ -137,31 +137,31 @@ func (t *fileHandover) addKeptMounts(ctx context.Context, kept []schema.Mount) e
 		}
 	}
 	t.w.Mounts = slices.Concat(t.w.Mounts, kept)
-	return errors.Join(err, t.engine.RemoveWithVolumes(ctx, probe))
+	return errors.Join(err, t.update.host.engine.RemoveWithVolumes(ctx, probe))
 }
 
 // createProbe creates a container through which the image's files can be read. It has the name and labels of the container to
 // come, so it is cleaned up like that one if the host is killed.
 func (t *fileHandover) createProbe(ctx context.Context) (string, error) {
 	d := engine.Definition{
-		Name: engine.NextName(t.cfg.Node, t.w.ID), Image: t.store.engineImageName(t.w.Image), Labels: t.ownerLabels(),
+		Name: engine.NextName(t.update.host.cfg.Node, t.w.ID), Image: t.update.host.store.engineImageName(t.w.Image), Labels: t.update.host.ownerLabels(),
 		Resource: schema.Resource{Entrypoint: []string{"/none"}, Restart: "no", Networks: []string{"none"}}, Networks: map[string]string{"none": "none"},
 	}
 	d.Labels[engine.LabelModule], d.Labels[engine.LabelID], _ = strings.Cut(t.w.ID, "/")
 	if t.w.run != "" {
-		d.Name, d.Labels[engine.LabelRun] = engine.RunName(t.cfg.Node, t.w.ID, t.w.run), t.w.run
+		d.Name, d.Labels[engine.LabelRun] = engine.RunName(t.update.host.cfg.Node, t.w.ID, t.w.run), t.w.run
 	}
-	return t.engine.Create(ctx, d)
+	return t.update.host.engine.Create(ctx, d)
 }
 
 // prepareKeptVolume returns the target at which to mount it.
 func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, probe string) (string, error) {
-	if link, target := t.engine.FindLink(ctx, probe, m.Target); link != "" { // the container's changes have the real path
+	if link, target := t.update.host.engine.FindLink(ctx, probe, m.Target); link != "" { // the container's changes have the real path
 		return "", fmt.Errorf("%s is a link in the image; run mesh volume discard for this path, and mesh volume add for %s",
 			link, target+strings.TrimPrefix(m.Target, link))
 	}
 	if t.old.ID != "" { // two containers must not write to one volume
-		if err := t.suspend(ctx, t.old); err != nil {
+		if err := t.update.suspend(ctx, t.old); err != nil {
 			return "", err
 		}
 	}
@@ -169,12 +169,12 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 		return "", err
 	}
 	v := layer.Volume{Path: m.Target, Dir: t.dirs[m.Volume]}
-	mountable, err := v.PrepareMount(t.opener(ctx, probe))
+	mountable, err := v.PrepareMount(t.update.host.opener(ctx, probe))
 	if err != nil {
 		return "", err
 	}
 	if !mountable && t.w.Labels[copies.LabelShares] != "" {
-		if mountable, err = v.PrepareEmptyDirectory(t.opener(ctx, probe)); err != nil {
+		if mountable, err = v.PrepareEmptyDirectory(t.update.host.opener(ctx, probe)); err != nil {
 			return "", err
 		}
 	}
@@ -190,17 +190,17 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 // fill copies what the predecessor has written at a mount's target into the volume, unless that has data of its own.
 func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(layer.Volume, engine.Layer, layer.Opener) error) error {
 	v := layer.Volume{Path: path.Clean(m.Target), Dir: t.dirs[m.Volume]}
-	isNew := t.written.newVolumes.all()[t.module+"/"+m.Volume] != ""
-	if t.old.ID == "" || v.Dir == "" || written.Covers(mountedPaths(t.old, t.mountedFiles(t.old)), v.Path) || (!isNew && !v.IsEmpty()) {
+	isNew := t.update.host.written.newVolumes.all()[t.update.module+"/"+m.Volume] != ""
+	if t.old.ID == "" || v.Dir == "" || written.Covers(mountedPaths(t.old, t.update.host.mountedFiles(t.old)), v.Path) || (!isNew && !v.IsEmpty()) {
 		return nil
 	}
 	if slices.Contains(layer.Carried(t.old), v) {
 		return nil
 	}
-	if err := t.suspend(ctx, t.old); err != nil {
+	if err := t.update.suspend(ctx, t.old); err != nil {
 		return err
 	}
-	changes, err := t.readLayerAt(ctx, t.old, v.Path)
+	changes, err := t.update.host.readLayerAt(ctx, t.old, v.Path)
 	if err != nil {
 		return err
 	}
@@ -222,7 +222,7 @@ func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(laye
 	if complete { // otherwise the files also go into a restore point
 		t.taken = append(t.taken, v.Path)
 	}
-	return store(v, changes, t.opener(ctx, t.old.ID))
+	return store(v, changes, t.update.host.opener(ctx, t.old.ID))
 }
 
 // finish completes the files of the new container, which has not started.
@@ -246,7 +246,7 @@ func (t *fileHandover) finish(ctx context.Context, id string) error {
 		}
 	}
 	if t.old.ID != "" {
-		t.written.taken.Store(t.old.ID, t.taken)
+		t.update.host.written.taken.Store(t.old.ID, t.taken)
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func (t *fileHandover) carryInto(ctx context.Context, id string, v layer.Volume)
 	}
 	mounted := map[string]string{}
 	for i, f := range t.w.Files {
-		mounted[path.Clean(f.Target)] = t.containerFileSourcePath(t.w, i)
+		mounted[path.Clean(f.Target)] = t.update.host.containerFileSourcePath(t.w, i)
 	}
 	if mounted[v.Path] != "" { // this also works with a read-only root
 		return v.Pack(io.Discard, mounted)
@@ -269,7 +269,7 @@ func (t *fileHandover) carryInto(ctx context.Context, id string, v layer.Volume)
 		writer.CloseWithError(err)
 		packed <- err
 	}()
-	err := t.engine.Unpack(ctx, id, reader)
+	err := t.update.host.engine.Unpack(ctx, id, reader)
 	reader.Close()
 	return cmp.Or(err, <-packed)
 }
@@ -282,8 +282,8 @@ func (u *moduleUpdate) storeCarriedFiles(ctx context.Context, c engine.Container
 	if err := u.suspend(ctx, c); err != nil {
 		return err
 	}
-	err := u.copyCarriedFiles(ctx, c)
-	if isRemoved := len(u.resources) == 0; isRemoved && u.skipsPoint(c) && faultOf(err).Reason == schema.FaultDiskFull {
+	err := u.host.copyCarriedFiles(ctx, c)
+	if isRemoved := len(u.resources) == 0; isRemoved && u.host.skipsPoint(c) && faultOf(err).Reason == schema.FaultDiskFull {
 		return nil // mesh rm --no-backup must work on a full disk
 	}
 	return err
@@ -312,7 +312,7 @@ func (h *Host) refreshCarriedFiles(ctx context.Context, in command.BackupIn) (li
 	if h.engine == nil || !slices.ContainsFunc(in.Parts, isKept) {
 		return live, nil
 	}
-	unlock, err := h.lockMachine(ctx)
+	unlock, err := h.runners.Lock(ctx, in.Module)
 	if err != nil {
 		return live, err
 	}

@@ -122,7 +122,7 @@ func (h *Host) watchMemory(ctx context.Context) {
 	var previous map[string]memorySample
 	for kills := usage.OOMKills(root); backoff.Sleep(ctx, memoryPollInterval); {
 		h.mu.Lock()
-		workloads := h.workloads
+		workloads := h.modules.allWorkloads()
 		h.mu.Unlock()
 		h.protection.mu.Lock()
 		h.protection.workloads = workloads

@@ -24,7 +24,7 @@ func (h *Host) handlePartitionGPU(ctx context.Context, order command.Order) (any
 	if err != nil {
 		return nil, command.Refuse(command.Malformed, "%v", err)
 	}
-	unlock, err := h.lockMachine(ctx)
+	unlock, err := h.locks.partitioning.begin(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -43,24 +43,18 @@ func (h *Host) modulesUsingCard(ctx context.Context, address string) ([]string, 
 	if d == nil {
 		return nil, nil
 	}
-	wanted, _ := h.desiredResources(*d, h.rolledBackModules(*d))
-	observed, err := h.observeMachine(ctx, wanted)
-	if err == nil && h.engine != nil {
-		err = observed.engineErr
+	listing := h.listModuleContainers(ctx, "")
+	if h.engine != nil && listing.err != nil {
+		return nil, fmt.Errorf("find the containers that use card %s: %w", address, listing.err)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("find the containers that use card %s: %w", address, err)
-	}
+	observed, rollbacks := h.observeOwned("", listing), h.rolledBackModules()
+	node := h.withRollbacks(d.Resources, rollbacks)
 	paths := map[string]bool{}
 	for _, device := range h.listDevices() {
 		paths[device.Path] = device.Attributes["pci"] == address
 	}
-	resources := slices.Clone(d.Resources)
-	for _, w := range wanted {
-		resources = append(resources, w.Resource)
-	}
 	var users []string
-	for _, r := range resources {
+	for _, r := range slices.Concat(d.Resources, node) {
 		if slices.ContainsFunc(r.Devices, func(device string) bool { path, _, _ := strings.Cut(device, ":"); return paths[path] }) {
 			users = append(users, schema.ModuleOf(r.ID))
 		}
@@ -75,7 +69,7 @@ func (h *Host) modulesUsingCard(ctx context.Context, address string) ([]string, 
 		}
 	}
 	for id := range observed.containers {
-		w, declared := findResourceByID(wanted, id)
+		w, declared := findResourceByID(h.resolveModule(node, schema.ModuleOf(id), rollbacks), id)
 		if item := observed.observed.Items[id]; item.Running && (!declared || item.Spec != w.Spec) {
 			users = append(users, schema.ModuleOf(id))
 		}
@@ -105,7 +99,7 @@ func (h *Host) keepMIGLayouts(ctx context.Context, checked chan<- struct{}) {
 	}
 }
 
-// awaitMIGLayouts delays the first report and reconcile pass until the slices exist. A driver that hangs must not keep the
+// awaitMIGLayouts delays the first report and the first turns until the slices exist. A driver that hangs must not keep the
 // node from starting.
 func awaitMIGLayouts(checked <-chan struct{}) {
 	select {

@@ -35,7 +35,11 @@ func TestRolledBackModuleIsRetriedOnlyOnRequest(t *testing.T) {
 		retries = d.Retries
 		n.signDeclaration(&d)
 		check(t, n.host.Accept("next", encodeJSON(t, d)))
-		assertEqual(t, "outcome before the pass", n.moduleOutcome("m"), "")
+		if isRetried := content == "1" || len(retry) > 0; isRetried {
+			assertEqual(t, "outcome before the attempt", n.moduleOutcome("m"), "")
+		} else {
+			assertEqual(t, "outcome after another module's push", n.moduleOutcome("m"), host.OutcomeRolledBack)
+		}
 		n.converge()
 		assertEqual(t, "ready", n.host.Report(t.Context()).ReadyModules()["m"], true)
 		n.restartHost()

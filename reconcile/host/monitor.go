@@ -25,27 +25,55 @@ func (h *Host) monitorContainers(ctx context.Context) {
 	defer running.Wait()
 	wakeUps := map[string]chan struct{}{}
 	for ctx.Err() == nil {
+		due := h.monitorsDue.take()
 		wanted := h.monitoredResources()
 		for id, wake := range wakeUps {
-			if wanted[id] {
-				trySignal(wake)
-			} else {
+			switch {
+			case !wanted[id]:
 				close(wake)
 				delete(wakeUps, id)
+			case due[schema.ModuleOf(id)], due[""]:
+				trySignal(wake)
 			}
 		}
 		for id := range wanted {
 			if wakeUps[id] == nil {
-				m, wake := &containerMonitor{Host: h, id: id}, make(chan struct{}, 1)
+				m, wake := &containerMonitor{host: h, id: id}, make(chan struct{}, 1)
 				wakeUps[id] = wake
 				running.Go(func() { m.run(ctx, wake) })
 			}
 		}
 		select {
 		case <-ctx.Done():
-		case <-h.monitorDue:
+		case <-h.monitorsDue.signal:
 		}
 	}
+}
+
+// dueModules collects the modules whose monitors should poll. The empty name stands for all.
+type dueModules struct {
+	signal chan struct{}
+
+	mu      sync.Mutex
+	modules map[string]bool
+}
+
+func (d *dueModules) add(module string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.modules == nil {
+		d.modules = map[string]bool{}
+	}
+	d.modules[module] = true
+	trySignal(d.signal)
+}
+
+func (d *dueModules) take() map[string]bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	modules := d.modules
+	d.modules = nil
+	return modules
 }
 
 func (h *Host) monitoredResources() map[string]bool {
@@ -64,10 +92,10 @@ func (h *Host) monitoredResources() map[string]bool {
 	return ids
 }
 
-// containerMonitor follows one resource's container, independently of reconcile passes, which can take minutes. It
-// keeps the backend's address and availability current, and enforces "restart-after". Only a pass chooses the container.
+// containerMonitor follows one resource's container, independently of updates, which can take minutes. It
+// keeps the backend's address and availability current, and enforces "restart-after". Only an update chooses the container.
 type containerMonitor struct {
-	*Host
+	host      *Host
 	id        string
 	process   processHealth
 	downSince time.Time // when the container was first found unavailable; zero while it is available
@@ -130,38 +158,38 @@ func (m *containerMonitor) run(ctx context.Context, wake <-chan struct{}) {
 
 // poll inspects the container, acts on its health, and returns the time until the next poll.
 func (m *containerMonitor) poll(ctx context.Context) time.Duration {
-	backend := m.backends()[m.id]
-	c, err := m.engine.Inspect(ctx, cmp.Or(backend.Container, engine.Name(m.cfg.Node, m.id)))
+	backend := m.host.backends()[m.id]
+	c, err := m.host.engine.Inspect(ctx, cmp.Or(backend.Container, engine.Name(m.host.cfg.Node, m.id)))
 	if err != nil && !errors.Is(err, engine.ErrNotFound) {
-		return m.waits.Recheck // containers can outlive their engine, so leave the backend alone
+		return m.host.waits.Recheck // containers can outlive their engine, so leave the backend alone
 	}
 	check := m.checkFor(c)
-	if !c.Running() || !c.Carries(m.ownerLabels()) || m.gate.holds(schema.ModuleOf(m.id)) {
+	if !c.Running() || !c.Carries(m.host.ownerLabels()) || m.host.gate.holds(schema.ModuleOf(m.id)) {
 		m.process = processHealth{}
 		m.updateBackend(ctx, backend, c, check)
-		return m.waits.Recheck
+		return m.host.waits.Recheck
 	}
 	if !c.Started.Equal(m.process.started) {
 		m.process = processHealth{started: c.Started}
 	}
 	if !m.process.passed && isServing(backend) && backend.PID == c.PID {
-		m.process.record(nil) // a reconcile pass or an earlier host process has checked it
+		m.process.record(nil) // an update or an earlier host process has checked it
 	}
-	if !time.Now().Before(m.process.nextCheck(check, m.waits.Recheck)) {
+	if !time.Now().Before(m.process.nextCheck(check, m.host.waits.Recheck)) {
 		m.runCheck(ctx, c, check)
 	}
 	m.updateBackend(ctx, backend, c, check)
-	if m.process.needsRestart(check) && !m.isSuspended(c.ID) {
+	if m.process.needsRestart(check) && !m.host.isSuspended(c.ID) {
 		m.restartUnhealthy(ctx, c, check)
 	}
-	return time.Until(m.process.nextCheck(check, m.waits.Recheck))
+	return time.Until(m.process.nextCheck(check, m.host.waits.Recheck))
 }
 
 // checkFor returns the health check of the version that c runs. It is empty, and always passes, if there is none.
 func (m *containerMonitor) checkFor(c engine.Container) *healthCheck {
-	released := m.releases.findResource(m.id)
+	released := m.host.releases.findResource(m.id)
 	r := released.Resource
-	if d := m.currentDeclaration(); d != nil && released.Spec != c.Labels[engine.LabelSpec] {
+	if d := m.host.currentDeclaration(); d != nil && released.Spec != c.Labels[engine.LabelSpec] {
 		for _, declared := range d.Resources {
 			if declared.ID == m.id && declared.Type == schema.TypeContainer {
 				r = declared
@@ -170,35 +198,35 @@ func (m *containerMonitor) checkFor(c engine.Container) *healthCheck {
 	}
 	w := DesiredResource{Resource: r}
 	if r.ExpandCommand {
-		w.unsealed, _ = m.unsealContainerSecrets(r) // a reconcile pass reports the error
+		w.unsealed, _ = m.host.unsealContainerSecrets(r) // an update reports the error
 	}
 	return cmp.Or(pathResolver{}.healthCheckFor(w, c), &healthCheck{})
 }
 
 func (m *containerMonitor) runCheck(ctx context.Context, c engine.Container, check *healthCheck) {
-	err := m.prober.runCheck(ctx, check, c.ID)
+	err := m.host.prober.runCheck(ctx, check, c.ID)
 	if ctx.Err() != nil {
 		return
 	}
 	changed := (err == nil) != (m.process.err == nil)
 	m.process.record(err)
 	if !c.Previous {
-		m.recordHealthCheckResult(m.id, err)
+		m.host.recordHealthCheckResult(m.id, err)
 	}
 	if changed {
-		m.notifyMachineChanged()
+		m.host.notifyModuleChanged(schema.ModuleOf(m.id))
 	}
 }
 
 // updateBackend gives the backend the container's address if it is available. While the container restarts or is busy,
 // the ingress holds requests, for at most one startup timeout.
 func (m *containerMonitor) updateBackend(ctx context.Context, stored control.Backend, c engine.Container, check *healthCheck) {
-	if stored.Container == "" { // the resource has no routes, or a reconcile pass is replacing its container
+	if stored.Container == "" { // the resource has no routes, or an update is replacing its container
 		return
 	}
 	b := control.Backend{ID: stored.ID, CopyOf: stored.CopyOf, Container: stored.Container, Routes: stored.Routes}
 	if m.process.available(check) {
-		b.Address = m.prober.findListeningAddress(ctx, c, backendPorts(stored), stored.Address)
+		b.Address = m.host.prober.findListeningAddress(ctx, c, backendPorts(stored), stored.Address)
 		b.PID, m.downSince = c.PID, time.Time{}
 	} else {
 		m.downSince = cmp.Or(m.downSince, time.Now())
@@ -207,27 +235,26 @@ func (m *containerMonitor) updateBackend(ctx context.Context, stored control.Bac
 	if b.Address == stored.Address && b.PID == stored.PID && b.Held == stored.Held && stored.Running() {
 		return
 	}
-	m.logIngressError(m.id, m.ingressClient().SwitchIf(ctx, b, func(now control.Backend) bool { return reflect.DeepEqual(now, stored) }))
-	m.notifyMachineChanged()
+	m.host.logIngressError(m.id, m.host.ingressClient().SwitchIf(ctx, b, func(now control.Backend) bool { return reflect.DeepEqual(now, stored) }))
+	m.host.notifyModuleChanged(schema.ModuleOf(m.id))
 }
 
-// restartUnhealthy restarts c, unless a pass or command is changing the machine. The next failed check tries again.
+// restartUnhealthy restarts c, unless an update or command is changing its module. The next failed check tries again.
 func (m *containerMonitor) restartUnhealthy(ctx context.Context, c engine.Container, check *healthCheck) {
-	select {
-	case m.machineLock <- struct{}{}:
-		defer func() { <-m.machineLock }()
-	default:
+	unlock, locked := m.host.runners.TryLock(schema.ModuleOf(m.id))
+	if !locked {
 		return
 	}
-	if now, err := m.engine.Inspect(ctx, c.ID); err != nil || !now.Running() || !now.Started.Equal(c.Started) {
+	defer unlock()
+	if now, err := m.host.engine.Inspect(ctx, c.ID); err != nil || !now.Running() || !now.Started.Equal(c.Started) {
 		return
 	}
 	cause := fmt.Sprintf("unhealthy (restart-after is %d): %s", check.RestartAfter, m.process.err)
 	m.process, m.downSince = processHealth{}, time.Time{}
-	m.updateBackend(ctx, m.backends()[m.id], c, check)
-	if err := m.engine.Restart(ctx, c.ID); err != nil {
-		m.log.Warn("failed to restart an unhealthy container", "resource", m.id, "error", err)
+	m.updateBackend(ctx, m.host.backends()[m.id], c, check)
+	if err := m.host.engine.Restart(ctx, c.ID); err != nil {
+		m.host.log.Warn("failed to restart an unhealthy container", "resource", m.id, "error", err)
 		return
 	}
-	m.recordRepair(Step{ID: m.id, Action: Restart, Reason: cause})
+	m.host.recordRepair(Step{ID: m.id, Action: Restart, Reason: cause})
 }

@@ -47,11 +47,9 @@ func TestUsesOwnCertificateFile(t *testing.T) {
 
 func TestOwnedSourcesExcludeTheMachinesOwnPaths(t *testing.T) {
 	t.Parallel()
-	p := &reconcilePass{}
+	p := &moduleUpdate{}
 	p.paths.layout = NewLayout("")
-	p.wanted = []DesiredResource{
-		{Resource: schema.Resource{Type: schema.TypeDirectory, Path: "/srv/data"}}, {Resource: schema.Resource{Type: schema.TypeFile, Path: "/etc/app.conf"}},
-	}
+	p.nodeResources = []schema.Resource{{Type: schema.TypeDirectory, Path: "/srv/data"}, {Type: schema.TypeFile, Path: "/etc/app.conf"}}
 	want := []string{"/srv/data/uploads", "/etc/app.conf", "/etc/mesh/app/secrets"}
 	mounts := []schema.Mount{{Source: "/etc"}, {Source: "/srv/database"}, {Source: certificateDir}, {Volume: "cache"}}
 	for _, source := range want {

@@ -23,12 +23,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// machineSnapshot is the observed state of the machine at one moment.
+// machineSnapshot is the observed state of a module at one moment.
 type machineSnapshot struct {
 	observed   Observed
 	containers map[string]engine.Container // by resource id
 	previous   map[string]engine.Container
-	leftovers  []engine.Container // containers that an interrupted reconcile pass created but never started
+	leftovers  []engine.Container // containers that an interrupted update created but never started
 	services   map[string]services.Status
 	unproven   map[string]string // resources that have not passed their health check: resource id to definition hash
 	engineErr  error             // set if containers could not be listed
@@ -43,17 +43,38 @@ func (s machineSnapshot) allContainers() []engine.Container {
 // hash of a declared resource.
 const unknownSpec = "unknown"
 
-// observeMachine inspects every resource that this host created. It also checks whether anything already uses
+// observeModule inspects every resource that this host created for a module. It also checks whether anything already uses
 // a desired resource's path or container name.
-func (h *Host) observeMachine(ctx context.Context, wanted []DesiredResource) (machineSnapshot, error) {
+func (h *Host) observeModule(ctx context.Context, module string, wanted []DesiredResource, listing *containerListing) (machineSnapshot, error) {
+	s := h.observeOwned(module, listing)
+	for _, w := range wanted {
+		item, err := h.observeResource(ctx, w, s)
+		if err != nil {
+			return s, err
+		}
+		if item.Type != "" {
+			s.observed.Items[w.ID] = item
+		}
+	}
+	return s, nil
+}
+
+// observeOwned returns the resources that this host created for a module, or for all modules if that is empty.
+func (h *Host) observeOwned(module string, listing *containerListing) machineSnapshot {
+	isOther := func(id string) bool { return module != "" && schema.ModuleOf(id) != module }
 	s := machineSnapshot{
 		observed:   Observed{Items: map[string]Item{}},
 		containers: map[string]engine.Container{},
 		previous:   map[string]engine.Container{},
 		services:   h.supervisor.Status(),
 		unproven:   h.snapshotState().Unproven,
+		engineErr:  listing.err,
 	}
+	maps.DeleteFunc(s.services, func(id string, _ services.Status) bool { return isOther(id) })
 	for id, o := range h.owned.all() {
+		if isOther(id) {
+			continue
+		}
 		_, err := os.Lstat(o.Path)
 		pathExists := err == nil && o.Type != schema.TypeContainer
 		onlyUnpacked := !pathExists && o.Type == schema.TypeArchive && hasUnpackedVersions(o.Path)
@@ -67,23 +88,14 @@ func (h *Host) observeMachine(ctx context.Context, wanted []DesiredResource) (ma
 			Running: status.Running, Ended: status.Ended, Unproven: status.Fallback != nil || status.HandingOver,
 		}
 	}
-	s.engineErr = h.observeContainers(ctx, &s)
+	h.observeContainers(listing.containers, &s)
 	for id, spec := range s.unproven {
 		if item, ok := s.observed.Items[id]; ok && item.Spec == spec {
 			item.Unproven = true
 			s.observed.Items[id] = item
 		}
 	}
-	for _, w := range wanted {
-		item, err := h.observeResource(ctx, w, s)
-		if err != nil {
-			return s, err
-		}
-		if item.Type != "" {
-			s.observed.Items[w.ID] = item
-		}
-	}
-	return s, nil
+	return s
 }
 
 // ownerLabels returns the labels that identify the containers, networks and volumes that this host created.
@@ -93,17 +105,9 @@ func (h *Host) ownerLabels() map[string]string {
 	}
 }
 
-func (h *Host) observeContainers(ctx context.Context, s *machineSnapshot) error {
-	if h.engine == nil {
-		return errors.New("no container engine is configured on this node")
-	}
-	found, err := h.engine.List(ctx, h.ownerLabels())
-	if err != nil {
-		return err
-	}
+func (h *Host) observeContainers(found []engine.Container, s *machineSnapshot) {
 	for _, c := range found {
 		switch {
-		case c.IsJob(): // managed by the job runner
 		case c.Next:
 			s.leftovers = append(s.leftovers, c)
 		case c.Previous:
@@ -129,7 +133,6 @@ func (h *Host) observeContainers(ctx context.Context, s *machineSnapshot) error 
 			s.observed.Items[id] = Item{Type: schema.TypeContainer, Made: true}
 		}
 	}
-	return nil
 }
 
 // hasFinished reports whether a container has exited and its restart policy does not restart it.
@@ -176,7 +179,7 @@ func (h *Host) observeResource(ctx context.Context, w DesiredResource, s machine
 			return Item{}, nil
 		}
 		if s.engineErr != nil {
-			return Item{Type: w.Type, Foreign: s.engineErr.Error()}, nil //nolint:nilerr // the engine error fails only this resource, not the whole reconcile pass
+			return Item{Type: w.Type, Foreign: s.engineErr.Error()}, nil //nolint:nilerr // the engine error fails only this resource, not the whole update
 		}
 		return h.findConflictingContainer(ctx, w)
 	}

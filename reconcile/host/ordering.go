@@ -3,42 +3,136 @@ package host
 import (
 	"slices"
 
+	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// awaitPredecessors waits until the earlier modules that this one may rely on have applied their steps.
-func (u *moduleUpdate) awaitPredecessors() {
+// awaitOtherModules waits until the updates of other modules have provided or freed what this one needs. A stop, a removal and a
+// rollback need nothing. The descriptions name only its own providers, because its operators may have no permission on the others.
+func (u *moduleUpdate) awaitOtherModules() {
 	if len(u.steps) == 0 {
 		return
 	}
-	for _, other := range u.updates {
-		if other.position >= u.position || other.applied.fired() || !u.mayRelyOn(other) {
+	starts := slices.ContainsFunc(u.steps, func(step Step) bool { return step.Action != Remove && step.Action != Forget })
+	for _, other := range u.host.runners.Unfinished() {
+		if other == u.module || u.host.gate.holds(other) {
 			continue
 		}
-		u.yielded.fire()
-		select {
-		case <-other.applied.done:
-		case <-u.active.Done():
+		needs := u.pathHandovers(other)
+		if starts && !u.restoring {
+			needs = slices.Concat(needs, u.neededClaims(other), u.neededLogins(other), u.presumedNeeds(other))
+		}
+		for _, need := range needs {
+			need.Module = other
+			u.turn.Await(u.active, need)
 		}
 	}
 }
 
-// mayRelyOn reports whether this update may need something that the other one provides or frees. A declaration does
-// not name a module's providers, so modules that were pushed together keep their order unless they share nothing.
-func (u *moduleUpdate) mayRelyOn(other *moduleUpdate) bool {
-	pushedTogether := u.changedIn[u.module] == u.changedIn[other.module]
-	return slices.ContainsFunc(other.resources, func(w DesiredResource) bool {
-		if grant, ok := schema.ParseGrantID(w.ID); ok && grant.Consumer == u.module {
-			return true
+// pathHandovers keeps this module's record of a path until the module that takes it over has seen that. It would otherwise refuse
+// the file as foreign.
+func (u *moduleUpdate) pathHandovers(other string) (needs []runner.Need) {
+	for _, step := range u.steps {
+		owned := u.host.owned.get(step.ID)
+		if owned.Path == "" || owned.Type == schema.TypeDirectory {
+			continue
 		}
-		return pushedTogether && (u.canReach(w.Resource) || u.canReach(other.release.findResource(w.ID).Resource))
-	})
+		for _, r := range resourcesOf(u.nodeResources, other) {
+			if r.Path != "" && u.host.layout.Path(r.Path) == owned.Path {
+				needs = append(needs, runner.Need{Stage: runner.Planned, Description: "another module to take over " + r.Path})
+			}
+		}
+	}
+	return needs
+}
+
+// neededClaims returns the ports and devices that the other module has yet to free for this one.
+func (u *moduleUpdate) neededClaims(other string) (needs []runner.Need) {
+	own := map[string]bool{}
+	for _, w := range u.resources {
+		for _, name := range claimNames(w.Resource) {
+			own[name] = true
+		}
+	}
+	if len(own) == 0 {
+		return nil
+	}
+	var named, guessed []runner.Need
+	for dropped := range u.droppedClaims(other) {
+		need := runner.Need{Stage: runner.Released, Description: "another module to free " + dropped.name}
+		switch {
+		case !own[dropped.name]:
+		case dropped.name == anyPort:
+			need.Obsolete = func() bool { return !u.wasPushedWith(other) }
+			guessed = append(guessed, need)
+		default:
+			named = append(named, need)
+		}
+	}
+	return append(named, guessed...)
+}
+
+// neededLogins returns this module's grants at the other one.
+func (u *moduleUpdate) neededLogins(other string) (needs []runner.Need) {
+	provider := resourcesOf(u.nodeResources, other)
+	superseded := schema.SupersededGrants(provider)
+	for _, r := range provider {
+		if grant, ok := schema.ParseGrantID(r.ID); ok && grant.Consumer == u.module && !superseded[r.ID] {
+			needs = append(needs, runner.Need{Stage: runner.Applied, Resource: r.ID, Description: "its provider " + other})
+		}
+	}
+	return needs
+}
+
+// presumedNeeds covers the providers that a declaration does not name. Modules that were pushed together keep their order, unless
+// they share nothing.
+func (u *moduleUpdate) presumedNeeds(other string) []runner.Need {
+	order := inDeclaredOrder(u.declaration, map[string]bool{u.module: true, other: true})
+	offered := resourcesOf(u.nodeResources, other)
+	if order[0] != other || len(offered) == 0 {
+		return nil
+	}
+	need := runner.Need{Stage: runner.Applied, Description: "a module that it may need to start"}
+	if slices.ContainsFunc(offered, u.usesPathOf) {
+		return []runner.Need{need}
+	}
+	release := u.host.releases.get(other)
+	if !slices.ContainsFunc(offered, func(r schema.Resource) bool { return u.canReach(r) || u.canReach(release.findResource(r.ID).Resource) }) {
+		return nil
+	}
+	need.Obsolete = func() bool { return !u.wasPushedWith(other) }
+	return []runner.Need{need}
+}
+
+func (u *moduleUpdate) wasPushedWith(other string) bool {
+	u.host.mu.Lock()
+	defer u.host.mu.Unlock()
+	return u.host.modules.get(u.module).changedIn == u.host.modules.get(other).changedIn
 }
 
 // canReach reports whether another module's resource may listen on the node, or on a network of this module.
 func (u *moduleUpdate) canReach(r schema.Resource) bool {
 	isShared := func(network string) bool {
-		return network == "host" || slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return slices.Contains(w.Networks, network) })
+		return slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return slices.Contains(w.Networks, network) })
 	}
-	return r.Type == schema.TypeService || len(r.Ports) > 0 || slices.ContainsFunc(r.Networks, isShared)
+	return listensOnNode(r) || slices.ContainsFunc(r.Networks, isShared)
+}
+
+// usesPathOf reports whether this module mounts, reads or writes into another module's directory, file or archive.
+func (u *moduleUpdate) usesPathOf(r schema.Resource) bool {
+	return r.Path != "" && slices.ContainsFunc(u.resources, func(w DesiredResource) bool {
+		isInside := func(name string) bool { return name != "" && isWithinDir(name, r.Path) }
+		return refersTo(&w.Resource, &r) || isInside(w.Path) ||
+			slices.ContainsFunc(w.Mounts, func(m schema.Mount) bool { return isInside(m.Source) })
+	})
+}
+
+// resourcesOf returns a module's resources, without its jobs.
+func resourcesOf(all []schema.Resource, module string) (own []schema.Resource) {
+	for i := range all {
+		if schema.ModuleOf(all[i].ID) == module && all[i].Type != schema.TypeJob {
+			own = append(own, all[i])
+		}
+	}
+	return own
 }

@@ -17,12 +17,15 @@ type imagePrefetcher struct {
 	cancelAndWait func() // nil when not running
 }
 
-// start prefetches d's images until the prefetcher is stopped or ctx is done. It does nothing if already
-// running.
-func (p *imagePrefetcher) start(ctx context.Context, h *Host, d *schema.Declaration) {
+// follow prefetches d's images until the prefetcher is stopped or ctx is done. It cancels the pulls for any other declaration, and
+// starts none while an update downloads.
+func (p *imagePrefetcher) follow(ctx context.Context, h *Host, d *schema.Declaration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.cancelAndWait != nil || d == nil || len(d.Site.CacheImages) == 0 || h.engine == nil {
+	if p.declaration != d {
+		p.cancel()
+	}
+	if p.cancelAndWait != nil || d == nil || len(d.Site.CacheImages) == 0 || h.engine == nil || h.locks.downloads.InUse() {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -34,12 +37,16 @@ func (p *imagePrefetcher) start(ctx context.Context, h *Host, d *schema.Declarat
 	p.declaration, p.cancelAndWait = d, func() { cancel(); <-ended }
 }
 
-// stopStalePrefetch cancels image pulls that were started for a declaration other than d. If d is nil, it
-// cancels all pulls.
-func (p *imagePrefetcher) stopStalePrefetch(d *schema.Declaration) {
+// stop cancels the pulls.
+func (p *imagePrefetcher) stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.cancelAndWait != nil && p.declaration != d {
+	p.cancel()
+}
+
+// cancel requires p.mu.
+func (p *imagePrefetcher) cancel() {
+	if p.cancelAndWait != nil {
 		p.cancelAndWait()
 		p.cancelAndWait = nil
 	}
@@ -97,7 +104,13 @@ func (h *Host) pulledImages(ctx context.Context) []string {
 	ready := []string{}
 	if d := h.currentDeclaration(); d != nil {
 		ready = slices.DeleteFunc(declaredImages(*d), func(image string) bool {
+			if _, present := h.presentImages.Load(image); present {
+				return false
+			}
 			_, missing := h.lookupImage(ctx, image)
+			if !missing {
+				h.presentImages.Store(image, true)
+			}
 			return missing
 		})
 	}

@@ -18,7 +18,7 @@ func (h *Host) handleRemoveProject(ctx context.Context, order command.Order) (an
 	if in.Module == "" || strings.ContainsAny(in.Module, "./") {
 		return nil, command.Refuse(command.Refused, "%q is not the name of a module", in.Module)
 	}
-	done, err := h.lockMachine(ctx)
+	done, err := h.runners.Lock(ctx, in.Module)
 	if err != nil {
 		return nil, err
 	}

@@ -75,7 +75,7 @@ func (n neededArtifacts) add(h *Host, d schema.Declaration) {
 // pruneExcept is like [Host.Prune], but also retains the given artifacts.
 func (h *Host) pruneExcept(ctx context.Context, needed neededArtifacts) (command.PruneOut, error) {
 	out := command.PruneOut{Images: []string{}, Versions: []string{}}
-	done, err := h.lockMachine(ctx)
+	done, err := h.locks.pruning.begin(ctx)
 	if err != nil {
 		return out, err
 	}
@@ -98,6 +98,7 @@ func (h *Host) pruneExcept(ctx context.Context, needed neededArtifacts) (command
 	slices.Sort(out.Versions)
 	if h.engine != nil {
 		removed, freed, err := h.engine.PruneImages(ctx, h.cfg.ProxyAddress(), needed.images)
+		h.presentImages.Clear()
 		out.Images, out.Freed = append(out.Images, removed...), out.Freed+freed
 		problems = append(problems, err)
 		out.Networks, err = h.pruneNetworks(ctx, *current)
@@ -130,22 +131,21 @@ func (h *Host) pruneNetworks(ctx context.Context, d schema.Declaration) (removed
 	return h.engine.PruneNetworks(ctx, h.ownerLabels(), keep)
 }
 
-// removeUnusedNetworks removes the networks whose last container the pass has removed. They cannot wait for pruning,
+// removeUnusedNetworks removes the networks whose last container the update has removed. They cannot wait for pruning,
 // because an engine has addresses for only about 30.
-func (p *reconcilePass) removeUnusedNetworks(ctx context.Context) {
-	mayHaveRemoved := len(p.steps)+len(p.snapshot.previous)+len(p.snapshot.leftovers) > 0
-	if p.engine == nil || p.snapshot.engineErr != nil || !mayHaveRemoved {
+func (u *moduleUpdate) removeUnusedNetworks(ctx context.Context) {
+	if u.host.engine == nil || u.snapshot.engineErr != nil || !u.mayHaveChanged() {
 		return
 	}
-	if _, err := p.pruneNetworks(ctx, p.declaration); err != nil && ctx.Err() == nil {
-		p.log.Warn("failed to remove unused networks", "error", err)
+	if _, err := u.host.pruneNetworks(ctx, *u.host.currentDeclaration()); err != nil && ctx.Err() == nil {
+		u.host.log.Warn("failed to remove unused networks", "error", err)
 	}
 }
 
 func pruneArchiveVersions(name string, keep []string, out *command.PruneOut) error {
 	target, err := os.Readlink(name)
 	if err != nil {
-		return nil //nolint:nilerr // the path is not an archive symlink; the next reconcile pass reports that
+		return nil //nolint:nilerr // the path is not an archive symlink; the next update reports that
 	}
 	old, err := listArchiveVersionsExcept(name, append(keep, target)...)
 	if err != nil {
@@ -167,7 +167,7 @@ type autoPruner struct {
 	needed neededArtifacts
 }
 
-// pruneIfDue must be called after each reconcile pass. The outcome does not matter, because a failing module must not
+// pruneIfDue must be called after each update and poll. Their outcome does not matter, because a failing module must not
 // fill the disk of the others.
 func (t *autoPruner) pruneIfDue(ctx context.Context, h *Host) {
 	if err := appdata.ExpirePoints(h.layout.State, time.Now()); err != nil {

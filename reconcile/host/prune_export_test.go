@@ -7,7 +7,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// AutoPruner returns the function that the main loop calls after each pass. If due is set, the interval has elapsed.
+// AutoPruner returns the function that the host calls after each update. If due is set, the interval has elapsed.
 func (h *Host) AutoPruner() func(ctx context.Context, due bool) {
 	var pruner autoPruner
 	return func(ctx context.Context, due bool) {

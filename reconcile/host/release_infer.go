@@ -33,13 +33,10 @@ func (u *moduleUpdate) mustInferRollbackTarget() bool {
 
 // inferRollbackTarget reconstructs the module's last working version from the resources on the machine.
 func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
-	_, earlier, _ := u.lastTwoDeclarations()
-	before := filterByModule(u.resolveResources(earlier.Resources), u.module)
+	_, earlier, _ := u.host.lastTwoDeclarations()
+	before := u.host.resolveModule(earlier.Resources, u.module, nil)
 	var found []DesiredResource
 	for _, id := range slices.Sorted(maps.Keys(u.snapshot.observed.Items)) {
-		if schema.ModuleOf(id) != u.module {
-			continue
-		}
 		if w, ok := u.inferResourceDefinition(id, slices.Concat(before, u.resources)); ok && isContainerOrService(w.Type) {
 			found = append(found, w)
 		} else if ok {
@@ -62,7 +59,7 @@ func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
 // A reconstructed container definition lacks the image. A rollback can then restart the existing container,
 // but cannot recreate it.
 func (u *moduleUpdate) inferResourceDefinition(id string, candidates []DesiredResource) (DesiredResource, bool) {
-	item, record := u.snapshot.observed.Items[id], u.owned.get(id)
+	item, record := u.snapshot.observed.Items[id], u.host.owned.get(id)
 	if c, ok := u.snapshot.previous[id]; ok {
 		item.Spec, item.Unproven = c.Labels[engine.LabelSpec], false
 	}
@@ -80,7 +77,7 @@ func (u *moduleUpdate) inferResourceDefinition(id string, candidates []DesiredRe
 			return k, true
 		}
 	}
-	w.Path = strings.TrimPrefix(record.Path, u.layout.Root)
+	w.Path = strings.TrimPrefix(record.Path, u.host.layout.Root)
 	ok := item.Type == schema.TypeContainer
 	switch item.Type {
 	case schema.TypeService:

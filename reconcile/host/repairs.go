@@ -18,7 +18,7 @@ func (u *moduleUpdate) isRepair(step Step, w DesiredResource) bool {
 	}
 	if step.Action == Create {
 		_, setAside := u.snapshot.previous[w.ID]
-		return !setAside && (!u.restoring || u.snapshotState().Outcome != "")
+		return !setAside && (!u.restoring || u.hasOutcome())
 	}
 	return step.Action == Start || (step.Action == Update && item.Drift != "")
 }

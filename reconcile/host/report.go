@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"reflect"
 	"runtime"
 	"slices"
@@ -44,53 +43,76 @@ type probeResult struct {
 	passed   bool // the health check has passed at least once since the host started the resource
 }
 
-// refreshStatuses runs the health checks that are due, and stores the resource statuses and volumes for the next report.
+// refreshStatuses runs the health checks that are due, and stores the statuses of all modules and the volumes for the next report.
 func (h *Host) refreshStatuses(ctx context.Context) {
-	if overtaken := h.observeStatuses(ctx, true); overtaken {
-		h.refreshStatusesWithoutChecks(ctx)
+	d := h.currentDeclaration()
+	if d == nil {
+		return
+	}
+	modules, listing := h.listNode(ctx)
+	h.mu.Lock()
+	for module, record := range h.modules {
+		if len(record.statuses) > 0 && !slices.Contains(modules, module) {
+			modules = append(modules, module)
+		}
+	}
+	h.mu.Unlock()
+	var refreshing sync.WaitGroup
+	for _, module := range modules {
+		refreshing.Go(func() { h.refreshModule(ctx, module, listing.of(module), true) })
+	}
+	refreshing.Wait()
+}
+
+// refreshModule stores the statuses of a module's resources for the next report. Without runChecks it uses the last result of each
+// health check. If listing is nil, it lists the module's containers and the volumes.
+func (h *Host) refreshModule(ctx context.Context, module string, listing *containerListing, runChecks bool) {
+	if h.currentDeclaration() == nil {
+		return
+	}
+	if listing == nil {
+		listing = h.listModule(ctx, module)
+	}
+	if overtaken := h.observeStatuses(ctx, module, listing, runChecks); overtaken && ctx.Err() == nil {
+		h.observeStatuses(ctx, module, h.listModule(ctx, module), false)
 	}
 }
 
-// refreshStatusesWithoutChecks uses the last result of each health check, so that no module can delay it.
-func (h *Host) refreshStatusesWithoutChecks(ctx context.Context) { h.observeStatuses(ctx, false) }
-
-// observeStatuses observes the machine once. It stores nothing if a later observation has overtaken it.
-func (h *Host) observeStatuses(ctx context.Context, runChecks bool) (overtaken bool) {
-	d, started := h.currentDeclaration(), time.Now()
-	if d == nil {
-		return false
-	}
-	wanted, p := h.desiredResources(*d, h.rolledBackModules(*d))
-	s, err := h.observeMachine(ctx, wanted)
+// observeStatuses observes a module once. It stores nothing if a later observation or a newer part has overtaken it.
+func (h *Host) observeStatuses(ctx context.Context, module string, listing *containerListing, runChecks bool) (overtaken bool) {
+	d, rollbacks := h.currentDeclaration(), h.rolledBackModules()
+	node := h.withRollbacks(d.Resources, rollbacks)
+	wanted := h.resolveModule(node, module, rollbacks)
+	s, err := h.observeModule(ctx, module, wanted, listing)
 	if err != nil {
 		return false
 	}
-	checks := h.runningHealthChecks(wanted, s, p)
+	checks := h.runningHealthChecks(wanted, s, newPathResolver(h.layout, node))
 	if runChecks {
 		h.runDueHealthChecks(ctx, checks, s)
 	}
-	statuses := make([]observedStatus, 0, len(wanted))
+	var statuses []observedStatus
 	for _, w := range wanted {
 		statuses = append(statuses, h.resourceStatus(ctx, w, s, checks[w.ID]))
 	}
-	for _, r := range withoutJobs(d.Resources) {
+	for _, r := range resourcesOf(d.Resources, module) {
 		if _, ok := findResourceByID(wanted, r.ID); !ok { // the module was rolled back to a version without this resource
 			missing := observedStatus{ResourceStatus: schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: PhaseFailed}}
-			statuses = append(statuses, h.withReconcileResult(missing, DesiredResource{Resource: r}, Item{}))
+			statuses = append(statuses, h.withUpdateResult(missing, DesiredResource{Resource: r}, Item{}))
 		}
 	}
-	volumes, readiness := h.volumesForReport(ctx, s), h.moduleReadiness(*d, statuses, s)
+	ready := h.isModuleReady(module, statuses, s)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if ctx.Err() != nil || h.declaration.Epoch != d.Epoch || h.declaration.Generation != d.Generation {
-		return false
-	}
-	if started.Before(h.observedAt) {
+	record := h.modules.get(module)
+	if ctx.Err() != nil || listing.started.Before(record.observedAt) {
 		return true
 	}
-	h.observedAt, h.workloads = started, runningWorkloads(wanted, s)
-	if !reflect.DeepEqual(h.statuses, statuses) || !reflect.DeepEqual(h.volumes, volumes) || !maps.Equal(h.readiness, readiness) {
-		h.statuses, h.volumes, h.readiness = statuses, volumes, readiness
+	record.observedAt = listing.started
+	record.workloads = runningWorkloads(wanted, s)
+	if !reflect.DeepEqual(record.statuses, statuses) || record.ready != ready {
+		record.statuses = statuses
+		record.ready = ready
 		trySignal(h.reportDue)
 	}
 	return false
@@ -172,17 +194,18 @@ func (h *Host) resourceStatus(ctx context.Context, w DesiredResource, s machineS
 		}
 	}
 	status.Message = h.secrets.redactSecrets(w.ID, status.Message)
-	return h.withReconcileResult(status, w, item)
+	return h.withUpdateResult(status, w, item)
 }
 
-// withReconcileResult adds the result of the last reconcile pass to an observed status.
-func (h *Host) withReconcileResult(status observedStatus, w DesiredResource, item Item) observedStatus {
+// withUpdateResult adds the result of the module's last update to an observed status.
+func (h *Host) withUpdateResult(status observedStatus, w DesiredResource, item Item) observedStatus {
 	h.mu.Lock()
-	f, failed := h.failures[w.ID]
+	module := schema.ModuleOf(w.ID)
+	f, failed := h.modules.get(module).failures[w.ID]
 	if blocked, isHeld := h.state.Held[w.ID]; isHeld && blocked.Spec == w.Spec {
 		f, failed = resourceFailure{cause: blocked.Cause, rolledBack: true}, true
 	}
-	pending := h.state.Outcome == ""
+	pending := !h.state.hasOutcome(module)
 	h.mu.Unlock()
 	unproven := item.Unproven && item.Spec == w.Spec
 	switch {
@@ -293,11 +316,12 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	used := h.measureUsage(capacity, diskFree)
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	statuses := h.modules.allStatuses(h.declaration)
 	r := schema.Report{
 		Schema: schema.Version, Node: h.cfg.Node, Epoch: h.state.Epoch, Seen: h.state.Seen,
 		Applied: h.state.Applied, AppliedHash: h.state.AppliedHash, Sequence: h.state.Sequence,
 		Outcome: h.state.Outcome, Cause: h.state.Cause,
-		Resources: make([]schema.ResourceStatus, 0, len(h.statuses)), Capabilities: capabilities,
+		Resources: make([]schema.ResourceStatus, 0, len(statuses)), Capabilities: capabilities,
 		Agent: schema.Agent{
 			Version: h.cfg.Version, Schema: schema.Version, Clock: clock.Now().UTC(),
 			Platform: runtime.GOOS + "/" + runtime.GOARCH, Address: h.cfg.Address,
@@ -310,10 +334,13 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	if h.volumes != nil {
 		setInventory(&r, schema.InventoryVolumes, h.volumes)
 	}
-	if manifests := h.releases.manifestDigests(h.state.Held); len(manifests) > 0 || (h.state.Outcome != "" && h.statuses != nil) {
+	if manifests := h.releases.manifestDigests(h.state.Held); len(manifests) > 0 || (h.state.Outcome != "" && h.surveyed) {
 		setInventory(&r, schema.InventoryReleases, manifests)
 	}
 	setInventory(&r, schema.InventoryModules, h.moduleStatuses())
+	if waits := h.runners.Waits(); len(waits) > 0 {
+		setInventory(&r, schema.InventoryWaits, waits)
+	}
 	if len(h.state.Repairs) > 0 {
 		setInventory(&r, schema.InventoryRepairs, h.state.Repairs)
 	}
@@ -339,7 +366,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 		setInventory(&r, schema.InventoryUnsaved, h.unsaved.status)
 	}
 	failures, faults := schema.Failures{Resource: h.state.FailedResource}, map[string]schema.Fault{}
-	for _, status := range h.statuses {
+	for _, status := range statuses {
 		r.Resources = append(r.Resources, status.ResourceStatus)
 		if status.fault.Reason != "" {
 			faults[status.ID] = status.fault

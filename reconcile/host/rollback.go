@@ -20,32 +20,35 @@ type rollbackReason struct {
 // attemptID identifies an attempt to update a module. It changes with the module's resources and when an operator
 // asks for a retry, but not with other modules.
 func attemptID(d schema.Declaration, module string) string {
-	resources := slices.DeleteFunc(slices.Clone(d.Resources), func(r schema.Resource) bool { return schema.ModuleOf(r.ID) != module })
+	resources := []schema.Resource{}
+	for i := range d.Resources {
+		if schema.ModuleOf(d.Resources[i].ID) == module {
+			resources = append(resources, d.Resources[i])
+		}
+	}
 	data, _ := schema.Canonical([]any{d.Modules[module], d.Retries[module], resources}) // cannot fail: d was hashed when it was verified
 	return schema.Digest(data)
 }
 
-// rolledBackModules returns the modules that were rolled back while applying d, with the reason for each.
-func (h *Host) rolledBackModules(d schema.Declaration) map[string]rollbackReason {
-	s := h.snapshotState()
-	maps.DeleteFunc(s.RolledBack, func(module string, _ rollbackReason) bool { return !s.isCurrent(d) || h.releases.get(module) == nil })
-	return s.RolledBack
+// rolledBackModules returns the modules whose current part was rolled back, with the reason for each.
+func (h *Host) rolledBackModules() map[string]rollbackReason {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.state.isCurrent(*h.declaration) {
+		return map[string]rollbackReason{}
+	}
+	rollbacks := cloneMap(h.state.RolledBack)
+	maps.DeleteFunc(rollbacks, func(module string, _ rollbackReason) bool { return h.releases.get(module) == nil })
+	return rollbacks
 }
 
-// desiredResources returns the declared resources, except that each rolled-back module gets the resources of
+// withRollbacks returns the declared resources, except that each rolled-back module gets the resources of
 // its last working version.
-func (h *Host) desiredResources(d schema.Declaration, rollbacks map[string]rollbackReason) ([]DesiredResource, pathResolver) {
-	resources := d.Resources
+func (h *Host) withRollbacks(resources []schema.Resource, rollbacks map[string]rollbackReason) []schema.Resource {
 	for _, module := range slices.Sorted(maps.Keys(rollbacks)) {
 		resources = withModuleRolledBack(resources, module, h.releases.get(module))
 	}
-	wanted := h.resolveResources(resources)
-	for i, w := range wanted {
-		if _, rolledBack := rollbacks[schema.ModuleOf(w.ID)]; rolledBack && isContainerOrService(w.Type) {
-			wanted[i].Spec = h.releases.findResource(w.ID).Spec // use the stored hash: a recomputed one would differ if an env-file has changed
-		}
-	}
-	return wanted, newPathResolver(h.layout, resources)
+	return resources
 }
 
 // withModuleRolledBack returns the declared resources, with one module's resources taken from its last
@@ -77,22 +80,22 @@ func withModuleRolledBack(declaredResources []schema.Resource, module string, la
 
 // rollBack restores the module's last working version after a failed update.
 //
-// An update that failed early, for example while pulling an image, is retried in the next reconcile pass. An
+// An update that failed early, for example while pulling an image, is retried in the next turn. An
 // update that had begun to change a container or service is retried only when its attemptID changes.
 func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 	if u.touched {
-		u.log.Warn("rolling back", "module", u.module, "resource", reason.Resource)
+		u.host.log.Warn("rolling back", "module", u.module, "resource", reason.Resource)
 		reason.Attempt = attemptID(u.declaration, u.module)
-		u.updateState(func(s *state) {
-			if s.isCurrent(u.declaration) {
+		u.host.updateState(func(s *state) {
+			if u.host.isCurrent(u.turn) {
 				s.RolledBack[u.module] = reason
 			}
 		})
-		u.callFaultInjectionHook(PointRollingBack)
+		u.host.callFaultInjectionHook(PointRollingBack)
 	}
 	failures := u.restoreLastGoodRelease(ctx, reason)
 	if u.touched {
-		u.callFaultInjectionHook(PointRolledBack)
+		u.host.callFaultInjectionHook(PointRolledBack)
 		u.recordRollbackFailures(reason, failures)
 		return
 	}
@@ -106,18 +109,20 @@ func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 	}
 }
 
-// restoreLastGoodRelease runs a separate reconcile pass that returns only this module to its last working
-// version. It returns the failures by resource id.
+// restoreLastGoodRelease runs a second update, which returns the module to its last working version. It returns the failures by
+// resource id.
 func (u *moduleUpdate) restoreLastGoodRelease(ctx context.Context, reason rollbackReason) map[string]resourceFailure {
-	p, err := u.planPassWithRollbacks(ctx, u.declaration, map[string]rollbackReason{u.module: reason})
+	rollbacks := u.host.rolledBackModules()
+	rollbacks[u.module] = reason
+	restore, err := u.host.planModule(ctx, u.declaration, u.module, rollbacks, nil)
 	if err != nil {
 		return map[string]resourceFailure{reason.Resource: {cause: err.Error()}}
 	}
-	p.updateSelectedModules(ctx, u.current, u.module)
-	return p.failures
+	restore.apply(ctx, u.turn)
+	return restore.failures
 }
 
-// recordEarlierRollback records the failures of a module that an earlier pass rolled back.
+// recordEarlierRollback records the failures of a module that an earlier turn rolled back.
 func (u *moduleUpdate) recordEarlierRollback() {
 	if !u.restoring {
 		return
@@ -125,23 +130,20 @@ func (u *moduleUpdate) recordEarlierRollback() {
 	u.mu.Lock()
 	restoreFailures := maps.Clone(u.failures)
 	u.mu.Unlock()
-	u.recordRollbackFailures(u.rollbacks[u.module], restoreFailures)
+	u.recordRollbackFailures(u.earlierRollback, restoreFailures)
 }
 
 // recordRollbackFailures replaces the module's recorded failures with the reason for its rollback, plus any
 // failures that occurred while restoring the old version.
 func (u *moduleUpdate) recordRollbackFailures(reason rollbackReason, restoreFailures map[string]resourceFailure) {
 	failures := map[string]resourceFailure{}
-	for _, w := range filterByModule(u.resolveResources(u.declaration.Resources), u.module) {
+	for _, w := range u.host.resolveModule(u.declaration.Resources, u.module, nil) {
 		if !u.release.hasIdenticalResource(w) && !isSecretFile(w.Resource) {
 			failures[w.ID] = resourceFailure{cause: reason.Resource + " failed", rolledBack: true, secondary: true}
 		}
 	}
 	failures[reason.Resource] = resourceFailure{cause: reason.Cause, fault: reason.Fault, rolledBack: true}
 	for id, f := range restoreFailures {
-		if schema.ModuleOf(id) != u.module {
-			continue
-		}
 		f.cause, f.secondary = "the previous release also fails: "+f.cause, id != reason.Resource
 		if id == reason.Resource {
 			f.cause = reason.Cause + "\n" + f.cause
@@ -150,6 +152,5 @@ func (u *moduleUpdate) recordRollbackFailures(reason rollbackReason, restoreFail
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	maps.DeleteFunc(u.failures, func(id string, _ resourceFailure) bool { return schema.ModuleOf(id) == u.module })
-	maps.Copy(u.failures, failures)
+	u.failures = failures
 }

@@ -20,7 +20,7 @@ func (h *Host) runOnceContainerSucceeded(w DesiredResource) bool {
 
 // observeRunOnceContainer returns the state of a run-once container, from which [Plan] decides whether to run
 // it again. A successful container counts as up to date and is not rerun. A failed container counts as
-// outdated once a newer push arrives, so each push retries it once.
+// outdated once a push changes or retries its module, so each such push retries it once.
 func (h *Host) observeRunOnceContainer(w DesiredResource, s machineSnapshot) Item {
 	item, c, state := s.observed.Items[w.ID], s.containers[w.ID], h.snapshotState()
 	ofThisGeneration := c.Labels[engine.LabelGeneration] == strconv.FormatInt(state.Seen, 10) &&
@@ -40,23 +40,23 @@ func (h *Host) observeRunOnceContainer(w DesiredResource, s machineSnapshot) Ite
 // awaitRunOnceExit waits until a run-once container exits, and records the result. During the startup grace
 // period, a failed run is retried with exponential backoff.
 func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, id string) error {
-	retryUntil, delay := time.Now().Add(u.startupGrace(w)), u.waits.FirstRunOnceRetry
+	retryUntil, delay := time.Now().Add(u.startupGrace(w)), u.host.waits.FirstRunOnceRetry
 	for {
-		c, err := u.engine.Inspect(ctx, id)
+		c, err := u.host.engine.Inspect(ctx, id)
 		switch {
 		case err != nil:
 			return err
 		case !hasFinished(c) && c.Status != "dead":
 		case c.ExitCode == 0:
-			u.updateState(func(s *state) { s.Completed[w.ID] = w.Spec })
+			u.host.updateState(func(s *state) { s.Completed[w.ID] = w.Spec })
 			return nil
 		case !time.Now().Before(retryUntil) || u.reason.Load() != nil:
-			u.updateState(func(s *state) { s.FailedRuns[w.ID] = s.isCurrent(u.declaration) })
+			u.host.updateState(func(s *state) { s.FailedRuns[w.ID] = u.host.isCurrent(u.turn) })
 			return containerRunState(c).exitError()
 		case time.Since(c.Finished) >= delay:
-			u.log.Info("retrying a failed run-once container, because its provider may not have created its account yet", "resource", w.ID, "code", c.ExitCode)
-			delay = min(2*delay, u.waits.MaxRunOnceRetry)
-			if err := u.startContainer(ctx, id); err != nil {
+			u.host.log.Info("retrying a failed run-once container, because its provider may not have created its account yet", "resource", w.ID, "code", c.ExitCode)
+			delay = min(2*delay, u.host.waits.MaxRunOnceRetry)
+			if err := u.host.startContainer(ctx, id); err != nil {
 				return err
 			}
 		}
@@ -70,52 +70,18 @@ func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, 
 // redundant after a successful update: the host has saved the module's last working version, and treats every
 // run-once container in that version as completed.
 func (u *moduleUpdate) pruneRunOnceRecords() {
-	for id, spec := range u.snapshotState().Completed {
+	for id, spec := range u.host.snapshotState().Completed {
 		if w, declared := findResourceByID(u.resources, id); schema.ModuleOf(id) == u.module && (!declared || w.Spec == spec) {
-			u.updateState(func(s *state) { delete(s.Completed, id) })
+			u.host.updateState(func(s *state) { delete(s.Completed, id) })
 		}
 	}
 }
 
 // hasRunOnceStep reports whether any planned step starts or resumes a run-once container. Such a step has no
 // time limit.
-func (p *reconcilePass) hasRunOnceStep() bool {
-	return slices.ContainsFunc(p.steps, func(step Step) bool {
-		w, _ := findResourceByID(p.wanted, step.ID)
+func (u *moduleUpdate) hasRunOnceStep() bool {
+	return slices.ContainsFunc(u.steps, func(step Step) bool {
+		w, _ := findResourceByID(u.resources, step.ID)
 		return w.RunOnce
 	})
-}
-
-// repairDriftUntilUpdatesFinish waits for all module updates to finish. Meanwhile it periodically repairs
-// drift in the modules that are already updated. Otherwise one slow run-once container would delay repairs to
-// every module.
-func (p *reconcilePass) repairDriftUntilUpdatesFinish(ctx context.Context) {
-	for _, u := range p.updates {
-		for !u.finished.fired() {
-			select {
-			case <-u.finished.done:
-			case <-time.After(p.waits.Poll):
-				p.repairDriftInFinishedModules(ctx)
-				p.supervisor.TrimLogs()
-			}
-		}
-	}
-}
-
-// repairDriftInFinishedModules keeps repairing drift while the reconcile pass waits for a run-once container
-// to exit. It covers the modules that the pass has already applied or rolled back. Modules whose update
-// failed are skipped, because they may depend on a module that is still updating.
-//
-// If a repair fails, only the next full pass reports the failure.
-func (p *reconcilePass) repairDriftInFinishedModules(ctx context.Context) {
-	modules := slices.DeleteFunc(p.orderedModules(), func(module string) bool {
-		u := p.updates[module]
-		return u == nil || !u.finished.fired() || (u.anyStepFailed() && p.rolledBackModules(p.declaration)[module] == rollbackReason{})
-	})
-	repair, err := p.planReconcilePass(ctx, p.declaration)
-	if err != nil {
-		p.log.Warn("failed to plan drift repairs while waiting for a run-once container", "error", err)
-		return
-	}
-	repair.updateSelectedModules(ctx, p.current, modules...)
 }

@@ -16,7 +16,7 @@ import (
 func TestSandboxKeepsItsNewestDeadlineAndItsFirstEnd(t *testing.T) {
 	h := &Host{layout: NewLayout(t.TempDir()), log: slog.New(slog.DiscardHandler)}
 	in := command.StartJobIn{Run: "a", Job: schema.Resource{ID: "ci/runner", Timeout: 3600}}
-	run := &jobRun{Host: h, in: in, runner: &jobRunner{host: h, records: map[string]jobRecord{"a": {StartJobIn: in}}}}
+	run := &jobRun{host: h, in: in, runner: &jobRunner{host: h, records: map[string]jobRecord{"a": {StartJobIn: in}}}}
 	if got, want := engine.Name("", vm.SandboxResource(in.Job.ID, in.Run)), run.containerName(); got != want {
 		t.Errorf("streams look for the container %s, want %s", got, want)
 	}
@@ -45,7 +45,7 @@ func TestSandboxKeepsItsNewestDeadlineAndItsFirstEnd(t *testing.T) {
 
 func TestFailedSandboxReportsNoConsoleOutput(t *testing.T) {
 	h := &Host{layout: NewLayout(t.TempDir()), log: slog.New(slog.DiscardHandler)}
-	run := &jobRun{Host: h, in: command.StartJobIn{Run: "a"}}
+	run := &jobRun{host: h, in: command.StartJobIn{Run: "a"}}
 	run.endSandbox(command.JobStatus{State: api.JobFailed, Message: "exit code 1", Log: "password: secret\nmesh-vm: QEMU failed\ntoken: secret\n"})
 	var report schema.Report
 	h.addSandboxesToReport(&report)

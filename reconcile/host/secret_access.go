@@ -27,11 +27,11 @@ func isPrivateSecretFileWithoutOwner(w DesiredResource) bool {
 // grantContainersSecretAccess makes each secret file of the module readable by the users of the containers that mount it.
 func (u *moduleUpdate) grantContainersSecretAccess(ctx context.Context, containers []engine.Container) error {
 	for _, w := range u.resources {
-		record := u.owned.get(w.ID)
+		record := u.host.owned.get(w.ID)
 		if !isPrivateSecretFileWithoutOwner(w) || record.Spec != w.Spec || record.Path == "" {
 			continue
 		}
-		readers, err := u.uidsMountingFile(ctx, record.Path, containers)
+		readers, err := u.host.uidsMountingFile(ctx, record.Path, containers)
 		if err != nil {
 			return err
 		}
@@ -42,7 +42,7 @@ func (u *moduleUpdate) grantContainersSecretAccess(ctx context.Context, containe
 			return err
 		}
 		record.Readers = readers
-		if err := u.owned.set(w.ID, record); err != nil {
+		if err := u.host.owned.set(w.ID, record); err != nil {
 			return err
 		}
 	}
@@ -68,7 +68,7 @@ func (h *Host) uidsMountingFile(ctx context.Context, file string, containers []e
 	return uids, nil
 }
 
-// lookupUser resolves a user name in a container to a uid and gid. Every reconcile pass calls it, so the
+// lookupUser resolves a user name in a container to a uid and gid. Every update calls it, so the
 // result is cached per container definition.
 func (h *Host) lookupUser(ctx context.Context, c engine.Container, user string) (files.Owner, error) {
 	key := c.Labels[engine.LabelSpec] + " " + user

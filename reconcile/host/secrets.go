@@ -114,7 +114,7 @@ func withConnectionURL(file schema.Resource, content []byte, all []schema.Resour
 		return content
 	}
 	if slices.ContainsFunc(all, func(r schema.Resource) bool {
-		return containsResourceID(r.RestartOn, r.ID, file.ID) || slices.Contains(r.EnvFiles, file.Path)
+		return r.Type != schema.TypeJob && (containsResourceID(r.RestartOn, r.ID, file.ID) || slices.Contains(r.EnvFiles, file.Path))
 	}) {
 		return content
 	}
@@ -126,7 +126,7 @@ func withConnectionURL(file schema.Resource, content []byte, all []schema.Resour
 }
 
 // loadSecretsIntoRedactor unseals every stored secret at startup, which registers it for redaction. Logs are
-// thus redacted even before the first reconcile pass.
+// thus redacted even before the first update.
 func (h *Host) loadSecretsIntoRedactor() {
 	current, previous, _ := h.lastTwoDeclarations()
 	resources := append(h.releases.allResources(), previous.Resources...)

@@ -20,11 +20,11 @@ func (u *moduleUpdate) startupGrace(w DesiredResource) time.Duration {
 		declared = seconds(w.Health.Window)
 	}
 	switch {
-	case u.snapshotState().Outcome != "": // the host has already tried this declaration; only the first attempt gets a grace period
+	case u.hasOutcome(): // the host has already tried this part; only the first attempt gets a grace period
 	case !u.restoring && u.usesNewCredential(w):
-		return cmp.Or(declared, u.waits.LoginWindow)
+		return cmp.Or(declared, u.host.waits.LoginWindow)
 	case !w.RunOnce && slices.ContainsFunc(u.resources, func(peer DesiredResource) bool { return u.mayStartBeforePeer(w, peer) }):
-		return cmp.Or(declared, u.waits.PeerGrace)
+		return cmp.Or(declared, u.host.waits.PeerGrace)
 	}
 	return 0
 }

@@ -46,7 +46,7 @@ type state struct {
 	// Completed lists the run-once containers that have already succeeded during an unfinished module update.
 	// It maps each resource ID to the hash of the container's definition.
 	Completed map[string]string `json:"completed,omitempty"`
-	// FailedRuns is the set of run-once containers that failed while the current declaration was being
+	// FailedRuns is the set of run-once containers that failed while their module's current part was being
 	// applied.
 	FailedRuns map[string]bool `json:"failedRuns,omitempty"`
 	// Modules holds each module's outcome for the current declaration.
@@ -87,10 +87,15 @@ func (s *state) isCurrent(d schema.Declaration) bool {
 	return s.Epoch == d.Epoch && s.Seen == d.Generation
 }
 
-// startGeneration records that a new declaration has arrived, and clears the results of the previous
-// declaration, except for the rollbacks that d does not retry. Generation numbers start again in each epoch, so a
+// hasOutcome reports whether a module's part of the newest declaration has an outcome.
+func (s *state) hasOutcome(module string) bool {
+	return s.Modules[module].Outcome != "" || s.Outcome != "" // an older host saves only the node's
+}
+
+// startGeneration records that a new declaration has arrived. It clears the results of the node and of the modules that
+// isRenewed selects, except for the rollbacks that d does not retry. Generation numbers start again in each epoch, so a
 // new epoch also resets the applied generation.
-func (s *state) startGeneration(d schema.Declaration) {
+func (s *state) startGeneration(d schema.Declaration, isRenewed func(module string) bool) {
 	if d.Epoch != s.Epoch {
 		s.Applied, s.AppliedHash = 0, ""
 	}
@@ -99,9 +104,9 @@ func (s *state) startGeneration(d schema.Declaration) {
 	retries := func(module, attempt string) bool { return d.Retries == nil || attempt != attemptID(d, module) }
 	maps.DeleteFunc(s.Held, func(id string, b blockedDefinition) bool { return retries(schema.ModuleOf(id), b.Attempt) })
 	maps.DeleteFunc(s.RolledBack, func(module string, r rollbackReason) bool { return retries(module, r.Attempt) })
-	clear(s.Stopped)
-	clear(s.Modules)
-	clear(s.FailedRuns)
+	maps.DeleteFunc(s.Stopped, func(id string, _ time.Time) bool { return isRenewed(schema.ModuleOf(id)) })
+	maps.DeleteFunc(s.Modules, func(module string, _ schema.ModuleStatus) bool { return isRenewed(module) })
+	maps.DeleteFunc(s.FailedRuns, func(id string, _ bool) bool { return isRenewed(schema.ModuleOf(id)) })
 }
 
 // blockedDefinition identifies a version of a resource that failed to apply. The host does not retry that

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,33 +11,46 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// moduleUpdate applies one module's changes within a reconcile pass. On success, it records the new version
-// as working. On failure, it rolls back the whole module. A newer declaration can interrupt the update before
+// moduleUpdate is one attempt to apply a module's part of a declaration. On success, it records the new version
+// as working. On failure, it rolls back the whole module. A newer part can interrupt the update before
 // either happens.
 type moduleUpdate struct {
-	*reconcilePass
-	module    string
-	position  int // index of this module in the order in which module updates start
-	resources []DesiredResource
-	steps     []Step
-	release   *lastGoodRelease // the module's last working version; nil if there is nothing to roll back to
-	restoring bool             // this update is a rollback to the module's last working version
-	touched   bool             // the update has tried to start, replace or remove a container or service
+	host *Host
 
-	active       context.Context // cancelled when the update fails or a newer declaration arrives
+	// planModule sets these.
+	declaration     schema.Declaration
+	module          string
+	nodeResources   []schema.Resource // of all modules; a rolled-back one has those of its last working version
+	paths           pathResolver
+	resources       []DesiredResource
+	listing         *containerListing
+	snapshot        machineSnapshot
+	steps           []Step
+	release         *lastGoodRelease // the module's last working version; nil if there is nothing to roll back to
+	restoring       bool             // this update is a rollback to the module's last working version
+	earlierRollback rollbackReason   // set if restoring
+
+	turn *runner.Turn
+	// current is cancelled when a newer part arrives. Use it only for waits, such as waiting for a
+	// health check. Do not use it for changes to the machine, which must not be interrupted halfway.
+	current      context.Context
+	active       context.Context // like current, but also cancelled when the update fails
 	abort        context.CancelFunc
+	touched      bool                           // the update has tried to start, replace or remove a container or service
+	startSlot    func()                         // releases the slot of the last step; may be nil
 	reason       atomic.Pointer[rollbackReason] // the first failure that requires a rollback
 	retry        atomic.Bool                    // the engine or a login is unavailable, so retry instead of rolling back
 	healthChecks sync.WaitGroup
 	suspended    sync.Map                 // has the IDs of the containers that the update has stopped
 	standby      sync.Map                 // maps a resource id to the new container that is to take over its routes
 	ready        map[string]*oneShotEvent // by resource id; fires when the resource is usable or has failed
-	yielded      *oneShotEvent            // fires when the update has applied its steps or has to wait, so that the next may start
-	applied      *oneShotEvent            // fires when the modules that rely on this one may start
-	finished     *oneShotEvent
+
+	mu       sync.Mutex
+	failures map[string]resourceFailure
 }
 
 // oneShotEvent signals goroutines once. Calling fire closes the done channel; further calls do nothing.
@@ -45,37 +59,91 @@ type oneShotEvent struct {
 	fire func()
 }
 
-func newOneShotEvent() *oneShotEvent {
+func newOneShotEvent(onFire func()) *oneShotEvent {
 	done := make(chan struct{})
-	return &oneShotEvent{done: done, fire: sync.OnceFunc(func() { close(done) })}
+	return &oneShotEvent{done: done, fire: sync.OnceFunc(func() {
+		close(done)
+		onFire()
+	})}
 }
 
-func (e *oneShotEvent) fired() bool {
-	select {
-	case <-e.done:
-		return true
-	default:
-		return false
+// apply runs the planned steps in a turn of the module's runner.
+func (u *moduleUpdate) apply(ctx context.Context, turn *runner.Turn) {
+	u.begin(turn)
+	defer u.abort()
+	u.removeLeftovers(ctx)
+	u.downloadArtifacts(ctx)
+	if len(u.steps) > 0 {
+		u.host.callFaultInjectionHook(PointStaged)
 	}
+	u.removeObsoleteResources(ctx)
+	u.releaseClaims(ctx)
+	turn.Reach(runner.Released)
+	u.awaitOtherModules()
+	u.postponeIfLoginFailed()
+	u.prepareNode(ctx)
+	u.applySteps(ctx)
+	u.commitOrRollBack(ctx)
 }
 
-func (p *reconcilePass) newModuleUpdate(module string, position int) *moduleUpdate {
-	u := &moduleUpdate{
-		reconcilePass: p, module: module, position: position, resources: filterByModule(p.wanted, module), release: p.releases.get(module),
-		ready: map[string]*oneShotEvent{}, yielded: newOneShotEvent(), applied: newOneShotEvent(), finished: newOneShotEvent(),
+func (u *moduleUpdate) begin(turn *runner.Turn) {
+	u.turn = turn
+	u.current = turn.Current
+	u.active, u.abort = context.WithCancel(turn.Current) //nolint:gosec // moduleUpdate.apply calls the cancel function
+	u.ready = map[string]*oneShotEvent{}
+	for _, step := range u.steps {
+		u.ready[step.ID] = newOneShotEvent(func() {
+			if !isGrant(step.ID) { // it is ready once the provider has responded
+				u.announce(step.ID)
+			}
+		})
 	}
-	_, u.restoring = p.rollbacks[module]
-	u.active, u.abort = context.WithCancel(p.current) //nolint:gosec // moduleUpdate.run calls the cancel function
-	for _, step := range p.steps {
-		if schema.ModuleOf(step.ID) == module {
-			u.steps, u.ready[step.ID] = append(u.steps, step), newOneShotEvent()
+	for _, w := range u.resources {
+		if u.ready[w.ID] == nil && !isGrant(w.ID) {
+			u.announce(w.ID)
 		}
 	}
 	if u.mustInferRollbackTarget() {
 		u.release = u.inferRollbackTarget()
-		u.logResourceSaveError(u.releases.saveRelease(module, u.release))
+		u.logResourceSaveError(u.host.releases.saveRelease(u.module, u.release))
 	}
-	return u
+	turn.Reach(runner.Planned)
+}
+
+func (u *moduleUpdate) removeLeftovers(ctx context.Context) {
+	for _, c := range u.snapshot.leftovers {
+		if err := u.host.engine.Remove(ctx, c.ID); err != nil {
+			u.host.log.Warn("failed to remove leftover container", "resource", c.Resource(), "error", err)
+		}
+	}
+}
+
+// prepareNode brings up to date what the module's new containers and services need from the node.
+func (u *moduleUpdate) prepareNode(ctx context.Context) {
+	if !slices.ContainsFunc(u.steps, func(step Step) bool { return isContainerOrService(step.Type) }) {
+		return
+	}
+	if slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return listensOnNode(w.Resource) }) {
+		u.host.updateFirewall(ctx)
+	}
+	hasDevices := slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return len(w.Devices) > 0 })
+	if hasDevices || u.isAssignedDevices() {
+		defer u.turn.Note("the partitioning of a GPU")()
+		u.host.locks.partitioning.await(u.active)
+	}
+}
+
+// isAssignedDevices covers services, which have no list of devices.
+func (u *moduleUpdate) isAssignedDevices() bool {
+	return slices.ContainsFunc(u.declaration.Devices.Assignments, func(text json.RawMessage) bool {
+		var assigned schema.DeviceAssignment
+		return json.Unmarshal(text, &assigned) == nil && assigned.Module == u.module
+	})
+}
+
+// mayHaveChanged reports whether the update had anything to do with the module's resources.
+func (u *moduleUpdate) mayHaveChanged() bool {
+	return len(u.steps)+len(u.snapshot.previous)+len(u.snapshot.leftovers) > 0
 }
 
 // canRollBack reports whether a failure of this update would restore the module's last working version.
@@ -87,7 +155,7 @@ func (u *moduleUpdate) canRollBack() bool {
 // failResource aborts the module's update. Otherwise the update continues, because its remaining changes may
 // fix the resource.
 func (u *moduleUpdate) failResource(id string, err error) {
-	cause := u.secrets.redactSecrets(id, err.Error())
+	cause := u.host.secrets.redactSecrets(id, err.Error())
 	u.recordFailure(id, resourceFailure{cause: cause, fault: faultOf(err), secondary: errors.As(err, new(dependencyError))})
 	if engine.Unreachable(err) {
 		u.retry.Store(true)
@@ -104,8 +172,8 @@ type dependencyError string
 func (e dependencyError) Error() string { return "waits for " + string(e) + ", which failed" }
 
 // removeObsoleteResources removes the containers and services that the module no longer needs. It also
-// removes any resource that is now declared with a different type. It runs before any module is updated, so
-// that new resources can reuse the freed ports, names and paths.
+// removes any resource that is now declared with a different type. It runs before the other steps, so
+// that new resources of any module can reuse the freed ports, names and paths.
 func (u *moduleUpdate) removeObsoleteResources(ctx context.Context) {
 	u.failRemovalsIfEngineDown()
 	for _, step := range slices.Backward(u.steps) {
@@ -129,7 +197,7 @@ func (u *moduleUpdate) removeObsoleteResources(ctx context.Context) {
 // unreachable. Without this check, the host would see no containers to remove, and would wrongly report
 // success.
 func (u *moduleUpdate) failRemovalsIfEngineDown() {
-	if u.engine == nil || u.snapshot.engineErr == nil || u.release == nil {
+	if u.host.engine == nil || u.snapshot.engineErr == nil || u.release == nil {
 		return
 	}
 	for _, one := range u.release.Resources {
@@ -145,27 +213,25 @@ func (u *moduleUpdate) isRemovalThatMustRunFirst(step Step) bool {
 	return step.Action == Remove && (changesType || isContainerOrService(step.Type))
 }
 
-// run applies the module's planned steps and waits for their health checks. It then records the new version
-// as working, or rolls the module back.
-func (u *moduleUpdate) run(ctx context.Context) {
-	defer u.finished.fire()
-	defer u.abort()
-	u.awaitPredecessors()
-	u.postponeIfLoginFailed()
+// applySteps creates and updates the module's resources, and waits for their health checks.
+func (u *moduleUpdate) applySteps(ctx context.Context) {
 	for _, step := range u.steps {
 		if step.Action != Remove && step.Action != Forget && u.active.Err() == nil && !u.isRolled(step.ID) {
 			u.applyStepAfterDependencies(ctx, step)
 		}
 	}
 	u.awaitGrants(ctx)
-	u.applied.fire()
-	u.yielded.fire()
+	u.turn.Reach(runner.Applied)
 	u.switchTraffic(ctx)
 	u.healthChecks.Wait()
 	u.rollCopies(ctx)
 	u.forgetHealthProgress()
+}
+
+// commitOrRollBack records the new version as working, or rolls the module back.
+func (u *moduleUpdate) commitOrRollBack(ctx context.Context) {
 	switch reason := u.reason.Load(); {
-	case u.current.Err() != nil, u.retry.Load(): // superseded or postponed: the next reconcile pass resumes the update
+	case u.current.Err() != nil, u.retry.Load(): // superseded or postponed: the next turn resumes the update
 	case reason != nil:
 		u.rollBack(ctx, *reason)
 	case u.restoring:
@@ -187,7 +253,8 @@ func (u *moduleUpdate) applyStepAfterDependencies(ctx context.Context, step Step
 	w, _ := findResourceByID(u.resources, step.ID)
 	u.awaitEarlierCopies(step, w)
 	err := u.awaitDependencies(w)
-	if u.active.Err() != nil {
+	defer u.releaseStartSlot()
+	if u.takeStartSlot(step, w) != nil || u.active.Err() != nil {
 		return
 	}
 	if err == nil || step.Action == Start || u.restoring {
@@ -197,7 +264,7 @@ func (u *moduleUpdate) applyStepAfterDependencies(ctx context.Context, step Step
 	if err != nil {
 		u.failResource(w.ID, err)
 	} else if u.isRepair(step, w) {
-		u.recordRepair(step)
+		u.host.recordRepair(step)
 	}
 	if err != nil || !isContainerOrService(w.Type) {
 		ready.fire()
@@ -208,36 +275,32 @@ func (u *moduleUpdate) applyStepAfterDependencies(ctx context.Context, step Step
 // unusable.
 func (u *moduleUpdate) awaitDependencies(w DesiredResource) error {
 	for _, id := range dependencyIDs(w) {
-		if owner := u.updates[schema.ModuleOf(id)]; owner != nil && owner.ready[id] != nil {
-			u.awaitResourceReady(owner, id)
+		var result runner.Readiness
+		switch owner := schema.ModuleOf(id); {
+		case owner == u.module:
+			u.awaitResourceReady(id)
+			result = u.readinessOf(id)
+		case !u.restoring:
+			result = u.turn.Await(u.active, runner.Need{Module: owner, Stage: runner.Finished, Resource: id, Strict: true, Description: id})
 		}
-		if f, failed := u.lookupFailure(id); failed && !f.rolledBack && !u.hasWorkingVersion(id) {
+		if result.Unusable {
 			return dependencyError(id)
 		}
 	}
 	return nil
 }
 
-func (u *moduleUpdate) awaitResourceReady(dependencyUpdate *moduleUpdate, id string) {
-	if !dependencyUpdate.ready[id].fired() || dependencyUpdate.reason.Load() != nil {
-		u.yielded.fire()
+// awaitResourceReady waits until one of the module's resources is usable or has failed.
+func (u *moduleUpdate) awaitResourceReady(id string) {
+	if u.ready[id] == nil {
+		return
 	}
-	if dependencyUpdate.position > u.position {
-		u.applied.fire()
-	}
-	if u.hasRunOnceStep() { // this module has a run-once container, which may be slow; unblock the modules that rely on it after a while
-		defer time.AfterFunc(u.waits.YieldAfter, u.applied.fire).Stop()
+	if u.hasRunOnceStep() { // a run-once container may be slow, so unblock the modules that may rely on this one after a while
+		defer time.AfterFunc(u.host.waits.YieldAfter, func() { u.turn.Reach(runner.Applied) }).Stop()
 	}
 	select {
-	case <-dependencyUpdate.ready[id].done:
-	case <-dependencyUpdate.finished.done:
+	case <-u.ready[id].done:
 	case <-u.active.Done():
-	}
-	if dependencyUpdate != u && dependencyUpdate.reason.Load() != nil { // the dependency's module failed, so wait for its rollback too
-		select {
-		case <-dependencyUpdate.finished.done:
-		case <-u.active.Done():
-		}
 	}
 }
 
@@ -253,7 +316,7 @@ func (u *moduleUpdate) applyResourceStep(ctx context.Context, step Step, w Desir
 				return err
 			}
 		}
-		if err := u.activateArchiveVersion(w); err != nil {
+		if err := u.host.activateArchiveVersion(w); err != nil {
 			return err
 		}
 		return u.recordOwnedPath(w)
@@ -266,19 +329,20 @@ func (u *moduleUpdate) applyResourceStep(ctx context.Context, step Step, w Desir
 }
 
 // startHealthCheck runs check in the background and records its result. An interrupted check records nothing,
-// so the resource is checked again in the next reconcile pass.
+// so the resource is checked again in the next update.
 func (u *moduleUpdate) startHealthCheck(ctx context.Context, w DesiredResource, check func() error, logTail func() string) {
 	u.healthChecks.Go(func() {
 		defer u.ready[w.ID].fire()
+		defer u.turn.Note(describeHealthWait(w))()
 		switch err := check(); {
 		case err == nil:
-			u.updateState(func(s *state) { delete(s.Unproven, w.ID) })
+			u.host.updateState(func(s *state) { delete(s.Unproven, w.ID) })
 			if !u.release.hasIdenticalResource(w) {
-				u.forgetStartupCrashes(w.ID)
+				u.host.forgetStartupCrashes(w.ID)
 			}
-			u.callFaultInjectionHook(PointProved)
+			u.host.callFaultInjectionHook(PointProved)
 		case ctx.Err() == nil:
-			u.failResource(w.ID, withLogTail(err, u.secrets.redactSecrets(w.ID, logTail())))
+			u.failResource(w.ID, withLogTail(err, u.host.secrets.redactSecrets(w.ID, logTail())))
 		}
 	})
 }
@@ -291,7 +355,7 @@ func (u *moduleUpdate) anyStepFailed() bool {
 }
 
 func (u *moduleUpdate) hasResourceThatMustNotBeRetried() bool {
-	held := u.snapshotState().Held
+	held := u.host.snapshotState().Held
 	return slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return w.Spec != "" && held[w.ID].Spec == w.Spec })
 }
 
@@ -299,14 +363,14 @@ func (u *moduleUpdate) hasResourceThatMustNotBeRetried() bool {
 // unassigned module, it deletes that record.
 func (u *moduleUpdate) saveLastGoodRelease() {
 	if manifest, assigned := u.declaration.Modules[u.module]; assigned || len(u.resources) > 0 {
-		u.logResourceSaveError(u.releases.saveRelease(u.module, newLastGoodRelease(manifest, u.resources)))
+		u.logResourceSaveError(u.host.releases.saveRelease(u.module, newLastGoodRelease(manifest, u.resources)))
 	} else {
-		u.logResourceSaveError(u.releases.remove(u.module))
+		u.logResourceSaveError(u.host.releases.remove(u.module))
 	}
 	u.pruneRunOnceRecords()
 	if u.touched {
 		u.logResourceSaveError(u.forgetNewVolumes())
-		u.callFaultInjectionHook(PointCommitted)
+		u.host.callFaultInjectionHook(PointCommitted)
 	}
 }
 
@@ -323,14 +387,14 @@ func (u *moduleUpdate) removeUnusedResources(ctx context.Context, fullyApplied b
 	}
 	if u.snapshot.engineErr == nil {
 		if err := u.cleanUpContainers(ctx, fullyApplied); err != nil {
-			u.log.Warn("failed to clean up containers; the next pass retries", "module", u.module, "error", err)
+			u.host.log.Warn("failed to clean up containers; the next update retries", "module", u.module, "error", err)
 		}
 	}
 }
 
 // removeResource deletes a resource that is no longer part of the desired state.
 func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
-	item := u.owned.get(step.ID)
+	item := u.host.owned.get(step.ID)
 	var err error
 	switch {
 	case step.Action == Forget:
@@ -339,15 +403,65 @@ func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
 			err = u.freeContainerName(ctx, step.ID)
 		}
 	case step.Type == schema.TypeService:
-		err = u.supervisor.Remove(step.ID)
+		done := u.turn.Note(step.ID + " to stop")
+		err = u.host.supervisor.Remove(step.ID)
+		done()
 	case !u.isPathStillDeclared(item):
 		err = removeOwnedPath(item)
 	}
 	if err != nil {
 		return err
 	}
-	u.updateState(func(s *state) { delete(s.Unproven, step.ID) })
-	u.callFaultInjectionHook(PointRemoved)
-	u.logResourceSaveError(u.owned.remove(step.ID))
+	u.host.updateState(func(s *state) { delete(s.Unproven, step.ID) })
+	u.host.callFaultInjectionHook(PointRemoved)
+	u.logResourceSaveError(u.host.owned.remove(step.ID))
 	return nil
+}
+
+// adoptUnrecordedResources finds volumes, paths and services that this host created but has no record of, for
+// example after a crash. It records them as owned by the host.
+func (u *moduleUpdate) adoptUnrecordedResources() {
+	u.logResourceSaveError(u.host.adopted.adoptAnonymousVolumes(u.snapshot))
+	for _, w := range u.resources {
+		item := u.snapshot.observed.Items[w.ID]
+		if item.Made && item.Spec == w.Spec && u.host.owned.get(w.ID).Spec != w.Spec && w.Path != "" {
+			u.logResourceSaveError(u.recordOwnedPath(w, u.host.owned.get(w.ID).Readers...))
+		}
+		if item.Spec == w.Spec && w.Type == schema.TypeService {
+			u.logResourceSaveError(u.host.supervisor.Describe(w.ID, w.Trigger, u.serviceProgram(w.Resource)))
+		}
+	}
+}
+
+func (u *moduleUpdate) logResourceSaveError(err error) {
+	if err != nil {
+		u.host.log.Error("failed to save resource record", "error", err)
+	}
+}
+
+// hasWorkingVersion reports whether a working version of a resource existed when the update started.
+func (u *moduleUpdate) hasWorkingVersion(id string) bool {
+	item := u.snapshot.observed.Items[id]
+	return item.Spec != "" && !item.Unproven && (item.Running || !isContainerOrService(item.Type))
+}
+
+// markHealthPending records that a resource about to be started still has to pass its health check. The
+// record survives a host restart. Every later update repeats the check, until it succeeds or the
+// resource's definition changes.
+func (h *Host) markHealthPending(w DesiredResource, step Step) {
+	if step.Action != Start {
+		h.waitingSince.Delete(w.ID)
+		h.healthProgress.Delete(w.ID)
+	}
+	h.updateState(func(s *state) {
+		s.Unproven[w.ID] = w.Spec
+		delete(h.health, w.ID)
+	})
+}
+
+func describeHealthWait(w DesiredResource) string {
+	if w.RunOnce {
+		return w.ID + " to finish"
+	}
+	return w.ID + " to become healthy"
 }

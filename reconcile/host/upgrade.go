@@ -55,7 +55,7 @@ func (h *Host) requestRestart(context.Context) error {
 		return err
 	}
 	h.restarting.Store(true)
-	trySignal(h.passDue)
+	h.runners.Broadcast()
 	return nil
 }
 

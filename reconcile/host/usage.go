@@ -32,7 +32,7 @@ func runningWorkloads(wanted []DesiredResource, s machineSnapshot) map[string]us
 // causes one.
 func (h *Host) measureUsage(capacity machineCapacity, diskFree int64) schema.Usage {
 	h.mu.Lock()
-	workloads := h.workloads
+	workloads := h.modules.allWorkloads()
 	h.mu.Unlock()
 	sample := h.sampler.Sample(time.Now(), capacity.limitedBy, workloads)
 	if capacity.Disk > 0 {

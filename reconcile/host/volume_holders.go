@@ -17,11 +17,8 @@ func (h *Host) holdUnusedVolumes(ctx context.Context, released map[string]bool) 
 	if len(due) == 0 {
 		return nil
 	}
-	done, err := h.lockMachine(ctx) // the engine would recreate a volume that a command has just deleted
-	if err != nil {
-		return err
-	}
-	defer done()
+	h.locks.volumes.Lock() // the engine would recreate a volume that a command has just deleted
+	defer h.locks.volumes.Unlock()
 	volumes, err := h.listVolumes(ctx, nil)
 	if err != nil {
 		return err

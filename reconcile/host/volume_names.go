@@ -26,12 +26,12 @@ func (h *Host) handleNameVolume(ctx context.Context, order command.Order) (any, 
 	if h.engine == nil {
 		return nil, command.Refuse(command.NotRunning, "node %s has no container engine", h.cfg.Node)
 	}
-	done, err := h.lockMachine(ctx)
+	done, err := h.runners.Lock(ctx, in.Module)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	defer h.refreshStatuses(ctx)
+	defer h.refreshModule(ctx, in.Module, nil, false)
 	if in.Existing == "" {
 		_, err := h.ensureVolume(ctx, in.Module, in.Name)
 		return nil, err

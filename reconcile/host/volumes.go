@@ -93,7 +93,7 @@ type nameFile struct {
 func loadNameFile(file string) *nameFile {
 	a := &nameFile{file: file}
 	if files.ReadJSON(a.file, &a.names) != nil || a.names == nil {
-		a.names = map[string]string{} // start empty; the next reconcile pass records the anonymous volumes that containers still mount
+		a.names = map[string]string{} // start empty; the next update records the anonymous volumes that containers still mount
 	}
 	return a
 }
@@ -165,11 +165,8 @@ func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (
 }
 
 // volumesForReport returns the volumes for a report, or nil if the engine cannot list them.
-func (h *Host) volumesForReport(ctx context.Context, s machineSnapshot) []schema.Volume {
-	if s.engineErr != nil {
-		return nil
-	}
-	found, err := h.listVolumes(ctx, s.allContainers())
+func (h *Host) volumesForReport(ctx context.Context, containers []engine.Container) []schema.Volume {
+	found, err := h.listVolumes(ctx, containers)
 	if err != nil {
 		return nil
 	}
@@ -185,7 +182,7 @@ func (h *Host) RemoveVolume(ctx context.Context, module, name string) error {
 	if h.engine == nil {
 		return command.Refuse(command.NotRunning, "node %s has no container engine", h.cfg.Node)
 	}
-	done, err := h.lockMachine(ctx)
+	done, err := h.runners.Lock(ctx, module)
 	if err != nil {
 		return err
 	}
@@ -207,7 +204,7 @@ func (h *Host) RemoveVolume(ctx context.Context, module, name string) error {
 				"volume %s of module %s is in use on node %s; remove the mount or unassign the module, and push first", name, module, h.cfg.Node)
 		}
 		err := h.deleteVolume(ctx, engineName, v)
-		h.refreshStatuses(ctx)
+		h.refreshModule(ctx, module, nil, false)
 		return err
 	}
 	return command.Refuse(command.NotRunning, `module %s has no volume %s on node %s; run "mesh volume ls" to list volumes`, module, name, h.cfg.Node)
@@ -222,6 +219,8 @@ func (h *Host) handleRemoveVolume(ctx context.Context, order command.Order) (any
 }
 
 func (h *Host) deleteVolume(ctx context.Context, engineName string, v schema.Volume) error {
+	h.locks.volumes.Lock()
+	defer h.locks.volumes.Unlock()
 	if err := errors.Join(h.engine.ReleaseVolume(ctx, engineName), h.engine.RemoveVolume(ctx, engineName)); err != nil {
 		return err
 	}

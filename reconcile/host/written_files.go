@@ -221,7 +221,7 @@ func (h *Host) watchWrittenFiles(ctx context.Context) {
 	for pause := scanInterval; backoff.Sleep(ctx, pause); {
 		containers, err := h.currentContainers(ctx, "")
 		if err != nil {
-			continue // the passes report the engine's failure
+			continue // the runners report the engine's failure
 		}
 		started := time.Now()
 		for _, c := range containers {
@@ -253,16 +253,16 @@ func (h *Host) reportWrittenFiles(r *schema.Report) {
 // saveDataAndRemove removes a container, and first saves its data in a restore point. A failure to save is reported but
 // prevents nothing, because a rollback must work on a full disk.
 func (u *moduleUpdate) saveDataAndRemove(ctx context.Context, c engine.Container) error {
-	if !u.skipsPoint(c) {
+	if !u.host.skipsPoint(c) {
 		u.saveData(ctx, c)
 	}
-	if err := u.retainLogAndRemove(ctx, c); err != nil {
+	if err := u.host.retainLogAndRemove(ctx, c); err != nil {
 		return err
 	}
-	u.written.noPoint.Delete(c.ID)
-	u.written.taken.Delete(c.ID)
-	u.setFoundData(c.ID, nil)
-	_ = os.Remove(u.startupFile(c.ID)) // an older host has written none
+	u.host.written.noPoint.Delete(c.ID)
+	u.host.written.taken.Delete(c.ID)
+	u.host.setFoundData(c.ID, nil)
+	_ = os.Remove(u.host.startupFile(c.ID)) // an older host has written none
 	return nil
 }
 
@@ -275,27 +275,27 @@ func (u *moduleUpdate) saveData(ctx context.Context, c engine.Container) {
 	settled := schema.PathRulesOf(c.Labels).Discard
 	if successor, declared := findResourceByID(u.resources, c.Resource()); declared {
 		settled = schema.PathRulesOf(successor.Labels).Discard
-		if taken, found := u.written.taken.Load(c.ID); found {
+		if taken, found := u.host.written.taken.Load(c.ID); found {
 			settled = append(settled, taken.([]string)...)
 		}
 	}
 	point := written.Point{Module: u.module, Epoch: u.declaration.Epoch, Generation: u.declaration.Generation, Time: clock.Now().UTC()}
 	var err error
-	if point.Paths, err = u.findData(ctx, c, settled); err == nil && len(point.Paths) > 0 {
-		err = appdata.SaveWrittenPoint(u.layout.State, point, func(v layer.Volume) error {
-			changes, err := u.readLayerAt(ctx, c, v.Path)
+	if point.Paths, err = u.host.findData(ctx, c, settled); err == nil && len(point.Paths) > 0 {
+		err = appdata.SaveWrittenPoint(u.host.layout.State, point, func(v layer.Volume) error {
+			changes, err := u.host.readLayerAt(ctx, c, v.Path)
 			if err != nil {
 				return err
 			}
-			return v.Replace(changes, u.opener(ctx, c.ID))
+			return v.Replace(changes, u.host.opener(ctx, c.ID))
 		})
 	}
 	if err == nil || errors.Is(err, engine.ErrNotFound) {
 		return
 	}
-	u.log.Error("failed to save the files that a container has written", "resource", c.Resource(), "error", err)
+	u.host.log.Error("failed to save the files that a container has written", "resource", c.Resource(), "error", err)
 	point.Failure, point.Paths = err.Error(), point.Paths[:min(len(point.Paths), maxListed)]
-	u.written.mu.Lock()
-	defer u.written.mu.Unlock()
-	u.written.failed = append(u.written.failed[max(0, len(u.written.failed)-maxListed):], point)
+	u.host.written.mu.Lock()
+	defer u.host.written.mu.Unlock()
+	u.host.written.failed = append(u.host.written.failed[max(0, len(u.host.written.failed)-maxListed):], point)
 }

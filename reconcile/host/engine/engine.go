@@ -73,7 +73,7 @@ type Engine struct {
 	attaching sync.RWMutex
 	podman    atomic.Pointer[bool] // caches whether the engine is Podman; nil until the engine has responded
 	exits     *exitLog
-	lastPause atomic.Pointer[pause] // nil before the first
+	pauses    pauseLog
 }
 
 // Container is the result of inspecting a container.
@@ -474,6 +474,11 @@ func LastLines(text string, limit int) string {
 // Events calls onChange whenever a container with the given labels starts, exits or is removed. It returns
 // when ctx is done or the engine disconnects.
 func (e *Engine) Events(ctx context.Context, labels map[string]string, onChange func()) error {
+	return e.ModuleEvents(ctx, labels, func(string) { onChange() })
+}
+
+// ModuleEvents is like [Engine.Events], but names the container's module. That is empty if the engine's event has no labels.
+func (e *Engine) ModuleEvents(ctx context.Context, labels map[string]string, onChange func(module string)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream := e.cli.Events(ctx, client.EventsListOptions{
@@ -483,7 +488,7 @@ func (e *Engine) Events(ctx context.Context, labels map[string]string, onChange 
 		select {
 		case event := <-stream.Messages:
 			e.exits.record(event)
-			onChange()
+			onChange(event.Actor.Attributes[LabelModule])
 		case err := <-stream.Err:
 			return fmt.Errorf("watch container engine events: %w", err)
 		}

@@ -14,7 +14,7 @@ import (
 const (
 	// holderImage is empty, so a holder retains no application's image.
 	holderImage = "localhost/mesh-volume-holder:1"
-	// holderPrefix precedes the name of the volume. A holder has none of the host's labels, so no pass sees it.
+	// holderPrefix precedes the name of the volume. A holder has none of the host's labels, so no update sees it.
 	holderPrefix = "mesh-hold."
 	emptyTarSize = 1024
 )

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -108,14 +109,44 @@ type pause struct {
 	ended context.Context
 }
 
+// pauseLog records the pauses in progress, and those that have just ended.
+type pauseLog struct {
+	mu     sync.Mutex
+	recent []*pause
+	begun  int
+}
+
+// begin records a pause until the caller calls end.
+func (l *pauseLog) begin(ids []string) (end func()) {
+	ended, cancel := context.WithCancel(context.Background())
+	p := &pause{ids, ended}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.recent = append(l.recent, p)
+	l.begun++
+	return func() {
+		cancel()
+		time.AfterFunc(pauseCallTimeout, func() { // an inspection that began during the pause may still need it
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.recent = slices.DeleteFunc(l.recent, func(other *pause) bool { return other == p })
+		})
+	}
+}
+
+// read returns the recent pauses, and how many have ever begun.
+func (l *pauseLog) read() (recent []*pause, begun int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.recent), l.begun
+}
+
 // WhilePaused calls do while the containers are paused. A separate process resumes them after limit at the latest, even if the
-// caller is killed or hangs. The error is then [context.DeadlineExceeded]. Calls must not overlap.
+// caller is killed or hangs. The error is then [context.DeadlineExceeded]. Calls that overlap must name different containers.
 //
 // [Engine.Inspect] waits for the end of the pause, so that no caller takes the containers for failed.
 func (e *Engine) WhilePaused(ctx context.Context, ids []string, limit time.Duration, do func(context.Context) error) error {
-	ended, end := context.WithCancel(context.Background())
-	defer end()
-	e.lastPause.Store(&pause{ids, ended})
+	defer e.pauses.begin(ids)()
 	var stderr bytes.Buffer
 	pauser := exec.Command("/proc/self/exe", append([]string{e.cli.DaemonHost(), limit.String()}, ids...)...)
 	pauser.Args[0], pauser.Stderr, pauser.SysProcAttr = pauserName, &stderr, &syscall.SysProcAttr{Setsid: true}
@@ -144,14 +175,16 @@ func (e *Engine) WhilePaused(ctx context.Context, ids []string, limit time.Durat
 	}
 }
 
-// awaitResume reports whether the last pause includes the container, once that pause has ended or ctx is done.
-func (e *Engine) awaitResume(ctx context.Context, id string) bool {
-	p := e.lastPause.Load()
-	if p == nil || !slices.Contains(p.ids, id) {
-		return false
+// awaitResume reports whether a recent pause includes the container, once that pause has ended or ctx is done.
+func (e *Engine) awaitResume(ctx context.Context, id string) (found bool) {
+	recent, _ := e.pauses.read()
+	for _, p := range recent {
+		if slices.Contains(p.ids, id) {
+			p.wait(ctx)
+			found = true
+		}
 	}
-	p.wait(ctx)
-	return true
+	return found
 }
 
 // inspectResumed inspects a container whose pause has ended. Docker processes the runtime's events asynchronously, so after a short
@@ -179,13 +212,15 @@ func (p *pause) wait(ctx context.Context) {
 // another container.
 func (e *Engine) RetryAfterPause(ctx context.Context, check func() error) error {
 	for {
-		before := e.lastPause.Load()
-		wasPaused := before != nil && before.ended.Err() == nil
+		recent, before := e.pauses.read()
+		wasPaused := slices.ContainsFunc(recent, func(p *pause) bool { return p.ended.Err() == nil })
 		err := check()
-		after := e.lastPause.Load()
+		recent, after := e.pauses.read()
 		if overlapped := wasPaused || after != before; err == nil || !overlapped || ctx.Err() != nil {
 			return err
 		}
-		after.wait(ctx)
+		for _, p := range recent {
+			p.wait(ctx)
+		}
 	}
 }

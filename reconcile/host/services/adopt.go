@@ -73,7 +73,7 @@ func isLauncher(pid int) bool {
 }
 
 // adoptUnrecordedServices finds running services whose state file is missing or unreadable, and supervises
-// them again. Their command lines are unknown until the next reconcile pass calls [Supervisor.Describe].
+// them again. Their command lines are unknown until the next update calls [Supervisor.Describe].
 func (s *Supervisor) adoptUnrecordedServices() {
 	for id, r := range findRunningServices(s.config.State) {
 		if known := s.units[id]; known != nil && (known.proc != nil || known.record.handingOver()) {

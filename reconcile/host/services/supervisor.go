@@ -147,7 +147,7 @@ func Open(config Config) (*Supervisor, error) {
 }
 
 // adoptService resumes supervision of a service that an earlier host process started. If the service has
-// since exited, the next reconcile pass starts it again.
+// since exited, the next update starts it again.
 func (s *Supervisor) adoptService(r serviceRecord) {
 	u := &supervisedService{record: r}
 	s.units[r.ID] = u

@@ -23,6 +23,6 @@
 // cost memory and never be upgraded.
 //
 // The host hands over only when everything else is applied and the broker is connected. The new version has 90 seconds
-// to finish a pass and deliver a report. A version that later keeps crashing is replaced by the installed one after
+// to give each module a turn and deliver a report. A version that later keeps crashing is replaced by the installed one after
 // five starts.
 package succession

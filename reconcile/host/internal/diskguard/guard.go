@@ -352,7 +352,7 @@ func (g *Guard) cleanUpWhileLow(ctx context.Context) {
 			continue
 		}
 		var err error
-		if space.Free < cacheSpace || space.isShortOfInodes() { // first, because images must wait for the end of a reconcile pass
+		if space.Free < cacheSpace || space.isShortOfInodes() { // first, because deleting images needs the engine
 			err = g.Machine.DeleteBuildCache(ctx)
 		}
 		if err = errors.Join(err, g.Machine.DeleteImages(ctx)); err != nil && ctx.Err() == nil {

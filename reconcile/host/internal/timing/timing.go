@@ -12,9 +12,9 @@ import (
 type Waits struct {
 	// Poll is how often the host checks the machine when no event signals a change.
 	Poll time.Duration
-	// Debounce is the pause after an event, so that a burst of events causes only one reconcile pass.
+	// Debounce is the pause after an event, so that a burst of events causes only one turn.
 	Debounce time.Duration
-	// FirstRetry and MaxRetry bound the exponential backoff after a failed reconcile pass.
+	// FirstRetry and MaxRetry bound the exponential backoff after a failed update.
 	FirstRetry, MaxRetry time.Duration
 	// EngineReconnect is the pause after the container engine's event stream has closed.
 	EngineReconnect time.Duration
@@ -24,6 +24,10 @@ type Waits struct {
 	// YieldAfter is how long a module's update may wait for a run-once container before the modules that may rely on it are
 	// allowed to start.
 	YieldAfter time.Duration
+	// SlotLease is how long a download or a container's start counts towards the limit on such work.
+	SlotLease time.Duration
+	// LongWait is how long a module waits before the host reports the reason.
+	LongWait time.Duration
 	// Confirmation is how long the modules with data wait after a boot, if nobody says whether that data is current.
 	Confirmation time.Duration
 
@@ -66,6 +70,8 @@ var Default = Waits{
 	EngineReconnect: 2 * time.Second,
 	Prefetch:        10 * time.Minute,
 	YieldAfter:      10 * time.Second,
+	SlotLease:       30 * time.Second,
+	LongWait:        2 * time.Second,
 	Confirmation:    time.Minute,
 
 	Uptime:            func(schema.Resource) time.Duration { return 1200 * time.Millisecond },
