@@ -105,7 +105,7 @@ func (a assessment) sourceState(otherwise string) string {
 func (a assessment) removing() bool {
 	switch a.removal.Kind {
 	case moduledata.Removal:
-		return a.set(api.HealthProgressing, api.ModulePending, "it is being removed", "mesh status "+a.Module)
+		return a.set(api.HealthProgressing, api.ModulePending, "it is being removed"+a.describeWait(), "mesh status "+a.Module)
 	case moduledata.UnfinishedRemoval:
 		p := api.Problem{Stage: api.StageRelease, Message: "its removal did not finish", Cause: a.removal.Remedy()}
 		return a.problem(api.ModuleBlocked, p, "mesh rm "+a.Module+" --delete-data")
@@ -126,7 +126,18 @@ func (a assessment) releasing() bool {
 	if a.Release.State == api.ReleaseQueued && a.Release.Message != "" {
 		summary += ", " + a.Release.Message
 	}
-	return a.set(api.HealthProgressing, state, summary, next)
+	return a.set(api.HealthProgressing, state, summary+a.describeWait(), next)
+}
+
+// describeWait returns a suffix for a summary, with what the first host that waits is waiting for.
+func (a assessment) describeWait() string {
+	for _, d := range a.deployments {
+		isUnreachable := func(r api.Replica) bool { return r.Node == d.node.Name && r.State == api.ReplicaUnreachable }
+		if wait := waitOn(d.node, a.Module); wait != "" && !slices.ContainsFunc(a.Replicas.Nodes, isUnreachable) {
+			return "; " + d.node.Name + " waits for " + wait
+		}
+	}
+	return ""
 }
 
 func describeReleaseState(state string) string {
@@ -304,12 +315,12 @@ func (a assessment) resolved(r *api.Release) bool {
 func (a assessment) starting() bool {
 	for _, replica := range a.Replicas.Nodes {
 		if replica.State == api.ReplicaStarting {
-			return a.set(api.HealthProgressing, api.ModulePending, "starting on "+replica.Node, "mesh status "+a.Module)
+			return a.set(api.HealthProgressing, api.ModulePending, "starting on "+replica.Node+a.describeWait(), "mesh status "+a.Module)
 		}
 	}
 	for _, d := range a.deployments {
 		if d.Outcome == api.NodePushed {
-			return a.set(api.HealthProgressing, api.ModulePending, "pushed to "+d.node.Name+", not applied yet", "mesh status "+a.Module)
+			return a.set(api.HealthProgressing, api.ModulePending, "pushed to "+d.node.Name+", not applied yet"+a.describeWait(), "mesh status "+a.Module)
 		}
 	}
 	return false

@@ -106,6 +106,9 @@ func (c *replicaCounter) count(module api.ModuleStatus) api.ModuleReplicas {
 		if !isAssigned(module, node.Name) {
 			replica.Message = "no longer assigned to this node"
 		}
+		if wait := waitOn(node, module.Module); wait != "" && replica.State != api.ReplicaUnreachable && replica.Fault.Reason == "" {
+			replica.Message = joinNotes(replica.Message, "waits for "+wait)
+		}
 		if replica.State == api.ReplicaReady {
 			out.Ready++
 		}
@@ -148,6 +151,21 @@ func (c *replicaCounter) observe(node *delivery.ObservedNode, on api.NodeModule,
 		replica.State = api.ReplicaStarting
 	}
 	return replica
+}
+
+// waitOn returns what the host's update of a module waits for, or "".
+func waitOn(node *delivery.ObservedNode, module string) string {
+	if node.Report.Inventory[schema.InventoryWaits] == nil {
+		return ""
+	}
+	return node.Report.Waits()[module]
+}
+
+func joinNotes(first, second string) string {
+	if first == "" {
+		return second
+	}
+	return first + "; " + second
 }
 
 // failureOn returns the host's message about a module's failure on a node, or "".

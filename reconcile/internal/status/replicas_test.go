@@ -1,6 +1,7 @@
 package status
 
 import (
+	"encoding/json"
 	"slices"
 	"testing"
 	"time"
@@ -40,5 +41,31 @@ func TestReplicasAreCountedFromReports(t *testing.T) {
 	}
 	if want := append(slices.Clone(module.Nodes), api.ReplicaUnplaced); got.Ready != 1 || got.Wanted != 6 || !slices.Equal(states, want) {
 		t.Errorf("replicas = %d/%d %v, want 1/6 %v", got.Ready, got.Wanted, states, want)
+	}
+}
+
+func TestStatusSaysWhatAHostWaitsFor(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		age                      time.Duration
+		wantMessage, wantSummary string
+	}{
+		"recent report": {0, "waits for its provider db", "; n1 waits for its provider db"},
+		"stale report":  {time.Hour, "", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			now := time.Now()
+			on := api.NodeModule{Module: "web", Told: "a", Outcome: api.NodePushed}
+			node := delivery.ObservedNode{Node: api.Node{Name: "n1", LastReport: now.Add(-c.age), Modules: []api.NodeModule{on}}}
+			node.Report.Inventory = map[string]json.RawMessage{schema.InventoryWaits: []byte(`{"web": "its provider db"}`)}
+			replicas := newReplicaCounter(now, []delivery.ObservedNode{node}, nil).count(api.ModuleStatus{Module: "web", Nodes: []string{"n1"}})
+			if got := replicas.Nodes[0].Message; got != c.wantMessage {
+				t.Errorf("message = %q, want %q", got, c.wantMessage)
+			}
+			a := assessment{ModuleSummary: &api.ModuleSummary{Module: "web", Replicas: replicas}, deployments: []deployment{{node: &node}}}
+			if got := a.describeWait(); got != c.wantSummary {
+				t.Errorf("end of the summary = %q, want %q", got, c.wantSummary)
+			}
+		})
 	}
 }
