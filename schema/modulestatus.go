@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"bytes"
 	"time"
 
 	json "github.com/go-json-experiment/json/v1"
@@ -17,6 +18,8 @@ type ModuleStatus struct {
 	Outcome string `json:"outcome,omitempty"`
 	Cause   string `json:"cause,omitempty"`
 	Fault   Fault  `json:"fault,omitzero"` // the fault behind Cause
+	// Warning explains an interruption that the update could not avoid. It is only for display.
+	Warning string `json:"warning,omitempty"`
 	// Ready is true while a version of the module, not necessarily the declared one, runs and is healthy.
 	Ready bool `json:"ready,omitempty"`
 	// RefusedGrants holds, by consumer, why this provider refused a login. Refusals do not affect Outcome.
@@ -80,6 +83,15 @@ func (r Report) moduleOutcome(statuses map[string]ModuleStatus, module string, g
 func (r Report) RefusedGrants(provider string) map[string]string {
 	status, _ := r.moduleStatus(provider)
 	return status.RefusedGrants
+}
+
+// ModuleWarning returns [ModuleStatus.Warning] for a module.
+func (r Report) ModuleWarning(module string) string {
+	if !bytes.Contains(r.Inventory[InventoryModules], []byte(`"warning"`)) { // saves decoding the section for each module
+		return ""
+	}
+	status, _ := r.moduleStatus(module)
+	return status.Warning
 }
 
 // inferModuleOutcome decides from the resource statuses whether the node's failure concerns a module.

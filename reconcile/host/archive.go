@@ -20,6 +20,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/dirsync"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -197,6 +198,9 @@ func (h *Host) activateArchiveVersion(w DesiredResource) error {
 			return err
 		}
 	}
+	if err := h.archiveFiles.Record(w.ID, filepath.Join(filepath.Dir(name), current)); err != nil {
+		h.log.Warn("failed to record the files of an archive", "resource", w.ID, "error", err)
+	}
 	if err := files.Link(name, current); err != nil {
 		return err
 	}
@@ -266,4 +270,17 @@ func removeArchive(archivePath string) error {
 		return err
 	}
 	return nil
+}
+
+// describeArchiveDrift returns how the files of an active archive have changed, or "". A container that can write to it may do so.
+func (h *Host) describeArchiveDrift(w DesiredResource, s machineSnapshot) string {
+	name := h.layout.Path(w.Path)
+	version := filepath.Join(filepath.Dir(name), archiveVersionDirName(name, w.Resource))
+	isWritable := func(m engine.Mount) bool {
+		return m.Writable && m.Source != "" && (pathsOverlap(m.Source, name) || pathsOverlap(m.Source, version))
+	}
+	if slices.ContainsFunc(s.allContainers(), func(c engine.Container) bool { return slices.ContainsFunc(c.Mounts, isWritable) }) {
+		return ""
+	}
+	return h.archiveFiles.Describe(w.ID, version)
 }

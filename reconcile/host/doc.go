@@ -94,6 +94,8 @@
 //   - An update chooses the container, and a monitor follows it. An update can spend minutes on a download, but a restarted
 //     container needs its new address published at once. The monitor writes by compare-and-swap, so it cannot undo a
 //     switch.
+//   - The old container stops first if a second one of its measured size does not fit in memory (overlap.go). Until the switch,
+//     the new one is the first that the host kills for lack of memory.
 //   - Routes are part of the definition hash. A wrong port then fails a health check instead of breaking a working
 //     container's route.
 //
@@ -169,7 +171,8 @@
 // # Repairs
 //
 // The host retains the last 20 repairs while the controller is unreachable. The engine's own restarts after a crash are
-// only counted in the status.
+// only counted in the status. A changed archive or limit is reported and not repaired (package internal/drift), because that would
+// delete a file or interrupt a container.
 //
 // # Redaction
 //

@@ -21,6 +21,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/diskguard"
+	"github.com/mesh-control/mesh/reconcile/host/internal/drift"
 	"github.com/mesh-control/mesh/reconcile/host/internal/logarchive"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mig"
 	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
@@ -46,6 +47,7 @@ type Host struct {
 	releases     *lastGoodStore
 	ingressTable ingressTable
 	adopted      *adoptedVolumes
+	archiveFiles *drift.Archives
 	store        *artifactStore
 	logs         *logarchive.Archive
 	prober       *prober
@@ -76,6 +78,7 @@ type Host struct {
 	addressLost    atomic.Bool
 	written        writtenFiles
 	protection     protection
+	overlaps       overlaps
 	prefetcher     imagePrefetcher
 	secrets        redactor
 	presentImages  sync.Map // has the declared images that the engine had since the last survey
@@ -125,8 +128,10 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 	h := &Host{
 		cfg: cfg, layout: layout, waits: &timing.Default, log: log, lock: lockFile,
 		owned: openOwnedResourceStore(layout), adopted: loadAnonymousVolumeRecords(layout),
-		httpClient: &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
-		locks:      newNodeLocks(), modules: moduleRecords{}, monitorsDue: dueModules{signal: make(chan struct{}, 1)},
+		httpClient:   &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
+		overlaps:     overlaps{measure: measureMemory},
+		archiveFiles: drift.NewArchives(layout.statePath("archive-files")),
+		locks:        newNodeLocks(), modules: moduleRecords{}, monitorsDue: dueModules{signal: make(chan struct{}, 1)},
 		surveyDue: make(chan struct{}, 1), reportDue: make(chan struct{}, 1), resultDue: make(chan struct{}, 1),
 		written: writtenFiles{newVolumes: loadNameFile(layout.statePath("volumes-new.json")), found: map[string][]written.Path{}},
 		health:  map[string]probeResult{}, restarts: map[string]restartHistory{},

@@ -23,6 +23,8 @@ const (
 	memoryPollInterval = 3 * time.Second
 	// killReportTime is how long the host reports a kill.
 	killReportTime = 24 * time.Hour
+	// buildCgroup is part of the cgroup's path of each build step.
+	buildCgroup = "/mesh-buildkit-"
 )
 
 // dataServers are the modules that store the data of other modules, or of Mesh.
@@ -57,31 +59,34 @@ func (h *Host) newMemoryGuard() memoryguard.Guard {
 	}
 }
 
-// findProcessOwners returns the modules of those processes that are build steps, or belong to the node's applications.
-func (h *Host) findProcessOwners(ctx context.Context, processes []usage.Process) map[int]string {
-	owners := map[int]string{}
+// findProcessOwners returns the owners of those processes that are build steps, or belong to the node's applications.
+func (h *Host) findProcessOwners(ctx context.Context, processes []usage.Process) map[int]memoryguard.Owner {
+	owners := map[int]memoryguard.Owner{}
 	addCgroup := func(name, module string) {
+		_, isCandidate := h.overlaps.candidates.Load(name)
 		for _, p := range processes {
 			if strings.Contains(p.Cgroups, name) {
-				owners[p.PID] = module
+				owners[p.PID] = memoryguard.Owner{Module: module, Expendable: isCandidate || name == buildCgroup}
 			}
 		}
 	}
 	for id, w := range h.currentWorkloads() {
 		switch module := schema.ModuleOf(id); {
 		case id == "builder/buildkit":
-			addCgroup("/mesh-buildkit-", module)
+			addCgroup(buildCgroup, module)
 		case isServer(module):
 		case w.Container != "":
 			addCgroup(w.Container, module)
 		case w.PID > 1:
 			for _, pid := range usage.ProcessTree(os.DirFS("/"), w.PID) {
-				owners[pid] = module
+				owners[pid] = memoryguard.Owner{Module: module}
 			}
 		}
 	}
 	// Only the engine knows jobs and new containers. It may have stalled already.
-	isUnknown := func(p usage.Process) bool { return p.Adjust == pressure.ApplicationOOMScore && owners[p.PID] == "" }
+	isUnknown := func(p usage.Process) bool {
+		return p.Adjust == pressure.ApplicationOOMScore && owners[p.PID].Module == ""
+	}
 	if h.engine != nil && slices.ContainsFunc(processes, isUnknown) {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()

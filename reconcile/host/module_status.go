@@ -64,8 +64,8 @@ func (r *moduleRecord) renew() {
 	r.observedAt = time.Now()
 }
 
-func (r *moduleRecord) hasDrift() bool {
-	return slices.ContainsFunc(r.statuses, func(status observedStatus) bool { return status.Drift != "" })
+func (r *moduleRecord) hasRepairableDrift() bool {
+	return slices.ContainsFunc(r.statuses, func(status observedStatus) bool { return status.Drift != "" && !status.keepsDrift })
 }
 
 // moduleRecords holds the records by module.

@@ -67,7 +67,7 @@ func (h *Host) addModulesToRetry(changed map[string]bool, d schema.Declaration) 
 		case status.Outcome != OutcomeApplied && d.Retries == nil:
 		case status.Outcome == OutcomeFailed && isRepeated:
 		case status.Outcome == OutcomeFailed && providers[module], len(status.RefusedGrants) > 0: // a consumer's release reads the outcome
-		case h.modules.get(module).hasDrift(): // a push repairs it
+		case h.modules.get(module).hasRepairableDrift(): // a push repairs it
 		default:
 			continue
 		}

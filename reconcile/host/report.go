@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/drift"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -32,6 +33,7 @@ const (
 type observedStatus struct {
 	schema.ResourceStatus
 	rolledBack bool
+	keepsDrift bool // the host only reports the drift, and no push repairs it
 	fault      schema.Fault
 }
 
@@ -193,8 +195,23 @@ func (h *Host) resourceStatus(ctx context.Context, w DesiredResource, s machineS
 			status.Phase, status.Digest = PhaseFailed, ""
 		}
 	}
+	if status.Drift == "" && item.Spec == w.Spec && !item.Unproven {
+		status.Drift = h.describeKeptDrift(w, s)
+		status.keepsDrift = status.Drift != ""
+	}
 	status.Message = h.secrets.redactSecrets(w.ID, status.Message)
 	return h.withUpdateResult(status, w, item)
+}
+
+// describeKeptDrift returns the drift that the host does not repair, because that would delete a file or interrupt a container.
+func (h *Host) describeKeptDrift(w DesiredResource, s machineSnapshot) string {
+	if w.Type == schema.TypeArchive {
+		return h.describeArchiveDrift(w, s)
+	}
+	if c := s.containers[w.ID]; c.Running() {
+		return drift.OfContainer(c, w.Resource)
+	}
+	return ""
 }
 
 // withUpdateResult adds the result of the module's last update to an observed status.

@@ -21,7 +21,10 @@ func (u *moduleUpdate) keepsServing(old engine.Container) bool {
 		return false
 	}
 	// The image may add volumes that the declaration does not show.
-	return !slices.ContainsFunc(old.Mounts, func(m engine.Mount) bool { return m.Volume != "" && m.Writable })
+	if slices.ContainsFunc(old.Mounts, func(m engine.Mount) bool { return m.Volume != "" && m.Writable }) {
+		return false
+	}
+	return !declared || u.fitsTwice(old)
 }
 
 // canOverlap reports whether r has routes, and needs nothing that two containers cannot share.
@@ -45,6 +48,7 @@ func (u *moduleUpdate) awaitRoutedContainer(ctx context.Context, w DesiredResour
 		return u.host.routeTo(ctx, w.Resource, wait.container)
 	}
 	u.standby.Store(w.ID, wait.container)
+	u.host.overlaps.candidates.Store(wait.container, true)
 	wait.mustStayUp = true
 	if wait.check == nil || !hasProbe(wait.check.Health) {
 		wait.onHealthy = nil // an open port proves little, so wait until the container has also stayed up
@@ -64,11 +68,11 @@ func (u *moduleUpdate) switchTraffic(ctx context.Context) {
 		}
 	}
 	for _, w := range u.resources {
-		container, onStandby := u.standby.LoadAndDelete(w.ID)
+		container, onStandby := u.endOverlap(w.ID)
 		if _, failed := u.lookupFailure(w.ID); !onStandby || failed || u.active.Err() != nil {
 			continue
 		}
-		if err := u.host.routeTo(ctx, w.Resource, container.(string)); err != nil {
+		if err := u.host.routeTo(ctx, w.Resource, container); err != nil {
 			u.failResource(w.ID, err)
 		}
 		u.host.callFaultInjectionHook(PointSwitched)

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"reflect"
@@ -117,9 +118,11 @@ func (t *moduleTurn) report(u *moduleUpdate, observeErr error) runner.Result {
 		h.modules.get(t.Module).setResult(failures, observeErr)
 	}
 	isFirstAttempt := !h.state.hasOutcome(t.Module)
+	earlierWarning := h.state.Modules[t.Module].Warning
 	h.mu.Unlock()
 
 	outcome := moduleOutcome(u.declaration, failures)
+	outcome.Warning = cmp.Or(u.warning, earlierWarning)
 	checking, done := context.WithCancel(t.Current)
 	var early sync.WaitGroup
 	early.Go(func() {

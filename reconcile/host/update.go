@@ -41,6 +41,7 @@ type moduleUpdate struct {
 	active       context.Context // like current, but also cancelled when the update fails
 	abort        context.CancelFunc
 	touched      bool                           // the update has tried to start, replace or remove a container or service
+	warning      string                         // for the module's outcome
 	startSlot    func()                         // releases the slot of the last step; may be nil
 	reason       atomic.Pointer[rollbackReason] // the first failure that requires a rollback
 	retry        atomic.Bool                    // the engine or a login is unavailable, so retry instead of rolling back
@@ -226,6 +227,9 @@ func (u *moduleUpdate) applySteps(ctx context.Context) {
 	u.healthChecks.Wait()
 	u.rollCopies(ctx)
 	u.forgetHealthProgress()
+	for _, step := range u.steps {
+		u.endOverlap(step.ID)
+	}
 }
 
 // commitOrRollBack records the new version as working, or rolls the module back.
@@ -414,6 +418,9 @@ func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
 	}
 	u.host.updateState(func(s *state) { delete(s.Unproven, step.ID) })
 	u.host.callFaultInjectionHook(PointRemoved)
+	if step.Type == schema.TypeArchive {
+		u.logResourceSaveError(u.host.archiveFiles.Forget(step.ID))
+	}
 	u.logResourceSaveError(u.host.owned.remove(step.ID))
 	return nil
 }

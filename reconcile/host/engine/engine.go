@@ -101,7 +101,9 @@ type Container struct {
 	Mounts      []Mount
 	Healthcheck *Healthcheck // the HEALTHCHECK of the container's image; nil if there is none
 
-	MemoryLimit int64 // in bytes; 0 if there is none
+	MemoryLimit int64   // in bytes; 0 if there is none
+	CPULimit    float64 // in cores; 0 if there is none
+	PIDLimit    int64   // not positive if there is none
 	// LastExit is nil if the container has never exited. Once the engine has restarted the container, it is known only if
 	// [Engine.Events] was running at the time of the exit.
 	LastExit *Exit
@@ -228,6 +230,8 @@ func (e *Engine) inspect(ctx context.Context, id string) (Container, error) {
 	c.Previous, c.Next = c.Name == PreviousName(node, c.Resource()), c.Name == NextName(node, c.Resource())
 	if in.HostConfig != nil {
 		c.Policy, c.MemoryLimit = string(in.HostConfig.RestartPolicy.Name), in.HostConfig.Memory
+		c.CPULimit = float64(in.HostConfig.NanoCPUs) / 1e9
+		c.PIDLimit = *cmp.Or(in.HostConfig.PidsLimit, new(int64))
 	}
 	if in.NetworkSettings != nil {
 		c.Networks = slices.Sorted(maps.Keys(in.NetworkSettings.Networks))

@@ -109,6 +109,9 @@ func (c *replicaCounter) count(module api.ModuleStatus) api.ModuleReplicas {
 		if wait := waitOn(node, module.Module); wait != "" && replica.State != api.ReplicaUnreachable && replica.Fault.Reason == "" {
 			replica.Message = joinNotes(replica.Message, "waits for "+wait)
 		}
+		if replica.Message == "" && replica.Fault.Reason == "" {
+			replica.Message = node.Report.ModuleWarning(module.Module)
+		}
 		if replica.State == api.ReplicaReady {
 			out.Ready++
 		}

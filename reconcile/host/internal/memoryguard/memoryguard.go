@@ -1,7 +1,7 @@
 // Package memoryguard kills a build or an application shortly before the kernel would, as earlyoom does.
 //
 // The kernel's OOM killer acts only when nothing can be evicted. Before that, it evicts and rereads the code of every program,
-// which stalls the whole machine for minutes. The guard ranks processes as the kernel does, and kills only those of its own node.
+// which stalls the whole machine for minutes. The guard ranks processes much as the kernel does, and kills only those of its own node.
 package memoryguard
 
 import (
@@ -36,10 +36,22 @@ const (
 type Guard struct {
 	// Capacity returns the machine's memory, and the directory of the cgroup that limits it, if any.
 	Capacity func() (bytes int64, cgroup string)
-	// Owners returns the module of each process that may be killed, by PID.
-	Owners func(context.Context, []usage.Process) map[int]string
+	// Owners returns the owner of each process that may be killed, by PID.
+	Owners func(context.Context, []usage.Process) map[int]Owner
 	// Killed is called for each victim, with the module that was the largest.
 	Killed func(module string, largest pressure.Consumer)
+}
+
+// Owner is the module of a process.
+type Owner struct {
+	Module string
+	// Expendable marks a build step, or a new container that serves nothing yet.
+	Expendable bool
+}
+
+// Fits reports whether the machine can give out more memory without a kill. A small amount always fits.
+func Fits(memory usage.Headroom, bytes int64) bool {
+	return memory.Total == 0 || bytes < margin(memory.Total)/2 || memory.Available-bytes >= margin(memory.Total)
 }
 
 // margin is the page cache that the servers need for their code.
@@ -83,7 +95,7 @@ func (g Guard) kill(ctx context.Context, memory usage.Headroom, cgroup string) b
 	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
 	defer cancel()
 	for _, pid := range victims {
-		g.Killed(owners[pid], largest)
+		g.Killed(owners[pid].Module, largest)
 		for ctx.Err() == nil && !usage.HasExited(root, pid) {
 			backoff.Sleep(ctx, minInterval/10)
 		}
@@ -93,27 +105,39 @@ func (g Guard) kill(ctx context.Context, memory usage.Headroom, cgroup string) b
 
 // chooseVictims returns enough processes to restore the margin. It leaves the choice to the kernel if that would kill another's
 // process, or if builds and applications use too little memory to be the cause.
-func chooseVictims(processes []usage.Process, owners map[int]string, memory usage.Headroom) (pids []int, largest pressure.Consumer) {
-	sizes, owned := map[string]int64{}, int64(0)
+func chooseVictims(processes []usage.Process, owners map[int]Owner, memory usage.Headroom) (pids []int, largest pressure.Consumer) {
+	sizes, byModule, owned := map[Owner]int64{}, map[string]int64{}, int64(0)
 	for _, p := range processes {
-		if module := owners[p.PID]; module != "" {
-			owned += p.Bytes
-			if sizes[module] += p.Bytes; sizes[module] > largest.Bytes {
-				largest = pressure.Consumer{Module: module, Bytes: sizes[module]}
-			}
+		owner := owners[p.PID]
+		if owner.Module == "" {
+			continue
+		}
+		owned += p.Bytes
+		sizes[owner] += p.Bytes
+		byModule[owner.Module] += p.Bytes
+		if byModule[owner.Module] > largest.Bytes {
+			largest = pressure.Consumer{Module: owner.Module, Bytes: byModule[owner.Module]}
 		}
 	}
 	if owned < memory.Total/4 {
 		return nil, largest
 	}
 	// A module's processes count together, so that many small workers are killed before one larger process of a neighbour.
-	score := func(p usage.Process) int64 { return max(p.Bytes, sizes[owners[p.PID]]) + p.Adjust*(memory.Total/1000) }
+	// Expendable ones come before all others, unless they are too small to help.
+	score := func(p usage.Process) int64 {
+		owner := owners[p.PID]
+		points := max(p.Bytes, sizes[owner]) + p.Adjust*(memory.Total/1000)
+		if owner.Expendable && sizes[owner] >= margin(memory.Total)/2 {
+			points += 2 * memory.Total
+		}
+		return points
+	}
 	slices.SortFunc(processes, func(a, b usage.Process) int {
 		return cmp.Or(cmp.Compare(score(b), score(a)), cmp.Compare(b.Bytes, a.Bytes))
 	})
 	missing := margin(memory.Total)*3/2 - memory.Available
 	for _, p := range processes {
-		if missing <= 0 || owners[p.PID] == "" || owners[p.PID] != owners[processes[0].PID] {
+		if missing <= 0 || owners[p.PID].Module == "" || owners[p.PID] != owners[processes[0].PID] {
 			break
 		}
 		pids, missing = append(pids, p.PID), missing-p.Bytes

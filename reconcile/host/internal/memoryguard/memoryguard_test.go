@@ -2,6 +2,7 @@ package memoryguard
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -18,16 +19,20 @@ func TestVictimsFollowTheKillOrder(t *testing.T) {
 		processes []process
 		want      []int
 	}{
-		"a build before a larger application": {[]process{{"shop", 600, 750}, {"builder", 150, 1000}, {"", 900, 0}}, []int{1}},
-		"a leak before a small build":         {[]process{{"hog", 1300, 750}, {"builder", 50, 1000}}, []int{0}},
-		"workers before a larger neighbour":   {[]process{{"shop", 300, 750}, {"hog", 150, 750}, {"hog", 140, 750}, {"hog", 130, 750}}, []int{1, 2}},
-		"never another's process":             {[]process{{"shop", 600, 750}, {"", 900, 1000}}, nil},
-		"nothing if the cause is elsewhere":   {[]process{{"shop", 300, 750}, {"", 1400, 0}}, nil},
+		"a build before a larger application":     {[]process{{"shop", 600, 750}, {"builder", 150, 1000}, {"", 900, 0}}, []int{1}},
+		"a leak before a small build":             {[]process{{"hog", 1300, 750}, {"builder", 50, 1000}}, []int{0}},
+		"a build before a far larger application": {[]process{{"shop", 1300, 750}, {"builder", 300, 1000}}, []int{1}},
+		"a candidate before its predecessor":      {[]process{{"shop", 950, 750}, {"shop candidate", 700, 750}}, []int{1}},
+		"workers before a larger neighbour":       {[]process{{"shop", 300, 750}, {"hog", 150, 750}, {"hog", 140, 750}, {"hog", 130, 750}}, []int{1, 2}},
+		"never another's process":                 {[]process{{"shop", 600, 750}, {"", 900, 1000}}, nil},
+		"nothing if the cause is elsewhere":       {[]process{{"shop", 300, 750}, {"", 1400, 0}}, nil},
 	} {
 		var processes []usage.Process
-		owners := map[int]string{}
+		owners := map[int]Owner{}
 		for pid, p := range c.processes {
-			processes, owners[pid] = append(processes, usage.Process{PID: pid, Bytes: p.mebibytes << 20, Adjust: p.adjust}), p.module
+			processes = append(processes, usage.Process{PID: pid, Bytes: p.mebibytes << 20, Adjust: p.adjust})
+			module, isCandidate := strings.CutSuffix(p.module, " candidate")
+			owners[pid] = Owner{Module: module, Expendable: isCandidate || module == "builder"}
 		}
 		if got, _ := chooseVictims(processes, owners, usage.Headroom{Total: 2000 << 20, Available: 90 << 20}); !slices.Equal(got, c.want) {
 			t.Errorf("%s: victims = %v, want %v", name, got, c.want)
