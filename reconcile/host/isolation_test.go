@@ -36,7 +36,7 @@ func (n *node) awaitModuleOutcome(module, want string) {
 }
 
 // hangingCheck returns a health check that passes a number of times, and then never returns.
-func hangingCheck(t *testing.T, passes int32) *schema.Health {
+func hangingCheck(t testing.TB, passes int32) *schema.Health {
 	var requests atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		if requests.Add(1) > passes {
