@@ -25,13 +25,13 @@ const (
 )
 
 // stayAdmitted authenticates to a controller whenever the address from which the node connects may have changed, until ctx is done.
-func (h *Host) stayAdmitted(ctx context.Context, conn *bus.Conn) {
+func (pg *portGuard) stayAdmitted(ctx context.Context, conn *bus.Conn) {
 	var lastPath string
 	var due time.Time
 	var delay time.Duration
 	var admitted bool
-	for h.cfg.Succession && backoff.Sleep(ctx, admissionPoll) {
-		policy, status, session := h.ports.policy.Load(), h.ports.status.Load(), conn.State().Session
+	for pg.cfg.Succession && backoff.Sleep(ctx, admissionPoll) {
+		policy, status, session := pg.policy.Load(), pg.status.Load(), conn.State().Session
 		if policy == nil || status == nil || len(policy.Controllers) == 0 {
 			continue
 		}
@@ -41,12 +41,12 @@ func (h *Host) stayAdmitted(ctx context.Context, conn *bus.Conn) {
 		if (admitted && session != "") || time.Now().Before(due) {
 			continue
 		}
-		err := h.requestAdmission(ctx, *policy)
+		err := pg.requestAdmission(ctx, *policy)
 		refusal, isRefusal := errors.AsType[*api.Error](err)
 		rejected := isRefusal && refusal.Code == api.CodeForbidden
-		h.ports.rejected.Store(rejected)
+		pg.rejected.Store(rejected)
 		if admitted = err == nil; !admitted && delay == admissionRetry && ctx.Err() == nil {
-			h.log.Warn("failed to confirm this node's address to the controller", "error", err)
+			pg.log.Warn("failed to confirm this node's address to the controller", "error", err)
 		}
 		if !admitted && !rejected {
 			delay = min(delay, maxDelayUnanswered)
@@ -56,16 +56,16 @@ func (h *Host) stayAdmitted(ctx context.Context, conn *bus.Conn) {
 }
 
 // requestAdmission learns the node's address from the controller, and signs it if it is new.
-func (h *Host) requestAdmission(ctx context.Context, policy admission.Policy) error {
+func (pg *portGuard) requestAdmission(ctx context.Context, policy admission.Policy) error {
 	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
 	defer cancel()
 	client := apiclient.New(apiclient.ContextFile{
 		URL: "https://" + policy.Controllers[0], Addresses: strings.Join(policy.Controllers, " "), Fingerprint: policy.Fingerprint,
 	})
 	defer client.Close()
-	in := api.NodeAdmitIn{Node: h.cfg.Node}
+	in := api.NodeAdmitIn{Node: pg.cfg.Node}
 	for range 2 {
-		in.Proof = ed25519.Sign(h.identity.Signing, admission.Claim(h.cfg.Mesh, in.Node, in.Source))
+		in.Proof = ed25519.Sign(pg.identity.Signing, admission.Claim(pg.cfg.Mesh, in.Node, in.Source))
 		out, err := api.NodeAdmit.Do(ctx, client, in)
 		if err != nil {
 			return err

@@ -22,6 +22,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/dirsync"
+	"github.com/mesh-control/mesh/reconcile/host/internal/drift"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -45,21 +46,32 @@ func isArchiveVersionDir(dirName, archiveName string) bool {
 	return found && versionPattern.MatchString(rest)
 }
 
-func (h *Host) isArchiveStaged(w DesiredResource) bool {
-	name := h.layout.Path(w.Path)
+// archiveStore downloads archives, and switches between their unpacked versions.
+type archiveStore struct {
+	*environment
+	owned    *ownedResourceStore
+	releases *lastGoodStore
+	store    *artifactStore
+
+	archiveFiles *drift.Archives
+	httpClient   *http.Client
+}
+
+func (a *archiveStore) isArchiveStaged(w DesiredResource) bool {
+	name := a.layout.Path(w.Path)
 	_, err := os.Stat(filepath.Join(filepath.Dir(name), archiveVersionDirName(name, w.Resource)))
 	return err == nil
 }
 
 // stageArchive downloads, verifies and unpacks an archive into its version directory. The directory is
 // renamed into place last, so an existing one is always complete.
-func (h *Host) stageArchive(ctx context.Context, w DesiredResource) error {
-	name := h.layout.Path(w.Path)
+func (a *archiveStore) stageArchive(ctx context.Context, w DesiredResource) error {
+	name := a.layout.Path(w.Path)
 	version := filepath.Join(filepath.Dir(name), archiveVersionDirName(name, w.Resource))
 	if err := files.MakeParents(name); err != nil {
 		return err
 	}
-	tarball, size, err := h.downloadArchive(ctx, w.Resource)
+	tarball, size, err := a.downloadArchive(ctx, w.Resource)
 	if err != nil {
 		return err
 	}
@@ -71,8 +83,8 @@ func (h *Host) stageArchive(ctx context.Context, w DesiredResource) error {
 	defer f.Close()
 	// Record the archive as owned by this host before unpacking it. Then the unpacked directory is cleaned up
 	// later, even if the update stops before the archive is put into use.
-	if h.owned.get(w.ID).Path == "" {
-		if err := h.owned.set(w.ID, ownedResource{Type: w.Type, Path: name}); err != nil {
+	if a.owned.get(w.ID).Path == "" {
+		if err := a.owned.set(w.ID, ownedResource{Type: w.Type, Path: name}); err != nil {
 			return err
 		}
 	}
@@ -95,7 +107,7 @@ func (h *Host) stageArchive(ctx context.Context, w DesiredResource) error {
 	if err := os.Rename(unfinished, version); err != nil {
 		return err
 	}
-	h.callFaultInjectionHook(PointUnpacked)
+	a.callFaultInjectionHook(PointUnpacked)
 	return files.SyncDirectory(filepath.Dir(name))
 }
 
@@ -115,13 +127,13 @@ func syncFilesystem(dir string) error {
 const stagingDirectory = "staging"
 
 // downloadArchive downloads an archive into the staging directory and verifies its digest.
-func (h *Host) downloadArchive(ctx context.Context, r schema.Resource) (name string, size int64, err error) {
-	body, contentLength, err := h.openArchiveSource(ctx, r)
+func (a *archiveStore) downloadArchive(ctx context.Context, r schema.Resource) (name string, size int64, err error) {
+	body, contentLength, err := a.openArchiveSource(ctx, r)
 	if err != nil {
 		return "", 0, err
 	}
 	defer body.Close()
-	dir := h.layout.statePath(stagingDirectory)
+	dir := a.layout.statePath(stagingDirectory)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", 0, err
 	}
@@ -160,7 +172,7 @@ func copyBounded(to io.Writer, from io.Reader, contentLength int64, dir string) 
 
 // openArchiveSource returns an archive's content and length, from the mesh's registry or by an ordinary HTTP
 // GET.
-func (h *Host) openArchiveSource(ctx context.Context, r schema.Resource) (io.ReadCloser, int64, error) {
+func (a *archiveStore) openArchiveSource(ctx context.Context, r schema.Resource) (io.ReadCloser, int64, error) {
 	source, err := url.Parse(r.Source)
 	if err != nil {
 		return nil, 0, fmt.Errorf("parse source URL for archive %s: %w", r.ID, err)
@@ -170,13 +182,13 @@ func (h *Host) openArchiveSource(ctx context.Context, r schema.Resource) (io.Rea
 		if !found || digest != r.Digest {
 			return nil, 0, fmt.Errorf("archive source URL %s does not refer to the declared digest %s", r.Source, r.Digest)
 		}
-		return h.store.openBlob(ctx, repository, digest)
+		return a.store.openBlob(ctx, repository, digest)
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, r.Source, nil)
 	if err != nil {
 		return nil, 0, err
 	}
-	response, err := h.httpClient.Do(request)
+	response, err := a.httpClient.Do(request)
 	if err != nil {
 		return nil, 0, fmt.Errorf("download archive %s: %w", r.Source, err)
 	}
@@ -189,36 +201,36 @@ func (h *Host) openArchiveSource(ctx context.Context, r schema.Resource) (io.Rea
 
 // activateArchiveVersion atomically points the archive's symlink at the newly unpacked version, then deletes
 // old versions. It keeps the version just replaced and the version that a module rollback would restore.
-func (h *Host) activateArchiveVersion(w DesiredResource) error {
-	name := h.layout.Path(w.Path)
+func (a *archiveStore) activateArchiveVersion(w DesiredResource) error {
+	name := a.layout.Path(w.Path)
 	previous, _ := os.Readlink(name)
 	current := archiveVersionDirName(name, w.Resource)
 	if w.SyncTo != "" {
-		if err := h.syncWritableArchiveCopy(w, filepath.Join(filepath.Dir(name), current)); err != nil {
+		if err := a.syncWritableArchiveCopy(w, filepath.Join(filepath.Dir(name), current)); err != nil {
 			return err
 		}
 	}
-	if err := h.archiveFiles.Record(w.ID, filepath.Join(filepath.Dir(name), current)); err != nil {
-		h.log.Warn("failed to record the files of an archive", "resource", w.ID, "error", err)
+	if err := a.archiveFiles.Record(w.ID, filepath.Join(filepath.Dir(name), current)); err != nil {
+		a.log.Warn("failed to record the files of an archive", "resource", w.ID, "error", err)
 	}
 	if err := files.Link(name, current); err != nil {
 		return err
 	}
-	h.callFaultInjectionHook(PointArchive)
-	return removeArchiveVersionsExcept(name, current, previous, archiveVersionDirName(name, h.releases.findResource(w.ID).Resource))
+	a.callFaultInjectionHook(PointArchive)
+	return removeArchiveVersionsExcept(name, current, previous, archiveVersionDirName(name, a.releases.findResource(w.ID).Resource))
 }
 
 // syncWritableArchiveCopy copies an unpacked archive's files into the writable directory w.SyncTo. Before
 // copying, it marks the installed version as unknown, so that the next update repeats an interrupted
 // copy.
-func (h *Host) syncWritableArchiveCopy(w DesiredResource, version string) error {
-	if record := h.owned.get(w.ID); record.Type != "" {
+func (a *archiveStore) syncWritableArchiveCopy(w DesiredResource, version string) error {
+	if record := a.owned.get(w.ID); record.Type != "" {
 		record.Spec = unknownSpec
-		if err := h.owned.set(w.ID, record); err != nil {
+		if err := a.owned.set(w.ID, record); err != nil {
 			return err
 		}
 	}
-	return dirsync.Sync(version, h.layout.Path(w.SyncTo))
+	return dirsync.Sync(version, a.layout.Path(w.SyncTo))
 }
 
 // removeArchiveVersionsExcept removes an archive's unpacked versions, except the directories named in
@@ -273,8 +285,8 @@ func removeArchive(archivePath string) error {
 }
 
 // describeArchiveDrift returns how the files of an active archive have changed, or "". A container that can write to it may do so.
-func (h *Host) describeArchiveDrift(w DesiredResource, s machineSnapshot) string {
-	name := h.layout.Path(w.Path)
+func (a *archiveStore) describeArchiveDrift(w DesiredResource, s machineSnapshot) string {
+	name := a.layout.Path(w.Path)
 	version := filepath.Join(filepath.Dir(name), archiveVersionDirName(name, w.Resource))
 	isWritable := func(m engine.Mount) bool {
 		return m.Writable && m.Source != "" && (pathsOverlap(m.Source, name) || pathsOverlap(m.Source, version))
@@ -282,5 +294,5 @@ func (h *Host) describeArchiveDrift(w DesiredResource, s machineSnapshot) string
 	if slices.ContainsFunc(s.allContainers(), func(c engine.Container) bool { return slices.ContainsFunc(c.Mounts, isWritable) }) {
 		return ""
 	}
-	return h.archiveFiles.Describe(w.ID, version)
+	return a.archiveFiles.Describe(w.ID, version)
 }

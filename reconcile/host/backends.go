@@ -14,16 +14,25 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (h *Host) ingressClient() control.Client { return control.Client{Dir: h.layout.Path(control.Dir)} }
+func (e *environment) ingressClient() control.Client {
+	return control.Client{Dir: e.layout.Path(control.Dir)}
+}
+
+// backendRouter tells the ingress which container gets each resource's requests.
+type backendRouter struct {
+	*environment
+	monitorsDue *dueModules
+	prober      *prober
+}
 
 // backends returns the ingress's backends by resource id. They are the only record of which container gets a
 // resource's requests. If their file is damaged, it is deleted, and the next update rebuilds it.
-func (h *Host) backends() map[string]control.Backend {
-	list, err := h.ingressClient().Backends()
+func (br *backendRouter) backends() map[string]control.Backend {
+	list, err := br.ingressClient().Backends()
 	if err != nil {
-		h.log.Warn("failed to read the ingress's backends", "error", err)
+		br.log.Warn("failed to read the ingress's backends", "error", err)
 		if !errors.As(err, new(*fs.PathError)) {
-			h.logIngressError("", h.deleteBackends())
+			br.logIngressError("", br.deleteBackends())
 		}
 	}
 	byID := make(map[string]control.Backend, len(list))
@@ -33,8 +42,8 @@ func (h *Host) backends() map[string]control.Backend {
 	return byID
 }
 
-func (h *Host) deleteBackends() error {
-	return os.RemoveAll(filepath.Join(h.ingressClient().Dir, control.BackendsFile))
+func (br *backendRouter) deleteBackends() error {
+	return os.RemoveAll(filepath.Join(br.ingressClient().Dir, control.BackendsFile))
 }
 
 // isServing reports whether the ingress sends requests to b.
@@ -61,11 +70,11 @@ func backendPorts(b control.Backend) []int {
 }
 
 // routeTo sends new requests for r's routes, if it has any, to a healthy container.
-func (h *Host) routeTo(ctx context.Context, r schema.Resource, container string) error {
+func (br *backendRouter) routeTo(ctx context.Context, r schema.Resource, container string) error {
 	if len(r.Routes) == 0 {
 		return nil
 	}
-	c, err := h.engine.Inspect(ctx, container)
+	c, err := br.engine.Inspect(ctx, container)
 	if err != nil {
 		return err
 	}
@@ -73,23 +82,23 @@ func (h *Host) routeTo(ctx context.Context, r schema.Resource, container string)
 		return fmt.Errorf("exited with code %d before it could serve its routes", c.ExitCode)
 	}
 	b := newBackend(r, container)
-	b.Address, b.PID = h.prober.findListeningAddress(ctx, c, routePorts(r.Routes), ""), c.PID
-	defer h.monitorsDue.add(schema.ModuleOf(r.ID))
-	return h.ingressClient().Switch(ctx, b)
+	b.Address, b.PID = br.prober.findListeningAddress(ctx, c, routePorts(r.Routes), ""), c.PID
+	defer br.monitorsDue.add(schema.ModuleOf(r.ID))
+	return br.ingressClient().Switch(ctx, b)
 }
 
 // restartContainer drains and restarts a container. The ingress holds its requests until the caller calls routeTo.
-func (h *Host) restartContainer(ctx context.Context, c engine.Container) error {
-	if id := c.Resource(); h.backends()[id].Container == c.ID {
-		h.logIngressError(id, h.ingressClient().Hold(ctx, id))
-		h.callFaultInjectionHook(PointDrained)
+func (br *backendRouter) restartContainer(ctx context.Context, c engine.Container) error {
+	if id := c.Resource(); br.backends()[id].Container == c.ID {
+		br.logIngressError(id, br.ingressClient().Hold(ctx, id))
+		br.callFaultInjectionHook(PointDrained)
 	}
-	return h.engine.Restart(ctx, c.ID)
+	return br.engine.Restart(ctx, c.ID)
 }
 
 // logIngressError logs an error that must not block the caller: a broken ingress cannot keep a container from stopping.
-func (h *Host) logIngressError(resource string, err error) {
+func (e *environment) logIngressError(resource string, err error) {
 	if err != nil && !errors.Is(err, context.Canceled) {
-		h.log.Warn("failed to update the ingress", "resource", resource, "error", err)
+		e.log.Warn("failed to update the ingress", "resource", resource, "error", err)
 	}
 }

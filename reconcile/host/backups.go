@@ -20,7 +20,7 @@ const maxErrorOutput = 2 << 10
 func (h *Host) backupHandlers(machine *commands.Machine) (handlers []commands.Handler) {
 	runner := &appdata.Runner{
 		Node: h.cfg.Node, SealingKey: h.identity.Sealing, StateDir: h.layout.State, CacheDir: h.layout.statePath("restic-cache"),
-		StagingDir: h.layout.statePath(stagingDirectory), Machine: dataMachine{h, machine}, Log: h.log, BeforeSave: h.refreshCarriedFiles,
+		StagingDir: h.layout.statePath(stagingDirectory), Machine: dataMachine{h, machine}, Log: h.log, BeforeSave: h.written.refreshCarriedFiles,
 	}
 	for _, kind := range command.BackupKinds {
 		handlers = append(handlers, commands.Handler{Kind: kind, Do: runner.Handle})
@@ -36,14 +36,14 @@ type dataMachine struct {
 
 func (m dataMachine) Path(declared string) string {
 	var resources []schema.Resource
-	if d := m.host.currentDeclaration(); d != nil {
+	if d := m.host.node.currentDeclaration(); d != nil {
 		resources = d.Resources
 	}
 	return newPathResolver(m.host.layout, resources).resolvePath(declared)
 }
 
 func (m dataMachine) PathsByModule() map[string][]string {
-	d := m.host.currentDeclaration()
+	d := m.host.node.currentDeclaration()
 	if d == nil {
 		return nil
 	}
@@ -67,11 +67,11 @@ func (m dataMachine) Volume(ctx context.Context, module, name string, create boo
 		return "", command.Refuse(command.NotRunning, "node %s has no container engine", m.host.cfg.Node)
 	}
 	if create {
-		if _, err := m.host.ensureVolume(ctx, module, name); err != nil {
+		if _, err := m.host.volumeStore.ensureVolume(ctx, module, name); err != nil {
 			return "", err
 		}
 	}
-	volumes, err := m.host.listVolumes(ctx, nil)
+	volumes, err := m.host.volumeStore.listVolumes(ctx, nil)
 	for _, v := range volumes {
 		if v.Module == module && v.HasName(name) {
 			return v.Path, nil

@@ -24,7 +24,7 @@ func (h *Host) runBrokerClient(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { h.sendReports(ctx, conn) })
 	wg.Go(func() { h.consumeCommands(ctx, conn) })
-	wg.Go(func() { h.stayAdmitted(ctx, conn) })
+	wg.Go(func() { h.ports.stayAdmitted(ctx, conn) })
 	queue := bus.DeclareQueue(h.cfg.Node)
 	err := conn.Consume(ctx, queue, 1, func(_ context.Context, d bus.Delivery) error {
 		return h.acceptFromBroker(d.Body) // an error requeues the message
@@ -67,7 +67,7 @@ func (h *Host) acceptFromBroker(data []byte) error {
 	err := h.Accept("declaration", data)
 	switch {
 	case err == nil:
-		return h.followDeclaredBroker(h.currentDeclaration())
+		return h.followDeclaredBroker(h.node.currentDeclaration())
 	case errors.Is(err, ErrOld), errors.Is(err, ErrRefused), errors.Is(err, errUnsaved):
 		return nil
 	}
@@ -82,11 +82,11 @@ func (h *Host) sendReports(ctx context.Context, conn *bus.Conn) {
 	defer ticker.Stop()
 	for {
 		report := h.Report(ctx)
-		h.addMachineDetailsToReport(&report, conn.State())
+		h.inventory.addMachineDetailsToReport(&report, conn.State())
 		if err := h.sendReport(ctx, conn, report); err != nil && ctx.Err() == nil {
 			h.log.Debug("failed to publish report", "error", err)
 		} else if err == nil {
-			h.markBinaryHealthy()
+			h.upgrader.markBinaryHealthy()
 		}
 		if !h.awaitNextReport(ctx, ticker.C) {
 			return

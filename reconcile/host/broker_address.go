@@ -23,17 +23,17 @@ type declaredBroker struct {
 	Broker   schema.Broker `json:"broker"`
 }
 
-func (h *Host) joinedBrokerDigest() string { return schema.Digest([]byte(h.cfg.Broker.URL)) }
+func (e *environment) joinedBrokerDigest() string { return schema.Digest([]byte(e.cfg.Broker.URL)) }
 
 // brokerCredential returns the credential from the configuration, with the addresses and trust of the declared broker.
-func (h *Host) brokerCredential() (schema.Credential, error) {
+func (e *environment) brokerCredential() (schema.Credential, error) {
 	var declared declaredBroker
-	if err := files.ReadJSON(h.layout.statePath(brokerFile), &declared); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		h.log.Warn("failed to read the broker's addresses; using those in the configuration", "error", err)
+	if err := files.ReadJSON(e.layout.statePath(brokerFile), &declared); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		e.log.Warn("failed to read the broker's addresses; using those in the configuration", "error", err)
 	}
-	joined, err := url.Parse(h.cfg.Broker.URL)
-	if err != nil || declared.Replaces != h.joinedBrokerDigest() {
-		return *h.cfg.Broker, nil //nolint:nilerr // package bus reports an invalid URL without quoting its password
+	joined, err := url.Parse(e.cfg.Broker.URL)
+	if err != nil || declared.Replaces != e.joinedBrokerDigest() {
+		return *e.cfg.Broker, nil //nolint:nilerr // package bus reports an invalid URL without quoting its password
 	}
 	return declared.Broker.Credential(joined.User), nil
 }

@@ -53,9 +53,9 @@ func addClaims(claims map[claim]bool, r schema.Resource) map[claim]bool {
 
 // droppedClaims returns the claims that a module may still hold, although it no longer declares them.
 func (u *moduleUpdate) droppedClaims(module string) map[claim]bool {
-	u.host.mu.Lock()
-	claims := maps.Clone(u.host.modules.get(module).claims)
-	u.host.mu.Unlock()
+	u.host.node.mu.Lock()
+	claims := maps.Clone(u.host.node.modules.get(module).claims)
+	u.host.node.mu.Unlock()
 	if release := u.host.releases.get(module); release != nil {
 		for _, released := range release.Resources {
 			claims = addClaims(claims, released.Resource)

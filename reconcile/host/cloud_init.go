@@ -76,8 +76,8 @@ func (p *prober) runStartupCheck(ctx context.Context, wait healthWait, up *uptim
 }
 
 // recordCloudInitWait stores whether a VM has become healthy without cloud-init's result, so that the controller can warn of that.
-func (h *Host) recordCloudInitWait(id string, wait cloudInitWait) {
-	h.updateState(func(s *state) {
+func (n *nodeState) recordCloudInitWait(id string, wait cloudInitWait) {
+	n.updateState(func(s *state) {
 		s.NoAgent = slices.DeleteFunc(slices.Clone(s.NoAgent), func(other string) bool { return other == id })
 		if !wait.succeeded {
 			s.NoAgent = append(s.NoAgent, id)
@@ -85,14 +85,14 @@ func (h *Host) recordCloudInitWait(id string, wait cloudInitWait) {
 	})
 }
 
-// reportMissingAgents lists the declared VMs that have become healthy without an agent. The caller holds h.mu.
-func (h *Host) reportMissingAgents(r *schema.Report) {
-	if h.declaration == nil {
+// reportMissingAgents lists the declared VMs that have become healthy without an agent. The caller holds nodeState.mu.
+func (ir *inventoryReader) reportMissingAgents(r *schema.Report) {
+	if ir.node.declaration == nil {
 		return
 	}
 	var ids []string
-	for _, resource := range h.declaration.Resources {
-		if slices.Contains(h.state.NoAgent, resource.ID) && reportsCloudInit(resource) {
+	for _, resource := range ir.node.declaration.Resources {
+		if slices.Contains(ir.node.state.NoAgent, resource.ID) && reportsCloudInit(resource) {
 			ids = append(ids, resource.ID)
 		}
 	}

@@ -3,6 +3,7 @@ package host
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -45,12 +46,13 @@ func TestHostDoesNotAskAnOlderVMForCloudInit(t *testing.T) {
 
 func TestHostReportsVMUntilItsAgentStarts(t *testing.T) {
 	machine := vm.Container("m", schema.Resource{ID: "m/vm", Files: []schema.ContainerFile{{Target: vm.UserData}}}, schema.DiskImage{})
-	h := &Host{layout: Layout{State: t.TempDir()}, declaration: &schema.Declaration{Resources: []schema.Resource{machine}}}
-	h.recordCloudInitWait("removed/vm", cloudInitWait{})
+	h := newHost(Config{}, Layout{State: t.TempDir()}, slog.New(slog.DiscardHandler))
+	h.node.declaration = &schema.Declaration{Resources: []schema.Resource{machine}}
+	h.node.recordCloudInitWait("removed/vm", cloudInitWait{})
 	for _, want := range []string{`["m/vm"]`, `["m/vm"]`, ""} {
-		h.recordCloudInitWait(machine.ID, cloudInitWait{succeeded: want == ""})
+		h.node.recordCloudInitWait(machine.ID, cloudInitWait{succeeded: want == ""})
 		var report schema.Report
-		h.reportMissingAgents(&report)
+		h.inventory.reportMissingAgents(&report)
 		if got := string(report.Inventory[vm.InventoryNoAgent]); got != want {
 			t.Errorf("VMs without an agent = %s, want %s", got, want)
 		}

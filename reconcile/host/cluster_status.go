@@ -8,13 +8,13 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reportClusterStatus passes on the status of the node's member of postgres-cluster. The caller holds h.mu.
-func (h *Host) reportClusterStatus(r *schema.Report) {
-	if h.declaration == nil || !dbcluster.IsMember(*h.declaration) {
+// reportClusterStatus passes on the status of the node's member of postgres-cluster. The caller holds nodeState.mu.
+func (ir *inventoryReader) reportClusterStatus(r *schema.Report) {
+	if ir.node.declaration == nil || !dbcluster.IsMember(*ir.node.declaration) {
 		return
 	}
 	var status clusterstatus.Status
-	if written, ok := readContainerJSON(h.layout.Path(clusterstatus.File), &status); ok && time.Since(written) < clusterstatus.MaxAge {
+	if written, ok := readContainerJSON(ir.layout.Path(clusterstatus.File), &status); ok && time.Since(written) < clusterstatus.MaxAge {
 		setInventory(r, clusterstatus.InventoryKey, status)
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 // consumeCommands runs the one-off commands that the controller sends, until ctx is done.
 func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
-	machine := h.commandMachine()
+	machine := h.logKeeper.commandMachine()
 	jobs := h.startJobRunner(ctx, func(ctx context.Context, status command.JobStatus) error {
 		return h.publishSigned(ctx, conn, command.JobTopic, status.Run, status)
 	})
@@ -34,27 +34,27 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	}
 	runner = openCommandRunner(ctx, commands.Config{
 		Dir: h.layout.statePath("commands"), Node: h.cfg.Node, Key: ed25519.PublicKey(h.cfg.DeclarationKey),
-		Epoch: func() int64 { return h.snapshotState().Epoch },
-		Handlers: append(slices.Concat(machine.Handlers(), h.backupHandlers(machine), h.databaseHandlers(machine, tunnels), h.vmHandlers(jobs, tunnels), h.siteHandlers()),
+		Epoch: func() int64 { return h.node.snapshotState().Epoch },
+		Handlers: append(slices.Concat(machine.Handlers(), h.backupHandlers(machine), h.databaseHandlers(machine, tunnels), h.guests.vmHandlers(jobs, tunnels), h.site.siteHandlers()),
 			commands.Handler{Kind: command.Restart, Do: h.handleRestart},
 			commands.Handler{Kind: command.Prune, Do: h.handlePrune},
-			commands.Handler{Kind: command.PruneModule, Do: h.handlePruneModule, RefusedWith: command.Prune.Name},
+			commands.Handler{Kind: command.PruneModule, Do: h.pruner.handlePruneModule, RefusedWith: command.Prune.Name},
 			commands.Handler{Kind: command.RemoveProject, Do: h.handleRemoveProject, RefusedWith: command.RemoveVolume.Name},
 			commands.Handler{Kind: command.RemoveVolume, Do: h.handleRemoveVolume},
 			commands.Handler{Kind: command.NameVolume, Do: h.handleNameVolume},
-			commands.Handler{Kind: command.ScanWritten, Do: h.handleScanWritten},
+			commands.Handler{Kind: command.ScanWritten, Do: h.written.handleScanWritten},
 			commands.Handler{Kind: command.StartJob, Do: jobs.handleStart},
 			commands.Handler{Kind: command.StopJob, Do: jobs.handleStop},
 			commands.Handler{Kind: command.DropDatabase, Do: h.handleDropDatabase},
-			commands.Handler{Kind: command.IngressTable, Do: h.handleIngressTable},
-			commands.Handler{Kind: admission.Update, Do: h.handleAdmission},
-			commands.Handler{Kind: datagate.Confirm, Do: h.handleConfirmation},
+			commands.Handler{Kind: command.IngressTable, Do: h.ingressTable.handleIngressTable},
+			commands.Handler{Kind: admission.Update, Do: h.ports.handleAdmission},
+			commands.Handler{Kind: datagate.Confirm, Do: h.gate.handleConfirmation},
 			commands.Handler{Kind: command.TunnelExec, Do: tunnels.Open, RefusedWith: command.Exec.Name},
 			commands.Handler{Kind: command.TunnelForward, Do: tunnels.Open, RefusedWith: command.Exec.Name},
 			commands.Handler{Kind: command.TunnelCopy, Do: tunnels.CopyHandler(dataMachine{h, machine}.copyFiles), RefusedWith: command.Exec.Name},
 			commands.Handler{Kind: command.Collect, Do: collect},
-			commands.Handler{Kind: command.PartitionGPU, Do: h.handlePartitionGPU},
-			commands.Handler{Kind: command.Upgrade, Do: h.prepareUpgrade, Leave: h.requestRestart, Back: h.verifyUpgrade},
+			commands.Handler{Kind: command.PartitionGPU, Do: h.devices.handlePartitionGPU},
+			commands.Handler{Kind: command.Upgrade, Do: h.upgrader.prepareUpgrade, Leave: h.upgrader.requestRestart, Back: h.upgrader.verifyUpgrade},
 		),
 		Refuse: h.cfg.Refuse, Settings: h.layout.ConfigFile(),
 		Log: h.log,
@@ -67,8 +67,8 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	}
 	defer runner.Wait()
 	runner.Resume(ctx)
-	go h.watchSite(ctx)
-	go h.watchFirstBoot(ctx)
+	go h.site.watchSite(ctx)
+	go h.inventory.watchFirstBoot(ctx)
 	// Run the command under ctx instead of the broker message's context, so that it continues if the broker
 	// connection is lost.
 	err := conn.Consume(ctx, bus.CommandQueue(h.cfg.Node), 1, func(_ context.Context, d bus.Delivery) error {

@@ -141,8 +141,8 @@ var Points = []Point{
 	PointRolledBack, PointRemoved, PointSettled,
 }
 
-func (h *Host) callFaultInjectionHook(p Point) {
-	if h.cfg.Fault != nil {
-		h.cfg.Fault(p)
+func (e *environment) callFaultInjectionHook(p Point) {
+	if e.cfg.Fault != nil {
+		e.cfg.Fault(p)
 	}
 }

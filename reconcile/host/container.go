@@ -13,13 +13,13 @@ import (
 func (u *moduleUpdate) applyContainerStep(ctx context.Context, step Step, w DesiredResource) error {
 	current, previous := u.snapshot.containers[w.ID], u.snapshot.previous[w.ID]
 	id := current.ID
-	u.host.markHealthPending(w, step)
+	u.host.healthLog.markHealthPending(w, step)
 	var err error
 	switch {
 	case step.Action == Start:
 		id, err = u.startOrRecreateContainer(ctx, w, current)
 	case step.Action == Restart:
-		err = u.host.restartContainer(ctx, current)
+		err = u.host.routes.restartContainer(ctx, current)
 	case previous.Labels[engine.LabelSpec] == w.Spec:
 		id, err = previous.ID, u.restoreContainer(ctx, previous)
 	default:
@@ -56,7 +56,7 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredR
 			err = u.awaitHealth(w, wait)
 		}
 		if err == nil {
-			u.host.recordReady(ctx, c)
+			u.host.written.recordReady(ctx, c)
 		}
 		return err
 	}, tail)
@@ -73,7 +73,7 @@ func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w DesiredRe
 		return c.ID, nil
 	}
 	if when, manual := stoppedManually(c); manual {
-		u.host.updateState(func(s *state) { s.Stopped[w.ID] = when })
+		u.host.node.updateState(func(s *state) { s.Stopped[w.ID] = when })
 	}
 	err := u.host.startWithDeclaredRestartPolicy(ctx, c)
 	if err == nil || ctx.Err() != nil {
@@ -151,11 +151,11 @@ func (u *moduleUpdate) suspend(ctx context.Context, c engine.Container) error {
 	defer u.turn.Note(c.Resource() + " to stop")()
 	u.drainContainer(ctx, c)
 	if !hasFinished(c) && c.Labels[engine.LabelRestart] != "always" {
-		u.host.updateState(func(s *state) { s.Suspended[c.Resource()] = true })
+		u.host.node.updateState(func(s *state) { s.Suspended[c.Resource()] = true })
 	}
 	// Clear the old container's restart policy first, or an engine restart would start it alongside its
 	// replacement.
-	if err := errors.Join(u.host.engine.SetRestart(ctx, c.ID, "no"), u.host.stopContainer(ctx, c.ID)); err != nil {
+	if err := errors.Join(u.host.engine.SetRestart(ctx, c.ID, "no"), u.host.protection.stopContainer(ctx, c.ID)); err != nil {
 		return err
 	}
 	u.suspended.Store(c.ID, true)
@@ -170,7 +170,7 @@ func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Cont
 	u.drainContainer(ctx, c)
 	unproven := u.snapshot.unproven[c.Resource()] == c.Labels[engine.LabelSpec] && c.Labels[engine.LabelRestart] != "no"
 	if c.Running() && (!unproven || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Writable })) {
-		_ = u.host.stopContainer(ctx, c.ID) // if this fails, Remove kills the container
+		_ = u.host.protection.stopContainer(ctx, c.ID) // if this fails, Remove kills the container
 	}
 	return u.saveDataAndRemove(ctx, c)
 }
@@ -195,30 +195,30 @@ func (u *moduleUpdate) restoreContainer(ctx context.Context, c engine.Container)
 	if err != nil {
 		return err
 	}
-	if !hasFinished(c) || u.host.snapshotState().Suspended[c.Resource()] {
+	if !hasFinished(c) || u.host.node.snapshotState().Suspended[c.Resource()] {
 		err = u.host.startWithDeclaredRestartPolicy(ctx, c)
 	}
 	err = errors.Join(err, u.host.engine.Rename(ctx, c.ID, engine.Name(u.host.cfg.Node, c.Resource())))
-	u.host.clearStoppedByHostFlag(c.Resource())
+	u.host.node.clearStoppedByHostFlag(c.Resource())
 	return err
 }
 
-func (h *Host) clearStoppedByHostFlag(resource string) {
-	if h.snapshotState().Suspended[resource] {
-		h.updateState(func(s *state) { delete(s.Suspended, resource) })
+func (n *nodeState) clearStoppedByHostFlag(resource string) {
+	if n.snapshotState().Suspended[resource] {
+		n.updateState(func(s *state) { delete(s.Suspended, resource) })
 	}
 }
 
 // startWithDeclaredRestartPolicy starts an existing container after restoring its declared restart policy.
 // The host clears that policy on a container that it keeps for rollback.
-func (h *Host) startWithDeclaredRestartPolicy(ctx context.Context, c engine.Container) error {
+func (e *environment) startWithDeclaredRestartPolicy(ctx context.Context, c engine.Container) error {
 	policy := string(engine.RestartPolicy(c.Labels[engine.LabelRestart]))
 	if c.Policy != policy {
-		if err := h.engine.SetRestart(ctx, c.ID, policy); err != nil {
+		if err := e.engine.SetRestart(ctx, c.ID, policy); err != nil {
 			return err
 		}
 	}
-	return h.startContainer(ctx, c.ID)
+	return e.startContainer(ctx, c.ID)
 }
 
 // listContainers returns the module's containers, including old ones that are kept for rollback.
@@ -252,14 +252,14 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersion
 		if err := u.stopAndRemoveContainer(ctx, c); err != nil {
 			return err
 		}
-		u.host.clearStoppedByHostFlag(c.Resource())
+		u.host.node.clearStoppedByHostFlag(c.Resource())
 	}
 	u.syncBackends(ctx, remaining)
-	return errors.Join(u.host.pruneContainerFiles(u.module, remaining), u.grantContainersSecretAccess(ctx, remaining))
+	return errors.Join(u.host.containerFiles.pruneContainerFiles(u.module, remaining), u.grantContainersSecretAccess(ctx, remaining))
 }
 
-func (h *Host) inspectContainerState(ctx context.Context, id string) (runState, error) {
-	c, err := h.engine.Inspect(ctx, id)
+func (ob *observer) inspectContainerState(ctx context.Context, id string) (runState, error) {
+	c, err := ob.engine.Inspect(ctx, id)
 	if err != nil {
 		return runState{}, err
 	}

@@ -87,9 +87,11 @@ func (h *Host) controlAPIHandler() http.Handler {
 		if err == nil {
 			err = h.Accept("declaration", data)
 		}
-		writeResponse(w, h.snapshotState().Seen, err)
+		writeResponse(w, h.node.snapshotState().Seen, err)
 	})
-	mux.HandleFunc("POST /free-disk", func(w http.ResponseWriter, r *http.Request) { writeResponse(w, h.relieveStateDisk(r.Context()), nil) })
+	mux.HandleFunc("POST /free-disk", func(w http.ResponseWriter, r *http.Request) {
+		writeResponse(w, h.protection.relieveStateDisk(r.Context()), nil)
+	})
 	return mux
 }
 

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,7 +13,7 @@ import (
 // Converge gives each module one attempt to apply its part of the current declaration, and returns the node's outcome. If a newer
 // declaration arrives meanwhile, Converge applies that one too.
 func (h *Host) Converge(ctx context.Context) (outcome, cause string, err error) {
-	if h.currentDeclaration() == nil {
+	if h.node.currentDeclaration() == nil {
 		return "", "", nil
 	}
 	loop := h.newNodeLoop()
@@ -64,25 +63,26 @@ func (l *nodeLoop) run(ctx context.Context) error {
 	defer cancel()
 	l.turns.Retries = true
 
-	if h.currentDeclaration() == nil {
-		h.markStarted()
+	if h.node.currentDeclaration() == nil {
+		h.upgrader.markStarted()
 	}
 	if !h.awaitDeclaration(ctx) {
 		return nil
 	}
-	if !h.restarting.Load() {
-		l.requestAll(ctx)
+	if h.upgrader.restarting.Load() {
+		return ErrHandover
 	}
+	l.requestAll(ctx)
 	background.Go(func() { l.poll(ctx, h.surveyDue) })
 	background.Go(func() { l.doChores(ctx) })
 
 	start, restart := h.runners.Mark(), int64(-1)
 	mustExit := func() bool {
 		l.settle()
-		if !h.started.Load() && h.runners.Answered(start) && h.canObserveModules() {
-			h.markStarted()
+		if !h.upgrader.started.Load() && h.runners.Answered(start) && h.node.canObserveModules() {
+			h.upgrader.markStarted()
 		}
-		if h.restarting.Load() && restart < 0 {
+		if h.upgrader.restarting.Load() && restart < 0 {
 			restart = h.runners.Mark()
 		}
 		return l.handOver.Load() || (restart >= 0 && h.runners.Answered(restart))
@@ -95,8 +95,8 @@ func (l *nodeLoop) run(ctx context.Context) error {
 
 // requestAll asks for a new result from every module that the node has or should have.
 func (l *nodeLoop) requestAll(ctx context.Context) {
-	l.host.updateFirewall(ctx)
-	modules := l.host.survey(ctx)
+	l.host.firewall.updateFirewall(ctx)
+	modules := l.host.surveyor.survey(ctx)
 	l.host.runners.RetryFailed()
 	l.host.runners.Request(modules...)
 }
@@ -111,7 +111,7 @@ func (l *nodeLoop) poll(ctx context.Context, due chan struct{}) {
 		case <-due:
 			time.Sleep(l.host.waits.Debounce)
 		}
-		if modules := l.host.survey(ctx); ctx.Err() == nil {
+		if modules := l.host.surveyor.survey(ctx); ctx.Err() == nil {
 			l.host.runners.Poll(modules...)
 		}
 		trySignal(l.choresDue)
@@ -121,17 +121,17 @@ func (l *nodeLoop) poll(ctx context.Context, due chan struct{}) {
 // settle records the node's outcome if no runner is pending, and reports whether that is so.
 func (l *nodeLoop) settle() bool {
 	h := l.host
-	h.mu.Lock()
-	d := h.declaration
+	h.node.mu.Lock()
+	d := h.node.declaration
 	settled, attempts := h.runners.Settled()
 	if !settled || d == nil || (d == l.declaration && attempts == l.attempts) {
-		h.mu.Unlock()
+		h.node.mu.Unlock()
 		return settled
 	}
-	failures := h.modules.allFailures()
-	l.err = h.modules.firstError()
-	h.forgetRemovedModules()
-	h.mu.Unlock()
+	failures := h.node.modules.allFailures()
+	l.err = h.node.modules.firstError()
+	h.node.forgetRemovedModules()
+	h.node.mu.Unlock()
 
 	if d != l.declaration {
 		trySignal(l.choresDue)
@@ -140,14 +140,14 @@ func (l *nodeLoop) settle() bool {
 	l.attempts = attempts
 	l.result = summarizeFailures(*d, failures)
 	h.callFaultInjectionHook(PointSettled)
-	h.recordOutcome(*d, l.result)
+	h.node.recordOutcome(*d, l.result)
 	return true
 }
 
 // doChores does the work that belongs to no module, until ctx is done.
 func (l *nodeLoop) doChores(ctx context.Context) {
 	h := l.host
-	var pruner autoPruner
+	var auto autoPruner
 	var guarded *schema.Declaration
 	releasedVolumes := map[string]bool{}
 	defer h.prefetcher.stop()
@@ -157,16 +157,16 @@ func (l *nodeLoop) doChores(ctx context.Context) {
 			return
 		case <-l.choresDue:
 		}
-		if d := h.currentDeclaration(); d != guarded { // a removed port closes without waiting for the firewall's watch
+		if d := h.node.currentDeclaration(); d != guarded { // a removed port closes without waiting for the firewall's watch
 			guarded = d
-			h.updateFirewall(ctx)
+			h.firewall.updateFirewall(ctx)
 		}
-		h.prefetcher.follow(ctx, h, h.currentDeclaration())
-		if err := h.holdUnusedVolumes(ctx, releasedVolumes); err != nil && ctx.Err() == nil {
+		h.prefetcher.follow(ctx, h.node.currentDeclaration())
+		if err := h.volumeStore.holdUnusedVolumes(ctx, releasedVolumes); err != nil && ctx.Err() == nil {
 			h.log.Warn("failed to protect unused volumes from the engine's pruning", "error", err)
 		}
 		h.supervisor.TrimLogs()
-		pruner.pruneIfDue(ctx, h)
+		auto.pruneIfDue(ctx, &h.pruner)
 	}
 }
 
@@ -174,7 +174,7 @@ func (l *nodeLoop) doChores(ctx context.Context) {
 func (h *Host) awaitDeclaration(ctx context.Context) bool {
 	for {
 		changed := h.runners.Changed()
-		if h.currentDeclaration() != nil || h.restarting.Load() {
+		if h.node.currentDeclaration() != nil || h.upgrader.restarting.Load() {
 			return true
 		}
 		select {
@@ -183,36 +183,4 @@ func (h *Host) awaitDeclaration(ctx context.Context) bool {
 			return false
 		}
 	}
-}
-
-// forgetRemovedModules drops the runners of the modules that are gone. Their outcomes stay until a later declaration has one, because
-// the controller may not have read them. The caller holds h.mu.
-func (h *Host) forgetRemovedModules() {
-	before := h.runners.Modules()
-	if h.state.Outcome == "" {
-		maps.DeleteFunc(h.state.Modules, func(module string, _ schema.ModuleStatus) bool { return !before[module] })
-	}
-	h.runners.ForgetExcept(declaredModules(*h.declaration))
-	h.modules.keepOnly(h.runners.Modules())
-}
-
-// recordOutcome stores the outcome of applying d only if d is still the newest declaration, because the
-// host's reports describe the newest one. A success updates the last applied generation either way.
-func (h *Host) recordOutcome(d schema.Declaration, result applyResult) {
-	s := h.snapshotState()
-	changesResult := s.isCurrent(d) && result != applyResult{outcome: s.Outcome, cause: s.Cause, resource: s.FailedResource}
-	changesApplied := result.outcome == OutcomeApplied && s.Epoch == d.Epoch && s.Applied != d.Generation
-	if !changesResult && !changesApplied {
-		return
-	}
-	h.updateState(func(s *state) {
-		if result.outcome == OutcomeApplied && s.Epoch == d.Epoch {
-			s.Applied, s.AppliedHash = d.Generation, d.Hash
-		}
-		if s.isCurrent(d) {
-			s.Outcome, s.Cause, s.FailedResource = result.outcome, result.cause, result.resource
-		}
-	})
-	h.log.Info("all modules have an outcome", "node", d.Node, "generation", d.Generation, "outcome", result.outcome, "cause", result.cause)
-	trySignal(h.resultDue)
 }

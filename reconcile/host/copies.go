@@ -63,7 +63,7 @@ func (u *moduleUpdate) suspendReplacedCopies(ctx context.Context, first string) 
 	if err != nil {
 		return err
 	}
-	backends := u.host.backends()
+	backends := u.host.routes.backends()
 	for _, c := range containers {
 		if b := backends[c.Resource()]; c.Previous && c.Running() && b.Group() == first && b.Container != c.ID && isServing(b) {
 			if err := u.suspend(ctx, c); err != nil {

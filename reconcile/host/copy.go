@@ -115,7 +115,7 @@ func (t *fileTransfer) openData(ctx context.Context) (*os.Root, error) {
 // prepareKeptPath allows for a volume that is not mounted on its path. A container then has its own copy of the files, which
 // replaces the volume's when it stops.
 func (t *fileTransfer) prepareKeptPath(ctx context.Context, v layer.Volume) error {
-	containers, err := t.machine.host.currentContainers(ctx, t.module)
+	containers, err := t.machine.host.written.currentContainers(ctx, t.module)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (t *fileTransfer) prepareKeptPath(ctx context.Context, v layer.Volume) erro
 		if t.Upload {
 			return fmt.Errorf("%s gets the files of %s only when it starts; first run mesh stop %[1]s", t.module, v.Path)
 		}
-		_, err = t.machine.host.refreshCarriedFiles(ctx, command.BackupIn{Module: t.module, Parts: []command.BackupPart{{BackupPart: api.BackupPart{Name: t.Volume}}}})
+		_, err = t.machine.host.written.refreshCarriedFiles(ctx, command.BackupIn{Module: t.module, Parts: []command.BackupPart{{BackupPart: api.BackupPart{Name: t.Volume}}}})
 		if err != nil {
 			return err
 		}
@@ -201,7 +201,7 @@ func (t *fileTransfer) checkVisible(name string) error {
 func (t *fileTransfer) watchData(data *os.Root) func() error {
 	type state struct{ assigned, started bool }
 	read := func() state {
-		d := t.machine.host.currentDeclaration()
+		d := t.machine.host.node.currentDeclaration()
 		if d == nil {
 			return state{}
 		}

@@ -8,18 +8,18 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reportDatabaseConnections passes on the databases that their providers find short of connections. The caller holds h.mu.
-func (h *Host) reportDatabaseConnections(r *schema.Report) {
-	if h.declaration == nil {
+// reportDatabaseConnections passes on the databases that their providers find short of connections. The caller holds nodeState.mu.
+func (ir *inventoryReader) reportDatabaseConnections(r *schema.Report) {
+	if ir.node.declaration == nil {
 		return
 	}
 	byProvider := map[string][]connlimits.Database{}
-	for _, resource := range h.declaration.Resources {
+	for _, resource := range ir.node.declaration.Resources {
 		if resource.Type != schema.TypeDirectory || resource.Path != schema.ReceiptsDirectory(path.Dir(resource.Path)) {
 			continue
 		}
 		var crowded []connlimits.Database
-		written, ok := readContainerJSON(h.layout.Path(path.Join(resource.Path, connlimits.File)), &crowded)
+		written, ok := readContainerJSON(ir.layout.Path(path.Join(resource.Path, connlimits.File)), &crowded)
 		if ok && time.Since(written) < connlimits.MaxAge {
 			byProvider[schema.ModuleOf(resource.ID)] = crowded
 		}

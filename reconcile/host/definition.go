@@ -41,8 +41,8 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 	if err != nil {
 		return "", err
 	}
-	u.host.saveStartup(id, layer.Startup{})
-	if err := errors.Join(handover.finish(ctx, id), u.host.chownContainerFiles(ctx, w, id)); err != nil {
+	u.host.written.saveStartup(id, layer.Startup{})
+	if err := errors.Join(handover.finish(ctx, id), u.host.containerFiles.chownContainerFiles(ctx, w, id)); err != nil {
 		return "", err
 	}
 	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, isPrivateSecretFileWithoutOwner) {
@@ -79,7 +79,7 @@ func (u *moduleUpdate) containerDefinition(ctx context.Context, w DesiredResourc
 	if d.Env, err = containerEnv(w, u.paths); err != nil {
 		return d, err
 	}
-	if err := u.host.addVMSettings(w, &d); err != nil {
+	if err := u.host.guests.addVMSettings(w, &d); err != nil {
 		return d, err
 	}
 	if d.Resource.Mounts, err = u.prepareMounts(ctx, w, image); err != nil {
@@ -118,7 +118,7 @@ func (u *moduleUpdate) prepareMounts(ctx context.Context, w DesiredResource, ima
 		var err error
 		switch {
 		case m.Volume != "":
-			mounts[i].Volume, err = u.host.ensureVolume(ctx, schema.ModuleOf(w.ID), m.Volume)
+			mounts[i].Volume, err = u.host.volumeStore.ensureVolume(ctx, schema.ModuleOf(w.ID), m.Volume)
 		case m.Source == certificateDir && m.ReadOnly && u.paths.resolvePath(m.Source) == m.Source && !usesOwnCertificateFile(w.Resource, m):
 			mounts[i] = mountCertificateBundle(m, otherCertificateBundles)
 		default:
@@ -131,14 +131,6 @@ func (u *moduleUpdate) prepareMounts(ctx context.Context, w DesiredResource, ima
 			return nil, fmt.Errorf("prepare container mount %s: %w", m.Target, err)
 		}
 	}
-	fileMounts, err := u.host.writeContainerFiles(w)
+	fileMounts, err := u.host.containerFiles.writeContainerFiles(w)
 	return append(mounts, fileMounts...), err
-}
-
-// engineNetworkName returns the engine's name for a declared network.
-func (h *Host) engineNetworkName(declared string) string {
-	if engine.BuiltIn(declared) {
-		return declared
-	}
-	return "mesh." + h.cfg.Node + "." + declared
 }

@@ -39,9 +39,17 @@ func withoutJobs(resources []schema.Resource) []schema.Resource {
 	return slices.DeleteFunc(slices.Clone(resources), func(r schema.Resource) bool { return r.Type == schema.TypeJob })
 }
 
+// resourceResolver turns declared resources into desired ones, with their secrets unsealed.
+type resourceResolver struct {
+	*environment
+	node     *nodeState
+	releases *lastGoodStore
+	secrets  *redactor
+}
+
 // resolveModule resolves one module's resources, without its jobs. Of the node's other resources it reads only those that their
 // hashes depend on.
-func (h *Host) resolveModule(node []schema.Resource, module string, rollbacks map[string]rollbackReason) []DesiredResource {
+func (rr *resourceResolver) resolveModule(node []schema.Resource, module string, rollbacks map[string]rollbackReason) []DesiredResource {
 	selected := resourcesOf(node, module)
 	for at := 0; at < len(selected); at++ {
 		for i := range node {
@@ -52,11 +60,11 @@ func (h *Host) resolveModule(node []schema.Resource, module string, rollbacks ma
 			}
 		}
 	}
-	wanted := filterByModule(h.resolveResources(selected, node), module)
+	wanted := filterByModule(rr.resolveResources(selected, node), module)
 	_, rolledBack := rollbacks[module]
 	for i, w := range wanted {
 		if rolledBack && isContainerOrService(w.Type) {
-			wanted[i].Spec = h.releases.findResource(w.ID).Spec // use the stored hash: a recomputed one would differ if an env-file has changed
+			wanted[i].Spec = rr.releases.findResource(w.ID).Spec // use the stored hash: a recomputed one would differ if an env-file has changed
 		}
 	}
 	return wanted
@@ -86,14 +94,14 @@ func restartsOn(r, other *schema.Resource) bool {
 }
 
 // resolveResources unseals the secrets of some of the node's resources and hashes their definitions.
-func (h *Host) resolveResources(resources, node []schema.Resource) []DesiredResource {
-	p := newPathResolver(h.layout, node)
+func (rr *resourceResolver) resolveResources(resources, node []schema.Resource) []DesiredResource {
+	p := newPathResolver(rr.layout, node)
 	all := make([]DesiredResource, len(resources))
 	files := map[string][]byte{} // declared content, by declared path
 	for i, r := range resources {
 		all[i] = DesiredResource{Resource: r}
 		if r.Type == schema.TypeFile {
-			if all[i].Content, all[i].Err = h.fileContent(r); all[i].Err == nil {
+			if all[i].Content, all[i].Err = rr.fileContent(r); all[i].Err == nil {
 				all[i].Content = withConnectionURL(r, all[i].Content, node)
 				all[i].Spec = hashFileSpec(all[i])
 			}
@@ -102,7 +110,7 @@ func (h *Host) resolveResources(resources, node []schema.Resource) []DesiredReso
 	}
 	for i := range all {
 		if all[i].Type != schema.TypeFile {
-			all[i].Spec, all[i].Err = h.hashResourceSpec(&all[i], p, files)
+			all[i].Spec, all[i].Err = rr.hashResourceSpec(&all[i], p, files)
 		}
 	}
 	for i := range all {
@@ -116,7 +124,7 @@ func (h *Host) resolveResources(resources, node []schema.Resource) []DesiredReso
 	return all
 }
 
-func (h *Host) hashResourceSpec(w *DesiredResource, p pathResolver, files map[string][]byte) (string, error) {
+func (rr *resourceResolver) hashResourceSpec(w *DesiredResource, p pathResolver, files map[string][]byte) (string, error) {
 	switch w.Type {
 	case schema.TypeDirectory:
 		return sha256OfStrings(w.Path, w.Mode, w.Owner), nil
@@ -127,10 +135,10 @@ func (h *Host) hashResourceSpec(w *DesiredResource, p pathResolver, files map[st
 			return "", errors.New("restart-on: not a field of a container")
 		}
 		var err error
-		if w.unsealed, err = h.unsealContainerSecrets(w.Resource); err != nil {
+		if w.unsealed, err = rr.unsealContainerSecrets(w.Resource); err != nil {
 			return "", err
 		}
-		if released := h.releases.findResource(w.ID); vm.SameGuest(released.Resource, w.Resource) {
+		if released := rr.releases.findResource(w.ID); vm.SameGuest(released.Resource, w.Resource) {
 			return released.Spec, nil // a new domain must not reboot the guest; syncBackends applies the routes
 		}
 		return hashDefinition(w.Resource, p, files)

@@ -15,6 +15,8 @@ import (
 
 	"github.com/go-json-experiment/json"
 
+	"github.com/mesh-control/mesh/internal/protocol/gpufault"
+	"github.com/mesh-control/mesh/reconcile/host/internal/mig"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -87,10 +89,26 @@ func readNVIDIAAddresses(root string) map[string]string {
 // discovered ones.
 const devicesFile = "/etc/mesh/devices.json"
 
+// deviceInventory finds the node's devices, and watches and partitions its GPUs. nodeState.mu guards the warning and the faults.
+type deviceInventory struct {
+	*environment
+	locks    *nodeLocks
+	node     *nodeState
+	observer *observer
+	resolver *resourceResolver
+
+	cards      *mig.Cards
+	deviceRoot string // the directory with /dev and /proc, which is "" except in tests
+	// lastDevicesWarning is the last warning logged about the file that lists this machine's devices, or ""
+	// if the file is valid. It is kept so that the same warning is not logged again.
+	lastDevicesWarning string
+	gpuFaults          map[string]gpufault.Fault // by PCI address
+}
+
 // listDevices returns the discovered devices merged with devicesFile. An invalid file is ignored entirely,
 // and logged once until it changes.
-func (h *Host) listDevices() []schema.Device {
-	name, found := h.layout.Path(devicesFile), discoverDevices(h.deviceRoot)
+func (di *deviceInventory) listDevices() []schema.Device {
+	name, found := di.layout.Path(devicesFile), discoverDevices(di.deviceRoot)
 	text, err := os.ReadFile(name)
 	if err == nil {
 		found, err = mergeDevicesFile("", found, text)
@@ -99,14 +117,14 @@ func (h *Host) listDevices() []schema.Device {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		warning = err.Error() + string(text)
 	}
-	h.mu.Lock()
-	changed := warning != h.lastDevicesWarning
-	h.lastDevicesWarning = warning
-	h.mu.Unlock()
+	di.node.mu.Lock()
+	changed := warning != di.lastDevicesWarning
+	di.lastDevicesWarning = warning
+	di.node.mu.Unlock()
 	if changed && warning != "" {
-		h.log.Warn("ignoring invalid devices file", "file", name, "error", err)
+		di.log.Warn("ignoring invalid devices file", "file", name, "error", err)
 	}
-	return h.cards.AddSlices(found)
+	return di.cards.AddSlices(found)
 }
 
 // mergeDevicesFile merges the entries of devicesFile into the discovered devices. An entry for a device that

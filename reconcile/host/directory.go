@@ -96,14 +96,14 @@ func makeDirectoryIn(baseDir, relativePath, mode, owner string) (created bool, e
 //
 // Database containers chown their data directory at startup, and would lose access if the host restored the
 // owner.
-func (h *Host) chownedByContainer(w DesiredResource, info fs.FileInfo, s machineSnapshot) bool {
+func (ob *observer) chownedByContainer(w DesiredResource, info fs.FileInfo, s machineSnapshot) bool {
 	owner, err := files.ParseOwner(w.Owner)
-	if err != nil || owner.Owns(info) || cmp.Or(h.owned.get(w.ID).Spec, h.releases.findResource(w.ID).Spec) != w.Spec {
+	if err != nil || owner.Owns(info) || cmp.Or(ob.owned.get(w.ID).Spec, ob.releases.findResource(w.ID).Spec) != w.Spec {
 		return false
 	}
 	return slices.ContainsFunc(s.allContainers(), func(c engine.Container) bool {
 		return schema.ModuleOf(c.Resource()) == schema.ModuleOf(w.ID) && slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool {
-			return m.Writable && m.Source != "" && isWithinDir(h.layout.Path(w.Path), m.Source)
+			return m.Writable && m.Source != "" && isWithinDir(ob.layout.Path(w.Path), m.Source)
 		})
 	})
 }

@@ -31,8 +31,12 @@ const (
 	cleanUpTimeout = time.Minute
 )
 
-// protection is the state of the host's defences against a shortage of disk space or memory.
+// protection defends the host against a shortage of disk space or memory.
 type protection struct {
+	*environment
+	node     *nodeState
+	overlaps *overlaps
+
 	suspended sync.Map // maps a container's ID to the start time of the run that was suspended
 
 	mu        sync.Mutex
@@ -41,10 +45,10 @@ type protection struct {
 	workloads map[string]usage.Workload // a recent copy of the modules' workloads
 }
 
-func (p *protection) diskGuards() []*diskguard.Guard {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.guards
+func (pr *protection) diskGuards() []*diskguard.Guard {
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
+	return pr.guards
 }
 
 // startProtection watches memory, the disk of the host's state and the engine's disk, until ctx is done.
@@ -60,8 +64,8 @@ func (h *Host) startProtection(ctx context.Context, running *sync.WaitGroup) {
 	guard := h.addStateDiskGuard()
 	running.Go(func() { guard.Run(ctx) })
 	running.Go(func() { h.guardEngineDisk(ctx) })
-	running.Go(func() { h.watchMemory(ctx) })
-	running.Go(func() { h.newMemoryGuard().Run(ctx) })
+	running.Go(func() { h.protection.watchMemory(ctx) })
+	running.Go(func() { h.protection.newMemoryGuard().Run(ctx) })
 }
 
 func (h *Host) addStateDiskGuard() *diskguard.Guard {
@@ -91,12 +95,12 @@ func (h *Host) guardEngineDisk(ctx context.Context) {
 	}
 }
 
-func (h *Host) reportPressure(r *schema.Report) {
-	guards := h.protection.diskGuards()
+func (pr *protection) reportPressure(r *schema.Report) {
+	guards := pr.diskGuards()
 	if len(guards) == 0 {
 		return
 	}
-	status := pressure.Status{Kills: h.protection.recentKills()}
+	status := pressure.Status{Kills: pr.recentKills()}
 	for i, guard := range guards {
 		if disk := guard.Status(); disk.Level != pressure.Normal || len(disk.Suspended) > 0 {
 			disk.EngineOnly = i > 0
@@ -107,23 +111,23 @@ func (h *Host) reportPressure(r *schema.Report) {
 }
 
 // resumeModule ends the suspension of a module that has filled a disk.
-func (h *Host) resumeModule(module string) {
-	for _, guard := range h.protection.diskGuards() {
+func (pr *protection) resumeModule(module string) {
+	for _, guard := range pr.diskGuards() {
 		guard.Resume(module)
 	}
 }
 
-func (h *Host) isSuspended(container string) bool {
-	_, suspended := h.protection.suspended.Load(container)
+func (pr *protection) isSuspended(container string) bool {
+	_, suspended := pr.suspended.Load(container)
 	return suspended
 }
 
 // stopContainer lets a suspended container handle its stop signal.
-func (h *Host) stopContainer(ctx context.Context, id string) error {
-	if h.isSuspended(id) {
+func (pr *protection) stopContainer(ctx context.Context, id string) error {
+	if pr.isSuspended(id) {
 		signalContainer(id, syscall.SIGCONT)
 	}
-	return h.engine.Stop(ctx, id)
+	return pr.engine.Stop(ctx, id)
 }
 
 // handlePrune also deletes the build cache. It reports the change in the disks' use, because engines count shared layers repeatedly.
@@ -139,7 +143,7 @@ func (h *Host) handlePrune(ctx context.Context, _ command.Order) (any, error) {
 	cacheErr := guardedMachine{h}.DeleteBuildCache(ctx)
 	before := used()
 	out, err := h.Prune(ctx)
-	if d := h.currentDeclaration(); d != nil && d.Modules["builder"] != "" {
+	if d := h.node.currentDeclaration(); d != nil && d.Modules["builder"] != "" {
 		out.BuildCache = max(0, withCache-before)
 	}
 	if after := used(); after < before && out.Freed > 0 { // otherwise another writer has hidden the change
@@ -192,16 +196,16 @@ func freeDiskWithoutDaemon(ctx context.Context, layout Layout) (pressure.Disk, e
 	}
 	defer h.Close()
 	h.addStateDiskGuard()
-	return h.relieveStateDisk(ctx), nil
+	return h.protection.relieveStateDisk(ctx), nil
 }
 
-func (h *Host) relieveStateDisk(ctx context.Context) pressure.Disk {
-	guards := h.protection.diskGuards()
+func (pr *protection) relieveStateDisk(ctx context.Context) pressure.Disk {
+	guards := pr.diskGuards()
 	if len(guards) == 0 {
 		return pressure.Disk{}
 	}
 	if err := guards[0].Relieve(ctx); err != nil {
-		h.log.Warn("failed to free disk space", "error", err)
+		pr.log.Warn("failed to free disk space", "error", err)
 	}
 	return guards[0].Status()
 }
@@ -211,12 +215,12 @@ type guardedMachine struct{ host *Host }
 
 func (m guardedMachine) StatusChanged() { trySignal(m.host.resultDue) }
 
-func (m guardedMachine) RunsServers() bool { return holdsServerData(m.host.currentDeclaration()) }
+func (m guardedMachine) RunsServers() bool { return holdsServerData(m.host.node.currentDeclaration()) }
 
 func (m guardedMachine) RestartBroker(ctx context.Context) error {
 	ids := []string{"broker/server", "foundation/broker"}
 	isBroker := func(r schema.Resource) bool { return slices.Contains(ids, r.ID) }
-	if d := m.host.currentDeclaration(); d == nil || !slices.ContainsFunc(d.Resources, isBroker) {
+	if d := m.host.node.currentDeclaration(); d == nil || !slices.ContainsFunc(d.Resources, isBroker) {
 		return nil
 	}
 	payload, err := json.Marshal(command.RestartIn{Resources: ids})
@@ -253,7 +257,7 @@ func (m guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, e
 	}
 	add("stored logs", m.host.layout.statePath(logArchiveDirectory))
 	add("restore points", appdata.PointsPath(m.host.layout.State))
-	if d := m.host.currentDeclaration(); d != nil {
+	if d := m.host.node.currentDeclaration(); d != nil {
 		for _, r := range d.Resources {
 			if r.Type == schema.TypeDirectory {
 				add(schema.ModuleOf(r.ID), m.host.layout.Path(r.Path))
@@ -279,7 +283,7 @@ func (m guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, e
 			}
 		}
 	}
-	volumes, err := m.host.listVolumes(ctx, containers)
+	volumes, err := m.host.volumeStore.listVolumes(ctx, containers)
 	for _, v := range volumes {
 		add(v.Module, v.Path)
 	}

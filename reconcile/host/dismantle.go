@@ -30,16 +30,16 @@ func (h *Host) removeWorkloads(ctx context.Context, deleteVolumes bool) error {
 		problems = append(problems, h.removeAllContainers(ctx, deleteVolumes))
 	}
 	if errors.Join(problems...) == nil { // otherwise a server may still be running
-		problems = append(problems, h.removeGuard())
+		problems = append(problems, h.ports.removeGuard())
 	}
-	problems = append(problems, h.firewallChain().Remove(ctx), h.layout.nodesChain().Remove(ctx))
+	problems = append(problems, h.firewall.firewallChain().Remove(ctx), h.layout.nodesChain().Remove(ctx))
 	problems = append(problems, lostaddress.Release(h.cfg.Address))
 	for id, o := range h.owned.all() {
 		if o.Type == schema.TypeContainer || o.Type == schema.TypeService {
 			problems = append(problems, h.owned.remove(id))
 		}
 	}
-	h.updateState(func(s *state) { s.HasGate = false })
+	h.node.updateState(func(s *state) { s.HasGate = false })
 	_ = os.Remove(h.layout.gateFile()) // most often missing, and the next boot removes it anyway
 	return errors.Join(problems...)
 }
@@ -64,7 +64,7 @@ func (h *Host) removeAllContainers(ctx context.Context, deleteVolumes bool) erro
 			observed.containers[c.Resource()] = c
 		}
 	}
-	problems := []error{h.adopted.adoptAnonymousVolumes(observed)}
+	problems := []error{h.volumeStore.adopted.adoptAnonymousVolumes(observed)}
 	remove := h.engine.Remove
 	if deleteVolumes {
 		remove = h.engine.RemoveWithVolumes
@@ -72,7 +72,7 @@ func (h *Host) removeAllContainers(ctx context.Context, deleteVolumes bool) erro
 	for _, c := range found {
 		_ = h.engine.Stop(ctx, c.ID) // if the graceful stop fails, the forced removal below kills the container
 		if !deleteVolumes && !c.IsJob() && !c.Next && !c.Previous {
-			if err := h.copyCarriedFiles(ctx, c); err != nil {
+			if err := h.written.copyCarriedFiles(ctx, c); err != nil {
 				problems = append(problems, err)
 				continue
 			}
@@ -80,12 +80,12 @@ func (h *Host) removeAllContainers(ctx context.Context, deleteVolumes bool) erro
 		problems = append(problems, remove(ctx, c.ID))
 	}
 	if deleteVolumes {
-		problems = append(problems, h.deleteAllVolumes(ctx))
+		problems = append(problems, h.volumeStore.deleteAllVolumes(ctx))
 	} else {
-		problems = append(problems, h.releaseAllVolumes(ctx))
+		problems = append(problems, h.volumeStore.releaseAllVolumes(ctx))
 	}
 	problems = append(problems, os.RemoveAll(h.layout.Path(jobFilesPath)))
-	problems = append(problems, os.RemoveAll(h.layout.Path(containerFilesPath)), h.deleteBackends())
+	problems = append(problems, os.RemoveAll(h.layout.Path(containerFilesPath)), h.routes.deleteBackends())
 	_, err = h.engine.RemoveNetworks(ctx, h.ownerLabels(), nil)
 	return errors.Join(append(problems, err)...)
 }

@@ -123,7 +123,10 @@
 //
 // # Source layout
 //
-//	host.go, state.go         lifecycle and persistent state
+// [Host] consists of parts, each with only the fields that it needs, which wiring.go connects. None of them refers to the Host.
+//
+//	host.go, wiring.go        lifecycle, and the parts
+//	node_state.go, state.go   the current declaration, and persistent state
 //	broker.go, control.go     input from the broker and the local control socket
 //	gate.go                   waiting after a boot; see also gate_modules.go and gate_answers.go
 //	converge.go, renew.go     waking the runners, and the node's outcome
@@ -133,12 +136,13 @@
 //	release.go, rollback.go   a module's last working version, and rolling back to it
 //	container.go, service.go  replacing containers and services; see also runonce.go
 //	traffic.go, backends.go   switching and draining the containers behind the ingress
-//	monitor.go, repairs.go    following containers between passes, and reporting repairs
+//	monitor.go, repairs.go    following containers between updates, and reporting repairs
 //	definition.go             a container's env, files and volumes, for the engine
 //	written_files.go          data outside mounts; see also kept_paths.go and package internal/layer
 //	secrets.go, redact.go     unsealing and redacting secrets
 //	handover.go, upgrade.go   upgrading the host itself
-//	health.go, report.go      health checks and reports
+//	health.go, health_log.go  health checks, and their results
+//	statuses.go, report.go    the statuses of resources, and reports
 //	capacity.go, devices.go   machine inventory, used to place modules
 //	archive.go, prune.go      archive versions and garbage collection
 //	disk_pressure.go          the disk reserve and clean-up (package internal/diskguard); see also memory_pressure.go

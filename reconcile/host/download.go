@@ -41,17 +41,17 @@ func (u *moduleUpdate) download(ctx context.Context, w DesiredResource) error {
 	if w.Type == schema.TypeContainer {
 		return u.pullImageIfMissing(ctx, w)
 	}
-	if u.host.isArchiveStaged(w) {
+	if u.host.archives.isArchiveStaged(w) {
 		return nil
 	}
-	return u.runDownload(ctx, w, func(ctx context.Context) error { return u.host.stageArchive(ctx, w) })
+	return u.runDownload(ctx, w, func(ctx context.Context) error { return u.host.archives.stageArchive(ctx, w) })
 }
 
 func (u *moduleUpdate) pullImageIfMissing(ctx context.Context, w DesiredResource) error {
 	if w.Image == "" { // a definition that was reconstructed from an existing container has no image reference
 		return errors.New("cannot recreate the missing container, because its image is unknown; push a working version of the module")
 	}
-	reference, missing := u.host.lookupImage(ctx, w.Image)
+	reference, missing := u.host.prefetcher.lookupImage(ctx, w.Image)
 	if !missing {
 		return nil
 	}
@@ -92,7 +92,7 @@ func (u *moduleUpdate) whileArtifactIsWanted(ctx context.Context, w DesiredResou
 		defer cancel()
 		for ctx.Err() == nil {
 			changed := u.host.runners.Changed()
-			if u.current.Err() != nil && !slices.ContainsFunc(resourcesOf(u.host.currentDeclaration().Resources, u.module), usesArtifact) {
+			if u.current.Err() != nil && !slices.ContainsFunc(resourcesOf(u.host.node.currentDeclaration().Resources, u.module), usesArtifact) {
 				return
 			}
 			select {

@@ -4,11 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"syscall"
-	"time"
 
 	"github.com/docker/go-units"
 
-	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -71,56 +69,6 @@ func (v runState) crashError(symptom string) error {
 // and exit with code 0.
 func mustServe(r schema.Resource) bool {
 	return !r.RunOnce && (len(r.Routes) > 0 || len(r.Ports) > 0 || (r.Health != nil && hasProbe(*r.Health)))
-}
-
-// restartHistory tracks the restarts of a container or service, to detect that it keeps crashing.
-type restartHistory struct {
-	instance string      // identifies the container, or the service's definition
-	count    int         // the instance's own count of its restarts
-	times    []time.Time // of the latest restarts
-	looping  bool        // it restarts too often to count as running
-	crashes  int         // restarts since the process last had a stable run
-	proved   time.Time   // when a new version passed its health check; crashes before then were part of its start
-}
-
-// recordRestarts returns a resource's history, updated with the state of its process, which last started at the given
-// time. When an instance is first seen, its past restarts count only if the last one was recent.
-func (h *Host) recordRestarts(id, instance string, v runState, started time.Time) restartHistory {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	history := h.restarts[id]
-	if history.instance != instance || v.restarts < history.count {
-		history = restartHistory{instance: instance, proved: history.proved}
-		if time.Since(started) > services.LoopWindow {
-			history.count = v.restarts
-		}
-	}
-	added := v.restarts - history.count
-	for range min(added, services.LoopRestarts) {
-		history.times = append(history.times, time.Now())
-	}
-	history.times = history.times[max(0, len(history.times)-services.LoopRestarts):]
-	history.count, history.crashes, history.looping = v.restarts, history.crashes+added, services.Looping(history.times)
-	if v.running && (time.Since(started) >= h.waits.RecoveredAfter || started.Before(history.proved)) {
-		history.crashes = 0
-	}
-	h.restarts[id] = history
-	return history
-}
-
-// forgetStartupCrashes records that a resource's new version has passed its health check.
-func (h *Host) forgetStartupCrashes(id string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	history := h.restarts[id]
-	history.proved = time.Now()
-	h.restarts[id] = history
-}
-
-// unstable reports whether a process counts as crashing even while it runs. One kill for memory is enough, because it
-// recurs unless someone acts.
-func (r restartHistory) unstable(v runState) bool {
-	return r.crashes >= services.LoopRestarts || (r.crashes > 0 && v.outOfMemory)
 }
 
 // describeCrashes describes a process's last exit, and how often it has been restarted.

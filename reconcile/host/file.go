@@ -54,7 +54,7 @@ func (u *moduleUpdate) recordOwnedPath(w DesiredResource, readers ...int) error 
 // resource's id changes but its path does not, or another module takes the path over.
 func (u *moduleUpdate) isPathStillDeclared(o ownedResource) bool {
 	declaresPath := func(r schema.Resource) bool { return r.Type == o.Type && u.host.layout.Path(r.Path) == o.Path }
-	return slices.ContainsFunc(u.nodeResources, declaresPath) || slices.ContainsFunc(u.host.currentDeclaration().Resources, func(r schema.Resource) bool {
+	return slices.ContainsFunc(u.nodeResources, declaresPath) || slices.ContainsFunc(u.host.node.currentDeclaration().Resources, func(r schema.Resource) bool {
 		return schema.ModuleOf(r.ID) != u.module && declaresPath(r)
 	})
 }

@@ -30,8 +30,12 @@ const (
 	probeInterval = time.Minute
 )
 
-// firewallState is what the host knows about the machine's firewall. Package firewall explains the design.
+// firewallState lets containers through the machine's firewall, and watches it. Package firewall explains the design.
 type firewallState struct {
+	*environment
+	node  *nodeState
+	ports *portGuard
+
 	status atomic.Pointer[firewall.Status] // nil if there is no firewall
 
 	mu                sync.Mutex // serialises changes of the rules
@@ -39,18 +43,18 @@ type firewallState struct {
 	warning           string // the last one logged
 }
 
-func (h *Host) firewallChain() netfilter.Chain { return netfilter.ChainOf(h.layout.State) }
+func (fw *firewallState) firewallChain() netfilter.Chain { return netfilter.ChainOf(fw.layout.State) }
 
 // adaptsFirewall is false for a host that runs inside another program, such as a test.
-func (h *Host) adaptsFirewall() bool { return h.engine != nil && h.cfg.Succession }
+func (e *environment) adaptsFirewall() bool { return e.engine != nil && e.cfg.Succession }
 
 // wantedResources includes the versions that a rollback would start.
-func (h *Host) wantedResources() []schema.Resource {
+func (n *nodeState) wantedResources() []schema.Resource {
 	var declared []schema.Resource
-	if d := h.currentDeclaration(); d != nil {
+	if d := n.currentDeclaration(); d != nil {
 		declared = d.Resources
 	}
-	return slices.Concat(declared, h.releases.allResources())
+	return slices.Concat(declared, n.releases.allResources())
 }
 
 // containerDestinations returns the ports of this node that its containers are meant to reach. It leaves out a published
@@ -118,41 +122,40 @@ func ownsPort(r schema.Resource, address string) bool {
 }
 
 // allowContainers updates the host's firewall rules. Unless verify is set, it does so only if the destinations have changed.
-func (h *Host) allowContainers(ctx context.Context, verify bool) {
-	if !h.adaptsFirewall() {
+func (fw *firewallState) allowContainers(ctx context.Context, verify bool) {
+	if !fw.adaptsFirewall() {
 		return
 	}
-	f := &h.firewall
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	resources := h.wantedResources()
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	resources := fw.node.wantedResources()
 	declared := containerDestinations(resources, func(netfilter.Destination) bool { return false })
-	if !verify && slices.Equal(declared, f.declared) {
+	if !verify && slices.Equal(declared, fw.declared) {
 		return
 	}
-	if f.declared = declared; netfilter.Read(ctx) == nil {
+	if fw.declared = declared; netfilter.Read(ctx) == nil {
 		return
 	}
 	var err error
-	if h.cfg.LeaveFirewall {
-		err = h.firewallChain().Remove(ctx)
+	if fw.cfg.LeaveFirewall {
+		err = fw.firewallChain().Remove(ctx)
 	} else {
-		f.allowed = containerDestinations(resources, func(d netfilter.Destination) bool { return !slices.Contains(f.allowed, d) && h.isForeignPort(ctx, d) })
-		err = h.firewallChain().Allow(ctx, f.allowed)
+		fw.allowed = containerDestinations(resources, func(d netfilter.Destination) bool { return !slices.Contains(fw.allowed, d) && fw.isForeignPort(ctx, d) })
+		err = fw.firewallChain().Allow(ctx, fw.allowed)
 	}
 	if err == nil {
-		f.warning = ""
-	} else if ctx.Err() == nil && err.Error() != f.warning {
-		f.warning = err.Error()
-		h.log.Warn("failed to let containers reach this node", "error", err)
+		fw.warning = ""
+	} else if ctx.Err() == nil && err.Error() != fw.warning {
+		fw.warning = err.Error()
+		fw.log.Warn("failed to let containers reach this node", "error", err)
 	}
 }
 
 // isForeignPort reports whether something other than this host's containers has bound a port.
-func (h *Host) isForeignPort(ctx context.Context, d netfilter.Destination) bool {
-	if published, found := h.engine.Publishing(ctx, d.Number); found {
-		c, err := h.engine.Inspect(ctx, published.ID)
-		return err != nil || !c.Carries(h.ownerLabels())
+func (fw *firewallState) isForeignPort(ctx context.Context, d netfilter.Destination) bool {
+	if published, found := fw.engine.Publishing(ctx, d.Number); found {
+		c, err := fw.engine.Inspect(ctx, published.ID)
+		return err != nil || !c.Carries(fw.ownerLabels())
 	}
 	var socket io.Closer
 	var err error
@@ -168,30 +171,30 @@ func (h *Host) isForeignPort(ctx context.Context, d netfilter.Destination) bool 
 }
 
 // watchFirewall maintains the host's rules and the firewall's status until ctx is done.
-func (h *Host) watchFirewall(ctx context.Context) {
+func (fw *firewallState) watchFirewall(ctx context.Context) {
 	var probed time.Time
-	for running := h.cfg.Succession; running; running = backoff.Sleep(ctx, firewallInterval) {
-		h.allowContainers(ctx, true)
-		h.guardPorts(ctx, true)
+	for running := fw.cfg.Succession; running; running = backoff.Sleep(ctx, firewallInterval) {
+		fw.allowContainers(ctx, true)
+		fw.ports.guardPorts(ctx, true)
 		status := netfilter.Read(ctx)
-		if ports := h.ports.forNodes.Load(); status != nil && ports != nil {
+		if ports := fw.ports.forNodes.Load(); status != nil && ports != nil {
 			status.ForNodes = *ports
 		}
-		if status != nil && (!reflect.DeepEqual(status, h.firewall.status.Load()) || time.Since(probed) >= probeInterval) {
-			status.Blocked, probed = h.findBlockedServers(ctx), time.Now()
+		if status != nil && (!reflect.DeepEqual(status, fw.status.Load()) || time.Since(probed) >= probeInterval) {
+			status.Blocked, probed = fw.findBlockedServers(ctx), time.Now()
 		}
-		if ctx.Err() == nil && !reflect.DeepEqual(status, h.firewall.status.Swap(status)) {
-			trySignal(h.reportDue)
+		if ctx.Err() == nil && !reflect.DeepEqual(status, fw.status.Swap(status)) {
+			trySignal(fw.reportDue)
 		}
 	}
 }
 
 // findBlockedServers connects to the node's servers from a container on the default bridge, and from one on another network.
-func (h *Host) findBlockedServers(ctx context.Context) (blocked []string) {
-	if h.engine == nil {
+func (fw *firewallState) findBlockedServers(ctx context.Context) (blocked []string) {
+	if fw.engine == nil {
 		return nil
 	}
-	containers, _ := h.engine.List(ctx, h.ownerLabels()) // an update reports an engine that is down
+	containers, _ := fw.engine.List(ctx, fw.ownerLabels()) // an update reports an engine that is down
 	clients := map[bool]int{}
 	for _, c := range containers {
 		if c.Running() && c.PID != 0 && !c.IsJob() && len(c.Networks) > 0 && c.Networks[0] != "host" && c.Networks[0] != "none" {
@@ -199,7 +202,7 @@ func (h *Host) findBlockedServers(ctx context.Context) (blocked []string) {
 		}
 	}
 	servers := map[netip.AddrPort]bool{}
-	for _, r := range h.wantedResources() {
+	for _, r := range fw.node.wantedResources() {
 		for _, server := range nodeServers(r) {
 			servers[server] = true
 		}
@@ -222,17 +225,17 @@ func (h *Host) findBlockedServers(ctx context.Context) (blocked []string) {
 	return slices.Compact(blocked)
 }
 
-func (h *Host) reportFirewall(r *schema.Report) {
-	if status := h.ports.status.Load(); status != nil {
+func (fw *firewallState) reportFirewall(r *schema.Report) {
+	if status := fw.ports.status.Load(); status != nil {
 		setInventory(r, admission.InventoryKey, status)
 	}
-	if status := h.firewall.status.Load(); status != nil {
+	if status := fw.status.Load(); status != nil {
 		setInventory(r, firewall.InventoryKey, status)
 	}
 }
 
 // updateFirewall adapts the rules to the declared ports, before anything listens on them.
-func (h *Host) updateFirewall(ctx context.Context) {
-	h.guardPorts(ctx, false)
-	h.allowContainers(ctx, false)
+func (fw *firewallState) updateFirewall(ctx context.Context) {
+	fw.ports.guardPorts(ctx, false)
+	fw.allowContainers(ctx, false)
 }

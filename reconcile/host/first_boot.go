@@ -42,10 +42,10 @@ func readFirstBoot(layout Layout) *netboot.CloudInit {
 }
 
 // watchFirstBoot requests a report when cloud-init has finished, because the installation waits for its result.
-func (h *Host) watchFirstBoot(ctx context.Context) {
-	for state := readFirstBoot(h.layout); state != nil; state = readFirstBoot(h.layout) {
+func (ir *inventoryReader) watchFirstBoot(ctx context.Context) {
+	for state := readFirstBoot(ir.layout); state != nil; state = readFirstBoot(ir.layout) {
 		if state.Finished {
-			trySignal(h.reportDue)
+			trySignal(ir.reportDue)
 			return
 		}
 		if !backoff.Sleep(ctx, time.Second) {

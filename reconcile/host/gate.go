@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
@@ -17,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/internal/clock"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/reconcile/internal/datagate"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -24,6 +26,13 @@ import (
 // dataGate keeps the modules with data from starting after a boot, until the host knows that the data has not been restored
 // elsewhere meanwhile. The package documentation has the design.
 type dataGate struct {
+	*environment
+	broker     *atomic.Pointer[bus.Conn]
+	node       *nodeState
+	protection *protection
+	runners    *runner.Set
+	statuses   *statusBoard
+
 	mu       sync.Mutex
 	question string          // empty while the gate is open
 	modules  map[string]bool // that wait; it only grows, because a newer declaration may drop the reason
@@ -48,62 +57,62 @@ type verdict struct {
 
 const fromController = "the controller"
 
-func (g *dataGate) holds(module string) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.question != "" && g.modules[module]
+func (dg *dataGate) holds(module string) bool {
+	dg.mu.Lock()
+	defer dg.mu.Unlock()
+	return dg.question != "" && dg.modules[module]
 }
 
-func (g *dataGate) currentQuestion() string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.question
+func (dg *dataGate) currentQuestion() string {
+	dg.mu.Lock()
+	defer dg.mu.Unlock()
+	return dg.question
 }
 
 // add makes the modules wait that have data according to d or to their containers, and returns all that do.
-func (g *dataGate) add(d *schema.Declaration, containers []engine.Container) map[string]bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.listed = true
-	g.containers = containers
-	g.include(d)
-	return maps.Clone(g.modules)
+func (dg *dataGate) add(d *schema.Declaration, containers []engine.Container) map[string]bool {
+	dg.mu.Lock()
+	defer dg.mu.Unlock()
+	dg.listed = true
+	dg.containers = containers
+	dg.include(d)
+	return maps.Clone(dg.modules)
 }
 
 // lets reports whether a module may be updated to d. None may before the containers have been listed.
-func (g *dataGate) lets(module string, d *schema.Declaration) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.question == "" {
+func (dg *dataGate) lets(module string, d *schema.Declaration) bool {
+	dg.mu.Lock()
+	defer dg.mu.Unlock()
+	if dg.question == "" {
 		return true
 	}
-	if d != g.declaration {
-		g.include(d)
+	if d != dg.declaration {
+		dg.include(d)
 	}
-	return g.listed && !g.modules[module]
+	return dg.listed && !dg.modules[module]
 }
 
-// include requires g.mu.
-func (g *dataGate) include(d *schema.Declaration) {
-	g.declaration = d
-	maps.Copy(g.modules, modulesWithData(d.Resources, g.containers))
+// include requires dg.mu.
+func (dg *dataGate) include(d *schema.Declaration) {
+	dg.declaration = d
+	maps.Copy(dg.modules, modulesWithData(d.Resources, dg.containers))
 }
 
 // record replaces the verdict, unless that comes from a better informed source.
-func (g *dataGate) record(v verdict) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if v.version >= g.verdict.version && (!g.updated || v.from == fromController) {
-		g.verdict = v
+func (dg *dataGate) record(v verdict) {
+	dg.mu.Lock()
+	defer dg.mu.Unlock()
+	if v.version >= dg.verdict.version && (!dg.updated || v.from == fromController) {
+		dg.verdict = v
 	}
 }
 
 // askAgain discards the answers so far, which were about the previous declaration.
-func (g *dataGate) askAgain(timeout time.Duration) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.question != "" {
-		g.question, g.verdict, g.deadline, g.updated = rand.Text(), verdict{}, time.Now().Add(timeout), true
+func (dg *dataGate) askAgain(timeout time.Duration) {
+	dg.mu.Lock()
+	defer dg.mu.Unlock()
+	if dg.question != "" {
+		dg.question, dg.verdict, dg.deadline, dg.updated = rand.Text(), verdict{}, time.Now().Add(timeout), true
 	}
 }
 
@@ -112,127 +121,127 @@ func (l Layout) gateFile() string {
 	return filepath.Join("/run/mesh-host", strings.TrimPrefix(schema.Digest([]byte(l.State)), "sha256:")[:16]+".confirmed")
 }
 
-func (h *Host) gateFileExists() bool {
-	_, err := os.Stat(h.layout.gateFile())
+func (dg *dataGate) gateFileExists() bool {
+	_, err := os.Stat(dg.layout.gateFile())
 	return err == nil
 }
 
 // closeGateAfterBoot closes the gate if the machine has booted since it was last open.
-func (h *Host) closeGateAfterBoot() {
-	d := h.currentDeclaration()
-	if h.cfg.Broker == nil {
+func (dg *dataGate) closeGateAfterBoot() {
+	d := dg.node.currentDeclaration()
+	if dg.cfg.Broker == nil {
 		return
 	}
-	if d == nil || !h.snapshotState().HasGate || h.gateFileExists() || h.runsTheBroker(*d) {
-		h.openGate()
+	if d == nil || !dg.node.snapshotState().HasGate || dg.gateFileExists() || dg.runsTheBroker(*d) {
+		dg.openGate()
 		return
 	}
-	h.gate.mu.Lock()
-	defer h.gate.mu.Unlock()
-	h.gate.question, h.gate.modules, h.gate.deadline = rand.Text(), modulesWithData(d.Resources, nil), time.Now().Add(h.waits.Confirmation)
+	dg.mu.Lock()
+	defer dg.mu.Unlock()
+	dg.question, dg.modules, dg.deadline = rand.Text(), modulesWithData(d.Resources, nil), time.Now().Add(dg.waits.Confirmation)
 }
 
 // openGate lets all modules start. A host that cannot write to /run has no gate.
-func (h *Host) openGate() {
+func (dg *dataGate) openGate() {
 	var err error
-	if name := h.layout.gateFile(); !h.gateFileExists() {
+	if name := dg.layout.gateFile(); !dg.gateFileExists() {
 		err = errors.Join(files.MakeParents(name), os.WriteFile(name, nil, 0o444)) //nolint:gosec // empty
 	}
 	if err != nil {
-		h.log.Warn("after a boot, modules will start without a confirmation that their data is current", "error", err)
+		dg.log.Warn("after a boot, modules will start without a confirmation that their data is current", "error", err)
 	}
-	h.updateState(func(s *state) { s.HasGate = err == nil })
-	h.gate.mu.Lock()
-	defer h.gate.mu.Unlock()
-	h.gate.question = ""
+	dg.node.updateState(func(s *state) { s.HasGate = err == nil })
+	dg.mu.Lock()
+	defer dg.mu.Unlock()
+	dg.question = ""
 }
 
 // awaitConfirmation returns when the gate is open or ctx is done. Meanwhile it keeps the modules with data stopped.
-func (h *Host) awaitConfirmation(ctx context.Context) {
-	if h.gate.currentQuestion() == "" {
+func (dg *dataGate) awaitConfirmation(ctx context.Context) {
+	if dg.currentQuestion() == "" {
 		return
 	}
 	waiting, stopWaiting := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	running.Go(func() { h.askPeers(waiting) })
+	running.Go(func() { dg.askPeers(waiting) })
 	running.Go(func() {
 		for waiting.Err() == nil {
-			if err := h.stopGatedModules(ctx); err != nil && waiting.Err() == nil {
-				h.log.Warn("failed to stop the modules with data", "error", err)
+			if err := dg.stopGatedModules(ctx); err != nil && waiting.Err() == nil {
+				dg.log.Warn("failed to stop the modules with data", "error", err)
 			}
-			h.refreshStatuses(waiting)
-			backoff.Sleep(waiting, h.waits.FirstRetry)
+			dg.statuses.refreshStatuses(waiting)
+			backoff.Sleep(waiting, dg.waits.FirstRetry)
 		}
 	})
-	reason := h.reasonToOpenGate()
-	for reason == "" && backoff.Sleep(ctx, h.waits.Debounce) {
-		reason = h.reasonToOpenGate()
+	reason := dg.reasonToOpenGate()
+	for reason == "" && backoff.Sleep(ctx, dg.waits.Debounce) {
+		reason = dg.reasonToOpenGate()
 	}
 	stopWaiting()
 	running.Wait()
 	if reason != "" {
-		h.log.Info("starting the modules with data", "reason", reason)
-		h.openGate()
+		dg.log.Info("starting the modules with data", "reason", reason)
+		dg.openGate()
 	}
 }
 
 // reasonToOpenGate returns "" if the modules must continue to wait.
-func (h *Host) reasonToOpenGate() string {
+func (dg *dataGate) reasonToOpenGate() string {
 	var broker bus.State
-	conn := h.broker.Load()
+	conn := dg.broker.Load()
 	if conn != nil {
 		broker = conn.State()
 	}
-	h.gate.mu.Lock()
-	defer h.gate.mu.Unlock()
+	dg.mu.Lock()
+	defer dg.mu.Unlock()
 	// A refusal means that the node has been forgotten or replaced, which supersedes its data.
-	h.gate.refused = errors.Is(broker.Cause, bus.ErrRefused) || (h.gate.refused && broker.Cause != nil)
-	switch g := &h.gate; {
-	case h.gateFileExists():
-		return "an operator has created " + h.layout.gateFile()
-	case g.stopped && len(g.modules) == 0:
+	dg.refused = errors.Is(broker.Cause, bus.ErrRefused) || (dg.refused && broker.Cause != nil)
+	switch {
+	case dg.gateFileExists():
+		return "an operator has created " + dg.layout.gateFile()
+	case dg.stopped && len(dg.modules) == 0:
 		return "there are none"
-	case g.verdict.superseded, g.refused:
+	case dg.verdict.superseded, dg.refused:
 		return ""
-	case g.stopped && g.verdict.from != "" && g.updated:
-		return g.verdict.from + " has confirmed the new declaration"
-	case g.stopped && g.verdict.from != "":
-		return g.verdict.from + " has confirmed that the data is current"
-	case time.Now().After(g.deadline):
-		return fmt.Sprintf("neither the controller nor a better informed node has answered in %s", h.waits.Confirmation)
+	case dg.stopped && dg.verdict.from != "" && dg.updated:
+		return dg.verdict.from + " has confirmed the new declaration"
+	case dg.stopped && dg.verdict.from != "":
+		return dg.verdict.from + " has confirmed that the data is current"
+	case time.Now().After(dg.deadline):
+		return fmt.Sprintf("neither the controller nor a better informed node has answered in %s", dg.waits.Confirmation)
 	}
 	return ""
 }
 
 // describeClosedGate returns the status message of a resource that waits.
-func (h *Host) describeClosedGate() string {
-	override := "; to start it anyway, run touch " + h.layout.gateFile() + " on " + h.cfg.Node
-	h.gate.mu.Lock()
-	defer h.gate.mu.Unlock()
-	if h.gate.refused {
+func (dg *dataGate) describeClosedGate() string {
+	override := "; to start it anyway, run touch " + dg.layout.gateFile() + " on " + dg.cfg.Node
+	dg.mu.Lock()
+	defer dg.mu.Unlock()
+	if dg.refused {
 		return "not started, because the node has been forgotten or replaced" + override
 	}
-	if v := h.gate.verdict; v.superseded {
+	if v := dg.verdict; v.superseded {
 		return "waits for a newer declaration, because " + v.from + " reports that data has moved off this node" + override
 	}
 	return "waits for a confirmation that its data is current" + override
 }
 
-// reportGate adds the gate's status to a report. The caller holds h.mu.
-func (h *Host) reportGate(r *schema.Report) {
-	setInventory(r, datagate.InventoryKey, datagate.Status{Question: h.gate.currentQuestion(), ServedUntil: h.state.ServedUntil})
+// reportGate adds the gate's status to a report. The caller holds nodeState.mu.
+func (dg *dataGate) reportGate(r *schema.Report) {
+	setInventory(r, datagate.InventoryKey, datagate.Status{Question: dg.currentQuestion(), ServedUntil: dg.node.state.ServedUntil})
 }
 
 // recordServing notes that the node may serve its data until the state is next saved, which happens with each report.
-func (h *Host) recordServing(s *state) {
-	if h.gate.currentQuestion() == "" {
-		s.Serving = clock.Now().Add(2 * h.cfg.reportInterval()).UTC()
+func (dg *dataGate) recordServing(s *state) {
+	if dg.currentQuestion() == "" {
+		s.Serving = clock.Now().Add(2 * dg.cfg.reportInterval()).UTC()
 	}
 }
 
 // recordEndOfServing notes until when the declaration that is being replaced was served.
-func (h *Host) recordEndOfServing(s *state) {
-	if s.ServedUntil = s.Serving; h.gate.currentQuestion() == "" {
+func (dg *dataGate) recordEndOfServing(s *state) {
+	if s.ServedUntil = s.Serving; dg.currentQuestion() == "" {
 		s.ServedUntil = clock.Now().UTC()
 	}
 }

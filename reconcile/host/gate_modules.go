@@ -19,13 +19,13 @@ import (
 const gateTarget = "/dev/.mesh-confirmed"
 
 // runsTheBroker reports whether the mesh's only broker is on this machine. No data can move while that is off.
-func (h *Host) runsTheBroker(d schema.Declaration) bool {
-	broker, _ := h.brokerCredential()
+func (e *environment) runsTheBroker(d schema.Declaration) bool {
+	broker, _ := e.brokerCredential()
 	address, err := url.Parse(broker.URL)
 	if err != nil || broker.Addresses != "" {
 		return false
 	}
-	return d.Modules["broker"] != "" || address.Hostname() == h.cfg.Address || net.ParseIP(address.Hostname()).IsLoopback()
+	return d.Modules["broker"] != "" || address.Hostname() == e.cfg.Address || net.ParseIP(address.Hostname()).IsLoopback()
 }
 
 // modulesWithData returns the modules that can write to this node's disk, or that use a module which can. The containers add
@@ -77,15 +77,15 @@ func writesToDisk(r schema.Resource, all []schema.Resource) bool {
 // container while that file is missing. It fails until the file has been created after a boot, which stops jobs and
 // `mesh-host apply` too.
 func (u *moduleUpdate) withGateMount(w DesiredResource, mounts []schema.Mount) ([]schema.Mount, error) {
-	if u.host.cfg.Broker == nil || !u.host.snapshotState().HasGate || u.host.runsTheBroker(u.declaration) {
+	if u.host.cfg.Broker == nil || !u.host.node.snapshotState().HasGate || u.host.runsTheBroker(u.declaration) {
 		return mounts, nil
 	}
 	resources := append(slices.Clone(u.declaration.Resources), schema.Resource{ID: w.ID, Mounts: mounts})
 	switch {
 	case !modulesWithData(resources, nil)[schema.ModuleOf(w.ID)]:
 		return mounts, nil
-	case !u.host.gateFileExists():
-		return nil, errors.New(u.host.describeClosedGate())
+	case !u.host.gate.gateFileExists():
+		return nil, errors.New(u.host.gate.describeClosedGate())
 	case w.run != "", slices.ContainsFunc(mounts, func(m schema.Mount) bool { return m.Target == "/dev" }):
 		return mounts, nil
 	}
@@ -99,7 +99,7 @@ func (t *moduleTurn) awaitGate() error {
 		return nil
 	}
 	defer t.Note("a confirmation that its data is current")()
-	for !h.gate.lets(t.Module, h.currentDeclaration()) {
+	for !h.gate.lets(t.Module, h.node.currentDeclaration()) {
 		if !backoff.Sleep(t.Current, h.waits.Debounce) {
 			return t.Current.Err()
 		}
@@ -108,25 +108,25 @@ func (t *moduleTurn) awaitGate() error {
 }
 
 // stopGatedModules stops what the engine has started at boot: the containers that were created without the gate's mount.
-func (h *Host) stopGatedModules(ctx context.Context) error {
-	listing := h.listModuleContainers(ctx, "")
-	gated := h.gate.add(h.currentDeclaration(), listing.containers)
+func (dg *dataGate) stopGatedModules(ctx context.Context) error {
+	listing := dg.listModuleContainers(ctx, "")
+	gated := dg.add(dg.node.currentDeclaration(), listing.containers)
 	var stopping errgroup.Group
 	for module := range gated {
-		stopping.Go(func() error { return h.stopGatedContainers(ctx, module, listing.of(module).containers) })
+		stopping.Go(func() error { return dg.stopGatedContainers(ctx, module, listing.of(module).containers) })
 	}
 	err := stopping.Wait()
-	if h.engine != nil {
+	if dg.engine != nil {
 		err = errors.Join(listing.err, err)
 	}
-	h.gate.mu.Lock()
-	defer h.gate.mu.Unlock()
-	h.gate.stopped = err == nil
+	dg.mu.Lock()
+	defer dg.mu.Unlock()
+	dg.stopped = err == nil
 	return err
 }
 
-func (h *Host) stopGatedContainers(ctx context.Context, module string, containers []engine.Container) error {
-	unlock, err := h.runners.Lock(ctx, module)
+func (dg *dataGate) stopGatedContainers(ctx context.Context, module string, containers []engine.Container) error {
+	unlock, err := dg.runners.Lock(ctx, module)
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,9 @@ func (h *Host) stopGatedContainers(ctx context.Context, module string, container
 	for _, c := range containers {
 		started := c.Running() || c.Status == "restarting"
 		if started && c.Labels[engine.LabelRestart] == "always" {
-			stopping.Go(func() error { return errors.Join(h.engine.SetRestart(ctx, c.ID, "no"), h.stopContainer(ctx, c.ID)) })
+			stopping.Go(func() error {
+				return errors.Join(dg.engine.SetRestart(ctx, c.ID, "no"), dg.protection.stopContainer(ctx, c.ID))
+			})
 		}
 	}
 	return stopping.Wait()

@@ -19,25 +19,25 @@ import (
 const kernelRecordSize = 8192
 
 // watchGPUFaults follows the kernel log once NVIDIA's driver is loaded, until ctx is done.
-func (h *Host) watchGPUFaults(ctx context.Context) {
+func (di *deviceInventory) watchGPUFaults(ctx context.Context) {
 	for warned := false; ctx.Err() == nil; backoff.Sleep(ctx, time.Minute) {
-		if _, err := os.Stat(h.deviceRoot + "/proc/driver/nvidia"); err != nil {
+		if _, err := os.Stat(di.deviceRoot + "/proc/driver/nvidia"); err != nil {
 			continue
 		}
-		if err := h.readKernelLog(ctx); err != nil && ctx.Err() == nil && !warned {
+		if err := di.readKernelLog(ctx); err != nil && ctx.Err() == nil && !warned {
 			warned = true
-			h.log.Warn("failed to read the kernel log; faulty GPUs are not withdrawn", "error", err)
+			di.log.Warn("failed to read the kernel log; faulty GPUs are not withdrawn", "error", err)
 		}
 	}
 }
 
 // readKernelLog starts at the oldest record, so that it finds the errors from while the host was not running.
-func (h *Host) readKernelLog(ctx context.Context) error {
+func (di *deviceInventory) readKernelLog(ctx context.Context) error {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return err
 	}
-	log, err := os.Open(h.deviceRoot + "/dev/kmsg")
+	log, err := os.Open(di.deviceRoot + "/dev/kmsg")
 	if err != nil {
 		return err
 	}
@@ -53,16 +53,16 @@ func (h *Host) readKernelLog(ctx context.Context) error {
 			return err
 		}
 		if address, fault := gpufault.Parse(strings.TrimSpace(string(boot)), record); address != "" {
-			h.mu.Lock()
-			h.gpuFaults = mergeMaps(h.gpuFaults, map[string]gpufault.Fault{address: fault})
-			h.mu.Unlock()
+			di.node.mu.Lock()
+			di.gpuFaults = mergeMaps(di.gpuFaults, map[string]gpufault.Fault{address: fault})
+			di.node.mu.Unlock()
 		}
 	}
 }
 
-// reportGPUFaults requires h.mu.
-func (h *Host) reportGPUFaults(r *schema.Report) {
-	if len(h.gpuFaults) > 0 {
-		setInventory(r, gpufault.InventoryKey, h.gpuFaults)
+// reportGPUFaults requires nodeState.mu.
+func (di *deviceInventory) reportGPUFaults(r *schema.Report) {
+	if len(di.gpuFaults) > 0 {
+		setInventory(r, gpufault.InventoryKey, di.gpuFaults)
 	}
 }

@@ -198,9 +198,9 @@ func (h *Host) handleDropDatabase(ctx context.Context, order command.Order) (any
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
 	}
-	h.mu.Lock()
-	d := h.declaration
-	h.mu.Unlock()
+	h.node.mu.Lock()
+	d := h.node.declaration
+	h.node.mu.Unlock()
 	if d == nil || !schema.AcceptsSharedGrants(d.Resources, in.Grants) {
 		return nil, fmt.Errorf("no provider on this node accepts shared grants in %s", in.Grants)
 	}

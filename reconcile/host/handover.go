@@ -36,17 +36,17 @@ const handoverBrokerTimeout = 30 * time.Second
 // It first waits for the updates in progress, because the new binary has a time limit for its first turns.
 func (t *moduleTurn) handOverToDeclaredBinary(ctx context.Context, u *moduleUpdate) error {
 	h := t.host
-	if !h.canUpgrade.Load() || hostModule(u.declaration) != t.Module || t.Current.Err() != nil {
+	if !h.upgrader.canUpgrade.Load() || hostModule(u.declaration) != t.Module || t.Current.Err() != nil {
 		return nil
 	}
 	next, w := u.declaredHostBinary()
 	if next.Digest == h.cfg.Program.Digest {
 		return nil
 	}
-	if _, failed := u.lookupFailure(w.ID); failed || h.snapshotState().Held[w.ID].Attempt != "" {
+	if _, failed := u.lookupFailure(w.ID); failed || h.node.snapshotState().Held[w.ID].Attempt != "" {
 		return nil
 	}
-	d := h.currentDeclaration()
+	d := h.node.currentDeclaration()
 	if f := succession.Read(h.layout.State).Failed; f != nil && f.Digest == next.Digest && f.Epoch == d.Epoch && f.Generation == d.Generation {
 		u.recordFailedUpgrade(w, "new host binary failed: "+f.Cause)
 		return nil
@@ -55,11 +55,11 @@ func (t *moduleTurn) handOverToDeclaredBinary(ctx context.Context, u *moduleUpda
 	if err := t.AwaitOthers(); err != nil {
 		return err
 	}
-	if !h.waitForBroker(t.Current) {
+	if !h.upgrader.waitForBroker(t.Current) {
 		u.recordFailure(cmp.Or(w.ID, t.Module), resourceFailure{cause: "cannot upgrade the host while the broker is unreachable"})
 		return nil
 	}
-	d = h.currentDeclaration()
+	d = h.node.currentDeclaration()
 	record := succession.Read(h.layout.State)
 	if err := record.Prepare(ctx, succession.Trial{Program: next, Epoch: d.Epoch, Generation: d.Generation}); err != nil {
 		u.recordFailedUpgrade(w, err.Error())
@@ -106,12 +106,12 @@ func (u *moduleUpdate) declaredHostBinary() (program succession.Program, from De
 	return program, from
 }
 
-func (h *Host) waitForBroker(ctx context.Context) bool {
-	if h.cfg.Broker == nil {
+func (u *upgrader) waitForBroker(ctx context.Context) bool {
+	if u.cfg.Broker == nil {
 		return true
 	}
 	for deadline := time.Now().Add(handoverBrokerTimeout); ; {
-		if conn := h.broker.Load(); conn != nil && conn.State().Cause == nil && conn.State().Publishing {
+		if conn := u.broker.Load(); conn != nil && conn.State().Cause == nil && conn.State().Publishing {
 			return true
 		}
 		if time.Now().After(deadline) {
@@ -125,27 +125,22 @@ func (h *Host) waitForBroker(ctx context.Context) bool {
 
 // markBinaryHealthy records that the running mesh-host binary works. It does nothing until each
 // module has had its first turn. A host that uses a broker must deliver a status report before calling it.
-func (h *Host) markBinaryHealthy() {
-	if !h.canUpgrade.Load() || !h.started.Load() || h.reported.Swap(true) {
+func (u *upgrader) markBinaryHealthy() {
+	if !u.canUpgrade.Load() || !u.started.Load() || u.reported.Swap(true) {
 		return
 	}
-	record := succession.Read(h.layout.State)
-	if err := record.Report(h.cfg.Program); err != nil {
-		h.log.Error("failed to mark the host binary as healthy", "error", err)
-		h.reported.Store(false)
+	record := succession.Read(u.layout.State)
+	if err := record.Report(u.cfg.Program); err != nil {
+		u.log.Error("failed to mark the host binary as healthy", "error", err)
+		u.reported.Store(false)
 	}
 }
 
 // markStarted records that each module has had its first turn.
-func (h *Host) markStarted() {
-	h.started.Store(true)
-	if h.cfg.Broker == nil {
-		h.markBinaryHealthy()
+func (u *upgrader) markStarted() {
+	u.started.Store(true)
+	trySignal(u.resultDue) // a delivered report marks the binary as healthy
+	if u.cfg.Broker == nil {
+		u.markBinaryHealthy()
 	}
-}
-
-func (h *Host) canObserveModules() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.modules.firstError() == nil
 }

@@ -141,7 +141,7 @@ func (u *moduleUpdate) forgetHealthProgress() {
 		return
 	}
 	for _, step := range u.steps {
-		u.host.healthProgress.Delete(step.ID)
+		u.host.healthLog.healthProgress.Delete(step.ID)
 	}
 }
 
@@ -151,22 +151,22 @@ func (u *moduleUpdate) forgetHealthProgress() {
 // could keep an unhealthy resource from timing out and being rolled back. Nor does it reset the observed uptime,
 // or they could keep a healthy resource from succeeding.
 func (u *moduleUpdate) awaitHealth(w DesiredResource, wait healthWait) error {
-	since, _ := u.host.waitingSince.LoadOrStore(w.ID, wait.since)
+	since, _ := u.host.healthLog.waitingSince.LoadOrStore(w.ID, wait.since)
 	wait.since, wait.grace = since.(time.Time), u.startupGrace(w)
-	progress, _ := u.host.healthProgress.LoadOrStore(w.ID, &uptime{})
+	progress, _ := u.host.healthLog.healthProgress.LoadOrStore(w.ID, &uptime{})
 	wait.progress = progress.(*uptime)
 	err := u.host.prober.waitHealthy(u.active, wait)
 	if err == nil || u.current.Err() == nil {
-		u.host.waitingSince.Delete(w.ID)
+		u.host.healthLog.waitingSince.Delete(w.ID)
 	}
 	if err != nil {
 		return err
 	}
 	if wait.check != nil {
-		u.host.recordHealthCheckResult(w.ID, nil)
+		u.host.healthLog.recordHealthCheckResult(w.ID, nil)
 	}
 	if wait.cloudInit {
-		u.host.recordCloudInitWait(w.ID, wait.progress.cloudInit)
+		u.host.node.recordCloudInitWait(w.ID, wait.progress.cloudInit)
 	}
 	return nil
 }

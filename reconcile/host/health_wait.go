@@ -66,9 +66,9 @@ type healthWait struct {
 func (u *moduleUpdate) newHealthWait(w DesiredResource, c engine.Container) healthWait {
 	inspect := func(ctx context.Context) (runState, error) {
 		if w.Type == schema.TypeService {
-			return u.host.inspectServiceState(w.ID)
+			return u.host.observer.inspectServiceState(w.ID)
 		}
-		return u.host.inspectContainerState(ctx, c.ID)
+		return u.host.observer.inspectContainerState(ctx, c.ID)
 	}
 	return healthWait{
 		check: u.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect, cloudInit: reportsCloudInit(w.Resource),

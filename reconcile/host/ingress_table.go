@@ -21,36 +21,39 @@ import (
 // ingressTable tracks the routing table that this process has given to the ingress. A restarted host reports none, so
 // the controller sends it again.
 type ingressTable struct {
+	*environment
+	releases *lastGoodStore
+
 	updating sync.Mutex
 	version  atomic.Int64
 }
 
 // handleIngressTable passes a routing table from the controller to the ingress.
-func (h *Host) handleIngressTable(ctx context.Context, order command.Order) (any, error) {
-	defer trySignal(h.resultDue)
-	table, err := h.openIngressTable(order.Payload)
+func (t *ingressTable) handleIngressTable(ctx context.Context, order command.Order) (any, error) {
+	defer trySignal(t.resultDue)
+	table, err := t.openIngressTable(order.Payload)
 	if err != nil {
 		return nil, fmt.Errorf("decode the routing table: %w", err)
 	}
-	h.ingressTable.updating.Lock()
-	defer h.ingressTable.updating.Unlock()
+	t.updating.Lock()
+	defer t.updating.Unlock()
 	// Commands can overtake each other. A stored table that cannot be read is overwritten.
-	if stored, err := h.ingressClient().Table(); err == nil && stored.Version > table.Version {
+	if stored, err := t.ingressClient().Table(); err == nil && stored.Version > table.Version {
 		table = stored
 	}
-	if err := h.ingressClient().SetTable(ctx, table); err != nil {
+	if err := t.ingressClient().SetTable(ctx, table); err != nil {
 		return nil, fmt.Errorf("update the routing table: %w", err)
 	}
-	h.ingressTable.version.Store(table.Version)
+	t.version.Store(table.Version)
 	return nil, nil
 }
 
-func (h *Host) openIngressTable(payload []byte) (table control.Table, err error) {
+func (t *ingressTable) openIngressTable(payload []byte) (table control.Table, err error) {
 	var in command.IngressTableIn
 	if err := command.Decode(payload, &in); err != nil {
 		return table, err
 	}
-	encoded, err := pki.Open(h.identity.Sealing, in.Table) // the command's signature binds it to this node and purpose
+	encoded, err := pki.Open(t.identity.Sealing, in.Table) // the command's signature binds it to this node and purpose
 	if err != nil {
 		return table, err
 	}
@@ -59,14 +62,14 @@ func (h *Host) openIngressTable(payload []byte) (table control.Table, err error)
 }
 
 // reportIngress adds the ingress to a report once it has started successfully.
-func (h *Host) reportIngress(r *schema.Report) {
-	port := ingressPort(h.releases.findResource(schema.IngressService).Resource)
+func (t *ingressTable) reportIngress(r *schema.Report) {
+	port := ingressPort(t.releases.findResource(schema.IngressService).Resource)
 	if port == 0 {
 		return
 	}
 	status := schema.IngressStatus{Port: port}
-	if _, err := os.Stat(filepath.Join(h.ingressClient().Dir, control.TableFile)); err == nil {
-		status.Table = h.ingressTable.version.Load()
+	if _, err := os.Stat(filepath.Join(t.ingressClient().Dir, control.TableFile)); err == nil {
+		status.Table = t.version.Load()
 	}
 	setInventory(r, schema.InventoryIngress, status)
 }

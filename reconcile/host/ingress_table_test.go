@@ -25,7 +25,7 @@ func TestHostStoresAndReportsNewestIngressTable(t *testing.T) {
 	wantStatus := func(err error, want string) {
 		t.Helper()
 		var r schema.Report
-		h.reportIngress(&r)
+		h.ingressTable.reportIngress(&r)
 		if got := string(r.Inventory[schema.InventoryIngress]); err != nil || got != want {
 			t.Fatalf("status = %s, error %v; want %s", got, err, want)
 		}
@@ -33,7 +33,7 @@ func TestHostStoresAndReportsNewestIngressTable(t *testing.T) {
 	send := func(version int) error {
 		sealed, sealErr := pki.Seal(h.identity.public, "table", fmt.Appendf(nil, `{"version": %d}`, version))
 		payload, encodeErr := json.Marshal(command.IngressTableIn{Table: sealed})
-		_, err := h.handleIngressTable(t.Context(), command.Order{Payload: payload})
+		_, err := h.ingressTable.handleIngressTable(t.Context(), command.Order{Payload: payload})
 		return errors.Join(sealErr, encodeErr, err)
 	}
 	wantStatus(nil, "")

@@ -44,7 +44,7 @@ func TestReportHasTheIngressRequestCounts(t *testing.T) {
 	if err := control.WriteTraffic(dir, "first", minutes); err != nil {
 		t.Fatal(err)
 	}
-	got := h.readTraffic(start.Add(time.Minute))
+	got := h.inventory.readTraffic(start.Add(time.Minute))
 	if len(got) != 1 || !got[0].Truncated || len(got[0].Modules) != 100 || got[0].Modules["m998"].Count != 998 || got[0].Modules["m899"].Count != 899 {
 		t.Errorf("traffic of 1,000 modules = %+v, want a truncated minute with m899 to m998", got)
 	}

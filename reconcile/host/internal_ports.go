@@ -29,8 +29,12 @@ import (
 // policyFile holds the last [admission.Policy].
 const policyFile = "admission.json"
 
-// portGuard is the state of the rules that close the node's internal ports. Package firewall explains the design.
+// portGuard maintains the rules that close the node's internal ports. Package firewall explains the design.
 type portGuard struct {
+	*environment
+	firewall *firewallState
+	node     *nodeState
+
 	policy   atomic.Pointer[admission.Policy] // nil until a controller has sent one
 	status   atomic.Pointer[admission.Status]
 	forNodes atomic.Pointer[[]int] // see [firewall.Status.ForNodes]
@@ -108,171 +112,169 @@ func OpenInternalPorts(ctx context.Context, l Layout) error {
 }
 
 // loadPortGuard restores the stored rules, in case nothing has done so during the boot.
-func (h *Host) loadPortGuard() {
-	if !h.cfg.Succession {
+func (pg *portGuard) loadPortGuard() {
+	if !pg.cfg.Succession {
 		return
 	}
-	g := &h.ports
 	var policy admission.Policy
-	if err := files.ReadJSON(h.layout.statePath(policyFile), &policy); err == nil {
-		g.savedPolicy = &policy
-		g.policy.Store(&policy)
+	if err := files.ReadJSON(pg.layout.statePath(policyFile), &policy); err == nil {
+		pg.savedPolicy = &policy
+		pg.policy.Store(&policy)
 	} else if !errors.Is(err, fs.ErrNotExist) {
-		h.log.Warn("failed to read the admitted addresses; the controller will send them again", "error", err)
+		pg.log.Warn("failed to read the admitted addresses; the controller will send them again", "error", err)
 	}
-	guard, err := netfilter.RestoreGuard(h.layout.State)
+	guard, err := netfilter.RestoreGuard(pg.layout.State)
 	if err != nil {
-		h.log.Warn("failed to restore the rules for the internal ports", "error", err)
+		pg.log.Warn("failed to restore the rules for the internal ports", "error", err)
 	}
-	g.servers = guard.Servers
-	if g.savedPolicy == nil && len(guard.Admitted) > 0 {
-		g.policy.Store(&admission.Policy{Closed: true, Admitted: guard.Admitted})
+	pg.servers = guard.Servers
+	if pg.savedPolicy == nil && len(guard.Admitted) > 0 {
+		pg.policy.Store(&admission.Policy{Closed: true, Admitted: guard.Admitted})
 	}
 }
 
 // handleAdmission applies a policy from the controller.
-func (h *Host) handleAdmission(ctx context.Context, order command.Order) (any, error) {
+func (pg *portGuard) handleAdmission(ctx context.Context, order command.Order) (any, error) {
 	var policy admission.Policy
 	if err := command.Decode(order.Payload, &policy); err != nil {
 		return nil, err
 	}
-	h.ports.mu.Lock()
-	if current := h.ports.policy.Load(); current == nil || current.Version <= policy.Version {
-		h.ports.policy.Store(&policy)
+	pg.mu.Lock()
+	if current := pg.policy.Load(); current == nil || current.Version <= policy.Version {
+		pg.policy.Store(&policy)
 	}
-	h.ports.mu.Unlock()
-	h.guardPorts(ctx, true)
+	pg.mu.Unlock()
+	pg.guardPorts(ctx, true)
 	return nil, nil
 }
 
 // guardPorts brings the rules for the internal ports up to date. Unless verify is set, it runs iptables only if the servers have changed.
-func (h *Host) guardPorts(ctx context.Context, verify bool) {
-	if !h.cfg.Succession { // the host runs inside another program, such as a test
+func (pg *portGuard) guardPorts(ctx context.Context, verify bool) {
+	if !pg.cfg.Succession { // the host runs inside another program, such as a test
 		return
 	}
-	g := &h.ports
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	pg.mu.Lock()
+	defer pg.mu.Unlock()
 	// The kernel interrupts a listing when a container starts.
 	interfaces, err := netfilter.ReadInterfaces()
 	for tries := 0; err != nil && tries < 5 && backoff.Sleep(ctx, 20*time.Millisecond); tries++ {
 		interfaces, err = netfilter.ReadInterfaces()
 	}
 	if err != nil {
-		h.log.Warn("failed to update the rules for the internal ports", "error", err)
+		pg.log.Warn("failed to update the rules for the internal ports", "error", err)
 		return
 	}
-	node, _ := netip.ParseAddr(h.cfg.Address)
-	resources, previous := h.wantedResources(), g.servers
+	node, _ := netip.ParseAddr(pg.cfg.Address)
+	resources, previous := pg.node.wantedResources(), pg.servers
 	isLocalOnly := func(s firewall.Server) bool { return interfaces.IsLocalOnly(s.Address) }
-	g.servers = slices.DeleteFunc(internalServers(resources, node, func(s firewall.Server) bool {
-		return !isLocalOnly(s) && !slices.Contains(previous, s) && (h.engine == nil || h.isForeignPort(ctx, destinationOf(s)))
+	pg.servers = slices.DeleteFunc(internalServers(resources, node, func(s firewall.Server) bool {
+		return !isLocalOnly(s) && !slices.Contains(previous, s) && (pg.engine == nil || pg.firewall.isForeignPort(ctx, destinationOf(s)))
 	}), isLocalOnly)
-	if h.currentDeclaration() == nil { // it may be damaged while the servers run
-		g.servers = previous
+	if pg.node.currentDeclaration() == nil { // it may be damaged while the servers run
+		pg.servers = previous
 	}
-	forNodes := slices.DeleteFunc(slices.Concat(g.servers, controllerServers(resources, node)), isLocalOnly)
+	forNodes := slices.DeleteFunc(slices.Concat(pg.servers, controllerServers(resources, node)), isLocalOnly)
 
-	policy := h.currentPolicy()
-	err = h.enforceGuard(policy.Closed, firewall.Guard{Servers: g.servers, Admitted: policy.Admitted, ForeignBridges: interfaces.ForeignBridges})
-	if verify || !slices.Equal(previous, g.servers) {
-		h.allowNodes(ctx, policy.Admitted, forNodes)
+	policy := pg.currentPolicy()
+	err = pg.enforceGuard(policy.Closed, firewall.Guard{Servers: pg.servers, Admitted: policy.Admitted, ForeignBridges: interfaces.ForeignBridges})
+	if verify || !slices.Equal(previous, pg.servers) {
+		pg.allowNodes(ctx, policy.Admitted, forNodes)
 	}
 	status := admission.Status{Version: policy.Version, Digest: policy.Digest(), Serves: len(forNodes) > 0}
 	if status.LocalOnly = !status.Serves && (!node.IsValid() || interfaces.IsLocalOnly(node)); !status.LocalOnly {
 		status.Addresses = interfaces.Outer[:min(len(interfaces.Outer), admission.MaxAddresses)]
 	}
-	for _, s := range g.servers {
+	for _, s := range pg.servers {
 		status.Ports = slices.Compact(append(status.Ports, s.Port))
 	}
-	h.setAdmissionStatus(status, errors.Join(err, h.savePolicy()))
+	pg.setAdmissionStatus(status, errors.Join(err, pg.savePolicy()))
 }
 
-func (h *Host) currentPolicy() admission.Policy {
-	if _, err := os.Stat(h.layout.statePath(policyFile)); errors.Is(err, fs.ErrNotExist) { // as after OpenInternalPorts
-		h.ports.policy.CompareAndSwap(h.ports.savedPolicy, nil)
-		if h.ports.savedPolicy != nil {
-			h.ports.savedPolicy, h.ports.saved = nil, nil
+func (pg *portGuard) currentPolicy() admission.Policy {
+	if _, err := os.Stat(pg.layout.statePath(policyFile)); errors.Is(err, fs.ErrNotExist) { // as after OpenInternalPorts
+		pg.policy.CompareAndSwap(pg.savedPolicy, nil)
+		if pg.savedPolicy != nil {
+			pg.savedPolicy, pg.saved = nil, nil
 		}
 	}
-	if policy := h.ports.policy.Load(); policy != nil {
+	if policy := pg.policy.Load(); policy != nil {
 		return *policy
 	}
-	_, err := os.Stat(h.layout.statePath(firewall.StartClosedFile))
+	_, err := os.Stat(pg.layout.statePath(firewall.StartClosedFile))
 	return admission.Policy{Closed: err == nil}
 }
 
-func (h *Host) setAdmissionStatus(status admission.Status, problem error) {
+func (pg *portGuard) setAdmissionStatus(status admission.Status, problem error) {
 	if pathErr, found := errors.AsType[*fs.PathError](problem); found {
 		problem = fmt.Errorf("save the rules for the next boot: %w", pathErr.Err) // a temporary file's name would change every report
 	}
 	if problem != nil {
 		status.Problem = problem.Error()
 	}
-	if reflect.DeepEqual(&status, h.ports.status.Swap(&status)) {
+	if reflect.DeepEqual(&status, pg.status.Swap(&status)) {
 		return
 	}
 	if problem != nil {
-		h.log.Warn("the internal ports may be open", "error", problem)
+		pg.log.Warn("the internal ports may be open", "error", problem)
 	}
-	trySignal(h.reportDue)
+	trySignal(pg.reportDue)
 }
 
 // enforceGuard changes the rules before it saves them, so that a full disk does not delay them.
-func (h *Host) enforceGuard(closed bool, guard firewall.Guard) error {
+func (pg *portGuard) enforceGuard(closed bool, guard firewall.Guard) error {
 	switch {
 	case !closed, len(guard.Servers) == 0:
-		return h.removeGuard()
-	case h.cfg.LeaveFirewall:
-		return errors.Join(errors.New("leaveFirewall is set in the host's configuration"), h.removeGuard())
+		return pg.removeGuard()
+	case pg.cfg.LeaveFirewall:
+		return errors.Join(errors.New("leaveFirewall is set in the host's configuration"), pg.removeGuard())
 	}
-	if err := netfilter.GuardTableOf(h.layout.State).Enforce(guard); err != nil {
+	if err := netfilter.GuardTableOf(pg.layout.State).Enforce(guard); err != nil {
 		return err
 	}
-	if reflect.DeepEqual(&guard, h.ports.saved) {
+	if reflect.DeepEqual(&guard, pg.saved) {
 		return nil
 	}
-	if err := errors.Join(netfilter.SaveGuard(h.layout.State, guard), bootguard.Install(h.layout.Root)); err != nil {
+	if err := errors.Join(netfilter.SaveGuard(pg.layout.State, guard), bootguard.Install(pg.layout.Root)); err != nil {
 		return err
 	}
-	h.ports.saved = &guard
+	pg.saved = &guard
 	return nil
 }
 
-func (h *Host) removeGuard() error {
-	h.ports.saved = nil
-	return errors.Join(netfilter.RemoveGuard(h.layout.State), bootguard.Remove(h.layout.Root))
+func (pg *portGuard) removeGuard() error {
+	pg.saved = nil
+	return errors.Join(netfilter.RemoveGuard(pg.layout.State), bootguard.Remove(pg.layout.Root))
 }
 
-func (h *Host) savePolicy() error {
-	policy := h.ports.policy.Load()
-	if policy == h.ports.savedPolicy {
+func (pg *portGuard) savePolicy() error {
+	policy := pg.policy.Load()
+	if policy == pg.savedPolicy {
 		return nil
 	}
-	if err := files.WriteJSON(h.layout.statePath(policyFile), policy); err != nil {
+	if err := files.WriteJSON(pg.layout.statePath(policyFile), policy); err != nil {
 		return err
 	}
-	h.ports.savedPolicy = policy
-	return os.RemoveAll(h.layout.statePath(firewall.StartClosedFile))
+	pg.savedPolicy = policy
+	return os.RemoveAll(pg.layout.statePath(firewall.StartClosedFile))
 }
 
 // allowNodes lets the admitted machines through a default-deny firewall. If that fails, mesh doctor prints the rules to add.
-func (h *Host) allowNodes(ctx context.Context, admitted []netip.Prefix, servers []firewall.Server) {
+func (pg *portGuard) allowNodes(ctx context.Context, admitted []netip.Prefix, servers []firewall.Server) {
 	var ports []int
 	var err error
-	if len(admitted) > 0 && !h.cfg.LeaveFirewall {
+	if len(admitted) > 0 && !pg.cfg.LeaveFirewall {
 		var destinations []netfilter.Destination
 		for _, s := range servers {
 			destinations, ports = append(destinations, destinationOf(s)), append(ports, int(s.Port))
 		}
-		err = h.layout.nodesChain().AllowFrom(ctx, admitted, destinations)
-	} else if previous := h.ports.forNodes.Load(); previous == nil || *previous != nil {
-		err = h.layout.nodesChain().Remove(ctx)
+		err = pg.layout.nodesChain().AllowFrom(ctx, admitted, destinations)
+	} else if previous := pg.forNodes.Load(); previous == nil || *previous != nil {
+		err = pg.layout.nodesChain().Remove(ctx)
 	}
 	if err != nil {
-		h.log.Warn("failed to let other nodes through the firewall", "error", err)
-		h.ports.forNodes.Store(nil)
+		pg.log.Warn("failed to let other nodes through the firewall", "error", err)
+		pg.forNodes.Store(nil)
 		return
 	}
-	h.ports.forNodes.Store(&ports)
+	pg.forNodes.Store(&ports)
 }

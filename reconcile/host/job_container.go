@@ -20,7 +20,7 @@ func (j *jobRun) resolve() []DesiredResource {
 	container := j.in.Job
 	container.Type, container.Restart = schema.TypeContainer, "no"
 	declared := append(withoutJobs(j.in.Paths), container)
-	resources := j.host.resolveResources(declared, declared)
+	resources := j.host.resolver.resolveResources(declared, declared)
 	job := &resources[len(resources)-1]
 	job.Type, job.run = schema.TypeJob, j.in.Run
 	return resources
@@ -69,12 +69,12 @@ func (j *jobRun) createContainer(ctx context.Context, u *moduleUpdate) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(handover.finish(ctx, id), j.host.chownContainerFiles(ctx, job, id), copies.chownSecrets(ctx, id))
+	return errors.Join(handover.finish(ctx, id), j.host.containerFiles.chownContainerFiles(ctx, job, id), copies.chownSecrets(ctx, id))
 }
 
 // configureRegistry covers runs that precede the node's first declaration.
 func (j *jobRun) configureRegistry() error {
-	if d := j.host.currentDeclaration(); d != nil && d.Host.Config[schema.ConfigArtifactStore] != nil {
+	if d := j.host.node.currentDeclaration(); d != nil && d.Host.Config[schema.ConfigArtifactStore] != nil {
 		return nil
 	}
 	if j.in.Registry == nil {

@@ -113,7 +113,7 @@ func (f jobFiles) createPath(ctx context.Context, w DesiredResource) error {
 }
 
 func (f jobFiles) unpack(ctx context.Context, w DesiredResource, dir string) error {
-	name, size, err := f.update.host.downloadArchive(ctx, w.Resource)
+	name, size, err := f.update.host.archives.downloadArchive(ctx, w.Resource)
 	if err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (f jobFiles) chownSecrets(ctx context.Context, id string) error {
 		if err != nil {
 			return err
 		}
-		user, err := f.update.host.lookupUser(ctx, c, c.User)
+		user, err := f.update.host.containerFiles.lookupUser(ctx, c, c.User)
 		if err != nil {
 			return err
 		}

@@ -158,7 +158,7 @@ func (j *jobRun) supervise(ctx context.Context, c engine.Container) error {
 		state = api.JobCancelled
 	}
 	j.note(func(r *jobRecord) { r.StoppedAs = state })
-	return j.host.stopContainer(ctx, c.ID)
+	return j.host.protection.stopContainer(ctx, c.ID)
 }
 
 func (j *jobRun) exitStatus(ctx context.Context, c engine.Container) command.JobStatus {

@@ -61,7 +61,7 @@ func (u *moduleUpdate) startFileHandover(ctx context.Context, w DesiredResource)
 }
 
 func (t *fileHandover) locateVolumes(ctx context.Context) error {
-	volumes, err := t.update.host.listVolumes(ctx, nil)
+	volumes, err := t.update.host.volumeStore.listVolumes(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (u *moduleUpdate) forgetNewVolumes() error {
 
 func (t *fileHandover) addKeptMounts(ctx context.Context, kept []schema.Mount) error {
 	for _, m := range kept {
-		if _, err := t.update.host.ensureVolume(ctx, schema.ModuleOf(t.w.ID), m.Volume); err != nil {
+		if _, err := t.update.host.volumeStore.ensureVolume(ctx, schema.ModuleOf(t.w.ID), m.Volume); err != nil {
 			return err
 		}
 	}
@@ -169,12 +169,12 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 		return "", err
 	}
 	v := layer.Volume{Path: m.Target, Dir: t.dirs[m.Volume]}
-	mountable, err := v.PrepareMount(t.update.host.opener(ctx, probe))
+	mountable, err := v.PrepareMount(t.update.host.written.opener(ctx, probe))
 	if err != nil {
 		return "", err
 	}
 	if !mountable && t.w.Labels[copies.LabelShares] != "" {
-		if mountable, err = v.PrepareEmptyDirectory(t.update.host.opener(ctx, probe)); err != nil {
+		if mountable, err = v.PrepareEmptyDirectory(t.update.host.written.opener(ctx, probe)); err != nil {
 			return "", err
 		}
 	}
@@ -191,7 +191,7 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(layer.Volume, engine.Layer, layer.Opener) error) error {
 	v := layer.Volume{Path: path.Clean(m.Target), Dir: t.dirs[m.Volume]}
 	isNew := t.update.host.written.newVolumes.all()[t.update.module+"/"+m.Volume] != ""
-	if t.old.ID == "" || v.Dir == "" || written.Covers(mountedPaths(t.old, t.update.host.mountedFiles(t.old)), v.Path) || (!isNew && !v.IsEmpty()) {
+	if t.old.ID == "" || v.Dir == "" || written.Covers(mountedPaths(t.old, t.update.host.written.mountedFiles(t.old)), v.Path) || (!isNew && !v.IsEmpty()) {
 		return nil
 	}
 	if slices.Contains(layer.Carried(t.old), v) {
@@ -200,7 +200,7 @@ func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(laye
 	if err := t.update.suspend(ctx, t.old); err != nil {
 		return err
 	}
-	changes, err := t.update.host.readLayerAt(ctx, t.old, v.Path)
+	changes, err := t.update.host.written.readLayerAt(ctx, t.old, v.Path)
 	if err != nil {
 		return err
 	}
@@ -222,7 +222,7 @@ func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(laye
 	if complete { // otherwise the files also go into a restore point
 		t.taken = append(t.taken, v.Path)
 	}
-	return store(v, changes, t.update.host.opener(ctx, t.old.ID))
+	return store(v, changes, t.update.host.written.opener(ctx, t.old.ID))
 }
 
 // finish completes the files of the new container, which has not started.
@@ -257,7 +257,7 @@ func (t *fileHandover) carryInto(ctx context.Context, id string, v layer.Volume)
 	}
 	mounted := map[string]string{}
 	for i, f := range t.w.Files {
-		mounted[path.Clean(f.Target)] = t.update.host.containerFileSourcePath(t.w, i)
+		mounted[path.Clean(f.Target)] = t.update.host.containerFiles.containerFileSourcePath(t.w, i)
 	}
 	if mounted[v.Path] != "" { // this also works with a read-only root
 		return v.Pack(io.Discard, mounted)
@@ -282,18 +282,18 @@ func (u *moduleUpdate) storeCarriedFiles(ctx context.Context, c engine.Container
 	if err := u.suspend(ctx, c); err != nil {
 		return err
 	}
-	err := u.host.copyCarriedFiles(ctx, c)
-	if isRemoved := len(u.resources) == 0; isRemoved && u.host.skipsPoint(c) && faultOf(err).Reason == schema.FaultDiskFull {
+	err := u.host.written.copyCarriedFiles(ctx, c)
+	if isRemoved := len(u.resources) == 0; isRemoved && u.host.written.skipsPoint(c) && faultOf(err).Reason == schema.FaultDiskFull {
 		return nil // mesh rm --no-backup must work on a full disk
 	}
 	return err
 }
 
-func (h *Host) copyCarriedFiles(ctx context.Context, c engine.Container) error {
+func (wf *writtenFiles) copyCarriedFiles(ctx context.Context, c engine.Container) error {
 	for _, v := range layer.Carried(c) {
-		changes, err := h.readLayerAt(ctx, c, v.Path)
+		changes, err := wf.readLayerAt(ctx, c, v.Path)
 		if err == nil {
-			err = v.Replace(changes, h.opener(ctx, c.ID))
+			err = v.Replace(changes, wf.opener(ctx, c.ID))
 		}
 		if err != nil {
 			return fmt.Errorf("store the kept path %s of %s: %w", v.Path, c.Resource(), err)
@@ -304,30 +304,30 @@ func (h *Host) copyCarriedFiles(ctx context.Context, c engine.Container) error {
 
 // refreshCarriedFiles brings the volumes of carried files up to date before a backup reads them. It returns the cause
 // if it has copied from a running container.
-func (h *Host) refreshCarriedFiles(ctx context.Context, in command.BackupIn) (live api.LiveCause, _ error) {
+func (wf *writtenFiles) refreshCarriedFiles(ctx context.Context, in command.BackupIn) (live api.LiveCause, _ error) {
 	isKept := func(part command.BackupPart) bool {
 		_, _, ok := written.ParseVolumeName(part.Name)
 		return ok
 	}
-	if h.engine == nil || !slices.ContainsFunc(in.Parts, isKept) {
+	if wf.engine == nil || !slices.ContainsFunc(in.Parts, isKept) {
 		return live, nil
 	}
-	unlock, err := h.runners.Lock(ctx, in.Module)
+	unlock, err := wf.runners.Lock(ctx, in.Module)
 	if err != nil {
 		return live, err
 	}
 	defer unlock()
-	containers, err := h.currentContainers(ctx, in.Module)
+	containers, err := wf.currentContainers(ctx, in.Module)
 	if err != nil {
 		return live, err
 	}
 	for _, c := range containers {
-		store := func(ctx context.Context) error { return h.copyCarriedFiles(ctx, c) }
+		store := func(ctx context.Context) error { return wf.copyCarriedFiles(ctx, c) }
 		switch {
 		case len(layer.Carried(c)) == 0 || !c.Running():
 		case in.PauseSeconds <= 0:
 			live = api.LivePauseOff
-		case h.engine.WhilePaused(ctx, []string{c.ID}, seconds(in.PauseSeconds), store) == nil:
+		case wf.engine.WhilePaused(ctx, []string{c.ID}, seconds(in.PauseSeconds), store) == nil:
 			continue
 		default:
 			live = api.LivePauseExpired
@@ -339,6 +339,6 @@ func (h *Host) refreshCarriedFiles(ctx context.Context, in command.BackupIn) (li
 	return live, nil
 }
 
-func (h *Host) opener(ctx context.Context, id string) layer.Opener {
-	return func(name string) (io.ReadCloser, error) { return h.engine.OpenPath(ctx, id, name) }
+func (wf *writtenFiles) opener(ctx context.Context, id string) layer.Opener {
+	return func(name string) (io.ReadCloser, error) { return wf.engine.OpenPath(ctx, id, name) }
 }

@@ -14,7 +14,7 @@ func (h *Host) ReadLogs(ctx context.Context, in command.LogsIn) (command.LogsOut
 		return command.LogsOut{}, err
 	}
 	var result any
-	for _, handler := range h.commandMachine().Handlers() {
+	for _, handler := range h.logKeeper.commandMachine().Handlers() {
 		if handler.Kind.Name == command.Logs.Name {
 			result, err = handler.Do(ctx, command.Order{Payload: payload})
 		}
@@ -25,6 +25,6 @@ func (h *Host) ReadLogs(ctx context.Context, in command.LogsIn) (command.LogsOut
 
 // CopyLogs runs one round of the periodic copy into the log archive.
 func (h *Host) CopyLogs(ctx context.Context) error {
-	_, err := h.copyAndTrimLogs(ctx, nil)
+	_, err := h.logKeeper.copyAndTrimLogs(ctx, nil)
 	return err
 }

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
@@ -12,35 +13,43 @@ import (
 
 const addressInterval = 5 * time.Second
 
+// addressWatch notices that the machine has lost the node's address.
+type addressWatch struct {
+	*environment
+	node *nodeState
+
+	addressLost atomic.Bool
+}
+
 // keepsLostAddress reports whether the node runs the mesh's broker. Any other node still reaches the controller from a new address.
-func (h *Host) keepsLostAddress() bool {
-	if !h.adaptsFirewall() || h.cfg.Broker == nil {
+func (w *addressWatch) keepsLostAddress() bool {
+	if !w.adaptsFirewall() || w.cfg.Broker == nil {
 		return false
 	}
-	broker, err := url.Parse(h.cfg.Broker.URL)
-	d := h.currentDeclaration()
-	return err == nil && broker.Hostname() == h.cfg.Address && d != nil && d.Modules["controller"] != ""
+	broker, err := url.Parse(w.cfg.Broker.URL)
+	d := w.node.currentDeclaration()
+	return err == nil && broker.Hostname() == w.cfg.Address && d != nil && d.Modules["controller"] != ""
 }
 
 // watchAddress keeps the node's address usable within the machine until ctx is done; see package lostaddress.
-func (h *Host) watchAddress(ctx context.Context) {
+func (w *addressWatch) watchAddress(ctx context.Context) {
 	for running := true; running; running = backoff.Sleep(ctx, addressInterval) {
-		if !h.keepsLostAddress() {
+		if !w.keepsLostAddress() {
 			continue
 		}
-		lost := lostaddress.IsLost(h.cfg.Address)
-		if lost && h.engine.Ping(ctx) != nil {
+		lost := lostaddress.IsLost(w.cfg.Address)
+		if lost && w.engine.Ping(ctx) != nil {
 			continue // it may be the address of the engine's bridge
 		}
-		err := lostaddress.Keep(h.cfg.Address)
-		if wasLost := h.addressLost.Swap(lost); lost && !wasLost {
-			h.log.Warn("this machine has lost the node's address; run mesh-genesis repair", "address", h.cfg.Address, "error", err)
+		err := lostaddress.Keep(w.cfg.Address)
+		if wasLost := w.addressLost.Swap(lost); lost && !wasLost {
+			w.log.Warn("this machine has lost the node's address; run mesh-genesis repair", "address", w.cfg.Address, "error", err)
 		}
 	}
 }
 
-func (h *Host) reportLostAddress(r *schema.Report) {
-	if h.addressLost.Load() {
-		setInventory(r, lostaddress.InventoryKey, h.cfg.Address)
+func (w *addressWatch) reportLostAddress(r *schema.Report) {
+	if w.addressLost.Load() {
+		setInventory(r, lostaddress.InventoryKey, w.cfg.Address)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/mountdata"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -26,9 +27,17 @@ func setInventory(r *schema.Report, section string, v any) {
 	r.Inventory[section] = text
 }
 
+// inventoryReader reads the sections of a report that describe the machine and its servers.
+type inventoryReader struct {
+	*environment
+	node *nodeState
+
+	sampler *usage.Sampler
+}
+
 // detectCapabilities returns the node's capabilities. It pings the engine, which can be slow, so the caller
-// must not hold h.mu.
-func (h *Host) detectCapabilities(ctx context.Context) []string {
+// must not hold nodeState.mu.
+func (ir *inventoryReader) detectCapabilities(ctx context.Context) []string {
 	found := []string{
 		schema.CapabilityPasswords, schema.CapabilityCommandSecrets, schema.CapabilityCopies, schema.CapabilityExtraDatabases,
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
@@ -36,10 +45,10 @@ func (h *Host) detectCapabilities(ctx context.Context) []string {
 		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, schema.CapabilityWrittenFiles, command.CapabilityTrials, command.CapabilityCopy,
 		command.CapabilityGuestAgent,
 	}
-	if h.engine != nil {
-		ctx, cancel := context.WithTimeout(ctx, h.waits.ProbeTimeout)
+	if ir.engine != nil {
+		ctx, cancel := context.WithTimeout(ctx, ir.waits.ProbeTimeout)
 		defer cancel()
-		if h.engine.Ping(ctx) == nil {
+		if ir.engine.Ping(ctx) == nil {
 			found = append(found, schema.CapabilityContainers)
 			found = append(found, vmCapabilities()...)
 		}
@@ -73,7 +82,7 @@ const hardwareIDFile = "/sys/class/dmi/id/product_uuid"
 
 // addMachineDetailsToReport adds the hardware ID, hostname and broker session to a report. They let the controller
 // tell apart machines that were cloned from one disk, which share keys, credentials and node name.
-func (h *Host) addMachineDetailsToReport(r *schema.Report, broker bus.State) {
+func (ir *inventoryReader) addMachineDetailsToReport(r *schema.Report, broker bus.State) {
 	machine := schema.Machine{Session: broker.Session, Address: broker.Address}
 	machine.Hostname, _ = os.Hostname()
 	for _, name := range []string{hardwareIDFile, "/etc/machine-id"} {
@@ -83,5 +92,5 @@ func (h *Host) addMachineDetailsToReport(r *schema.Report, broker bus.State) {
 	}
 	setInventory(r, schema.InventoryMachine, machine)
 	addNetworksToReport(r)
-	h.addSandboxesToReport(r)
+	ir.addSandboxesToReport(r)
 }

@@ -46,31 +46,31 @@ func oomScore(module string) int {
 	return pressure.ApplicationOOMScore
 }
 
-func (h *Host) newMemoryGuard() memoryguard.Guard {
+func (pr *protection) newMemoryGuard() memoryguard.Guard {
 	return memoryguard.Guard{
 		Capacity: func() (int64, string) {
-			capacity := readCapacity("", h.layout.State)
+			capacity := readCapacity("", pr.layout.State)
 			return capacity.Memory, capacity.limitedBy.MemoryCgroup
 		},
-		Owners: h.findProcessOwners,
+		Owners: pr.findProcessOwners,
 		Killed: func(module string, largest pressure.Consumer) {
-			h.recordKill(pressure.Kill{Module: module, Largest: largest})
+			pr.recordKill(pressure.Kill{Module: module, Largest: largest})
 		},
 	}
 }
 
 // findProcessOwners returns the owners of those processes that are build steps, or belong to the node's applications.
-func (h *Host) findProcessOwners(ctx context.Context, processes []usage.Process) map[int]memoryguard.Owner {
+func (pr *protection) findProcessOwners(ctx context.Context, processes []usage.Process) map[int]memoryguard.Owner {
 	owners := map[int]memoryguard.Owner{}
 	addCgroup := func(name, module string) {
-		_, isCandidate := h.overlaps.candidates.Load(name)
+		_, isCandidate := pr.overlaps.candidates.Load(name)
 		for _, p := range processes {
 			if strings.Contains(p.Cgroups, name) {
 				owners[p.PID] = memoryguard.Owner{Module: module, Expendable: isCandidate || name == buildCgroup}
 			}
 		}
 	}
-	for id, w := range h.currentWorkloads() {
+	for id, w := range pr.currentWorkloads() {
 		switch module := schema.ModuleOf(id); {
 		case id == "builder/buildkit":
 			addCgroup(buildCgroup, module)
@@ -87,10 +87,10 @@ func (h *Host) findProcessOwners(ctx context.Context, processes []usage.Process)
 	isUnknown := func(p usage.Process) bool {
 		return p.Adjust == pressure.ApplicationOOMScore && owners[p.PID].Module == ""
 	}
-	if h.engine != nil && slices.ContainsFunc(processes, isUnknown) {
+	if pr.engine != nil && slices.ContainsFunc(processes, isUnknown) {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		containers, _ := h.engine.List(ctx, h.ownerLabels())
+		containers, _ := pr.engine.List(ctx, pr.ownerLabels())
 		for _, c := range containers {
 			if module := c.Labels[engine.LabelModule]; !isServer(module) {
 				addCgroup(c.ID, module)
@@ -100,18 +100,18 @@ func (h *Host) findProcessOwners(ctx context.Context, processes []usage.Process)
 	return owners
 }
 
-// currentWorkloads does not wait for h.mu, whose holder may be writing to a stalled disk.
-func (h *Host) currentWorkloads() map[string]usage.Workload {
-	h.protection.mu.Lock()
-	defer h.protection.mu.Unlock()
-	return h.protection.workloads
+// currentWorkloads does not wait for nodeState.mu, whose holder may be writing to a stalled disk.
+func (pr *protection) currentWorkloads() map[string]usage.Workload {
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
+	return pr.workloads
 }
 
-func (h *Host) recordKill(kill pressure.Kill) {
+func (pr *protection) recordKill(kill pressure.Kill) {
 	kill.Time = clock.Now().UTC()
-	h.protection.addKill(kill)
-	h.log.Warn("a process was killed for lack of memory", "module", kill.Module)
-	trySignal(h.reportDue)
+	pr.addKill(kill)
+	pr.log.Warn("a process was killed for lack of memory", "module", kill.Module)
+	trySignal(pr.reportDue)
 }
 
 // memorySample is a workload's memory at one poll.
@@ -122,16 +122,16 @@ type memorySample struct {
 
 // watchMemory maintains the kill order, and records the modules that lose a process for lack of memory, until ctx is done. It reads the
 // kernel's counters, because with cgroup v1 engines miss a machine-wide shortage, and blame every container for that of a parent cgroup.
-func (h *Host) watchMemory(ctx context.Context) {
+func (pr *protection) watchMemory(ctx context.Context) {
 	root := os.DirFS("/")
 	var previous map[string]memorySample
 	for kills := usage.OOMKills(root); backoff.Sleep(ctx, memoryPollInterval); {
-		h.mu.Lock()
-		workloads := h.modules.allWorkloads()
-		h.mu.Unlock()
-		h.protection.mu.Lock()
-		h.protection.workloads = workloads
-		h.protection.mu.Unlock()
+		pr.node.mu.Lock()
+		workloads := pr.node.modules.allWorkloads()
+		pr.node.mu.Unlock()
+		pr.mu.Lock()
+		pr.workloads = workloads
+		pr.mu.Unlock()
 		current := map[string]memorySample{}
 		for id, w := range workloads {
 			current[id] = memorySample{w, usage.ReadMemory(root, w)}
@@ -142,7 +142,7 @@ func (h *Host) watchMemory(ctx context.Context) {
 		if now := usage.OOMKills(root); now != kills {
 			kills = now
 			backoff.Sleep(ctx, time.Second) // for the engine to notice an exit
-			h.recordKills(ctx, previous, current)
+			pr.recordKills(ctx, previous, current)
 		}
 		previous = current
 	}
@@ -170,16 +170,16 @@ func raiseOOMScore(w usage.Workload, score int) {
 	}
 }
 
-func (h *Host) recordKills(ctx context.Context, previous, current map[string]memorySample) {
+func (pr *protection) recordKills(ctx context.Context, previous, current map[string]memorySample) {
 	record := func(id string, w usage.Workload, largest pressure.Consumer) {
-		h.recordKill(pressure.Kill{Module: schema.ModuleOf(id), Limit: w.Limits.Memory, Largest: largest})
+		pr.recordKill(pressure.Kill{Module: schema.ModuleOf(id), Limit: w.Limits.Memory, Largest: largest})
 	}
 	largest := largestApplication(previous, current)
-	if largest.Bytes < readCapacity("", h.layout.State).Memory/4 { // the cause grew and died between two polls
+	if largest.Bytes < readCapacity("", pr.layout.State).Memory/4 { // the cause grew and died between two polls
 		largest = pressure.Consumer{}
 	}
 	for id, before := range previous {
-		if h.wasKilled(ctx, before.Workload) {
+		if pr.wasKilled(ctx, before.Workload) {
 			record(id, before.Workload, largest)
 		}
 	}
@@ -195,11 +195,11 @@ func (h *Host) recordKills(ctx context.Context, previous, current map[string]mem
 }
 
 // wasKilled reports whether SIGKILL has ended a container's main process. Its cgroup and counters are gone then.
-func (h *Host) wasKilled(ctx context.Context, w usage.Workload) bool {
+func (pr *protection) wasKilled(ctx context.Context, w usage.Workload) bool {
 	if w.Container == "" {
 		return false
 	}
-	c, err := h.engine.Inspect(ctx, w.Container)
+	c, err := pr.engine.Inspect(ctx, w.Container)
 	if err != nil {
 		return false
 	}
@@ -221,15 +221,15 @@ func largestApplication(polls ...map[string]memorySample) (largest pressure.Cons
 	return largest
 }
 
-func (p *protection) addKill(kill pressure.Kill) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.kills = append(slices.DeleteFunc(p.kills, func(k pressure.Kill) bool { return k.Module == kill.Module }), kill)
+func (pr *protection) addKill(kill pressure.Kill) {
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
+	pr.kills = append(slices.DeleteFunc(pr.kills, func(k pressure.Kill) bool { return k.Module == kill.Module }), kill)
 }
 
-func (p *protection) recentKills() []pressure.Kill {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.kills = slices.DeleteFunc(p.kills, func(k pressure.Kill) bool { return clock.Now().Sub(k.Time) > killReportTime })
-	return slices.Clone(p.kills)
+func (pr *protection) recentKills() []pressure.Kill {
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
+	pr.kills = slices.DeleteFunc(pr.kills, func(k pressure.Kill) bool { return clock.Now().Sub(k.Time) > killReportTime })
+	return slices.Clone(pr.kills)
 }

@@ -15,7 +15,7 @@ import (
 
 // handlePartitionGPU applies a MIG layout, unless a module still has the card. A booking ends when its module is
 // unassigned, but the module runs until the next push, and only the host knows whether that has been applied.
-func (h *Host) handlePartitionGPU(ctx context.Context, order command.Order) (any, error) {
+func (di *deviceInventory) handlePartitionGPU(ctx context.Context, order command.Order) (any, error) {
 	var in command.PartitionGPUIn
 	err := command.Decode(order.Payload, &in)
 	if err == nil {
@@ -24,33 +24,33 @@ func (h *Host) handlePartitionGPU(ctx context.Context, order command.Order) (any
 	if err != nil {
 		return nil, command.Refuse(command.Malformed, "%v", err)
 	}
-	unlock, err := h.locks.partitioning.begin(ctx)
+	unlock, err := di.locks.partitioning.begin(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	if users, err := h.modulesUsingCard(ctx, in.GPU); err != nil || len(users) > 0 {
+	if users, err := di.modulesUsingCard(ctx, in.GPU); err != nil || len(users) > 0 {
 		return command.PartitionGPUOut{Users: users}, err
 	}
-	defer trySignal(h.reportDue)
-	return command.PartitionGPUOut{}, h.cards.Apply(ctx, in)
+	defer trySignal(di.reportDue)
+	return command.PartitionGPUOut{}, di.cards.Apply(ctx, in)
 }
 
 // modulesUsingCard returns the modules that have a device of the card. It also names the modules whose containers
 // the host has yet to remove, because it no longer knows their devices.
-func (h *Host) modulesUsingCard(ctx context.Context, address string) ([]string, error) {
-	d := h.currentDeclaration()
+func (di *deviceInventory) modulesUsingCard(ctx context.Context, address string) ([]string, error) {
+	d := di.node.currentDeclaration()
 	if d == nil {
 		return nil, nil
 	}
-	listing := h.listModuleContainers(ctx, "")
-	if h.engine != nil && listing.err != nil {
+	listing := di.listModuleContainers(ctx, "")
+	if di.engine != nil && listing.err != nil {
 		return nil, fmt.Errorf("find the containers that use card %s: %w", address, listing.err)
 	}
-	observed, rollbacks := h.observeOwned("", listing), h.rolledBackModules()
-	node := h.withRollbacks(d.Resources, rollbacks)
+	observed, rollbacks := di.observer.observeOwned("", listing), di.node.rolledBackModules()
+	node := di.resolver.withRollbacks(d.Resources, rollbacks)
 	paths := map[string]bool{}
-	for _, device := range h.listDevices() {
+	for _, device := range di.listDevices() {
 		paths[device.Path] = device.Attributes["pci"] == address
 	}
 	var users []string
@@ -69,7 +69,7 @@ func (h *Host) modulesUsingCard(ctx context.Context, address string) ([]string, 
 		}
 	}
 	for id := range observed.containers {
-		w, declared := findResourceByID(h.resolveModule(node, schema.ModuleOf(id), rollbacks), id)
+		w, declared := findResourceByID(di.resolver.resolveModule(node, schema.ModuleOf(id), rollbacks), id)
 		if item := observed.observed.Items[id]; item.Running && (!declared || item.Spec != w.Spec) {
 			users = append(users, schema.ModuleOf(id))
 		}
@@ -80,15 +80,15 @@ func (h *Host) modulesUsingCard(ctx context.Context, address string) ([]string, 
 
 // keepMIGLayouts restores the cards' slices after a reboot or a reset, until ctx is done. It closes checked after the
 // first attempt.
-func (h *Host) keepMIGLayouts(ctx context.Context, checked chan<- struct{}) {
+func (di *deviceInventory) keepMIGLayouts(ctx context.Context, checked chan<- struct{}) {
 	logged := ""
 	restore := func() {
 		problem := ""
-		if err := h.cards.Restore(ctx); err != nil && ctx.Err() == nil {
+		if err := di.cards.Restore(ctx); err != nil && ctx.Err() == nil {
 			problem = err.Error()
 		}
 		if problem != "" && problem != logged {
-			h.log.Warn("failed to restore a MIG layout", "error", problem)
+			di.log.Warn("failed to restore a MIG layout", "error", problem)
 		}
 		logged = problem
 	}

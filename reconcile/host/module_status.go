@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// moduleRecord is what a module's runner retains between its turns. Host.mu guards it.
+// moduleRecord is what a module's runner retains between its turns. nodeState.mu guards it.
 type moduleRecord struct {
 	// changedIn is the generation that last changed the module's resources, or 0 once they are applied.
 	changedIn int64
@@ -126,25 +126,14 @@ func (m moduleRecords) allStatuses(d *schema.Declaration) (all []observedStatus)
 	return all
 }
 
-// isModuleReady reports whether some version of a module works. Once a module has worked, only that version's containers and
-// services count, so a pending or failed update does not hide that it still runs.
-func (h *Host) isModuleReady(module string, statuses []observedStatus, s machineSnapshot) bool {
-	release := h.releases.get(module)
-	return !slices.ContainsFunc(statuses, func(status observedStatus) bool {
-		released := release.findResource(status.ID).Resource
-		counts := release == nil || len(release.Resources) == 0 || (isContainerOrService(released.Type) && !released.RunOnce)
-		return counts && !status.Ready() && !isServing(h.backends()[status.ID]) && !s.services[status.ID].HandingOver
-	})
-}
-
-// moduleStatuses returns the report's section on modules. The caller holds h.mu.
-func (h *Host) moduleStatuses() map[string]schema.ModuleStatus {
-	all := cloneMap(h.state.Modules)
-	if h.declaration == nil {
+// moduleStatuses returns the report's section on modules. The caller holds n.mu.
+func (n *nodeState) moduleStatuses() map[string]schema.ModuleStatus {
+	all := cloneMap(n.state.Modules)
+	if n.declaration == nil {
 		return all
 	}
-	for module, record := range h.modules {
-		if _, declared := h.declaration.Modules[module]; declared {
+	for module, record := range n.modules {
+		if _, declared := n.declaration.Modules[module]; declared {
 			status := all[module]
 			status.Ready = record.ready
 			all[module] = status

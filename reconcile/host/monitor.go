@@ -81,7 +81,7 @@ func (h *Host) monitoredResources() map[string]bool {
 		return nil
 	}
 	ids := map[string]bool{}
-	for id := range h.backends() {
+	for id := range h.routes.backends() {
 		ids[id] = true
 	}
 	for _, r := range h.releases.allResources() {
@@ -158,7 +158,7 @@ func (m *containerMonitor) run(ctx context.Context, wake <-chan struct{}) {
 
 // poll inspects the container, acts on its health, and returns the time until the next poll.
 func (m *containerMonitor) poll(ctx context.Context) time.Duration {
-	backend := m.host.backends()[m.id]
+	backend := m.host.routes.backends()[m.id]
 	c, err := m.host.engine.Inspect(ctx, cmp.Or(backend.Container, engine.Name(m.host.cfg.Node, m.id)))
 	if err != nil && !errors.Is(err, engine.ErrNotFound) {
 		return m.host.waits.Recheck // containers can outlive their engine, so leave the backend alone
@@ -179,7 +179,7 @@ func (m *containerMonitor) poll(ctx context.Context) time.Duration {
 		m.runCheck(ctx, c, check)
 	}
 	m.updateBackend(ctx, backend, c, check)
-	if m.process.needsRestart(check) && !m.host.isSuspended(c.ID) {
+	if m.process.needsRestart(check) && !m.host.protection.isSuspended(c.ID) {
 		m.restartUnhealthy(ctx, c, check)
 	}
 	return time.Until(m.process.nextCheck(check, m.host.waits.Recheck))
@@ -189,7 +189,7 @@ func (m *containerMonitor) poll(ctx context.Context) time.Duration {
 func (m *containerMonitor) checkFor(c engine.Container) *healthCheck {
 	released := m.host.releases.findResource(m.id)
 	r := released.Resource
-	if d := m.host.currentDeclaration(); d != nil && released.Spec != c.Labels[engine.LabelSpec] {
+	if d := m.host.node.currentDeclaration(); d != nil && released.Spec != c.Labels[engine.LabelSpec] {
 		for _, declared := range d.Resources {
 			if declared.ID == m.id && declared.Type == schema.TypeContainer {
 				r = declared
@@ -198,7 +198,7 @@ func (m *containerMonitor) checkFor(c engine.Container) *healthCheck {
 	}
 	w := DesiredResource{Resource: r}
 	if r.ExpandCommand {
-		w.unsealed, _ = m.host.unsealContainerSecrets(r) // an update reports the error
+		w.unsealed, _ = m.host.resolver.unsealContainerSecrets(r) // an update reports the error
 	}
 	return cmp.Or(pathResolver{}.healthCheckFor(w, c), &healthCheck{})
 }
@@ -211,7 +211,7 @@ func (m *containerMonitor) runCheck(ctx context.Context, c engine.Container, che
 	changed := (err == nil) != (m.process.err == nil)
 	m.process.record(err)
 	if !c.Previous {
-		m.host.recordHealthCheckResult(m.id, err)
+		m.host.healthLog.recordHealthCheckResult(m.id, err)
 	}
 	if changed {
 		m.host.notifyModuleChanged(schema.ModuleOf(m.id))
@@ -251,10 +251,10 @@ func (m *containerMonitor) restartUnhealthy(ctx context.Context, c engine.Contai
 	}
 	cause := fmt.Sprintf("unhealthy (restart-after is %d): %s", check.RestartAfter, m.process.err)
 	m.process, m.downSince = processHealth{}, time.Time{}
-	m.updateBackend(ctx, m.host.backends()[m.id], c, check)
+	m.updateBackend(ctx, m.host.routes.backends()[m.id], c, check)
 	if err := m.host.engine.Restart(ctx, c.ID); err != nil {
 		m.host.log.Warn("failed to restart an unhealthy container", "resource", m.id, "error", err)
 		return
 	}
-	m.host.recordRepair(Step{ID: m.id, Action: Restart, Reason: cause})
+	m.host.node.recordRepair(Step{ID: m.id, Action: Restart, Reason: cause})
 }

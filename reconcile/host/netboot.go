@@ -36,60 +36,67 @@ func isSite(d *schema.Declaration) bool {
 	return d != nil && slices.ContainsFunc(d.Resources, func(r schema.Resource) bool { return r.ID == netboot.Resource })
 }
 
-func (h *Host) sitePath(name string) string { return h.layout.Path(path.Join(netboot.Dir, name)) }
+// siteRelay connects the controller with the netboot module on this node.
+type siteRelay struct {
+	*environment
+	node  *nodeState
+	store *artifactStore
+}
 
-// reportNetboot passes on the status of the node's module mesh-netboot, and that of its own installation. The caller holds h.mu.
-func (h *Host) reportNetboot(r *schema.Report) {
-	if state := readFirstBoot(h.layout); state != nil {
+func (s *siteRelay) sitePath(name string) string { return s.layout.Path(path.Join(netboot.Dir, name)) }
+
+// reportNetboot passes on the status of the node's module mesh-netboot, and that of its own installation. The caller holds nodeState.mu.
+func (s *siteRelay) reportNetboot(r *schema.Report) {
+	if state := readFirstBoot(s.layout); state != nil {
 		setInventory(r, netboot.InventoryCloudInit, state)
 	}
 	var status netboot.Status
-	if !isSite(h.declaration) {
+	if !isSite(s.node.declaration) {
 		return
 	}
-	if _, ok := readContainerJSONUpTo(h.sitePath(netboot.StatusFile), maxSiteStatus, &status); ok {
+	if _, ok := readContainerJSONUpTo(s.sitePath(netboot.StatusFile), maxSiteStatus, &status); ok {
 		setInventory(r, netboot.InventoryStatus, status)
 	}
 }
 
 // watchSite requests a report whenever the site's status changes.
-func (h *Host) watchSite(ctx context.Context) {
+func (s *siteRelay) watchSite(ctx context.Context) {
 	var written time.Time
 	for pause := time.Second; backoff.Sleep(ctx, pause); {
-		if pause = 15 * time.Second; !isSite(h.currentDeclaration()) {
+		if pause = 15 * time.Second; !isSite(s.node.currentDeclaration()) {
 			continue
 		}
 		pause = time.Second
-		if info, err := os.Stat(h.sitePath(netboot.StatusFile)); err == nil && !info.ModTime().Equal(written) {
+		if info, err := os.Stat(s.sitePath(netboot.StatusFile)); err == nil && !info.ModTime().Equal(written) {
 			written = info.ModTime()
-			trySignal(h.reportDue)
+			trySignal(s.reportDue)
 		}
 	}
 }
 
-func (h *Host) siteHandlers() (handlers []commands.Handler) {
+func (s *siteRelay) siteHandlers() (handlers []commands.Handler) {
 	for _, kind := range command.MachineKinds {
-		handlers = append(handlers, commands.Handler{Kind: kind, Do: h.relayToSite, Relays: true})
+		handlers = append(handlers, commands.Handler{Kind: kind, Do: s.relayToSite, Relays: true})
 	}
 	return handlers
 }
 
 // relayToSite passes a verified command on to the module mesh-netboot, with the secret or the image that it needs.
-func (h *Host) relayToSite(ctx context.Context, order command.Order) (any, error) {
-	if !isSite(h.currentDeclaration()) {
+func (s *siteRelay) relayToSite(ctx context.Context, order command.Order) (any, error) {
+	if !isSite(s.node.currentDeclaration()) {
 		return nil, command.Refuse(command.NotRunning, "this node does not run the module %s", netboot.Module)
 	}
 	signed, err := json.Marshal(order)
 	if err != nil {
 		return nil, err
 	}
-	request := netboot.Request{Order: signed, Key: h.cfg.DeclarationKey}
+	request := netboot.Request{Order: signed, Key: s.cfg.DeclarationKey}
 	if order.Kind == command.MachinePower.Name {
 		var in netboot.PowerIn
 		if err := command.Decode(order.Payload, &in); err != nil {
 			return nil, err
 		}
-		if request.Secret, err = pki.Open(h.identity.Sealing, in.Login); err != nil { // the signature binds it to this purpose
+		if request.Secret, err = pki.Open(s.identity.Sealing, in.Login); err != nil { // the signature binds it to this purpose
 			return nil, fmt.Errorf("open the BMC's password: %w; supply it again with mesh machine add", err)
 		}
 	}
@@ -97,7 +104,7 @@ func (h *Host) relayToSite(ctx context.Context, order command.Order) (any, error
 	if err != nil {
 		return nil, err
 	}
-	result, err := h.callSite(ctx, netboot.PathOrder, bytes.NewReader(body))
+	result, err := s.callSite(ctx, netboot.PathOrder, bytes.NewReader(body))
 	if err != nil || order.Kind != command.SitePrepare.Name {
 		return result, err
 	}
@@ -106,16 +113,16 @@ func (h *Host) relayToSite(ctx context.Context, order command.Order) (any, error
 	if err := errors.Join(command.Decode(order.Payload, &in), json.Unmarshal(result, &cached)); err != nil || cached.Digest != "" {
 		return result, err
 	}
-	return h.sendDiskToSite(ctx, in.Source)
+	return s.sendDiskToSite(ctx, in.Source)
 }
 
 // sendDiskToSite reads the image twice. The first pass finds the disk, and checks that it refers to no other file.
-func (h *Host) sendDiskToSite(ctx context.Context, source string) (json.RawMessage, error) {
+func (s *siteRelay) sendDiskToSite(ctx context.Context, source string) (json.RawMessage, error) {
 	repository, digest, ok := netboot.SplitSource(source)
 	if !ok {
 		return nil, fmt.Errorf("%q is not a pinned image in the mesh's registry", source)
 	}
-	image, err := h.store.readImage(ctx, repository, digest, "linux/amd64")
+	image, err := s.store.readImage(ctx, repository, digest, "linux/amd64")
 	if err != nil {
 		return nil, fmt.Errorf("read image %s: %w", source, err)
 	}
@@ -124,7 +131,7 @@ func (h *Host) sendDiskToSite(ctx context.Context, source string) (json.RawMessa
 		layers = append(layers, layer.Digest)
 	}
 	open := func(layer string) (io.ReadCloser, error) {
-		body, _, err := h.store.openBlob(ctx, repository, layer)
+		body, _, err := s.store.openBlob(ctx, repository, layer)
 		return body, err
 	}
 	disk, err := diskimage.Find(layers, open)
@@ -148,15 +155,15 @@ func (h *Host) sendDiskToSite(ctx context.Context, source string) (json.RawMessa
 		}
 		if header.Name == disk.Header.Name {
 			query := url.Values{"source": {source}, "format": {disk.Format}, "digest": {disk.Digest}}
-			return h.callSite(ctx, netboot.PathImage+"?"+query.Encode(), files)
+			return s.callSite(ctx, netboot.PathImage+"?"+query.Encode(), files)
 		}
 	}
 }
 
-func (h *Host) callSite(ctx context.Context, target string, body io.Reader) (json.RawMessage, error) {
+func (s *siteRelay) callSite(ctx context.Context, target string, body io.Reader) (json.RawMessage, error) {
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
 		for end := time.Now().Add(siteRestartTimeout); ; {
-			conn, err := (&net.Dialer{}).DialContext(ctx, "unix", h.sitePath(netboot.SocketFile))
+			conn, err := (&net.Dialer{}).DialContext(ctx, "unix", s.sitePath(netboot.SocketFile))
 			if err == nil || time.Now().After(end) || !backoff.Sleep(ctx, time.Second) {
 				return conn, err
 			}

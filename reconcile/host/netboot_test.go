@@ -60,8 +60,8 @@ func TestHostRelaysOnlyToMeshsOwnSite(t *testing.T) {
 	defer h.Close()
 	login, sealErr := pki.Seal(h.identity.public, "bmc", []byte(`"the login"`))
 	payload, encodeErr := json.Marshal(netboot.PowerIn{Login: login})
-	fileErr := errors.Join(os.MkdirAll(h.sitePath(""), 0o700), os.WriteFile(h.sitePath(netboot.StatusFile), []byte(`{"version": 7}`), 0o600))
-	listener, err := net.Listen("unix", h.sitePath(netboot.SocketFile))
+	fileErr := errors.Join(os.MkdirAll(h.site.sitePath(""), 0o700), os.WriteFile(h.site.sitePath(netboot.StatusFile), []byte(`{"version": 7}`), 0o600))
+	listener, err := net.Listen("unix", h.site.sitePath(netboot.SocketFile))
 	if err := errors.Join(sealErr, encodeErr, fileErr, err); err != nil {
 		t.Fatal(err)
 	}
@@ -72,13 +72,13 @@ func TestHostRelaysOnlyToMeshsOwnSite(t *testing.T) {
 		w.Write(request.Secret)
 	}))
 	for resource, isOwn := range map[string]bool{"netboot/server": false, netboot.Resource: true} {
-		h.declaration = &schema.Declaration{Resources: []schema.Resource{{ID: resource}}}
-		result, err := h.relayToSite(t.Context(), command.Order{Kind: command.MachinePower.Name, Payload: payload})
+		h.node.declaration = &schema.Declaration{Resources: []schema.Resource{{ID: resource}}}
+		result, err := h.site.relayToSite(t.Context(), command.Order{Kind: command.MachinePower.Name, Payload: payload})
 		if secret, _ := result.(json.RawMessage); (string(secret) == `"the login"`) != isOwn || (err == nil) != isOwn {
 			t.Errorf("with %s: the site received %s, %v; want the login = %t", resource, secret, err, isOwn)
 		}
 		var r schema.Report
-		if h.reportNetboot(&r); strings.Contains(string(r.Inventory[netboot.InventoryStatus]), `"version":7`) != isOwn {
+		if h.site.reportNetboot(&r); strings.Contains(string(r.Inventory[netboot.InventoryStatus]), `"version":7`) != isOwn {
 			t.Errorf("with %s: inventory = %s, want the status = %t", resource, r.Inventory, isOwn)
 		}
 	}

@@ -17,7 +17,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"
@@ -43,12 +42,21 @@ func (s machineSnapshot) allContainers() []engine.Container {
 // hash of a declared resource.
 const unknownSpec = "unknown"
 
+// observer reads the state of resources from the machine. It changes nothing.
+type observer struct {
+	*environment
+	node       *nodeState
+	owned      *ownedResourceStore
+	releases   *lastGoodStore
+	supervisor *services.Supervisor
+}
+
 // observeModule inspects every resource that this host created for a module. It also checks whether anything already uses
 // a desired resource's path or container name.
-func (h *Host) observeModule(ctx context.Context, module string, wanted []DesiredResource, listing *containerListing) (machineSnapshot, error) {
-	s := h.observeOwned(module, listing)
+func (ob *observer) observeModule(ctx context.Context, module string, wanted []DesiredResource, listing *containerListing) (machineSnapshot, error) {
+	s := ob.observeOwned(module, listing)
 	for _, w := range wanted {
-		item, err := h.observeResource(ctx, w, s)
+		item, err := ob.observeResource(ctx, w, s)
 		if err != nil {
 			return s, err
 		}
@@ -60,18 +68,18 @@ func (h *Host) observeModule(ctx context.Context, module string, wanted []Desire
 }
 
 // observeOwned returns the resources that this host created for a module, or for all modules if that is empty.
-func (h *Host) observeOwned(module string, listing *containerListing) machineSnapshot {
+func (ob *observer) observeOwned(module string, listing *containerListing) machineSnapshot {
 	isOther := func(id string) bool { return module != "" && schema.ModuleOf(id) != module }
 	s := machineSnapshot{
 		observed:   Observed{Items: map[string]Item{}},
 		containers: map[string]engine.Container{},
 		previous:   map[string]engine.Container{},
-		services:   h.supervisor.Status(),
-		unproven:   h.snapshotState().Unproven,
+		services:   ob.supervisor.Status(),
+		unproven:   ob.node.snapshotState().Unproven,
 		engineErr:  listing.err,
 	}
 	maps.DeleteFunc(s.services, func(id string, _ services.Status) bool { return isOther(id) })
-	for id, o := range h.owned.all() {
+	for id, o := range ob.owned.all() {
 		if isOther(id) {
 			continue
 		}
@@ -88,7 +96,7 @@ func (h *Host) observeOwned(module string, listing *containerListing) machineSna
 			Running: status.Running, Ended: status.Ended, Unproven: status.Fallback != nil || status.HandingOver,
 		}
 	}
-	h.observeContainers(listing.containers, &s)
+	ob.observeContainers(listing.containers, &s)
 	for id, spec := range s.unproven {
 		if item, ok := s.observed.Items[id]; ok && item.Spec == spec {
 			item.Unproven = true
@@ -98,14 +106,7 @@ func (h *Host) observeOwned(module string, listing *containerListing) machineSna
 	return s
 }
 
-// ownerLabels returns the labels that identify the containers, networks and volumes that this host created.
-func (h *Host) ownerLabels() map[string]string {
-	return map[string]string{
-		engine.LabelMesh: h.cfg.Mesh, engine.LabelKey: pki.KeyFingerprint(h.cfg.DeclarationKey), engine.LabelNode: h.cfg.Node,
-	}
-}
-
-func (h *Host) observeContainers(found []engine.Container, s *machineSnapshot) {
+func (ob *observer) observeContainers(found []engine.Container, s *machineSnapshot) {
 	for _, c := range found {
 		switch {
 		case c.Next:
@@ -120,7 +121,7 @@ func (h *Host) observeContainers(found []engine.Container, s *machineSnapshot) {
 		_, unproven := s.previous[id]
 		s.observed.Items[id] = Item{
 			Type: schema.TypeContainer, Spec: c.Labels[engine.LabelSpec], Made: true, Running: c.Running() || c.Status == "restarting",
-			Ended: hasFinished(c), Trigger: h.owned.get(id).Trigger, Unproven: unproven,
+			Ended: hasFinished(c), Trigger: ob.owned.get(id).Trigger, Unproven: unproven,
 		}
 		if when, manual := stoppedManually(c); manual {
 			item := s.observed.Items[id]
@@ -159,21 +160,21 @@ func manualStopMessage(when time.Time) string {
 
 // observeResource returns the current state of a declared resource on this machine. It returns the zero Item
 // if there is nothing to add to the snapshot, for example for a container that the snapshot already lists.
-func (h *Host) observeResource(ctx context.Context, w DesiredResource, s machineSnapshot) (Item, error) {
+func (ob *observer) observeResource(ctx context.Context, w DesiredResource, s machineSnapshot) (Item, error) {
 	if known := s.observed.Items[w.ID]; known.Type != "" && known.Type != w.Type {
 		return Item{}, nil
 	}
 	switch w.Type {
 	case schema.TypeDirectory:
-		return h.observeDirectory(w, s)
+		return ob.observeDirectory(w, s)
 	case schema.TypeFile:
-		return h.observeFile(w)
+		return ob.observeFile(w)
 	case schema.TypeArchive:
-		return h.observeArchive(w)
+		return ob.observeArchive(w)
 	case schema.TypeContainer:
 		_, exists := s.containers[w.ID]
-		if w.RunOnce && (exists || h.runOnceContainerSucceeded(w)) {
-			return h.observeRunOnceContainer(w, s), nil
+		if w.RunOnce && (exists || ob.node.runOnceContainerSucceeded(w)) {
+			return ob.observeRunOnceContainer(w, s), nil
 		}
 		if exists {
 			return Item{}, nil
@@ -181,33 +182,33 @@ func (h *Host) observeResource(ctx context.Context, w DesiredResource, s machine
 		if s.engineErr != nil {
 			return Item{Type: w.Type, Foreign: s.engineErr.Error()}, nil //nolint:nilerr // the engine error fails only this resource, not the whole update
 		}
-		return h.findConflictingContainer(ctx, w)
+		return ob.findConflictingContainer(ctx, w)
 	}
 	return Item{}, nil
 }
 
-func (h *Host) findConflictingContainer(ctx context.Context, w DesiredResource) (Item, error) {
-	name := engine.Name(h.cfg.Node, w.ID)
-	c, err := h.engine.Inspect(ctx, name)
+func (ob *observer) findConflictingContainer(ctx context.Context, w DesiredResource) (Item, error) {
+	name := engine.Name(ob.cfg.Node, w.ID)
+	c, err := ob.engine.Inspect(ctx, name)
 	if errors.Is(err, engine.ErrNotFound) {
 		return Item{}, nil
 	}
 	if err != nil {
 		return Item{}, err
 	}
-	if c.Carries(h.ownerLabels()) { // not a name conflict: the container is ours, and was created after we listed the containers
+	if c.Carries(ob.ownerLabels()) { // not a name conflict: the container is ours, and was created after we listed the containers
 		return Item{}, nil
 	}
-	if c.Labels[engine.LabelNode] == h.cfg.Node {
+	if c.Labels[engine.LabelNode] == ob.cfg.Node {
 		return Item{Type: w.Type, Foreign: fmt.Sprintf(
-			"container %s (%.12s) belongs to another mesh that also has a node named %s; rename one of the nodes", name, c.ID, h.cfg.Node)}, nil
+			"container %s (%.12s) belongs to another mesh that also has a node named %s; rename one of the nodes", name, c.ID, ob.cfg.Node)}, nil
 	}
 	return Item{Type: w.Type, Foreign: fmt.Sprintf(
 		"container %s (%.12s) exists and was not created by this mesh's host; remove or rename it", name, c.ID)}, nil
 }
 
-func (h *Host) observeDirectory(w DesiredResource, s machineSnapshot) (Item, error) {
-	name := h.layout.Path(w.Path)
+func (ob *observer) observeDirectory(w DesiredResource, s machineSnapshot) (Item, error) {
+	name := ob.layout.Path(w.Path)
 	info, err := os.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Item{Type: w.Type}, nil
@@ -218,17 +219,17 @@ func (h *Host) observeDirectory(w DesiredResource, s machineSnapshot) (Item, err
 	if !info.IsDir() {
 		return Item{Type: w.Type, Foreign: name + " exists and is not a directory"}, nil
 	}
-	record := h.owned.get(w.ID)
+	record := ob.owned.get(w.ID)
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: record.Path == name}
 	// Compare the setuid, setgid and sticky bits only if the directory's definition has changed since the
 	// last apply. Otherwise, a setgid bit inherited from the parent directory would be reported as drift.
 	comparedBits := fs.ModePerm
-	if applied := cmp.Or(record.Spec, h.releases.findResource(w.ID).Spec); applied != "" && applied != w.Spec {
+	if applied := cmp.Or(record.Spec, ob.releases.findResource(w.ID).Spec); applied != "" && applied != w.Spec {
 		comparedBits = chmodBits
 	}
 	drift := describeModeOrOwnerDrift(info, w, info.Mode()&chmodBits, comparedBits)
 	switch {
-	case h.chownedByContainer(w, info, s):
+	case ob.chownedByContainer(w, info, s):
 		item.Spec = w.Spec
 	case record.Path == name && record.Spec == w.Spec:
 		item.Spec, item.Drift = w.Spec, drift
@@ -253,16 +254,16 @@ func describeModeOrOwnerDrift(info fs.FileInfo, w DesiredResource, defaultMode, 
 	return ""
 }
 
-func (h *Host) observeFile(w DesiredResource) (Item, error) {
-	name := h.layout.Path(w.Path)
+func (ob *observer) observeFile(w DesiredResource) (Item, error) {
+	name := ob.layout.Path(w.Path)
 	info, err := os.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Item{Type: w.Type, Made: h.owned.get(w.ID).Path != ""}, nil
+		return Item{Type: w.Type, Made: ob.owned.get(w.ID).Path != ""}, nil
 	}
 	if err != nil {
 		return Item{}, err
 	}
-	record := h.owned.get(w.ID)
+	record := ob.owned.get(w.ID)
 	if len(record.Readers) > 1 {
 		info = sharedFileInfo{info}
 	}
@@ -274,7 +275,7 @@ func (h *Host) observeFile(w DesiredResource) (Item, error) {
 		return Item{Type: w.Type, Spec: w.Spec, Made: true}, nil
 	case record.Path == name:
 		return Item{Type: w.Type, Spec: record.Spec, Made: true}, nil
-	case !h.owned.complete, h.owned.hasPath(name):
+	case !ob.owned.complete, ob.owned.hasPath(name):
 		return Item{Type: w.Type, Spec: unknownSpec, Made: true}, nil
 	}
 	return Item{Type: w.Type, Foreign: name + " exists and was not created by this mesh's host; move it away"}, nil
@@ -324,11 +325,11 @@ func defaultFileMode(r schema.Resource) fs.FileMode {
 	return 0o644
 }
 
-func (h *Host) observeArchive(w DesiredResource) (Item, error) {
-	name := h.layout.Path(w.Path)
+func (ob *observer) observeArchive(w DesiredResource) (Item, error) {
+	name := ob.layout.Path(w.Path)
 	info, err := os.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Item{Type: w.Type, Made: h.owned.get(w.ID).Path != ""}, nil
+		return Item{Type: w.Type, Made: ob.owned.get(w.ID).Path != ""}, nil
 	}
 	if err != nil {
 		return Item{}, err
@@ -338,7 +339,7 @@ func (h *Host) observeArchive(w DesiredResource) (Item, error) {
 		return Item{Type: w.Type, Foreign: name + " exists and was not unpacked by this mesh's host; move it away"}, nil
 	}
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: true}
-	if target == archiveVersionDirName(name, w.Resource) && (w.SyncTo == "" || h.owned.get(w.ID).Spec == w.Spec) {
+	if target == archiveVersionDirName(name, w.Resource) && (w.SyncTo == "" || ob.owned.get(w.ID).Spec == w.Spec) {
 		item.Spec = w.Spec
 	}
 	return item, nil

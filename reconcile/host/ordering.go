@@ -105,9 +105,9 @@ func (u *moduleUpdate) presumedNeeds(other string) []runner.Need {
 }
 
 func (u *moduleUpdate) wasPushedWith(other string) bool {
-	u.host.mu.Lock()
-	defer u.host.mu.Unlock()
-	return u.host.modules.get(u.module).changedIn == u.host.modules.get(other).changedIn
+	u.host.node.mu.Lock()
+	defer u.host.node.mu.Unlock()
+	return u.host.node.modules.get(u.module).changedIn == u.host.node.modules.get(other).changedIn
 }
 
 // canReach reports whether another module's resource may listen on the node, or on a network of this module.

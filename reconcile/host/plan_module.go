@@ -10,7 +10,7 @@ import (
 
 // Plan returns the steps that [Host.Converge] would take now.
 func (h *Host) Plan(ctx context.Context) ([]Step, error) {
-	d := h.currentDeclaration()
+	d := h.node.currentDeclaration()
 	if d == nil {
 		return nil, nil
 	}
@@ -19,7 +19,7 @@ func (h *Host) Plan(ctx context.Context) ([]Step, error) {
 
 // PlanFor verifies a declaration and returns the steps needed to apply it, without accepting it.
 func (h *Host) PlanFor(ctx context.Context, name string, data []byte) ([]Step, error) {
-	d, err := h.newDeclarationVerifier().Verify(name, data)
+	d, err := h.node.newDeclarationVerifier().Verify(name, data)
 	if err != nil {
 		return nil, err
 	}
@@ -28,11 +28,11 @@ func (h *Host) PlanFor(ctx context.Context, name string, data []byte) ([]Step, e
 
 func (h *Host) planNode(ctx context.Context, d schema.Declaration) (steps []Step, _ error) {
 	var rollbacks map[string]rollbackReason
-	if s := h.snapshotState(); s.isCurrent(d) {
-		rollbacks = h.rolledBackModules()
+	if s := h.node.snapshotState(); s.isCurrent(d) {
+		rollbacks = h.node.rolledBackModules()
 	}
 	listing := h.listModuleContainers(ctx, "")
-	for _, module := range h.knownModules(d, listing) {
+	for _, module := range h.surveyor.knownModules(d, listing) {
 		u, err := h.planModule(ctx, d, module, rollbacks, listing.of(module))
 		if err != nil {
 			return nil, err
@@ -53,11 +53,11 @@ func (h *Host) planModule(
 	u := &moduleUpdate{host: h, declaration: d, module: module, listing: listing, failures: map[string]resourceFailure{}}
 	u.earlierRollback, u.restoring = rollbacks[module]
 	u.release = h.releases.get(module)
-	u.nodeResources = h.withRollbacks(d.Resources, rollbacks)
+	u.nodeResources = h.resolver.withRollbacks(d.Resources, rollbacks)
 	u.paths = newPathResolver(h.layout, u.nodeResources)
-	u.resources = h.resolveModule(u.nodeResources, module, rollbacks)
+	u.resources = h.resolver.resolveModule(u.nodeResources, module, rollbacks)
 	var err error
-	if u.snapshot, err = h.observeModule(ctx, module, u.resources, listing); err != nil {
+	if u.snapshot, err = h.observer.observeModule(ctx, module, u.resources, listing); err != nil {
 		return u, err
 	}
 	// Do not remove a rolled-back module's secret files: its old version may need secrets that the failed
@@ -89,7 +89,7 @@ func (u *moduleUpdate) inStartOrder() []DesiredResource {
 // planRules returns the options for [Plan]. It enables Repair, which reverts manual changes to the machine,
 // if the module's part has not been applied yet or the declaration sets "repair": true.
 func (u *moduleUpdate) planRules() Rules {
-	s, d := u.host.snapshotState(), u.declaration
+	s, d := u.host.node.snapshotState(), u.declaration
 	held := map[string]string{}
 	for id, entry := range s.Held {
 		held[id] = entry.Spec

@@ -14,18 +14,18 @@ import (
 )
 
 // startContainer starts a container. If one of its ports is in use, the error names the port's owner.
-func (h *Host) startContainer(ctx context.Context, id string) error {
-	err := h.engine.Start(ctx, id)
+func (e *environment) startContainer(ctx context.Context, id string) error {
+	err := e.engine.Start(ctx, id)
 	if taken := (*engine.PortTaken)(nil); errors.As(err, &taken) {
-		return fmt.Errorf("%w by %s", err, h.describePortOwner(ctx, taken.Port))
+		return fmt.Errorf("%w by %s", err, e.describePortOwner(ctx, taken.Port))
 	}
 	return err
 }
 
 // describePortOwner names the container or process that listens on a port. It checks containers first,
 // because for a published port the listening process is just the engine's port proxy.
-func (h *Host) describePortOwner(ctx context.Context, port int) string {
-	if c, found := h.engine.Publishing(ctx, port); found {
+func (e *environment) describePortOwner(ctx context.Context, port int) string {
+	if c, found := e.engine.Publishing(ctx, port); found {
 		return fmt.Sprintf("container %s (%.12s)", c.Name, c.ID)
 	}
 	if pid, program := Listener(port); pid != 0 {

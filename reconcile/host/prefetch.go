@@ -12,6 +12,12 @@ import (
 // imagePrefetcher pulls images in the background, before any container needs them. The node's declaration
 // lists them in site.cacheImages. The host applies the declaration without waiting for these pulls.
 type imagePrefetcher struct {
+	*environment
+	locks         *nodeLocks
+	node          *nodeState
+	presentImages *sync.Map
+	store         *artifactStore
+
 	mu            sync.Mutex
 	declaration   *schema.Declaration
 	cancelAndWait func() // nil when not running
@@ -19,20 +25,20 @@ type imagePrefetcher struct {
 
 // follow prefetches d's images until the prefetcher is stopped or ctx is done. It cancels the pulls for any other declaration, and
 // starts none while an update downloads.
-func (p *imagePrefetcher) follow(ctx context.Context, h *Host, d *schema.Declaration) {
+func (p *imagePrefetcher) follow(ctx context.Context, d *schema.Declaration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.declaration != d {
 		p.cancel()
 	}
-	if p.cancelAndWait != nil || d == nil || len(d.Site.CacheImages) == 0 || h.engine == nil || h.locks.downloads.InUse() {
+	if p.cancelAndWait != nil || d == nil || len(d.Site.CacheImages) == 0 || p.engine == nil || p.locks.downloads.InUse() {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		h.prefetchImages(ctx, d.Site.CacheImages)
+		p.prefetchImages(ctx, d.Site.CacheImages)
 	}()
 	p.declaration, p.cancelAndWait = d, func() { cancel(); <-ended }
 }
@@ -52,14 +58,14 @@ func (p *imagePrefetcher) cancel() {
 	}
 }
 
-func (h *Host) prefetchImages(ctx context.Context, images []string) {
-	retry := h.waits.FirstRetry
+func (p *imagePrefetcher) prefetchImages(ctx context.Context, images []string) {
+	retry := p.waits.FirstRetry
 	for ctx.Err() == nil {
-		pause := h.waits.Prefetch
-		if h.pullMissingImages(ctx, images) {
-			retry = h.waits.FirstRetry
+		pause := p.waits.Prefetch
+		if p.pullMissingImages(ctx, images) {
+			retry = p.waits.FirstRetry
 		} else {
-			pause, retry = retry, min(2*retry, h.waits.Prefetch)
+			pause, retry = retry, min(2*retry, p.waits.Prefetch)
 		}
 		backoff.Sleep(ctx, pause)
 	}
@@ -67,54 +73,54 @@ func (h *Host) prefetchImages(ctx context.Context, images []string) {
 
 // pullMissingImages pulls the images that the engine lacks, and reports whether all pulls succeeded. It
 // continues after a failure.
-func (h *Host) pullMissingImages(ctx context.Context, images []string) bool {
+func (p *imagePrefetcher) pullMissingImages(ctx context.Context, images []string) bool {
 	all := true
 	for _, image := range images {
-		reference, missing := h.lookupImage(ctx, image)
+		reference, missing := p.lookupImage(ctx, image)
 		if !missing {
 			continue
 		}
-		err := h.engine.Pull(ctx, reference)
+		err := p.engine.Pull(ctx, reference)
 		if ctx.Err() != nil {
 			return false
 		}
 		if err != nil {
 			all = false
-			h.log.Warn("failed to prefetch image", "image", image, "error", err)
+			p.log.Warn("failed to prefetch image", "image", image, "error", err)
 			continue
 		}
-		h.log.Info("image cached", "image", image)
-		trySignal(h.reportDue)
+		p.log.Info("image cached", "image", image)
+		trySignal(p.reportDue)
 	}
 	return all
 }
 
 // lookupImage returns the container engine's name for an image in the declaration, and whether the image
 // still has to be pulled.
-func (h *Host) lookupImage(ctx context.Context, declared string) (reference string, missing bool) {
-	reference = h.store.engineImageName(declared)
-	_, have := h.engine.HasImage(ctx, reference)
+func (p *imagePrefetcher) lookupImage(ctx context.Context, declared string) (reference string, missing bool) {
+	reference = p.store.engineImageName(declared)
+	_, have := p.engine.HasImage(ctx, reference)
 	return reference, !have
 }
 
 // pulledImages returns the declared images that the engine has, or nil if the engine is unreachable.
-func (h *Host) pulledImages(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, h.waits.ProbeTimeout)
+func (p *imagePrefetcher) pulledImages(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, p.waits.ProbeTimeout)
 	defer cancel()
 	ready := []string{}
-	if d := h.currentDeclaration(); d != nil {
+	if d := p.node.currentDeclaration(); d != nil {
 		ready = slices.DeleteFunc(declaredImages(*d), func(image string) bool {
-			if _, present := h.presentImages.Load(image); present {
+			if _, present := p.presentImages.Load(image); present {
 				return false
 			}
-			_, missing := h.lookupImage(ctx, image)
+			_, missing := p.lookupImage(ctx, image)
 			if !missing {
-				h.presentImages.Store(image, true)
+				p.presentImages.Store(image, true)
 			}
 			return missing
 		})
 	}
-	if h.engine.Ping(ctx) != nil {
+	if p.engine.Ping(ctx) != nil {
 		return nil // the engine is unreachable, so the image lookups above cannot be trusted
 	}
 	return ready

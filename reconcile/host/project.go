@@ -24,7 +24,7 @@ func (h *Host) handleRemoveProject(ctx context.Context, order command.Order) (an
 	}
 	defer done()
 	resources := h.releases.allResources()
-	if d := h.currentDeclaration(); d != nil {
+	if d := h.node.currentDeclaration(); d != nil {
 		resources = slices.Concat(resources, d.Resources)
 	}
 	if slices.ContainsFunc(resources, func(r schema.Resource) bool { return schema.ModuleOf(r.ID) == in.Module }) {

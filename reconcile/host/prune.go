@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"maps"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
@@ -26,17 +26,29 @@ const defaultPruneAfter = 10 * time.Minute
 // An archive or image is still needed if it appears in one of the last two declarations or in a module's last
 // working version.
 func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
-	return h.pruneExcept(ctx, newNeededArtifacts())
+	return h.pruner.pruneExcept(ctx, newNeededArtifacts())
 }
 
-func (h *Host) handlePruneModule(ctx context.Context, order command.Order) (any, error) {
+// artifactPruner removes the images, archives, networks and logs that the node no longer needs.
+type artifactPruner struct {
+	*environment
+	locks         *nodeLocks
+	logKeeper     *logKeeper
+	node          *nodeState
+	owned         *ownedResourceStore
+	presentImages *sync.Map
+	releases      *lastGoodStore
+	store         *artifactStore
+}
+
+func (p *artifactPruner) handlePruneModule(ctx context.Context, order command.Order) (any, error) {
 	var in command.ModuleIn
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
 	}
 	needed := newNeededArtifacts()
 	needed.removed, needed.removedAt = in.Module, order.Expires.Add(-command.PruneModuleWindow)
-	return h.pruneExcept(ctx, needed)
+	return p.pruneExcept(ctx, needed)
 }
 
 // neededArtifacts is the set of things that pruning must not remove.
@@ -54,18 +66,18 @@ func newNeededArtifacts() neededArtifacts {
 }
 
 // add adds the artifacts of d, and those that a rollback would need.
-func (n neededArtifacts) add(h *Host, d schema.Declaration) {
-	d.Resources = slices.Concat(d.Resources, h.releases.allResources())
+func (n neededArtifacts) add(p *artifactPruner, d schema.Declaration) {
+	d.Resources = slices.Concat(d.Resources, p.releases.allResources())
 	maps.Copy(n.modules, declaredModules(d))
 	for _, image := range declaredImages(d) {
-		n.images[h.store.engineImageName(image)] = true
+		n.images[p.store.engineImageName(image)] = true
 	}
 	for _, r := range d.Resources {
 		n.resources[r.ID] = true
 		if r.Type != schema.TypeArchive {
 			continue
 		}
-		path := h.layout.Path(r.Path)
+		path := p.layout.Path(r.Path)
 		if version := archiveVersionDirName(path, r); !slices.Contains(n.versions[path], version) {
 			n.versions[path] = append(n.versions[path], version)
 		}
@@ -73,62 +85,50 @@ func (n neededArtifacts) add(h *Host, d schema.Declaration) {
 }
 
 // pruneExcept is like [Host.Prune], but also retains the given artifacts.
-func (h *Host) pruneExcept(ctx context.Context, needed neededArtifacts) (command.PruneOut, error) {
+func (p *artifactPruner) pruneExcept(ctx context.Context, needed neededArtifacts) (command.PruneOut, error) {
 	out := command.PruneOut{Images: []string{}, Versions: []string{}}
-	done, err := h.locks.pruning.begin(ctx)
+	done, err := p.locks.pruning.begin(ctx)
 	if err != nil {
 		return out, err
 	}
 	defer done()
-	current, previous, err := h.lastTwoDeclarations()
+	current, previous, err := p.node.lastTwoDeclarations()
 	if current == nil || err != nil {
 		return out, err // prune nothing: without the declarations, the host cannot tell which artifacts are still needed
 	}
-	needed.add(h, *current)
+	needed.add(p, *current)
 	previous.Resources = slices.DeleteFunc(previous.Resources, func(r schema.Resource) bool {
 		return needed.removed != "" && schema.ModuleOf(r.ID) == needed.removed
 	})
-	needed.add(h, previous)
-	problems := []error{h.pruneLogs(needed, *current)}
-	for _, o := range h.owned.all() {
+	needed.add(p, previous)
+	problems := []error{p.logKeeper.pruneLogs(needed, *current)}
+	for _, o := range p.owned.all() {
 		if o.Type == schema.TypeArchive {
 			problems = append(problems, pruneArchiveVersions(o.Path, needed.versions[o.Path], &out))
 		}
 	}
 	slices.Sort(out.Versions)
-	if h.engine != nil {
-		removed, freed, err := h.engine.PruneImages(ctx, h.cfg.ProxyAddress(), needed.images)
-		h.presentImages.Clear()
+	if p.engine != nil {
+		removed, freed, err := p.engine.PruneImages(ctx, p.cfg.ProxyAddress(), needed.images)
+		p.presentImages.Clear()
 		out.Images, out.Freed = append(out.Images, removed...), out.Freed+freed
 		problems = append(problems, err)
-		out.Networks, err = h.pruneNetworks(ctx, *current)
+		out.Networks, err = p.pruneNetworks(ctx, *current)
 		problems = append(problems, err)
 	}
 	return out, errors.Join(problems...)
 }
 
-// lastTwoDeclarations returns the current declaration (nil if there is none) and the previous one. It holds
-// acceptMu, so that no new declaration can arrive between the two reads.
-func (h *Host) lastTwoDeclarations() (current *schema.Declaration, previous schema.Declaration, err error) {
-	h.acceptMu.Lock()
-	defer h.acceptMu.Unlock()
-	err = files.ReadJSON(h.layout.statePath(previousFile), &previous)
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
-	}
-	return h.currentDeclaration(), previous, err
-}
-
 // pruneNetworks removes this host's networks that no declared or existing container uses. They are recreated
 // on demand.
-func (h *Host) pruneNetworks(ctx context.Context, d schema.Declaration) (removed []string, err error) {
+func (p *artifactPruner) pruneNetworks(ctx context.Context, d schema.Declaration) (removed []string, err error) {
 	keep := map[string]bool{}
 	for _, r := range d.Resources {
 		for _, declared := range r.Networks {
-			keep[h.engineNetworkName(declared)] = true
+			keep[p.engineNetworkName(declared)] = true
 		}
 	}
-	return h.engine.PruneNetworks(ctx, h.ownerLabels(), keep)
+	return p.engine.PruneNetworks(ctx, p.ownerLabels(), keep)
 }
 
 // removeUnusedNetworks removes the networks whose last container the update has removed. They cannot wait for pruning,
@@ -137,7 +137,7 @@ func (u *moduleUpdate) removeUnusedNetworks(ctx context.Context) {
 	if u.host.engine == nil || u.snapshot.engineErr != nil || !u.mayHaveChanged() {
 		return
 	}
-	if _, err := u.host.pruneNetworks(ctx, *u.host.currentDeclaration()); err != nil && ctx.Err() == nil {
+	if _, err := u.host.pruner.pruneNetworks(ctx, *u.host.node.currentDeclaration()); err != nil && ctx.Err() == nil {
 		u.host.log.Warn("failed to remove unused networks", "error", err)
 	}
 }
@@ -169,35 +169,35 @@ type autoPruner struct {
 
 // pruneIfDue must be called after each update and poll. Their outcome does not matter, because a failing module must not
 // fill the disk of the others.
-func (t *autoPruner) pruneIfDue(ctx context.Context, h *Host) {
-	if err := appdata.ExpirePoints(h.layout.State, time.Now()); err != nil {
-		h.log.Warn("failed to delete expired restore points", "error", err)
+func (t *autoPruner) pruneIfDue(ctx context.Context, p *artifactPruner) {
+	if err := appdata.ExpirePoints(p.layout.State, time.Now()); err != nil {
+		p.log.Warn("failed to delete expired restore points", "error", err)
 	}
-	if err := appdata.ExpireUploads(h.layout.State, time.Now()); err != nil {
-		h.log.Warn("failed to delete unused database dumps", "error", err)
+	if err := appdata.ExpireUploads(p.layout.State, time.Now()); err != nil {
+		p.log.Warn("failed to delete unused database dumps", "error", err)
 	}
-	interval, d := cmp.Or(seconds(h.cfg.PruneSeconds), defaultPruneAfter), h.currentDeclaration()
+	interval, d := cmp.Or(seconds(p.cfg.PruneSeconds), defaultPruneAfter), p.node.currentDeclaration()
 	if interval < 0 || d == nil || ctx.Err() != nil {
 		return
 	}
 	if t.since.IsZero() {
-		t.startInterval(h, *d)
+		t.startInterval(p, *d)
 	}
-	if t.needed.add(h, *d); time.Since(t.since) < interval {
+	if t.needed.add(p, *d); time.Since(t.since) < interval {
 		return
 	}
-	out, err := h.pruneExcept(ctx, t.needed)
-	t.startInterval(h, *d)
+	out, err := p.pruneExcept(ctx, t.needed)
+	t.startInterval(p, *d)
 	if err != nil {
-		h.log.Warn("failed to prune some unused artifacts", "error", err)
+		p.log.Warn("failed to prune some unused artifacts", "error", err)
 	}
 	if len(out.Images)+len(out.Versions)+len(out.Networks) > 0 {
-		h.log.Info("pruned unused artifacts",
+		p.log.Info("pruned unused artifacts",
 			"images", strings.Join(out.Images, " "), "versions", len(out.Versions), "networks", len(out.Networks), "bytes", out.Freed)
 	}
 }
 
-func (t *autoPruner) startInterval(h *Host, d schema.Declaration) {
+func (t *autoPruner) startInterval(p *artifactPruner, d schema.Declaration) {
 	t.since, t.needed = time.Now(), newNeededArtifacts()
-	t.needed.add(h, d)
+	t.needed.add(p, d)
 }

@@ -14,12 +14,12 @@ func (h *Host) AutoPruner() func(ctx context.Context, due bool) {
 		if due {
 			pruner.since = time.Now().Add(-defaultPruneAfter)
 		}
-		pruner.pruneIfDue(ctx, h)
+		pruner.pruneIfDue(ctx, &h.pruner)
 	}
 }
 
 // PruneModule runs the order that follows a module's removal.
 func (h *Host) PruneModule(ctx context.Context, module string, removedAt time.Time) error {
-	_, err := h.handlePruneModule(ctx, command.Order{Expires: removedAt.Add(command.PruneModuleWindow), Payload: []byte(`{"module": "` + module + `"}`)})
+	_, err := h.pruner.handlePruneModule(ctx, command.Order{Expires: removedAt.Add(command.PruneModuleWindow), Payload: []byte(`{"module": "` + module + `"}`)})
 	return err
 }

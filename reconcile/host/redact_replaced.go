@@ -16,16 +16,16 @@ const (
 )
 
 // loadReplacedSecrets returns the old values by resource ID.
-func (h *Host) loadReplacedSecrets() map[string][]schema.Sealed {
+func (rr *resourceResolver) loadReplacedSecrets() map[string][]schema.Sealed {
 	replaced := map[string][]schema.Sealed{}
-	_ = files.ReadJSON(h.layout.statePath(replacedSecretsFile), &replaced) // absent until a secret is replaced
+	_ = files.ReadJSON(rr.layout.statePath(replacedSecretsFile), &replaced) // absent until a secret is replaced
 	return replaced
 }
 
 // recordReplacedSecrets stores the secret files that next replaces, and drops those of the modules that it lacks. The caller
-// holds h.acceptMu.
-func (h *Host) recordReplacedSecrets(next schema.Declaration) {
-	current := h.currentDeclaration()
+// holds nodeState.acceptMu.
+func (rr *resourceResolver) recordReplacedSecrets(next schema.Declaration) {
+	current := rr.node.currentDeclaration()
 	if current == nil {
 		return
 	}
@@ -35,7 +35,7 @@ func (h *Host) recordReplacedSecrets(next schema.Declaration) {
 			kept[string(r.Sealed.Data)] = true
 		}
 	}
-	replaced := h.loadReplacedSecrets()
+	replaced := rr.loadReplacedSecrets()
 	before := len(replaced)
 	maps.DeleteFunc(replaced, func(id string, _ []schema.Sealed) bool { return !modules[schema.ModuleOf(id)] })
 	changed := len(replaced) != before
@@ -48,8 +48,8 @@ func (h *Host) recordReplacedSecrets(next schema.Declaration) {
 	if !changed {
 		return
 	}
-	if err := files.WriteJSON(h.layout.statePath(replacedSecretsFile), replaced); err != nil {
-		h.log.Warn("failed to store replaced secrets for redaction", "error", err)
+	if err := files.WriteJSON(rr.layout.statePath(replacedSecretsFile), replaced); err != nil {
+		rr.log.Warn("failed to store replaced secrets for redaction", "error", err)
 	}
 }
 

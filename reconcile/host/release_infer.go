@@ -33,8 +33,8 @@ func (u *moduleUpdate) mustInferRollbackTarget() bool {
 
 // inferRollbackTarget reconstructs the module's last working version from the resources on the machine.
 func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
-	_, earlier, _ := u.host.lastTwoDeclarations()
-	before := u.host.resolveModule(earlier.Resources, u.module, nil)
+	_, earlier, _ := u.host.node.lastTwoDeclarations()
+	before := u.host.resolver.resolveModule(earlier.Resources, u.module, nil)
 	var found []DesiredResource
 	for _, id := range slices.Sorted(maps.Keys(u.snapshot.observed.Items)) {
 		if w, ok := u.inferResourceDefinition(id, slices.Concat(before, u.resources)); ok && isContainerOrService(w.Type) {

@@ -9,22 +9,22 @@ import (
 )
 
 // switchDeclaration makes d the current declaration, and wakes the runners that it concerns. The other modules keep their outcomes,
-// and their turns continue. The caller holds h.mu.
-func (h *Host) switchDeclaration(d schema.Declaration) {
+// and their turns continue. The caller holds n.mu.
+func (n *nodeState) switchDeclaration(d schema.Declaration) {
 	var before schema.Declaration
-	if h.declaration != nil {
-		before = *h.declaration
+	if n.declaration != nil {
+		before = *n.declaration
 	}
-	isNew := !h.state.isCurrent(d)
+	isNew := !n.state.isCurrent(d)
 	renewed := map[string]bool{}
 	for _, module := range changedModules(&before, d) {
 		renewed[module] = true
 	}
 	if isNew {
-		h.addModulesToRetry(renewed, d)
+		n.addModulesToRetry(renewed, d)
 	}
 	for _, r := range changedResources(before, d) {
-		record := h.modules.get(schema.ModuleOf(r.ID))
+		record := n.modules.get(schema.ModuleOf(r.ID))
 		record.changedIn = d.Generation
 		record.claims = addClaims(record.claims, r)
 		for i := range d.Resources {
@@ -33,25 +33,25 @@ func (h *Host) switchDeclaration(d schema.Declaration) {
 			}
 		}
 	}
-	if h.canUpgrade.Load() && hostModule(before) != hostModule(d) {
+	if n.upgrader.canUpgrade.Load() && hostModule(before) != hostModule(d) {
 		renewed[hostModule(d)] = true
 	}
 	if isNew {
-		h.state.startGeneration(d, func(module string) bool { return renewed[module] })
+		n.state.startGeneration(d, func(module string) bool { return renewed[module] })
 	}
-	h.declaration = &d
+	n.declaration = &d
 	for module := range renewed {
-		h.modules.get(module).renew()
+		n.modules.get(module).renew()
 	}
-	h.runners.Renew(slices.Collect(maps.Keys(renewed))...)
+	n.runners.Renew(slices.Collect(maps.Keys(renewed))...)
 	if isNew {
-		h.runners.RetryFailed() // d may provide what they lacked
+		n.runners.RetryFailed() // d may provide what they lacked
 	}
 }
 
-// addModulesToRetry adds to the changed modules the others whose outcome does not hold for d. The caller holds h.mu.
-func (h *Host) addModulesToRetry(changed map[string]bool, d schema.Declaration) {
-	s := &h.state
+// addModulesToRetry adds to the changed modules the others whose outcome does not hold for d. The caller holds n.mu.
+func (n *nodeState) addModulesToRetry(changed map[string]bool, d schema.Declaration) {
+	s := &n.state
 	isRepeated := len(changed) == 0 // as when an operator pushes a failed node again
 	if s.Epoch != d.Epoch {
 		maps.Copy(changed, declaredModules(d))
@@ -67,7 +67,7 @@ func (h *Host) addModulesToRetry(changed map[string]bool, d schema.Declaration) 
 		case status.Outcome != OutcomeApplied && d.Retries == nil:
 		case status.Outcome == OutcomeFailed && isRepeated:
 		case status.Outcome == OutcomeFailed && providers[module], len(status.RefusedGrants) > 0: // a consumer's release reads the outcome
-		case h.modules.get(module).hasRepairableDrift(): // a push repairs it
+		case n.modules.get(module).hasRepairableDrift(): // a push repairs it
 		default:
 			continue
 		}

@@ -24,19 +24,19 @@ func (u *moduleUpdate) isRepair(step Step, w DesiredResource) bool {
 }
 
 // recordRepair adds a completed step to the repairs in the host's reports.
-func (h *Host) recordRepair(step Step) {
+func (n *nodeState) recordRepair(step Step) {
 	now := clock.Now().UTC()
 	repair := schema.Repair{
 		Number: now.UnixMicro(), // keeps increasing even if the state file is lost
 		Time:   now, Resource: step.ID, Action: string(step.Action),
-		Cause: h.secrets.redactSecrets(step.ID, cmp.Or(step.Reason, "it was missing")),
+		Cause: n.secrets.redactSecrets(step.ID, cmp.Or(step.Reason, "it was missing")),
 	}
-	h.updateState(func(s *state) {
+	n.updateState(func(s *state) {
 		for _, earlier := range s.Repairs {
 			repair.Number = max(repair.Number, earlier.Number+1)
 		}
 		s.Repairs = append(s.Repairs[max(0, len(s.Repairs)+1-maxRepairs):], repair)
 	})
-	h.log.Info("resource repaired", "resource", repair.Resource, "action", repair.Action, "cause", repair.Cause)
-	trySignal(h.reportDue)
+	n.log.Info("resource repaired", "resource", repair.Resource, "action", repair.Action, "cause", repair.Cause)
+	trySignal(n.reportDue)
 }

@@ -71,11 +71,11 @@ func TestNewEpochResetsAppliedGeneration(t *testing.T) {
 		if err := h.Accept("declaration.json", singleFileDeclaration(t, key, epoch+1)); err != nil {
 			t.Fatal(err)
 		}
-		if s := h.snapshotState(); s.Epoch != epoch+1 || s.Seen != 1 || s.Applied != 0 {
+		if s := h.node.snapshotState(); s.Epoch != epoch+1 || s.Seen != 1 || s.Applied != 0 {
 			t.Errorf("applied, seen, epoch = %d, %d, %d; want 0, 1, %d", s.Applied, s.Seen, s.Epoch, epoch+1)
 		}
-		if outcome, cause, err := h.Converge(t.Context()); err != nil || outcome != OutcomeApplied || h.snapshotState().Applied != 1 {
-			t.Fatalf("Converge = %s (%s), %v, generation %d; want generation 1 applied", outcome, cause, err, h.snapshotState().Applied)
+		if outcome, cause, err := h.Converge(t.Context()); err != nil || outcome != OutcomeApplied || h.node.snapshotState().Applied != 1 {
+			t.Fatalf("Converge = %s (%s), %v, generation %d; want generation 1 applied", outcome, cause, err, h.node.snapshotState().Applied)
 		}
 	}
 }

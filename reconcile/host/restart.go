@@ -19,7 +19,7 @@ func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, err
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
 	}
-	d := h.currentDeclaration()
+	d := h.node.currentDeclaration()
 	if d == nil {
 		return nil, command.Refuse(command.NotRunning, "node %s has not received a declaration yet", h.cfg.Node)
 	}
@@ -55,7 +55,7 @@ func (j *restartJob) restartModule(ctx context.Context, module string) error {
 	}
 	defer h.notifyModuleChanged(module)
 	defer unlock()
-	u, err := h.planModule(ctx, *h.currentDeclaration(), module, h.rolledBackModules(), nil)
+	u, err := h.planModule(ctx, *h.node.currentDeclaration(), module, h.node.rolledBackModules(), nil)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (j *restartJob) restartModule(ctx context.Context, module string) error {
 		}
 		result := command.Restarted{Resource: w.ID, State: command.Untouched}
 		if j.failed == nil && !w.RunOnce {
-			h.resumeModule(module)
+			h.protection.resumeModule(module)
 			began := time.Now()
 			result.State = command.Running
 			if u.paths.healthCheckFor(w, u.snapshot.containers[w.ID]) != nil {
@@ -84,7 +84,7 @@ func (j *restartJob) restartModule(ctx context.Context, module string) error {
 
 func (u *moduleUpdate) restartResource(ctx context.Context, w DesiredResource) error {
 	if u.host.gate.holds(schema.ModuleOf(w.ID)) {
-		return command.Refuse(command.NotRunning, "%s", u.host.describeClosedGate())
+		return command.Refuse(command.NotRunning, "%s", u.host.gate.describeClosedGate())
 	}
 	if w.Type == schema.TypeService {
 		return u.restartService(ctx, w)
@@ -96,15 +96,15 @@ func (u *moduleUpdate) restartResource(ctx context.Context, w DesiredResource) e
 	if released := u.host.releases.findResource(w.ID); released.Spec == c.Labels[engine.LabelSpec] {
 		w.Routes = released.Resource.Routes // the declared routes may belong to an update that is not applied yet
 	}
-	if err := u.host.restartContainer(ctx, c); err != nil {
+	if err := u.host.routes.restartContainer(ctx, c); err != nil {
 		return err
 	}
 	wait := u.newHealthWait(w, c)
-	wait.onHealthy = func() { u.host.logIngressError(w.ID, u.host.routeTo(ctx, w.Resource, c.ID)) }
+	wait.onHealthy = func() { u.host.logIngressError(w.ID, u.host.routes.routeTo(ctx, w.Resource, c.ID)) }
 	if err := u.host.prober.waitHealthy(ctx, wait); err != nil {
 		return withLogTail(err, u.host.secrets.redactSecrets(w.ID, u.host.engine.Tail(ctx, c.ID, tailLines)))
 	}
-	return u.host.routeTo(ctx, w.Resource, c.ID)
+	return u.host.routes.routeTo(ctx, w.Resource, c.ID)
 }
 
 func (u *moduleUpdate) restartService(ctx context.Context, w DesiredResource) error {

@@ -4,14 +4,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 )
 
 func TestSlowCrashesAreReportedUntilTheProcessIsStable(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		h := &Host{waits: &timing.Default, restarts: map[string]restartHistory{}}
+		h := newHost(Config{}, Layout{State: t.TempDir()}, nil)
 		v, started := runState{running: true}, time.Now()
 		assertAfter := func(elapsed time.Duration, crashes int, want bool) {
 			t.Helper()
@@ -19,13 +17,13 @@ func TestSlowCrashesAreReportedUntilTheProcessIsStable(t *testing.T) {
 			if v.restarts += crashes; crashes > 0 {
 				started = time.Now()
 			}
-			if got := h.recordRestarts("m/c", "id", v, started).unstable(v); got != want {
+			if got := h.healthLog.recordRestarts("m/c", "id", v, started).unstable(v); got != want {
 				t.Errorf("unstable after %d restarts and a run of %s = %t, want %t", v.restarts, time.Since(started), got, want)
 			}
 		}
 		assertAfter(time.Second, 4, true)
 		time.Sleep(time.Second) // advances the fake clock
-		h.forgetStartupCrashes("m/c")
+		h.healthLog.forgetStartupCrashes("m/c")
 		assertAfter(0, 0, false)
 
 		assertAfter(35*time.Second, 1, false)

@@ -31,22 +31,22 @@ func attemptID(d schema.Declaration, module string) string {
 }
 
 // rolledBackModules returns the modules whose current part was rolled back, with the reason for each.
-func (h *Host) rolledBackModules() map[string]rollbackReason {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !h.state.isCurrent(*h.declaration) {
+func (n *nodeState) rolledBackModules() map[string]rollbackReason {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.declaration == nil || !n.state.isCurrent(*n.declaration) {
 		return map[string]rollbackReason{}
 	}
-	rollbacks := cloneMap(h.state.RolledBack)
-	maps.DeleteFunc(rollbacks, func(module string, _ rollbackReason) bool { return h.releases.get(module) == nil })
+	rollbacks := cloneMap(n.state.RolledBack)
+	maps.DeleteFunc(rollbacks, func(module string, _ rollbackReason) bool { return n.releases.get(module) == nil })
 	return rollbacks
 }
 
 // withRollbacks returns the declared resources, except that each rolled-back module gets the resources of
 // its last working version.
-func (h *Host) withRollbacks(resources []schema.Resource, rollbacks map[string]rollbackReason) []schema.Resource {
+func (rr *resourceResolver) withRollbacks(resources []schema.Resource, rollbacks map[string]rollbackReason) []schema.Resource {
 	for _, module := range slices.Sorted(maps.Keys(rollbacks)) {
-		resources = withModuleRolledBack(resources, module, h.releases.get(module))
+		resources = withModuleRolledBack(resources, module, rr.releases.get(module))
 	}
 	return resources
 }
@@ -86,8 +86,8 @@ func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 	if u.touched {
 		u.host.log.Warn("rolling back", "module", u.module, "resource", reason.Resource)
 		reason.Attempt = attemptID(u.declaration, u.module)
-		u.host.updateState(func(s *state) {
-			if u.host.isCurrent(u.turn) {
+		u.host.node.updateState(func(s *state) {
+			if u.host.node.isCurrent(u.turn) {
 				s.RolledBack[u.module] = reason
 			}
 		})
@@ -112,7 +112,7 @@ func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 // restoreLastGoodRelease runs a second update, which returns the module to its last working version. It returns the failures by
 // resource id.
 func (u *moduleUpdate) restoreLastGoodRelease(ctx context.Context, reason rollbackReason) map[string]resourceFailure {
-	rollbacks := u.host.rolledBackModules()
+	rollbacks := u.host.node.rolledBackModules()
 	rollbacks[u.module] = reason
 	restore, err := u.host.planModule(ctx, u.declaration, u.module, rollbacks, nil)
 	if err != nil {
@@ -137,7 +137,7 @@ func (u *moduleUpdate) recordEarlierRollback() {
 // failures that occurred while restoring the old version.
 func (u *moduleUpdate) recordRollbackFailures(reason rollbackReason, restoreFailures map[string]resourceFailure) {
 	failures := map[string]resourceFailure{}
-	for _, w := range u.host.resolveModule(u.declaration.Resources, u.module, nil) {
+	for _, w := range u.host.resolver.resolveModule(u.declaration.Resources, u.module, nil) {
 		if !u.release.hasIdenticalResource(w) && !isSecretFile(w.Resource) {
 			failures[w.ID] = resourceFailure{cause: reason.Resource + " failed", rolledBack: true, secondary: true}
 		}

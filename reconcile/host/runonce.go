@@ -14,19 +14,19 @@ import (
 // runOnceContainerSucceeded reports whether the run-once container w, in its current version, has already
 // exited with code 0. It consults the host's saved state, because a rollback or `docker container prune` may
 // have removed the container.
-func (h *Host) runOnceContainerSucceeded(w DesiredResource) bool {
-	return w.RunOnce && w.Spec != "" && (h.releases.findResource(w.ID).Spec == w.Spec || h.snapshotState().Completed[w.ID] == w.Spec)
+func (n *nodeState) runOnceContainerSucceeded(w DesiredResource) bool {
+	return w.RunOnce && w.Spec != "" && (n.releases.findResource(w.ID).Spec == w.Spec || n.snapshotState().Completed[w.ID] == w.Spec)
 }
 
 // observeRunOnceContainer returns the state of a run-once container, from which [Plan] decides whether to run
 // it again. A successful container counts as up to date and is not rerun. A failed container counts as
 // outdated once a push changes or retries its module, so each such push retries it once.
-func (h *Host) observeRunOnceContainer(w DesiredResource, s machineSnapshot) Item {
-	item, c, state := s.observed.Items[w.ID], s.containers[w.ID], h.snapshotState()
+func (ob *observer) observeRunOnceContainer(w DesiredResource, s machineSnapshot) Item {
+	item, c, state := s.observed.Items[w.ID], s.containers[w.ID], ob.node.snapshotState()
 	ofThisGeneration := c.Labels[engine.LabelGeneration] == strconv.FormatInt(state.Seen, 10) &&
 		c.Labels[engine.LabelEpoch] == strconv.FormatInt(state.Epoch, 10)
 	switch {
-	case h.runOnceContainerSucceeded(w):
+	case ob.node.runOnceContainerSucceeded(w):
 		return Item{Type: schema.TypeContainer, Spec: w.Spec, Made: true, Ended: true}
 	case item.Spec != w.Spec:
 	case item.Ended && c.ExitCode != 0 && !ofThisGeneration && !state.FailedRuns[w.ID]:
@@ -48,10 +48,10 @@ func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, 
 			return err
 		case !hasFinished(c) && c.Status != "dead":
 		case c.ExitCode == 0:
-			u.host.updateState(func(s *state) { s.Completed[w.ID] = w.Spec })
+			u.host.node.updateState(func(s *state) { s.Completed[w.ID] = w.Spec })
 			return nil
 		case !time.Now().Before(retryUntil) || u.reason.Load() != nil:
-			u.host.updateState(func(s *state) { s.FailedRuns[w.ID] = u.host.isCurrent(u.turn) })
+			u.host.node.updateState(func(s *state) { s.FailedRuns[w.ID] = u.host.node.isCurrent(u.turn) })
 			return containerRunState(c).exitError()
 		case time.Since(c.Finished) >= delay:
 			u.host.log.Info("retrying a failed run-once container, because its provider may not have created its account yet", "resource", w.ID, "code", c.ExitCode)
@@ -70,9 +70,9 @@ func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, 
 // redundant after a successful update: the host has saved the module's last working version, and treats every
 // run-once container in that version as completed.
 func (u *moduleUpdate) pruneRunOnceRecords() {
-	for id, spec := range u.host.snapshotState().Completed {
+	for id, spec := range u.host.node.snapshotState().Completed {
 		if w, declared := findResourceByID(u.resources, id); schema.ModuleOf(id) == u.module && (!declared || w.Spec == spec) {
-			u.host.updateState(func(s *state) { delete(s.Completed, id) })
+			u.host.node.updateState(func(s *state) { delete(s.Completed, id) })
 		}
 	}
 }

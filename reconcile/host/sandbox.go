@@ -94,7 +94,7 @@ func (j *jobRun) retainFailedBoot(ctx context.Context) {
 	if _, err := os.Stat(j.host.sandboxPath(j.in.Run)); err == nil || j.wanted.Err() != nil || j.host.engine == nil {
 		return
 	}
-	if err := j.host.commandMachine().RetainLog(ctx, j.containerName()); err != nil {
+	if err := j.host.logKeeper.commandMachine().RetainLog(ctx, j.containerName()); err != nil {
 		j.host.log.Warn("failed to retain the console of a sandbox", "sandbox", j.in.Run, "error", err)
 	}
 }
@@ -117,7 +117,9 @@ func (j *jobRun) endSandbox(outcome command.JobStatus) {
 	j.saveSandboxStatus(status)
 }
 
-func (h *Host) sandboxPath(id string) string { return h.layout.statePath("sandboxes", id+".json") }
+func (e *environment) sandboxPath(id string) string {
+	return e.layout.statePath("sandboxes", id+".json")
+}
 
 // saveSandboxStatus retains the first cause of a sandbox's end.
 func (j *jobRun) saveSandboxStatus(status vm.SandboxStatus) {
@@ -135,9 +137,9 @@ func (j *jobRun) saveSandboxStatus(status vm.SandboxStatus) {
 }
 
 // addSandboxesToReport reads the statuses from disk, so that the first report after a restart is complete.
-func (h *Host) addSandboxesToReport(r *schema.Report) {
+func (ir *inventoryReader) addSandboxesToReport(r *schema.Report) {
 	statuses := map[string]vm.SandboxStatus{}
-	names, _ := filepath.Glob(h.sandboxPath("*"))
+	names, _ := filepath.Glob(ir.sandboxPath("*"))
 	for _, name := range names {
 		var status vm.SandboxStatus
 		switch info, err := os.Stat(name); {

@@ -14,7 +14,7 @@ import (
 )
 
 func TestSandboxKeepsItsNewestDeadlineAndItsFirstEnd(t *testing.T) {
-	h := &Host{layout: NewLayout(t.TempDir()), log: slog.New(slog.DiscardHandler)}
+	h := newHost(Config{}, NewLayout(t.TempDir()), slog.New(slog.DiscardHandler))
 	in := command.StartJobIn{Run: "a", Job: schema.Resource{ID: "ci/runner", Timeout: 3600}}
 	run := &jobRun{host: h, in: in, runner: &jobRunner{host: h, records: map[string]jobRecord{"a": {StartJobIn: in}}}}
 	if got, want := engine.Name("", vm.SandboxResource(in.Job.ID, in.Run)), run.containerName(); got != want {
@@ -37,18 +37,18 @@ func TestSandboxKeepsItsNewestDeadlineAndItsFirstEnd(t *testing.T) {
 	run.endSandbox(command.JobStatus{State: api.JobTimedOut})
 	run.endSandbox(command.JobStatus{State: api.JobSucceeded})
 	var report schema.Report
-	h.addSandboxesToReport(&report)
+	h.inventory.addSandboxesToReport(&report)
 	if got, want := string(report.Inventory[vm.InventorySandboxes]), `{"a":{"ended":true,"message":"expired"}}`; got != want {
 		t.Errorf("reported sandboxes = %s, want %s", got, want)
 	}
 }
 
 func TestFailedSandboxReportsNoConsoleOutput(t *testing.T) {
-	h := &Host{layout: NewLayout(t.TempDir()), log: slog.New(slog.DiscardHandler)}
+	h := newHost(Config{}, NewLayout(t.TempDir()), slog.New(slog.DiscardHandler))
 	run := &jobRun{host: h, in: command.StartJobIn{Run: "a"}}
 	run.endSandbox(command.JobStatus{State: api.JobFailed, Message: "exit code 1", Log: "password: secret\nmesh-vm: QEMU failed\ntoken: secret\n"})
 	var report schema.Report
-	h.addSandboxesToReport(&report)
+	h.inventory.addSandboxesToReport(&report)
 	if got, want := string(report.Inventory[vm.InventorySandboxes]), `{"a":{"ended":true,"message":"exit code 1; mesh-vm: QEMU failed"}}`; got != want {
 		t.Errorf("reported sandboxes = %s, want %s", got, want)
 	}

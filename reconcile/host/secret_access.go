@@ -31,7 +31,7 @@ func (u *moduleUpdate) grantContainersSecretAccess(ctx context.Context, containe
 		if !isPrivateSecretFileWithoutOwner(w) || record.Spec != w.Spec || record.Path == "" {
 			continue
 		}
-		readers, err := u.host.uidsMountingFile(ctx, record.Path, containers)
+		readers, err := u.host.containerFiles.uidsMountingFile(ctx, record.Path, containers)
 		if err != nil {
 			return err
 		}
@@ -50,11 +50,11 @@ func (u *moduleUpdate) grantContainersSecretAccess(ctx context.Context, containe
 }
 
 // uidsMountingFile returns the sorted uids of the containers that mount a file, or nil if all of them run as root.
-func (h *Host) uidsMountingFile(ctx context.Context, file string, containers []engine.Container) ([]int, error) {
+func (s *containerFileStore) uidsMountingFile(ctx context.Context, file string, containers []engine.Container) ([]int, error) {
 	var uids []int
 	for _, c := range containers {
 		if slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Source != "" && isWithinDir(file, m.Source) }) {
-			user, err := h.lookupUser(ctx, c, c.User)
+			user, err := s.lookupUser(ctx, c, c.User)
 			if err != nil {
 				return nil, err
 			}
@@ -70,15 +70,15 @@ func (h *Host) uidsMountingFile(ctx context.Context, file string, containers []e
 
 // lookupUser resolves a user name in a container to a uid and gid. Every update calls it, so the
 // result is cached per container definition.
-func (h *Host) lookupUser(ctx context.Context, c engine.Container, user string) (files.Owner, error) {
+func (s *containerFileStore) lookupUser(ctx context.Context, c engine.Container, user string) (files.Owner, error) {
 	key := c.Labels[engine.LabelSpec] + " " + user
-	if cached, ok := h.users.Load(key); ok {
+	if cached, ok := s.users.Load(key); ok {
 		return cached.(files.Owner), nil
 	}
-	uid, gid, err := h.engine.LookupUser(ctx, c.ID, user)
+	uid, gid, err := s.engine.LookupUser(ctx, c.ID, user)
 	owner := files.Owner{UID: uid, GID: gid}
 	if err == nil {
-		h.users.Store(key, owner)
+		s.users.Store(key, owner)
 	}
 	return owner, err
 }

@@ -24,27 +24,27 @@ func isSecretFile(r schema.Resource) bool {
 
 // unseal decrypts one of a resource's secrets and registers it for log redaction. It rejects a secret that
 // was sealed for a different mesh, node or module.
-func (h *Host) unseal(resource string, sealed schema.Sealed) ([]byte, error) {
+func (rr *resourceResolver) unseal(resource string, sealed schema.Sealed) ([]byte, error) {
 	info, valid := pki.ParseSealInfo(sealed.Info)
-	forThisNode := valid && info.Node == h.cfg.Node && (h.cfg.Mesh == "" || info.Mesh == h.cfg.Mesh)
+	forThisNode := valid && info.Node == rr.cfg.Node && (rr.cfg.Mesh == "" || info.Mesh == rr.cfg.Mesh)
 	if !forThisNode {
 		return nil, fmt.Errorf("%w: it was sealed for another node or mesh", pki.ErrOpen)
 	}
 	if info.Module != schema.ModuleOf(resource) {
 		return nil, fmt.Errorf("%w: it was sealed for module %q", pki.ErrOpen, info.Module)
 	}
-	value, err := pki.Open(h.identity.Sealing, sealed)
+	value, err := pki.Open(rr.identity.Sealing, sealed)
 	if err == nil && !isPublicConfig(info.Secret, value) {
-		h.secrets.addSecret(resource, value)
+		rr.secrets.addSecret(resource, value)
 	}
 	return value, err
 }
 
 // fileContent returns the contents of a file resource.
-func (h *Host) fileContent(r schema.Resource) ([]byte, error) {
+func (rr *resourceResolver) fileContent(r schema.Resource) ([]byte, error) {
 	switch {
 	case r.Sealed != nil:
-		return h.unseal(r.ID, *r.Sealed)
+		return rr.unseal(r.ID, *r.Sealed)
 	case r.Content == nil:
 		return nil, errors.New("file resource has neither \"content\" nor \"sealed\" (encrypted content)")
 	}
@@ -52,10 +52,10 @@ func (h *Host) fileContent(r schema.Resource) ([]byte, error) {
 }
 
 // unsealContainerSecrets decrypts the secrets that a container's "env" and "files" fields refer to.
-func (h *Host) unsealContainerSecrets(r schema.Resource) (map[string][]byte, error) {
+func (rr *resourceResolver) unsealContainerSecrets(r schema.Resource) (map[string][]byte, error) {
 	values := make(map[string][]byte, len(r.Secrets))
 	for key, sealed := range r.Secrets {
-		value, err := h.unseal(r.ID, sealed)
+		value, err := rr.unseal(r.ID, sealed)
 		if err != nil {
 			return nil, fmt.Errorf("decrypt container secret %s: %w", key, err)
 		}
@@ -127,19 +127,19 @@ func withConnectionURL(file schema.Resource, content []byte, all []schema.Resour
 
 // loadSecretsIntoRedactor unseals every stored secret at startup, which registers it for redaction. Logs are
 // thus redacted even before the first update.
-func (h *Host) loadSecretsIntoRedactor() {
-	current, previous, _ := h.lastTwoDeclarations()
-	resources := append(h.releases.allResources(), previous.Resources...)
+func (rr *resourceResolver) loadSecretsIntoRedactor() {
+	current, previous, _ := rr.node.lastTwoDeclarations()
+	resources := append(rr.releases.allResources(), previous.Resources...)
 	if current != nil {
 		resources = append(resources, current.Resources...)
 	}
 	for _, r := range resources {
-		_, _ = h.fileContent(r) // errors are reported later, when the resource is applied
-		_, _ = h.unsealContainerSecrets(r)
+		_, _ = rr.fileContent(r) // errors are reported later, when the resource is applied
+		_, _ = rr.unsealContainerSecrets(r)
 	}
-	for id, values := range h.loadReplacedSecrets() {
+	for id, values := range rr.loadReplacedSecrets() {
 		for _, sealed := range values {
-			_, _ = h.unseal(id, sealed)
+			_, _ = rr.unseal(id, sealed)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 // applyServiceStep starts a service, replacing any running service with the same id, then starts its health
 // check.
 func (u *moduleUpdate) applyServiceStep(step Step, w DesiredResource) error {
-	u.host.markHealthPending(w, step)
+	u.host.healthLog.markHealthPending(w, step)
 	// Check the status again to avoid a needless restart: the supervisor may have restarted the service since
 	// the snapshot was taken.
 	before, now := u.snapshot.services[w.ID], u.host.supervisor.Status()[w.ID]
@@ -66,8 +66,8 @@ func (u *moduleUpdate) serviceProgram(r schema.Resource) services.Program {
 	return program
 }
 
-func (h *Host) inspectServiceState(id string) (runState, error) {
-	s, ok := h.supervisor.Status()[id]
+func (ob *observer) inspectServiceState(id string) (runState, error) {
+	s, ok := ob.supervisor.Status()[id]
 	if !ok {
 		return runState{}, errors.New("service was removed during its health check")
 	}

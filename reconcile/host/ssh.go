@@ -26,16 +26,22 @@ import (
 
 const sshdPath = "/usr/sbin/sshd"
 
+// guestAccess lets operators reach the VMs of this node.
+type guestAccess struct {
+	*environment
+	node *nodeState
+}
+
 // vmHandlers returns the handlers of the commands for SSH and sandboxes.
-func (h *Host) vmHandlers(jobs *jobRunner, tunnels *streams.Server) []commands.Handler {
+func (g *guestAccess) vmHandlers(jobs *jobRunner, tunnels *streams.Server) []commands.Handler {
 	openSSH := func(ctx context.Context, order command.Order) (any, error) {
-		if _, err := h.sshAuthorities(); err != nil {
+		if _, err := g.sshAuthorities(); err != nil {
 			return nil, err
 		}
 		if _, err := os.Stat(sshdPath); err != nil {
-			return nil, command.Refuse(command.Failed, "%s has no SSH server: %v; install openssh-server there", h.cfg.Node, err)
+			return nil, command.Refuse(command.Failed, "%s has no SSH server: %v; install openssh-server there", g.cfg.Node, err)
 		}
-		return nil, tunnels.OpenProgram(ctx, order, h.serveSSH)
+		return nil, tunnels.OpenProgram(ctx, order, g.serveSSH)
 	}
 	return []commands.Handler{
 		{Kind: command.TunnelSSH, Do: openSSH, RefusedWith: command.Exec.Name},
@@ -44,25 +50,25 @@ func (h *Host) vmHandlers(jobs *jobRunner, tunnels *streams.Server) []commands.H
 }
 
 // sshAuthorities returns the CA keys in the current declaration, or a refusal if it has none.
-func (h *Host) sshAuthorities() (keys []string, _ error) {
-	if d := h.currentDeclaration(); d != nil {
+func (g *guestAccess) sshAuthorities() (keys []string, _ error) {
+	if d := g.node.currentDeclaration(); d != nil {
 		_ = json.Unmarshal(d.Host.Access[vm.AccessAuthorities], &keys) // absent while access is off
 	}
 	if len(keys) == 0 {
-		return nil, command.Refuse(command.Refused, "SSH access to %s is off; run mesh node ssh-access %[1]s on && mesh push %[1]s", h.cfg.Node)
+		return nil, command.Refuse(command.Refused, "SSH access to %s is off; run mesh node ssh-access %[1]s on && mesh push %[1]s", g.cfg.Node)
 	}
 	return keys, nil
 }
 
 // serveSSH runs one SSH server on a stream, as inetd would. The node's own server and its configuration stay unchanged, so
 // Mesh cannot lock anyone out.
-func (h *Host) serveSSH(ctx context.Context, stdio stream.Stdio) (int, error) {
-	dir, err := os.MkdirTemp(h.layout.State, "ssh-")
+func (g *guestAccess) serveSSH(ctx context.Context, stdio stream.Stdio) (int, error) {
+	dir, err := os.MkdirTemp(g.layout.State, "ssh-")
 	if err != nil {
 		return 0, err
 	}
 	defer os.RemoveAll(dir)
-	if err := h.writeSSHDFiles(dir); err != nil {
+	if err := g.writeSSHDFiles(dir); err != nil {
 		return 0, fmt.Errorf("configure sshd: %w", err)
 	}
 	sshd := exec.CommandContext(ctx, sshdPath, "-i", "-f", filepath.Join(dir, "config"))
@@ -83,8 +89,8 @@ func (h *Host) serveSSH(ctx context.Context, stdio stream.Stdio) (int, error) {
 	return sshd.ProcessState.ExitCode(), nil
 }
 
-func (h *Host) writeSSHDFiles(dir string) error {
-	authorities, err := h.sshAuthorities()
+func (g *guestAccess) writeSSHDFiles(dir string) error {
+	authorities, err := g.sshAuthorities()
 	if err != nil {
 		return err
 	}
@@ -105,7 +111,7 @@ AuthorizedKeysFile none
 AuthenticationMethods publickey
 UsePAM yes
 Subsystem sftp internal-sftp
-`, dir, vm.NodePrincipal(h.cfg.Node))
+`, dir, vm.NodePrincipal(g.cfg.Node))
 	return errors.Join(
 		os.MkdirAll("/run/sshd", 0o755), // Debian creates it only while its own server runs
 		os.WriteFile(filepath.Join(dir, "key"), pem.EncodeToMemory(hostKey), 0o600),

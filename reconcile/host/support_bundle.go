@@ -30,7 +30,7 @@ const bundleLines = 300
 // and logs. It omits encrypted secrets, file contents and environment values. Programs sometimes print
 // secrets, so it also redacts the plaintext of the node's secrets wherever it appears.
 func (h *Host) collectSupportBundle(ctx context.Context, machine *commands.Machine, journal func() []commands.Entry) (command.CollectOut, error) {
-	d := h.currentDeclaration()
+	d := h.node.currentDeclaration()
 	redactor := strings.NewReplacer(h.secretRedactionPairs(d)...)
 	parts := map[string]any{
 		"host.json":     h.describeConfig(),
@@ -161,7 +161,7 @@ func (h *Host) secretRedactionPairs(d *schema.Declaration) []string {
 			if r.Sealed == nil {
 				continue
 			}
-			if content, err := h.fileContent(r); err == nil {
+			if content, err := h.resolver.fileContent(r); err == nil {
 				found = append(found, strings.TrimSpace(string(content)))
 				var tree any
 				if json.Unmarshal(content, &tree) == nil {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/host/engine"
@@ -20,17 +21,17 @@ type containerListing struct {
 }
 
 // listModuleContainers lists the containers of a module, or of all modules if that is empty.
-func (h *Host) listModuleContainers(ctx context.Context, module string) *containerListing {
+func (e *environment) listModuleContainers(ctx context.Context, module string) *containerListing {
 	listing := &containerListing{started: time.Now()}
-	if h.engine == nil {
+	if e.engine == nil {
 		listing.err = errors.New("no container engine is configured on this node")
 		return listing
 	}
-	labels := h.ownerLabels()
+	labels := e.ownerLabels()
 	if module != "" {
 		labels[engine.LabelModule] = module
 	}
-	listing.containers, listing.err = h.engine.List(ctx, labels)
+	listing.containers, listing.err = e.engine.List(ctx, labels)
 	listing.containers = slices.DeleteFunc(listing.containers, engine.Container.IsJob)
 	return listing
 }
@@ -46,59 +47,70 @@ func (l *containerListing) of(module string) *containerListing {
 	return share
 }
 
+// surveyor lists the node's containers and volumes, and finds its modules.
+type surveyor struct {
+	*environment
+	node          *nodeState
+	observer      *observer
+	presentImages *sync.Map
+	releases      *lastGoodStore
+	upgrader      *upgrader
+	volumeStore   *volumeStore
+}
+
 // survey returns the modules that the node has or should have. It leaves each its share of one listing, so that an idle node's
 // runners need no engine calls of their own.
-func (h *Host) survey(ctx context.Context) []string {
-	modules, listing := h.listNode(ctx)
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (s *surveyor) survey(ctx context.Context) []string {
+	modules, listing := s.listNode(ctx)
+	s.node.mu.Lock()
+	defer s.node.mu.Unlock()
 	for _, module := range modules {
-		h.modules.get(module).surveyed = listing.of(module)
+		s.node.modules.get(module).surveyed = listing.of(module)
 	}
 	return modules
 }
 
 // listNode lists all containers and volumes, and returns the known modules.
-func (h *Host) listNode(ctx context.Context) ([]string, *containerListing) {
-	listing := h.listModuleContainers(ctx, "")
-	modules := h.knownModules(*h.currentDeclaration(), listing)
-	h.presentImages.Clear()
-	h.mu.Lock()
+func (s *surveyor) listNode(ctx context.Context) ([]string, *containerListing) {
+	listing := s.listModuleContainers(ctx, "")
+	modules := s.knownModules(*s.node.currentDeclaration(), listing)
+	s.presentImages.Clear()
+	s.node.mu.Lock()
 	for _, module := range modules {
-		h.modules.get(module)
+		s.node.modules.get(module)
 	}
-	for module, record := range h.modules {
+	for module, record := range s.node.modules {
 		record.setContainers(listing.of(module))
 	}
-	h.surveyed = h.surveyed || listing.err == nil || h.engine == nil
-	h.mu.Unlock()
-	h.refreshVolumes(ctx, listing)
+	s.node.surveyed = s.node.surveyed || listing.err == nil || s.engine == nil
+	s.node.mu.Unlock()
+	s.refreshVolumes(ctx, listing)
 	return modules, listing
 }
 
 // listModule lists a module's containers and the node's volumes.
-func (h *Host) listModule(ctx context.Context, module string) *containerListing {
-	listing := h.listModuleContainers(ctx, module)
-	h.mu.Lock()
-	h.modules.get(module).setContainers(listing)
-	h.mu.Unlock()
-	h.refreshVolumes(ctx, listing)
+func (s *surveyor) listModule(ctx context.Context, module string) *containerListing {
+	listing := s.listModuleContainers(ctx, module)
+	s.node.mu.Lock()
+	s.node.modules.get(module).setContainers(listing)
+	s.node.mu.Unlock()
+	s.refreshVolumes(ctx, listing)
 	return listing
 }
 
 // knownModules returns the modules of d in its order, followed by the others that have something on the machine.
-func (h *Host) knownModules(d schema.Declaration, listing *containerListing) []string {
+func (s *surveyor) knownModules(d schema.Declaration, listing *containerListing) []string {
 	others := declaredModules(d)
-	for module := range h.releases.releasesByModule() {
+	for module := range s.releases.releasesByModule() {
 		others[module] = true
 	}
-	for id := range h.observeOwned("", listing).observed.Items {
+	for id := range s.observer.observeOwned("", listing).observed.Items {
 		others[schema.ModuleOf(id)] = true
 	}
 	for _, c := range listing.containers {
 		others[c.Labels[engine.LabelModule]] = true
 	}
-	if h.canUpgrade.Load() && h.cfg.Program.Digest != "" {
+	if s.upgrader.canUpgrade.Load() && s.cfg.Program.Digest != "" {
 		others[hostModule(d)] = true
 	}
 	return inDeclaredOrder(d, others)
@@ -119,23 +131,23 @@ func inDeclaredOrder[V any](d schema.Declaration, modules map[string]V) []string
 }
 
 // refreshVolumes stores the volumes for the next report, after a listing of containers. They are nil if the engine cannot list them.
-func (h *Host) refreshVolumes(ctx context.Context, after *containerListing) {
+func (s *surveyor) refreshVolumes(ctx context.Context, after *containerListing) {
 	started := time.Now()
-	h.mu.Lock()
-	containers, surveyed := h.modules.allContainers(), h.surveyed
-	h.mu.Unlock()
+	s.node.mu.Lock()
+	containers, surveyed := s.node.modules.allContainers(), s.node.surveyed
+	s.node.mu.Unlock()
 	var volumes []schema.Volume
 	if after.err == nil && surveyed { // before a survey, the volumes of other modules would seem unused
-		volumes = h.volumesForReport(ctx, containers)
+		volumes = s.volumeStore.volumesForReport(ctx, containers)
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if ctx.Err() != nil || started.Before(h.volumesListed) {
+	s.node.mu.Lock()
+	defer s.node.mu.Unlock()
+	if ctx.Err() != nil || started.Before(s.node.volumesListed) {
 		return
 	}
-	h.volumesListed = started
-	if !reflect.DeepEqual(h.volumes, volumes) {
-		h.volumes = volumes
-		trySignal(h.reportDue)
+	s.node.volumesListed = started
+	if !reflect.DeepEqual(s.node.volumes, volumes) {
+		s.node.volumes = volumes
+		trySignal(s.reportDue)
 	}
 }

@@ -36,16 +36,16 @@ func canOverlap(r schema.Resource) bool {
 // awaitRoutedContainer waits until a container with routes is healthy. If another container serves the routes, the new
 // one is left on standby for switchTraffic. Otherwise it gets the requests at once.
 func (u *moduleUpdate) awaitRoutedContainer(ctx context.Context, w DesiredResource, wait healthWait) error {
-	current := u.host.backends()[w.ID]
+	current := u.host.routes.backends()[w.ID]
 	if !isServing(current) || current.Container == wait.container {
 		wait.onHealthy = func() {
-			u.host.logIngressError(w.ID, u.host.routeTo(ctx, w.Resource, wait.container))
+			u.host.logIngressError(w.ID, u.host.routes.routeTo(ctx, w.Resource, wait.container))
 			u.ready[w.ID].fire()
 		}
 		if err := u.awaitHealth(w, wait); err != nil {
 			return err
 		}
-		return u.host.routeTo(ctx, w.Resource, wait.container)
+		return u.host.routes.routeTo(ctx, w.Resource, wait.container)
 	}
 	u.standby.Store(w.ID, wait.container)
 	u.host.overlaps.candidates.Store(wait.container, true)
@@ -72,7 +72,7 @@ func (u *moduleUpdate) switchTraffic(ctx context.Context) {
 		if _, failed := u.lookupFailure(w.ID); !onStandby || failed || u.active.Err() != nil {
 			continue
 		}
-		if err := u.host.routeTo(ctx, w.Resource, container); err != nil {
+		if err := u.host.routes.routeTo(ctx, w.Resource, container); err != nil {
 			u.failResource(w.ID, err)
 		}
 		u.host.callFaultInjectionHook(PointSwitched)
@@ -82,7 +82,7 @@ func (u *moduleUpdate) switchTraffic(ctx context.Context) {
 // drainContainer returns when c gets no new requests and has finished those in progress.
 func (u *moduleUpdate) drainContainer(ctx context.Context, c engine.Container) {
 	id, ingress := c.Resource(), u.host.ingressClient()
-	backend, routed := u.host.backends()[id]
+	backend, routed := u.host.routes.backends()[id]
 	switch {
 	case !routed:
 		return
@@ -102,14 +102,14 @@ func (u *moduleUpdate) switchBack(ctx context.Context, c engine.Container) bool 
 	if !previous.Running() || previous.ID == c.ID || previous.Labels[engine.LabelSpec] != released.Spec {
 		return false
 	}
-	return len(released.Resource.Routes) > 0 && u.host.routeTo(ctx, released.Resource, previous.ID) == nil
+	return len(released.Resource.Routes) > 0 && u.host.routes.routeTo(ctx, released.Resource, previous.ID) == nil
 }
 
 // syncBackends repairs the module's backends at the end of its update. A backend that is missing or has lost its
 // container is given the resource's current one, which the monitor admits once it is healthy.
 func (u *moduleUpdate) syncBackends(ctx context.Context, containers []engine.Container) {
 	defer u.host.monitorsDue.add(u.module)
-	backends := u.host.backends()
+	backends := u.host.routes.backends()
 	hasContainer := func(id string) bool {
 		return slices.ContainsFunc(containers, func(c engine.Container) bool { return c.ID == backends[id].Container })
 	}

@@ -25,7 +25,7 @@ type moduleTurn struct {
 
 func (t *moduleTurn) take(ctx context.Context) runner.Result {
 	if !t.Applies {
-		t.host.refreshModule(t.Current, t.Module, t.takeSurveyed(), true)
+		t.host.statuses.refreshModule(t.Current, t.Module, t.takeSurveyed(), true)
 		return runner.Done
 	}
 	stopRefreshing := t.refreshPeriodically()
@@ -63,7 +63,7 @@ func (t *moduleTurn) update(ctx context.Context) (*moduleUpdate, error) {
 		return nil, err
 	}
 	defer unlock()
-	u, err := h.planModule(ctx, *h.currentDeclaration(), t.Module, h.rolledBackModules(), t.takeSurveyed())
+	u, err := h.planModule(ctx, *h.node.currentDeclaration(), t.Module, h.node.rolledBackModules(), t.takeSurveyed())
 	if err != nil {
 		return u, err
 	}
@@ -80,9 +80,9 @@ func (t *moduleTurn) update(ctx context.Context) (*moduleUpdate, error) {
 // takeSurveyed returns the module's share of the last survey, or nil if that may be out of date.
 func (t *moduleTurn) takeSurveyed() *containerListing {
 	h := t.host
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	record := h.modules.get(t.Module)
+	h.node.mu.Lock()
+	defer h.node.mu.Unlock()
+	record := h.node.modules.get(t.Module)
 	listing := record.surveyed
 	record.surveyed = nil
 	if listing == nil || listing.err != nil || t.Notified || !h.runners.UntouchedSince(t.Module, listing.started) {
@@ -97,7 +97,7 @@ func (t *moduleTurn) refreshPeriodically() (stop func()) {
 	var running sync.WaitGroup
 	running.Go(func() {
 		for backoff.Sleep(ctx, t.host.waits.Poll/2) {
-			t.host.refreshModule(ctx, t.Module, nil, true)
+			t.host.statuses.refreshModule(ctx, t.Module, nil, true)
 		}
 	})
 	return func() {
@@ -113,13 +113,13 @@ func (t *moduleTurn) report(u *moduleUpdate, observeErr error) runner.Result {
 	failures := u.allFailures()
 	t.SetReady(u.readiness())
 	t.Reach(runner.Finished)
-	h.mu.Lock()
+	h.node.mu.Lock()
 	if t.Current.Err() == nil {
-		h.modules.get(t.Module).setResult(failures, observeErr)
+		h.node.modules.get(t.Module).setResult(failures, observeErr)
 	}
-	isFirstAttempt := !h.state.hasOutcome(t.Module)
-	earlierWarning := h.state.Modules[t.Module].Warning
-	h.mu.Unlock()
+	isFirstAttempt := !h.node.state.hasOutcome(t.Module)
+	earlierWarning := h.node.state.Modules[t.Module].Warning
+	h.node.mu.Unlock()
 
 	outcome := moduleOutcome(u.declaration, failures)
 	outcome.Warning = cmp.Or(u.warning, earlierWarning)
@@ -127,7 +127,7 @@ func (t *moduleTurn) report(u *moduleUpdate, observeErr error) runner.Result {
 	var early sync.WaitGroup
 	early.Go(func() {
 		if isFirstAttempt && backoff.Sleep(checking, slowCheck) {
-			h.refreshModule(t.Current, t.Module, nil, false)
+			h.statuses.refreshModule(t.Current, t.Module, nil, false)
 			t.recordOutcome(outcome)
 		}
 	})
@@ -135,7 +135,7 @@ func (t *moduleTurn) report(u *moduleUpdate, observeErr error) runner.Result {
 	if u.mayHaveChanged() {
 		listing = nil
 	}
-	h.refreshModule(t.Current, t.Module, listing, true)
+	h.statuses.refreshModule(t.Current, t.Module, listing, true)
 	done()
 	early.Wait()
 	t.recordOutcome(outcome)
@@ -148,15 +148,10 @@ func (t *moduleTurn) report(u *moduleUpdate, observeErr error) runner.Result {
 // recordOutcome stores the module's outcome for the next report, which also saves it to disk.
 func (t *moduleTurn) recordOutcome(outcome schema.ModuleStatus) {
 	h := t.host
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.isCurrent(t.Turn) && !reflect.DeepEqual(h.state.Modules[t.Module], outcome) {
-		h.state.Modules[t.Module] = outcome
+	h.node.mu.Lock()
+	defer h.node.mu.Unlock()
+	if h.node.isCurrent(t.Turn) && !reflect.DeepEqual(h.node.state.Modules[t.Module], outcome) {
+		h.node.state.Modules[t.Module] = outcome
 		trySignal(h.resultDue)
 	}
-}
-
-// isCurrent reports whether a turn applies the module's part of the newest declaration. The caller holds h.mu.
-func (h *Host) isCurrent(turn *runner.Turn) bool {
-	return turn.Current.Err() == nil && h.state.isCurrent(*h.declaration)
 }

@@ -22,18 +22,18 @@ type unsavedDeclaration struct {
 }
 
 // retainUnsaved makes the host report that it cannot save d, and returns the error for that. It does not write to disk.
-func (h *Host) retainUnsaved(d schema.Declaration, data []byte, saveErr error) error {
+func (n *nodeState) retainUnsaved(d schema.Declaration, data []byte, saveErr error) error {
 	err := fmt.Errorf("%w: %w", errUnsaved, saveErr)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.unsaved != nil && !h.unsaved.precedes(d) { // a retry, or a repeated delivery
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.unsaved != nil && !n.unsaved.precedes(d) { // a retry, or a repeated delivery
 		return err
 	}
-	h.unsaved = &unsavedDeclaration{data: data, epoch: d.Epoch, status: schema.UnsavedDeclaration{
-		Generation: d.Generation, Modules: changedModules(h.declaration, d), Cause: err.Error(), Fault: faultOf(err),
+	n.unsaved = &unsavedDeclaration{data: data, epoch: d.Epoch, status: schema.UnsavedDeclaration{
+		Generation: d.Generation, Modules: changedModules(n.declaration, d), Cause: err.Error(), Fault: faultOf(err),
 	}}
-	h.log.Error("failed to save a declaration; retrying", "generation", d.Generation, "error", saveErr)
-	trySignal(h.reportDue)
+	n.log.Error("failed to save a declaration; retrying", "generation", d.Generation, "error", saveErr)
+	trySignal(n.reportDue)
 	return err
 }
 
@@ -68,9 +68,9 @@ func changedModules(before *schema.Declaration, after schema.Declaration) []stri
 // the controller sends the declaration again, because no report has acknowledged it.
 func (h *Host) retryUnsaved(ctx context.Context) {
 	for backoff.Sleep(ctx, h.waits.FirstRetry) {
-		h.mu.Lock()
-		unsaved := h.unsaved
-		h.mu.Unlock()
+		h.node.mu.Lock()
+		unsaved := h.node.unsaved
+		h.node.mu.Unlock()
 		if unsaved == nil {
 			continue
 		}

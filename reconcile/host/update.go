@@ -125,7 +125,7 @@ func (u *moduleUpdate) prepareNode(ctx context.Context) {
 		return
 	}
 	if slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return listensOnNode(w.Resource) }) {
-		u.host.updateFirewall(ctx)
+		u.host.firewall.updateFirewall(ctx)
 	}
 	hasDevices := slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return len(w.Devices) > 0 })
 	if hasDevices || u.isAssignedDevices() {
@@ -268,7 +268,7 @@ func (u *moduleUpdate) applyStepAfterDependencies(ctx context.Context, step Step
 	if err != nil {
 		u.failResource(w.ID, err)
 	} else if u.isRepair(step, w) {
-		u.host.recordRepair(step)
+		u.host.node.recordRepair(step)
 	}
 	if err != nil || !isContainerOrService(w.Type) {
 		ready.fire()
@@ -320,7 +320,7 @@ func (u *moduleUpdate) applyResourceStep(ctx context.Context, step Step, w Desir
 				return err
 			}
 		}
-		if err := u.host.activateArchiveVersion(w); err != nil {
+		if err := u.host.archives.activateArchiveVersion(w); err != nil {
 			return err
 		}
 		return u.recordOwnedPath(w)
@@ -340,9 +340,9 @@ func (u *moduleUpdate) startHealthCheck(ctx context.Context, w DesiredResource, 
 		defer u.turn.Note(describeHealthWait(w))()
 		switch err := check(); {
 		case err == nil:
-			u.host.updateState(func(s *state) { delete(s.Unproven, w.ID) })
+			u.host.node.updateState(func(s *state) { delete(s.Unproven, w.ID) })
 			if !u.release.hasIdenticalResource(w) {
-				u.host.forgetStartupCrashes(w.ID)
+				u.host.healthLog.forgetStartupCrashes(w.ID)
 			}
 			u.host.callFaultInjectionHook(PointProved)
 		case ctx.Err() == nil:
@@ -359,7 +359,7 @@ func (u *moduleUpdate) anyStepFailed() bool {
 }
 
 func (u *moduleUpdate) hasResourceThatMustNotBeRetried() bool {
-	held := u.host.snapshotState().Held
+	held := u.host.node.snapshotState().Held
 	return slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return w.Spec != "" && held[w.ID].Spec == w.Spec })
 }
 
@@ -416,10 +416,10 @@ func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
 	if err != nil {
 		return err
 	}
-	u.host.updateState(func(s *state) { delete(s.Unproven, step.ID) })
+	u.host.node.updateState(func(s *state) { delete(s.Unproven, step.ID) })
 	u.host.callFaultInjectionHook(PointRemoved)
 	if step.Type == schema.TypeArchive {
-		u.logResourceSaveError(u.host.archiveFiles.Forget(step.ID))
+		u.logResourceSaveError(u.host.archives.archiveFiles.Forget(step.ID))
 	}
 	u.logResourceSaveError(u.host.owned.remove(step.ID))
 	return nil
@@ -428,7 +428,7 @@ func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
 // adoptUnrecordedResources finds volumes, paths and services that this host created but has no record of, for
 // example after a crash. It records them as owned by the host.
 func (u *moduleUpdate) adoptUnrecordedResources() {
-	u.logResourceSaveError(u.host.adopted.adoptAnonymousVolumes(u.snapshot))
+	u.logResourceSaveError(u.host.volumeStore.adopted.adoptAnonymousVolumes(u.snapshot))
 	for _, w := range u.resources {
 		item := u.snapshot.observed.Items[w.ID]
 		if item.Made && item.Spec == w.Spec && u.host.owned.get(w.ID).Spec != w.Spec && w.Path != "" {
@@ -450,20 +450,6 @@ func (u *moduleUpdate) logResourceSaveError(err error) {
 func (u *moduleUpdate) hasWorkingVersion(id string) bool {
 	item := u.snapshot.observed.Items[id]
 	return item.Spec != "" && !item.Unproven && (item.Running || !isContainerOrService(item.Type))
-}
-
-// markHealthPending records that a resource about to be started still has to pass its health check. The
-// record survives a host restart. Every later update repeats the check, until it succeeds or the
-// resource's definition changes.
-func (h *Host) markHealthPending(w DesiredResource, step Step) {
-	if step.Action != Start {
-		h.waitingSince.Delete(w.ID)
-		h.healthProgress.Delete(w.ID)
-	}
-	h.updateState(func(s *state) {
-		s.Unproven[w.ID] = w.Spec
-		delete(h.health, w.ID)
-	})
 }
 
 func describeHealthWait(w DesiredResource) string {

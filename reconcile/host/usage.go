@@ -30,15 +30,15 @@ func runningWorkloads(wanted []DesiredResource, s machineSnapshot) map[string]us
 
 // measureUsage samples the machine and its workloads. Use is measured only for a report, and a change in use never
 // causes one.
-func (h *Host) measureUsage(capacity machineCapacity, diskFree int64) schema.Usage {
-	h.mu.Lock()
-	workloads := h.modules.allWorkloads()
-	h.mu.Unlock()
-	sample := h.sampler.Sample(time.Now(), capacity.limitedBy, workloads)
+func (ir *inventoryReader) measureUsage(capacity machineCapacity, diskFree int64) schema.Usage {
+	ir.node.mu.Lock()
+	workloads := ir.node.modules.allWorkloads()
+	ir.node.mu.Unlock()
+	sample := ir.sampler.Sample(time.Now(), capacity.limitedBy, workloads)
 	if capacity.Disk > 0 {
 		sample.Disk = new(capacity.Disk - diskFree)
 	}
-	sample.Traffic = h.readTraffic(clock.Now())
+	sample.Traffic = ir.readTraffic(clock.Now())
 	return sample
 }
 
@@ -46,8 +46,8 @@ func (h *Host) measureUsage(capacity machineCapacity, diskFree int64) schema.Usa
 const maxTrafficModules = 100
 
 // readTraffic returns the requests to the busiest modules that the node's ingress finished in the last minutes.
-func (h *Host) readTraffic(now time.Time) (minutes []schema.TrafficMinute) {
-	for _, recorded := range h.ingressClient().Traffic(now) {
+func (ir *inventoryReader) readTraffic(now time.Time) (minutes []schema.TrafficMinute) {
+	for _, recorded := range ir.ingressClient().Traffic(now) {
 		modules := slices.SortedFunc(maps.Keys(recorded.Modules), func(a, b string) int {
 			return cmp.Or(cmp.Compare(recorded.Modules[b].Count, recorded.Modules[a].Count), cmp.Compare(a, b))
 		})

@@ -20,11 +20,11 @@ import (
 )
 
 // addVMSettings adds to a VM's container what only the node knows. It leaves other containers unchanged.
-func (h *Host) addVMSettings(w DesiredResource, d *engine.Definition) error {
+func (g *guestAccess) addVMSettings(w DesiredResource, d *engine.Definition) error {
 	if _, isVM := vm.ConfigOf(w.Resource); !isVM {
 		return nil
 	}
-	authority, err := ssh.NewPublicKey(ed25519.PublicKey(h.cfg.DeclarationKey))
+	authority, err := ssh.NewPublicKey(ed25519.PublicKey(g.cfg.DeclarationKey))
 	if err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func (h *Host) addVMSettings(w DesiredResource, d *engine.Definition) error {
 		return strings.HasPrefix(variable, vm.EnvAuthority+"=") || strings.HasPrefix(variable, vm.EnvPrincipal+"=")
 	})
 	d.Env = append(d.Env,
-		vm.EnvAuthority+"="+strings.TrimSpace(string(ssh.MarshalAuthorizedKey(authority))), vm.EnvPrincipal+"="+vm.Principal(w.ID, h.cfg.Node, w.run))
+		vm.EnvAuthority+"="+strings.TrimSpace(string(ssh.MarshalAuthorizedKey(authority))), vm.EnvPrincipal+"="+vm.Principal(w.ID, g.cfg.Node, w.run))
 	if !slices.Contains(w.Devices, vm.KVMDevice) {
 		return nil
 	}

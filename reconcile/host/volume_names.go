@@ -31,16 +31,16 @@ func (h *Host) handleNameVolume(ctx context.Context, order command.Order) (any, 
 		return nil, err
 	}
 	defer done()
-	defer h.refreshModule(ctx, in.Module, nil, false)
+	defer h.statuses.refreshModule(ctx, in.Module, nil, false)
 	if in.Existing == "" {
-		_, err := h.ensureVolume(ctx, in.Module, in.Name)
+		_, err := h.volumeStore.ensureVolume(ctx, in.Module, in.Name)
 		return nil, err
 	}
-	return nil, h.addVolumeName(ctx, in)
+	return nil, h.volumeStore.addVolumeName(ctx, in)
 }
 
-func (h *Host) addVolumeName(ctx context.Context, in command.NameVolumeIn) error {
-	volumes, err := h.listVolumes(ctx, nil)
+func (vs *volumeStore) addVolumeName(ctx context.Context, in command.NameVolumeIn) error {
+	volumes, err := vs.listVolumes(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -51,23 +51,23 @@ func (h *Host) addVolumeName(ctx context.Context, in command.NameVolumeIn) error
 		case v.HasName(in.Existing):
 			engineName = name
 		case v.HasName(in.Name):
-			return command.Refuse(command.Refused, "module %s already has another volume %s on node %s", in.Module, in.Name, h.cfg.Node)
+			return command.Refuse(command.Refused, "module %s already has another volume %s on node %s", in.Module, in.Name, vs.cfg.Node)
 		}
 	}
 	if engineName == "" {
-		return command.Refuse(command.NotRunning, "module %s has no volume %s on node %s", in.Module, in.Existing, h.cfg.Node)
+		return command.Refuse(command.NotRunning, "module %s has no volume %s on node %s", in.Module, in.Existing, vs.cfg.Node)
 	}
-	if err := h.adopted.lastMounted.updateAndSaveNames(func(names map[string]string) { names[engineName] = volumes[engineName].Name }); err != nil {
+	if err := vs.adopted.lastMounted.updateAndSaveNames(func(names map[string]string) { names[engineName] = volumes[engineName].Name }); err != nil {
 		return err
 	}
-	return h.adopted.updateAndSaveNames(func(names map[string]string) {
+	return vs.adopted.updateAndSaveNames(func(names map[string]string) {
 		names[in.Module+"/"+in.Existing], names[in.Module+"/"+in.Name] = engineName, engineName
 	})
 }
 
 // setVolumeNames fills in the module and names of a volume from its keys in [adoptedVolumes]. Backups store a volume
 // under v.Name, so that is the name that was last mounted.
-func (h *Host) setVolumeNames(v *schema.Volume, engineName string, keys []string, containers []engine.Container) {
+func (vs *volumeStore) setVolumeNames(v *schema.Volume, engineName string, keys []string, containers []engine.Container) {
 	var names []string
 	for _, key := range keys {
 		v.Module, v.Name, _ = strings.Cut(key, "/")
@@ -76,8 +76,8 @@ func (h *Host) setVolumeNames(v *schema.Volume, engineName string, keys []string
 	if len(names) == 1 {
 		return
 	}
-	mounted := h.mountedVolumeName(engineName, containers)
-	err := h.adopted.lastMounted.updateAndSaveNames(func(last map[string]string) {
+	mounted := vs.mountedVolumeName(engineName, containers)
+	err := vs.adopted.lastMounted.updateAndSaveNames(func(last map[string]string) {
 		if slices.Contains(names, mounted) {
 			last[engineName] = mounted
 		}
@@ -86,21 +86,21 @@ func (h *Host) setVolumeNames(v *schema.Volume, engineName string, keys []string
 		}
 	})
 	if err != nil {
-		h.log.Warn("failed to save a volume's name", "module", v.Module, "volume", v.Name, "error", err)
+		vs.log.Warn("failed to save a volume's name", "module", v.Module, "volume", v.Name, "error", err)
 	}
 	v.OtherNames = new(slices.DeleteFunc(names, func(name string) bool { return name == v.Name }))
 }
 
 // mountedVolumeName returns the name under which the last working version of a container mounts a volume, or "".
-func (h *Host) mountedVolumeName(engineName string, containers []engine.Container) (name string) {
+func (vs *volumeStore) mountedVolumeName(engineName string, containers []engine.Container) (name string) {
 	for _, c := range containers {
-		working := h.releases.findResource(c.Resource())
+		working := vs.releases.findResource(c.Resource())
 		for _, m := range c.Mounts {
 			if m.Volume != engineName || working.Spec != c.Labels[engine.LabelSpec] {
 				continue
 			}
 			own := imageVolumeName(c.Resource(), m.Target)
-			if kept := written.VolumeName(copies.Original(c.Labels[engine.LabelID]), layer.PathOf(m)); h.adopted.all()[c.Labels[engine.LabelModule]+"/"+kept] == engineName {
+			if kept := written.VolumeName(copies.Original(c.Labels[engine.LabelID]), layer.PathOf(m)); vs.adopted.all()[c.Labels[engine.LabelModule]+"/"+kept] == engineName {
 				own = kept
 			}
 			for _, declared := range working.Resource.Mounts {

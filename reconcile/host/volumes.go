@@ -53,18 +53,28 @@ func imageVolumeMounts(r schema.Resource, image engine.Image) []schema.Mount {
 	return mounts
 }
 
+// volumeStore manages the volumes of all modules.
+type volumeStore struct {
+	*environment
+	locks    *nodeLocks
+	node     *nodeState
+	releases *lastGoodStore
+
+	adopted *adoptedVolumes
+}
+
 // ensureVolume creates a module's volume unless it exists, and returns the engine's name for it.
-func (h *Host) ensureVolume(ctx context.Context, module, name string) (string, error) {
-	if anonymous, ok := h.adopted.all()[module+"/"+name]; ok {
+func (vs *volumeStore) ensureVolume(ctx context.Context, module, name string) (string, error) {
+	if anonymous, ok := vs.adopted.all()[module+"/"+name]; ok {
 		return anonymous, nil
 	}
-	labels := h.ownerLabels()
+	labels := vs.ownerLabels()
 	labels[engine.LabelModule], labels[engine.LabelVolume] = module, name
 	if id, target, ofImage := strings.Cut(name, ":"); ofImage {
 		name = fmt.Sprintf("_%s.%.12s", id, strings.TrimPrefix(sha256OfStrings(target), "sha256:"))
 	}
-	name = volumePrefix + h.cfg.Node + "." + module + "." + name
-	return name, h.engine.EnsureVolume(ctx, name, labels)
+	name = volumePrefix + vs.cfg.Node + "." + module + "." + name
+	return name, vs.engine.EnsureVolume(ctx, name, labels)
 }
 
 // adoptedVolumes records which module owns each anonymous volume created by an older mesh-host. The owner
@@ -134,12 +144,12 @@ func (a *adoptedVolumes) adoptAnonymousVolumes(s machineSnapshot) error {
 }
 
 // listVolumes returns this host's volumes, keyed by their names in the container engine.
-func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (map[string]schema.Volume, error) {
-	all, err := h.engine.Volumes(ctx)
+func (vs *volumeStore) listVolumes(ctx context.Context, containers []engine.Container) (map[string]schema.Volume, error) {
+	all, err := vs.engine.Volumes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	adopted, adoptedAs, labels := h.adopted.all(), map[string][]string{}, h.ownerLabels()
+	adopted, adoptedAs, labels := vs.adopted.all(), map[string][]string{}, vs.ownerLabels()
 	for _, key := range slices.Sorted(maps.Keys(adopted)) {
 		adoptedAs[adopted[key]] = append(adoptedAs[adopted[key]], key)
 	}
@@ -147,7 +157,7 @@ func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (
 	for _, found := range all {
 		v := schema.Volume{Module: found.Labels[engine.LabelModule], Name: found.Labels[engine.LabelVolume], Path: found.Path}
 		if keys, ok := adoptedAs[found.Name]; ok {
-			h.setVolumeNames(&v, found.Name, keys, containers)
+			vs.setVolumeNames(&v, found.Name, keys, containers)
 		} else if !found.Carries(labels) || v.Name == "" {
 			continue
 		} else if adopted[v.Module+"/"+v.Name] != "" { // an anonymous volume created under an older mesh-host is used in place of this one
@@ -165,8 +175,8 @@ func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (
 }
 
 // volumesForReport returns the volumes for a report, or nil if the engine cannot list them.
-func (h *Host) volumesForReport(ctx context.Context, containers []engine.Container) []schema.Volume {
-	found, err := h.listVolumes(ctx, containers)
+func (vs *volumeStore) volumesForReport(ctx context.Context, containers []engine.Container) []schema.Volume {
+	found, err := vs.listVolumes(ctx, containers)
 	if err != nil {
 		return nil
 	}
@@ -191,7 +201,7 @@ func (h *Host) RemoveVolume(ctx context.Context, module, name string) error {
 	if err != nil {
 		return err
 	}
-	volumes, err := h.listVolumes(ctx, containers)
+	volumes, err := h.volumeStore.listVolumes(ctx, containers)
 	if err != nil {
 		return err
 	}
@@ -203,8 +213,8 @@ func (h *Host) RemoveVolume(ctx context.Context, module, name string) error {
 			return command.Refuse(command.Refused,
 				"volume %s of module %s is in use on node %s; remove the mount or unassign the module, and push first", name, module, h.cfg.Node)
 		}
-		err := h.deleteVolume(ctx, engineName, v)
-		h.refreshModule(ctx, module, nil, false)
+		err := h.volumeStore.deleteVolume(ctx, engineName, v)
+		h.statuses.refreshModule(ctx, module, nil, false)
 		return err
 	}
 	return command.Refuse(command.NotRunning, `module %s has no volume %s on node %s; run "mesh volume ls" to list volumes`, module, name, h.cfg.Node)
@@ -218,20 +228,20 @@ func (h *Host) handleRemoveVolume(ctx context.Context, order command.Order) (any
 	return nil, h.RemoveVolume(ctx, in.Module, in.Name)
 }
 
-func (h *Host) deleteVolume(ctx context.Context, engineName string, v schema.Volume) error {
-	h.locks.volumes.Lock()
-	defer h.locks.volumes.Unlock()
-	if err := errors.Join(h.engine.ReleaseVolume(ctx, engineName), h.engine.RemoveVolume(ctx, engineName)); err != nil {
+func (vs *volumeStore) deleteVolume(ctx context.Context, engineName string, v schema.Volume) error {
+	vs.locks.volumes.Lock()
+	defer vs.locks.volumes.Unlock()
+	if err := errors.Join(vs.engine.ReleaseVolume(ctx, engineName), vs.engine.RemoveVolume(ctx, engineName)); err != nil {
 		return err
 	}
-	h.log.Info("volume removed", "module", v.Module, "volume", v.Name)
-	return h.adopted.forget(engineName)
+	vs.log.Info("volume removed", "module", v.Module, "volume", v.Name)
+	return vs.adopted.forget(engineName)
 }
 
-func (h *Host) deleteAllVolumes(ctx context.Context) error {
-	volumes, err := h.listVolumes(ctx, nil)
+func (vs *volumeStore) deleteAllVolumes(ctx context.Context) error {
+	volumes, err := vs.listVolumes(ctx, nil)
 	for engineName, v := range volumes {
-		err = errors.Join(err, h.deleteVolume(ctx, engineName, v))
+		err = errors.Join(err, vs.deleteVolume(ctx, engineName, v))
 	}
 	return err
 }

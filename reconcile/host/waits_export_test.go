@@ -10,4 +10,5 @@ func (h *Host) UseWaits(waits *timing.Waits) {
 	h.waits = waits
 	h.prober.waits = waits
 	h.runners = runner.NewSet(waits, func() { trySignal(h.reportDue) })
+	h.wire()
 }

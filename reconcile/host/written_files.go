@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
+	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -43,8 +44,12 @@ const (
 	maxListed = 20
 )
 
-// writtenFiles is the host's knowledge of the data that containers have outside their mounts.
+// writtenFiles finds and saves the data that containers have outside their mounts.
 type writtenFiles struct {
+	*environment
+	node    *nodeState
+	runners *runner.Set
+
 	newVolumes *nameFile // see [fileHandover.recordNewVolumes]
 	taken      sync.Map  // maps a container's ID to the paths that were copied for its successor
 	noPoint    sync.Map  // maps a container's ID to the time until which it needs no restore point
@@ -54,23 +59,23 @@ type writtenFiles struct {
 	failed []written.Point           // in memory, because the disk may be full
 }
 
-func (h *Host) startupFile(id string) string {
-	return filepath.Join(h.layout.statePath(startupDirectory), id)
+func (wf *writtenFiles) startupFile(id string) string {
+	return filepath.Join(wf.layout.statePath(startupDirectory), id)
 }
 
 // saveStartup does not sync, because a lost record only makes the host guess.
-func (h *Host) saveStartup(id string, startup layer.Startup) {
+func (wf *writtenFiles) saveStartup(id string, startup layer.Startup) {
 	text, err := json.Marshal(startup)
-	name := h.startupFile(id)
+	name := wf.startupFile(id)
 	if err := errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, text, 0o600)); err != nil {
-		h.log.Warn("failed to record the start of a container", "error", err)
+		wf.log.Warn("failed to record the start of a container", "error", err)
 	}
 }
 
 // recordReady ends a container's startup, the first time that it passes its health check.
-func (h *Host) recordReady(ctx context.Context, c engine.Container) {
+func (wf *writtenFiles) recordReady(ctx context.Context, c engine.Container) {
 	var startup layer.Startup
-	if files.ReadJSON(h.startupFile(c.ID), &startup) != nil || !startup.Ready.IsZero() {
+	if files.ReadJSON(wf.startupFile(c.ID), &startup) != nil || !startup.Ready.IsZero() {
 		return
 	}
 	if startup.Ready = time.Now().Add(-fileClockLag); time.Since(c.Started) > maxStartup {
@@ -78,17 +83,17 @@ func (h *Host) recordReady(ctx context.Context, c engine.Container) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // the time alone is enough for most containers
 	defer cancel()
-	if changes, err := h.readLayer(ctx, c, layer.IsDisposable); err == nil {
+	if changes, err := wf.readLayer(ctx, c, layer.IsDisposable); err == nil {
 		startup.Learn(changes)
 	}
-	h.saveStartup(c.ID, startup)
+	wf.saveStartup(c.ID, startup)
 }
 
 // mountedFiles maps the targets of a container's writable "files" to their sources. They are replaced with the container.
-func (h *Host) mountedFiles(c engine.Container) map[string]string {
+func (wf *writtenFiles) mountedFiles(c engine.Container) map[string]string {
 	sources := map[string]string{}
 	for _, m := range c.Mounts {
-		if m.Writable && isWithinDir(m.Source, h.layout.Path(containerFilesPath)) {
+		if m.Writable && isWithinDir(m.Source, wf.layout.Path(containerFilesPath)) {
 			sources[m.Target] = m.Source
 		}
 	}
@@ -105,14 +110,14 @@ func mountedPaths(c engine.Container, except map[string]string) (targets []strin
 }
 
 // readLayer lists what would be deleted with a container.
-func (h *Host) readLayer(ctx context.Context, c engine.Container, skip func(name, workingDir string) bool) (engine.Layer, error) {
-	changes, err := h.engine.ReadLayer(ctx, c.ID, func(name, workingDir string) bool {
+func (wf *writtenFiles) readLayer(ctx context.Context, c engine.Container, skip func(name, workingDir string) bool) (engine.Layer, error) {
+	changes, err := wf.engine.ReadLayer(ctx, c.ID, func(name, workingDir string) bool {
 		return skip(name, workingDir) || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return written.Within(name, m.Target) })
 	})
 	if err != nil {
 		return changes, err
 	}
-	for target, source := range h.mountedFiles(c) {
+	for target, source := range wf.mountedFiles(c) {
 		if info, err := os.Stat(source); err == nil && !skip(target, changes.WorkingDir) {
 			changes.Changes = append(changes.Changes, engine.Change{Path: target, Size: info.Size(), Modified: info.ModTime(), Source: source})
 		}
@@ -120,14 +125,14 @@ func (h *Host) readLayer(ctx context.Context, c engine.Container, skip func(name
 	return changes, nil
 }
 
-func (h *Host) readLayerAt(ctx context.Context, c engine.Container, dir string) (engine.Layer, error) {
-	return h.readLayer(ctx, c, func(name, _ string) bool { return !written.Within(dir, name) && !written.Covers([]string{dir}, name) })
+func (wf *writtenFiles) readLayerAt(ctx context.Context, c engine.Container, dir string) (engine.Layer, error) {
+	return wf.readLayer(ctx, c, func(name, _ string) bool { return !written.Within(dir, name) && !written.Covers([]string{dir}, name) })
 }
 
 // findData returns the data that would be lost with a container, apart from the settled paths.
-func (h *Host) findData(ctx context.Context, c engine.Container, settled []string) ([]written.Path, error) {
-	survey := layer.Survey{Started: c.Started, Single: slices.Collect(maps.Keys(h.mountedFiles(c)))}
-	recorded := files.ReadJSON(h.startupFile(c.ID), &survey.Startup) == nil
+func (wf *writtenFiles) findData(ctx context.Context, c engine.Container, settled []string) ([]written.Path, error) {
+	survey := layer.Survey{Started: c.Started, Single: slices.Collect(maps.Keys(wf.mountedFiles(c)))}
+	recorded := files.ReadJSON(wf.startupFile(c.ID), &survey.Startup) == nil
 	starting := recorded && time.Since(c.Started) < maxStartup
 	neverServed := c.Started.IsZero() || (survey.Startup.Ready.IsZero() && (starting || hasFinished(c)))
 	if neverServed || ownmodules.Has(c.Labels[engine.LabelModule]) {
@@ -136,9 +141,9 @@ func (h *Host) findData(ctx context.Context, c engine.Container, settled []strin
 	for _, v := range layer.Carried(c) {
 		settled = append(slices.Clip(settled), v.Path)
 	}
-	settled = slices.Concat(settled, disposableVMPaths(h.currentDeclaration(), c.Resource()))
+	settled = slices.Concat(settled, disposableVMPaths(wf.node.currentDeclaration(), c.Resource()))
 	var err error
-	survey.Layer, err = h.readLayer(ctx, c, func(name, dir string) bool { return written.Covers(settled, name) || layer.IsDisposable(name, dir) })
+	survey.Layer, err = wf.readLayer(ctx, c, func(name, dir string) bool { return written.Covers(settled, name) || layer.IsDisposable(name, dir) })
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +155,7 @@ func (h *Host) findData(ctx context.Context, c engine.Container, settled []strin
 		if opened++; opened > maxHeaders {
 			return nil
 		}
-		return h.opener(ctx, c.ID).ReadHeader(name)
+		return wf.opener(ctx, c.ID).ReadHeader(name)
 	}
 	paths := survey.FindData()
 	for i := range paths {
@@ -160,90 +165,90 @@ func (h *Host) findData(ctx context.Context, c engine.Container, settled []strin
 }
 
 // currentContainers omits jobs, and the temporary containers of an update. An empty module selects all.
-func (h *Host) currentContainers(ctx context.Context, module string) ([]engine.Container, error) {
-	if h.engine == nil {
+func (wf *writtenFiles) currentContainers(ctx context.Context, module string) ([]engine.Container, error) {
+	if wf.engine == nil {
 		return nil, nil
 	}
-	labels := h.ownerLabels()
+	labels := wf.ownerLabels()
 	if module != "" {
 		labels[engine.LabelModule] = module
 	}
-	all, err := h.engine.List(ctx, labels)
+	all, err := wf.engine.List(ctx, labels)
 	if err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(all, func(c engine.Container) bool { return c.IsJob() || c.Next || c.Previous }), nil
 }
 
-func (h *Host) handleScanWritten(ctx context.Context, order command.Order) (any, error) {
+func (wf *writtenFiles) handleScanWritten(ctx context.Context, order command.Order) (any, error) {
 	var in written.ScanIn
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
 	}
-	containers, err := h.currentContainers(ctx, in.Module)
+	containers, err := wf.currentContainers(ctx, in.Module)
 	if err != nil {
 		return nil, err
 	}
 	all := []written.Path{}
 	for _, c := range containers {
 		settled, affected := in.Containers[c.Resource()]
-		if h.written.noPoint.Delete(c.ID); !affected {
+		if wf.noPoint.Delete(c.ID); !affected {
 			continue
 		}
 		if in.NoPoint {
-			h.written.noPoint.Store(c.ID, time.Now().Add(noPointTimeout))
+			wf.noPoint.Store(c.ID, time.Now().Add(noPointTimeout))
 		}
-		paths, err := h.findData(ctx, c, settled)
+		paths, err := wf.findData(ctx, c, settled)
 		if err != nil {
 			return nil, err
 		}
 		if all = append(all, paths...); len(paths) > 0 {
-			h.setFoundData(c.ID, paths)
+			wf.setFoundData(c.ID, paths)
 		}
 	}
 	return all, nil
 }
 
-func (h *Host) setFoundData(id string, paths []written.Path) {
+func (wf *writtenFiles) setFoundData(id string, paths []written.Path) {
 	paths = paths[:min(len(paths), maxListed)]
-	h.written.mu.Lock()
-	defer h.written.mu.Unlock()
-	if len(paths) != len(h.written.found[id]) {
-		trySignal(h.reportDue)
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	if len(paths) != len(wf.found[id]) {
+		trySignal(wf.reportDue)
 	}
-	if h.written.found[id] = paths; len(paths) == 0 {
-		delete(h.written.found, id)
+	if wf.found[id] = paths; len(paths) == 0 {
+		delete(wf.found, id)
 	}
 }
 
 // watchWrittenFiles scans all containers for the report, until ctx is done.
-func (h *Host) watchWrittenFiles(ctx context.Context) {
+func (wf *writtenFiles) watchWrittenFiles(ctx context.Context) {
 	for pause := scanInterval; backoff.Sleep(ctx, pause); {
-		containers, err := h.currentContainers(ctx, "")
+		containers, err := wf.currentContainers(ctx, "")
 		if err != nil {
 			continue // the runners report the engine's failure
 		}
 		started := time.Now()
 		for _, c := range containers {
-			if paths, err := h.findData(ctx, c, schema.PathRulesOf(c.Labels).Discard); err == nil {
-				h.setFoundData(c.ID, paths)
+			if paths, err := wf.findData(ctx, c, schema.PathRulesOf(c.Labels).Discard); err == nil {
+				wf.setFoundData(c.ID, paths)
 			}
 		}
-		h.written.mu.Lock()
-		maps.DeleteFunc(h.written.found, func(id string, _ []written.Path) bool {
+		wf.mu.Lock()
+		maps.DeleteFunc(wf.found, func(id string, _ []written.Path) bool {
 			return !slices.ContainsFunc(containers, func(c engine.Container) bool { return c.ID == id })
 		})
-		h.written.mu.Unlock()
+		wf.mu.Unlock()
 		pause = max(scanInterval, scanPauseFactor*time.Since(started))
 	}
 }
 
-func (h *Host) reportWrittenFiles(r *schema.Report) {
-	h.written.mu.Lock()
-	defer h.written.mu.Unlock()
-	section := written.Report{Points: append(appdata.ListWrittenPoints(h.layout.State), h.written.failed...)}
-	for _, id := range slices.Sorted(maps.Keys(h.written.found)) {
-		section.Paths = append(section.Paths, h.written.found[id]...)
+func (wf *writtenFiles) reportWrittenFiles(r *schema.Report) {
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	section := written.Report{Points: append(appdata.ListWrittenPoints(wf.layout.State), wf.failed...)}
+	for _, id := range slices.Sorted(maps.Keys(wf.found)) {
+		section.Paths = append(section.Paths, wf.found[id]...)
 	}
 	if len(section.Paths)+len(section.Points) > 0 {
 		setInventory(r, written.InventoryKey, section)
@@ -253,21 +258,21 @@ func (h *Host) reportWrittenFiles(r *schema.Report) {
 // saveDataAndRemove removes a container, and first saves its data in a restore point. A failure to save is reported but
 // prevents nothing, because a rollback must work on a full disk.
 func (u *moduleUpdate) saveDataAndRemove(ctx context.Context, c engine.Container) error {
-	if !u.host.skipsPoint(c) {
+	if !u.host.written.skipsPoint(c) {
 		u.saveData(ctx, c)
 	}
-	if err := u.host.retainLogAndRemove(ctx, c); err != nil {
+	if err := u.host.logKeeper.retainLogAndRemove(ctx, c); err != nil {
 		return err
 	}
 	u.host.written.noPoint.Delete(c.ID)
 	u.host.written.taken.Delete(c.ID)
-	u.host.setFoundData(c.ID, nil)
-	_ = os.Remove(u.host.startupFile(c.ID)) // an older host has written none
+	u.host.written.setFoundData(c.ID, nil)
+	_ = os.Remove(u.host.written.startupFile(c.ID)) // an older host has written none
 	return nil
 }
 
-func (h *Host) skipsPoint(c engine.Container) bool {
-	until, found := h.written.noPoint.Load(c.ID)
+func (wf *writtenFiles) skipsPoint(c engine.Container) bool {
+	until, found := wf.noPoint.Load(c.ID)
 	return found && time.Now().Before(until.(time.Time))
 }
 
@@ -281,13 +286,13 @@ func (u *moduleUpdate) saveData(ctx context.Context, c engine.Container) {
 	}
 	point := written.Point{Module: u.module, Epoch: u.declaration.Epoch, Generation: u.declaration.Generation, Time: clock.Now().UTC()}
 	var err error
-	if point.Paths, err = u.host.findData(ctx, c, settled); err == nil && len(point.Paths) > 0 {
+	if point.Paths, err = u.host.written.findData(ctx, c, settled); err == nil && len(point.Paths) > 0 {
 		err = appdata.SaveWrittenPoint(u.host.layout.State, point, func(v layer.Volume) error {
-			changes, err := u.host.readLayerAt(ctx, c, v.Path)
+			changes, err := u.host.written.readLayerAt(ctx, c, v.Path)
 			if err != nil {
 				return err
 			}
-			return v.Replace(changes, u.host.opener(ctx, c.ID))
+			return v.Replace(changes, u.host.written.opener(ctx, c.ID))
 		})
 	}
 	if err == nil || errors.Is(err, engine.ErrNotFound) {

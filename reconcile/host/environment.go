@@ -1,0 +1,36 @@
+package host
+
+import (
+	"log/slog"
+
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
+)
+
+// environment is what every part of the host needs. It does not change after [Open].
+type environment struct {
+	cfg       Config
+	layout    Layout
+	waits     *timing.Waits
+	log       *slog.Logger
+	identity  Identity
+	engine    *engine.Engine // nil if no engine is configured
+	reportDue chan struct{}  // requests a report
+	resultDue chan struct{}  // requests a report at once, because a release may be waiting for it
+}
+
+// ownerLabels returns the labels that identify the containers, networks and volumes that this host created.
+func (e *environment) ownerLabels() map[string]string {
+	return map[string]string{
+		engine.LabelMesh: e.cfg.Mesh, engine.LabelKey: pki.KeyFingerprint(e.cfg.DeclarationKey), engine.LabelNode: e.cfg.Node,
+	}
+}
+
+// engineNetworkName returns the engine's name for a declared network.
+func (e *environment) engineNetworkName(declared string) string {
+	if engine.BuiltIn(declared) {
+		return declared
+	}
+	return "mesh." + e.cfg.Node + "." + declared
+}
