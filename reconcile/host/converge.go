@@ -25,8 +25,8 @@ func (h *Host) Converge(ctx context.Context) (outcome, cause string, err error) 
 	untilSettled, stop := context.WithCancel(ctx)
 	defer stop()
 	polling.Go(func() { loop.poll(untilSettled, nil) })
-	if err := loop.turns.Run(ctx, loop.settle); err != nil {
-		return OutcomeFailed, err.Error(), err
+	if !loop.turns.Run(ctx, loop.settle) {
+		return OutcomeFailed, ctx.Err().Error(), ctx.Err()
 	}
 	return loop.result.outcome, loop.result.cause, loop.err
 }
@@ -79,7 +79,7 @@ func (l *nodeLoop) run(ctx context.Context) error {
 	start, restart := h.runners.Mark(), int64(-1)
 	mustExit := func() bool {
 		l.settle()
-		if !h.upgrader.started.Load() && h.runners.Answered(start) && h.node.canObserveModules() {
+		if !h.upgrader.started.Load() && h.runners.AnsweredOrWaiting(start) && h.node.canObserveModules() {
 			h.upgrader.markStarted()
 		}
 		if h.upgrader.restarting.Load() && restart < 0 {
@@ -87,7 +87,7 @@ func (l *nodeLoop) run(ctx context.Context) error {
 		}
 		return l.handOver.Load() || (restart >= 0 && h.runners.Answered(restart))
 	}
-	if l.turns.Run(ctx, mustExit) == nil {
+	if l.turns.Run(ctx, mustExit) {
 		return ErrHandover
 	}
 	return nil

@@ -45,7 +45,7 @@ type fakeEngine struct {
 // newNodeOnFakeEngine returns a node whose containers are healthy as soon as they run.
 func newNodeOnFakeEngine(t *testing.T, latency time.Duration) (*node, *fakeEngine) {
 	e := &fakeEngine{latency: latency, closing: make(chan struct{}), containers: map[string]*container.InspectResponse{}, images: map[string]bool{}}
-	dir, err := os.MkdirTemp("", "engine") //nolint:usetesting // the path of a socket must be short
+	dir, err := os.MkdirTemp("", "engine") // the path of a socket must be short
 	check(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	listener, err := net.Listen("unix", filepath.Join(dir, "socket"))

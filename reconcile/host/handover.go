@@ -33,11 +33,14 @@ const handoverBrokerTimeout = 30 * time.Second
 // differs from the running one, it prepares the new binary and returns [ErrHandover]. The module's
 // outcome is then reported by the new binary, or by the old one if the upgrade is rolled back.
 //
-// It first waits for the updates in progress, because the new binary has a time limit for its first turns.
+// It first waits for the updates in progress, because a new process restarts their health windows. Later ones cannot delay it.
 func (t *moduleTurn) handOverToDeclaredBinary(ctx context.Context, u *moduleUpdate) error {
 	h := t.host
-	if !h.upgrader.canUpgrade.Load() || hostModule(u.declaration) != t.Module || t.Current.Err() != nil {
+	if !h.upgrader.canUpgrade.Load() || hostModule(u.declaration) != t.Module {
 		return nil
+	}
+	if err := t.Current.Err(); err != nil {
+		return err
 	}
 	next, w := u.declaredHostBinary()
 	if next.Digest == h.cfg.Program.Digest {
@@ -136,7 +139,7 @@ func (u *upgrader) markBinaryHealthy() {
 	}
 }
 
-// markStarted records that each module has had its first turn.
+// markStarted records that each module has had its first turn, or waits in it. A slow application must not fail the host's upgrade.
 func (u *upgrader) markStarted() {
 	u.started.Store(true)
 	trySignal(u.resultDue) // a delivered report marks the binary as healthy

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/host/succession"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -210,4 +211,34 @@ func TestFailedFirstDeployKeepsItsOutcomeDuringOtherDeploys(t *testing.T) {
 	assertEqual(t, "outcome after another module's deploy", n.moduleOutcome("shop"), host.OutcomeFailed)
 	n.deploy(broken, fileResource("other/f", "/srv/f", ""))
 	assertEqual(t, "outcome after a repeated push", n.moduleOutcome("shop"), "")
+}
+
+func TestHostUpgradeWaitsOnlyForEarlierUpdates(t *testing.T) {
+	t.Parallel()
+	s := newSlowNeighbour(t, newNodeOn(t, ""))
+	s.waits.LongWait = 0
+	program := s.archiveResource("host/program", "/var/lib/mesh/programs/host", map[string]string{"mesh-host*": "#!/bin/sh\necho 2\n"})
+	run := func() <-chan error {
+		ended := make(chan error, 1)
+		s.running.Go(func() { ended <- s.host.RunModules(t.Context()) })
+		return ended
+	}
+	s.mark("unhealthy")
+	s.deploy(program, s.mail("1"))
+	ended := run()
+	eventually(t, "the upgrade waits", func() bool { return s.host.Report(t.Context()).Waits()["host"] == "the updates of other modules" })
+
+	db, web := hangingModule(t)
+	s.deploy(program, s.mail("1"), db, web)
+	check(t, os.Remove(filepath.Join(s.dir, "unhealthy")))
+	assertEqual(t, "end of the old binary", <-ended, host.ErrHandover)
+	assertEqual(t, "outcome of mail", s.moduleOutcome("mail"), host.OutcomeApplied)
+	assertEqual(t, "outcome of host", s.moduleOutcome("host"), "")
+
+	s.config.Program = succession.Read(s.layout.State).Trial.Program
+	s.restartHost()
+	run()
+	eventually(t, "the new binary is healthy", func() bool { return succession.Read(s.layout.State).Trial == nil })
+	s.awaitModuleOutcome("host", host.OutcomeApplied)
+	assertEqual(t, "outcome of slow", s.moduleOutcome("slow"), "")
 }

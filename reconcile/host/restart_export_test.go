@@ -10,3 +10,9 @@ import (
 func (h *Host) HandleRestart(ctx context.Context, order command.Order) (any, error) {
 	return h.handleRestart(ctx, order)
 }
+
+// RunModules runs the modules' runners as a host that may upgrade itself, but leaves the machine's firewall alone.
+func (h *Host) RunModules(ctx context.Context) error {
+	h.upgrader.canUpgrade.Store(true)
+	return h.newNodeLoop().run(ctx)
+}

@@ -22,7 +22,7 @@
 // Overwriting the installed file could leave a broken program to start at every boot, and a resident launcher would
 // cost memory and never be upgraded.
 //
-// The host hands over only when everything else is applied and the broker is connected. The new version has 90 seconds
-// to give each module a turn and deliver a report. A version that later keeps crashing is replaced by the installed one after
-// five starts.
+// The host hands over only when the updates that were in progress have ended and the broker is connected. The new version
+// has 90 seconds to give each module a turn and deliver a report. A version that later keeps crashing is replaced by the
+// installed one after five starts.
 package succession

@@ -17,7 +17,7 @@ func serve(t *testing.T, take func(*Turn) Result) *Set {
 	s := NewSet(&timing.Default, func() {})
 	d := &Dispatcher{Set: s, Retries: true, Take: func(_ context.Context, turn *Turn) Result { return take(turn) }}
 	var running sync.WaitGroup
-	running.Go(func() { _ = d.Run(t.Context(), func() bool { return false }) })
+	running.Go(func() { d.Run(t.Context(), func() bool { return false }) })
 	t.Cleanup(func() {
 		running.Wait()
 		d.Wait()

@@ -171,13 +171,13 @@ type Dispatcher struct {
 	running sync.WaitGroup
 }
 
-// Run starts the turns that are due, until done returns true or ctx is done. It calls done after each change. The turns end with
-// ctx; use [Dispatcher.Wait] to wait for them.
-func (d *Dispatcher) Run(ctx context.Context, done func() bool) error {
+// Run starts the turns that are due, until done returns true, and returns false if ctx is done first. It calls done after each
+// change. The turns end with ctx; use [Dispatcher.Wait] to wait for them.
+func (d *Dispatcher) Run(ctx context.Context, done func() bool) bool {
 	for ctx.Err() == nil {
 		changed := d.Set.Changed()
 		if done() {
-			return nil
+			return true
 		}
 		var due <-chan time.Time
 		if next := d.startDueTurns(ctx); !next.IsZero() {
@@ -189,7 +189,7 @@ func (d *Dispatcher) Run(ctx context.Context, done func() bool) error {
 		case <-due:
 		}
 	}
-	return ctx.Err()
+	return false
 }
 
 // Wait returns when the turns that [Dispatcher.Run] has started have ended.
@@ -277,6 +277,18 @@ func (s *Set) Answered(mark int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.answeredUpTo(mark, nil)
+}
+
+// AnsweredOrWaiting is like [Set.Answered], but also accepts a runner that is in a lasting wait, such as a slow health check.
+func (s *Set) AnsweredOrWaiting(mark int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.runners {
+		if r.pending() && r.since <= mark && r.lastingWait() == "" {
+			return false
+		}
+	}
+	return true
 }
 
 func (s *Set) answeredUpTo(mark int64, except *runner) bool {

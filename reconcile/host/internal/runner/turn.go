@@ -209,6 +209,7 @@ func (t *Turn) Note(text string) (done func()) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		n.reported = true
+		s.broadcast()
 		s.waitsChange()
 	})
 	return func() {
@@ -228,14 +229,22 @@ func (s *Set) Waits() map[string]string {
 	defer s.mu.Unlock()
 	waits := map[string]string{}
 	for module, r := range s.runners {
-		if r.turn == nil {
-			continue
-		}
-		for _, n := range r.turn.notes {
-			if n.reported {
-				waits[module] = n.text
-			}
+		if text := r.lastingWait(); text != "" {
+			waits[module] = text
 		}
 	}
 	return waits
+}
+
+// lastingWait requires Set.mu.
+func (r *runner) lastingWait() (text string) {
+	if r.turn == nil {
+		return ""
+	}
+	for _, n := range r.turn.notes {
+		if n.reported {
+			text = n.text
+		}
+	}
+	return text
 }
