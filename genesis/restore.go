@@ -28,6 +28,9 @@ type Restorer struct {
 	Installer // the backup supplies Installer.Mesh, Installer.Node and the default Installer.Address
 	File      string
 	Key       archive.Key
+	// OtherKeys are tried after Key. If the recovery key was replaced and the target was not, earlier releases wrote backups that
+	// need both.
+	OtherKeys []archive.Key
 	// Plugins configures how the data of controller plugins is restored. It is needed only if the backup
 	// lacks a plugin's database migrations.
 	Plugins reconcile.PluginOptions
@@ -37,6 +40,7 @@ type Restorer struct {
 	Lost     []string // the nodes that were lost besides the first
 
 	target       *backupTarget // nil without From
+	fileKey      archive.Key   // decrypts the backup file
 	backup       archive.Summary
 	installation backup.Installation
 	state        restoreState
@@ -133,11 +137,7 @@ func (r *Restorer) phases() []journal.Phase {
 // installation and that the ports of the restored mesh are free.
 func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 	r.state = restoreState{}
-	err := r.withBackupFile(func(file *os.File) error {
-		var err error
-		r.backup, err = archive.Verify(contextReader{ctx, file}, r.Key)
-		return err
-	})
+	err := r.verifyBackup(ctx)
 	if err == nil {
 		err = r.resolveMigrations()
 	}
@@ -180,6 +180,26 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 	}
 	r.state = restoreState{}
 	return nil
+}
+
+func (r *Restorer) recoveryKeys() []archive.Key { return append([]archive.Key{r.Key}, r.OtherKeys...) }
+
+// verifyBackup finds the key of the backup file, and reads the whole file.
+func (r *Restorer) verifyBackup(ctx context.Context) (err error) {
+	for _, key := range r.recoveryKeys() {
+		err = r.withBackupFile(func(file *os.File) (err error) {
+			r.backup, err = archive.Verify(contextReader{ctx, file}, key)
+			return err
+		})
+		if !errors.Is(err, archive.ErrKey) {
+			r.fileKey = key
+			return err
+		}
+	}
+	if r.target != nil {
+		return fmt.Errorf("%w than the target, because the key was replaced; pass each of the two with --key-file, or an earlier --backup", err)
+	}
+	return err
 }
 
 // resolveMigrations checks that every database migration listed in the backup is available. Before checking,
@@ -249,7 +269,7 @@ func (r *Restorer) withBackupFile(fn func(*os.File) error) error {
 // archive.
 func (r *Restorer) withArchive(fn func(*archive.Reader) error) error {
 	return r.withBackupFile(func(file *os.File) error {
-		entries, err := archive.Open(file, r.Key)
+		entries, err := archive.Open(file, r.fileKey)
 		if err != nil {
 			return err
 		}

@@ -56,6 +56,9 @@ func (r *Restorer) restoreDatabase(ctx context.Context) (string, error) {
 			if err := r.restoreDatabaseRows(ctx, tx, entries); err != nil {
 				return err
 			}
+			if err := r.returnToTargetKey(ctx, tx); err != nil {
+				return err
+			}
 			return r.rewriteGitURLs(ctx, tx, r.backup.Address)
 		})
 	})

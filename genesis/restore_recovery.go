@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 const (
@@ -111,11 +112,14 @@ func (r *Restorer) useTarget(ctx context.Context, client *apiclient.Client) erro
 	if err := errors.Join(keyErr, err); err != nil {
 		return err
 	}
-	if backups.Key == nil || backups.Key.Recipient != r.Key.Recipient() {
+	given := r.recoveryKeys()
+	i := slices.IndexFunc(given, func(key archive.Key) bool { return backups.Key != nil && backups.Key.Recipient == key.Recipient() })
+	if i < 0 {
 		return errors.New("--key-file is not this mesh's recovery key")
 	}
+	r.target.key = given[i] // a repeated command has not opened the target
 	run, err := api.BackupTargetSet.Do(ctx, client, api.BackupTargetIn{
-		Target: api.BackupTarget(r.target.Target), Secret: r.Key.TargetSecret(), Recipient: r.Key.Recipient(), Node: r.Node,
+		Target: api.BackupTarget(r.target.Target), Secret: r.target.key.TargetSecret(), Recipient: r.target.key.Recipient(), Node: r.Node,
 	})
 	if refusal, refused := errors.AsType[*api.Error](err); refused && refusal.Code == api.CodeConflict && status.Location == r.From {
 		fmt.Fprintln(r.Out, "      the target keeps its earlier credentials, because "+refusal.Message)
@@ -201,7 +205,7 @@ func (r *Restorer) resealSecrets(ctx context.Context, client *apiclient.Client, 
 	for _, secret := range run.Secrets {
 		fmt.Fprintf(r.Out, "      %s: secret %s goes to %s, whose key is %s\n", run.Module, secret.Name, secret.Node, pki.KeyFingerprint(secret.SealingKey))
 	}
-	resealed, err := r.Key.Reseal(run.Module, run.Secrets)
+	resealed, err := r.target.key.Reseal(run.Module, run.Secrets)
 	if err != nil {
 		return err
 	}

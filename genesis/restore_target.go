@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
@@ -20,6 +22,7 @@ import (
 	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/registry"
 )
@@ -30,6 +33,7 @@ const progressInterval = 10 * time.Second
 // backupTarget reads the mesh's own backups at a target.
 type backupTarget struct {
 	backupstore.Target
+	key   archive.Key // opens the repositories, the credentials and the modules' secrets
 	store backupstore.Store
 	// backups holds the one to restore, followed by the older ones.
 	backups []backupstore.Backup
@@ -64,8 +68,39 @@ func (r *Restorer) openTarget() error {
 	if err := backupstore.CheckTarget(target); err != nil {
 		return fmt.Errorf("--from: %w", err)
 	}
-	r.target = &backupTarget{Target: target, store: backupstore.Open(target, api.MeshBackups, backupstore.Password(r.Key.TargetSecret(), api.MeshBackups), "")}
-	r.target.store.OnRetry = func(warning string) { fmt.Fprintln(r.Out, "      warning:", warning) }
+	r.target = &backupTarget{Target: target}
+	return nil
+}
+
+// listBackups finds the key of the target, and returns the mesh's backups.
+func (r *Restorer) listBackups(ctx context.Context) (backups []backupstore.Backup, err error) {
+	t := r.target
+	for _, key := range r.recoveryKeys() {
+		t.key = key
+		t.store = backupstore.Open(t.Target, api.MeshBackups, backupstore.Password(key.TargetSecret(), api.MeshBackups), "")
+		t.store.OnRetry = func(warning string) { fmt.Fprintln(r.Out, "      warning:", warning) }
+		backups, err = t.store.List(ctx)
+		if !errors.Is(err, restic.ErrWrongPassword) {
+			break
+		}
+	}
+	return backups, err
+}
+
+// returnToTargetKey undoes a replacement of the recovery key that had not reached the target. Backups continue at that target,
+// and the restored controller may be one that would encrypt them to two keys.
+func (r *Restorer) returnToTargetKey(ctx context.Context, tx pgx.Tx) error {
+	if r.target == nil {
+		return nil
+	}
+	changed, err := backup.ResetRecipient(ctx, tx, r.target.key.Recipient())
+	if err != nil {
+		return err
+	}
+	if changed {
+		fmt.Fprintf(r.Out, "      warning: the mesh returns to the target's recovery key %s; to replace it, see docs/operations/backup.md#replace-the-recovery-key\n",
+			r.target.key.Recipient())
+	}
 	return nil
 }
 
@@ -73,7 +108,7 @@ func (r *Restorer) openTarget() error {
 // keeps its backup, even if there is a newer one.
 func (r *Restorer) downloadState(ctx context.Context) error {
 	t := r.target
-	backups, err := t.store.List(ctx)
+	backups, err := r.listBackups(ctx)
 	switch {
 	case errors.Is(err, restic.ErrWrongPassword):
 		return fmt.Errorf("%w; pass the key that mesh backup target was given", err)
@@ -188,7 +223,7 @@ func (r *Restorer) restoreImages(ctx context.Context, client *registry.Client) e
 
 func (r *Restorer) restoreCatalogueKey(ctx context.Context) error {
 	return r.readPart(ctx, recovery.PartCredentials, func(content io.Reader) error {
-		entries, err := archive.Open(content, r.Key)
+		entries, err := archive.Open(content, r.target.key)
 		if err != nil {
 			return err
 		}

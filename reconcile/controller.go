@@ -145,7 +145,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	c.backups = appbackup.Config{
 		Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate),
 		MeshImages: backupExt.WriteImages, Delivery: deliveryExt, ReaddressBuilder: buildsExt.Readdress,
-		MeshBackup: backupExt.Prepare, Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
+		MeshBackup: backupExt.PrepareFor, Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
 		Placements: capacityExt.Placements, Registry: registriesExt.ModuleClient, Secrets: secretStore,
 	}
 	// Order matters: an extension may read data written by those before it. Keep this order in sync with

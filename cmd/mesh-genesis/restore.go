@@ -11,7 +11,7 @@ import (
 
 func restoreCommand() *cobra.Command {
 	r := &genesis.Restorer{Installer: genesis.Installer{Out: os.Stdout, Marks: true}}
-	var key string
+	var keyFiles []string
 	cmd := &cobra.Command{
 		Use:   "restore --dir DIR (--from TARGET | --file BACKUP) --key-file KEY",
 		Short: "Restore a mesh from a backup onto a fresh machine",
@@ -34,10 +34,16 @@ func restoreCommand() *cobra.Command {
 			"  mesh-genesis restore --dir /srv/mesh --file mesh.backup --key-file recovery.key",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var err error
-			if r.Key, err = archive.ReadKeyFile(key, cmd.InOrStdin()); err != nil {
-				return err
+			var keys []archive.Key
+			for _, name := range keyFiles {
+				key, err := archive.ReadKeyFile(name, cmd.InOrStdin())
+				if err != nil {
+					return err
+				}
+				keys = append(keys, key)
 			}
+			r.Key = keys[0] // the flag is required
+			r.OtherKeys = keys[1:]
 			return r.Restore(cmd.Context())
 		},
 	}
@@ -52,7 +58,8 @@ func restoreCommand() *cobra.Command {
 	cmd.Flags().StringVar(&r.BackupID, "backup", "", "`ID` of the mesh's backup at the target, from 'mesh backup fetch' (default: the newest)")
 	cmd.Flags().StringSliceVar(&r.Lost, "lost", nil, "another `NODE` that was lost, whose replacement gets its modules and data; may be repeated")
 	cmd.Flags().StringVar(&r.File, "file", "", "backup file written by 'mesh backup'")
-	cmd.Flags().StringVar(&key, "key-file", "", "file with the recovery key from 'mesh backup key'; use - for standard input")
+	cmd.Flags().StringArrayVar(&keyFiles, "key-file", nil,
+		"`FILE` with the recovery key from 'mesh backup key', or - for standard input; repeat it if the key was replaced")
 	cmd.Flags().StringToStringVar(&r.Plugins.Migrations, "plugin-migrations", nil,
 		"directory with a controller plugin's SQL migrations, as `PLUGIN=DIR`; needed if the backup lacks them; may be repeated")
 	cmd.Flags().Lookup("plugin-migrations").DefValue = "" // hides "(default [])"

@@ -172,7 +172,9 @@ func (a *app) backupKeyCommand() *cobra.Command {
 		Short: "Generate and print the recovery key that decrypts backups",
 		Long: "Generate the recovery key and print it. It is shown only once: the mesh stores just the public\n" +
 			"key, which encrypts backups. Store the recovery key separately from the mesh and its backups.\n" +
-			"Backups cannot be decrypted without it.",
+			"Backups cannot be decrypted without it.\n\n" +
+			"After --replace, the backup target stays with the old key. To move the scheduled backups to the new\n" +
+			"key, pass it to 'mesh backup target' with an empty target.",
 		Example: "  umask 077; set -C  # keep the file private, and never overwrite an existing key\n  mesh backup key > recovery.key",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -209,7 +211,21 @@ func (a *app) generateRecoveryKey(ctx context.Context, client *apiclient.Client,
 		return err
 	}
 	fmt.Fprintln(a.stderr, "the key is shown only once: store it separately from the mesh and its backups")
+	if backups.Key != nil {
+		a.printKeyReplacementSteps(ctx, client, key)
+	}
 	return nil
+}
+
+// printKeyReplacementSteps names what still uses the previous recovery key.
+func (a *app) printKeyReplacementSteps(ctx context.Context, client *apiclient.Client, key archive.Key) {
+	status, err := api.BackupStatusShow.Do(ctx, client, api.None{})
+	if err != nil || status.Location == "" { // the key is replaced in any case, and mesh doctor names the target too
+		return
+	}
+	fmt.Fprintf(a.stderr, "backups to %s still need the previous key, so keep that one too. To finish the replacement:\n", status.Location)
+	fmt.Fprintf(a.stderr, "  on each node, run: echo %s >/var/lib/mesh/host/recovery-key.pub\n", key.Recipient())
+	fmt.Fprintln(a.stderr, "  then choose an empty target: mesh backup target DIRECTORY|S3_URL --key-file NEW_KEY")
 }
 
 func (a *app) backupVerifyCommand() *cobra.Command {

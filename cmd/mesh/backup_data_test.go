@@ -135,3 +135,10 @@ func TestRestoreOfAPointReadsNoTargetAndPrintsTheUndo(t *testing.T) {
 	o.run("backup", "ls", "shop").wantExit(exitDone).wantStdout("may be inconsistent", "restore point before the restore of old")
 	o.run("backup", "restore", "shop", "first", "-y").wantExit(exitPartly).wantStderr("to undo: mesh backup restore shop second")
 }
+
+func TestReplacingTheKeyNamesTheTargetThatKeepsTheOldOne(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t, respond(api.BackupShow, api.Backups{Key: &api.RecoveryKey{}}), respond(api.BackupKey, api.RecoveryKey{}),
+		respond(api.BackupStatusShow, api.BackupStatus{Location: "/mnt/backups"}))
+	o.run("backup", "key", "--replace").wantExit(exitDone).wantStderr("/mnt/backups still need the previous key", "echo age1", "mesh backup target")
+}

@@ -57,10 +57,10 @@ func (b *Backup) Extension() extension.Extension {
 					return b.listBackups(ctx, c.Tx)
 				}),
 				extension.Handle(api.BackupWrite, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.File, error) {
-					return b.prepareBackup(ctx, c, false)
+					return b.prepareForCurrentKey(ctx, c.Context, request{by: c.Caller.Name})
 				}),
 				extension.Handle(api.BackupWriteImages, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.File, error) {
-					return b.prepareBackup(ctx, c, true)
+					return b.prepareForCurrentKey(ctx, c.Context, request{by: c.Caller.Name, includeImages: true})
 				}),
 			}
 		},

@@ -15,7 +15,13 @@ import (
 
 // Prepare returns the file that [api.BackupWrite] would stream to the named operator.
 func (b *Backup) Prepare(ctx context.Context, c *extension.Context, by string) (api.File, error) {
-	return b.prepareBackup(ctx, &extension.MethodContext{Context: c, Caller: extension.Caller{Name: by}}, false)
+	return b.prepareForCurrentKey(ctx, c, request{by: by})
+}
+
+// PrepareFor is like [Backup.Prepare], but encrypts the file to the given public key. A backup target keeps its key when the
+// mesh's is replaced, and a recovery must need only one.
+func (b *Backup) PrepareFor(ctx context.Context, c *extension.Context, by, recipient string) (api.File, error) {
+	return b.prepareBackup(ctx, c, request{by: by, recipient: recipient})
 }
 
 // WriteImages writes the imported images, and each module's newest, deployed, pinned and rollback versions, as a tar archive. It is
@@ -80,4 +86,13 @@ func Recipient(ctx context.Context, q extension.Queryer) (string, error) {
 		return "", err
 	}
 	return key.Recipient, nil
+}
+
+// ResetRecipient makes recipient the public recovery key of a restored database, and reports whether that had another.
+func ResetRecipient(ctx context.Context, tx pgx.Tx, recipient string) (changed bool, _ error) {
+	updated, err := tx.Exec(ctx, `UPDATE mesh.recovery_key SET recipient = $1 WHERE recipient <> $1`, recipient)
+	if err != nil {
+		return false, fmt.Errorf("store public recovery key: %w", err)
+	}
+	return updated.RowsAffected() > 0, nil
 }

@@ -62,9 +62,15 @@ func classifyModulesForBackup(ctx context.Context, q inventory.Queryer, installa
 	return backedUp, toRebuild, nil
 }
 
-// prepareBackup checks that all required content is available, and returns a function that streams the
-// backup.
-func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, includeImages bool) (api.File, error) {
+// request describes a backup to write.
+type request struct {
+	by            string // the operator
+	recipient     string // the public key to encrypt it to
+	includeImages bool
+}
+
+// prepareForCurrentKey is like prepareBackup, with the mesh's recovery key as the recipient.
+func (b *Backup) prepareForCurrentKey(ctx context.Context, c *extension.Context, in request) (api.File, error) {
 	key, err := readRecoveryKey(ctx, c.Store)
 	if err != nil {
 		return nil, err
@@ -75,6 +81,13 @@ func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, 
 			Remedy: "create one with: (set -C; mesh backup key > recovery.key)",
 		}
 	}
+	in.recipient = key.Recipient
+	return b.prepareBackup(ctx, c, in)
+}
+
+// prepareBackup checks that all required content is available, and returns a function that streams the
+// backup.
+func (b *Backup) prepareBackup(ctx context.Context, c *extension.Context, in request) (api.File, error) {
 	installation, err := readInstallerKeysAndConfig(ctx, c.Store, b.config.Key)
 	if errors.Is(err, errNoInstallation) {
 		return nil, &api.Error{Code: api.CodeConflict, Message: err.Error(), Remedy: "run mesh-genesis install again on that node; it changes nothing else"}
@@ -103,29 +116,26 @@ func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, 
 			}
 		}
 	}
-	if includeImages {
+	if in.includeImages {
 		// Check now that the registry has every module version to back up, because errors cannot be reported
 		// once streaming has started.
 		if _, err := moduleVersionsToBackUp(ctx, c.Store, store); err != nil {
 			return nil, err
 		}
 	}
-	by := c.Caller.Name
 	return func(ctx context.Context, w io.Writer) error {
-		return b.streamBackup(ctx, c.Context, w, key.Recipient, by, installation, includeImages)
+		return b.streamBackup(ctx, c, w, in, installation)
 	}, nil
 }
 
-func (b *Backup) streamBackup(
-	ctx context.Context, c *extension.Context, w io.Writer, recipient, operator string, installation Installation, includeImages bool,
-) error {
+func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Writer, in request, installation Installation) error {
 	store, err := b.config.Registry(ctx, c.Store)
 	if err != nil {
 		return err
 	}
 	defer store.Close()
 	now := c.Clock.Now()
-	file, err := archive.Create(w, recipient, now)
+	file, err := archive.Create(w, in.recipient, now)
 	if err != nil {
 		return err
 	}
@@ -140,7 +150,7 @@ func (b *Backup) streamBackup(
 		if err := fillSummary(ctx, tx, installation, &summary); err != nil {
 			return err
 		}
-		if err := addImagesToSummary(ctx, tx, store, &summary, includeImages); err != nil {
+		if err := addImagesToSummary(ctx, tx, store, &summary, in.includeImages); err != nil {
 			return err
 		}
 		if err := file.AddJSON(archive.SummaryName, summary); err != nil {
@@ -152,7 +162,7 @@ func (b *Backup) streamBackup(
 		return dumpTables(ctx, tx, file, false)
 	})
 	if err == nil {
-		err = writeArtifacts(ctx, store, file, summary, includeImages)
+		err = writeArtifacts(ctx, store, file, summary, in.includeImages)
 	}
 	if err == nil {
 		err = file.Close()
@@ -161,7 +171,7 @@ func (b *Backup) streamBackup(
 		return fmt.Errorf("write a backup: %w", err)
 	}
 	return c.Transact(ctx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `INSERT INTO mesh.backups (id, written_by, bytes) VALUES ($1, $2, $3)`, summary.ID, operator, file.Size())
+		_, err := tx.Exec(ctx, `INSERT INTO mesh.backups (id, written_by, bytes) VALUES ($1, $2, $3)`, summary.ID, in.by, file.Size())
 		return err
 	})
 }

@@ -19,8 +19,9 @@ const checkInterval = 5 * time.Minute
 
 // watchedChecks matches the checks of mesh doctor whose failures have no event, mostly because something did not happen.
 var watchedChecks = []string{
-	"auto.*", "backup.inconsistent", "backup.missed", "backup.old", "backup.paused", "backup.uncovered", "broker.connection", "builds.no-builder",
-	"catalogue.silent", "certificate.ends", "databases.cluster", "databases.connections", "environment.source", "events.*", "jobs.overdue", "repository.*",
+	"auto.*", "backup.inconsistent", "backup.key", "backup.missed", "backup.old", "backup.paused", "backup.uncovered", "broker.connection",
+	"builds.no-builder", "catalogue.silent", "certificate.ends", "databases.cluster", "databases.connections",
+	"environment.source", "events.*", "jobs.overdue", "repository.*",
 }
 
 // checkState tracks a check by its weight, which grows with the number and severity of its findings. Their messages

@@ -82,7 +82,7 @@ func TestDoctorReportsFailedAndMissedBackups(t *testing.T) {
 
 	m.exec(`UPDATE mesh.recovery_key SET recipient = 'age1other'`)
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error { return abandonRuns(ctx, nil, tx, extension.Restore{}) })
-	m.wantFindings("backup.key: the backup target can be opened only with the previous recovery key",
+	m.wantFindings("backup.key: backups at the target still need the previous recovery key",
 		"backup.paused: scheduled backups are paused since the mesh was restored")
 }
 
@@ -129,24 +129,53 @@ SELECT string_agg(query_to_xml(format('SELECT t::text FROM mesh.%I t', tablename
 	}
 }
 
-func TestTicketIsValidOnlyDuringItsStep(t *testing.T) {
-	m := newMesh(t)
-	do(m, api.BackupStart, api.BackupModuleIn{Module: api.MeshBackups})
+// startMeshBackup returns once the host has the command that saves the mesh's state.
+func (m *mesh) startMeshBackup() api.BackupRun {
+	run := do(m, api.BackupStart, api.BackupModuleIn{Module: api.MeshBackups}).Runs[0]
 	m.runController()
 	var in command.BackupIn
-	m.check(m.Store.QueryRow(t.Context(), `SELECT payload FROM mesh.commands WHERE ended_at IS NULL`).Scan(&in))
+	m.check(m.Store.QueryRow(m.t.Context(), `SELECT payload FROM mesh.commands WHERE ended_at IS NULL`).Scan(&in))
 	m.hosts["n1"].open(in.Access, &m.access)
-	download := func(ticket string) error {
-		body, _ := json.Marshal(api.BackupTicket{Ticket: ticket})
-		_, err := m.Hosts[0].Invoke(t.Context(), extension.Caller{}, "backups/download", body)
-		return err
+	return run
+}
+
+func (m *mesh) download(ticket string) error {
+	body, _ := json.Marshal(api.BackupTicket{Ticket: ticket})
+	_, err := m.Hosts[0].Invoke(m.t.Context(), extension.Caller{}, "backups/download", body)
+	return err
+}
+
+func TestTargetKeepsOneKeyUntilItIsReplacedToo(t *testing.T) {
+	m := newEmptyMesh(t)
+	wantKey := func(want api.BackupTargetIn) {
+		t.Helper()
+		run := m.startMeshBackup()
+		m.check(m.download(m.access.Ticket))
+		if m.encryptedTo != want.Recipient {
+			t.Errorf("the mesh's backup is encrypted to %s, want %s", m.encryptedTo, want.Recipient)
+		}
+		if m.access.Password != backupstore.Password(want.Secret, api.MeshBackups) {
+			t.Errorf("the repository's password is not derived from %s", want.Recipient)
+		}
+		m.finish(run)
 	}
+	next := api.BackupTargetIn{Target: api.BackupTarget{Location: "/mnt/next"}, Secret: strings.Repeat("n", 64), Recipient: "age1next"}
+	m.exec(`UPDATE mesh.recovery_key SET recipient = $1`, next.Recipient)
+	wantKey(target)
+	m.finish(do(m, api.BackupTargetSet, next))
+	wantKey(next)
+	m.wantFindings()
+}
+
+func TestTicketIsValidOnlyDuringItsStep(t *testing.T) {
+	m := newMesh(t)
+	m.startMeshBackup()
 	ticket := m.access.Ticket
-	m.check(download(ticket))
-	wrong, empty := download("wrong"), download("")
+	m.check(m.download(ticket))
+	wrong, empty := m.download("wrong"), m.download("")
 	m.tick()
 	m.runController()
-	if late := download(ticket); wrong == nil || empty == nil || late == nil {
+	if late := m.download(ticket); wrong == nil || empty == nil || late == nil {
 		t.Errorf("errors for a wrong, an empty and a late ticket = %v, %v, %v", wrong, empty, late)
 	}
 }

@@ -313,5 +313,9 @@ func (s *service) download(ctx context.Context, c *extension.MethodContext, in a
 	if hasMeshPart(r.Plan[r.currentStep()].Parts, recovery.PartImages) {
 		return s.meshImages(c.Context), nil
 	}
-	return s.MeshBackup(ctx, c.Context, r.By)
+	current, err := readSettings(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
+	return s.MeshBackup(ctx, c.Context, r.By, current.Recipient)
 }

@@ -66,6 +66,8 @@
 //     module's password. A node that lists a module's backups receives its password too; the controller prefers the
 //     one that prepared the target.
 //
+// Everything at a target belongs to the key that the target was set with, also after the mesh's key has been replaced.
+//
 // A node that has the S3 credentials or the mount can delete any backup. Only the storage's own versioning or
 // snapshots protect against a compromised node.
 //

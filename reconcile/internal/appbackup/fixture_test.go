@@ -73,8 +73,9 @@ type mesh struct {
 
 	records       map[string][]byte // the versions at the target, by their path at the controller
 	config        Config
-	registryLost  bool // the registry has no content
-	slowToCompose bool // a step of an operation times out waiting for the declarations
+	encryptedTo   string // the public key of the mesh's last backup
+	registryLost  bool   // the registry has no content
+	slowToCompose bool   // a step of an operation times out waiting for the declarations
 }
 
 func newEmptyMesh(t *testing.T) *mesh {
@@ -183,8 +184,11 @@ func (m *mesh) extensions() []extension.Extension {
 	m.config = Config{
 		Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
 		Placements: capacityExt.Placements, Secrets: secretStore, Registry: m.registryClient,
-		Delivery:   deliveryExt,
-		MeshBackup: func(context.Context, *extension.Context, string) (api.File, error) { return nil, nil },
+		Delivery: deliveryExt,
+		MeshBackup: func(_ context.Context, _ *extension.Context, _, recipient string) (api.File, error) {
+			m.encryptedTo = recipient
+			return nil, nil
+		},
 	}
 	return append(others, Extension(m.config))
 }

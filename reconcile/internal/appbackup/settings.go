@@ -167,7 +167,8 @@ func loadTarget(ctx context.Context, c *extension.Context, secret extension.Secr
 // adoptTarget makes a prepared target the current one, and keeps the policy.
 func adoptTarget(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.BackupTargetIn) error {
 	_, err := tx.Exec(ctx, `
-WITH outdated AS (DELETE FROM mesh.backup_lists WHERE module <> $6 AND NOT EXISTS (SELECT FROM mesh.backup_settings WHERE location = $1))
+WITH outdated AS (
+  DELETE FROM mesh.backup_lists WHERE module <> $6 AND NOT EXISTS (SELECT FROM mesh.backup_settings WHERE (location, recipient) = ($1, $2)))
 INSERT INTO mesh.backup_settings (location, recipient, node, policy, next_at) VALUES ($1, $2, $3, $4, $5)
 ON CONFLICT (one) DO UPDATE SET location = $1, recipient = $2, node = $3`,
 		in.Target.Location, in.Recipient, in.Node, defaultPolicy, nextBackup(defaultPolicy, c.Clock.Now()), api.MeshBackups)

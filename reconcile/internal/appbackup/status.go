@@ -135,7 +135,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 		return nil, err
 	}
 	if recipient != current.Recipient {
-		warn("backup.key", "the backup target can be opened only with the previous recovery key",
+		warn("backup.key", "backups at the target still need the previous recovery key",
 			"choose an empty target for the new key: mesh backup target DIRECTORY|S3_URL --key-file recovery.key")
 	}
 	if current.Next == nil && current.Policy.Schedule != "" {

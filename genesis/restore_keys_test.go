@@ -1,0 +1,72 @@
+package genesis
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/internal/recovery"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+)
+
+// writeTargetBackup writes a mesh's backup whose repository belongs to targetKey, and whose state is encrypted to fileKey.
+func writeTargetBackup(ctx context.Context, dir string, targetKey, fileKey archive.Key) error {
+	password := backupstore.Password(targetKey.TargetSecret(), api.MeshBackups)
+	store := backupstore.Open(backupstore.Target{Location: dir}, api.MeshBackups, password, "")
+	if err := store.Ensure(ctx); err != nil {
+		return err
+	}
+	saved, err := store.BackUpStream(ctx, backupstore.PartLabels("n1", "mixed"), backupstore.StreamName(api.PartMesh), func(_ context.Context, w io.Writer) error {
+		file, err := archive.Create(w, fileKey.Recipient(), time.Now())
+		if err != nil {
+			return err
+		}
+		if err := file.AddJSON(archive.SummaryName, archive.Summary{Format: archive.Format, Mesh: "lab"}); err != nil {
+			return err
+		}
+		return file.Close()
+	})
+	if err != nil {
+		return err
+	}
+	state := backupstore.Part{Kind: api.PartMesh, Name: recovery.PartState, Snapshot: saved.Snapshot}
+	return store.Record(ctx, "n1", backupstore.Backup{ID: "mixed", Parts: []backupstore.Part{state}})
+}
+
+func TestLongRestoreOpensABackupThatNeedsBothKeys(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	oldKey, err := archive.NewKey()
+	must(err)
+	newKey, err := archive.NewKey()
+	must(err)
+	r := &Restorer{Installer: Installer{Dir: t.TempDir(), Out: io.Discard}, From: t.TempDir(), Key: newKey, OtherKeys: []archive.Key{oldKey}}
+	must(writeTargetBackup(t.Context(), r.From, oldKey, newKey))
+	must(r.openTarget())
+	must(r.downloadState(t.Context()))
+	defer r.target.state.Close()
+	if got, want := r.target.key.Recipient(), oldKey.Recipient(); got != want {
+		t.Errorf("key of the target = %s, want %s", got, want)
+	}
+
+	r.Key = oldKey
+	r.OtherKeys = nil
+	if err := r.verifyBackup(t.Context()); !errors.Is(err, archive.ErrKey) || !strings.Contains(err.Error(), "each of the two") {
+		t.Errorf("error with one key = %v, want a request for both", err)
+	}
+	r.OtherKeys = []archive.Key{newKey}
+	must(r.verifyBackup(t.Context()))
+	must(r.withArchive(func(*archive.Reader) error { return nil }))
+	if r.backup.Mesh != "lab" {
+		t.Errorf("mesh = %q, want lab", r.backup.Mesh)
+	}
+}
