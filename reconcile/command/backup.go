@@ -20,6 +20,10 @@ const CapabilityDatabaseTools = "database-tools"
 // Other hosts refuse a command that sets them.
 const CapabilityRestorePoints = "restore-points"
 
+// CapabilityRetention is reported by a host that supports the fields of [BackupIn] that decide how long data is retained.
+// Other hosts refuse a command that sets them.
+const CapabilityRetention = "backup-retention"
+
 // RestorePointLifetime is how long a host retains a restore point, at least.
 const RestorePointLifetime = 7 * 24 * time.Hour
 
@@ -71,6 +75,8 @@ type BackupIn struct {
 	Upload string `json:"upload,omitempty"`
 	// Routine lets the host evict that point when it needs the space. It requires [CapabilityRestorePoints].
 	Routine bool `json:"routine,omitzero"`
+	// BeforeJob marks a routine point that precedes a release job. It requires [CapabilityRetention].
+	BeforeJob bool `json:"beforeJob,omitzero"`
 }
 
 // BackupPart is a part of a module's data, and its place on the node that receives the command.

@@ -43,7 +43,7 @@ func (ir *inventoryReader) detectCapabilities(ctx context.Context) []string {
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
 		command.CapabilityLogArchive, command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
 		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, schema.CapabilityWrittenFiles, command.CapabilityTrials, command.CapabilityCopy,
-		command.CapabilityGuestAgent,
+		command.CapabilityGuestAgent, command.CapabilityRetention,
 	}
 	if ir.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, ir.waits.ProbeTimeout)

@@ -250,7 +250,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a deploy evicts the restore point of a removal",
-		file: appdata + "point_eviction.go", check: "return !p.routine", without: "return false",
+		file: appdata + "point_eviction.go", check: "case exists(marker):", without: "case true:",
 		pkg: appdata, test: "TestEvictionTakesOnlyRoutinePoints",
 	},
 	{

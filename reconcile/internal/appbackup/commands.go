@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -53,14 +52,8 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 			r.Notes = append(r.Notes, "anything that was written to the new data on "+s.Node+" is discarded, because its host is too old to keep it")
 		}
 	}
-	if s.KeepAll || r.Version.KeepsEarlier || r.isPartialMeshBackup() {
-		in.Keep = api.BackupRetention{Last: math.MaxInt32}
-	} else if s.Action == command.BackupExpire.Name {
-		current, err := readSettings(ctx, tx)
-		if err != nil {
-			return err
-		}
-		in.Keep = current.Policy.Keep
+	if err := r.addRetention(ctx, tx, *s, &in); err != nil {
+		return err
 	}
 	access := command.BackupAccess{Target: r.target.Target, Password: backupstore.Password(r.target.Secret, cmp.Or(s.FromModule, r.Module))}
 	if in.Version, err = r.versionPayload(ctx, tx, *s); err != nil {

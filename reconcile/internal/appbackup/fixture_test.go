@@ -73,9 +73,10 @@ type mesh struct {
 
 	records       map[string][]byte // the versions at the target, by their path at the controller
 	config        Config
-	encryptedTo   string // the public key of the mesh's last backup
-	registryLost  bool   // the registry has no content
-	slowToCompose bool   // a step of an operation times out waiting for the declarations
+	commands      map[string]command.BackupIn // the last one of each kind
+	encryptedTo   string                      // the public key of the mesh's last backup
+	registryLost  bool                        // the registry has no content
+	slowToCompose bool                        // a step of an operation times out waiting for the declarations
 }
 
 func newEmptyMesh(t *testing.T) *mesh {
@@ -86,7 +87,7 @@ func newEmptyMesh(t *testing.T) *mesh {
 // newSerialMesh returns a mesh with a backup target, and postgres assigned to n2.
 func newSerialMesh(t *testing.T) *mesh {
 	m := &mesh{
-		t: t, epoch: 1, hosts: map[string]*host{},
+		t: t, epoch: 1, hosts: map[string]*host{}, commands: map[string]command.BackupIn{},
 		stored: map[string][]api.DataBackup{}, snapshots: map[string][]int{}, applied: map[string]bool{}, swaps: map[string]int{},
 	}
 	m.Simulation = simulator.New(t, extension.Config{Extensions: m.extensions()})

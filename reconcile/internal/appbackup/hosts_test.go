@@ -316,7 +316,8 @@ func (h *host) report() {
 		},
 	}
 	if !h.old {
-		r.Capabilities = append(r.Capabilities, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityImports, command.CapabilityTrials)
+		r.Capabilities = append(r.Capabilities, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityImports, command.CapabilityTrials,
+			command.CapabilityRetention)
 	}
 	if r.Outcome = api.NodeApplied; r.Applied != r.Seen {
 		r.Outcome = api.NodeRolledBack
@@ -394,6 +395,7 @@ func (h *host) execute(c pendingCommand) {
 // runBackupCommand does to the lists of writes what package appdata does to databases and files.
 func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.BackupOut, err error) {
 	h.open(in.Access, &h.access)
+	h.commands[kind] = in
 	if in.Version != nil {
 		out.Escrowed = h.copyVersion(kind, in)
 	}

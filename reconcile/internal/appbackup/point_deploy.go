@@ -44,6 +44,7 @@ func (Points) PlanDeploy(ctx context.Context, q extension.Queryer, in restorepoi
 		}
 		point := restorepoint.Planned{Request: restorepoint.Request{
 			Module: module, Reason: "before " + in.Change(), Parts: data[module], Budget: in.Budget, WithVersion: module == in.Module,
+			BeforeJob: len(in.Jobs) > 0,
 		}}
 		if err := p.assessPoint(ctx, &point); err != nil {
 			return nil, err

@@ -72,6 +72,8 @@ type Request struct {
 	Leftovers []api.BackupPart `json:"leftovers,omitempty"`
 	// Budget marks the point of a deploy, which can be evicted. The release cancels it after this time.
 	Budget time.Duration `json:"budget,omitempty"`
+	// BeforeJob marks the point of a deploy with a release job. Later points without one do not displace it.
+	BeforeJob bool `json:"beforeJob,omitempty"`
 	// WithVersion is set if undoing the step also needs the module's present version.
 	WithVersion bool `json:"withVersion,omitempty"`
 	// Removal selects all that a removal deletes, instead of Parts and Leftovers.

@@ -8,27 +8,21 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
 )
 
-const (
-	// pointsDiskPercent is the share of the disk that routine points may take.
-	pointsDiskPercent = 10
-	// routineMarker is a file in each complete point that may be evicted.
-	routineMarker = "routine"
-)
+// routineMarker is a file in each complete point of a deploy. It holds a [routineInfo], or nothing if an earlier release wrote it.
+const routineMarker = "routine"
 
-// localPoint is a restore point on this node.
-type localPoint struct {
-	module, id string
-	bytes      int64
-	written    time.Time
-	routine    bool
+// routineInfo is what the eviction rule must know about the point of a deploy.
+type routineInfo struct {
+	BeforeJob bool `json:"beforeJob"` // it precedes a release job
+	Empty     bool `json:"empty"`     // its parts have no content
 }
 
 // PointsPath returns the directory of a node's restore points.
@@ -46,40 +40,41 @@ func commandSlot(module string, routine bool) string {
 	return module
 }
 
-func (r *Runner) listPoints() (points []localPoint) {
-	entries, _ := os.ReadDir(filepath.Join(r.StateDir, pointsDirectory)) // the next point tries again
+// listEvictable returns the complete points of deploys and of written files. Those of removals and restores only expire.
+func (r *Runner) listEvictable() (points []localPoint) {
+	entries, _ := os.ReadDir(PointsPath(r.StateDir)) // the next point tries again
 	for _, entry := range entries {
 		module, id, _ := strings.Cut(entry.Name(), ".")
 		dir := r.pointDirectory(module, id)
-		if info, err := entry.Info(); err == nil {
-			_, err := os.Stat(filepath.Join(dir, routineMarker))
-			points = append(points, localPoint{module: module, id: id, bytes: files.DirectorySize(dir), written: info.ModTime(), routine: err == nil})
+		info, err := entry.Info()
+		if err != nil {
+			continue
 		}
+		p := localPoint{module: module, id: id, time: info.ModTime()}
+		switch marker := filepath.Join(dir, routineMarker); {
+		case exists(marker):
+			p.kind = routinePoint
+			if files.ReadJSON(marker, &p.routineInfo) != nil {
+				p.BeforeJob = true // most points of earlier releases were
+			}
+		case exists(filepath.Join(dir, writtenIndex)):
+			p.kind = writtenPoint
+		default:
+			continue
+		}
+		p.bytes = files.DirectorySize(dir)
+		points = append(points, p)
 	}
 	return points
 }
 
-// evictionOrder returns the routine points, oldest first. newest has the last of each module, and older the others.
-func evictionOrder(points []localPoint) (older, newest []localPoint) {
-	routine := slices.DeleteFunc(slices.Clone(points), func(p localPoint) bool { return !p.routine })
-	slices.SortStableFunc(routine, func(a, b localPoint) int { return a.written.Compare(b.written) })
-	for i, p := range routine {
-		if slices.ContainsFunc(routine[i+1:], func(later localPoint) bool { return later.module == p.module }) {
-			older = append(older, p)
-		} else {
-			newest = append(newest, p)
-		}
-	}
-	return older, newest
-}
-
-// saveAndEvict writes a point. If the disk is full, it tries once more without the routine points that are not a module's newest.
+// saveAndEvict writes a point. If the disk is full, it tries once more without the spare points of deploys.
 func (t *task) saveAndEvict(ctx context.Context, dir string) (command.BackupOut, error) {
 	isFull := func(err error) bool {
 		return errors.Is(err, mirror.ErrNoSpace) || errors.Is(err, restic.ErrFull) || errors.Is(err, syscall.ENOSPC)
 	}
 	out, err := t.savePoint(ctx, dir)
-	if isFull(err) && t.evictOlderPoints() {
+	if isFull(err) && t.evictPoints(routinePoint, 0) {
 		out, err = t.savePoint(ctx, dir)
 	}
 	switch {
@@ -88,11 +83,12 @@ func (t *task) saveAndEvict(ctx context.Context, dir string) (command.BackupOut,
 	case err != nil:
 		return out, err
 	case t.Routine:
-		if err := os.WriteFile(filepath.Join(dir, routineMarker), nil, 0o600); err != nil {
+		hasContent := slices.ContainsFunc(out.Parts, func(part api.BackupPart) bool { return part.Bytes > 0 })
+		if err := files.WriteJSON(filepath.Join(dir, routineMarker), routineInfo{BeforeJob: t.BeforeJob, Empty: !hasContent}); err != nil {
 			return out, err
 		}
 	}
-	t.evictPoints(t.pointsLimit())
+	t.evictPoints(routinePoint, t.pointsLimit())
 	out.Evicted = t.takeEvicted()
 	return out, nil
 }
@@ -106,43 +102,20 @@ func (r *Runner) takeEvicted() (ids []string) {
 	return ids
 }
 
-// evict deletes a point unless it is in use, and reports whether it has.
-func (t *task) evict(p localPoint) bool {
-	if p.id == t.Point || t.commandOnPoint(p.id) != nil || os.RemoveAll(t.pointDirectory(p.module, p.id)) != nil {
-		return false
-	}
-	t.evicted.Store(p.id, nil)
-	return true
-}
-
-func (t *task) evictOlderPoints() (freed bool) {
-	older, _ := evictionOrder(t.listPoints())
-	for _, p := range older {
-		freed = t.evict(p) || freed
+// evictPoints deletes the points of one kind that [selectEvictions] selects, except those in use. It reports whether there were any.
+func (r *Runner) evictPoints(kind pointKind, share int64) (freed bool) {
+	hasRoom := func(freed int64) bool { return mirror.CheckSpace(r.StateDir, -freed) == nil }
+	for _, p := range selectEvictions(r.listEvictable(), share, hasRoom) {
+		if p.kind != kind || r.commandOnPoint(p.id) != nil {
+			continue
+		}
+		if err := os.RemoveAll(r.pointDirectory(p.module, p.id)); err != nil {
+			continue // it expires
+		}
+		r.evicted.Store(p.id, nil)
+		freed = true
 	}
 	return freed
-}
-
-// evictPoints deletes routine points until they fit in limit bytes, and the disk has room for another like the task's own.
-func (t *task) evictPoints(limit int64) {
-	points := t.listPoints()
-	var total, own int64
-	for _, p := range points {
-		if p.routine {
-			total += p.bytes
-		}
-		if p.id == t.Point {
-			own = p.bytes
-		}
-	}
-	for _, p := range slices.Concat(evictionOrder(points)) {
-		if total <= limit && mirror.CheckSpace(t.StateDir, own) == nil {
-			break
-		}
-		if t.evict(p) {
-			total -= p.bytes
-		}
-	}
 }
 
 func (r *Runner) pointsLimit() int64 { return files.TotalSpace(r.StateDir) / 100 * pointsDiskPercent }

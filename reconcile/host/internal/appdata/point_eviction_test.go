@@ -30,13 +30,12 @@ func TestEvictionTakesOnlyRoutinePoints(t *testing.T) {
 	}
 	_, done := n.runner.supersede(t.Context(), "shop-staging", "read")
 	defer done()
-	save := task{Runner: n.runner, BackupIn: command.BackupIn{Module: "shop", Point: "new"}}
 	for _, step := range []struct {
 		limit int64
 		want  []string
-	}{{50, nil}, {40, []string{"first"}}, {30, []string{"second"}}, {0, []string{"only"}}, {0, nil}} {
-		save.evictPoints(step.limit)
-		if got := save.takeEvicted(); !slices.Equal(got, step.want) {
+	}{{35, nil}, {15, []string{"first"}}, {0, []string{"second"}}, {0, nil}} {
+		n.runner.evictPoints(routinePoint, step.limit)
+		if got := n.runner.takeEvicted(); !slices.Equal(got, step.want) {
 			t.Errorf("evicted for %d bytes = %q, want %q", step.limit, got, step.want)
 		}
 	}

@@ -17,12 +17,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
 )
 
-const (
-	// writtenIndex is the last file of a point of written files. Its parts are plain directories, so that a rollback needs no restic.
-	writtenIndex = "written.json"
-	// maxWrittenPoints, for each module, bounds the node's report.
-	maxWrittenPoints = 30
-)
+// writtenIndex is the last file of a point of written files. Its parts are plain directories, so that a rollback needs no restic.
+const writtenIndex = "written.json"
 
 var writtenSnapshot = regexp.MustCompile(`^` + written.SnapshotPrefix + `[0-9]+$`)
 
@@ -48,20 +44,8 @@ func SaveWrittenPoint(stateDir string, point written.Point, save func(layer.Volu
 	if err := files.WriteJSON(filepath.Join(dir, writtenIndex), point); err != nil {
 		return err
 	}
-	r.evictWrittenPoints(point.Module, r.pointsLimit())
+	r.evictPoints(writtenPoint, r.pointsLimit())
 	return nil
-}
-
-// evictWrittenPoints deletes a module's oldest points of written files while it has too many, or more than limit bytes of
-// them. Each is the only copy of its files, so the newest stays, and no other module or kind of point displaces one.
-func (r *Runner) evictWrittenPoints(module string, limit int64) {
-	var total int64
-	for i, point := range slices.DeleteFunc(ListWrittenPoints(r.StateDir), func(p written.Point) bool { return p.Module != module }) {
-		dir := r.pointDirectory(module, point.ID)
-		if total += files.DirectorySize(dir); i >= maxWrittenPoints || (i > 0 && total > limit) {
-			_ = os.RemoveAll(dir) // otherwise it expires
-		}
-	}
 }
 
 // ListWrittenPoints returns the complete points of written files, newest first.

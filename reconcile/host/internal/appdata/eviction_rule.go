@@ -1,0 +1,88 @@
+package appdata
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+const (
+	// pointsDiskPercent is the share of the disk that spare points may take.
+	pointsDiskPercent = 10
+	// maxWrittenPoints, for each module, bounds the node's report.
+	maxWrittenPoints = 30
+)
+
+// pointKind lists the kinds of points that can be evicted, starting with the more valuable.
+type pointKind int
+
+const (
+	writtenPoint pointKind = iota // the only copy of files that a container wrote outside its volumes
+	routinePoint                  // a copy of a module's data from before a deploy
+)
+
+// localPoint is a restore point on this node that can be evicted.
+type localPoint struct {
+	routineInfo
+	module, id string
+	kind       pointKind
+	bytes      int64
+	time       time.Time
+}
+
+// selectEvictions is the rule for deleting points before they expire. Spare points stay as far as they fit in share bytes.
+// Protected ones do not count, so a large point displaces nothing. The remaining points of deploys go only if the disk is about to
+// fill, and that relieves it. hasRoom reports whether the disk is safe once some bytes are freed.
+func selectEvictions(points []localPoint, share int64, hasRoom func(freed int64) bool) (evicted []localPoint) {
+	kept, spare := splitProtected(points)
+	olderWritten := map[string]int{}
+	for _, p := range spare {
+		if p.kind == writtenPoint {
+			olderWritten[p.module]++
+		}
+		isTooMany := p.kind == writtenPoint && olderWritten[p.module] >= maxWrittenPoints
+		if isTooMany || p.bytes >= share {
+			evicted = append(evicted, p)
+			continue
+		}
+		share -= p.bytes
+		kept = append(kept, p)
+	}
+	freed := routineBytes(evicted)
+	if !hasRoom(freed + routineBytes(kept)) {
+		return evicted
+	}
+	for _, p := range slices.Backward(kept) {
+		if p.kind == routinePoint && !hasRoom(freed) {
+			evicted = append(evicted, p)
+			freed += p.bytes
+		}
+	}
+	return evicted
+}
+
+// splitProtected separates each module's newest point of either kind, and that of its last release job, from the spare ones.
+// An empty point protects nothing. Both results start with the most valuable.
+func splitProtected(points []localPoint) (protected, spare []localPoint) {
+	byValue := func(a, b localPoint) int { return cmp.Or(cmp.Compare(a.kind, b.kind), b.time.Compare(a.time)) }
+	for _, p := range slices.SortedStableFunc(slices.Values(points), byValue) {
+		supersedes := func(newer localPoint) bool {
+			return newer.module == p.module && newer.kind == p.kind && (newer.BeforeJob || !p.BeforeJob)
+		}
+		if p.Empty || slices.ContainsFunc(protected, supersedes) {
+			spare = append(spare, p)
+		} else {
+			protected = append(protected, p)
+		}
+	}
+	return protected, spare
+}
+
+func routineBytes(points []localPoint) (total int64) {
+	for _, p := range points {
+		if p.kind == routinePoint {
+			total += p.bytes
+		}
+	}
+	return total
+}

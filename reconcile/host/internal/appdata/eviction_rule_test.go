@@ -1,0 +1,81 @@
+package appdata
+
+import (
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+)
+
+func TestSelectEvictions(t *testing.T) {
+	deploy := func(module, id string, bytes int64) localPoint {
+		return localPoint{module: module, id: id, kind: routinePoint, bytes: bytes}
+	}
+	written := func(module, id string, bytes int64) localPoint {
+		return localPoint{module: module, id: id, kind: writtenPoint, bytes: bytes}
+	}
+	with := func(info routineInfo, p localPoint) localPoint {
+		p.routineInfo = info
+		return p
+	}
+	job := routineInfo{BeforeJob: true}
+	var many []localPoint
+	for i := range maxWrittenPoints + 1 {
+		many = append(many, written("shop", strconv.Itoa(i), 1))
+	}
+	for _, c := range []struct {
+		name    string
+		points  []localPoint // oldest first
+		lacking int64        // the bytes that the disk needs
+		want    []string
+	}{
+		{
+			name:   "a large point displaces nothing",
+			points: []localPoint{deploy("shop", "older", 1), deploy("shop", "newest", 1), deploy("wiki", "only", 1), deploy("photos", "large", 1000)},
+		},
+		{
+			name:   "a large spare point goes alone",
+			points: []localPoint{deploy("shop", "small", 1), deploy("shop", "large", 1000), deploy("shop", "newest", 1)},
+			want:   []string{"large"},
+		},
+		{
+			name:   "the point of the last release job stays",
+			points: []localPoint{with(job, deploy("shop", "job 1", 200)), with(job, deploy("shop", "job 2", 200)), deploy("shop", "a", 200), deploy("shop", "b", 200)},
+			want:   []string{"a", "job 1"},
+		},
+		{
+			name:   "an empty point does not replace one with data",
+			points: []localPoint{deploy("shop", "data", 200), with(routineInfo{Empty: true}, deploy("shop", "empty", 1))},
+		},
+		{
+			name:   "written files go after the points of deploys",
+			points: []localPoint{written("shop", "files 1", 60), written("shop", "files 2", 200), deploy("shop", "a", 60), deploy("shop", "b", 60)},
+			want:   []string{"a"},
+		},
+		{name: "the number of points with written files is limited", points: many, want: []string{"0"}},
+		{
+			name:    "a full disk takes spare points first, and no more than it needs",
+			points:  []localPoint{deploy("wiki", "only", 10), deploy("shop", "older", 10), deploy("shop", "newest", 10)},
+			lacking: 15,
+			want:    []string{"older", "only"},
+		},
+		{
+			name:    "nothing goes in vain",
+			points:  []localPoint{written("shop", "files", 1000), deploy("wiki", "only", 10)},
+			lacking: 15,
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			for i := range c.points {
+				c.points[i].time = time.Unix(int64(i), 0)
+			}
+			var got []string
+			for _, p := range selectEvictions(c.points, 100, func(freed int64) bool { return freed >= c.lacking }) {
+				got = append(got, p.id)
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("evicted = %q, want %q", got, c.want)
+			}
+		})
+	}
+}
