@@ -69,6 +69,7 @@ func TestBackupScheduleChangesOnlyWhatIsGiven(t *testing.T) {
 	t.Parallel()
 	before := api.BackupPolicy{Schedule: "17 3 * * *", Keep: api.BackupRetention{Last: 3, Daily: 7}, Exclude: []string{"wiki"}}
 	want := api.BackupPolicy{Schedule: before.Schedule, Keep: api.BackupRetention{Last: 3, Weekly: 2}, PauseSeconds: map[string]int{"shop": 60, "wiki": 0}}
+	want.KeepHours = new(12)
 	o := scriptedController(t, respond(api.BackupStatusShow, api.BackupStatus{Location: "/mnt/backups", Policy: before}),
 		script(api.BackupPolicySet, func(_ context.Context, in api.BackupPolicy) (api.BackupPolicy, error) {
 			if !reflect.DeepEqual(in, want) {
@@ -76,8 +77,8 @@ func TestBackupScheduleChangesOnlyWhatIsGiven(t *testing.T) {
 			}
 			return in, nil
 		}))
-	o.run("backup", "schedule", "--keep-daily", "0", "--keep-weekly", "2", "--exclude=", "--pause", "shop=1m", "--pause", "wiki=off").
-		wantExit(exitDone).wantStdout("3 last, 0 daily, 2 weekly", "shop for at most 60s")
+	o.run("backup", "schedule", "--keep-daily", "0", "--keep-weekly", "2", "--keep-hours", "12", "--exclude=", "--pause", "shop=1m", "--pause", "wiki=off").
+		wantExit(exitDone).wantStdout("3 last, 0 daily, 2 weekly", "all for 12 hours", "shop for at most 60s")
 	o.run("backup", "schedule", "--pause", "shop=500ms").wantExit(exitUsage).wantStderr("whole seconds")
 }
 

@@ -150,7 +150,7 @@ func (a *app) removeBackupTarget(ctx context.Context, client *apiclient.Client) 
 }
 
 func (a *app) backupScheduleCommand() *cobra.Command {
-	var given api.BackupPolicy
+	given := api.BackupPolicy{KeepHours: new(int)}
 	var pauses map[string]string
 	command := &cobra.Command{
 		Use:   "schedule [CRON|off] [--exclude MODULE]",
@@ -184,6 +184,7 @@ func (a *app) backupScheduleCommand() *cobra.Command {
 	flags := command.Flags()
 	flags.StringVar(&given.TimeZone, "time-zone", "", "time zone of the schedule, such as Europe/Paris; initially UTC")
 	flags.IntVar(&given.Keep.Last, "keep-last", 0, "number of newest backups to keep; initially 3")
+	flags.IntVar(given.KeepHours, "keep-hours", 0, "number of hours for which all of a module's backups are kept; initially 48")
 	flags.IntVar(&given.Keep.Daily, "keep-daily", 0, "number of days whose last backup is kept; initially 7")
 	flags.IntVar(&given.Keep.Weekly, "keep-weekly", 0, "number of weeks whose last backup is kept; initially 4")
 	flags.IntVar(&given.Keep.Monthly, "keep-monthly", 0, "number of months whose last backup is kept; initially 6")
@@ -219,6 +220,7 @@ func mergeBackupPolicy(cmd *cobra.Command, args []string, policy, given api.Back
 	for flag, apply := range map[string]func(){
 		"time-zone":    func() { policy.TimeZone = given.TimeZone },
 		"keep-last":    func() { policy.Keep.Last = given.Keep.Last },
+		"keep-hours":   func() { policy.KeepHours = given.KeepHours },
 		"keep-daily":   func() { policy.Keep.Daily = given.Keep.Daily },
 		"keep-weekly":  func() { policy.Keep.Weekly = given.Keep.Weekly },
 		"keep-monthly": func() { policy.Keep.Monthly = given.Keep.Monthly },
@@ -237,7 +239,11 @@ func (a *app) printBackupPolicy(policy api.BackupPolicy) {
 		schedule = policy.Schedule + " (" + cmp.Or(policy.TimeZone, "UTC") + ")"
 	}
 	keep := policy.Keep
-	fmt.Fprintf(a.stdout, "schedule: %s\nkeep:     %d last, %d daily, %d weekly, %d monthly\n", schedule, keep.Last, keep.Daily, keep.Weekly, keep.Monthly)
+	kept := fmt.Sprintf("%d last, %d daily, %d weekly, %d monthly", keep.Last, keep.Daily, keep.Weekly, keep.Monthly)
+	if policy.KeepHours != nil && *policy.KeepHours > 0 {
+		kept += ", and all for " + pluralize(*policy.KeepHours, "hour")
+	}
+	fmt.Fprintf(a.stdout, "schedule: %s\nkeep:     %s\n", schedule, kept)
 	for _, module := range slices.Sorted(maps.Keys(policy.PauseSeconds)) {
 		fmt.Fprintf(a.stdout, "pause:    %s for at most %ds\n", module, policy.PauseSeconds[module])
 	}

@@ -70,6 +70,9 @@ type BackupPolicy struct {
 	// PauseSeconds limits, by module, how long a backup pauses its containers. The default is 10, and 0 turns the pause off.
 	// A request without the field keeps the present limits.
 	PauseSeconds map[string]int `json:"pauseSeconds,omitzero"`
+	// KeepHours retains all of a module's backups for this many hours, in addition to Keep. It is initially 48, and at most 1000.
+	// A request without the field keeps the present value.
+	KeepHours *int `json:"keepHours,omitzero"`
 }
 
 // BackupRetention selects the backups to keep. Periods are in UTC, and count only if they have a backup.
@@ -107,7 +110,7 @@ type BackupModuleIn struct {
 	// Module is a module's name, or "_mesh" for the mesh's own backups. Only [BackupStart] accepts none, and then backs up
 	// everything that the schedule covers.
 	Module string `json:"module,omitempty"`
-	// AllowEmpty lets [BackupStart] save a volume or path of the named module that has become empty since its last backup.
+	// AllowEmpty makes [BackupStart] accept that a volume or path of the named module has become empty, or an extra database is gone.
 	AllowEmpty bool `json:"allowEmpty,omitzero"`
 }
 

@@ -77,6 +77,8 @@ type BackupIn struct {
 	Routine bool `json:"routine,omitzero"`
 	// BeforeJob marks a routine point that precedes a release job. It requires [CapabilityRetention].
 	BeforeJob bool `json:"beforeJob,omitzero"`
+	// KeepHours makes [BackupExpire] also keep the backups of that many hours. It requires [CapabilityRetention].
+	KeepHours int `json:"keepHours,omitzero"`
 }
 
 // BackupPart is a part of a module's data, and its place on the node that receives the command.

@@ -5,8 +5,12 @@ import (
 	"time"
 )
 
-// Retention selects the backups to keep: the last few, and the last of each recent UTC day, week and month that has one.
-type Retention struct{ Last, Daily, Weekly, Monthly int }
+// Retention selects the backups to keep. A backup stays if any field selects it.
+type Retention struct {
+	Last                   int // the newest ones
+	Hours                  int // all those of that many hours before the newest
+	Daily, Weekly, Monthly int // the last of each recent UTC day, week and month that has one
+}
 
 // retain applies a retention policy to backups that are sorted newest first. It always keeps the newest.
 //
@@ -23,7 +27,8 @@ func retain(backups []Backup, keep Retention) (kept []Backup) {
 		{left: keep.Monthly, period: func(t time.Time) string { return t.Format("2006-01") }},
 	}
 	for i, backup := range backups {
-		selected := i < max(keep.Last, 1)
+		isRecent := backups[0].Time.Sub(backup.Time) < time.Duration(keep.Hours)*time.Hour
+		selected := i < max(keep.Last, 1) || isRecent
 		for j := range rules {
 			rule := &rules[j]
 			if period := rule.period(backup.Time.UTC()); rule.left > 0 && period != rule.last {

@@ -3,6 +3,7 @@ package appbackup
 import (
 	"context"
 	"math"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -31,5 +32,27 @@ func (r runner) addRetention(ctx context.Context, tx pgx.Tx, s step, in *command
 		return err
 	}
 	in.Keep = current.Policy.Keep
+	if r.Module == api.MeshBackups { // each is large, and shares no data with the others
+		return nil
+	}
+	in.KeepHours = *current.Policy.KeepHours
+	if supported {
+		return nil
+	}
+	backups, err := readBackups(ctx, tx, r.Module)
+	if err != nil {
+		return err
+	}
+	keepByCount(in, backups)
 	return nil
+}
+
+// keepByCount replaces the rules that an older host would refuse with a number of newest backups that includes the same ones.
+func keepByCount(in *command.BackupIn, backups []api.DataBackup) {
+	for i, backup := range backups {
+		if in.Time.Sub(backup.Time) < time.Duration(in.KeepHours)*time.Hour {
+			in.Keep.Last = max(in.Keep.Last, i+1)
+		}
+	}
+	in.KeepHours = 0
 }

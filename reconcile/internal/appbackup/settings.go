@@ -27,6 +27,9 @@ var (
 
 var defaultPolicy = api.BackupPolicy{Schedule: "17 3 * * *", Keep: api.BackupRetention{Last: 3, Daily: 7, Weekly: 4, Monthly: 6}}
 
+// defaultKeepHours belongs to the default retention.
+const defaultKeepHours = 48
+
 // Limits of a policy.
 const (
 	maxKept     = 1000
@@ -55,6 +58,12 @@ func readSettings(ctx context.Context, q extension.Queryer) (s settings, err err
 		return s, errNoTarget
 	case err != nil:
 		return s, fmt.Errorf("read the backup settings: %w", err)
+	}
+	if s.Policy.KeepHours == nil { // a retention that an operator chose with an earlier release stays as it is
+		s.Policy.KeepHours = new(0)
+		if s.Policy.Keep == defaultPolicy.Keep {
+			s.Policy.KeepHours = new(defaultKeepHours)
+		}
 	}
 	return s, nil
 }
@@ -201,6 +210,9 @@ func validatePolicy(in api.BackupPolicy) error {
 	if k.Last < 1 || min(k.Daily, k.Weekly, k.Monthly) < 0 || max(k.Last, k.Daily, k.Weekly, k.Monthly) > maxKept {
 		return fmt.Errorf("keep the last 1 to %d backups, and 0 to %[1]d daily, weekly and monthly ones", maxKept)
 	}
+	if in.KeepHours != nil && (*in.KeepHours < 0 || *in.KeepHours > maxKept) {
+		return fmt.Errorf("keep all backups for 0 to %d hours", maxKept)
+	}
 	for module, seconds := range in.PauseSeconds {
 		if !moduleName.MatchString(module) || seconds < 0 || seconds > maxPauseSeconds {
 			return fmt.Errorf("pause of %.70q: expected a module's name, and 0 to %d seconds", module, maxPauseSeconds)
@@ -224,6 +236,9 @@ func setPolicy(ctx context.Context, c *extension.MethodContext, in api.BackupPol
 	}
 	if in.PauseSeconds == nil {
 		in.PauseSeconds = current.Policy.PauseSeconds
+	}
+	if in.KeepHours == nil {
+		in.KeepHours = current.Policy.KeepHours
 	}
 	updated, err := c.Tx.Exec(ctx, `UPDATE mesh.backup_settings SET policy = $1, next_at = $2, changed_at = mesh.mesh_now()`, in, nextBackup(in, c.Clock.Now()))
 	switch {

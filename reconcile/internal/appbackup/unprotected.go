@@ -100,5 +100,5 @@ func storeExemptions(ctx context.Context, tx pgx.Tx, patterns []string) error {
 
 // onlyExcludes reports whether a policy has nothing that needs a target. The smallest valid retention counts as none.
 func onlyExcludes(policy api.BackupPolicy) bool {
-	return policy.Schedule+policy.TimeZone == "" && policy.Keep == api.BackupRetention{Last: 1} && len(policy.PauseSeconds) == 0
+	return policy.Schedule+policy.TimeZone == "" && policy.Keep == api.BackupRetention{Last: 1} && policy.KeepHours == nil && len(policy.PauseSeconds) == 0
 }

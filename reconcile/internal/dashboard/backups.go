@@ -134,8 +134,13 @@ func backupsPage(r *request) (page, error) {
 	}{status, mesh.Key, modules, pages}}, err
 }
 
-func describeRetention(keep api.BackupRetention) string {
-	return fmt.Sprintf("the last %d, %d daily, %d weekly and %d monthly", keep.Last, keep.Daily, keep.Weekly, keep.Monthly)
+func describeRetention(policy api.BackupPolicy) string {
+	keep := policy.Keep
+	text := fmt.Sprintf("the last %d, %d daily, %d weekly and %d monthly", keep.Last, keep.Daily, keep.Weekly, keep.Monthly)
+	if policy.KeepHours != nil && *policy.KeepHours > 0 {
+		text += fmt.Sprintf(", and all for %d hours", *policy.KeepHours)
+	}
+	return text
 }
 
 func backupRunURL(run api.BackupRun) string {

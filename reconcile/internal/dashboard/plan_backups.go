@@ -230,7 +230,7 @@ func planBackupSchedule(r *request) (*plan, error) {
 		return nil, invalidField("last", "keep at least one backup")
 	}
 	p := callPlan("Set the backup schedule", "Save", backToBackups, api.BackupPolicySet, policy, when,
-		planStep{Title: "keep " + describeRetention(policy.Keep), Detail: "Each module's next backup deletes the others."})
+		planStep{Title: "keep " + describeRetention(policy), Detail: "Each module's next backup deletes the others, except those within --keep-hours."})
 	if len(policy.Exclude) > 0 {
 		p.Steps = append(p.Steps, planStep{Title: "skip " + strings.Join(policy.Exclude, ", ")})
 	}

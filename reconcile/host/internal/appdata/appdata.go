@@ -177,7 +177,7 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 		t.saveVersion(ctx)
 		err = t.store.Record(ctx, t.Node, storedBackup(t.BackupIn))
 	case command.BackupExpire.Name:
-		stored, err = t.store.Expire(ctx, backupstore.Retention(t.Keep))
+		stored, err = t.store.Expire(ctx, retention(t.BackupIn))
 	case command.BackupScan.Name:
 		if stored, err = t.store.List(ctx); errors.Is(err, restic.ErrNoRepository) {
 			err = fmt.Errorf("the target has no backup of %s, or is not mounted: %w", t.Module, err)
