@@ -89,7 +89,7 @@ func (a *app) backupRunCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept a volume or directory that has become empty since the last backup")
+	command.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept that a volume or directory has become empty, and let its last full backup expire")
 	return command
 }
 

@@ -36,6 +36,7 @@ var Findings = Group{
 		{"backup.directory", "the target is a directory, and a node with data has not written to it yet", "mount it there or use S3, then mesh backup run MODULE"},
 		{"backup.none", "a module has data, and the mesh has no backup target", "mesh backup target, or mesh backup schedule --exclude MODULE"},
 		{"backup.inconsistent", "the files of a module's last backup changed while they were read", "remove the cause in the message, then mesh backup run MODULE"},
+		{"backup.emptied", "a volume or directory has lost all its files; its last full backup is kept", "restore it, or mesh backup run MODULE --allow-empty"},
 		{"backup.key", "the recovery key was replaced, and the target still needs the old one", "choose an empty target"},
 		{"backup.paused", "the mesh was restored; the schedule waits, so that backups of empty modules do not displace good ones",
 			"mesh backup restore MODULE; or mesh backup run MODULE, to accept its present data"},

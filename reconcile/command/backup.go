@@ -79,6 +79,8 @@ type BackupIn struct {
 	BeforeJob bool `json:"beforeJob,omitzero"`
 	// KeepHours makes [BackupExpire] also keep the backups of that many hours. It requires [CapabilityRetention].
 	KeepHours int `json:"keepHours,omitzero"`
+	// KeepIDs makes [BackupExpire] also keep these backups. It requires [CapabilityRetention].
+	KeepIDs []string `json:"keepIds,omitempty"`
 }
 
 // BackupPart is a part of a module's data, and its place on the node that receives the command.

@@ -19,8 +19,8 @@ const checkInterval = 5 * time.Minute
 
 // watchedChecks matches the checks of mesh doctor whose failures have no event, mostly because something did not happen.
 var watchedChecks = []string{
-	"auto.*", "backup.inconsistent", "backup.key", "backup.missed", "backup.old", "backup.paused", "backup.uncovered", "broker.connection",
-	"builds.no-builder", "catalogue.silent", "certificate.ends", "databases.cluster", "databases.connections",
+	"auto.*", "backup.emptied", "backup.inconsistent", "backup.key", "backup.missed", "backup.old", "backup.paused", "backup.uncovered",
+	"broker.connection", "builds.no-builder", "catalogue.silent", "certificate.ends", "databases.cluster", "databases.connections",
 	"environment.source", "events.*", "jobs.overdue", "repository.*",
 }
 

@@ -2,14 +2,16 @@ package backupstore
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
 // Retention selects the backups to keep. A backup stays if any field selects it.
 type Retention struct {
-	Last                   int // the newest ones
-	Hours                  int // all those of that many hours before the newest
-	Daily, Weekly, Monthly int // the last of each recent UTC day, week and month that has one
+	Last                   int      // the newest ones
+	Hours                  int      // all those of that many hours before the newest
+	Daily, Weekly, Monthly int      // the last of each recent UTC day, week and month that has one
+	IDs                    []string // of further backups
 }
 
 // retain applies a retention policy to backups that are sorted newest first. It always keeps the newest.
@@ -28,7 +30,7 @@ func retain(backups []Backup, keep Retention) (kept []Backup) {
 	}
 	for i, backup := range backups {
 		isRecent := backups[0].Time.Sub(backup.Time) < time.Duration(keep.Hours)*time.Hour
-		selected := i < max(keep.Last, 1) || isRecent
+		selected := i < max(keep.Last, 1) || isRecent || slices.Contains(keep.IDs, backup.ID)
 		for j := range rules {
 			rule := &rules[j]
 			if period := rule.period(backup.Time.UTC()); rule.left > 0 && period != rule.last {

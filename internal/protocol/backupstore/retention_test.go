@@ -18,3 +18,10 @@ func TestBackupsAfterAMistakeKeepTheOneBeforeIt(t *testing.T) {
 		}
 	}
 }
+
+func TestNamedBackupOutlastsTheOtherRules(t *testing.T) {
+	backups := []Backup{{ID: "newest"}, {ID: "empty"}, {ID: "full"}}
+	if kept := retain(backups, Retention{Last: 1, IDs: []string{"full"}}); len(kept) != 2 || kept[1].ID != "full" {
+		t.Errorf("kept = %+v, want the newest and the named one", kept)
+	}
+}

@@ -224,12 +224,12 @@ func TestRetain(t *testing.T) {
 	for at := firstTime; at.Before(firstTime.AddDate(0, 2, 10)); at = at.Add(12 * time.Hour) {
 		backups = slices.Insert(backups, 0, Backup{ID: at.Format("01-02T15"), Time: at})
 	}
-	for keep, want := range map[Retention]string{
-		{}:                              "03-10T15",
-		{Last: 3}:                       "03-10T15 03-10T03 03-09T15",
-		{Last: 2, Daily: 3}:             "03-10T15 03-10T03 03-09T15 03-08T15",
-		{Last: 1, Weekly: 3}:            "03-10T15 03-03T15 02-24T15",
-		{Last: 1, Daily: 2, Monthly: 9}: "03-10T15 03-09T15 02-28T15 01-31T15",
+	for want, keep := range map[string]Retention{
+		"03-10T15":                            {},
+		"03-10T15 03-10T03 03-09T15":          {Last: 3},
+		"03-10T15 03-10T03 03-09T15 03-08T15": {Last: 2, Daily: 3},
+		"03-10T15 03-03T15 02-24T15":          {Last: 1, Weekly: 3},
+		"03-10T15 03-09T15 02-28T15 01-31T15": {Last: 1, Daily: 2, Monthly: 9},
 	} {
 		var ids []string
 		for _, backup := range retain(backups, keep) {

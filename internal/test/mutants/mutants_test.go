@@ -295,9 +295,9 @@ var mutants = []mutant{
 		pkg: appbackup, test: "TestUndoneMoveNamesTheWritesOfAnUnhealthyReplica",
 	},
 	{
-		name: "a backup accepts an emptied volume",
-		file: appbackup + "commands.go", check: "r.checkNothingEmptied(earlier[0])", without: "nil",
-		pkg: appbackup, test: "TestBackupRefusesAVolumeThatHasBecomeEmpty",
+		name: "the last full backup of an emptied volume expires",
+		file: appbackup + "commands.go", check: "r.recordEmptied(ctx, tx, earlier)", without: "error(nil)",
+		pkg: appbackup, test: "TestEmptiedVolumeKeepsItsLastFullBackup",
 	},
 	{
 		name: "a restore replaces an unmounted volume",

@@ -163,7 +163,7 @@ func (r runner) checkNothingVanished(ctx context.Context, tx pgx.Tx) error {
 			}
 		}
 	}
-	return cmp.Or(r.checkNothingEmptied(earlier[0]), r.checkNoExtraVanished(earlier[0]))
+	return r.checkNoExtraVanished(earlier[0])
 }
 
 // seal encrypts the access to a step's node.
@@ -273,6 +273,9 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 			return err
 		}
 		if err := r.recordGaps(ctx, tx, earlier, out.Notes); err != nil {
+			return err
+		}
+		if err := r.recordEmptied(ctx, tx, earlier); err != nil {
 			return err
 		}
 		return storeBackups(ctx, tx, r.Module, slices.Insert(earlier, 0, api.DataBackup{ID: r.ID, Time: r.Started, Parts: r.Saved}))

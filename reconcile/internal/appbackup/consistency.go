@@ -65,18 +65,6 @@ func (p *planner) checkConsistent(module string, newest api.DataBackup) []api.Fi
 	}}
 }
 
-// checkNothingEmptied fails a backup in which a volume or path has lost all its content, as that of an unmounted disk has.
-func (r *run) checkNothingEmptied(previous api.DataBackup) error {
-	for _, part := range r.Saved {
-		i := indexOfPart(previous.Parts, part)
-		if emptied := i >= 0 && previous.Parts[i].Bytes > 0 && part.Bytes == 0; emptied && !r.AllowEmpty {
-			return failure(fmt.Sprintf("%s on %s has become empty since the last backup; mount its disk or restore it, "+
-				"or accept that with mesh backup run %s --allow-empty", part, part.Node, r.Module))
-		}
-	}
-	return nil
-}
-
 // checkMounted refuses to restore a volume that the module would not see. It may also hold the only copy of later writes.
 func (p *planner) checkMounted(module, node string, part api.BackupPart) error {
 	manifest := p.manifestOn(module, node)

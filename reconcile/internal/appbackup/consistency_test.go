@@ -34,17 +34,6 @@ func TestInconsistentBackupIsReportedUntilThePauseIsOff(t *testing.T) {
 	m.wantFindings()
 }
 
-func TestBackupRefusesAVolumeThatHasBecomeEmpty(t *testing.T) {
-	m := newMesh(t)
-	m.hosts["n1"].savedBytes = 100
-	m.backUp()
-	m.hosts["n1"].savedBytes = 0
-	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunFailed, "volume files on n1 has become empty", "--allow-empty")
-	wantError(m, api.BackupStart, api.BackupModuleIn{AllowEmpty: true}, "name the module")
-	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop", AllowEmpty: true}).Runs[0], api.RunSucceeded)
-	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunSucceeded)
-}
-
 func TestRestoreRefusesAVolumeThatIsNotMounted(t *testing.T) {
 	m := newMesh(t)
 	m.backUp()

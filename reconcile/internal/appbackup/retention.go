@@ -3,6 +3,7 @@ package appbackup
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -36,6 +37,13 @@ func (r runner) addRetention(ctx context.Context, tx pgx.Tx, s step, in *command
 		return nil
 	}
 	in.KeepHours = *current.Policy.KeepHours
+	emptied, err := readEmptied(ctx, tx, r.Module)
+	if err != nil {
+		return err
+	}
+	for _, e := range emptied {
+		in.KeepIDs = append(in.KeepIDs, e.Backup)
+	}
 	if supported {
 		return nil
 	}
@@ -50,9 +58,11 @@ func (r runner) addRetention(ctx context.Context, tx pgx.Tx, s step, in *command
 // keepByCount replaces the rules that an older host would refuse with a number of newest backups that includes the same ones.
 func keepByCount(in *command.BackupIn, backups []api.DataBackup) {
 	for i, backup := range backups {
-		if in.Time.Sub(backup.Time) < time.Duration(in.KeepHours)*time.Hour {
+		isRecent := in.Time.Sub(backup.Time) < time.Duration(in.KeepHours)*time.Hour
+		if isRecent || slices.Contains(in.KeepIDs, backup.ID) {
 			in.Keep.Last = max(in.Keep.Last, i+1)
 		}
 	}
 	in.KeepHours = 0
+	in.KeepIDs = nil
 }

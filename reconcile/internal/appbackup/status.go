@@ -150,7 +150,11 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	if err != nil {
 		return nil, err
 	}
-	findings = append(findings, uncovered...)
+	emptied, err := checkEmptied(ctx, c.Store, p.scheduledModules())
+	if err != nil {
+		return nil, err
+	}
+	findings = slices.Concat(findings, uncovered, emptied)
 	modules, err := p.summarise(ctx, api.RunBackup)
 	for _, m := range modules {
 		findings = append(findings, p.checkTrial(m)...)
