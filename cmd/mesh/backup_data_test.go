@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -142,4 +143,23 @@ func TestReplacingTheKeyNamesTheTargetThatKeepsTheOldOne(t *testing.T) {
 	o := scriptedController(t, respond(api.BackupShow, api.Backups{Key: &api.RecoveryKey{}}), respond(api.BackupKey, api.RecoveryKey{}),
 		respond(api.BackupStatusShow, api.BackupStatus{Location: "/mnt/backups"}))
 	o.run("backup", "key", "--replace").wantExit(exitDone).wantStderr("/mnt/backups still need the previous key", "echo age1", "mesh backup target")
+}
+
+func TestBackupRunWaitsForAScheduledBackup(t *testing.T) {
+	t.Parallel()
+	var calls atomic.Int32
+	o := scriptedController(t, script(api.BackupStart, func(context.Context, api.BackupModuleIn) (api.BackupRuns, error) {
+		if calls.Add(1) == 1 {
+			return api.BackupRuns{}, &api.Error{Code: api.CodeConflict, Message: "busy", Reason: api.ReasonScheduledBackup, Subject: "shop"}
+		}
+		return api.BackupRuns{Runs: []api.BackupRun{{Module: "shop", Backup: "own", State: api.RunSucceeded}}}, nil
+	}))
+	o.run("backup", "run", "shop").wantExit(exitDone).wantStderr("waiting for the scheduled backup of shop").wantStdout("wrote backup own of shop")
+}
+
+func TestBackupStatusShowsWhatEachModuleWouldLose(t *testing.T) {
+	t.Parallel()
+	modules := []api.ModuleBackups{{Module: "shop", Newest: time.Unix(1, 0)}, {Module: "wiki"}}
+	o := scriptedController(t, respond(api.BackupStatusShow, api.BackupStatus{Location: "/mnt/backups", Modules: modules}))
+	o.run("backup", "status").wantExit(exitDone).wantStdout("WOULD LOSE", "writes since ", "everything")
 }

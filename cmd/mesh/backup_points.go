@@ -45,7 +45,7 @@ func (a *app) saveAndDropDatabases(ctx context.Context, client *apiclient.Client
 	if noBackup {
 		return api.DatabaseDrop.Do(ctx, client, in)
 	}
-	out, err := api.DatabaseDropWithBackup.Do(ctx, client, in)
+	out, err := api.DatabaseDropWithBackup.Do(ctx, a.afterScheduledBackups(client), in)
 	if isMissingMethod(err, api.DatabaseDropWithBackup) {
 		return out.DatabaseDropOut, errNoRestorePoints
 	}

@@ -80,7 +80,9 @@ func (a *app) restoreData(ctx context.Context, client *apiclient.Client, in api.
 		title += ", with the data of " + in.FromModule
 	}
 	in.Backup, in.DryRun = plan.Backup, false
-	return a.confirmAndChangeData(ctx, client, plan, title, dryRun, func() (api.BackupRun, error) { return api.BackupRestore.Do(ctx, client, in) })
+	return a.confirmAndChangeData(ctx, client, plan, title, dryRun, func() (api.BackupRun, error) {
+		return api.BackupRestore.Do(ctx, a.afterScheduledBackups(client), in)
+	})
 }
 
 // listRestorable returns the restore point that the request names, or else reads the backups from the target.
@@ -141,7 +143,7 @@ func (a *app) moveCommand() *cobra.Command {
 					return err
 				}
 				return a.confirmAndChangeData(ctx, client, plan, "move "+in.Module, in.DryRun, func() (api.BackupRun, error) {
-					return api.BackupMove.Do(ctx, client, in)
+					return api.BackupMove.Do(ctx, a.afterScheduledBackups(client), in)
 				})
 			})
 		},

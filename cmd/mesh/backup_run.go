@@ -94,7 +94,7 @@ func (a *app) backupRunCommand() *cobra.Command {
 }
 
 func (a *app) runBackups(ctx context.Context, client *apiclient.Client, in api.BackupModuleIn) error {
-	out, err := api.BackupStart.Do(ctx, client, in)
+	out, err := api.BackupStart.Do(ctx, a.afterScheduledBackups(client), in)
 	if err != nil {
 		return err
 	}
@@ -191,9 +191,17 @@ func (a *app) printBackupStatus(status api.BackupStatus) {
 		if run := m.LastRun; run != nil {
 			last = strings.TrimSuffix(run.Kind+" "+run.DescribeState()+": "+cmp.Or(run.Message, runningStep(*run)), ": ")
 		}
-		rows = append(rows, []string{m.Module, scheduled, strconv.Itoa(m.Count), timeAgoOrDash(m.Newest), describeLastTrial(m.LastTrial), last})
+		rows = append(rows, []string{m.Module, scheduled, strconv.Itoa(m.Count), describeUnsaved(m.Newest), describeLastTrial(m.LastTrial), last})
 	}
-	printTable(a.stdout, "no modules", []string{"MODULE", "SCHEDULED", "BACKUPS", "NEWEST", "TRIAL", "LAST RUN"}, rows)
+	printTable(a.stdout, "no modules", []string{"MODULE", "SCHEDULED", "BACKUPS", "WOULD LOSE", "TRIAL", "LAST RUN"}, rows)
+}
+
+// describeUnsaved returns the writes that a restore of the newest backup would lack.
+func describeUnsaved(newest time.Time) string {
+	if newest.IsZero() {
+		return "everything"
+	}
+	return "writes since " + timeAgo(newest)
 }
 
 func runningStep(run api.BackupRun) string {
@@ -207,7 +215,7 @@ func runningStep(run api.BackupRun) string {
 
 // refreshBackups has a node read a module's backups from the target.
 func (a *app) refreshBackups(ctx context.Context, client *apiclient.Client, module string) error {
-	run, err := api.BackupScan.Do(ctx, client, api.BackupModuleIn{Module: module})
+	run, err := api.BackupScan.Do(ctx, a.afterScheduledBackups(client), api.BackupModuleIn{Module: module})
 	if err == nil {
 		_, err = a.awaitBackupRun(ctx, client, run)
 	}

@@ -97,7 +97,7 @@ func (a *app) backupTargetCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "target [DIRECTORY|S3_URL] [--key-file KEY] [--remove]",
 		Short: "Set where scheduled backups are stored, and start them",
-		Long: "Choose where the modules' data and the mesh itself are backed up, and start a daily schedule. The\n" +
+		Long: "Choose where the modules' data and the mesh itself are backed up, and start an hourly schedule. The\n" +
 			"target is an S3 bucket, or a directory that every node with data mounts at the same path. The\n" +
 			"passwords of its restic repositories are derived from the recovery key, which is not sent to the mesh.",
 		Example: "  mesh backup target /mnt/backups --key-file recovery.key\n" +
@@ -126,7 +126,7 @@ func (a *app) backupTargetCommand() *cobra.Command {
 }
 
 func (a *app) setBackupTarget(ctx context.Context, client *apiclient.Client, in api.BackupTargetIn) error {
-	run, err := api.BackupTargetSet.Do(ctx, client, in)
+	run, err := api.BackupTargetSet.Do(ctx, a.afterScheduledBackups(client), in)
 	if err == nil {
 		_, err = a.awaitBackupRun(ctx, client, run)
 	}
@@ -135,7 +135,12 @@ func (a *app) setBackupTarget(ctx context.Context, client *apiclient.Client, in 
 	}
 	return printCall(ctx, a, client, api.BackupStatusShow, api.None{}, func(status api.BackupStatus) {
 		a.printBackupStatus(status)
-		fmt.Fprintln(a.stderr, "write the first backups now with: mesh backup run")
+		hasBackups := slices.ContainsFunc(status.Modules, func(m api.ModuleBackups) bool { return m.Count > 0 })
+		if hasBackups || status.Next.IsZero() {
+			fmt.Fprintln(a.stderr, "write backups now with: mesh backup run")
+		} else {
+			fmt.Fprintln(a.stderr, "the first backups start within a minute; to start them now and wait for them: mesh backup run")
+		}
 	})
 }
 
@@ -143,7 +148,7 @@ func (a *app) removeBackupTarget(ctx context.Context, client *apiclient.Client) 
 	if err := a.confirm(ctx, "stop all backups?"); err != nil {
 		return err
 	}
-	if _, err := api.BackupTargetRemove.Do(ctx, client, api.None{}); err != nil {
+	if _, err := api.BackupTargetRemove.Do(ctx, a.afterScheduledBackups(client), api.None{}); err != nil {
 		return err
 	}
 	return a.printDone("the mesh has no backup target; existing backups were not deleted")

@@ -28,7 +28,7 @@ func (a *app) backupTrialCommand() *cobra.Command {
 }
 
 func (a *app) tryBackup(ctx context.Context, client *apiclient.Client, module string) error {
-	run, err := api.BackupTrial.Do(ctx, client, api.ModuleRef{Module: module})
+	run, err := api.BackupTrial.Do(ctx, a.afterScheduledBackups(client), api.ModuleRef{Module: module})
 	if isMissingMethod(err, api.BackupTrial) {
 		return controllerTooOldError("trial restores", "restic check --read-data verifies a module's repository")
 	}

@@ -74,7 +74,7 @@ func (a *app) setupCommand() *cobra.Command {
 	flags.StringVar(&s.publicAddress, "public-address", "", "address or name that NAT maps to the server (default: HOST's address, unless it is the server's own)")
 	flags.StringVar(&s.join, "join", "", "add the server to the current context's mesh, under the name `NODE`")
 	flags.BoolVar(&s.upgrade, "upgrade", false, "upgrade the mesh that is installed on the server, with its nodes' hosts, its ingress and its databases")
-	flags.StringVar(&s.backup.Location, "backup", "", "S3 URL, or directory on the server, for daily backups; without --key-file, a recovery key is created")
+	flags.StringVar(&s.backup.Location, "backup", "", "S3 URL, or directory on the server, for hourly backups; without --key-file, a recovery key is created")
 	s.backupFlags.addTo(command)
 	s.certificates.AddFlags(flags)
 	return command

@@ -53,7 +53,7 @@ func (s *serverSetup) offerBackups(ctx context.Context, store contexts.Store, fi
 
 func (s *serverSetup) askForBackupTarget(ctx context.Context) error {
 	for {
-		location, err := s.ask(ctx, "Daily backups need an S3 bucket (https://HOST/BUCKET), or a directory that the server mounts.\nTarget, or Enter to skip:")
+		location, err := s.ask(ctx, "Hourly backups need an S3 bucket (https://HOST/BUCKET), or a directory that the server mounts.\nTarget, or Enter to skip:")
 		if err != nil {
 			return err
 		}

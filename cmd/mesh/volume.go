@@ -89,7 +89,7 @@ func (a *app) removeVolume(ctx context.Context, client *apiclient.Client, in api
 		return err
 	}
 	if !noBackup {
-		run, err := api.VolumeRemoveWithBackup.Do(ctx, client, in)
+		run, err := api.VolumeRemoveWithBackup.Do(ctx, a.afterScheduledBackups(client), in)
 		if isMissingMethod(err, api.VolumeRemoveWithBackup) {
 			return errNoRestorePoints
 		}

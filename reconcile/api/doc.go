@@ -31,9 +31,9 @@ type Error struct {
 	// Later reports that the call had no effect and is safe to retry shortly.
 	Later bool `json:"later,omitempty"`
 	// Reason refines Code for the errors that a client may need to tell apart: UnknownMethod, UnknownField,
-	// InvalidField or UnknownNode. Other errors, and those of older controllers, have none.
+	// InvalidField, UnknownNode or ScheduledBackup. Other errors, and those of older controllers, have none.
 	Reason string `json:"reason,omitempty"`
-	// Subject is the method, field or node that Reason is about.
+	// Subject is the method, field, node or module that Reason is about.
 	Subject string `json:"subject,omitempty"`
 }
 
@@ -65,4 +65,6 @@ const (
 	ReasonUnknownField  = "UnknownField"  // with [CodeInvalidInput]; the subject is a JSON pointer into the request, such as /node
 	ReasonInvalidField  = "InvalidField"  // with [CodeInvalidInput]; the subject is the name of the request's field, such as scope
 	ReasonUnknownNode   = "UnknownNode"   // with [CodeNotFound]; the subject is the node's name
+	// ReasonScheduledBackup comes with [CodeConflict]. The call can be repeated once the scheduled backup of the subject has ended.
+	ReasonScheduledBackup = "ScheduledBackup"
 )

@@ -142,6 +142,9 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 			r.Message = api.DataBackup{ID: r.ID, Parts: r.Saved}.Inconsistency()
 			r.addToMessage(slices.Concat(r.Notes, r.meshGaps()))
 		}
+		if err := r.updateDue(ctx, tx); err != nil {
+			return err
+		}
 	case api.RunTrial:
 		r.concludeTrial()
 	case api.RunScan:

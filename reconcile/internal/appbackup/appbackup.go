@@ -103,5 +103,8 @@ UPDATE mesh.backup_runs SET state = $2, message = $3, ended_at = mesh.mesh_now()
 	if err := errors.Join(pauseErr, err); err != nil {
 		return fmt.Errorf("end backup runs after the restore: %w", err)
 	}
+	if err := clearDue(ctx, tx, ""); err != nil {
+		return err
+	}
 	return releaseAbandonedHolds(ctx, tx)
 }

@@ -53,7 +53,7 @@ func TestScheduleCoversModulesWithDataAndTheMesh(t *testing.T) {
 	if got, want := api.DescribeParts(m.stored["shop"][0].Parts), "database shop, volume files"; got != want {
 		t.Errorf("parts = %s, want %s", got, want)
 	}
-	policy := defaultPolicy
+	policy := nightly
 	policy.Exclude = []string{"sh*"}
 	do(m, api.BackupPolicySet, policy)
 	if m.skip(24 * time.Hour); m.finishAll() != "_mesh=3 shop=2" {

@@ -24,12 +24,12 @@ func TestInconsistentBackupIsReportedUntilThePauseIsOff(t *testing.T) {
 	if plan := do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", DryRun: true}}); plan.Message != warning {
 		t.Errorf("warning of the restore = %q, want %q", plan.Message, warning)
 	}
-	policy := defaultPolicy
+	policy := nightly
 	policy.PauseSeconds = map[string]int{"shop": 301}
 	wantError(m, api.BackupPolicySet, policy, "0 to 300 seconds")
 	policy.PauseSeconds["shop"] = 0
 	do(m, api.BackupPolicySet, policy)
-	do(m, api.BackupPolicySet, defaultPolicy) // as an earlier CLI sends it
+	do(m, api.BackupPolicySet, nightly) // as an earlier CLI sends it
 	backUp(0)
 	m.wantFindings()
 }

@@ -25,6 +25,12 @@
 //   - The target has the authoritative list of backups. The controller only caches it, and a restore reads it again.
 //     A mesh that was restored from an older backup therefore finds the newer ones.
 //
+// # The schedule
+//
+// A time of the schedule only marks modules as due. A module stays due until it has a backup, so one that was busy or has failed is
+// tried again. Scheduled backups are frequent, so the refusal that one causes has a reason for which a client can wait. They are not
+// interrupted instead, because a host may be pruning the repository that the next run would read.
+//
 // # Restore points
 //
 // A restore point is a backup on each node that has the data. It therefore needs no target, works when

@@ -48,6 +48,9 @@ var target = api.BackupTargetIn{
 	Recipient: "age1recovery",
 }
 
+// nightly is the policy of the test meshes, so that few scheduled backups come between the steps of a test.
+var nightly = api.BackupPolicy{Schedule: "17 3 * * *", Keep: defaultPolicy.Keep}
+
 var nodeNames = []string{"n1", "n2", "n3", "n4"}
 
 // mesh is a controller with its real scheduler, releases and jobs, on a simulated clock. The test plays the hosts.
@@ -56,20 +59,21 @@ type mesh struct {
 	t     *testing.T
 	epoch int64
 
-	hosts     map[string]*host
-	stored    map[string][]api.DataBackup // at the target, by module
-	snapshots map[string][]int            // the writes in each
-	writes    []history.Write             // that were acknowledged, by number
-	serving   bool                        // each replica attempts a write in each tick
-	holdJobs  bool                        // jobs keep running
-	log       []string                    // what the hosts did, such as "n1 backup.save" or "n1 stop shop"
-	broken    string                      // the log entry that fails, once
-	missing   string                      // the name of the part that does not exist
-	access    command.BackupAccess        // of the last command
-	keep      api.BackupRetention         // of the last expiry
-	applied   map[string]bool             // the manifests that some host has applied
-	swaps     map[string]int              // by run: the number of writes before its last swap
-	deleted   []int                       // the writes that a host has deleted on command
+	hosts      map[string]*host
+	stored     map[string][]api.DataBackup // at the target, by module
+	snapshots  map[string][]int            // the writes in each
+	writes     []history.Write             // that were acknowledged, by number
+	serving    bool                        // each replica attempts a write in each tick
+	holdJobs   bool                        // jobs keep running
+	log        []string                    // what the hosts did, such as "n1 backup.save" or "n1 stop shop"
+	broken     string                      // the log entry that fails, once
+	targetDown bool                        // every backup command fails
+	missing    string                      // the name of the part that does not exist
+	access     command.BackupAccess        // of the last command
+	keep       api.BackupRetention         // of the last expiry
+	applied    map[string]bool             // the manifests that some host has applied
+	swaps      map[string]int              // by run: the number of writes before its last swap
+	deleted    []int                       // the writes that a host has deleted on command
 
 	records       map[string][]byte // the versions at the target, by their path at the controller
 	config        Config
@@ -104,6 +108,8 @@ func newSerialMesh(t *testing.T) *mesh {
 	do(m, api.AssignmentAdd, api.AssignIn{Module: "postgres", Node: "n2"})
 	m.exec(`INSERT INTO mesh.recovery_key (recipient, made_by) VALUES ($1, '')`, target.Recipient)
 	m.finish(do(m, api.BackupTargetSet, target))
+	do(m, api.BackupPolicySet, nightly)
+	m.exec(`DELETE FROM mesh.due_backups`)
 	return m
 }
 

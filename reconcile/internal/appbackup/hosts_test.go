@@ -379,7 +379,7 @@ func (h *host) execute(c pendingCommand) {
 		var in command.BackupIn
 		h.check(json.Unmarshal(c.Payload, &in))
 		out, err := command.BackupOut{}, errors.New("it is broken")
-		if h.succeeds(c.Kind) {
+		if h.succeeds(c.Kind) && !h.targetDown {
 			out, err = h.runBackupCommand(c.Kind, in)
 		}
 		if result, _ = json.Marshal(out); err != nil {

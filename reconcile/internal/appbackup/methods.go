@@ -128,7 +128,7 @@ func startBackups(ctx context.Context, c *extension.MethodContext, in api.Backup
 		return out, invalid("name the module whose data may be empty")
 	}
 	if in.Module == "" {
-		out.Runs, err = startScheduled(ctx, c.Context, c.Tx, p, c.Caller.Name)
+		out.Runs, err = startAll(ctx, c.Context, c.Tx, p, c.Caller.Name)
 		return out, err
 	}
 	r := newRun(c.Context, in.Module, api.RunBackup, c.Caller.Name)

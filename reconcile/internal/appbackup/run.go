@@ -324,10 +324,15 @@ func (r *run) inProgressError() error {
 	if r.Kind == api.RunTarget {
 		subject = "a change of the backup target"
 	}
-	return &api.Error{
+	refusal := &api.Error{
 		Code: api.CodeConflict, Message: subject + " is in progress since " + r.Started.UTC().Format(time.RFC3339),
 		Remedy: "wait for it, or run mesh backup cancel " + r.Module,
 	}
+	if r.Kind == api.RunBackup && r.By == scheduleCaller {
+		refusal.Reason = api.ReasonScheduledBackup
+		refusal.Subject = r.Module
+	}
+	return refusal
 }
 
 // insert stores a new run and schedules it. The caller has called lockSettings.

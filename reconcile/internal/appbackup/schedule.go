@@ -13,8 +13,12 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// scheduleCaller is the requester of scheduled runs.
-const scheduleCaller = "the schedule"
+const (
+	// scheduleCaller is the requester of scheduled runs.
+	scheduleCaller = "the schedule"
+	// firstBackupDelay lets the script that sets a target also set the policy, before anything is uploaded.
+	firstBackupDelay = 30 * time.Second
+)
 
 // sweep has the active runs checked for unreachable nodes, and starts the backups that are due.
 func sweep(ctx context.Context, work *extension.Run, _ string) (string, error) {
@@ -23,7 +27,8 @@ func sweep(ctx context.Context, work *extension.Run, _ string) (string, error) {
 	err := work.Store.QueryRow(ctx, `
 SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
   EXISTS (SELECT FROM mesh.backup_settings WHERE coalesce(next_at <= mesh.mesh_now(),
-    awaited IS NOT NULL AND policy->>'schedule' <> '' AND NOT EXISTS (SELECT FROM mesh.recovery))),
+    awaited IS NOT NULL AND policy->>'schedule' <> '' AND NOT EXISTS (SELECT FROM mesh.recovery)))
+    OR EXISTS (`+startableSQL+`),
   EXISTS (`+abandonedHoldsSQL+`) OR EXISTS (`+runningIncompleteSQL+`),
   EXISTS (SELECT FROM mesh.recovery WHERE active)`).Scan(&active, &due, &abandoned, &recovering)
 	if err != nil {
@@ -50,8 +55,8 @@ SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
 	})
 }
 
-// startIfDue starts the backups and advances the schedule in one transaction. All the times that have passed during an
-// outage result in one backup.
+// startIfDue advances the schedule, and starts the backups that are due. All the times that have passed during an outage result
+// in one backup.
 func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	if err := lockSettings(ctx, tx); err != nil {
 		return err
@@ -69,17 +74,81 @@ func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	if current.Next == nil && current.Awaited != nil {
 		return advanceSchedule(ctx, c, tx, current.Policy)
 	}
-	if current.Next == nil || current.Next.After(c.Clock.Now()) {
+	if current.Next == nil {
 		return nil
 	}
 	p, err := newPlanner(ctx, tx, current)
 	if err != nil {
 		return err
 	}
-	if _, err := startScheduled(ctx, c, tx, p, scheduleCaller); err != nil {
+	if now := c.Clock.Now(); !current.Next.After(now) {
+		if err := markScheduled(ctx, tx, p, now); err != nil {
+			return err
+		}
+		if err := advanceSchedule(ctx, c, tx, current.Policy); err != nil {
+			return err
+		}
+	}
+	return startDue(ctx, c, tx, p)
+}
+
+// markScheduled makes the backups due for one time of the schedule.
+func markScheduled(ctx context.Context, tx pgx.Tx, p *planner, now time.Time) error {
+	modules := slices.DeleteFunc(p.scheduledModules(), p.settings.Awaited.includes)
+	if p.settings.Policy.Schedule != hourlySchedule {
+		return markDue(ctx, tx, modules, now)
+	}
+	modules, err := withoutResting(ctx, tx, modules, now)
+	if err != nil {
 		return err
 	}
-	return advanceSchedule(ctx, c, tx, current.Policy)
+	return markDue(ctx, tx, modules, now)
+}
+
+// markFirstBackups makes everything due at a target that has just been set. One that already has backups waits for the schedule:
+// the operator may have come to restore them, and the modules may still be empty.
+func markFirstBackups(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
+	current, err := readSettings(ctx, tx)
+	if err != nil {
+		return err
+	}
+	existing, err := readBackups(ctx, tx, api.MeshBackups)
+	if err != nil {
+		return err
+	}
+	if current.Next == nil || len(existing) > 0 {
+		return nil
+	}
+	p, err := newPlanner(ctx, tx, current)
+	if err != nil {
+		return err
+	}
+	return markDue(ctx, tx, p.scheduledModules(), c.Clock.Now().Add(firstBackupDelay))
+}
+
+// startDue starts the due backups that can start, and postpones those that are refused.
+func startDue(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) error {
+	var startable []string
+	if err := tx.QueryRow(ctx, `SELECT ARRAY(`+startableSQL+` ORDER BY module = $1, module)`, api.MeshBackups).Scan(&startable); err != nil {
+		return fmt.Errorf("list the backups that are due: %w", err)
+	}
+	scheduled := p.scheduledModules()
+	for _, module := range startable {
+		if !slices.Contains(scheduled, module) || p.settings.Awaited.includes(module) {
+			if err := clearDue(ctx, tx, module); err != nil {
+				return err
+			}
+			continue
+		}
+		err := newRun(c, module, api.RunBackup, scheduleCaller).startScheduled(ctx, c, tx, p)
+		if errors.As(err, new(*api.Error)) {
+			err = postponeDue(ctx, tx, module)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func advanceSchedule(ctx context.Context, c *extension.Context, tx pgx.Tx, policy api.BackupPolicy) error {
@@ -94,21 +163,28 @@ func (p *planner) scheduledModules() []string {
 	return append(slices.DeleteFunc(p.modulesWithData(), p.settings.excludes), api.MeshBackups)
 }
 
-// startScheduled starts a backup of everything that the schedule covers. A module that is busy gets a failed run that is
-// not stored, and one that has not been deployed yet gets none.
-func startScheduled(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, by string) (runs []api.BackupRun, err error) {
+// startScheduled plans and stores the backup of a module that the schedule covers.
+func (r *run) startScheduled(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) (err error) {
+	if p.settings.Awaited.includes(r.Module) {
+		paused := pausedFinding(r.Module)
+		return failure(paused.Message + "; " + paused.Fix)
+	}
+	if r.Plan, err = p.planBackup(r.Module); err != nil {
+		return err
+	}
+	return r.insert(ctx, c, tx)
+}
+
+// startAll starts an operator's backup of everything that the schedule covers. A module that is busy gets a failed run that is
+// not stored, and one that has not been deployed yet gets none. A scheduled backup refuses the whole call, so that the client can wait.
+func startAll(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, by string) (runs []api.BackupRun, _ error) {
 	for _, module := range p.scheduledModules() {
 		r := newRun(c, module, api.RunBackup, by)
-		if p.settings.Awaited.includes(module) {
-			paused := pausedFinding(module)
-			err = &api.Error{Code: api.CodeConflict, Message: paused.Message + "; " + paused.Fix}
-		} else if r.Plan, err = p.planBackup(module); err == nil {
-			err = r.insert(ctx, c, tx)
-		}
+		err := r.startScheduled(ctx, c, tx, p)
 		var refusal *api.Error
 		switch {
 		case err == nil:
-		case !errors.As(err, &refusal):
+		case !errors.As(err, &refusal), refusal.Reason == api.ReasonScheduledBackup:
 			return nil, err
 		case refusal.Code == api.CodeNotFound:
 			continue

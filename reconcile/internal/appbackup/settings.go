@@ -25,7 +25,7 @@ var (
 	pendingTarget = extension.Secret{Name: "data-backups/pending-target"} // while a run prepares it
 )
 
-var defaultPolicy = api.BackupPolicy{Schedule: "17 3 * * *", Keep: api.BackupRetention{Last: 3, Daily: 7, Weekly: 4, Monthly: 6}}
+var defaultPolicy = api.BackupPolicy{Schedule: hourlySchedule, Keep: api.BackupRetention{Last: 3, Daily: 7, Weekly: 4, Monthly: 6}}
 
 // defaultKeepHours belongs to the default retention.
 const defaultKeepHours = 48
@@ -40,7 +40,6 @@ const (
 type settings struct {
 	Location, Recipient, Node string
 	Policy                    api.BackupPolicy
-	Changed                   time.Time
 	Next                      *time.Time
 	Awaited                   awaitedData
 }
@@ -51,8 +50,8 @@ var errNoTarget = &api.Error{
 
 // readSettings returns errNoTarget if there are none.
 func readSettings(ctx context.Context, q extension.Queryer) (s settings, err error) {
-	err = q.QueryRow(ctx, `SELECT location, recipient, node, policy, changed_at, next_at, awaited FROM mesh.backup_settings`).
-		Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy, &s.Changed, &s.Next, &s.Awaited)
+	err = q.QueryRow(ctx, `SELECT location, recipient, node, policy, next_at, awaited FROM mesh.backup_settings`).
+		Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy, &s.Next, &s.Awaited)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return s, errNoTarget
@@ -187,6 +186,9 @@ ON CONFLICT (one) DO UPDATE SET location = $1, recipient = $2, node = $3`,
 	if err := storeExemptions(ctx, tx, nil); err != nil {
 		return err
 	}
+	if err := markFirstBackups(ctx, c, tx); err != nil {
+		return err
+	}
 	return storeTarget(ctx, c, tx, currentTarget, in)
 }
 
@@ -196,6 +198,9 @@ func removeTarget(ctx context.Context, c *extension.MethodContext, _ api.None) (
 	}
 	if _, err := c.Tx.Exec(ctx, `WITH lists AS (DELETE FROM mesh.backup_lists) DELETE FROM mesh.backup_settings`); err != nil {
 		return none, fmt.Errorf("remove the backup target: %w", err)
+	}
+	if err := clearDue(ctx, c.Tx, ""); err != nil {
+		return none, err
 	}
 	return none, c.Secrets.Delete(ctx, c.Tx, currentTarget)
 }
@@ -248,6 +253,8 @@ func setPolicy(ctx context.Context, c *extension.MethodContext, in api.BackupPol
 		return in, storeExemptions(ctx, c.Tx, in.Exclude)
 	case updated.RowsAffected() == 0:
 		return in, errNoTarget
+	case in.Schedule == "":
+		return in, clearDue(ctx, c.Tx, "")
 	}
 	return in, nil
 }

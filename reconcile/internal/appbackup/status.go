@@ -18,8 +18,8 @@ import (
 
 // Delays after its scheduled time at which a backup counts as missed.
 const (
-	startGrace  = 10 * time.Minute // if it has not started
-	finishGrace = 6 * time.Hour    // if it is in progress
+	startGrace  = 10 * time.Minute // if the module is idle
+	finishGrace = 6 * time.Hour    // if it or another run of the module is in progress
 )
 
 func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (api.BackupStatus, error) {
@@ -155,10 +155,14 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 		return nil, err
 	}
 	findings = slices.Concat(findings, uncovered, emptied)
+	missed, err := readMissed(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
 	modules, err := p.summarise(ctx, api.RunBackup)
 	for _, m := range modules {
 		findings = append(findings, p.checkTrial(m)...)
-		switch due := missedTime(current, m, c.Clock.Now()); {
+		switch due := missedTime(current, missed[m.Module], c.Clock.Now()); {
 		case !m.Scheduled:
 		case current.Awaited.includes(m.Module):
 			findings = append(findings, pausedFinding(m.Module))
@@ -198,17 +202,13 @@ func (p *planner) checkCoverage(ctx context.Context) (findings []api.Finding, er
 	return findings, nil
 }
 
-// missedTime returns the first scheduled time for which a module has no backup in time, or nil.
-func missedTime(current settings, m api.ModuleBackups, now time.Time) *time.Time {
-	due, grace := current.Next, startGrace // a module without backups may be new
-	if due != nil && !m.Newest.IsZero() {
-		due = nextBackup(current.Policy, slices.MaxFunc([]time.Time{m.Newest, current.Changed}, time.Time.Compare))
+// missedTime returns the first scheduled time for which a module has no backup in time, or nil. overdue is its entry of [readMissed].
+func missedTime(current settings, overdue, now time.Time) *time.Time {
+	if !overdue.IsZero() {
+		return &overdue
 	}
-	if due != nil && m.LastRun != nil && m.LastRun.State == api.RunRunning {
-		due, grace = &m.LastRun.Started, finishGrace
+	if current.Next != nil && now.Sub(*current.Next) >= startGrace { // the schedule itself is stuck
+		return current.Next
 	}
-	if due == nil || now.Sub(*due) < grace {
-		return nil
-	}
-	return due
+	return nil
 }

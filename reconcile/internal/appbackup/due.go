@@ -1,0 +1,78 @@
+package appbackup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// The delay after a failed backup doubles from firstRetryDelay to maxRetryDelay.
+const (
+	firstRetryDelay = 5 * time.Minute
+	maxRetryDelay   = time.Hour
+)
+
+// startableSQL selects the due backups that can start. They wait for a module's other runs. They also wait for a trial, which would
+// otherwise have to end between two backups, but not for one that hangs.
+const startableSQL = `
+SELECT module FROM mesh.due_backups due WHERE start_at <= mesh.mesh_now()
+  AND EXISTS (SELECT FROM mesh.backup_settings WHERE next_at IS NOT NULL)
+  AND NOT EXISTS (SELECT FROM mesh.backup_runs WHERE ended_at IS NULL AND (module = due.module OR kind = 'target')
+    AND (kind <> 'trial' OR due.since > mesh.mesh_now() - interval '5 hours'))`
+
+// markDue makes the schedule back up the modules, starting at the given time. They stay due until each has a backup.
+func markDue(ctx context.Context, tx pgx.Tx, modules []string, start time.Time) error {
+	_, err := tx.Exec(ctx, `
+INSERT INTO mesh.due_backups (module, start_at) SELECT unnest($1::text[]), $2 ON CONFLICT (module) DO UPDATE SET start_at = $2`, modules, start)
+	if err != nil {
+		return fmt.Errorf("store the backups that are due: %w", err)
+	}
+	return nil
+}
+
+// clearDue ends the attempts for a module, or with "" for all.
+func clearDue(ctx context.Context, tx pgx.Tx, module string) error {
+	if _, err := tx.Exec(ctx, `DELETE FROM mesh.due_backups WHERE $1 IN ('', module)`, module); err != nil {
+		return fmt.Errorf("delete the backups that are no longer due: %w", err)
+	}
+	return nil
+}
+
+// postponeDue schedules another attempt for a module whose backup is due.
+func postponeDue(ctx context.Context, tx pgx.Tx, module string) error {
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.due_backups SET failures = failures + 1, start_at = mesh.mesh_now() + least($2::interval * 2 ^ least(failures, 20), $3::interval)
+WHERE module = $1`, module, firstRetryDelay, maxRetryDelay)
+	if err != nil {
+		return fmt.Errorf("schedule another backup of %s: %w", module, err)
+	}
+	return nil
+}
+
+// updateDue follows a backup that has ended. An operator who cancels one does not want it back in a few minutes.
+func (r *run) updateDue(ctx context.Context, tx pgx.Tx) error {
+	isRecorded := slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == command.BackupRecord.Name && s.State == api.StepDone })
+	if isRecorded || r.CancelledBy != "" {
+		return clearDue(ctx, tx, r.Module)
+	}
+	return postponeDue(ctx, tx, r.Module)
+}
+
+// readMissed returns, by module, since when a backup has been due for too long.
+func readMissed(ctx context.Context, q extension.Queryer) (missed map[string]time.Time, _ error) {
+	err := q.QueryRow(ctx, `
+SELECT jsonb_object_agg(module, since) FROM mesh.due_backups due WHERE since <= mesh.mesh_now() - CASE
+  WHEN EXISTS (SELECT FROM mesh.backup_runs WHERE ended_at IS NULL AND module = due.module) THEN $2::interval ELSE $1::interval END`,
+		startGrace, finishGrace).Scan(&missed)
+	if err != nil {
+		return nil, fmt.Errorf("list the missed backups: %w", err)
+	}
+	return missed, nil
+}
