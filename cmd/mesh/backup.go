@@ -232,7 +232,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 	var keyFile string
 	command := &cobra.Command{
 		Use:     "verify FILE --key-file KEY",
-		Short:   "Check offline that a backup is intact and can be decrypted",
+		Short:   "Check offline that a backup is intact and has what a restore needs",
 		Example: "  mesh backup verify mesh.backup --key-file recovery.key",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -240,21 +240,14 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			summary, err := readWithTimeout(cmd.Context(), a, args[0], func() (archive.Summary, error) {
-				file, err := os.Open(args[0])
-				if err != nil {
-					return archive.Summary{}, err
-				}
-				defer file.Close()
-				summary, err := archive.Verify(file, key)
-				if err != nil {
-					err = fmt.Errorf("%s: %w", args[0], err)
-				}
-				return summary, err
-			})
+			contents, err := readWithTimeout(cmd.Context(), a, args[0], func() (archive.Contents, error) { return inspectBackup(args[0], key) })
 			if err != nil {
 				return err
 			}
+			if omitted := contents.OmittedModules(); len(omitted) > 0 {
+				fmt.Fprintf(a.stderr, "warning: the backup lacks the images of %s, which a restore must first build\n", strings.Join(omitted, ", "))
+			}
+			summary := contents.Summary
 			return a.printResult(summary, func() {
 				fmt.Fprintf(a.stdout, "intact: backup of mesh %s from %s, %s\n",
 					summary.Mesh, summary.Made.UTC().Format(time.RFC3339), pluralize(len(summary.Nodes), "node"))
@@ -271,6 +264,23 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		return check(cmd, args)
 	}
 	return command
+}
+
+// inspectBackup returns an error unless the named file can be restored.
+func inspectBackup(name string, key archive.Key) (archive.Contents, error) {
+	file, err := os.Open(name)
+	if err != nil {
+		return archive.Contents{}, err
+	}
+	defer file.Close()
+	contents, err := archive.Inspect(file, key)
+	if err != nil {
+		return contents, fmt.Errorf("%s: %w", name, err)
+	}
+	if err := contents.Check(); err != nil {
+		return contents, fmt.Errorf("%s: %w", name, err)
+	}
+	return contents, nil
 }
 
 func (a *app) readRecoveryKey(ctx context.Context, name string) (archive.Key, error) {

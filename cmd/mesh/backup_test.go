@@ -12,6 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
@@ -97,14 +98,21 @@ func TestBackupIsWrittenAtomically(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("backup mode = %v, %v, want 0600", info.Mode(), err)
 	}
-	o.runWithInput(t.Context(), key, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitDone).wantStdout("intact: backup of mesh lab")
+	const lacks = "it lacks the keys ca.pem" // the file is whole, but no installer has created this mesh
+	o.runWithInput(t.Context(), key, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitFailed).wantStderr(lacks, "the module controller")
 	other := o.run("backup", "key", "--replace").wantExit(exitDone).stdout
 	o.runWithInput(t.Context(), other, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitFailed).wantStderr("encrypted for another recovery key")
 	piped := o.run("backup", "-o", "-").wantExit(exitDone).stdout
 	if err := os.WriteFile(file, []byte(piped), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	o.runWithInput(t.Context(), other, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitDone)
+	o.runWithInput(t.Context(), other, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitFailed).wantStderr(lacks)
+
+	m.Transact(func(tx pgx.Tx) error {
+		withoutKeys := backup.Installation{Node: "n1", Files: map[string][]byte{archive.PortsFile: []byte("{}")}}
+		return backup.KeepInstallation(t.Context(), tx, m.Config.DeclarationKey, withoutKeys)
+	})
+	o.run("backup", "-o", file, "-y").wantExit(exitFailed).wantStderr(lacks, "mesh-genesis install")
 	if listed := strings.Count(o.run("backup", "ls").wantExit(exitDone).stdout, " anna "); listed != 3 {
 		t.Errorf("listed %d backups, want 3", listed)
 	}

@@ -17,7 +17,8 @@ func (a *app) backupTrialCommand() *cobra.Command {
 		Use:   "trial MODULE",
 		Short: "Check that a module's newest backup can be restored",
 		Long: "Restore a module's newest backup into scratch space, load its database dumps and check its SQLite files.\n" +
-			"The module and its data are not affected. The schedule does this once a week.\n\n" +
+			"The module and its data are not affected. The schedule does this once a week. For _mesh, the trial\n" +
+			"reads each part of the mesh's own backup back from the target, and checks the repository.\n\n" +
 			"Exit code 4 means that no fault was found, but a part was skipped, for example for lack of space.",
 		Example: "  mesh backup trial shop",
 		Args:    cobra.ExactArgs(1),

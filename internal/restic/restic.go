@@ -91,6 +91,11 @@ func (r Repository) Dump(ctx context.Context, snapshot, name string, w io.Writer
 	return r.run(ctx, call{args: []string{"dump", "--no-lock", "--", snapshot, "/" + name}, stdout: w})
 }
 
+// Check verifies the repository's structure, and reads a random part of its data.
+func (r Repository) Check(ctx context.Context, percent int) error {
+	return r.run(ctx, call{args: []string{"check", "--no-lock", fmt.Sprintf("--read-data-subset=%d%%", percent)}})
+}
+
 // Forget deletes snapshots, and then all data that no snapshot uses.
 func (r Repository) Forget(ctx context.Context, snapshots []string) error {
 	args := []string{"prune"}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -48,6 +49,12 @@ func (in Installation) RequiredModules() ([]string, error) {
 		modules = append(modules, "broker")
 	}
 	return modules, nil
+}
+
+// isFromGenesis is false for a controller that another program embeds. That program has its own keys and restores with [Load].
+func (in Installation) isFromGenesis() bool {
+	_, found := in.Files[archive.PortsFile]
+	return found
 }
 
 const installationInfo = "mesh-installation/1"

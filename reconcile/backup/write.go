@@ -89,7 +89,10 @@ func (b *Backup) prepareForCurrentKey(ctx context.Context, c *extension.Context,
 // backup.
 func (b *Backup) prepareBackup(ctx context.Context, c *extension.Context, in request) (api.File, error) {
 	installation, err := readInstallerKeysAndConfig(ctx, c.Store, b.config.Key)
-	if errors.Is(err, errNoInstallation) {
+	if err == nil && installation.isFromGenesis() {
+		err = archive.CheckKeys(installation.Files, installation.Identity) // a client learns no cause once the stream has started
+	}
+	if errors.Is(err, errNoInstallation) || errors.Is(err, archive.ErrIncomplete) {
 		return nil, &api.Error{Code: api.CodeConflict, Message: err.Error(), Remedy: "run mesh-genesis install again on that node; it changes nothing else"}
 	}
 	if err != nil {
@@ -163,6 +166,9 @@ func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Wr
 	})
 	if err == nil {
 		err = writeArtifacts(ctx, store, file, summary, in.includeImages)
+	}
+	if err == nil && installation.isFromGenesis() {
+		err = file.Check() // before the file's end, so that no client stores it
 	}
 	if err == nil {
 		err = file.Close()

@@ -89,19 +89,44 @@ func (r *Reader) ReadSummary() (Summary, error) {
 
 // Verify reads and authenticates the whole file, and returns its summary.
 func Verify(file io.Reader, key Key) (Summary, error) {
+	contents, err := Inspect(file, key)
+	return contents.Summary, err
+}
+
+// Inspect is like [Verify], but returns what the file contains.
+func Inspect(file io.Reader, key Key) (contents Contents, _ error) {
 	r, err := Open(file, key)
 	if err != nil {
-		return Summary{}, err
+		return contents, err
 	}
 	defer r.Close()
-	summary, err := r.ReadSummary()
+	contents.Summary, err = r.ReadSummary()
 	for err == nil {
-		if _, _, err = r.Next(); err == nil {
-			_, err = io.Copy(io.Discard, r)
-		}
+		err = r.inspectNext(&contents)
 	}
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
-	return summary, err
+	return contents, err
+}
+
+// inspectNext reads the next entry to its end, and records it.
+func (r *Reader) inspectNext(contents *Contents) error {
+	name, _, err := r.Next()
+	if err != nil {
+		return err
+	}
+	var text []byte
+	if isDescriptive(name) {
+		text, err = io.ReadAll(io.LimitReader(r, maxJSONEntryBytes))
+	} else {
+		_, err = io.Copy(io.Discard, r)
+	}
+	if err != nil {
+		return err
+	}
+	if err := contents.add(name, text); err != nil {
+		return fmt.Errorf("%w: entry %s: %w", ErrNoBackup, name, err)
+	}
+	return nil
 }

@@ -23,6 +23,7 @@ type Writer struct {
 	compressor *zstd.Encoder
 	entries    *tar.Writer
 	modTime    time.Time
+	contents   Contents
 }
 
 // Create returns a Writer that encrypts a backup to the given public recovery key ("age1…").
@@ -57,7 +58,7 @@ func (a *Writer) Add(name string, size int64, content io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("write backup entry %s: %w", name, err)
 	}
-	return nil
+	return a.contents.add(name, nil)
 }
 
 // AddJSON writes an entry that contains document as JSON.
@@ -66,8 +67,14 @@ func (a *Writer) AddJSON(name string, document any) error {
 	if err != nil {
 		return fmt.Errorf("encode backup entry %s: %w", name, err)
 	}
-	return a.Add(name, int64(len(text)), bytes.NewReader(text))
+	if err := a.Add(name, int64(len(text)), bytes.NewReader(text)); err != nil {
+		return err
+	}
+	return a.contents.add(name, text)
 }
+
+// Check is [Contents.Check] for the entries written so far. The writer has no key with which to read them back.
+func (a *Writer) Check() error { return a.contents.Check() }
 
 // partSize is the number of bytes that [Parts] buffers before it writes an entry.
 const partSize = 1 << 20

@@ -50,6 +50,20 @@ func hasMeshPart(parts []api.BackupPart, name string) bool {
 	return slices.ContainsFunc(parts, func(part api.BackupPart) bool { return part.Kind == api.PartMesh && part.Name == name })
 }
 
+// missingMeshParts describes the parts that a recovery needs, and that a backup of the mesh lacks.
+func (p *planner) missingMeshParts(backup api.DataBackup) (missing []string) {
+	needed := []api.BackupPart{{Kind: api.PartMesh, Name: recovery.PartState}}
+	for _, s := range p.recoverySteps(p.settings.Node) {
+		needed = append(needed, s.Parts...)
+	}
+	for _, part := range needed {
+		if !hasMeshPart(backup.Parts, part.Name) {
+			missing = append(missing, "the backup lacks the "+part.String())
+		}
+	}
+	return missing
+}
+
 // meshImages returns the images for the mesh's backup in progress, and notes there the deployed versions that are missing.
 func (s *service) meshImages(c *extension.Context) api.File {
 	return func(ctx context.Context, w io.Writer) error {

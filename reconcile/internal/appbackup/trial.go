@@ -26,8 +26,8 @@ const workTrials = "backups.trials"
 const dueTrialsSQL = `
 SELECT ARRAY(SELECT l.module FROM mesh.backup_lists l
   LEFT JOIN LATERAL (SELECT state, started_at FROM mesh.backup_runs WHERE module = l.module AND kind = $1 ORDER BY position DESC LIMIT 1) last ON true
-  WHERE l.backups <> '[]' AND l.module <> $3 AND EXISTS (SELECT FROM mesh.backup_settings WHERE next_at IS NOT NULL)
-    AND NOT EXISTS (SELECT FROM mesh.backup_runs WHERE ended_at IS NULL AND (module = l.module OR kind IN ($1, $4)))
+  WHERE l.backups <> '[]' AND EXISTS (SELECT FROM mesh.backup_settings WHERE next_at IS NOT NULL)
+    AND NOT EXISTS (SELECT FROM mesh.backup_runs WHERE ended_at IS NULL AND (module = l.module OR kind IN ($1, $3)))
     AND mesh.mesh_now() >= CASE
       WHEN last.state = $2 THEN last.started_at + interval '7 days'
       WHEN last.state IS NOT NULL THEN last.started_at + interval '20 hours'
@@ -41,7 +41,7 @@ func startDueTrial(ctx context.Context, work *extension.Run, _ string) (string, 
 			return err
 		}
 		var due []string
-		if err := tx.QueryRow(ctx, dueTrialsSQL, api.RunTrial, api.RunSucceeded, api.MeshBackups, api.RunTarget).Scan(&due); err != nil {
+		if err := tx.QueryRow(ctx, dueTrialsSQL, api.RunTrial, api.RunSucceeded, api.RunTarget).Scan(&due); err != nil {
 			return fmt.Errorf("list the modules whose trial restore is due: %w", err)
 		}
 		if len(due) == 0 {
@@ -66,12 +66,7 @@ func startDueTrial(ctx context.Context, work *extension.Run, _ string) (string, 
 	})
 }
 
-func validateTrial(in api.ModuleRef) error {
-	if in.Module == api.MeshBackups {
-		return errors.New("only the recovery key opens the mesh's own backup; use mesh backup fetch and mesh backup verify")
-	}
-	return validateSubject(in.Module)
-}
+func validateTrial(in api.ModuleRef) error { return validateSubject(in.Module) }
 
 func requestTrial(ctx context.Context, c *extension.MethodContext, in api.ModuleRef) (api.BackupRun, error) {
 	p, err := lockAndPlan(ctx, c)
@@ -98,6 +93,9 @@ func (p *planner) startTrial(ctx context.Context, c *extension.Context, tx pgx.T
 	default:
 		r.Trial.Skipped = []string{doubt}
 	}
+	if module == api.MeshBackups {
+		r.Trial.Failed = p.missingMeshParts(backups[0])
+	}
 	var transfers []transfer
 	for _, part := range backups[0].Parts {
 		t, err := p.placeTrial(module, part)
@@ -120,6 +118,13 @@ func (p *planner) startTrial(ctx context.Context, c *extension.Context, tx pgx.T
 // placeTrial chooses the node that tries a part. It is one that has the module's data, so a trial discloses nothing.
 func (p *planner) placeTrial(module string, part api.BackupPart) (transfer, error) {
 	t := transfer{part, part.Node}
+	if part.Kind == api.PartMesh {
+		node, err := p.anyNode(module)
+		if err != nil {
+			return t, err
+		}
+		return transfer{part, node}, p.checkSupportsTrials(node)
+	}
 	if isFile(part) {
 		if assigned := p.assigned[module]; len(assigned) > 0 && !slices.Contains(assigned, part.Node) {
 			t.node = assigned[0]
@@ -224,10 +229,11 @@ WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = $1 AN
 // checkTrial reports a trial that has failed or was skipped.
 func (p *planner) checkTrial(m api.ModuleBackups) []api.Finding {
 	trial := m.LastTrial
-	if trial == nil || trial.State != api.RunFailed || len(p.deployedData(m.Module)) == 0 {
+	hasData := m.Module == api.MeshBackups || len(p.deployedData(m.Module)) > 0
+	if trial == nil || trial.State != api.RunFailed || !hasData {
 		return nil
 	}
-	subject := fmt.Sprintf("the trial restore of backup %s of %s", trial.Backup, m.Module)
+	subject := fmt.Sprintf("the trial restore of backup %s of %s", trial.Backup, displayName(m.Module))
 	if trial.Skipped {
 		return []api.Finding{{
 			Check: "backup.untried", Severity: extension.SeverityWarning, Message: subject + " was skipped: " + trial.Message, Fix: "mesh backup trial " + m.Module,

@@ -1,12 +1,16 @@
 package appbackup
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // wantScheduledTrial lets time pass, and compares the outcome of the trial that then starts. want is "" for none.
@@ -15,6 +19,7 @@ func (m *mesh) wantScheduledTrial(after time.Duration, want string) {
 	m.skip(after)
 	m.settle()
 	since, got := m.Now(), ""
+	m.inTx(func(ctx context.Context, tx pgx.Tx) error { return storeBackups(ctx, tx, api.MeshBackups, nil) }) // its trial would take the turn
 	m.runDue(workTrials)
 	m.settle()
 	trials, err := queryRuns(m.t.Context(), m.Store, `WHERE kind = $1 AND started_at >= $2`, api.RunTrial, since)
@@ -93,5 +98,32 @@ func TestRestoreOfAStoppedModuleCanBeUndone(t *testing.T) {
 	m.wantEnd(do(m, api.BackupRestore, restoreOf(wrong.RestorePoint)), api.RunSucceeded)
 	if lost := m.lostWrites("shop", func(int) bool { return false }); len(lost) > 0 || len(m.writes) == 0 {
 		t.Errorf("lost %q of %d writes, want none of some", lost, len(m.writes))
+	}
+}
+
+func TestTrialOfTheMeshFailsWithoutAnyOnePart(t *testing.T) {
+	m := newEmptyMesh(t)
+	m.record(schema.Manifest{Module: "catalogue", Resources: []schema.Resource{{ID: "server", Type: schema.TypeContainer, Image: "catalogue"}}})
+	m.assignAndDeploy(api.AssignIn{Module: "catalogue"}, "n1")
+	backUp := func() { m.finish(do(m, api.BackupStart, api.BackupModuleIn{Module: api.MeshBackups}).Runs[0]) }
+	backUp()
+	m.skip(2 * time.Hour)
+	m.runDue(workTrials)
+	m.settle()
+	if got, want := len(m.commands[command.RestoreTrial.Name].Parts), 4; got != want {
+		t.Errorf("the scheduled trial has read %d parts, want %d", got, want)
+	}
+	m.wantFindings()
+	for _, part := range m.stored[api.MeshBackups][0].Parts {
+		m.missing = part.Name
+		backUp()
+		lacks := "the backup lacks the " + part.String()
+		trial := m.wantEnd(do(m, api.BackupTrial, api.ModuleRef{Module: api.MeshBackups}), api.RunFailed, lacks)
+		m.wantFindings("backup.unrestorable: the trial restore of backup " + trial.Backup + " of the mesh failed: " + lacks)
+		var event string
+		m.check(m.Store.QueryRow(t.Context(), `SELECT type FROM mesh.outbox WHERE data->>'run' = $1`, trial.ID).Scan(&event))
+		if event != "backup.failed" {
+			t.Errorf("event without the %s = %s, want backup.failed", part, event)
+		}
 	}
 }

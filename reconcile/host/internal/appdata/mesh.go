@@ -51,6 +51,29 @@ func (m meshCopier) download(ctx context.Context, w io.Writer) error {
 	return m.callController(ctx, http.MethodPost, api.BackupDownload.Path(), bytes.NewReader(body), w)
 }
 
+// readBack downloads the part, which makes restic verify it. That needs neither the recovery key nor disk space.
+func (m meshCopier) readBack(ctx context.Context) error {
+	if m.part.Name == recovery.PartRepositories {
+		return m.store.Dump(ctx, m.part.Snapshot, "", io.Discard)
+	}
+	var size byteCounter
+	if err := m.store.Dump(ctx, m.part.Snapshot, backupstore.StreamName(m.part.Kind), &size); err != nil {
+		return err
+	}
+	if size == 0 || int64(size) != m.part.Bytes {
+		return fmt.Errorf("the target has %d bytes of it, and %d were written", size, m.part.Bytes)
+	}
+	return nil
+}
+
+// byteCounter discards what is written to it.
+type byteCounter int64
+
+func (c *byteCounter) Write(p []byte) (int, error) {
+	*c += byteCounter(len(p))
+	return len(p), nil
+}
+
 // callController sends a request with the command's ticket, and copies the response to w.
 func (t *task) callController(ctx context.Context, method, path string, body io.Reader, w io.Writer) error {
 	request, err := http.NewRequestWithContext(ctx, method, "https://"+t.access.Controller+path, body)

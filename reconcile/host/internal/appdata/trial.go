@@ -21,6 +21,8 @@ import (
 const (
 	// loadFactor estimates the size of a loaded dump, with its indexes and log.
 	loadFactor = 3
+	// checkedPercent is how much of the mesh's repository a trial reads, which also covers its older backups.
+	checkedPercent = 10
 	// trialCleanupTimeout limits the deletion of a scratch database, which also follows an interruption.
 	trialCleanupTimeout = time.Minute
 )
@@ -31,16 +33,9 @@ var errNotChecked = errors.New("not checked")
 // tryParts restores one part at a time, so the node needs room only for the largest.
 func (t *task) tryParts(ctx context.Context) (out command.TrialOut, _ error) {
 	id := fmt.Sprintf("trial_%.5x", sha256.Sum256([]byte(t.Module))) // constant, so that a trial deletes the remains of a killed one
-	for _, part := range t.Parts {
-		try := t.tryFiles
-		if part.Kind == api.PartDatabase {
-			try = t.tryDatabases
-		}
-		err := try(ctx, part, id)
-		switch problem := fmt.Sprintf("%s on %s: %v", part, t.Node, err); {
-		case ctx.Err() != nil:
-			return out, context.Cause(ctx)
-		case err == nil:
+	judge := func(subject string, err error) {
+		switch problem := fmt.Sprintf("%s on %s: %v", subject, t.Node, err); {
+		case err == nil, ctx.Err() != nil:
 		case errors.Is(err, mirror.ErrNoSpace), errors.Is(err, restic.ErrFull), errors.Is(err, restic.ErrNotInstalled), errors.Is(err, errNotChecked),
 			command.ReasonOf(err) == command.NotRunning, t.isTargetUnavailable(ctx):
 			out.Skipped = append(out.Skipped, problem)
@@ -48,7 +43,23 @@ func (t *task) tryParts(ctx context.Context) (out command.TrialOut, _ error) {
 			out.Failed = append(out.Failed, problem)
 		}
 	}
-	return out, nil
+	for _, part := range t.Parts {
+		switch part.Kind {
+		case api.PartDatabase:
+			judge(part.String(), t.tryDatabases(ctx, part, id))
+		case api.PartMesh:
+			judge(part.String(), meshCopier{t, part.BackupPart}.readBack(ctx))
+		default:
+			judge(part.String(), t.tryFiles(ctx, part, id))
+		}
+		if ctx.Err() != nil {
+			return out, context.Cause(ctx)
+		}
+	}
+	if len(t.Parts) > 0 && t.Parts[0].Kind == api.PartMesh {
+		judge("the repository", t.store.Check(ctx, checkedPercent))
+	}
+	return out, context.Cause(ctx)
 }
 
 // isTargetUnavailable reports whether the node cannot reach the target, or is refused by it.
