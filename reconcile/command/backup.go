@@ -81,6 +81,9 @@ type BackupIn struct {
 	KeepHours int `json:"keepHours,omitzero"`
 	// KeepIDs makes [BackupExpire] also keep these backups. It requires [CapabilityRetention].
 	KeepIDs []string `json:"keepIds,omitempty"`
+	// KeepDatabases retains the PostgreSQL databases of the run's point on their server, in case a dump does not load. [BackupSave]
+	// then copies them, and [RestoreCommit] renames the replaced ones. It requires [CapabilityRetention].
+	KeepDatabases bool `json:"keepDatabases,omitzero"`
 }
 
 // BackupPart is a part of a module's data, and its place on the node that receives the command.

@@ -153,6 +153,7 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	case api.RunPoint:
 		return r.finishPoint(ctx, tx)
 	case api.RunDeletion:
+		r.addToMessage(r.Notes)
 		return errors.Join(r.finishPoint(ctx, tx), moduledata.Release(ctx, tx, r.ID))
 	case api.RunTarget:
 		if r.Failure == "" {

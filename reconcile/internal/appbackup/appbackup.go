@@ -78,7 +78,7 @@ func Extension(config Config) extension.Extension {
 // runsPerKind is how many runs of each kind are retained for a module.
 const runsPerKind = 100
 
-func pruneRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
+func pruneRuns(ctx context.Context, c *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
 	deleted, err := tx.Exec(ctx, `
 DELETE FROM mesh.backup_runs WHERE id IN (
   SELECT id FROM (
@@ -87,6 +87,9 @@ DELETE FROM mesh.backup_runs WHERE id IN (
   WHERE place > $1 OR started_at < mesh.mesh_now() - interval '400 days' LIMIT $2)`, runsPerKind, limits.Batch)
 	if err != nil {
 		return false, fmt.Errorf("delete old backup runs: %w", err)
+	}
+	if err := expirePoints(ctx, c, tx); err != nil {
+		return false, err
 	}
 	return deleted.RowsAffected() == int64(limits.Batch), deleteUnusedVersions(ctx, tx)
 }

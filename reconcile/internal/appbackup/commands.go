@@ -257,6 +257,7 @@ func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command
 		}
 		r.Saved, r.LongestPause = append(r.Saved, out.Parts...), max(r.LongestPause, out.PausedMillis)
 		if s.writesPoint() {
+			r.note(out.Notes...)
 			return r.recordPoint(ctx, tx, r.restoreReason())
 		}
 	case command.RestoreTrial.Name:

@@ -78,6 +78,7 @@ type mesh struct {
 	records       map[string][]byte // the versions at the target, by their path at the controller
 	config        Config
 	commands      map[string]command.BackupIn // the last one of each kind
+	keeping       []string                    // the commands that were to keep a database
 	encryptedTo   string                      // the public key of the mesh's last backup
 	registryLost  bool                        // the registry has no content
 	slowToCompose bool                        // a step of an operation times out waiting for the declarations
@@ -98,13 +99,7 @@ func newSerialMesh(t *testing.T) *mesh {
 	for _, node := range nodeNames {
 		m.addHost(node)
 	}
-	m.record(schema.Manifest{
-		Module: "postgres", Provides: []schema.Provision{{Name: postgresProvision, Scope: "mesh", Port: 5432, Grants: "/pg/grants"}},
-		Resources: []schema.Resource{
-			{ID: "server", Type: schema.TypeContainer, Image: "postgres", Mounts: []schema.Mount{{Source: "/pg/data", Target: "/data"}}},
-			{ID: "receipts", Type: schema.TypeDirectory, Path: "/pg/grants/receipts"},
-		},
-	})
+	m.record(postgres())
 	do(m, api.AssignmentAdd, api.AssignIn{Module: "postgres", Node: "n2"})
 	m.exec(`INSERT INTO mesh.recovery_key (recipient, made_by) VALUES ($1, '')`, target.Recipient)
 	m.finish(do(m, api.BackupTargetSet, target))
@@ -131,6 +126,16 @@ func newReplicatedMesh(t *testing.T) *mesh {
 	m.serving = true
 	m.tick()
 	return m
+}
+
+func postgres() schema.Manifest {
+	return schema.Manifest{
+		Module: "postgres", Provides: []schema.Provision{{Name: postgresProvision, Scope: "mesh", Port: 5432, Grants: "/pg/grants"}},
+		Resources: []schema.Resource{
+			{ID: "server", Type: schema.TypeContainer, Image: "postgres", Mounts: []schema.Mount{{Source: "/pg/data", Target: "/data"}}},
+			{ID: "receipts", Type: schema.TypeDirectory, Path: "/pg/grants/receipts"},
+		},
+	}
 }
 
 func application(module, version string, options ...func(*schema.Manifest)) schema.Manifest {

@@ -396,6 +396,9 @@ func (h *host) execute(c pendingCommand) {
 func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.BackupOut, err error) {
 	h.open(in.Access, &h.access)
 	h.commands[kind] = in
+	if in.KeepDatabases {
+		h.keeping = append(h.keeping, h.name+" "+kind)
+	}
 	if in.Version != nil {
 		out.Escrowed = h.copyVersion(kind, in)
 	}

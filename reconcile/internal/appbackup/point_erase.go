@@ -81,6 +81,29 @@ func deletePoints(ctx context.Context, c *extension.Context, tx pgx.Tx, module s
 	return nil
 }
 
+// expirePoints deletes the points that have expired, after the hours in which a restore from one can finish. A host deletes
+// their files by itself, but drops their kept databases only when it runs a command.
+func expirePoints(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
+	rows, err := tx.Query(ctx, `DELETE FROM mesh.restore_points WHERE expires_at <= mesh.mesh_now() - interval '6 hours' RETURNING point, member, module`)
+	if err != nil {
+		return fmt.Errorf("delete expired restore points: %w", err)
+	}
+	points, err := pgx.CollectRows(rows, scanPoint)
+	if err != nil {
+		return fmt.Errorf("delete expired restore points: %w", err)
+	}
+	for _, point := range points {
+		if point.Routine {
+			continue
+		}
+		in := command.ErasePointIn{Module: point.Module, Point: point.directory()}
+		if err := eraseOnNodes(ctx, c, tx, in, point.hosts(), "the controller"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // eraseOnNodes does not wait. The command stays valid until the host would delete the point by itself.
 func eraseOnNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, in command.ErasePointIn, hosts []string, by string) error {
 	for _, node := range hosts {

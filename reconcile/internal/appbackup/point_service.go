@@ -140,6 +140,7 @@ func (Points) Status(ctx context.Context, q extension.Queryer, id string) (statu
 		status.Undo, status.Inconsistency = points[i].Undo, points[i].Inconsistency()
 		status.Kept = fmt.Sprintf("a restore point of up to %s stays on %s until %s",
 			units.HumanSize(float64(totalBytes(r.Saved))), strings.Join(r.pointHosts(), ", "), points[i].Expires.Format(time.RFC3339))
+		status.Kept = strings.Join(append([]string{status.Kept}, r.Notes...), "; ")
 	}
 	for _, point := range points {
 		if point.directory() == id && point.ID != id {

@@ -141,7 +141,6 @@ func (r runner) recordPoint(ctx context.Context, tx pgx.Tx, reason string) error
 	for _, point := range r.splitPoints(*cmp.Or(r.Saving, &restorepoint.Request{Reason: reason})) {
 		point.Time, point.Expires = r.c.Clock.Now().UTC(), r.Started.Add(command.RestorePointLifetime).UTC()
 		_, err := tx.Exec(ctx, `
-WITH expired AS (DELETE FROM mesh.restore_points WHERE expires_at <= mesh.mesh_now())
 INSERT INTO mesh.restore_points (id, module, point, member, expires_at) VALUES ($1, $2, $3, $4, $5)`, point.ID, r.Module, point, member, point.Expires)
 		if err != nil {
 			return fmt.Errorf("store the restore point of %s: %w", r.Module, err)
@@ -195,8 +194,10 @@ SELECT point, member, module FROM mesh.restore_points WHERE `+condition+` AND ex
 	if err != nil {
 		return nil, fmt.Errorf("list restore points: %w", err)
 	}
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (point storedPoint, err error) {
-		err = row.Scan(&point.RestorePoint, &point.Member, &point.Module)
-		return point, err
-	})
+	return pgx.CollectRows(rows, scanPoint)
+}
+
+func scanPoint(row pgx.CollectableRow) (point storedPoint, err error) {
+	err = row.Scan(&point.RestorePoint, &point.Member, &point.Module)
+	return point, err
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // addRetention sets the fields of a command that decide how long the host retains data.
@@ -20,6 +21,10 @@ func (r runner) addRetention(ctx context.Context, tx pgx.Tx, s step, in *command
 	}
 	if supported && s.writesPoint() && r.Saving != nil {
 		in.BeforeJob = r.Saving.BeforeJob
+	}
+	if supported && r.discardsDatabases(s) {
+		in.KeepDatabases, err = canKeepDatabases(ctx, tx, s.host(), in.Parts)
+		return err
 	}
 	if s.Action != command.BackupExpire.Name {
 		return nil
@@ -65,4 +70,31 @@ func keepByCount(in *command.BackupIn, backups []api.DataBackup) {
 	}
 	in.KeepHours = 0
 	in.KeepIDs = nil
+}
+
+// discardsDatabases reports whether a step is the last that has the databases which the run's point is to bring back.
+func (r *run) discardsDatabases(s step) bool {
+	if s.Action == command.RestoreCommit.Name {
+		return r.HasPoint
+	}
+	precedesDeletion := r.Kind == api.RunDeletion || (r.Saving != nil && r.Saving.Removal)
+	return s.writesPoint() && precedesDeletion
+}
+
+// canKeepDatabases is false for a PostgreSQL provider from before extra databases, which would take a kept one for the module's own.
+func canKeepDatabases(ctx context.Context, tx pgx.Tx, node string, parts []command.BackupPart) (can bool, _ error) {
+	for _, part := range parts {
+		if part.Kind != api.PartDatabase || part.Tool != "" {
+			continue
+		}
+		manifest, _, err := deployedVersion(ctx, tx, part.Provider, node)
+		if err != nil {
+			return false, err
+		}
+		if !schema.AcceptsWish(manifest.Resources, schema.WishDatabases) {
+			return false, nil
+		}
+		can = true
+	}
+	return can, nil
 }

@@ -1,11 +1,17 @@
 package appbackup
 
 import (
+	"context"
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestHostLearnsThatAPointPrecedesAReleaseJob(t *testing.T) {
@@ -47,4 +53,36 @@ func TestRecentBackupsOfAModuleAreKept(t *testing.T) {
 	m.wantExpiry("shop", 1, 2)
 	m.downgradeHost("n2")
 	m.wantExpiry("shop", 2, 0)
+}
+
+func TestRestoreAndRemovalKeepTheDatabaseUntilTheirPointsExpire(t *testing.T) {
+	m := newRemovableMesh(t)
+	m.backUp()
+	m.wantSuccess(do(m, api.BackupRestore, restoreOf(""))) // this provider is too old
+
+	provider := postgres()
+	provider.Resources[0].Env = map[string]string{"MESH_GRANT_WISHES": schema.WishDatabases}
+	m.record(provider)
+	m.release(api.ReleaseIn{Module: "postgres"})
+	withoutPoint := restoreOf("")
+	withoutPoint.NoBackup = true
+	m.wantSuccess(do(m, api.BackupRestore, withoutPoint))
+	m.wantSuccess(do(m, api.BackupRestore, restoreOf("")))
+	m.finishOperation(do(m, api.OperationRemove, removeWithData), api.OperationSucceeded)
+	if want := []string{"n2 restore.commit", "n2 backup.save"}; !slices.Equal(m.keeping, want) {
+		t.Errorf("commands that keep a database = %q, want %q", m.keeping, want)
+	}
+
+	for _, step := range []struct {
+		after time.Duration
+		want  bool
+	}{{command.RestorePointLifetime, true}, {7 * time.Hour, false}} {
+		m.skip(step.after)
+		m.inTx(func(ctx context.Context, tx pgx.Tx) error { return expirePoints(ctx, m.Context(), tx) })
+		m.tick()
+		isPoint := func(point string) bool { return point != "" }
+		if got := slices.ContainsFunc(slices.Collect(maps.Values(m.hosts["n2"].points)), isPoint); got != step.want {
+			t.Errorf("at %s, n2 has restore points = %t, want %t", m.Now(), got, step.want)
+		}
+	}
 }

@@ -31,7 +31,7 @@ type Machine interface {
 	PathsByModule() map[string][]string
 	// CheckNotRunning returns an error if a container or service of the module is running.
 	CheckNotRunning(ctx context.Context, module string) error
-	// LockUnused keeps the host from changing the machine until unlock is called. It fails if the module is running.
+	// LockUnused keeps the host from changing the module until unlock is called. It fails if the module is running.
 	LockUnused(ctx context.Context, module string) (unlock func(), err error)
 	// WhilePaused calls do while the module's containers cannot write. After limit, they resume and it returns [context.DeadlineExceeded].
 	WhilePaused(ctx context.Context, module string, limit time.Duration, do func(context.Context) error) error
@@ -146,6 +146,10 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 		}
 	}
 	switch kind {
+	case command.BackupSave.Name:
+		if err := t.dropKeptDatabases(ctx); err != nil && t.Log != nil { // those that no erase has reached
+			t.Log.Warn("failed to drop the databases of expired restore points", "error", err)
+		}
 	case command.BackupEscrow.Name:
 		out.Escrowed, err = t.escrowSecrets()
 		return out, err

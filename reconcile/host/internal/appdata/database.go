@@ -122,6 +122,11 @@ func (d databaseCopier) save(ctx context.Context) (api.BackupPart, error) {
 		return d.part, err
 	}
 	d.part.ICU = locale != ""
+	if d.KeepDatabases {
+		if err := d.keepCopy(ctx); err != nil {
+			return d.part, err
+		}
+	}
 	return d.saveStream(ctx, d.part, func(ctx context.Context, w io.Writer) error {
 		return d.exec(ctx, nil, w, "pg_dump", "--username=postgres", "--format=custom", "--compress=0", "--lock-wait-timeout=10min", "--dbname="+d.part.Name)
 	})
@@ -141,6 +146,9 @@ func (d databaseCopier) stage(ctx context.Context) error {
 	err = d.createRestored(ctx, locale, d.loadAtOnce)
 	if err != nil && ctx.Err() == nil {
 		err = d.createRestored(ctx, locale, d.loadWithSearchPath)
+	}
+	if err != nil && ctx.Err() == nil {
+		err = d.stageKept(ctx, err)
 	}
 	if err != nil {
 		return err
@@ -202,8 +210,14 @@ func (d databaseCopier) pipeDump(ctx context.Context, readAll bool, program ...s
 	return err
 }
 
-func (d databaseCopier) swap(ctx context.Context) error   { return d.administer(ctx, swapSQL) }
-func (d databaseCopier) commit(ctx context.Context) error { return d.administer(ctx, commitSQL) }
+func (d databaseCopier) swap(ctx context.Context) error { return d.administer(ctx, swapSQL) }
+
+func (d databaseCopier) commit(ctx context.Context) error {
+	if d.KeepDatabases && exists(d.pointDirectory(d.Module, d.Run)) {
+		return d.keep(ctx, d.keptAt(d.Run), renameToKeptSQL)
+	}
+	return d.administer(ctx, commitSQL)
+}
 
 func (d databaseCopier) revert(ctx context.Context) (string, error) {
 	return d.psql(ctx, "postgres", revertSQL, "kept="+d.keptName(), "keep_new="+strconv.FormatBool(d.KeepNew))

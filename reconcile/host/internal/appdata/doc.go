@@ -24,6 +24,8 @@
 //   - A backup names the extensions that a superuser installed. If there are any, the host creates all schemas and
 //     extensions before the load, each as its former owner. Their order and schemas come from the dump.
 //   - ALTER DATABASE … SET is restored with the owner's permissions too. Other settings could make the server load a library.
+//   - A working database can have a dump that does not load. The point of a restore, import or deletion therefore also keeps the
+//     database itself on the server. An undo copies that if the dump fails.
 //
 // # Imports
 //

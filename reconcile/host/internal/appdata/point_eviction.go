@@ -131,7 +131,7 @@ func (r *Runner) commandOnPoint(id string) *activeCommand {
 }
 
 // HandleErase runs [command.ErasePoint].
-func (r *Runner) HandleErase(_ context.Context, order command.Order) (any, error) {
+func (r *Runner) HandleErase(ctx context.Context, order command.Order) (any, error) {
 	var in command.ErasePointIn
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
@@ -143,5 +143,8 @@ func (r *Runner) HandleErase(_ context.Context, order command.Order) (any, error
 		active.cancel(errors.New("the restore point was erased"))
 		<-active.done
 	}
-	return struct{}{}, os.RemoveAll(r.pointDirectory(in.Module, in.Point))
+	if err := os.RemoveAll(r.pointDirectory(in.Module, in.Point)); err != nil {
+		return nil, err
+	}
+	return struct{}{}, r.dropKeptDatabases(ctx)
 }
