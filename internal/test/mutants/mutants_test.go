@@ -296,7 +296,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "the last full backup of an emptied volume expires",
-		file: appbackup + "commands.go", check: "r.recordEmptied(ctx, tx, earlier)", without: "error(nil)",
+		file: appbackup + "step_record.go", check: "r.recordEmptied(ctx, tx, earlier)", without: "error(nil)",
 		pkg: appbackup, test: "TestEmptiedVolumeKeepsItsLastFullBackup",
 	},
 	{

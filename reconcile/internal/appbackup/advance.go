@@ -88,21 +88,10 @@ func (r runner) advanceSteps(ctx context.Context, tx pgx.Tx) error {
 // advanceStep starts a step or checks it. An [api.Error] fails the step.
 func (r runner) advanceStep(ctx context.Context, tx pgx.Tx, s *step) error {
 	starting := s.Action == actionStart && len(s.Releases) > 0 // a replica may already be serving the new data
-	switch {
-	case r.CancelledBy != "" && r.Failure == "" && !s.Optional && !starting:
+	if r.CancelledBy != "" && r.Failure == "" && !s.Optional && !starting {
 		return failure("cancelled by " + r.CancelledBy)
-	case len(s.Releases) > 0:
-		return r.checkReleases(ctx, tx, s)
-	case s.Action == actionEnvironment:
-		return r.restoreEnvironment(ctx, tx, s)
-	case s.Node == "":
-		return r.startReleases(ctx, tx, s)
-	case s.Command == "" && s.Action == actionDelete:
-		return r.sendDeletion(ctx, tx, s)
-	case s.Command == "":
-		return r.sendCommand(ctx, tx, s)
 	}
-	return r.checkCommand(ctx, tx, s)
+	return s.kind().advance(ctx, tx, r, s)
 }
 
 // interrupt ends what a failed step has started.

@@ -20,7 +20,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/backupindex"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/schema"
@@ -149,23 +148,6 @@ func indexOfPart(parts []api.BackupPart, part api.BackupPart) int {
 	})
 }
 
-// checkNothingVanished fails a backup that lacks a part which the module still declares and the previous backup has.
-// Such backups would make the complete ones expire.
-func (r runner) checkNothingVanished(ctx context.Context, tx pgx.Tx) error {
-	earlier, err := readBackups(ctx, tx, r.Module)
-	if len(earlier) == 0 || r.Module == api.MeshBackups { // its state is worth recording without the other parts
-		return err
-	}
-	for _, s := range r.Plan {
-		for _, part := range s.Parts {
-			if s.Action == command.BackupSave.Name && indexOfPart(r.Saved, part) < 0 && indexOfPart(earlier[0].Parts, part) >= 0 {
-				return failure(fmt.Sprintf("%s on %s has disappeared since the last backup; restore or recreate it", part, part.Node))
-			}
-		}
-	}
-	return r.checkNoExtraVanished(earlier[0])
-}
-
 // seal encrypts the access to a step's node.
 func (r runner) seal(ctx context.Context, tx pgx.Tx, s step, access command.BackupAccess) (schema.Sealed, error) {
 	s.Node = s.host()
@@ -198,32 +180,25 @@ func hostTooOldError(node string) error {
 	return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old for backups", Remedy: "upgrade it: " + compose.UpgradeHost(node)}
 }
 
-func (r runner) checkCommand(ctx context.Context, tx pgx.Tx, s *step) error {
+// checkCommand marks a step as done once its command has succeeded, and then returns the result.
+func (r runner) checkCommand(ctx context.Context, tx pgx.Tx, s *step) (result []byte, _ error) {
 	var state, reason, message string
 	var ended bool
-	var result []byte
 	err := tx.QueryRow(ctx, `SELECT state, ended_at IS NOT NULL, reason, message, result FROM mesh.commands WHERE id = $1`, s.Command).
 		Scan(&state, &ended, &reason, &message, &result)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		return failure("the node was removed")
+		return nil, failure("the node was removed")
 	case err != nil:
-		return fmt.Errorf("read command %s: %w", s.Command, err)
+		return nil, fmt.Errorf("read command %s: %w", s.Command, err)
 	case !ended:
-		return r.checkReachable(ctx, tx, s)
+		return nil, r.checkReachable(ctx, tx, s)
 	case state != command.StateSucceeded:
 		r.Refused = reason == command.Refused
-		return failure(cmp.Or(message, state))
-	case s.Action == actionDelete:
-		s.State = api.StepDone
-		return s.Deleted.Forget(ctx, tx)
-	}
-	var out command.BackupOut
-	if err := json.Unmarshal(result, &out); err != nil {
-		return failure("its result has expired or is invalid")
+		return nil, failure(cmp.Or(message, state))
 	}
 	s.State = api.StepDone
-	return r.recordResult(ctx, tx, *s, out)
+	return result, nil
 }
 
 func (r runner) checkReachable(ctx context.Context, tx pgx.Tx, s *step) error {
@@ -244,58 +219,6 @@ func (r runner) checkReachable(ctx context.Context, tx pgx.Tx, s *step) error {
 
 func unreachableError(node string) *api.Error {
 	return &api.Error{Code: api.CodeBlocked, Message: node + " is unreachable", Remedy: "mesh node show " + node}
-}
-
-func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command.BackupOut) error {
-	switch s.Action {
-	case command.BackupSave.Name:
-		if err := r.forgetEvicted(ctx, tx, s.host(), out.Evicted); err != nil {
-			return err
-		}
-		if s.Precopy {
-			return nil
-		}
-		r.Saved, r.LongestPause = append(r.Saved, out.Parts...), max(r.LongestPause, out.PausedMillis)
-		if s.writesPoint() {
-			r.note(out.Notes...)
-			return r.recordPoint(ctx, tx, r.restoreReason())
-		}
-	case command.RestoreTrial.Name:
-		r.recordTrial(out)
-	case command.RestoreStage.Name:
-		r.Notes = append(r.Notes, out.Notes...)
-	case command.BackupEscrow.Name:
-		r.noteGaps(out.Notes...)
-		return r.recordEscrowed(ctx, tx, s.Node, out.Escrowed)
-	case command.BackupRecord.Name:
-		r.note(out.Notes...)
-		earlier, err := readBackups(ctx, tx, r.Module)
-		if err != nil {
-			return err
-		}
-		if err := r.recordGaps(ctx, tx, earlier, out.Notes); err != nil {
-			return err
-		}
-		if err := r.recordEmptied(ctx, tx, earlier); err != nil {
-			return err
-		}
-		return storeBackups(ctx, tx, r.Module, slices.Insert(earlier, 0, api.DataBackup{ID: r.ID, Time: r.Started, Parts: r.Saved}))
-	case command.RestoreSwap.Name:
-		if !slices.ContainsFunc(r.Plan, func(next step) bool { return next.Action == s.Action && next.State == "" }) {
-			return r.markArrived(ctx, tx)
-		}
-	case command.RestoreRevert.Name:
-		if len(out.Kept) > 0 {
-			r.Notes = append(r.Notes, fmt.Sprintf("writes to the new data are kept in %s on %s", strings.Join(out.Kept, ", "), s.host()))
-		}
-	case command.BackupExpire.Name, command.BackupScan.Name:
-		r.note(out.Notes...)
-		for i := range out.Backups {
-			out.Backups[i].Parts = backupindex.Nest(out.Backups[i].Parts)
-		}
-		return storeBackups(ctx, tx, r.Module, out.Backups)
-	}
-	return nil
 }
 
 // download serves the mesh's own backup to the host whose step holds the ticket.

@@ -121,27 +121,6 @@ func startDeletion(
 	return r.status(), nil
 }
 
-func (r runner) sendDeletion(ctx context.Context, tx pgx.Tx, s *step) error {
-	mesh, err := inventory.Mesh(ctx, tx)
-	if err != nil {
-		return err
-	}
-	order, err := s.Deleted.DeleteCommand(ctx, tx, mesh)
-	if err != nil {
-		return err
-	}
-	if order == nil {
-		s.State = api.StepSkipped
-		return s.Deleted.Forget(ctx, tx)
-	}
-	s.State, s.Node = api.StepRunning, order.Node
-	order.By, order.NotAfter, order.Key = r.By, r.c.Clock.Now().Add(deleteWithin), r.commandKey(*s)
-	if s.Command, err = r.c.Commands.Enqueue(ctx, tx, *order); err != nil {
-		return err
-	}
-	return s.Deleted.Announce(ctx, r.c, tx, r.By)
-}
-
 // restoresUnusedVolume reports whether a request returns a deleted volume that the module does not mount on that node.
 func (p *planner) restoresUnusedVolume(in request) bool {
 	if in.Point == nil || in.FromModule != "" || !in.Point.Leftover || !isFile(in.Point.Parts[0]) {

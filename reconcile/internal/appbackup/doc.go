@@ -1,8 +1,8 @@
 // Package appbackup is the extension that backs up modules' data with restic, and restores and moves it.
 //
-// Every operation is a run: a stored list of steps, each of which is a command to a host or a release. A step is
-// recorded in the transaction that starts it, so a controller that takes over neither loses nor repeats it. Package
-// reconcile/host/internal/appdata runs the commands, and package internal/protocol/backupstore defines what is at the
+// Every operation is a run: a stored list of steps, each of which is a command to a host or a release; see [stepKind].
+// A step is recorded in the transaction that starts it, so a controller that takes over neither loses nor repeats it.
+// Package reconcile/host/internal/appdata runs the commands, and package internal/protocol/backupstore defines what is at the
 // target.
 //
 // # Runs

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,9 +13,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
-	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
-	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 )
 
@@ -53,126 +49,6 @@ type progress struct {
 	Refused bool `json:"refused,omitempty"`
 	// Saving describes the restore point of a run, except that of an ordinary restore.
 	Saving *restorepoint.Request `json:"saving,omitempty"`
-}
-
-// The actions of steps, in addition to the names of [command.BackupKinds].
-const (
-	actionStop     = "stop"
-	actionStart    = "start"
-	actionRelocate = "relocate" // also stops the modules, because their old node may be unable to
-)
-
-// step is a planned action and its progress.
-type step struct {
-	Action  string           `json:"action"`
-	Node    string           `json:"node,omitempty"`
-	Parts   []api.BackupPart `json:"parts,omitempty"`
-	Modules []string         `json:"modules,omitempty"` // to stop, start or relocate
-	Move    relocation       `json:"move,omitzero"`
-	// Missing is the module's incomplete data after a relocation; see [moduledata.Incomplete].
-	Missing []string `json:"missing,omitempty"`
-	// Volumes names those that a relocation takes along.
-	Volumes []string `json:"volumes,omitempty"`
-	// Recreate is set if a relocation brings back a removed module.
-	Recreate *recreation `json:"recreate,omitempty"`
-	// Version describes the one that the step restores.
-	Version string `json:"version,omitempty"`
-	// Objects names the images and source that the step copies.
-	Objects []string `json:"objects,omitempty"`
-	// Precopy marks a save whose only purpose is to shorten the next one.
-	Precopy bool `json:"precopy,omitempty"`
-	// Point is the restore point that a save writes or a download reads, instead of the target.
-	Point string `json:"point,omitempty"`
-	// FromModule is set if a download reads another module's backup.
-	FromModule string `json:"fromModule,omitempty"`
-	// Environment is the one that an actionEnvironment adds.
-	Environment *moduleversion.Environment `json:"environment,omitempty"`
-	// Deleted is the data that an actionDelete deletes.
-	Deleted removal.Data `json:"deleted,omitzero"`
-	// Imports marks a download that reads the run's upload.
-	Imports bool `json:"imports,omitempty"`
-	// KeepAll marks an expiry that deletes only the remains of failed backups and of pre-copies.
-	KeepAll bool `json:"keepAll,omitempty"`
-	// Optional is set if the run continues when the step fails.
-	Optional bool `json:"optional,omitempty"`
-	// Undo holds the steps to run if this one has started and the run fails.
-	Undo []step `json:"undo,omitempty"`
-
-	Member           string    `json:"member,omitempty"` // runs the command, if Node stands for all members of postgres-cluster
-	State            string    `json:"state,omitempty"`  // empty while pending
-	Command          string    `json:"command,omitempty"`
-	Releases         []string  `json:"releases,omitempty"`
-	TicketDigest     string    `json:"ticketDigest,omitempty"`
-	UnreachableSince time.Time `json:"unreachableSince,omitzero"`
-}
-
-// String describes the step for display.
-func (s step) String() string {
-	parts, on := api.DescribeParts(s.Parts), " on "+s.host()
-	if s.host() == dbcluster.AllMembers {
-		on = " on a member of " + dbcluster.Module
-	}
-	switch s.Action {
-	case command.BackupPrepare.Name:
-		return "open the target" + on
-	case command.BackupSave.Name:
-		if len(s.Parts) == 0 {
-			return "open the target" + on
-		}
-		if s.Point != "" {
-			on = " to a restore point" + on
-		}
-		if s.Precopy {
-			return "pre-copy " + parts + on
-		}
-		return "back up " + parts + on
-	case command.BackupRecord.Name:
-		return "record the backup" + on
-	case command.BackupExpire.Name:
-		if s.KeepAll {
-			return "delete incomplete backups" + on
-		}
-		return "delete expired and incomplete backups" + on
-	case command.BackupScan.Name:
-		return "list the backups" + on
-	case command.RestoreStage.Name:
-		if s.Imports {
-			return "stage the dump beside " + parts + on
-		}
-		if s.Point != "" {
-			return "unpack " + parts + on
-		}
-		return "download " + parts + on
-	case command.RestoreTrial.Name:
-		if len(s.Parts) == 0 {
-			return "stop the trial" + on
-		}
-		return "try " + parts + on
-	case command.RestoreSwap.Name:
-		return "replace " + parts + on
-	case command.RestoreCommit.Name:
-		return "delete the replaced data" + on
-	case command.RestoreRevert.Name:
-		return "return to the previous data" + on
-	case actionEnvironment:
-		return describeEnvironmentStep(s.Environment)
-	case actionDelete:
-		return "delete " + s.Deleted.String()
-	case command.BackupEscrow.Name:
-		return "encrypt the secrets to the recovery key" + on
-	case command.RestoreVersion.Name:
-		return "download the version" + on
-	case actionVersion:
-		return "return to " + s.Version + ", with its settings, config, secrets and domains"
-	case actionUndoVersion:
-		return "return to the previous version"
-	case actionRelocate:
-		if s.Recreate != nil {
-			return fmt.Sprintf("recreate %s on %s, stopped, from %s", s.Move.Module, strings.Join(slices.Sorted(maps.Keys(s.Recreate.Origins)), ", "), s.Version)
-		}
-		return s.Move.String()
-	}
-	return s.Action + " " + strings.Join(s.Modules, ", ")
 }
 
 func newRunID() string { return strings.ToLower(rand.Text()[:10]) }
@@ -217,7 +93,8 @@ func (r *run) currentStep() int {
 func (r *run) fail(i int, cause string) {
 	failed, undoing := &r.Plan[i], r.Failure != ""
 	failed.State, cause = api.StepFailed, failed.String()+": "+cause
-	if failed.Action == command.BackupEscrow.Name { // the data has been saved, and is worth recording
+	rule := failed.kind().failureRule()
+	if rule.leavesGap { // the data has been saved, and is worth recording
 		failed.State = api.StepSkipped
 		r.noteGaps(cause)
 		return
@@ -231,10 +108,10 @@ func (r *run) fail(i int, cause string) {
 	}
 	switch {
 	case !undoing && failed.Optional && (r.Kind == api.RunRestore || r.Kind == api.RunMove):
-		r.Warnings = append(r.Warnings, cause+"; "+r.remedyAfterRestore(*failed))
+		r.Warnings = append(r.Warnings, cause+"; "+failed.kind().remedy(r, *failed))
 	case !undoing:
 		r.Failure = cause
-	case failed.Action != command.BackupExpire.Name && failed.Action != command.RestoreTrial.Name: // it often fails for the same reason
+	case !rule.cleansUp:
 		r.Failure += "; then " + cause
 	}
 	if failed.Optional {
@@ -243,7 +120,7 @@ func (r *run) fail(i int, cause string) {
 	var undo []step
 	for j := len(r.Plan) - 1; j >= 0; j-- {
 		s := &r.Plan[j]
-		if s.State == "" && (failed.Action != command.RestoreRevert.Name || s.Action != failed.Action) {
+		if s.State == "" && (!rule.independent || s.Action != failed.Action) {
 			s.State = api.StepSkipped
 		}
 		started := s.Command != "" || len(s.Releases) > 0
@@ -256,22 +133,11 @@ func (r *run) fail(i int, cause string) {
 			}
 		}
 	}
-	if i := slices.IndexFunc(undo, func(s step) bool { return s.Action == command.BackupExpire.Name }); i >= 0 {
-		cleanup := undo[i] // it can take long, so it must not delay the start of the module
+	if i := slices.IndexFunc(undo, func(s step) bool { return s.kind().failureRule().undoesLast }); i >= 0 {
+		cleanup := undo[i]
 		undo = append(slices.Delete(undo, i, i+1), cleanup)
 	}
 	r.Plan = append(r.Plan, undo...)
-}
-
-// remedyAfterRestore tells the operator how to complete a step that failed after a restore or move had taken effect.
-func (r *run) remedyAfterRestore(failed step) string {
-	switch failed.Action {
-	case actionStart:
-		return "run mesh start " + strings.Join(failed.Modules, " and mesh start ")
-	case command.RestoreCommit.Name:
-		return "delete the " + r.replacedData() + " there by hand"
-	}
-	return "run mesh backup run " + r.Module
 }
 
 // replacedData describes the names under which the hosts retain the data that the run has replaced.

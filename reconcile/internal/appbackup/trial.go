@@ -164,12 +164,6 @@ func (p *planner) checkCapability(node, capability, purpose string) error {
 	return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old " + purpose, Remedy: "upgrade it: " + compose.UpgradeHost(node)}
 }
 
-func (r *run) recordTrial(out command.BackupOut) {
-	r.Notes = append(r.Notes, out.Notes...)
-	r.Trial.Failed = append(r.Trial.Failed, out.Trial.Failed...)
-	r.Trial.Skipped = append(r.Trial.Skipped, out.Trial.Skipped...)
-}
-
 // concludeTrial sets the state and message. A step that has failed as a whole, as on a lost node, has not judged the backup.
 func (r *run) concludeTrial() {
 	problems := without(slices.Concat(r.Trial.Failed, r.Trial.Skipped, []string{r.Failure}), []string{""})

@@ -116,22 +116,6 @@ func (r *run) note(notes ...string) {
 	}
 }
 
-// recordEscrowed adds a host's copies for the recovery key to the run's version.
-func (r runner) recordEscrowed(ctx context.Context, tx pgx.Tx, node string, escrowed map[string][]byte) error {
-	record, err := r.readVersion(ctx, tx, r.Module, r.ID)
-	if err != nil {
-		return err
-	}
-	if record == nil {
-		return nil
-	}
-	for name, secret := range record.Replicas[node].Secrets {
-		secret.Escrowed = escrowed[name]
-		record.Replicas[node].Secrets[name] = secret
-	}
-	return r.storeVersion(ctx, tx, r.ID, record)
-}
-
 // objectsOf names the images and source of a version.
 func objectsOf(record *moduleversion.Record) (objects []string) {
 	for _, digest := range slices.Sorted(maps.Keys(record.Manifests)) {

@@ -1,0 +1,43 @@
+package appbackup
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+// saveStep writes parts to the target, or to a restore point.
+type saveStep struct{ hostStep }
+
+func (saveStep) describe(s step) string {
+	if len(s.Parts) == 0 {
+		return "open the target" + s.on()
+	}
+	object := api.DescribeParts(s.Parts)
+	if s.Point != "" {
+		object += " to a restore point"
+	}
+	if s.Precopy {
+		return "pre-copy " + object + s.on()
+	}
+	return "back up " + object + s.on()
+}
+
+func (saveStep) record(ctx context.Context, tx pgx.Tx, r runner, s step, out command.BackupOut) error {
+	if err := r.forgetEvicted(ctx, tx, s.host(), out.Evicted); err != nil {
+		return err
+	}
+	if s.Precopy {
+		return nil
+	}
+	r.Saved = append(r.Saved, out.Parts...)
+	r.LongestPause = max(r.LongestPause, out.PausedMillis)
+	if !s.writesPoint() {
+		return nil
+	}
+	r.note(out.Notes...)
+	return r.recordPoint(ctx, tx, r.restoreReason())
+}
