@@ -6,9 +6,11 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -22,17 +24,36 @@ func (p *pipelineFixture) runContainerHost(name string) func(id string) (contain
 	capabilities := append(slices.Clip(shopHostCapabilities), schema.CapabilityCommandSecrets)
 	node := p.Join(name, capabilities...)
 	var last atomic.Pointer[schema.Declaration]
-	node.Listen(func(d schema.Declaration) {
-		last.Store(&d)
-		text, _ := json.Marshal(d)
-		_, _ = p.output.Write(text)
+	var reporting sync.Mutex
+	report := func() {
+		reporting.Lock()
+		defer reporting.Unlock()
 		node.Report(func(r *schema.Report) {
 			r.Capabilities = capabilities
-			reconciletest.Applied(r, d)
+			d := last.Load()
+			if d == nil {
+				return
+			}
+			reconciletest.Applied(r, *d)
 			for _, resource := range d.Resources {
 				r.Resources = append(r.Resources, schema.ResourceStatus{ID: resource.ID, Type: resource.Type, Phase: "running"})
 			}
 		})
+	}
+	node.Listen(func(d schema.Declaration) {
+		last.Store(&d)
+		text, _ := json.Marshal(d)
+		_, _ = p.output.Write(text)
+		report()
+	})
+	// Without heartbeats, the node would become unreachable during a slow build.
+	var heartbeats sync.WaitGroup
+	p.t.Cleanup(heartbeats.Wait)
+	ctx := p.t.Context()
+	heartbeats.Go(func() {
+		for backoff.Sleep(ctx, api.UnreachableAfter/7) {
+			report()
+		}
 	})
 	return func(id string) (container schema.Resource, secrets []string) {
 		for _, r := range last.Load().Resources {
