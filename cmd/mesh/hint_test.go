@@ -67,3 +67,13 @@ func TestHintsOfWhyTraceAndPromoteReleaseOnlyTheirModule(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusHintRemovesTheLastReplica(t *testing.T) {
+	m := newShopMesh(t)
+	m.change("assign shop --node n2", "")
+	m.change("push --behind", "n2=1")
+	m.change("unassign shop --node n2", "n2=1")
+	m.run("plan").wantExit(exitDone) // waits until the nodes are composed
+	m.run("status").wantStdout("not removed from n2 yet; mesh deploy shop --keep-build --replicas 0")
+	m.change("deploy shop --keep-build --replicas 0", "")
+}

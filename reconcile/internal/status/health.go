@@ -359,7 +359,7 @@ func (a assessment) behind() bool {
 		case d.reconfigured && d.Running == d.Declared:
 			return a.set(api.HealthBehind, api.ModulePending, "its settings have changed, but are not deployed", deploy)
 		case d.Declared == "":
-			return a.set(api.HealthBehind, api.ModulePending, "not removed from "+d.node.Name+" yet", deploy)
+			return a.set(api.HealthBehind, api.ModulePending, "not removed from "+d.node.Name+" yet", removeReplicaCommand(a.source))
 		}
 		undeployed = undeployed || d.Running != d.Declared
 	}
