@@ -25,6 +25,7 @@ func TestLongDocumentedUpgradeCommands(t *testing.T) {
 	}
 	upstream, checkout := filepath.Join(t.TempDir(), "upstream"), filepath.Join(t.TempDir(), "checkout")
 	l.mustRun("git", "clone", "-q", "..", upstream)
+	l.mustRun("git", "-C", upstream, "switch", "-qC", "main") // git pull needs a branch, and this checkout may have none
 	l.mustRun("git", "clone", "-q", upstream, checkout)
 	program := filepath.Join(upstream, "controller/controller.go")
 	text, err := os.ReadFile(program)
