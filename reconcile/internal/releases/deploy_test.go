@@ -261,3 +261,14 @@ func TestDeployWithNothingToChangeFailsIfNoReplicaRuns(t *testing.T) {
 		})
 	}
 }
+
+func TestReleaseRepeatsTheWarningOfAHost(t *testing.T) {
+	l := newDeployedLab(t)
+	l.editReport = func(r *schema.Report) {
+		r.Inventory = map[string]json.RawMessage{
+			schema.InventoryModules: json.RawMessage(`{"shop": {"outcome": "applied", "ready": true, "warning": "shop/run was stopped first"}}`),
+		}
+	}
+	l.build("shop", "2")
+	l.wantWarning(l.finish(l.deploy("shop"), api.ReleaseSucceeded), "n2: shop/run was stopped first")
+}

@@ -4,8 +4,6 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
-	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -25,10 +23,4 @@ func (r *release) guestShutdownTime(s step) (total time.Duration) {
 		total += time.Duration(machine.StopTimeout) * time.Second
 	}
 	return total
-}
-
-func (r *runner) warnOfUnknownCloudInit(s step, last delivery.CompactPushed) {
-	if s.Kind == api.StepReplica && s.Module == r.Module {
-		r.Warnings = append(r.Warnings, last.Select(s.Module).CloudInitWarnings(s.Module)...)
-	}
 }

@@ -168,7 +168,7 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	switch {
 	case !waiting:
 		s.State = api.StepDone
-		r.warnOfUnknownCloudInit(*s, last.CompactPushed)
+		r.addHostWarnings(*s, last.CompactPushed)
 	case last.Report.Node == "":
 		r.giveUp(s)
 	case s.Unconfirmed && r.awaitsBatch(*s):
@@ -180,6 +180,17 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 		s.Message = "a VM can take minutes to boot; mesh logs " + s.Module + " shows its console"
 	}
 	return nil
+}
+
+// addHostWarnings notes what a node has reported about a replica that it has applied.
+func (r *release) addHostWarnings(s step, last delivery.CompactPushed) {
+	if s.Kind != api.StepReplica || s.Module != r.Module {
+		return
+	}
+	r.Warnings = append(r.Warnings, last.Select(s.Module).CloudInitWarnings(s.Module)...)
+	if warning := last.Report.ModuleWarning(s.Module); warning != "" {
+		r.Warnings = append(r.Warnings, s.Node+": "+warning)
+	}
 }
 
 // awaitedModules returns the modules that the node must apply to complete a step. An older push is awaited only if a job or
