@@ -23,7 +23,7 @@ type Writer struct {
 	compressor *zstd.Encoder
 	entries    *tar.Writer
 	modTime    time.Time
-	contents   Contents
+	contents   *Contents
 }
 
 // Create returns a Writer that encrypts a backup to the given public recovery key ("age1…").
@@ -37,7 +37,7 @@ func Create(w io.Writer, recipient string, at time.Time) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Writer{file: file, encrypted: encrypted, plain: countingWriter{Writer: encrypted}, modTime: at}
+	a := &Writer{file: file, encrypted: encrypted, plain: countingWriter{Writer: encrypted}, modTime: at, contents: &Contents{}}
 	// Use the fastest level, because the large entries are already compressed.
 	if a.compressor, err = zstd.NewWriter(&a.plain, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1)); err != nil {
 		return nil, err

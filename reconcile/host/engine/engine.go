@@ -73,7 +73,7 @@ type Engine struct {
 	attaching sync.RWMutex
 	podman    atomic.Pointer[bool] // caches whether the engine is Podman; nil until the engine has responded
 	exits     *exitLog
-	pauses    pauseLog
+	pauses    *pauseLog
 }
 
 // Container is the result of inspecting a container.
@@ -141,7 +141,7 @@ func Open(address string) (*Engine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create client for container engine %s: %w", address, err)
 	}
-	return &Engine{cli: cli, exits: &exitLog{}}, nil
+	return &Engine{cli: cli, exits: &exitLog{}, pauses: &pauseLog{}}, nil
 }
 
 // Close closes the connections to the engine.
