@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -31,6 +32,13 @@ type nodeChange struct {
 	named     bool // otherwise the node only hosts a provider
 	whole     bool // it gets its whole declaration at once
 	providers map[string][]provider
+}
+
+// getsSectionsFirst reports whether the push sends the node's own sections no later than any step of a module's release. modules lists
+// those that the release concerns there. A provider or a member of the database cluster can precede a whole declaration.
+func (n *nodeChange) getsSectionsFirst(module string, modules []string) bool {
+	onlyWholeSteps := slices.Equal(modules, []string{module}) && module != dbcluster.Module
+	return n.named && (!n.whole || onlyWholeSteps)
 }
 
 // servers are the modules through which the controller reaches its data and the hosts.
@@ -182,11 +190,16 @@ func (d *division) fillTargets(r *release, modulesOn map[string][]string) {
 	}
 	r.Part.Providers = slices.DeleteFunc(sortedKeys(involved), func(module string) bool { return module == r.Module || d.parts[module] == nil })
 	r.Part.Whole = true
+	r.Part.Large = len(modulesOn) > manyNodes
 	var previous splice.State
 	for node, modules := range modulesOn {
 		n, t := d.nodes[node], r.Targets[node]
 		t.State = n.Next.Select(modules...).Only(modules, func(g schema.GrantID) bool { return involved[g.Consumer] || g.Provider == r.Module }).
 			WithDataGeneration(n.Next.Outline, r.Module)
+		if r.Part.Large && n.getsSectionsFirst(r.Module, modules) { // its token is sealed for the node, so no two targets would be equal
+			t.NoRegistry = true
+			t.State = t.State.WithRegistry(splice.State{})
+		}
 		if shared := previous.On(node); reflect.DeepEqual(&shared, &t.State) { // most replicas are equal
 			t.State = shared
 		}

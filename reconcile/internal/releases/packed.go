@@ -121,7 +121,7 @@ func unpackSteps(runs []stepRun) []step {
 
 func (r *release) pack() storedProgress {
 	stored := storedProgress{progress: r.progress}
-	if !r.isPart() || len(r.Targets) <= manyNodes {
+	if !r.Part.Large {
 		return stored
 	}
 	stored.Packed = &packedProgress{Plan: packSteps(r.Plan), Failure: r.Failure}

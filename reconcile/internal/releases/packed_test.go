@@ -20,7 +20,7 @@ func TestPackedProgressSurvivesStorage(t *testing.T) {
 	}
 	r := &release{
 		Release:  api.Release{Push: 1, State: api.ReleaseRunning},
-		progress: progress{Targets: map[string]target{}, Failure: "unhealthy"},
+		progress: progress{Targets: map[string]target{}, Failure: "unhealthy", Part: part{Large: true}},
 		versions: versionChange{Before: versions{}, After: versions{}},
 	}
 	for i := range manyNodes + 1 {

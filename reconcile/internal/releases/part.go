@@ -26,6 +26,8 @@ type part struct {
 	Partners []string `json:"partners,omitempty"`
 	// Whole is set if all the changed replicas are on nodes that get their whole declarations.
 	Whole bool `json:"whole,omitempty"`
+	// Large is set if the release affects many nodes, and is stored as a [packedProgress].
+	Large bool `json:"large,omitempty"`
 }
 
 func (r *release) isPart() bool { return r.Push != 0 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -87,12 +88,29 @@ func TestPushRollsBackAModuleWithManyReplicas(t *testing.T) {
 			l.assign("blog", nodes...)
 			l.assign("wiki", nodes...)
 		}
-		l.wantParts(l.runUntil(l.push(nodes...).Release, -1), want)
+		id := l.push(nodes...).Release
+		var targets int
+		l.check(l.Pool.QueryRow(t.Context(), `
+SELECT max(jsonb_array_length(progress->'packed'->'targets')) FROM mesh.releases WHERE push = $1`, id).Scan(&targets))
+		if targets != 1 {
+			t.Errorf("a release stores %d targets for equal replicas, want 1", targets)
+		}
+		l.wantParts(l.runUntil(id, -1), want)
 	}
 	push("1", "blog succeeded, wiki succeeded")
+	for _, plan := range reconciletest.Do(l.Mesh, api.DeliveryPlan, api.PlanIn{Nodes: nodes}).Nodes {
+		if plan.Behind {
+			t.Errorf("plan = %+v, want the node to have its whole declaration", plan)
+		}
+	}
 	l.broken = "m7 blog=2"
 	push("2", "blog rolled-back, wiki succeeded")
 	for _, node := range nodes {
+		last, err := delivery.LastPushed(t.Context(), l.Pool, node)
+		l.check(err)
+		if last.Host.Config[schema.ConfigArtifactStore] == nil {
+			t.Errorf("%s has lost its access to the registry", node)
+		}
 		if blog, wiki := l.running[node]["blog/run"], l.running[node]["wiki/run"]; blog != "1" || wiki != "2" {
 			t.Errorf("%s runs blog %s and wiki %s, want 1 and 2", node, blog, wiki)
 		}

@@ -71,6 +71,16 @@ type target struct {
 	JointOrder int                   `json:"jointOrder,omitempty"`
 	Providers  map[string][]provider `json:"providers,omitempty"` // by consumer
 	Blocked    []api.Blocked         `json:"blocked,omitempty"`
+	// NoRegistry is set if State omits the node's access to the registry and the broker, because the push sends that itself.
+	NoRegistry bool `json:"noRegistry,omitempty"`
+}
+
+// withRegistry returns a node's state with the target's access to the registry and the broker.
+func (t target) withRegistry(state splice.State) splice.State {
+	if t.NoRegistry {
+		return state
+	}
+	return state.WithRegistry(t.State)
 }
 
 func (t target) changes(module string) bool { return slices.Contains(t.Modules, module) }
@@ -242,7 +252,7 @@ func (r *release) apply(s step, state splice.State) splice.State {
 		return next.WithGrants(state, s.Grants)
 	}
 	if s.Install && (t.updates(s.Module) || !state.Has(s.Module)) { // another release may have started a dependency meanwhile
-		state = state.WithModule(t.State, s.Module).WithRegistry(t.State)
+		state = t.withRegistry(state.WithModule(t.State, s.Module))
 	}
 	if s.Generations {
 		state = state.WithDataGeneration(t.State, r.Module)

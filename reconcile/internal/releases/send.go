@@ -149,8 +149,9 @@ func applyChanges(state splice.State, changes []change) splice.State {
 	updates := map[string]splice.State{}
 	for ; len(changes) > 0 && changes[0].onlyUpdates(state); changes = changes[1:] {
 		s := changes[0].step
-		updates[s.Module] = changes[0].owner.Targets[s.Node].State
-		state = state.WithRegistry(updates[s.Module])
+		t := changes[0].owner.Targets[s.Node]
+		updates[s.Module] = t.State
+		state = t.withRegistry(state)
 	}
 	if len(updates) > 0 {
 		state = state.WithUpdates(updates)
