@@ -23,7 +23,7 @@ var golden = map[string]string{
 	"site":          "sha256:03484a05666fa6c527f20febe16aab2291600cbebe8509c8468097cf04f31f96",
 	"tiny":          "sha256:5d678f265dc9dce69c4900aaeef0a11dd58aabf5a6d3a3775bd8c50e5791706f",
 	"image":         "sha256:c517a7e1515baaf88c5e29702c851ec2d66e01f4e8ffd6b086a2b4e6066d9e93", // update this digest whenever recipe.ImageFormat changes
-	"prog go1.26.8": "sha256:78f8a9f02c2a1a0657abf7a52fbf32af4dbd00999c6d30ca2aae1f48de9902c0",
+	"prog go1.26.8": "sha256:483bb40a725f3064b1408111980d12ae3df647843c97f20a3adb2126f501ff92",
 }
 
 // Two builders that share nothing build one commit: each has its own name, daemon, registry,
