@@ -202,12 +202,13 @@ func (c *Client) blobExists(ctx context.Context, repository string, blob Blob) (
 }
 
 // withDamagedBlobHint adds instructions for repairing a blob to an HTTP 500 error. The likely cause of that
-// error is an empty blob file. The Distribution 2.8 registry leaves one behind if its disk fills up during a
-// write, and never replaces it.
+// error is an empty blob file, or an empty link to the blob. The Distribution 2.8 registry leaves one behind if its disk
+// fills up during a write, and never replaces it.
 func withDamagedBlobHint(err error, digest string) error {
 	var status *StatusError
 	if errors.As(err, &status) && status.Status == http.StatusInternalServerError {
-		return fmt.Errorf("%w; if this persists, %s", err, damagedBlobHint(digest))
+		return fmt.Errorf("%w; if this persists, %s; if only the file repositories/*/_layers/sha256/%s/link is empty, remove its folder instead",
+			err, damagedBlobHint(digest), digest[7:])
 	}
 	return err
 }

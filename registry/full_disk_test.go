@@ -97,7 +97,10 @@ func publishOnFullDisk(t *testing.T, store *registrytest.Registry, p publishScen
 	}
 	retryErr := p.republish(t, store)
 	if retryErr != nil && store.Process != nil && strings.Contains(retryErr.Error(), "remove the folder blobs/sha256/") {
-		removeEmptyBlobs(t, store.Dir) // the repair that the error message recommends
+		removeEmptyBlobs(t, store.Dir, "blobs/sha256/*/*/data") // the repairs that the error message recommends
+		if strings.Contains(retryErr.Error(), "/link is empty") {
+			removeEmptyBlobs(t, store.Dir, "repositories/*/*/_layers/sha256/*/link")
+		}
 		retryErr = p.republish(t, store)
 	}
 	if retryErr != nil {
@@ -106,10 +109,10 @@ func publishOnFullDisk(t *testing.T, store *registrytest.Registry, p publishScen
 	return err != nil
 }
 
-// removeEmptyBlobs deletes zero-length blobs from a storage directory.
-func removeEmptyBlobs(t *testing.T, dir string) {
+// removeEmptyBlobs deletes the folder of each zero-length file in a storage directory that matches the pattern.
+func removeEmptyBlobs(t *testing.T, dir, pattern string) {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(dir, "docker/registry/v2/blobs/sha256/*/*/data"))
+	files, err := filepath.Glob(filepath.Join(dir, "docker/registry/v2", pattern))
 	if err != nil {
 		t.Fatal(err)
 	}
