@@ -81,11 +81,13 @@ type Blocked struct {
 	Volume  string `json:"volume,omitempty"` // the first of the module's own volumes that is the cause, if any
 }
 
-// Messages joins the messages in blocked into one line.
+// Messages joins the distinct messages in blocked into one line.
 func Messages(blocked []Blocked) string {
-	texts := make([]string, len(blocked))
-	for i, b := range blocked {
-		texts[i] = b.Message
+	var texts []string
+	for _, b := range blocked {
+		if !slices.Contains(texts, b.Message) { // replicas often have the same reason
+			texts = append(texts, b.Message)
+		}
 	}
 	return strings.Join(texts, "; ")
 }

@@ -57,6 +57,23 @@ func TestEmptyDatabaseNeedsAnExplicitChoice(t *testing.T) {
 	m.wantGrants("n2", "web_n1_2:always", "web_n3_1:never")
 }
 
+func TestLateGrantDoesNotReviveTheDatabaseThatWasLeft(t *testing.T) {
+	m := newMesh(t)
+	m.assign("postgres", "n1")
+	m.assign("web", "n2")
+	m.deployAll()
+	call(m, api.SecretRotate, api.SecretRotateIn{Module: "web", Name: "postgresql"})
+	m.compose("n2")
+	m.assign("postgres", "n3")
+	call(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Provider: "postgres@n3", Empty: true})
+
+	m.push("n1") // with the rotated login, which it has not had
+	if got := call(m, api.DatabaseList, api.None{}).Databases; len(got) != 1 || got[0].Provider != "postgres@n3" {
+		t.Errorf("databases = %+v, want only the one on postgres@n3", got)
+	}
+	m.wantLogin("web", "n2", "web_n2_3@10.0.0.3/web")
+}
+
 func TestHandoverWithholdsTheDatabase(t *testing.T) {
 	m := newMesh(t)
 	m.assign("web", "n1")

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
@@ -38,7 +39,28 @@ RETURNING (SELECT grants FROM before)`, d.Node, d.Epoch, d.Generation, credentia
 		return fmt.Errorf("record the logins pushed to node %s: %w", d.Node, err)
 	}
 	added := slices.DeleteFunc(grants, func(info string) bool { return slices.Contains(before, info) })
-	return forEachDatabase(ctx, tx, `true`, d.Node, added, inventory.RecordDatabase)
+	return forEachDatabase(ctx, tx, `true`, d.Node, added, recordUnlessLeft)
+}
+
+// recordUnlessLeft records a granted database, unless its module has left it for another. The old grant stays valid until the
+// replica has switched, so a provider can still receive it for the first time, as a new member of the cluster does.
+func recordUnlessLeft(ctx context.Context, tx pgx.Tx, d compose.Database) error {
+	superseded, err := moduledata.IsSuperseded(ctx, tx, describeDatabase(d))
+	if err != nil {
+		return err
+	}
+	if superseded {
+		var hasOther bool // a module that was deleted and installed again has none
+		err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.databases WHERE (module, provision) = ($1, $2))`,
+			d.Module, d.Provision).Scan(&hasOther)
+		if err != nil {
+			return fmt.Errorf("read the databases of module %s: %w", d.Module, err)
+		}
+		if hasOther {
+			return nil
+		}
+	}
+	return inventory.RecordDatabase(ctx, tx, d)
 }
 
 // sealedLogins returns the infos that identify a declaration's sealed credentials and grants.

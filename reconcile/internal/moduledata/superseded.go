@@ -33,6 +33,16 @@ func ForgetSuperseded(ctx context.Context, tx pgx.Tx, d api.Database) error {
 	return nil
 }
 
+// IsSuperseded reports whether a module has left a database.
+func IsSuperseded(ctx context.Context, q extension.Queryer, d api.Database) (superseded bool, _ error) {
+	err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.superseded_databases WHERE (module, provision, provider, name) = ($1, $2, $3, $4))`,
+		d.Module, d.Provision, d.Provider, d.Name).Scan(&superseded)
+	if err != nil {
+		return false, fmt.Errorf("check whether database %s on %s is superseded: %w", d.Name, d.Provider, err)
+	}
+	return superseded, nil
+}
+
 // Superseded returns the databases that modules have left, sorted by module.
 func Superseded(ctx context.Context, q extension.Queryer) ([]api.Database, error) {
 	rows, err := q.Query(ctx, `
