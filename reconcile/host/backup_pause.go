@@ -9,8 +9,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (m dataMachine) RunsService(module string) bool {
-	for resource, status := range m.host.supervisor.Status() {
+func (m *dataMachine) RunsService(module string) bool {
+	for resource, status := range m.supervisor.Status() {
 		if schema.ModuleOf(resource) == module && status.Pid != 0 {
 			return true
 		}
@@ -19,18 +19,18 @@ func (m dataMachine) RunsService(module string) bool {
 }
 
 // WhilePaused locks the module, so that no update stops or replaces a paused container.
-func (m dataMachine) WhilePaused(ctx context.Context, module string, limit time.Duration, do func(context.Context) error) error {
-	if m.host.engine == nil {
+func (m *dataMachine) WhilePaused(ctx context.Context, module string, limit time.Duration, do func(context.Context) error) error {
+	if m.engine == nil {
 		return do(ctx)
 	}
-	unlock, err := m.host.runners.Lock(ctx, module)
+	unlock, err := m.runners.Lock(ctx, module)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	labels := m.host.ownerLabels()
+	labels := m.ownerLabels()
 	labels[engine.LabelModule] = module
-	containers, err := m.host.engine.List(ctx, labels)
+	containers, err := m.engine.List(ctx, labels)
 	if err != nil {
 		return err
 	}
@@ -40,5 +40,5 @@ func (m dataMachine) WhilePaused(ctx context.Context, module string, limit time.
 			writers = append(writers, c.ID)
 		}
 	}
-	return m.host.engine.WhilePaused(ctx, writers, limit, do)
+	return m.engine.WhilePaused(ctx, writers, limit, do)
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/commands"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
+	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
+	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -17,10 +19,10 @@ import (
 const maxErrorOutput = 2 << 10
 
 // backupHandlers returns the handlers of the commands that back up and restore modules' data.
-func (h *Host) backupHandlers(machine *commands.Machine) (handlers []commands.Handler) {
+func (cr *commandRouter) backupHandlers() (handlers []commands.Handler) {
 	runner := &appdata.Runner{
-		Node: h.cfg.Node, SealingKey: h.identity.Sealing, StateDir: h.layout.State, CacheDir: h.layout.statePath("restic-cache"),
-		StagingDir: h.layout.statePath(stagingDirectory), Machine: dataMachine{h, machine}, Log: h.log, BeforeSave: h.written.refreshCarriedFiles,
+		Node: cr.cfg.Node, SealingKey: cr.identity.Sealing, StateDir: cr.layout.State, CacheDir: cr.layout.statePath("restic-cache"),
+		StagingDir: cr.layout.statePath(stagingDirectory), Machine: cr.data, Log: cr.log, BeforeSave: cr.written.refreshCarriedFiles,
 	}
 	for _, kind := range command.BackupKinds {
 		handlers = append(handlers, commands.Handler{Kind: kind, Do: runner.Handle})
@@ -30,24 +32,30 @@ func (h *Host) backupHandlers(machine *commands.Machine) (handlers []commands.Ha
 
 // dataMachine implements [appdata.Machine].
 type dataMachine struct {
-	host       *Host
-	containers *commands.Machine
+	*environment
+	locks       *nodeLocks
+	logKeeper   *logKeeper
+	node        *nodeState
+	runners     *runner.Set
+	supervisor  *services.Supervisor
+	volumeStore *volumeStore
+	written     *writtenFiles
 }
 
-func (m dataMachine) Path(declared string) string {
+func (m *dataMachine) Path(declared string) string {
 	var resources []schema.Resource
-	if d := m.host.node.currentDeclaration(); d != nil {
+	if d := m.node.currentDeclaration(); d != nil {
 		resources = d.Resources
 	}
-	return newPathResolver(m.host.layout, resources).resolvePath(declared)
+	return newPathResolver(m.layout, resources).resolvePath(declared)
 }
 
-func (m dataMachine) PathsByModule() map[string][]string {
-	d := m.host.node.currentDeclaration()
+func (m *dataMachine) PathsByModule() map[string][]string {
+	d := m.node.currentDeclaration()
 	if d == nil {
 		return nil
 	}
-	paths, resolver := map[string][]string{}, newPathResolver(m.host.layout, d.Resources)
+	paths, resolver := map[string][]string{}, newPathResolver(m.layout, d.Resources)
 	for _, r := range d.Resources {
 		module := schema.ModuleOf(r.ID)
 		if r.Type == schema.TypeDirectory {
@@ -62,16 +70,16 @@ func (m dataMachine) PathsByModule() map[string][]string {
 	return paths
 }
 
-func (m dataMachine) Volume(ctx context.Context, module, name string, create bool) (string, error) {
-	if m.host.engine == nil {
-		return "", command.Refuse(command.NotRunning, "node %s has no container engine", m.host.cfg.Node)
+func (m *dataMachine) Volume(ctx context.Context, module, name string, create bool) (string, error) {
+	if m.engine == nil {
+		return "", command.Refuse(command.NotRunning, "node %s has no container engine", m.cfg.Node)
 	}
 	if create {
-		if _, err := m.host.volumeStore.ensureVolume(ctx, module, name); err != nil {
+		if _, err := m.volumeStore.ensureVolume(ctx, module, name); err != nil {
 			return "", err
 		}
 	}
-	volumes, err := m.host.volumeStore.listVolumes(ctx, nil)
+	volumes, err := m.volumeStore.listVolumes(ctx, nil)
 	for _, v := range volumes {
 		if v.Module == module && v.HasName(name) {
 			return v.Path, nil
@@ -80,21 +88,21 @@ func (m dataMachine) Volume(ctx context.Context, module, name string, create boo
 	return "", err
 }
 
-func (m dataMachine) Exec(ctx context.Context, resource string, program []string, stdin io.Reader, stdout io.Writer) error {
-	container, err := m.containers.RunningContainer(ctx, resource)
+func (m *dataMachine) Exec(ctx context.Context, resource string, program []string, stdin io.Reader, stdout io.Writer) error {
+	container, err := m.logKeeper.commandMachine().RunningContainer(ctx, resource)
 	if err != nil {
 		return err
 	}
 	var stderr headBuffer
-	code, err := m.host.engine.Run(ctx, container.ID, program, stdin, stdout, &stderr)
+	code, err := m.engine.Run(ctx, container.ID, program, stdin, stdout, &stderr)
 	if err == nil && code != 0 {
 		err = fmt.Errorf("%s in %s exited with code %d: %s", program[0], resource, code, strings.Join(strings.Fields(string(stderr)), " "))
 	}
 	return err
 }
 
-func (m dataMachine) LockUnused(ctx context.Context, module string) (func(), error) {
-	unlock, err := m.host.runners.Lock(ctx, module)
+func (m *dataMachine) LockUnused(ctx context.Context, module string) (func(), error) {
+	unlock, err := m.runners.Lock(ctx, module)
 	if err != nil {
 		return nil, err
 	}
@@ -102,25 +110,25 @@ func (m dataMachine) LockUnused(ctx context.Context, module string) (func(), err
 		unlock()
 		return nil, err
 	}
-	m.host.locks.directories.Lock() // another module may declare the same one
+	m.locks.directories.Lock() // another module may declare the same one
 	return func() {
-		m.host.locks.directories.Unlock()
+		m.locks.directories.Unlock()
 		unlock()
 	}, nil
 }
 
-func (m dataMachine) CheckNotRunning(ctx context.Context, module string) error {
-	for resource, status := range m.host.supervisor.Status() {
+func (m *dataMachine) CheckNotRunning(ctx context.Context, module string) error {
+	for resource, status := range m.supervisor.Status() {
 		if schema.ModuleOf(resource) == module && status.Pid != 0 {
 			return fmt.Errorf("service %s is running", resource)
 		}
 	}
-	if m.host.engine == nil {
+	if m.engine == nil {
 		return nil
 	}
-	labels := m.host.ownerLabels()
+	labels := m.ownerLabels()
 	labels[engine.LabelModule] = module
-	containers, err := m.host.engine.List(ctx, labels)
+	containers, err := m.engine.List(ctx, labels)
 	for _, c := range containers {
 		if c.Running() {
 			return fmt.Errorf("container %s is running", c.Resource())

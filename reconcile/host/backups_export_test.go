@@ -8,10 +8,10 @@ import (
 
 // RunBackupCommand runs one of the [command.BackupKinds] without a broker.
 func (h *Host) RunBackupCommand(ctx context.Context, order command.Order) (command.BackupOut, error) {
-	result, err := h.backupHandlers(h.logKeeper.commandMachine())[0].Do(ctx, order)
+	result, err := h.commandRouter.backupHandlers()[0].Do(ctx, order)
 	out, _ := result.(command.BackupOut)
 	return out, err
 }
 
 // DataMachine returns the host as its backups see it.
-func (h *Host) DataMachine() dataMachine { return dataMachine{h, h.logKeeper.commandMachine()} }
+func (h *Host) DataMachine() *dataMachine { return &h.data }

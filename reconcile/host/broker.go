@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
@@ -12,37 +13,49 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// brokerClient connects the host to the broker.
+type brokerClient struct {
+	*environment
+	acceptor      *acceptor
+	broker        *atomic.Pointer[bus.Conn]
+	commandRouter *commandRouter
+	inventory     *inventoryReader
+	ports         *portGuard
+	reporter      *reporter
+	upgrader      *upgrader
+}
+
 // runBrokerClient consumes declarations and commands and publishes reports until ctx is done. It reconnects
 // indefinitely; a broker outage changes nothing on the machine.
-func (h *Host) runBrokerClient(ctx context.Context) {
-	config := bus.NewConfig(*h.cfg.Broker)
-	config.Name, config.Log, config.Reload = "mesh-host "+h.cfg.Node, h.log, h.brokerCredential
+func (b *brokerClient) runBrokerClient(ctx context.Context) {
+	config := bus.NewConfig(*b.cfg.Broker)
+	config.Name, config.Log, config.Reload = "mesh-host "+b.cfg.Node, b.log, b.brokerCredential
 	conn := bus.Dial(ctx, config)
 	defer conn.Close()
-	h.broker.Store(conn)
+	b.broker.Store(conn)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { h.sendReports(ctx, conn) })
-	wg.Go(func() { h.consumeCommands(ctx, conn) })
-	wg.Go(func() { h.ports.stayAdmitted(ctx, conn) })
-	queue := bus.DeclareQueue(h.cfg.Node)
+	wg.Go(func() { b.sendReports(ctx, conn) })
+	wg.Go(func() { b.commandRouter.consumeCommands(ctx, conn) })
+	wg.Go(func() { b.ports.stayAdmitted(ctx, conn) })
+	queue := bus.DeclareQueue(b.cfg.Node)
 	err := conn.Consume(ctx, queue, 1, func(_ context.Context, d bus.Delivery) error {
-		return h.acceptFromBroker(d.Body) // an error requeues the message
+		return b.acceptor.acceptFromBroker(d.Body) // an error requeues the message
 	})
 	if err != nil && ctx.Err() == nil {
-		h.log.Error("stopped consuming declarations", "error", err)
+		b.log.Error("stopped consuming declarations", "error", err)
 	}
 }
 
 // addBrokerStatus adds the state of the broker connection to a local status report.
-func (h *Host) addBrokerStatus(r *schema.Report) {
-	if conn := h.broker.Load(); conn != nil {
-		setInventory(r, schema.InventoryBroker, h.brokerStatus(conn.State()))
+func (b *brokerClient) addBrokerStatus(r *schema.Report) {
+	if conn := b.broker.Load(); conn != nil {
+		setInventory(r, schema.InventoryBroker, b.brokerStatus(conn.State()))
 	}
 }
 
-func (h *Host) brokerStatus(s bus.State) schema.BrokerStatus {
-	rejoin := "run mesh node invite " + h.cfg.Node + " --rejoin on a machine with the mesh CLI, then run the printed command here"
+func (b *brokerClient) brokerStatus(s bus.State) schema.BrokerStatus {
+	rejoin := "run mesh node invite " + b.cfg.Node + " --rejoin on a machine with the mesh CLI, then run the printed command here"
 	switch {
 	case s.Cause == nil && s.Blocked != "":
 		return schema.BrokerStatus{
@@ -50,7 +63,7 @@ func (h *Host) brokerStatus(s bus.State) schema.BrokerStatus {
 		}
 	case s.Cause == nil:
 		return schema.BrokerStatus{Connected: s.Publishing}
-	case errors.Is(s.Cause, bus.ErrRefused), h.ports.rejected.Load():
+	case errors.Is(s.Cause, bus.ErrRefused), b.ports.rejected.Load():
 		return schema.BrokerStatus{
 			Problem: "the broker rejects this machine's credentials: the node was forgotten, or another machine has replaced it",
 			Fix:     rejoin + "; omit --rejoin if the node was forgotten",
@@ -61,49 +74,36 @@ func (h *Host) brokerStatus(s bus.State) schema.BrokerStatus {
 	return schema.BrokerStatus{Problem: "the broker is unreachable, retrying automatically: " + s.LastError}
 }
 
-// acceptFromBroker processes a declaration from the broker. It returns an error only if a redelivery may help. That
-// excludes a declaration that cannot be saved: the host retries it itself, so that newer ones do not queue behind it.
-func (h *Host) acceptFromBroker(data []byte) error {
-	err := h.Accept("declaration", data)
-	switch {
-	case err == nil:
-		return h.followDeclaredBroker(h.node.currentDeclaration())
-	case errors.Is(err, ErrOld), errors.Is(err, ErrRefused), errors.Is(err, errUnsaved):
-		return nil
-	}
-	return err
-}
-
 // minReportInterval is the minimum time between two reports, unless the controller is waiting for a result.
 const minReportInterval = 250 * time.Millisecond
 
-func (h *Host) sendReports(ctx context.Context, conn *bus.Conn) {
-	ticker := time.NewTicker(h.cfg.reportInterval())
+func (b *brokerClient) sendReports(ctx context.Context, conn *bus.Conn) {
+	ticker := time.NewTicker(b.cfg.reportInterval())
 	defer ticker.Stop()
 	for {
-		report := h.Report(ctx)
-		h.inventory.addMachineDetailsToReport(&report, conn.State())
-		if err := h.sendReport(ctx, conn, report); err != nil && ctx.Err() == nil {
-			h.log.Debug("failed to publish report", "error", err)
+		report := b.reporter.report(ctx)
+		b.inventory.addMachineDetailsToReport(&report, conn.State())
+		if err := b.sendReport(ctx, conn, report); err != nil && ctx.Err() == nil {
+			b.log.Debug("failed to publish report", "error", err)
 		} else if err == nil {
-			h.upgrader.markBinaryHealthy()
+			b.upgrader.markBinaryHealthy()
 		}
-		if !h.awaitNextReport(ctx, ticker.C) {
+		if !b.awaitNextReport(ctx, ticker.C) {
 			return
 		}
 	}
 }
 
 // awaitNextReport waits until a report is due. It returns false if ctx is done first.
-func (h *Host) awaitNextReport(ctx context.Context, periodic <-chan time.Time) bool {
+func (b *brokerClient) awaitNextReport(ctx context.Context, periodic <-chan time.Time) bool {
 	select {
 	case <-ctx.Done():
-	case <-h.resultDue:
+	case <-b.resultDue:
 	case <-time.After(minReportInterval):
 		select {
 		case <-ctx.Done():
-		case <-h.resultDue:
-		case <-h.reportDue:
+		case <-b.resultDue:
+		case <-b.reportDue:
 		case <-periodic:
 		}
 	}
@@ -112,12 +112,12 @@ func (h *Host) awaitNextReport(ctx context.Context, periodic <-chan time.Time) b
 
 // sendReport publishes a report and waits for the broker's confirmation. It gives up after one report
 // interval, because the next report is then due.
-func (h *Host) sendReport(ctx context.Context, conn *bus.Conn, r schema.Report) error {
+func (b *brokerClient) sendReport(ctx context.Context, conn *bus.Conn, r schema.Report) error {
 	body, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, h.cfg.reportInterval())
+	ctx, cancel := context.WithTimeout(ctx, b.cfg.reportInterval())
 	defer cancel()
-	return conn.Publish(ctx, bus.Message{Exchange: bus.Answers, Key: bus.KeyReport(h.cfg.Node), Type: "report", Body: body})
+	return conn.Publish(ctx, bus.Message{Exchange: bus.Answers, Key: bus.KeyReport(b.cfg.Node), Type: "report", Body: body})
 }

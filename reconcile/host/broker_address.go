@@ -39,24 +39,24 @@ func (e *environment) brokerCredential() (schema.Credential, error) {
 }
 
 // followDeclaredBroker stores the broker that d specifies, and moves to it if the current server is not part of it.
-func (h *Host) followDeclaredBroker(d *schema.Declaration) error {
+func (a *acceptor) followDeclaredBroker(d *schema.Declaration) error {
 	raw, ok := d.Host.Config[schema.ConfigBroker]
 	if !ok {
 		return nil
 	}
-	declared := declaredBroker{Replaces: h.joinedBrokerDigest()}
+	declared := declaredBroker{Replaces: a.joinedBrokerDigest()}
 	err := json.Unmarshal(raw, &declared.Broker)
 	if err == nil {
-		err = bus.NewConfig(declared.Broker.Credential(url.User(bus.NodeName(h.cfg.Node)))).Check()
+		err = bus.NewConfig(declared.Broker.Credential(url.User(bus.NodeName(a.cfg.Node)))).Check()
 	}
 	if err != nil {
-		h.log.Error("ignoring the declaration's broker", "error", err)
+		a.log.Error("ignoring the declaration's broker", "error", err)
 		return nil
 	}
-	if err := files.WriteJSON(h.layout.statePath(brokerFile), declared); err != nil {
+	if err := files.WriteJSON(a.layout.statePath(brokerFile), declared); err != nil {
 		return fmt.Errorf("save the broker's addresses: %w", err)
 	}
-	if conn := h.broker.Load(); conn != nil {
+	if conn := a.broker.Load(); conn != nil {
 		conn.LeaveRemovedServers()
 	}
 	return nil

@@ -52,17 +52,17 @@ func addClaims(claims map[claim]bool, r schema.Resource) map[claim]bool {
 }
 
 // droppedClaims returns the claims that a module may still hold, although it no longer declares them.
-func (u *moduleUpdate) droppedClaims(module string) map[claim]bool {
-	u.host.node.mu.Lock()
-	claims := maps.Clone(u.host.node.modules.get(module).claims)
-	u.host.node.mu.Unlock()
-	if release := u.host.releases.get(module); release != nil {
+func (o *moduleOrder) droppedClaims(p *modulePlan, module string) map[claim]bool {
+	o.node.mu.Lock()
+	claims := maps.Clone(o.node.modules.get(module).claims)
+	o.node.mu.Unlock()
+	if release := o.releases.get(module); release != nil {
 		for _, released := range release.Resources {
 			claims = addClaims(claims, released.Resource)
 		}
 	}
-	for i := range u.nodeResources {
-		if r := &u.nodeResources[i]; schema.ModuleOf(r.ID) == module {
+	for i := range p.nodeResources {
+		if r := &p.nodeResources[i]; schema.ModuleOf(r.ID) == module {
 			for _, name := range claimNames(*r) {
 				delete(claims, claim{r.ID, name})
 			}
@@ -77,7 +77,7 @@ func (u *moduleUpdate) releaseClaims(ctx context.Context) {
 	if u.restoring || len(u.steps) == 0 {
 		return
 	}
-	for dropped := range u.droppedClaims(u.module) {
+	for dropped := range u.order.droppedClaims(u.modulePlan, u.module) {
 		isReplaced := slices.ContainsFunc(u.steps, func(step Step) bool { return step.ID == dropped.resource && step.Action == Replace })
 		isWanted := slices.ContainsFunc(u.nodeResources, func(r schema.Resource) bool { return slices.Contains(claimNames(r), dropped.name) })
 		c, exists := u.snapshot.containers[dropped.resource]

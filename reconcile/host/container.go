@@ -13,13 +13,13 @@ import (
 func (u *moduleUpdate) applyContainerStep(ctx context.Context, step Step, w DesiredResource) error {
 	current, previous := u.snapshot.containers[w.ID], u.snapshot.previous[w.ID]
 	id := current.ID
-	u.host.healthLog.markHealthPending(w, step)
+	u.healthLog.markHealthPending(w, step)
 	var err error
 	switch {
 	case step.Action == Start:
 		id, err = u.startOrRecreateContainer(ctx, w, current)
 	case step.Action == Restart:
-		err = u.host.routes.restartContainer(ctx, current)
+		err = u.routes.restartContainer(ctx, current)
 	case previous.Labels[engine.LabelSpec] == w.Spec:
 		id, err = previous.ID, u.restoreContainer(ctx, previous)
 	default:
@@ -28,26 +28,26 @@ func (u *moduleUpdate) applyContainerStep(ctx context.Context, step Step, w Desi
 	if err != nil {
 		return err
 	}
-	if err := u.host.owned.set(w.ID, ownedResource{Type: w.Type, Spec: w.Spec, Trigger: w.Trigger}); err != nil {
+	if err := u.owned.set(w.ID, ownedResource{Type: w.Type, Spec: w.Spec, Trigger: w.Trigger}); err != nil {
 		return err
 	}
 	return u.startContainerHealthCheck(ctx, w, id)
 }
 
 func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredResource, id string) error {
-	tail := func() string { return u.host.engine.Tail(ctx, id, tailLines) }
+	tail := func() string { return u.engine.Tail(ctx, id, tailLines) }
 	if w.RunOnce { // wait for the container to exit even if the update fails: a rollback must not interrupt, say, a database migration
 		u.startHealthCheck(u.current, w, func() error { return u.awaitRunOnceExit(u.current, w, id) }, tail)
 		return nil
 	}
-	c, err := u.host.engine.Inspect(ctx, id)
+	c, err := u.engine.Inspect(ctx, id)
 	if err != nil {
 		return err
 	}
 	if u.release.hasIdenticalResource(w) || c.Labels[engine.LabelHealthcheck] == "" {
 		c.Healthcheck = nil // skip the image's HEALTHCHECK if this version has worked before or an older mesh-host created the container
 	}
-	wait := u.newHealthWait(w, c)
+	wait := u.observer.newHealthWait(u.modulePlan, w, c)
 	wait.onHealthy = u.ready[w.ID].fire
 	u.startHealthCheck(u.active, w, func() (err error) {
 		if len(w.Routes) > 0 {
@@ -56,7 +56,7 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredR
 			err = u.awaitHealth(w, wait)
 		}
 		if err == nil {
-			u.host.written.recordReady(ctx, c)
+			u.written.recordReady(ctx, c)
 		}
 		return err
 	}, tail)
@@ -73,13 +73,13 @@ func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w DesiredRe
 		return c.ID, nil
 	}
 	if when, manual := stoppedManually(c); manual {
-		u.host.node.updateState(func(s *state) { s.Stopped[w.ID] = when })
+		u.node.updateState(func(s *state) { s.Stopped[w.ID] = when })
 	}
-	err := u.host.startWithDeclaredRestartPolicy(ctx, c)
+	err := u.startWithDeclaredRestartPolicy(ctx, c)
 	if err == nil || ctx.Err() != nil {
 		return c.ID, err
 	}
-	u.host.log.Warn("recreating a container that cannot be started", "resource", w.ID, "error", err)
+	u.log.Warn("recreating a container that cannot be started", "resource", w.ID, "error", err)
 	return u.replaceContainer(ctx, w, func() error { return u.saveDataAndRemove(ctx, c) })
 }
 
@@ -91,18 +91,18 @@ func (u *moduleUpdate) replaceContainer(ctx context.Context, w DesiredResource, 
 	if err != nil {
 		return "", err
 	}
-	u.host.callFaultInjectionHook(PointCreated)
+	u.callFaultInjectionHook(PointCreated)
 	if err := freeName(); err != nil {
 		return "", err
 	}
-	u.host.callFaultInjectionHook(PointSetAside)
-	if err := u.host.engine.Rename(ctx, id, engine.Name(u.host.cfg.Node, w.ID)); err != nil {
+	u.callFaultInjectionHook(PointSetAside)
+	if err := u.engine.Rename(ctx, id, engine.Name(u.cfg.Node, w.ID)); err != nil {
 		return "", err
 	}
-	if err := u.host.startContainer(ctx, id); err != nil {
+	if err := u.startContainer(ctx, id); err != nil {
 		return "", err
 	}
-	u.host.callFaultInjectionHook(PointStarted)
+	u.callFaultInjectionHook(PointStarted)
 	return id, nil
 }
 
@@ -121,7 +121,7 @@ func (u *moduleUpdate) freeContainerName(ctx context.Context, resource string) e
 		if err := u.suspendUnlessServing(ctx, c); err != nil {
 			return err
 		}
-		return u.host.engine.Rename(ctx, c.ID, engine.PreviousName(u.host.cfg.Node, resource))
+		return u.engine.Rename(ctx, c.ID, engine.PreviousName(u.cfg.Node, resource))
 	}
 	if exists {
 		if err := u.stopAndRemoveContainer(ctx, c); err != nil {
@@ -151,11 +151,11 @@ func (u *moduleUpdate) suspend(ctx context.Context, c engine.Container) error {
 	defer u.turn.Note(c.Resource() + " to stop")()
 	u.drainContainer(ctx, c)
 	if !hasFinished(c) && c.Labels[engine.LabelRestart] != "always" {
-		u.host.node.updateState(func(s *state) { s.Suspended[c.Resource()] = true })
+		u.node.updateState(func(s *state) { s.Suspended[c.Resource()] = true })
 	}
 	// Clear the old container's restart policy first, or an engine restart would start it alongside its
 	// replacement.
-	if err := errors.Join(u.host.engine.SetRestart(ctx, c.ID, "no"), u.host.protection.stopContainer(ctx, c.ID)); err != nil {
+	if err := errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.protection.stopContainer(ctx, c.ID)); err != nil {
 		return err
 	}
 	u.suspended.Store(c.ID, true)
@@ -170,7 +170,7 @@ func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Cont
 	u.drainContainer(ctx, c)
 	unproven := u.snapshot.unproven[c.Resource()] == c.Labels[engine.LabelSpec] && c.Labels[engine.LabelRestart] != "no"
 	if c.Running() && (!unproven || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Writable })) {
-		_ = u.host.protection.stopContainer(ctx, c.ID) // if this fails, Remove kills the container
+		_ = u.protection.stopContainer(ctx, c.ID) // if this fails, Remove kills the container
 	}
 	return u.saveDataAndRemove(ctx, c)
 }
@@ -195,11 +195,11 @@ func (u *moduleUpdate) restoreContainer(ctx context.Context, c engine.Container)
 	if err != nil {
 		return err
 	}
-	if !hasFinished(c) || u.host.node.snapshotState().Suspended[c.Resource()] {
-		err = u.host.startWithDeclaredRestartPolicy(ctx, c)
+	if !hasFinished(c) || u.node.snapshotState().Suspended[c.Resource()] {
+		err = u.startWithDeclaredRestartPolicy(ctx, c)
 	}
-	err = errors.Join(err, u.host.engine.Rename(ctx, c.ID, engine.Name(u.host.cfg.Node, c.Resource())))
-	u.host.node.clearStoppedByHostFlag(c.Resource())
+	err = errors.Join(err, u.engine.Rename(ctx, c.ID, engine.Name(u.cfg.Node, c.Resource())))
+	u.node.clearStoppedByHostFlag(c.Resource())
 	return err
 }
 
@@ -223,7 +223,7 @@ func (e *environment) startWithDeclaredRestartPolicy(ctx context.Context, c engi
 
 // listContainers returns the module's containers, including old ones that are kept for rollback.
 func (u *moduleUpdate) listContainers(ctx context.Context) ([]engine.Container, error) {
-	listing := u.host.listModuleContainers(ctx, u.module)
+	listing := u.listModuleContainers(ctx, u.module)
 	return listing.containers, listing.err
 }
 
@@ -252,10 +252,10 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersion
 		if err := u.stopAndRemoveContainer(ctx, c); err != nil {
 			return err
 		}
-		u.host.node.clearStoppedByHostFlag(c.Resource())
+		u.node.clearStoppedByHostFlag(c.Resource())
 	}
 	u.syncBackends(ctx, remaining)
-	return errors.Join(u.host.containerFiles.pruneContainerFiles(u.module, remaining), u.grantContainersSecretAccess(ctx, remaining))
+	return errors.Join(u.containerFiles.pruneContainerFiles(u.module, remaining), u.pathWriter.grantContainersSecretAccess(ctx, u.modulePlan, remaining))
 }
 
 func (ob *observer) inspectContainerState(ctx context.Context, id string) (runState, error) {

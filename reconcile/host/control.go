@@ -28,23 +28,34 @@ func controlSocketAddress(layout Layout) (address string, release func(), err er
 	return fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), controlSocket), func() { dir.Close() }, nil
 }
 
-func (h *Host) serveControlSocket() (stop func(), err error) {
-	address, release, err := controlSocketAddress(h.layout)
+// controlServer serves the control socket.
+type controlServer struct {
+	*environment
+	acceptor     *acceptor
+	brokerClient *brokerClient
+	node         *nodeState
+	planner      *modulePlanner
+	protection   *protection
+	reporter     *reporter
+}
+
+func (cs *controlServer) serveControlSocket() (stop func(), err error) {
+	address, release, err := controlSocketAddress(cs.layout)
 	if err != nil {
 		return nil, err
 	}
-	_ = os.Remove(h.layout.statePath(controlSocket))
+	_ = os.Remove(cs.layout.statePath(controlSocket))
 	listener, err := net.Listen("unix", address)
 	if err != nil {
 		release()
 		return nil, fmt.Errorf("open control socket: %w", err)
 	}
-	if err := os.Chmod(h.layout.statePath(controlSocket), 0o600); err != nil {
+	if err := os.Chmod(cs.layout.statePath(controlSocket), 0o600); err != nil {
 		_ = listener.Close()
 		release()
 		return nil, fmt.Errorf("restrict access to the control socket: %w", err)
 	}
-	server := &http.Server{Handler: h.controlAPIHandler(), ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Handler: cs.controlAPIHandler(), ReadHeaderTimeout: 10 * time.Second}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -53,24 +64,24 @@ func (h *Host) serveControlSocket() (stop func(), err error) {
 	return func() {
 		_ = server.Close()
 		<-done
-		_ = os.Remove(h.layout.statePath(controlSocket))
+		_ = os.Remove(cs.layout.statePath(controlSocket))
 		release()
 	}, nil
 }
 
-func (h *Host) controlAPIHandler() http.Handler {
+func (cs *controlServer) controlAPIHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
-		report := h.Report(r.Context())
-		h.addBrokerStatus(&report)
+		report := cs.reporter.report(r.Context())
+		cs.brokerClient.addBrokerStatus(&report)
 		writeResponse(w, report, nil)
 	})
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "ok\n")
 	})
-	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) { h.writeMetrics(r.Context(), w) })
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) { cs.writeMetrics(r.Context(), w) })
 	mux.HandleFunc("GET /plan", func(w http.ResponseWriter, r *http.Request) {
-		steps, err := h.Plan(r.Context())
+		steps, err := cs.planner.planCurrent(r.Context())
 		writeResponse(w, steps, err)
 	})
 	mux.HandleFunc("POST /plan", func(w http.ResponseWriter, r *http.Request) {
@@ -79,18 +90,18 @@ func (h *Host) controlAPIHandler() http.Handler {
 			writeResponse(w, nil, err)
 			return
 		}
-		steps, err := h.PlanFor(r.Context(), "declaration", data)
+		steps, err := cs.planner.planProposed(r.Context(), "declaration", data)
 		writeResponse(w, steps, err)
 	})
 	mux.HandleFunc("POST /apply", func(w http.ResponseWriter, r *http.Request) {
 		data, err := io.ReadAll(r.Body)
 		if err == nil {
-			err = h.Accept("declaration", data)
+			err = cs.acceptor.accept("declaration", data)
 		}
-		writeResponse(w, h.node.snapshotState().Seen, err)
+		writeResponse(w, cs.node.snapshotState().Seen, err)
 	})
 	mux.HandleFunc("POST /free-disk", func(w http.ResponseWriter, r *http.Request) {
-		writeResponse(w, h.protection.relieveStateDisk(r.Context()), nil)
+		writeResponse(w, cs.protection.relieveStateDisk(r.Context()), nil)
 	})
 	return mux
 }
@@ -104,8 +115,8 @@ func writeResponse(w http.ResponseWriter, v any, err error) {
 	_ = json.NewEncoder(w).Encode(v)
 }
 
-func (h *Host) writeMetrics(ctx context.Context, w io.Writer) {
-	r := h.Report(ctx)
+func (cs *controlServer) writeMetrics(ctx context.Context, w io.Writer) {
+	r := cs.reporter.report(ctx)
 	phases := map[string]int{}
 	for _, resource := range r.Resources {
 		phases[resource.Phase]++

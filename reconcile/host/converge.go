@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
+	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -16,7 +17,7 @@ func (h *Host) Converge(ctx context.Context) (outcome, cause string, err error) 
 	if h.node.currentDeclaration() == nil {
 		return "", "", nil
 	}
-	loop := h.newNodeLoop()
+	loop := h.converger.newNodeLoop()
 	defer loop.turns.Wait()
 	loop.requestAll(ctx)
 
@@ -31,9 +32,27 @@ func (h *Host) Converge(ctx context.Context) (outcome, cause string, err error) 
 	return loop.result.outcome, loop.result.cause, loop.err
 }
 
+// converger has the parts of the host that the runners and their loop use.
+type converger struct {
+	*environment
+	firewall    *firewallState
+	gate        *dataGate
+	node        *nodeState
+	prefetcher  *imagePrefetcher
+	pruner      *artifactPruner
+	runners     *runner.Set
+	statuses    *statusBoard
+	supervisor  *services.Supervisor
+	surveyDue   chan struct{}
+	surveyor    *surveyor
+	updater     *updater
+	upgrader    *upgrader
+	volumeStore *volumeStore
+}
+
 // nodeLoop gives the runners their turns, and derives the node's outcome from their results.
 type nodeLoop struct {
-	host      *Host
+	*converger
 	turns     *runner.Dispatcher
 	choresDue chan struct{}
 	handOver  atomic.Bool // a turn has prepared a new host binary
@@ -45,17 +64,16 @@ type nodeLoop struct {
 	err         error // why a module could not be observed
 }
 
-func (h *Host) newNodeLoop() *nodeLoop {
-	l := &nodeLoop{host: h, choresDue: make(chan struct{}, 1)}
-	l.turns = &runner.Dispatcher{Set: h.runners, Take: func(ctx context.Context, turn *runner.Turn) runner.Result {
-		return (&moduleTurn{Turn: turn, host: h, loop: l}).take(ctx)
+func (cv *converger) newNodeLoop() *nodeLoop {
+	l := &nodeLoop{converger: cv, choresDue: make(chan struct{}, 1)}
+	l.turns = &runner.Dispatcher{Set: cv.runners, Take: func(ctx context.Context, turn *runner.Turn) runner.Result {
+		return (&moduleTurn{Turn: turn, converger: cv, loop: l}).take(ctx)
 	}}
 	return l
 }
 
 // run keeps the modules converged until ctx is done, or another host process must take over.
 func (l *nodeLoop) run(ctx context.Context) error {
-	h := l.host
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer l.turns.Wait()
@@ -63,29 +81,29 @@ func (l *nodeLoop) run(ctx context.Context) error {
 	defer cancel()
 	l.turns.Retries = true
 
-	if h.node.currentDeclaration() == nil {
-		h.upgrader.markStarted()
+	if l.node.currentDeclaration() == nil {
+		l.upgrader.markStarted()
 	}
-	if !h.awaitDeclaration(ctx) {
+	if !l.awaitDeclaration(ctx) {
 		return nil
 	}
-	if h.upgrader.restarting.Load() {
+	if l.upgrader.restarting.Load() {
 		return ErrHandover
 	}
 	l.requestAll(ctx)
-	background.Go(func() { l.poll(ctx, h.surveyDue) })
+	background.Go(func() { l.poll(ctx, l.surveyDue) })
 	background.Go(func() { l.doChores(ctx) })
 
-	start, restart := h.runners.Mark(), int64(-1)
+	start, restart := l.runners.Mark(), int64(-1)
 	mustExit := func() bool {
 		l.settle()
-		if !h.upgrader.started.Load() && h.runners.AnsweredOrWaiting(start) && h.node.canObserveModules() {
-			h.upgrader.markStarted()
+		if !l.upgrader.started.Load() && l.runners.AnsweredOrWaiting(start) && l.node.canObserveModules() {
+			l.upgrader.markStarted()
 		}
-		if h.upgrader.restarting.Load() && restart < 0 {
-			restart = h.runners.Mark()
+		if l.upgrader.restarting.Load() && restart < 0 {
+			restart = l.runners.Mark()
 		}
-		return l.handOver.Load() || (restart >= 0 && h.runners.Answered(restart))
+		return l.handOver.Load() || (restart >= 0 && l.runners.Answered(restart))
 	}
 	if l.turns.Run(ctx, mustExit) {
 		return ErrHandover
@@ -95,10 +113,10 @@ func (l *nodeLoop) run(ctx context.Context) error {
 
 // requestAll asks for a new result from every module that the node has or should have.
 func (l *nodeLoop) requestAll(ctx context.Context) {
-	l.host.firewall.updateFirewall(ctx)
-	modules := l.host.surveyor.survey(ctx)
-	l.host.runners.RetryFailed()
-	l.host.runners.Request(modules...)
+	l.firewall.updateFirewall(ctx)
+	modules := l.surveyor.survey(ctx)
+	l.runners.RetryFailed()
+	l.runners.Request(modules...)
 }
 
 // poll gives every idle module a turn, periodically and when due is signalled, until ctx is done.
@@ -107,12 +125,12 @@ func (l *nodeLoop) poll(ctx context.Context, due chan struct{}) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(l.host.waits.Poll):
+		case <-time.After(l.waits.Poll):
 		case <-due:
-			time.Sleep(l.host.waits.Debounce)
+			time.Sleep(l.waits.Debounce)
 		}
-		if modules := l.host.surveyor.survey(ctx); ctx.Err() == nil {
-			l.host.runners.Poll(modules...)
+		if modules := l.surveyor.survey(ctx); ctx.Err() == nil {
+			l.runners.Poll(modules...)
 		}
 		trySignal(l.choresDue)
 	}
@@ -120,18 +138,17 @@ func (l *nodeLoop) poll(ctx context.Context, due chan struct{}) {
 
 // settle records the node's outcome if no runner is pending, and reports whether that is so.
 func (l *nodeLoop) settle() bool {
-	h := l.host
-	h.node.mu.Lock()
-	d := h.node.declaration
-	settled, attempts := h.runners.Settled()
+	l.node.mu.Lock()
+	d := l.node.declaration
+	settled, attempts := l.runners.Settled()
 	if !settled || d == nil || (d == l.declaration && attempts == l.attempts) {
-		h.node.mu.Unlock()
+		l.node.mu.Unlock()
 		return settled
 	}
-	failures := h.node.modules.allFailures()
-	l.err = h.node.modules.firstError()
-	h.node.forgetRemovedModules()
-	h.node.mu.Unlock()
+	failures := l.node.modules.allFailures()
+	l.err = l.node.modules.firstError()
+	l.node.forgetRemovedModules()
+	l.node.mu.Unlock()
 
 	if d != l.declaration {
 		trySignal(l.choresDue)
@@ -139,42 +156,41 @@ func (l *nodeLoop) settle() bool {
 	l.declaration = d
 	l.attempts = attempts
 	l.result = summarizeFailures(*d, failures)
-	h.callFaultInjectionHook(PointSettled)
-	h.node.recordOutcome(*d, l.result)
+	l.callFaultInjectionHook(PointSettled)
+	l.node.recordOutcome(*d, l.result)
 	return true
 }
 
 // doChores does the work that belongs to no module, until ctx is done.
 func (l *nodeLoop) doChores(ctx context.Context) {
-	h := l.host
 	var auto autoPruner
 	var guarded *schema.Declaration
 	releasedVolumes := map[string]bool{}
-	defer h.prefetcher.stop()
+	defer l.prefetcher.stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-l.choresDue:
 		}
-		if d := h.node.currentDeclaration(); d != guarded { // a removed port closes without waiting for the firewall's watch
+		if d := l.node.currentDeclaration(); d != guarded { // a removed port closes without waiting for the firewall's watch
 			guarded = d
-			h.firewall.updateFirewall(ctx)
+			l.firewall.updateFirewall(ctx)
 		}
-		h.prefetcher.follow(ctx, h.node.currentDeclaration())
-		if err := h.volumeStore.holdUnusedVolumes(ctx, releasedVolumes); err != nil && ctx.Err() == nil {
-			h.log.Warn("failed to protect unused volumes from the engine's pruning", "error", err)
+		l.prefetcher.follow(ctx, l.node.currentDeclaration())
+		if err := l.volumeStore.holdUnusedVolumes(ctx, releasedVolumes); err != nil && ctx.Err() == nil {
+			l.log.Warn("failed to protect unused volumes from the engine's pruning", "error", err)
 		}
-		h.supervisor.TrimLogs()
-		auto.pruneIfDue(ctx, &h.pruner)
+		l.supervisor.TrimLogs()
+		auto.pruneIfDue(ctx, l.pruner)
 	}
 }
 
 // awaitDeclaration returns true once the host has a declaration or must restart, and false if ctx is done first.
-func (h *Host) awaitDeclaration(ctx context.Context) bool {
+func (cv *converger) awaitDeclaration(ctx context.Context) bool {
 	for {
-		changed := h.runners.Changed()
-		if h.node.currentDeclaration() != nil || h.upgrader.restarting.Load() {
+		changed := cv.runners.Changed()
+		if cv.node.currentDeclaration() != nil || cv.upgrader.restarting.Load() {
 			return true
 		}
 		select {

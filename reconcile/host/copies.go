@@ -15,15 +15,15 @@ import (
 )
 
 // interruptsCopy reports whether a step replaces or restarts a copy other than the first. A rollback restores all copies at once.
-func (u *moduleUpdate) interruptsCopy(step Step) bool {
-	w, _ := findResourceByID(u.resources, step.ID)
-	return copies.First(w.Resource) != w.ID && !u.restoring && (step.Action == Replace || step.Action == Restart)
+func (p *modulePlan) interruptsCopy(step Step) bool {
+	w, _ := findResourceByID(p.resources, step.ID)
+	return copies.First(w.Resource) != w.ID && !p.restoring && (step.Action == Replace || step.Action == Restart)
 }
 
 // isRolled reports whether rollCopies applies a resource's step. A copy that another resource waits for cannot be left until then.
-func (u *moduleUpdate) isRolled(id string) bool {
-	return slices.ContainsFunc(u.steps, func(step Step) bool { return step.ID == id && u.interruptsCopy(step) }) &&
-		!slices.ContainsFunc(u.nodeResources, func(r schema.Resource) bool { return r.Type != schema.TypeJob && containsResourceID(r.After, r.ID, id) })
+func (p *modulePlan) isRolled(id string) bool {
+	return slices.ContainsFunc(p.steps, func(step Step) bool { return step.ID == id && p.interruptsCopy(step) }) &&
+		!slices.ContainsFunc(p.nodeResources, func(r schema.Resource) bool { return r.Type != schema.TypeJob && containsResourceID(r.After, r.ID, id) })
 }
 
 // awaitEarlierCopies keeps the copies that are not rolled from being interrupted together.
@@ -63,7 +63,7 @@ func (u *moduleUpdate) suspendReplacedCopies(ctx context.Context, first string) 
 	if err != nil {
 		return err
 	}
-	backends := u.host.routes.backends()
+	backends := u.routes.backends()
 	for _, c := range containers {
 		if b := backends[c.Resource()]; c.Previous && c.Running() && b.Group() == first && b.Container != c.ID && isServing(b) {
 			if err := u.suspend(ctx, c); err != nil {
@@ -77,26 +77,26 @@ func (u *moduleUpdate) suspendReplacedCopies(ctx context.Context, first string) 
 // checkCopies refuses a container with added copies for the reasons that the controller cannot see.
 func (t *fileHandover) checkCopies(ctx context.Context) error {
 	first := copies.Original(t.w.ID)
-	i := slices.IndexFunc(t.update.resources, func(w DesiredResource) bool { return w.ID != first && copies.Original(w.ID) == first })
+	i := slices.IndexFunc(t.plan.resources, func(w DesiredResource) bool { return w.ID != first && copies.Original(w.ID) == first })
 	isOnlyChance := t.w.ID == first && t.old.ID == "" // refusing it would leave nothing running
-	if i < 0 || isOnlyChance || t.update.release.hasIdenticalResource(t.w) {
+	if i < 0 || isOnlyChance || t.plan.release.hasIdenticalResource(t.w) {
 		return nil
 	}
 	if carried := t.carriedByAnyCopy(first); len(carried) > 0 {
 		return fmt.Errorf("copies cannot share the kept path %s, which is a single file or has files of the image; "+
-			"store the data in a directory of its own, or stay at mesh scale %s %s=1", carried[0].Path, t.update.module, path.Base(first))
+			"store the data in a directory of its own, or stay at mesh scale %s %s=1", carried[0].Path, t.plan.module, path.Base(first))
 	}
 	for _, m := range slices.Concat(t.declared, t.w.Mounts) {
-		if !m.ReadOnly && t.update.resources[i].Labels[copies.LabelShares] == "" { // as in a push, or with an older builder
-			message, remedy := copies.DescribeSharing(first, t.update.countCopies(first), m.Target)
+		if !m.ReadOnly && t.plan.resources[i].Labels[copies.LabelShares] == "" { // as in a push, or with an older builder
+			message, remedy := copies.DescribeSharing(first, t.plan.countCopies(first), m.Target)
 			return errors.New(message + "; " + remedy)
 		}
 	}
 	if t.w.ID == first || len(t.w.Routes) == 0 {
 		return nil
 	}
-	ingresses, err := t.update.host.ingressClient().Broadcast(ctx, control.Request{Op: control.OpStatus})
-	t.update.host.logIngressError(t.w.ID, err)
+	ingresses, err := t.ingressClient().Broadcast(ctx, control.Request{Op: control.OpStatus})
+	t.logIngressError(t.w.ID, err)
 	if len(ingresses) > 0 && !slices.ContainsFunc(ingresses, func(r control.Response) bool { return r.Balances }) {
 		return errors.New("the node's ingress is too old to balance requests between copies; upgrade it with mesh deploy ingress")
 	}
@@ -105,16 +105,16 @@ func (t *fileHandover) checkCopies(ctx context.Context) error {
 
 // carriedByAnyCopy returns the kept paths that are copied into a container instead of being mounted.
 func (t *fileHandover) carriedByAnyCopy(first string) []layer.Volume {
-	w, _ := findResourceByID(t.update.resources, first)
-	if running := t.update.snapshot.containers[first]; t.w.ID != first && running.Labels[engine.LabelSpec] == w.Spec {
+	w, _ := findResourceByID(t.plan.resources, first)
+	if running := t.plan.snapshot.containers[first]; t.w.ID != first && running.Labels[engine.LabelSpec] == w.Spec {
 		return slices.Concat(t.carried, layer.Carried(running))
 	}
 	return t.carried
 }
 
-func (u *moduleUpdate) countCopies(first string) int {
+func (p *modulePlan) countCopies(first string) int {
 	var resources []schema.Resource
-	for _, w := range u.resources {
+	for _, w := range p.resources {
 		resources = append(resources, w.Resource)
 	}
 	return copies.Count(resources)[path.Base(first)]

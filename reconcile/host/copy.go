@@ -30,7 +30,7 @@ import (
 // fileTransfer is one `mesh cp`. The host reads and writes the files itself, so the image needs no program.
 type fileTransfer struct {
 	command.FileCopy
-	machine   dataMachine
+	machine   *dataMachine
 	module    string
 	container *os.Root // its file system; nil unless it runs
 	inUse     bool     // some container of the module runs
@@ -41,7 +41,7 @@ type fileTransfer struct {
 
 var errNoLongerKept = errors.New("the running version does not keep this path, so a deploy could lose the files; run mesh volume add, and deploy")
 
-func (m dataMachine) copyFiles(ctx context.Context, grant command.TunnelGrant, stdio stream.Stdio) error {
+func (m *dataMachine) copyFiles(ctx context.Context, grant command.TunnelGrant, stdio stream.Stdio) error {
 	t := &fileTransfer{FileCopy: *grant.Copy, machine: m, module: schema.ModuleOf(grant.Resource)}
 	t.inUse = m.CheckNotRunning(ctx, t.module) != nil
 	var err error
@@ -72,8 +72,8 @@ func (m dataMachine) copyFiles(ctx context.Context, grant command.TunnelGrant, s
 	return t.send(data, t.Within, stdio)
 }
 
-func (m dataMachine) openContainer(ctx context.Context, resource string) (*os.Root, error) {
-	c, err := m.containers.RunningContainer(ctx, resource)
+func (m *dataMachine) openContainer(ctx context.Context, resource string) (*os.Root, error) {
+	c, err := m.logKeeper.commandMachine().RunningContainer(ctx, resource)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (t *fileTransfer) openData(ctx context.Context) (*os.Root, error) {
 // prepareKeptPath allows for a volume that is not mounted on its path. A container then has its own copy of the files, which
 // replaces the volume's when it stops.
 func (t *fileTransfer) prepareKeptPath(ctx context.Context, v layer.Volume) error {
-	containers, err := t.machine.host.written.currentContainers(ctx, t.module)
+	containers, err := t.machine.written.currentContainers(ctx, t.module)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (t *fileTransfer) prepareKeptPath(ctx context.Context, v layer.Volume) erro
 		if t.Upload {
 			return fmt.Errorf("%s gets the files of %s only when it starts; first run mesh stop %[1]s", t.module, v.Path)
 		}
-		_, err = t.machine.host.written.refreshCarriedFiles(ctx, command.BackupIn{Module: t.module, Parts: []command.BackupPart{{BackupPart: api.BackupPart{Name: t.Volume}}}})
+		_, err = t.machine.written.refreshCarriedFiles(ctx, command.BackupIn{Module: t.module, Parts: []command.BackupPart{{BackupPart: api.BackupPart{Name: t.Volume}}}})
 		if err != nil {
 			return err
 		}
@@ -201,7 +201,7 @@ func (t *fileTransfer) checkVisible(name string) error {
 func (t *fileTransfer) watchData(data *os.Root) func() error {
 	type state struct{ assigned, started bool }
 	read := func() state {
-		d := t.machine.host.node.currentDeclaration()
+		d := t.machine.node.currentDeclaration()
 		if d == nil {
 			return state{}
 		}

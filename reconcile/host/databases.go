@@ -10,8 +10,8 @@ import (
 )
 
 // databaseHandlers returns the handlers of the commands that open and measure modules' data.
-func (h *Host) databaseHandlers(machine *commands.Machine, tunnels *streams.Server) []commands.Handler {
-	runner := &appdata.Runner{Node: h.cfg.Node, StateDir: h.layout.State, Machine: dataMachine{h, machine}}
+func (cr *commandRouter) databaseHandlers(tunnels *streams.Server) []commands.Handler {
+	runner := &appdata.Runner{Node: cr.cfg.Node, StateDir: cr.layout.State, Machine: cr.data}
 	open := func(ctx context.Context, order command.Order) (any, error) {
 		return nil, tunnels.OpenDatabase(ctx, order, runner.ServeDatabase)
 	}

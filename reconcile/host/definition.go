@@ -23,26 +23,26 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 	if err := u.pullImageIfMissing(ctx, w); err != nil {
 		return "", err
 	}
-	handover, err := u.startFileHandover(ctx, w)
+	handover, err := u.factory.startFileHandover(ctx, u.modulePlan, w, u.suspend)
 	if err != nil {
 		return "", err
 	}
 	if err := handover.checkCopies(ctx); err != nil {
 		return "", err
 	}
-	definition, err := u.containerDefinition(ctx, handover.w)
+	definition, err := u.factory.containerDefinition(ctx, u.modulePlan, handover.w)
 	if err != nil {
 		return "", err
 	}
-	id, err := u.host.engine.Create(ctx, definition)
+	id, err := u.engine.Create(ctx, definition)
 	if errors.Is(err, engine.ErrNotFound) && u.pullImageIfMissing(ctx, w) == nil { // the image or the container's new network was just pruned, so retry once
-		id, err = u.host.engine.Create(ctx, definition)
+		id, err = u.engine.Create(ctx, definition)
 	}
 	if err != nil {
 		return "", err
 	}
-	u.host.written.saveStartup(id, layer.Startup{})
-	if err := errors.Join(handover.finish(ctx, id), u.host.containerFiles.chownContainerFiles(ctx, w, id)); err != nil {
+	u.written.saveStartup(id, layer.Startup{})
+	if err := errors.Join(handover.finish(ctx, id), u.containerFiles.chownContainerFiles(ctx, w, id)); err != nil {
 		return "", err
 	}
 	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, isPrivateSecretFileWithoutOwner) {
@@ -52,46 +52,59 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 	if err != nil {
 		return "", err
 	}
-	return id, u.grantContainersSecretAccess(ctx, containers)
+	return id, u.pathWriter.grantContainersSecretAccess(ctx, u.modulePlan, containers)
+}
+
+// containerFactory prepares the containers of updates and of jobs.
+type containerFactory struct {
+	*environment
+	containerFiles *containerFileStore
+	gate           *dataGate
+	guests         *guestAccess
+	node           *nodeState
+	releases       *lastGoodStore
+	store          *artifactStore
+	volumeStore    *volumeStore
+	written        *writtenFiles
 }
 
 // containerDefinition converts a declared container into an [engine.Definition], with the image name,
 // networks, environment and mounts resolved for this machine.
-func (u *moduleUpdate) containerDefinition(ctx context.Context, w DesiredResource) (engine.Definition, error) {
+func (f *containerFactory) containerDefinition(ctx context.Context, p *modulePlan, w DesiredResource) (engine.Definition, error) {
 	expanded, err := w.expandCommands()
 	if err != nil {
 		return engine.Definition{}, err
 	}
 	d := engine.Definition{
-		Name: engine.NextName(u.host.cfg.Node, w.ID), Image: u.host.store.engineImageName(w.Image), Resource: expanded,
-		Maker: u.host.ownerLabels(), Networks: map[string]string{}, OOMScore: oomScore(schema.ModuleOf(w.ID)),
+		Name: engine.NextName(f.cfg.Node, w.ID), Image: f.store.engineImageName(w.Image), Resource: expanded,
+		Maker: f.ownerLabels(), Networks: map[string]string{}, OOMScore: oomScore(schema.ModuleOf(w.ID)),
 	}
 	for _, name := range w.Networks {
-		d.Networks[name] = u.host.engineNetworkName(name)
+		d.Networks[name] = f.engineNetworkName(name)
 	}
 	if w.RunOnce {
 		d.Resource.Restart = "no"
 	}
-	image, err := u.host.engine.InspectImage(ctx, d.Image)
+	image, err := f.engine.InspectImage(ctx, d.Image)
 	if err != nil {
 		return d, err
 	}
-	if d.Env, err = containerEnv(w, u.paths); err != nil {
+	if d.Env, err = containerEnv(w, p.paths); err != nil {
 		return d, err
 	}
-	if err := u.host.guests.addVMSettings(w, &d); err != nil {
+	if err := f.guests.addVMSettings(w, &d); err != nil {
 		return d, err
 	}
-	if d.Resource.Mounts, err = u.prepareMounts(ctx, w, image); err != nil {
+	if d.Resource.Mounts, err = f.prepareMounts(ctx, p, w, image); err != nil {
 		return d, err
 	}
-	d.OwnedSources = u.ownedSources(d.Resource.Mounts)
-	if d.Resource.Mounts, err = u.withGateMount(w, d.Resource.Mounts); err != nil {
+	d.OwnedSources = p.ownedSources(d.Resource.Mounts)
+	if d.Resource.Mounts, err = f.withGateMount(p, w, d.Resource.Mounts); err != nil {
 		return d, err
 	}
-	check, err := json.Marshal(u.host.imageHealthcheck(ctx, w, image))
+	check, err := json.Marshal(f.imageHealthcheck(ctx, w, image))
 	module, id, _ := strings.Cut(w.ID, "/")
-	d.NoModuleAlias = slices.ContainsFunc(u.resources, func(other DesiredResource) bool {
+	d.NoModuleAlias = slices.ContainsFunc(p.resources, func(other DesiredResource) bool {
 		return other.Type == schema.TypeContainer && (other.ID == module+"/"+module || other.Hostname == module || slices.Contains(other.Aliases, module))
 	})
 	if w.Hostname == module {
@@ -99,12 +112,12 @@ func (u *moduleUpdate) containerDefinition(ctx context.Context, w DesiredResourc
 	}
 	d.Labels = map[string]string{}
 	maps.Copy(d.Labels, w.Labels)
-	maps.Copy(d.Labels, u.host.ownerLabels())
+	maps.Copy(d.Labels, f.ownerLabels())
 	maps.Copy(d.Labels, map[string]string{
 		engine.LabelModule: module, engine.LabelID: id,
 		engine.LabelSpec: w.Spec, engine.LabelRestart: cmp.Or(d.Resource.Restart, "always"),
-		engine.LabelEpoch:       strconv.FormatInt(u.declaration.Epoch, 10),
-		engine.LabelGeneration:  strconv.FormatInt(u.declaration.Generation, 10),
+		engine.LabelEpoch:       strconv.FormatInt(p.declaration.Epoch, 10),
+		engine.LabelGeneration:  strconv.FormatInt(p.declaration.Generation, 10),
 		engine.LabelHealthcheck: string(check),
 	})
 	return d, err
@@ -112,17 +125,17 @@ func (u *moduleUpdate) containerDefinition(ctx context.Context, w DesiredResourc
 
 // prepareMounts creates the volumes, directories and files that a container mounts. The returned mounts use
 // the actual paths on this machine and the container engine's volume names.
-func (u *moduleUpdate) prepareMounts(ctx context.Context, w DesiredResource, image engine.Image) ([]schema.Mount, error) {
+func (f *containerFactory) prepareMounts(ctx context.Context, p *modulePlan, w DesiredResource, image engine.Image) ([]schema.Mount, error) {
 	mounts := slices.Concat(w.Mounts, imageVolumeMounts(w.Resource, image))
 	for i, m := range mounts {
 		var err error
 		switch {
 		case m.Volume != "":
-			mounts[i].Volume, err = u.host.volumeStore.ensureVolume(ctx, schema.ModuleOf(w.ID), m.Volume)
-		case m.Source == certificateDir && m.ReadOnly && u.paths.resolvePath(m.Source) == m.Source && !usesOwnCertificateFile(w.Resource, m):
+			mounts[i].Volume, err = f.volumeStore.ensureVolume(ctx, schema.ModuleOf(w.ID), m.Volume)
+		case m.Source == certificateDir && m.ReadOnly && p.paths.resolvePath(m.Source) == m.Source && !usesOwnCertificateFile(w.Resource, m):
 			mounts[i] = mountCertificateBundle(m, otherCertificateBundles)
 		default:
-			mounts[i].Source = u.paths.resolvePath(m.Source)
+			mounts[i].Source = p.paths.resolvePath(m.Source)
 			if _, missing := os.Lstat(mounts[i].Source); m.Create && missing != nil {
 				err = os.MkdirAll(mounts[i].Source, 0o755)
 			}
@@ -131,6 +144,6 @@ func (u *moduleUpdate) prepareMounts(ctx context.Context, w DesiredResource, ima
 			return nil, fmt.Errorf("prepare container mount %s: %w", m.Target, err)
 		}
 	}
-	fileMounts, err := u.host.containerFiles.writeContainerFiles(w)
+	fileMounts, err := f.containerFiles.writeContainerFiles(w)
 	return append(mounts, fileMounts...), err
 }

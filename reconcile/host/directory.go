@@ -16,27 +16,27 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (u *moduleUpdate) applyDirectory(w DesiredResource) error {
-	created, err := u.makeDirectory(w.Path, w.Mode, w.Owner)
+func (pw *pathWriter) applyDirectory(p *modulePlan, w DesiredResource) error {
+	created, err := pw.makeDirectory(p, w.Path, w.Mode, w.Owner)
 	if err != nil {
 		return err
 	}
-	if created || u.host.owned.get(w.ID).Path != "" {
-		return u.recordOwnedPath(w)
+	if created || pw.owned.get(w.ID).Path != "" {
+		return pw.recordOwnedPath(p, w)
 	}
 	return nil
 }
 
 // makeDirectory creates a declared directory or updates its mode and owner, and reports whether it created
 // the directory.
-func (u *moduleUpdate) makeDirectory(declared, mode, owner string) (bool, error) {
-	u.host.locks.directories.Lock()
-	defer u.host.locks.directories.Unlock()
-	outer := u.containerWritableAncestor(path.Clean(declared))
+func (pw *pathWriter) makeDirectory(p *modulePlan, declared, mode, owner string) (bool, error) {
+	pw.locks.directories.Lock()
+	defer pw.locks.directories.Unlock()
+	outer := p.containerWritableAncestor(path.Clean(declared))
 	if outer == "" {
-		return files.MakeDirectory(u.host.layout.Path(declared), mode, owner)
+		return files.MakeDirectory(pw.layout.Path(declared), mode, owner)
 	}
-	created, err := makeDirectoryIn(u.host.layout.Path(outer), "."+path.Clean(declared)[len(outer):], mode, owner)
+	created, err := makeDirectoryIn(pw.layout.Path(outer), "."+path.Clean(declared)[len(outer):], mode, owner)
 	if err != nil {
 		err = fmt.Errorf("set up directory %s: %w (a container can write to %s, so symlinks must not point outside that directory)", declared, err, outer)
 	}
@@ -45,11 +45,11 @@ func (u *moduleUpdate) makeDirectory(declared, mode, owner string) (bool, error)
 
 // containerWritableAncestor returns the topmost ancestor of dir that is mounted read-write in one of the
 // module's containers, or "" if there is none. Mounts outside the module's directory resources are ignored.
-func (u *moduleUpdate) containerWritableAncestor(dir string) (outer string) {
-	for _, container := range u.resources {
+func (p *modulePlan) containerWritableAncestor(dir string) (outer string) {
+	for _, container := range p.resources {
 		for _, m := range container.Mounts {
 			source := path.Clean(m.Source)
-			declared := slices.ContainsFunc(u.resources, func(w DesiredResource) bool {
+			declared := slices.ContainsFunc(p.resources, func(w DesiredResource) bool {
 				return w.Type == schema.TypeDirectory && isWithinDir(source, path.Clean(w.Path))
 			})
 			if declared && !m.ReadOnly && isWithinDir(path.Dir(cmp.Or(outer, dir)), source) {

@@ -52,46 +52,46 @@ func (pr *protection) diskGuards() []*diskguard.Guard {
 }
 
 // startProtection watches memory, the disk of the host's state and the engine's disk, until ctx is done.
-func (h *Host) startProtection(ctx context.Context, running *sync.WaitGroup) {
-	if !h.cfg.Protect {
+func (m *guardedMachine) startProtection(ctx context.Context, running *sync.WaitGroup) {
+	if !m.cfg.Protect {
 		for _, name := range []string{diskStateFile, engineDiskStateFile} {
-			diskguard.New(diskguard.Config{StateFile: h.layout.statePath(name), Machine: guardedMachine{h}, Log: h.log}).ResumeAll()
-			_ = os.Remove(h.layout.statePath(name))
+			diskguard.New(diskguard.Config{StateFile: m.layout.statePath(name), Machine: m, Log: m.log}).ResumeAll()
+			_ = os.Remove(m.layout.statePath(name))
 		}
-		_ = os.Remove(h.layout.statePath(reserveFile))
+		_ = os.Remove(m.layout.statePath(reserveFile))
 		return
 	}
-	guard := h.addStateDiskGuard()
+	guard := m.addStateDiskGuard()
 	running.Go(func() { guard.Run(ctx) })
-	running.Go(func() { h.guardEngineDisk(ctx) })
-	running.Go(func() { h.protection.watchMemory(ctx) })
-	running.Go(func() { h.protection.newMemoryGuard().Run(ctx) })
+	running.Go(func() { m.guardEngineDisk(ctx) })
+	running.Go(func() { m.protection.watchMemory(ctx) })
+	running.Go(func() { m.protection.newMemoryGuard().Run(ctx) })
 }
 
-func (h *Host) addStateDiskGuard() *diskguard.Guard {
-	return h.addDiskGuard(diskguard.Config{Dir: h.layout.State, ReserveFile: h.layout.statePath(reserveFile), StateFile: h.layout.statePath(diskStateFile)})
+func (m *guardedMachine) addStateDiskGuard() *diskguard.Guard {
+	return m.addDiskGuard(diskguard.Config{Dir: m.layout.State, ReserveFile: m.layout.statePath(reserveFile), StateFile: m.layout.statePath(diskStateFile)})
 }
 
-func (h *Host) addDiskGuard(config diskguard.Config) *diskguard.Guard {
-	config.Machine, config.Log = guardedMachine{h}, h.log
+func (m *guardedMachine) addDiskGuard(config diskguard.Config) *diskguard.Guard {
+	config.Machine, config.Log = m, m.log
 	guard := diskguard.New(config)
-	h.protection.mu.Lock()
-	defer h.protection.mu.Unlock()
-	h.protection.guards = append(h.protection.guards, guard)
+	m.protection.mu.Lock()
+	defer m.protection.mu.Unlock()
+	m.protection.guards = append(m.protection.guards, guard)
 	return guard
 }
 
 // guardEngineDisk protects the engine's disk if it is a separate one. It needs no reserve, because Mesh's servers store nothing there.
-func (h *Host) guardEngineDisk(ctx context.Context) {
-	if h.engine == nil {
+func (m *guardedMachine) guardEngineDisk(ctx context.Context) {
+	if m.engine == nil {
 		return
 	}
-	dir, err := backoff.RetryValue(ctx, backoff.Policy{Delay: time.Second, MaxDelay: time.Minute}, func() (string, error) { return h.engine.DataDirectory(ctx) })
+	dir, err := backoff.RetryValue(ctx, backoff.Policy{Delay: time.Second, MaxDelay: time.Minute}, func() (string, error) { return m.engine.DataDirectory(ctx) })
 	if err != nil {
 		return
 	}
-	if size := diskguard.ReadSpace(dir).Total; size > 0 && size != diskguard.ReadSpace(h.layout.State).Total {
-		h.addDiskGuard(diskguard.Config{Dir: dir, StateFile: h.layout.statePath(engineDiskStateFile)}).Run(ctx)
+	if size := diskguard.ReadSpace(dir).Total; size > 0 && size != diskguard.ReadSpace(m.layout.State).Total {
+		m.addDiskGuard(diskguard.Config{Dir: dir, StateFile: m.layout.statePath(engineDiskStateFile)}).Run(ctx)
 	}
 }
 
@@ -131,8 +131,8 @@ func (pr *protection) stopContainer(ctx context.Context, id string) error {
 }
 
 // handlePrune also deletes the build cache. It reports the change in the disks' use, because engines count shared layers repeatedly.
-func (h *Host) handlePrune(ctx context.Context, _ command.Order) (any, error) {
-	guards := h.protection.diskGuards()
+func (m *guardedMachine) handlePrune(ctx context.Context, _ command.Order) (any, error) {
+	guards := m.protection.diskGuards()
 	used := func() (bytes int64) {
 		for _, guard := range guards {
 			bytes += guard.Used()
@@ -140,10 +140,10 @@ func (h *Host) handlePrune(ctx context.Context, _ command.Order) (any, error) {
 		return bytes
 	}
 	withCache := used()
-	cacheErr := guardedMachine{h}.DeleteBuildCache(ctx)
+	cacheErr := m.DeleteBuildCache(ctx)
 	before := used()
-	out, err := h.Prune(ctx)
-	if d := h.node.currentDeclaration(); d != nil && d.Modules["builder"] != "" {
+	out, err := m.pruner.pruneExcept(ctx, newNeededArtifacts())
+	if d := m.node.currentDeclaration(); d != nil && d.Modules["builder"] != "" {
 		out.BuildCache = max(0, withCache-before)
 	}
 	if after := used(); after < before && out.Freed > 0 { // otherwise another writer has hidden the change
@@ -195,7 +195,7 @@ func freeDiskWithoutDaemon(ctx context.Context, layout Layout) (pressure.Disk, e
 		return pressure.Disk{}, err
 	}
 	defer h.Close()
-	h.addStateDiskGuard()
+	h.guarded.addStateDiskGuard()
 	return h.protection.relieveStateDisk(ctx), nil
 }
 
@@ -210,69 +210,76 @@ func (pr *protection) relieveStateDisk(ctx context.Context) pressure.Disk {
 	return guards[0].Status()
 }
 
-// guardedMachine implements [diskguard.Machine].
-type guardedMachine struct{ host *Host }
+// guardedMachine starts the disk guards, and implements [diskguard.Machine] for them.
+type guardedMachine struct {
+	*environment
+	node        *nodeState
+	protection  *protection
+	pruner      *artifactPruner
+	restarter   *restarter
+	volumeStore *volumeStore
+}
 
-func (m guardedMachine) StatusChanged() { trySignal(m.host.resultDue) }
+func (m *guardedMachine) StatusChanged() { trySignal(m.resultDue) }
 
-func (m guardedMachine) RunsServers() bool { return holdsServerData(m.host.node.currentDeclaration()) }
+func (m *guardedMachine) RunsServers() bool { return holdsServerData(m.node.currentDeclaration()) }
 
-func (m guardedMachine) RestartBroker(ctx context.Context) error {
+func (m *guardedMachine) RestartBroker(ctx context.Context) error {
 	ids := []string{"broker/server", "foundation/broker"}
 	isBroker := func(r schema.Resource) bool { return slices.Contains(ids, r.ID) }
-	if d := m.host.node.currentDeclaration(); d == nil || !slices.ContainsFunc(d.Resources, isBroker) {
+	if d := m.node.currentDeclaration(); d == nil || !slices.ContainsFunc(d.Resources, isBroker) {
 		return nil
 	}
 	payload, err := json.Marshal(command.RestartIn{Resources: ids})
 	if err != nil {
 		return err
 	}
-	m.host.log.Warn("restarting the broker, because its disk was full")
-	_, err = m.host.handleRestart(ctx, command.Order{Payload: payload})
+	m.log.Warn("restarting the broker, because its disk was full")
+	_, err = m.restarter.handleRestart(ctx, command.Order{Payload: payload})
 	return err
 }
 
-func (m guardedMachine) DeleteImages(ctx context.Context) error {
-	if m.host.cfg.PruneSeconds < 0 {
+func (m *guardedMachine) DeleteImages(ctx context.Context) error {
+	if m.cfg.PruneSeconds < 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 	defer cancel()
-	_, err := m.host.Prune(ctx)
+	_, err := m.pruner.pruneExcept(ctx, newNeededArtifacts())
 	return err
 }
 
-func (m guardedMachine) DeleteBuildCache(ctx context.Context) error {
+func (m *guardedMachine) DeleteBuildCache(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 	defer cancel()
-	return pressure.DeleteBuildCache(ctx, m.host.layout.Path(pressure.BuilderDirectory))
+	return pressure.DeleteBuildCache(ctx, m.layout.Path(pressure.BuilderDirectory))
 }
 
-func (m guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, error) {
+func (m *guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, error) {
 	paths := map[string][]string{}
 	add := func(module, name string) {
-		if name != "" && !isWithinDir(m.host.layout.State, name) { // a mount of / does not make the whole disk the module's
+		if name != "" && !isWithinDir(m.layout.State, name) { // a mount of / does not make the whole disk the module's
 			paths[module] = append(paths[module], name)
 		}
 	}
-	add("stored logs", m.host.layout.statePath(logArchiveDirectory))
-	add("restore points", appdata.PointsPath(m.host.layout.State))
-	if d := m.host.node.currentDeclaration(); d != nil {
+	add("stored logs", m.layout.statePath(logArchiveDirectory))
+	add("restore points", appdata.PointsPath(m.layout.State))
+	if d := m.node.currentDeclaration(); d != nil {
 		for _, r := range d.Resources {
 			if r.Type == schema.TypeDirectory {
-				add(schema.ModuleOf(r.ID), m.host.layout.Path(r.Path))
+				add(schema.ModuleOf(r.ID), m.layout.Path(r.Path))
 			}
 		}
 	}
-	if m.host.engine == nil {
+	if m.engine == nil {
 		return paths, nil
 	}
-	containers, err := m.host.engine.List(ctx, m.host.ownerLabels())
+	containers, err := m.engine.List(ctx, m.ownerLabels())
 	if err != nil {
 		return paths, err
 	}
 	for _, c := range containers {
-		layer, err := m.host.engine.LayerDirectory(ctx, c.ID)
+		layer, err := m.engine.LayerDirectory(ctx, c.ID)
 		if err != nil && !errors.Is(err, engine.ErrNotFound) {
 			return paths, err
 		}
@@ -283,20 +290,20 @@ func (m guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, e
 			}
 		}
 	}
-	volumes, err := m.host.volumeStore.listVolumes(ctx, containers)
+	volumes, err := m.volumeStore.listVolumes(ctx, containers)
 	for _, v := range volumes {
 		add(v.Module, v.Path)
 	}
 	return paths, err
 }
 
-func (m guardedMachine) ApplicationContainers(ctx context.Context, module string) (ids []string) {
-	if m.host.engine == nil || isServer(module) {
+func (m *guardedMachine) ApplicationContainers(ctx context.Context, module string) (ids []string) {
+	if m.engine == nil || isServer(module) {
 		return nil
 	}
-	containers, err := m.host.engine.List(ctx, m.host.ownerLabels())
+	containers, err := m.engine.List(ctx, m.ownerLabels())
 	if err != nil {
-		m.host.log.Warn("failed to suspend a module that is filling the disk", "module", module, "error", err)
+		m.log.Warn("failed to suspend a module that is filling the disk", "module", module, "error", err)
 	}
 	for _, c := range containers {
 		if c.Labels[engine.LabelModule] == module {
@@ -307,26 +314,26 @@ func (m guardedMachine) ApplicationContainers(ctx context.Context, module string
 }
 
 // Suspend uses SIGSTOP and not the engine's pause. That needs no disk space, and mesh exec can still delete the container's files.
-func (m guardedMachine) Suspend(ctx context.Context, containers []string) (exist bool) {
-	if m.host.engine == nil {
+func (m *guardedMachine) Suspend(ctx context.Context, containers []string) (exist bool) {
+	if m.engine == nil {
 		return false
 	}
 	for _, id := range containers {
-		c, err := m.host.engine.Inspect(ctx, id)
+		c, err := m.engine.Inspect(ctx, id)
 		exist = exist || !errors.Is(err, engine.ErrNotFound)
 		if !c.Running() {
 			continue
 		}
-		if last, _ := m.host.protection.suspended.Swap(id, c.Started.UnixNano()); last != c.Started.UnixNano() {
+		if last, _ := m.protection.suspended.Swap(id, c.Started.UnixNano()); last != c.Started.UnixNano() {
 			signalContainer(id, syscall.SIGSTOP)
 		}
 	}
 	return exist
 }
 
-func (m guardedMachine) Resume(containers []string) {
+func (m *guardedMachine) Resume(containers []string) {
 	for _, id := range containers {
-		m.host.protection.suspended.Delete(id)
+		m.protection.suspended.Delete(id)
 		signalContainer(id, syscall.SIGCONT)
 	}
 }

@@ -10,37 +10,51 @@ import (
 
 	"github.com/mesh-control/mesh/internal/lostaddress"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // Dismantle stops and removes this host's containers, networks and services. Files and data are kept. It is
 // the first step of uninstalling a node.
-func (h *Host) Dismantle(ctx context.Context) error { return h.removeWorkloads(ctx, false) }
+func (h *Host) Dismantle(ctx context.Context) error { return h.dismantler.removeWorkloads(ctx, false) }
 
 // Destroy is like [Host.Dismantle], but also deletes this host's volumes with their data.
-func (h *Host) Destroy(ctx context.Context) error { return h.removeWorkloads(ctx, true) }
+func (h *Host) Destroy(ctx context.Context) error { return h.dismantler.removeWorkloads(ctx, true) }
 
-func (h *Host) removeWorkloads(ctx context.Context, deleteVolumes bool) error {
+// dismantler removes everything that the host runs.
+type dismantler struct {
+	*environment
+	firewall    *firewallState
+	node        *nodeState
+	owned       *ownedResourceStore
+	ports       *portGuard
+	routes      *backendRouter
+	supervisor  *services.Supervisor
+	volumeStore *volumeStore
+	written     *writtenFiles
+}
+
+func (dm *dismantler) removeWorkloads(ctx context.Context, deleteVolumes bool) error {
 	var problems []error
-	status := h.supervisor.Status()
+	status := dm.supervisor.Status()
 	for _, id := range slices.Sorted(maps.Keys(status)) {
-		problems = append(problems, h.supervisor.Remove(id))
+		problems = append(problems, dm.supervisor.Remove(id))
 	}
-	if h.engine != nil {
-		problems = append(problems, h.removeAllContainers(ctx, deleteVolumes))
+	if dm.engine != nil {
+		problems = append(problems, dm.removeAllContainers(ctx, deleteVolumes))
 	}
 	if errors.Join(problems...) == nil { // otherwise a server may still be running
-		problems = append(problems, h.ports.removeGuard())
+		problems = append(problems, dm.ports.removeGuard())
 	}
-	problems = append(problems, h.firewall.firewallChain().Remove(ctx), h.layout.nodesChain().Remove(ctx))
-	problems = append(problems, lostaddress.Release(h.cfg.Address))
-	for id, o := range h.owned.all() {
+	problems = append(problems, dm.firewall.firewallChain().Remove(ctx), dm.layout.nodesChain().Remove(ctx))
+	problems = append(problems, lostaddress.Release(dm.cfg.Address))
+	for id, o := range dm.owned.all() {
 		if o.Type == schema.TypeContainer || o.Type == schema.TypeService {
-			problems = append(problems, h.owned.remove(id))
+			problems = append(problems, dm.owned.remove(id))
 		}
 	}
-	h.node.updateState(func(s *state) { s.HasGate = false })
-	_ = os.Remove(h.layout.gateFile()) // most often missing, and the next boot removes it anyway
+	dm.node.updateState(func(s *state) { s.HasGate = false })
+	_ = os.Remove(dm.layout.gateFile()) // most often missing, and the next boot removes it anyway
 	return errors.Join(problems...)
 }
 
@@ -53,8 +67,8 @@ func (h *Host) RemoveImages(ctx context.Context) error {
 	return h.engine.RemoveImages(ctx, h.cfg.ProxyAddress())
 }
 
-func (h *Host) removeAllContainers(ctx context.Context, deleteVolumes bool) error {
-	found, err := h.engine.List(ctx, h.ownerLabels())
+func (dm *dismantler) removeAllContainers(ctx context.Context, deleteVolumes bool) error {
+	found, err := dm.engine.List(ctx, dm.ownerLabels())
 	if err != nil {
 		return fmt.Errorf("list containers to remove: %w", err)
 	}
@@ -64,15 +78,15 @@ func (h *Host) removeAllContainers(ctx context.Context, deleteVolumes bool) erro
 			observed.containers[c.Resource()] = c
 		}
 	}
-	problems := []error{h.volumeStore.adopted.adoptAnonymousVolumes(observed)}
-	remove := h.engine.Remove
+	problems := []error{dm.volumeStore.adopted.adoptAnonymousVolumes(observed)}
+	remove := dm.engine.Remove
 	if deleteVolumes {
-		remove = h.engine.RemoveWithVolumes
+		remove = dm.engine.RemoveWithVolumes
 	}
 	for _, c := range found {
-		_ = h.engine.Stop(ctx, c.ID) // if the graceful stop fails, the forced removal below kills the container
+		_ = dm.engine.Stop(ctx, c.ID) // if the graceful stop fails, the forced removal below kills the container
 		if !deleteVolumes && !c.IsJob() && !c.Next && !c.Previous {
-			if err := h.written.copyCarriedFiles(ctx, c); err != nil {
+			if err := dm.written.copyCarriedFiles(ctx, c); err != nil {
 				problems = append(problems, err)
 				continue
 			}
@@ -80,12 +94,12 @@ func (h *Host) removeAllContainers(ctx context.Context, deleteVolumes bool) erro
 		problems = append(problems, remove(ctx, c.ID))
 	}
 	if deleteVolumes {
-		problems = append(problems, h.volumeStore.deleteAllVolumes(ctx))
+		problems = append(problems, dm.volumeStore.deleteAllVolumes(ctx))
 	} else {
-		problems = append(problems, h.volumeStore.releaseAllVolumes(ctx))
+		problems = append(problems, dm.volumeStore.releaseAllVolumes(ctx))
 	}
-	problems = append(problems, os.RemoveAll(h.layout.Path(jobFilesPath)))
-	problems = append(problems, os.RemoveAll(h.layout.Path(containerFilesPath)), h.routes.deleteBackends())
-	_, err = h.engine.RemoveNetworks(ctx, h.ownerLabels(), nil)
+	problems = append(problems, os.RemoveAll(dm.layout.Path(jobFilesPath)))
+	problems = append(problems, os.RemoveAll(dm.layout.Path(containerFilesPath)), dm.routes.deleteBackends())
+	_, err = dm.engine.RemoveNetworks(ctx, dm.ownerLabels(), nil)
 	return errors.Join(append(problems, err)...)
 }

@@ -126,18 +126,20 @@
 // [Host] consists of parts, each with only the fields that it needs, which wiring.go connects. None of them refers to the Host.
 //
 //	host.go, wiring.go        lifecycle, and the parts
+//	acceptor.go               verifying and storing declarations
 //	node_state.go, state.go   the current declaration, and persistent state
 //	broker.go, control.go     input from the broker and the local control socket
 //	gate.go                   waiting after a boot; see also gate_modules.go and gate_answers.go
 //	converge.go, renew.go     waking the runners, and the node's outcome
 //	turn.go, outcome.go       one turn of a module's runner, and its outcome; see also module_status.go
 //	desired.go, observe.go    the inputs of a plan: declared and observed state
-//	update.go                 one module's steps and commit
+//	plan_module.go            planning one module; module_plan.go has the result
+//	update.go                 one module's steps and commit; ordering.go has its waits for other modules
 //	release.go, rollback.go   a module's last working version, and rolling back to it
 //	container.go, service.go  replacing containers and services; see also runonce.go
 //	traffic.go, backends.go   switching and draining the containers behind the ingress
 //	monitor.go, repairs.go    following containers between updates, and reporting repairs
-//	definition.go             a container's env, files and volumes, for the engine
+//	definition.go             a container's env, files and volumes, for updates and jobs
 //	written_files.go          data outside mounts; see also kept_paths.go and package internal/layer
 //	secrets.go, redact.go     unsealing and redacting secrets
 //	handover.go, upgrade.go   upgrading the host itself
@@ -148,7 +150,7 @@
 //	disk_pressure.go          the disk reserve and clean-up (package internal/diskguard); see also memory_pressure.go
 //	prefetch.go               pulling images in advance
 //	engine, services          running containers and native processes
-//	commands, join            one-off commands, and joining a mesh
+//	commands, join            one-off commands, which commands.go routes, and joining a mesh
 //
 // # Source of truth
 //

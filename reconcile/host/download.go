@@ -35,42 +35,36 @@ func (u *moduleUpdate) downloadArtifacts(ctx context.Context) {
 func (u *moduleUpdate) download(ctx context.Context, w DesiredResource) error {
 	if !u.restoring { // pruning keeps the last working version
 		done := u.turn.Note("the node's clean-up")
-		u.host.locks.pruning.await(u.active)
+		u.locks.pruning.await(u.active)
 		done()
 	}
 	if w.Type == schema.TypeContainer {
 		return u.pullImageIfMissing(ctx, w)
 	}
-	if u.host.archives.isArchiveStaged(w) {
+	if u.archives.isArchiveStaged(w) {
 		return nil
 	}
-	return u.runDownload(ctx, w, func(ctx context.Context) error { return u.host.archives.stageArchive(ctx, w) })
+	return u.runDownload(ctx, w, func(ctx context.Context) error { return u.archives.stageArchive(ctx, w) })
 }
 
 func (u *moduleUpdate) pullImageIfMissing(ctx context.Context, w DesiredResource) error {
 	if w.Image == "" { // a definition that was reconstructed from an existing container has no image reference
 		return errors.New("cannot recreate the missing container, because its image is unknown; push a working version of the module")
 	}
-	reference, missing := u.host.prefetcher.lookupImage(ctx, w.Image)
+	reference, missing := u.prefetcher.lookupImage(ctx, w.Image)
 	if !missing {
 		return nil
 	}
-	return u.runDownload(ctx, w, func(ctx context.Context) error {
-		u.host.prefetcher.stop() // the engine limits concurrent downloads, and this pull has priority
-		return u.host.engine.Pull(ctx, reference)
-	})
+	return u.runDownload(ctx, w, func(ctx context.Context) error { return u.prefetcher.pullNow(ctx, reference) })
 }
 
-// runDownload calls download in one of the node's slots. A rollback and a job need none.
+// runDownload calls download in one of the node's slots. A rollback needs none.
 func (u *moduleUpdate) runDownload(ctx context.Context, w DesiredResource, download func(context.Context) error) error {
-	if u.turn == nil {
-		return download(ctx)
-	}
 	ctx, cancel := u.whileArtifactIsWanted(ctx, w)
 	defer cancel()
 	if !u.restoring {
 		done := u.turn.Note("the downloads of other modules")
-		release, err := u.host.locks.downloads.Take(ctx, u.host.waits.SlotLease)
+		release, err := u.locks.downloads.Take(ctx, u.waits.SlotLease)
 		done()
 		if err != nil {
 			return err
@@ -91,8 +85,8 @@ func (u *moduleUpdate) whileArtifactIsWanted(ctx context.Context, w DesiredResou
 	go func() {
 		defer cancel()
 		for ctx.Err() == nil {
-			changed := u.host.runners.Changed()
-			if u.current.Err() != nil && !slices.ContainsFunc(resourcesOf(u.host.node.currentDeclaration().Resources, u.module), usesArtifact) {
+			changed := u.runners.Changed()
+			if u.current.Err() != nil && !slices.ContainsFunc(resourcesOf(u.node.currentDeclaration().Resources, u.module), usesArtifact) {
 				return
 			}
 			select {
@@ -111,7 +105,7 @@ func (u *moduleUpdate) takeStartSlot(step Step, w DesiredResource) error {
 	}
 	defer u.turn.Note("the starts of other modules")()
 	var err error
-	u.startSlot, err = u.host.locks.starts.Take(u.active, u.host.waits.SlotLease)
+	u.startSlot, err = u.locks.starts.Take(u.active, u.waits.SlotLease)
 	return err
 }
 

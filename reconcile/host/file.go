@@ -9,7 +9,16 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (u *moduleUpdate) writeDeclaredFile(w DesiredResource) error {
+// pathWriter creates the files and directories that modules declare.
+type pathWriter struct {
+	*environment
+	containerFiles *containerFileStore
+	locks          *nodeLocks
+	node           *nodeState
+	owned          *ownedResourceStore
+}
+
+func (pw *pathWriter) writeDeclaredFile(p *modulePlan, w DesiredResource) error {
 	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
 	if err != nil {
 		return err
@@ -18,13 +27,13 @@ func (u *moduleUpdate) writeDeclaredFile(w DesiredResource) error {
 	if err != nil {
 		return err
 	}
-	name := u.host.layout.Path(w.Path)
+	name := pw.layout.Path(w.Path)
 	if err := files.MakeParents(name); err != nil {
 		return err
 	}
 	var readers []int
 	if isPrivateSecretFileWithoutOwner(w) {
-		readers = u.host.owned.get(w.ID).Readers
+		readers = pw.owned.get(w.ID).Readers
 	}
 	if len(readers) > 0 {
 		err = writeSharedSecret(name, w.Content, mode, readers)
@@ -34,28 +43,28 @@ func (u *moduleUpdate) writeDeclaredFile(w DesiredResource) error {
 	if err != nil {
 		return err
 	}
-	u.host.callFaultInjectionHook(PointFile)
-	return u.recordOwnedPath(w, readers...)
+	pw.callFaultInjectionHook(PointFile)
+	return pw.recordOwnedPath(p, w, readers...)
 }
 
 // recordOwnedPath records that this host created the path of resource w. If the resource had a different path
 // before, the old one is removed.
-func (u *moduleUpdate) recordOwnedPath(w DesiredResource, readers ...int) error {
-	name, before := u.host.layout.Path(w.Path), u.host.owned.get(w.ID)
-	if before.Path != "" && before.Path != name && before.Type == w.Type && !u.isPathStillDeclared(before) {
+func (pw *pathWriter) recordOwnedPath(p *modulePlan, w DesiredResource, readers ...int) error {
+	name, before := pw.layout.Path(w.Path), pw.owned.get(w.ID)
+	if before.Path != "" && before.Path != name && before.Type == w.Type && !pw.isPathStillDeclared(p, before) {
 		if err := removeOwnedPath(before); err != nil {
 			return err
 		}
 	}
-	return u.host.owned.set(w.ID, ownedResource{Type: w.Type, Path: name, Spec: w.Spec, Readers: readers})
+	return pw.owned.set(w.ID, ownedResource{Type: w.Type, Path: name, Spec: w.Spec, Readers: readers})
 }
 
 // isPathStillDeclared reports whether any desired resource has o's type and path. That happens when a
 // resource's id changes but its path does not, or another module takes the path over.
-func (u *moduleUpdate) isPathStillDeclared(o ownedResource) bool {
-	declaresPath := func(r schema.Resource) bool { return r.Type == o.Type && u.host.layout.Path(r.Path) == o.Path }
-	return slices.ContainsFunc(u.nodeResources, declaresPath) || slices.ContainsFunc(u.host.node.currentDeclaration().Resources, func(r schema.Resource) bool {
-		return schema.ModuleOf(r.ID) != u.module && declaresPath(r)
+func (pw *pathWriter) isPathStillDeclared(p *modulePlan, o ownedResource) bool {
+	declaresPath := func(r schema.Resource) bool { return r.Type == o.Type && pw.layout.Path(r.Path) == o.Path }
+	return slices.ContainsFunc(p.nodeResources, declaresPath) || slices.ContainsFunc(pw.node.currentDeclaration().Resources, func(r schema.Resource) bool {
+		return schema.ModuleOf(r.ID) != p.module && declaresPath(r)
 	})
 }
 

@@ -76,31 +76,30 @@ func writesToDisk(r schema.Resource, all []schema.Resource) bool {
 // withGateMount adds the gate's file to the mounts of a container that must wait after a boot. The engine cannot start the
 // container while that file is missing. It fails until the file has been created after a boot, which stops jobs and
 // `mesh-host apply` too.
-func (u *moduleUpdate) withGateMount(w DesiredResource, mounts []schema.Mount) ([]schema.Mount, error) {
-	if u.host.cfg.Broker == nil || !u.host.node.snapshotState().HasGate || u.host.runsTheBroker(u.declaration) {
+func (f *containerFactory) withGateMount(p *modulePlan, w DesiredResource, mounts []schema.Mount) ([]schema.Mount, error) {
+	if f.cfg.Broker == nil || !f.node.snapshotState().HasGate || f.runsTheBroker(p.declaration) {
 		return mounts, nil
 	}
-	resources := append(slices.Clone(u.declaration.Resources), schema.Resource{ID: w.ID, Mounts: mounts})
+	resources := append(slices.Clone(p.declaration.Resources), schema.Resource{ID: w.ID, Mounts: mounts})
 	switch {
 	case !modulesWithData(resources, nil)[schema.ModuleOf(w.ID)]:
 		return mounts, nil
-	case !u.host.gate.gateFileExists():
-		return nil, errors.New(u.host.gate.describeClosedGate())
+	case !f.gate.gateFileExists():
+		return nil, errors.New(f.gate.describeClosedGate())
 	case w.run != "", slices.ContainsFunc(mounts, func(m schema.Mount) bool { return m.Target == "/dev" }):
 		return mounts, nil
 	}
-	return append(mounts, schema.Mount{Source: u.host.layout.gateFile(), Target: gateTarget, ReadOnly: true}), nil
+	return append(mounts, schema.Mount{Source: f.layout.gateFile(), Target: gateTarget, ReadOnly: true}), nil
 }
 
 // awaitGate returns when the module need not wait at the gate, or the turn is interrupted.
 func (t *moduleTurn) awaitGate() error {
-	h := t.host
-	if h.gate.currentQuestion() == "" {
+	if t.gate.currentQuestion() == "" {
 		return nil
 	}
 	defer t.Note("a confirmation that its data is current")()
-	for !h.gate.lets(t.Module, h.node.currentDeclaration()) {
-		if !backoff.Sleep(t.Current, h.waits.Debounce) {
+	for !t.gate.lets(t.Module, t.node.currentDeclaration()) {
+		if !backoff.Sleep(t.Current, t.waits.Debounce) {
 			return t.Current.Err()
 		}
 	}

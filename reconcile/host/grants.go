@@ -10,14 +10,11 @@ import (
 	"os"
 	"path"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -49,7 +46,7 @@ func (u *moduleUpdate) awaitGrants(ctx context.Context) {
 	if len(u.steps) > 0 { // a provider that does not run as root cannot read a new grant yet
 		u.logResourceSaveError(u.shareSecretsWithContainers(ctx))
 	}
-	wait, cancel := context.WithTimeout(u.active, startupWindow(u.resources, u.steps)+u.host.waits.LoginWindow)
+	wait, cancel := context.WithTimeout(u.active, startupWindow(u.resources, u.steps)+u.waits.LoginWindow)
 	defer cancel()
 	if u.hasOutcome() || u.anyStepFailed() {
 		cancel() // check without waiting, so that a broken provider does not delay every turn
@@ -67,13 +64,13 @@ func (u *moduleUpdate) awaitGrant(ctx context.Context, w DesiredResource, provid
 	if wish := ignoredWish(provider, w.Content); wish != "" {
 		err = fmt.Errorf("%w: the running version does not support %q; upgrade it with mesh deploy %s", errProviderRefused, wish, u.module)
 	} else if schema.AcceptsSharedGrants(provider, path.Dir(w.Path)) {
-		err = awaitReceipt(ctx, u.host.layout.Path(w.Path), w.Content)
+		err = awaitReceipt(ctx, u.layout.Path(w.Path), w.Content)
 	}
 	if u.active.Err() != nil {
 		return
 	}
 	if err != nil {
-		u.recordFailure(w.ID, resourceFailure{cause: u.host.secrets.redactSecrets(w.ID, err.Error()), refused: errors.Is(err, errProviderRefused)})
+		u.recordFailure(w.ID, resourceFailure{cause: u.secrets.redactSecrets(w.ID, err.Error()), refused: errors.Is(err, errProviderRefused)})
 	}
 	u.turn.SetReady(map[string]runner.Readiness{w.ID: u.readinessOf(w.ID)})
 }
@@ -105,7 +102,7 @@ func (u *moduleUpdate) postponeIfLoginFailed() {
 	}
 	for _, w := range u.nodeResources {
 		grant, ok := schema.ParseGrantID(w.ID)
-		if !ok || grant.Consumer != u.module || grant.Node != u.host.cfg.Node {
+		if !ok || grant.Consumer != u.module || grant.Node != u.cfg.Node {
 			continue
 		}
 		if failure := u.turn.Readiness(schema.ModuleOf(w.ID), w.ID).Failure; failure != "" {
@@ -139,14 +136,14 @@ func extractRefusedGrants(failures map[string]resourceFailure) map[string]string
 }
 
 func (u *moduleUpdate) shareSecretsWithContainers(ctx context.Context) error {
-	if u.host.engine == nil {
+	if u.engine == nil {
 		return nil
 	}
 	containers, err := u.listContainers(ctx)
 	if err != nil {
 		return err
 	}
-	return u.grantContainersSecretAccess(ctx, containers)
+	return u.pathWriter.grantContainersSecretAccess(ctx, u.modulePlan, containers)
 }
 
 // awaitReceipt waits for the provider's response to a file in its grants directory. It checks at least once.
@@ -190,34 +187,4 @@ func readContainerJSONUpTo(name string, limit int64, into any) (written time.Tim
 		return written, false
 	}
 	return info.ModTime(), json.NewDecoder(io.LimitReader(file, limit)).Decode(into) == nil
-}
-
-// handleDropDatabase passes a [schema.DropRequest] to a provider and waits for its receipt.
-func (h *Host) handleDropDatabase(ctx context.Context, order command.Order) (any, error) {
-	var in command.DropDatabaseIn
-	if err := command.Decode(order.Payload, &in); err != nil {
-		return nil, err
-	}
-	h.node.mu.Lock()
-	d := h.node.declaration
-	h.node.mu.Unlock()
-	if d == nil || !schema.AcceptsSharedGrants(d.Resources, in.Grants) {
-		return nil, fmt.Errorf("no provider on this node accepts shared grants in %s", in.Grants)
-	}
-	if strings.Contains(in.Database, "/") {
-		return nil, fmt.Errorf("invalid database name %q", in.Database)
-	}
-	expires := time.Now().Add(h.waits.LoginWindow)
-	ctx, cancel := context.WithDeadline(ctx, expires)
-	defer cancel()
-	content, err := json.Marshal(schema.DropRequest{Owner: in.Owner, Database: in.Database, Expires: expires.Unix()})
-	if err != nil {
-		return nil, err
-	}
-	file := h.layout.Path(path.Join(in.Grants, in.Database+".drop"))
-	if err := files.Write(file, content, 0o444, files.KeepOwner); err != nil {
-		return nil, err
-	}
-	defer os.Remove(file)
-	return nil, awaitReceipt(ctx, file, content)
 }

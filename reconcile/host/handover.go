@@ -35,22 +35,21 @@ const handoverBrokerTimeout = 30 * time.Second
 //
 // It first waits for the updates in progress, because a new process restarts their health windows. Later ones cannot delay it.
 func (t *moduleTurn) handOverToDeclaredBinary(ctx context.Context, u *moduleUpdate) error {
-	h := t.host
-	if !h.upgrader.canUpgrade.Load() || hostModule(u.declaration) != t.Module {
+	if !t.upgrader.canUpgrade.Load() || hostModule(u.declaration) != t.Module {
 		return nil
 	}
 	if err := t.Current.Err(); err != nil {
 		return err
 	}
 	next, w := u.declaredHostBinary()
-	if next.Digest == h.cfg.Program.Digest {
+	if next.Digest == t.cfg.Program.Digest {
 		return nil
 	}
-	if _, failed := u.lookupFailure(w.ID); failed || h.node.snapshotState().Held[w.ID].Attempt != "" {
+	if _, failed := u.lookupFailure(w.ID); failed || t.node.snapshotState().Held[w.ID].Attempt != "" {
 		return nil
 	}
-	d := h.node.currentDeclaration()
-	if f := succession.Read(h.layout.State).Failed; f != nil && f.Digest == next.Digest && f.Epoch == d.Epoch && f.Generation == d.Generation {
+	d := t.node.currentDeclaration()
+	if f := succession.Read(t.layout.State).Failed; f != nil && f.Digest == next.Digest && f.Epoch == d.Epoch && f.Generation == d.Generation {
 		u.recordFailedUpgrade(w, "new host binary failed: "+f.Cause)
 		return nil
 	}
@@ -58,17 +57,17 @@ func (t *moduleTurn) handOverToDeclaredBinary(ctx context.Context, u *moduleUpda
 	if err := t.AwaitOthers(); err != nil {
 		return err
 	}
-	if !h.upgrader.waitForBroker(t.Current) {
+	if !t.upgrader.waitForBroker(t.Current) {
 		u.recordFailure(cmp.Or(w.ID, t.Module), resourceFailure{cause: "cannot upgrade the host while the broker is unreachable"})
 		return nil
 	}
-	d = h.node.currentDeclaration()
-	record := succession.Read(h.layout.State)
+	d = t.node.currentDeclaration()
+	record := succession.Read(t.layout.State)
 	if err := record.Prepare(ctx, succession.Trial{Program: next, Epoch: d.Epoch, Generation: d.Generation}); err != nil {
 		u.recordFailedUpgrade(w, err.Error())
 		return nil
 	}
-	h.log.Info("handing over to new host binary", "node", h.cfg.Node, "version", next.Version, "digest", next.Digest)
+	t.log.Info("handing over to new host binary", "node", t.cfg.Node, "version", next.Version, "digest", next.Digest)
 	return ErrHandover
 }
 
@@ -86,7 +85,7 @@ func hostModule(d schema.Declaration) string {
 // retried. If the binary was installed locally instead of pushed, the failure is only logged.
 func (u *moduleUpdate) recordFailedUpgrade(w DesiredResource, cause string) {
 	if w.ID == "" { // the locally installed binary has no declared resource to mark as failed
-		u.host.log.Warn("upgrade failed; keeping the current host binary", "error", cause)
+		u.log.Warn("upgrade failed; keeping the current host binary", "error", cause)
 		return
 	}
 	u.markResourceRolledBack(w, resourceFailure{cause: cause})
@@ -98,7 +97,7 @@ func (u *moduleUpdate) declaredHostBinary() (program succession.Program, from De
 	for _, w := range u.resources {
 		switch {
 		case w.Type == schema.TypeArchive && w.Path == programPath:
-			program.Path, program.Digest, from = filepath.Join(u.host.layout.Path(w.Path), "mesh-host"), w.Digest, w
+			program.Path, program.Digest, from = filepath.Join(u.layout.Path(w.Path), "mesh-host"), w.Digest, w
 		case w.Type == schema.TypeFile && w.Path == programVersion:
 			program.Version = strings.TrimSpace(string(w.Content))
 		}

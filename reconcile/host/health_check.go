@@ -113,9 +113,9 @@ func defaultHealthPort(published []schema.Port, exposed []int) int {
 // imageHealthcheck returns an image's HEALTHCHECK. Podman does not report this for OCI images, so the host
 // fetches the image's config blob from the registry instead. It finds the blob by Podman's image ID, which is
 // the blob's digest.
-func (h *Host) imageHealthcheck(ctx context.Context, w DesiredResource, image engine.Image) *engine.Healthcheck {
+func (f *containerFactory) imageHealthcheck(ctx context.Context, w DesiredResource, image engine.Image) *engine.Healthcheck {
 	reference, inMeshRegistry := strings.CutPrefix(w.Image, schema.RegistryName+"/")
-	if image.Healthcheck != nil || !inMeshRegistry || !h.engine.IsPodman(ctx) {
+	if image.Healthcheck != nil || !inMeshRegistry || !f.engine.IsPodman(ctx) {
 		return image.Healthcheck
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -124,13 +124,13 @@ func (h *Host) imageHealthcheck(ctx context.Context, w DesiredResource, image en
 	var document struct {
 		Config struct{ Healthcheck *engine.Healthcheck }
 	}
-	body, _, err := h.store.openBlob(ctx, repository, "sha256:"+strings.TrimPrefix(image.ID, "sha256:"))
+	body, _, err := f.store.openBlob(ctx, repository, "sha256:"+strings.TrimPrefix(image.ID, "sha256:"))
 	if err == nil {
 		defer body.Close()
 		err = json.NewDecoder(io.LimitReader(body, 8<<20)).Decode(&document)
 	}
 	if err != nil { // not fatal: this container may be the registry, which cannot serve the image until it starts
-		h.log.Warn("failed to read the image's HEALTHCHECK; the container runs without it", "resource", w.ID, "error", err)
+		f.log.Warn("failed to read the image's HEALTHCHECK; the container runs without it", "resource", w.ID, "error", err)
 	}
 	return document.Config.Healthcheck
 }
@@ -141,7 +141,7 @@ func (u *moduleUpdate) forgetHealthProgress() {
 		return
 	}
 	for _, step := range u.steps {
-		u.host.healthLog.healthProgress.Delete(step.ID)
+		u.healthLog.healthProgress.Delete(step.ID)
 	}
 }
 
@@ -151,22 +151,22 @@ func (u *moduleUpdate) forgetHealthProgress() {
 // could keep an unhealthy resource from timing out and being rolled back. Nor does it reset the observed uptime,
 // or they could keep a healthy resource from succeeding.
 func (u *moduleUpdate) awaitHealth(w DesiredResource, wait healthWait) error {
-	since, _ := u.host.healthLog.waitingSince.LoadOrStore(w.ID, wait.since)
+	since, _ := u.healthLog.waitingSince.LoadOrStore(w.ID, wait.since)
 	wait.since, wait.grace = since.(time.Time), u.startupGrace(w)
-	progress, _ := u.host.healthLog.healthProgress.LoadOrStore(w.ID, &uptime{})
+	progress, _ := u.healthLog.healthProgress.LoadOrStore(w.ID, &uptime{})
 	wait.progress = progress.(*uptime)
-	err := u.host.prober.waitHealthy(u.active, wait)
+	err := u.prober.waitHealthy(u.active, wait)
 	if err == nil || u.current.Err() == nil {
-		u.host.healthLog.waitingSince.Delete(w.ID)
+		u.healthLog.waitingSince.Delete(w.ID)
 	}
 	if err != nil {
 		return err
 	}
 	if wait.check != nil {
-		u.host.healthLog.recordHealthCheckResult(w.ID, nil)
+		u.healthLog.recordHealthCheckResult(w.ID, nil)
 	}
 	if wait.cloudInit {
-		u.host.node.recordCloudInitWait(w.ID, wait.progress.cloudInit)
+		u.node.recordCloudInitWait(w.ID, wait.progress.cloudInit)
 	}
 	return nil
 }

@@ -63,16 +63,16 @@ type healthWait struct {
 }
 
 // newHealthWait returns a wait that starts now. c is w's container, or the zero value for a service.
-func (u *moduleUpdate) newHealthWait(w DesiredResource, c engine.Container) healthWait {
+func (ob *observer) newHealthWait(p *modulePlan, w DesiredResource, c engine.Container) healthWait {
 	inspect := func(ctx context.Context) (runState, error) {
 		if w.Type == schema.TypeService {
-			return u.host.observer.inspectServiceState(w.ID)
+			return ob.inspectServiceState(w.ID)
 		}
-		return u.host.observer.inspectContainerState(ctx, c.ID)
+		return ob.inspectContainerState(ctx, c.ID)
 	}
 	return healthWait{
-		check: u.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect, cloudInit: reportsCloudInit(w.Resource),
-		since: time.Now(), uptime: u.host.waits.Uptime(w.Resource), mustStayUp: w.Handover, mustServe: mustServe(w.Resource),
+		check: p.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect, cloudInit: reportsCloudInit(w.Resource),
+		since: time.Now(), uptime: ob.waits.Uptime(w.Resource), mustStayUp: w.Handover, mustServe: mustServe(w.Resource),
 	}
 }
 

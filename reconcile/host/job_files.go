@@ -22,18 +22,19 @@ const jobFilesPath = "/var/lib/mesh/host.jobs"
 // jobFiles gives a run private copies of the module's files and archives. A release job needs the new
 // versions while the replica on its node still uses the old ones.
 type jobFiles struct {
-	update *moduleUpdate
-	root   string // the copy of a declared path is at root + path
+	*jobService
+	plan *modulePlan
+	root string // the copy of a declared path is at root + path
 }
 
 func (f jobFiles) copyOf(declared string) string { return f.root + path.Clean(declared) }
 
 // prepare creates the paths that a job uses, and returns the job with its mounts and env-files redirected.
 func (f jobFiles) prepare(ctx context.Context, job DesiredResource) (DesiredResource, error) {
-	if err := errors.Join(files.MakeParents(f.update.host.layout.Path(jobFilesPath)), os.MkdirAll(f.update.host.layout.Path(f.root), 0o700)); err != nil {
+	if err := errors.Join(files.MakeParents(f.layout.Path(jobFilesPath)), os.MkdirAll(f.layout.Path(f.root), 0o700)); err != nil {
 		return job, err
 	}
-	for _, w := range f.update.resources {
+	for _, w := range f.plan.resources {
 		if w.Path == "" || !usesPath(job, w.Path) {
 			continue
 		}
@@ -70,7 +71,7 @@ func pathsOverlap(a, b string) bool {
 }
 
 func (f jobFiles) overlapsDirectory(name string) bool {
-	return slices.ContainsFunc(f.update.resources, func(w DesiredResource) bool { return w.Type == schema.TypeDirectory && pathsOverlap(w.Path, name) })
+	return slices.ContainsFunc(f.plan.resources, func(w DesiredResource) bool { return w.Type == schema.TypeDirectory && pathsOverlap(w.Path, name) })
 }
 
 func isFileOrArchive(w DesiredResource) bool {
@@ -78,13 +79,13 @@ func isFileOrArchive(w DesiredResource) bool {
 }
 
 func (f jobFiles) isCopied(name string) bool {
-	return slices.ContainsFunc(f.update.resources, func(w DesiredResource) bool {
+	return slices.ContainsFunc(f.plan.resources, func(w DesiredResource) bool {
 		return isFileOrArchive(w) && isWithinDir(path.Clean(name), path.Clean(w.Path))
 	})
 }
 
 func (f jobFiles) exists(declared string) bool {
-	_, err := os.Lstat(f.update.host.layout.Path(declared))
+	_, err := os.Lstat(f.layout.Path(declared))
 	return err == nil
 }
 
@@ -94,10 +95,10 @@ func (f jobFiles) createPath(ctx context.Context, w DesiredResource) error {
 		if f.exists(w.Path) {
 			return nil
 		}
-		_, err := f.update.makeDirectory(w.Path, w.Mode, w.Owner)
+		_, err := f.pathWriter.makeDirectory(f.plan, w.Path, w.Mode, w.Owner)
 		return err
 	}
-	name := f.update.host.layout.Path(f.copyOf(w.Path))
+	name := f.layout.Path(f.copyOf(w.Path))
 	if err := files.MakeParents(name); err != nil {
 		return err
 	}
@@ -113,7 +114,7 @@ func (f jobFiles) createPath(ctx context.Context, w DesiredResource) error {
 }
 
 func (f jobFiles) unpack(ctx context.Context, w DesiredResource, dir string) error {
-	name, size, err := f.update.host.archives.downloadArchive(ctx, w.Resource)
+	name, size, err := f.archives.downloadArchive(ctx, w.Resource)
 	if err != nil {
 		return err
 	}
@@ -140,7 +141,7 @@ func (f jobFiles) redirect(m schema.Mount) ([]schema.Mount, error) {
 	}
 	mayHoldData := func() bool { return m.Create || f.overlapsDirectory(source) }
 	mounts := []schema.Mount{m}
-	for _, w := range f.update.resources {
+	for _, w := range f.plan.resources {
 		switch {
 		case !isFileOrArchive(w) || !isWithinDir(path.Clean(w.Path), source):
 		case f.exists(w.Path):
@@ -158,19 +159,19 @@ func (f jobFiles) redirect(m schema.Mount) ([]schema.Mount, error) {
 
 // chownSecrets lets a container's user read the copies of secret files.
 func (f jobFiles) chownSecrets(ctx context.Context, id string) error {
-	for _, w := range f.update.resources {
+	for _, w := range f.plan.resources {
 		if !isPrivateSecretFileWithoutOwner(w) || !f.exists(f.copyOf(w.Path)) {
 			continue
 		}
-		c, err := f.update.host.engine.Inspect(ctx, id)
+		c, err := f.engine.Inspect(ctx, id)
 		if err != nil {
 			return err
 		}
-		user, err := f.update.host.containerFiles.lookupUser(ctx, c, c.User)
+		user, err := f.containerFiles.lookupUser(ctx, c, c.User)
 		if err != nil {
 			return err
 		}
-		if err := os.Lchown(f.update.host.layout.Path(f.copyOf(w.Path)), user.UID, -1); err != nil {
+		if err := os.Lchown(f.layout.Path(f.copyOf(w.Path)), user.UID, -1); err != nil {
 			return err
 		}
 	}

@@ -33,17 +33,17 @@ func (j *jobRun) readLog(ctx context.Context, id string) (text string, dropped i
 	var tail []byte
 	trim := func() {
 		// Redact before cutting, which could split a secret, and across lines, which a secret can span.
-		clean := strings.ToValidUTF8(strings.ReplaceAll(j.host.secrets.redactSecrets(j.in.Job.ID, string(tail)), "\x00", ""), "\uFFFD")
+		clean := strings.ToValidUTF8(strings.ReplaceAll(j.secrets.redactSecrets(j.in.Job.ID, string(tail)), "\x00", ""), "\uFFFD")
 		kept := strings.ToValidUTF8(clean[max(0, len(clean)-command.MaxJobLog):], "")
 		tail, dropped = append(tail[:0], kept...), dropped+int64(len(clean)-len(kept))
 	}
-	err := j.host.engine.Logs(ctx, id, time.Time{}, 0, func(_ time.Time, line string) {
+	err := j.engine.Logs(ctx, id, time.Time{}, 0, func(_ time.Time, line string) {
 		if tail = append(append(tail, line...), '\n'); len(tail) > 4*command.MaxJobLog {
 			trim()
 		}
 	})
 	if err != nil && ctx.Err() == nil {
-		j.host.log.Warn("failed to read the log of a job", "job", j.in.Job.ID, "error", err)
+		j.log.Warn("failed to read the log of a job", "job", j.in.Job.ID, "error", err)
 	}
 	trim()
 	return string(tail), dropped

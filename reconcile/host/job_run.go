@@ -23,7 +23,7 @@ const (
 
 // jobRun takes one run from its record to its reported outcome.
 type jobRun struct {
-	host   *Host
+	*jobService
 	runner *jobRunner
 	in     command.StartJobIn
 	wanted context.Context // ends when the run is cancelled or the host stops
@@ -32,13 +32,13 @@ type jobRun struct {
 }
 
 func (j *jobRun) containerName() string {
-	return engine.RunName(j.host.cfg.Node, j.in.Job.ID, j.in.Run)
+	return engine.RunName(j.cfg.Node, j.in.Job.ID, j.in.Run)
 }
 
 // note updates the record. A full disk must not keep the host from stopping a run or reporting its outcome.
 func (j *jobRun) note(change func(*jobRecord)) {
 	if err := j.runner.update(j.in.Run, change); err != nil {
-		j.host.log.Error("failed to save the state of a job", "job", j.in.Job.ID, "error", err)
+		j.log.Error("failed to save the state of a job", "job", j.in.Job.ID, "error", err)
 	}
 }
 
@@ -49,12 +49,12 @@ func (j *jobRun) complete(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		status.Run, status.Message = j.in.Run, j.host.secrets.redactSecrets(j.in.Job.ID, status.Message)
+		status.Run, status.Message = j.in.Run, j.secrets.redactSecrets(j.in.Job.ID, status.Message)
 		outcome = &status
 		j.note(func(r *jobRecord) { r.Outcome = outcome })
-		j.host.log.Info("job ended", "job", j.in.Job.ID, "run", j.in.Run, "state", status.State)
+		j.log.Info("job ended", "job", j.in.Job.ID, "run", j.in.Run, "state", status.State)
 	}
-	j.host.callFaultInjectionHook(pointJobEnded)
+	j.callFaultInjectionHook(pointJobEnded)
 	report := func() error { return j.runner.publish(ctx, *outcome) }
 	if j.isSandbox() {
 		j.retainFailedBoot(ctx)
@@ -72,7 +72,7 @@ func (j *jobRun) retry(ctx context.Context, step func() error) bool {
 	return ctx.Err() == nil && backoff.Retry(ctx, backoff.Policy{
 		Delay: time.Second,
 		OnRetry: func(err error, _ time.Duration) {
-			j.host.log.Debug("retrying a step of a job", "job", j.in.Job.ID, "error", err)
+			j.log.Debug("retrying a step of a job", "job", j.in.Job.ID, "error", err)
 		},
 	}, step) == nil
 }
@@ -84,7 +84,7 @@ func (j *jobRun) execute(ctx context.Context) command.JobStatus {
 		return j.await(ctx)
 	}
 	err := j.create(resources)
-	j.host.callFaultInjectionHook(pointJobCreated)
+	j.callFaultInjectionHook(pointJobCreated)
 	if j.wanted.Err() != nil {
 		return j.stoppedStatus(api.JobCancelled)
 	}
@@ -102,12 +102,12 @@ func (j *jobRun) execute(ctx context.Context) command.JobStatus {
 
 // start returns an error only if the container has certainly not started.
 func (j *jobRun) start(ctx context.Context) error {
-	j.host.callFaultInjectionHook(pointJobStarting)
-	defer j.host.callFaultInjectionHook(pointJobStarted)
+	j.callFaultInjectionHook(pointJobStarting)
+	defer j.callFaultInjectionHook(pointJobStarted)
 	// An orderly shutdown waits for the engine's response, so that it leaves no doubt.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
-	if err := j.host.engine.Start(ctx, j.containerName()); ctx.Err() == nil && !engine.Unreachable(err) {
+	if err := j.engine.Start(ctx, j.containerName()); ctx.Err() == nil && !engine.Unreachable(err) {
 		return err
 	}
 	j.unobserved = true
@@ -117,7 +117,7 @@ func (j *jobRun) start(ctx context.Context) error {
 // await waits for the container to exit. The result is meaningless if ctx is done.
 func (j *jobRun) await(ctx context.Context) command.JobStatus {
 	for since := time.Now(); ctx.Err() == nil; {
-		c, err := j.host.engine.Inspect(ctx, j.containerName())
+		c, err := j.engine.Inspect(ctx, j.containerName())
 		switch {
 		case errors.Is(err, engine.ErrNotFound):
 			return command.JobStatus{State: api.JobUnknown, Message: "the container was removed before the host saw it exit"}
@@ -130,7 +130,7 @@ func (j *jobRun) await(ctx context.Context) command.JobStatus {
 				continue
 			}
 			j.unobserved = true
-		case time.Since(since) > j.host.waits.JobStartGrace:
+		case time.Since(since) > j.waits.JobStartGrace:
 			return command.JobStatus{State: api.JobUnknown, Message: "the host or the container engine stopped while starting the container"}
 		}
 		backoff.Sleep(ctx, time.Second)
@@ -150,7 +150,7 @@ func (j *jobRun) supervise(ctx context.Context, c engine.Container) error {
 		defer time.AfterFunc(time.Until(c.Started.Add(j.in.Job.JobTimeout())), cancel).Stop()
 		reporting.Go(func() { j.reportProgress(allowed, c) })
 	}
-	if err := j.host.engine.Wait(allowed, c.ID); err == nil || allowed.Err() == nil || ctx.Err() != nil {
+	if err := j.engine.Wait(allowed, c.ID); err == nil || allowed.Err() == nil || ctx.Err() != nil {
 		return err
 	}
 	state := api.JobTimedOut
@@ -158,7 +158,7 @@ func (j *jobRun) supervise(ctx context.Context, c engine.Container) error {
 		state = api.JobCancelled
 	}
 	j.note(func(r *jobRecord) { r.StoppedAs = state })
-	return j.host.protection.stopContainer(ctx, c.ID)
+	return j.protection.stopContainer(ctx, c.ID)
 }
 
 func (j *jobRun) exitStatus(ctx context.Context, c engine.Container) command.JobStatus {

@@ -33,9 +33,25 @@ type jobRecord struct {
 	Reported bool `json:"reported,omitempty"`
 }
 
+// jobService has the parts of the host that jobs use.
+type jobService struct {
+	*environment
+	archives       *archiveStore
+	containerFiles *containerFileStore
+	factory        *containerFactory
+	logKeeper      *logKeeper
+	node           *nodeState
+	pathWriter     *pathWriter
+	prefetcher     *imagePrefetcher
+	protection     *protection
+	resolver       *resourceResolver
+	secrets        *redactor
+	store          *artifactStore
+}
+
 // jobRunner runs jobs, independently of updates and of the broker connection.
 type jobRunner struct {
-	host    *Host
+	*jobService
 	life    context.Context // ends when the host stops; the containers keep running
 	publish func(context.Context, command.JobStatus) error
 	running sync.WaitGroup
@@ -48,15 +64,15 @@ type jobRunner struct {
 var runIDPattern = regexp.MustCompile(`^[a-z0-9]{1,64}$`)
 
 // startJobRunner resumes the runs of the previous host process. Wait for its running field after ctx is done.
-func (h *Host) startJobRunner(ctx context.Context, publish func(context.Context, command.JobStatus) error) *jobRunner {
-	r := &jobRunner{host: h, life: ctx, publish: publish, records: map[string]jobRecord{}, cancels: map[string]context.CancelFunc{}}
+func (js *jobService) startJobRunner(ctx context.Context, publish func(context.Context, command.JobStatus) error) *jobRunner {
+	r := &jobRunner{jobService: js, life: ctx, publish: publish, records: map[string]jobRecord{}, cancels: map[string]context.CancelFunc{}}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	names, _ := filepath.Glob(r.recordPath("*"))
 	for _, name := range names {
 		var record jobRecord
 		if err := files.ReadJSON(name, &record); err != nil || name != r.recordPath(record.Run) {
-			h.log.Warn("skipping damaged job record", "file", name, "error", err)
+			js.log.Warn("skipping damaged job record", "file", name, "error", err)
 			continue
 		}
 		if r.records[record.Run] = record; !record.Reported {
@@ -67,7 +83,7 @@ func (h *Host) startJobRunner(ctx context.Context, publish func(context.Context,
 }
 
 func (r *jobRunner) recordPath(run string) string {
-	return r.host.layout.statePath("jobs", run+".json")
+	return r.layout.statePath("jobs", run+".json")
 }
 
 func (r *jobRunner) handleStart(_ context.Context, order command.Order) (any, error) {
@@ -75,8 +91,8 @@ func (r *jobRunner) handleStart(_ context.Context, order command.Order) (any, er
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
 	}
-	if r.host.engine == nil {
-		return nil, command.Refuse(command.NotRunning, "node %s has no container engine", r.host.cfg.Node)
+	if r.engine == nil {
+		return nil, command.Refuse(command.NotRunning, "node %s has no container engine", r.cfg.Node)
 	}
 	return nil, r.addIfNew(jobRecord{StartJobIn: in})
 }
@@ -157,7 +173,7 @@ func (r *jobRunner) spawn(record jobRecord) {
 	if record.CancelledBy != "" {
 		cancel()
 	}
-	run := &jobRun{host: r.host, runner: r, in: record.StartJobIn, wanted: wanted}
+	run := &jobRun{jobService: r.jobService, runner: r, in: record.StartJobIn, wanted: wanted}
 	r.running.Go(func() {
 		run.complete(r.life)
 		r.mu.Lock()

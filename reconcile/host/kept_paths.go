@@ -23,7 +23,9 @@ import (
 
 // fileHandover brings the files of kept paths and of new volumes into a container that is being created. See package layer.
 type fileHandover struct {
-	update   *moduleUpdate
+	*containerFactory
+	plan     *modulePlan
+	stop     stopFunc
 	w        DesiredResource
 	old      engine.Container  // the predecessor; zero if there is none
 	declared []schema.Mount    // with the image's volumes
@@ -32,14 +34,17 @@ type fileHandover struct {
 	taken    []string // the predecessor's paths that have been copied
 }
 
+// stopFunc stops a container so that a rollback can start it again. A job has no predecessor, and passes nil.
+type stopFunc func(context.Context, engine.Container) error
+
 // startFileHandover stops the predecessor if its files must be copied. Create the container from the result's w, which has
 // the mounts of the kept paths, and then call finish.
-func (u *moduleUpdate) startFileHandover(ctx context.Context, w DesiredResource) (*fileHandover, error) {
-	t := &fileHandover{update: u, w: w, old: u.snapshot.containers[w.ID]}
+func (f *containerFactory) startFileHandover(ctx context.Context, p *modulePlan, w DesiredResource, stop stopFunc) (*fileHandover, error) {
+	t := &fileHandover{containerFactory: f, plan: p, stop: stop, w: w, old: p.snapshot.containers[w.ID]}
 	if t.old.ID == "" {
-		t.old = u.snapshot.previous[w.ID]
+		t.old = p.snapshot.previous[w.ID]
 	}
-	image, err := u.host.engine.InspectImage(ctx, u.host.store.engineImageName(w.Image))
+	image, err := f.engine.InspectImage(ctx, f.store.engineImageName(w.Image))
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +56,7 @@ func (u *moduleUpdate) startFileHandover(ctx context.Context, w DesiredResource)
 	if err := t.recordNewVolumes(slices.Concat(t.declared, kept)); err != nil {
 		return nil, err
 	}
-	if err := u.storeCarriedFiles(ctx, t.old); err != nil {
+	if err := f.written.storeCarriedFiles(ctx, p, t.old, stop); err != nil {
 		return nil, err
 	}
 	if len(kept) == 0 {
@@ -61,7 +66,7 @@ func (u *moduleUpdate) startFileHandover(ctx context.Context, w DesiredResource)
 }
 
 func (t *fileHandover) locateVolumes(ctx context.Context) error {
-	volumes, err := t.update.host.volumeStore.listVolumes(ctx, nil)
+	volumes, err := t.volumeStore.listVolumes(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -99,10 +104,10 @@ func (t *fileHandover) keptMounts() (kept []schema.Mount) {
 // recordNewVolumes notes the volumes that no working version has used yet. Only those may be overwritten with a predecessor's
 // files, even if a release job or a failed attempt has written to them.
 func (t *fileHandover) recordNewVolumes(mounts []schema.Mount) error {
-	if t.update.host.releases.get(schema.ModuleOf(t.w.ID)) == nil && t.old.ID == "" {
+	if t.releases.get(schema.ModuleOf(t.w.ID)) == nil && t.old.ID == "" {
 		return nil
 	}
-	return t.update.host.written.newVolumes.updateAndSaveNames(func(names map[string]string) {
+	return t.written.newVolumes.updateAndSaveNames(func(names map[string]string) {
 		for _, m := range mounts {
 			if m.Volume != "" && t.dirs[m.Volume] == "" {
 				names[schema.ModuleOf(t.w.ID)+"/"+m.Volume] = m.Target
@@ -111,15 +116,15 @@ func (t *fileHandover) recordNewVolumes(mounts []schema.Mount) error {
 	})
 }
 
-func (u *moduleUpdate) forgetNewVolumes() error {
-	return u.host.written.newVolumes.updateAndSaveNames(func(names map[string]string) {
-		maps.DeleteFunc(names, func(key, _ string) bool { return strings.HasPrefix(key, u.module+"/") })
+func (wf *writtenFiles) forgetNewVolumes(module string) error {
+	return wf.newVolumes.updateAndSaveNames(func(names map[string]string) {
+		maps.DeleteFunc(names, func(key, _ string) bool { return strings.HasPrefix(key, module+"/") })
 	})
 }
 
 func (t *fileHandover) addKeptMounts(ctx context.Context, kept []schema.Mount) error {
 	for _, m := range kept {
-		if _, err := t.update.host.volumeStore.ensureVolume(ctx, schema.ModuleOf(t.w.ID), m.Volume); err != nil {
+		if _, err := t.volumeStore.ensureVolume(ctx, schema.ModuleOf(t.w.ID), m.Volume); err != nil {
 			return err
 		}
 	}
@@ -137,31 +142,31 @@ func (t *fileHandover) addKeptMounts(ctx context.Context, kept []schema.Mount) e
 		}
 	}
 	t.w.Mounts = slices.Concat(t.w.Mounts, kept)
-	return errors.Join(err, t.update.host.engine.RemoveWithVolumes(ctx, probe))
+	return errors.Join(err, t.engine.RemoveWithVolumes(ctx, probe))
 }
 
 // createProbe creates a container through which the image's files can be read. It has the name and labels of the container to
 // come, so it is cleaned up like that one if the host is killed.
 func (t *fileHandover) createProbe(ctx context.Context) (string, error) {
 	d := engine.Definition{
-		Name: engine.NextName(t.update.host.cfg.Node, t.w.ID), Image: t.update.host.store.engineImageName(t.w.Image), Labels: t.update.host.ownerLabels(),
+		Name: engine.NextName(t.cfg.Node, t.w.ID), Image: t.store.engineImageName(t.w.Image), Labels: t.ownerLabels(),
 		Resource: schema.Resource{Entrypoint: []string{"/none"}, Restart: "no", Networks: []string{"none"}}, Networks: map[string]string{"none": "none"},
 	}
 	d.Labels[engine.LabelModule], d.Labels[engine.LabelID], _ = strings.Cut(t.w.ID, "/")
 	if t.w.run != "" {
-		d.Name, d.Labels[engine.LabelRun] = engine.RunName(t.update.host.cfg.Node, t.w.ID, t.w.run), t.w.run
+		d.Name, d.Labels[engine.LabelRun] = engine.RunName(t.cfg.Node, t.w.ID, t.w.run), t.w.run
 	}
-	return t.update.host.engine.Create(ctx, d)
+	return t.engine.Create(ctx, d)
 }
 
 // prepareKeptVolume returns the target at which to mount it.
 func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, probe string) (string, error) {
-	if link, target := t.update.host.engine.FindLink(ctx, probe, m.Target); link != "" { // the container's changes have the real path
+	if link, target := t.engine.FindLink(ctx, probe, m.Target); link != "" { // the container's changes have the real path
 		return "", fmt.Errorf("%s is a link in the image; run mesh volume discard for this path, and mesh volume add for %s",
 			link, target+strings.TrimPrefix(m.Target, link))
 	}
 	if t.old.ID != "" { // two containers must not write to one volume
-		if err := t.update.suspend(ctx, t.old); err != nil {
+		if err := t.stop(ctx, t.old); err != nil {
 			return "", err
 		}
 	}
@@ -169,12 +174,12 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 		return "", err
 	}
 	v := layer.Volume{Path: m.Target, Dir: t.dirs[m.Volume]}
-	mountable, err := v.PrepareMount(t.update.host.written.opener(ctx, probe))
+	mountable, err := v.PrepareMount(t.written.opener(ctx, probe))
 	if err != nil {
 		return "", err
 	}
 	if !mountable && t.w.Labels[copies.LabelShares] != "" {
-		if mountable, err = v.PrepareEmptyDirectory(t.update.host.written.opener(ctx, probe)); err != nil {
+		if mountable, err = v.PrepareEmptyDirectory(t.written.opener(ctx, probe)); err != nil {
 			return "", err
 		}
 	}
@@ -190,17 +195,17 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 // fill copies what the predecessor has written at a mount's target into the volume, unless that has data of its own.
 func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(layer.Volume, engine.Layer, layer.Opener) error) error {
 	v := layer.Volume{Path: path.Clean(m.Target), Dir: t.dirs[m.Volume]}
-	isNew := t.update.host.written.newVolumes.all()[t.update.module+"/"+m.Volume] != ""
-	if t.old.ID == "" || v.Dir == "" || written.Covers(mountedPaths(t.old, t.update.host.written.mountedFiles(t.old)), v.Path) || (!isNew && !v.IsEmpty()) {
+	isNew := t.written.newVolumes.all()[t.plan.module+"/"+m.Volume] != ""
+	if t.old.ID == "" || v.Dir == "" || written.Covers(mountedPaths(t.old, t.written.mountedFiles(t.old)), v.Path) || (!isNew && !v.IsEmpty()) {
 		return nil
 	}
 	if slices.Contains(layer.Carried(t.old), v) {
 		return nil
 	}
-	if err := t.update.suspend(ctx, t.old); err != nil {
+	if err := t.stop(ctx, t.old); err != nil {
 		return err
 	}
-	changes, err := t.update.host.written.readLayerAt(ctx, t.old, v.Path)
+	changes, err := t.written.readLayerAt(ctx, t.old, v.Path)
 	if err != nil {
 		return err
 	}
@@ -222,7 +227,7 @@ func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(laye
 	if complete { // otherwise the files also go into a restore point
 		t.taken = append(t.taken, v.Path)
 	}
-	return store(v, changes, t.update.host.written.opener(ctx, t.old.ID))
+	return store(v, changes, t.written.opener(ctx, t.old.ID))
 }
 
 // finish completes the files of the new container, which has not started.
@@ -246,7 +251,7 @@ func (t *fileHandover) finish(ctx context.Context, id string) error {
 		}
 	}
 	if t.old.ID != "" {
-		t.update.host.written.taken.Store(t.old.ID, t.taken)
+		t.written.taken.Store(t.old.ID, t.taken)
 	}
 	return nil
 }
@@ -257,7 +262,7 @@ func (t *fileHandover) carryInto(ctx context.Context, id string, v layer.Volume)
 	}
 	mounted := map[string]string{}
 	for i, f := range t.w.Files {
-		mounted[path.Clean(f.Target)] = t.update.host.containerFiles.containerFileSourcePath(t.w, i)
+		mounted[path.Clean(f.Target)] = t.containerFiles.containerFileSourcePath(t.w, i)
 	}
 	if mounted[v.Path] != "" { // this also works with a read-only root
 		return v.Pack(io.Discard, mounted)
@@ -269,21 +274,21 @@ func (t *fileHandover) carryInto(ctx context.Context, id string, v layer.Volume)
 		writer.CloseWithError(err)
 		packed <- err
 	}()
-	err := t.update.host.engine.Unpack(ctx, id, reader)
+	err := t.engine.Unpack(ctx, id, reader)
 	reader.Close()
 	return cmp.Or(err, <-packed)
 }
 
 // storeCarriedFiles stops a container that carries files, and copies them into their volumes.
-func (u *moduleUpdate) storeCarriedFiles(ctx context.Context, c engine.Container) error {
+func (wf *writtenFiles) storeCarriedFiles(ctx context.Context, p *modulePlan, c engine.Container, stop stopFunc) error {
 	if len(layer.Carried(c)) == 0 {
 		return nil
 	}
-	if err := u.suspend(ctx, c); err != nil {
+	if err := stop(ctx, c); err != nil {
 		return err
 	}
-	err := u.host.written.copyCarriedFiles(ctx, c)
-	if isRemoved := len(u.resources) == 0; isRemoved && u.host.written.skipsPoint(c) && faultOf(err).Reason == schema.FaultDiskFull {
+	err := wf.copyCarriedFiles(ctx, c)
+	if isRemoved := len(p.resources) == 0; isRemoved && wf.skipsPoint(c) && faultOf(err).Reason == schema.FaultDiskFull {
 		return nil // mesh rm --no-backup must work on a full disk
 	}
 	return err

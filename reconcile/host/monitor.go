@@ -11,22 +11,39 @@ import (
 
 	"github.com/mesh-control/mesh/internal/ingress/control"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // failuresToWithdraw is how many checks in a row must fail before a container gets no more requests.
 const failuresToWithdraw = 3
 
+// monitorSet follows the containers between updates.
+type monitorSet struct {
+	*environment
+	gate        *dataGate
+	healthLog   *healthLog
+	monitorsDue *dueModules
+	node        *nodeState
+	notifier    *notifier
+	prober      *prober
+	protection  *protection
+	releases    *lastGoodStore
+	resolver    *resourceResolver
+	routes      *backendRouter
+	runners     *runner.Set
+}
+
 // monitorContainers runs a containerMonitor for each resource that needs one, until ctx is done. It then ends all
 // health checks that are in progress.
-func (h *Host) monitorContainers(ctx context.Context) {
-	defer h.prober.commands.stop()
+func (ms *monitorSet) monitorContainers(ctx context.Context) {
+	defer ms.prober.commands.stop()
 	var running sync.WaitGroup
 	defer running.Wait()
 	wakeUps := map[string]chan struct{}{}
 	for ctx.Err() == nil {
-		due := h.monitorsDue.take()
-		wanted := h.monitoredResources()
+		due := ms.monitorsDue.take()
+		wanted := ms.monitoredResources()
 		for id, wake := range wakeUps {
 			switch {
 			case !wanted[id]:
@@ -38,14 +55,14 @@ func (h *Host) monitorContainers(ctx context.Context) {
 		}
 		for id := range wanted {
 			if wakeUps[id] == nil {
-				m, wake := &containerMonitor{host: h, id: id}, make(chan struct{}, 1)
+				m, wake := &containerMonitor{monitorSet: ms, id: id}, make(chan struct{}, 1)
 				wakeUps[id] = wake
 				running.Go(func() { m.run(ctx, wake) })
 			}
 		}
 		select {
 		case <-ctx.Done():
-		case <-h.monitorsDue.signal:
+		case <-ms.monitorsDue.signal:
 		}
 	}
 }
@@ -76,15 +93,15 @@ func (d *dueModules) take() map[string]bool {
 	return modules
 }
 
-func (h *Host) monitoredResources() map[string]bool {
-	if h.engine == nil {
+func (ms *monitorSet) monitoredResources() map[string]bool {
+	if ms.engine == nil {
 		return nil
 	}
 	ids := map[string]bool{}
-	for id := range h.routes.backends() {
+	for id := range ms.routes.backends() {
 		ids[id] = true
 	}
-	for _, r := range h.releases.allResources() {
+	for _, r := range ms.releases.allResources() {
 		if r.Health != nil && r.Health.RestartAfter > 0 {
 			ids[r.ID] = true
 		}
@@ -95,7 +112,7 @@ func (h *Host) monitoredResources() map[string]bool {
 // containerMonitor follows one resource's container, independently of updates, which can take minutes. It
 // keeps the backend's address and availability current, and enforces "restart-after". Only an update chooses the container.
 type containerMonitor struct {
-	host      *Host
+	*monitorSet
 	id        string
 	process   processHealth
 	downSince time.Time // when the container was first found unavailable; zero while it is available
@@ -158,16 +175,16 @@ func (m *containerMonitor) run(ctx context.Context, wake <-chan struct{}) {
 
 // poll inspects the container, acts on its health, and returns the time until the next poll.
 func (m *containerMonitor) poll(ctx context.Context) time.Duration {
-	backend := m.host.routes.backends()[m.id]
-	c, err := m.host.engine.Inspect(ctx, cmp.Or(backend.Container, engine.Name(m.host.cfg.Node, m.id)))
+	backend := m.routes.backends()[m.id]
+	c, err := m.engine.Inspect(ctx, cmp.Or(backend.Container, engine.Name(m.cfg.Node, m.id)))
 	if err != nil && !errors.Is(err, engine.ErrNotFound) {
-		return m.host.waits.Recheck // containers can outlive their engine, so leave the backend alone
+		return m.waits.Recheck // containers can outlive their engine, so leave the backend alone
 	}
 	check := m.checkFor(c)
-	if !c.Running() || !c.Carries(m.host.ownerLabels()) || m.host.gate.holds(schema.ModuleOf(m.id)) {
+	if !c.Running() || !c.Carries(m.ownerLabels()) || m.gate.holds(schema.ModuleOf(m.id)) {
 		m.process = processHealth{}
 		m.updateBackend(ctx, backend, c, check)
-		return m.host.waits.Recheck
+		return m.waits.Recheck
 	}
 	if !c.Started.Equal(m.process.started) {
 		m.process = processHealth{started: c.Started}
@@ -175,21 +192,21 @@ func (m *containerMonitor) poll(ctx context.Context) time.Duration {
 	if !m.process.passed && isServing(backend) && backend.PID == c.PID {
 		m.process.record(nil) // an update or an earlier host process has checked it
 	}
-	if !time.Now().Before(m.process.nextCheck(check, m.host.waits.Recheck)) {
+	if !time.Now().Before(m.process.nextCheck(check, m.waits.Recheck)) {
 		m.runCheck(ctx, c, check)
 	}
 	m.updateBackend(ctx, backend, c, check)
-	if m.process.needsRestart(check) && !m.host.protection.isSuspended(c.ID) {
+	if m.process.needsRestart(check) && !m.protection.isSuspended(c.ID) {
 		m.restartUnhealthy(ctx, c, check)
 	}
-	return time.Until(m.process.nextCheck(check, m.host.waits.Recheck))
+	return time.Until(m.process.nextCheck(check, m.waits.Recheck))
 }
 
 // checkFor returns the health check of the version that c runs. It is empty, and always passes, if there is none.
 func (m *containerMonitor) checkFor(c engine.Container) *healthCheck {
-	released := m.host.releases.findResource(m.id)
+	released := m.releases.findResource(m.id)
 	r := released.Resource
-	if d := m.host.node.currentDeclaration(); d != nil && released.Spec != c.Labels[engine.LabelSpec] {
+	if d := m.node.currentDeclaration(); d != nil && released.Spec != c.Labels[engine.LabelSpec] {
 		for _, declared := range d.Resources {
 			if declared.ID == m.id && declared.Type == schema.TypeContainer {
 				r = declared
@@ -198,23 +215,23 @@ func (m *containerMonitor) checkFor(c engine.Container) *healthCheck {
 	}
 	w := DesiredResource{Resource: r}
 	if r.ExpandCommand {
-		w.unsealed, _ = m.host.resolver.unsealContainerSecrets(r) // an update reports the error
+		w.unsealed, _ = m.resolver.unsealContainerSecrets(r) // an update reports the error
 	}
 	return cmp.Or(pathResolver{}.healthCheckFor(w, c), &healthCheck{})
 }
 
 func (m *containerMonitor) runCheck(ctx context.Context, c engine.Container, check *healthCheck) {
-	err := m.host.prober.runCheck(ctx, check, c.ID)
+	err := m.prober.runCheck(ctx, check, c.ID)
 	if ctx.Err() != nil {
 		return
 	}
 	changed := (err == nil) != (m.process.err == nil)
 	m.process.record(err)
 	if !c.Previous {
-		m.host.healthLog.recordHealthCheckResult(m.id, err)
+		m.healthLog.recordHealthCheckResult(m.id, err)
 	}
 	if changed {
-		m.host.notifyModuleChanged(schema.ModuleOf(m.id))
+		m.notifier.notifyModuleChanged(schema.ModuleOf(m.id))
 	}
 }
 
@@ -226,7 +243,7 @@ func (m *containerMonitor) updateBackend(ctx context.Context, stored control.Bac
 	}
 	b := control.Backend{ID: stored.ID, CopyOf: stored.CopyOf, Container: stored.Container, Routes: stored.Routes}
 	if m.process.available(check) {
-		b.Address = m.host.prober.findListeningAddress(ctx, c, backendPorts(stored), stored.Address)
+		b.Address = m.prober.findListeningAddress(ctx, c, backendPorts(stored), stored.Address)
 		b.PID, m.downSince = c.PID, time.Time{}
 	} else {
 		m.downSince = cmp.Or(m.downSince, time.Now())
@@ -235,26 +252,26 @@ func (m *containerMonitor) updateBackend(ctx context.Context, stored control.Bac
 	if b.Address == stored.Address && b.PID == stored.PID && b.Held == stored.Held && stored.Running() {
 		return
 	}
-	m.host.logIngressError(m.id, m.host.ingressClient().SwitchIf(ctx, b, func(now control.Backend) bool { return reflect.DeepEqual(now, stored) }))
-	m.host.notifyModuleChanged(schema.ModuleOf(m.id))
+	m.logIngressError(m.id, m.ingressClient().SwitchIf(ctx, b, func(now control.Backend) bool { return reflect.DeepEqual(now, stored) }))
+	m.notifier.notifyModuleChanged(schema.ModuleOf(m.id))
 }
 
 // restartUnhealthy restarts c, unless an update or command is changing its module. The next failed check tries again.
 func (m *containerMonitor) restartUnhealthy(ctx context.Context, c engine.Container, check *healthCheck) {
-	unlock, locked := m.host.runners.TryLock(schema.ModuleOf(m.id))
+	unlock, locked := m.runners.TryLock(schema.ModuleOf(m.id))
 	if !locked {
 		return
 	}
 	defer unlock()
-	if now, err := m.host.engine.Inspect(ctx, c.ID); err != nil || !now.Running() || !now.Started.Equal(c.Started) {
+	if now, err := m.engine.Inspect(ctx, c.ID); err != nil || !now.Running() || !now.Started.Equal(c.Started) {
 		return
 	}
 	cause := fmt.Sprintf("unhealthy (restart-after is %d): %s", check.RestartAfter, m.process.err)
 	m.process, m.downSince = processHealth{}, time.Time{}
-	m.updateBackend(ctx, m.host.routes.backends()[m.id], c, check)
-	if err := m.host.engine.Restart(ctx, c.ID); err != nil {
-		m.host.log.Warn("failed to restart an unhealthy container", "resource", m.id, "error", err)
+	m.updateBackend(ctx, m.routes.backends()[m.id], c, check)
+	if err := m.engine.Restart(ctx, c.ID); err != nil {
+		m.log.Warn("failed to restart an unhealthy container", "resource", m.id, "error", err)
 		return
 	}
-	m.host.node.recordRepair(Step{ID: m.id, Action: Restart, Reason: cause})
+	m.node.recordRepair(Step{ID: m.id, Action: Restart, Reason: cause})
 }

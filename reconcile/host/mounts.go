@@ -52,11 +52,11 @@ func usesOwnCertificateFile(r schema.Resource, m schema.Mount) bool {
 
 // ownedSources returns the sources of the mounts that the host created or manages. mounts must have their
 // actual paths on this machine.
-func (u *moduleUpdate) ownedSources(mounts []schema.Mount) (sources []string) {
-	owned := []string{u.paths.layout.State, u.paths.layout.Path("/etc/mesh"), u.paths.layout.Path("/var/lib/mesh")}
-	for _, w := range u.nodeResources {
+func (p *modulePlan) ownedSources(mounts []schema.Mount) (sources []string) {
+	owned := []string{p.paths.layout.State, p.paths.layout.Path("/etc/mesh"), p.paths.layout.Path("/var/lib/mesh")}
+	for _, w := range p.nodeResources {
 		if w.Type == schema.TypeDirectory || w.Type == schema.TypeArchive || w.Type == schema.TypeFile {
-			owned = append(owned, u.paths.layout.Path(w.Path))
+			owned = append(owned, p.paths.layout.Path(w.Path))
 		}
 	}
 	for _, m := range mounts {

@@ -47,7 +47,7 @@ func TestUsesOwnCertificateFile(t *testing.T) {
 
 func TestOwnedSourcesExcludeTheMachinesOwnPaths(t *testing.T) {
 	t.Parallel()
-	p := &moduleUpdate{}
+	p := &modulePlan{}
 	p.paths.layout = NewLayout("")
 	p.nodeResources = []schema.Resource{{Type: schema.TypeDirectory, Path: "/srv/data"}, {Type: schema.TypeFile, Path: "/etc/app.conf"}}
 	want := []string{"/srv/data/uploads", "/etc/app.conf", "/etc/mesh/app/secrets"}

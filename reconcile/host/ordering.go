@@ -14,13 +14,13 @@ func (u *moduleUpdate) awaitOtherModules() {
 		return
 	}
 	starts := slices.ContainsFunc(u.steps, func(step Step) bool { return step.Action != Remove && step.Action != Forget })
-	for _, other := range u.host.runners.Unfinished() {
-		if other == u.module || u.host.gate.holds(other) {
+	for _, other := range u.runners.Unfinished() {
+		if other == u.module || u.gate.holds(other) {
 			continue
 		}
-		needs := u.pathHandovers(other)
+		needs := u.order.pathHandovers(u.modulePlan, other)
 		if starts && !u.restoring {
-			needs = slices.Concat(needs, u.neededClaims(other), u.neededLogins(other), u.presumedNeeds(other))
+			needs = append(needs, u.order.needsToStart(u.modulePlan, other)...)
 		}
 		for _, need := range needs {
 			need.Module = other
@@ -29,16 +29,28 @@ func (u *moduleUpdate) awaitOtherModules() {
 	}
 }
 
+// moduleOrder decides what one module needs from the update of another.
+type moduleOrder struct {
+	*environment
+	node     *nodeState
+	owned    *ownedResourceStore
+	releases *lastGoodStore
+}
+
+func (o *moduleOrder) needsToStart(p *modulePlan, other string) []runner.Need {
+	return slices.Concat(o.neededClaims(p, other), p.neededLogins(other), o.presumedNeeds(p, other))
+}
+
 // pathHandovers keeps this module's record of a path until the module that takes it over has seen that. It would otherwise refuse
 // the file as foreign.
-func (u *moduleUpdate) pathHandovers(other string) (needs []runner.Need) {
-	for _, step := range u.steps {
-		owned := u.host.owned.get(step.ID)
+func (o *moduleOrder) pathHandovers(p *modulePlan, other string) (needs []runner.Need) {
+	for _, step := range p.steps {
+		owned := o.owned.get(step.ID)
 		if owned.Path == "" || owned.Type == schema.TypeDirectory {
 			continue
 		}
-		for _, r := range resourcesOf(u.nodeResources, other) {
-			if r.Path != "" && u.host.layout.Path(r.Path) == owned.Path {
+		for _, r := range resourcesOf(p.nodeResources, other) {
+			if r.Path != "" && o.layout.Path(r.Path) == owned.Path {
 				needs = append(needs, runner.Need{Stage: runner.Planned, Description: "another module to take over " + r.Path})
 			}
 		}
@@ -47,9 +59,9 @@ func (u *moduleUpdate) pathHandovers(other string) (needs []runner.Need) {
 }
 
 // neededClaims returns the ports and devices that the other module has yet to free for this one.
-func (u *moduleUpdate) neededClaims(other string) (needs []runner.Need) {
+func (o *moduleOrder) neededClaims(p *modulePlan, other string) (needs []runner.Need) {
 	own := map[string]bool{}
-	for _, w := range u.resources {
+	for _, w := range p.resources {
 		for _, name := range claimNames(w.Resource) {
 			own[name] = true
 		}
@@ -58,12 +70,12 @@ func (u *moduleUpdate) neededClaims(other string) (needs []runner.Need) {
 		return nil
 	}
 	var named, guessed []runner.Need
-	for dropped := range u.droppedClaims(other) {
+	for dropped := range o.droppedClaims(p, other) {
 		need := runner.Need{Stage: runner.Released, Description: "another module to free " + dropped.name}
 		switch {
 		case !own[dropped.name]:
 		case dropped.name == anyPort:
-			need.Obsolete = func() bool { return !u.wasPushedWith(other) }
+			need.Obsolete = func() bool { return !o.wasPushedWith(p, other) }
 			guessed = append(guessed, need)
 		default:
 			named = append(named, need)
@@ -73,11 +85,11 @@ func (u *moduleUpdate) neededClaims(other string) (needs []runner.Need) {
 }
 
 // neededLogins returns this module's grants at the other one.
-func (u *moduleUpdate) neededLogins(other string) (needs []runner.Need) {
-	provider := resourcesOf(u.nodeResources, other)
+func (p *modulePlan) neededLogins(other string) (needs []runner.Need) {
+	provider := resourcesOf(p.nodeResources, other)
 	superseded := schema.SupersededGrants(provider)
 	for _, r := range provider {
-		if grant, ok := schema.ParseGrantID(r.ID); ok && grant.Consumer == u.module && !superseded[r.ID] {
+		if grant, ok := schema.ParseGrantID(r.ID); ok && grant.Consumer == p.module && !superseded[r.ID] {
 			needs = append(needs, runner.Need{Stage: runner.Applied, Resource: r.ID, Description: "its provider " + other})
 		}
 	}
@@ -86,41 +98,41 @@ func (u *moduleUpdate) neededLogins(other string) (needs []runner.Need) {
 
 // presumedNeeds covers the providers that a declaration does not name. Modules that were pushed together keep their order, unless
 // they share nothing.
-func (u *moduleUpdate) presumedNeeds(other string) []runner.Need {
-	order := inDeclaredOrder(u.declaration, map[string]bool{u.module: true, other: true})
-	offered := resourcesOf(u.nodeResources, other)
+func (o *moduleOrder) presumedNeeds(p *modulePlan, other string) []runner.Need {
+	order := inDeclaredOrder(p.declaration, map[string]bool{p.module: true, other: true})
+	offered := resourcesOf(p.nodeResources, other)
 	if order[0] != other || len(offered) == 0 {
 		return nil
 	}
 	need := runner.Need{Stage: runner.Applied, Description: "a module that it may need to start"}
-	if slices.ContainsFunc(offered, u.usesPathOf) {
+	if slices.ContainsFunc(offered, p.usesPathOf) {
 		return []runner.Need{need}
 	}
-	release := u.host.releases.get(other)
-	if !slices.ContainsFunc(offered, func(r schema.Resource) bool { return u.canReach(r) || u.canReach(release.findResource(r.ID).Resource) }) {
+	release := o.releases.get(other)
+	if !slices.ContainsFunc(offered, func(r schema.Resource) bool { return p.canReach(r) || p.canReach(release.findResource(r.ID).Resource) }) {
 		return nil
 	}
-	need.Obsolete = func() bool { return !u.wasPushedWith(other) }
+	need.Obsolete = func() bool { return !o.wasPushedWith(p, other) }
 	return []runner.Need{need}
 }
 
-func (u *moduleUpdate) wasPushedWith(other string) bool {
-	u.host.node.mu.Lock()
-	defer u.host.node.mu.Unlock()
-	return u.host.node.modules.get(u.module).changedIn == u.host.node.modules.get(other).changedIn
+func (o *moduleOrder) wasPushedWith(p *modulePlan, other string) bool {
+	o.node.mu.Lock()
+	defer o.node.mu.Unlock()
+	return o.node.modules.get(p.module).changedIn == o.node.modules.get(other).changedIn
 }
 
 // canReach reports whether another module's resource may listen on the node, or on a network of this module.
-func (u *moduleUpdate) canReach(r schema.Resource) bool {
+func (p *modulePlan) canReach(r schema.Resource) bool {
 	isShared := func(network string) bool {
-		return slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return slices.Contains(w.Networks, network) })
+		return slices.ContainsFunc(p.resources, func(w DesiredResource) bool { return slices.Contains(w.Networks, network) })
 	}
 	return listensOnNode(r) || slices.ContainsFunc(r.Networks, isShared)
 }
 
 // usesPathOf reports whether this module mounts, reads or writes into another module's directory, file or archive.
-func (u *moduleUpdate) usesPathOf(r schema.Resource) bool {
-	return r.Path != "" && slices.ContainsFunc(u.resources, func(w DesiredResource) bool {
+func (p *modulePlan) usesPathOf(r schema.Resource) bool {
+	return r.Path != "" && slices.ContainsFunc(p.resources, func(w DesiredResource) bool {
 		isInside := func(name string) bool { return name != "" && isWithinDir(name, r.Path) }
 		return refersTo(&w.Resource, &r) || isInside(w.Path) ||
 			slices.ContainsFunc(w.Mounts, func(m schema.Mount) bool { return isInside(m.Source) })

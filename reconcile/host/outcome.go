@@ -31,7 +31,7 @@ func (u *moduleUpdate) recordFailure(id string, f resourceFailure) {
 	defer u.mu.Unlock()
 	if _, already := u.failures[id]; !already {
 		u.failures[id] = f
-		u.host.log.Warn("resource failed", "node", u.host.cfg.Node, "resource", id, "generation", u.declaration.Generation, "error", f.cause)
+		u.log.Warn("resource failed", "node", u.cfg.Node, "resource", id, "generation", u.declaration.Generation, "error", f.cause)
 	}
 }
 
@@ -48,7 +48,7 @@ func (u *moduleUpdate) markResourceRolledBack(w DesiredResource, f resourceFailu
 	attempt := attemptID(u.declaration, schema.ModuleOf(w.ID))
 	f.rolledBack = true
 	u.recordFailure(w.ID, f)
-	u.host.node.updateState(func(s *state) {
+	u.node.updateState(func(s *state) {
 		s.Held[w.ID] = blockedDefinition{Spec: w.Spec, Cause: f.cause, Notice: f.secondary, Attempt: attempt}
 		delete(s.Unproven, w.ID)
 	})
@@ -56,7 +56,7 @@ func (u *moduleUpdate) markResourceRolledBack(w DesiredResource, f resourceFailu
 
 // allFailures returns the failures of this update, and those of earlier ones that must not be retried.
 func (u *moduleUpdate) allFailures() map[string]resourceFailure {
-	held := u.host.node.snapshotState().Held
+	held := u.node.snapshotState().Held
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	failures := maps.Clone(u.failures)
@@ -136,7 +136,7 @@ func (u *moduleUpdate) announce(id string) {
 
 // hasOutcome reports whether an earlier turn has ended an attempt at the module's part.
 func (u *moduleUpdate) hasOutcome() bool {
-	u.host.node.mu.Lock()
-	defer u.host.node.mu.Unlock()
-	return u.host.node.state.hasOutcome(u.module)
+	u.node.mu.Lock()
+	defer u.node.mu.Unlock()
+	return u.node.state.hasOutcome(u.module)
 }

@@ -58,22 +58,22 @@ func (o *overlaps) release(resource string) {
 
 // fitsTwice reports whether the node has the memory for old's successor beside old. Otherwise it leaves a warning for the outcome.
 func (u *moduleUpdate) fitsTwice(old engine.Container) bool {
-	size, fits := u.host.overlaps.reserve(old)
+	size, fits := u.overlaps.reserve(old)
 	if !fits {
 		u.warning = fmt.Sprintf("%s was stopped before its new version started, because the node lacks another %s of memory",
 			old.Resource(), units.BytesSize(float64(size)))
-		u.host.log.Warn("stopping the old container first, because two do not fit in memory", "resource", old.Resource(), "bytes", size)
+		u.log.Warn("stopping the old container first, because two do not fit in memory", "resource", old.Resource(), "bytes", size)
 	}
 	return fits
 }
 
 // endOverlap records that a resource's new container is about to serve, or never will. It returns the container on standby, if any.
 func (u *moduleUpdate) endOverlap(resource string) (container string, onStandby bool) {
-	u.host.overlaps.release(resource)
+	u.overlaps.release(resource)
 	id, onStandby := u.standby.LoadAndDelete(resource)
 	if !onStandby {
 		return "", false
 	}
-	u.host.overlaps.candidates.Delete(id)
+	u.overlaps.candidates.Delete(id)
 	return id.(string), true
 }

@@ -9,92 +9,91 @@ import (
 )
 
 // Plan returns the steps that [Host.Converge] would take now.
-func (h *Host) Plan(ctx context.Context) ([]Step, error) {
-	d := h.node.currentDeclaration()
+func (h *Host) Plan(ctx context.Context) ([]Step, error) { return h.planner.planCurrent(ctx) }
+
+// modulePlanner compares modules with the machine. It changes nothing.
+type modulePlanner struct {
+	*environment
+	node     *nodeState
+	observer *observer
+	owned    *ownedResourceStore
+	releases *lastGoodStore
+	resolver *resourceResolver
+	surveyor *surveyor
+}
+
+func (mp *modulePlanner) planCurrent(ctx context.Context) ([]Step, error) {
+	d := mp.node.currentDeclaration()
 	if d == nil {
 		return nil, nil
 	}
-	return h.planNode(ctx, *d)
+	return mp.planNode(ctx, *d)
 }
 
 // PlanFor verifies a declaration and returns the steps needed to apply it, without accepting it.
 func (h *Host) PlanFor(ctx context.Context, name string, data []byte) ([]Step, error) {
-	d, err := h.node.newDeclarationVerifier().Verify(name, data)
+	return h.planner.planProposed(ctx, name, data)
+}
+
+func (mp *modulePlanner) planProposed(ctx context.Context, name string, data []byte) ([]Step, error) {
+	d, err := mp.node.newDeclarationVerifier().Verify(name, data)
 	if err != nil {
 		return nil, err
 	}
-	return h.planNode(ctx, d)
+	return mp.planNode(ctx, d)
 }
 
-func (h *Host) planNode(ctx context.Context, d schema.Declaration) (steps []Step, _ error) {
+func (mp *modulePlanner) planNode(ctx context.Context, d schema.Declaration) (steps []Step, _ error) {
 	var rollbacks map[string]rollbackReason
-	if s := h.node.snapshotState(); s.isCurrent(d) {
-		rollbacks = h.node.rolledBackModules()
+	if s := mp.node.snapshotState(); s.isCurrent(d) {
+		rollbacks = mp.node.rolledBackModules()
 	}
-	listing := h.listModuleContainers(ctx, "")
-	for _, module := range h.surveyor.knownModules(d, listing) {
-		u, err := h.planModule(ctx, d, module, rollbacks, listing.of(module))
+	listing := mp.listModuleContainers(ctx, "")
+	for _, module := range mp.surveyor.knownModules(d, listing) {
+		p, err := mp.planModule(ctx, d, module, rollbacks, listing.of(module))
 		if err != nil {
 			return nil, err
 		}
-		steps = append(steps, u.steps...)
+		steps = append(steps, p.steps...)
 	}
 	return steps, nil
 }
 
 // planModule observes a module and computes the steps of its update. It changes nothing. Each module in rollbacks counts with its
 // last working version instead of the declared one. If listing is nil, it lists the module's containers.
-func (h *Host) planModule(
+func (mp *modulePlanner) planModule(
 	ctx context.Context, d schema.Declaration, module string, rollbacks map[string]rollbackReason, listing *containerListing,
-) (*moduleUpdate, error) {
+) (*modulePlan, error) {
 	if listing == nil {
-		listing = h.listModuleContainers(ctx, module)
+		listing = mp.listModuleContainers(ctx, module)
 	}
-	u := &moduleUpdate{host: h, declaration: d, module: module, listing: listing, failures: map[string]resourceFailure{}}
-	u.earlierRollback, u.restoring = rollbacks[module]
-	u.release = h.releases.get(module)
-	u.nodeResources = h.resolver.withRollbacks(d.Resources, rollbacks)
-	u.paths = newPathResolver(h.layout, u.nodeResources)
-	u.resources = h.resolver.resolveModule(u.nodeResources, module, rollbacks)
+	p := &modulePlan{declaration: d, module: module, listing: listing}
+	p.earlierRollback, p.restoring = rollbacks[module]
+	p.release = mp.releases.get(module)
+	p.nodeResources = mp.resolver.withRollbacks(d.Resources, rollbacks)
+	p.paths = newPathResolver(mp.layout, p.nodeResources)
+	p.resources = mp.resolver.resolveModule(p.nodeResources, module, rollbacks)
 	var err error
-	if u.snapshot, err = h.observer.observeModule(ctx, module, u.resources, listing); err != nil {
-		return u, err
+	if p.snapshot, err = mp.observer.observeModule(ctx, module, p.resources, listing); err != nil {
+		return p, err
 	}
 	// Do not remove a rolled-back module's secret files: its old version may need secrets that the failed
 	// version no longer declares.
-	u.steps = slices.DeleteFunc(Plan(u.inStartOrder(), u.snapshot.observed, u.planRules()), func(step Step) bool {
-		return u.restoring && step.Action == Remove && (strings.Contains(step.ID, secretInfix) || strings.Contains(step.ID, credentialInfix))
+	p.steps = slices.DeleteFunc(Plan(p.inStartOrder(), p.snapshot.observed, mp.planRules(p)), func(step Step) bool {
+		return p.restoring && step.Action == Remove && (strings.Contains(step.ID, secretInfix) || strings.Contains(step.ID, credentialInfix))
 	})
-	return u, nil
-}
-
-// inStartOrder returns the module's resources. If one comes after a resource of another module, they are in the order of the whole
-// node, or two modules could wait for each other.
-func (u *moduleUpdate) inStartOrder() []DesiredResource {
-	isForeign := func(id string) bool { return schema.ModuleOf(id) != u.module }
-	if !slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return slices.ContainsFunc(dependencyIDs(w), isForeign) }) {
-		return u.resources
-	}
-	var all []DesiredResource
-	for _, r := range withoutJobs(u.nodeResources) {
-		w, isOwn := findResourceByID(u.resources, r.ID)
-		if !isOwn {
-			w.Resource = r
-		}
-		all = append(all, w)
-	}
-	return filterByModule(sortResourcesByDependency(all), u.module)
+	return p, nil
 }
 
 // planRules returns the options for [Plan]. It enables Repair, which reverts manual changes to the machine,
 // if the module's part has not been applied yet or the declaration sets "repair": true.
-func (u *moduleUpdate) planRules() Rules {
-	s, d := u.host.node.snapshotState(), u.declaration
+func (mp *modulePlanner) planRules(p *modulePlan) Rules {
+	s, d := mp.node.snapshotState(), p.declaration
 	held := map[string]string{}
 	for id, entry := range s.Held {
 		held[id] = entry.Spec
 	}
 	isNodeApplied := s.Epoch == d.Epoch && s.Applied == d.Generation
-	isModuleApplied := s.Epoch == d.Epoch && s.Seen >= d.Generation && s.Modules[u.module].Outcome == OutcomeApplied
+	isModuleApplied := s.Epoch == d.Epoch && s.Seen >= d.Generation && s.Modules[p.module].Outcome == OutcomeApplied
 	return Rules{Repair: (!isNodeApplied && !isModuleApplied) || string(d.Host.Config["repair"]) == "true", Held: held}
 }

@@ -103,6 +103,12 @@ func (p *imagePrefetcher) lookupImage(ctx context.Context, declared string) (ref
 	return reference, !have
 }
 
+// pullNow pulls an image that is needed at once. It stops the prefetching, because the engine limits concurrent downloads.
+func (p *imagePrefetcher) pullNow(ctx context.Context, reference string) error {
+	p.stop()
+	return p.engine.Pull(ctx, reference)
+}
+
 // pulledImages returns the declared images that the engine has, or nil if the engine is unreachable.
 func (p *imagePrefetcher) pulledImages(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, p.waits.ProbeTimeout)

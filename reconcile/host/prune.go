@@ -134,11 +134,11 @@ func (p *artifactPruner) pruneNetworks(ctx context.Context, d schema.Declaration
 // removeUnusedNetworks removes the networks whose last container the update has removed. They cannot wait for pruning,
 // because an engine has addresses for only about 30.
 func (u *moduleUpdate) removeUnusedNetworks(ctx context.Context) {
-	if u.host.engine == nil || u.snapshot.engineErr != nil || !u.mayHaveChanged() {
+	if u.engine == nil || u.snapshot.engineErr != nil || !u.mayHaveChanged() {
 		return
 	}
-	if _, err := u.host.pruner.pruneNetworks(ctx, *u.host.node.currentDeclaration()); err != nil && ctx.Err() == nil {
-		u.host.log.Warn("failed to remove unused networks", "error", err)
+	if _, err := u.pruner.pruneNetworks(ctx, *u.node.currentDeclaration()); err != nil && ctx.Err() == nil {
+		u.log.Warn("failed to remove unused networks", "error", err)
 	}
 }
 

@@ -22,22 +22,22 @@ import (
 //
 // The record can be missing for three reasons: an older mesh-host installed the module, the host's saved
 // state was lost, or the module never fully worked.
-func (u *moduleUpdate) mustInferRollbackTarget() bool {
-	return u.release == nil && len(u.resources) > 0 && slices.ContainsFunc(u.steps, func(step Step) bool {
-		_, setAside := u.snapshot.previous[step.ID]
+func (p *modulePlan) mustInferRollbackTarget() bool {
+	return p.release == nil && len(p.resources) > 0 && slices.ContainsFunc(p.steps, func(step Step) bool {
+		_, setAside := p.snapshot.previous[step.ID]
 		stops := step.Action == Replace || step.Action == Restart || step.Action == Remove
-		stopsWorkingVersion := func() bool { return stops && isContainerOrService(step.Type) && u.hasWorkingVersion(step.ID) }
+		stopsWorkingVersion := func() bool { return stops && isContainerOrService(step.Type) && p.hasWorkingVersion(step.ID) }
 		return setAside || stopsWorkingVersion()
 	})
 }
 
 // inferRollbackTarget reconstructs the module's last working version from the resources on the machine.
-func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
-	_, earlier, _ := u.host.node.lastTwoDeclarations()
-	before := u.host.resolver.resolveModule(earlier.Resources, u.module, nil)
+func (mp *modulePlanner) inferRollbackTarget(p *modulePlan) *lastGoodRelease {
+	_, earlier, _ := mp.node.lastTwoDeclarations()
+	before := mp.resolver.resolveModule(earlier.Resources, p.module, nil)
 	var found []DesiredResource
-	for _, id := range slices.Sorted(maps.Keys(u.snapshot.observed.Items)) {
-		if w, ok := u.inferResourceDefinition(id, slices.Concat(before, u.resources)); ok && isContainerOrService(w.Type) {
+	for _, id := range slices.Sorted(maps.Keys(p.snapshot.observed.Items)) {
+		if w, ok := mp.inferResourceDefinition(p, id, slices.Concat(before, p.resources)); ok && isContainerOrService(w.Type) {
 			found = append(found, w)
 		} else if ok {
 			found = slices.Insert(found, 0, w)
@@ -47,7 +47,7 @@ func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
 	if !slices.ContainsFunc(before, func(w DesiredResource) bool {
 		return w.Type != schema.TypeDirectory && !inferred.hasIdenticalResource(w)
 	}) {
-		inferred.Manifest = earlier.Modules[u.module]
+		inferred.Manifest = earlier.Modules[p.module]
 	}
 	return inferred
 }
@@ -58,9 +58,9 @@ func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
 //
 // A reconstructed container definition lacks the image. A rollback can then restart the existing container,
 // but cannot recreate it.
-func (u *moduleUpdate) inferResourceDefinition(id string, candidates []DesiredResource) (DesiredResource, bool) {
-	item, record := u.snapshot.observed.Items[id], u.host.owned.get(id)
-	if c, ok := u.snapshot.previous[id]; ok {
+func (mp *modulePlanner) inferResourceDefinition(p *modulePlan, id string, candidates []DesiredResource) (DesiredResource, bool) {
+	item, record := p.snapshot.observed.Items[id], mp.owned.get(id)
+	if c, ok := p.snapshot.previous[id]; ok {
 		item.Spec, item.Unproven = c.Labels[engine.LabelSpec], false
 	}
 	if !item.Made || item.Spec == "" || item.Unproven {
@@ -77,11 +77,11 @@ func (u *moduleUpdate) inferResourceDefinition(id string, candidates []DesiredRe
 			return k, true
 		}
 	}
-	w.Path = strings.TrimPrefix(record.Path, u.host.layout.Root)
+	w.Path = strings.TrimPrefix(record.Path, mp.layout.Root)
 	ok := item.Type == schema.TypeContainer
 	switch item.Type {
 	case schema.TypeService:
-		ok = copyProgramSettingsToResource(&w.Resource, u.snapshot.services[id].Program)
+		ok = copyProgramSettingsToResource(&w.Resource, p.snapshot.services[id].Program)
 	case schema.TypeArchive:
 		ok = parseArchiveDirNameInto(&w.Resource, version)
 	case schema.TypeFile:

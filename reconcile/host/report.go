@@ -9,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/internal/clock"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/recovery"
+	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -23,70 +24,90 @@ const (
 )
 
 // Report returns the node's last observed status. Each call increments the report's sequence number.
-func (h *Host) Report(ctx context.Context) schema.Report {
-	h.node.updateState(func(s *state) {
+func (h *Host) Report(ctx context.Context) schema.Report { return h.reporter.report(ctx) }
+
+// reporter assembles the reports from what the other parts have observed.
+type reporter struct {
+	*environment
+	address      *addressWatch
+	devices      *deviceInventory
+	firewall     *firewallState
+	gate         *dataGate
+	ingressTable *ingressTable
+	inventory    *inventoryReader
+	node         *nodeState
+	prefetcher   *imagePrefetcher
+	protection   *protection
+	releases     *lastGoodStore
+	runners      *runner.Set
+	site         *siteRelay
+	written      *writtenFiles
+}
+
+func (rp *reporter) report(ctx context.Context) schema.Report {
+	rp.node.updateState(func(s *state) {
 		s.Sequence++
-		h.gate.recordServing(s)
+		rp.gate.recordServing(s)
 	})
-	capabilities, devices := h.inventory.detectCapabilities(ctx), h.devices.listDevices()
+	capabilities, devices := rp.inventory.detectCapabilities(ctx), rp.devices.listDevices()
 	var images []string
 	if slices.Contains(capabilities, schema.CapabilityContainers) {
-		images = h.prefetcher.pulledImages(ctx)
+		images = rp.prefetcher.pulledImages(ctx)
 	}
-	capacity, diskFree := readCapacity("", h.layout.State), files.FreeSpace(h.layout.State)
-	used := h.inventory.measureUsage(capacity, diskFree)
-	h.node.mu.Lock()
-	defer h.node.mu.Unlock()
-	statuses := h.node.modules.allStatuses(h.node.declaration)
+	capacity, diskFree := readCapacity("", rp.layout.State), files.FreeSpace(rp.layout.State)
+	used := rp.inventory.measureUsage(capacity, diskFree)
+	rp.node.mu.Lock()
+	defer rp.node.mu.Unlock()
+	statuses := rp.node.modules.allStatuses(rp.node.declaration)
 	r := schema.Report{
-		Schema: schema.Version, Node: h.cfg.Node, Epoch: h.node.state.Epoch, Seen: h.node.state.Seen,
-		Applied: h.node.state.Applied, AppliedHash: h.node.state.AppliedHash, Sequence: h.node.state.Sequence,
-		Outcome: h.node.state.Outcome, Cause: h.node.state.Cause,
+		Schema: schema.Version, Node: rp.cfg.Node, Epoch: rp.node.state.Epoch, Seen: rp.node.state.Seen,
+		Applied: rp.node.state.Applied, AppliedHash: rp.node.state.AppliedHash, Sequence: rp.node.state.Sequence,
+		Outcome: rp.node.state.Outcome, Cause: rp.node.state.Cause,
 		Resources: make([]schema.ResourceStatus, 0, len(statuses)), Capabilities: capabilities,
 		Agent: schema.Agent{
-			Version: h.cfg.Version, Schema: schema.Version, Clock: clock.Now().UTC(),
-			Platform: runtime.GOOS + "/" + runtime.GOARCH, Address: h.cfg.Address,
+			Version: rp.cfg.Version, Schema: schema.Version, Clock: clock.Now().UTC(),
+			Platform: runtime.GOOS + "/" + runtime.GOARCH, Address: rp.cfg.Address,
 			DiskFree: diskFree, MemoryFree: availableMemory(),
 		},
 	}
 	setInventory(&r, schema.InventoryDevices, devices)
 	setInventory(&r, schema.InventoryCapacity, capacity.Capacity)
 	setInventory(&r, schema.InventoryUsage, used)
-	if h.node.volumes != nil {
-		setInventory(&r, schema.InventoryVolumes, h.node.volumes)
+	if rp.node.volumes != nil {
+		setInventory(&r, schema.InventoryVolumes, rp.node.volumes)
 	}
-	if manifests := h.releases.manifestDigests(h.node.state.Held); len(manifests) > 0 || (h.node.state.Outcome != "" && h.node.surveyed) {
+	if manifests := rp.releases.manifestDigests(rp.node.state.Held); len(manifests) > 0 || (rp.node.state.Outcome != "" && rp.node.surveyed) {
 		setInventory(&r, schema.InventoryReleases, manifests)
 	}
-	setInventory(&r, schema.InventoryModules, h.node.moduleStatuses())
-	if waits := h.runners.Waits(); len(waits) > 0 {
+	setInventory(&r, schema.InventoryModules, rp.node.moduleStatuses())
+	if waits := rp.runners.Waits(); len(waits) > 0 {
 		setInventory(&r, schema.InventoryWaits, waits)
 	}
-	if len(h.node.state.Repairs) > 0 {
-		setInventory(&r, schema.InventoryRepairs, h.node.state.Repairs)
+	if len(rp.node.state.Repairs) > 0 {
+		setInventory(&r, schema.InventoryRepairs, rp.node.state.Repairs)
 	}
-	if d := h.node.declaration; d != nil && d.Epoch < h.node.state.Epoch {
+	if d := rp.node.declaration; d != nil && d.Epoch < rp.node.state.Epoch {
 		setInventory(&r, recovery.InventoryKey, d.Generation)
 	}
-	h.ingressTable.reportIngress(&r)
-	h.inventory.reportDataGenerations(&r)
-	h.gate.reportGate(&r)
-	h.protection.reportPressure(&r)
-	h.written.reportWrittenFiles(&r)
-	h.firewall.reportFirewall(&r)
-	h.address.reportLostAddress(&r)
-	h.inventory.reportClusterStatus(&r)
-	h.inventory.reportDatabaseConnections(&r)
-	h.site.reportNetboot(&r)
-	h.inventory.reportMissingAgents(&r)
-	h.devices.reportGPUFaults(&r)
+	rp.ingressTable.reportIngress(&r)
+	rp.inventory.reportDataGenerations(&r)
+	rp.gate.reportGate(&r)
+	rp.protection.reportPressure(&r)
+	rp.written.reportWrittenFiles(&r)
+	rp.firewall.reportFirewall(&r)
+	rp.address.reportLostAddress(&r)
+	rp.inventory.reportClusterStatus(&r)
+	rp.inventory.reportDatabaseConnections(&r)
+	rp.site.reportNetboot(&r)
+	rp.inventory.reportMissingAgents(&r)
+	rp.devices.reportGPUFaults(&r)
 	if images != nil {
 		setInventory(&r, schema.InventoryImages, images)
 	}
-	if h.node.unsaved != nil {
-		setInventory(&r, schema.InventoryUnsaved, h.node.unsaved.status)
+	if rp.node.unsaved != nil {
+		setInventory(&r, schema.InventoryUnsaved, rp.node.unsaved.status)
 	}
-	failures, faults := schema.Failures{Resource: h.node.state.FailedResource}, map[string]schema.Fault{}
+	failures, faults := schema.Failures{Resource: rp.node.state.FailedResource}, map[string]schema.Fault{}
 	for _, status := range statuses {
 		r.Resources = append(r.Resources, status.ResourceStatus)
 		if status.fault.Reason != "" {
@@ -96,8 +117,8 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 			failures.RolledBack = append(failures.RolledBack, status.ID)
 		}
 	}
-	if r.Refused = h.node.state.Refused; r.Refused > 0 {
-		r.Outcome, r.Cause, failures.Resource = OutcomeRefused, h.node.state.RefusedCause, ""
+	if r.Refused = rp.node.state.Refused; r.Refused > 0 {
+		r.Outcome, r.Cause, failures.Resource = OutcomeRefused, rp.node.state.RefusedCause, ""
 	}
 	setInventory(&r, schema.InventoryFailures, failures)
 	setInventory(&r, schema.InventoryFaults, faults)

@@ -8,70 +8,88 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
+	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"
 )
+
+// restarter restarts resources on request.
+type restarter struct {
+	*environment
+	gate       *dataGate
+	node       *nodeState
+	notifier   *notifier
+	observer   *observer
+	planner    *modulePlanner
+	prober     *prober
+	protection *protection
+	releases   *lastGoodStore
+	routes     *backendRouter
+	runners    *runner.Set
+	secrets    *redactor
+	supervisor *services.Supervisor
+}
 
 // handleRestart restarts the requested resources in dependency order. Each must pass its health check before
 // the next is restarted. A restart never updates a resource, even if a newer definition is waiting to be
 // applied.
-func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, error) {
+func (rs *restarter) handleRestart(ctx context.Context, order command.Order) (any, error) {
 	var in command.RestartIn
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
 	}
-	d := h.node.currentDeclaration()
+	d := rs.node.currentDeclaration()
 	if d == nil {
-		return nil, command.Refuse(command.NotRunning, "node %s has not received a declaration yet", h.cfg.Node)
+		return nil, command.Refuse(command.NotRunning, "node %s has not received a declaration yet", rs.cfg.Node)
 	}
 	modules := map[string]bool{}
 	for _, id := range in.Resources {
 		modules[schema.ModuleOf(id)] = true
 	}
-	job := &restartJob{host: h, resources: in.Resources, out: command.RestartOut{Resources: []command.Restarted{}}}
+	job := &restartJob{restarter: rs, resources: in.Resources, out: command.RestartOut{Resources: []command.Restarted{}}}
 	for _, module := range inDeclaredOrder(*d, modules) {
 		if err := job.restartModule(ctx, module); err != nil {
 			return nil, err
 		}
 	}
 	if len(job.out.Resources) == 0 {
-		return nil, command.Refuse(command.NotRunning, "the declaration for node %s no longer contains the resources %v", h.cfg.Node, in.Resources)
+		return nil, command.Refuse(command.NotRunning, "the declaration for node %s no longer contains the resources %v", rs.cfg.Node, in.Resources)
 	}
 	return job.out, job.failed
 }
 
 // restartJob is one restart command.
 type restartJob struct {
-	host      *Host
+	*restarter
 	resources []string
 	out       command.RestartOut
 	failed    error // the first failure, after which nothing more is restarted
 }
 
 func (j *restartJob) restartModule(ctx context.Context, module string) error {
-	h := j.host
-	unlock, err := h.runners.Lock(ctx, module)
+	unlock, err := j.runners.Lock(ctx, module)
 	if err != nil {
 		return err
 	}
-	defer h.notifyModuleChanged(module)
+	defer j.notifier.notifyModuleChanged(module)
 	defer unlock()
-	u, err := h.planModule(ctx, *h.node.currentDeclaration(), module, h.node.rolledBackModules(), nil)
+	p, err := j.planner.planModule(ctx, *j.node.currentDeclaration(), module, j.node.rolledBackModules(), nil)
 	if err != nil {
 		return err
 	}
-	for _, w := range sortResourcesByDependency(u.resources) {
+	for _, w := range sortResourcesByDependency(p.resources) {
 		if !slices.Contains(j.resources, w.ID) {
 			continue
 		}
 		result := command.Restarted{Resource: w.ID, State: command.Untouched}
 		if j.failed == nil && !w.RunOnce {
-			h.protection.resumeModule(module)
+			j.protection.resumeModule(module)
 			began := time.Now()
 			result.State = command.Running
-			if u.paths.healthCheckFor(w, u.snapshot.containers[w.ID]) != nil {
+			if p.paths.healthCheckFor(w, p.snapshot.containers[w.ID]) != nil {
 				result.State = command.Healthy
 			}
-			if err := u.restartResource(ctx, w); err != nil {
+			if err := j.restartResource(ctx, p, w); err != nil {
 				result.State, result.Message = command.StateFailed, err.Error()
 				j.failed = fmt.Errorf("%s: %w", w.ID, err)
 			}
@@ -82,44 +100,44 @@ func (j *restartJob) restartModule(ctx context.Context, module string) error {
 	return nil
 }
 
-func (u *moduleUpdate) restartResource(ctx context.Context, w DesiredResource) error {
-	if u.host.gate.holds(schema.ModuleOf(w.ID)) {
-		return command.Refuse(command.NotRunning, "%s", u.host.gate.describeClosedGate())
+func (rs *restarter) restartResource(ctx context.Context, p *modulePlan, w DesiredResource) error {
+	if rs.gate.holds(schema.ModuleOf(w.ID)) {
+		return command.Refuse(command.NotRunning, "%s", rs.gate.describeClosedGate())
 	}
 	if w.Type == schema.TypeService {
-		return u.restartService(ctx, w)
+		return rs.restartService(ctx, p, w)
 	}
-	c, exists := u.snapshot.containers[w.ID]
+	c, exists := p.snapshot.containers[w.ID]
 	if !exists {
 		return nothingToRestartError(w)
 	}
-	if released := u.host.releases.findResource(w.ID); released.Spec == c.Labels[engine.LabelSpec] {
+	if released := rs.releases.findResource(w.ID); released.Spec == c.Labels[engine.LabelSpec] {
 		w.Routes = released.Resource.Routes // the declared routes may belong to an update that is not applied yet
 	}
-	if err := u.host.routes.restartContainer(ctx, c); err != nil {
+	if err := rs.routes.restartContainer(ctx, c); err != nil {
 		return err
 	}
-	wait := u.newHealthWait(w, c)
-	wait.onHealthy = func() { u.host.logIngressError(w.ID, u.host.routes.routeTo(ctx, w.Resource, c.ID)) }
-	if err := u.host.prober.waitHealthy(ctx, wait); err != nil {
-		return withLogTail(err, u.host.secrets.redactSecrets(w.ID, u.host.engine.Tail(ctx, c.ID, tailLines)))
+	wait := rs.observer.newHealthWait(p, w, c)
+	wait.onHealthy = func() { rs.logIngressError(w.ID, rs.routes.routeTo(ctx, w.Resource, c.ID)) }
+	if err := rs.prober.waitHealthy(ctx, wait); err != nil {
+		return withLogTail(err, rs.secrets.redactSecrets(w.ID, rs.engine.Tail(ctx, c.ID, tailLines)))
 	}
-	return u.host.routes.routeTo(ctx, w.Resource, c.ID)
+	return rs.routes.routeTo(ctx, w.Resource, c.ID)
 }
 
-func (u *moduleUpdate) restartService(ctx context.Context, w DesiredResource) error {
-	before, exists := u.snapshot.services[w.ID]
+func (rs *restarter) restartService(ctx context.Context, p *modulePlan, w DesiredResource) error {
+	before, exists := p.snapshot.services[w.ID]
 	if !exists {
 		return nothingToRestartError(w)
 	}
 	w.Spec, w.Trigger = before.Spec, before.Trigger
-	if err := u.host.startService(w, before.Program); err != nil {
+	if err := startService(rs.supervisor, w, before.Program); err != nil {
 		return err
 	}
-	if err := u.host.prober.waitHealthy(ctx, u.newHealthWait(w, engine.Container{})); err != nil {
-		return withLogTail(err, u.host.secrets.redactSecrets(w.ID, u.host.supervisor.Tail(w.ID)))
+	if err := rs.prober.waitHealthy(ctx, rs.observer.newHealthWait(p, w, engine.Container{})); err != nil {
+		return withLogTail(err, rs.secrets.redactSecrets(w.ID, rs.supervisor.Tail(w.ID)))
 	}
-	return u.host.supervisor.Proved(w.ID)
+	return rs.supervisor.Proved(w.ID)
 }
 
 func nothingToRestartError(w DesiredResource) error {

@@ -84,18 +84,18 @@ func withModuleRolledBack(declaredResources []schema.Resource, module string, la
 // update that had begun to change a container or service is retried only when its attemptID changes.
 func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 	if u.touched {
-		u.host.log.Warn("rolling back", "module", u.module, "resource", reason.Resource)
+		u.log.Warn("rolling back", "module", u.module, "resource", reason.Resource)
 		reason.Attempt = attemptID(u.declaration, u.module)
-		u.host.node.updateState(func(s *state) {
-			if u.host.node.isCurrent(u.turn) {
+		u.node.updateState(func(s *state) {
+			if u.node.isCurrent(u.turn) {
 				s.RolledBack[u.module] = reason
 			}
 		})
-		u.host.callFaultInjectionHook(PointRollingBack)
+		u.callFaultInjectionHook(PointRollingBack)
 	}
 	failures := u.restoreLastGoodRelease(ctx, reason)
 	if u.touched {
-		u.host.callFaultInjectionHook(PointRolledBack)
+		u.callFaultInjectionHook(PointRolledBack)
 		u.recordRollbackFailures(reason, failures)
 		return
 	}
@@ -112,9 +112,9 @@ func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 // restoreLastGoodRelease runs a second update, which returns the module to its last working version. It returns the failures by
 // resource id.
 func (u *moduleUpdate) restoreLastGoodRelease(ctx context.Context, reason rollbackReason) map[string]resourceFailure {
-	rollbacks := u.host.node.rolledBackModules()
+	rollbacks := u.node.rolledBackModules()
 	rollbacks[u.module] = reason
-	restore, err := u.host.planModule(ctx, u.declaration, u.module, rollbacks, nil)
+	restore, err := u.planUpdate(ctx, u.declaration, u.module, rollbacks, nil)
 	if err != nil {
 		return map[string]resourceFailure{reason.Resource: {cause: err.Error()}}
 	}
@@ -137,7 +137,7 @@ func (u *moduleUpdate) recordEarlierRollback() {
 // failures that occurred while restoring the old version.
 func (u *moduleUpdate) recordRollbackFailures(reason rollbackReason, restoreFailures map[string]resourceFailure) {
 	failures := map[string]resourceFailure{}
-	for _, w := range u.host.resolver.resolveModule(u.declaration.Resources, u.module, nil) {
+	for _, w := range u.resolver.resolveModule(u.declaration.Resources, u.module, nil) {
 		if !u.release.hasIdenticalResource(w) && !isSecretFile(w.Resource) {
 			failures[w.ID] = resourceFailure{cause: reason.Resource + " failed", rolledBack: true, secondary: true}
 		}

@@ -40,23 +40,23 @@ func (ob *observer) observeRunOnceContainer(w DesiredResource, s machineSnapshot
 // awaitRunOnceExit waits until a run-once container exits, and records the result. During the startup grace
 // period, a failed run is retried with exponential backoff.
 func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, id string) error {
-	retryUntil, delay := time.Now().Add(u.startupGrace(w)), u.host.waits.FirstRunOnceRetry
+	retryUntil, delay := time.Now().Add(u.startupGrace(w)), u.waits.FirstRunOnceRetry
 	for {
-		c, err := u.host.engine.Inspect(ctx, id)
+		c, err := u.engine.Inspect(ctx, id)
 		switch {
 		case err != nil:
 			return err
 		case !hasFinished(c) && c.Status != "dead":
 		case c.ExitCode == 0:
-			u.host.node.updateState(func(s *state) { s.Completed[w.ID] = w.Spec })
+			u.node.updateState(func(s *state) { s.Completed[w.ID] = w.Spec })
 			return nil
 		case !time.Now().Before(retryUntil) || u.reason.Load() != nil:
-			u.host.node.updateState(func(s *state) { s.FailedRuns[w.ID] = u.host.node.isCurrent(u.turn) })
+			u.node.updateState(func(s *state) { s.FailedRuns[w.ID] = u.node.isCurrent(u.turn) })
 			return containerRunState(c).exitError()
 		case time.Since(c.Finished) >= delay:
-			u.host.log.Info("retrying a failed run-once container, because its provider may not have created its account yet", "resource", w.ID, "code", c.ExitCode)
-			delay = min(2*delay, u.host.waits.MaxRunOnceRetry)
-			if err := u.host.startContainer(ctx, id); err != nil {
+			u.log.Info("retrying a failed run-once container, because its provider may not have created its account yet", "resource", w.ID, "code", c.ExitCode)
+			delay = min(2*delay, u.waits.MaxRunOnceRetry)
+			if err := u.startContainer(ctx, id); err != nil {
 				return err
 			}
 		}
@@ -70,18 +70,18 @@ func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, 
 // redundant after a successful update: the host has saved the module's last working version, and treats every
 // run-once container in that version as completed.
 func (u *moduleUpdate) pruneRunOnceRecords() {
-	for id, spec := range u.host.node.snapshotState().Completed {
+	for id, spec := range u.node.snapshotState().Completed {
 		if w, declared := findResourceByID(u.resources, id); schema.ModuleOf(id) == u.module && (!declared || w.Spec == spec) {
-			u.host.node.updateState(func(s *state) { delete(s.Completed, id) })
+			u.node.updateState(func(s *state) { delete(s.Completed, id) })
 		}
 	}
 }
 
 // hasRunOnceStep reports whether any planned step starts or resumes a run-once container. Such a step has no
 // time limit.
-func (u *moduleUpdate) hasRunOnceStep() bool {
-	return slices.ContainsFunc(u.steps, func(step Step) bool {
-		w, _ := findResourceByID(u.resources, step.ID)
+func (p *modulePlan) hasRunOnceStep() bool {
+	return slices.ContainsFunc(p.steps, func(step Step) bool {
+		w, _ := findResourceByID(p.resources, step.ID)
 		return w.RunOnce
 	})
 }

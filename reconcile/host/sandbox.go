@@ -33,7 +33,7 @@ func (r *jobRunner) handleDeadline(_ context.Context, order command.Order) (any,
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
 	}
-	refusal := command.Refuse(command.NotRunning, "sandbox %s no longer runs on %s", in.Run, r.host.cfg.Node)
+	refusal := command.Refuse(command.NotRunning, "sandbox %s no longer runs on %s", in.Run, r.cfg.Node)
 	err := r.update(in.Run, func(record *jobRecord) {
 		expired := !record.Deadline.IsZero() && clock.Now().After(record.Deadline)
 		if expired || record.Reported || record.Outcome != nil || record.StoppedAs != "" {
@@ -72,12 +72,12 @@ func (j *jobRun) watchSandbox(ctx context.Context, c engine.Container) {
 
 // awaitBoot records that the guest is ready, unless an earlier host process has.
 func (j *jobRun) awaitBoot(ctx context.Context, c engine.Container) error {
-	if _, err := os.Stat(j.host.sandboxPath(j.in.Run)); err == nil {
+	if _, err := os.Stat(j.sandboxPath(j.in.Run)); err == nil {
 		return nil
 	}
 	for {
 		var stderr headBuffer
-		switch code, err := j.host.engine.Run(ctx, c.ID, []string{vm.Program, vm.CommandWait}, nil, io.Discard, &stderr); {
+		switch code, err := j.engine.Run(ctx, c.ID, []string{vm.Program, vm.CommandWait}, nil, io.Discard, &stderr); {
 		case err == nil && code == 0:
 			j.saveSandboxStatus(vm.SandboxStatus{})
 			return nil
@@ -91,11 +91,11 @@ func (j *jobRun) awaitBoot(ctx context.Context, c engine.Container) error {
 
 // retainFailedBoot stores the console as the template's previous run, unless the sandbox has booted or was cancelled.
 func (j *jobRun) retainFailedBoot(ctx context.Context) {
-	if _, err := os.Stat(j.host.sandboxPath(j.in.Run)); err == nil || j.wanted.Err() != nil || j.host.engine == nil {
+	if _, err := os.Stat(j.sandboxPath(j.in.Run)); err == nil || j.wanted.Err() != nil || j.engine == nil {
 		return
 	}
-	if err := j.host.logKeeper.commandMachine().RetainLog(ctx, j.containerName()); err != nil {
-		j.host.log.Warn("failed to retain the console of a sandbox", "sandbox", j.in.Run, "error", err)
+	if err := j.logKeeper.commandMachine().RetainLog(ctx, j.containerName()); err != nil {
+		j.log.Warn("failed to retain the console of a sandbox", "sandbox", j.in.Run, "error", err)
 	}
 }
 
@@ -124,16 +124,16 @@ func (e *environment) sandboxPath(id string) string {
 // saveSandboxStatus retains the first cause of a sandbox's end.
 func (j *jobRun) saveSandboxStatus(status vm.SandboxStatus) {
 	var saved vm.SandboxStatus
-	name := j.host.sandboxPath(j.in.Run)
+	name := j.sandboxPath(j.in.Run)
 	if files.ReadJSON(name, &saved) == nil && saved.Ended {
 		return
 	}
 	status.Message = strings.ToValidUTF8(status.Message[:min(len(status.Message), maxErrorOutput)], "")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), files.WriteJSON(name, status)); err != nil {
-		j.host.log.Error("failed to save the state of a sandbox", "sandbox", j.in.Run, "error", err)
+		j.log.Error("failed to save the state of a sandbox", "sandbox", j.in.Run, "error", err)
 		_ = os.Remove(name) // the controller takes a missing sandbox for ended
 	}
-	trySignal(j.host.reportDue)
+	trySignal(j.reportDue)
 }
 
 // addSandboxesToReport reads the statuses from disk, so that the first report after a restart is complete.

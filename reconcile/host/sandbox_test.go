@@ -16,7 +16,7 @@ import (
 func TestSandboxKeepsItsNewestDeadlineAndItsFirstEnd(t *testing.T) {
 	h := newHost(Config{}, NewLayout(t.TempDir()), slog.New(slog.DiscardHandler))
 	in := command.StartJobIn{Run: "a", Job: schema.Resource{ID: "ci/runner", Timeout: 3600}}
-	run := &jobRun{host: h, in: in, runner: &jobRunner{host: h, records: map[string]jobRecord{"a": {StartJobIn: in}}}}
+	run := &jobRun{jobService: &h.jobService, in: in, runner: &jobRunner{jobService: &h.jobService, records: map[string]jobRecord{"a": {StartJobIn: in}}}}
 	if got, want := engine.Name("", vm.SandboxResource(in.Job.ID, in.Run)), run.containerName(); got != want {
 		t.Errorf("streams look for the container %s, want %s", got, want)
 	}
@@ -45,7 +45,7 @@ func TestSandboxKeepsItsNewestDeadlineAndItsFirstEnd(t *testing.T) {
 
 func TestFailedSandboxReportsNoConsoleOutput(t *testing.T) {
 	h := newHost(Config{}, NewLayout(t.TempDir()), slog.New(slog.DiscardHandler))
-	run := &jobRun{host: h, in: command.StartJobIn{Run: "a"}}
+	run := &jobRun{jobService: &h.jobService, in: command.StartJobIn{Run: "a"}}
 	run.endSandbox(command.JobStatus{State: api.JobFailed, Message: "exit code 1", Log: "password: secret\nmesh-vm: QEMU failed\ntoken: secret\n"})
 	var report schema.Report
 	h.inventory.addSandboxesToReport(&report)

@@ -25,13 +25,13 @@ func isPrivateSecretFileWithoutOwner(w DesiredResource) bool {
 }
 
 // grantContainersSecretAccess makes each secret file of the module readable by the users of the containers that mount it.
-func (u *moduleUpdate) grantContainersSecretAccess(ctx context.Context, containers []engine.Container) error {
-	for _, w := range u.resources {
-		record := u.host.owned.get(w.ID)
+func (pw *pathWriter) grantContainersSecretAccess(ctx context.Context, p *modulePlan, containers []engine.Container) error {
+	for _, w := range p.resources {
+		record := pw.owned.get(w.ID)
 		if !isPrivateSecretFileWithoutOwner(w) || record.Spec != w.Spec || record.Path == "" {
 			continue
 		}
-		readers, err := u.host.containerFiles.uidsMountingFile(ctx, record.Path, containers)
+		readers, err := pw.containerFiles.uidsMountingFile(ctx, record.Path, containers)
 		if err != nil {
 			return err
 		}
@@ -42,7 +42,7 @@ func (u *moduleUpdate) grantContainersSecretAccess(ctx context.Context, containe
 			return err
 		}
 		record.Readers = readers
-		if err := u.host.owned.set(w.ID, record); err != nil {
+		if err := pw.owned.set(w.ID, record); err != nil {
 			return err
 		}
 	}

@@ -22,18 +22,18 @@ func (u *moduleUpdate) startupGrace(w DesiredResource) time.Duration {
 	switch {
 	case u.hasOutcome(): // the host has already tried this part; only the first attempt gets a grace period
 	case !u.restoring && u.usesNewCredential(w):
-		return cmp.Or(declared, u.host.waits.LoginWindow)
+		return cmp.Or(declared, u.waits.LoginWindow)
 	case !w.RunOnce && slices.ContainsFunc(u.resources, func(peer DesiredResource) bool { return u.mayStartBeforePeer(w, peer) }):
-		return cmp.Or(declared, u.host.waits.PeerGrace)
+		return cmp.Or(declared, u.waits.PeerGrace)
 	}
 	return 0
 }
 
 // usesNewCredential reports whether resource w uses a credential that the module's last working version did
 // not have. Only credentials from providers count, such as a database password.
-func (u *moduleUpdate) usesNewCredential(w DesiredResource) bool {
+func (p *modulePlan) usesNewCredential(w DesiredResource) bool {
 	released := func(sealed schema.Sealed, key string) bool {
-		return u.release != nil && slices.ContainsFunc(u.release.Resources, func(entry lastGoodResource) bool {
+		return p.release != nil && slices.ContainsFunc(p.release.Resources, func(entry lastGoodResource) bool {
 			return bytes.Equal(entry.Resource.Secrets[key].Data, sealed.Data)
 		})
 	}
@@ -42,8 +42,8 @@ func (u *moduleUpdate) usesNewCredential(w DesiredResource) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(u.resources, func(file DesiredResource) bool {
-		return strings.Contains(file.ID, credentialInfix) && !u.release.hasIdenticalResource(file)
+	return slices.ContainsFunc(p.resources, func(file DesiredResource) bool {
+		return strings.Contains(file.ID, credentialInfix) && !p.release.hasIdenticalResource(file)
 	})
 }
 

@@ -26,17 +26,25 @@ const omitted = "(redacted)"
 // bundleLines is the number of lines of each log in a support bundle.
 const bundleLines = 300
 
+// supportBundler collects support bundles.
+type supportBundler struct {
+	*environment
+	node     *nodeState
+	reporter *reporter
+	resolver *resourceResolver
+}
+
 // collectSupportBundle returns a tarball of the host's configuration, declaration, report, command journal
 // and logs. It omits encrypted secrets, file contents and environment values. Programs sometimes print
 // secrets, so it also redacts the plaintext of the node's secrets wherever it appears.
-func (h *Host) collectSupportBundle(ctx context.Context, machine *commands.Machine, journal func() []commands.Entry) (command.CollectOut, error) {
-	d := h.node.currentDeclaration()
-	redactor := strings.NewReplacer(h.secretRedactionPairs(d)...)
+func (sb *supportBundler) collectSupportBundle(ctx context.Context, machine *commands.Machine, journal func() []commands.Entry) (command.CollectOut, error) {
+	d := sb.node.currentDeclaration()
+	redactor := strings.NewReplacer(sb.secretRedactionPairs(d)...)
 	parts := map[string]any{
-		"host.json":     h.describeConfig(),
-		"report.json":   h.Report(ctx),
+		"host.json":     sb.describeConfig(),
+		"report.json":   sb.reporter.report(ctx),
 		"commands.json": journal(),
-		"machine.txt":   describeMachine(h.layout.State),
+		"machine.txt":   describeMachine(sb.layout.State),
 	}
 	if d != nil {
 		parts["declaration.json"] = d
@@ -51,8 +59,8 @@ func (h *Host) collectSupportBundle(ctx context.Context, machine *commands.Machi
 			parts["logs/"+strings.ReplaceAll(r.ID, "/", ".")+".log"] = log
 		}
 	}
-	if h.engine != nil {
-		about, err := h.engine.About(ctx, h.ownerLabels())
+	if sb.engine != nil {
+		about, err := sb.engine.About(ctx, sb.ownerLabels())
 		if err != nil {
 			about = err.Error()
 		}
@@ -72,7 +80,7 @@ func (h *Host) collectSupportBundle(ctx context.Context, machine *commands.Machi
 			return command.CollectOut{}, fmt.Errorf("encode support bundle file %s: %w", name, err)
 		}
 		text = redactor.Replace(text)
-		header := tar.Header{Name: h.cfg.Node + "/" + name, Mode: 0o600, Size: int64(len(text)), ModTime: time.Now(), Typeflag: tar.TypeReg}
+		header := tar.Header{Name: sb.cfg.Node + "/" + name, Mode: 0o600, Size: int64(len(text)), ModTime: time.Now(), Typeflag: tar.TypeReg}
 		if err := packed.WriteHeader(&header); err != nil {
 			return command.CollectOut{}, err
 		}
@@ -90,8 +98,8 @@ func (h *Host) collectSupportBundle(ctx context.Context, machine *commands.Machi
 }
 
 // describeConfig returns the host's version, directories and configuration, without the broker credentials.
-func (h *Host) describeConfig() any {
-	config := h.cfg
+func (sb *supportBundler) describeConfig() any {
+	config := sb.cfg
 	if config.Broker != nil {
 		broker := schema.Credential{URL: omitted, Fingerprint: config.Broker.Fingerprint}
 		if u, err := url.Parse(config.Broker.URL); err == nil {
@@ -99,7 +107,7 @@ func (h *Host) describeConfig() any {
 		}
 		config.Broker = &broker
 	}
-	return map[string]any{"version": h.cfg.Version, "config": config, "root": h.layout.Root, "state": h.layout.State}
+	return map[string]any{"version": sb.cfg.Version, "config": config, "root": sb.layout.Root, "state": sb.layout.State}
 }
 
 // encodeSupportBundleFile returns the text to store for v in a support bundle. Strings are stored as they
@@ -147,11 +155,11 @@ func omitSensitiveFields(v any) any {
 
 // secretRedactionPairs returns arguments for [strings.NewReplacer] that redact the broker password and the
 // decrypted secrets in d. If a secret is a JSON document, each string in it is also redacted separately.
-func (h *Host) secretRedactionPairs(d *schema.Declaration) []string {
+func (sb *supportBundler) secretRedactionPairs(d *schema.Declaration) []string {
 	var found []string
-	if h.cfg.Broker != nil {
-		found = append(found, h.cfg.Broker.URL, h.cfg.Broker.Password)
-		if u, err := url.Parse(h.cfg.Broker.URL); err == nil {
+	if sb.cfg.Broker != nil {
+		found = append(found, sb.cfg.Broker.URL, sb.cfg.Broker.Password)
+		if u, err := url.Parse(sb.cfg.Broker.URL); err == nil {
 			password, _ := u.User.Password()
 			found = append(found, password)
 		}
@@ -161,7 +169,7 @@ func (h *Host) secretRedactionPairs(d *schema.Declaration) []string {
 			if r.Sealed == nil {
 				continue
 			}
-			if content, err := h.resolver.fileContent(r); err == nil {
+			if content, err := sb.resolver.fileContent(r); err == nil {
 				found = append(found, strings.TrimSpace(string(content)))
 				var tree any
 				if json.Unmarshal(content, &tree) == nil {

@@ -36,19 +36,19 @@ func canOverlap(r schema.Resource) bool {
 // awaitRoutedContainer waits until a container with routes is healthy. If another container serves the routes, the new
 // one is left on standby for switchTraffic. Otherwise it gets the requests at once.
 func (u *moduleUpdate) awaitRoutedContainer(ctx context.Context, w DesiredResource, wait healthWait) error {
-	current := u.host.routes.backends()[w.ID]
+	current := u.routes.backends()[w.ID]
 	if !isServing(current) || current.Container == wait.container {
 		wait.onHealthy = func() {
-			u.host.logIngressError(w.ID, u.host.routes.routeTo(ctx, w.Resource, wait.container))
+			u.logIngressError(w.ID, u.routes.routeTo(ctx, w.Resource, wait.container))
 			u.ready[w.ID].fire()
 		}
 		if err := u.awaitHealth(w, wait); err != nil {
 			return err
 		}
-		return u.host.routes.routeTo(ctx, w.Resource, wait.container)
+		return u.routes.routeTo(ctx, w.Resource, wait.container)
 	}
 	u.standby.Store(w.ID, wait.container)
-	u.host.overlaps.candidates.Store(wait.container, true)
+	u.overlaps.candidates.Store(wait.container, true)
 	wait.mustStayUp = true
 	if wait.check == nil || !hasProbe(wait.check.Health) {
 		wait.onHealthy = nil // an open port proves little, so wait until the container has also stayed up
@@ -72,28 +72,28 @@ func (u *moduleUpdate) switchTraffic(ctx context.Context) {
 		if _, failed := u.lookupFailure(w.ID); !onStandby || failed || u.active.Err() != nil {
 			continue
 		}
-		if err := u.host.routes.routeTo(ctx, w.Resource, container); err != nil {
+		if err := u.routes.routeTo(ctx, w.Resource, container); err != nil {
 			u.failResource(w.ID, err)
 		}
-		u.host.callFaultInjectionHook(PointSwitched)
+		u.callFaultInjectionHook(PointSwitched)
 	}
 }
 
 // drainContainer returns when c gets no new requests and has finished those in progress.
 func (u *moduleUpdate) drainContainer(ctx context.Context, c engine.Container) {
-	id, ingress := c.Resource(), u.host.ingressClient()
-	backend, routed := u.host.routes.backends()[id]
+	id, ingress := c.Resource(), u.ingressClient()
+	backend, routed := u.routes.backends()[id]
 	switch {
 	case !routed:
 		return
 	case backend.Container != c.ID, u.switchBack(ctx, c):
-		u.host.logIngressError(id, ingress.Drain(ctx, id))
+		u.logIngressError(id, ingress.Drain(ctx, id))
 	case len(u.resources) == 0:
-		u.host.logIngressError(id, ingress.Remove(ctx, id))
+		u.logIngressError(id, ingress.Remove(ctx, id))
 	default:
-		u.host.logIngressError(id, ingress.Hold(ctx, id))
+		u.logIngressError(id, ingress.Hold(ctx, id))
 	}
-	u.host.callFaultInjectionHook(PointDrained)
+	u.callFaultInjectionHook(PointDrained)
 }
 
 // switchBack returns c's requests to the container of the last working version, and reports whether that still runs.
@@ -102,14 +102,14 @@ func (u *moduleUpdate) switchBack(ctx context.Context, c engine.Container) bool 
 	if !previous.Running() || previous.ID == c.ID || previous.Labels[engine.LabelSpec] != released.Spec {
 		return false
 	}
-	return len(released.Resource.Routes) > 0 && u.host.routes.routeTo(ctx, released.Resource, previous.ID) == nil
+	return len(released.Resource.Routes) > 0 && u.routes.routeTo(ctx, released.Resource, previous.ID) == nil
 }
 
 // syncBackends repairs the module's backends at the end of its update. A backend that is missing or has lost its
 // container is given the resource's current one, which the monitor admits once it is healthy.
 func (u *moduleUpdate) syncBackends(ctx context.Context, containers []engine.Container) {
-	defer u.host.monitorsDue.add(u.module)
-	backends := u.host.routes.backends()
+	defer u.monitorsDue.add(u.module)
+	backends := u.routes.backends()
 	hasContainer := func(id string) bool {
 		return slices.ContainsFunc(containers, func(c engine.Container) bool { return c.ID == backends[id].Container })
 	}
@@ -122,11 +122,11 @@ func (u *moduleUpdate) syncBackends(ctx context.Context, containers []engine.Con
 		if i := slices.IndexFunc(containers, func(c engine.Container) bool { return c.Resource() == w.ID && !c.Previous }); i >= 0 {
 			b.Container, b.Held = containers[i].ID, backends[w.ID].Held
 		}
-		u.host.logIngressError(w.ID, u.host.ingressClient().Switch(ctx, b))
+		u.logIngressError(w.ID, u.ingressClient().Switch(ctx, b))
 	}
 	for id := range backends {
 		if w, _ := findResourceByID(u.resources, id); schema.ModuleOf(id) == u.module && len(w.Routes) == 0 && !hasContainer(id) {
-			u.host.logIngressError(id, u.host.ingressClient().Remove(ctx, id))
+			u.logIngressError(id, u.ingressClient().Remove(ctx, id))
 		}
 	}
 }
@@ -144,7 +144,7 @@ func (u *moduleUpdate) updateRoutesOfVM(ctx context.Context, w DesiredResource, 
 	if next.Held = b.Held; isServing(b) {
 		next.Address, next.PID = b.Address, b.PID
 	}
-	if err := u.host.ingressClient().Switch(ctx, next); err != nil {
+	if err := u.ingressClient().Switch(ctx, next); err != nil {
 		u.failResource(w.ID, err)
 	}
 }

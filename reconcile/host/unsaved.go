@@ -66,16 +66,16 @@ func changedModules(before *schema.Declaration, after schema.Declaration) []stri
 
 // retryUnsaved accepts the unsaved declaration as soon as the disk allows it, until ctx is done. If the host stops first,
 // the controller sends the declaration again, because no report has acknowledged it.
-func (h *Host) retryUnsaved(ctx context.Context) {
-	for backoff.Sleep(ctx, h.waits.FirstRetry) {
-		h.node.mu.Lock()
-		unsaved := h.node.unsaved
-		h.node.mu.Unlock()
+func (a *acceptor) retryUnsaved(ctx context.Context) {
+	for backoff.Sleep(ctx, a.waits.FirstRetry) {
+		a.node.mu.Lock()
+		unsaved := a.node.unsaved
+		a.node.mu.Unlock()
 		if unsaved == nil {
 			continue
 		}
-		if err := h.acceptFromBroker(unsaved.data); err != nil {
-			h.log.Warn("failed to process a declaration", "error", err)
+		if err := a.acceptFromBroker(unsaved.data); err != nil {
+			a.log.Warn("failed to process a declaration", "error", err)
 		}
 	}
 }

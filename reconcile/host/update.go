@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,20 +18,8 @@ import (
 // as working. On failure, it rolls back the whole module. A newer part can interrupt the update before
 // either happens.
 type moduleUpdate struct {
-	host *Host
-
-	// planModule sets these.
-	declaration     schema.Declaration
-	module          string
-	nodeResources   []schema.Resource // of all modules; a rolled-back one has those of its last working version
-	paths           pathResolver
-	resources       []DesiredResource
-	listing         *containerListing
-	snapshot        machineSnapshot
-	steps           []Step
-	release         *lastGoodRelease // the module's last working version; nil if there is nothing to roll back to
-	restoring       bool             // this update is a rollback to the module's last working version
-	earlierRollback rollbackReason   // set if restoring
+	*updater
+	*modulePlan
 
 	turn *runner.Turn
 	// current is cancelled when a newer part arrives. Use it only for waits, such as waiting for a
@@ -75,7 +62,7 @@ func (u *moduleUpdate) apply(ctx context.Context, turn *runner.Turn) {
 	u.removeLeftovers(ctx)
 	u.downloadArtifacts(ctx)
 	if len(u.steps) > 0 {
-		u.host.callFaultInjectionHook(PointStaged)
+		u.callFaultInjectionHook(PointStaged)
 	}
 	u.removeObsoleteResources(ctx)
 	u.releaseClaims(ctx)
@@ -105,16 +92,16 @@ func (u *moduleUpdate) begin(turn *runner.Turn) {
 		}
 	}
 	if u.mustInferRollbackTarget() {
-		u.release = u.inferRollbackTarget()
-		u.logResourceSaveError(u.host.releases.saveRelease(u.module, u.release))
+		u.release = u.planner.inferRollbackTarget(u.modulePlan)
+		u.logResourceSaveError(u.releases.saveRelease(u.module, u.release))
 	}
 	turn.Reach(runner.Planned)
 }
 
 func (u *moduleUpdate) removeLeftovers(ctx context.Context) {
 	for _, c := range u.snapshot.leftovers {
-		if err := u.host.engine.Remove(ctx, c.ID); err != nil {
-			u.host.log.Warn("failed to remove leftover container", "resource", c.Resource(), "error", err)
+		if err := u.engine.Remove(ctx, c.ID); err != nil {
+			u.log.Warn("failed to remove leftover container", "resource", c.Resource(), "error", err)
 		}
 	}
 }
@@ -125,38 +112,20 @@ func (u *moduleUpdate) prepareNode(ctx context.Context) {
 		return
 	}
 	if slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return listensOnNode(w.Resource) }) {
-		u.host.firewall.updateFirewall(ctx)
+		u.firewall.updateFirewall(ctx)
 	}
 	hasDevices := slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return len(w.Devices) > 0 })
 	if hasDevices || u.isAssignedDevices() {
 		defer u.turn.Note("the partitioning of a GPU")()
-		u.host.locks.partitioning.await(u.active)
+		u.locks.partitioning.await(u.active)
 	}
-}
-
-// isAssignedDevices covers services, which have no list of devices.
-func (u *moduleUpdate) isAssignedDevices() bool {
-	return slices.ContainsFunc(u.declaration.Devices.Assignments, func(text json.RawMessage) bool {
-		var assigned schema.DeviceAssignment
-		return json.Unmarshal(text, &assigned) == nil && assigned.Module == u.module
-	})
-}
-
-// mayHaveChanged reports whether the update had anything to do with the module's resources.
-func (u *moduleUpdate) mayHaveChanged() bool {
-	return len(u.steps)+len(u.snapshot.previous)+len(u.snapshot.leftovers) > 0
-}
-
-// canRollBack reports whether a failure of this update would restore the module's last working version.
-func (u *moduleUpdate) canRollBack() bool {
-	return u.release != nil && !u.restoring && len(u.resources) > 0
 }
 
 // failResource records a resource's failure. If the resource differs from the module's last working version,
 // failResource aborts the module's update. Otherwise the update continues, because its remaining changes may
 // fix the resource.
 func (u *moduleUpdate) failResource(id string, err error) {
-	cause := u.host.secrets.redactSecrets(id, err.Error())
+	cause := u.secrets.redactSecrets(id, err.Error())
 	u.recordFailure(id, resourceFailure{cause: cause, fault: faultOf(err), secondary: errors.As(err, new(dependencyError))})
 	if engine.Unreachable(err) {
 		u.retry.Store(true)
@@ -198,7 +167,7 @@ func (u *moduleUpdate) removeObsoleteResources(ctx context.Context) {
 // unreachable. Without this check, the host would see no containers to remove, and would wrongly report
 // success.
 func (u *moduleUpdate) failRemovalsIfEngineDown() {
-	if u.host.engine == nil || u.snapshot.engineErr == nil || u.release == nil {
+	if u.engine == nil || u.snapshot.engineErr == nil || u.release == nil {
 		return
 	}
 	for _, one := range u.release.Resources {
@@ -207,11 +176,6 @@ func (u *moduleUpdate) failRemovalsIfEngineDown() {
 			u.retry.Store(true)
 		}
 	}
-}
-
-func (u *moduleUpdate) isRemovalThatMustRunFirst(step Step) bool {
-	_, changesType := findResourceByID(u.resources, step.ID)
-	return step.Action == Remove && (changesType || isContainerOrService(step.Type))
 }
 
 // applySteps creates and updates the module's resources, and waits for their health checks.
@@ -268,7 +232,7 @@ func (u *moduleUpdate) applyStepAfterDependencies(ctx context.Context, step Step
 	if err != nil {
 		u.failResource(w.ID, err)
 	} else if u.isRepair(step, w) {
-		u.host.node.recordRepair(step)
+		u.node.recordRepair(step)
 	}
 	if err != nil || !isContainerOrService(w.Type) {
 		ready.fire()
@@ -300,7 +264,7 @@ func (u *moduleUpdate) awaitResourceReady(id string) {
 		return
 	}
 	if u.hasRunOnceStep() { // a run-once container may be slow, so unblock the modules that may rely on this one after a while
-		defer time.AfterFunc(u.host.waits.YieldAfter, func() { u.turn.Reach(runner.Applied) }).Stop()
+		defer time.AfterFunc(u.waits.YieldAfter, func() { u.turn.Reach(runner.Applied) }).Stop()
 	}
 	select {
 	case <-u.ready[id].done:
@@ -311,19 +275,19 @@ func (u *moduleUpdate) awaitResourceReady(id string) {
 func (u *moduleUpdate) applyResourceStep(ctx context.Context, step Step, w DesiredResource) error {
 	switch w.Type {
 	case schema.TypeDirectory:
-		return u.applyDirectory(w)
+		return u.pathWriter.applyDirectory(u.modulePlan, w)
 	case schema.TypeFile:
-		return u.writeDeclaredFile(w)
+		return u.pathWriter.writeDeclaredFile(u.modulePlan, w)
 	case schema.TypeArchive:
 		if w.SyncTo != "" {
-			if _, err := u.makeDirectory(w.SyncTo, "", ""); err != nil {
+			if _, err := u.pathWriter.makeDirectory(u.modulePlan, w.SyncTo, "", ""); err != nil {
 				return err
 			}
 		}
-		if err := u.host.archives.activateArchiveVersion(w); err != nil {
+		if err := u.archives.activateArchiveVersion(w); err != nil {
 			return err
 		}
-		return u.recordOwnedPath(w)
+		return u.pathWriter.recordOwnedPath(u.modulePlan, w)
 	case schema.TypeContainer:
 		return u.applyContainerStep(ctx, step, w)
 	case schema.TypeService:
@@ -340,13 +304,13 @@ func (u *moduleUpdate) startHealthCheck(ctx context.Context, w DesiredResource, 
 		defer u.turn.Note(describeHealthWait(w))()
 		switch err := check(); {
 		case err == nil:
-			u.host.node.updateState(func(s *state) { delete(s.Unproven, w.ID) })
+			u.node.updateState(func(s *state) { delete(s.Unproven, w.ID) })
 			if !u.release.hasIdenticalResource(w) {
-				u.host.healthLog.forgetStartupCrashes(w.ID)
+				u.healthLog.forgetStartupCrashes(w.ID)
 			}
-			u.host.callFaultInjectionHook(PointProved)
+			u.callFaultInjectionHook(PointProved)
 		case ctx.Err() == nil:
-			u.failResource(w.ID, withLogTail(err, u.host.secrets.redactSecrets(w.ID, logTail())))
+			u.failResource(w.ID, withLogTail(err, u.secrets.redactSecrets(w.ID, logTail())))
 		}
 	})
 }
@@ -359,7 +323,7 @@ func (u *moduleUpdate) anyStepFailed() bool {
 }
 
 func (u *moduleUpdate) hasResourceThatMustNotBeRetried() bool {
-	held := u.host.node.snapshotState().Held
+	held := u.node.snapshotState().Held
 	return slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return w.Spec != "" && held[w.ID].Spec == w.Spec })
 }
 
@@ -367,14 +331,14 @@ func (u *moduleUpdate) hasResourceThatMustNotBeRetried() bool {
 // unassigned module, it deletes that record.
 func (u *moduleUpdate) saveLastGoodRelease() {
 	if manifest, assigned := u.declaration.Modules[u.module]; assigned || len(u.resources) > 0 {
-		u.logResourceSaveError(u.host.releases.saveRelease(u.module, newLastGoodRelease(manifest, u.resources)))
+		u.logResourceSaveError(u.releases.saveRelease(u.module, newLastGoodRelease(manifest, u.resources)))
 	} else {
-		u.logResourceSaveError(u.host.releases.remove(u.module))
+		u.logResourceSaveError(u.releases.remove(u.module))
 	}
 	u.pruneRunOnceRecords()
 	if u.touched {
-		u.logResourceSaveError(u.forgetNewVolumes())
-		u.host.callFaultInjectionHook(PointCommitted)
+		u.logResourceSaveError(u.written.forgetNewVolumes(u.module))
+		u.callFaultInjectionHook(PointCommitted)
 	}
 }
 
@@ -391,65 +355,59 @@ func (u *moduleUpdate) removeUnusedResources(ctx context.Context, fullyApplied b
 	}
 	if u.snapshot.engineErr == nil {
 		if err := u.cleanUpContainers(ctx, fullyApplied); err != nil {
-			u.host.log.Warn("failed to clean up containers; the next update retries", "module", u.module, "error", err)
+			u.log.Warn("failed to clean up containers; the next update retries", "module", u.module, "error", err)
 		}
 	}
 }
 
 // removeResource deletes a resource that is no longer part of the desired state.
 func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
-	item := u.host.owned.get(step.ID)
+	item := u.owned.get(step.ID)
 	var err error
 	switch {
 	case step.Action == Forget:
 	case step.Type == schema.TypeContainer:
-		if err = u.storeCarriedFiles(ctx, u.snapshot.containers[step.ID]); err == nil {
+		if err = u.written.storeCarriedFiles(ctx, u.modulePlan, u.snapshot.containers[step.ID], u.suspend); err == nil {
 			err = u.freeContainerName(ctx, step.ID)
 		}
 	case step.Type == schema.TypeService:
 		done := u.turn.Note(step.ID + " to stop")
-		err = u.host.supervisor.Remove(step.ID)
+		err = u.supervisor.Remove(step.ID)
 		done()
-	case !u.isPathStillDeclared(item):
+	case !u.pathWriter.isPathStillDeclared(u.modulePlan, item):
 		err = removeOwnedPath(item)
 	}
 	if err != nil {
 		return err
 	}
-	u.host.node.updateState(func(s *state) { delete(s.Unproven, step.ID) })
-	u.host.callFaultInjectionHook(PointRemoved)
+	u.node.updateState(func(s *state) { delete(s.Unproven, step.ID) })
+	u.callFaultInjectionHook(PointRemoved)
 	if step.Type == schema.TypeArchive {
-		u.logResourceSaveError(u.host.archives.archiveFiles.Forget(step.ID))
+		u.logResourceSaveError(u.archives.archiveFiles.Forget(step.ID))
 	}
-	u.logResourceSaveError(u.host.owned.remove(step.ID))
+	u.logResourceSaveError(u.owned.remove(step.ID))
 	return nil
 }
 
 // adoptUnrecordedResources finds volumes, paths and services that this host created but has no record of, for
 // example after a crash. It records them as owned by the host.
 func (u *moduleUpdate) adoptUnrecordedResources() {
-	u.logResourceSaveError(u.host.volumeStore.adopted.adoptAnonymousVolumes(u.snapshot))
+	u.logResourceSaveError(u.volumeStore.adopted.adoptAnonymousVolumes(u.snapshot))
 	for _, w := range u.resources {
 		item := u.snapshot.observed.Items[w.ID]
-		if item.Made && item.Spec == w.Spec && u.host.owned.get(w.ID).Spec != w.Spec && w.Path != "" {
-			u.logResourceSaveError(u.recordOwnedPath(w, u.host.owned.get(w.ID).Readers...))
+		if item.Made && item.Spec == w.Spec && u.owned.get(w.ID).Spec != w.Spec && w.Path != "" {
+			u.logResourceSaveError(u.pathWriter.recordOwnedPath(u.modulePlan, w, u.owned.get(w.ID).Readers...))
 		}
 		if item.Spec == w.Spec && w.Type == schema.TypeService {
-			u.logResourceSaveError(u.host.supervisor.Describe(w.ID, w.Trigger, u.serviceProgram(w.Resource)))
+			u.logResourceSaveError(u.supervisor.Describe(w.ID, w.Trigger, u.serviceProgram(w.Resource)))
 		}
 	}
 }
 
 func (u *moduleUpdate) logResourceSaveError(err error) {
 	if err != nil {
-		u.host.log.Error("failed to save resource record", "error", err)
+		u.log.Error("failed to save resource record", "error", err)
 	}
-}
-
-// hasWorkingVersion reports whether a working version of a resource existed when the update started.
-func (u *moduleUpdate) hasWorkingVersion(id string) bool {
-	item := u.snapshot.observed.Items[id]
-	return item.Spec != "" && !item.Unproven && (item.Running || !isContainerOrService(item.Type))
 }
 
 func describeHealthWait(w DesiredResource) string {

@@ -18,27 +18,6 @@ import (
 // A renamed volume keeps its name in the engine and all of its earlier names. Nothing is copied, so the running
 // container loses no write, and a rollback across the rename mounts the same data.
 
-func (h *Host) handleNameVolume(ctx context.Context, order command.Order) (any, error) {
-	var in command.NameVolumeIn
-	if err := command.Decode(order.Payload, &in); err != nil {
-		return nil, err
-	}
-	if h.engine == nil {
-		return nil, command.Refuse(command.NotRunning, "node %s has no container engine", h.cfg.Node)
-	}
-	done, err := h.runners.Lock(ctx, in.Module)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	defer h.statuses.refreshModule(ctx, in.Module, nil, false)
-	if in.Existing == "" {
-		_, err := h.volumeStore.ensureVolume(ctx, in.Module, in.Name)
-		return nil, err
-	}
-	return nil, h.volumeStore.addVolumeName(ctx, in)
-}
-
 func (vs *volumeStore) addVolumeName(ctx context.Context, in command.NameVolumeIn) error {
 	volumes, err := vs.listVolumes(ctx, nil)
 	if err != nil {

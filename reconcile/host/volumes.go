@@ -12,7 +12,6 @@ import (
 	"sync"
 
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/internal/copies"
 	"github.com/mesh-control/mesh/schema"
@@ -189,43 +188,7 @@ func (vs *volumeStore) volumesForReport(ctx context.Context, containers []engine
 
 // RemoveVolume deletes a module's volume and its data. It refuses while a container mounts the volume.
 func (h *Host) RemoveVolume(ctx context.Context, module, name string) error {
-	if h.engine == nil {
-		return command.Refuse(command.NotRunning, "node %s has no container engine", h.cfg.Node)
-	}
-	done, err := h.runners.Lock(ctx, module)
-	if err != nil {
-		return err
-	}
-	defer done()
-	containers, err := h.engine.List(ctx, h.ownerLabels())
-	if err != nil {
-		return err
-	}
-	volumes, err := h.volumeStore.listVolumes(ctx, containers)
-	if err != nil {
-		return err
-	}
-	for engineName, v := range volumes {
-		if v.Module != module || !v.HasName(name) {
-			continue
-		}
-		if v.InUse {
-			return command.Refuse(command.Refused,
-				"volume %s of module %s is in use on node %s; remove the mount or unassign the module, and push first", name, module, h.cfg.Node)
-		}
-		err := h.volumeStore.deleteVolume(ctx, engineName, v)
-		h.statuses.refreshModule(ctx, module, nil, false)
-		return err
-	}
-	return command.Refuse(command.NotRunning, `module %s has no volume %s on node %s; run "mesh volume ls" to list volumes`, module, name, h.cfg.Node)
-}
-
-func (h *Host) handleRemoveVolume(ctx context.Context, order command.Order) (any, error) {
-	var in command.RemoveVolumeIn
-	if err := command.Decode(order.Payload, &in); err != nil {
-		return nil, err
-	}
-	return nil, h.RemoveVolume(ctx, in.Module, in.Name)
+	return h.dataCommands.removeVolume(ctx, module, name)
 }
 
 func (vs *volumeStore) deleteVolume(ctx context.Context, engineName string, v schema.Volume) error {

@@ -258,16 +258,16 @@ func (wf *writtenFiles) reportWrittenFiles(r *schema.Report) {
 // saveDataAndRemove removes a container, and first saves its data in a restore point. A failure to save is reported but
 // prevents nothing, because a rollback must work on a full disk.
 func (u *moduleUpdate) saveDataAndRemove(ctx context.Context, c engine.Container) error {
-	if !u.host.written.skipsPoint(c) {
-		u.saveData(ctx, c)
+	if !u.written.skipsPoint(c) {
+		u.written.saveData(ctx, u.modulePlan, c)
 	}
-	if err := u.host.logKeeper.retainLogAndRemove(ctx, c); err != nil {
+	if err := u.logKeeper.retainLogAndRemove(ctx, c); err != nil {
 		return err
 	}
-	u.host.written.noPoint.Delete(c.ID)
-	u.host.written.taken.Delete(c.ID)
-	u.host.written.setFoundData(c.ID, nil)
-	_ = os.Remove(u.host.written.startupFile(c.ID)) // an older host has written none
+	u.written.noPoint.Delete(c.ID)
+	u.written.taken.Delete(c.ID)
+	u.written.setFoundData(c.ID, nil)
+	_ = os.Remove(u.written.startupFile(c.ID)) // an older host has written none
 	return nil
 }
 
@@ -276,31 +276,31 @@ func (wf *writtenFiles) skipsPoint(c engine.Container) bool {
 	return found && time.Now().Before(until.(time.Time))
 }
 
-func (u *moduleUpdate) saveData(ctx context.Context, c engine.Container) {
+func (wf *writtenFiles) saveData(ctx context.Context, p *modulePlan, c engine.Container) {
 	settled := schema.PathRulesOf(c.Labels).Discard
-	if successor, declared := findResourceByID(u.resources, c.Resource()); declared {
+	if successor, declared := findResourceByID(p.resources, c.Resource()); declared {
 		settled = schema.PathRulesOf(successor.Labels).Discard
-		if taken, found := u.host.written.taken.Load(c.ID); found {
+		if taken, found := wf.taken.Load(c.ID); found {
 			settled = append(settled, taken.([]string)...)
 		}
 	}
-	point := written.Point{Module: u.module, Epoch: u.declaration.Epoch, Generation: u.declaration.Generation, Time: clock.Now().UTC()}
+	point := written.Point{Module: p.module, Epoch: p.declaration.Epoch, Generation: p.declaration.Generation, Time: clock.Now().UTC()}
 	var err error
-	if point.Paths, err = u.host.written.findData(ctx, c, settled); err == nil && len(point.Paths) > 0 {
-		err = appdata.SaveWrittenPoint(u.host.layout.State, point, func(v layer.Volume) error {
-			changes, err := u.host.written.readLayerAt(ctx, c, v.Path)
+	if point.Paths, err = wf.findData(ctx, c, settled); err == nil && len(point.Paths) > 0 {
+		err = appdata.SaveWrittenPoint(wf.layout.State, point, func(v layer.Volume) error {
+			changes, err := wf.readLayerAt(ctx, c, v.Path)
 			if err != nil {
 				return err
 			}
-			return v.Replace(changes, u.host.written.opener(ctx, c.ID))
+			return v.Replace(changes, wf.opener(ctx, c.ID))
 		})
 	}
 	if err == nil || errors.Is(err, engine.ErrNotFound) {
 		return
 	}
-	u.host.log.Error("failed to save the files that a container has written", "resource", c.Resource(), "error", err)
+	wf.log.Error("failed to save the files that a container has written", "resource", c.Resource(), "error", err)
 	point.Failure, point.Paths = err.Error(), point.Paths[:min(len(point.Paths), maxListed)]
-	u.host.written.mu.Lock()
-	defer u.host.written.mu.Unlock()
-	u.host.written.failed = append(u.host.written.failed[max(0, len(u.host.written.failed)-maxListed):], point)
+	wf.mu.Lock()
+	defer wf.mu.Unlock()
+	wf.failed = append(wf.failed[max(0, len(wf.failed)-maxListed):], point)
 }
