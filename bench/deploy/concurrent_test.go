@@ -12,6 +12,8 @@ import (
 
 const modules = 20
 
+func siteName(i int) string { return fmt.Sprint("site-", i) }
+
 func benchmarkTwentyModules(b *testing.B, baseline, current *mesh) {
 	const tolerance = 1.25 // for noise
 	for b.Loop() {
@@ -57,7 +59,7 @@ func (m *mesh) timeConcurrentDeploys(b *testing.B) (alone, beside time.Duration,
 func (m *mesh) runOnAllSites(b *testing.B, command string) (took time.Duration, failures []error) {
 	pages, running, start := map[string]string{}, map[string]<-chan error{}, time.Now()
 	for i := range modules {
-		site := fmt.Sprint("site-", i)
+		site := siteName(i)
 		pages[site] = m.editPage(b, site)
 		running[site] = m.start(command, site)
 	}

@@ -11,17 +11,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
 func BenchmarkDeploy(b *testing.B) {
-	baseline, current := installBaseline(b), installCurrent(b)
-	b.Run("EditedPage", func(b *testing.B) { benchmarkEditedPage(b, baseline, current) })
+	baseline, current := installRelease(b, testenv.Version3), installCurrent(b)
+	b.Run("EditedPage", func(b *testing.B) { benchmarkEditedPage(b, baseline, current, firstResponse) })
 	b.Run("TwentyModules", func(b *testing.B) { benchmarkTwentyModules(b, baseline, current) })
 }
 
-// firstResponse names the time from the start of mesh deploy to the first response with the new page.
-const firstResponse = "first-response"
+// Phases that begin with the start of mesh deploy.
+const (
+	firstResponse = "first-response" // with the new page
+	wholeCommand  = "command"
+)
 
 // timings holds the samples of each phase.
 type timings map[string][]time.Duration
@@ -32,8 +36,9 @@ func (t timings) medianSeconds(phase string) float64 {
 	return slices.Sorted(slices.Values(t[phase]))[len(t[phase])/2].Seconds()
 }
 
-// benchmarkEditedPage alternates between the meshes, so that other load on the machine affects both alike.
-func benchmarkEditedPage(b *testing.B, baseline, current *mesh) {
+// benchmarkEditedPage alternates between the meshes, so that other load on the machine affects both alike. The target
+// applies to one phase.
+func benchmarkEditedPage(b *testing.B, baseline, current *mesh, compared string) {
 	const site, rounds, target = "page", 11, 0.5
 	measured := map[*mesh]timings{baseline: {}, current: {}}
 	for m := range measured {
@@ -51,12 +56,8 @@ func benchmarkEditedPage(b *testing.B, baseline, current *mesh) {
 			b.ReportMetric(1000*t.medianSeconds(phase), "ms-"+phase+"-"+m.version)
 		}
 	}
-	ratio := measured[current].medianSeconds(firstResponse) / measured[baseline].medianSeconds(firstResponse)
-	b.ReportMetric(ratio, firstResponse+"-of-"+baseline.version)
-	if b.ReportMetric(0, "ns/op"); ratio > target {
-		b.Errorf("the first new response took %.2f of the baseline's time, want at most %.2f\n%s: %s\n%s: %s",
-			ratio, target, baseline.version, measured[baseline], current.version, measured[current])
-	}
+	b.Logf("%s: %s\n%s: %s", baseline.version, measured[baseline], current.version, measured[current])
+	reportRatio(b, compared, baseline, measured[current].medianSeconds(compared)/measured[baseline].medianSeconds(compared), target)
 }
 
 func (t timings) String() string {
@@ -82,7 +83,7 @@ func (m *mesh) timeDeploy(b *testing.B, site string, t timings) {
 	}
 	served := time.Now()
 	must(b, <-done)
-	t.add("command", start, time.Now())
+	t.add(wholeCommand, start, time.Now())
 	t.add(firstResponse, start, served)
 	m.wantPage(b, site, page)
 

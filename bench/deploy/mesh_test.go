@@ -33,8 +33,8 @@ type mesh struct {
 	visitor  *http.Client
 }
 
-func installBaseline(b *testing.B) *mesh {
-	return install(b, testenv.Version3, testenv.ReleasedCheckout(b, testenv.Version3, programs...))
+func installRelease(b *testing.B, commit string) *mesh {
+	return install(b, commit, testenv.ReleasedCheckout(b, commit, programs...))
 }
 
 func installCurrent(b *testing.B) *mesh {
@@ -100,10 +100,10 @@ func (m *mesh) run(b *testing.B, args ...string) string {
 }
 
 // start runs mesh launch or mesh deploy in a site's directory, in the background.
-func (m *mesh) start(command, site string) <-chan error {
+func (m *mesh) start(command, site string, args ...string) <-chan error {
 	done := make(chan error, 1)
 	go func() {
-		_, err := output(m.command(filepath.Join(m.sites, site), "mesh", command, "--yes"))
+		_, err := output(m.command(filepath.Join(m.sites, site), "mesh", append([]string{command, "--yes"}, args...)...))
 		done <- err
 	}()
 	return done
