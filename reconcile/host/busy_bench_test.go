@@ -95,7 +95,7 @@ func (n *node) timeDeploy(others ...schema.Resource) time.Duration {
 		if time.Since(started) > testenv.Timeout {
 			n.t.Fatalf("outcome of shop = %q, want applied", n.moduleOutcome("shop"))
 		}
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(50 * time.Millisecond) // the resolution of the measurement
 	}
 	return time.Since(started)
 }

@@ -137,7 +137,7 @@ func TestLongEveryChangeEndsOnABusyNode(t *testing.T) {
 		for version := 0; flooding.Err() == nil; version++ {
 			module := names[clients+order.IntN(len(names)-clients)]
 			b.declare(module, b.version(module, fmt.Sprint("v", version)))
-			time.Sleep(fake.latency / 5)
+			time.Sleep(fake.latency / 5) // five declarations arrive during each engine call
 		}
 	})
 	for _, module := range names[:clients] {

@@ -136,6 +136,7 @@ func (e *fakeEngine) unlocked(wait func()) {
 	wait()
 }
 
+// delay simulates a slow engine.
 func (e *fakeEngine) delay() { e.unlocked(func() { time.Sleep(e.latency) }) }
 
 func (e *fakeEngine) inspectImage(w http.ResponseWriter, r *http.Request) {

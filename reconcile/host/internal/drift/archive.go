@@ -1,4 +1,4 @@
-// Package drift finds changes that somebody made to an unpacked archive or to a container's settings. It only reports them.
+// Package drift finds manual changes to an unpacked archive or to a container's settings. It only reports them.
 package drift
 
 import (
