@@ -118,7 +118,7 @@ func TestLongPrintedCommandUndoesAMigrationAWrongRestoreAndADrop(t *testing.T) {
 	a.launchOrders("SELECT generate_series(1, 500)")
 
 	a.write("module.json", ordersModule, a.name, "DROP TABLE orders; CREATE TABLE orders (n int)")
-	undoMigration := a.mistake("mesh deploy $APP --backup-timeout 5m -y") // the default may expire on a loaded machine
+	undoMigration := a.mistake("mesh deploy $APP -y")
 	a.wantInside(countOrders, "0")
 	if plan := a.run("! mesh rollback $APP"); !strings.Contains(plan, undoMigration) {
 		t.Errorf("the plan of a rollback lacks %q", undoMigration)

@@ -75,7 +75,7 @@ func (a *app) deployCommand() *cobra.Command {
 	flags.StringVar(&options.request.Commit, "commit", "", "deploy this commit instead of the newest: a full hash, or a revision of the local checkout")
 	flags.BoolVar(&options.request.UpdateImages, "update-images", false, "also update the outside images that move only on request")
 	addNoBackupFlag(command, &options.request.NoBackup)
-	flags.DurationVar(&options.backupTimeout, "backup-timeout", 0, "require the restore point, and allow it this long; by default, the deploy continues without it after 30s")
+	flags.DurationVar(&options.backupTimeout, "backup-timeout", 0, "require the restore point at any size, and fail if it takes longer than this")
 	flags.BoolVar(&options.follow, "follow", false, "start nothing; print the progress and result of the module's last deploy")
 	flags.BoolVar(&options.replace, "replace", false, "deploy this directory even if it lacks the deployed commit or edits")
 	flags.BoolVar(&options.logs, "logs", false, "print the full build log in addition to progress messages")

@@ -70,8 +70,8 @@ type ReleaseIn struct {
 	Reason string `json:"reason,omitempty"` // shown in the history, such as "drain n2"; at most 500 bytes
 	// NoBackup skips the restore point, so a release job or a new outside image cannot be undone.
 	NoBackup bool `json:"noBackup,omitzero"`
-	// BackupSeconds is how long that restore point may take. If it is set, the release fails without the point. By default, it
-	// continues with a warning after 30 seconds, or if a node has no room for it.
+	// BackupSeconds requires that restore point at any size, and limits its time. By default, the release waits for a point that its
+	// plan lists, however long it takes.
 	BackupSeconds int `json:"backupSeconds,omitzero"`
 }
 

@@ -182,10 +182,10 @@ func hostTooOldError(node string) error {
 
 // checkCommand marks a step as done once its command has succeeded, and then returns the result.
 func (r runner) checkCommand(ctx context.Context, tx pgx.Tx, s *step) (result []byte, _ error) {
-	var state, reason, message string
+	var state, message string
 	var ended bool
-	err := tx.QueryRow(ctx, `SELECT state, ended_at IS NOT NULL, reason, message, result FROM mesh.commands WHERE id = $1`, s.Command).
-		Scan(&state, &ended, &reason, &message, &result)
+	err := tx.QueryRow(ctx, `SELECT state, ended_at IS NOT NULL, message, result FROM mesh.commands WHERE id = $1`, s.Command).
+		Scan(&state, &ended, &message, &result)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, failure("the node was removed")
@@ -194,7 +194,6 @@ func (r runner) checkCommand(ctx context.Context, tx pgx.Tx, s *step) (result []
 	case !ended:
 		return nil, r.checkReachable(ctx, tx, s)
 	case state != command.StateSucceeded:
-		r.Refused = reason == command.Refused
 		return nil, failure(cmp.Or(message, state))
 	}
 	s.State = api.StepDone

@@ -11,6 +11,7 @@ import (
 
 	"github.com/docker/go-units"
 
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -19,11 +20,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The range of plausible speeds, in bytes per second. A plan gives up only on data that clearly exceeds the budget.
-const (
-	slowSaveRate = 10 * units.MB
-	fastSaveRate = 200 * units.MB
-)
+// fastSaveRate is in bytes per second. A plan gives up only on data that clearly exceeds the budget.
+const fastSaveRate = 200 * units.MB
 
 // PlanDeploy implements [restorepoint.Service].
 func (Points) PlanDeploy(ctx context.Context, q extension.Queryer, in restorepoint.Deploy) (planned []restorepoint.Planned, err error) {
@@ -31,7 +29,7 @@ func (Points) PlanDeploy(ctx context.Context, q extension.Queryer, in restorepoi
 	if err != nil {
 		return nil, err
 	}
-	if p.mesh.Environments[in.Module].Preview || slices.Contains(systemModules, in.Module) {
+	if p.mesh.Environments[in.Module].Preview || ownmodules.Has(in.Module) {
 		return nil, nil
 	}
 	data, err := p.dataThatDeployCanChange(ctx, in)
@@ -166,18 +164,7 @@ func (p *planner) predictObstacle(ctx context.Context, in restorepoint.Request, 
 		}
 	}
 	if float64(total) > in.Budget.Seconds()*fastSaveRate {
-		return fmt.Sprintf("saving %s would exceed the --backup-timeout of %s", units.HumanSize(float64(total)), in.Budget), nil
-	}
-	if total > 0 && float64(total) < in.Budget.Seconds()*slowSaveRate { // any timeout had another cause
-		return "", nil
-	}
-	// After a day, another attempt is worth the wait: a lock or a busy disk may have caused the last timeout.
-	last, err := queryRuns(ctx, p.q, `WHERE module = $1 AND ended_at > mesh.mesh_now() - interval '1 day' ORDER BY position DESC LIMIT 1`, in.Module+deploySlot)
-	if err != nil {
-		return "", err
-	}
-	if len(last) > 0 && last[0].CancelledBy == restorepoint.TimedOut && last[0].Saving.Budget >= in.Budget {
-		return fmt.Sprintf("its last restore point exceeded the --backup-timeout of %s", last[0].Saving.Budget), nil
+		return fmt.Sprintf("saving %s would take over %s, which only --backup-timeout allows", units.HumanSize(float64(total)), in.Budget), nil
 	}
 	return "", nil
 }

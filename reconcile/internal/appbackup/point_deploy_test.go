@@ -104,7 +104,7 @@ func TestDeployWithoutItsRestorePoint(t *testing.T) {
 	m := newRemovableMesh(t)
 	m.hosts["n2"].savedBytes = 1e9
 	m.backUp()
-	fallback := "; the newest backup of shop is " + m.stored["shop"][0].ID
+	const fallback = "; the newest backup of shop is "
 	m.record(application("shop", "2", withVolume, withJobs))
 
 	m.broken = "n2 backup.save"
@@ -117,23 +117,40 @@ func TestDeployWithoutItsRestorePoint(t *testing.T) {
 	if r := m.finishRelease(do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop", BackupSeconds: 1})); r.State != api.ReleaseFailed {
 		t.Errorf("release that requires its point = %s, want a failure", r.State)
 	}
-	late := m.finishRelease(do(m, api.ReleaseStart, deployShop))
-	if want := "cannot be undone: its restore point exceeded the --backup-timeout of 30s" + fallback; late.State != api.ReleaseSucceeded ||
-		!strings.Contains(fmt.Sprint(late.Warnings), want) {
-		t.Errorf("release = %s with %q, want a success with %q", late.State, late.Warnings, want)
-	}
 	m.setFault("n2", "")
 	m.wantPoints()
-	m.record(application("shop", "3", withVolume, withJobs))
-	m.wantPlanWarning(deployShop, "its last restore point exceeded")
 
 	m.hosts["n2"].savedBytes, m.log = 1e11, nil
 	m.skip(time.Minute)
 	m.backUp()
-	m.wantPlanWarning(deployShop, "cannot be undone: saving 100GB would exceed")
+	m.wantPlanWarning(deployShop, "cannot be undone: saving 100GB would take over 30s")
+	m.release(deployShop)
+	var noUndo string
+	m.check(m.Store.QueryRow(t.Context(), `SELECT coalesce(max(data->>'noUndo'), '') FROM mesh.outbox WHERE type = 'release.succeeded'`).Scan(&noUndo))
+	if !strings.Contains(noUndo, fallback) {
+		t.Errorf("noUndo of the event = %q, want %q", noUndo, fallback)
+	}
+	m.record(application("shop", "3", withVolume, withJobs))
 	m.hosts["n2"].old = true
 	m.hosts["n2"].report()
 	m.wantPlanWarning(deployShop, "the release job shop/migrate cannot be undone: mesh-host on n2 is too old")
+}
+
+func TestReleaseJobWaitsForASlowRestorePoint(t *testing.T) {
+	m := newRemovableMesh(t)
+	m.record(application("shop", "2", withVolume, withJobs))
+	m.setFault("n2", frozen)
+	release := do(m, api.ReleaseStart, deployShop)
+	m.tick()
+	m.skip(api.DefaultBackupTimeout + time.Second)
+	m.tick()
+	m.wantLog("")
+
+	m.setFault("n2", "")
+	if release = m.finishRelease(release); len(release.UndoCommands()) != 1 {
+		t.Errorf("release = %s with %q, want one command to undo it", release.State, release.Warnings)
+	}
+	m.wantLog("n2 backup.save, n1 shop/migrate, n1 start shop")
 }
 
 func TestLongReleaseJobSavesTheDatabaseThatItShares(t *testing.T) {

@@ -130,7 +130,7 @@ func (Points) Status(ctx context.Context, q extension.Queryer, id string) (statu
 	case api.RunRunning:
 		return restorepoint.Status{Progress: r.Plan[max(0, r.currentStep())].String()}, nil
 	case api.RunFailed:
-		return restorepoint.Status{Done: true, Failure: r.Message, Impossible: r.Refused}, nil
+		return restorepoint.Status{Done: true, Failure: r.Message}, nil
 	}
 	points, err := readPoints(ctx, q, r.Module)
 	if err != nil {

@@ -45,8 +45,6 @@ type progress struct {
 	HasPoint     bool  `json:"hasPoint,omitempty"`
 	AllowEmpty   bool  `json:"allowEmpty,omitempty"`
 	LongestPause int64 `json:"longestPause,omitempty"` // in milliseconds
-	// Refused is set if a host has refused the last failed command.
-	Refused bool `json:"refused,omitempty"`
 	// Saving describes the restore point of a run, except that of an ordinary restore.
 	Saving *restorepoint.Request `json:"saving,omitempty"`
 }

@@ -41,7 +41,7 @@ func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points re
 		s := newStep(api.StepSave, point.Parts[0].Node, point.Module)
 		s.Save = &plannedPoint{Planned: point, Change: deploy.Change(), Shared: point.Module != p.Module}
 		if point.Obstacle != "" && !p.requiresPoint() {
-			p.Warnings = distinct(append(p.Warnings, s.Save.describeLoss(point.Obstacle)))
+			p.noteMissingPoint(s.Save.describeLoss(point.Obstacle))
 		} else {
 			p.steps = slices.Insert(p.steps, first, s)
 		}
@@ -56,11 +56,6 @@ type plannedPoint struct {
 	Shared bool   `json:"shared,omitempty"` // the data belongs to another module, which the operator may not be allowed to read
 }
 
-// pauses reports whether the point saves data on a node.
-func (p plannedPoint) pauses(node string) bool {
-	return slices.ContainsFunc(p.Parts, func(data api.BackupPart) bool { return data.Node == node })
-}
-
 func (p plannedPoint) describeLoss(cause string) string {
 	if p.Shared {
 		return p.Change + " cannot be undone: the shared database gets no restore point; mesh backup status shows its owner's backups"
@@ -68,8 +63,18 @@ func (p plannedPoint) describeLoss(cause string) string {
 	return fmt.Sprintf("%s cannot be undone: %s; %s", p.Change, cause, p.Fallback)
 }
 
-// requiresPoint reports whether the release fails without its restore point.
+// noteMissingPoint warns the operator, and the readers of the release's event.
+func (r *release) noteMissingPoint(loss string) {
+	r.Warnings = distinct(append(r.Warnings, loss))
+	r.NoUndo = loss
+}
+
+// requiresPoint reports whether the operator has asked for a restore point at any size, within a time limit.
 func (r *release) requiresPoint() bool { return r.BackupSeconds > 0 }
+
+// mayLackPoint reports whether the release continues without a planned point. A push of whole nodes repairs a mesh, so it must not
+// depend on a working database.
+func (r *release) mayLackPoint() bool { return !r.requiresPoint() && (r.Part.Whole || r.isOlderPush()) }
 
 // describeDeploy also returns the index of the first step that can change the module's data. It reads nothing for a stateless module.
 func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, module string) (deploy restorepoint.Deploy, first int, err error) {
@@ -135,26 +140,26 @@ func hasNewOutsideImage(before, after schema.Manifest) bool {
 	return len(compareImages(before, after)) > 0
 }
 
-// advancePoint starts or checks a restore point. If there can be none, the release continues with a warning, unless it requires one.
+// advancePoint starts or checks a restore point. The plan has promised it, so the release waits for it, and fails without it.
 func (r *runner) advancePoint(ctx context.Context, s *step) error {
 	s.State, s.Deadline = api.StepRunning, cmp.Or(s.Deadline, r.now.Add(s.Save.Budget))
 	status, err := r.pollPoint(ctx, s)
 	if err != nil {
 		return err
 	}
-	if !status.Done && r.now.After(s.Deadline) {
-		status.Impossible = true
+	hasLimit := r.requiresPoint() || r.mayLackPoint()
+	if !status.Done && hasLimit && r.now.After(s.Deadline) {
 		status.Failure = fmt.Sprintf("its restore point exceeded the --backup-timeout of %s", s.Save.Budget)
 		if err := r.points.Cancel(ctx, r.ext, r.tx, s.RestorePoint, restorepoint.TimedOut); err != nil {
 			return err
 		}
 	}
-	switch tolerated := !r.requiresPoint() && (status.Impossible || r.Part.Whole || r.isOlderPush()); {
-	case status.Failure != "" && !tolerated:
+	switch {
+	case status.Failure != "" && !r.mayLackPoint():
 		s.State, s.RestorePoint, s.Message = api.StepFailed, "", status.Failure+"; to deploy without a way back, run mesh deploy "+r.Module+" --no-backup"
 	case status.Failure != "":
 		s.State, s.RestorePoint, s.Message = api.StepSkipped, "", status.Failure
-		r.Warnings = append(r.Warnings, s.Save.describeLoss(status.Failure))
+		r.noteMissingPoint(s.Save.describeLoss(status.Failure))
 	case status.Done:
 		s.State, s.Undo, s.Message = api.StepDone, status.Undo, status.Inconsistency
 	default:
@@ -180,7 +185,7 @@ func (r *runner) pollPoint(ctx context.Context, s *step) (status restorepoint.St
 		return status, err
 	}
 	if s.RestorePoint == "" {
-		status.Done, status.Impossible = true, true
+		status.Done = true
 		return status, nil
 	}
 	return r.points.Status(ctx, r.tx, s.RestorePoint)

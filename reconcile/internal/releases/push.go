@@ -186,7 +186,6 @@ func (p *pushRunner) preload(ctx context.Context) (err error) {
 	var queued []*release
 	var awaited, manifests []string
 	var late bool
-	p.order.saving = nil
 	for _, r := range p.parts {
 		if r.State == api.ReleaseQueued {
 			queued = append(queued, r.release)
@@ -195,9 +194,6 @@ func (p *pushRunner) preload(ctx context.Context) (err error) {
 			}
 		}
 		manifests = append(manifests, r.Manifest)
-		if r.State == api.ReleaseQueued || slices.ContainsFunc(r.Plan, func(s step) bool { return s.Save != nil && s.open() }) {
-			p.order.saving = append(p.order.saving, r)
-		}
 		for _, s := range r.currentSteps() {
 			awaited = append(awaited, s.Node)
 			late = late || s.Late

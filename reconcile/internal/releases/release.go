@@ -51,8 +51,9 @@ type progress struct {
 	// RoutingSince is when the release began to wait for the ingresses; zero if it is not waiting.
 	RoutingSince time.Time `json:"routingSince,omitzero"`
 
-	NoBackup      bool `json:"noBackup,omitempty"`      // see [api.ReleaseIn.NoBackup]
-	BackupSeconds int  `json:"backupSeconds,omitempty"` // see [api.ReleaseIn.BackupSeconds]
+	NoBackup      bool   `json:"noBackup,omitempty"`      // see [api.ReleaseIn.NoBackup]
+	BackupSeconds int    `json:"backupSeconds,omitempty"` // see [api.ReleaseIn.BackupSeconds]
+	NoUndo        string `json:"noUndo,omitempty"`        // why it has no restore point, although it needs one
 
 	Part    part          `json:"part,omitzero"`
 	Pushing *pushProgress `json:"pushing,omitempty"` // only for a push itself

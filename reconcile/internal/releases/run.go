@@ -354,6 +354,9 @@ func (r *runner) publishEvent(ctx context.Context, event string) error {
 	if r.CancelledBy != "" {
 		data["cancelledBy"] = r.CancelledBy
 	}
+	if r.NoUndo != "" {
+		data["noUndo"] = r.NoUndo
+	}
 	if r.Manifest != "" {
 		if r.Manifest == r.Previous {
 			data["sameBuild"] = true

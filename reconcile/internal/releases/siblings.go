@@ -16,7 +16,6 @@ type siblings struct {
 	failed map[string]bool
 	// wholeApplied is set once every whole node has been sent its declaration, and has reported the result or is unreachable.
 	wholeApplied bool
-	saving       []*runner // the releases that have yet to write a restore point
 }
 
 func (g *siblings) hasFailed(module string) bool {
@@ -94,29 +93,6 @@ func (g *siblings) obstacle(r *runner, s *step) string {
 		for _, module := range r.Part.Users {
 			if g.unfinished(module) != nil {
 				return anotherModule
-			}
-		}
-	}
-	return g.obstacleOnHost(s)
-}
-
-// obstacleOnHost keeps restore points apart from other modules' updates. A host cannot pause a module while it waits for another's health
-// check, so the point would time out.
-func (g *siblings) obstacleOnHost(s *step) string {
-	switch s.Kind {
-	case api.StepSave:
-		for module := range g.active {
-			updates := func(other step) bool {
-				return other.State == api.StepRunning && other.Install && s.Save.pauses(other.Node)
-			}
-			if slices.ContainsFunc(g.active[module].Plan, updates) {
-				return anotherModule
-			}
-		}
-	case api.StepReplica:
-		for _, other := range g.saving {
-			if current := other.currentSteps(); len(current) > 0 && current[0].Save != nil && current[0].Save.pauses(s.Node) {
-				return "the restore point of " + anotherModule
 			}
 		}
 	}

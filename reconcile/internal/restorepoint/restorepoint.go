@@ -20,7 +20,7 @@ import (
 // ErrBusy means that another backup, restore or move is in progress. The caller tries again later.
 var ErrBusy = errors.New("another backup is in progress")
 
-// TimedOut takes the place of the operator who cancels a point that has exceeded its budget.
+// TimedOut takes the place of the operator who cancels a point that has exceeded its time limit.
 const TimedOut = "its timeout"
 
 // NoBackupRemedy is the way out of a deletion that cannot write its point.
@@ -70,7 +70,7 @@ type Request struct {
 	Node  string           `json:"node,omitempty"`
 	// Leftovers are volumes and databases that the module does not use. Each is listed as a point of its own.
 	Leftovers []api.BackupPart `json:"leftovers,omitempty"`
-	// Budget marks the point of a deploy, which can be evicted. The release cancels it after this time.
+	// Budget marks the point of a deploy, which can be evicted. The plan omits a point that would clearly take longer.
 	Budget time.Duration `json:"budget,omitempty"`
 	// BeforeJob marks the point of a deploy with a release job. Later points without one do not displace it.
 	BeforeJob bool `json:"beforeJob,omitempty"`
@@ -88,8 +88,6 @@ type Status struct {
 	Done     bool
 	Progress string // the current step, for display
 	Failure  string // why a point that is done was not written
-	// Impossible marks a failure that another attempt would repeat: the node lacks the space or restic, or refuses backups.
-	Impossible bool
 	// Undo is the command that restores the point. It is empty if the data did not exist, or the point no longer does.
 	Undo string
 	// Leftovers describes the further points that were written with it, and their commands.
