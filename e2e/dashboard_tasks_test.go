@@ -196,13 +196,25 @@ func (d dailyTasks) operate() {
 	d.await("report is ready")
 }
 
-func (d dailyTasks) backUpAndRestore() {
-	d.t.Log("open a terminal, set backups up, and restore one")
-	d.writeNote("before")
+// openTargetFormWithNewKey returns the recovery key. The dashboard creates only a mesh's first, which an earlier test may have done.
+func (d dailyTasks) openTargetFormWithNewKey() string {
+	d.open("/backups")
+	if d.read(`String(document.querySelector('a[href="/backups/key"]') !== null)`) == "false" {
+		key := d.mesh.mustRun("mesh", "backup", "key", "--replace")
+		d.open("/backups", "/backups/target")
+		return key
+	}
 	d.open("/backups", "/backups/key")
 	d.follow("#confirm")
 	key := d.read(`document.getElementById("issued").innerText`)
 	d.follow("#next")
+	return key
+}
+
+func (d dailyTasks) backUpAndRestore() {
+	d.t.Log("open a terminal, set backups up, and restore one")
+	d.writeNote("before")
+	key := d.openTargetFormWithNewKey()
 	d.review("location", d.t.TempDir(), "key", key)
 	d.awaitSuccess()
 	d.open("/journal/data", "/backups/start")
