@@ -199,12 +199,19 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 	return out, err
 }
 
+func (t *task) ensureStore(ctx context.Context) error {
+	if t.Point == "" {
+		return t.store.Ensure(ctx)
+	}
+	if !slices.ContainsFunc(t.Parts, func(part command.BackupPart) bool { return part.Kind != api.PartDatabase }) {
+		return nil // see saveDumpFile
+	}
+	return restic.EnsureUnprotected(t.store.Location)
+}
+
 func (t *task) saveParts(ctx context.Context) (out command.BackupOut, err error) {
-	hasFiles := slices.ContainsFunc(t.Parts, func(part command.BackupPart) bool { return part.Kind != api.PartDatabase })
-	if t.Point == "" || hasFiles { // see saveDumpFile
-		if err := t.store.Ensure(ctx); err != nil {
-			return out, err
-		}
+	if err := t.ensureStore(ctx); err != nil {
+		return out, err
 	}
 	var live api.LiveCause
 	if t.BeforeSave != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// A restore point stores a dump as a plain file, because restic needs longer to derive its key than pg_dump for 100 MB. The
+// A restore point stores a dump as a plain file, so that the point of a database needs no restic. The
 // part's snapshot is the file's name and its CRC-32.
 var dumpSnapshot = regexp.MustCompile(`^(dump-[0-9]+):([0-9a-f]{8})$`)
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
@@ -16,8 +17,6 @@ const (
 	// pointsDirectory, in the host's state, has a directory MODULE.ID for each restore point. Each is a backup target of its own,
 	// so deleting a point needs neither restic nor free space.
 	pointsDirectory = "restore-points"
-	// pointPassword protects nothing: only root can read a point, and the same data is on the node in plain text.
-	pointPassword = "mesh"
 	// pointGrace lets a restore finish that has started just before its point expires.
 	pointGrace        = 6 * time.Hour
 	spacePollInterval = 100 * time.Millisecond
@@ -29,7 +28,8 @@ func (t *task) runOnPoint(ctx context.Context, kind string) (out command.BackupO
 		return out, command.Refuse(command.Malformed, "invalid restore point %q", t.Point)
 	}
 	dir := t.pointDirectory(t.backupOwner(), t.Point)
-	t.store = backupstore.Open(backupstore.Target{Location: dir}, t.backupOwner(), pointPassword, "")
+	// A point needs no secret: only root can read it, and the same data is on the node in plain text.
+	t.store = backupstore.Open(backupstore.Target{Location: dir}, t.backupOwner(), restic.PublicPassword, "")
 	switch kind {
 	case command.BackupSave.Name:
 		return t.saveAndEvict(ctx, dir)
