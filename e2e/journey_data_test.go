@@ -42,6 +42,7 @@ func (j *journey) undoImport(*checkout) {
 func (j *journey) undoRestore(*checkout) {
 	j.owner.run("mesh backup key --replace >%s/key; mesh backup target %s --key-file %[1]s/key", j.t.TempDir(), j.t.TempDir())
 	defer j.owner.run("mesh backup target --remove -y")
+	j.owner.run("mesh backup schedule off") // the restore takes the newest backup, which must be the one that the model knows
 	j.owner.run("mesh backup run %s; mesh backup trial %[1]s", j.module)
 	saved := slices.Clone(j.model.writes)
 	j.check()
@@ -66,7 +67,9 @@ func (j *journey) undoDeletion(c *checkout) {
 	j.check()
 	undo()
 	j.model.stopped = false
-	clear(j.model.releases) // the point has only the deployed version
+	// The point has only the deployed version, and that version's name for the volume.
+	clear(j.model.releases)
+	j.model.volumes = []string{j.model.deployed.volume}
 }
 
 func (j *journey) writeOutsideVolumes(c *checkout) {

@@ -118,9 +118,13 @@ func (j *journey) buildOnly(c *checkout) {
 	}
 }
 
+// lastBuild returns "" if there is none, as after the undo of a deletion.
 func (j *journey) lastBuild() string {
 	var list api.BuildListOut
 	j.runMeshJSON(&list, "builds", "--module", j.module, "--limit", "1")
+	if len(list.Builds) == 0 {
+		return ""
+	}
 	return list.Builds[0].ID
 }
 
