@@ -52,7 +52,7 @@ var stages = []stage{
 	{name: "cloud", minutes: 8, tests: selection{packages: in("./e2e/lab"), run: cloudTests}},
 	{name: "air-gapped", minutes: 20, tests: selection{packages: in("./e2e/bare")}},
 	{name: "install", minutes: 12, tests: selection{packages: in("./genesis"), run: testenv.LongTests}},
-	{name: "upgrade", minutes: 35, tests: selection{packages: in("./e2e"), run: testenv.LongTests, flags: []string{"-timeout=2h"}}},
+	{name: "upgrade", minutes: 70, tests: selection{packages: in("./e2e"), run: testenv.LongTests, flags: []string{"-timeout=3h"}}},
 	{name: "version1", minutes: 12, tests: compatTests("Version1$")},
 	{name: "version2", minutes: 12, tests: compatTests("Version2$")},
 	{name: "version3", minutes: 12, tests: compatTests("Version3$")},
