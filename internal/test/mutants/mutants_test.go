@@ -270,7 +270,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a deploy does not wait for a move",
-		file: "reconcile/internal/releases/hold.go", check: "r.noteWait(hold, ahead)", without: "r.noteWait(nil, ahead)",
+		file: "reconcile/internal/releases/hold.go", check: "others = append(others, hold.Entry())", without: "",
 		pkg: appbackup, test: "TestMoveRefusesOrQueuesEveryOtherChange",
 	},
 	{

@@ -105,7 +105,10 @@ func TestMirrorFollowsRandomChanges(t *testing.T) {
 
 func TestMirrorFindsWritesThatKeepTheModificationTime(t *testing.T) {
 	t.Parallel()
-	source := t.TempDir()
+	// On a disk, any process's sync would clean the page, and the next write would then change the time after all.
+	source, err := os.MkdirTemp("/dev/shm", "mirror")
+	must(t, err)
+	t.Cleanup(func() { must(t, os.RemoveAll(source)) })
 	for _, name := range []string{"mapped", "backdated", "untouched"} {
 		must(t, os.WriteFile(source+"/"+name, []byte("0"), 0o600), os.Chtimes(source+"/"+name, time.Time{}, time.Unix(1, 0)))
 	}
