@@ -24,6 +24,7 @@ func TestLongHostUpgradeAndRollback(t *testing.T) {
 	if len(l.modulesBehind()) > 0 {
 		l.mustRun("mesh", "build", "--behind")
 	}
+	l.mustRun("mesh", "push", node, "-y") // an earlier test may have left a provider that is no longer needed
 	running := func() string {
 		return l.mustRun("docker", "ps", "-q", "--no-trunc", "--filter", "label=mesh.node="+node) +
 			l.mustRun("sh", "-c", "grep -h '\"pid\"' "+filepath.Join(shared.dir, "node/state/services/*.json"))
