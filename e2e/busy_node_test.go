@@ -50,9 +50,10 @@ func TestSoakBusyNode(t *testing.T) {
 	hanging := newUndoneApp(l, "busy-hanging")
 	hanging.write("module.json", counterModule, hanging.name, counterCommand, 1, hangingCheck)
 	var launching sync.WaitGroup
-	launching.Go(func() { _, _ = l.tryRun("mesh", "launch", hanging.dir, "-y") }) // the removal ends it
+	launching.Go(func() { _, _ = l.tryRun("mesh", "launch", hanging.dir, "-y") }) // it is cancelled in the end
 	defer launching.Wait()
 	defer hanging.remove()
+	defer hanging.run("mesh deploy $APP --cancel -y")
 
 	counters := make([][]*counter, clients)
 	forEachClient(t, "launch", clients, func(t *testing.T, client int) {
