@@ -25,12 +25,17 @@ func (o Owner) Owns(info fs.FileInfo) bool {
 	return !ok || ((o.UID < 0 || int(stat.Uid) == o.UID) && (o.GID < 0 || int(stat.Gid) == o.GID))
 }
 
-func diskSpace(dir string) (free, total int64, err error) {
+// ReadSpace returns the state of the file system that contains dir.
+func ReadSpace(dir string) (Space, error) {
 	var stat syscall.Statfs_t
 	if err := syscall.Statfs(dir, &stat); err != nil {
-		return 0, 0, fmt.Errorf("check free space in %s: %w", dir, err)
+		return Space{}, fmt.Errorf("check free space in %s: %w", dir, err)
 	}
-	blockSize := int64(stat.Bsize) //nolint:unconvert // the field is a uint32 on macOS
-
-	return int64(stat.Bavail) * blockSize, int64(stat.Blocks) * blockSize, nil //nolint:gosec // no file system is that large
+	bytes := func(blocks uint64) int64 {
+		return int64(blocks) * int64(stat.Bsize) //nolint:unconvert // the field is a uint32 on macOS
+	}
+	return Space{
+		Total: bytes(stat.Blocks), Used: bytes(stat.Blocks - stat.Bfree), Free: bytes(stat.Bavail),
+		Inodes: stat.Files, FreeInodes: stat.Ffree,
+	}, nil
 }

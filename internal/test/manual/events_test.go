@@ -22,7 +22,8 @@ var eventTypes = []struct{ name, subjects, fields, when string }{
 		"A build fails. With the reason `invalid`, a commit has an invalid `module.json`, and no build runs."},
 	{"build.recovered", "module/NAME", commitFields, "After a failure, the source matches the last good build again, as after a revert."},
 	{"check.failing", "check/NAME", "count message next",
-		"A watched check of `mesh doctor` has new findings for five minutes. Checks run only while a webhook receives alerts or names this type."},
+		"A check of `mesh doctor` has had new warnings or errors for five minutes, which no other event reports. " +
+			"Checks run only while a webhook receives alerts or names this type."},
 	{"check.recovered", "check/NAME", "", "The check has no findings any more."},
 	{"environment.deleted", "repository/URL", "environment modules", "The data of a removed environment or preview has been deleted."},
 	{"job.succeeded", "module/NAME", "job run node trigger state message", "A run of a job exits with code 0."},

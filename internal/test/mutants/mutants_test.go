@@ -239,6 +239,11 @@ var mutants = []mutant{
 		pkg: "reconcile/host/internal/diskguard/", test: "TestApplicationIsNotSuspendedForOthersWrites",
 	},
 	{
+		name: "a new image wins over a file that was written after the start-up",
+		file: "reconcile/host/internal/layer/origins.go", check: "(!stored.has(c.Path) || stored.isFromStartup(c.Path))", without: "true",
+		pkg: "reconcile/host/internal/layer/", test: "TestNewImageWinsOnlyOverARecordedEditOfTheStartup",
+	},
+	{
 		name: "a kept database loses its journal",
 		file: "reconcile/host/internal/layer/store.go", check: "s.markPresent(linked + suffix)", without: "_ = suffix",
 		pkg: "reconcile/host/internal/layer/", test: "TestCarriedSQLiteStaysInTheVolumeWithItsJournal",
@@ -306,12 +311,12 @@ var mutants = []mutant{
 	},
 	{
 		name: "a recovery starts a module without its data",
-		file: appbackup + "recovery_loss.go", check: "inventory.SetStopped(ctx, c, tx, user, true)", without: "error(nil)",
+		file: appbackup + "recovery/loss.go", check: "inventory.SetStopped(ctx, c, tx, user, true)", without: "error(nil)",
 		pkg: appbackup, test: "TestRecoveryReturnsDeployedVersionsWithTheirData",
 	},
 	{
 		name: "a recovery replaces the data of a node that has survived",
-		file: appbackup + "recovery_nodes.go", check: "node.Lost && last.Restored && hasSurvived(last)", without: "false",
+		file: appbackup + "recovery/nodes.go", check: "node.Lost && last.Restored && HasSurvived(last)", without: "false",
 		pkg: appbackup, test: "TestRecoveryRestoresOnlyTheNodesThatAreLost",
 	},
 	{

@@ -14,6 +14,8 @@ const (
 	ledgerTests = "^TestSoakLedgers$"
 	// cloudTests do too.
 	cloudTests = "^TestLongRentedMachines$"
+	// recreateTests have two.
+	recreateTests = "^TestLongRepositoryRecreates"
 	// loopTests build and push everything that is behind, so they share their lab with no others.
 	loopTests = "^TestLongLoop"
 )
@@ -46,9 +48,10 @@ var stages = []stage{
 	{name: "race-short", minutes: 5, kind: always, script: "make race-short"},
 	{name: "api", minutes: 3, kind: always, deps: "test", tests: compatTests("^TestReleased")},
 
-	{name: "lab", minutes: 20, tests: selection{packages: in("./e2e/lab"), skip: ledgerTests + "|" + cloudTests + "|" + loopTests}},
+	{name: "lab", minutes: 20, tests: selection{packages: in("./e2e/lab"), skip: ledgerTests + "|" + cloudTests + "|" + recreateTests + "|" + loopTests}},
 	{name: "loop", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: loopTests}},
-	{name: "ledgers", minutes: 10, tests: selection{packages: in("./e2e/lab"), run: ledgerTests}},
+	{name: "ledgers", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: ledgerTests}},
+	{name: "recreate", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: recreateTests}},
 	{name: "cloud", minutes: 8, tests: selection{packages: in("./e2e/lab"), run: cloudTests}},
 	{name: "air-gapped", minutes: 20, tests: selection{packages: in("./e2e/bare")}},
 	{name: "install", minutes: 12, tests: selection{packages: in("./genesis"), run: testenv.LongTests}},
@@ -63,7 +66,7 @@ var stages = []stage{
 	{name: "stress", minutes: 6, tests: selection{packages: isIntegration, run: testenv.SoakTests}},
 	{name: "builds", minutes: 12, tests: selection{packages: isBuilder, run: testenv.SlowTests}},
 	{name: "containers", minutes: 8, tests: selection{packages: isContainers, run: testenv.SlowTests}},
-	{name: "cli", minutes: 10, tests: selection{packages: in("./cmd/mesh"), run: testenv.SlowTests}},
+	{name: "cli", minutes: 35, tests: selection{packages: in("./cmd/mesh"), run: testenv.SlowTests}},
 	{name: "slow", minutes: 12, tests: selection{packages: isOtherIntegration, run: testenv.SlowTests}},
 
 	{name: "mutants", minutes: 25, kind: special, deps: "test", tests: selection{packages: in("./internal/test/mutants"), tag: "mutants"}},

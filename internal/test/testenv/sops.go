@@ -1,0 +1,43 @@
+package testenv
+
+import (
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"testing"
+
+	"filippo.io/age"
+)
+
+// RequireGoProgram puts a program in PATH, and returns its path. If there is none, it builds the package, once for each user.
+func RequireGoProgram(t testing.TB, pkg, version string) string {
+	t.Helper()
+	name := path.Base(pkg)
+	cache, err := os.UserCacheDir()
+	must(t, err)
+	dir := filepath.Join(cache, "mesh", name+"-"+version)
+	t.Setenv("PATH", os.Getenv("PATH")+string(os.PathListSeparator)+dir)
+	if program, err := exec.LookPath(name); err == nil {
+		return program
+	}
+	install := exec.CommandContext(t.Context(), "go", "install", pkg+"@"+version)
+	install.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0")
+	must(t, runCommand(install))
+	return filepath.Join(dir, name)
+}
+
+// RequireSOPS puts sops in PATH, and returns its path.
+func RequireSOPS(t testing.TB) string {
+	t.Helper()
+	return RequireGoProgram(t, "github.com/getsops/sops/v3/cmd/sops", "v3.13.1")
+}
+
+// UseNewAgeKey gives sops a new key, in place of any earlier one.
+func UseNewAgeKey(t *testing.T) {
+	t.Helper()
+	key, err := age.GenerateX25519Identity()
+	must(t, err)
+	t.Setenv("SOPS_AGE_KEY", key.String())
+	t.Setenv("SOPS_AGE_RECIPIENTS", key.Recipient().String())
+}
