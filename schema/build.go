@@ -80,6 +80,8 @@ type BuildAccess struct {
 	Servers map[string]string `json:"servers,omitempty"`
 	// Variables holds the part of the module's config that the build may use, by name.
 	Variables map[string]BuildVariable `json:"variables,omitempty"`
+	// ConfigNames lists all variables of the module's config, so that the build can name those that it lacks.
+	ConfigNames []string `json:"configNames,omitempty"`
 }
 
 // BuildVariable is a variable of a module's config.

@@ -11,7 +11,8 @@ type LaunchOptions struct {
 	Port int      `json:"port,omitempty"` // the web port; 0 to detect it
 	Host string   `json:"host,omitempty"` // of the web route; empty for the default name
 	With []string `json:"with,omitempty"` // the databases to provide: postgresql, mysql or redis
-	// App is the directory of the workspace member to run. "." builds the project itself, in place of any Compose file.
+	// App is the directory of the workspace member to run, or the Dockerfile or project file to build from. "." builds the
+	// project itself, in place of any Compose file.
 	App string `json:"app,omitempty"`
 	// Variables become the module's config.
 	Variables map[string]string `json:"variables,omitempty"`

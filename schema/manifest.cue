@@ -14,7 +14,8 @@ package schema
 	"own-secrets"?: [#Name]: #OwnSecret
 	inputs?: [...#Input]
 	"build-variables"?: [...#BuildVariable]
-	procfile?: #Procfile
+	procfile?:         #Procfile
+	"restore-points"?: #RestorePoints
 	variableIds?: [string]: #Text
 	compose?: #BuiltCompose
 	url?:     #Text

@@ -39,6 +39,8 @@ type Manifest struct {
 	BuildVariables []string `json:"build-variables,omitzero"`
 	// Procfile is from module.json. Resources already has its commands.
 	Procfile *Procfile `json:"procfile,omitempty"`
+	// RestorePoints is from module.json.
+	RestorePoints string `json:"restore-points,omitempty"`
 	// VariableIDs holds the [BuildVariable.ID] of each variable that the build got.
 	VariableIDs map[string]string `json:"variableIds,omitempty"`
 }

@@ -36,6 +36,33 @@ package schema
 	counts?: [...#MeshCount]
 	// The CA to order certificates from. `{}` turns ordering off.
 	acme?: #MeshACME
+	// Environment variables of modules. This list and those below need the permissions of their own commands, and
+	// `--prune` removes only the entries that an earlier `mesh apply` has stated.
+	config?: [...#MeshConfig]
+	// Values for the secrets that modules declare with `"given": true`. They are never pruned.
+	secrets?: [...#MeshSecret]
+	// Passwords that routes require.
+	passwords?: [...#MeshPassword]
+	// What releases do with the files that containers write outside volumes. These rules are never pruned.
+	paths?: [...#MeshPath]
+	// Access to their nodes that Compose modules have been granted.
+	grants?: [...#MeshGrant]
+	// Keys that must have signed external images.
+	trust?: [...#MeshTrust]
+	// Mirrors of external registries.
+	mirrors?: [...#MeshMirror]
+	// Receivers of events and alerts.
+	webhooks?: [...#MeshWebhook]
+	// Nodes with SSH access, as after `mesh node ssh-access`.
+	"ssh-access"?: [...#Name]
+	// Custom roles.
+	roles?: [...#MeshRole]
+	// Operators and their roles, except the installer's operator and those who sign in with OIDC.
+	operators?: [...#MeshOperator]
+	// Roles of the identity provider's groups.
+	groups?: [...#MeshGroup]
+	// The schedule and retention of backups. The target is not part of the file.
+	backup?: #MeshBackup
 }
 
 // A watched repository, as added by `mesh repo add`.
@@ -234,6 +261,8 @@ package schema
 	module!: #Name
 	// The container whose routes it gets. Default: that of the module's first route.
 	container?: #Name
+	// A URL to which the name redirects, instead of serving the module. The request's path and query are appended.
+	redirect?: #Text
 }
 
 // An ACME CA. Applying it accepts that CA's terms of service. An external account key is a secret, and is not part of the
@@ -247,6 +276,168 @@ package schema
 	ca?: string
 	// Domains for which, with their subdomains, nothing is ordered.
 	except?: [...#Text]
+}
+
+// A module's variables, as set by `mesh config set`.
+#MeshConfig: {
+	// The module's name.
+	module!: #Name
+	// Select the config that all previews of the module share.
+	previews?: bool
+	// Values that are not secret, by name.
+	plain?: [string]: string
+	// Names of secret variables whose values are not in git.
+	secret?: [...#Text]
+	// SOPS files, relative to mesh.json. Each of their keys is a secret variable.
+	files?: [...#Text]
+}
+
+// A secret, as given by `mesh secret give`.
+#MeshSecret: {
+	// The module's name.
+	module!: #Name
+	// The secret's name in module.json.
+	name!: #Text
+	// The node that gets the value. Omit it for a shared secret.
+	node?: #Name
+	// Give the value to the module's previews instead.
+	previews?: bool
+	// The value, as `FILE#KEY` of a SOPS file. Default: the value is not in git.
+	from?: #Text
+}
+
+// A password, as set by `mesh route protect`.
+#MeshPassword: {
+	// A module or, with `previews`, a repository's URL.
+	target!: #Text
+	// Protect all previews of the repository.
+	previews?: bool
+	// Protect only the routes of this host name.
+	host?: #Text
+	// Protect only the routes at and below this path, which has no final slash.
+	path?: #Text
+	// The name that visitors must enter.
+	user!: #Text
+	// The password, as `FILE#KEY` of a SOPS file. Default: it is not in git, and must have been set.
+	from?: #Text
+}
+
+// A path in a container, as given to `mesh volume add` or `mesh volume discard`.
+#MeshPath: {
+	// The module's name.
+	module!: #Name
+	// The container's `id`.
+	container!: #Text
+	// The absolute path of a file or directory.
+	path!: #Text
+	// Whether to keep the files in a volume. Otherwise releases delete them.
+	keep!: bool
+}
+
+// One kind of access, as granted by `mesh module grant`.
+#MeshGrant: {
+	// The module's name.
+	module!: #Name
+	// The access, such as `privileged` or `path:/var/run/docker.sock`.
+	grant!: #Text
+}
+
+// A trust rule, as added by `mesh registry trust`.
+#MeshTrust: {
+	// The images that need a signature, as `HOST[/PATH]`.
+	prefix!: #Text
+	// Public keys in PEM format, of which one must have signed.
+	keys!: [...string]
+}
+
+// A mirror, as set by `mesh registry mirror`.
+#MeshMirror: {
+	// The external registry, as `HOST[:PORT]`.
+	host!: #Text
+	// Its mirror, as `HOST[:PORT][/PREFIX]`.
+	mirror!: #Text
+}
+
+// A webhook, as added by `mesh webhook add`. A change replaces it, which drops its undelivered events.
+#MeshWebhook: {
+	// The webhook's ID, in lower-case letters, digits and dashes.
+	name!: #Text
+	// `standard`, `slack`, `ntfy`, `smtp`, `heartbeat`, `github`, `gitlab` or `gitea`.
+	format!: #Text
+	// Patterns of the event types to send. Default: that of the format.
+	types?: [...#Text]
+	// For mail: the login. Default: the sender.
+	user?: #Text
+	// For mail: the sender's address.
+	sender?: #Text
+	// For mail: the recipients.
+	to?: [...#Text]
+	// For a forge: the address from which the mesh fetches the repository, if it differs from the URL.
+	repository?: #Text
+	// The URL, as `FILE#KEY` of a SOPS file. Default: it is not in git.
+	"url-from"?: #Text
+	// The access token or mail password, as `FILE#KEY`.
+	"token-from"?: #Text
+	// The signing secret, as `FILE#KEY`: `whsec_` and 24 to 64 bytes in base64. Default: a random one that is not shown.
+	"secret-from"?: #Text
+}
+
+// A custom role, as created by `mesh role put`.
+#MeshRole: {
+	// The role's name.
+	name!: #Text
+	// A description for listings.
+	summary?: string
+	// Permission patterns, such as `mesh:builds:*`.
+	actions!: [...#Text]
+}
+
+// An operator. A new one can sign in after `mesh operator token NAME`.
+#MeshOperator: {
+	// The operator's name.
+	name!: #Text
+	// All of the operator's roles.
+	roles!: [...#MeshOperatorRole]
+}
+
+// A role that an operator has.
+#MeshOperatorRole: {
+	// The role's name.
+	role!: #Text
+	// The scope, such as `module/shop`. Default: the whole mesh.
+	on?: #Text
+}
+
+// A role of a group, as granted by `mesh oidc grant`.
+#MeshGroup: {
+	// The group, as it appears in the groups claim.
+	group!: #Text
+	// The role's name.
+	role!: #Text
+	// The scope, such as `module/shop`. Default: the whole mesh.
+	on?: #Text
+}
+
+// The backup policy. A mesh without a backup target takes only a policy that has nothing but `exclude`.
+#MeshBackup: {
+	// A cron expression. Default: no scheduled backups.
+	schedule?: #Text
+	// The time zone of the schedule. Default: UTC.
+	"time-zone"?: #Text
+	// The number of newest backups to keep. Without it, only `exclude` may be stated, and the rest of the policy is left as it is.
+	"keep-last"?: int & >=1 @expect("1 or more")
+	// The hours for which all backups are kept. Without this field, it is left as it is.
+	"keep-hours"?: #Count
+	// The number of days whose last backup is kept. Default: 0.
+	"keep-daily"?: #Count
+	// The same for weeks.
+	"keep-weekly"?: #Count
+	// The same for months.
+	"keep-monthly"?: #Count
+	// Patterns of the module names that the schedule skips.
+	exclude?: [...#Text]
+	// By module, the seconds for which a backup may pause its containers. Default: 10.
+	"pause-seconds"?: [#Name]: #Count
 }
 
 #Auto: "off" | "build" | "deploy" @expect("\"off\", \"build\" or \"deploy\"")

@@ -32,6 +32,20 @@ type Mesh struct {
 	Stopped       []string          `json:"stopped,omitzero"` // modules that stay assigned but run nothing
 	Counts        []MeshCount       `json:"counts,omitzero"`
 	ACME          *MeshACME         `json:"acme,omitzero"`
+
+	Config    []MeshConfig   `json:"config,omitzero"`
+	Secrets   []MeshSecret   `json:"secrets,omitzero"`
+	Passwords []MeshPassword `json:"passwords,omitzero"`
+	Paths     []MeshPath     `json:"paths,omitzero"`
+	Grants    []MeshGrant    `json:"grants,omitzero"`
+	Trust     []MeshTrust    `json:"trust,omitzero"`
+	Mirrors   []MeshMirror   `json:"mirrors,omitzero"`
+	Webhooks  []MeshWebhook  `json:"webhooks,omitzero"`
+	Roles     []MeshRole     `json:"roles,omitzero"`
+	Operators []MeshOperator `json:"operators,omitzero"`
+	Groups    []MeshGroup    `json:"groups,omitzero"`
+	SSHAccess []string       `json:"ssh-access,omitzero"` // nodes
+	Backup    *MeshBackup    `json:"backup,omitzero"`
 }
 
 // MeshRepository is a watched repository. It never includes credentials.
@@ -136,17 +150,38 @@ func (m Mesh) Text() ([]byte, error) {
 		}),
 		writeSortedList(out, "shared-hosts", m.SharedHosts, func(a, b MeshSharedHost) int { return strings.Compare(a.Host, b.Host) }),
 		writeSortedList(out, "domains", m.Domains, func(a, b MeshDomain) int { return strings.Compare(a.Host, b.Host) }),
+		writeSortedList(out, "config", m.Config, compareIDs),
+		writeSortedList(out, "secrets", m.Secrets, compareIDs),
+		writeSortedList(out, "passwords", m.Passwords, compareIDs),
+		writeSortedList(out, "paths", m.Paths, compareIDs),
+		writeSortedList(out, "grants", m.Grants, compareIDs),
+		writeSortedList(out, "trust", m.Trust, compareIDs),
+		writeSortedList(out, "mirrors", m.Mirrors, compareIDs),
+		writeSortedList(out, "webhooks", m.Webhooks, compareIDs),
+		writeSortedList(out, "roles", m.Roles, compareIDs),
+		writeSortedList(out, "operators", m.Operators, compareIDs),
+		writeSortedList(out, "groups", m.Groups, compareIDs),
+		writeSortedList(out, "ssh-access", m.SSHAccess, strings.Compare),
 	)
+	if err != nil {
+		return nil, err
+	}
 	if m.DefaultDomain != "" {
 		fmt.Fprintf(out, ",\n  \"default-domain\": %q", m.DefaultDomain)
 	}
-	if m.ACME != nil && err == nil {
-		var text []byte
-		text, err = encodeMeshEntry(m.ACME)
-		fmt.Fprintf(out, ",\n  \"acme\": %s", text)
-	}
+	err = cmp.Or(writeObject(out, "acme", m.ACME), writeObject(out, "backup", m.Backup))
 	out.WriteString("\n}\n")
 	return out.Bytes(), err
+}
+
+// writeObject writes entry on one line, unless it is nil.
+func writeObject[E any](out *bytes.Buffer, name string, entry *E) error {
+	if entry == nil {
+		return nil
+	}
+	text, err := encodeMeshEntry(entry)
+	fmt.Fprintf(out, ",\n  %q: %s", name, text)
+	return err
 }
 
 func encodeMeshEntry(entry any) ([]byte, error) {
@@ -210,6 +245,9 @@ func (c *checker) checkMeshFile(m *Mesh) {
 	c.checkPoolsAndQuotas(m)
 	c.checkSharing(m)
 	c.checkDomains(m)
+	c.checkManagedLists(m)
+	c.checkSecretSources(m)
+	c.checkBackupPolicy(m.Backup)
 }
 
 func (c *checker) checkPoolsAndQuotas(m *Mesh) {
@@ -234,6 +272,9 @@ func (c *checker) checkDomains(m *Mesh) {
 		checkUnique(jsonPath{"domains", i, "host"}, d.Host)
 		if err := CheckHostName(d.Host); err != nil {
 			c.addError(jsonPath{"domains", i, "host"}, "%s", err)
+		}
+		if err := checkRedirect(d.Redirect); err != nil {
+			c.addError(jsonPath{"domains", i, "redirect"}, "%s", err)
 		}
 	}
 }

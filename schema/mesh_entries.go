@@ -56,6 +56,7 @@ type MeshDomain struct {
 	Host      string `json:"host"`
 	Module    string `json:"module"`
 	Container string `json:"container,omitempty"`
+	Redirect  string `json:"redirect,omitempty"`
 }
 
 // MeshSharedHost lets several modules route different paths of a host name.

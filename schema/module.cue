@@ -36,6 +36,10 @@ package schema
 	"build-variables"?: [...#BuildVariable]
 	// A Procfile that supplies the commands of containers and jobs at every commit.
 	procfile?: #Procfile
+	// When a release first saves the module's data. `"migrations"` saves it only before a release job or a new outside image.
+	// `"required"` saves all of it before each new build, at any size, or stops the release. Default: before each new build,
+	// unless the data is large.
+	"restore-points"?: #RestorePoints
 	// A Docker Compose project whose services are added to `artifacts` and `resources` at every commit.
 	compose?: #Compose
 	// Systems to install on physical machines, with `mesh machine install --profile MODULE/NAME`.
@@ -351,7 +355,7 @@ package schema
 	// Ports to publish on the node.
 	ports?: [...#Port]
 	// Networks to join, created on demand. Containers on the same network and node reach each other by `id`. `host` is the
-	// node's own network. Default: the engine's bridge.
+	// node's own network. A name that ends in `:internal` has no route to other machines. Default: the engine's bridge.
 	networks?: [...#Text]
 	// IP addresses of name servers to try before the node's own.
 	dns?: [...#Text]
@@ -455,7 +459,7 @@ package schema
 	// Volumes and node paths to mount.
 	mounts?: [...#Mount]
 	// Networks to join, created on demand. Containers on the same network and node reach each other by `id`. `host` is the
-	// node's own network. Default: the engine's bridge.
+	// node's own network. A name that ends in `:internal` has no route to other machines. Default: the engine's bridge.
 	networks?: [...#Text]
 	// IP addresses of name servers to try before the node's own.
 	dns?: [...#Text]
@@ -558,7 +562,8 @@ package schema
 }
 
 // Each line of a Procfile gives its command to the container or job of the same name. If there is none, it adds one with the
-// variables, files, volumes, limits and permissions of the container `server`.
+// variables, files, volumes, limits and permissions of the container `server`. Any other container or job of the same artifact
+// inherits the variables of `server` that its own `env` lacks.
 #Procfile: {
 	// The file's path. It need not exist.
 	file!: #InnerPath
@@ -569,3 +574,5 @@ package schema
 	// The processes whose commands do not come from the file.
 	skip?: [...string]
 }
+
+#RestorePoints: "migrations" | "required" @expect("\"migrations\" or \"required\"")

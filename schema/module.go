@@ -31,7 +31,15 @@ type Module struct {
 	BuildVariables []string `json:"build-variables,omitzero"`
 	// Procfile, unless it is nil, supplies the commands of containers and jobs at each build.
 	Procfile *Procfile `json:"procfile,omitempty"`
+	// RestorePoints specifies when a release first saves the module's data. By default, each new build does.
+	RestorePoints string `json:"restore-points,omitempty"`
 }
+
+// The values of [Module.RestorePoints].
+const (
+	RestorePointsMigrations = "migrations" // only before a release job or a new outside image
+	RestorePointsRequired   = "required"   // before each new build, at any size
+)
 
 // Provision is a named service that a module offers to other modules. Scope is "node" or "mesh".
 type Provision struct {

@@ -29,7 +29,10 @@ var documentTypes = [...]reflect.Type{
 
 // ParseModule parses and validates a module.json. file is used only in error messages.
 func ParseModule(file string, data []byte) (*Module, error) {
-	return parseDocument(file, data, documentModule, (*checker).checkModule)
+	return parseDocument(file, data, documentModule, func(c *checker, m *Module) {
+		m.convertHostNames()
+		c.checkModule(m)
+	})
 }
 
 // ParseManifest reads a built manifest.
@@ -59,7 +62,10 @@ func ParseReport(file string, data []byte) (*Report, error) {
 
 // ParseMesh reads a mesh.json.
 func ParseMesh(file string, data []byte) (*Mesh, error) {
-	return parseDocument(file, data, documentMesh, (*checker).checkMeshFile)
+	return parseDocument(file, data, documentMesh, func(c *checker, m *Mesh) {
+		m.convertHostNames()
+		c.checkMeshFile(m)
+	})
 }
 
 // parseDocument scans data, checks its structure and values, decodes it into a T, and calls validate for the

@@ -15,6 +15,7 @@ func (m *Module) ProjectFields() []string {
 	names.addFieldIfUsed("procfile", m.Procfile != nil)
 	names.addFieldIfUsed("compose.strict", m.Compose != nil && m.Compose.Strict)
 	names.addFieldIfUsed("build-variables", m.BuildVariables != nil)
+	names.addFieldIfUsed("restore-points", m.RestorePoints != "")
 	m.addDatabaseFields(&names)
 	return names
 }

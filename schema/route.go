@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"golang.org/x/net/idna"
 )
 
 // ProtocolH2C is the [Route.Protocol] of a container that speaks HTTP/2 without TLS, as gRPC servers do.
@@ -38,10 +40,54 @@ func (r Route) Check() error {
 	return errors.Join(CheckHostName(r.Host), checkRoutePath(r.Path), checkRedirect(r.Redirect))
 }
 
+// ASCIIHostName converts an international host name to punycode, the form in DNS, requests and certificates. It returns any other
+// text unchanged.
+func ASCIIHostName(name string) string {
+	if !strings.ContainsFunc(name, func(r rune) bool { return r > unicode.MaxASCII }) {
+		return name
+	}
+	converted, err := idna.Lookup.ToASCII(name)
+	if err != nil {
+		return name
+	}
+	return converted
+}
+
+// convertHostNames applies [ASCIIHostName] to a module's routes.
+func (m *Module) convertHostNames() {
+	convert := func(routes []Route) {
+		for i := range routes {
+			routes[i].Host = ASCIIHostName(routes[i].Host)
+		}
+	}
+	for _, r := range m.Resources {
+		convert(r.Routes)
+	}
+	if m.Compose != nil {
+		for _, routes := range m.Compose.Routes {
+			convert(routes)
+		}
+	}
+}
+
+// convertHostNames applies [ASCIIHostName] to a mesh's domains.
+func (m *Mesh) convertHostNames() {
+	m.DefaultDomain = ASCIIHostName(m.DefaultDomain)
+	for i := range m.Domains {
+		m.Domains[i].Host = ASCIIHostName(m.Domains[i].Host)
+	}
+	for i := range m.SharedHosts {
+		m.SharedHosts[i].Host = ASCIIHostName(m.SharedHosts[i].Host)
+	}
+}
+
 // CheckHostName returns an error unless name can be the host of a route.
 func CheckHostName(name string) error {
 	if _, err := netip.ParseAddr(name); err == nil {
 		return fmt.Errorf("%s is an IP address; a route needs a host name such as shop.example.org", quote(name))
+	}
+	if converted := ASCIIHostName(name); converted != name {
+		return fmt.Errorf("%s is an international host name; write it in punycode, as %.253s", quote(name), converted)
 	}
 	if len(name) > 253 || slices.ContainsFunc(strings.Split(name, "."), invalidDNSLabel) {
 		return fmt.Errorf("%s is not a valid host name: use lower-case ASCII letters, digits, dashes and dots, "+

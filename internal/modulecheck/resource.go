@@ -138,6 +138,9 @@ func (c *checker) checkNetworks(at location, r schema.Resource) {
 			c.addError(at.child("routes", i), `the ingress cannot reach a container on the network "none"; remove "networks" or the route`)
 		}
 	}
+	if len(r.Ports) > 0 && r.HasOnlyInternalNetworks() {
+		c.addWarning(at.child("ports"), `a container with only internal networks cannot publish a port; add another to "networks", or use a route`)
+	}
 	isNamed := func(name string) bool { return !slices.Contains([]string{"host", "none", "bridge"}, name) }
 	if len(r.Aliases) > 0 && !slices.ContainsFunc(r.Networks, isNamed) {
 		c.addWarning(at.child("aliases"), `aliases work only on a named network; list one under "networks", here and in the containers that use them`)

@@ -18,7 +18,7 @@ var Repositories = Group{
 		{"HostKeyUnknown", "the SSH server's host key does not match the pinned keys",
 			"check the server's host key with its owner, then mesh repo credential URL --ssh-key FILE --known-hosts FILE"},
 		{"TooLarge", "the repository exceeds the catalogue's size limit", "raise the catalogue's --max-bytes, or split the repository"},
-		{"Invalid", "the repository URL is invalid or unsupported", "mesh repo rm URL, then add the repository with a supported address"},
+		{"Invalid", "the repository URL is invalid or unsupported", "mesh repo rm URL, then add the repository with an https://, ssh:// or file:// address"},
 		{"Unreadable", "git objects are missing or corrupt", "run git fsck on the server; the catalogue retries automatically"},
 		{"DiskShort", "the catalogue's machine has too little disk space for the fetch",
 			"free disk space on the catalogue's machine; the catalogue retries automatically"},
@@ -217,6 +217,7 @@ var State = Group{
 	"`mesh apply --dry-run -o json`: `missing[].reason`.",
 	[]Reason{
 		{"NodeNotJoined", "the document references a node that has not joined", "mesh node invite NODE"},
+		{"PasswordMissing", "the document protects a route with a password that is neither set nor in git", "mesh route protect MODULE"},
 		{"ModuleUnknown", "the document references a module that is in no watched repository and was never built", "mesh repo add URL"},
 		{"ManifestUnknown", "the document pins a manifest that was never built here or has been deleted", "mesh builds --module MODULE"},
 	},

@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -50,8 +51,10 @@ func CheckTarget(target Target) error {
 	}
 	// These errors omit the location, which may contain a password.
 	switch u, err := url.Parse(target.Location); {
-	case err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Host == "" || strings.Trim(u.Path, "/") == "":
+	case err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Host == "":
 		return errors.New("invalid backup target: " + expected)
+	case strings.Trim(u.Path, "/") == "":
+		return errors.New("invalid backup target: " + expected + suggestPathStyle(u))
 	case u.User != nil || strings.ContainsAny(target.Location, "?#"):
 		return errors.New("the S3 URL must have no user, password or query; use --s3-credentials-file and --s3-region")
 	case target.AccessKey == "" || target.SecretKey == "":
@@ -60,6 +63,15 @@ func CheckTarget(target Target) error {
 		return errors.New("the CA of the S3 target contains no PEM certificate")
 	}
 	return nil
+}
+
+// suggestPathStyle corrects a URL of the form https://BUCKET.HOST, which providers' consoles show.
+func suggestPathStyle(u *url.URL) string {
+	end := max(strings.Index(u.Host, "."), strings.LastIndex(u.Host, ".s3.")) // a bucket's name can contain dots
+	if net.ParseIP(u.Hostname()) != nil || strings.Count(u.Host, ".") < 2 || u.Host[:end] == "s3" {
+		return ""
+	}
+	return fmt.Sprintf("; if %[1]s is the bucket, that is %[2]s://%[3]s/%[1]s", u.Host[:end], u.Scheme, u.Host[end+1:])
 }
 
 // Password derives the password of a module's repository from the target's secret. It reveals neither the secret nor

@@ -21,6 +21,8 @@ func TestCheckTarget(t *testing.T) {
 		{Location: "https://s3.example.com/bucket"}:   "--s3-credentials-file",
 		s3("/mnt/backups"):                            "takes no S3 credentials",
 		s3("https://s3.example.com/"):                 "BUCKET",
+		s3("https://shop.fra1.example.com"):           "https://fra1.example.com/shop",
+		s3("https://my.shop.s3.example.com/"):         "https://s3.example.com/my.shop",
 		s3("sftp:host:/backups"):                      "invalid backup target",
 		s3("https://a:hunter2@s3.example.com/bucket"): "no user, password or query",
 	} {

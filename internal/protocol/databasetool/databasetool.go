@@ -10,6 +10,7 @@
 //   - revert DATABASE ID [KEEP]: Return to the old content, and delete the copy. With KEEP, retain swapped-in content
 //     under that name and print its place.
 //   - size DATABASE: Print the number of bytes that it uses. This command is optional.
+//   - tables DATABASE: Print the number of its tables. This command is optional.
 //
 // A tool whose container sets [TryVariable] also accepts:
 //
@@ -35,10 +36,11 @@ const TryVariable = "MESH_DATABASE_TRY"
 // Variable is the environment variable of the container that names the tool.
 const Variable = "MESH_DATABASE_TOOL"
 
-// The tool's first argument. The second is a database. Except for Dump and Size, the third identifies the restore. Each can be repeated.
+// The tool's first argument. The second is a database. Except for Dump, Size and Tables, the third identifies the restore. Each can be repeated.
 const (
 	Dump   = "dump"   // write a consistent copy to standard output
 	Size   = "size"   // print the number of bytes that the database uses
+	Tables = "tables" // print the number of its tables
 	Stage  = "stage"  // store such a copy from standard input, and leave the database unchanged
 	Swap   = "swap"   // replace the database's content with the copy, and retain the old content
 	Commit = "commit" // delete the old content

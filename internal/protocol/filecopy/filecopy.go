@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/internal/mountdata"
 )
 
@@ -137,15 +138,10 @@ func nextHeader(archive *tar.Reader) (*tar.Header, error) {
 	return header, err
 }
 
-// meter is a writer that reports progress.
-type meter struct {
-	done, total int64
-	report      Progress
-}
-
-func (m *meter) Write(p []byte) (int, error) {
-	if m.done += int64(len(p)); m.report != nil {
-		m.report(m.done, max(m.done, m.total))
+// meter returns a writer that reports each write.
+func (report Progress) meter(total int64) *bytemeter.Meter {
+	if report == nil {
+		return new(bytemeter.Meter)
 	}
-	return len(p), nil
+	return bytemeter.New(0, func(done int64) { report(done, max(done, total)) })
 }

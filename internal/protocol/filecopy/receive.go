@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/mountdata"
 	"github.com/mesh-control/mesh/internal/shortlist"
@@ -32,8 +33,9 @@ type Destination struct {
 	Owner   files.Owner
 
 	// Each of these may be nil.
-	CheckPath func(name string) error // is called with the path in Root of every entry, before anything is written
-	CheckRoom func(size int64) error  // is called with the total size, and again before each file
+	CheckPath func(name string) error    // is called with the path in Root of every entry, before anything is written
+	CheckRoom func(size int64) error     // is called with the total size, and again before each file
+	Replacing func(names []string) error // is called with the paths in Root of the files to replace, before anything is written
 	Progress  Progress
 }
 
@@ -75,8 +77,24 @@ func Receive(from io.Reader, to Destination) (Result, error) {
 	if err := r.checkRoom(l.bytes); err != nil {
 		return Result{}, err
 	}
-	err = r.writeEntries(archive, &meter{total: l.bytes, report: to.Progress})
+	if err := r.announceReplaced(); err != nil {
+		return Result{}, err
+	}
+	err = r.writeEntries(archive, to.Progress.meter(l.bytes))
 	return r.result, err
+}
+
+func (r *receiver) announceReplaced() error {
+	if r.Replacing == nil {
+		return nil
+	}
+	var names []string
+	for _, e := range r.entries {
+		if r.existing[e.name] {
+			names = append(names, path.Join(r.dir, e.name))
+		}
+	}
+	return r.Replacing(names)
 }
 
 func (r *receiver) checkRoom(size int64) error {
@@ -131,7 +149,7 @@ func (r *receiver) checkEntry(name string, e entry) (exists bool, _ error) {
 	return e.kind != tar.TypeDir, nil
 }
 
-func (r *receiver) writeEntries(archive *tar.Reader, received *meter) error {
+func (r *receiver) writeEntries(archive *tar.Reader, received *bytemeter.Meter) error {
 	mode := fs.FileMode(0o755)
 	if r.entries[0].kind == tar.TypeDir {
 		mode = r.entries[0].permissions()
@@ -160,7 +178,7 @@ func (r *receiver) writeEntries(archive *tar.Reader, received *meter) error {
 			return fmt.Errorf("write %s: %w", e.name, err)
 		}
 		if e.kind != tar.TypeDir {
-			r.result.Files, r.result.Bytes = r.result.Files+1, received.done
+			r.result.Files, r.result.Bytes = r.result.Files+1, received.Bytes()
 		}
 		if r.existing[e.name] {
 			r.result.Replaced++
@@ -194,7 +212,7 @@ func (r *receiver) writeLink(root *os.Root, e entry) error {
 
 var errDeleted = errors.New("the source has been deleted")
 
-func (r *receiver) writeFile(root *os.Root, e entry, archive *tar.Reader, received *meter) error {
+func (r *receiver) writeFile(root *os.Root, e entry, archive *tar.Reader, received *bytemeter.Meter) error {
 	header, err := nextHeader(archive)
 	if err != nil {
 		return err

@@ -141,7 +141,7 @@ func (s *Source) Warnings(inUse bool) (warnings []string) {
 // Send writes the stream that [Receive] reads. progress may be nil.
 func (s *Source) Send(to io.Writer, progress Progress) error {
 	buffered := bufio.NewWriterSize(to, 32<<10)
-	archive, sent := tar.NewWriter(buffered), &meter{total: s.list.bytes, report: progress}
+	archive, sent := tar.NewWriter(buffered), progress.meter(s.list.bytes)
 	if err := s.list.write(archive); err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (s *Source) Send(to io.Writer, progress Progress) error {
 
 var errChanged = errors.New("it has changed during the copy; try again")
 
-func (s *Source) sendFile(archive *tar.Writer, name string, sent *meter) error {
+func (s *Source) sendFile(archive *tar.Writer, name string, sent io.Writer) error {
 	file, err := s.open(name)
 	if errors.Is(err, fs.ErrNotExist) && name != "." {
 		return archive.WriteHeader(&tar.Header{Name: name, Typeflag: typeDeleted})

@@ -26,16 +26,20 @@ type Request struct {
 
 	Compose string `json:"compose,omitempty"` // the text of a Compose file
 
+	Toolchain string `json:"toolchain,omitempty"` // a language, in a request without a project
+
 	// Stored holds the files that an earlier launch generated for the same source, by name.
 	Stored map[string]string `json:"stored,omitempty"`
 }
 
-// Result is the outcome of a [Request]. Either Proposal or Refusal is set.
+// Result is the outcome of a [Request]. One of Proposal, Refusal and Toolchain is set.
 type Result struct {
 	Proposal *schema.Proposal    `json:"proposal,omitempty"`
 	Refusal  *schema.LaunchError `json:"refusal,omitempty"`
 	// BuildArgs lists the given variables that a build would read if they were plain.
 	BuildArgs []string `json:"buildArgs,omitempty"`
+	// Toolchain is the version of the builder's own toolchain, or "" if it uses the official images.
+	Toolchain *string `json:"toolchain,omitempty"`
 }
 
 // PastedOrigin is the origin of the snapshot of every pasted Compose file.

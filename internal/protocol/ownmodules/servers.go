@@ -6,7 +6,7 @@ import (
 )
 
 // Servers lists the modules that run one of the release's server images, in the order in which they are upgraded.
-var Servers = []string{"postgres", "mesh-mysql", "mesh-redis", "postgres-cluster", "broker"}
+var Servers = serverImage.Modules()
 
 // InstalledTag is the tag of the image that one of the [Servers] is built on.
 const InstalledTag = "installed"

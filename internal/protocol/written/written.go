@@ -18,6 +18,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/mountdata"
 	"github.com/mesh-control/mesh/internal/shortlist"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -26,6 +27,8 @@ const (
 	InventoryKey = "written"
 	// SnapshotPrefix, followed by the index of one of a [Point]'s paths, identifies its files in a restore.
 	SnapshotPrefix = "written-"
+	// RestoredDirectory, in a container, gets the restored files that must not return to their own paths.
+	RestoredDirectory = "/restored"
 
 	volumeInfix   = ":kept:"
 	maxPathLength = 1000
@@ -50,14 +53,9 @@ func CheckPath(name string) error {
 	return nil
 }
 
-// Within reports whether name is dir or below it.
-func Within(name, dir string) bool {
-	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
-}
-
 // Covers reports whether name is within one of the paths, or is the journal of one.
 func Covers(paths []string, name string) bool {
-	return slices.ContainsFunc(paths, func(p string) bool { return Within(name, p) || mountdata.WithoutJournalSuffix(name) == p })
+	return slices.ContainsFunc(paths, func(p string) bool { return subpath.Within(name, p) || mountdata.WithoutJournalSuffix(name) == p })
 }
 
 // VolumeName returns the name of the volume for a kept path. container is an ID within the module.
@@ -76,13 +74,25 @@ type Path struct {
 	Files    int    `json:"files"`
 	Bytes    int64  `json:"bytes"`
 	Database bool   `json:"database,omitzero"`
+	// Startup marks a file from the start-up, which is no data but may be a generated key.
+	Startup bool `json:"startup,omitzero"`
+	// Storable is set if the host treats the data as the volume of a kept path in a backup or stop. Older hosts do not.
+	Storable bool `json:"storable,omitzero"`
+}
+
+// Names returns the Path field of each element.
+func Names(paths []Path) (names []string) {
+	for _, p := range paths {
+		names = append(names, p.Path)
+	}
+	return names
 }
 
 // RestoredAt returns where a restore puts the files. Those of an added copy, such as web.2, get a directory of their own. At their
 // original path, they would replace the files of all the other copies.
 func (p Path) RestoredAt() string {
-	if container := path.Base(p.Resource); addedCopy.MatchString(container) {
-		return path.Join("/restored", container, p.Path)
+	if container := path.Base(p.Resource); addedCopy.MatchString(container) && !subpath.Within(p.Path, RestoredDirectory) {
+		return path.Join(RestoredDirectory, container, p.Path)
 	}
 	return p.Path
 }
@@ -98,7 +108,7 @@ type ScanIn struct {
 	NoPoint bool `json:"noPoint,omitzero"`
 }
 
-// Point is a restore point that a host has written by itself, because it had to remove a container with data.
+// Point is a restore point that a host has written by itself, for a container that it has removed.
 type Point struct {
 	ID         string    `json:"id"`
 	Module     string    `json:"module"`
@@ -107,18 +117,61 @@ type Point struct {
 	Time       time.Time `json:"time"`
 	Paths      []Path    `json:"paths"`
 	Failure    string    `json:"failure,omitempty"` // set if nothing could be saved
+	// Container names the stopped container that still has the files after a failure. Older hosts have removed it.
+	Container string `json:"container,omitempty"`
+	// Ignored marks a point of files that do not count as data. Its only path is in [RestoredDirectory].
+	Ignored bool `json:"ignored,omitzero"`
+	// HasData, in a point of ignored or start-up files, is set if their container had a writable mount or other data.
+	HasData bool `json:"hasData,omitzero"`
+}
+
+// Bytes returns the size of the point's files.
+func (p Point) Bytes() (total int64) {
+	for _, saved := range p.Paths {
+		total += saved.Bytes
+	}
+	return total
+}
+
+// IsStartupFile reports whether the point has one file, which the next container's start-up has written differently.
+func (p Point) IsStartupFile() bool { return len(p.Paths) == 1 && p.Paths[0].Startup }
+
+// Reason describes the point in a list.
+func (p Point) Reason() string {
+	switch {
+	case p.Ignored:
+		return "ignored files"
+	case p.IsStartupFile():
+		return "a file from the start-up"
+	}
+	return "files outside volumes"
+}
+
+// DescribeUnsaved explains a point that has a Container.
+func (p Point) DescribeUnsaved(node string) (message, remedy string) {
+	files := "files outside its volumes"
+	if len(p.Paths) > 0 {
+		files += " (" + shortlist.Join(Names(p.Paths), ", ", 5) + ")"
+	}
+	message = fmt.Sprintf("%s had %s that could not be saved, so their stopped container stays on %s: %s", p.Module, files, node, p.Failure)
+	remedy = fmt.Sprintf("free space there, and mesh backup ls %s will list them; or delete them with docker rm %s", p.Module, p.Container)
+	return message, remedy
 }
 
 // Describe tells an operator what became of the files.
 func (p Point) Describe(node string) string {
+	if p.Container != "" {
+		message, remedy := p.DescribeUnsaved(node)
+		return message + "; " + remedy
+	}
+	if p.IsStartupFile() {
+		return fmt.Sprintf("%s on %s wrote a different %s as it started; if that is a key, get the old one back and keep it: mesh backup restore %s %s",
+			p.Paths[0].Resource, node, p.Paths[0].Path, p.Module, p.ID)
+	}
 	if len(p.Paths) == 0 {
 		return fmt.Sprintf("any data that %s had outside its volumes on %s is lost, because its files could not be listed: %s", p.Module, node, p.Failure)
 	}
-	var names []string
-	for _, saved := range p.Paths {
-		names = append(names, saved.Path)
-	}
-	text := fmt.Sprintf("%s had data outside its volumes on %s (%s)", p.Module, node, shortlist.Join(names, ", ", 5))
+	text := fmt.Sprintf("%s had data outside its volumes on %s (%s)", p.Module, node, shortlist.Join(Names(p.Paths), ", ", 5))
 	if p.Failure != "" {
 		return text + ", which is lost because it could not be saved: " + p.Failure
 	}

@@ -1,0 +1,35 @@
+// Package refread defines what the catalogue reports to the controller about a ref that it does not watch.
+package refread
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Timeout limits the wait for a result. The CLI waits a minute for the whole plan.
+const Timeout = 45 * time.Second
+
+// Result describes a commit as if the watched ref had its tree.
+type Result struct {
+	Error   string `json:"error,omitempty"` // why the ref could not be read
+	Commit  string `json:"commit,omitempty"`
+	Subject string `json:"subject,omitempty"`
+	// Modules has those that differ from the watched ref, and those in the requested directories.
+	Modules []Module `json:"modules,omitempty"`
+	Removed []string `json:"removed,omitempty"`
+	// Problems describes the invalid files and the conflicts of names.
+	Problems []string `json:"problems,omitempty"`
+	// MeshFile is the mesh.json, if it is valid and the repository is selected with mesh repo state.
+	MeshFile  json.RawMessage   `json:"meshFile,omitempty"`
+	Encrypted map[string][]byte `json:"encrypted,omitempty"`
+}
+
+// Module is a valid module, with its Compose file expanded and the files of its containers inlined.
+type Module struct {
+	Path     string               `json:"path"`
+	Tree     string               `json:"tree"`
+	Document schema.Module        `json:"document"`
+	Compose  *schema.BuiltCompose `json:"compose,omitempty"`
+}

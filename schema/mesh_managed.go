@@ -1,0 +1,163 @@
+package schema
+
+import (
+	"strings"
+)
+
+// MeshConfig lists a module's variables.
+type MeshConfig struct {
+	Module   string            `json:"module"`
+	Previews bool              `json:"previews,omitzero"`
+	Plain    map[string]string `json:"plain,omitempty"`
+	Secret   []string          `json:"secret,omitempty"`
+	Files    []string          `json:"files,omitempty"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshConfig) ID() string { return e.Module + previewsSuffix(e.Previews) }
+
+// MeshSecret is a secret whose value an operator gives.
+type MeshSecret struct {
+	Module   string `json:"module"`
+	Name     string `json:"name"`
+	Node     string `json:"node,omitempty"`
+	Previews bool   `json:"previews,omitzero"`
+	From     string `json:"from,omitempty"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshSecret) ID() string {
+	return strings.TrimSuffix(e.Module+previewsSuffix(e.Previews)+"/"+e.Name+"@"+e.Node, "@")
+}
+
+// MeshPassword makes routes require a password.
+type MeshPassword struct {
+	Target   string `json:"target"`
+	Previews bool   `json:"previews,omitzero"`
+	Host     string `json:"host,omitempty"`
+	Path     string `json:"path,omitempty"`
+	User     string `json:"user"`
+	From     string `json:"from,omitempty"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshPassword) ID() string {
+	return strings.TrimSpace(e.Target + previewsSuffix(e.Previews) + " " + e.Host + e.Path)
+}
+
+// MeshPath keeps or discards the files that a container writes at a path.
+type MeshPath struct {
+	Module    string `json:"module"`
+	Container string `json:"container"`
+	Path      string `json:"path"`
+	Keep      bool   `json:"keep"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshPath) ID() string { return e.Module + "/" + e.Container + " " + e.Path }
+
+// MeshGrant gives a Compose module one kind of access to its nodes.
+type MeshGrant struct {
+	Module string `json:"module"`
+	Grant  string `json:"grant"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshGrant) ID() string { return e.Module + " " + e.Grant }
+
+// MeshTrust lists the keys that may sign the images under a prefix.
+type MeshTrust struct {
+	Prefix string   `json:"prefix"`
+	Keys   []string `json:"keys"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshTrust) ID() string { return e.Prefix }
+
+// MeshMirror is the mirror of an external registry.
+type MeshMirror struct {
+	Host   string `json:"host"`
+	Mirror string `json:"mirror"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshMirror) ID() string { return e.Host }
+
+// MeshWebhook is a receiver of events.
+type MeshWebhook struct {
+	Name       string   `json:"name"`
+	Format     string   `json:"format"`
+	Types      []string `json:"types,omitempty"`
+	User       string   `json:"user,omitempty"`
+	Sender     string   `json:"sender,omitempty"`
+	To         []string `json:"to,omitempty"`
+	Repository string   `json:"repository,omitempty"`
+	URLFrom    string   `json:"url-from,omitempty"`
+	TokenFrom  string   `json:"token-from,omitempty"`
+	SecretFrom string   `json:"secret-from,omitempty"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshWebhook) ID() string { return e.Name }
+
+// MeshRole is a custom role.
+type MeshRole struct {
+	Name    string   `json:"name"`
+	Summary string   `json:"summary,omitempty"`
+	Actions []string `json:"actions"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshRole) ID() string { return e.Name }
+
+// MeshOperator is an operator, without its token.
+type MeshOperator struct {
+	Name  string             `json:"name"`
+	Roles []MeshOperatorRole `json:"roles"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshOperator) ID() string { return e.Name }
+
+// MeshOperatorRole is a role on a scope, or on the whole mesh.
+type MeshOperatorRole struct {
+	Role string `json:"role"`
+	On   string `json:"on,omitempty"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshOperatorRole) ID() string { return strings.TrimSuffix(e.Role+" on "+e.On, " on ") }
+
+// MeshGroup gives a role to one of the identity provider's groups.
+type MeshGroup struct {
+	Group string `json:"group"`
+	Role  string `json:"role"`
+	On    string `json:"on,omitempty"`
+}
+
+// ID identifies the entry in its list.
+func (e MeshGroup) ID() string { return e.Group + " as " + MeshOperatorRole{e.Role, e.On}.ID() }
+
+// MeshBackup is the backup policy. If KeepLast is zero, it specifies only Exclude.
+type MeshBackup struct {
+	Schedule     string         `json:"schedule,omitempty"`
+	TimeZone     string         `json:"time-zone,omitempty"`
+	KeepLast     int            `json:"keep-last,omitzero"`
+	KeepHours    *int           `json:"keep-hours,omitzero"`
+	KeepDaily    int            `json:"keep-daily,omitzero"`
+	KeepWeekly   int            `json:"keep-weekly,omitzero"`
+	KeepMonthly  int            `json:"keep-monthly,omitzero"`
+	Exclude      []string       `json:"exclude,omitempty"`
+	PauseSeconds map[string]int `json:"pause-seconds,omitempty"`
+}
+
+func previewsSuffix(previews bool) string {
+	if previews {
+		return " previews"
+	}
+	return ""
+}
+
+type identified interface{ ID() string }
+
+func compareIDs[E identified](a, b E) int { return strings.Compare(a.ID(), b.ID()) }
