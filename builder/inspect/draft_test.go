@@ -148,7 +148,7 @@ func TestDraftSuggestsTheDockerfileThatExposesAPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := `"dockerfile": "packaging/server/Dockerfile"`; !strings.Contains(strings.Join(draft.Notes, "\n"), want) {
+	if want := "--app packaging/server/Dockerfile"; !strings.Contains(strings.Join(draft.Notes, "\n"), want) {
 		t.Errorf("notes = %q, want %q", draft.Notes, want)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
+	"github.com/mesh-control/mesh/internal/textfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -101,7 +102,7 @@ func shrinkCopy(ctx context.Context, entries []archive.Entry) error {
 		if err = errors.Join(err, file.Close()); err != nil {
 			return err
 		}
-		if slices.Contains(start, 0) {
+		if slices.Contains(start, 0) && !textfile.IsUTF16(start) {
 			entries[i], total = archive.Text(entry.Name, ""), total-entry.Size
 			entries[i].Kind = entry.Kind
 		}

@@ -21,6 +21,8 @@ type Inspector struct {
 	Policy clone.AddressPolicy
 	// Local is set if the operator runs this process, which may then run their git.
 	Local bool
+	// Toolchains is nil if no builder is known.
+	Toolchains project.Toolchains
 }
 
 // copyDirectory holds the project's files, below the temporary directory.
@@ -33,7 +35,7 @@ func (i Inspector) Inspect(ctx context.Context, in inspection.Request) (result i
 		return inspection.Result{Refusal: &schema.LaunchError{Message: "create a directory for the project: " + err.Error()}}
 	}
 	defer os.RemoveAll(work)
-	o := project.Options{LaunchOptions: in.LaunchOptions, Rules: Rules{}, Dir: filepath.Join(work, copyDirectory)}
+	o := project.Options{LaunchOptions: in.LaunchOptions, Rules: Rules{}, Toolchains: i.Toolchains, Dir: filepath.Join(work, copyDirectory)}
 	o.AllowBuildArg = func(name string) bool {
 		result.BuildArgs = append(result.BuildArgs, name)
 		return false

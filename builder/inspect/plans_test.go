@@ -112,6 +112,9 @@ func describePlan(t *testing.T, dir, options string) string {
 	}
 	built := withDeclarations(t, dir, p.Module)
 	list("args", fmt.Sprint(built.Artifacts["server"].Args))
+	for _, r := range built.Resources[len(p.Module.Resources):] {
+		encoder.Encode(schema.Resource{ID: r.ID, Type: r.Type, When: r.When, StopTimeout: r.StopTimeout, Health: r.Health})
+	}
 	for _, r := range built.Resources {
 		list(r.Type, fmt.Sprint(r.ID, " runs ", r.Entrypoint, r.Command))
 		for name, value := range r.Env {

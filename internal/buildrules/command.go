@@ -21,10 +21,37 @@ func NeedsShell(command string) bool {
 	return strings.ContainsAny(command, "|&;<>()$`\\\"'*?[#~\n") || assignments.FindString(command) != "" || strings.HasPrefix(command, "exec ")
 }
 
-// Entrypoint converts a shell command to a container entrypoint. Where possible, the program runs
-// directly or through exec, so that it receives the stop signal and the container's arguments.
+// CutComment removes a trailing comment from a shell command of one line.
+func CutComment(command string) string {
+	if strings.Contains(command, "\n") {
+		return command
+	}
+	var closing byte // the character that ends the current quotation
+	for i := 0; i < len(command); i++ {
+		switch c := command[i]; {
+		case c == '\\' && closing != '\'':
+			i++
+		case closing != '\'' && strings.HasPrefix(command[i:], "$("): // quotations nest from here on
+			return command
+		case closing != 0:
+			if c == closing {
+				closing = 0
+			}
+		case c == '\'' || c == '"' || c == '`':
+			closing = c
+		case strings.HasPrefix(command[i:], "${"):
+			closing = '}'
+		case (c == ' ' || c == '\t') && strings.HasPrefix(strings.TrimLeft(command[i:], " \t"), "#"):
+			return command[:i]
+		}
+	}
+	return command
+}
+
+// Entrypoint converts a shell command to a container entrypoint. Where possible, the program runs directly or through exec, so
+// that it receives the container's arguments, and the stop signal even if the host does not supervise it.
 func Entrypoint(command string) []string {
-	command = strings.TrimSpace(command)
+	command = CutComment(strings.TrimSpace(command))
 	if !NeedsShell(command) {
 		return strings.Fields(command)
 	}

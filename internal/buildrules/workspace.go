@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 // Workspace holds the patterns of the member directories of an npm, pnpm, Yarn or Bun workspace.
@@ -20,7 +22,7 @@ func ReadWorkspace(read func(name string) string) Workspace {
 		return listed.Packages
 	}
 	var pkg struct{ Workspaces json.RawMessage }
-	_ = json.Unmarshal([]byte(strings.TrimPrefix(read("package.json"), "\ufeff")), &pkg)
+	_ = json.Unmarshal(textfile.ToUTF8([]byte(read("package.json"))), &pkg)
 	if json.Unmarshal(pkg.Workspaces, &listed.Packages) != nil {
 		_ = json.Unmarshal(pkg.Workspaces, &listed)
 	}

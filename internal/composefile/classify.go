@@ -34,6 +34,11 @@ func variableLooksSecret(name, value string) bool {
 	return (value != "" && passwordName.MatchString(name)) || urlPassword.MatchString(value)
 }
 
+// IsCredential reports whether a variable has the name of a password or key, and a value that is more than a switch.
+func IsCredential(name, value string) bool {
+	return passwordName.MatchString(name) && value != "" && value != "null" && !boolean.MatchString(value)
+}
+
 // isClearlyPublic reports whether an uncommitted value may be written to module.json. structural means that the
 // project uses the variable for an image, a port, a path or the like.
 func isClearlyPublic(name, value string, structural bool) bool {

@@ -1,28 +1,96 @@
 package composefile
 
-import "errors"
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/mesh-control/mesh/internal/textfile"
+)
 
 // ReadEnvFile returns the variables of a .env file as Compose reads them, except that references do not see this process's
 // environment. The warnings name the variables that lose text that way. Neither they nor an error quote a value.
+//
+// The file may also be a JSON object, whose values are literal.
 func ReadEnvFile(file string) (values map[string]string, warnings []string, _ error) {
-	parsed, err := readEnvFile(file, noVariables, noVariables)
+	text, err := readFileWithSizeLimit(file)
 	if err != nil {
 		return nil, nil, err
 	}
-	warnings, err = parsed.describeLosses()
-	return parsed.values, mapStrings(warnings, func(warning string) string { return displayPath(file) + ": " + warning }), err
+	values, warnings, err = parseVariables(file, text)
+	return values, mapStrings(warnings, func(warning string) string { return displayPath(file) + ": " + warning }), err
 }
 
 // ParseEnvFile is like [ReadEnvFile] for pasted text, which is easy to correct, so a warning is an error. Errors refer to
 // the text by name.
 func ParseEnvFile(name string, text []byte) (map[string]string, error) {
-	parsed, err := parseEnvFile(name, text, noVariables, noVariables)
+	values, warnings, err := parseVariables(name, text)
 	if err != nil {
 		return nil, err
 	}
-	warnings, err := parsed.describeLosses()
 	if len(warnings) > 0 {
 		return nil, errors.New(warnings[0])
 	}
-	return parsed.values, err
+	return values, nil
+}
+
+// ParseEnvExample returns the variables of a file such as .env.example. Nothing runs an example, so it often has invalid lines,
+// which are skipped.
+func ParseEnvExample(text string) map[string]string {
+	if parsed, err := parseEnvFile("", []byte(text), noVariables, noVariables); err == nil {
+		return parsed.values
+	}
+	values := map[string]string{}
+	for line := range strings.Lines(text) {
+		parsed, _ := parseEnvFile("", []byte(line), noVariables, noVariables)
+		maps.Copy(values, parsed.values)
+	}
+	return values
+}
+
+func parseVariables(file string, text []byte) (values map[string]string, warnings []string, err error) {
+	text = textfile.ToUTF8(text)
+	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
+		values, err = parseJSONVariables(text)
+		if err != nil {
+			return nil, nil, fmt.Errorf("parse env file %s: %w", displayPath(file), err)
+		}
+		return values, nil, nil
+	}
+	parsed, err := parseEnvFile(file, text, noVariables, noVariables)
+	if err != nil {
+		return nil, nil, err
+	}
+	warnings, err = parsed.describeLosses()
+	return parsed.values, warnings, err
+}
+
+// parseJSONVariables reads an object such as `heroku config --json` prints. A number retains its digits.
+func parseJSONVariables(text []byte) (map[string]string, error) {
+	if !utf8.Valid(text) {
+		return nil, errors.New("invalid characters; save the file as UTF-8")
+	}
+	var object map[string]json.RawMessage
+	if err := json.Unmarshal(text, &object); err != nil {
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok { // its message quotes the file
+			text = text[:syntax.Offset]
+		}
+		return nil, fmt.Errorf(`line %d: invalid JSON; write {"NAME": "value"}, with no comma after the last value`, 1+bytes.Count(text, []byte("\n")))
+	}
+	values := map[string]string{}
+	for name, raw := range sortedByKey(object) {
+		value := string(raw)
+		switch raw[0] {
+		case '{', '[', 'n':
+			return nil, fmt.Errorf("the value of %.80q is an object, a list or null; write it as a string", name)
+		case '"':
+			_ = json.Unmarshal(raw, &value) // it was parsed above
+		}
+		values[name] = value
+	}
+	return values, nil
 }

@@ -34,3 +34,48 @@ func TestEnvFileLineEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestEnvFileAsJSONHasLiteralValues(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ value, want string }{
+		"dollar sign": {`"a$8b#c ${d}"`, "a$8b#c ${d}"},
+		"lines":       {`"-----BEGIN X-----\nAAAA\r\n"`, "-----BEGIN X-----\nAAAA\r\n"},
+		"nested JSON": {`"{\"private_key\":\"AAA\\nBBB\\n\"}"`, `{"private_key":"AAA\nBBB\n"}`},
+		"quotes":      {"\"it's `here`!\"", "it's `here`!"},
+		"backslash":   {`"^\\d+$"`, `^\d+$`},
+		"long number": {"12345678901234567890.10", "12345678901234567890.10"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got, err := ParseEnvFile("heroku.json", []byte("\ufeff{\r\n\"A\": "+c.value+" }"))
+			must(t, err)
+			if got["A"] != c.want {
+				t.Errorf("value = %q, want %q", got["A"], c.want)
+			}
+		})
+	}
+}
+
+func TestEnvFileAsJSONIsRefusedWithoutItsValues(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ text, want string }{
+		"trailing comma": {"{\"A\": \"hidden\",\n}", "line 2: invalid JSON"},
+		"object":         {`{"A": {"B": "hidden"}}`, `"A" is an object`},
+		"Latin-1":        {"{\"A\": \"hidden\xe9\"}", "save the file as UTF-8"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := ParseEnvFile("heroku.json", []byte(c.text))
+			assertContains(t, fmt.Sprint(err), c.want, "!hidden")
+		})
+	}
+}
+
+func FuzzParseEnvFile(f *testing.F) {
+	for _, seed := range []string{`{"A": "b", "C": 1}`, "A='b'\n", "\xff\xfe{\x00"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if values, err := ParseEnvFile(".env", []byte(text)); err != nil && values != nil {
+			t.Errorf("values = %q with the error %v, want none", values, err)
+		}
+	})
+}

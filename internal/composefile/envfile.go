@@ -16,6 +16,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/mesh-control/mesh/internal/shortlist"
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 // maxEnvSize limits the total size of an env file's values after their variables are expanded.
@@ -44,7 +45,7 @@ func parseEnvFile(file string, text []byte, outer, fallback dotenv.LookupFn) (f 
 	if bytes.IndexByte(text, 0) >= 0 {
 		return envFile{}, fmt.Errorf("env file %s is UTF-16 or binary; save the file as UTF-8", file)
 	}
-	if !bytes.Contains(bytes.TrimRight(text, "\n"), []byte("\n")) { // the parser takes a lone CR for a space
+	if textfile.HasCRLineEnds(text) { // the parser takes a lone CR for a space
 		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	}
 	f = envFile{path: file, text: text, outer: outer, fallback: fallback}

@@ -38,9 +38,10 @@ type Expansion struct {
 
 // ConfigFile is an uncommitted file whose content comes from the module's config.
 type ConfigFile struct {
-	Path  string // relative to the module's directory
-	Name  string // of the variable that holds the content, or the prefix of an env file's variables
-	IsEnv bool
+	Path     string // relative to the module's directory
+	Name     string // of the variable that holds the content, or the prefix of an env file's variables
+	IsEnv    bool
+	Optional bool // an env file with "required: false"
 }
 
 // sourceProject holds the state that an expansion has in addition to an import's.

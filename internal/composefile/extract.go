@@ -8,13 +8,15 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 // ExtractEnvironment replaces each literal value of a service's environment with a variable, such as ${DB_POSTGRES_PASSWORD}, and
 // returns the new file and the values of those variables. It leaves the values that are clearly public. Of a value that uses a
 // variable, it replaces only a URL's password and the default of a secret. No variable gets a name for which isTaken is true.
 func ExtractEnvironment(text string, isTaken func(name string) bool) (string, map[string]string, error) {
-	documents, err := parseYAML([]byte(text))
+	documents, err := parseYAML([]byte(textfile.Decode([]byte(text))))
 	if err != nil {
 		return "", nil, err
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v4"
+
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 // compose-go reads included and extended files from the machine's disk. The functions in this file turn a project into
@@ -108,6 +110,7 @@ func (p *project) readSourceDocuments(file string) ([]*yaml.Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	text = []byte(textfile.Decode(text))
 	documents, err := parseYAML(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)

@@ -38,7 +38,7 @@ var handledKeys = map[string]string{
 	"services.*.volumes.tmpfs":           "size mode",
 	"services.*.volumes.volume":          "subpath",
 	"volumes.*":                          "name external driver driver_opts",
-	"networks.*":                         "name external driver",
+	"networks.*":                         "name external driver internal",
 	"secrets.*":                          "name external file environment",
 	"configs.*":                          "name external file environment content",
 }
@@ -52,7 +52,6 @@ var unsupportedKeyHints = map[string]string{
 	"develop":             "it only affects `docker compose watch`",
 	"expose":              "containers on one network reach all of each other's ports without it",
 	"gpus":                `list the device files under "devices"`,
-	"internal":            "containers on this network can reach outside hosts",
 	"ipam":                "the engine chooses the subnet",
 	"ipv4_address":        "the engine chooses the address; refer to the service by name",
 	"ipv6_address":        "the engine chooses the address; refer to the service by name",

@@ -14,6 +14,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
 	"go.yaml.in/yaml/v4"
+
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 // project is a loaded Compose project. Its paths are absolute.
@@ -62,6 +64,9 @@ func (p *project) readEnvFile(name string, outer, fallback dotenv.LookupFn) (env
 	text, err := p.files.read(name)
 	if err != nil {
 		return envFile{}, err
+	}
+	if p.source != nil { // after an import, the node reads the file as it is
+		text = textfile.ToUTF8(text)
 	}
 	return parseEnvFile(name, text, outer, fallback)
 }

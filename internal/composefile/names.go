@@ -64,3 +64,6 @@ func (c *converter) containerIDs(s types.ServiceConfig) []string {
 	}
 	return ids
 }
+
+// ServiceID returns the ID of a service's container, unless another service has taken it.
+func ServiceID(service string) string { return slugify(service) }

@@ -27,7 +27,7 @@ func (c *containerConverter) importNetworks() {
 		c.reportDroppedKey(c.keyPath("network_mode"), "%s is not imported: the container uses the engine's default bridge", s.NetworkMode)
 	}
 	for name := range sortedByKey(networks) {
-		r.Networks = appendUnique(r.Networks, c.networkName(name))
+		r.Networks = appendUnique(r.Networks, c.networkName(name)+c.networkSuffix(name))
 	}
 	if len(networks) > 0 {
 		c.importAliases()
@@ -55,6 +55,23 @@ func (c *converter) networkName(key string) string {
 		return c.networkNames.uniqueName(network.Name, c.Name+"."+slugify(key))
 	}
 	return c.networkNames.uniqueName(network.Name, slugify(network.Name))
+}
+
+// networkSuffix marks an internal network. A module without compose.strict has always run on an open one, and may depend on that.
+func (c *converter) networkSuffix(key string) string {
+	network := c.Networks[key]
+	keyPath := "networks." + key + ".internal"
+	if !network.Internal {
+		return ""
+	}
+	if c.source != nil && !c.strict {
+		c.addDecision(keyPath, `not imported: containers on this network can reach outside hosts; set "strict": true under "compose" in module.json`)
+		return ""
+	}
+	if network.Name != c.Name+"_"+key {
+		c.addDecision(keyPath, "another module joins %s only if it also declares it with that name and internal: true", network.Name)
+	}
+	return schema.InternalNetworkSuffix
 }
 
 // importAliases adds a network alias for each DNS name that the service has in Docker Compose: its name,

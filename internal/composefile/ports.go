@@ -40,7 +40,12 @@ func shortImageName(reference string) string {
 	return name
 }
 
-func isDatabase(s types.ServiceConfig) bool { return databaseImage.MatchString(imageName(s)) }
+// IsDatabaseImage reports whether an image is that of a well-known database or broker.
+func IsDatabaseImage(reference string) bool {
+	return databaseImage.MatchString(shortImageName(reference))
+}
+
+func isDatabase(s types.ServiceConfig) bool { return IsDatabaseImage(s.Image) }
 
 var (
 	nameWord     = regexp.MustCompile(`[a-z0-9]+`)

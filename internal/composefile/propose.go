@@ -3,6 +3,7 @@ package composefile
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -17,7 +18,7 @@ type Hints struct {
 	GuessRoutes bool              // give the web ports routes, because the project has no module.json yet
 	Port        int               // the web port, in a container or on the laptop; 0 to detect it
 	Host        string            // of the primary route; empty for the default name
-	Variables   map[string]string // uncommitted values, of which only tags, ports, paths and profiles may be copied
+	Variables   map[string]string // uncommitted values, of which only tags, ports, paths, profiles and plain settings may be copied
 }
 
 // Propose is like [Expand], but first applies the hints to module.Compose. It changes no variable that has a value there.
@@ -38,7 +39,8 @@ func Propose(ctx context.Context, tree Tree, dir string, module *schema.Module, 
 		for _, v := range expansion.Variables {
 			// In an existing module, another path would lead away from its data.
 			isNewPath := v.Use == UsePath && hints.GuessRoutes && compose.Strict
-			if v.Use == UseImage || v.Use == UsePort || isNewPath {
+			isNewSetting := v.Use == UseOther && hints.GuessRoutes && isClearlyPublic(v.Name, hints.Variables[v.Name], false)
+			if v.Use == UseImage || v.Use == UsePort || isNewPath || isNewSetting {
 				copyVariable(v.Name)
 			}
 		}
@@ -46,10 +48,20 @@ func Propose(ctx context.Context, tree Tree, dir string, module *schema.Module, 
 			continue
 		}
 		if err != nil {
-			return nil, err
+			return nil, withEmptyVariables(err, expansion.Variables)
 		}
 		return expansion, nil
 	}
+}
+
+// withEmptyVariables adds the likely cause of an invalid value to an error.
+func withEmptyVariables(err error, variables []Variable) error {
+	for _, v := range variables {
+		if v.Use == UseOther && !v.HasDefault && !v.Required {
+			return fmt.Errorf("%w\n%s: a variable is empty; %s", err, showPaths(v.Where), howToFix(v.Name))
+		}
+	}
+	return err
 }
 
 // proposeRoutes adds the guessed and hinted routes to c and compose. Declared routes stay in the Compose file.

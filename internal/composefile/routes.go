@@ -162,13 +162,15 @@ func (c *converter) guessRoutes() (guessed []string) {
 	return guessed
 }
 
-// isOnlyPortOfApplication reports whether the project publishes nothing else, and only the port's number suggests a database.
+// isOnlyPortOfApplication reports whether the project publishes nothing else, and only the port's number suggests another
+// protocol. The author of a built service may have chosen any number.
 func (c *converter) isOnlyPortOfApplication(s types.ServiceConfig, p types.ServicePortConfig) bool {
 	hasRival := slices.ContainsFunc(c.services, func(other types.ServiceConfig) bool {
 		return other.Name != s.Name && (len(other.Ports) > 0 || other.DependsOn[s.Name].Condition != "")
 	})
 	isPublic := len(s.Ports) == 1 && p.Protocol == "tcp" && !isLoopback(p)
-	return isPublic && !hasRival && slices.Contains(databasePorts, int(p.Target)) && !mayBeDatabase(s.Image) && !mayBeDatabase(s.Name)
+	isAmbiguous := slices.Contains(databasePorts, int(p.Target)) || (s.Build != nil && slices.Contains(otherPorts, int(p.Target)))
+	return isPublic && !hasRival && isAmbiguous && !mayBeDatabase(s.Image) && !mayBeDatabase(s.Name)
 }
 
 var frontEndName = regexp.MustCompile(`(?i)front|client|grafana|^(web|app|ui|www|site)$`)

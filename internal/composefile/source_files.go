@@ -11,6 +11,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/mesh-control/mesh/internal/textfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -32,7 +33,7 @@ func (c *containerConverter) expandEnvironment() {
 		}
 		s.result.Built.EnvFiles[c.resource.ID] = appendUnique(s.result.Built.EnvFiles[c.resource.ID], prefix)
 		if !s.isFile(file.Path) {
-			s.result.Files = appendUnique(s.result.Files, ConfigFile{Path: relative, Name: prefix, IsEnv: true})
+			s.result.Files = appendUnique(s.result.Files, ConfigFile{Path: relative, Name: prefix, IsEnv: true, Optional: !bool(file.Required)})
 			continue
 		}
 		for name, value := range sortedByKey(c.readCommittedEnvFile(file)) {
@@ -54,11 +55,12 @@ func (c *containerConverter) expandEnvironment() {
 
 func (c *containerConverter) readCommittedEnvFile(file types.EnvFile) map[string]string {
 	text, err := c.source.read(file.Path)
+	text = textfile.ToUTF8(text)
 	env := envFile{values: map[string]string{}}
 	if err == nil && file.Format != "raw" {
 		env, err = parseEnvFile(file.Path, text, types.Mapping(c.variables.values).Resolve, noVariables)
 	}
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(textfile.Decode(text)) {
 		if name, value, found := strings.Cut(strings.TrimSpace(line), "="); file.Format == "raw" && found && !strings.HasPrefix(name, "#") {
 			env.values[name] = value
 		}

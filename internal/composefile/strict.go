@@ -8,7 +8,7 @@ import (
 
 // essentialKeys lists the unsupported keys that affect data or isolation, each with the values that change nothing.
 var essentialKeys = map[string]string{
-	"cgroup": "private", "internal": "false", "ipc": "private shareable", "nocopy": "false", "pid": "", "post_start": "", "pre_start": "",
+	"cgroup": "private", "ipc": "private shareable", "nocopy": "false", "pid": "", "post_start": "", "pre_start": "",
 	"pre_stop": "", "propagation": "private rprivate", "recursive": "enabled", "runtime": "runc", "umask": "", "userns_mode": "", "uts": "",
 }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 // Survey summarises a Compose file, for the choice between it and the source beside it.
@@ -47,7 +49,7 @@ func SurveyText(text []byte) Survey {
 			Ports                                         []any
 		}
 	}
-	if len(text) > maxExpandedSize || yaml.Unmarshal(text, &file) != nil || file.Include != nil || file.Services == nil {
+	if len(text) > maxExpandedSize || yaml.Unmarshal([]byte(textfile.Decode(text)), &file) != nil || file.Include != nil || file.Services == nil {
 		return Survey{Builds: true}
 	}
 	survey := Survey{Applications: map[string][]int{}}

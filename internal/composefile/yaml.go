@@ -47,7 +47,7 @@ func explainSyntaxError(text []byte, err error) error {
 	if bytes.IndexByte(text, 0) >= 0 {
 		return fmt.Errorf("the file is UTF-16 or binary; save it as UTF-8 (%w)", err)
 	}
-	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
+	for i, line := range strings.Split(string(text), "\n") {
 		cause := describeInvisibleCharacter(lineSyntax.FindString(line))
 		switch {
 		case strings.HasPrefix(line, "```"):

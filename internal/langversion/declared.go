@@ -4,13 +4,14 @@ package langversion
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 // The tools that only a generated Dockerfile uses. Package buildrules names the others.
@@ -34,69 +35,26 @@ func Image(language, version string) string {
 	return "docker.io/library/" + language + ":" + version
 }
 
-// source is a file that can declare a version.
-type source struct {
-	file    string
-	extract func(text string) string
+// HasImage reports whether a version was published as an image. Hugo's images start at [OldestHugo].
+func HasImage(language, version string) bool {
+	return language != Hugo || !isOlder(version, OldestHugo)
 }
 
-// line extracts the first group of a pattern that starts a line.
-func line(file, pattern string) source {
-	return source{file, func(text string) string {
-		if m := regexp.MustCompile(`(?m)^[ \t]*` + pattern).FindStringSubmatch(text); m != nil {
-			return m[1]
-		}
-		return ""
-	}}
+// OldestHugo is the first release of Hugo with an official image.
+const OldestHugo = "0.132"
+
+// IsExpired reports whether the image of a version is based on Debian 11 or older, whose support has ended. It knows only the
+// languages whose generated Dockerfiles install Debian packages.
+func IsExpired(language, version string) bool {
+	return isOlder(version, map[string]string{PHP: "8.1", Ruby: "3.1"}[language])
 }
 
-func versionFile(file string) source { return line(file, `(?:python-|ruby-)?([^#\s]+)`) }
-
-func tomlKey(file, key string) source { return line(file, key+` *= *["']([^"'\n]+)`) }
-
-func jsonKey(file string, keys ...string) source {
-	return source{file, func(text string) string {
-		var value any
-		_ = json.Unmarshal([]byte(text), &value) // the build reports an invalid file
-		for _, key := range keys {
-			object, _ := value.(map[string]any)
-			value = object[key]
-		}
-		found, _ := value.(string)
-		return found
-	}}
+func isOlder(version, other string) bool {
+	return slices.Compare(parseVersion(version), parseVersion(other)) < 0
 }
 
-// sourcesOf lists a language's sources in order of precedence: the files of version managers, then the ranges of manifests.
-func sourcesOf(language string) []source {
-	managed := func(tool string, others ...source) []source {
-		return append([]source{
-			versionFile("." + language + "-version"), line(".tool-versions", tool+`[ \t]+(?:extended[_-])?(\S+)`), tomlKey("mise.toml", tool), tomlKey(".mise.toml", tool),
-		}, others...)
-	}
-	switch language {
-	case buildrules.Node:
-		return append([]source{versionFile(".nvmrc")},
-			managed("node(?:js)?", jsonKey("package.json", "volta", "node"), jsonKey("package.json", "engines", "node"))...)
-	case buildrules.Python:
-		return managed(language, versionFile("runtime.txt"), tomlKey("pyproject.toml", "requires-python"), tomlKey("pyproject.toml", "python"),
-			tomlKey("Pipfile", "python_version"))
-	case buildrules.Go:
-		return []source{line("go.work", `go +(\d[\d.]*)`), line("go.mod", `go +(\d[\d.]*)`)}
-	case buildrules.Rust:
-		return append([]source{tomlKey("rust-toolchain.toml", "channel"), tomlKey("rust-toolchain", "channel"), line("rust-toolchain", `([\w.-]+)\s*$`)},
-			managed(language)...)
-	case Ruby:
-		return managed(language, line("Gemfile", `ruby[ (]+((?:["'][^"'\n]+["'],? *)+)`))
-	case PHP:
-		return managed(language, jsonKey("composer.json", "require", "php"))
-	case Bun:
-		return managed(language, line("package.json", `.*"packageManager" *: *"bun@([\d.]+)`), jsonKey("package.json", "engines", "bun"))
-	case Hugo:
-		return managed(language, tomlKey("netlify.toml", "HUGO_VERSION"), jsonKey("package.json", "devDependencies", "hugo-extended"))
-	}
-	return nil
-}
+// versionPrefix matches the words that version managers allow before a number.
+var versionPrefix = regexp.MustCompile(`^(python-|ruby-|extended[_-]|prefix:)`)
 
 // aliases maps the names that version managers accept to ranges.
 var aliases = map[string]string{
@@ -107,24 +65,42 @@ var aliases = map[string]string{
 // Read returns the first declaration in dir or, failing that, in its parents. read takes a relative, slash-separated path, and
 // returns "" for a missing file.
 func Read(language, dir string, read func(name string) string) (Declared, error) {
+	decode := func(name string) string { return textfile.Decode([]byte(read(name))) }
+	declared, err := readDeclaration(language, dir, decode)
+	if err != nil {
+		return Declared{}, err
+	}
+	if language != PHP {
+		return declared, nil
+	}
+	lock := path.Join(dir, "composer.lock")
+	if locked := lockedPHPRanges(decode(lock)); locked != nil {
+		declared.File = strings.TrimPrefix(declared.File+" and "+lock, " and ")
+		declared.ranges = append(declared.ranges, locked...)
+	}
+	return declared, nil
+}
+
+func readDeclaration(language, dir string, read func(name string) string) (Declared, error) {
 	for dir = path.Clean(dir); ; dir = path.Dir(dir) {
 		for _, s := range sourcesOf(language) {
 			file := path.Join(dir, s.file)
-			text := strings.TrimSpace(s.extract(strings.TrimPrefix(read(file), "\ufeff")))
+			text, err := s.extract(read(file))
+			if err != nil {
+				return Declared{}, fmt.Errorf("read the %s version from %s: %w; correct the file", language, file, err)
+			}
+			text = versionPrefix.ReplaceAllString(strings.TrimSpace(text), "")
 			if text == "" {
 				continue
 			}
-			if language == buildrules.Go { // a newer Go builds older modules
-				text = ">=" + text
-			}
-			ranges := parseRanges(language, cmp.Or(aliases[strings.ToLower(text)], text))
-			if ranges == nil {
+			parsed := parseRanges(language, cmp.Or(aliases[strings.ToLower(text)], text))
+			if parsed == nil {
 				return Declared{}, fmt.Errorf("%s: no %s image has the version %.40q; write a version number there, or add a Dockerfile", file, language, text)
 			}
-			return Declared{File: file, language: language, ranges: ranges}, nil
+			return Declared{File: file, language: language, ranges: []versionRange{parsed}}, nil
 		}
 		if dir == path.Dir(dir) {
-			return Declared{}, nil
+			return Declared{language: language}, nil
 		}
 	}
 }

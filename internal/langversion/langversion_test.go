@@ -29,20 +29,36 @@ func TestChooseFollowsTheDeclaration(t *testing.T) {
 		{"node", "package.json", engines(">22 <20"), ""},
 		{"python", ".python-version", "3.14\n", "3.14"},
 		{"python", "runtime.txt", "python-3.10.2", "3.10.2"},
-		{"python", "pyproject.toml", `requires-python = ">=3.9,<3.13,!=3.12.*"`, "3.11"},
-		{"python", "pyproject.toml", `requires-python = "~=3.11.2"`, "3.11"},
-		{"python", "pyproject.toml", `python = "^3.9"`, "3.13"},
+		{"python", "pyproject.toml", "[project]\n" + `requires-python = ">=3.9,<3.13,!=3.12.*"`, "3.11"},
+		{"python", "pyproject.toml", "[project]\n" + `requires-python = "~=3.11.2"`, "3.11"},
+		{"python", "pyproject.toml", "[tool.poetry.dependencies]\n" + `python = "^3.9"`, "3.13"},
 		{"go", "go.mod", "module a\n\ngo 1.27.0\n", "1.27"},
 		{"rust", "rust-toolchain.toml", "[toolchain]\nchannel = '1.90.0'", "1.90.0"},
 		{"ruby", "Gemfile", `ruby '>= 3.1', '< 3.4'`, "3.3"},
 		{"php", "composer.json", `{"require": {"php": "^7.3|~8.1"}}`, "8.4"},
 		{"bun", "package.json", `{"packageManager": "bun@1.2.3"}`, "1.2.3"},
-		{"hugo", "netlify.toml", `  HUGO_VERSION = "0.150.1"`, "0.150.1"},
+		{"hugo", "netlify.toml", "[context.next.environment]\nHUGO_VERSION = '0.160.0'\n[build.environment]\nHUGO_VERSION = '0.150.1'", "0.150.1"},
+		{"node", "mise.toml", "[tools]\nnode = ['20', '18']", "20"},
+		{"node", "mise.toml", "[tasks]\nnode = 'node .'\n[tools]\nnode = {version = '22'}", "22"},
+		{"node", "package.json", `{"devEngines": {"runtime": {"name": "node", "version": "^20"}}}`, "20"},
+		{"node", "package.json", `{"devEngines": {"runtime": [{"name": "bun", "version": "1"}, {"name": "node", "version": "22"}]}}`, "22"},
+		{"node", ".nvmrc", "\xff\xfe2\x000\x00\r\x00\n\x00", "20"},
+		{"python", "pyproject.toml", "[tool.hatch.envs.lint]\npython = '3.8'", "3.13"},
+		{"python", "Pipfile", "[requires]\npython_version = '3.11'", "3.11"},
+		{"go", "go.work", "go 1.27.0\n\nuse ./a\n", "1.27"},
+		{"rust", "rust-toolchain", "1.88\n", "1.88"},
+		{"ruby", "Gemfile", `ruby "~> 2.5"`, "2.7"},
+		{"php", "composer.json", `{"require": {"php": "^7.2.5"}}`, "7.4"},
+		{"php", "apps/web/composer.lock", `{"packages": [{"require": {"php": ">=8"}}, {"require": {"php": "8.1 - 8.3"}}]}`, "8.3"},
+		{"php", "apps/web/composer.lock", `{"packages": [{"require": {"php": "^7"}}], "platform-overrides": {"php": "7.4"}}`, "8.4"},
+		{"php", "apps/web/composer.lock", `{"packages-dev": [{"require": {"php": "^7"}}]}`, "8.4"},
 	} {
-		declared, err := Read(c.language, "apps/web", readFrom(map[string]string{c.file: c.text}))
-		if got := declared.Choose(Default(c.language)); err != nil || got != c.want {
-			t.Errorf("%s with %q: version = %q, %v, want %q", c.file, c.text, got, err, c.want)
-		}
+		t.Run(c.file+" "+c.want, func(t *testing.T) {
+			declared, err := Read(c.language, "apps/web", readFrom(map[string]string{c.file: c.text}))
+			if got := declared.Choose(Default(c.language)); err != nil || got != c.want {
+				t.Errorf("%s with %q: version = %q, %v, want %q", c.file, c.text, got, err, c.want)
+			}
+		})
 	}
 }
 
@@ -60,7 +76,7 @@ func FuzzChoose(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if tag := (Declared{ranges: parseRanges("", text)}).Choose("3.13"); tag != versionPattern.FindString(tag) {
+		if tag := (Declared{ranges: []versionRange{parseRanges("", text)}}).Choose("3.13"); tag != versionPattern.FindString(tag) {
 			t.Errorf("tag = %q, want only a version number", tag)
 		}
 	})

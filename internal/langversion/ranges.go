@@ -14,7 +14,16 @@ type Declared struct {
 	File string // empty if the project declares no version
 
 	language string
-	ranges   [][]condition // alternatives, each with the conditions that must all hold
+	ranges   []versionRange // a version must be in all
+}
+
+// versionRange holds alternatives, each with the conditions that must all hold.
+type versionRange [][]condition
+
+func (r versionRange) contains(version []int) bool {
+	return slices.ContainsFunc(r, func(all []condition) bool {
+		return !slices.ContainsFunc(all, func(c condition) bool { return !c.holds(version) })
+	})
 }
 
 // condition compares the leading numbers of a version, so 3.12.4 equals 3.12.
@@ -32,7 +41,7 @@ var (
 )
 
 // parseRanges reads the range syntax of npm, pip, Poetry, Bundler and Composer. It returns nil for other text.
-func parseRanges(language, text string) (ranges [][]condition) {
+func parseRanges(language, text string) (ranges versionRange) {
 	text = hyphenRange.ReplaceAllString(text, ">=$1 <=$2")
 	if len(text) > maxRangeLength || strings.Trim(conditionPattern.ReplaceAllString(text, ""), ` ,|"'`) != "" {
 		return nil
@@ -56,6 +65,9 @@ func parseRanges(language, text string) (ranges [][]condition) {
 	}
 	return ranges
 }
+
+// Number returns the first version number in a program's description of itself.
+func Number(text string) string { return versionPattern.FindString(text) }
 
 func parseVersion(text string) (numbers []int) {
 	for part := range strings.FieldsFuncSeq(versionPattern.FindString(text), func(r rune) bool { return r == '.' }) {
@@ -95,15 +107,16 @@ func (c condition) holds(version []int) bool {
 func (d Declared) Allows(text string) bool {
 	const newest = 99999
 	version := append(parseVersion(text), newest, newest, newest)
-	return d.ranges == nil || slices.ContainsFunc(d.ranges, func(all []condition) bool {
-		return !slices.ContainsFunc(all, func(c condition) bool { return !c.holds(version) })
-	})
+	return !slices.ContainsFunc(d.ranges, func(r versionRange) bool { return !r.contains(version) })
 }
+
+// finalSeries lists the last release series of each earlier major version, newest first.
+var finalSeries = map[string][]string{PHP: {"7.4", "5.6"}, Ruby: {"2.7"}}
 
 // Choose returns the tag to build with: preferred if the project accepts it, or else the nearest older release series, or else
 // a version that the project names. It returns "" if the declaration contradicts itself.
 func (d Declared) Choose(preferred string) string {
-	candidates := []string{preferred}
+	var candidates []string
 	seriesLength, step := 2, 1
 	switch d.language {
 	case buildrules.Node:
@@ -111,11 +124,14 @@ func (d Declared) Choose(preferred string) string {
 	case Hugo:
 		seriesLength = 3 // its images have only full versions
 	}
-	for v := parseVersion(preferred); len(v) == seriesLength && v[len(v)-1] >= step; {
-		v[len(v)-1] -= step
-		candidates = append(candidates, formatVersion(v))
+	for _, newest := range append([]string{preferred}, finalSeries[d.language]...) {
+		candidates = append(candidates, newest)
+		for v := parseVersion(newest); len(v) == seriesLength && v[len(v)-1] >= step; {
+			v[len(v)-1] -= step
+			candidates = append(candidates, formatVersion(v))
+		}
 	}
-	for _, c := range slices.Concat(d.ranges...) {
+	for _, c := range slices.Concat(slices.Concat(d.ranges...)...) {
 		for length := min(seriesLength, len(c.version)); length <= len(c.version); length++ {
 			v := slices.Clone(c.version[:length])
 			if candidates = append(candidates, formatVersion(v)); c.operator == ">" {

@@ -11,10 +11,11 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/format"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Source holds the parts of a commit that decide a module's commands. A missing file is empty.
+// Source holds the parts of a commit that decide a module's commands. The files are decoded, and a missing one is empty.
 type Source struct {
 	Procfile, PackageJSON string
 	Languages             map[string]string // by bundle
@@ -32,7 +33,7 @@ type converter struct {
 
 // Apply returns the resources of a module with the field "procfile", with a container or job for each line. It does not change module.
 func Apply(module *schema.Module, source Source) (resources []schema.Resource, warnings []string, err error) {
-	c := converter{Source: source, module: module, mainName: cmp.Or(module.Procfile.Main, Web)}
+	c := converter{Source: source, module: module, mainName: cmp.Or(format.ProcessName(module.Procfile.Main), Web)}
 	if c.commands, err = Parse(source.Procfile); err != nil {
 		return nil, nil, err
 	}
@@ -55,7 +56,7 @@ func Apply(module *schema.Module, source Source) (resources []schema.Resource, w
 	for _, name := range slices.Sorted(maps.Keys(c.commands)) {
 		i := find(buildrules.ProcessID(name))
 		switch {
-		case slices.Contains(module.Procfile.Skip, name):
+		case c.isSkipped(name):
 			continue
 		case name == c.mainName:
 			i = main
@@ -72,7 +73,27 @@ func Apply(module *schema.Module, source Source) (resources []schema.Resource, w
 		}
 		resources[main].Entrypoint = Escape(Entrypoint(buildrules.Node, c.PackageJSON, module.Procfile.Before, "npm start"))
 	}
+	for i := range resources {
+		if r := &resources[i]; c.isProcess(*r) {
+			inheritVariables(r, c.main)
+			markProcess(r, c.Languages[r.Artifact])
+		}
+	}
 	return resources, c.warnings, nil
+}
+
+// isProcess reports whether r runs the main container's artifact, or a line of the Procfile.
+func (c *converter) isProcess(r schema.Resource) bool {
+	for name := range c.commands {
+		if buildrules.ProcessID(name) == r.ID && name != c.mainName && !c.isSkipped(name) {
+			return true
+		}
+	}
+	return r.RunsImage() && r.Artifact == c.main.Artifact
+}
+
+func (c *converter) isSkipped(name string) bool {
+	return slices.ContainsFunc(c.module.Procfile.Skip, func(listed string) bool { return format.ProcessName(listed) == name })
 }
 
 // addSkippedMigration makes the release process run the commands that the build script leaves out.
@@ -88,8 +109,7 @@ func (c *converter) defaultProcess() string {
 	if !buildrules.NeedsBase(c.Languages[c.main.Artifact]) || len(c.main.Entrypoint)+len(c.module.Artifacts[c.main.Artifact].Entrypoint) > 0 {
 		return ""
 	}
-	_, name := buildrules.ParseProcfile(c.Procfile)
-	return name
+	return format.ParseProcfile(c.Procfile).Main()
 }
 
 // checkRemovedLines refuses a worker or job that has lost its command, and would start another web server.
@@ -164,5 +184,5 @@ func (c *converter) setProgram(r *schema.Resource, command string) error {
 	default:
 		return fmt.Errorf(`no bundle has the program %.80q; add one with that "package" to module.json`, program)
 	}
-	return SetArguments(r, command, r.Env["PORT"])
+	return SetArguments(r, command, cmp.Or(r.Env["PORT"], c.main.Env["PORT"]))
 }

@@ -4,7 +4,6 @@ package procfile
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"path"
@@ -13,37 +12,32 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/format"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // The process names with a fixed meaning.
-const Web, Release = "web", "release"
+const Web, Release = format.Web, format.Release
 
 var validID = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
 
-// Parse returns the commands by process name. Unlike [buildrules.ParseProcfile], it refuses a line that would not run.
+// Parse returns the commands by process name. Unlike [format.ParseProcfile], it refuses a line that would not run.
 func Parse(text string) (map[string]string, error) {
-	all, ids := map[string]string{}, map[string]bool{}
-	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
-		if line = strings.TrimSpace(line); line == "" || strings.HasPrefix(line, "#") || strings.HasPrefix(line, "//") {
-			continue
+	file := format.ParseProcfile(text)
+	ids := map[string]bool{}
+	for _, process := range file {
+		id := buildrules.ProcessID(process.Name)
+		switch {
+		case process.Name == "":
+			return nil, fmt.Errorf("line %d of the Procfile is not NAME: COMMAND; correct it, or start it with #", process.Line)
+		case !validID.MatchString(id):
+			return nil, fmt.Errorf("line %d of the Procfile has an invalid name; start it with a letter, and use at most 63 characters", process.Line)
+		case ids[id]:
+			return nil, fmt.Errorf("line %d of the Procfile repeats the process %s; give it another name", process.Line, process.Name)
 		}
-		commands, _ := buildrules.ParseProcfile(line)
-		if len(commands) == 0 {
-			return nil, fmt.Errorf("line %d of the Procfile is not NAME: COMMAND; correct it, or start it with #", i+1)
-		}
-		for name, command := range commands {
-			id := buildrules.ProcessID(name)
-			if !validID.MatchString(id) {
-				return nil, fmt.Errorf("line %d of the Procfile has an invalid name; start it with a letter, and use at most 63 characters", i+1)
-			}
-			if ids[id] {
-				return nil, fmt.Errorf("line %d of the Procfile repeats the process %s; give it another name", i+1, name)
-			}
-			all[name], ids[id] = command, true
-		}
+		ids[id] = true
 	}
-	return all, nil
+	return file.Commands(), nil
 }
 
 // IsOneOff reports whether a process of this name usually exits, and would fail a release as a container.
@@ -51,14 +45,11 @@ func IsOneOff(name string) bool {
 	return slices.Contains([]string{"console", "shell", "rake", "migrate", "seed", "postdeploy"}, name)
 }
 
-// workerStopTimeout is the number of seconds in which a worker can finish its job, as on Heroku.
-const workerStopTimeout = 30
-
-// NewResource returns the container or job of a process, without a command. It has the variables, data and limits of main. language
+// NewResource returns the container or job of a process, without a command. It has the data and limits of main. language
 // is that of main's bundle, or empty for a Dockerfile, which may have its own init process.
 func NewResource(name, language string, oneOff bool, main schema.Resource) schema.Resource {
 	r := schema.Resource{
-		ID: buildrules.ProcessID(name), Type: schema.TypeJob, Artifact: main.Artifact, Env: maps.Clone(main.Env), Mounts: main.Mounts, User: main.User,
+		ID: buildrules.ProcessID(name), Type: schema.TypeJob, Artifact: main.Artifact, Mounts: main.Mounts, User: main.User,
 		EnvFiles: main.EnvFiles, EnvFileFormat: main.EnvFileFormat, Files: main.Files, WorkingDir: main.WorkingDir,
 		Networks: main.Networks, DNS: main.DNS, ExtraHosts: main.ExtraHosts, Limits: main.Limits, Ulimits: main.Ulimits, Groups: main.Groups,
 		Capabilities: main.Capabilities, DropCapabilities: main.DropCapabilities, SecurityOptions: main.SecurityOptions,
@@ -67,7 +58,8 @@ func NewResource(name, language string, oneOff bool, main schema.Resource) schem
 	if name == Release {
 		r.When = Release
 	} else if !oneOff {
-		r.Type, r.StopTimeout, r.Init = schema.TypeContainer, workerStopTimeout, language != ""
+		r.Type = schema.TypeContainer
+		r.Init = language != ""
 	}
 	return r
 }
@@ -75,26 +67,22 @@ func NewResource(name, language string, oneOff bool, main schema.Resource) schem
 // Entrypoint converts a shell command for the image of a bundle's language, or of a Dockerfile if that is empty. The command
 // before, if any, runs first.
 func Entrypoint(language, packageJSON, before, command string) []string {
+	command = buildrules.CutComment(command)
 	switch language {
 	case buildrules.Node:
 		pkg := parsePackage(packageJSON)
-		dependencies := map[string]string{}
-		maps.Copy(dependencies, pkg.DevDependencies)
-		maps.Copy(dependencies, pkg.Dependencies)
-		command = cmp.Or(buildrules.NodeCommand(command, pkg.Scripts, dependencies), command)
+		command = cmp.Or(buildrules.NodeCommand(command, pkg.Scripts, pkg.AllDependencies()), command)
 	case buildrules.Python:
 		command = buildrules.PythonCommand(command)
 	}
 	if before != "" {
-		command = before + " && " + command
+		command = buildrules.CutComment(before) + " && " + command
 	}
 	return buildrules.Entrypoint(command)
 }
 
-type nodePackage struct{ Scripts, Dependencies, DevDependencies map[string]string }
-
-func parsePackage(text string) (pkg nodePackage) {
-	_ = json.Unmarshal([]byte(strings.TrimPrefix(text, "\ufeff")), &pkg) // the build reports an invalid file
+func parsePackage(text string) (pkg format.PackageJSON) {
+	_ = format.ParseJSON(text, &pkg) // the build reports an invalid file
 	return pkg
 }
 
@@ -113,6 +101,7 @@ func IsCompiled(language string) bool {
 
 // SetArguments gives a compiled program the arguments and variables of a command. port replaces $PORT.
 func SetArguments(r *schema.Resource, command, port string) error {
+	command = buildrules.CutComment(command)
 	assignments, rest := buildrules.CutAssignments(strings.NewReplacer("$PORT", port, "${PORT}", port).Replace(command))
 	words := strings.Fields(withoutToolchain(rest))
 	if len(words) == 0 || buildrules.NeedsShell(rest) || strings.Contains(strings.Join(assignments, ""), "$") || path.Ext(words[0]) == ".sh" {

@@ -83,7 +83,8 @@ func Check(ctx context.Context, rules Rules, path string) CheckResult {
 	}
 	checked.Expanded = module
 	modulecheck.ExpandBuildArgs(module, modulecheck.BuildValues{Commit: strings.Repeat("0", 40), URL: "https://localhost"}) // neither exists yet
-	checked.Warnings = slices.Concat(checked.Warnings, source.Warnings(module), nodePortWarnings(module))
+	checked.Warnings = slices.Concat(checked.Warnings, source.Warnings(module), nodePortWarnings(module),
+		reviewFiles(filepath.Dir(path), sourceDirectories(module)...))
 	for _, fault := range source.Check(module) {
 		problem(fault.Code, path+": "+fault.Message, fault.Remedy)
 	}

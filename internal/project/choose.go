@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/internal/textfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -18,7 +19,7 @@ var composeWebImage = regexp.MustCompile(`ruby|php|wordpress|drupal|nginx|httpd|
 // FileMayMatch reports whether a file matches a pattern or cannot be read.
 func FileMayMatch(file string, pattern *regexp.Regexp) bool {
 	text, err := buildrules.ReadFile(file)
-	return err != nil || pattern.Match(text)
+	return err != nil || pattern.MatchString(textfile.Decode(text))
 }
 
 // Draft drafts a module that builds and runs the project in dir. See [scaffold.New].

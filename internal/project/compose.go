@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -53,6 +54,16 @@ func completeCompose(ctx context.Context, p *proposal, o Options) error {
 		if err := propose(o.Plain); err != nil || !hints.GuessRoutes {
 			return err
 		}
+		hasNewSecrets, err := p.generateComposeSecrets(ctx, module, expansion, o)
+		if err != nil {
+			return err
+		}
+		hasNewRoutes := !schema.HasRoutes(expansion.Module.Resources) && p.copyRoutesOfOverride(ctx, source, module, expansion.Services, o)
+		if hasNewSecrets || hasNewRoutes {
+			if err := propose(nil); err != nil {
+				return err
+			}
+		}
 		if slices.ContainsFunc(expansion.Variables, isPublicBuildArg) {
 			module.BuildVariables, expansion.Module.BuildVariables = []string{}, []string{}
 		}
@@ -68,11 +79,41 @@ func completeCompose(ctx context.Context, p *proposal, o Options) error {
 	if err := p.describeCompose(expansion, o); err != nil {
 		return err
 	}
+	if hints.GuessRoutes { // later, the config may have the variables
+		p.flagMissingEnvFiles(expansion.Files, o)
+	}
+	p.flagComposePlaceholders()
 	if problems := source.Check(p.Module); len(problems) > 0 {
 		message := fmt.Sprintf("found %s\nthe Compose project does not build: %s", p.Found, problems[0].Message)
 		return &schema.LaunchError{Message: message, Hints: []string{problems[0].Remedy}}
 	}
 	return nil
+}
+
+// copyRoutesOfOverride gives the main service the routes that it would get with the override file, and reports whether it did.
+// That file often opens further services for debugging, which stay private.
+func (p *proposal) copyRoutesOfOverride(ctx context.Context, source Source, module *schema.Module, services []string, o Options) bool {
+	main := module.Compose.Files[0]
+	override := composefile.FindOverride(filepath.Join(o.Dir, main))
+	if override == "" {
+		return false
+	}
+	name := path.Join(path.Dir(main), filepath.Base(override))
+	merged := *module
+	merged.Compose = &schema.Compose{Files: []string{main, name}, Variables: module.Compose.Variables}
+	hints := composefile.Hints{GuessRoutes: true, Variables: o.Variables}
+	if _, err := composefile.Propose(ctx, source.Tree(), source.Path(), &merged, hints); err != nil {
+		return false // the plan asks for the port
+	}
+	for _, service := range slices.Sorted(maps.Keys(merged.Compose.Routes)) {
+		if routes := merged.Compose.Routes[service]; slices.Contains(services, composefile.ServiceID(service)) && cmp.Or(merged.Compose.Primary, service) == service {
+			module.Compose.Routes[service] = routes
+			p.addDecision("port %d of %s is taken from %s; if it listens on another in production, name that with %s",
+				routes[0].Port, service, name, o.Label(schema.OptionPort))
+			return true
+		}
+	}
+	return false
 }
 
 func (p *proposal) addComposeDatabases(module *schema.Module, o Options) {
@@ -222,6 +263,6 @@ func (p *proposal) describeVariables(variables []composefile.Variable, o Options
 	}
 	p.Missing, empty = slices.Compact(slices.Sorted(slices.Values(p.Missing))), slices.Compact(slices.Sorted(slices.Values(empty)))
 	if empty = slices.DeleteFunc(empty, func(name string) bool { return slices.Contains(p.Missing, name) }); len(empty) > 0 {
-		p.Notes = append(p.Notes, "empty unless you set them with "+cmp.Or(o.Labels[schema.OptionVariables], "mesh config set")+": "+strings.Join(empty, ", "))
+		p.Notes = append(p.Notes, "empty unless you set them with "+cmp.Or(o.Labels[schema.OptionVariables], "mesh config set")+": "+listVariables(empty))
 	}
 }

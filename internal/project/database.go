@@ -19,8 +19,8 @@ var databaseVariables = map[string][]string{
 
 // databasePrefixes matches, for each value of --with, the start of the variables in which projects expect the parts of a login.
 var databasePrefixes = map[string]*regexp.Regexp{
-	"postgresql": regexp.MustCompile(`^(DB_|DATABASE_|PG_?|POSTGRES(QL)?_)`),
-	"mysql":      regexp.MustCompile(`^(DB_|DATABASE_|MYSQL_|MARIADB_)`),
+	"postgresql": regexp.MustCompile(`^(DB_?|DATABASE_|PG_?|POSTGRES(QL)?_)`),
+	"mysql":      regexp.MustCompile(`^(DB_?|DATABASE_|MYSQL_|MARIADB_)`),
 	"redis":      regexp.MustCompile(`^REDIS_`),
 }
 

@@ -13,6 +13,7 @@ import (
 type Options struct {
 	schema.LaunchOptions
 	Rules        Rules
+	Toolchains   Toolchains // nil without a mesh
 	Dir          string
 	ComposeFiles []string // relative to Dir; empty if the operator named none
 	// AllowBuildArg reports whether one of Variables may be written to module.json, as a build argument. nil allows none.

@@ -14,11 +14,18 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (o Options) draftOptions() scaffold.Options {
-	return scaffold.Options{
+func (o Options) draftOptions(ctx context.Context) scaffold.Options {
+	options := scaffold.Options{
 		Name: o.Name, Routes: true, Port: o.Port, Host: o.Host, PortLabel: o.Label(schema.OptionPort),
 		App: o.App, AppLabel: o.Label(schema.OptionApp), Databases: o.With, Variables: o.Variables,
 	}
+	if o.Toolchains != nil {
+		options.OwnToolchain = func(language string) (string, bool) {
+			version, err := o.Toolchains.OwnVersion(ctx, o.Name, language)
+			return version, err == nil // the plan says that the version may differ, and the build reports a broken toolchain
+		}
+	}
+	return options
 }
 
 // proposeProject proposes the module that was drafted for a Dockerfile, a program or a static site. It only reads o.Dir.
@@ -74,10 +81,7 @@ func describeDraft(draft *scaffold.Draft) string {
 	for _, route := range draft.Module.Resources[0].Routes {
 		found += fmt.Sprintf(" (port %d)", route.Port)
 	}
-	for _, r := range draft.Module.Resources[1:] {
-		found += ", " + r.Type + " " + r.ID
-	}
-	return found
+	return strings.Join(append([]string{found}, draft.Processes...), ", ")
 }
 
 var languageNames = map[string]string{

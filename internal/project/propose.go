@@ -8,10 +8,12 @@ import (
 	"maps"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/langversion"
 	"github.com/mesh-control/mesh/internal/protocol/configlimits"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
@@ -39,7 +41,23 @@ func ProposeDirectory(ctx context.Context, o Options, defaultName string) (*sche
 }
 
 // propose describes the project in o.Dir. A module.json there is used with the changes that the flags ask for.
-func propose(ctx context.Context, o Options, defaultName string) (p *proposal, err error) {
+func propose(ctx context.Context, o Options, defaultName string) (*proposal, error) {
+	p, err := readOrGenerateProposal(ctx, o, defaultName)
+	if err != nil {
+		return nil, withLikelyCauses(err, reviewFiles(o.Dir, o.App))
+	}
+	p.Decisions = slices.Concat(reviewFiles(o.Dir, sourceDirectories(p.Module)...), p.Decisions)
+	if err := p.flagExampleSecrets(ctx, o); err != nil {
+		return nil, err
+	}
+	p.flagDevelopmentValues()
+	p.describeBuildVariables()
+	p.Notes = slices.Concat(p.Decisions, p.OtherNotes())
+	return p, checkConfigLimits(p.Config)
+}
+
+// readOrGenerateProposal returns the project's own module or a generated one, with the flags applied.
+func readOrGenerateProposal(ctx context.Context, o Options, defaultName string) (p *proposal, err error) {
 	if fileExists(filepath.Join(o.Dir, ModuleFile)) {
 		p, err = readModuleProposal(ctx, o)
 	} else {
@@ -53,28 +71,34 @@ func propose(ctx context.Context, o Options, defaultName string) (p *proposal, e
 			"choose another name with " + o.Label(schema.OptionName),
 		}}
 	}
-	if p.App = o.App; !runsApp(p.Module, o.App) {
+	if p.App = o.App; !runsApp(p.Module, o.Dir, o.App) {
 		return nil, invalidOption(schema.OptionApp, "%s cannot change a module.json or a Compose project; leave it out, or delete module.json", o.Label(schema.OptionApp))
 	}
 	complete := completeProgram
 	if p.Module.Compose != nil {
 		complete = completeCompose
 	}
-	if err := complete(ctx, p, o); err != nil {
-		return nil, err
-	}
-	p.flagDevelopmentValues()
-	p.describeBuildVariables()
-	p.Notes = slices.Concat(p.Decisions, p.OtherNotes())
-	return p, checkConfigLimits(p.Config)
+	return p, complete(ctx, p, o)
 }
 
 // runsApp reports whether a module agrees with the option App, so that a launch can be repeated.
-func runsApp(module *schema.Module, app string) bool {
+func runsApp(module *schema.Module, root, app string) bool {
 	dir := path.Clean(filepath.ToSlash(app))
 	return app == "" || slices.ContainsFunc(slices.Collect(maps.Values(module.Artifacts)), func(a schema.Artifact) bool {
-		return dir == "." || a.Package == dir || a.Args[buildrules.MemberArg] == dir || strings.HasPrefix(a.Path+a.Dockerfile+"/", dir+"/")
+		return isBuiltFrom(a, root, dir) || dir == "." || a.Package == dir || a.Args[buildrules.MemberArg] == dir || strings.HasPrefix(a.Path+a.Dockerfile+"/", dir+"/")
 	})
+}
+
+// isBuiltFrom reports whether an artifact can be the result of choosing a file such as package.json.
+func isBuiltFrom(a schema.Artifact, dir, file string) bool {
+	switch language := scaffold.LanguageOf(path.Base(file)); {
+	case language == "":
+		return false
+	case a.Kind == schema.KindImage:
+		return FileMayMatch(filepath.Join(dir, a.Dockerfile), regexp.MustCompile(`(?m)^ARG `+langversion.Arg(language)+`=`))
+	default:
+		return a.Language == language || (a.Language == buildrules.Static && language == buildrules.Node)
+	}
 }
 
 // completeProgram applies the flags to a module without a Compose file.
@@ -87,12 +111,16 @@ func completeProgram(ctx context.Context, p *proposal, o Options) error {
 		if err != nil {
 			return err
 		}
-		p.databaseEnv = scaffold.DatabaseVariables(builder)
+		p.databaseEnv = scaffold.DatabaseVariables(builder, o.App)
 	}
 	if err := p.applyFlags(o); err != nil {
 		return err
 	}
-	p.skipConflictingVariables(o)
+	imageEnv, err := readImageEnv(ctx, o, p.Module)
+	if err != nil {
+		return err
+	}
+	p.skipConflictingVariables(imageEnv)
 	p.flagUnsetVariables()
 	return nil
 }
@@ -144,13 +172,13 @@ func generateProposal(ctx context.Context, o Options, defaultName string) (p *pr
 	o.Variables = withRailsKey(o) // a Compose project takes its config from the caller's options
 	var choice Choice
 	if o.ComposeFiles == nil {
-		if choice, err = Choose(ctx, o.Rules, o.Dir, o.draftOptions()); choice.ComposeFile != "" {
+		if choice, err = Choose(ctx, o.Rules, o.Dir, o.draftOptions(ctx)); choice.ComposeFile != "" {
 			o.ComposeFiles = []string{filepath.Base(choice.ComposeFile)}
 		}
 	}
 	switch _, unsupported := errors.AsType[*scaffold.UnsupportedError](err); {
 	case unsupported, errors.Is(err, scaffold.ErrNoProject):
-		return nil, &schema.LaunchError{Message: err.Error(), Hints: []string{"add a Dockerfile, then launch it again"}}
+		err = &schema.LaunchError{Message: err.Error(), Hints: []string{"add a Dockerfile, then launch it again"}}
 	case err != nil:
 	case o.ComposeFiles != nil:
 		if p, err = proposeCompose(o); choice.Doubt != "" {
@@ -160,34 +188,20 @@ func generateProposal(ctx context.Context, o Options, defaultName string) (p *pr
 		p, err = proposeProject(ctx, choice.Draft, o)
 	}
 	if err != nil {
-		return nil, err
+		return nil, withAlternatives(ctx, err, o)
 	}
 	p.text = p.Files[ModuleFile]
 	return p, nil
 }
 
-// skipConflictingVariables drops or replaces what only suits the machine that a .env file was written for.
-func (p *proposal) skipConflictingVariables(o Options) {
-	skip := func(name, reason string) {
-		delete(p.Config, name)
-		p.Notes = append(p.Notes, fmt.Sprintf("%s is not stored, because %s", name, reason))
+// withAlternatives adds the other ways to build a project to its refusal.
+func withAlternatives(ctx context.Context, refusal error, o Options) error {
+	if known, ok := errors.AsType[*schema.LaunchError](refusal); o.ComposeFiles != nil || (ok && known.Usage) {
+		return refusal
 	}
-	container, route := inspection.WebRoute(p.Module)
-	for _, name := range slices.Sorted(maps.Keys(p.Config)) {
-		isLoopback := slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, p.Config[name])
-		switch {
-		case slices.ContainsFunc(p.Module.Resources, func(r schema.Resource) bool { return r.TakesFromMesh(name) }):
-			skip(name, "the mesh provides it")
-		case p.overridesProductionValue(name):
-			delete(p.Config, name)
-			p.addDecision("%s is not stored, because module.json has its value for production; mesh config set overrides that", name)
-		case route == nil:
-		case name == "PORT" && container.Env[name] != "":
-			skip(name, "module.json sets it for the route")
-		case isLoopback && (name == "HOST" || name == "HOSTNAME"):
-			p.Config[name], p.Notes = "0.0.0.0", append(p.Notes, name+" is set to 0.0.0.0, because the route cannot reach loopback")
-		case isLoopback && strings.HasSuffix(name, "HOST"):
-			p.Notes = append(p.Notes, name+" is loopback, which in a container is that container; "+o.Label(schema.OptionWith)+" provides a database")
-		}
+	builder, err := o.Rules.Scaffold(ctx, o.Dir)
+	if err != nil {
+		return refusal
 	}
+	return withLikelyCauses(refusal, scaffold.Alternatives(o.draftOptions(ctx), builder))
 }

@@ -16,6 +16,12 @@ type Rules interface {
 	Source(ctx context.Context, dir string, module *schema.Module) (Source, error)
 }
 
+// Toolchains describes the builder of the mesh on which a project is launched.
+type Toolchains interface {
+	// OwnVersion returns the version of the toolchain that the builder prefers for a module, or "" if it uses the official images.
+	OwnVersion(ctx context.Context, module, language string) (string, error)
+}
+
 // Source holds the files of a module's build.
 type Source interface {
 	// Path returns the module's directory among the files, or "" for their root.

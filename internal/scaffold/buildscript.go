@@ -61,12 +61,32 @@ func (p *project) configureValidatedVariables() {
 	}
 }
 
+// databaseURL matches the variables in which a launch provides the URL of a SQL server.
+var databaseURL = regexp.MustCompile(`^(DB|DATABASE|POSTGRES(QL)?|MYSQL)_UR[LI]$`)
+
+// addDatabasePlaceholders serves the build of Next.js, which imports each page, and so the code that creates a database client.
+func (p *project) addDatabasePlaceholders() {
+	if p.artifact.Language != buildrules.Node || !p.dependsOn("next") {
+		return
+	}
+	for _, name := range p.exampleVariables() {
+		if !databaseURL.MatchString(name) || strings.Contains(p.readNodeConfig(), name) || slices.Contains(p.Module.BuildVariables, name) {
+			continue
+		}
+		if kind := p.serverDatabase(); kind != "" {
+			p.buildArgs[name] = kind + placeholderServer
+		}
+	}
+}
+
+const placeholderServer = "://build.invalid/0"
+
 // buildPlaceholder returns a stand-in for a variable that the mesh provides only at run time, or "" for any other.
 func (p *project) buildPlaceholder(name string) string {
 	database := variables{"DATABASE_URL": p.serverDatabase(), "REDIS_URL": "redis"}[name]
 	switch value := p.container.Env[name]; {
 	case slices.Contains(slices.Concat(p.Databases, p.options.Databases), database):
-		return database + "://build.invalid/0"
+		return database + placeholderServer
 	case strings.Contains(value, "${"):
 		return "placeholder-that-only-the-build-gets"
 	default:

@@ -14,12 +14,13 @@ import (
 
 	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/internal/procfile"
+	"github.com/mesh-control/mesh/internal/project/format"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )
 
 func (p *project) configureBundleArtifact(markerFile, language string) error {
 	p.From, p.artifact = markerFile, schema.Artifact{Kind: schema.KindBundle, Path: ".", Language: language}
-	p.warnOfUnusedDockerfiles()
 	main := p.processes[p.mainProcess()]
 	if p.workingDir = "/"; language == buildrules.Node {
 		p.workingDir = path.Join("/app", p.member)
@@ -66,7 +67,7 @@ func (p *project) chooseStartCommand(language string, main process) {
 			p.addWarning(`package.json has no "start" script for production, so the entrypoint is %q`, command)
 		}
 	}
-	_, detected := buildrules.ParseProcfile(p.readFileStart("Procfile"))
+	detected := format.ParseProcfile(p.readFileStart(procfileName)).Main()
 	if command == "" && language == buildrules.Node && detected != "" {
 		command = "npm start"
 	}
@@ -115,7 +116,7 @@ func (p *project) selectMainPackage(language, command string) {
 			break
 		}
 	}
-	p.otherPrograms = slices.DeleteFunc(slices.Clone(found), func(dir string) bool { return isWithin(p.artifact.Package, dir) })
+	p.otherPrograms = slices.DeleteFunc(slices.Clone(found), func(dir string) bool { return subpath.Within(p.artifact.Package, dir) })
 	if len(found) > 1 {
 		p.addWarning(`chose %s from the programs %s; change "package" for another`, p.artifact.Package, strings.Join(found, ", "))
 	}

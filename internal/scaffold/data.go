@@ -1,12 +1,14 @@
 package scaffold
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -19,16 +21,12 @@ var (
 	volumeUnsafe  = regexp.MustCompile(`[^a-z0-9]+`)
 )
 
-func isWithin(name, dir string) bool {
-	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
-}
-
 // mountImageVolumes names the Dockerfile's volumes, so that a new container gets the old one's data.
 func (p *project) mountImageVolumes(storage Storage) {
 	for _, dir := range storage.Volumes {
 		switch {
 		case temporaryPath.MatchString(dir):
-		case slices.ContainsFunc(storage.Destinations, func(copied string) bool { return isWithin(copied, dir) }):
+		case slices.ContainsFunc(storage.Destinations, func(copied string) bool { return subpath.Within(copied, dir) }):
 			p.addDecision(`VOLUME %s is not kept across deploys, because it would hide new versions of the files that are copied there; `+
 				`for data, add a "volume" to "mounts"`, dir)
 		default:
@@ -47,6 +45,7 @@ func (p *project) mountDataDirectory(source, workingDir string, isWritable func(
 	if m := dataVariable.FindStringSubmatch(source); m != nil {
 		dir = path.Clean(m[1])
 	} else if m := sqliteFile.FindStringSubmatch(source); m != nil && strings.Contains(strings.ToLower(source), "sqlite") {
+		p.sqlitePath = m[1]
 		dir = path.Dir(m[1])
 	} else {
 		return
@@ -57,22 +56,28 @@ func (p *project) mountDataDirectory(source, workingDir string, isWritable func(
 	switch {
 	case temporaryPath.MatchString(dir) || p.isMounted(dir):
 	case !path.IsAbs(dir) && len(p.container.Mounts) > 0: // probably in one of the image's volumes
-	case !path.IsAbs(dir) || isWithin(workingDir, dir) || p.hasProjectFilesIn(dir, workingDir) || !isWritable(dir):
-		// No volume is safe here. The first deploy after a write names the real path.
+	case !path.IsAbs(dir) || subpath.Within(workingDir, dir) || p.hasProjectFilesIn(dir, workingDir) || !isWritable(dir):
+		// No volume is safe here. configureDatabases reports a database, and the first deploy after a write names other data.
 	default:
 		p.mountVolume(dir)
 	}
 }
 
+// flagUnmountedSQLite explains how to give a volume to a database for whose own directory none is safe.
+func (p *project) flagUnmountedSQLite() {
+	p.addDecision("the project uses SQLite, but has no volume; make it store %s in %s, and run: mesh volume add %s/%s %[2]s",
+		cmp.Or(p.sqlitePath, "its file"), dataDirectory, p.Module.Name, server)
+}
+
 // hasProjectFilesIn reports whether a volume at dir would hide later versions of committed files.
 func (p *project) hasProjectFilesIn(dir, workingDir string) bool {
 	return slices.ContainsFunc(p.fileNames(), func(name string) bool {
-		return isWithin(path.Join(workingDir, name), dir) && !databaseFile.MatchString(name)
+		return subpath.Within(path.Join(workingDir, name), dir) && !databaseFile.MatchString(name)
 	})
 }
 
 func (p *project) isMounted(dir string) bool {
-	return slices.ContainsFunc(p.container.Mounts, func(m schema.Mount) bool { return isWithin(dir, m.Target) })
+	return slices.ContainsFunc(p.container.Mounts, func(m schema.Mount) bool { return subpath.Within(dir, m.Target) })
 }
 
 func (p *project) mountVolume(dir string) {

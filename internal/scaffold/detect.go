@@ -2,18 +2,19 @@ package scaffold
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/pelletier/go-toml/v2"
+	"golang.org/x/mod/modfile"
+	"golang.org/x/mod/module"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/internal/langversion"
+	"github.com/mesh-control/mesh/internal/project/format"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // The languages whose projects need their own Dockerfile.
@@ -28,8 +29,9 @@ func FrameworkNames() (names []string) {
 }
 
 // DatabaseVariables returns the variables in which a project's framework expects each provision, beyond the usual ones.
-func DatabaseVariables(builder Builder) map[string]map[string]string {
-	p := newProject("", Options{}, builder, filesByName(builder))
+// app is [Options.App].
+func DatabaseVariables(builder Builder, app string) map[string]map[string]string {
+	p := newProject("", Options{App: app}, builder, filesByName(builder))
 	if p.framework.readDatabases != nil {
 		return p.framework.readDatabases(p)
 	}
@@ -63,10 +65,10 @@ func (p *project) mayBeWrittenIn(language, detected string) bool {
 	switch {
 	case language == detected:
 		return true
-	case language == buildrules.Node, detected == buildrules.Rust:
+	case LanguageOf(p.chosenFile) != "", language == buildrules.Node, detected == buildrules.Rust:
 		return false
-	case detected == buildrules.Go: // Hugo's modules use go.mod
-		return !slices.ContainsFunc(p.builder.GoPrograms(), func(dir string) bool { return !auxiliary.MatchString(dir) })
+	case detected == buildrules.Go:
+		return !hasGoProgram(p.builder)
 	case language == buildrules.Python:
 		return detected == buildrules.Node && p.readNodePackage().Scripts["start"] == ""
 	}
@@ -78,15 +80,11 @@ func (p *project) dependsOn(names ...string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return p.dependencies[name] != "" })
 }
 
+// These files are programs, which can only be searched.
 var (
-	requirementLine  = regexp.MustCompile(`(?m)^\s*([A-Za-z][\w.-]*)`)
-	requirementsFile = regexp.MustCompile(`(?m)^\s*(?:-r|--requirement)[ =]*(\S+)`)
-	gemLine          = regexp.MustCompile(`(?m)^\s*gem[ (]+["']([\w-]+)`)
-	developmentGems  = regexp.MustCompile(`(?ms)^group(?:[ ,]+:(?:development|test))+ do.*?^end|^gem[^\n]*group: *\[?:(?:development|test)`)
-	mixDependency    = regexp.MustCompile(`\{:(\w+),`)
-	javaGroup        = regexp.MustCompile(`(?:<groupId>|["'])([a-z]+(?:\.\w+)+)`)
-	dotnetSDK        = regexp.MustCompile(`Sdk="([\w.]+)"`)
-	djangoImport     = regexp.MustCompile(`from (django)\.core`)
+	mixDependency = regexp.MustCompile(`\{:(\w+),`)
+	gradleGroup   = regexp.MustCompile(`["']([a-z]+(?:\.\w+)+)`)
+	djangoImport  = regexp.MustCompile(`from (django)\.core`)
 )
 
 // readDependencies returns the file that declares each of the project's packages in a language, by lower-case name.
@@ -104,62 +102,78 @@ func (p *project) readDependencies(language string) map[string]string {
 	}
 	switch language {
 	case buildrules.Node, langversion.Hugo:
-		add("package.json", slices.Collect(maps.Keys(p.readNodePackage().allDependencies()))...)
+		add("package.json", slices.Collect(maps.Keys(p.readNodePackage().AllDependencies()))...)
 	case buildrules.Python:
 		scan(djangoImport, "manage.py")
-		scan(requirementLine, append(p.requirementsFiles(), "Pipfile")...)
-		add("pyproject.toml", p.pyprojectDependencies()...)
+		for _, r := range p.pythonRequirements() {
+			add(r.File, r.Name)
+		}
+	case buildrules.Go:
+		add("go.mod", directGoModules(p.readFileStart("go.mod"))...)
 	case langversion.Ruby:
-		add("Gemfile", allGroups(gemLine, developmentGems.ReplaceAllString(p.readCode("Gemfile"), ""))...)
+		add("Gemfile", format.ParseGemfile(p.readFileStart("Gemfile")).Gems...)
 	case langversion.PHP:
-		var composer struct{ Require map[string]any }
-		_ = json.Unmarshal([]byte(p.readFileStart("composer.json")), &composer) // the build reports an invalid file
+		var composer format.ComposerPackage
+		_ = format.ParseJSON(p.readFileStart("composer.json"), &composer) // format.Review reports an invalid file
 		add("composer.json", slices.Collect(maps.Keys(composer.Require))...)
 	case elixir:
 		scan(mixDependency, "mix.exs")
 	case java:
-		scan(javaGroup, "pom.xml", "build.gradle*")
+		add("pom.xml", format.XMLValues(p.readFileStart("pom.xml"), "groupId")...)
+		scan(gradleGroup, "build.gradle*")
 	case dotnet:
 		if p.glob("*.??proj", "*.sln*") != nil {
-			scan(dotnetSDK, "*.??proj", "*/*.??proj", "src/*/*.??proj")
+			for _, file := range p.glob("*.??proj", "*/*.??proj", "src/*/*.??proj") {
+				add(file, format.XMLValues(p.readFileStart(file), "Sdk")...)
+			}
 		}
 	}
 	return found
 }
 
-// requirementsFiles returns requirements.txt and the files that it includes.
-func (p *project) requirementsFiles() []string {
-	files := []string{"requirements.txt"}
-	for i := 0; i < len(files); i++ {
-		for _, name := range allGroups(requirementsFile, p.readFileStart(files[i])) {
-			if name = path.Join(path.Dir(files[i]), name); p.hasFile(name) && !slices.Contains(files, name) {
-				files = append(files, name)
-			}
+// directGoModules returns the modules that a go.mod requires directly, without their major versions.
+func directGoModules(goMod string) (paths []string) {
+	file, err := modfile.ParseLax("go.mod", []byte(goMod), nil)
+	if err != nil {
+		return nil // the check of the module reports it
+	}
+	for _, required := range file.Require {
+		if unversioned, _, _ := module.SplitPathVersion(required.Mod.Path); !required.Indirect {
+			paths = append(paths, unversioned)
 		}
 	}
-	return files
+	return paths
 }
 
-func (p *project) pyprojectDependencies() []string {
-	var file struct {
-		Project struct{ Dependencies []string }
-		Tool    struct {
-			Poetry struct{ Dependencies map[string]any }
+// pythonRequirements returns the named packages of requirements.txt and its includes, Pipfile and pyproject.toml.
+func (p *project) pythonRequirements() []format.Requirement {
+	all, _ := format.ReadRequirements("requirements.txt", func(name string) (string, error) { return p.readFileStart(name), nil })
+	add := func(file string, requirements []format.Requirement) {
+		for _, r := range requirements {
+			r.File = file
+			all = append(all, r)
 		}
 	}
-	_ = toml.Unmarshal([]byte(p.readFileStart("pyproject.toml")), &file) // the check of the module reports an invalid file
-	return slices.AppendSeq(allGroups(requirementLine, strings.Join(file.Project.Dependencies, "\n")), maps.Keys(file.Tool.Poetry.Dependencies))
+	var pipfile format.Pipfile
+	_ = format.ParseTOML(p.readFileStart("Pipfile"), &pipfile) // no bundle is built from it
+	add("Pipfile", pipfile.Requirements())
+	add("pyproject.toml", p.readPyproject().Requirements())
+	return slices.DeleteFunc(all, func(r format.Requirement) bool { return r.Name == "" })
 }
 
-// readCode returns the text of the matching files, without comment lines.
-func (p *project) readCode(patterns ...string) string {
-	var text strings.Builder
-	for _, name := range p.glob(patterns...) {
-		if text.Len() < maxSources {
-			text.WriteString(commentLine.ReplaceAllString(p.readFileStart(name), "") + "\n")
+// pythonRequirement returns the first requirement for a package, or the zero value.
+func (p *project) pythonRequirement(name string) format.Requirement {
+	for _, r := range p.pythonRequirements() {
+		if r.Name == name {
+			return r
 		}
 	}
-	return text.String()
+	return format.Requirement{}
+}
+
+func (p *project) readPyproject() (file format.Pyproject) {
+	_ = format.ParseTOML(p.readFileStart("pyproject.toml"), &file) // format.Review reports an invalid file
+	return file
 }
 
 // allGroups returns the first group of each match.
@@ -177,15 +191,39 @@ func (p *project) chooseVersion(language string) (string, error) {
 		return "", err
 	}
 	version := declared.Choose(cmp.Or(p.preferredVersion, langversion.Default(language)))
-	name := cmp.Or(map[string]string{langversion.PHP: "PHP"}[language], strings.ToUpper(language[:1])+language[1:]) + " " + version
+	name := languageTitle(language) + " " + version
 	switch {
 	case version == "" && !declared.Allows(""):
 		return "", fmt.Errorf("%s: no %s version is in the declared range; correct it", declared.File, language)
 	case version == "":
+		return "", nil
+	case !langversion.HasImage(language, version):
+		return "", fmt.Errorf("%s: %s has no official image; declare %s or newer there, or add a Dockerfile", declared.File, name, langversion.OldestHugo)
+	}
+	own, isKnown := "", true
+	if p.artifact.Kind == schema.KindBundle {
+		own, isKnown = p.options.ownToolchain(language)
+	}
+	switch {
+	case own != "" && declared.Allows(own):
+		p.Versions = append(p.Versions, languageTitle(language)+" "+langversion.Number(own)+" from the builder's toolchain-"+language)
 	case declared.File == "":
 		p.Versions = append(p.Versions, name)
 	default:
 		p.Versions = append(p.Versions, name+" from "+declared.File)
 	}
+	if langversion.IsExpired(language, version) {
+		p.addDecision("the image of %s gets no more updates, and apt-get may fail in it; allow a newer version in %s", name, declared.File)
+	}
+	if !isKnown && declared.File == "" {
+		p.addWarning("a builder with its own toolchain-%s uses that instead of %s; to require it, write %s to .%[1]s-version", language, name, version)
+	}
 	return version, nil
+}
+
+func languageTitle(language string) string {
+	if language == langversion.PHP {
+		return "PHP"
+	}
+	return strings.ToUpper(language[:1]) + language[1:]
 }

@@ -1,9 +1,6 @@
 package scaffold
 
-import (
-	"regexp"
-	"strings"
-)
+import "regexp"
 
 var developmentCommand = regexp.MustCompile(`\b(runserver|nodemon|(run|yarn|pnpm)[", ]+(start:)?dev|dev\.sh)\b|--reload`)
 
@@ -11,15 +8,15 @@ var developmentCommand = regexp.MustCompile(`\b(runserver|nodemon|(run|yarn|pnpm
 // the source to be mounted, or if it starts a development server while the Procfile declares another.
 func (p *project) skipDevelopmentDockerfile(name string) bool {
 	text := p.readCode(name)
+	image := p.readDockerfile(name).Image()
 	canBuild := p.framework.dockerfile != nil || extensions[p.framework.language] != nil
-	if !canBuild || p.framework.port == 0 || name == p.platform.dockerfile || !fromLine.MatchString(text) {
+	if !canBuild || p.framework.port == 0 || name == p.platform.dockerfile || image.Base == "" {
 		return false
 	}
-	stages := fromLine.Split(text, -1)
-	switch start := strings.Join(startLine.FindAllString(stages[len(stages)-1], -1), " "); {
+	switch {
 	case p.options.MountsSource && !copyLine.MatchString(text):
 		p.addDecision("%s is not used, because it copies none of the project's files", name)
-	case developmentCommand.MatchString(start) && p.processes[webProcess].file == procfileName:
+	case developmentCommand.MatchString(image.StartCommand()) && p.processes[webProcess].file == procfileName:
 		p.addDecision("%s is not used, because its start command is for development; the Procfile's applies", name)
 	default:
 		return false

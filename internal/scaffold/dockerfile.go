@@ -2,7 +2,6 @@ package scaffold
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,12 +12,13 @@ import (
 
 	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/internal/langversion"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 // configureGeneratedDockerfile builds a project whose language has no bundle. from is the file that identifies it.
 func (p *project) configureGeneratedDockerfile(from string, instructions func(*project) ([]string, error)) error {
 	name := "Dockerfile"
-	if p.DevelopmentDockerfile != "" {
+	if p.DevelopmentDockerfile != "" || (p.chosenFile != "" && p.hasFile(name)) {
 		name += ".mesh"
 	}
 	if p.top().hasFile(name) {
@@ -45,11 +45,7 @@ func (p *project) serveInstructions(command string) []string {
 	command = cmp.Or(p.processes[webProcess].command, command)
 	port := cmp.Or(p.options.Port, firstMatchingPort(command, commandPort), p.framework.port, defaultPort)
 	p.setPortVariable(port)
-	var words strings.Builder
-	encoder := json.NewEncoder(&words)
-	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(buildrules.Entrypoint(command)) // writes strings to memory
-	return []string{fmt.Sprintf("EXPOSE %d", port), "CMD " + strings.TrimSpace(words.String())}
+	return []string{fmt.Sprintf("EXPOSE %d", port), "CMD " + buildrules.JSONWords(buildrules.Entrypoint(command))}
 }
 
 // versionArg declares the build argument that holds a language's version, and returns a reference to it.
@@ -59,13 +55,14 @@ func (p *project) versionArg(language string) (string, error) {
 	return "${" + langversion.Arg(language) + "}", err
 }
 
-// copyInstructions copy the project to /app, and enter the application's directory.
-func (p *project) copyInstructions() string {
-	if p.member == "" {
-		return "COPY . /app\nWORKDIR /app"
+// copyInstructions enter the application's directory, install its packages, and copy the project to /app.
+func (p *project) copyInstructions(packages installation) []string {
+	enter := []string{"WORKDIR /app"}
+	if p.member != "" {
+		p.buildArgs[buildrules.MemberArg] = p.member
+		enter = []string{"ARG " + buildrules.MemberArg, "WORKDIR /app/$" + buildrules.MemberArg}
 	}
-	p.buildArgs[buildrules.MemberArg] = p.member
-	return "COPY . /app\nARG " + buildrules.MemberArg + "\nWORKDIR /app/$" + buildrules.MemberArg
+	return slices.Concat(enter, packages.before, []string{"COPY . /app"}, packages.after)
 }
 
 // argInstructions pass the public variables to the steps that follow.
@@ -80,34 +77,39 @@ func (p *project) argInstructions() (lines []string) {
 	return lines
 }
 
-const aptInstall = "RUN apt-get update && apt-get install -y --no-install-recommends %s && rm -rf /var/lib/apt/lists/*"
-
-// installCommand returns the command that installs the packages of package.json on an image with npm.
-func (p *project) installCommand() string {
-	switch manager, _, _ := strings.Cut(p.readNodePackage().PackageManager, "@"); {
-	case p.hasFile("package-lock.json"):
-		return "npm ci --include=dev"
-	case manager == "pnpm", manager == "yarn":
-		return "npm install -g --force corepack && " + manager + " install"
-	case p.hasFile("pnpm-lock.yaml"):
-		return "npm install -g pnpm@10 && pnpm install --frozen-lockfile"
-	case p.hasFile("yarn.lock"):
-		return "npm install -g --force yarn && yarn install --frozen-lockfile"
-	case p.usesBun():
-		return "npm install -g bun && bun install"
+// flagMissingArgs names the arguments of the project's Dockerfile that the config will have, and that its builds will not get.
+func (p *project) flagMissingArgs() {
+	if !p.ownImage {
+		return
 	}
-	return "npm install --include=dev"
+	dockerfile := p.readDockerfile(p.From)
+	names := dockerfile.ArgNames()
+	for _, command := range dockerfile.GlobalArgs {
+		for _, arg := range command.Args {
+			names = append(names, arg.Key)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.options.Variables)) {
+		isGiven := p.buildArgs[name] != "" || (p.Module.BuildVariables != nil && buildrules.IsPublicVariable(name))
+		if !isGiven && name != "PORT" && slices.Contains(names, name) { // PORT is not stored
+			p.addDecision("%s: %s", p.From, buildrules.DescribeMissingArg(name))
+		}
+	}
 }
 
-// nodeInstructions add Node to a Debian image, and install the packages. Asset builds often call the application's own language too.
-func (p *project) nodeInstructions() ([]string, error) {
+const aptInstall = "RUN apt-get update && apt-get install -y --no-install-recommends %s && rm -rf /var/lib/apt/lists/*"
+
+// installNode adds Node to a Debian image, and installs the packages. Asset builds often call the application's own language too.
+func (p *project) installNode() (installation, error) {
 	if !p.hasFile("package.json") {
-		return nil, nil
+		return installation{}, nil
 	}
 	version, err := p.versionArg(buildrules.Node)
 	p.toolStages = append(p.toolStages, "FROM "+langversion.Image(buildrules.Node, version)+" AS node")
-	lines := []string{"COPY --from=node /usr/local /opt/node", "ENV PATH=$PATH:/opt/node/bin", "RUN " + p.installCommand()}
-	return append(lines, p.argInstructions()...), err
+	node := newInstaller(p).installWithNPM("./")
+	node.before = slices.Insert(node.before, 0, "COPY --from=node /usr/local /opt/node", "ENV PATH=$PATH:/opt/node/bin")
+	node.after = append(node.after, p.argInstructions()...)
+	return node, err
 }
 
 func (p *project) rubyInstructions() ([]string, error) {
@@ -119,20 +121,16 @@ func (p *project) rubyInstructions() ([]string, error) {
 	if p.dependencies = p.readDependencies(langversion.Ruby); p.dependsOn("image-processing") {
 		lines = append(lines, fmt.Sprintf(aptInstall, "libvips"))
 	}
-	switch lines = append(lines, "COPY . ."); {
-	case !p.hasFile("Gemfile"):
-		lines = append(lines, "RUN bundle init && bundle add rack puma")
-	case p.dependsOn("puma"), p.processes[webProcess].command != "":
-		lines = append(lines, "RUN bundle install")
-	default:
-		lines = append(lines, "RUN bundle add puma")
-	}
+	var node installation
 	if p.hasFile("bin/rails") {
-		node, err := p.nodeInstructions()
-		if err != nil {
+		if node, err = p.installNode(); err != nil {
 			return nil, err
 		}
-		lines = append(append(lines, node...), "ENV RAILS_ENV=production", "RUN mkdir -p tmp/pids")
+	}
+	gems, copySource := newInstaller(p).installGems(p.dependsOn("puma") || p.processes[webProcess].command != "")
+	lines = slices.Concat(lines, gems.before, node.before, []string{copySource}, gems.after, node.after)
+	if p.hasFile("bin/rails") {
+		lines = append(lines, "ENV RAILS_ENV=production", "RUN mkdir -p tmp/pids")
 		if p.glob("app/assets/*/*") != nil {
 			lines = append(lines, "RUN SECRET_KEY_BASE=unused bundle exec rails assets:precompile")
 		}
@@ -153,7 +151,13 @@ func (p *project) findPHPIndex() string {
 	return cmp.Or(p.glob("public/index.php", "web/index.php", "index.php")...)
 }
 
-func (p *project) phpInstructions() ([]string, error) {
+// phpSettings override php.ini-production, which leaves $_ENV empty and refuses a phone's photo.
+const phpSettings = "variables_order=EGPCS upload_max_filesize=64M post_max_size=64M"
+
+func (p *project) phpInstructions() ([]string, error) { return p.phpInstructionsWith("") }
+
+// phpInstructionsWith also runs a script of package.json, if one is named.
+func (p *project) phpInstructionsWith(assetScript string) ([]string, error) {
 	version, err := p.versionArg(langversion.PHP)
 	if err != nil {
 		return nil, err
@@ -167,7 +171,8 @@ func (p *project) phpInstructions() ([]string, error) {
 	lines := []string{
 		"FROM " + langversion.Image(langversion.PHP, version) + "-apache",
 		`RUN a2enmod rewrite && cp "$PHP_INI_DIR/php.ini-production" "$PHP_INI_DIR/php.ini"`,
-		`RUN echo 'RedirectMatch 404 "/(\.(?!well-known/)|(Dockerfile|module\.json|composer\.(json|lock))$)"' >/etc/apache2/conf-enabled/private.conf`,
+		`RUN printf '%s\n' ` + phpSettings + ` >"$PHP_INI_DIR/conf.d/mesh.ini"`,
+		`RUN echo 'RedirectMatch 404 "/(\.(?!well-known/)|(Dockerfile(\.mesh)?|Procfile|module\.json|composer\.(json|lock))$)|^/auth\.json$"' >/etc/apache2/conf-enabled/private.conf`,
 	}
 	if p.options.Routes {
 		lines = append(lines, `RUN echo 'SetEnvIf X-Forwarded-Proto https HTTPS=on' >/etc/apache2/conf-enabled/ingress.conf`)
@@ -178,33 +183,38 @@ func (p *project) phpInstructions() ([]string, error) {
 	if port != 80 {
 		lines = append(lines, fmt.Sprintf(`RUN sed -i 's/\b80\b/%d/' /etc/apache2/ports.conf /etc/apache2/sites-available/000-default.conf`, port))
 	}
-	lines = append(append(lines, p.phpExtensionInstructions()...), "WORKDIR /var/www/html", "COPY --chown=www-data:www-data . .")
-	if p.hasFile("composer.json") {
-		lines = append(lines, "COPY --from=docker.io/library/composer:2 /usr/bin/composer /usr/local/bin/",
-			"RUN COMPOSER_ALLOW_SUPERUSER=1 composer install --no-dev --no-interaction --optimize-autoloader")
+	var node installation
+	if assetScript != "" {
+		if node, err = p.installNode(); err != nil {
+			return nil, err
+		}
+		node.after = append(node.after, "RUN npm run "+assetScript+" && rm -rf node_modules")
 	}
+	composer := newInstaller(p).installComposerPackages()
+	lines = slices.Concat(lines, p.phpExtensionInstructions(), []string{"WORKDIR /var/www/html"},
+		composer.before, node.before, []string{"COPY --chown=www-data:www-data . ."}, composer.after, node.after)
 	if web != "" {
+		lines = append(lines, "STOPSIGNAL SIGTERM") // the base image has Apache's
 		return append(lines, p.serveInstructions(web)...), nil
 	}
 	return append(lines, fmt.Sprintf("EXPOSE %d", port)), nil
 }
 
-// phpExtensionInstructions install the database drivers, and the extensions that Composer's files name.
+// phpExtensionInstructions install the database drivers, the extensions that Composer's files name, and pcntl, without which a
+// worker cannot handle its stop signal. Any later commit can add a worker.
 func (p *project) phpExtensionInstructions() []string {
 	if !p.hasFile("composer.json") && len(p.options.Databases) == 0 {
-		return nil
+		return []string{"RUN docker-php-ext-install pcntl"}
 	}
-	var lock struct {
-		Packages []struct{ Require map[string]string }
-	}
-	_ = json.Unmarshal([]byte(p.readFileStart("composer.lock")), &lock) // Composer reports an invalid file
+	var lock format.ComposerLock
+	_ = format.ParseJSON(p.readFileStart("composer.lock"), &lock) // Composer reports an invalid file
 	required := p.readDependencies(langversion.PHP)
 	for _, locked := range lock.Packages {
 		maps.Copy(required, locked.Require)
 	}
 	packages, install := "unzip", "docker-php-ext-install"
 	for _, name := range slices.Sorted(maps.Keys(phpExtensions)) {
-		if strings.HasPrefix(name, "pdo_") || required["ext-"+name] != "" {
+		if strings.HasPrefix(name, "pdo_") || name == "pcntl" || required["ext-"+name] != "" {
 			packages, install = strings.TrimSpace(packages+" "+phpExtensions[name]), install+" "+name
 		}
 	}
@@ -218,17 +228,11 @@ func (p *project) phpExtensionInstructions() []string {
 }
 
 func (p *project) laravelInstructions() ([]string, error) {
-	lines, err := p.phpInstructions()
+	scripts := p.readNodePackage().Scripts
+	builds := slices.DeleteFunc([]string{"build", "production"}, func(name string) bool { return scripts[name] == "" })
+	lines, err := p.phpInstructionsWith(cmp.Or(builds...))
 	if err != nil {
 		return nil, err
-	}
-	scripts := p.readNodePackage().Scripts
-	if build := slices.DeleteFunc([]string{"build", "production"}, func(name string) bool { return scripts[name] == "" }); len(build) > 0 {
-		node, err := p.nodeInstructions()
-		if err != nil {
-			return nil, err
-		}
-		lines = append(append(lines, node...), "RUN npm run "+build[0]+" && rm -rf node_modules")
 	}
 	return append(lines,
 		"RUN mkdir -p /data storage/app/public && touch /data/database.sqlite && ln -sfn ../storage/app/public public/storage \\",
@@ -251,6 +255,9 @@ func (p *project) siteInstructions(dir, fallback string) []string {
 
 func (p *project) hugoInstructions() ([]string, error) {
 	build := `RUN hugo --minify --baseURL "$BASE_URL/" --destination /site`
+	if p.hasFile("go.mod") { // Hugo finds the modules to download in the site's configuration
+		build = runWithCache(strings.TrimPrefix(build, "RUN ")+" --cacheDir /tmp/hugo", "/tmp/hugo/modules")
+	}
 	if p.hasFile("theme.toml") && p.glob("content/*", "content/*/*") == nil {
 		if p.glob("exampleSite/content/*", "exampleSite/content/*/*") == nil {
 			return nil, errors.New("theme.toml shows a Hugo theme, which has no pages; launch a site that uses it")
@@ -259,14 +266,12 @@ func (p *project) hugoInstructions() ([]string, error) {
 		p.addDecision("theme.toml shows a Hugo theme, so its exampleSite is served")
 	}
 	version, err := p.versionArg(langversion.Hugo)
-	lines := []string{"FROM ghcr.io/gohugoio/hugo:v" + version + " AS build", "USER root", p.copyInstructions()}
-	if p.hasFile("package.json") {
-		lines = append(lines, "RUN "+p.installCommand())
-	}
+	lines := []string{"FROM ghcr.io/gohugoio/hugo:v" + version + " AS build", "USER root"}
+	lines = append(lines, p.copyInstructions(newInstaller(p).installWithNPM("/app/"))...)
 	if p.options.Routes {
 		p.buildArgs["BASE_URL"] = routeURL
 	}
-	lines = append(lines, "ARG BASE_URL", build)
+	lines = append(lines, "# The build gets no git history.", "ENV HUGO_ENABLEGITINFO=false", "ARG BASE_URL", build)
 	return append(lines, p.siteInstructions("/site", "")...), err
 }
 
@@ -288,16 +293,15 @@ func (p *project) bunInstructions() ([]string, error) {
 	if err = cmp.Or(bunErr, err); err != nil {
 		return nil, err
 	}
-	pkg, dir, install := p.readNodePackage(), path.Join("/app", p.member), "RUN bun install"
-	if p.top().glob("bun.lock*") != nil {
-		install += " --frozen-lockfile"
-	}
+	pkg := p.readNodePackage()
+	dir := path.Join("/app", p.member)
 	lines := []string{
 		"FROM docker.io/oven/bun:" + bun + " AS bun",
 		"FROM " + langversion.Image(buildrules.Node, node) + " AS build", "COPY --from=bun /usr/local/bin/bun /usr/local/bin/",
-		"RUN ln -s bun /usr/local/bin/bunx", p.copyInstructions(), install,
-		"ENV NODE_ENV=production PATH=" + dir + "/node_modules/.bin:/app/node_modules/.bin:$PATH",
+		"RUN ln -s bun /usr/local/bin/bunx",
 	}
+	lines = append(lines, p.copyInstructions(newInstaller(p).installWithBun("/app/"))...)
+	lines = append(lines, "ENV NODE_ENV=production PATH="+dir+"/node_modules/.bin:/app/node_modules/.bin:$PATH")
 	if pkg.Scripts["build"] != "" {
 		lines = append(append(lines, p.argInstructions()...), "RUN bun run build")
 	}

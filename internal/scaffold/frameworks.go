@@ -142,8 +142,10 @@ var migrators = []struct{ dependency, file, command string }{
 
 // drivers lists the dependencies that connect to each kind of database.
 var drivers = map[string][]string{
-	"postgresql": {"pg", "postgres", "psycopg", "psycopg2", "psycopg2-binary", "asyncpg", "postgrex"},
-	"mysql":      {"mysql", "mysql2", "trilogy", "mysqlclient", "pymysql", "myxql"},
-	"redis":      {"redis", "ioredis", "bull", "bullmq", "sidekiq", "rq"},
-	"sqlite":     {"sqlite3", "better-sqlite3", "@libsql/client", "aiosqlite"},
+	"postgresql": {
+		"pg", "postgres", "psycopg", "psycopg2", "psycopg2-binary", "asyncpg", "postgrex", "github.com/lib/pq", "github.com/jackc/pgx", "gorm.io/driver/postgres",
+	},
+	"mysql":  {"mysql", "mysql2", "trilogy", "mysqlclient", "pymysql", "myxql", "github.com/go-sql-driver/mysql", "gorm.io/driver/mysql"},
+	"redis":  {"redis", "ioredis", "bull", "bullmq", "sidekiq", "rq", "github.com/redis/go-redis", "github.com/go-redis/redis", "github.com/gomodule/redigo"},
+	"sqlite": {"sqlite3", "better-sqlite3", "@libsql/client", "aiosqlite", "github.com/mattn/go-sqlite3", "modernc.org/sqlite", "gorm.io/driver/sqlite"},
 }

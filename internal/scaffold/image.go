@@ -10,18 +10,15 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/format"
 	"github.com/mesh-control/mesh/schema"
 )
 
 var (
-	fromLine    = regexp.MustCompile(`(?im)^\s*FROM\s`)
-	healthcheck = regexp.MustCompile(`(?im)^\s*HEALTHCHECK\s+(--|CMD|\\)`)
 	// webServer matches the official images that expose port 80.
 	webServer = regexp.MustCompile(`^\s*(docker\.io/)?(library/)?((nginx|httpd|caddy)([:@\s]|$)|php:\S*apache)`)
 
 	proxyServer  = regexp.MustCompile(`\b(nginx|caddy|supervisord)\b`)
-	startLine    = regexp.MustCompile(`(?im)^ *(CMD|ENTRYPOINT) .*`)
-	portVariable = regexp.MustCompile(`(?m)^\s*(?:ENV +(?:\S+=\S+ +)*)?PORT[= ]"?(\d+)`)
 	rootUser     = regexp.MustCompile(`^(|root|0)(:|$)`)
 	buildCommand = regexp.MustCompile(`\b(go (build|install)|cargo|npm|pnpm|yarn|pip3?|uv|poetry|make)\b`)
 	copiesOutput = regexp.MustCompile(`(?im)^\s*COPY +(--chown=\S+ +)?(\./)?(dist|\.output|\.next)[/ ]`)
@@ -59,9 +56,14 @@ func (p *project) configureImageFromText(dockerfile string, text []byte) error {
 	if err != nil {
 		return err
 	}
-	stages := fromLine.Split(commentLine.ReplaceAllString(string(text), ""), -1)
-	final := stages[len(stages)-1]
-	p.finalStage, p.workingDir = final, storage.WorkingDir
+	parsed, err := format.ParseDockerfile(string(text))
+	if err != nil {
+		return err
+	}
+	p.image = parsed.Image()
+	final := p.image.Base + "\n" + strings.Join(p.image.Instructions, "\n") + "\n"
+	p.finalStage = final
+	p.workingDir = storage.WorkingDir
 	var source string
 	if webServer.MatchString(final) { // the project's source does not run in the image, or is not what listens
 		if len(exposed) == 0 {
@@ -89,12 +91,12 @@ func (p *project) exposeImagePorts(exposed []string, finalStage, source string) 
 	for _, spec := range exposed {
 		l.ports = p.appendExposedPorts(l.ports, spec)
 	}
-	command := strings.Join(startLine.FindAllString(strings.ReplaceAll(finalStage, "\\\n", " "), -1), " ")
-	command = strings.Join(strings.FieldsFunc(command, func(r rune) bool { return strings.ContainsRune(`[]", `, r) }), " ")
-	if p.startCommand = command; p.framework.port != 0 {
+	command := p.image.StartCommand()
+	p.startCommand = command
+	if p.framework.port != 0 {
 		l.protocol = httpProtocol
 	}
-	imagePort := firstGroup(portVariable, finalStage)
+	imagePort := p.image.Env["PORT"]
 	switch web := cmp.Or(p.options.Port, l.webPort()); {
 	case len(exposed) == 0:
 		if strings.HasSuffix(command, " start") {
@@ -115,7 +117,7 @@ func (p *project) exposeImagePorts(exposed []string, finalStage, source string) 
 	if p.options.Routes && len(exposed) > 0 {
 		l.loopback = !commandPort.MatchString(command) && loopback.MatchString(source)
 	}
-	l.checked = healthcheck.MatchString(finalStage)
+	l.checked = p.image.HasHealthcheck
 	if len(l.ports) > 0 || p.options.Port != 0 {
 		p.expose(l)
 	}
@@ -148,8 +150,8 @@ func parsePortOrZero(text string) int {
 
 var dockerfileName = regexp.MustCompile(`(^|[/.])(Dockerfile|Containerfile)(\.[\w-]+)?$`)
 
-func (p *project) dockerfiles() []string {
-	return slices.DeleteFunc(p.fileNames(), func(name string) bool {
+func (t fileTree) dockerfiles() []string {
+	return slices.DeleteFunc(t.fileNames(), func(name string) bool {
 		return !dockerfileName.MatchString(name) || path.Ext(name) == ".dockerignore" || auxiliary.MatchString(name)
 	})
 }
@@ -172,23 +174,11 @@ func (p *project) configureRootDockerfile(name string) error {
 // configureOnlyDockerfile builds a Dockerfile with another name if it is the only one, runs a server and can be built.
 func (p *project) configureOnlyDockerfile() bool {
 	found := p.dockerfiles()
-	return len(found) == 1 && deployedDockerfile.MatchString(found[0]) && p.exposesPort(found[0]) &&
+	return len(found) == 1 && deployedDockerfile.MatchString(found[0]) && newAlternatives(p).exposesPort(found[0]) &&
 		p.adoptIfBuilds(func(other *project) error { return other.configureImageArtifact(found[0]) })
 }
 
-// warnOfUnusedDockerfiles warns if a project that will be built as a bundle also has Dockerfiles.
-func (p *project) warnOfUnusedDockerfiles() {
-	found := p.dockerfiles()
-	if len(found) == 0 {
-		return
-	}
-	// Prefer a server's Dockerfile to one that builds packages or runs tests.
-	suggested := found[max(0, slices.IndexFunc(found, p.exposesPort))]
-	p.addWarning(`the bundle does not use %s; to build a Dockerfile instead, set the artifact to {"kind": "image", "dockerfile": %q, "context": "."}`,
-		strings.Join(found, ", "), suggested)
-}
-
-func (p *project) exposesPort(dockerfile string) bool {
-	exposed, err := p.builder.ExposedPorts([]byte(p.readFileStart(dockerfile)))
-	return err == nil && len(exposed) > 0
+func (t fileTree) readDockerfile(name string) format.Dockerfile {
+	parsed, _ := format.ParseDockerfile(t.readFileStart(name)) // an invalid file is reported if it is built
+	return parsed
 }

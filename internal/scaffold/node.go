@@ -2,34 +2,20 @@ package scaffold
 
 import (
 	"cmp"
-	"encoding/json"
-	"maps"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/format"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // nodePackage is the part of package.json that shows what kind of project it is.
 type nodePackage struct {
-	Name, Module, PackageManager  string
-	Main                          string
-	Bin                           any
-	Scripts                       map[string]string
-	Dependencies, DevDependencies map[string]string
-}
-
-func (p *project) readNodePackage() (pkg nodePackage) {
-	// Module validation reports an invalid package.json later.
-	_ = json.Unmarshal([]byte(strings.TrimPrefix(p.readFileStart("package.json"), "\ufeff")), &pkg)
-	return pkg
-}
-
-func (n nodePackage) uses(names ...string) bool {
-	return slices.ContainsFunc(names, func(name string) bool { return n.Dependencies[name]+n.DevDependencies[name] != "" })
+	format.PackageJSON
+	Module string // Bun's entry file
 }
 
 var scriptCall = regexp.MustCompile(`\b(?:npm|pnpm|yarn|run-[sp]|npm-run-all) +(?:run +)?([\w:.-]+)`)
@@ -76,13 +62,6 @@ func (p *project) commandFromDevScript(pkg nodePackage) string {
 	return ""
 }
 
-func (n nodePackage) allDependencies() map[string]string {
-	all := map[string]string{}
-	maps.Copy(all, n.DevDependencies)
-	maps.Copy(all, n.Dependencies)
-	return all
-}
-
 // developmentServer matches the start scripts that compile or preview a project, on loopback or with development packages.
 var developmentServer = regexp.MustCompile(`(?m)\b(next|nux[ti]|astro|vite|remix|react-router) (dev|preview)\b|^(next|vite)$|\bnest start\b`)
 
@@ -105,7 +84,7 @@ func (p *project) nxStartCommand(pkg nodePackage) string {
 			Options  struct{ OutputPath, OutputFileName string }
 		}
 	}
-	_ = json.Unmarshal([]byte(p.readFileStart("project.json")), &nx) // the build reports an invalid file
+	_ = format.ParseJSON(p.readFileStart("project.json"), &nx) // the build reports an invalid file
 	built := nx.Targets["build"].Options
 	if !strings.HasPrefix(pkg.Scripts["start"], "nx serve") || !strings.HasSuffix(nx.Targets["serve"].Executor, "/js:node") || built.OutputPath == "" {
 		return ""
@@ -113,12 +92,10 @@ func (p *project) nxStartCommand(pkg nodePackage) string {
 	return "node " + path.Join(built.OutputPath, cmp.Or(built.OutputFileName, "main.js"))
 }
 
-var publicArg = regexp.MustCompile(`(?im)^\s*ARG\s+(\w+)`)
-
 // enableBuildVariables lets a build read the config if it has a build script, or a Dockerfile that declares a public variable.
 // A Node bundle needs neither, because it runs a build script that is added later.
 func (p *project) enableBuildVariables() {
-	declares := p.ownImage && slices.ContainsFunc(allGroups(publicArg, p.readFileStart(p.From)), buildrules.IsPublicVariable)
+	declares := p.ownImage && slices.ContainsFunc(p.readDockerfile(p.From).ArgNames(), buildrules.IsPublicVariable)
 	runsScripts := p.artifact.Kind == schema.KindImage || p.Static
 	if declares || p.artifact.Language == buildrules.Node || (runsScripts && p.readNodePackage().Scripts["build"] != "") {
 		p.Module.BuildVariables = []string{}

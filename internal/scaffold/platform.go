@@ -2,15 +2,13 @@ package scaffold
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"path"
 	"slices"
 	"strings"
 
-	"github.com/pelletier/go-toml/v2"
-
+	"github.com/mesh-control/mesh/internal/project/format"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -32,20 +30,9 @@ func (p *project) readDeclarations() error {
 	return p.readFlyConfig()
 }
 
-// tables returns a TOML table, or each of an array of tables.
-func tables(value any) (found []map[string]any) {
-	list, _ := value.([]any)
-	for _, item := range append(list, value) {
-		if table, ok := item.(map[string]any); ok {
-			found = append(found, table)
-		}
-	}
-	return found
-}
-
 // texts returns the values of a key in some tables.
 func texts(value any, key string) (found []string) {
-	for _, table := range tables(value) {
+	for _, table := range format.Tables(value) {
 		if table[key] != nil {
 			found = append(found, fmt.Sprint(table[key]))
 		}
@@ -56,20 +43,20 @@ func texts(value any, key string) (found []string) {
 func (p *project) readFlyConfig() error {
 	const file = "fly.toml"
 	var fly map[string]any
-	if err := toml.Unmarshal([]byte(p.readFileStart(file)), &fly); err != nil {
+	if err := format.ParseTOML(p.readFileStart(file), &fly); err != nil {
 		return fmt.Errorf("read %s: %w; correct or remove the file", file, err)
 	}
 	p.platform.dockerfile, p.platform.volumes = path.Join("/", cmp.Or(texts(fly["build"], "dockerfile")...))[1:], texts(fly["mounts"], "destination")
 	if unused := unusedFlyKeys(fly); len(unused) > 0 {
 		p.addDecision("not taken from %s: %s; add what you need to module.json", file, strings.Join(unused, ", "))
 	}
-	for _, env := range tables(fly["env"]) {
+	for _, env := range format.Tables(fly["env"]) {
 		for name, value := range env {
 			p.platform.env[name] = strings.ReplaceAll(schema.Escape(fmt.Sprint(value)), fmt.Sprint(fly["app"], ".fly.dev"), routeHost)
 		}
 	}
 	web := "app"
-	for _, service := range append(tables(fly["http_service"]), tables(fly["services"])...) {
+	for _, service := range append(format.Tables(fly["http_service"]), format.Tables(fly["services"])...) {
 		if service["ports"] != nil && !strings.Contains(strings.Join(texts(service["ports"], "handlers"), ""), "http") {
 			continue
 		}
@@ -81,7 +68,7 @@ func (p *project) readFlyConfig() error {
 		break
 	}
 	commands := variables{releaseProcess: cmp.Or(texts(fly["deploy"], "release_command")...)}
-	for _, processes := range tables(fly["processes"]) {
+	for _, processes := range format.Tables(fly["processes"]) {
 		for name, command := range processes {
 			commands[cmp.Or(variables{web: webProcess}[name], name)] = fmt.Sprint(command)
 		}
@@ -102,7 +89,7 @@ func unusedFlyKeys(fly map[string]any) (unused []string) {
 			unused = append(unused, key)
 		}
 	}
-	if len(tables(fly["http_service"]))+len(tables(fly["services"])) > 1 {
+	if len(format.Tables(fly["http_service"]))+len(format.Tables(fly["services"])) > 1 {
 		unused = append(unused, "further services")
 	}
 	return unused
@@ -118,7 +105,7 @@ func (p *project) readAppJSON() {
 		Scripts    struct{ Postdeploy string }
 		Formation  map[string]struct{ Quantity *int }
 	}
-	_ = json.Unmarshal([]byte(p.readFileStart("app.json")), &app) // other tools use this name too
+	_ = format.ParseJSON(p.readFileStart("app.json"), &app) // other tools use this name too
 	for _, name := range slices.Sorted(maps.Keys(app.Env)) {
 		text, _ := app.Env[name].(string)
 		entry, _ := app.Env[name].(map[string]any)

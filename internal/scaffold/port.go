@@ -20,6 +20,7 @@ var (
 		regexp.MustCompile(`(?i)\b(?:listen\w*|bind|run|start|\w*server?)\([(\[{ ]*(?:"tcp", *)?(?:["'][\w.]*["'], *|["'][\w.]*:|port[:=] *)?(\d{2,5})["',)\s]`),
 		regexp.MustCompile(`"(?:0\.0\.0\.0|\[::\])?:(\d{2,5})"`),
 		regexp.MustCompile(`(?:\.run\(.*\bport=|\[0, 0, 0, 0\], |(?m:^\s*)(?:const |let |var )?(?i:port)(?:: \w+)? *:?= *["']?)(\d{2,5})\b`),
+		regexp.MustCompile(`["'](?:--)?port["'], *(?:["']\w["'], *)?(?:type=int, *)?(?:default=)?["']?(\d{2,5})\b`), // the default of a flag
 	}
 	loopback = regexp.MustCompile(`(?i)\b(?:listen\w*|bind|run|\w*server)\((?:\(|[^()\n]*, *)?(?:host[:=] *)?["'](?:127\.0\.0\.1|localhost)[:"']`)
 )

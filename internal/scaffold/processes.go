@@ -30,9 +30,11 @@ func (p *project) readProcfile() error {
 	return err
 }
 
-// followProcfile makes the builds read the Procfile. The project of a framework often gets one later.
+// followProcfile makes the builds read the Procfile, and pass the main container's variables on. A launched application or the
+// project of a framework often gets further processes later.
 func (p *project) followProcfile() {
-	if !p.hasFile(procfileName) && p.Framework == "" && !p.artifact.SkipMigration {
+	hasProcesses := p.hasFile(procfileName) || len(p.processes) > 0 || p.artifact.SkipMigration
+	if !hasProcesses && p.Framework == "" && !p.options.Routes {
 		return
 	}
 	p.setMainProcess(p.mainProcess())
@@ -108,7 +110,7 @@ func (p *project) setProgramCommand(r *schema.Resource, declared process) error 
 	return nil
 }
 
-// addProcesses adds a container or job for each further process, with the first container's variables and volumes.
+// addProcesses adds a container or job for each further process, with the first container's volumes. Builds add its variables.
 func (p *project) addProcesses() error {
 	for _, name := range slices.Sorted(maps.Keys(p.processes)) {
 		if name == p.mainProcess() {
@@ -121,13 +123,16 @@ func (p *project) addProcesses() error {
 			p.addWarning("each release first runs: %s", declared.command)
 		case declared.manual:
 			p.addDecision("%s: %s runs only on request, with mesh run %s/%s", declared.file, name, p.Module.Name, r.ID)
-		case healthcheck.MatchString(p.finalStage): // which checks the web server
+		case p.image.HasHealthcheck: // which checks the web server
 			r.Health = &schema.Health{Disable: true}
 		}
 		if err := p.setCommand(&r, declared); err != nil {
 			return err
 		}
-		p.otherResources = append(p.otherResources, r)
+		p.Processes = append(p.Processes, r.Type+" "+r.ID)
+		if declared.file != procfileName { // each build derives those, so deleting the line is enough
+			p.otherResources = append(p.otherResources, r)
+		}
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ const DjangoSettingsModule = "mesh_settings"
 var (
 	settingsModule = regexp.MustCompile(`DJANGO_SETTINGS_MODULE["'\], =\s]+["']([\w.]+)["']`)
 	pythonName     = regexp.MustCompile(`^[\w.]+$`)
-	pinnedDjango   = regexp.MustCompile(`(?im)(?:^|")django *[=~]= *(\d+\.\d+)`)
+	pinnedDjango   = regexp.MustCompile(`^(?:[=~]=|~)?(\d+\.\d+)`)
 	// newestPython holds the newest Python that each older Django supports.
 	newestPython  = variables{"2.2": "3.9", "3.0": "3.9", "3.1": "3.9", "3.2": "3.10", "4.0": "3.10", "4.1": "3.11", "4.2": "3.12", "5.0": "3.12"}
 	djangoRelease = regexp.MustCompile(`using Django (\d+\.\d+)`)
@@ -36,7 +36,7 @@ func pythonModule(file string) string {
 var (
 	fixedDebug     = regexp.MustCompile(`(?m)^DEBUG *= *True\b`)
 	copiesProject  = regexp.MustCompile(`(?im)^\s*(COPY|ADD) +(--\S+ +)*\./? `)
-	plainDjangoCMD = regexp.MustCompile(`^CMD ((?:gunicorn|uvicorn|daphne) [\w :.=/-]+)$`)
+	plainDjangoCMD = regexp.MustCompile(`^((?:gunicorn|uvicorn|daphne) [\w :.=/-]+)$`)
 	mediaDirectory = regexp.MustCompile(`["\s](/[\w/-]+/media)["/\s]`)
 )
 
@@ -45,7 +45,8 @@ func (p *project) prepareDjangoImage(storage Storage) {
 	dockerfile, module := p.readCode(p.From), firstGroup(settingsModule, p.readFileStart("manage.py"))
 	command := firstGroup(plainDjangoCMD, p.startCommand)
 	choosesSettings := strings.Contains(dockerfile, "DJANGO_SETTINGS_MODULE") || p.declaredDjangoSettings() != ""
-	canExtend := command != "" && copiesProject.MatchString(dockerfile) && rootUser.MatchString(storage.User) && p.processes[webProcess].command == ""
+	canExtend := command != "" && len(p.image.Entrypoint) == 0 &&
+		copiesProject.MatchString(dockerfile) && rootUser.MatchString(storage.User) && p.processes[webProcess].command == ""
 	if canExtend && !choosesSettings && fixedDebug.MatchString(p.readCode(strings.ReplaceAll(module, ".", "/")+".py")) {
 		p.extendDjangoSettings("manage.py", module)
 		if p.rowApplies = true; p.procfile.Before != "" {
@@ -68,7 +69,7 @@ func (p *project) prepareDjango() error {
 	if p.ownImage {
 		return nil
 	}
-	p.preferredVersion = newestPython[firstGroup(pinnedDjango, p.readCode(append(p.requirementsFiles(), "pyproject.toml")...))]
+	p.preferredVersion = newestPython[firstGroup(pinnedDjango, p.pythonRequirement("django").Versions)]
 	manage := cmp.Or(p.glob("manage.py", "src/manage.py")...)
 	module := cmp.Or(pythonName.FindString(p.declaredDjangoSettings()), firstGroup(settingsModule, p.readFileStart(manage)))
 	if manage == "" || module == "" {
@@ -165,14 +166,15 @@ func (p *project) findPythonApplication() (target, file string) {
 // pythonServerCommand returns the command that serves the project's WSGI or ASGI application. It returns ""
 // if there is no such application, or if the project has its own entry point.
 func (p *project) pythonServerCommand() string {
-	declared := strings.ToLower(p.readCode("requirements.txt", "pyproject.toml"))
+	pyproject := p.readPyproject()
+	hasScripts := len(pyproject.Project.Scripts)+len(pyproject.Tool.Poetry.Scripts) > 0
 	target, file := p.findPythonApplication()
 	text := p.readFileStart(file)
 	startsItself := (file == "app.py" || file == "main.py") && strings.Contains(text, "0.0.0.0") && !p.dependsOn("gunicorn")
 	switch {
-	case target == "", startsItself, p.hasFile("__main__.py"), strings.Contains(declared, ".scripts]"):
+	case target == "", startsItself, p.hasFile("__main__.py"), hasScripts:
 	case p.dependsOn("fastapi", "starlette", "uvicorn") && !strings.Contains(text, "Flask("):
-		if !p.dependsOn("uvicorn") && !strings.Contains(declared, "fastapi[") {
+		if !p.dependsOn("uvicorn") && len(p.pythonRequirement("fastapi").Extras) == 0 {
 			p.addDecision("the entrypoint uses uvicorn; add it to the project's dependencies")
 		}
 		return "uvicorn " + strings.Replace(target, "()", " --factory", 1) + " --host 0.0.0.0 --port $PORT"

@@ -20,10 +20,12 @@ func (p *project) configureRuntime() error {
 	}
 	p.readEnvExamples()
 	p.enableBuildVariables()
+	p.flagMissingArgs()
 	if p.Static {
 		if names := slices.Sorted(maps.Keys(p.processes)); len(names) > 0 {
 			return fmt.Errorf("%s: a static site cannot run the process %s; remove it, or add a Dockerfile", p.processes[names[0]].file, names[0])
 		}
+		p.flagBasePath()
 		return nil
 	}
 	if p.ownImage {
@@ -56,6 +58,7 @@ func (p *project) configureRuntime() error {
 	p.moveMigrationOutOfBuild()
 	p.configureDatabases()
 	p.configureValidatedVariables()
+	p.addDatabasePlaceholders()
 	p.configureMigration()
 	p.configureHealthPath()
 	p.flagUnmetNeeds()
@@ -65,11 +68,8 @@ func (p *project) configureRuntime() error {
 
 // dockerfileSetsOtherValue reports whether a variable would override one that the project's Dockerfile declares.
 func (p *project) dockerfileSetsOtherValue(name, value string) bool {
-	if !p.ownImage {
-		return false
-	}
-	declared := allGroups(regexp.MustCompile(`(?m)^\s*(?:ENV +)?(?:\w+=\S+ +)*`+name+`[= ]"?([^"\s]+)`), p.readCode(p.From))
-	return declared != nil && !slices.Contains(declared, value)
+	declared := p.image.Env[name]
+	return p.ownImage && declared != "" && declared != value
 }
 
 func setEnv(r *schema.Resource, name, value string) {
@@ -89,10 +89,12 @@ func (p *project) setVariables(all variables) {
 	}
 }
 
-// generateSecrets has the mesh generate the variables that the user has not given.
+// generateSecrets has the mesh generate the variables that the user has not given, or has only copied from an example.
 func (p *project) generateSecrets(formats variables) {
+	examples := p.exampleValues()
 	for _, variable := range slices.Sorted(maps.Keys(formats)) {
-		if p.options.Variables[variable]+p.container.Env[variable] != "" {
+		given := p.options.Variables[variable]
+		if p.container.Env[variable] != "" || (given != "" && !slices.Contains(examples[variable], given)) {
 			continue
 		}
 		if p.Module.OwnSecrets == nil {
@@ -101,7 +103,11 @@ func (p *project) generateSecrets(formats variables) {
 		name := strings.Trim(volumeUnsafe.ReplaceAllString(strings.ToLower(variable), "-"), "-")
 		p.Module.OwnSecrets[name] = schema.OwnSecret{Shared: true, Format: formats[variable]}
 		setEnv(&p.container, variable, "${secret."+name+"}")
-		p.addWarning("%s is generated, as the secret %s", variable, name)
+		reason := ""
+		if given != "" {
+			reason = ", because the env example publishes the given value"
+		}
+		p.addWarning("%s is generated, as the secret %s%s", variable, name, reason)
 	}
 }
 
@@ -179,8 +185,8 @@ func (p *project) configureDatabases() {
 		p.addWarning("its SQLite database is in %s, and starts empty", dataDirectory)
 	case len(declared) > 0 && declared[0] != "sqlite":
 		p.Suggested = append(p.Suggested, declared[0])
-	case slices.Contains(declared, "sqlite") && len(p.container.Mounts) == 0:
-		p.addDecision("the project uses SQLite, but has no volume; add one for the file's directory with mesh volume add")
+	case (slices.Contains(declared, "sqlite") || p.sqlitePath != "") && len(p.container.Mounts) == 0:
+		p.flagUnmountedSQLite()
 	case p.migrationCommand() != "" && (p.framework.library || len(p.container.Mounts) == 0):
 		p.addDecision("the project has migrations, but no database server; provide one, or check that its SQLite file is in a volume")
 	}

@@ -9,14 +9,17 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/langversion"
+	"github.com/mesh-control/mesh/internal/project/format"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -28,12 +31,28 @@ type Options struct {
 	Host   string // of the route; empty for the default name
 	// PortLabel is the name of Port in notes. The default is --port.
 	PortLabel string
-	// App is the directory of the workspace member to run. AppLabel is its name in errors, by default --app.
+	// App is the directory of the workspace member to run, or the Dockerfile or project file to build from. AppLabel is its
+	// name in errors, by default --app.
 	App, AppLabel string
 	Databases     []string          // the provisions that the caller will add
 	Variables     map[string]string // the future config
 	MountsSource  bool              // a Compose file mounts the project into a container
+	// OwnToolchain returns the version of the builder's own toolchain, or "" if it has none. It may be nil.
+	OwnToolchain func(language string) (version string, isKnown bool)
 }
+
+func (o Options) ownToolchain(language string) (version string, isKnown bool) {
+	if o.OwnToolchain == nil {
+		return "", false
+	}
+	return o.OwnToolchain(language)
+}
+
+const appFlag = "--app"
+
+func (o Options) appLabel() string { return cmp.Or(o.AppLabel, appFlag) }
+
+func (o Options) appPath() string { return path.Clean(filepath.ToSlash(o.App)) }
 
 func (o Options) portLabel() string { return cmp.Or(o.PortLabel, "--port") }
 
@@ -49,6 +68,7 @@ type Draft struct {
 
 	Decisions []string // those of Notes that the user may have to act on
 	Framework string   // empty if none was recognised
+	Processes []string // those beside the main one, such as "container worker"; Module omits a Procfile's
 	Versions  []string // such as "Node 24 from .nvmrc"
 	// ForProduction means that the draft serves a framework's application, and not with a development server of the project's Dockerfile.
 	ForProduction bool
@@ -77,18 +97,18 @@ const server = buildrules.MainProcessID
 // project is a directory and the module being drafted for it.
 type project struct {
 	Draft
+	fileTree
 	dir       string
 	options   Options
 	builder   Builder
-	files     map[string]File
 	artifact  schema.Artifact
 	container schema.Resource
 
 	otherPrograms []string // directories of the programs that are not built, whose source must not decide the port
 
-	names     []string // of files, sorted
-	workspace *project // nil unless the project is a member
-	member    string   // its directory in the workspace
+	chosenFile string   // that [Options.App] names; empty if it names none
+	workspace  *project // nil unless the project is a member
+	member     string   // its directory in the workspace
 
 	framework     framework         // zero if there is none
 	frameworkFile string            // which declares it
@@ -97,10 +117,12 @@ type project struct {
 	procfile      schema.Procfile
 	platform      platformSettings
 
-	ownImage                bool   // the project's own Dockerfile is built
-	rowApplies              bool   // that image has the framework's tools, and reads the row's variables
-	finalStage              string // of the Dockerfile
-	workingDir              string // empty if unknown
+	ownImage                bool         // the project's own Dockerfile is built
+	rowApplies              bool         // that image has the framework's tools, and reads the row's variables
+	image                   format.Image // of the Dockerfile
+	finalStage              string       // its base and instructions, as text
+	workingDir              string       // empty if unknown
+	sqlitePath              string       // a database that the source names
 	startCommand            string
 	preferredVersion        string // of the language, if the framework's release cannot run on the default
 	buildArgs               variables
@@ -121,6 +143,7 @@ func New(dir string, options Options, builder Builder) (*Draft, error) {
 			return nil, err
 		}
 	}
+	reportAlternatives(p)
 	p.setModuleArtifactAndContainer()
 	p.ForProduction = p.servesForProduction()
 	p.From = path.Join(p.member, p.From)
@@ -138,8 +161,11 @@ func filesByName(builder Builder) map[string]File {
 func newProject(dir string, options Options, builder Builder, files map[string]File) *project {
 	p := &project{
 		Draft: Draft{Module: &schema.Module{Name: options.Name}, Files: map[string][]byte{}}, dir: dir, options: options, builder: builder,
-		files: files, names: slices.Sorted(maps.Keys(files)), container: schema.Resource{ID: server, Type: schema.TypeContainer, Artifact: server},
+		fileTree: newFileTree(files), container: schema.Resource{ID: server, Type: schema.TypeContainer, Artifact: server},
 		processes: map[string]process{}, buildArgs: variables{}, otherArtifacts: map[string]schema.Artifact{},
+	}
+	if p.hasFile(options.appPath()) {
+		p.chosenFile = options.appPath()
 	}
 	p.detectFramework()
 	return p
@@ -187,17 +213,22 @@ var otherSources = map[string]string{
 }
 
 func (p *project) configureArtifactFromProjectFiles() error {
-	if found := p.glob(p.platform.dockerfile, "Dockerfile", "Containerfile", "dockerfile"); found != nil {
+	chosen := LanguageOf(p.chosenFile)
+	switch found := p.glob(p.platform.dockerfile, "Dockerfile", "Containerfile", "dockerfile"); {
+	case chosen != "":
+	case p.chosenFile != "":
+		return configureChosenDockerfile(p)
+	case found != nil:
 		if !p.skipDevelopmentDockerfile(found[0]) {
 			return p.configureRootDockerfile(found[0])
 		}
-	} else if p.configureOnlyDockerfile() {
+	case p.configureOnlyDockerfile():
 		return nil
 	}
 	if err := p.configureBundleOrSite(); !errors.Is(err, ErrNoProject) {
 		return err
 	}
-	if found := p.glob("docker/Dockerfile", "Dockerfile.*", "*.Dockerfile"); len(found) == 1 && p.framework.dockerfile == nil {
+	if found := p.glob("docker/Dockerfile", "Dockerfile.*", "*.Dockerfile"); len(found) == 1 && p.framework.dockerfile == nil && chosen == "" {
 		return p.configureImageArtifact(found[0])
 	}
 	switch row := p.framework; {
@@ -208,9 +239,9 @@ func (p *project) configureArtifactFromProjectFiles() error {
 		return p.configureGeneratedDockerfile(p.frameworkFile, row.dockerfile)
 	case row.name != "":
 		return &UnsupportedError{Language: row.language + " (" + row.name + ")", File: p.frameworkFile}
-	case p.findPHPIndex() != "":
+	case p.findPHPIndex() != "" && chosen != langversion.Ruby:
 		return p.configureGeneratedDockerfile(p.findPHPIndex(), (*project).phpInstructions)
-	case p.hasFile("config.ru"):
+	case p.hasFile("config.ru") && chosen != langversion.PHP:
 		return p.configureGeneratedDockerfile("config.ru", (*project).rubyInstructions)
 	}
 	unsupported := cmp.Or(p.checkUnsupportedLanguages(otherProjects), p.checkUnsupportedLanguages(otherSources))
@@ -248,8 +279,12 @@ func (p *project) configureBundleOrSite() error {
 	return err
 }
 
-// detectLanguage returns the project's bundle language and the file that shows it. Both are empty if it has none.
+// detectLanguage returns the chosen language, or else the project's bundle language, and the file that shows it. Both are
+// empty if it has none.
 func (p *project) detectLanguage() (marker, language string) {
+	if chosen := LanguageOf(p.chosenFile); chosen != "" {
+		return p.chosenFile, chosen
+	}
 	for _, marker := range [][2]string{
 		{"go.mod", buildrules.Go}, {"go.work", buildrules.Go}, {"Cargo.toml", buildrules.Rust},
 		{"manage.py", buildrules.Python}, {"__main__.py", buildrules.Python}, {"main.py", buildrules.Python},
@@ -279,51 +314,14 @@ func (p *project) checkUnsupportedLanguages(languageByPattern map[string]string)
 	return nil
 }
 
-func (p *project) addWarning(format string, args ...any) {
-	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
+func (d *Draft) addWarning(format string, args ...any) {
+	d.Notes = append(d.Notes, fmt.Sprintf(format, args...))
 }
 
 // addDecision adds a note that the user may have to act on.
-func (p *project) addDecision(format string, args ...any) {
-	p.addWarning(format, args...)
-	p.Decisions = append(p.Decisions, p.Notes[len(p.Notes)-1])
-}
-
-func (p *project) hasFile(name string) bool { return p.files[name].Name != "" }
-
-func (p *project) fileNames() []string { return slices.Clone(p.names) }
-
-// glob returns the matching files, in the order of the patterns.
-func (p *project) glob(patterns ...string) (found []string) {
-	for _, pattern := range patterns {
-		for _, name := range p.names {
-			if ok, _ := path.Match(pattern, name); ok {
-				found = append(found, name)
-			}
-		}
-	}
-	return found
-}
-
-// Limits, in bytes, on how much of a project's source code is scanned to guess the ports and files that it
-// uses.
-const (
-	maxFile    = 1 << 20
-	maxSources = 4 << 20
-)
-
-// readFileStart returns the start of a file, or "" if it cannot be read.
-func (p *project) readFileStart(name string) string {
-	if p.files[name].Open == nil {
-		return ""
-	}
-	r, err := p.files[name].Open()
-	if err != nil {
-		return ""
-	}
-	defer r.Close()
-	data, _ := io.ReadAll(io.LimitReader(r, maxFile))
-	return string(data)
+func (d *Draft) addDecision(format string, args ...any) {
+	d.addWarning(format, args...)
+	d.Decisions = append(d.Decisions, d.Notes[len(d.Notes)-1])
 }
 
 var (
@@ -339,7 +337,7 @@ var (
 // vendored code and the programs that are not built.
 func (p *project) sourceFiles(language string) []string {
 	names := slices.DeleteFunc(p.fileNames(), func(name string) bool {
-		other := slices.ContainsFunc(p.otherPrograms, func(dir string) bool { return isWithin(name, path.Clean(dir)) })
+		other := slices.ContainsFunc(p.otherPrograms, func(dir string) bool { return subpath.Within(name, path.Clean(dir)) })
 		return other || auxiliary.MatchString(name) || (!slices.Contains(extensions[language], path.Ext(name)) && name != "bin/www")
 	})
 	slices.SortStableFunc(names, func(a, b string) int { return strings.Count(a, "/") - strings.Count(b, "/") })

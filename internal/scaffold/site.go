@@ -28,6 +28,7 @@ var (
 	configuredOutput  = regexp.MustCompile(`\b(?:outDir|outputDir|distDir) *: *["']([\w./-]+)["']`)
 	eleventyOutput    = regexp.MustCompile(`\boutput *: *["']([\w./-]+)["']`)
 	viteRoot          = regexp.MustCompile(`\broot *: *["']([\w./-]+)["']`)
+	basePath          = regexp.MustCompile(`\b(?:base|basePath|publicPath) *: *["']((?:https?://|/\w)[^"']*)["']`)
 	adapterFallback   = regexp.MustCompile(`\bfallback *: *["']([\w.-]+\.html)["']`)
 )
 
@@ -46,7 +47,7 @@ func (p *project) hasNodeServer(pkg nodePackage) bool {
 	start := pkg.script("start")
 	hasServer := len(p.processes) > 0 || p.glob("server.[jt]s", "server.[cm]js") != nil || pkg.Dependencies["express"]+pkg.Dependencies["fastify"] != ""
 	previews := fileServer.MatchString(start) && !watchedFile.MatchString(start)
-	return hasServer || pkg.uses(serverRenderers...) || (start != "" && !previews)
+	return hasServer || pkg.Uses(serverRenderers...) || (start != "" && !previews)
 }
 
 // detectGeneratedSite reports whether the script "build" writes a static site.
@@ -70,7 +71,7 @@ func (p *project) detectGeneratedSite() (site schema.Artifact, found bool) {
 		if output != "" || root != "." {
 			site.Output = path.Join(root, cmp.Or(output, "dist"))
 		}
-		if hasPage && pkg.uses(clientRouters...) {
+		if hasPage && pkg.Uses(clientRouters...) {
 			site.Fallback = "index.html"
 		}
 	case p.hasFile("index.html") && assetTool.MatchString(build):
@@ -102,6 +103,13 @@ func (p *project) configureNodeSite() bool {
 	return true
 }
 
+// flagBasePath points out a site that is built for another address, usually that of GitHub Pages.
+func (p *project) flagBasePath() {
+	if base := firstGroup(basePath, p.readNodeConfig()); base != "" {
+		p.addDecision(`the pages load their assets from %.80q, but the site is served at /; remove that base from the build's config file`, base)
+	}
+}
+
 // siteDirectories lists where a site without a build usually has its index.html.
 var siteDirectories = []string{".", "public", "site", "www", "html", "htdocs", "dist"}
 
@@ -124,7 +132,6 @@ func (p *project) configureSite(from string, site schema.Artifact) {
 	site.Kind, site.Language = schema.KindBundle, buildrules.Static
 	p.From, p.artifact, p.Static = from, site, true
 	p.container.User, p.container.ReadOnly = "65532:65532", true
-	p.warnOfUnusedDockerfiles()
 	port := cmp.Or(p.options.Port, staticsite.Port)
 	if port != staticsite.Port {
 		p.setPortVariable(port)

@@ -11,6 +11,8 @@ import (
 
 	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/internal/shortlist"
+	"github.com/mesh-control/mesh/internal/subpath"
+	"github.com/mesh-control/mesh/internal/textfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -26,10 +28,12 @@ func (p *project) memberProjects() (members []*project) {
 			continue
 		}
 		files := map[string]File{}
-		for i, _ := slices.BinarySearch(p.names, dir+"/"); i < len(p.names) && isWithin(p.names[i], dir); i++ {
+		for i, _ := slices.BinarySearch(p.names, dir+"/"); i < len(p.names) && subpath.Within(p.names[i], dir); i++ {
 			files[p.names[i][len(dir)+1:]] = p.files[p.names[i]]
 		}
-		member := newProject(filepath.Join(p.dir, dir), p.options, p.builder, files)
+		options := p.options
+		options.App = strings.TrimPrefix(options.appPath(), dir+"/")
+		member := newProject(filepath.Join(p.dir, dir), options, p.builder, files)
 		member.workspace, member.member = p, dir
 		members = append(members, member)
 	}
@@ -49,12 +53,16 @@ func (p *project) isApplication() bool {
 		return pkg.Scripts[script] != "" && !delegates.MatchString(pkg.Scripts[script])
 	}
 	isServed := (p.framework.port != 0 && !p.framework.library) || p.hasFile("index.html")
-	return p.glob("Dockerfile", "Containerfile", "Procfile") != nil || (!pkg.uses("expo", "react-native", "electron") && (runs("start") || (isServed && runs("build"))))
+	return p.glob("Dockerfile", "Containerfile", "Procfile") != nil || (!pkg.Uses("expo", "react-native", "electron") && (runs("start") || (isServed && runs("build"))))
 }
 
 // chooseApplication returns the workspace member to run, or p itself.
 func (p *project) chooseApplication() (*project, error) {
-	wanted := path.Clean(filepath.ToSlash(p.options.App))
+	wanted := p.options.appPath()
+	label := p.options.appLabel()
+	if p.chosenFile != "" {
+		return chooseOwnerOfFile(p)
+	}
 	_, language := p.detectLanguage()
 	if wanted == "." && (p.options.App != "" || language != buildrules.Node || p.isApplication()) {
 		return p, nil
@@ -79,12 +87,47 @@ func (p *project) chooseApplication() (*project, error) {
 	for _, member := range members {
 		dirs = append(dirs, member.member)
 	}
-	label := cmp.Or(p.options.AppLabel, "--app")
+	if started := p.membersInStartScript(members); wanted == "." && len(started) > 1 {
+		p.addDecision(`the root's script "start" runs %s in one container; to route another port use %s, or to run only one, %s`,
+			strings.Join(started, " and "), p.options.portLabel(), label)
+		return p, nil
+	}
 	message := fmt.Sprintf("choose one of the workspace's applications with %s: %s", label, shortlist.Join(dirs, ", ", 20))
 	if dirs == nil {
-		message = fmt.Sprintf("%s: %.80q is not a member of an npm, pnpm, Yarn or Bun workspace; launch that directory itself", label, wanted)
+		message = fmt.Sprintf("%s: %.80q is neither a file of the project nor a member of an npm, pnpm, Yarn or Bun workspace; "+
+			"correct it, or launch that directory itself", label, wanted)
 	}
 	return nil, &schema.LaunchError{Usage: true, Option: schema.OptionApp, Message: message}
+}
+
+// chooseOwnerOfFile returns the workspace member that has the chosen file, or root itself.
+func chooseOwnerOfFile(root *project) (*project, error) {
+	owner := root
+	for _, member := range root.memberProjects() {
+		if subpath.Within(root.chosenFile, member.member) {
+			owner = member
+		}
+	}
+	if LanguageOf(owner.chosenFile) != "" || owner.readDockerfile(owner.chosenFile).Image().Base != "" || dockerfileName.MatchString(owner.chosenFile) {
+		return owner, nil
+	}
+	return nil, &schema.LaunchError{Usage: true, Option: schema.OptionApp, Message: fmt.Sprintf(
+		"%s: cannot build from %.80q; name a Dockerfile or a file such as package.json in the project's root, or launch another directory",
+		root.options.appLabel(), root.chosenFile)}
+}
+
+var packageWord = regexp.MustCompile(`[\w@./-]+`)
+
+// membersInStartScript returns the directories of the members that the root's start script names.
+func (p *project) membersInStartScript(members []*project) (dirs []string) {
+	words := packageWord.FindAllString(p.readNodePackage().script("start"), -1)
+	for _, member := range members {
+		selectors := []string{member.member, member.readNodePackage().Name}
+		if slices.ContainsFunc(words, func(word string) bool { return slices.Contains(selectors, path.Clean(word)) }) {
+			dirs = append(dirs, member.member)
+		}
+	}
+	return dirs
 }
 
 // artifactFromTop returns the artifact with paths that are relative to the module's directory.
@@ -120,7 +163,7 @@ func EnclosingWorkspace(dir string) (root, member string) {
 func readWorkspaceAt(root string) buildrules.Workspace {
 	return buildrules.ReadWorkspace(func(name string) string {
 		text, _ := buildrules.ReadFile(filepath.Join(root, name)) // most directories have none
-		return string(text)
+		return textfile.Decode(text)
 	})
 }
 
