@@ -33,7 +33,7 @@ func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifac
 	if err := r.searchedValues().checkBundle(product.Entries); err != nil {
 		return nil, err
 	}
-	artifact, err := r.writeArtifactTar(ctx, s, product.Entries)
+	artifact, err := newLayeredBundle(r, s).writeTars(ctx, product)
 	if err != nil {
 		return nil, err
 	}
@@ -144,17 +144,26 @@ func (r *buildRun) compileInBuildKit(ctx context.Context, s plan.Step, c toolcha
 	}
 	r.logf(s.Name, "compiled in %s, %s", image.Name, image.Digest)
 	s.Artifact.Network = "" // downloading dependencies needs the network; the generated Dockerfile restricts network access per step instead
-	sandbox := toolchain.Sandbox(func(ctx context.Context, dockerfile []byte, files []archive.Entry, dir string) error {
-		_, err := r.buildDockerfileIntoDir(ctx, s, dockerfile, files, dir)
-		var failure *fault.Error
-		if errors.As(err, &failure) && failure.Reason == ReasonImage {
-			failure.Reason = ReasonCompile
-		}
-		return err
-	})
-	product, err := sandbox.Run(ctx, j, s.Language, image.Stored, c)
+	var product compile.Product
+	if compile.NeedsBase(s.Language) {
+		product, err = newLayeredBundle(r, s).runAndReadLayers(ctx, j, image.Stored, c)
+	} else {
+		product, err = r.runAndExportFiles(ctx, s, j, image.Stored, c)
+	}
+	if failure, ok := errors.AsType[*fault.Error](err); ok && failure.Reason == ReasonImage {
+		failure.Reason = ReasonCompile
+	}
 	product.Image, product.ImageDigest = image.Name, image.Digest
 	return product, err
+}
+
+// runAndExportFiles runs the job of a compiled language, whose product is a small part of what its steps write.
+func (r *buildRun) runAndExportFiles(ctx context.Context, s plan.Step, j *compile.Job, image string, c toolchain.Compilation) (compile.Product, error) {
+	sandbox := toolchain.Sandbox(func(ctx context.Context, dockerfile []byte, files []archive.Entry, dir string) error {
+		_, err := r.buildDockerfileIntoDir(ctx, s, dockerfile, files, dir)
+		return err
+	})
+	return sandbox.Run(ctx, j, s.Language, image, c)
 }
 
 func (r *buildRun) logBundleWarnings(s plan.Step, warnings ...string) {

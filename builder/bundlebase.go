@@ -26,7 +26,7 @@ func (r *buildRun) createBundleImage(ctx context.Context, s plan.Step, product c
 	}
 	spec := registry.BundleImage{
 		Layer: artifact.blob, Digest: artifact.built.Digest, Size: artifact.built.Size, Platform: r.platform,
-		Entrypoint: entrypoint, WorkingDir: product.WorkingDir, Env: product.Env, Path: product.Path,
+		Entrypoint: entrypoint, WorkingDir: product.WorkingDir, Env: product.Env, Path: product.Path, Dependencies: artifact.packages,
 		OmitLayer: func(layer registry.StoredBlob) { artifact.baseLayers = append(artifact.baseLayers, layer) },
 	}
 	if err := r.setBaseImageInSpec(ctx, s, &spec, artifact); err != nil {

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"os"
-	"syscall"
 	"time"
 
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/internal/buildkit"
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // diskPollInterval is how often free disk space is checked during a build.
@@ -88,34 +88,33 @@ func (b *Builder) engineDataDir(ctx context.Context) (string, error) {
 
 // checkFreeSpace returns an error if the disk that contains dir has less than the minimum free space.
 func (b *Builder) checkFreeSpace(dir string) error {
-	var disk syscall.Statfs_t
-	if err := syscall.Statfs(dir, &disk); err != nil {
-		if errors.Is(err, os.ErrNotExist) {
-			return nil
-		}
-		return fault.Failed(ReasonWorkingDirectory, "check that the builder can read the directory", "check free disk space in directory %s: %w", dir, err)
+	disk, err := files.ReadSpace(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
 	}
-	size, free := int64(disk.Blocks)*disk.Bsize, int64(disk.Bavail)*disk.Bsize
+	if err != nil {
+		return fault.Failed(ReasonWorkingDirectory, "check that the builder can read the directory", "%w", err)
+	}
 	minFree := b.MinFree
 	if minFree == 0 {
-		minFree = min(DefaultMinFree, size/20)
+		minFree = min(DefaultMinFree, disk.Total/20)
 	}
-	if free >= minFree {
+	if disk.Free >= minFree {
 		return nil
 	}
 	if dir != b.Work {
 		dir = "the container engine's data"
 	}
 	return fault.Failed(ReasonDiskShort, remedyDiskShort,
-		"only %d MiB are free on the disk that contains %s; builds must leave %d MiB free", free>>20, dir, minFree>>20)
+		"only %d MiB are free on the disk that contains %s; builds must leave %d MiB free", disk.Free>>20, dir, minFree>>20)
 }
 
-// DeleteCache deletes the part of BuildKit's cache that no running build uses.
+// DeleteCache deletes the part of BuildKit's cache that no running build uses, and the builder's copies of its layers.
 func (b *Builder) DeleteCache(ctx context.Context) error {
 	if b.BuildKit == "" {
 		return nil
 	}
-	return buildkit.Prune(ctx, b.BuildKit)
+	return errors.Join(os.RemoveAll(b.bundleCachesDir()), buildkit.Prune(ctx, b.BuildKit))
 }
 
 // pruneBuildCache frees disk space for the next build by deleting BuildKit's caches.

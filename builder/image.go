@@ -52,6 +52,7 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 		Dockerfile: source.Dockerfile, Context: source.Context, Args: s.Artifact.Args, Target: s.Artifact.Target, Platforms: s.Artifact.Platforms,
 	}
 	r.warnOfUndeclaredVariables(s, source.Dockerfile)
+	r.warnOfMissingArgs(s, source)
 	var image buildkit.Image
 	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
 		// A build that uses the network may not be reproducible anyway, so it keeps its file times. A

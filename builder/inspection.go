@@ -6,11 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"strings"
 	"sync"
+	"time"
 
 	"github.com/mesh-control/mesh/builder/inspect"
+	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/git"
+	"github.com/mesh-control/mesh/internal/langversion"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/schema"
@@ -95,7 +99,15 @@ func (b *Builder) inspect(ctx context.Context, task inspection.Task, earlierAtte
 	}()
 	ctx, cancel := context.WithTimeout(git.WithServers(ctx, task.Servers), inspection.Timeout)
 	defer cancel()
-	return inspect.Inspector{Work: b.buildsDir(), Limit: b.MaxClone, Policy: b.SourcePolicy}.Inspect(ctx, task.Request)
+	toolchains := ownToolchains(b.Toolchains)
+	if task.Toolchain == "" {
+		return inspect.Inspector{Work: b.buildsDir(), Limit: b.MaxClone, Policy: b.SourcePolicy, Toolchains: toolchains}.Inspect(ctx, task.Request)
+	}
+	version, err := toolchains.OwnVersion(ctx, task.Name, task.Toolchain)
+	if err != nil {
+		return refusedInspection(err.Error())
+	}
+	return inspection.Result{Toolchain: &version}
 }
 
 func refusedInspection(message string) inspection.Result {
@@ -111,4 +123,32 @@ func sealInspectionResult(job inspection.Job, task inspection.Task, result inspe
 		return schema.Sealed{}, fmt.Errorf("encode the result: %w", err)
 	}
 	return pki.Seal(task.AnswerKey, job.Subject(), data)
+}
+
+// toolchainLookupTimeout keeps the download of a large image from delaying a plan.
+const toolchainLookupTimeout = 30 * time.Second
+
+// ownToolchains holds the toolchains of a builder's settings, by language.
+type ownToolchains map[string]toolchain.Toolchain
+
+// OwnVersion returns the version of the toolchain that chooseToolchain prefers to the official images, or "".
+func (all ownToolchains) OwnVersion(ctx context.Context, _, language string) (string, error) {
+	own := all[language]
+	if own == nil {
+		return "", fmt.Errorf("this builder has no toolchain for %.40q", language)
+	}
+	c, contained := own.(*toolchain.Container)
+	if contained && strings.HasPrefix(c.Image, langversion.Image(language, "")) {
+		return "", nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, toolchainLookupTimeout)
+	defer cancel()
+	if !contained {
+		return own.Version(ctx)
+	}
+	separate, err := c.WithImage(ctx, c.Image) // a running build must keep the image that c has pinned
+	if err != nil {
+		return "", err
+	}
+	return separate.Version(ctx)
 }

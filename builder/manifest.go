@@ -92,6 +92,7 @@ func (r *buildRun) verifyArtifactsAndAssembleManifest(ctx context.Context) error
 	manifest.Compose, manifest.URL, manifest.Profiles = r.compose, r.url, r.profiles
 	manifest.BuildVariables, manifest.VariableIDs = r.module.BuildVariables, r.variableIDs
 	manifest.Procfile = r.module.Procfile
+	manifest.RestorePoints = r.module.RestorePoints
 	data, err := schema.Canonical(manifest)
 	if err != nil {
 		return fmt.Errorf("encode manifest: %w", err)

@@ -31,6 +31,7 @@ type stagedArtifact struct {
 	sbom       []byte                // set only for bundles
 	entrypoint []string              // of a bundle's image
 	disk       *checkedDisk          // set once a profile or VM has used the artifact
+	packages   registry.TarFile      // the layer of a bundle's dependencies, if they are not in blob
 	variants   []*stagedArtifact     // a bundle's builds in the order of built.Platforms, if it has several; each has its own blob and sbom
 }
 
@@ -99,13 +100,16 @@ func (r *buildRun) createScratchDir(artifact, purpose string) (string, error) {
 
 // writeArtifactTar packs entries into a tar file in the build directory.
 func (r *buildRun) writeArtifactTar(ctx context.Context, s plan.Step, entries []archive.Entry) (*stagedArtifact, error) {
-	name := filepath.Join(r.dir, s.Name+".tar")
+	return writeTar(ctx, s, filepath.Join(r.dir, s.Name+".tar"), entries, r.maxArtifactSize())
+}
+
+func writeTar(ctx context.Context, s plan.Step, name string, entries []archive.Entry, limit int64) (*stagedArtifact, error) {
 	f, err := os.Create(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	w := &digestWriter{ctx: ctx, w: f, hash: sha256.New(), remaining: r.maxArtifactSize()}
+	w := &digestWriter{ctx: ctx, w: f, hash: sha256.New(), remaining: limit}
 	pack := archive.Pack
 	if compile.NeedsBase(s.Language) && !s.IsSite() { // an interpreted program, which may serve its own files
 		pack = archive.PackDated

@@ -4,12 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"runtime"
 	"strings"
 
+	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/internal/langversion"
+	"github.com/mesh-control/mesh/internal/packaged"
 	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/releasefile"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -27,10 +32,14 @@ func (r *buildRun) toolchainVersions(ctx context.Context) (map[string]string, er
 	}
 	versions := map[string]string{}
 	r.toolchains = map[string]bundleToolchain{}
+	own := map[string]bundleToolchain{} // by language
 	for name, language := range languages {
-		chosen, err := r.chooseToolchain(ctx, name, language, versions[language])
+		chosen, err := r.chooseToolchain(ctx, name, language, own[language])
 		if err != nil {
 			return nil, err
+		}
+		if recipe.ToolchainKey(language, chosen.version) == language {
+			own[language] = chosen
 		}
 		r.toolchains[name], versions[recipe.ToolchainKey(language, chosen.version)] = chosen, chosen.version
 		if c, ok := chosen.Toolchain.(*toolchain.Container); ok {
@@ -45,18 +54,17 @@ func (r *buildRun) toolchainVersions(ctx context.Context) (map[string]string, er
 }
 
 // chooseToolchain returns the official image of the version that a bundle's project declares. It prefers a toolchain that the
-// operator has supplied, if the project accepts its version: an air-gapped mesh has no other. ownVersion is that version, if known.
-func (r *buildRun) chooseToolchain(ctx context.Context, name, language, ownVersion string) (bundleToolchain, error) {
+// operator has supplied, if the project accepts its version: an air-gapped mesh has no other. own is that toolchain, if known.
+func (r *buildRun) chooseToolchain(ctx context.Context, name, language string, own bundleToolchain) (bundleToolchain, error) {
 	tag, allows, err := r.moduleWithClonedFiles().LanguageVersion(name, language)
 	if err != nil {
 		return bundleToolchain{}, err
 	}
-	own := bundleToolchain{r.builder.Toolchains[language], ownVersion}
-	c, contained := own.Toolchain.(*toolchain.Container)
+	c, contained := r.builder.Toolchains[language].(*toolchain.Container)
 	isOfficial := contained && strings.HasPrefix(c.Image, langversion.Image(language, ""))
 	if !isOfficial || r.module.Artifacts[name].DefaultVersion == "" {
 		if own.version == "" {
-			if own.version, err = r.ownToolchainVersion(ctx, language); err != nil {
+			if own, err = r.ownToolchain(ctx, language); err != nil {
 				return own, err
 			}
 		}
@@ -77,22 +85,44 @@ func (r *buildRun) chooseToolchain(ctx context.Context, name, language, ownVersi
 
 const remedyImportToolchain = "if the builder cannot pull that image, supply it with mesh registry import FILE "
 
-// ownToolchainVersion returns the version of the toolchain in the builder's settings.
-func (r *buildRun) ownToolchainVersion(ctx context.Context, language string) (string, error) {
+// ownToolchain returns the toolchain in the builder's settings, or one that gives the same result.
+func (r *buildRun) ownToolchain(ctx context.Context, language string) (bundleToolchain, error) {
+	programs := packagedPrograms{
+		registry: r.builder.Registry, job: r.job, module: r.module.Name, tree: r.result.Tree, dir: filepath.Join(r.dir, "."+packaged.Dir),
+	}
+	own, err := programs.replace(ctx, r.builder.Toolchains[language])
+	if err != nil {
+		r.logf("", "warning: compiling, because the release's programs cannot be read: %v", err)
+	}
 	remedy := "check that the builder's toolchain works"
-	if c, ok := r.builder.Toolchains[language].(*toolchain.Container); ok {
+	c, contained := own.(*toolchain.Container)
+	if contained {
 		remedy = remedyImportToolchain + c.Image
 		if err := r.checkImageCycle(ctx, language+" toolchain image", c.Image); err != nil {
-			return "", err
+			return bundleToolchain{}, err
 		}
 	}
-	version, err := r.builder.Toolchains[language].Version(ctx)
+	version, err := own.Version(ctx)
+	if contained && language == compile.Go && errors.Is(err, releasefile.ErrNoURL) {
+		return publicGo(ctx, c)
+	}
 	var missing *registry.UnpublishedError
 	if errors.As(err, &missing) {
-		return "", classifyUpstreamError(fmt.Errorf("resolve the %s toolchain image: %w", language, err))
+		return bundleToolchain{}, classifyUpstreamError(fmt.Errorf("resolve the %s toolchain image: %w", language, err))
 	}
 	if err != nil {
-		return "", fault.Failed(ReasonNoToolchain, remedy, "get the %s toolchain's version: %w", language, err)
+		return bundleToolchain{}, fault.Failed(ReasonNoToolchain, remedy, "get the %s toolchain's version: %w", language, err)
 	}
-	return version, nil
+	return bundleToolchain{own, version}, nil
+}
+
+// publicGo replaces a Go that the installation has omitted. It has the release's exact version, because a newer one would make Mesh's
+// own modules behind.
+func publicGo(ctx context.Context, omitted *toolchain.Container) (bundleToolchain, error) {
+	public, err := omitted.WithImage(ctx, langversion.Image(compile.Go, strings.TrimPrefix(runtime.Version(), "go")))
+	if err != nil {
+		return bundleToolchain{}, fault.Failed(ReasonNoToolchain, "to install Go, "+releasefile.Remedy,
+			"this mesh was installed without Go, and cannot pull the public image: %w", err)
+	}
+	return bundleToolchain{public, runtime.Version()}, nil
 }

@@ -76,3 +76,12 @@ func (r *buildRun) warnOfUndeclaredVariables(s plan.Step, dockerfile []byte) {
 		}
 	}
 }
+
+// warnOfMissingArgs reports the arguments of a Dockerfile that the config has, and that the build does not get.
+func (r *buildRun) warnOfMissingArgs(s plan.Step, image *plan.Image) {
+	for _, name := range r.access.ConfigNames {
+		if _, given := s.Artifact.Args[name]; !given && image.DeclaresArg(name) {
+			r.logf(s.Name, "warning: %s", buildrules.DescribeMissingArg(name))
+		}
+	}
+}

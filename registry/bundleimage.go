@@ -43,6 +43,16 @@ type BundleImage struct {
 	// SharedLayer, if set, is the digest of a layer of SharedFrom to add above the base image. It requires OmitLayer.
 	SharedLayer string
 	SharedFrom  StoredImage
+
+	// Dependencies, if it has a digest, is the layer directly under the bundle's.
+	Dependencies TarFile
+}
+
+// TarFile is an uncompressed layer.
+type TarFile struct {
+	Path   string // empty if the repository that the image is pushed to already has the layer
+	Digest string
+	Size   int64
 }
 
 // BundleImage writes the image as an OCI layout into dir, for [Client.PushImageLayout]. The result is
@@ -85,6 +95,14 @@ func (c *Client) BundleImage(ctx context.Context, dir string, b BundleImage) (Im
 			return Image{}, err
 		}
 		layers = append(layers, tarLayer(digest, int64(len(b.BaseLayer))))
+	}
+	if b.Dependencies.Digest != "" {
+		layers = append(layers, tarLayer(b.Dependencies.Digest, b.Dependencies.Size))
+	}
+	if b.Dependencies.Path != "" {
+		if err := os.Link(b.Dependencies.Path, blobPath(dir, b.Dependencies.Digest)); err != nil && !os.IsExist(err) {
+			return Image{}, err
+		}
 	}
 	if err := os.Link(b.Layer, blobPath(dir, b.Digest)); err != nil && !os.IsExist(err) {
 		return Image{}, err

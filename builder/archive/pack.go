@@ -32,6 +32,8 @@ type Entry struct {
 	Size   int64
 	Target string
 	Open   func() (io.ReadCloser, error)
+	// ContentID, if set, identifies a file's content, so that the file need not be read to recognise it.
+	ContentID string
 }
 
 // Text returns a file entry with the given content.

@@ -68,9 +68,9 @@ func describeInvalidName(name string) string {
 		return "contains a NUL byte"
 	case !utf8.ValidString(name):
 		return "is not valid UTF-8"
-	case slices.Contains(strings.Split(name, "/"), ".."):
+	case strings.Contains(name, "..") && slices.Contains(strings.Split(name, "/"), ".."):
 		return `contains ".."`
-	case slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool { return len(part) > maxName }):
+	case len(name) > maxName && slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool { return len(part) > maxName }):
 		return fmt.Sprintf("has a component of more than %d bytes", maxName)
 	}
 	return ""

@@ -34,6 +34,8 @@ type Product struct {
 	Path       []string
 	// Components are the third-party packages that the bundle was built from.
 	Components []Component
+	// IsDependency, if set, reports whether an entry belongs to an installed package, which an edit of the source leaves unchanged.
+	IsDependency func(name string) bool
 }
 
 // Supported languages.
@@ -159,6 +161,8 @@ type Job struct {
 	RunsCode string
 	// Finish assembles the compiled bundle from the files that the steps left in the directory [Job.Collect].
 	Finish func(collected []archive.Entry) (Product, error)
+	// Install describes the steps that BuildKit runs before it copies the source. The caller may reset it.
+	Install Install
 }
 
 func (j *Job) addWarning(format string, args ...any) {

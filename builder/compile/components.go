@@ -18,6 +18,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 // Component is a third-party dependency of a bundle, as listed in its SBOM.
@@ -113,7 +114,7 @@ func listNPMLockDependencies(src sourceFiles, _ Product) ([]Component, error) {
 	if !src.hasFile(name) {
 		return nil, nil
 	}
-	var p packageJSON
+	var p format.PackageJSON
 	if err := readRequiredJSONFile(src, "package.json", &p); err != nil {
 		return nil, err
 	}
@@ -179,10 +180,17 @@ func listRustDependencies(src sourceFiles, _ Product) ([]Component, error) {
 
 // listInstalledNodePackages lists the packages found in node_modules.
 func listInstalledNodePackages(app sourceFiles) []Component {
+	var manifests []string
+	for file := range app {
+		if strings.HasSuffix(file, "/package.json") && installedPackage.MatchString(file) {
+			manifests = append(manifests, file)
+		}
+	}
+	slices.Sort(manifests)
 	found := []Component{}
-	for _, e := range app.entries() {
+	for _, file := range manifests {
 		var p struct{ Name, Version string }
-		if !installedPackage.MatchString(e.Name) || readRequiredJSONFile(app, e.Name, &p) != nil || p.Name == "" {
+		if readRequiredJSONFile(app, file, &p) != nil || p.Name == "" {
 			continue
 		}
 		namespace, name := path.Split(p.Name)
@@ -199,7 +207,7 @@ func listPythonDependencies(_ sourceFiles, p Product) ([]Component, error) {
 	for _, e := range p.Entries {
 		if dir, ok := strings.CutSuffix(e.Name, ".dist-info/WHEEL"); ok {
 			name, version, _ := cutLast(path.Base(dir), "-")
-			found = append(found, Component{Type: "pypi", Name: normalizePackageName(name), Version: version})
+			found = append(found, Component{Type: "pypi", Name: format.PythonPackageName(name), Version: version})
 		}
 	}
 	return found, nil

@@ -1,13 +1,8 @@
 package compile
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
-
-	"github.com/pelletier/go-toml/v2"
-
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 // readRequiredJSONFile decodes the named JSON file. A missing file is an error.
@@ -19,12 +14,7 @@ func readRequiredJSONFile(src sourceFiles, name string, into any) error {
 	if err != nil {
 		return err
 	}
-	err = json.Unmarshal(data, into)
-	var syntax *json.SyntaxError
-	if errors.As(err, &syntax) {
-		return fault.Failed(ReasonSource, "", "read %s: line %d: %w", name, bytes.Count(data[:syntax.Offset], []byte("\n"))+1, err)
-	}
-	if err != nil {
+	if err := format.ParseJSON(string(data), into); err != nil {
 		return fault.Failed(ReasonSource, "", "read %s: %w", name, err)
 	}
 	return nil
@@ -36,13 +26,7 @@ func decodeTOML(src sourceFiles, name string, into any) error {
 	if err != nil {
 		return err
 	}
-	err = toml.Unmarshal(data, into)
-	var syntax *toml.DecodeError
-	if errors.As(err, &syntax) {
-		line, _ := syntax.Position()
-		return fault.Failed(ReasonSource, "", "read TOML file %s: line %d: %w", name, line, err)
-	}
-	if err != nil {
+	if err := format.ParseTOML(string(data), into); err != nil {
 		return fault.Failed(ReasonSource, "", "read TOML file %s: %w", name, err)
 	}
 	return nil

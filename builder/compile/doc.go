@@ -19,8 +19,8 @@
 //
 // # Bundles
 //
-//   - A bundle is one tar, which archive resources use too. Interpreted projects are under app/, so the tar fits on
-//     any base.
+//   - A bundle is one tar, which archive resources use too. If only containers and jobs use it, the files of
+//     [Product.IsDependency] are in a layer of the image instead. Interpreted projects are under app/, so they fit on any base.
 //   - uv and Poetry locks become pip requirements. This needs no extra tool and works air-gapped. A Poetry 1 lock
 //     with two versions of one package is refused.
 //   - pnpm and Yarn come from the npm registry, so mirrors and credentials apply and Corepack is not needed.

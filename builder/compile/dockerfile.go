@@ -1,13 +1,13 @@
 package compile
 
 import (
-	"encoding/json"
 	"fmt"
 	"path"
 	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/buildrules"
 )
 
 // toolsDirectory is the npm prefix, under the home directory, in which pnpm or Yarn is installed.
@@ -31,24 +31,29 @@ func (j *Job) Dockerfile(language, image string, secrets []string) ([]byte, erro
 		// The "seed" stage supplies the initial content of Go's build cache mount. WORKDIR creates the cache
 		// directory if the image has none.
 		"FROM " + image + " AS seed", "USER 0:0", "WORKDIR " + at.Cache(goBuildCache),
-		"FROM " + image + " AS build", "USER 0:0", "WORKDIR " + at.Out, "WORKDIR " + at.Tmp, "WORKDIR " + at.Home,
+		"FROM " + image + " AS " + installStage, "USER 0:0", "WORKDIR " + at.Out, "WORKDIR " + at.Tmp, "WORKDIR " + at.Home,
 		fmt.Sprintf("ENV HOME=%s TMPDIR=%s PATH=%s/%s/bin:%s:$PATH", at.Home, at.Tmp, at.Home, toolsDirectory, strings.Join(Path(language), ":")),
-		"COPY . " + at.Src,
 	}
-	for _, s := range j.Steps {
-		for _, variable := range s.Env {
-			name, value, _ := strings.Cut(variable, "=")
-			lines = append(lines, "ENV "+name+"="+quoteForDockerfile(value))
-		}
-		var args strings.Builder
-		encoder := json.NewEncoder(&args)
-		encoder.SetEscapeHTML(false) // keep characters such as & readable in the build log
-		if err := encoder.Encode(s.Args); err != nil {
-			return nil, err
-		}
-		lines = append(lines, "WORKDIR "+quoteForDockerfile(s.Directory(at)),
-			"RUN "+strings.Join(dockerfileRunFlags(s, language, secrets), " ")+" "+strings.TrimSpace(args.String()))
+	if len(j.Install.Inputs) > 0 {
+		lines = append(lines, "COPY --parents "+buildrules.JSONWords(append(slices.Clone(j.Install.Inputs), at.Src+"/")))
 	}
+	dir := at.Home
+	addSteps := func(steps []Step) {
+		for _, s := range steps {
+			for _, variable := range s.Env {
+				name, value, _ := strings.Cut(variable, "=")
+				lines = append(lines, "ENV "+name+"="+quoteForDockerfile(value))
+			}
+			if dir != s.Directory(at) { // each WORKDIR costs a layer
+				dir = s.Directory(at)
+				lines = append(lines, "WORKDIR "+quoteForDockerfile(dir))
+			}
+			lines = append(lines, "RUN "+strings.Join(dockerfileRunFlags(s, language, secrets), " ")+" "+buildrules.JSONWords(s.Args))
+		}
+	}
+	addSteps(j.Steps[:j.Install.Steps])
+	lines = append(lines, buildStageLine, "COPY . "+at.Src)
+	addSteps(j.Steps[j.Install.Steps:])
 	lines = append(lines, "FROM scratch", "ARG PRODUCT="+quoteForDockerfile(j.Collect), "COPY --from=build ${PRODUCT}/ /")
 	if slices.ContainsFunc(lines, func(line string) bool { return strings.ContainsAny(line, "\r\n") }) {
 		return nil, fault.Failed(ReasonSource, "remove the line break",

@@ -2,7 +2,6 @@ package compile
 
 import (
 	"cmp"
-	"encoding/json"
 	"maps"
 	"path"
 	"slices"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 var node = language{
@@ -21,36 +21,13 @@ var node = language{
 	components: listNPMLockDependencies,
 }
 
-type packageJSON struct {
-	Name         string            `json:"name"`
-	Version      any               `json:"version"`
-	Main         string            `json:"main"`
-	Bin          json.RawMessage   `json:"bin"`
-	Scripts      map[string]string `json:"scripts"`
-	Dependencies map[string]string `json:"dependencies"`
-	Development  map[string]string `json:"devDependencies"`
-	Optional     map[string]string `json:"optionalDependencies"`
-	Manager      string            `json:"packageManager"`
-	Engines      any               `json:"engines"`
-	Workspaces   json.RawMessage   `json:"workspaces"`
-}
-
-// allDependencies merges dependencies, devDependencies and optionalDependencies.
-func (p packageJSON) allDependencies() map[string]string {
-	all := map[string]string{}
-	maps.Copy(all, p.Development)
-	maps.Copy(all, p.Optional)
-	maps.Copy(all, p.Dependencies)
-	return all
-}
-
 // nodeProject is the Node package being built, which may be a member of a workspace.
 type nodeProject struct {
 	Options
 	tree     sourceFiles
-	pkg      packageJSON
+	pkg      format.PackageJSON
 	root     string // directory of the lock file
-	rootPkg  packageJSON
+	rootPkg  format.PackageJSON
 	yarnLock archive.Entry // the original yarn.lock; the build may use a copy whose URLs point to the package mirror
 	command  string        // start command, from the Procfile or scripts.start
 	// preferMain takes the entrypoint from "bin" or "main" in package.json, even if there is a Procfile or
@@ -99,12 +76,12 @@ func loadNodeProject(tree sourceFiles, o Options) (*nodeProject, error) {
 	}
 	n.rootPkg = n.pkg
 	if o.workspace != "" {
-		n.rootPkg = packageJSON{}
+		n.rootPkg = format.PackageJSON{}
 		if err := readRequiredJSONFile(tree, path.Join(n.root, "package.json"), &n.rootPkg); err != nil {
 			return nil, err
 		}
 	} else if root, ok := tree.nearestDirWith(o.Dir, nodeLockFiles...); ok && root != n.root {
-		var parent packageJSON
+		var parent format.PackageJSON
 		if err := readRequiredJSONFile(tree, path.Join(root, "package.json"), &parent); err != nil {
 			return nil, err
 		}
@@ -113,7 +90,7 @@ func loadNodeProject(tree sourceFiles, o Options) (*nodeProject, error) {
 		}
 	}
 	n.command, n.yarnLock = n.startCommand(), tree[path.Join(n.root, yarnLock)]
-	declared := n.pkg.allDependencies()
+	declared := n.pkg.AllDependencies()
 	for _, name := range slices.Sorted(maps.Keys(declared)) {
 		kind, target, _ := strings.Cut(declared[name], ":")
 		if strings.HasPrefix(kind, "../") {
@@ -152,20 +129,22 @@ func (n *nodeProject) isVendored() bool {
 // missingDependencies lists the runtime dependencies that Node would not find.
 func (n *nodeProject) missingDependencies(exists func(name string) bool) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(n.pkg.Dependencies)), func(name string) bool {
-		_, optional := n.pkg.Optional[name]
+		_, optional := n.pkg.OptionalDependencies[name]
 		return optional || slices.ContainsFunc(pathAndAncestors(n.Dir), func(dir string) bool { return exists(path.Join(dir, "node_modules", name)) })
 	})
 }
 
 func (n *nodeProject) assembleNodeBundle(collected []archive.Entry) (Product, error) {
-	app := newSourceFiles(prefixEntries(collected, "", isPackageManagerStateFile))
+	app := newSourceFiles(collected)
+	maps.DeleteFunc(app, func(name string, _ archive.Entry) bool { return isPackageManagerStateFile(name) })
 	if len(n.Private) > 0 { // the compiler's cache can hold the environment
 		maps.DeleteFunc(app, func(name string, _ archive.Entry) bool { return strings.Contains(name, ".next/cache/") })
 	}
 	if n.yarnLock.Name != "" {
 		app[n.yarnLock.Name] = n.yarnLock
 	}
-	if missing := n.missingDependencies(app.hasFileOrDir); len(missing) > 0 {
+	isInstalled := func(dir string) bool { return app.hasFile(dir+"/package.json") || app.hasFileOrDir(dir) } // the first test saves a scan
+	if missing := n.missingDependencies(isInstalled); len(missing) > 0 {
 		return Product{}, fault.Failed(ReasonCompile, "update and commit the lock file, and check the package manager's configuration",
 			"package.json depends on %s, which is missing from node_modules after installation", strings.Join(missing, ", "))
 	}
@@ -179,8 +158,9 @@ func (n *nodeProject) assembleNodeBundle(collected []archive.Entry) (Product, er
 	// Omit lock files that the build generated: they contain the package mirror's URL, which must stay out of
 	// the image.
 	p.Entries = prefixEntries(app.entries(), AppDirectory, func(name string) bool {
-		return path.Dir(name) == n.root && slices.Contains(nodeLockFiles, path.Base(name)) && !n.tree.hasFile(name)
+		return slices.Contains(nodeLockFiles, path.Base(name)) && path.Dir(name) == n.root && !n.tree.hasFile(name)
 	})
+	p.IsDependency = isInNodePackage
 	p.Components = listInstalledNodePackages(app)
 	if n.detectPackageManager() != "npm" {
 		return p, nil
@@ -190,14 +170,21 @@ func (n *nodeProject) assembleNodeBundle(collected []archive.Entry) (Product, er
 	return p, err
 }
 
+// isInNodePackage reports whether a file is in node_modules, but not in a directory such as .vite, which each build writes.
+func isInNodePackage(name string) bool {
+	_, rest, found := strings.Cut(name, "/node_modules/")
+	dir, _, _ := strings.Cut(rest, "/")
+	return found && (!strings.HasPrefix(dir, ".") || slices.Contains([]string{".bin", ".pnpm", ".prisma"}, dir))
+}
+
 // findUncompiledNativeAddon returns the directory of a package that has a binding.gyp but no .node binary, or
 // "". It skips packages with optional dependencies, which usually supply a prebuilt binary.
 func findUncompiledNativeAddon(app sourceFiles) string {
 	for _, e := range app.entries() {
 		dir := path.Dir(e.Name)
-		var p packageJSON
+		var p format.PackageJSON
 		if path.Base(e.Name) != "binding.gyp" || (dir != "." && !installedPackage.MatchString(dir+"/package.json")) ||
-			readRequiredJSONFile(app, path.Join(dir, "package.json"), &p) != nil || len(p.Optional) > 0 {
+			readRequiredJSONFile(app, path.Join(dir, "package.json"), &p) != nil || len(p.OptionalDependencies) > 0 {
 			continue
 		}
 		if !slices.ContainsFunc(app.subtree(dir).entries(), func(e archive.Entry) bool { return path.Ext(e.Name) == ".node" }) {

@@ -26,7 +26,7 @@ var nodeLockFiles = []string{"npm-shrinkwrap.json", "package-lock.json", pnpmLoc
 // detectPackageManager infers the project's package manager from its lock file. If the project has no lock
 // file, or has both a pnpm and a Yarn lock file, it consults the "packageManager" field of package.json.
 func (n *nodeProject) detectPackageManager() string {
-	named, _, _ := strings.Cut(n.rootPkg.Manager, "@")
+	named, _, _ := strings.Cut(n.rootPkg.PackageManager, "@")
 	switch {
 	case n.hasNPMLock() || !n.needsDependencyInstall():
 		return "npm"
@@ -43,16 +43,22 @@ func (n *nodeProject) detectPackageManager() string {
 }
 
 func (n *nodeProject) needsDependencyInstall() bool {
-	return n.hasNPMLock() || ((len(n.pkg.allDependencies()) > 0 || n.inWorkspace()) && !n.isVendored())
+	return n.hasNPMLock() || ((len(n.pkg.AllDependencies()) > 0 || n.inWorkspace()) && !n.isVendored())
 }
 
-var gitHooks = regexp.MustCompile(`husky|lefthook|git-hooks|\bgit\s`)
+func (n *nodeProject) installInputs() buildrules.NodeInputs {
+	src := n.tree.subtree(n.root)
+	return buildrules.ReadNodeInputs(slices.Sorted(maps.Keys(src)), func(name string) string {
+		text, _ := src.read(name) // the installation reports an unreadable file
+		return string(text)
+	})
+}
 
 // shouldRunPrepareScript reports whether the build should run the "prepare" script in package.json. A script
 // that installs git hooks, as most do, is not run.
 func (n *nodeProject) shouldRunPrepareScript() bool {
 	script := n.pkg.Scripts["prepare"]
-	return script != "" && !gitHooks.MatchString(script)
+	return script != "" && !buildrules.InstallsGitHooks(script)
 }
 
 func (n *nodeProject) hasInstallScript() bool {
@@ -107,7 +113,7 @@ func (n *nodeProject) readNPMLock(j *Job) (packageLock, error) {
 		return packageLock{}, nil
 	}
 	if !n.hasNPMLock() {
-		names := cmp.Or(strings.Join(slices.Sorted(maps.Keys(n.pkg.allDependencies())), ", "), "its workspaces")
+		names := cmp.Or(strings.Join(slices.Sorted(maps.Keys(n.pkg.AllDependencies())), ", "), "its workspaces")
 		return packageLock{}, j.allowUnlockedDependencies(fault.Failed(ReasonNotLocked, remedyNPMLock,
 			"package.json depends on %s, and there is no package-lock.json", names))
 	}
@@ -134,6 +140,7 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 	env, unlocked, builds := n.npmEnvironment(at), j.NeedsSandbox != nil, n.buildDirectories()
 	n.preferMain = !n.usesDefaultBaseImage() && !unlocked && n.Dir == ""
 	development := len(builds) > 0 || n.needsDevDependencies() || (n.Sandbox && n.hasInstallScript())
+	inputs := n.installInputs()
 	if n.needsDependencyInstall() {
 		fetch := Step{What: "fetch dependencies", Dir: n.root, Env: env, Network: unlocked || lock.needsDownload(), Caches: true, Secrets: true}
 		fetch.Args = []string{"npm", "ci", "--ignore-scripts", "--omit=dev"}
@@ -147,6 +154,9 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 			fetch.Args = append(fetch.Args, "--offline")
 		}
 		j.Steps = append(j.Steps, fetch)
+		if !inputs.FetchNeedsSource {
+			j.runBeforeSource(n.tree, n.root, inputs.Paths)
+		}
 	}
 	if !n.allowsNetwork() {
 		env = mergeEnv(env, []string{"npm_config_cache=" + at.Tmp + "/npm", "npm_config_offline=true"})
@@ -160,6 +170,9 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 	}
 	if n.Sandbox && (unlocked || len(scripted) > 0) {
 		run("run install scripts", n.root, wrapCommandWithNodeHeaders("npm", "rebuild", "--foreground-scripts")...)
+		if !inputs.NeedsSource() {
+			j.runBeforeSource(n.tree, n.root, inputs.Paths)
+		}
 	} else if len(scripted) > 0 {
 		j.addWarning("skipped the install scripts of %s: they require BuildKit with network access turned on", strings.Join(scripted, ", "))
 	}
@@ -187,7 +200,7 @@ func (n *nodeProject) addSkipMigrationStep(j *Job, env []string) {
 }
 
 func (n *nodeProject) shouldPruneDevDependencies() bool {
-	return len(n.pkg.Development) > 0 && !n.needsDevDependencies()
+	return len(n.pkg.DevDependencies) > 0 && !n.needsDevDependencies()
 }
 
 // packageManager holds the commands and environment for one version of pnpm or Yarn.
@@ -207,7 +220,7 @@ var (
 // pinnedPackageManagerVersion returns the version that "packageManager" in package.json sets for the named
 // tool, or "".
 func (n *nodeProject) pinnedPackageManagerVersion(name string) string {
-	if m := managerVersion.FindStringSubmatch(n.rootPkg.Manager); m != nil && m[1] == name {
+	if m := managerVersion.FindStringSubmatch(n.rootPkg.PackageManager); m != nil && m[1] == name {
 		return m[2]
 	}
 	return ""
@@ -310,6 +323,10 @@ func (n *nodeProject) addPnpmOrYarnSteps(j *Job, name string, at Place) error {
 			Args: []string{"npm", "install", "--global", "--prefix", path.Join(at.Home, toolsDirectory), m.spec},
 		},
 		Step{What: "install dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: wrapCommandWithNodeHeaders(m.install...)})
+	j.Install.Steps = 1 // the package manager itself needs no file
+	if inputs := n.installInputs(); !inputs.NeedsSource() {
+		j.runBeforeSource(n.tree, n.root, inputs.Paths)
+	}
 	n.addSkipMigrationStep(j, env)
 	// With Yarn, the build script also gets the build secrets: every Yarn command fails if its configuration
 	// refers to an unset environment variable.

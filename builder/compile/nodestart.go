@@ -9,18 +9,19 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 // startCommand returns the application's start command from the Procfile, or else from scripts.start in package.json.
 func (n *nodeProject) startCommand() string {
-	return buildrules.NodeCommand(cmp.Or(procfileCommand(n.tree.subtree(n.Dir)), "npm start"), n.pkg.Scripts, n.pkg.allDependencies())
+	return buildrules.NodeCommand(cmp.Or(procfileCommand(n.tree.subtree(n.Dir)), "npm start"), n.pkg.Scripts, n.pkg.AllDependencies())
 }
 
 // needsDevDependencies reports whether development packages may be needed at run time, as with a
 // start command of "nest start" or "node -r ts-node/register app.ts".
 func (n *nodeProject) needsDevDependencies() bool {
 	for name := range n.pkg.Dependencies {
-		if n.pkg.Development[name] != "" { // npm treats a package in both dependencies and devDependencies as development-only
+		if n.pkg.DevDependencies[name] != "" { // npm treats a package in both dependencies and devDependencies as development-only
 			return true
 		}
 	}
@@ -28,7 +29,7 @@ func (n *nodeProject) needsDevDependencies() bool {
 	if n.Container && (loadsTypeScript || slices.ContainsFunc(n.Entrypoints, n.mayRunDevPackage)) {
 		return true
 	}
-	main, _ := n.pkg.mainFile()
+	main, _ := nodeMainFile(n.pkg)
 	if startsMain := n.preferMain && n.entryFileExists(n.tree, main); startsMain || !n.Container || n.OwnStart {
 		return false
 	}
@@ -57,14 +58,14 @@ func (n *nodeProject) refersToDevPackage(word string) bool {
 	if program, ok := strings.CutPrefix(word, ".bin/"); ok {
 		return n.pkg.Dependencies[program] == ""
 	}
-	return slices.ContainsFunc(pathAndAncestors(word), func(name string) bool { return n.pkg.Development[name] != "" })
+	return slices.ContainsFunc(pathAndAncestors(word), func(name string) bool { return n.pkg.DevDependencies[name] != "" })
 }
 
 // chooseEntrypoint decides how a container starts the Node project. In the returned Product, it sets only the
 // fields for the start command, working directory and environment.
 func (n *nodeProject) chooseEntrypoint(exists func(file string) bool) Product {
 	dir := path.Join("/", AppDirectory, n.Dir)
-	main, unclear := n.pkg.mainFile()
+	main, unclear := nodeMainFile(n.pkg)
 	hasMain := unclear == "" && exists(main)
 	var p Product
 	if hasMain {
@@ -98,9 +99,9 @@ func (n *nodeProject) entryFileExists(app sourceFiles, file string) bool {
 	return slices.ContainsFunc(append(pathAndAncestors(file), file+".js", path.Join(file, "index.js"), path.Join(file, "package.json")), app.hasFile)
 }
 
-// mainFile returns the package's entry point. It tries "bin" in package.json, then "main", then index.js. A
+// nodeMainFile returns the package's entry point. It tries "bin" in package.json, then "main", then index.js. A
 // "bin" with several entries is ambiguous and produces an error message instead.
-func (p packageJSON) mainFile() (file, errorMessage string) {
+func nodeMainFile(p format.PackageJSON) (file, errorMessage string) {
 	var single string
 	var several map[string]string
 	if json.Unmarshal(p.Bin, &single) != nil && json.Unmarshal(p.Bin, &several) == nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 // buildDirectories returns the packages whose build scripts run, in order. A workspace member that "package" selects comes after
@@ -14,7 +15,7 @@ import (
 func (n *nodeProject) buildDirectories() (dirs []string) {
 	type member struct {
 		dir string
-		pkg packageJSON
+		pkg format.PackageJSON
 	}
 	unvisited := map[string]member{} // by name
 	if n.workspace != "" {
@@ -30,7 +31,7 @@ func (n *nodeProject) buildDirectories() (dirs []string) {
 	var visit func(member)
 	visit = func(m member) {
 		delete(unvisited, m.pkg.Name)
-		for _, name := range slices.Sorted(maps.Keys(m.pkg.allDependencies())) {
+		for _, name := range slices.Sorted(maps.Keys(m.pkg.AllDependencies())) {
 			if dependency, found := unvisited[name]; found {
 				visit(dependency)
 			}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 const poetryLock = "poetry.lock"
@@ -58,10 +59,10 @@ func (p *pythonProject) readPoetryLock(file string) ([]dependencyEdge, error) {
 	// Poetry 1 does not record each package's dependency groups or environment markers, so derive them from
 	// the dependency graph.
 	for _, pkg := range lock.Package {
-		if d := graph[normalizePackageName(pkg.Name)]; d != nil {
+		if d := graph[format.PythonPackageName(pkg.Name)]; d != nil {
 			d.edges = map[string][]dependencyEdge{"": graph.dependencyEdges(pkg.Dependencies, "", nil)}
 			for extra, members := range pkg.Extras {
-				d.edges[normalizePackageName(extra)] = graph.dependencyEdges(pkg.Dependencies, extra, members)
+				d.edges[format.PythonPackageName(extra)] = graph.dependencyEdges(pkg.Dependencies, extra, members)
 			}
 		}
 	}
@@ -70,7 +71,7 @@ func (p *pythonProject) readPoetryLock(file string) ([]dependencyEdge, error) {
 
 func (pkg poetryPackage) toLockedDistribution(files []lockedFile) *lockedDistribution {
 	d := &lockedDistribution{
-		name: normalizePackageName(pkg.Name), version: pkg.Version, hashes: collectSHAHashes(files),
+		name: format.PythonPackageName(pkg.Name), version: pkg.Version, hashes: collectSHAHashes(files),
 		hasWheel: slices.ContainsFunc(files, func(f lockedFile) bool { return strings.HasSuffix(f.File, ".whl") }),
 	}
 	switch s := pkg.Source; s.Type {
@@ -94,7 +95,7 @@ type poetryGraph map[string]*lockedDistribution
 func (g poetryGraph) dependencyEdges(dependencies map[string]any, extra string, extraRequirements []string) []dependencyEdge {
 	var edges []dependencyEdge
 	for _, name := range slices.Sorted(maps.Keys(dependencies)) {
-		to := g[normalizePackageName(name)]
+		to := g[format.PythonPackageName(name)]
 		if to == nil { // the lock file omits "python" itself, and packages needed only on unsupported Python versions
 			continue
 		}
@@ -150,7 +151,7 @@ func environmentMarkerFromPoetry(table map[string]any) string {
 func evaluateExtraMarker(marker, extra string) string {
 	return extraMarker.ReplaceAllStringFunc(marker, func(test string) string {
 		m := extraMarker.FindStringSubmatch(test)
-		if (normalizePackageName(m[2]) == normalizePackageName(extra)) == (m[1] == "==") {
+		if (format.PythonPackageName(m[2]) == format.PythonPackageName(extra)) == (m[1] == "==") {
 			return `os_name == "posix"`
 		}
 		return `os_name != "posix"`

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 var python = language{
@@ -34,30 +35,14 @@ const (
 //go:embed install_wheels.py
 var installWheels string
 
-type pyproject struct {
-	Project struct {
-		Name, Version string
-		Dependencies  []string
-		Python        string `toml:"requires-python"`
-		Dynamic       []string
-		Scripts       map[string]string
-	}
-	Tool struct {
-		Poetry struct {
-			Name, Version string
-			Dependencies  map[string]any
-			Scripts       map[string]any
-		}
-	}
-}
-
 // pythonProject is a project and the dependencies to install for it.
 type pythonProject struct {
 	Options
-	pyproject
+	format.Pyproject
 	tree, src sourceFiles
 	hashed    string   // path of a requirements file in which every requirement has a hash
 	unhashed  []string // pip arguments for the requirements that have no hash
+	listed    []string // the lines of requirements.txt and its includes, unless the project is locked
 	options   []string // pip options such as --find-links and --extra-index-url
 	required  []string // names of the packages that must be installed for the build to succeed
 	offline   bool     // every dependency is vendored, so pip needs no network
@@ -68,7 +53,7 @@ type pythonProject struct {
 
 func planPythonBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	p := &pythonProject{Options: o, tree: tree, src: tree.subtree(o.Dir)}
-	if err := decodeTOML(p.src, "pyproject.toml", &p.pyproject); err != nil {
+	if err := decodeTOML(p.src, "pyproject.toml", &p.Pyproject); err != nil {
 		return nil, err
 	}
 	p.offline = p.src.hasDir(wheels)
@@ -85,6 +70,9 @@ func planPythonBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	j.Finish = func([]archive.Entry) (Product, error) { return product, nil }
 	if p.hashed != "" || p.unhashed != nil {
 		p.addPipSteps(j, at)
+		if inputs, enough := p.installInputs(); enough {
+			j.runBeforeSource(tree, ".", inputs)
+		}
 		j.Finish = func(collected []archive.Entry) (Product, error) {
 			return p.addPipPackagesToBundle(product, newSourceFiles(collected))
 		}
@@ -152,7 +140,7 @@ func (p *pythonProject) checkLockHasRequiredPackages(file, remedy string, lines 
 // useUnlockedRequirements configures pip to install the dependencies in requirements.txt and pyproject.toml,
 // for a project without a lock file.
 func (p *pythonProject) useUnlockedRequirements(j *Job, cause error) error {
-	lines, err := readRequirements(p.tree, p.Dir, path.Join(p.Dir, requirements), map[string]bool{})
+	lines, err := readRequirements(p.tree, p.Dir, path.Join(p.Dir, requirements))
 	if err != nil {
 		return err
 	}
@@ -162,6 +150,7 @@ func (p *pythonProject) useUnlockedRequirements(j *Job, cause error) error {
 	declared := slices.DeleteFunc(slices.Clone(p.Project.Dependencies), func(d string) bool {
 		return slices.ContainsFunc(lines, func(line string) bool { return requirementPackageName(line) == requirementPackageName(d) })
 	})
+	p.listed = lines
 	p.addRequirements(lines)
 	switch {
 	case len(declared) > 0:

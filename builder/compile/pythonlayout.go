@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 // packagesDirectory is the directory under [AppDirectory] for installed dependencies that are found through
@@ -128,7 +129,7 @@ func (p *pythonProject) layOutBundleUsingPythonPath(projectFiles sourceFiles) (P
 }
 
 func (p *pythonProject) normalizedProjectName() string {
-	return normalizePackageName(cmp.Or(p.Project.Name, p.Tool.Poetry.Name))
+	return format.PythonPackageName(cmp.Or(p.Project.Name, p.Tool.Poetry.Name))
 }
 
 var (
@@ -178,7 +179,7 @@ func (p *pythonProject) addPipPackagesToBundle(product Product, installed source
 	var names []string
 	for i := range product.Components {
 		c := &product.Components[i]
-		c.Type, c.Name = "pypi", normalizePackageName(c.Name)
+		c.Type, c.Name = "pypi", format.PythonPackageName(c.Name)
 		names = append(names, c.Name)
 	}
 	if missing := p.formatMissingPackageNames(names); missing != "" {
@@ -189,6 +190,8 @@ func (p *pythonProject) addPipPackagesToBundle(product Product, installed source
 	if p.zipapp {
 		dir = AppDirectory
 	}
+	fromPip := map[string]bool{}
+	product.IsDependency = func(name string) bool { return fromPip[name] }
 	for _, e := range prefixEntries(installed.entries(), "", p.isNonReproduciblePipFile) {
 		name := e.Name
 		if strings.HasPrefix(name, "bin/") {
@@ -200,6 +203,7 @@ func (p *pythonProject) addPipPackagesToBundle(product Product, installed source
 				"file conflict: the project contains %s, which a dependency also installs", name)
 		}
 		all[e.Name] = e
+		fromPip[e.Name] = true
 	}
 	product.Entries = all.entries()
 	return product, nil

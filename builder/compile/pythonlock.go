@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 // lockedDistribution is a package of uv.lock or poetry.lock.
@@ -83,7 +84,7 @@ func reachableDistributions(roots []dependencyEdge) (map[*lockedDistribution]*in
 				term = append(slices.Clone(term), edge.marker)
 			}
 			for _, extra := range append([]string{""}, edge.extras...) {
-				extra = normalizePackageName(extra)
+				extra = format.PythonPackageName(extra)
 				if byExtra[extra] == nil {
 					byExtra[extra] = map[*lockedDistribution]*installCondition{}
 				}
@@ -190,7 +191,7 @@ func (p *pythonProject) requirementLine(j *Job, at Place, file string, d *locked
 
 func (p *pythonProject) hasCommittedWheel(d *lockedDistribution) bool {
 	for file := range p.src.subtree(wheels) {
-		if name, _, ok := strings.Cut(file, "-"+d.version+"-"); ok && normalizePackageName(name) == d.name {
+		if name, _, ok := strings.Cut(file, "-"+d.version+"-"); ok && format.PythonPackageName(name) == d.name {
 			return true
 		}
 	}

@@ -1,16 +1,17 @@
 package compile
 
 import (
-	"encoding/binary"
+	"cmp"
 	"iter"
 	"path"
 	"regexp"
 	"strings"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/project/format"
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 const remedyPython = "commit uv.lock or poetry.lock, or run pip-compile --generate-hashes"
@@ -22,8 +23,7 @@ var pin = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*(\[[^\]]*\])?\s*==\s*[^
 // would take effect before any hash is checked.
 func checkRequirementsPinned(data []byte) error {
 	joined, startLine := "", 0
-	for number, line := range strings.Split(string(data)+"\n", "\n") {
-		line = strings.TrimSuffix(line, "\r")
+	for number, line := range strings.Split(textfile.Decode(data)+"\n", "\n") {
 		comment := strings.HasPrefix(strings.TrimSpace(line), "#")
 		encoding := encodingName.FindStringSubmatch(line)
 		if strings.ContainsFunc(line, isPossibleLineBreak) || (comment && number < 2 && encoding != nil && !strings.EqualFold(encoding[1], "utf-8")) {
@@ -59,98 +59,52 @@ func isPossibleLineBreak(r rune) bool {
 // encodingName matches a comment that makes pip decode the file with another encoding.
 var encodingName = regexp.MustCompile(`coding[:=]\s*([-\w.]+)`)
 
-var (
-	requirementName  = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9._-]*)\s*($|[\[(<>=!~;@\s])`)
-	nameSeparators   = regexp.MustCompile(`[-_.]+`)
-	includeOption    = regexp.MustCompile(`^(-r|-c|--requirement|--constraint)[=\s]*(\S+)`)
-	localRequirement = regexp.MustCompile(`^(?:(?:-e|--editable)[=\s]*)?([./][^\s\[;]*)`)
-	trailingComment  = regexp.MustCompile(`(^|\s)#.*`)
-)
-
-// normalizePackageName normalizes a distribution's name as in PEP 503.
-func normalizePackageName(name string) string {
-	return nameSeparators.ReplaceAllString(strings.ToLower(name), "-")
-}
-
 // unconditionalPackageName returns the package name in a pip requirement line. It returns "" if the
 // requirement is conditional, as in `colorama; os_name == "nt"`.
 func unconditionalPackageName(requirement string) string {
-	if strings.Contains(requirement, ";") {
-		return ""
-	}
-	return requirementPackageName(requirement)
-}
-
-func requirementPackageName(requirement string) string {
-	if m := requirementName.FindStringSubmatch(strings.TrimSpace(requirement)); m != nil && !strings.HasSuffix(m[1], ".whl") {
-		return normalizePackageName(m[1])
+	if r := format.ParseRequirement(requirement); !r.Conditional {
+		return r.Name
 	}
 	return ""
 }
 
-// readRequirements returns the lines of a pip requirements file, following -r includes. It fails if a line
-// refers to a local path that does not exist. dir is pip's working directory, against which local package
+func requirementPackageName(requirement string) string {
+	return format.ParseRequirement(requirement).Name
+}
+
+// readRequirements returns the lines of a pip requirements file, following -r includes.
+// It fails if a line refers to a local path that does not exist. dir is pip's working directory, against which local package
 // paths are resolved.
-func readRequirements(tree sourceFiles, dir, file string, seen map[string]bool) ([]string, error) {
-	if seen[file] {
-		return nil, nil
-	}
-	seen[file] = true
-	data, err := tree.read(file)
+func readRequirements(tree sourceFiles, dir, file string) (lines []string, _ error) {
+	all, err := format.ReadRequirements(file, func(name string) (string, error) {
+		data, err := tree.read(name)
+		return textfile.Decode(data), err
+	})
 	if err != nil {
 		return nil, err
 	}
-	var all []string
-	for line := range logicalLines(data) {
-		include, local := includeOption.FindStringSubmatch(line), localRequirement.FindStringSubmatch(line)
+	for _, r := range all {
 		target := ""
-		if include != nil && !strings.Contains(include[2], "://") {
-			target = resolvePath(path.Dir(file), include[2])
-		} else if local != nil {
-			target = resolvePath(dir, local[1])
+		if named := cmp.Or(r.Include, r.Constraint); named != "" {
+			target = resolvePath(path.Dir(r.File), named)
+		} else if r.Path != "" {
+			target = resolvePath(dir, r.Path)
 		}
 		if !tree.hasFileOrDir(target) {
-			return nil, missingInputError(target, "commit it, or "+remedyInputs, "%s: %q names a path that is not among the bundle's files", file, line)
+			return nil, missingInputError(target, "commit it, or "+remedyInputs, "%s: %q names a path that is not among the bundle's files", r.File, r.Text)
 		}
-		all = append(all, line)
-		if include != nil && strings.Contains(include[1], "-r") {
-			included, err := readRequirements(tree, dir, target, seen)
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, included...)
-		}
+		lines = append(lines, r.Text)
 	}
-	return all, nil
+	return lines, nil
 }
 
-// logicalLines yields the non-empty lines of a requirements file, with backslash continuations joined and
-// comments removed.
+// logicalLines yields the text of each requirement and option in a requirements file.
 func logicalLines(data []byte) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		whole := ""
-		for line := range strings.SplitSeq(decodeUTF8OrUTF16(data)+"\n", "\n") {
-			line, continued := strings.CutSuffix(strings.TrimSpace(trailingComment.ReplaceAllString(line, "")), `\`)
-			if whole += line; continued {
-				continue
-			}
-			if whole != "" && !yield(whole) {
+		for _, r := range format.ParseRequirements(textfile.Decode(data)) {
+			if !yield(r.Text) {
 				return
 			}
-			whole = ""
 		}
 	}
-}
-
-// decodeUTF8OrUTF16 decodes a requirements file. It supports UTF-16 because `pip freeze >` writes that in
-// PowerShell.
-func decodeUTF8OrUTF16(data []byte) string {
-	if !strings.HasPrefix(string(data), "\xff\xfe") {
-		return string(data)
-	}
-	var units []uint16
-	for rest := data[2:]; len(rest) >= 2; rest = rest[2:] {
-		units = append(units, binary.LittleEndian.Uint16(rest))
-	}
-	return string(utf16.Decode(units))
 }

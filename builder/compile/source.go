@@ -66,7 +66,7 @@ func (s sourceFiles) read(name string) ([]byte, error) {
 // prefixEntries returns the entries with dir prepended to their names. It omits an entry if the skip callback
 // returns true.
 func prefixEntries(entries []archive.Entry, dir string, skip func(name string) bool) []archive.Entry {
-	var out []archive.Entry
+	out := make([]archive.Entry, 0, len(entries))
 	for _, e := range entries {
 		if skip == nil || !skip(e.Name) {
 			e.Name = path.Join(dir, e.Name)
@@ -93,7 +93,11 @@ func (s sourceFiles) subtree(dir string) sourceFiles {
 
 // entries returns the files, sorted by name.
 func (s sourceFiles) entries() []archive.Entry {
-	return slices.SortedFunc(maps.Values(s), func(a, b archive.Entry) int { return strings.Compare(a.Name, b.Name) })
+	entries := make([]archive.Entry, 0, len(s))
+	for _, name := range slices.Sorted(maps.Keys(s)) {
+		entries = append(entries, s[name])
+	}
+	return entries
 }
 
 // addFile adds or replaces a file.

@@ -4,6 +4,8 @@ import (
 	"regexp"
 
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/format"
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 const procfile = "Procfile"
@@ -12,7 +14,8 @@ const procfile = "Procfile"
 // should start: "web" if present, or else the only type other than "release". If neither applies, main is
 // empty.
 func ParseProcfile(text string) (commands map[string]string, main string) {
-	return buildrules.ParseProcfile(text)
+	file := format.ParseProcfile(textfile.Decode([]byte(text)))
+	return file.Commands(), file.Main()
 }
 
 // procfileCommand returns the Procfile's start command, or "" if there is no readable one.

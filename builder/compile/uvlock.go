@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 const uvLock = "uv.lock"
@@ -77,7 +78,7 @@ func (d uvDependency) matches(pkg uvPackage) bool {
 func (pkg uvPackage) toLockedDistribution() lockedDistribution {
 	s := pkg.Source
 	d := lockedDistribution{
-		name: normalizePackageName(pkg.Name), version: pkg.Version, hashes: collectSHAHashes(append(pkg.Wheels, pkg.Sdist)), hasWheel: len(pkg.Wheels) > 0,
+		name: format.PythonPackageName(pkg.Name), version: pkg.Version, hashes: collectSHAHashes(append(pkg.Wheels, pkg.Sdist)), hasWheel: len(pkg.Wheels) > 0,
 		index: s.Registry, path: cmp.Or(s.Path, s.Directory, s.Editable), url: cmp.Or(s.URL, s.Git), virtual: s.Virtual != "",
 		edges: map[string][]dependencyEdge{},
 	}

@@ -1,8 +1,6 @@
 package plan
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -11,6 +9,8 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/project/format"
+	"github.com/mesh-control/mesh/internal/textfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -88,7 +88,7 @@ func (m Module) hasBuildScript(dir string) bool {
 	}
 	var pkg struct{ Scripts struct{ Build string } }
 	text, err := m.readFileFollowingSymlinks(name)
-	return err != nil || json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &pkg) != nil || pkg.Scripts.Build != ""
+	return err != nil || format.ParseJSON(textfile.Decode(text), &pkg) != nil || pkg.Scripts.Build != ""
 }
 
 // Bundle is the input of a bundle's compilation.
@@ -125,6 +125,9 @@ func (m Module) loadBundleSourceAndPlanCompile(root string, s Step) (b Bundle, e
 		Container: s.AsImage, OwnBase: a.Base != "", OwnStart: s.AsImage && !m.NeedsEntrypoint(s), Hermetic: a.Network == schema.NetworkNone,
 		Site: s.IsSite(), Output: a.Output, Fallback: a.Fallback, Args: a.Args, Private: m.BuildVariables, SkipMigration: a.SkipMigration,
 		OwnArgs: slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.Artifact == s.Name && len(r.Command) > 0 }),
+	}
+	if m.Procfile != nil && len(m.Procfile.Skip) == 0 { // each line has given its arguments, even if it has none
+		b.Options.OwnArgs = true
 	}
 	if a.DefaultVersion != "" { // the bundles of older modules must stay reproducible
 		b.Options.Entrypoints = m.entrypointCommands(s)

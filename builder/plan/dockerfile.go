@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -12,11 +11,11 @@ import (
 
 	"github.com/distribution/reference"
 	"github.com/moby/buildkit/frontend/dockerfile/instructions"
-	"github.com/moby/buildkit/frontend/dockerfile/linter"
 	"github.com/moby/buildkit/frontend/dockerfile/parser"
 	"github.com/moby/buildkit/frontend/dockerfile/shell"
 
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/project/format"
 )
 
 // Dockerfile is a parsed Dockerfile, evaluated as far as is possible without its base images.
@@ -36,6 +35,7 @@ type Dockerfile struct {
 	urls      []lineDependency // URLs that ADD downloads
 	downloads []lineDependency // RUN commands that usually need a network
 	secrets   []secretUse
+	argNames  []string // declared by ARG
 }
 
 // lineDependency is an image, path, URL, command or secret that a Dockerfile needs, with the line that names
@@ -95,23 +95,19 @@ func (d *Dockerfile) References() []string {
 }
 
 func parseDockerfileForTarget(data []byte, args map[string]string, platform, target string) (*Dockerfile, error) {
-	parsed, err := parser.Parse(bytes.NewReader(data))
+	parsed, err := format.ParseDockerfile(string(data)) // not decoded, because BuildKit gets these bytes
 	if err != nil {
 		return nil, dockerfileError(nil, err)
 	}
-	stages, globalArgs, err := instructions.Parse(parsed.AST, linter.New(&linter.Config{SkipAll: true}))
-	if err != nil {
-		return nil, dockerfileError(nil, err)
-	}
-	d := &Dockerfile{Args: map[string]string{}, text: data, lexer: shell.NewLex(parsed.EscapeToken)}
+	d := &Dockerfile{Args: map[string]string{}, text: data, lexer: parsed.Lexer}
 	maps.Copy(d.Args, args)
-	for i, s := range stages {
+	for i, s := range parsed.Stages {
 		d.stages = append(d.stages, &stage{Stage: s, index: i, env: variables{}})
 	}
 	if err := d.selectTargetStage(target); err != nil {
 		return nil, err
 	}
-	if err := d.expandBaseImageNames(globalArgs, platform); err != nil {
+	if err := d.expandBaseImageNames(parsed.GlobalArgs, platform); err != nil {
 		return nil, err
 	}
 	if err := d.evaluateStage(d.target); err != nil {

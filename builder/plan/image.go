@@ -16,6 +16,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -177,7 +178,7 @@ func (m Module) checkImage(s Step) error {
 func (i *Image) copySourceMayExist(source string) bool {
 	name := path.Join("/", source)[1:]
 	return name == "" || strings.ContainsAny(name, `*?[\`) || slices.ContainsFunc(i.Context, func(e archive.Entry) bool {
-		return isWithinDir(e.Name, name) || (e.Kind == archive.Link && isWithinDir(name, e.Name))
+		return subpath.WithinRelative(e.Name, name) || (e.Kind == archive.Link && subpath.WithinRelative(name, e.Name))
 	})
 }
 
@@ -224,4 +225,9 @@ func (i *Image) emptyContextWarnings(s Step) []string {
 		}
 	}
 	return nil
+}
+
+// DeclaresArg reports whether the stages that are built, or the lines before them, have an ARG of that name.
+func (i *Image) DeclaresArg(name string) bool {
+	return slices.ContainsFunc(i.parsed, func(d *Dockerfile) bool { return slices.Contains(d.argNames, name) })
 }

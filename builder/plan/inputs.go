@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/subpath"
 )
 
 const remedyInputs = `list the path under "inputs" in module.json, relative to the repository's root, or move it into the module`
@@ -25,14 +26,6 @@ func joinRepoPath(elements ...string) string {
 	return ""
 }
 
-// isWithinDir reports whether name is dir or below it.
-func isWithinDir(name, dir string) bool {
-	if dir == "" {
-		return !isWithinDir(name, "..")
-	}
-	return name == dir || strings.HasPrefix(name, dir+"/")
-}
-
 // sourceRoots returns the module's directory and the paths in its "inputs" field, omitting any that is inside
 // another.
 func (m Module) sourceRoots() (sourceRoots []string) {
@@ -42,7 +35,7 @@ func (m Module) sourceRoots() (sourceRoots []string) {
 	}
 	slices.Sort(all)
 	for _, name := range all {
-		if !slices.ContainsFunc(sourceRoots, func(root string) bool { return isWithinDir(name, root) }) {
+		if !slices.ContainsFunc(sourceRoots, func(root string) bool { return subpath.WithinRelative(name, root) }) {
 			sourceRoots = append(sourceRoots, name)
 		}
 	}
@@ -52,13 +45,13 @@ func (m Module) sourceRoots() (sourceRoots []string) {
 // isVisibleToBuild reports whether a path is in the module's directory or its "inputs". A build may read
 // nothing else, because changes to other paths would not trigger a rebuild.
 func (m Module) isVisibleToBuild(name string) bool {
-	return slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(name, root) })
+	return slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return subpath.WithinRelative(name, root) })
 }
 
 // isOrContainsBuildInput reports whether name is a path that the build may read. If module.json lists
 // "inputs", it also returns true for a directory that contains such a path.
 func (m Module) isOrContainsBuildInput(name string) bool {
-	return m.isVisibleToBuild(name) || (len(m.Inputs) > 0 && slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(root, name) }))
+	return m.isVisibleToBuild(name) || (len(m.Inputs) > 0 && slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return subpath.WithinRelative(root, name) }))
 }
 
 // resolveToRepoPath converts a module-relative path from module.json to a repository-relative path.
@@ -165,7 +158,7 @@ func (m Module) readFileFollowingSymlinks(name string) ([]byte, error) {
 func (m Module) listFiles(name string) (all []archive.Entry, err error) {
 	roots := []string{name}
 	if !m.isVisibleToBuild(name) {
-		roots = slices.DeleteFunc(m.sourceRoots(), func(root string) bool { return !isWithinDir(root, name) })
+		roots = slices.DeleteFunc(m.sourceRoots(), func(root string) bool { return !subpath.WithinRelative(root, name) })
 	}
 	for _, root := range roots {
 		entry, isFile, err := m.lookUpFile(root)
@@ -245,7 +238,7 @@ func (l *fileLister) addPathAs(repoPath, entryName string, depth int) error {
 // the build may not read.
 func (l *fileLister) linkEscapes(full, relative, target string) bool {
 	resolved := joinRepoPath(path.Dir(full), target)
-	return isWithinDir(joinRepoPath(path.Dir(relative), target), "..") || !l.isOrContainsBuildInput(resolved)
+	return subpath.WithinRelative(joinRepoPath(path.Dir(relative), target), "..") || !l.isOrContainsBuildInput(resolved)
 }
 
 func (l *fileLister) addSymlinkTargetToList(link, name string, depth int) error {

@@ -85,6 +85,7 @@ func (v variables) setExpandedVariable(name, word string, expand instructions.Si
 
 func (d *Dockerfile) declareArgs(command *instructions.ArgCommand, env variables, expand instructions.SingleWordExpander) error {
 	for _, arg := range command.Args {
+		d.argNames = append(d.argNames, arg.Key)
 		if value, ok := d.Args[arg.Key]; ok {
 			env[arg.Key] = value
 		} else if arg.Value != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -56,7 +57,7 @@ var errAbsentSubmodule = errors.New("not checked out")
 func (m Module) absentSubmoduleError(name string) error {
 	if d, local := m.Files.(*directory); local {
 		for _, submodule := range d.absentSubmodules {
-			if isWithinDir(name, submodule) || isWithinDir(submodule, name) {
+			if subpath.WithinRelative(name, submodule) || subpath.WithinRelative(submodule, name) {
 				return fault.Failed(ReasonInvalidModule, remedySubmodule, "submodule %s is %w", submodule, errAbsentSubmodule)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/internal/procfile"
+	"github.com/mesh-control/mesh/internal/project/format"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -49,10 +50,10 @@ func (m Module) unusedProcessWarnings() (warnings []string) {
 			continue
 		}
 		read := func(dir string) string { return m.readOptionalInput(joinRepoPath(m.Path, a.Path, dir, "Procfile")) }
-		processes, main := buildrules.ParseProcfile(cmp.Or(read(a.Package), read(".")))
-		for name := range processes {
+		processes := format.ParseProcfile(cmp.Or(read(a.Package), read(".")))
+		for name := range processes.Commands() {
 			id := buildrules.ProcessID(name)
-			isStarted := name == main && (name == procfile.Web || a.Kind == schema.KindBundle)
+			isStarted := name == processes.Main() && (name == procfile.Web || a.Kind == schema.KindBundle)
 			if !isStarted && !slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.ID == id }) {
 				warnings = append(warnings, fmt.Sprintf(`the Procfile's process %s has no container or job; to run each line, add "procfile" to module.json`, name))
 			}

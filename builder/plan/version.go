@@ -4,6 +4,7 @@ import (
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/internal/langversion"
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 // LanguageVersion returns the image tag for the version that a bundle's project declares, and a function that reports whether
@@ -27,11 +28,11 @@ func (m Module) LanguageVersion(name, language string) (tag string, allows func(
 	return tag, declared.Allows, nil
 }
 
-// readOptionalInput returns the text of a file that the build may read, or "".
+// readOptionalInput returns the decoded text of a file that the build may read, or "".
 func (m Module) readOptionalInput(name string) string {
 	if !m.isOrContainsBuildInput(name) || !m.Files.Exists(name) {
 		return ""
 	}
 	text, _ := m.readFileFollowingSymlinks(name) // packing the source reports an unreadable file
-	return string(text)
+	return textfile.Decode(text)
 }

@@ -3,9 +3,6 @@ package main
 import (
 	"bytes"
 	"fmt"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -28,7 +25,7 @@ func BenchmarkImageRebuild(b *testing.B) {
 	for i := range 200 {
 		repo.Write(fmt.Sprintf("src/%d.txt", i), strings.Repeat(fmt.Sprintln("line of file", i), 100))
 	}
-	ours, theirs := registrytest.Start(b), plainRegistry(b)
+	ours, theirs := registrytest.Start(b), registrytest.StartPlain(b)
 	build := buildArguments(b, repo, ours)
 	baseline := testenv.StartBuildKit(b, testenv.BuildKitOptions{Allow: []string{"http://" + theirs}}).Address
 	program, buildctl, changes := testenv.Program(b, "."), testenv.Buildctl(b), 0
@@ -74,20 +71,6 @@ func buildArguments(b *testing.B, repo *testenv.Repo, store *registrytest.Regist
 		"build", repo.URL(), "--work", b.TempDir(), "--buildkit", testenv.StartBuildKit(b, testenv.BuildKitOptions{}).Address, "--toolchain", "container",
 		"--store-credential", writeCredential(b, schema.Credential{URL: config.URL, Fingerprint: config.Fingerprint, Password: config.Token}),
 	}
-}
-
-// plainRegistry starts a registry that needs neither TLS nor a token, and returns its address.
-func plainRegistry(b *testing.B) string {
-	store := registrytest.Start(b)
-	transport, token := store.Transport(), store.Config().Token
-	server := httptest.NewServer(&httputil.ReverseProxy{Transport: transport, Rewrite: func(r *httputil.ProxyRequest) {
-		r.SetURL(&url.URL{Scheme: "https", Host: store.Address})
-		r.SetXForwarded()
-		r.Out.Header.Set("Authorization", "Bearer "+token)
-	}})
-	b.Cleanup(transport.CloseIdleConnections)
-	b.Cleanup(server.Close)
-	return server.Listener.Addr().String()
 }
 
 func timeCommand(b *testing.B, name string, args ...string) time.Duration {

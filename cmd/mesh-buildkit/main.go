@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"github.com/mesh-control/mesh/internal/buildkitd"
+	"github.com/mesh-control/mesh/internal/idlememory"
 )
 
 var errUsage = errors.New("usage: mesh-buildkit install FROM TO | run --dir DIR --buildkitd PROGRAM | check --dir DIR")
@@ -32,6 +33,7 @@ func main() {
 func runSubcommand(args []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+	go idlememory.Release()
 	switch {
 	case len(args) == 3 && args[0] == "install":
 		return installProgramAndBlock(ctx, args[1], args[2])

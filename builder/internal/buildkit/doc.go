@@ -1,7 +1,7 @@
 // Package buildkit builds Dockerfiles on a BuildKit daemon.
 //
 // [Prepare] converts a Dockerfile to BuildKit's build graph (LLB) in this process and applies Mesh's policy to every
-// operation, so no Dockerfile directive or build argument can override it. [Build.Image] and [Build.Files] run the
+// operation, so no Dockerfile directive or build argument can override it. [Build.Image], [Build.Layers] and [Build.Files] run the
 // graph. The daemon never contacts a registry: base images and results travel over the client's session.
 //
 // # Editing the graph

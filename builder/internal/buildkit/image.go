@@ -68,19 +68,12 @@ func (b *Build) Image(ctx context.Context, d *Daemon, out Output) (Image, error)
 			return Image{}, err
 		}
 	}
-	response, err := b.runBuildOnDaemon(ctx, d, client.ExportEntry{Type: client.ExporterOCI, OutputStore: e, Attrs: map[string]string{
-		"tar": "false", "compression": "uncompressed", "source-date-epoch": strconv.FormatInt(epoch.Unix(), 10),
-	}})
+	root, err := b.exportImage(ctx, d, e)
 	if e.size.Load() > out.MaxSize {
 		return Image{}, fmt.Errorf("%w of %d bytes", ErrTooLarge, out.MaxSize)
 	}
 	if err != nil {
 		return Image{}, err
-	}
-	var root ocispec.Descriptor
-	encoded := strings.NewReader(response.ExporterResponse[exptypes.ExporterImageDescriptorKey])
-	if err := json.NewDecoder(base64.NewDecoder(base64.StdEncoding, encoded)).Decode(&root); err != nil {
-		return Image{}, fmt.Errorf("decode the image descriptor returned by BuildKit: %w", err)
 	}
 	if root, err = e.writeOCILayout(ctx, root); err != nil {
 		return Image{}, fmt.Errorf("export the image: %w", err)
@@ -91,6 +84,21 @@ func (b *Build) Image(ctx context.Context, d *Daemon, out Output) (Image, error)
 	}
 	image.Platforms = slices.Compact(image.Platforms)
 	return image, nil
+}
+
+// exportImage runs the build, and sends the image to store with its new layers uncompressed.
+func (b *Build) exportImage(ctx context.Context, d *Daemon, store content.Store) (root ocispec.Descriptor, err error) {
+	response, err := b.runBuildOnDaemon(ctx, d, client.ExportEntry{Type: client.ExporterOCI, OutputStore: store, Attrs: map[string]string{
+		"tar": "false", "compression": "uncompressed", "source-date-epoch": strconv.FormatInt(epoch.Unix(), 10),
+	}})
+	if err != nil {
+		return root, err
+	}
+	encoded := strings.NewReader(response.ExporterResponse[exptypes.ExporterImageDescriptorKey])
+	if err := json.NewDecoder(base64.NewDecoder(base64.StdEncoding, encoded)).Decode(&root); err != nil {
+		return root, fmt.Errorf("decode the image descriptor returned by BuildKit: %w", err)
+	}
+	return root, nil
 }
 
 // imageExporter receives an image from the daemon, normalises and compresses its new layers, and writes it as
@@ -111,20 +119,12 @@ type imageExporter struct {
 // Writer accepts a blob from the daemon. For base image layers and layers that are already published, it
 // returns ErrAlreadyExists so that the daemon skips the transfer.
 func (e *imageExporter) Writer(ctx context.Context, opts ...content.WriterOpt) (content.Writer, error) {
-	var options content.WriterOpts
-	for _, apply := range opts {
-		if err := apply(&options); err != nil {
-			return nil, err
-		}
-	}
-	id := options.Desc.Digest
-	if err := id.Validate(); err != nil {
+	desc, err := e.bases.refuseBaseLayer(opts)
+	if err != nil {
 		return nil, err
 	}
-	if blob, ok := e.bases.blobs[id]; ok && blob.data == nil {
-		return nil, errdefs.ErrAlreadyExists
-	}
-	if e.size.Add(options.Desc.Size) > e.out.MaxSize {
+	id := desc.Digest
+	if e.size.Add(desc.Size) > e.out.MaxSize {
 		return nil, ErrTooLarge
 	}
 	if known, ok := e.readLayerCache(id); ok && e.out.Published(ctx, known.Blob.Digest.String()) {
@@ -159,7 +159,7 @@ func (e *imageExporter) writeOCILayout(ctx context.Context, root ocispec.Descrip
 
 func (e *imageExporter) copyIndexToOCILayout(ctx context.Context, desc ocispec.Descriptor) (ocispec.Descriptor, error) {
 	var index ocispec.Index
-	if err := e.readJSONBlob(ctx, desc, &index); err != nil {
+	if err := readJSONBlob(ctx, e.Store, desc, &index); err != nil {
 		return desc, err
 	}
 	if len(index.Manifests) != len(e.times) {
@@ -179,10 +179,10 @@ func (e *imageExporter) copyIndexToOCILayout(ctx context.Context, desc ocispec.D
 func (e *imageExporter) copyImageToOCILayout(ctx context.Context, desc ocispec.Descriptor, times []time.Time) (_ ocispec.Descriptor, err error) {
 	var manifest ocispec.Manifest
 	var config dockerspec.DockerOCIImage
-	if err := e.readJSONBlob(ctx, desc, &manifest); err != nil {
+	if err := readJSONBlob(ctx, e.Store, desc, &manifest); err != nil {
 		return desc, err
 	}
-	if err := e.readJSONBlob(ctx, manifest.Config, &config); err != nil {
+	if err := readJSONBlob(ctx, e.Store, manifest.Config, &config); err != nil {
 		return desc, err
 	}
 	if err := e.checkContent(ctx, manifest, config.RootFS.DiffIDs); err != nil {
@@ -207,8 +207,8 @@ func (e *imageExporter) copyImageToOCILayout(ctx context.Context, desc ocispec.D
 	return e.writeJSONBlob(desc.MediaType, manifest)
 }
 
-func (e *imageExporter) readJSONBlob(ctx context.Context, desc ocispec.Descriptor, into any) error {
-	data, err := content.ReadBlob(ctx, e.Store, desc)
+func readJSONBlob(ctx context.Context, store content.Provider, desc ocispec.Descriptor, into any) error {
+	data, err := content.ReadBlob(ctx, store, desc)
 	if err != nil {
 		return err
 	}
