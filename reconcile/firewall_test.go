@@ -46,6 +46,8 @@ func TestDoctorAndInvitationsPrintFirewallRules(t *testing.T) {
 			" # lost at a reboot unless you also add the rules to /etc/nftables.conf",
 		`{"tool": "ufw", "bridges": ["docker0", "; reboot"], "blocked": ["10.0.0.7:5432", "10.0.0.7:7404", "x"]}`: "on n1, run: " +
 			"ufw prepend allow in on docker0 to 10.0.0.7 port 5432,7404 proto tcp",
+		`{"engineRulesLost": true}`:                 "on n1, run: systemctl restart docker",
+		`{"engineRulesLost": true, "podman": true}`: "on n1, run: podman network reload --all",
 		`"malformed"`: "",
 	} {
 		if got := fixesAfter(status); got != want {

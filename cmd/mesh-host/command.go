@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/idlememory"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/succession"
 	"github.com/mesh-control/mesh/schema"
@@ -189,6 +190,7 @@ func (o *options) serveNode(ctx context.Context) error {
 		return err
 	}
 	defer removeRecord()
+	go idlememory.Release()
 	return h.Run(ctx)
 }
 

@@ -11,6 +11,9 @@
 // A second such chain lets the admitted machines reach the internal servers and the controller. For any other port, Mesh reports
 // the command, and the operator decides.
 //
+// A reload of nftables also deletes the engine's own rules. The host only reports that, because restoring them restarts Docker, and
+// with it the containers of the machine's owner.
+//
 // # Internal ports
 //
 // A [Guard] drops other machines' packets for the database, broker, registry, git server and providers.

@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// InventoryKey is the key of a [Status] in a report's inventory. It is absent on a node that filters no input.
+// InventoryKey is the key of a [Status] in a report's inventory. It is absent on a node that filters no input, unless
+// the engine's rules are lost.
 const InventoryKey = "firewall"
 
 // Values of [Status.Tool].
@@ -35,6 +36,16 @@ type Status struct {
 	Podman  bool     `json:"podman,omitempty"` // the machine has a bridge of Podman and none of Docker
 	// Bridges lists the engines' bridges if the pattern br-+ would also match one that leads to other machines.
 	Bridges []string `json:"bridges,omitempty"`
+	// EngineRulesLost is set if the engine's NAT rules are gone, so that containers cannot reach other machines.
+	EngineRulesLost bool `json:"engineRulesLost,omitempty"`
+}
+
+// RestoreEngineRules returns the command that makes the engine write its rules again.
+func (s Status) RestoreEngineRules() string {
+	if s.Podman {
+		return "podman network reload --all"
+	}
+	return "systemctl restart docker"
 }
 
 // Port is a TCP or UDP port.

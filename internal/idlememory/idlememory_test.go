@@ -20,3 +20,21 @@ func TestHeapIsReleasedOnlyWhileIdleAndWorthwhile(t *testing.T) {
 		}
 	}
 }
+
+func TestProgramIsEvictedOnceInEachLongPause(t *testing.T) {
+	var history allocations
+	var total uint64
+	for _, pause := range []struct{ intervals, want int }{{3 * pauseIntervals, 1}, {pauseIntervals - 1, 0}, {pauseIntervals, 1}} {
+		total += 2 * busyBytes
+		evictions := 0
+		for range 1 + pause.intervals {
+			history.shouldRelease(total, 0)
+			if history.hasJustPaused() {
+				evictions++
+			}
+		}
+		if evictions != pause.want {
+			t.Errorf("evictions in a pause of %d intervals = %d, want %d", pause.intervals, evictions, pause.want)
+		}
+	}
+}

@@ -22,7 +22,7 @@ const maxErrorOutput = 2 << 10
 func (cr *commandRouter) backupHandlers() (handlers []commands.Handler) {
 	runner := &appdata.Runner{
 		Node: cr.cfg.Node, SealingKey: cr.identity.Sealing, StateDir: cr.layout.State, CacheDir: cr.layout.statePath("restic-cache"),
-		StagingDir: cr.layout.statePath(stagingDirectory), Machine: cr.data, Log: cr.log, BeforeSave: cr.written.refreshCarriedFiles,
+		StagingDir: cr.layout.statePath(stagingDirectory), Machine: cr.data, Log: cr.log, BeforeSave: cr.written.exportFiles,
 	}
 	for _, kind := range command.BackupKinds {
 		handlers = append(handlers, commands.Handler{Kind: kind, Do: runner.Handle})
@@ -75,17 +75,15 @@ func (m *dataMachine) Volume(ctx context.Context, module, name string, create bo
 		return "", command.Refuse(command.NotRunning, "node %s has no container engine", m.cfg.Node)
 	}
 	if create {
+		if err := m.written.parking.keep(module, name); err != nil { // a restore keeps its paths
+			return "", err
+		}
 		if _, err := m.volumeStore.ensureVolume(ctx, module, name); err != nil {
 			return "", err
 		}
 	}
-	volumes, err := m.volumeStore.listVolumes(ctx, nil)
-	for _, v := range volumes {
-		if v.Module == module && v.HasName(name) {
-			return v.Path, nil
-		}
-	}
-	return "", err
+	_, v, err := m.volumeStore.findVolume(ctx, module, name)
+	return v.Path, err
 }
 
 func (m *dataMachine) Exec(ctx context.Context, resource string, program []string, stdin io.Reader, stdout io.Writer) error {

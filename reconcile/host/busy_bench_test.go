@@ -40,9 +40,13 @@ func BenchmarkDeployOnBusyNode(b *testing.B) {
 	}
 }
 
-// startRunning runs the node's host until the test ends.
+// startRunning runs the node's host until the test ends. It opens another, because a host can start its registry proxy only once.
 func (n *node) startRunning() {
-	n.stopServe()
+	n.closeHost()
+	opened, err := host.Open(n.config, n.layout, testLog(n.t))
+	check(n.t, err)
+	opened.UseWaits(&n.waits)
+	n.host = opened
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { assertEqual(n.t, "Run", n.host.Run(ctx), nil) })
@@ -74,6 +78,8 @@ func (n *node) occupy(b *testing.B, modules int) (resources []schema.Resource) {
 	n.deploy(append(slices.Clone(resources), stubborn)...)
 	n.startRunning()
 	testenv.Eventually(b, 10*time.Minute, "the modules run", func() bool { return n.host.Report(b.Context()).Applied == n.gen })
+	id := n.inspectContainer(stubborn.ID).ID
+	b.Cleanup(func() { check(b, n.engine.Remove(context.Background(), id)) }) // or the teardown would wait for its stop timeout
 
 	hanging, stalled := n.appContainer("hanging/web", "idle"), n.appContainer("stalled/web", "idle")
 	hanging.Health = hangingCheck(b, 0)

@@ -99,6 +99,9 @@ func (u *moduleUpdate) replaceContainer(ctx context.Context, w DesiredResource, 
 	if err := u.engine.Rename(ctx, id, engine.Name(u.cfg.Node, w.ID)); err != nil {
 		return "", err
 	}
+	if err := u.written.parking.deleteStale(ctx, engine.Container{ID: id}); err != nil {
+		u.log.Warn("failed to delete a volume whose files are in the container", "resource", w.ID, "error", err)
+	}
 	if err := u.startContainer(ctx, id); err != nil {
 		return "", err
 	}
@@ -163,7 +166,7 @@ func (u *moduleUpdate) suspend(ctx context.Context, c engine.Container) error {
 }
 
 // stopAndRemoveContainer drains, stops and removes a container. A container that was never healthy and
-// has no writable mount is killed instead, because it has no data to save.
+// has no writable mount is killed instead, because it has no data to flush.
 func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Container) error {
 	u.releaseStartSlot()
 	defer u.turn.Note(c.Resource() + " to stop")()
@@ -255,7 +258,11 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersion
 		u.node.clearStoppedByHostFlag(c.Resource())
 	}
 	u.syncBackends(ctx, remaining)
-	return errors.Join(u.containerFiles.pruneContainerFiles(u.module, remaining), u.pathWriter.grantContainersSecretAccess(ctx, u.modulePlan, remaining))
+	if removeOtherVersions && u.mayHaveChanged() {
+		u.written.saveChangedKeys(ctx, u.modulePlan, remaining)
+	}
+	mounting := slices.Concat(remaining, u.listing.unsaved, u.written.unsaved.containers())
+	return errors.Join(u.containerFiles.pruneContainerFiles(u.module, mounting), u.pathWriter.grantContainersSecretAccess(ctx, u.modulePlan, remaining))
 }
 
 func (ob *observer) inspectContainerState(ctx context.Context, id string) (runState, error) {

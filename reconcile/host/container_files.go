@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -129,7 +130,7 @@ func (s *containerFileStore) pruneContainerFiles(module string, containers []eng
 		name := filepath.Join(dir, version.Name())
 		if !slices.ContainsFunc(containers, func(c engine.Container) bool {
 			w := DesiredResource{Resource: schema.Resource{ID: c.Resource()}, Spec: c.Labels[engine.LabelSpec]}
-			return isWithinDir(s.containerFileSourcePath(w, 0), name)
+			return subpath.Within(s.containerFileSourcePath(w, 0), name)
 		}) {
 			problems = append(problems, os.RemoveAll(name))
 		}

@@ -20,9 +20,10 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/filecopy"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/internal/protocol/written"
-	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -33,13 +34,12 @@ type fileTransfer struct {
 	machine   *dataMachine
 	module    string
 	container *os.Root // its file system; nil unless it runs
+	volumeDir string   // on the node; empty for a data directory
 	inUse     bool     // some container of the module runs
 	fileMount bool     // the data is a single file
 	undecided bool     // the data is a kept path that can still become a file or a directory
 	carried   bool     // the running container has its own copy of the data
 }
-
-var errNoLongerKept = errors.New("the running version does not keep this path, so a deploy could lose the files; run mesh volume add, and deploy")
 
 func (m *dataMachine) copyFiles(ctx context.Context, grant command.TunnelGrant, stdio stream.Stdio) error {
 	t := &fileTransfer{FileCopy: *grant.Copy, machine: m, module: schema.ModuleOf(grant.Resource)}
@@ -98,10 +98,9 @@ func (t *fileTransfer) openData(ctx context.Context) (*os.Root, error) {
 		if dir == "" {
 			return nil, fmt.Errorf("volume %s does not exist yet; first run mesh start %s", t.Volume, t.module)
 		}
+		t.volumeDir = dir
 		if _, kept, ok := written.ParseVolumeName(t.Volume); ok {
-			if err := t.prepareKeptPath(ctx, layer.Volume{Path: kept, Dir: dir}); err != nil {
-				return nil, err
-			}
+			return t.openKeptPath(ctx, layer.Volume{Path: kept, Dir: dir})
 		}
 		return os.OpenRoot(dir)
 	}
@@ -112,37 +111,8 @@ func (t *fileTransfer) openData(ctx context.Context) (*os.Root, error) {
 	return os.OpenRoot(source)
 }
 
-// prepareKeptPath allows for a volume that is not mounted on its path. A container then has its own copy of the files, which
-// replaces the volume's when it stops.
-func (t *fileTransfer) prepareKeptPath(ctx context.Context, v layer.Volume) error {
-	containers, err := t.machine.written.currentContainers(ctx, t.module)
-	if err != nil {
-		return err
-	}
-	var mounted bool
-	for _, c := range containers {
-		mounted = mounted || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Source == v.Dir })
-		t.carried = t.carried || slices.Contains(layer.Carried(c), v)
-	}
-	if !mounted && t.container != nil {
-		return errNoLongerKept
-	}
-	t.undecided = !mounted && v.IsEmpty() && t.Within == "." && !t.Directory
-	if t.carried {
-		if t.Upload {
-			return fmt.Errorf("%s gets the files of %s only when it starts; first run mesh stop %[1]s", t.module, v.Path)
-		}
-		_, err = t.machine.written.refreshCarriedFiles(ctx, command.BackupIn{Module: t.module, Parts: []command.BackupPart{{BackupPart: api.BackupPart{Name: t.Volume}}}})
-		if err != nil {
-			return err
-		}
-	}
-	t.Within = v.Locate(t.Within)
-	return nil
-}
-
 func (t *fileTransfer) send(root *os.Root, name string, stdio stream.Stdio) error {
-	if t.Path == "/" || isWithinDir(t.Path, "/proc") || isWithinDir(t.Path, "/sys") {
+	if t.Path == "/" || subpath.Within(t.Path, "/proc") || subpath.Within(t.Path, "/sys") {
 		return fmt.Errorf("%s includes the kernel's files; choose another directory, or read one with mesh exec", t.Path)
 	}
 	source, err := filecopy.List(root, name, path.Base(t.Path))
@@ -166,6 +136,9 @@ func (t *fileTransfer) receive(data *os.Root, stdio stream.Stdio) error {
 	if t.undecided {
 		return fmt.Errorf("%s has no content yet; for a directory, end the path with a slash; for a file, let %s create it first", t.Path, t.module)
 	}
+	if err := t.recordReplaced(data, nil); err != nil { // for a copy that ends before its first file
+		return err
+	}
 	results := json.NewEncoder(stdio.Stdout)
 	if err := results.Encode(filecopy.Result{RestorePoint: t.RestorePoint}); err != nil {
 		return err
@@ -177,13 +150,22 @@ func (t *fileTransfer) receive(data *os.Root, stdio stream.Stdio) error {
 	defer dir.Close()
 	undisturbed := t.watchData(data)
 	result, err := filecopy.Receive(stdio.Stdin, filecopy.Destination{
-		Root: data, Path: t.Within, Directory: t.Directory, Overwrite: t.Overwrite, InUse: t.inUse, Owner: t.chooseOwner(data), CheckPath: t.checkVisible,
+		Root: data, Path: t.Within, Directory: t.Directory, Overwrite: t.Overwrite, InUse: t.inUse, Owner: t.chooseOwner(data, t.Within), CheckPath: t.checkVisible,
+		Replacing: func(names []string) error { return t.recordReplaced(data, names) },
 		CheckRoom: func(size int64) error { return cmp.Or(undisturbed(), files.CheckFreeSpace(data.Name(), size)) },
 	})
 	if err == nil || result.Files > 0 {
 		result.RestorePoint = t.RestorePoint
 	}
 	return cmp.Or(err, os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd()))), undisturbed(), results.Encode(result))
+}
+
+// recordReplaced limits the undo to the files that the copy replaces.
+func (t *fileTransfer) recordReplaced(data *os.Root, names []string) error {
+	if t.RestorePoint == "" || t.fileMount {
+		return nil
+	}
+	return appdata.LimitPoint(t.machine.layout.State, t.module, t.RestorePoint, cmp.Or(t.volumeDir, data.Name()), names)
 }
 
 func (t *fileTransfer) checkVisible(name string) error {
@@ -221,9 +203,9 @@ func (t *fileTransfer) watchData(data *os.Root) func() error {
 
 // chooseOwner returns the first that is not root of the container's user, the destination's owner, and the user of a worker
 // process, as PHP-FPM has.
-func (t *fileTransfer) chooseOwner(data *os.Root) files.Owner {
+func (t *fileTransfer) chooseOwner(data *os.Root, destination string) files.Owner {
 	candidates := []files.Owner{t.processOwner("proc/1/status")}
-	for name := t.Within; ; name = path.Dir(name) {
+	for name := destination; ; name = path.Dir(name) {
 		if info, err := data.Stat(name); err == nil {
 			stat := info.Sys().(*syscall.Stat_t)
 			candidates = append(candidates, files.Owner{UID: int(stat.Uid), GID: int(stat.Gid)})

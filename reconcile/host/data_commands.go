@@ -12,6 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -64,7 +65,7 @@ func (dc *dataCommands) removeVolume(ctx context.Context, module, name string) e
 		return err
 	}
 	defer done()
-	containers, err := dc.engine.List(ctx, dc.ownerLabels())
+	containers, err := dc.engine.ListWithUnsaved(ctx, dc.ownerLabels())
 	if err != nil {
 		return err
 	}
@@ -75,6 +76,12 @@ func (dc *dataCommands) removeVolume(ctx context.Context, module, name string) e
 	for engineName, v := range volumes {
 		if v.Module != module || !v.HasName(name) {
 			continue
+		}
+		for _, c := range containers {
+			if c.IsUnsaved() && slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Volume == engineName }) {
+				return command.Refuse(command.Refused,
+					"a stopped container with unsaved files uses volume %s; free space on %s, or delete them there with docker rm %s", name, dc.cfg.Node, c.Name)
+			}
 		}
 		if v.InUse {
 			return command.Refuse(command.Refused,

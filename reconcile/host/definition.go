@@ -12,8 +12,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/process"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
-	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -30,21 +30,21 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 	if err := handover.checkCopies(ctx); err != nil {
 		return "", err
 	}
-	definition, err := u.factory.containerDefinition(ctx, u.modulePlan, handover.w)
+	id, err := u.createWithFiles(ctx, handover, true)
+	if errors.Is(err, errNotInherited) && !engine.Unreachable(err) {
+		u.log.Warn("continuing without the data outside volumes, which goes into a restore point", "resource", w.ID, "error", err)
+		if err := u.engine.Remove(ctx, id); err != nil {
+			return "", err
+		}
+		id, err = u.createWithFiles(ctx, handover, false)
+	}
 	if err != nil {
 		return "", err
 	}
-	id, err := u.engine.Create(ctx, definition)
-	if errors.Is(err, engine.ErrNotFound) && u.pullImageIfMissing(ctx, w) == nil { // the image or the container's new network was just pruned, so retry once
-		id, err = u.engine.Create(ctx, definition)
-	}
-	if err != nil {
+	if err := u.containerFiles.chownContainerFiles(ctx, w, id); err != nil {
 		return "", err
 	}
-	u.written.saveStartup(id, layer.Startup{})
-	if err := errors.Join(handover.finish(ctx, id), u.containerFiles.chownContainerFiles(ctx, w, id)); err != nil {
-		return "", err
-	}
+	u.warn(handover.describeHidden())
 	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, isPrivateSecretFileWithoutOwner) {
 		return id, nil
 	}
@@ -53,6 +53,25 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 		return "", err
 	}
 	return id, u.pathWriter.grantContainersSecretAccess(ctx, u.modulePlan, containers)
+}
+
+// createWithFiles also returns the container's ID with [errNotInherited].
+func (u *moduleUpdate) createWithFiles(ctx context.Context, handover *fileHandover, inherit bool) (string, error) {
+	definition, err := u.factory.containerDefinition(ctx, u.modulePlan, handover.w)
+	if err != nil {
+		return "", err
+	}
+	id, err := u.engine.Create(ctx, definition)
+	if errors.Is(err, engine.ErrNotFound) && u.pullImageIfMissing(ctx, handover.w) == nil { // the image or the container's new network was just pruned, so retry once
+		id, err = u.engine.Create(ctx, definition)
+	}
+	if err != nil {
+		return "", err
+	}
+	if err := handover.finish(ctx, id); err != nil {
+		return "", err
+	}
+	return id, handover.inherit(ctx, id, inherit)
 }
 
 // containerFactory prepares the containers of updates and of jobs.
@@ -104,12 +123,8 @@ func (f *containerFactory) containerDefinition(ctx context.Context, p *modulePla
 	}
 	check, err := json.Marshal(f.imageHealthcheck(ctx, w, image))
 	module, id, _ := strings.Cut(w.ID, "/")
-	d.NoModuleAlias = slices.ContainsFunc(p.resources, func(other DesiredResource) bool {
-		return other.Type == schema.TypeContainer && (other.ID == module+"/"+module || other.Hostname == module || slices.Contains(other.Aliases, module))
-	})
-	if w.Hostname == module {
-		d.NoModuleAlias = false // keep the module's name as a network alias, because not every engine resolves container hostnames
-	}
+	d.NoModuleAlias = !p.getsModuleAlias(w)
+	d.Supervised = process.Supervised(expanded, image.Entrypoint)
 	d.Labels = map[string]string{}
 	maps.Copy(d.Labels, w.Labels)
 	maps.Copy(d.Labels, f.ownerLabels())
@@ -121,6 +136,18 @@ func (f *containerFactory) containerDefinition(ctx context.Context, p *modulePla
 		engine.LabelHealthcheck: string(check),
 	})
 	return d, err
+}
+
+// getsModuleAlias reports whether the module's name resolves to a container on its networks.
+func (p *modulePlan) getsModuleAlias(w DesiredResource) bool {
+	module := schema.ModuleOf(w.ID)
+	if w.Hostname == module { // not every engine resolves container hostnames
+		return true
+	}
+	isTaken := slices.ContainsFunc(p.resources, func(other DesiredResource) bool {
+		return other.Type == schema.TypeContainer && (other.ID == module+"/"+module || other.Hostname == module || slices.Contains(other.Aliases, module))
+	})
+	return !isTaken && !process.IsWorker(w.Resource)
 }
 
 // prepareMounts creates the volumes, directories and files that a container mounts. The returned mounts use

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -81,13 +82,13 @@ func restartsOn(r, other *schema.Resource) bool {
 	isArchive := other.Type == schema.TypeArchive
 	switch r.Type {
 	case schema.TypeService:
-		return containsResourceID(r.RestartOn, r.ID, other.ID) || (isArchive && isWithinDir(path.Clean(r.Exec), path.Clean(other.Path)))
+		return containsResourceID(r.RestartOn, r.ID, other.ID) || (isArchive && subpath.Within(path.Clean(r.Exec), path.Clean(other.Path)))
 	case schema.TypeContainer:
 		// An archive's path is a symlink to its current version. A bind mount resolves the symlink only
 		// when the container starts, so the container must restart when a mounted archive changes.
 		return isArchive && slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool {
 			source := path.Clean(m.Source)
-			return isWithinDir(source, path.Clean(other.Path)) || (other.SyncTo != "" && isWithinDir(source, path.Clean(other.SyncTo)))
+			return subpath.Within(source, path.Clean(other.Path)) || (other.SyncTo != "" && subpath.Within(source, path.Clean(other.SyncTo)))
 		})
 	}
 	return false

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -50,9 +51,9 @@ func (p *modulePlan) containerWritableAncestor(dir string) (outer string) {
 		for _, m := range container.Mounts {
 			source := path.Clean(m.Source)
 			declared := slices.ContainsFunc(p.resources, func(w DesiredResource) bool {
-				return w.Type == schema.TypeDirectory && isWithinDir(source, path.Clean(w.Path))
+				return w.Type == schema.TypeDirectory && subpath.Within(source, path.Clean(w.Path))
 			})
-			if declared && !m.ReadOnly && isWithinDir(path.Dir(cmp.Or(outer, dir)), source) {
+			if declared && !m.ReadOnly && subpath.Within(path.Dir(cmp.Or(outer, dir)), source) {
 				outer = source
 			}
 		}
@@ -103,7 +104,7 @@ func (ob *observer) chownedByContainer(w DesiredResource, info fs.FileInfo, s ma
 	}
 	return slices.ContainsFunc(s.allContainers(), func(c engine.Container) bool {
 		return schema.ModuleOf(c.Resource()) == schema.ModuleOf(w.ID) && slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool {
-			return m.Writable && m.Source != "" && isWithinDir(ob.layout.Path(w.Path), m.Source)
+			return m.Writable && m.Source != "" && subpath.Within(ob.layout.Path(w.Path), m.Source)
 		})
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/protocol/pressure"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
@@ -258,7 +259,7 @@ func (m *guardedMachine) DeleteBuildCache(ctx context.Context) error {
 func (m *guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, error) {
 	paths := map[string][]string{}
 	add := func(module, name string) {
-		if name != "" && !isWithinDir(m.layout.State, name) { // a mount of / does not make the whole disk the module's
+		if name != "" && !subpath.Within(m.layout.State, name) { // a mount of / does not make the whole disk the module's
 			paths[module] = append(paths[module], name)
 		}
 	}

@@ -68,9 +68,12 @@ func (h *Host) RemoveImages(ctx context.Context) error {
 }
 
 func (dm *dismantler) removeAllContainers(ctx context.Context, deleteVolumes bool) error {
-	found, err := dm.engine.List(ctx, dm.ownerLabels())
+	found, err := dm.engine.ListWithUnsaved(ctx, dm.ownerLabels())
 	if err != nil {
 		return fmt.Errorf("list containers to remove: %w", err)
+	}
+	if !deleteVolumes { // they have the only copy of their files
+		found = slices.DeleteFunc(found, engine.Container.IsUnsaved)
 	}
 	observed := machineSnapshot{containers: map[string]engine.Container{}}
 	for _, c := range found {

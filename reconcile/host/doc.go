@@ -140,7 +140,7 @@
 //	traffic.go, backends.go   switching and draining the containers behind the ingress
 //	monitor.go, repairs.go    following containers between updates, and reporting repairs
 //	definition.go             a container's env, files and volumes, for updates and jobs
-//	written_files.go          data outside mounts; see also kept_paths.go and package internal/layer
+//	written_files.go          data outside mounts; see also kept_paths.go, undecided_*.go, written_points.go and package internal/layer
 //	secrets.go, redact.go     unsealing and redacting secrets
 //	handover.go, upgrade.go   upgrading the host itself
 //	health.go, health_log.go  health checks, and their results

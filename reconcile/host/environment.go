@@ -2,10 +2,12 @@ package host
 
 import (
 	"log/slog"
+	"strings"
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // environment is what every part of the host needs. It does not change after [Open].
@@ -31,6 +33,9 @@ func (e *environment) ownerLabels() map[string]string {
 func (e *environment) engineNetworkName(declared string) string {
 	if engine.BuiltIn(declared) {
 		return declared
+	}
+	if name, isInternal := strings.CutSuffix(declared, schema.InternalNetworkSuffix); isInternal {
+		return engine.InternalNetworkPrefix + e.cfg.Node + "." + name
 	}
 	return "mesh." + e.cfg.Node + "." + declared
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"net/netip"
 	"reflect"
@@ -172,11 +173,18 @@ func (fw *firewallState) isForeignPort(ctx context.Context, d netfilter.Destinat
 
 // watchFirewall maintains the host's rules and the firewall's status until ctx is done.
 func (fw *firewallState) watchFirewall(ctx context.Context) {
-	var probed time.Time
+	var probed, engineRulesSeen time.Time
 	for running := fw.cfg.Succession; running; running = backoff.Sleep(ctx, firewallInterval) {
 		fw.allowContainers(ctx, true)
 		fw.ports.guardPorts(ctx, true)
 		status := netfilter.Read(ctx)
+		if time.Since(engineRulesSeen) >= probeInterval {
+			if fw.engine != nil && netfilter.EngineRulesLost(ctx) && len(fw.findBridgedContainers(ctx)) > 0 {
+				status = netfilter.WithLostEngineRules(status)
+			} else {
+				engineRulesSeen = time.Now()
+			}
+		}
 		if ports := fw.ports.forNodes.Load(); status != nil && ports != nil {
 			status.ForNodes = *ports
 		}
@@ -189,18 +197,24 @@ func (fw *firewallState) watchFirewall(ctx context.Context) {
 	}
 }
 
-// findBlockedServers connects to the node's servers from a container on the default bridge, and from one on another network.
-func (fw *firewallState) findBlockedServers(ctx context.Context) (blocked []string) {
+// findBridgedContainers returns the process IDs of a container on the default bridge, and of one on another network.
+func (fw *firewallState) findBridgedContainers(ctx context.Context) []int {
 	if fw.engine == nil {
 		return nil
 	}
 	containers, _ := fw.engine.List(ctx, fw.ownerLabels()) // an update reports an engine that is down
 	clients := map[bool]int{}
 	for _, c := range containers {
-		if c.Running() && c.PID != 0 && !c.IsJob() && len(c.Networks) > 0 && c.Networks[0] != "host" && c.Networks[0] != "none" {
+		if c.Running() && c.PID != 0 && !c.IsJob() && c.IsBridged() {
 			clients[engine.BuiltIn(c.Networks[0])] = c.PID
 		}
 	}
+	return slices.Collect(maps.Values(clients))
+}
+
+// findBlockedServers connects to the node's servers from its containers.
+func (fw *firewallState) findBlockedServers(ctx context.Context) (blocked []string) {
+	clients := fw.findBridgedContainers(ctx)
 	servers := map[netip.AddrPort]bool{}
 	for _, r := range fw.node.wantedResources() {
 		for _, server := range nodeServers(r) {

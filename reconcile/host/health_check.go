@@ -162,6 +162,7 @@ func (u *moduleUpdate) awaitHealth(w DesiredResource, wait healthWait) error {
 	if err != nil {
 		return err
 	}
+	u.passed.add(w.ID, wait)
 	if wait.check != nil {
 		u.healthLog.recordHealthCheckResult(w.ID, nil)
 	}

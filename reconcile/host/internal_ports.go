@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/internal/firewall"
 	"github.com/mesh-control/mesh/internal/firewall/netfilter"
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/bootguard"
 	"github.com/mesh-control/mesh/reconcile/internal/admission"
@@ -70,7 +71,7 @@ func internalServers(resources []schema.Resource, node netip.Addr, isForeign fun
 			for _, server := range nodeServers(r) {
 				add(server.Addr(), server.Port(), false)
 			}
-		case slices.Contains(admission.ServerModules, module), r.Env[databasetool.Variable] != "":
+		case ownmodules.InternalPorts.Includes(module), r.Env[databasetool.Variable] != "":
 			for _, p := range r.Ports {
 				if address, _ := netip.ParseAddr(p.Address); p.Published().Protocol == "tcp" {
 					add(address, uint16(p.Published().Host), true)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -67,7 +68,7 @@ func usesPath(job DesiredResource, name string) bool {
 }
 
 func pathsOverlap(a, b string) bool {
-	return isWithinDir(path.Clean(a), path.Clean(b)) || isWithinDir(path.Clean(b), path.Clean(a))
+	return subpath.Within(path.Clean(a), path.Clean(b)) || subpath.Within(path.Clean(b), path.Clean(a))
 }
 
 func (f jobFiles) overlapsDirectory(name string) bool {
@@ -80,7 +81,7 @@ func isFileOrArchive(w DesiredResource) bool {
 
 func (f jobFiles) isCopied(name string) bool {
 	return slices.ContainsFunc(f.plan.resources, func(w DesiredResource) bool {
-		return isFileOrArchive(w) && isWithinDir(path.Clean(name), path.Clean(w.Path))
+		return isFileOrArchive(w) && subpath.Within(path.Clean(name), path.Clean(w.Path))
 	})
 }
 
@@ -143,7 +144,7 @@ func (f jobFiles) redirect(m schema.Mount) ([]schema.Mount, error) {
 	mounts := []schema.Mount{m}
 	for _, w := range f.plan.resources {
 		switch {
-		case !isFileOrArchive(w) || !isWithinDir(path.Clean(w.Path), source):
+		case !isFileOrArchive(w) || !subpath.Within(path.Clean(w.Path), source):
 		case f.exists(w.Path):
 			target := path.Join(m.Target, strings.TrimPrefix(path.Clean(w.Path), source))
 			mounts = append(mounts, schema.Mount{Source: f.copyOf(w.Path), Target: target, ReadOnly: m.ReadOnly})

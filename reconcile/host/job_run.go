@@ -170,6 +170,11 @@ func (j *jobRun) exitStatus(ctx context.Context, c engine.Container) command.Job
 		status = command.JobStatus{State: api.JobUnknown, Message: "the node or its container engine stopped during the run"}
 	case c.ExitCode != 0:
 		status.State, status.Message = api.JobFailed, containerRunState(c).describeExit()
+	default:
+		if err := j.factory.written.checkJobChanges(ctx, c); err != nil {
+			status.State = api.JobFailed
+			status.Message = err.Error()
+		}
 	}
 	status.Started, status.Ended = c.Started, c.Finished
 	status.Log, status.Dropped = j.readLog(ctx, c.ID)

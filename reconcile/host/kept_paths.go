@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
-	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/internal/shortlist"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
@@ -31,6 +31,9 @@ type fileHandover struct {
 	declared []schema.Mount    // with the image's volumes
 	dirs     map[string]string // of the module's volumes, by each of their names
 	carried  []layer.Volume
+	parked   []schema.Mount // see [parking]
+	outdated []string       // see [layer.Overlap]
+	hidden   []string
 	taken    []string // the predecessor's paths that have been copied
 }
 
@@ -49,10 +52,18 @@ func (f *containerFactory) startFileHandover(ctx context.Context, p *modulePlan,
 		return nil, err
 	}
 	t.declared = slices.Concat(w.Mounts, imageVolumeMounts(w.Resource, image))
+	if t.old.ID != "" {
+		if err := f.written.parking.deleteStale(ctx, t.old); err != nil {
+			return nil, err
+		}
+	}
 	if err := t.locateVolumes(ctx); err != nil {
 		return nil, err
 	}
-	kept := t.keptMounts()
+	kept, err := t.separateParked(t.keptMounts())
+	if err != nil {
+		return nil, err
+	}
 	if err := t.recordNewVolumes(slices.Concat(t.declared, kept)); err != nil {
 		return nil, err
 	}
@@ -93,7 +104,7 @@ func (t *fileHandover) keptMounts() (kept []schema.Mount) {
 		}
 	}
 	for _, target := range rules.Keep {
-		covered := slices.ContainsFunc(slices.Concat(t.declared, kept), func(m schema.Mount) bool { return written.Within(target, m.Target) })
+		covered := slices.ContainsFunc(slices.Concat(t.declared, kept), func(m schema.Mount) bool { return subpath.Within(target, m.Target) })
 		if !covered && written.CheckKeepable(target) == nil {
 			kept = append(kept, schema.Mount{Volume: written.VolumeName(owner, target), Target: target})
 		}
@@ -131,7 +142,7 @@ func (t *fileHandover) addKeptMounts(ctx context.Context, kept []schema.Mount) e
 	if err := t.locateVolumes(ctx); err != nil {
 		return err
 	}
-	probe, err := t.createProbe(ctx)
+	probe, err := t.engine.Create(ctx, t.probeDefinition(t.store.engineImageName(t.w.Image), t.w.ID, t.w.run))
 	if err != nil {
 		return err
 	}
@@ -145,20 +156,6 @@ func (t *fileHandover) addKeptMounts(ctx context.Context, kept []schema.Mount) e
 	return errors.Join(err, t.engine.RemoveWithVolumes(ctx, probe))
 }
 
-// createProbe creates a container through which the image's files can be read. It has the name and labels of the container to
-// come, so it is cleaned up like that one if the host is killed.
-func (t *fileHandover) createProbe(ctx context.Context) (string, error) {
-	d := engine.Definition{
-		Name: engine.NextName(t.cfg.Node, t.w.ID), Image: t.store.engineImageName(t.w.Image), Labels: t.ownerLabels(),
-		Resource: schema.Resource{Entrypoint: []string{"/none"}, Restart: "no", Networks: []string{"none"}}, Networks: map[string]string{"none": "none"},
-	}
-	d.Labels[engine.LabelModule], d.Labels[engine.LabelID], _ = strings.Cut(t.w.ID, "/")
-	if t.w.run != "" {
-		d.Name, d.Labels[engine.LabelRun] = engine.RunName(t.cfg.Node, t.w.ID, t.w.run), t.w.run
-	}
-	return t.engine.Create(ctx, d)
-}
-
 // prepareKeptVolume returns the target at which to mount it.
 func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, probe string) (string, error) {
 	if link, target := t.engine.FindLink(ctx, probe, m.Target); link != "" { // the container's changes have the real path
@@ -170,7 +167,7 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 			return "", err
 		}
 	}
-	if err := t.fill(ctx, m, layer.Volume.Replace); err != nil {
+	if err := t.fill(ctx, m, t.written.storeFiles); err != nil {
 		return "", err
 	}
 	v := layer.Volume{Path: m.Target, Dir: t.dirs[m.Volume]}
@@ -183,17 +180,64 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 			return "", err
 		}
 	}
-	hasFile := slices.ContainsFunc(t.w.Files, func(f schema.ContainerFile) bool { return written.Within(f.Target, v.Path) })
+	hasFile := slices.ContainsFunc(t.w.Files, func(f schema.ContainerFile) bool { return subpath.Within(f.Target, v.Path) })
 	isImageVolume := slices.ContainsFunc(t.declared, func(other schema.Mount) bool { return other.Target == v.Path })
 	if (mountable && !hasFile) || isImageVolume {
 		return v.Path, nil
+	}
+	if _, err := t.compareWithImage(v, t.written.opener(ctx, probe)); err != nil {
+		return "", err
 	}
 	t.carried = append(t.carried, v)
 	return v.CarriedTarget(), nil
 }
 
+// compareWithImage notes the volume's files that lose or win against the new image's, and saves the losers in a restore point.
+func (t *fileHandover) compareWithImage(v layer.Volume, image layer.Opener) (layer.Overlap, error) {
+	if v.IsEmpty() {
+		return layer.Overlap{}, nil
+	}
+	overlap, err := v.Compare(image)
+	if err != nil {
+		return overlap, err
+	}
+	t.outdated = append(t.outdated, overlap.Outdated...)
+	for _, name := range overlap.Hidden {
+		if !slices.ContainsFunc(t.w.Files, func(f schema.ContainerFile) bool { return path.Clean(f.Target) == name }) {
+			t.hidden = append(t.hidden, name)
+		}
+	}
+	if len(overlap.Outdated) == 0 || t.w.run != "" || t.written.skipsPoint(t.old) {
+		return overlap, nil
+	}
+	tree := written.Path{Resource: t.w.ID, Files: len(overlap.Outdated), Bytes: overlap.OutdatedBytes}
+	err = t.written.points().SaveTree(newPoint(t.plan.declaration, t.plan.module), tree, func(dir string) error {
+		return v.CopyFiles(overlap.Outdated, dir)
+	})
+	if err != nil { // a rollback must work on a full disk, and the old image's start-up can write them again
+		t.log.Warn("failed to save the files that a new image replaces", "resource", t.w.ID, "error", err)
+	}
+	return overlap, nil
+}
+
+// describeHidden returns a warning if data covers files that the new image has changed, or "".
+func (t *fileHandover) describeHidden() string {
+	if len(t.hidden) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s keeps its own %s, which the new image has changed; to get the image's version, delete the file with mesh exec before the next deploy",
+		t.w.ID, shortlist.Join(slices.Compact(slices.Sorted(slices.Values(t.hidden))), ", ", 5))
+}
+
+// storeFunc copies a container's surveyed files into a volume.
+type storeFunc func(context.Context, engine.Container, layer.Volume, layer.Survey) error
+
+func (wf *writtenFiles) mergeFiles(ctx context.Context, c engine.Container, v layer.Volume, survey layer.Survey) error {
+	return v.Merge(survey.Layer, wf.opener(ctx, c.ID))
+}
+
 // fill copies what the predecessor has written at a mount's target into the volume, unless that has data of its own.
-func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(layer.Volume, engine.Layer, layer.Opener) error) error {
+func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store storeFunc) error {
 	v := layer.Volume{Path: path.Clean(m.Target), Dir: t.dirs[m.Volume]}
 	isNew := t.written.newVolumes.all()[t.plan.module+"/"+m.Volume] != ""
 	if t.old.ID == "" || v.Dir == "" || written.Covers(mountedPaths(t.old, t.written.mountedFiles(t.old)), v.Path) || (!isNew && !v.IsEmpty()) {
@@ -205,29 +249,25 @@ func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store func(laye
 	if err := t.stop(ctx, t.old); err != nil {
 		return err
 	}
-	changes, err := t.written.readLayerAt(ctx, t.old, v.Path)
+	survey, err := t.written.surveyPath(ctx, t.old, v.Path)
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(changes.Changes, func(c engine.Change) bool { return written.Covers([]string{v.Path}, c.Path) }) {
+	if !survey.HasChangesAt(v.Path) {
 		return nil
 	}
 	complete := true
 	if copies.IsAdded(t.w.ID) { // the volume has the files of the earlier copies, which may be using them
-		changes, complete = v.WithoutCollisions(changes)
-		store = layer.Volume.Merge
+		survey.Layer, complete = v.WithoutCollisions(survey.Layer)
+		store = t.written.mergeFiles
 	}
-	var size int64
-	for _, c := range changes.Changes {
-		size += c.Size
-	}
-	if err := mirror.CheckSpace(v.Dir, size); err != nil {
+	if err := mirror.CheckSpace(v.Dir, survey.Bytes()); err != nil {
 		return faultError{err, schema.Fault{Reason: schema.FaultDiskFull}}
 	}
 	if complete { // otherwise the files also go into a restore point
 		t.taken = append(t.taken, v.Path)
 	}
-	return store(v, changes, t.written.opener(ctx, t.old.ID))
+	return store(ctx, t.old, v, survey)
 }
 
 // finish completes the files of the new container, which has not started.
@@ -241,36 +281,34 @@ func (t *fileHandover) finish(ctx context.Context, id string) error {
 				return err
 			}
 		}
-		if err := t.fill(ctx, m, layer.Volume.Merge); err != nil {
+		if err := t.fill(ctx, m, t.written.mergeFiles); err != nil {
 			return fmt.Errorf("fill the volume %s: %w", m.Volume, err)
 		}
 	}
 	for _, v := range t.carried {
-		if err := t.carryInto(ctx, id, v); err != nil {
+		if err := t.carryInto(ctx, id, v, layer.PackOptions{}); err != nil {
 			return fmt.Errorf("copy the kept path %s into the new container: %w", v.Path, err)
 		}
-	}
-	if t.old.ID != "" {
-		t.written.taken.Store(t.old.ID, t.taken)
 	}
 	return nil
 }
 
-func (t *fileHandover) carryInto(ctx context.Context, id string, v layer.Volume) error {
+func (t *fileHandover) carryInto(ctx context.Context, id string, v layer.Volume, options layer.PackOptions) error {
 	if v.IsEmpty() {
 		return nil
 	}
-	mounted := map[string]string{}
+	options.Omit = t.outdated
+	options.Mounted = map[string]string{}
 	for i, f := range t.w.Files {
-		mounted[path.Clean(f.Target)] = t.containerFiles.containerFileSourcePath(t.w, i)
+		options.Mounted[path.Clean(f.Target)] = t.containerFiles.containerFileSourcePath(t.w, i)
 	}
-	if mounted[v.Path] != "" { // this also works with a read-only root
-		return v.Pack(io.Discard, mounted)
+	if options.Mounted[v.Path] != "" { // this also works with a read-only root
+		return v.Pack(io.Discard, options)
 	}
 	reader, writer := io.Pipe()
 	packed := make(chan error, 1)
 	go func() {
-		err := v.Pack(writer, mounted)
+		err := v.Pack(writer, options)
 		writer.CloseWithError(err)
 		packed <- err
 	}()
@@ -296,52 +334,15 @@ func (wf *writtenFiles) storeCarriedFiles(ctx context.Context, p *modulePlan, c 
 
 func (wf *writtenFiles) copyCarriedFiles(ctx context.Context, c engine.Container) error {
 	for _, v := range layer.Carried(c) {
-		changes, err := wf.readLayerAt(ctx, c, v.Path)
+		survey, err := wf.surveyPath(ctx, c, v.Path)
 		if err == nil {
-			err = v.Replace(changes, wf.opener(ctx, c.ID))
+			err = wf.storeFiles(ctx, c, v, survey)
 		}
 		if err != nil {
 			return fmt.Errorf("store the kept path %s of %s: %w", v.Path, c.Resource(), err)
 		}
 	}
 	return nil
-}
-
-// refreshCarriedFiles brings the volumes of carried files up to date before a backup reads them. It returns the cause
-// if it has copied from a running container.
-func (wf *writtenFiles) refreshCarriedFiles(ctx context.Context, in command.BackupIn) (live api.LiveCause, _ error) {
-	isKept := func(part command.BackupPart) bool {
-		_, _, ok := written.ParseVolumeName(part.Name)
-		return ok
-	}
-	if wf.engine == nil || !slices.ContainsFunc(in.Parts, isKept) {
-		return live, nil
-	}
-	unlock, err := wf.runners.Lock(ctx, in.Module)
-	if err != nil {
-		return live, err
-	}
-	defer unlock()
-	containers, err := wf.currentContainers(ctx, in.Module)
-	if err != nil {
-		return live, err
-	}
-	for _, c := range containers {
-		store := func(ctx context.Context) error { return wf.copyCarriedFiles(ctx, c) }
-		switch {
-		case len(layer.Carried(c)) == 0 || !c.Running():
-		case in.PauseSeconds <= 0:
-			live = api.LivePauseOff
-		case wf.engine.WhilePaused(ctx, []string{c.ID}, seconds(in.PauseSeconds), store) == nil:
-			continue
-		default:
-			live = api.LivePauseExpired
-		}
-		if err := store(ctx); err != nil {
-			return live, err
-		}
-	}
-	return live, nil
 }
 
 func (wf *writtenFiles) opener(ctx context.Context, id string) layer.Opener {

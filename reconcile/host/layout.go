@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -57,11 +58,6 @@ func newPathResolver(layout Layout, resources []schema.Resource) pathResolver {
 	return p
 }
 
-// isWithinDir reports whether name is dir or a path under it.
-func isWithinDir(name, dir string) bool {
-	return name == dir || strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
-}
-
 // resolvePath converts a path declared for a mount, service or env-file to its real location on this machine.
 // Paths that the host manages are prefixed with Layout.Root; others are unchanged.
 func (p pathResolver) resolvePath(name string) string {
@@ -70,7 +66,7 @@ func (p pathResolver) resolvePath(name string) string {
 		return name
 	}
 	for _, dir := range p.managed {
-		if isWithinDir(clean, dir) {
+		if subpath.Within(clean, dir) {
 			return p.layout.Path(clean)
 		}
 	}

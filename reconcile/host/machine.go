@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
 	"github.com/mesh-control/mesh/schema"
@@ -43,7 +44,7 @@ func (ir *inventoryReader) detectCapabilities(ctx context.Context) []string {
 		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
 		command.CapabilityLogArchive, command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
 		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, schema.CapabilityWrittenFiles, command.CapabilityTrials, command.CapabilityCopy,
-		command.CapabilityGuestAgent, command.CapabilityRetention,
+		command.CapabilityGuestAgent, command.CapabilityRetention, command.CapabilityPartialRestores, schema.CapabilityInternalNetworks,
 	}
 	if ir.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, ir.waits.ProbeTimeout)
@@ -52,6 +53,9 @@ func (ir *inventoryReader) detectCapabilities(ctx context.Context) []string {
 			found = append(found, schema.CapabilityContainers)
 			found = append(found, vmCapabilities()...)
 		}
+	}
+	if restic.IsInstalled() {
+		found = append(found, command.CapabilityFileLimit)
 	}
 	if canCreateWireGuardTunnel() {
 		found = append(found, schema.CapabilityTunnel)

@@ -27,16 +27,13 @@ const (
 	buildCgroup = "/mesh-buildkit-"
 )
 
-// dataServers are the modules that store the data of other modules, or of Mesh.
-var dataServers = []string{"broker", "foundation", "mesh-mysql", "mesh-redis", "postgres", "postgres-cluster"}
-
 // isServer distinguishes the modules that others depend on from applications.
 func isServer(module string) bool {
-	return ownmodules.Has(module) || slices.Contains(dataServers, module)
+	return ownmodules.Has(module) || ownmodules.DataServer.Includes(module)
 }
 
 func holdsServerData(d *schema.Declaration) bool {
-	return d != nil && slices.ContainsFunc(d.Resources, func(r schema.Resource) bool { return slices.Contains(dataServers, schema.ModuleOf(r.ID)) })
+	return d != nil && slices.ContainsFunc(d.Resources, func(r schema.Resource) bool { return ownmodules.DataServer.Includes(schema.ModuleOf(r.ID)) })
 }
 
 func oomScore(module string) int {

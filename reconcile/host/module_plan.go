@@ -58,7 +58,7 @@ func (p *modulePlan) inStartOrder() []DesiredResource {
 	if !slices.ContainsFunc(p.resources, func(w DesiredResource) bool { return slices.ContainsFunc(dependencyIDs(w), isForeign) }) {
 		return p.resources
 	}
-	var all []DesiredResource
+	all := make([]DesiredResource, 0, len(p.nodeResources))
 	for _, r := range withoutJobs(p.nodeResources) {
 		w, isOwn := findResourceByID(p.resources, r.ID)
 		if !isOwn {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -60,7 +61,7 @@ func (p *modulePlan) ownedSources(mounts []schema.Mount) (sources []string) {
 		}
 	}
 	for _, m := range mounts {
-		if slices.ContainsFunc(owned, func(dir string) bool { return isWithinDir(m.Source, dir) }) {
+		if slices.ContainsFunc(owned, func(dir string) bool { return subpath.Within(m.Source, dir) }) {
 			sources = append(sources, m.Source)
 		}
 	}

@@ -23,6 +23,7 @@ type nodeState struct {
 	acceptMu     sync.Mutex // serialises declarations from the broker and the control socket
 	saveMu       sync.Mutex // serialises writes of the state file
 	savedChanges int64      // the value of changes that is on disk
+	writer       stateWriter
 
 	mu            sync.Mutex
 	state         state
@@ -59,7 +60,7 @@ func (n *nodeState) updateState(modify func(*state)) {
 	n.mu.Lock()
 	s, changes := n.state.clone(), n.changes
 	n.mu.Unlock()
-	if err := files.WriteJSON(n.layout.statePath(stateFile), s); err != nil {
+	if err := n.writer.save(n.layout, s); err != nil {
 		n.log.Error("failed to save the host's state file", "error", err)
 		return
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/dirsync"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -339,7 +340,8 @@ func (ob *observer) observeArchive(w DesiredResource) (Item, error) {
 		return Item{Type: w.Type, Foreign: name + " exists and was not unpacked by this mesh's host; move it away"}, nil
 	}
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: true}
-	if target == archiveVersionDirName(name, w.Resource) && (w.SyncTo == "" || ob.owned.get(w.ID).Spec == w.Spec) {
+	isSynced := w.SyncTo == "" || (ob.owned.get(w.ID).Spec == w.Spec && !dirsync.WasReplaced(ob.layout.Path(w.SyncTo)))
+	if target == archiveVersionDirName(name, w.Resource) && isSynced {
 		item.Spec = w.Spec
 	}
 	return item, nil

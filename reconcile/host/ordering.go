@@ -3,6 +3,7 @@ package host
 import (
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -133,7 +134,7 @@ func (p *modulePlan) canReach(r schema.Resource) bool {
 // usesPathOf reports whether this module mounts, reads or writes into another module's directory, file or archive.
 func (p *modulePlan) usesPathOf(r schema.Resource) bool {
 	return r.Path != "" && slices.ContainsFunc(p.resources, func(w DesiredResource) bool {
-		isInside := func(name string) bool { return name != "" && isWithinDir(name, r.Path) }
+		isInside := func(name string) bool { return name != "" && subpath.Within(name, r.Path) }
 		return refersTo(&w.Resource, &r) || isInside(w.Path) ||
 			slices.ContainsFunc(w.Mounts, func(m schema.Mount) bool { return isInside(m.Source) })
 	})

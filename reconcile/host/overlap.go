@@ -60,8 +60,8 @@ func (o *overlaps) release(resource string) {
 func (u *moduleUpdate) fitsTwice(old engine.Container) bool {
 	size, fits := u.overlaps.reserve(old)
 	if !fits {
-		u.warning = fmt.Sprintf("%s was stopped before its new version started, because the node lacks another %s of memory",
-			old.Resource(), units.BytesSize(float64(size)))
+		u.warn(fmt.Sprintf("%s was stopped before its new version started, because the node lacks another %s of memory",
+			old.Resource(), units.BytesSize(float64(size))))
 		u.log.Warn("stopping the old container first, because two do not fit in memory", "resource", old.Resource(), "bytes", size)
 	}
 	return fits

@@ -142,9 +142,9 @@ func planStartIfNeeded(step Step, item Item) (Step, bool) {
 // sortResourcesByDependency places each resource after the resources that it depends on. Apart from that, it
 // keeps the declared order. A dependency cycle is not an error.
 func sortResourcesByDependency(declared []DesiredResource) []DesiredResource {
-	byID := map[string]DesiredResource{}
-	for _, w := range declared {
-		byID[w.ID] = w
+	indexOf := make(map[string]int, len(declared))
+	for i, w := range declared {
+		indexOf[w.ID] = i
 	}
 	ordered := make([]DesiredResource, 0, len(declared))
 	visited := map[string]bool{}
@@ -155,8 +155,8 @@ func sortResourcesByDependency(declared []DesiredResource) []DesiredResource {
 		}
 		visited[w.ID] = true
 		for _, id := range dependencyIDs(w) {
-			if before, ok := byID[id]; ok {
-				visit(before)
+			if i, ok := indexOf[id]; ok {
+				visit(declared[i])
 			}
 		}
 		ordered = append(ordered, w)

@@ -32,3 +32,18 @@ func TestEachLineOfASecretIsRedactedAlone(t *testing.T) {
 		t.Errorf("line = %q, want %q", got, want)
 	}
 }
+
+func TestQuantitiesArePublic(t *testing.T) {
+	t.Parallel()
+	for variable, want := range map[string]bool{
+		"TIMEOUT_MS=300000": true, "MAX_UPLOAD=10485760": true, "cache_ttl=604800": true, "SAMPLE_RATE=0.0125": true, "ROWS=250000": true,
+		"ADMIN_PIN=300000": false, "MAX_API_KEY=481516": false, "CARD=4111111111111000": false, "ACCOUNT=48151623": false, "TIMEOUT=a8f3k2j9": false,
+	} {
+		t.Run(variable, func(t *testing.T) {
+			name, value, _ := strings.Cut(variable, "=")
+			if got := isPublicConfig("config."+name+".KEYID", []byte(value)); got != want {
+				t.Errorf("public = %v, want %v", got, want)
+			}
+		})
+	}
+}

@@ -17,14 +17,12 @@ func (k *logKeeper) commandMachine() *commands.Machine {
 	}
 }
 
-// retainLogAndRemove removes a container, after archiving its log and retaining the end for `mesh logs --previous`. A log
-// that cannot be retained does not prevent the removal.
-func (k *logKeeper) retainLogAndRemove(ctx context.Context, c engine.Container) error {
+// retainLog archives the log of a container that is about to be removed, and retains the end for `mesh logs --previous`.
+func (k *logKeeper) retainLog(ctx context.Context, c engine.Container) {
 	var archiving sync.WaitGroup
 	archiving.Go(func() { k.finishLog(ctx, c) })
 	if err := k.commandMachine().RetainLog(ctx, c.ID); err != nil {
 		k.log.Warn("failed to retain the log of a container", "resource", c.Resource(), "error", err)
 	}
 	archiving.Wait()
-	return k.engine.Remove(ctx, c.ID)
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
@@ -53,7 +54,7 @@ func (pw *pathWriter) grantContainersSecretAccess(ctx context.Context, p *module
 func (s *containerFileStore) uidsMountingFile(ctx context.Context, file string, containers []engine.Container) ([]int, error) {
 	var uids []int
 	for _, c := range containers {
-		if slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Source != "" && isWithinDir(file, m.Source) }) {
+		if slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Source != "" && subpath.Within(file, m.Source) }) {
 			user, err := s.lookupUser(ctx, c, c.User)
 			if err != nil {
 				return nil, err

@@ -151,6 +151,7 @@ func loadState(layout Layout) (state, error) {
 			err = nil
 		}
 	}
+	applyLastReport(layout, &s)
 	if s.FailedResource == "" { // an older host saves only the cause
 		s.FailedResource = schema.Report{Cause: s.Cause}.Failures().Resource
 	}

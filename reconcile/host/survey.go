@@ -17,6 +17,7 @@ import (
 type containerListing struct {
 	started    time.Time
 	containers []engine.Container // without jobs
+	unsaved    []engine.Container // see [unsavedContainers]
 	err        error
 }
 
@@ -31,8 +32,15 @@ func (e *environment) listModuleContainers(ctx context.Context, module string) *
 	if module != "" {
 		labels[engine.LabelModule] = module
 	}
-	listing.containers, listing.err = e.engine.List(ctx, labels)
-	listing.containers = slices.DeleteFunc(listing.containers, engine.Container.IsJob)
+	all, err := e.engine.ListWithUnsaved(ctx, labels)
+	listing.err = err
+	for _, c := range all {
+		if c.IsUnsaved() {
+			listing.unsaved = append(listing.unsaved, c)
+		} else if !c.IsJob() {
+			listing.containers = append(listing.containers, c)
+		}
+	}
 	return listing
 }
 
@@ -42,6 +50,11 @@ func (l *containerListing) of(module string) *containerListing {
 	for _, c := range l.containers {
 		if c.Labels[engine.LabelModule] == module {
 			share.containers = append(share.containers, c)
+		}
+	}
+	for _, c := range l.unsaved {
+		if c.Labels[engine.LabelModule] == module {
+			share.unsaved = append(share.unsaved, c)
 		}
 	}
 	return share

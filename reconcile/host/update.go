@@ -33,6 +33,7 @@ type moduleUpdate struct {
 	reason       atomic.Pointer[rollbackReason] // the first failure that requires a rollback
 	retry        atomic.Bool                    // the engine or a login is unavailable, so retry instead of rolling back
 	healthChecks sync.WaitGroup
+	passed       passedWaits
 	suspended    sync.Map                 // has the IDs of the containers that the update has stopped
 	standby      sync.Map                 // maps a resource id to the new container that is to take over its routes
 	ready        map[string]*oneShotEvent // by resource id; fires when the resource is usable or has failed
@@ -189,6 +190,7 @@ func (u *moduleUpdate) applySteps(ctx context.Context) {
 	u.turn.Reach(runner.Applied)
 	u.switchTraffic(ctx)
 	u.healthChecks.Wait()
+	u.awaitCrashedProcesses(ctx)
 	u.rollCopies(ctx)
 	u.forgetHealthProgress()
 	for _, step := range u.steps {
@@ -345,17 +347,18 @@ func (u *moduleUpdate) saveLastGoodRelease() {
 // removeUnusedResources removes the resources that the module no longer uses. If fullyApplied is false, it
 // keeps the files and stopped containers of the version being replaced.
 func (u *moduleUpdate) removeUnusedResources(ctx context.Context, fullyApplied bool) {
+	// The engine cannot read the files of a container whose mounts have lost their sources.
+	if u.snapshot.engineErr == nil {
+		if err := u.cleanUpContainers(ctx, fullyApplied); err != nil {
+			u.log.Warn("failed to clean up containers; the next update retries", "module", u.module, "error", err)
+		}
+	}
 	for _, step := range u.steps {
 		removalDue := step.Action == Remove && fullyApplied && !u.isRemovalThatMustRunFirst(step)
 		if step.Action == Forget || removalDue {
 			if err := u.removeResource(ctx, step); err != nil {
 				u.recordFailure(step.ID, resourceFailure{cause: err.Error()})
 			}
-		}
-	}
-	if u.snapshot.engineErr == nil {
-		if err := u.cleanUpContainers(ctx, fullyApplied); err != nil {
-			u.log.Warn("failed to clean up containers; the next update retries", "module", u.module, "error", err)
 		}
 	}
 }
@@ -402,6 +405,14 @@ func (u *moduleUpdate) adoptUnrecordedResources() {
 			u.logResourceSaveError(u.supervisor.Describe(w.ID, w.Trigger, u.serviceProgram(w.Resource)))
 		}
 	}
+}
+
+// warn adds a sentence, which may be empty, to the warning of the module's outcome.
+func (u *moduleUpdate) warn(text string) {
+	if u.warning != "" && text != "" {
+		u.warning += "; "
+	}
+	u.warning += text
 }
 
 func (u *moduleUpdate) logResourceSaveError(err error) {

@@ -173,6 +173,17 @@ func (vs *volumeStore) listVolumes(ctx context.Context, containers []engine.Cont
 	return volumes, nil
 }
 
+// findVolume returns a module's volume and the engine's name for it, or zero values if there is none.
+func (vs *volumeStore) findVolume(ctx context.Context, module, name string) (engineName string, _ schema.Volume, _ error) {
+	volumes, err := vs.listVolumes(ctx, nil)
+	for engineName, v := range volumes {
+		if v.Module == module && v.HasName(name) {
+			return engineName, v, nil
+		}
+	}
+	return "", schema.Volume{}, err
+}
+
 // volumesForReport returns the volumes for a report, or nil if the engine cannot list them.
 func (vs *volumeStore) volumesForReport(ctx context.Context, containers []engine.Container) []schema.Volume {
 	found, err := vs.listVolumes(ctx, containers)

@@ -37,6 +37,7 @@ func newHost(cfg Config, layout Layout, log *slog.Logger) *Host {
 		written:     writtenFiles{newVolumes: loadNameFile(layout.statePath("volumes-new.json")), found: map[string][]written.Path{}},
 		healthLog:   healthLog{health: map[string]probeResult{}, restarts: map[string]restartHistory{}},
 	}
+	h.written.parking.sources = loadNameFile(layout.statePath("volumes-parked.json"))
 	h.runners = runner.NewSet(h.waits, func() { trySignal(h.reportDue) })
 	h.wire()
 	return h
@@ -77,6 +78,9 @@ func (h *Host) wire() {
 	h.written.environment = &h.environment
 	h.written.node = &h.node
 	h.written.runners = h.runners
+	h.written.parking.files = &h.written
+	h.written.parking.volumes = &h.volumeStore
+	h.written.unsaved.files = &h.written
 
 	h.observer.environment = &h.environment
 	h.observer.node = &h.node

@@ -1,8 +1,10 @@
 package host_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,6 +13,8 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -72,7 +76,7 @@ func TestLongKeptPathsSurviveEveryReplacementOnEachEngine(t *testing.T) {
 		n.mustApply()
 		n.mustApply(version("third"))
 		writeAndCheck("a stop")
-		assertEqual(t, "restore points", n.writtenPoints(), nil)
+		assertEqual(t, "restore points with data", len(slices.DeleteFunc(n.writtenPoints(), func(p written.Point) bool { return p.Ignored })), 0)
 
 		job := n.newJobRun("run", "append", "/state/db", "migrated", "/app", "0")
 		job.Job.Labels = map[string]string{schema.LabelPaths: schema.PathRules{Container: "web"}.String()}
@@ -99,14 +103,44 @@ func TestLongUnsavedFilesDoNotFailAnUpdateOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.mustApply(n.writer("1"))
 		n.writeInContainer("a note", "/notes.txt")
-		check(t, os.WriteFile(filepath.Join(n.layout.State, "restore-points"), nil, 0o600)) // fails every point, as a full disk does
-		n.mustApply(n.writer("2"))
-		points := n.writtenPoints()
-		if len(points) != 1 {
-			t.Fatalf("points = %+v, want one", points)
+		n.writeInContainer("a line", "/app.log")
+		points := appdata.PointsPath(n.layout.State)
+		for _, dir := range []string{points, filepath.Join(n.layout.State, "staging")} { // fails every copy, as a full disk does
+			check(t, os.RemoveAll(dir))
+			check(t, os.WriteFile(dir, nil, 0o600))
 		}
-		assertContains(t, "description", points[0].Describe("n1"), "(/notes.txt), which is lost because it could not be saved")
+		n.mustApply(n.writer("2"))
+		if !slices.ContainsFunc(n.writtenPoints(), func(p written.Point) bool {
+			return strings.Contains(p.Describe("n1"), "(/notes.txt) that could not be saved, so their stopped container stays")
+		}) {
+			t.Fatalf("points = %+v, want a failure that names the container", n.writtenPoints())
+		}
+		unsaved := n.writtenPoints()[0].Container
+		n.restartHost()
+		check(t, os.Remove(points))
+		n.mustApply(n.writer("3"))
+		check(t, n.host.RetryUnsavedContainers(t.Context()))
+		assertEqual(t, "saved notes", n.savedCopies("/notes.txt"), []string{"a note\n"})
+		assertEqual(t, "saved logs", n.savedCopies("/app.log"), []string{"a line\n"})
+		if _, err := n.engine.Inspect(t.Context(), unsaved); !errors.Is(err, engine.ErrNotFound) {
+			t.Errorf("error of inspecting %s = %v, want %v", unsaved, err, engine.ErrNotFound)
+		}
 	})
+}
+
+func TestLongFilesWithoutASuccessorReachAPoint(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	web := n.writer("1")
+	web.Labels[schema.LabelPaths] = schema.PathRules{Discard: []string{"/discarded"}}.String()
+	n.mustApply(web)
+	n.execApp("m/web", "write", "/talks/a.db=1", "/data/sessions/a.db=2", "/uploads/logs/dive.pdf=3", "/discarded/a=4")
+	n.mustApply(n.appContainer("m/other", "idle"))
+	var saved []string
+	for _, point := range n.writtenPoints() {
+		saved = append(saved, written.Names(point.Paths)...)
+	}
+	assertEqual(t, "saved paths", saved, []string{"/data", "/talks", "/uploads"})
 }
 
 func TestLongUnusedVolumeSurvivesPruningOnEachEngine(t *testing.T) {

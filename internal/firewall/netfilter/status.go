@@ -3,6 +3,7 @@ package netfilter
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -31,11 +32,18 @@ func Read(ctx context.Context) *firewall.Status {
 		s.Open = t.openPorts()
 	}
 	names, _ := interfaceNames() // without them, the remedy uses patterns
-	s.Podman = slices.Contains(names, "podman0") && !slices.Contains(names, "docker0")
+	s.Podman = hasOnlyPodman(names)
 	if slices.ContainsFunc(names, isForeignBridge) {
 		s.Bridges = slices.DeleteFunc(names, func(name string) bool { return !firewall.BridgeName.MatchString(name) })
 	}
 	return s
+}
+
+func hasOnlyPodman(interfaces []string) bool {
+	isPodmans := func(name string) bool {
+		return firewall.BridgeName.MatchString(name) && strings.Contains(name, "podman")
+	}
+	return slices.ContainsFunc(interfaces, isPodmans) && !slices.Contains(interfaces, "docker0")
 }
 
 // readNativeChains reports whether there are IPv4 input chains that iptables does not manage, and returns the first that

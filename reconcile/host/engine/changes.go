@@ -31,6 +31,7 @@ type Layer struct {
 	Created    time.Time
 	WorkingDir string
 	Changes    []Change
+	Upper      string // the directory on the node that has the changed files, if it is known
 }
 
 // maxStatCalls bounds the time that [Engine.ReadLayer] takes without overlayfs. Further paths count as just written.
@@ -40,6 +41,11 @@ const maxStatCalls = 200
 //
 // The engine's own comparison reads the whole image, which takes seconds. On overlayfs, ReadLayer lists the upper directory instead.
 func (e *Engine) ReadLayer(ctx context.Context, id string, skip func(name, workingDir string) bool) (layer Layer, err error) {
+	return e.WalkLayer(ctx, id, func(name, workingDir string, _ bool) bool { return skip(name, workingDir) })
+}
+
+// WalkLayer is like [Engine.ReadLayer], but can skip a directory's files and still visit its subdirectories.
+func (e *Engine) WalkLayer(ctx context.Context, id string, skip func(name, workingDir string, isDir bool) bool) (layer Layer, err error) {
 	found, err := e.cli.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
 	if err != nil {
 		return layer, wrapEngineError("inspect container", id, err)
@@ -48,8 +54,9 @@ func (e *Engine) ReadLayer(ctx context.Context, id string, skip func(name, worki
 	if config := found.Container.Config; config != nil {
 		layer.WorkingDir = config.WorkingDir
 	}
-	skipName := func(name string) bool { return skip(name, layer.WorkingDir) }
+	skipName := func(name string, isDir bool) bool { return skip(name, layer.WorkingDir, isDir) }
 	if upper, lower := overlayDirectories(found.Container); upper != "" {
+		layer.Upper = upper
 		layer.Changes, err = walkUpperDirectory(ctx, upper, lower, skipName)
 	} else {
 		layer.Changes, err = e.diff(ctx, id, skipName)
@@ -87,12 +94,18 @@ func rootOverlayOption(mounts, name string) string {
 	return ""
 }
 
-func walkUpperDirectory(ctx context.Context, upper string, lower []string, skip func(string) bool) (changes []Change, err error) {
+func walkUpperDirectory(ctx context.Context, upper string, lower []string, skip func(string, bool) bool) (changes []Change, err error) {
 	addedDirs := map[string]bool{}
 	err = filepath.WalkDir(upper, func(file string, entry fs.DirEntry, err error) error {
 		name := strings.TrimPrefix(file, upper)
 		if name == "" {
 			return err
+		}
+		if skip(name, entry.IsDir()) {
+			if entry.IsDir() {
+				return fs.SkipDir
+			}
+			return nil
 		}
 		var info fs.FileInfo
 		if err == nil {
@@ -103,9 +116,7 @@ func walkUpperDirectory(ctx context.Context, upper string, lower []string, skip 
 			return nil
 		case err != nil:
 			return err
-		case info.IsDir() && skip(name):
-			return fs.SkipDir
-		case skip(name), info.Mode()&fs.ModeDevice != 0: // a device marks a deletion
+		case info.Mode()&fs.ModeDevice != 0: // a device marks a deletion
 			return nil
 		}
 		added := addedDirs[filepath.Dir(name)] || !slices.ContainsFunc(lower, func(dir string) bool {
@@ -121,7 +132,7 @@ func walkUpperDirectory(ctx context.Context, upper string, lower []string, skip 
 	return changes, err
 }
 
-func (e *Engine) diff(ctx context.Context, id string, skip func(string) bool) (changes []Change, _ error) {
+func (e *Engine) diff(ctx context.Context, id string, skip func(string, bool) bool) (changes []Change, _ error) {
 	found, err := e.cli.ContainerDiff(ctx, id, client.ContainerDiffOptions{})
 	if err != nil {
 		return nil, wrapEngineError("list the changes of container", id, err)
@@ -133,7 +144,7 @@ func (e *Engine) diff(ctx context.Context, id string, skip func(string) bool) (c
 	for _, item := range found.Changes {
 		change := Change{Path: item.Path, Added: item.Kind == container.ChangeAdd, Size: 1, Modified: time.Now()}
 		switch {
-		case item.Kind == container.ChangeDelete || skip(item.Path):
+		case item.Kind == container.ChangeDelete || skip(item.Path, parents[item.Path]):
 			continue
 		case parents[item.Path]:
 			change.Mode = fs.ModeDir

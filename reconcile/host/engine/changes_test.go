@@ -41,7 +41,7 @@ func TestLongReadLayerAgreesWithTheDiffOnEachEngine(t *testing.T) {
 		id, skip := holderPrefix+volume, func(name string) bool { return !strings.HasPrefix(name, "/notes") }
 		unpackErr := errors.Join(archive.Close(), e.Unpack(ctx, id, &content))
 		layer, layerErr := e.ReadLayer(ctx, id, func(name, _ string) bool { return skip(name) })
-		compared, diffErr := e.diff(ctx, id, skip)
+		compared, diffErr := e.diff(ctx, id, func(name string, _ bool) bool { return skip(name) })
 		if err := errors.Join(unpackErr, layerErr, diffErr); err != nil {
 			t.Fatal(err)
 		}

@@ -33,6 +33,9 @@ type Definition struct {
 	OwnedSources []string
 	// OOMScore is the oom_score_adj of the container's processes.
 	OOMScore int
+	// Supervised, if set, is the container's entrypoint. The stop signal then also reaches the programs that it leaves behind, and
+	// the container lasts until they have ended.
+	Supervised []string
 }
 
 // logLimits caps container logs, so that they cannot fill the disk.
@@ -40,6 +43,13 @@ var logLimits = map[string]string{"max-size": "10m", "max-file": "3"}
 
 // Create creates a container without starting it, and returns its id.
 func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
+	if entrypoint := d.supervisorEntrypoint(); entrypoint != nil {
+		return e.createSupervised(ctx, d, entrypoint)
+	}
+	return e.create(ctx, d)
+}
+
+func (e *Engine) create(ctx context.Context, d Definition) (string, error) {
 	config, err := d.containerConfig()
 	if err != nil {
 		return "", fmt.Errorf("create container %s: %w", d.Name, err)

@@ -173,8 +173,14 @@ func Unreachable(err error) bool {
 		(client.IsErrConnectionFailed(err) || errors.As(err, new(*url.Error)))
 }
 
-// List returns the containers that have all of the labels, including stopped ones.
+// List returns the containers that have all of the labels, including stopped ones. It omits those that stay only for their files.
 func (e *Engine) List(ctx context.Context, labels map[string]string) ([]Container, error) {
+	containers, err := e.ListWithUnsaved(ctx, labels)
+	return slices.DeleteFunc(containers, Container.IsUnsaved), err
+}
+
+// ListWithUnsaved is like [Engine.List], but includes the containers for which [Container.IsUnsaved] is true.
+func (e *Engine) ListWithUnsaved(ctx context.Context, labels map[string]string) ([]Container, error) {
 	found, err := engineread.List(ctx, e.cli.ContainerList, client.ContainerListOptions{All: true, Filters: labelFilters(labels)})
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %w", err)

@@ -20,6 +20,7 @@ type Image struct {
 	ID          string
 	Volumes     []string // paths of the image's VOLUME instructions: cleaned, absolute and sorted
 	Healthcheck *Healthcheck
+	Entrypoint  []string
 }
 
 // Healthcheck is an image's HEALTHCHECK, in the format of the image's configuration.
@@ -49,7 +50,7 @@ func (e *Engine) InspectImage(ctx context.Context, reference string) (Image, err
 	if err != nil || found.Config == nil {
 		return Image{ID: found.ID}, wrapEngineError("inspect image", reference, err)
 	}
-	image := Image{ID: found.ID, Healthcheck: healthcheckFromDockerConfig(found.Config.Healthcheck)}
+	image := Image{ID: found.ID, Entrypoint: found.Config.Entrypoint, Healthcheck: healthcheckFromDockerConfig(found.Config.Healthcheck)}
 	for target := range found.Config.Volumes {
 		image.Volumes = append(image.Volumes, path.Join("/", target))
 	}

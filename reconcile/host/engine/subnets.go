@@ -2,9 +2,11 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
@@ -20,9 +22,24 @@ const (
 	labelRange = "mesh.range"
 )
 
+// InternalNetworkPrefix starts the engine's name of each internal network. It sorts after the names of the other networks, so
+// a container's first network and address are internal only if all of them are.
+const InternalNetworkPrefix = "mesh_internal."
+
+func isInternal(network string) bool { return strings.HasPrefix(network, InternalNetworkPrefix) }
+
+// IsBridged reports whether the container has a bridge network that leads to other machines.
+func (c Container) IsBridged() bool {
+	return slices.ContainsFunc(c.Networks, func(name string) bool { return name != "host" && name != "none" && !isInternal(name) })
+}
+
 // createNetwork creates a bridge network. Beyond the first few, networks share a range. The engine still chooses that range, because
 // it knows the machine's routes and the operator's address pools.
 func (e *Engine) createNetwork(ctx context.Context, name string, ownerLabels map[string]string) error {
+	if isInternal(name) && e.IsPodman(ctx) { // health checks and routes would reach whatever else has the container's address
+		return errors.New(`internal networks need Docker, because the node cannot reach their containers under Podman; ` +
+			`use another node, or remove "internal" from the network`)
+	}
 	all, err := engineread.List(ctx, e.cli.NetworkList, client.NetworkListOptions{})
 	if err != nil {
 		return err
@@ -46,7 +63,7 @@ func (e *Engine) createNetwork(ctx context.Context, name string, ownerLabels map
 			return nil
 		}
 	}
-	anywhere := client.NetworkCreateOptions{Driver: "bridge", Labels: ownerLabels}
+	anywhere := client.NetworkCreateOptions{Driver: "bridge", Labels: ownerLabels, Internal: isInternal(name)}
 	created, err := e.cli.NetworkCreate(ctx, name, anywhere)
 	if err != nil {
 		return err
@@ -80,7 +97,8 @@ func (e *Engine) createInRange(ctx context.Context, name string, ownerLabels map
 	labels := map[string]string{labelRange: whole.String()}
 	maps.Copy(labels, ownerLabels)
 	_, err := e.cli.NetworkCreate(ctx, name, client.NetworkCreateOptions{
-		Driver: "bridge", Labels: labels, IPAM: &network.IPAM{Config: []network.IPAMConfig{{Subnet: subnet, Gateway: subnet.Addr().Next()}}},
+		Driver: "bridge", Labels: labels, Internal: isInternal(name),
+		IPAM: &network.IPAM{Config: []network.IPAMConfig{{Subnet: subnet, Gateway: subnet.Addr().Next()}}},
 	})
 	return err == nil
 }

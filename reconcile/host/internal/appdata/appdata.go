@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"sync"
@@ -17,6 +19,7 @@ import (
 	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
 )
 
 // Machine gives access to a node's data.
@@ -48,11 +51,17 @@ type Runner struct {
 	StagingDir string // in StateDir; the host empties it when it starts
 	Machine    Machine
 	Log        *slog.Logger // may be nil
-	// BeforeSave, if set, brings the files of a command's parts up to date. It returns why they are not from one instant, if so.
-	BeforeSave func(context.Context, command.BackupIn) (api.LiveCause, error)
+	// BeforeSave, if set, brings the files of a command's parts up to date. It may create dir, which the runner deletes.
+	BeforeSave func(ctx context.Context, in command.BackupIn, dir string) (Exported, error)
 
 	active  sync.Map // maps a commandSlot to its *activeCommand
 	evicted sync.Map // has the IDs of the evicted points that no result has reported yet
+}
+
+// Exported describes the files that have been copied out of containers for a backup.
+type Exported struct {
+	Live    api.LiveCause     // why they are not from one instant, if so
+	Volumes map[string]string // the directories to save for volumes that do not exist yet, by name
 }
 
 type activeCommand struct {
@@ -65,10 +74,13 @@ type activeCommand struct {
 type task struct {
 	*Runner
 	command.BackupIn
-	access command.BackupAccess
-	store  backupstore.Store
-	files  fileSet  // to save after the other parts
-	notes  []string // for the operator
+	access  command.BackupAccess
+	store   backupstore.Store
+	files   fileSet  // to save after the other parts
+	notes   []string // for the operator
+	leftOut []string // see [command.BackupOut.LeftOut]
+
+	exported Exported
 }
 
 // copier saves and replaces one part.
@@ -114,6 +126,7 @@ func (r *Runner) Handle(ctx context.Context, order command.Order) (any, error) {
 		return nil, addRemedy(err)
 	}
 	out.Notes = t.notes
+	out.LeftOut = t.leftOut
 	return out, nil
 }
 
@@ -196,7 +209,13 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 		err = command.Refuse(command.UnknownKind, "unknown command %s", kind)
 	}
 	out.Backups = apiBackups(stored)
+	out.TargetIsLocal = t.isTargetLocal()
 	return out, err
+}
+
+func (t *task) isTargetLocal() bool {
+	location := t.access.Target.Location
+	return backupstore.IsDirectory(location) && mirror.SameFileSystem(location, t.StateDir)
 }
 
 func (t *task) ensureStore(ctx context.Context) error {
@@ -213,13 +232,15 @@ func (t *task) saveParts(ctx context.Context) (out command.BackupOut, err error)
 	if err := t.ensureStore(ctx); err != nil {
 		return out, err
 	}
-	var live api.LiveCause
 	if t.BeforeSave != nil {
-		if live, err = t.BeforeSave(ctx, t.BackupIn); err != nil {
+		dir := filepath.Join(t.StagingDir, "exported-"+commandSlot(t.Module, t.Routine))
+		defer os.RemoveAll(dir)
+		if t.exported, err = t.BeforeSave(ctx, t.BackupIn, dir); err != nil {
 			return out, err
 		}
 	}
 	t.files = fileSet{task: t}
+	t.leftOut = nil                                                      // of an attempt that found the disk full
 	err = t.forEachPart(ctx, func(c copier, ctx context.Context) error { //nolint:revive // has the signature of copier's methods
 		part, err := c.save(ctx)
 		if part.Snapshot != "" {
@@ -231,7 +252,7 @@ func (t *task) saveParts(ctx context.Context) (out command.BackupOut, err error)
 		return out, err
 	}
 	for i := range t.files.parts {
-		t.files.parts[i].Live = live
+		t.files.parts[i].Live = t.exported.Live
 	}
 	err = t.files.save(ctx)
 	out.Parts, out.PausedMillis = append(out.Parts, t.files.parts...), t.files.paused.Milliseconds()

@@ -36,6 +36,7 @@ type node struct {
 	in      command.BackupIn
 	kept    []string                    // from the last command
 	notes   []string                    // from the last command
+	leftOut []string                    // from the last command
 	pause   func(do func() error) error // replaces the pause of the containers
 }
 
@@ -91,7 +92,7 @@ func (n *node) LockUnused(context.Context, string) (func(), error) {
 func (n *node) Exec(ctx context.Context, _ string, program []string, stdin io.Reader, stdout io.Writer) error {
 	password, _ := n.server.User.Password()
 	at := slices.IndexFunc(program, func(arg string) bool { return strings.HasPrefix(arg, "--username=mesh_restored_"+n.in.Run+"_0") })
-	if program[0] == "pg_restore" && at >= 0 { // unlike the container's socket, this server asks for a password
+	if program[0] != "psql" && at >= 0 { // unlike the container's socket, this server asks for a password
 		n.sql("postgres", fmt.Sprintf("ALTER ROLE %s PASSWORD '%s'", strings.TrimPrefix(program[at], "--username="), password))
 	}
 	bin, err := foundation.PostgresBin()
@@ -104,7 +105,7 @@ func (n *node) Exec(ctx context.Context, _ string, program []string, stdin io.Re
 	}
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, name, program[1:]...)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "PGHOST=" + n.server.Hostname(), "PGPORT=" + n.server.Port(), "PGPASSWORD=" + password}
+	cmd.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "PGHOST=" + n.server.Hostname(), "PGPORT=" + n.server.Port(), "PGPASSWORD=" + password}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, &stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%w: %s", err, &stderr)
@@ -125,6 +126,7 @@ func (n *node) try(kind command.Kind) error {
 	out, err := n.runner.Handle(n.Context(), command.Order{Kind: kind.Name, Payload: payload})
 	result, _ := out.(command.BackupOut)
 	n.kept, n.notes = result.Kept, result.Notes
+	n.leftOut = result.LeftOut
 	if err == nil && kind.Name == command.BackupSave.Name {
 		saved := result.Parts
 		n.in.Parts = n.in.Parts[:len(saved)]

@@ -150,6 +150,9 @@ func (d databaseCopier) stage(ctx context.Context) error {
 	if err != nil && ctx.Err() == nil {
 		err = d.stageKept(ctx, err)
 	}
+	if err != nil && ctx.Err() == nil && d.Partial {
+		err = d.createRestored(ctx, locale, partialLoader{d}.load)
+	}
 	if err != nil {
 		return err
 	}
@@ -176,7 +179,7 @@ func (d databaseCopier) createRestored(ctx context.Context, icuLocale string, re
 // load restores the dump as owner, and then gathers the statistics that a dump lacks.
 func (d databaseCopier) load(ctx context.Context, restore loader, owner string, options ...string) error {
 	user, database := "--username="+d.restoredName(), "--dbname="+d.restoredName()
-	if err := restore(ctx, append(options, "--exit-on-error", user, "--role="+owner, database)...); err != nil {
+	if err := restore(ctx, append(options, user, "--role="+owner, database)...); err != nil {
 		return err
 	}
 	// ANALYZE evaluates index expressions, which may need the application's search path. The data is complete without it.

@@ -92,3 +92,32 @@ func TestRestoreIsUndoneWithoutALoadableDump(t *testing.T) {
 	n.wantRows("rewound", "500\n1")
 	n.erasePoint("rewound")
 }
+
+func TestPartialRestoreReturnsEveryRowAndNamesTheRest(t *testing.T) {
+	t.Parallel()
+	n := newUnloadableDatabase(t, "salvaged")
+	defer n.sql("postgres", `DROP DATABASE salvaged WITH (FORCE); DROP ROLE salvaged_login, salvaged`) // the server is shared
+	n.sql("salvaged", `
+SET ROLE salvaged;
+ALTER TABLE customer ADD CONSTRAINT "it's positive" CHECK (id > 0);
+CREATE TABLE share AS SELECT 1 AS total;
+CREATE MATERIALIZED VIEW ratio AS SELECT 1 / total FROM share;
+UPDATE share SET total = 0`)
+	n.do(command.BackupSave)
+	n.sql("salvaged", `DROP TABLE customer, booking`)
+	n.assertFails(command.RestoreStage, "--partial")
+
+	n.in.Partial = true
+	n.do(command.RestoreStage)
+	for _, want := range []string{"booking_starts_check on TABLE public.booking", "REFRESH MATERIALIZED VIEW public.ratio"} {
+		if !strings.Contains(strings.Join(n.leftOut, "; "), want) {
+			t.Errorf("left out %q, want %q", n.leftOut, want)
+		}
+	}
+	n.do(command.RestoreSwap, command.RestoreCommit)
+	n.wantRows("salvaged", "500\n1")
+	constraints := n.sql("salvaged", `SELECT conname, convalidated FROM pg_constraint WHERE connamespace = 'public'::regnamespace ORDER BY 1`)
+	if want := "booking_starts_check|f\nit's positive|t"; constraints != want {
+		t.Errorf("constraints = %q, want %q", constraints, want)
+	}
+}

@@ -11,6 +11,8 @@ const (
 	pointsDiskPercent = 10
 	// maxWrittenPoints, for each module, bounds the node's report.
 	maxWrittenPoints = 30
+	// maxIgnoredPoints applies to each container.
+	maxIgnoredPoints = 5
 )
 
 // pointKind lists the kinds of points that can be evicted, starting with the more valuable.
@@ -19,6 +21,7 @@ type pointKind int
 const (
 	writtenPoint pointKind = iota // the only copy of files that a container wrote outside its volumes
 	routinePoint                  // a copy of a module's data from before a deploy
+	ignoredPoint                  // the files of a container that do not count as data
 )
 
 // localPoint is a restore point on this node that can be evicted.
@@ -26,21 +29,29 @@ type localPoint struct {
 	routineInfo
 	module, id string
 	kind       pointKind
+	series     string // separates the points of one module and kind that must not displace each other
 	bytes      int64
 	time       time.Time
 }
 
+// pointGroup identifies the points among which a newer one displaces an older one.
+type pointGroup struct {
+	module, series string
+	kind           pointKind
+}
+
+func (p localPoint) group() pointGroup { return pointGroup{p.module, p.series, p.kind} }
+
 // selectEvictions is the rule for deleting points before they expire. Spare points stay as far as they fit in share bytes.
-// Protected ones do not count, so a large point displaces nothing. The remaining points of deploys go only if the disk is about to
-// fill, and that relieves it. hasRoom reports whether the disk is safe once some bytes are freed.
+// Protected ones do not count, so a large point displaces nothing. The remaining points of ignored files and of deploys go only if the
+// disk is about to fill, and that relieves it. hasRoom reports whether the disk is safe once some bytes are freed.
 func selectEvictions(points []localPoint, share int64, hasRoom func(freed int64) bool) (evicted []localPoint) {
 	kept, spare := splitProtected(points)
-	olderWritten := map[string]int{}
+	older := map[pointGroup]int{}
 	for _, p := range spare {
-		if p.kind == writtenPoint {
-			olderWritten[p.module]++
-		}
-		isTooMany := p.kind == writtenPoint && olderWritten[p.module] >= maxWrittenPoints
+		older[p.group()]++
+		count := older[p.group()]
+		isTooMany := (p.kind == writtenPoint && count >= maxWrittenPoints) || (p.kind == ignoredPoint && count >= maxIgnoredPoints)
 		if isTooMany || p.bytes >= share {
 			evicted = append(evicted, p)
 			continue
@@ -48,12 +59,13 @@ func selectEvictions(points []localPoint, share int64, hasRoom func(freed int64)
 		share -= p.bytes
 		kept = append(kept, p)
 	}
-	freed := routineBytes(evicted)
-	if !hasRoom(freed + routineBytes(kept)) {
+	freed := reclaimableBytes(evicted)
+	if !hasRoom(freed + reclaimableBytes(kept)) {
 		return evicted
 	}
+	slices.SortStableFunc(kept, func(a, b localPoint) int { return cmp.Compare(a.kind, b.kind) })
 	for _, p := range slices.Backward(kept) {
-		if p.kind == routinePoint && !hasRoom(freed) {
+		if p.kind != writtenPoint && !hasRoom(freed) {
 			evicted = append(evicted, p)
 			freed += p.bytes
 		}
@@ -61,13 +73,13 @@ func selectEvictions(points []localPoint, share int64, hasRoom func(freed int64)
 	return evicted
 }
 
-// splitProtected separates each module's newest point of either kind, and that of its last release job, from the spare ones.
+// splitProtected separates each module's newest point of each group, and that of its last release job, from the spare ones.
 // An empty point protects nothing. Both results start with the most valuable.
 func splitProtected(points []localPoint) (protected, spare []localPoint) {
 	byValue := func(a, b localPoint) int { return cmp.Or(cmp.Compare(a.kind, b.kind), b.time.Compare(a.time)) }
 	for _, p := range slices.SortedStableFunc(slices.Values(points), byValue) {
 		supersedes := func(newer localPoint) bool {
-			return newer.module == p.module && newer.kind == p.kind && (newer.BeforeJob || !p.BeforeJob)
+			return newer.group() == p.group() && (newer.BeforeJob || !p.BeforeJob)
 		}
 		if p.Empty || slices.ContainsFunc(protected, supersedes) {
 			spare = append(spare, p)
@@ -78,9 +90,9 @@ func splitProtected(points []localPoint) (protected, spare []localPoint) {
 	return protected, spare
 }
 
-func routineBytes(points []localPoint) (total int64) {
+func reclaimableBytes(points []localPoint) (total int64) {
 	for _, p := range points {
-		if p.kind == routinePoint {
+		if p.kind != writtenPoint {
 			total += p.bytes
 		}
 	}

@@ -18,6 +18,9 @@ func TestSelectEvictions(t *testing.T) {
 		p.routineInfo = info
 		return p
 	}
+	ignored := func(id string, bytes int64) localPoint {
+		return localPoint{module: "shop", id: id, kind: ignoredPoint, bytes: bytes}
+	}
 	job := routineInfo{BeforeJob: true}
 	var many []localPoint
 	for i := range maxWrittenPoints + 1 {
@@ -51,6 +54,17 @@ func TestSelectEvictions(t *testing.T) {
 			name:   "written files go after the points of deploys",
 			points: []localPoint{written("shop", "files 1", 60), written("shop", "files 2", 200), deploy("shop", "a", 60), deploy("shop", "b", 60)},
 			want:   []string{"a"},
+		},
+		{
+			name:   "points of ignored files are few, and displace no data",
+			points: []localPoint{written("shop", "files", 200), ignored("1", 1), ignored("2", 1), ignored("3", 1), ignored("4", 1), ignored("5", 1), ignored("6", 1)},
+			want:   []string{"1"},
+		},
+		{
+			name:    "a full disk takes ignored files first",
+			points:  []localPoint{deploy("shop", "older", 10), deploy("shop", "newest", 10), ignored("logs", 10)},
+			lacking: 5,
+			want:    []string{"logs"},
 		},
 		{name: "the number of points with written files is limited", points: many, want: []string{"0"}},
 		{

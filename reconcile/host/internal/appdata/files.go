@@ -8,15 +8,16 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
 )
 
 // runtimeDirectories hold devices and sockets that modules mount, and no data.
@@ -32,24 +33,23 @@ type fileCopier struct {
 // locate returns the part's real path, or "" for a volume that does not exist.
 func (f fileCopier) locate(ctx context.Context, create bool) (string, error) {
 	if f.part.Kind == api.PartVolume {
+		if dir := f.exported.Volumes[f.part.Name]; dir != "" {
+			return dir, nil
+		}
 		return f.Machine.Volume(ctx, f.Module, f.part.Name, create)
 	}
 	path := resolveLinks(f.Machine.Path(f.part.Path))
-	overlapsTarget := backupstore.IsDirectory(f.access.Target.Location) && isWithin(f.access.Target.Location, path)
-	if !filepath.IsAbs(path) || isWithin(f.StateDir, path) || overlapsTarget {
+	overlapsTarget := backupstore.IsDirectory(f.access.Target.Location) && subpath.Within(f.access.Target.Location, path)
+	if !filepath.IsAbs(path) || subpath.Within(f.StateDir, path) || overlapsTarget {
 		return "", fmt.Errorf(`%s contains the host's state or the backup target; mount it as "read-only" or "disposable"`, path)
 	}
 	return path, nil
 }
 
-func isWithin(name, dir string) bool {
-	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
-}
-
 func (f fileCopier) save(ctx context.Context) (api.BackupPart, error) {
 	part := f.part.BackupPart
 	path, err := f.locate(ctx, false)
-	if path == "" || slices.ContainsFunc(runtimeDirectories, func(dir string) bool { return isWithin(path, dir) }) {
+	if path == "" || slices.ContainsFunc(runtimeDirectories, func(dir string) bool { return subpath.Within(path, dir) }) {
 		return part, err
 	}
 	switch info, err := os.Stat(path); {
@@ -59,6 +59,10 @@ func (f fileCopier) save(ctx context.Context) (api.BackupPart, error) {
 		return part, err
 	case !info.IsDir() && !info.Mode().IsRegular():
 		return part, nil
+	}
+	if f.MaxFileBytes > 0 && exceedsSize(path, f.MaxFileBytes) {
+		f.leftOut = append(f.leftOut, fmt.Sprintf("%s on %s", part, f.Node))
+		return api.BackupPart{}, nil
 	}
 	resource, isVM := f.vmOfVolume(path)
 	if !isVM {
@@ -97,6 +101,9 @@ func (f fileCopier) stage(ctx context.Context) error {
 		if err := files.CheckFreeSpace(s.dir, f.part.Bytes); err != nil {
 			return err
 		}
+		if err := f.stageReplacedList(s); err != nil {
+			return err
+		}
 		download := filepath.Join(s.dir, "download")
 		if err := f.downloadFiles(ctx, f.part.Snapshot, download); err != nil {
 			return err
@@ -105,7 +112,7 @@ func (f fileCopier) stage(ctx context.Context) error {
 		if err != nil || len(entries) != 1 {
 			return errors.Join(fmt.Errorf("snapshot %s has %d top-level entries, expected 1", f.part.Snapshot, len(entries)), err)
 		}
-		return errors.Join(os.Rename(filepath.Join(download, entries[0].Name()), s.restored), syncFileSystem(s.dir))
+		return errors.Join(os.Rename(filepath.Join(download, entries[0].Name()), s.restored), layer.SyncFileSystem(s.dir))
 	})
 }
 
@@ -114,10 +121,15 @@ func (f fileCopier) swap(ctx context.Context) error {
 		if !exists(s.dir) {
 			return fmt.Errorf("the download in %s has disappeared", s.dir)
 		}
-		if !exists(s.restored) {
+		if !exists(s.restored) && !s.needsMerge() {
 			return nil
 		}
 		return f.whileUnused(ctx, func() error {
+			if s.needsMerge() {
+				if err := s.mergeReplaced(ctx); err != nil {
+					return err
+				}
+			}
 			if !exists(s.replaced) {
 				if err := f.checkReplaceable(ctx, s.live); err != nil {
 					return err
@@ -208,14 +220,4 @@ func exists(path string) bool {
 func isMountPoint(path string) bool {
 	var stat unix.Statx_t
 	return unix.Statx(unix.AT_FDCWD, path, 0, 0, &stat) == nil && stat.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
-}
-
-// syncFileSystem flushes the restored files, which restic does not do.
-func syncFileSystem(dir string) error {
-	file, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	return os.NewSyscallError("syncfs", unix.Syncfs(int(file.Fd())))
 }

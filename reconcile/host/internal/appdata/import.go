@@ -32,6 +32,9 @@ type plannedExtension struct {
 const (
 	availableExtensionsSQL = `
 SELECT name, trusted OR NOT superuser FROM pg_available_extension_versions JOIN pg_available_extensions USING (name) WHERE version = default_version;`
+	countTablesSQL = `
+SELECT count(*) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind IN ('r', 'p') AND nspname !~ '^(pg_|information_schema$)'
+  AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e');`
 	// createExtensionSQL runs before any code of the dump exists, so an extension's script cannot call it as the superuser.
 	createExtensionSQL = `
 SELECT format('CREATE SCHEMA %I AUTHORIZATION %I', :'schema', :'owner') WHERE :'schema' <> '' AND to_regnamespace(quote_ident(:'schema')) IS NULL \gexec
@@ -49,6 +52,9 @@ ALTER ROLE :"restored" SET client_min_messages = error;`
 // planImport chooses the extensions to install, from those that the dump creates and those that the database's modules require.
 func (d databaseStream) planImport(ctx context.Context, summary dbdump.Summary) (importPlan, error) {
 	plan := importPlan{Settings: summary.Settings, Notes: summary.Notes}
+	if d.grant.Provision != dbdump.Redis {
+		plan.Notes = append(plan.Notes, d.compareTables(ctx, summary))
+	}
 	if d.grant.Part.Tool != "" {
 		return plan, nil
 	}
@@ -76,6 +82,28 @@ func (d databaseStream) planImport(ctx context.Context, summary dbdump.Summary) 
 		}
 	}
 	return plan, nil
+}
+
+// compareTables lets the operator notice a dump of one table, or of the schema alone.
+func (d databaseStream) compareTables(ctx context.Context, summary dbdump.Summary) string {
+	note := fmt.Sprintf("tables in the dump: %d", summary.Tables)
+	if !summary.HasRows {
+		note += ", without rows"
+	}
+	present, err := d.countTables(ctx)
+	if err != nil { // the database may not exist yet, or its provider may be too old
+		return note
+	}
+	return note + "; in the database that it replaces: " + present
+}
+
+func (d databaseStream) countTables(ctx context.Context) (string, error) {
+	if d.grant.Part.Tool == "" {
+		return d.psql(ctx, d.part.Name, countTablesSQL)
+	}
+	var out strings.Builder
+	err := d.exec(ctx, nil, &out, d.grant.Part.Tool, databasetool.Tables, d.part.Name)
+	return strings.TrimSpace(out.String()), err
 }
 
 // useUpload stages a database from the command's upload. For any other command, the upload has been used, and is deleted.

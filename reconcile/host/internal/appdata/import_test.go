@@ -145,3 +145,20 @@ func TestLongImportReadsEachFormOfPgDump(t *testing.T) {
 		n.importShop(dump.String())
 	}
 }
+
+func TestImportComparesTheNumbersOfTables(t *testing.T) {
+	t.Parallel()
+	n := newImportNode(t, "counted")
+	defer n.drop()
+	n.sql(n.name, `CREATE TABLE a (); CREATE TABLE b (); CREATE VIEW v AS SELECT`)
+	for rows, want := range map[string]string{
+		"":    "tables in the dump: 1, without rows; in the database that it replaces: 2",
+		"1\n": "tables in the dump: 1; in the database that it replaces: 2",
+	} {
+		upload, err := n.upload("CREATE TABLE a (id int);\nCOPY a FROM stdin;\n" + rows + "\\.\n")
+		n.must(err)
+		if !slices.Contains(upload.Notes, want) {
+			t.Errorf("notes = %q, want %q", upload.Notes, want)
+		}
+	}
+}

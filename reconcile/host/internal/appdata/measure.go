@@ -2,6 +2,8 @@ package appdata
 
 import (
 	"context"
+	"io/fs"
+	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -65,4 +67,20 @@ func (d databaseCopier) printedSize(ctx context.Context, tool string) (string, e
 		return "", err
 	}
 	return strings.TrimSpace(out.String()), nil
+}
+
+// exceedsSize reports whether a tree is larger than limit. Each entry counts as at least one block, which bounds the time.
+func exceedsSize(root string, limit int64) bool {
+	const blockBytes = 4096
+	var total int64
+	_ = filepath.Walk(root, func(_ string, info fs.FileInfo, _ error) error { // the application may delete files meanwhile
+		if info != nil {
+			total += max(info.Size(), blockBytes)
+		}
+		if total > limit {
+			return filepath.SkipAll
+		}
+		return nil
+	})
+	return total > limit
 }

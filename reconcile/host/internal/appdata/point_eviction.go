@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -58,14 +59,35 @@ func (r *Runner) listEvictable() (points []localPoint) {
 				p.BeforeJob = true // most points of earlier releases were
 			}
 		case exists(filepath.Join(dir, writtenIndex)):
-			p.kind = writtenPoint
+			p.readWrittenIndex(dir)
 		default:
 			continue
 		}
-		p.bytes = files.DirectorySize(dir)
+		if p.kind != ignoredPoint { // there are many of those, with many files
+			p.bytes = files.DirectorySize(dir)
+		}
 		points = append(points, p)
 	}
 	return points
+}
+
+// readWrittenIndex assumes that a point has data if its index is damaged.
+func (p *localPoint) readWrittenIndex(dir string) {
+	p.kind = writtenPoint
+	var index written.Point
+	if files.ReadJSON(filepath.Join(dir, writtenIndex), &index) != nil || len(index.Paths) == 0 {
+		return
+	}
+	first := index.Paths[0]
+	switch {
+	case index.Ignored:
+		p.kind = ignoredPoint
+		p.series = first.Resource
+		p.bytes = index.Bytes()
+		p.time = index.Time // comparing its keys changes the directory's
+	case first.Startup:
+		p.series = "start-up files"
+	}
 }
 
 // saveAndEvict writes a point. If the disk is full, it tries once more without the spare points of deploys.
@@ -102,11 +124,12 @@ func (r *Runner) takeEvicted() (ids []string) {
 	return ids
 }
 
-// evictPoints deletes the points of one kind that [selectEvictions] selects, except those in use. It reports whether there were any.
+// evictPoints deletes the points of one kind, and of ignored files, that [selectEvictions] selects, except those in use.
+// It reports whether there were any.
 func (r *Runner) evictPoints(kind pointKind, share int64) (freed bool) {
 	hasRoom := func(freed int64) bool { return mirror.CheckSpace(r.StateDir, -freed) == nil }
 	for _, p := range selectEvictions(r.listEvictable(), share, hasRoom) {
-		if p.kind != kind || r.commandOnPoint(p.id) != nil {
+		if (p.kind != kind && p.kind != ignoredPoint) || r.commandOnPoint(p.id) != nil {
 			continue
 		}
 		if err := os.RemoveAll(r.pointDirectory(p.module, p.id)); err != nil {

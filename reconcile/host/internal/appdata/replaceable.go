@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/subpath"
 )
 
 // systemDirectories never belong to one module, even if it mounts them.
@@ -30,7 +32,7 @@ func (f fileCopier) checkReplaceable(ctx context.Context, live string) error {
 		return err
 	}
 	for module, paths := range f.Machine.PathsByModule() {
-		i := slices.IndexFunc(paths, func(path string) bool { return isWithin(resolveLinks(path), live) })
+		i := slices.IndexFunc(paths, func(path string) bool { return subpath.Within(resolveLinks(path), live) })
 		if module == f.Module || i < 0 {
 			continue
 		}
@@ -56,7 +58,7 @@ func checkNoMountBelow(dir string) error {
 		if len(fields) <= mountPointField {
 			continue
 		}
-		if point := mountEscapes.Replace(fields[mountPointField]); isWithin(point, dir) {
+		if point := mountEscapes.Replace(fields[mountPointField]); subpath.Within(point, dir) {
 			return fmt.Errorf("a file system is mounted at %s, and its contents would be deleted; unmount it first", point)
 		}
 	}

@@ -24,20 +24,20 @@ SELECT format('ALTER FUNCTION %s RESET search_path', p.oid::regprocedure)` + own
 type loader func(ctx context.Context, options ...string) error
 
 func (d databaseCopier) loadAtOnce(ctx context.Context, options ...string) error {
-	return d.pgRestore(ctx, true, options...)
+	return d.pgRestore(ctx, true, append(options, "--exit-on-error")...)
 }
 
 // loadWithSearchPath is slower than loadAtOnce, because PostgreSQL cannot inline a function that has a setting.
 func (d databaseCopier) loadWithSearchPath(ctx context.Context, options ...string) error {
-	options = slices.Clip(options)
+	options = slices.Clip(append(options, "--exit-on-error"))
 	if err := d.pgRestore(ctx, false, append(options, "--section=pre-data")...); err != nil {
-		return err
+		return offerPartial(err)
 	}
 	if _, err := d.psqlAsLoader(ctx, lendSearchPathSQL); err != nil {
 		return err
 	}
 	if err := d.pgRestore(ctx, true, append(options, "--section=data", "--section=post-data")...); err != nil {
-		return err
+		return offerPartial(err)
 	}
 	_, err := d.psqlAsLoader(ctx, resetSearchPathSQL)
 	return err

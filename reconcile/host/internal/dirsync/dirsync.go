@@ -49,7 +49,7 @@ func syncDirectory(from, to string) error {
 	if err != nil {
 		return err
 	}
-	records := filepath.Join(filepath.Dir(to), "."+filepath.Base(to))
+	records := recordsOf(to)
 	guard := dataGuard{source: source, target: target, sums: sourceSums, synced: syncedFingerprints{}, servers: map[string]bool{}}
 	if err := errors.Join(guard.readList(), readRecord(records+".data", &guard.record)); err != nil {
 		return err
@@ -68,10 +68,27 @@ func syncDirectory(from, to string) error {
 			delete(guard.synced, name)
 		}
 	}
+	var past history
+	if err := readRecord(records+".history", &past); err != nil {
+		return err
+	}
+	past.addReplaced(guard.synced, sourceSums)
+	if err := past.recogniseRestored(target, guard.synced, protected); err != nil {
+		return err
+	}
 	if err := syncFiles(source, target, guard.synced, sourceSums, records+".synced"); err != nil {
 		return err
 	}
+	if err := files.WriteJSON(records+".history", past); err != nil {
+		return err
+	}
 	return files.WriteJSON(records+".data", data)
+}
+
+// recordsOf returns the common prefix of a directory's record files.
+func recordsOf(dir string) string {
+	dir = filepath.Clean(dir)
+	return filepath.Join(filepath.Dir(dir), "."+filepath.Base(dir))
 }
 
 func readRecord(name string, record any) error {

@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"github.com/docker/go-units"
+
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // Space is the state of a file system, in bytes.
@@ -24,13 +26,11 @@ type Space struct {
 
 // ReadSpace returns the state of the file system that contains dir, or the zero value if that is unknown.
 func ReadSpace(dir string) Space {
-	var stat syscall.Statfs_t
-	if syscall.Statfs(dir, &stat) != nil {
-		return Space{}
-	}
+	disk, _ := files.ReadSpace(dir)
+	usedInodes := disk.Inodes - min(disk.Inodes, disk.FreeInodes)
 	return Space{
-		Total: int64(stat.Blocks) * stat.Bsize, Used: int64(stat.Blocks-stat.Bfree) * stat.Bsize, Free: int64(stat.Bavail) * stat.Bsize,
-		inodePercent: int64(100 * (stat.Files - min(stat.Files, stat.Ffree)) / max(1, stat.Files)), freeInodes: stat.Ffree,
+		Total: disk.Total, Used: disk.Used, Free: disk.Free,
+		inodePercent: int64(100 * usedInodes / max(1, disk.Inodes)), freeInodes: disk.FreeInodes,
 	}
 }
 

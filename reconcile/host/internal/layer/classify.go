@@ -10,111 +10,142 @@ import (
 
 	"github.com/mesh-control/mesh/internal/mountdata"
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
 var (
-	// disposableTrees hold the state of the system, its package managers and common servers.
-	disposableTrees = regexp.MustCompile(`^/(dev|proc|sys|run|tmp|bin|sbin|lib|lib64|\.mesh|var/(run|lock|tmp|log|cache)|` +
-		`var/lib/(apt|dpkg|rpm|dnf|ucf|systemd|logrotate|nginx|apache2|php|varnish)|` +
-		`usr/(local/)?(bin|sbin|lib|lib64|libexec|include|share/(doc|man|info|locale))|` +
-		`etc/(hosts|hostname|resolv\.conf|mtab|ssl/certs|alternatives|apk))(/|$)`)
-	// disposableDirectories may be anywhere. A name that only resembles tmp is not one: Strapi has its database in .tmp.
-	disposableDirectories = regexp.MustCompile(`(?i)/(([\w.-]*[._-])?caches?|te?mp|(client(_body)?|proxy|fastcgi|uwsgi|scgi)_temp|` +
-		`logs?|(flask_)?sessions?|__pycache__|node_modules|site-packages|` +
-		`\.(next|nuxt|svelte-kit|vite|astro|turbo|npm|yarn|pnpm-store|bun|pm2|gradle|m2|dotnet|aspnet|gunicorn)|` +
-		`\.config/(configstore|[\w-]+-nodejs|chromium|google-chrome|go)|storage/framework|templates_c)(/|$)`)
-	disposableFiles = regexp.MustCompile(`(?i)(\.(log([.-][\d-]+)?(\.gz)?|pid|lock|sock|pyc|swp|tsbuildinfo)|-shm|` +
-		`/(\.\w+_history|\.viminfo|\.lesshst|\.wget-hsts|nohup\.out|error_log|core(\.\d+)?|celerybeat-schedule[\w.-]*))$`)
 	// dataDirectory matches a directory that is best kept as a whole.
 	dataDirectory = regexp.MustCompile(`/(data|uploads?|media)$`)
 	// sharedDirectory matches a directory that has the files of unrelated programs.
-	sharedDirectory = regexp.MustCompile(`^/(etc|opt|srv|root|home(/[^/]+)?|usr(/local)?(/share)?|var(/lib|/www)?)?$`)
+	sharedDirectory = regexp.MustCompile(`^/(etc|opt|srv|root|run|tmp|home(/[^/]+)?|usr(/local)?(/share)?|var(/lib|/www|/tmp)?)?$`)
+	// packageTrees get files from packages, but may also have an application's data.
+	packageTrees = regexp.MustCompile(`^/(etc|usr/share)/`)
+	keyNames     = regexp.MustCompile(`(?i)key|secret|token|salt|credential|\.pem$|\.env`)
+	assetNames   = regexp.MustCompile(`(?i)\.([cm]?js|css|map|html?|md|svg|png|jpe?g|gif|ico|webp|woff2?|ttf|gz|br|mo|class)$`)
 )
 
 const (
-	// restartWindow is how long after a restart an entrypoint may write its files again.
-	restartWindow = time.Minute
 	// maxLooseFiles is the number of single files in one directory above which the directory is named instead.
 	maxLooseFiles = 5
-	// tomcatHome has compiled pages in its directory "work".
-	tomcatHome = "/usr/local/tomcat"
+	// installWindow is how long before the end of an installation its scripts may have written a file.
+	installWindow = 10 * time.Second
+	// maxKeys and maxKeyBytes bound the result of [Survey.FindKeys].
+	maxKeys     = 5
+	maxKeyBytes = 64 << 10
 )
 
-// IsDisposable reports whether a path and everything below it is a cache, a log or temporary.
-// The place of the application itself counts for nothing, and some frameworks have their database in its tmp directory.
-func IsDisposable(name, workingDir string) bool {
-	own := path.Join("/", workingDir)
-	switch {
-	case sharedDirectory.MatchString(own) || own == "/tmp":
-	case written.Within(own, name), name == own+"/tmp", path.Dir(name) == own+"/tmp" && hasDatabaseName(name):
-		return false
-	case written.Within(name, own):
-		return disposableDirectories.MatchString(strings.TrimPrefix(name, own)) || (own == tomcatHome && written.Within(name, own+"/work"))
-	}
-	return disposableTrees.MatchString(name) || disposableDirectories.MatchString(name)
-}
-
-// Startup describes what a container writes by itself, and a new one would therefore write again.
-type Startup struct {
-	Ready time.Time        `json:"ready"` // when it first passed its health check
-	Sizes map[string]int64 `json:"sizes"` // of the files that it had written by then
-}
-
-// Learn records the files from before s.Ready.
-func (s *Startup) Learn(l engine.Layer) {
-	s.Sizes = map[string]int64{}
-	for _, c := range l.Changes {
-		if c.Mode.IsRegular() && isWritten(c, l) && !c.Modified.After(s.Ready) {
-			s.Sizes[c.Path] = c.Size
-		}
-	}
-}
-
-// explains reports whether the first start, or the last one, has written the file.
-func (s Startup) explains(c engine.Change, started time.Time) bool {
-	size, known := s.Sizes[c.Path]
-	if !c.Modified.After(s.Ready) {
-		return known || s.Sizes == nil // an upload can have an old time
-	}
-	duringRestart := started.After(s.Ready) && c.Modified.Sub(started) > -time.Second && c.Modified.Sub(started) < restartWindow
-	return duringRestart && known && size == c.Size && !hasDatabaseName(c.Path) // a database changes without growing
-}
-
-// isWritten is false for a file of the image that has only got another owner or mode.
-func isWritten(c engine.Change, l engine.Layer) bool { return c.Added || c.Modified.After(l.Created) }
-
-func hasDatabaseName(name string) bool {
-	return mountdata.IsDatabaseFile(mountdata.WithoutJournalSuffix(name), nil)
-}
-
-// Survey is the input of [Survey.FindData].
+// Survey is what the host knows about the files of one container.
 type Survey struct {
 	engine.Layer
 	Startup Startup
 	Started time.Time // the container's last start
+	Served  bool      // false if it has never passed its health check
 	Single  []string  // files that must not be grouped with others
 	// Header returns the first bytes of a file, or nil.
 	Header func(name string) []byte
 }
 
-// FindData returns the paths to keep, so that no data is lost. It prefers directories, which also cover the files of tomorrow.
-func (s Survey) FindData() (paths []written.Path) {
-	addedDirs, serverDirs := map[string]bool{}, map[string]bool{}
-	var data []engine.Change
+// Bytes returns the size of all changes.
+func (s Survey) Bytes() (total int64) {
 	for _, c := range s.Changes {
-		if slices.Contains(mountdata.ServerFiles, path.Base(c.Path)) {
-			serverDirs[path.Dir(c.Path)] = true
+		total += c.Size
+	}
+	return total
+}
+
+// HasChangesAt reports whether the container has changed a path, its journal, or anything below it.
+func (s Survey) HasChangesAt(name string) bool {
+	return slices.ContainsFunc(s.Changes, func(c engine.Change) bool { return written.Covers([]string{name}, c.Path) })
+}
+
+// dataFiles returns the files that count as data. A journal has the path of its database.
+func (s Survey) dataFiles(names Names) (data []engine.Change) {
+	installed := s.lastInstallation()
+	for _, c := range s.Changes {
+		if !s.isOrdinaryFile(names, c) {
+			continue
 		}
-		switch {
-		case c.Mode.IsDir():
-			addedDirs[c.Path] = c.Added
-		case !c.Mode.IsRegular(), c.Size == 0, !isWritten(c, s.Layer), IsDisposable(c.Path, s.WorkingDir), s.Startup.explains(c, s.Started):
-		case !disposableFiles.MatchString(c.Path) || isWriteAheadLog(c.Path):
-			c.Path = mountdata.WithoutJournalSuffix(c.Path)
-			data = append(data, c)
+		// In an ignored directory, the survey lacks a server's other files.
+		marksServer := s.Served && isServerFile(c.Path) && names.ofDirectory(path.Dir(c.Path), s.WorkingDir) != ordinary
+		isInherited := written.Covers(s.Startup.Inherited, c.Path) && !s.Startup.Covering[c.Path]
+		if !isInherited && !marksServer && (s.Startup.explains(c, s.Started) || s.isFromPackage(c, installed) || s.isCompiledStylesheet(c.Path)) {
+			continue
+		}
+		c.Path = mountdata.WithoutJournalSuffix(c.Path)
+		data = append(data, c)
+	}
+	return data
+}
+
+// isOrdinaryFile reports whether a change has written content under a name that is not ignored.
+func (s Survey) isOrdinaryFile(names Names, c engine.Change) bool {
+	return c.Mode.IsRegular() && c.Size > 0 && isWritten(c, s.Layer) && names.ofFile(c.Path, s.WorkingDir) == ordinary
+}
+
+// lastInstallation returns when the container last installed a package, or the zero time.
+func (s Survey) lastInstallation() time.Time {
+	for _, c := range s.Changes {
+		if slices.Contains(packageIndexes, c.Path) {
+			return c.Modified
 		}
 	}
+	return time.Time{}
+}
+
+// isFromPackage relies on package managers, which give a file the time at which its package was built.
+func (s Survey) isFromPackage(c engine.Change, installed time.Time) bool {
+	if installed.IsZero() || !packageTrees.MatchString(c.Path) || suggestsDatabase(c.Path) || c.Source != "" {
+		return false
+	}
+	isFromScript := !c.Modified.After(installed) && installed.Sub(c.Modified) < installWindow
+	return c.Modified.Before(s.Created) || isFromScript
+}
+
+// isCompiledStylesheet reports whether a stylesheet has its source beside it.
+func (s Survey) isCompiledStylesheet(name string) bool {
+	stem, isStylesheet := strings.CutSuffix(strings.TrimSuffix(name, ".map"), ".css")
+	hasSource := func(extension string) bool { return len(s.Header(stem+extension)) > 0 }
+	return isStylesheet && slices.ContainsFunc([]string{".less", ".scss", ".sass", ".styl"}, hasSource)
+}
+
+// FindKeys returns the files outside the given data that may be generated keys, starting with the most likely. These are small
+// files from the start-up that the image lacks.
+func (s Survey) FindKeys(data []written.Path) []written.Path {
+	names := Names{}
+	covered := written.Names(data)
+	installed := s.lastInstallation()
+	var likely, others []written.Path
+	for _, c := range s.Changes {
+		isSmall := c.Mode.IsRegular() && c.Size > 0 && c.Size <= maxKeyBytes
+		key := written.Path{Path: c.Path, Files: 1, Bytes: c.Size, Startup: true}
+		switch {
+		case !c.Added, !isSmall, !s.Startup.explains(c, s.Started), written.Covers(covered, c.Path), written.CheckKeepable(c.Path) != nil:
+		case names.ofFile(c.Path, s.WorkingDir) != ordinary, assetNames.MatchString(c.Path), suggestsDatabase(c.Path), s.isFromPackage(c, installed):
+		case keyNames.MatchString(c.Path):
+			likely = append(likely, key)
+		default:
+			others = append(others, key)
+		}
+	}
+	keys := slices.Concat(likely, others)
+	return keys[:min(len(keys), maxKeys)]
+}
+
+// FindData returns the paths to keep, so that no data is lost. It prefers directories, which also cover the files of tomorrow.
+func (s Survey) FindData() (paths []written.Path) {
+	names := Names{}
+	isIgnored := func(dir string) bool { return names.ofDirectory(dir, s.WorkingDir) != ordinary }
+	addedDirs, serverDirs := map[string]bool{}, map[string]bool{}
+	for _, c := range s.Changes {
+		if dir := path.Dir(c.Path); isServerFile(c.Path) || (isWriteAheadLog(c.Path) && isIgnored(dir)) {
+			serverDirs[dir] = true
+		}
+		if c.Mode.IsDir() {
+			addedDirs[c.Path] = c.Added
+		}
+	}
+	data := s.dataFiles(names)
 	slices.SortStableFunc(data, func(a, b engine.Change) int { return b.Modified.Compare(a.Modified) }) // Header may read only the first
 	siblings, databases, chosen := map[string]int{}, map[string]bool{}, map[string]bool{}
 	for _, c := range data {
@@ -124,12 +155,12 @@ func (s Survey) FindData() (paths []written.Path) {
 	}
 	for _, c := range data {
 		name, found := mountdata.Outermost(path.Dir(c.Path), func(dir string) bool {
-			return serverDirs[dir] || (!sharedDirectory.MatchString(dir) && (addedDirs[dir] || dataDirectory.MatchString(dir)))
+			return serverDirs[dir] || (!sharedDirectory.MatchString(dir) && !isIgnored(dir) && (addedDirs[dir] || dataDirectory.MatchString(dir)))
 		})
 		if !found {
 			name = path.Dir(c.Path)
 		}
-		besideCode := (databases[c.Path] || written.Within(s.WorkingDir, name)) && siblings[name] <= maxLooseFiles
+		besideCode := (databases[c.Path] || isIgnored(name) || subpath.Within(s.WorkingDir, name)) && siblings[name] <= maxLooseFiles
 		if slices.Contains(s.Single, c.Path) || sharedDirectory.MatchString(name) || (!found && besideCode) {
 			name = c.Path
 		}
@@ -138,17 +169,20 @@ func (s Survey) FindData() (paths []written.Path) {
 		}
 		chosen[name] = true
 	}
-	groups := map[string]written.Path{}
-	for _, c := range data {
-		name, _ := mountdata.Outermost(c.Path, func(name string) bool { return chosen[name] })
-		g := groups[name]
-		groups[name] = written.Path{Path: name, Files: g.Files + 1, Bytes: g.Bytes + c.Size, Database: g.Database || databases[c.Path]}
-	}
-	return slices.SortedFunc(maps.Values(groups), func(a, b written.Path) int { return strings.Compare(a.Path, b.Path) })
+	return s.measurePaths(names, chosen, databases)
 }
 
-// isWriteAheadLog matches the file in which LevelDB and RocksDB have their newest records, such as 000003.log.
-func isWriteAheadLog(name string) bool {
-	matches, _ := path.Match("0[0-9][0-9][0-9][0-9][0-9].log", path.Base(name))
-	return matches
+// measurePaths also counts the files from the start-up, such as a key, which are kept or discarded with their directory.
+func (s Survey) measurePaths(names Names, chosen, databases map[string]bool) []written.Path {
+	groups := map[string]written.Path{}
+	for _, c := range s.Changes {
+		file := mountdata.WithoutJournalSuffix(c.Path)
+		name, found := mountdata.Outermost(file, func(name string) bool { return chosen[name] })
+		if !found || !s.isOrdinaryFile(names, c) {
+			continue
+		}
+		g := groups[name]
+		groups[name] = written.Path{Path: name, Files: g.Files + 1, Bytes: g.Bytes + c.Size, Database: g.Database || databases[file]}
+	}
+	return slices.SortedFunc(maps.Values(groups), func(a, b written.Path) int { return strings.Compare(a.Path, b.Path) })
 }

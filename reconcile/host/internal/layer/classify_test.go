@@ -2,10 +2,12 @@ package layer
 
 import (
 	"io/fs"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
@@ -31,7 +33,10 @@ func added(paths string, at time.Time) engine.Layer {
 }
 
 func describeData(s Survey) string {
-	s.Header = func(name string) []byte { return map[string][]byte{"/app/state": []byte(sqliteHeader)}[name] }
+	s.Header = func(name string) []byte {
+		return map[string][]byte{"/app/state": []byte(sqliteHeader), "/app/css/a.less": []byte("a {}")}[name]
+	}
+	s.Changes = slices.DeleteFunc(s.Changes, func(c engine.Change) bool { return Names{}.Skips(c.Path, s.WorkingDir, c.Mode.IsDir()) })
 	var all []string
 	for _, p := range s.FindData() {
 		if all = append(all, p.Path); p.Database {
@@ -57,10 +62,20 @@ func TestFindDataNamesThePathsToKeep(t *testing.T) {
 		"/app/blog/post.md /app/catalog/a /app/temperature":  "/app/blog /app/catalog /app/temperature",
 		"/app/\x1b[2J": "/app",
 
+		"/app/data/ /app/data/sessions/ /app/data/sessions/a.sqlite3": "/app/data (database)",
+		"/app/cache/ /app/cache/a.sqlite3 /app/cache/b.json":          "/app/cache/a.sqlite3 (database)",
+		"/tmp/ /tmp/test.db":                                 "/tmp/test.db (database)",
+		"/tmp/level/ /tmp/level/000003.log":                  "/tmp/level (database)",
+		"/app/tmp/ /app/tmp/uploads/ /app/tmp/uploads/a.png": "/app/tmp/uploads",
+		"/app/uploads/yarn.lock":                             "/app/uploads",
+		"/app/css/custom.css":                                "/app/css",
+
+		"/app/.0a1b2c-audit.json /app/application-2026-12-30.log.1 /app/css/a.css":                                            "",
+		"/app/.next/cache/a.db /var/cache/man/index.db /app/celerybeat-schedule.db /app/cache/uploads/a.png":                  "",
 		"/app/.next/cache/images/a /app/.next/server/app/isr.html /root/.npm/_logs/a /root/.config/nextjs-nodejs/config.json": "",
 		"/app/__pycache__/a.pyc /usr/local/lib/python3.12/a.pyc /root/.cache/pip/a /root/.bash_history":                       "",
 		"/var/lib/php/sessions/a /app/storage/framework/views/a.php /app/storage/logs/laravel.log /app/var/cache/prod/a":      "",
-		"/var/cache/nginx/a /var/lib/nginx/body/1 /run/nginx.pid /opt/nginx/proxy_temp/1 /tmp/a.db /app/out.log.1":            "",
+		"/var/cache/nginx/a /var/lib/nginx/body/1 /run/nginx.pid /opt/nginx/proxy_temp/1 /tmp/a.txt /app/out.log.1":           "",
 	} {
 		if got := describeData(Survey{Layer: added(paths, later), Startup: Startup{Ready: ready}}); got != want {
 			t.Errorf("data among %q = %q, want %q", paths, got, want)
@@ -72,8 +87,8 @@ func TestWorkingDirectoryIsNeverDisposable(t *testing.T) {
 	const own = "/usr/lib/node_modules/page-cache"
 	for name, want := range map[string]bool{"/usr/lib": false, own + "/data/a": false, own + "/cache/a": true, "/usr/lib/other": true,
 		own + "/_tmp/note": false, own + "/.tmp/data.db": false, own + "/room_temp/today": false} {
-		if got := IsDisposable(name, own); got != want {
-			t.Errorf("IsDisposable(%q) = %t, want %t", name, got, want)
+		if got := classifyDirectory(name, own) != ordinary; got != want {
+			t.Errorf("%q is ignored = %t, want %t", name, got, want)
 		}
 	}
 }
@@ -98,5 +113,33 @@ func TestFindDataIgnoresWhatEachStartWrites(t *testing.T) {
 		if got := describeData(survey); (got != "") != c.isData {
 			t.Errorf("%s: data = %q, want some: %t", name, got, c.isData)
 		}
+	}
+}
+
+func TestFindDataIgnoresInstalledPackages(t *testing.T) {
+	l := added("/var/lib/dpkg/status /etc/ld.so.cache /etc/group", later)
+	l.Changes = slices.Concat(l.Changes,
+		added("/etc/nanorc /etc/init.d/procps /usr/share/nano/go.nanorc /usr/bin/nano /app/old.jpg", longAgo).Changes,
+		added("/etc/before.conf", later.Add(-time.Minute)).Changes, added("/etc/after.conf", later.Add(time.Second)).Changes)
+	const want = "/app/old.jpg /etc/after.conf /etc/before.conf"
+	if got := describeData(Survey{Layer: l, Startup: Startup{Ready: ready, Sizes: map[string]int64{}}}); got != want {
+		t.Errorf("data = %q, want %q", got, want)
+	}
+}
+
+func TestFindKeysPrefersTheNamesOfKeys(t *testing.T) {
+	survey := Survey{Layer: added("/app/config.php /app/env.js /app/app.pid /app/data/key /app/.secret_key", ready), Startup: Startup{Ready: ready}}
+	want := []string{"/app/.secret_key", "/app/config.php"}
+	if got := written.Names(survey.FindKeys([]written.Path{{Path: "/app/data"}})); !slices.Equal(got, want) {
+		t.Errorf("keys = %q, want %q", got, want)
+	}
+}
+
+func TestFindDataCountsTheStartupFilesOfADirectory(t *testing.T) {
+	l := added("/app/data/key /app/env.js", ready)
+	l.Changes = append(l.Changes, added("/app/data/note", later).Changes...)
+	got := Survey{Layer: l, Startup: Startup{Ready: ready}, Header: func(string) []byte { return nil }}.FindData()
+	if len(got) != 1 || got[0].Path != "/app/data" || got[0].Files != 2 {
+		t.Errorf("data = %+v, want /app/data with 2 files", got)
 	}
 }

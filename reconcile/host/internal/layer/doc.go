@@ -1,6 +1,8 @@
 // Package layer finds the data among the files that a container has written outside its mounts, and copies such files between
 // containers and volumes.
 //
+// Names decide only which files count as data ([Survey.FindData]). The others are saved too ([Selection]).
+//
 // # Kept paths
 //
 // The volume of a kept directory holds the files that containers have written there. If the image has no files in that
@@ -10,6 +12,9 @@
 //
 // A carried SQLite database stays in the volume, and the container gets a link to it. SQLite resolves the link, so its journals
 // are in the volume too. If the application replaces the link with a file, that file is carried.
+//
+// A start-up may edit a file of the image, such as a page that gets an address. [Volume.Store] records that, and
+// [Volume.Compare] lets a new image's version win. Without a record, the volume's version wins.
 //
 // Containers can write to these volumes, so every access goes through an [os.Root].
 package layer

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
 // placeholders make git store an empty directory.
@@ -52,12 +53,23 @@ func (v Volume) PrepareMount(image Opener) (bool, error) {
 			err = errors.Join(err, extract(root, h.Name, h, nil))
 		}
 	}
-	return true, err
+	if err != nil {
+		return false, err
+	}
+	return true, root.RemoveAll(originsFile)
 }
 
-// Pack writes the archive that carries the volume's files into a container. The container's mounted files cannot be replaced,
-// so Pack overwrites their sources on the node. mounted maps their targets to those.
-func (v Volume) Pack(w io.Writer, mounted map[string]string) error {
+// PackOptions adapt [Volume.Pack] to a container.
+type PackOptions struct {
+	// Mounted maps the targets of the container's mounted files to their sources. They cannot be replaced, so Pack overwrites the sources.
+	Mounted map[string]string
+	Omit    []string // paths in the container
+	// Detached is set if the container does not mount the volume. It then gets copies of SQLite databases instead of links.
+	Detached bool
+}
+
+// Pack writes the archive that carries the volume's files into a container.
+func (v Volume) Pack(w io.Writer, options PackOptions) error {
 	root, err := os.OpenRoot(v.Dir)
 	if err != nil {
 		return err
@@ -71,23 +83,29 @@ func (v Volume) Pack(w io.Writer, mounted map[string]string) error {
 		}
 		header, _ := mountdata.ReadHeader(root, name)
 		switch h.Name = strings.TrimPrefix(target, "/"); {
-		case isFile && path.Dir(name) != fileDirectory, name == partialFile, linked[mountdata.WithoutJournalSuffix(name)]:
+		case isFile && path.Dir(name) != fileDirectory, isInternal(name), linked[mountdata.WithoutJournalSuffix(name)]:
 			return nil
-		case mounted[target] != "":
-			return overwrite(mounted[target], content)
-		case mountdata.IsSQLite(header):
+		case slices.Contains(options.Omit, target):
+			return nil
+		case options.Mounted[target] != "":
+			return overwrite(options.Mounted[target], content)
+		case mountdata.IsSQLite(header) && !options.Detached:
 			h.Typeflag, h.Size, h.Linkname, linked[name] = tar.TypeSymlink, 0, path.Join(v.CarriedTarget(), name), true
 		}
-		if err := archive.WriteHeader(h); err != nil {
-			return err
-		}
-		_, err := io.CopyN(archive, content, h.Size)
-		return err
+		return writeEntry(archive, h, content)
 	})
 	if err != nil {
 		return err
 	}
 	return archive.Close()
+}
+
+func writeEntry(archive *tar.Writer, h *tar.Header, content io.Reader) error {
+	if err := archive.WriteHeader(h); err != nil {
+		return err
+	}
+	_, err := io.CopyN(archive, content, h.Size)
+	return err
 }
 
 func overwrite(name string, content io.Reader) error {
@@ -176,4 +194,14 @@ func (open Opener) ReadHeader(name string) (header []byte) {
 		return fs.SkipAll
 	})
 	return header
+}
+
+// ReadChangedHeader is like [Opener.ReadHeader] for a changed file on overlayfs. It is much quicker than a call to the engine.
+func ReadChangedHeader(l engine.Layer, name string) (header []byte, ok bool) {
+	root, err := os.OpenRoot(l.Upper)
+	if err != nil {
+		return nil, false
+	}
+	defer root.Close()
+	return mountdata.ReadHeader(root, "."+name)
 }

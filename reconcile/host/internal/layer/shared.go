@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/mountdata"
-	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
@@ -19,7 +19,7 @@ import (
 func (v Volume) WithoutCollisions(l engine.Layer) (_ engine.Layer, complete bool) {
 	all := len(l.Changes)
 	l.Changes = slices.DeleteFunc(slices.Clone(l.Changes), func(c engine.Change) bool {
-		if !written.Within(c.Path, v.Path) {
+		if !subpath.Within(c.Path, v.Path) {
 			return false
 		}
 		name := path.Join(v.Dir, c.Path[len(v.Path):])

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/mountdata"
-	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
@@ -28,6 +28,9 @@ const (
 
 	carriedPrefix, carriedSuffix = "/.mesh", ".kept"
 )
+
+// isInternal reports whether a file in a volume is the host's own.
+func isInternal(name string) bool { return name == partialFile || name == originsFile }
 
 // compiledCode would cover the next version's code if it were carried.
 var compiledCode = regexp.MustCompile(`(^|/)(__pycache__|\.next)(/|$)`)
@@ -127,7 +130,7 @@ func (v Volume) store(l engine.Layer, open Opener, deleteOthers bool) error {
 		return err
 	}
 	defer root.Close()
-	s := &storer{Volume: v, root: root, layer: l, changes: map[string]engine.Change{}, present: map[string]bool{".": true}}
+	s := &storer{Volume: v, root: root, layer: l, changes: map[string]engine.Change{}, present: map[string]bool{".": true, originsFile: true}}
 	for _, c := range l.Changes {
 		s.changes[c.Path] = c
 	}
@@ -145,12 +148,7 @@ func (v Volume) store(l engine.Layer, open Opener, deleteOthers bool) error {
 	if err := s.deleteStale(".", deleteOthers); err != nil {
 		return err
 	}
-	dir, err := root.Open(".")
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd())))
+	return SyncFileSystem(v.Dir)
 }
 
 func (s *storer) storeArchives(open Opener) error {
@@ -174,7 +172,7 @@ func (s *storer) storeArchives(open Opener) error {
 }
 
 func (s *storer) storeMountedFile(c engine.Change) error {
-	if c.Source == "" || !written.Within(c.Path, s.Path) {
+	if c.Source == "" || !subpath.Within(c.Path, s.Path) {
 		return nil
 	}
 	dir, err := os.OpenRoot(path.Dir(c.Source))

@@ -3,15 +3,19 @@ package layer
 import (
 	"archive/tar"
 	"bytes"
+	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
@@ -30,7 +34,7 @@ func (files tree) open(root string) (io.ReadCloser, error) {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		h := tar.Header{Name: path.Base(root) + strings.TrimPrefix(name, root), Mode: 0o750, ModTime: longAgo, Uid: os.Getuid(), Gid: os.Getgid()}
 		switch link, isLink := strings.CutPrefix(files[name], "->"); {
-		case !written.Within(name, root):
+		case !subpath.Within(name, root):
 			continue
 		case isLink:
 			h.Typeflag, h.Linkname = tar.TypeSymlink, link
@@ -52,7 +56,7 @@ func carry(t *testing.T, v Volume, container tree, changed string, want tree) {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	if err := v.Pack(&out, nil); err != nil {
+	if err := v.Pack(&out, PackOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	got, archive := tree{}, tar.NewReader(&out)
@@ -117,5 +121,59 @@ func TestStoreFollowsNoLinkOutOfTheVolume(t *testing.T) {
 	}
 	if err := v.Replace(added("/app/db", later), tree{"/app/db": "text"}.open); err == nil || !outside.IsEmpty() {
 		t.Errorf("error = %v, other directory is empty = %t; want an error and true", err, outside.IsEmpty())
+	}
+}
+
+func TestNewImageWinsOnlyOverARecordedEditOfTheStartup(t *testing.T) {
+	site := func(page string) Opener { return tree{"/site": "/", "/site/page": page}.open }
+	for name, c := range map[string]struct {
+		edited       time.Time
+		change       func(dir string)
+		wantOutdated bool
+	}{
+		"an edit of the start-up":        {ready, func(string) {}, true},
+		"a later edit":                   {later, func(string) {}, false},
+		"an upload into the volume":      {ready, func(dir string) { os.WriteFile(dir+"/page", []byte("upload"), 0o600) }, false},
+		"a volume of an earlier release": {ready, func(dir string) { os.Remove(path.Join(dir, originsFile)) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			v := Volume{Path: "/site", Dir: t.TempDir()}
+			store := func(edited time.Time) {
+				l := engine.Layer{Created: created, Changes: []engine.Change{{Path: "/site/page", Size: 2, Modified: edited}}}
+				if err := v.Store(Survey{Layer: l, Startup: Startup{Ready: ready}}, site("1+"), site("1")); err != nil {
+					t.Fatal(err)
+				}
+			}
+			store(c.edited)
+			c.change(v.Dir)
+			store(ready) // the next container's start-up edits it again
+			got, err := v.Compare(site("2"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if (len(got.Outdated) == 1) != c.wantOutdated || (len(got.Hidden) == 1) == c.wantOutdated {
+				t.Errorf("overlap = %+v, want outdated instead of hidden: %t", got, c.wantOutdated)
+			}
+		})
+	}
+}
+
+func TestSelectionIsCopiedThroughTheEngineWithoutOverlayfs(t *testing.T) {
+	container := tree{"/app/log": "1", "/app/code": "2", "/tmp": "/"}
+	changed := "/app/log /tmp/"
+	for i := range 2 * maxSingleFiles {
+		container[fmt.Sprint("/tmp/", i)] = "3"
+		changed += fmt.Sprint(" /tmp/", i)
+	}
+	selection := Select(added(changed, later), func(c engine.Change) bool { return c.Path == "/tmp/0" })
+	dir := t.TempDir()
+	if err := selection.CopyTo(dir, container.open, 100); err != nil {
+		t.Fatal(err)
+	}
+	if got, _ := filepath.Glob(dir + "/*/*"); len(got) != 2*maxSingleFiles {
+		t.Errorf("files = %q, want %d", got, 2*maxSingleFiles)
+	}
+	if err := selection.CopyTo(t.TempDir(), container.open, 1); !errors.Is(err, ErrTooLarge) {
+		t.Errorf("error = %v, want %v", err, ErrTooLarge)
 	}
 }

@@ -241,3 +241,33 @@ func TestSearchConfirmsNoSecret(t *testing.T) {
 		n.want(q, guess+"|redacted", "old [redacted]", "new [redacted]")
 	}
 }
+
+func TestSearchIgnoresColours(t *testing.T) {
+	const line = "\x1b[1;31merror\x1b[0m: status=\x1b[33m503\x1b[0m"
+	for name, test := range map[string]struct {
+		expression string
+		want       []string
+	}{
+		"literal":    {"error: ", []string{line}},
+		"any case":   {"(?i)ERROR: S", []string{line}},
+		"anchors":    {"^error.*503$", []string{line}},
+		"class":      {"status=[45]", []string{line}},
+		"no literal": {`^\w{5}\W`, []string{line}},
+		"the code":   {"31m", nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t, 1<<20)
+			n.write(web, "ok", line, "\x1b[32mok\x1b[0m")
+			n.want(Query{Existing: []Container{web}}, test.expression, test.want...)
+			n.store(web)
+			n.want(Query{}, test.expression, test.want...)
+		})
+	}
+	t.Run("a later secret", func(t *testing.T) {
+		n := newNode(t, 1<<20)
+		n.store(web, line+" \x1bswordfish")
+		n.secret = "swordfish"
+		n.want(Query{}, "error: ", line+" \x1b"+Redacted)
+		n.want(Query{}, "sword|dacted")
+	})
+}

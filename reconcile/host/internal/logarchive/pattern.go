@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/mesh-control/mesh/internal/termtext"
 )
 
 // maxLiterals limits how many literal strings a search looks for, because each takes one pass over the text.
@@ -16,13 +18,14 @@ const maxLiterals = 32
 
 // Pattern is a regular expression for lines. Package regexp is many times slower than grep, so a Pattern first looks for
 // literal text that every match must contain, and then runs an automaton. A nil Pattern matches every line.
-// It is not safe for concurrent use.
+// It ignores a line's colour codes, and is not safe for concurrent use.
 type Pattern struct {
 	expression *regexp.Regexp
-	literals   []literal // every match contains one of them; nil if none are known
+	literals   []literal // every matching line contains one of them; nil if none are known
 	automaton  *automaton
 	starts     []int  // a reused buffer
 	folded     []byte // a reused buffer
+	stripped   []byte // a reused buffer
 }
 
 type literal struct {
@@ -58,15 +61,30 @@ func Compile(expression string) (*Pattern, error) {
 	if err != nil {
 		return nil, err
 	}
+	literals := requiredLiterals(tree)
+	if literals != nil { // a colour code can split any of them
+		literals = append(literals, literal{text: []byte{termtext.Escape}})
+	}
 	dfa, err := newAutomaton(tree)
-	return &Pattern{expression: compiled, automaton: dfa, literals: requiredLiterals(tree)}, err
+	return &Pattern{expression: compiled, automaton: dfa, literals: literals}, err
 }
 
 // Matches reports whether the expression matches a part of line.
-func (p *Pattern) Matches(line string) bool { return p == nil || p.expression.MatchString(line) }
+func (p *Pattern) Matches(line string) bool {
+	return p == nil || p.expression.MatchString(termtext.Strip(line))
+}
 
 // mayMatch is a fast check that is true for every line that matches.
-func (p *Pattern) mayMatch(line []byte) bool { return p == nil || p.automaton.mayMatch(line) }
+func (p *Pattern) mayMatch(line []byte) bool {
+	if p == nil {
+		return true
+	}
+	if bytes.IndexByte(line, termtext.Escape) >= 0 {
+		p.stripped = termtext.AppendStripped(p.stripped[:0], line)
+		line = p.stripped
+	}
+	return p.automaton.mayMatch(line)
+}
 
 func requiredLiterals(node *syntax.Regexp) (required []literal) {
 	switch node.Op {

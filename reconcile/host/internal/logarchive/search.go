@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mesh-control/mesh/internal/termtext"
 )
 
 // Redacted replaces a secret in a line.
@@ -179,8 +181,12 @@ func (s *search) matchStored(stored string) (text string, matches bool) {
 	if s.Pattern == nil || text == stored {
 		return text, s.Pattern.Matches(text)
 	}
-	masked := strings.ReplaceAll(text, Redacted, strings.Repeat("\n", len(Redacted)))
-	return text, slices.ContainsFunc(s.Pattern.expression.FindAllStringIndex(text, -1), func(match []int) bool {
+	visible := strings.Split(text, Redacted) // after a stray escape, the marker's "[r" would pass for a sequence
+	for i, part := range visible {
+		visible[i] = termtext.Strip(part)
+	}
+	masked := strings.Join(visible, strings.Repeat("\n", len(Redacted)))
+	return text, slices.ContainsFunc(s.Pattern.expression.FindAllStringIndex(strings.Join(visible, Redacted), -1), func(match []int) bool {
 		return !strings.Contains(masked[match[0]:match[1]], "\n")
 	})
 }

@@ -82,6 +82,18 @@ func main() {
 		must(os.WriteFile(os.Args[2]+"~", []byte(strings.ReplaceAll(os.Args[3], `\0`, "\x00")), 0o644))
 		must(os.Rename(os.Args[2]+"~", os.Args[2]))
 		return
+	case "write": // write FILE[=TEXT]...: see writeFiles
+		writeFiles(os.Args[2:])
+		return
+	case "prepare": // prepare FILE[=TEXT]...: the same at the container's first start. It then creates /dev/shm/prepared, and keeps running
+		if os.Mkdir("/prepared", 0o755) == nil {
+			writeFiles(os.Args[2:])
+		}
+		time.Sleep(100 * time.Millisecond) // the host takes a file from just before the health check for data
+		must(os.WriteFile("/dev/shm/prepared", nil, 0o644))
+	case "remove": // remove FILE
+		must(os.Remove(os.Args[2]))
+		return
 	case "require": // require FILE TEXT: fails unless the file starts with the text
 		if data, _ := os.ReadFile(os.Args[2]); !strings.HasPrefix(string(data), os.Args[3]) {
 			must(fmt.Errorf("bad configuration: %s", data))
@@ -97,6 +109,13 @@ func main() {
 		must(err)
 		fmt.Print(child.Pid)
 		return
+	case "dial": // dial ADDRESS: prints "connected", or the error
+		if _, err := net.DialTimeout("tcp", os.Args[2], 3*time.Second); err != nil {
+			fmt.Println(err)
+			return
+		}
+		fmt.Println("connected")
+		return
 	case "test": // test FILE: exits with 0 if the file exists
 		if _, err := os.Stat(os.Args[2]); err != nil {
 			os.Exit(1)
@@ -108,6 +127,19 @@ func main() {
 	select {
 	case <-signals:
 	case <-time.After(time.Hour):
+	}
+}
+
+// writeFiles appends to each FILE=TEXT. A FILE alone gets a unique text, unless it exists.
+func writeFiles(args []string) {
+	for _, arg := range args {
+		name, text, hasText := strings.Cut(arg, "=")
+		old, err := os.ReadFile(name)
+		if !hasText && err != nil {
+			text = time.Now().String()
+		}
+		must(os.MkdirAll(path.Dir(name), 0o755))
+		must(os.WriteFile(name, append(old, text...), 0o644))
 	}
 }
 

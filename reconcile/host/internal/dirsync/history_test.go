@@ -1,0 +1,41 @@
+package dirsync
+
+import (
+	"os"
+	"testing"
+)
+
+func TestSyncReplacesItsEarlierFilesAfterARestore(t *testing.T) {
+	t.Parallel()
+	to := t.TempDir()
+	sync := func(release tree) { must(t, Sync(writeTree(t, t.TempDir(), release), to)) }
+	sync(tree{"code": "1", "settings": "1", "installer": "1"})
+	current := tree{"code": "2", "settings": "2", "installer": "1", "new/page": "2"}
+	sync(current)
+
+	backup := writeTree(t, t.TempDir(), tree{"code": "1", "settings": "edited", "upload": "photo"})
+	must(t, os.RemoveAll(to))
+	must(t, os.Rename(backup, to))
+	if !WasReplaced(to) {
+		t.Error("WasReplaced after the restore = false, want true")
+	}
+	sync(current)
+	if WasReplaced(to) {
+		t.Error("WasReplaced after the sync = true, want false")
+	}
+	assertTree(t, to, tree{"code": "2", "settings": "edited", "new/page": "2", "upload": "photo"})
+	current["code"] = "3"
+	sync(current)
+	assertTree(t, to, tree{"code": "3", "settings": "edited", "new/page": "2", "upload": "photo"})
+}
+
+func TestSyncKeepsAnEarlierContentThatTheContainerHasWritten(t *testing.T) {
+	t.Parallel()
+	to := t.TempDir()
+	must(t, Sync(writeTree(t, t.TempDir(), tree{"mode": "off"}), to))
+	second := writeTree(t, t.TempDir(), tree{"mode": "on"})
+	must(t, Sync(second, to))
+	writeTree(t, to, tree{"mode": "off"})
+	must(t, Sync(second, to))
+	assertTree(t, to, tree{"mode": "off"})
+}

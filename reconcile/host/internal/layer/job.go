@@ -1,0 +1,58 @@
+package layer
+
+import (
+	"archive/tar"
+	"io"
+	"slices"
+
+	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/subpath"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+)
+
+// FindUnstored returns the carried files that a job has created, changed or deleted in its own container. It omits caches and
+// logs, and the files that the application's start-up writes too, since the job may have the same entrypoint.
+func (v Volume) FindUnstored(l engine.Layer, job Opener, application Startup) (files []string, _ error) {
+	stored, err := v.openContents()
+	if err != nil {
+		return nil, err
+	}
+	defer stored.root.Close()
+	names := Names{}
+	isData := func(file string) bool {
+		_, atStartup := application.Sizes[file]
+		isRewritten := stored.isFromStartup(file) || (atStartup && !stored.has(file) && !suggestsDatabase(file))
+		// An operator has kept the path, so only the names below it matter.
+		return file == v.Path || (names.ofFile(file, v.Path) == ordinary && !isRewritten)
+	}
+	present := map[string]bool{}
+	changed := map[string]bool{}
+	for _, c := range l.Changes {
+		present[c.Path] = true
+		isNew := c.Modified.After(l.Created) || (c.Added && !stored.has(c.Path))
+		if c.Mode.IsRegular() && subpath.Within(c.Path, v.Path) && isNew && isData(c.Path) {
+			changed[c.Path] = true
+		}
+	}
+	if len(changed) > 0 {
+		digests, err := job.digests(v.Path, func(file string) bool { return changed[file] })
+		if err != nil {
+			return nil, err
+		}
+		for file, digest := range digests {
+			if digest != stored.digest(file) {
+				files = append(files, file)
+			}
+		}
+	}
+	err = walk(stored.root, ".", func(name string, h *tar.Header, _ *io.SectionReader) error {
+		// A backup may have added files to the volume since the job's start.
+		wasCarried := h.Typeflag == tar.TypeReg && h.ChangeTime.Before(l.Created) && !isInternal(name) && mountdata.WithoutJournalSuffix(name) == name
+		if file := stored.pathOf(name); wasCarried && !present[file] && isData(file) {
+			files = append(files, file)
+		}
+		return nil
+	})
+	slices.Sort(files)
+	return files, err
+}
