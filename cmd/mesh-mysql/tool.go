@@ -50,6 +50,15 @@ func (t tool) Size(_ context.Context, database string) (int64, error) {
 	return files.DirectorySize(filepath.Join(t.serverDirectory(), strings.NewReplacer("-", "@002d", ".", "@002e").Replace(database))), nil
 }
 
+func (t tool) CountTables(ctx context.Context, database string) (int, error) {
+	tables, err := t.listTables(ctx, database)
+	return len(tables), err
+}
+
+func (t tool) listTables(ctx context.Context, database string) ([]string, error) {
+	return t.names(ctx, "TABLE_NAME", "information_schema.TABLES WHERE TABLE_TYPE <> 'VIEW' AND "+equals("TABLE_SCHEMA", database))
+}
+
 func (t tool) Stage(ctx context.Context, r provider.Restore, from io.Reader) error {
 	if exists, err := t.exists(ctx, r.Database); !exists {
 		return cmp.Or(err, provider.MissingDatabase(r.Database))
@@ -113,7 +122,7 @@ func (t tool) empty(ctx context.Context, database string) error {
 
 // moveTables moves all tables to another database atomically. It drops their triggers, which MariaDB cannot move.
 func (t tool) moveTables(ctx context.Context, from, to string) error {
-	tables, err := t.names(ctx, "TABLE_NAME", "information_schema.TABLES WHERE TABLE_TYPE <> 'VIEW' AND "+equals("TABLE_SCHEMA", from))
+	tables, err := t.listTables(ctx, from)
 	if err != nil || len(tables) == 0 {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/idlememory"
 	"github.com/mesh-control/mesh/internal/provider/grants"
 )
 
@@ -56,6 +57,7 @@ func main() {
 		return
 	}
 	log := slog.New(slog.NewJSONHandler(os.Stderr, nil))
+	go idlememory.Release()
 	var last appliedState
 	limits := limiter{options: o, log: log}
 	grants.Watch(ctx, o.grants, o.interval, log, func() error {

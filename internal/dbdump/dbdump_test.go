@@ -120,6 +120,8 @@ func TestConvertRefusesWithTheCause(t *testing.T) {
 		{PostgreSQL, fixture(t, "mysql8.sql"), "this is a mysql dump"},
 		{PostgreSQL, "ALTER TABLE ONLY public.t FORCE ROW LEVEL SECURITY; CREATE POLICY p ON public.t FOR SELECT TO a;", "table t forces row security"},
 		{PostgreSQL, "PK\x03\x04", "zip format"},
+		{PostgreSQL, "-- PostgreSQL database dump\nSET a = 0;\nCREATE SCHEMA s;\n-- PostgreSQL database dump complete\n", "no table"},
+		{MySQL, "-- MySQL dump\nSET a = 0;\n-- Dump completed\n", "no table"},
 		{MySQL, "-- nothing\n", "no statements"},
 		{MySQL, "source more.sql;", "client command"},
 		{MySQL, "\\. more.sql\n", "client command"},

@@ -26,6 +26,7 @@ const HeadBytes = 64 << 10
 var ErrTruncated = errors.New("the dump is truncated")
 
 var (
+	errNoTables         = errors.New("the dump has no table, so it would only empty the database; check the database's name in the command that wrote it")
 	errEmpty            = errors.New("the dump has no statements; check the command that wrote it")
 	errSeveralDatabases = errors.New("the dump has several databases; dump only the one that the module needs")
 )
@@ -157,11 +158,21 @@ func (r *stickyReader) Read(p []byte) (n int, _ error) {
 	return n, r.err
 }
 
-// Summary has what a converter has left out of the script.
+// Summary describes a dump, and has what a converter has left out of the script.
 type Summary struct {
 	Notes      []string    `json:"notes,omitempty"`      // for the operator
 	Extensions []Extension `json:"extensions,omitempty"` // to install before the script runs, in order
 	Settings   string      `json:"settings,omitempty"`   // the dump's ALTER DATABASE … SET statements
+	Tables     int         `json:"tables,omitempty"`     // the number of CREATE TABLE statements
+	HasRows    bool        `json:"hasRows,omitempty"`
+}
+
+var createTable = sqlPattern(`CREATE\s+(?:(?:OR REPLACE|UNLOGGED)\s+)?TABLE\b`)
+
+func (s *Summary) countTable(code []byte) {
+	if createTable.Match(code) {
+		s.Tables++
+	}
 }
 
 // Extension is a PostgreSQL extension, with unquoted names.

@@ -63,6 +63,8 @@ func ConvertMySQL(to io.Writer, dump io.Reader) (Summary, error) {
 		return c.Summary, errEmpty
 	case !c.marked:
 		c.note(noteUnmarked)
+	case c.Tables == 0: // a handwritten script may create them in other ways
+		return c.Summary, errNoTables
 	}
 	fmt.Fprint(c.script, "\nCOMMIT"+c.delimiter+"\n"+MySQLTrailer)
 	return c.Summary, c.script.flush()
@@ -83,6 +85,7 @@ func (c *mysqlConverter) convert(s statement) error {
 		return c.setDelimiter(s)
 	}
 	if hasPrefixFold(s.code, "INSERT ") || hasPrefixFold(s.code, "REPLACE ") {
+		c.HasRows = true
 		return c.write(s)
 	}
 	for _, at := range myInvisible.FindAllIndex(s.code, -1) {
@@ -113,6 +116,7 @@ func (c *mysqlConverter) convert(s statement) error {
 	case !c.collated: // otherwise the application's later tables could not be joined with these
 		c.setCollation(myTableCollation.FindSubmatch(s.code))
 	}
+	c.countTable(s.code)
 	c.started = c.started || !mySession.Match(s.code)
 	s.text = c.rewrite(s)
 	return c.write(s)

@@ -80,6 +80,8 @@ func ConvertPostgreSQL(to io.Writer, dump io.Reader, owner string) (Summary, err
 		return c.Summary, errEmpty
 	case !c.marked:
 		c.note(noteUnmarked)
+	case c.Tables == 0: // a handwritten script may create them in other ways
+		return c.Summary, errNoTables
 	}
 	c.endBatch()
 	fmt.Fprint(c.script, scriptEnd)
@@ -105,6 +107,7 @@ func (c *postgresConverter) convert(s statement) error {
 		return c.checkCommand(s)
 	case hasPrefixFold(s.code, "INSERT "):
 		c.started = true
+		c.HasRows = true
 		return c.addToBatch(s)
 	}
 	c.endBatch()
@@ -125,6 +128,7 @@ func (c *postgresConverter) convert(s statement) error {
 	if !keep {
 		return c.copyStatement(io.Discard, s)
 	}
+	c.countTable(s.code)
 	c.started = c.started || !pgSession.Match(s.code)
 	if match := pgStrings.FindSubmatch(s.text); match != nil {
 		c.backslashes = hasPrefixFold(match[1], "off")
@@ -233,5 +237,6 @@ func (c *postgresConverter) copyRows(s statement) error {
 		if isLast {
 			return nil
 		}
+		c.HasRows = true
 	}
 }

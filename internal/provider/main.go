@@ -130,6 +130,11 @@ func (p Program) serve(ctx context.Context, data string, args []string) error {
 	return group.Wait()
 }
 
+// tableCounter is a [Tool] whose databases have tables.
+type tableCounter interface {
+	CountTables(ctx context.Context, database string) (int, error)
+}
+
 func runTool(ctx context.Context, tool Tool, args []string) error {
 	usage := errors.New("usage: serve --grants DIR | check | dump|size DATABASE | try|stage|swap|commit DATABASE ID | revert DATABASE ID [KEEP]")
 	if len(args) < 2 || slices.ContainsFunc(args, func(name string) bool { return !grants.Identifier.MatchString(name) }) {
@@ -144,6 +149,14 @@ func runTool(ctx context.Context, tool Tool, args []string) error {
 			fmt.Println(size)
 		}
 		return err
+	}
+	if counter, supported := tool.(tableCounter); supported && args[0] == databasetool.Tables && len(args) == 2 {
+		count, err := counter.CountTables(ctx, args[1])
+		if err != nil {
+			return err
+		}
+		fmt.Println(count)
+		return nil
 	}
 	namesExtra := len(args) == 3 && grants.ExtrasOf(args[1], args[2]) != nil
 	switch extras, supported := tool.(ExtrasTool); {

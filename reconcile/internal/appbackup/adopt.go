@@ -57,17 +57,17 @@ func detectConflicts(ctx context.Context, c *extension.Context, tx pgx.Tx, repor
 // nodesInConflict returns the nodes that have or use either copy of a module's data. It returns none if the controller
 // agrees with the record, as after a move and back.
 func (p *planner) nodesInConflict(running datageneration.Record) []string {
-	recorded := recordedPlace(p.mesh, running.Module, len(running.Nodes) > 0)
+	recorded := recordedPlace(p.Mesh, running.Module, len(running.Nodes) > 0)
 	samePlace := len(without(running.Databases, recorded.Databases))+len(without(running.Nodes, recorded.Nodes)) == 0
-	if samePlace && len(p.incomplete[running.Module]) == 0 {
+	if samePlace && len(p.Incomplete[running.Module]) == 0 {
 		return nil
 	}
 	var nodes []string
 	for _, node := range slices.Concat(running.AllNodes(), recorded.AllNodes()) {
-		nodes = append(nodes, p.mesh.ProviderNodes(node)...)
+		nodes = append(nodes, p.Mesh.ProviderNodes(node)...)
 	}
-	for _, a := range p.mesh.Assignments {
-		shares := func(d datageneration.Database) bool { return p.mesh.Shares[a.Module][d.Provision] == running.Module }
+	for _, a := range p.Mesh.Assignments {
+		shares := func(d datageneration.Database) bool { return p.Mesh.Shares[a.Module][d.Provision] == running.Module }
 		if a.Module == running.Module || slices.ContainsFunc(running.Databases, shares) {
 			nodes = append(nodes, a.Node)
 		}
@@ -88,7 +88,7 @@ func (s *service) adopt(ctx context.Context, c *extension.MethodContext, in api.
 	if err != nil {
 		return out, err
 	}
-	if hold := p.removals[in.Module]; hold.Kind == moduledata.UnfinishedRemoval && !in.Older {
+	if hold := p.Removals[in.Module]; hold.Kind == moduledata.UnfinishedRemoval && !in.Older {
 		if out.Kept = "the data that its removal has left"; in.DryRun {
 			return out, nil
 		}
@@ -97,13 +97,13 @@ func (s *service) adopt(ctx context.Context, c *extension.MethodContext, in api.
 	if err := moduledata.CheckNotHeld(ctx, c.Tx, in.Module); err != nil {
 		return out, err
 	}
-	if conflict := p.conflicts.Of(in.Module); conflict != nil {
+	if conflict := p.Conflicts.Of(in.Module); conflict != nil {
 		return s.chooseCopy(ctx, c, p, in, conflict.Running)
 	}
-	if len(p.incomplete[in.Module]) == 0 || in.Older {
+	if len(p.Incomplete[in.Module]) == 0 || in.Older {
 		return out, &api.Error{Code: api.CodeNotFound, Message: "no node reports newer data of " + in.Module + " than the mesh knows of", Remedy: "mesh doctor"}
 	}
-	if out.Kept = "the incomplete " + recordedPlace(p.mesh, in.Module, p.hasFiles(in.Module)).String(); in.DryRun {
+	if out.Kept = "the incomplete " + recordedPlace(p.Mesh, in.Module, p.HasFiles(in.Module)).String(); in.DryRun {
 		return out, nil
 	}
 	return out, setMissing(ctx, c.Context, c.Tx, in.Module, nil)
@@ -115,7 +115,7 @@ func (s *service) chooseCopy(
 	if err := checkAdoptable(ctx, p, running, in.Older); err != nil {
 		return out, err
 	}
-	kept, left := running, recordedPlace(p.mesh, in.Module, len(running.Nodes) > 0)
+	kept, left := running, recordedPlace(p.Mesh, in.Module, len(running.Nodes) > 0)
 	left.Databases = slices.DeleteFunc(left.Databases, func(d datageneration.Database) bool {
 		return !slices.ContainsFunc(running.Databases, func(moved datageneration.Database) bool { return moved.Provision == d.Provision })
 	})
@@ -142,7 +142,7 @@ func (s *service) chooseCopy(
 		}
 		return out, reassessLoss(ctx, c.Context, c.Tx, in.Module)
 	}
-	_, err = moduledata.SetMissing(ctx, c.Tx, in.Module, p.incomplete[in.Module])
+	_, err = moduledata.SetMissing(ctx, c.Tx, in.Module, p.Incomplete[in.Module])
 	return out, err
 }
 

@@ -117,13 +117,13 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	r.State, r.Message = api.RunSucceeded, store.SanitizeText(r.Failure)
 	if r.Failure != "" {
 		r.State = api.RunFailed
-	} else if len(r.Warnings) > 0 {
+	} else if shortfall := r.describeShortfall(); shortfall != "" {
 		r.State = api.RunFailed
 		done := "restored"
 		if r.Kind == api.RunMove {
 			done = "moved"
 		}
-		r.Message = store.SanitizeText("the data is " + done + ", but a later step failed: " + strings.Join(r.Warnings, "; then "))
+		r.Message = store.SanitizeText("the data is " + done + ", but " + shortfall)
 	}
 	switch r.Kind {
 	case api.RunBackup:
@@ -140,6 +140,11 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		r.addToMessage(r.Notes)
 		return nil
 	case api.RunPoint:
+		if len(r.Plan) == 0 { // the point has only a version, so no step has listed it
+			if err := r.recordPoint(ctx, tx, r.Saving.Reason); err != nil {
+				return err
+			}
+		}
 		return r.finishPoint(ctx, tx)
 	case api.RunDeletion:
 		r.addToMessage(r.Notes)
@@ -147,6 +152,9 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	case api.RunTarget:
 		if r.Failure == "" {
 			if err := adoptTarget(ctx, r.c, tx, r.target); err != nil {
+				return err
+			}
+			if err := resetLocalTarget(ctx, tx, r.LocalTo, r.target.AllowLocal); err != nil {
 				return err
 			}
 		}

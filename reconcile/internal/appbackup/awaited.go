@@ -9,6 +9,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/recovery"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -21,7 +23,7 @@ type awaitedData map[string][]string
 
 // awaitReplacedNode notices a further lost node, which joins the restored mesh as an empty machine.
 func awaitReplacedNode(ctx context.Context, _ *extension.Context, tx pgx.Tx, report schema.Report) error {
-	if hasSurvived(delivery.Pushed{Report: report}) {
+	if recovery.HasSurvived(delivery.Pushed{Report: report}) {
 		return nil
 	}
 	var backedUp []string // a new node is empty too, but is in no backup
@@ -44,13 +46,12 @@ func awaitDataOf(ctx context.Context, tx pgx.Tx, lostNode string, modules []stri
 		return err
 	}
 	if modules == nil {
-		modules = p.modulesWithData()
+		modules = p.ModulesWithData()
 	}
 	lost := awaitedData{}
-	loss := recoveryState{Nodes: map[string]*recoveredNode{lostNode: {Lost: true}}}
 	for _, module := range modules {
-		for _, part := range loss.lostParts(p, p.ownedData(module)) {
-			lost[module] = append(lost[module], dataKind(part))
+		for _, part := range recovery.LostWith(&p.Survey, lostNode, module) {
+			lost[module] = append(lost[module], survey.DataKind(part))
 		}
 	}
 	_, err = tx.Exec(ctx, `

@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/simulator"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -218,7 +219,7 @@ func TestBackupsFollowTheDeployedVersions(t *testing.T) {
 	m := newMesh(t)
 	m.record(application("shop", "2")) // without the volume
 	m.record(schema.Manifest{
-		Module: "postgres", Provides: []schema.Provision{{Name: postgresProvision, Scope: "mesh", Port: 5432, Grants: "/pg/grants"}},
+		Module: "postgres", Provides: []schema.Provision{{Name: survey.PostgresProvision, Scope: "mesh", Port: 5432, Grants: "/pg/grants"}},
 		Resources: []schema.Resource{
 			{ID: "db", Type: schema.TypeContainer, Image: "postgres"}, {ID: "receipts", Type: schema.TypeDirectory, Path: "/pg/grants/receipts"},
 		},

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -20,13 +21,6 @@ import (
 
 // host returns the node that runs the step's command.
 func (s step) host() string { return cmp.Or(s.Member, s.Node) }
-
-func noMemberError() error {
-	return &api.Error{
-		Code: api.CodeBlocked, Message: "no member of " + dbcluster.Module + " is reachable",
-		Remedy: "mesh database ls lists them, and " + dbcluster.DeployCommand + " creates them; or choose --provider postgres@NODE",
-	}
-}
 
 // chooseMember sets the member of a step for the cluster. It prefers that of the previous step, whose host makes a new command wait for
 // an interrupted one.
@@ -40,7 +34,7 @@ func (r runner) chooseMember(ctx context.Context, q extension.Queryer, s *step) 
 	}
 	cluster, err := inventory.ReadCluster(ctx, q)
 	if s.Member = cluster.Contact(previous); err == nil && s.Member == "" {
-		return noMemberError()
+		return survey.NoMemberError()
 	}
 	return err
 }
@@ -125,9 +119,9 @@ func checkClusterAdoptable(ctx context.Context, p *planner, module string, older
 	reported, err := majorityHas(ctx, p.q, func(last delivery.Pushed) (bool, error) { return !inventory.PredatesRestore(last.Report), nil })
 	refusal := &api.Error{Code: api.CodeBlocked, Message: fmt.Sprintf("the newer data of %s is in %s", module, dbcluster.Module)}
 	switch {
-	case err != nil || reported || (older && len(p.cluster) == 0):
+	case err != nil || reported || (older && len(p.Cluster) == 0):
 		return err
-	case len(p.cluster) == 0:
+	case len(p.Cluster) == 0:
 		refusal.Message += ", whose members the mesh does not know"
 		refusal.Remedy = "run mesh assign " + dbcluster.Module + " --node NODE for each; if they are lost, pass --older and restore the module"
 	default:

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/clusterstatus"
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -22,7 +23,7 @@ const proxyPort = 5440
 func clusterManifest(version string) schema.Manifest {
 	return schema.Manifest{
 		Module: dbcluster.Module, Requires: []schema.Requirement{{Name: dbcluster.Proxy}},
-		Provides: []schema.Provision{{Name: postgresProvision, Scope: "mesh", Port: proxyPort, Grants: "/cluster/grants"}},
+		Provides: []schema.Provision{{Name: survey.PostgresProvision, Scope: "mesh", Port: proxyPort, Grants: "/cluster/grants"}},
 		Resources: []schema.Resource{
 			{
 				ID: "server", Type: schema.TypeContainer, Image: "patroni", Env: map[string]string{"VERSION": version},
@@ -203,7 +204,7 @@ func TestClusterStartsTogetherAndUpdatesItsLeaderLast(t *testing.T) {
 func TestDatabaseMovesIntoClusterAndOut(t *testing.T) {
 	m := newClusterMesh(t)
 	m.wantNoLostWrites()
-	m.wantDatabaseNodes(map[string]string{postgresProvision: dbcluster.AllMembers})
+	m.wantDatabaseNodes(map[string]string{survey.PostgresProvision: dbcluster.AllMembers})
 	if behind := do(m, api.DeliveryPlan, api.PlanIn{Behind: true}).Nodes; len(behind) > 0 {
 		t.Errorf("behind after the move: %+v, want no node", behind)
 	}
@@ -226,7 +227,7 @@ func TestLongClusterWorksWhileAnyMemberIsFaulty(t *testing.T) {
 		t.Run(fault, func(t *testing.T) {
 			m := newClusterMesh(t)
 			m.setFault("n2", fault)
-			do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: postgresProvision})
+			do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: survey.PostgresProvision})
 			m.release(api.ReleaseIn{Module: "shop"}) // before the controller knows of the fault
 			m.wantNoLostWrites()
 			if grants := m.clusterGrants(); len(grants) != 2 || !strings.HasSuffix(grants[0].User, "_3") {
@@ -247,7 +248,7 @@ func TestDeployFailsUnlessMostMembersHaveTheLogin(t *testing.T) {
 	m := newClusterMesh(t)
 	m.setFault("n2", diskFull)
 	m.setFault("n4", diskFull)
-	do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: postgresProvision})
+	do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: survey.PostgresProvision})
 	if r := m.finishRelease(do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop"})); r.State != api.ReleaseFailed {
 		t.Errorf("release = %+v, want a failure", r)
 	}

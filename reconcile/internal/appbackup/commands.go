@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/schema"
@@ -39,6 +39,10 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	in := command.BackupIn{Run: r.ID, Module: r.Module, Time: r.Started.UTC(), Point: s.Point, Upload: r.uploadFor(*s), FromModule: s.FromModule, Routine: r.isRoutine()}
 	if in.Parts, err = r.resolveParts(ctx, tx, *s); err != nil {
 		return err
+	}
+	in.Partial = s.Partial
+	if r.Saving != nil && slices.ContainsFunc(s.Parts, survey.IsFile) {
+		in.MaxFileBytes = r.Saving.MaxFileBytes
 	}
 	if err := r.allowPause(ctx, tx, *s, &in); err != nil {
 		return err
@@ -102,7 +106,7 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 	for _, planned := range s.Parts {
 		part := command.BackupPart{BackupPart: planned}
 		if r.Kind == api.RunMove && s.Action != command.BackupSave.Name {
-			i := indexOfPart(r.Saved, r.original(planned))
+			i := survey.IndexOfPart(r.Saved, r.original(planned))
 			if i < 0 { // it did not exist
 				continue
 			}
@@ -142,12 +146,6 @@ func (r *run) original(part api.BackupPart) api.BackupPart {
 	return part
 }
 
-func indexOfPart(parts []api.BackupPart, part api.BackupPart) int {
-	return slices.IndexFunc(parts, func(other api.BackupPart) bool {
-		return other.String() == part.String() && other.Node == part.Node && other.Provider == part.Provider
-	})
-}
-
 // seal encrypts the access to a step's node.
 func (r runner) seal(ctx context.Context, tx pgx.Tx, s step, access command.BackupAccess) (schema.Sealed, error) {
 	s.Node = s.host()
@@ -160,7 +158,7 @@ func (r runner) seal(ctx context.Context, tx pgx.Tx, s step, access command.Back
 	case err != nil:
 		return schema.Sealed{}, fmt.Errorf("read the key and capabilities of node %s: %w", s.Node, err)
 	case !slices.Contains(capabilities, command.CapabilityBackups):
-		return schema.Sealed{}, hostTooOldError(s.Node)
+		return schema.Sealed{}, survey.HostTooOldError(s.Node)
 	}
 	encoded, err := json.Marshal(access)
 	if err != nil {
@@ -174,10 +172,6 @@ func hasCapability(ctx context.Context, q extension.Queryer, node, capability st
 		return false, fmt.Errorf("read the capabilities of node %s: %w", node, err)
 	}
 	return has, nil
-}
-
-func hostTooOldError(node string) error {
-	return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old for backups", Remedy: "upgrade it: " + compose.UpgradeHost(node)}
 }
 
 // checkCommand marks a step as done once its command has succeeded, and then returns the result.
@@ -211,13 +205,9 @@ func (r runner) checkReachable(ctx context.Context, tx pgx.Tx, s *step) error {
 	case s.Member != "" && s.Action == command.RestoreRevert.Name:
 		return r.repeatOnOtherMember(ctx, tx, s)
 	default:
-		return unreachableError(s.host())
+		return survey.UnreachableError(s.host())
 	}
 	return err
-}
-
-func unreachableError(node string) *api.Error {
-	return &api.Error{Code: api.CodeBlocked, Message: node + " is unreachable", Remedy: "mesh node show " + node}
 }
 
 // download serves the mesh's own backup to the host whose step holds the ticket.

@@ -10,7 +10,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // How long a backup may pause a module. The node applies no declaration meanwhile.
@@ -46,7 +45,7 @@ func (r runner) allowPause(ctx context.Context, tx pgx.Tx, s step, in *command.B
 // checkConsistent reports a backup whose files are not from one instant, unless the operator has turned the pause off.
 func (p *planner) checkConsistent(module string, newest api.DataBackup) []api.Finding {
 	i := slices.IndexFunc(newest.Parts, func(part api.BackupPart) bool { return part.Live != "" })
-	if i < 0 || p.settings.pauseSeconds(module) == 0 || p.settings.excludes(module) || len(p.deployed[module]) == 0 {
+	if i < 0 || p.settings.pauseSeconds(module) == 0 || p.settings.excludes(module) || len(p.Deployed[module]) == 0 {
 		return nil
 	}
 	var fix string
@@ -63,25 +62,4 @@ func (p *planner) checkConsistent(module string, newest api.DataBackup) []api.Fi
 	return []api.Finding{{
 		Check: "backup.inconsistent", Severity: extension.SeverityWarning, Message: module + ": " + newest.Inconsistency(), Fix: fix + "mesh backup run " + module,
 	}}
-}
-
-// checkMounted refuses to restore a volume that the module would not see. It may also hold the only copy of later writes.
-func (p *planner) checkMounted(module, node string, part api.BackupPart) error {
-	manifest := p.manifestOn(module, node)
-	if part.Kind != api.PartVolume || manifest.Module == "" || p.restoresVersion { // resolvePath checks a path
-		return nil
-	}
-	if imageVolumeName(manifest, schema.Volume{Name: part.Name}) != "" { // the node may not have reported such a volume yet
-		return p.checkCanKeep(module, node, part)
-	}
-	for _, mounted := range p.files(module, node, manifest) {
-		renamed := func(v api.Volume) bool { return v.Node == node && v.HasName(mounted.Name) && v.HasName(part.Name) }
-		if mounted.Name == part.Name || slices.ContainsFunc(p.volumes[module], renamed) {
-			return nil
-		}
-	}
-	return &api.Error{
-		Code: api.CodeBlocked, Message: fmt.Sprintf("the version of %s on %s stores no data in the backup's %s", module, node, part),
-		Remedy: "return to the backup's version with --with-version or mesh rollback " + module + ", or choose another backup",
-	}
 }

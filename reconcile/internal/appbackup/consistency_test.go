@@ -72,3 +72,31 @@ func TestDoctorWarnsOfANodeThatHasNotReachedADirectoryTarget(t *testing.T) {
 	m.backUp()
 	m.wantFindings()
 }
+
+func TestDoctorWarnsOfATargetOnANodesOwnDisk(t *testing.T) {
+	const warning = "backup.local: the backups in /srv/backups are on the disk of n1, and would be lost with its data"
+	m := newMesh(t)
+	local := target
+	local.Target = api.BackupTarget{Location: "/srv/backups"}
+	local.Node = "n1"
+	m.hosts["n1"].hasTarget = true
+	m.finish(do(m, api.BackupTargetSet, local))
+	if got := do(m, api.BackupStatusShow, api.None{}).LocalTo; got != "n1" {
+		t.Errorf("localTo = %q, want n1", got)
+	}
+	m.exec(`DELETE FROM mesh.due_backups`)
+	m.log = nil
+	m.backUp()
+	m.wantFindings(warning)
+
+	m.hosts["n1"].hasTarget = false
+	m.backUp()
+	m.wantFindings()
+
+	m.hosts["n1"].hasTarget = true
+	m.backUp()
+	m.wantFindings(warning)
+	local.AllowLocal = true
+	m.finish(do(m, api.BackupTargetSet, local))
+	m.wantFindings()
+}

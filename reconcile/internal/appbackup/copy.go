@@ -19,35 +19,38 @@ import (
 )
 
 // PlanCopy finds the container of a `mesh cp`, and the data that has its path. An upload can go only where backups reach, which
-// is also what outlives a deploy. The module may be stopped.
-func PlanCopy(ctx context.Context, tx pgx.Tx, in api.TunnelCopyIn) (node string, grant command.TunnelGrant, _ error) {
+// is also what outlives a deploy. The module may be stopped. For a path outside the data, data has no name.
+func PlanCopy(ctx context.Context, tx pgx.Tx, in api.TunnelCopyIn) (data api.BackupPart, grant command.TunnelGrant, _ error) {
 	p, err := newPlanner(ctx, tx, settings{})
 	if err != nil {
-		return "", grant, err
+		return data, grant, err
 	}
-	if node, err = p.chooseReplica(in.Target); err != nil {
-		return "", grant, err
+	node, err := p.chooseReplica(in.Target)
+	if err != nil {
+		return data, grant, err
 	}
-	if err := cmp.Or(p.checkNodes(node), p.checkCapability(node, command.CapabilityCopy, "to copy files"), moduledata.CheckNotHeld(ctx, tx, in.Module)); err != nil {
-		return "", grant, err
+	if err := cmp.Or(p.CheckNodes(node), p.CheckCapability(node, command.CapabilityCopy, "to copy files"), moduledata.CheckNotHeld(ctx, tx, in.Module)); err != nil {
+		return data, grant, err
 	}
-	manifest := p.deployed[in.Module][node]
-	if grant, err = locateCopy(in, manifest, p.files(in.Module, node, manifest)); err != nil {
-		return "", grant, err
+	manifest := p.Deployed[in.Module][node]
+	if grant, err = locateCopy(in, manifest, p.MountedFiles(in.Module, node, manifest)); err != nil {
+		return data, grant, err
 	}
 	if in.Upload { // refuses data that is incomplete or superseded
 		if _, err := p.dataToSave(in.Module); err != nil {
-			return "", grant, err
+			return data, grant, err
 		}
 	}
+	data = api.BackupPart{Kind: api.PartVolume, Name: grant.Copy.Volume, Node: node}
 	if grant.Copy.Source != "" {
+		data = api.BackupPart{Kind: api.PartPath, Name: grant.Copy.Source, Node: node}
 		grant.Copy.Source, err = resolvePath(ctx, tx, in.Module, node, grant.Copy.Source)
 	}
-	return node, grant, err
+	return data, grant, err
 }
 
 func (p *planner) chooseReplica(t api.Target) (string, error) {
-	switch nodes := slices.Sorted(maps.Keys(p.deployed[t.Module])); {
+	switch nodes := slices.Sorted(maps.Keys(p.Deployed[t.Module])); {
 	case len(nodes) == 0:
 		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no module %.70s is deployed", t.Module), Remedy: "mesh status"}
 	case slices.Contains(nodes, t.Node), t.Node == "" && len(nodes) == 1:

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
 )
@@ -44,7 +45,7 @@ func (p *planner) grantDatabase(ctx context.Context, ref api.DatabaseRef, operat
 	if err != nil {
 		return grant, "", err
 	}
-	switch grant.Provision, grant.Part.Tool = dumpedProvision(manifest); {
+	switch grant.Provision, grant.Part.Tool = survey.DumpedProvision(manifest); {
 	case grant.Provision == "":
 		return grant, "", &api.Error{Code: api.CodeBlocked, Message: provider + " is not deployed on " + node.Name, Remedy: "mesh deploy " + ref.Module}
 	case operation == command.DatabaseUpload && grant.Part.Tool != "" && optionalproviders.Provision(provider) == "":
@@ -74,7 +75,7 @@ func (p *planner) chooseDatabase(ref api.DatabaseRef) (api.BackupPart, error) {
 		provisions = []string{ref.Provision}
 	}
 	for _, provision := range provisions {
-		found, owner := p.withProvision(p.databases(ref.Module), provision), p.mesh.Shares[ref.Module][provision]
+		found, owner := p.WithProvision(p.Databases(ref.Module), provision), p.Mesh.Shares[ref.Module][provision]
 		switch {
 		case owner != "" && owner != ref.Module:
 			return api.BackupPart{}, invalid("%s uses the %s database of %s; run the command for %[3]s", ref.Module, provision, owner)
@@ -84,7 +85,7 @@ func (p *planner) chooseDatabase(ref api.DatabaseRef) (api.BackupPart, error) {
 			return found[0], nil
 		}
 	}
-	if _, built := p.mesh.Manifests[ref.Module]; !built {
+	if _, built := p.Mesh.Manifests[ref.Module]; !built {
 		return api.BackupPart{}, &api.Error{
 			Code: api.CodeNotFound, Message: fmt.Sprintf("there is no built module %.70s", ref.Module), Remedy: "mesh status lists the modules",
 		}
@@ -97,13 +98,13 @@ func (p *planner) chooseDatabase(ref api.DatabaseRef) (api.BackupPart, error) {
 
 // importingHost returns the node that reaches the data in a place, unless it lacks [command.CapabilityImports].
 func (p *planner) importingHost(place string) (compose.Node, error) {
-	if err := p.checkNodes(place); err != nil {
+	if err := p.CheckNodes(place); err != nil {
 		return compose.Node{}, err
 	}
 	if place == dbcluster.AllMembers {
-		place = p.cluster.Contact("")
+		place = p.Cluster.Contact("")
 	}
-	for _, node := range p.mesh.Nodes {
+	for _, node := range p.Mesh.Nodes {
 		if node.Name == place && slices.Contains(node.Capabilities, command.CapabilityImports) {
 			return node, nil
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -123,10 +124,10 @@ func startDeletion(
 
 // restoresUnusedVolume reports whether a request returns a deleted volume that the module does not mount on that node.
 func (p *planner) restoresUnusedVolume(in request) bool {
-	if in.Point == nil || in.FromModule != "" || !in.Point.Leftover || !isFile(in.Point.Parts[0]) {
+	if in.Point == nil || in.FromModule != "" || !in.Point.Leftover || !survey.IsFile(in.Point.Parts[0]) {
 		return false
 	}
-	return indexOfPart(p.deployedData(in.Module), in.Point.Parts[0]) < 0
+	return survey.IndexOfPart(p.DeployedData(in.Module), in.Point.Parts[0]) < 0
 }
 
 // planUnusedVolume returns a volume to its node, and leaves the data that the module uses alone.
@@ -149,7 +150,7 @@ func (p *planner) planUnusedVolume(ctx context.Context, r *run, in request) erro
 	if !in.NoBackup { // the volume may exist again
 		save = r.pointSteps(r.Saving.Leftovers, false)
 	}
-	if _, deployed := p.deployed[r.Module][volume.Node]; deployed && !slices.Contains(stopped, r.Module) { // a host replaces no volume of a running module
+	if _, deployed := p.Deployed[r.Module][volume.Node]; deployed && !slices.Contains(stopped, r.Module) { // a host replaces no volume of a running module
 		start = releaseStep(actionStart, []string{r.Module})
 		stop = releaseStep(actionStop, []string{r.Module}, start[0])
 	}

@@ -3,7 +3,7 @@
 // Every operation is a run: a stored list of steps, each of which is a command to a host or a release; see [stepKind].
 // A step is recorded in the transaction that starts it, so a controller that takes over neither loses nor repeats it.
 // Package reconcile/host/internal/appdata runs the commands, and package internal/protocol/backupstore defines what is at the
-// target.
+// target. Package survey lists each module's data, and package recovery brings all modules back after a restore of the mesh.
 //
 // # Runs
 //
@@ -37,18 +37,6 @@
 // the target is full, and is out of reach of the retention. Its only index is a row in the controller. A run writes one by
 // including its pointSteps, and other extensions request one through [Points]. Only a host knows its disk, so it chooses the points
 // to evict, and reports them in the result of the save.
-//
-// # Recovery
-//
-// A recovery follows the restore of the mesh from its target. It is a row and a reconciler instead of a run, because it can wait
-// days for a node, and the mesh must be backed up meanwhile. The API shows it as a restore of "_mesh" from the lost nodes.
-//
-//   - Before any controller runs, the installer records each node's versions, stops the modules with lost data, and marks that
-//     data as incomplete; see [PrepareRecovery].
-//   - Each node is sent those versions, composed for the new addresses. A push would deploy newer builds and run release jobs.
-//   - A surviving node that was changed after the backup is sent nothing, because the controller cannot compose what it runs.
-//   - A module's restore begins once its nodes have reported on its providers. It is an ordinary run, of only the lost parts.
-//   - The controller cannot open another lost node's secrets, so the installer seals them again for the new machine.
 //
 // # Versions
 //

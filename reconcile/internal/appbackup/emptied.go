@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 )
 
 // emptiedPart is a volume or path that has lost all its content, as that of an unmounted disk has. Its last full backup does
@@ -30,8 +31,8 @@ func (e emptiedPart) remedy(module string) string {
 func findEmptied(known []emptiedPart, previous api.DataBackup, saved []api.BackupPart) []emptiedPart {
 	for _, part := range saved {
 		if part.Bytes > 0 {
-			known = slices.DeleteFunc(known, func(e emptiedPart) bool { return indexOfPart([]api.BackupPart{part}, e.Part) >= 0 })
-		} else if i := indexOfPart(previous.Parts, part); i >= 0 && previous.Parts[i].Bytes > 0 {
+			known = slices.DeleteFunc(known, func(e emptiedPart) bool { return survey.IndexOfPart([]api.BackupPart{part}, e.Part) >= 0 })
+		} else if i := survey.IndexOfPart(previous.Parts, part); i >= 0 && previous.Parts[i].Bytes > 0 {
 			known = append(known, emptiedPart{Part: part, Backup: previous.ID})
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/backupindex"
 	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -60,7 +61,7 @@ func checkSavesExtras(ctx context.Context, q extension.Queryer, module string, s
 	if err := cmp.Or(err, replicasErr); err != nil {
 		return err
 	}
-	provision, remedy := postgresProvision, compose.UpgradeHost(s.host())
+	provision, remedy := survey.PostgresProvision, compose.UpgradeHost(s.host())
 	if part.Tool != "" {
 		provision = optionalproviders.Provision(part.Provider)
 	}
@@ -82,7 +83,7 @@ func checkSavesExtras(ctx context.Context, q extension.Queryer, module string, s
 // checkNoExtraVanished fails a backup that lacks an extra database of the previous one.
 func (r *run) checkNoExtraVanished(previous api.DataBackup) error {
 	for _, part := range r.Saved {
-		i := indexOfPart(previous.Parts, part)
+		i := survey.IndexOfPart(previous.Parts, part)
 		if i < 0 || r.AllowEmpty {
 			continue
 		}

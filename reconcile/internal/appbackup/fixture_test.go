@@ -27,6 +27,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/dispatch"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	storedoperations "github.com/mesh-control/mesh/reconcile/internal/operations"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
@@ -114,7 +115,7 @@ func newMesh(t *testing.T) *mesh {
 	m.record(application("shop", "1", withVolume))
 	m.record(application("worker", "1"))
 	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1")
-	m.assignAndDeploy(api.AssignIn{Module: "worker", Shares: map[string]string{postgresProvision: "shop"}}, "n3")
+	m.assignAndDeploy(api.AssignIn{Module: "worker", Shares: map[string]string{survey.PostgresProvision: "shop"}}, "n3")
 	return m
 }
 
@@ -130,7 +131,7 @@ func newReplicatedMesh(t *testing.T) *mesh {
 
 func postgres() schema.Manifest {
 	return schema.Manifest{
-		Module: "postgres", Provides: []schema.Provision{{Name: postgresProvision, Scope: "mesh", Port: 5432, Grants: "/pg/grants"}},
+		Module: "postgres", Provides: []schema.Provision{{Name: survey.PostgresProvision, Scope: "mesh", Port: 5432, Grants: "/pg/grants"}},
 		Resources: []schema.Resource{
 			{ID: "server", Type: schema.TypeContainer, Image: "postgres", Mounts: []schema.Mount{{Source: "/pg/data", Target: "/data"}}},
 			{ID: "receipts", Type: schema.TypeDirectory, Path: "/pg/grants/receipts"},
@@ -140,7 +141,7 @@ func postgres() schema.Manifest {
 
 func application(module, version string, options ...func(*schema.Manifest)) schema.Manifest {
 	manifest := schema.Manifest{
-		Module: module, Requires: []schema.Requirement{{Name: postgresProvision}}, Secrets: map[string]string{postgresProvision: "/etc/" + module},
+		Module: module, Requires: []schema.Requirement{{Name: survey.PostgresProvision}}, Secrets: map[string]string{survey.PostgresProvision: "/etc/" + module},
 		Resources: []schema.Resource{{ID: "server", Type: schema.TypeContainer, Image: module, Env: map[string]string{"VERSION": version}}},
 	}
 	for _, apply := range options {

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 )
 
 // backupOwner returns the module whose backup a restore reads.
@@ -24,6 +25,8 @@ func restoreModules(in api.RestoreIn) []string {
 
 func validateFromModule(in api.RestoreIn) error {
 	switch {
+	case in.FromModule == "" && in.WithSecrets:
+		return errors.New("--with-secrets needs --from-module; a module's own generated secrets return with its data")
 	case in.FromModule == "":
 		return nil
 	case !moduleName.MatchString(in.FromModule):
@@ -40,15 +43,15 @@ func validateFromModule(in api.RestoreIn) error {
 
 // planFromModule plans the restore of another module's backup. The notes name the parts that the module has no place for.
 func (p *planner) planFromModule(ctx context.Context, in api.RestoreIn, backup api.DataBackup) (steps []step, notes []string, err error) {
-	if len(p.deployed[in.Module]) == 0 {
+	if len(p.Deployed[in.Module]) == 0 {
 		return nil, nil, &api.Error{Code: api.CodeNotFound, Message: in.Module + " is not deployed", Remedy: "first run mesh deploy " + in.Module}
 	}
-	if in.To != "" && !slices.Contains(p.assigned[in.Module], in.To) {
+	if in.To != "" && !slices.Contains(p.Assigned[in.Module], in.To) {
 		return nil, nil, invalid("%s has no replica on %s; omit --to, and use mesh move afterwards", in.Module, in.To)
 	}
 	var parts []api.BackupPart
 	for _, part := range backup.Parts {
-		if in.Only != "" && in.Only != dataKind(part) {
+		if in.Only != "" && in.Only != survey.DataKind(part) {
 			continue
 		}
 		own, found := p.counterpart(in, part)
@@ -81,8 +84,8 @@ func (p *planner) planFromModule(ctx context.Context, in api.RestoreIn, backup a
 
 // counterpart returns a part of another module's backup under the name that the restored module has for it.
 func (p *planner) counterpart(in api.RestoreIn, part api.BackupPart) (_ api.BackupPart, found bool) {
-	if !isFile(part) {
-		return part, len(p.withProvision(p.databases(in.Module), p.provisionOf(part.Provider, part.Node))) > 0
+	if !survey.IsFile(part) {
+		return part, len(p.WithProvision(p.Databases(in.Module), p.ProvisionOf(part.Provider, part.Node))) > 0
 	}
 	if _, _, kept := written.ParseVolumeName(part.Name); kept { // it needs no mount, and planRestore reports any obstacle
 		return part, true
@@ -96,8 +99,8 @@ func (p *planner) counterpart(in api.RestoreIn, part api.BackupPart) (_ api.Back
 			}
 		}
 	}
-	for node, manifest := range p.deployed[in.Module] {
-		if part.Kind == api.PartVolume && p.checkMounted(in.Module, node, part) == nil {
+	for node, manifest := range p.Deployed[in.Module] {
+		if part.Kind == api.PartVolume && p.CheckMounted(in.Module, node, part) == nil {
 			return part, true
 		}
 		for _, part.Name = range names {
@@ -112,8 +115,8 @@ func (p *planner) counterpart(in api.RestoreIn, part api.BackupPart) (_ api.Back
 // checkSourceUntouched refuses a step that would replace data which the backup's own module uses too.
 func (p *planner) checkSourceUntouched(ctx context.Context, in api.RestoreIn, s step) error {
 	for _, part := range s.Parts {
-		shared := !isFile(part) && p.mesh.Shares[in.FromModule][p.provisionOf(part.Provider, s.Node)] == in.Module
-		if part.Kind == api.PartPath && slices.Contains(compose.LocalStorage(p.deployed[in.FromModule][s.Node]).Paths, part.Name) {
+		shared := !survey.IsFile(part) && p.Mesh.Shares[in.FromModule][p.ProvisionOf(part.Provider, s.Node)] == in.Module
+		if part.Kind == api.PartPath && slices.Contains(compose.LocalStorage(p.Deployed[in.FromModule][s.Node]).Paths, part.Name) {
 			theirs, theirErr := resolvePath(ctx, p.q, in.FromModule, s.Node, part.Name)
 			ours, err := resolvePath(ctx, p.q, in.Module, s.Node, part.Name)
 			if err := cmp.Or(theirErr, err); err != nil {

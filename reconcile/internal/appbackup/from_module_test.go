@@ -67,3 +67,39 @@ func TestRestoreFromAnotherModuleMatchesPathsAndSparesSharedOnes(t *testing.T) {
 		}
 	}
 }
+
+func TestRenamedModuleGetsTheSecretsOfItsData(t *testing.T) {
+	m, _ := newVersionedMesh(t)
+	m.record(application("store", "1", withVolume, withSecrets))
+	m.assignAndDeploy(api.AssignIn{Module: "store"}, "n4")
+	original := m.versionOn("store", "n4")
+	wantSecrets := func(when string, want shopVersion) {
+		t.Helper()
+		if got := m.versionOn("store", "n4"); got.own != want.own || got.shared != want.shared || got.own == "" {
+			t.Errorf("%s, store runs with %+v, want the secrets of %+v", when, got, want)
+		}
+	}
+	in := api.RestoreIn{MoveIn: api.MoveIn{Module: "store"}, FromModule: "shop"}
+	m.wantEnd(do(m, api.BackupRestore, in), api.RunSucceeded, "if shop encrypted data with own or shared, add --with-secrets")
+	wantSecrets("after a copy of the data", original)
+
+	in.WithSecrets = true
+	wantError(m, api.BackupRestore, in, "secret own, which n4 cannot open")
+	rehearsal := in
+	rehearsal.DryRun = true
+	restorer := m.As(extension.Caller{Name: "restorer", Actions: []string{api.BackupRestore.Action}})
+	if _, err := api.BackupRestore.Do(t.Context(), restorer, rehearsal); !strings.Contains(fmt.Sprint(err), api.ConfigGet.Action) {
+		t.Errorf("error without the permission to reveal secrets = %v, want it named", err)
+	}
+	var err error
+	in.Secrets, err = recoveryKey.Reseal("shop", do(m, api.BackupRestore, rehearsal).Secrets)
+	m.check(err)
+
+	m.broken = "n4 start store"
+	m.wantEnd(do(m, api.BackupRestore, in), api.RunFailed)
+	wantSecrets("after a failed restore", original)
+	run := m.wantEnd(do(m, api.BackupRestore, in), api.RunSucceeded)
+	wantSecrets("after the restore", m.shopOn("n1"))
+	m.wantEnd(do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "store"}, Backup: run.RestorePoint}), api.RunSucceeded)
+	wantSecrets("after the undo", original)
+}

@@ -7,10 +7,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/datageneration"
-	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -29,20 +29,12 @@ func recordedPlace(mesh compose.Mesh, module string, withFiles bool) datagenerat
 	return place
 }
 
-// dataKind returns the name of a part in [moduledata.Incomplete].
-func dataKind(part api.BackupPart) string {
-	if isFile(part) {
-		return api.OnlyFiles
-	}
-	return api.OnlyDatabase
-}
-
 // replacedKinds returns the kinds of data that the run replaces.
 func (r *run) replacedKinds() (kinds []string) {
 	for _, s := range r.Plan {
 		for _, part := range s.Parts {
 			if s.Action == command.RestoreSwap.Name {
-				kinds = append(kinds, dataKind(part))
+				kinds = append(kinds, survey.DataKind(part))
 			}
 		}
 	}
@@ -88,7 +80,7 @@ func setMissing(ctx context.Context, c *extension.Context, tx pgx.Tx, module str
 	if err != nil {
 		return err
 	}
-	return raiseGeneration(ctx, c, tx, recordedPlace(p.mesh, module, p.hasFiles(module)))
+	return raiseGeneration(ctx, c, tx, recordedPlace(p.Mesh, module, p.HasFiles(module)))
 }
 
 func raiseGeneration(ctx context.Context, c *extension.Context, tx pgx.Tx, place datageneration.Record) error {

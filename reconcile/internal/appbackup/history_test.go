@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -85,7 +86,7 @@ func playHistory(t *testing.T, actions []history.Action, providers providers) (p
 	h.build("journal", "1")
 	if h.withCluster {
 		h.addCluster()
-		do(h.mesh, api.DatabaseUse, api.DatabaseUseIn{Module: "shop", Provision: postgresProvision, Provider: dbcluster.Module, Empty: true})
+		do(h.mesh, api.DatabaseUse, api.DatabaseUseIn{Module: "shop", Provision: survey.PostgresProvision, Provider: dbcluster.Module, Empty: true})
 	}
 	do(h.mesh, api.PlacementPut, api.PlaceIn{Module: "shop", Replicas: new(2), Heal: new(true)})
 	h.release(api.ReleaseIn{Module: "shop"})
@@ -216,7 +217,7 @@ var operations = map[string]func(*session, history.Action) error{
 		return try(h, api.JobStart, api.JobStartIn{Module: "shop", Job: "import"})
 	},
 	"rotate": func(h *session, a history.Action) error {
-		return try(h, api.SecretRotate, api.SecretRotateIn{Module: a.Module, Name: postgresProvision})
+		return try(h, api.SecretRotate, api.SecretRotateIn{Module: a.Module, Name: survey.PostgresProvision})
 	},
 	"push":         func(h *session, _ history.Action) error { h.push(); return nil },
 	"set config":   (*session).setConfig,

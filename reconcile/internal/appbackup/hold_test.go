@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 )
 
 var moveDatabase = api.MoveIn{Module: "shop", Provider: "postgres@n4"}
@@ -221,7 +222,7 @@ func TestMoveHoldsModulesThatShareTheDatabaseWithoutAnAssignment(t *testing.T) {
 
 func TestReplicaThatLosesTheBrokerDuringARotationKeepsItsLogin(t *testing.T) {
 	m := newReplicatedMesh(t)
-	do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: postgresProvision})
+	do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: survey.PostgresProvision})
 	m.setFault("n3", cutOff)
 	m.release(api.ReleaseIn{Module: "shop"})
 	if n3 := m.hosts["n3"]; !n3.write(n3.running.ResourcesOf("shop")) {

@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/datagate"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
@@ -66,6 +67,7 @@ type host struct {
 	saves  map[savedPart]int
 	points map[string]string // by snapshot: the restore point on this host that has it
 
+	hasTarget    bool             // on the disk of its data
 	old          bool             // it lacks [command.CapabilityRestorePoints]
 	live         api.LiveCause    // of each part that it saves
 	savedBytes   int64            // likewise
@@ -317,7 +319,7 @@ func (h *host) report() {
 	}
 	if !h.old {
 		r.Capabilities = append(r.Capabilities, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityImports, command.CapabilityTrials,
-			command.CapabilityRetention)
+			command.CapabilityRetention, command.CapabilityFileLimit, command.CapabilityPartialRestores)
 	}
 	if r.Outcome = api.NodeApplied; r.Applied != r.Seen {
 		r.Outcome = api.NodeRolledBack
@@ -426,6 +428,10 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 			if part.Name == h.missing || (server.data[name] == nil && part.Kind != api.PartMesh) {
 				continue
 			}
+			if survey.IsFile(part.BackupPart) && in.MaxFileBytes > 0 && h.savedBytes > in.MaxFileBytes {
+				out.LeftOut = append(out.LeftOut, part.String())
+				continue
+			}
 			part.Snapshot, h.saves[savedPart{in.Run, name}] = strconv.Itoa(len(h.snapshots)), len(h.writes)
 			part.Live, part.Bytes = h.live, h.savedBytes
 			h.points[part.Snapshot], h.pauseSeconds = in.Point, in.PauseSeconds
@@ -444,6 +450,10 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 	case command.BackupExpire.Name:
 		h.keep = in.Keep
 	}
+	if in.Partial {
+		out.LeftOut = []string{"a view"}
+	}
+	out.TargetIsLocal = h.hasTarget
 	out.Backups, out.Evicted = h.stored[in.Module], h.evicted
 	return out, nil
 }

@@ -60,7 +60,7 @@ func (p *planner) stageUpload(r *run) error {
 		s.Imports = s.Action == command.RestoreStage.Name
 		switch node := r.Upload.Node; {
 		case !s.Imports, node == "", node == s.Node:
-		case s.Node == dbcluster.AllMembers && slices.Contains(p.assigned[dbcluster.Module], node):
+		case s.Node == dbcluster.AllMembers && slices.Contains(p.Assigned[dbcluster.Module], node):
 			s.Member = node
 		default:
 			return invalid("the dump is on %.70s, which no longer has the database; repeat the import", node)

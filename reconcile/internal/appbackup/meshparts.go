@@ -24,7 +24,7 @@ func (p *planner) recoverySteps(node string) (steps []step) {
 		for _, name := range names {
 			s.Parts = append(s.Parts, api.BackupPart{Kind: api.PartMesh, Name: name, Node: node})
 		}
-		if p.checkCapability(node, command.CapabilityRestorePoints, "to back up images and repositories") != nil {
+		if p.CheckCapability(node, command.CapabilityRestorePoints, "to back up images and repositories") != nil {
 			s.State = api.StepSkipped
 		}
 		steps = append(steps, s)
@@ -38,8 +38,8 @@ func (p *planner) recoverySteps(node string) (steps []step) {
 
 // catalogueNode returns a node with the catalogue, preferably a reachable one. A mesh with several hosts no repositories.
 func (p *planner) catalogueNode() (found string) {
-	for _, node := range append([]string{p.settings.Node}, p.assigned["catalogue"]...) {
-		if _, deployed := p.deployed["catalogue"][node]; deployed && p.checkNodes(found) != nil {
+	for _, node := range append([]string{p.settings.Node}, p.Assigned["catalogue"]...) {
+		if _, deployed := p.Deployed["catalogue"][node]; deployed && p.CheckNodes(found) != nil {
 			found = node
 		}
 	}

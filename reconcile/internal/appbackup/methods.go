@@ -137,7 +137,7 @@ func startBackups(ctx context.Context, c *extension.MethodContext, in api.Backup
 		return out, err
 	}
 	for _, s := range r.Plan {
-		if err := p.checkNodes(s.Node); err != nil {
+		if err := p.CheckNodes(s.Node); err != nil {
 			return out, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -71,22 +72,22 @@ func (p *planner) dataToSave(module string) ([]api.BackupPart, error) {
 		}
 		return []api.BackupPart{{Kind: api.PartMesh, Name: recovery.PartState, Node: node}}, nil
 	}
-	if servesDatabases(p.mesh.Manifests[module].Document) {
+	if survey.ServesDatabases(p.Mesh.Manifests[module].Document) {
 		return nil, &api.Error{
 			Code: api.CodeUnsupported, Message: "the databases of " + module + " are backed up and moved with the modules that own them",
 			Remedy: "mesh database ls lists those; mesh move MODULE --provider " + module + "@NODE moves one",
 		}
 	}
-	if conflict := p.conflicts.Of(module); conflict != nil { // the older copy would become the newest backup
+	if conflict := p.Conflicts.Of(module); conflict != nil { // the older copy would become the newest backup
 		return nil, conflict.Refusal()
 	}
-	if len(p.incomplete[module]) > 0 { // so would the incomplete one
-		return nil, p.incomplete.Refusal(module)
+	if len(p.Incomplete[module]) > 0 { // so would the incomplete one
+		return nil, p.Incomplete.Refusal(module)
 	}
-	if hold, held := p.removals[module]; held { // or a partly deleted one
+	if hold, held := p.Removals[module]; held { // or a partly deleted one
 		return nil, &api.Error{Code: api.CodeConflict, Message: "cannot back up " + module + " during " + hold.String(), Remedy: hold.Remedy()}
 	}
-	parts := p.deployedData(module)
+	parts := p.DeployedData(module)
 	if len(parts) == 0 {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: module + " has no deployed volume, data directory or database", Remedy: "mesh backup status"}
 	}
@@ -123,7 +124,7 @@ func (p *planner) planMove(ctx context.Context, in api.MoveIn) ([]step, error) {
 		return nil, err
 	}
 	for _, part := range parts {
-		if err := p.checkNodes(part.Node); err != nil {
+		if err := p.CheckNodes(part.Node); err != nil {
 			return nil, &api.Error{Code: api.CodeBlocked, Message: err.Error(), Remedy: "if the node is lost, use mesh backup restore with the same flags"}
 		}
 		switch {
@@ -144,11 +145,11 @@ func (p *planner) planMove(ctx context.Context, in api.MoveIn) ([]step, error) {
 // checkFilesCovered refuses to move a replica that is assigned but not deployed, as after a drain. Only a deployed version
 // shows which files to take along.
 func (p *planner) checkFilesCovered(m relocation) error {
-	if _, deployed := p.deployed[m.Module][m.From]; deployed || m.From == "" {
+	if _, deployed := p.Deployed[m.Module][m.From]; deployed || m.From == "" {
 		return nil
 	}
-	hasVolume := slices.ContainsFunc(p.volumes[m.Module], func(v api.Volume) bool { return v.Node == m.From })
-	if !hasVolume && len(p.files(m.Module, m.From, p.manifestOn(m.Module, m.From))) == 0 {
+	hasVolume := slices.ContainsFunc(p.Volumes[m.Module], func(v api.Volume) bool { return v.Node == m.From })
+	if !hasVolume && len(p.Files(m.Module, m.From, p.ManifestOn(m.Module, m.From))) == 0 {
 		return nil
 	}
 	return &api.Error{
@@ -160,8 +161,8 @@ func (p *planner) checkFilesCovered(m relocation) error {
 // checkReplicasReachable refuses a move while a replica cannot be stopped.
 func (p *planner) checkReplicasReachable(modules []string) error {
 	for _, module := range modules {
-		for _, node := range p.assigned[module] {
-			if slices.Contains(p.unreachable, node) {
+		for _, node := range p.Assigned[module] {
+			if slices.Contains(p.Unreachable, node) {
 				return &api.Error{
 					Code: api.CodeBlocked, Message: fmt.Sprintf("%s is unreachable, so its replica of %s cannot be stopped and may still write", node, module),
 					Remedy: "wait for the node; if it is lost, first run mesh node drain " + node,
@@ -183,13 +184,18 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 			files, origins = append(files, part), slices.Compact(append(origins, part.Node))
 		}
 	}
-	if used := p.withoutAbandoned(in.Module, databases); len(used) > 0 {
+	if used := p.WithoutAbandoned(in.Module, databases); len(used) > 0 {
 		databases = used
 	}
 	switch {
-	case len(files)+len(databases) == 0, len(files) == 0 && in.From != "" && (in.To == "" || slices.ContainsFunc(backup.Parts, isFile)):
+	case len(backup.Parts) == 0:
 		return nil, &api.Error{
-			Code: api.CodeInvalidInput, Message: fmt.Sprintf("backup %s has nothing that matches; it contains %s", backup.ID, describeWithNodes(backup.Parts)),
+			Code: api.CodeConflict, Message: fmt.Sprintf("restore point %s has no data, and %s has been deployed again since its removal", backup.ID, in.Module),
+			Remedy: "to return to the point's version and config, first run mesh rm " + in.Module,
+		}
+	case len(files)+len(databases) == 0, len(files) == 0 && in.From != "" && (in.To == "" || slices.ContainsFunc(backup.Parts, survey.IsFile)):
+		return nil, &api.Error{
+			Code: api.CodeInvalidInput, Message: fmt.Sprintf("backup %s has nothing that matches; it contains %s", backup.ID, survey.DescribeWithNodes(backup.Parts)),
 			Remedy: "change --from or --only, or choose another backup from mesh backup ls " + in.Module,
 		}
 	case len(origins) > 1 && in.To != "":
@@ -198,11 +204,11 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 		return nil, invalid("--provider needs a database to restore")
 	}
 	c := change{module: in.Module}
-	movesDatabase := in.Provider != "" || slices.ContainsFunc(databases, func(dump api.BackupPart) bool { return p.hasLostDatabase(in.Module, dump) })
+	movesDatabase := in.Provider != "" || slices.ContainsFunc(databases, func(dump api.BackupPart) bool { return p.HasLostDatabase(in.Module, dump) })
 	if c.move, err = p.planRestoredReplica(in.MoveIn, origins, movesDatabase); err != nil {
 		return nil, err
 	}
-	if c.move.Provider != "" && len(p.withProvision(databases, c.move.Provision)) == 0 {
+	if c.move.Provider != "" && len(p.WithProvision(databases, c.move.Provision)) == 0 {
 		return nil, invalid("backup %s has no %s database for %s", backup.ID, c.move.Provision, in.Provider)
 	}
 	if err := p.relocateLostDatabases(in.MoveIn, databases, &c.move); err != nil {
@@ -221,7 +227,7 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 		c.transfers = append(c.transfers, t)
 	}
 	for _, part := range files {
-		node, assigned := in.To, p.assigned[in.Module]
+		node, assigned := in.To, p.Assigned[in.Module]
 		switch {
 		case node != "":
 		case slices.Contains(assigned, part.Node):
@@ -242,8 +248,8 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 // planRestoredReplica chooses the replica that a restore relocates. origins are the nodes that its files come from. Without
 // files, it is the replica that the request names, or else the only one that is lost.
 func (p *planner) planRestoredReplica(in api.MoveIn, origins []string, movesDatabase bool) (relocation, error) {
-	assigned := p.assigned[in.Module]
-	lost := slices.DeleteFunc(slices.Clone(assigned), func(node string) bool { return !p.isLost(node) })
+	assigned := p.Assigned[in.Module]
+	lost := slices.DeleteFunc(slices.Clone(assigned), func(node string) bool { return !p.IsLost(node) })
 	origin := in.From
 	switch {
 	case len(origins) == 1:
@@ -258,21 +264,11 @@ func (p *planner) planRestoredReplica(in api.MoveIn, origins []string, movesData
 	return p.planRelocation(in, origin)
 }
 
-func isFile(part api.BackupPart) bool { return part.Kind != api.PartDatabase }
-
-func describeWithNodes(parts []api.BackupPart) string {
-	described := make([]string, len(parts))
-	for i, part := range parts {
-		described[i] = part.String() + " of " + part.Node
-	}
-	return strings.Join(described, ", ")
-}
-
 // databaseDestination chooses the database that a dump replaces. dumps are all those of the backup.
 func (p *planner) databaseDestination(module string, part api.BackupPart, dumps []api.BackupPart, planned relocation) (transfer, error) {
-	provision := p.provisionOf(part.Provider, part.Node)
-	t, current := transfer{BackupPart: part}, p.withProvision(p.databases(module), provision)
-	count, move := len(p.withProvision(dumps, provision)), planned.databaseFor(provision)
+	provision := p.ProvisionOf(part.Provider, part.Node)
+	t, current := transfer{BackupPart: part}, p.WithProvision(p.Databases(module), provision)
+	count, move := len(p.WithProvision(dumps, provision)), planned.databaseFor(provision)
 	switch i := slices.IndexFunc(current, func(d api.BackupPart) bool { return d.Name == part.Name && d.Node == part.Node }); {
 	case count == 1 && move.Provider != "":
 		t.Name = move.Database
@@ -291,11 +287,11 @@ func (p *planner) databaseDestination(module string, part api.BackupPart, dumps 
 // downtime. The start of the module is the commit point; see checkStart.
 func (p *planner) planChange(ctx context.Context, c change) (steps []step, err error) {
 	for _, t := range c.transfers {
-		if slices.Contains(p.unreachable, t.node) {
+		if slices.Contains(p.Unreachable, t.node) {
 			remedy := "choose another node with --to NODE or --provider " + cmp.Or(t.Provider, "postgres") + "@NODE"
 			return nil, &api.Error{Code: api.CodeBlocked, Message: t.node + " is unreachable", Remedy: remedy}
 		}
-		if err := p.checkNodes(t.node); err != nil {
+		if err := p.CheckNodes(t.node); err != nil {
 			return nil, err
 		}
 		if t.Kind == api.PartDatabase && t.node != dbcluster.AllMembers {
@@ -307,7 +303,7 @@ func (p *planner) planChange(ctx context.Context, c change) (steps []step, err e
 			}
 		}
 	}
-	if len(p.incomplete[c.module]) == 0 { // otherwise no copy can be deleted, so there would be no remedy
+	if len(p.Incomplete[c.module]) == 0 { // otherwise no copy can be deleted, so there would be no remedy
 		if err := p.checkKeepsNewerCopies(ctx, c); err != nil {
 			return nil, err
 		}
@@ -381,9 +377,9 @@ func releaseStep(action string, modules []string, undo ...step) []step {
 // affectedModules returns the module, followed by those that share a database that is replaced. It omits those that are
 // neither assigned nor deployed.
 func (p *planner) affectedModules(c change) (modules []string) {
-	present := func(module string) bool { return len(p.assigned[module])+len(p.deployed[module]) > 0 }
+	present := func(module string) bool { return len(p.Assigned[module])+len(p.Deployed[module]) > 0 }
 	if slices.ContainsFunc(c.transfers, func(t transfer) bool { return t.Kind == api.PartDatabase }) {
-		modules = slices.DeleteFunc(p.sharers(c.module), func(module string) bool { return !present(module) })
+		modules = slices.DeleteFunc(p.Sharers(c.module), func(module string) bool { return !present(module) })
 	}
 	if present(c.module) || c.move.To != "" {
 		return slices.Insert(modules, 0, c.module)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -37,7 +38,7 @@ func (m *mesh) wantPoints(want ...string) []storedPoint {
 	m.check(err)
 	var got []string
 	for _, point := range points {
-		got = append(got, describeWithNodes(point.Parts))
+		got = append(got, survey.DescribeWithNodes(point.Parts))
 	}
 	if !slices.Equal(got, want) {
 		m.t.Fatalf("restore points = %q, want %q", got, want)
@@ -49,6 +50,40 @@ func withOutsideImage(tag string) func(*schema.Manifest) {
 	return func(m *schema.Manifest) {
 		m.Artifacts = map[string]schema.Built{"image": {Upstream: &schema.BuiltUpstream{Reference: "wiki:" + tag, Digest: schema.Digest([]byte(tag))}}}
 	}
+}
+
+func withRestorePoints(when string) func(*schema.Manifest) {
+	return func(m *schema.Manifest) { m.RestorePoints = when }
+}
+
+func TestNewBuildFollowsARestorePoint(t *testing.T) {
+	const all, database = "database shop of n2, volume files of n1", "database shop of n2"
+	m := newRemovableMesh(t)
+	m.record(application("shop", "2", withVolume))
+	m.release(deployShop)
+	m.wantLog("n2 backup.save, n1 backup.save, n1 start shop")
+	m.wantPlanWarning(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback}, "before shop v2: "+m.wantPoints(all)[0].Undo)
+
+	m.hosts["n1"].savedBytes = 1e11
+	m.record(application("shop", "3", withVolume))
+	if got := fmt.Sprint(m.finishRelease(do(m, api.ReleaseStart, deployShop)).Warnings); !strings.Contains(got, "lacks the volume files, of over 250MB") {
+		t.Errorf("warnings = %s, want the large volume", got)
+	}
+	m.wantPoints(database, all)
+
+	for _, version := range []string{"4", "5"} { // the second plan knows the size
+		m.record(application("shop", version, withVolume, withRestorePoints(schema.RestorePointsRequired)))
+		m.pushBehind()
+		m.settle()
+	}
+	m.wantPoints(all, all, database, all)
+
+	m.hosts["n1"].old = true
+	m.hosts["n1"].report()
+	m.record(application("shop", "6", withVolume))
+	m.wantPlanWarning(deployShop, "n1 lacks restic")
+	m.release(deployShop)
+	m.wantPoints(database, all, all, database, all)
 }
 
 func TestReleaseJobFollowsARestorePoint(t *testing.T) {
@@ -84,7 +119,7 @@ func TestNewOutsideImageFollowsARestorePointBesideABackup(t *testing.T) {
 	backup := do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0]
 	m.release(deployShop)
 	m.wantEnd(backup, api.RunSucceeded)
-	m.record(application("shop", "3", withVolume, withOutsideImage("1")))
+	m.record(application("shop", "3", withVolume, withOutsideImage("1"), withRestorePoints(schema.RestorePointsMigrations)))
 	m.release(deployShop)
 	first := m.wantPoints(all)[0]
 

@@ -59,6 +59,29 @@ func (Points) Erase(ctx context.Context, c *extension.Context, tx pgx.Tx, module
 	return erasePoints(ctx, c, tx, module, points, by)
 }
 
+// SetTenant implements [restorepoint.Service]. The points of an earlier module of that name keep their tenant.
+func (Points) SetTenant(ctx context.Context, tx pgx.Tx, module, tenant string) error {
+	_, err := tx.Exec(ctx, `UPDATE mesh.restore_points SET tenant = $2 WHERE module = $1 AND tenant IS NULL`, module, tenant)
+	if err != nil {
+		return fmt.Errorf("record the tenant of the restore points of %s: %w", module, err)
+	}
+	return nil
+}
+
+// EraseTenant implements [restorepoint.Service].
+func (Points) EraseTenant(ctx context.Context, c *extension.Context, tx pgx.Tx, tenant, by string) error {
+	points, err := queryPoints(ctx, tx, `tenant = $1`, tenant)
+	if err != nil {
+		return err
+	}
+	for _, point := range points {
+		if err := erasePoints(ctx, c, tx, point.Module, []storedPoint{point}, by); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func erasePoints(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, points []storedPoint, by string) error {
 	if err := deletePoints(ctx, c, tx, module, points, by); err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
@@ -40,7 +41,15 @@ func (Points) CheckRemoval(ctx context.Context, q extension.Queryer, module stri
 func (p Points) PlanRemoval(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) (restorepoint.Request, error) {
 	in := restorepoint.Request{ID: newRunID(), Module: module, Reason: "before the removal", Removal: true}
 	s := service{Config: *p.Config}
-	return in, s.captureVersion(ctx, tx, module, in.ID)
+	if err := s.captureVersion(ctx, tx, module, in.ID); err != nil {
+		return in, err
+	}
+	versions, err := readSummaries(ctx, tx, module)
+	if err != nil {
+		return in, err
+	}
+	in.HasVersion = versions[in.ID] != nil
+	return in, nil
 }
 
 // selectRemovedData selects all that a removal deletes, except disposable volumes.
@@ -53,7 +62,7 @@ func (p *planner) selectRemovedData(ctx context.Context, in *restorepoint.Reques
 	if in.Leftovers, err = p.droppedParts(ctx, locateDatabases(superseded)); err != nil {
 		return err
 	}
-	if in.Parts, err = p.droppedParts(ctx, p.mesh.Databases[in.Module]); err != nil {
+	if in.Parts, err = p.droppedParts(ctx, p.Mesh.Databases[in.Module]); err != nil {
 		return err
 	}
 	files, _, err := p.lastFiles(ctx, in.Module)
@@ -65,9 +74,9 @@ func (p *planner) selectRemovedData(ctx context.Context, in *restorepoint.Reques
 			in.Parts = append(in.Parts, part)
 		}
 	}
-	for _, v := range p.volumes[in.Module] {
+	for _, v := range p.Volumes[in.Module] {
 		selected := slices.ContainsFunc(files, func(part api.BackupPart) bool { return part.Node == v.Node && v.HasName(part.Name) })
-		if !selected && !isDisposable(p.manifestOn(in.Module, v.Node), v.Volume) {
+		if !selected && !isDisposable(p.ManifestOn(in.Module, v.Node), v.Volume) {
 			in.Leftovers = append(in.Leftovers, api.BackupPart{Kind: api.PartVolume, Name: v.Name, Node: v.Node})
 		}
 	}
@@ -98,14 +107,14 @@ func locateDatabases(described []api.Database) (databases []compose.Database) {
 // droppedParts returns those of the databases that Mesh can delete. It fails if one of them cannot be dumped.
 func (p *planner) droppedParts(ctx context.Context, databases []compose.Database) (parts []api.BackupPart, err error) {
 	for _, d := range databases {
-		drop, err := secrets.DropCommand(ctx, p.q, p.mesh, d)
+		drop, err := secrets.DropCommand(ctx, p.q, p.Mesh, d)
 		if err != nil {
 			return nil, err
 		}
 		if drop == nil {
 			continue
 		}
-		if provision, _ := dumpedProvision(p.manifestOn(d.Provider, d.Node)); provision != d.Provision {
+		if provision, _ := survey.DumpedProvision(p.ManifestOn(d.Provider, d.Node)); provision != d.Provision {
 			return nil, &api.Error{Code: api.CodeUnsupported, Message: "the provider cannot back up the " + d.Describe()}
 		}
 		parts = append(parts, api.BackupPart{Kind: api.PartDatabase, Name: d.Name, Node: d.Node, Provider: d.Provider})
@@ -116,8 +125,8 @@ func (p *planner) droppedParts(ctx context.Context, databases []compose.Database
 // lastFiles returns the files of a module's deployed version, or else of the one that ran last. hasRun is false if no version
 // is known to have run; the files are then those of its newest build.
 func (p *planner) lastFiles(ctx context.Context, module string) (parts []api.BackupPart, hasRun bool, err error) {
-	if len(p.deployed[module]) > 0 {
-		return slices.DeleteFunc(p.deployedData(module), func(part api.BackupPart) bool { return !isFile(part) }), true, nil
+	if len(p.Deployed[module]) > 0 {
+		return slices.DeleteFunc(p.DeployedData(module), func(part api.BackupPart) bool { return !survey.IsFile(part) }), true, nil
 	}
 	last, _, err := releases.LastDeployed(ctx, p.q, module)
 	if err != nil {
@@ -128,20 +137,20 @@ func (p *planner) lastFiles(ctx context.Context, module string) (parts []api.Bac
 		digests[node] = version.Manifest
 	}
 	if hasRun = len(digests) > 0; !hasRun {
-		digests[""] = p.mesh.Manifests[module].Digest
+		digests[""] = p.Mesh.Manifests[module].Digest
 	}
 	documents, err := inventory.Documents(ctx, p.q, slices.Collect(maps.Values(digests)))
 	if err != nil {
 		return nil, false, err
 	}
-	for _, node := range p.mesh.Nodes {
+	for _, node := range p.Mesh.Nodes {
 		digest, ranHere := digests[node.Name]
 		if !ranHere {
 			digest = digests[""]
 		}
-		for _, part := range p.files(module, node.Name, documents[digest]) {
+		for _, part := range p.Files(module, node.Name, documents[digest]) {
 			isCurrent := func(v api.Volume) bool { return v.Node == node.Name && v.HasName(part.Name) && v.Superseded.IsZero() }
-			if ranHere || part.Kind == api.PartPath || slices.ContainsFunc(p.volumes[module], isCurrent) {
+			if ranHere || part.Kind == api.PartPath || slices.ContainsFunc(p.Volumes[module], isCurrent) {
 				parts = append(parts, part)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 )
@@ -54,14 +55,14 @@ func (Points) Start(ctx context.Context, c *extension.Context, tx pgx.Tx, in res
 			return "", err
 		}
 	case len(in.Parts) == 0:
-		in.Parts = slices.DeleteFunc(p.deployedData(in.Module), func(part api.BackupPart) bool {
-			return (in.Only != "" && in.Only != dataKind(part)) || (in.Node != "" && in.Node != part.Node)
+		in.Parts = slices.DeleteFunc(p.DeployedData(in.Module), func(part api.BackupPart) bool {
+			return (in.Only != "" && in.Only != survey.DataKind(part)) || (in.Node != "" && in.Node != part.Node)
 		})
 	}
 	if err := p.planPoint(r); err != nil {
 		return "", err
 	}
-	if len(r.Plan) == 0 {
+	if len(r.Plan) == 0 && !in.HasVersion {
 		return "", nil
 	}
 	err = r.insert(ctx, c, tx)
@@ -86,7 +87,7 @@ func (p *planner) checkCanSave(parts []api.BackupPart) error {
 		return err
 	}
 	for _, part := range parts {
-		if err := p.checkNodes(part.Node); err != nil {
+		if err := p.CheckNodes(part.Node); err != nil {
 			return err
 		}
 	}
@@ -105,9 +106,9 @@ func (p *planner) checkHostsWritePoints(parts []api.BackupPart) error {
 
 // nodeWithoutPoints returns a node that may have to save one of the parts and whose host cannot, or "".
 func (p *planner) nodeWithoutPoints(parts []api.BackupPart) string {
-	for _, node := range p.mesh.Nodes {
+	for _, node := range p.Mesh.Nodes {
 		involved := slices.ContainsFunc(parts, func(part api.BackupPart) bool {
-			return part.Node == node.Name || (part.Node == dbcluster.AllMembers && slices.Contains(p.assigned[dbcluster.Module], node.Name))
+			return part.Node == node.Name || (part.Node == dbcluster.AllMembers && slices.Contains(p.Assigned[dbcluster.Module], node.Name))
 		})
 		if involved && !slices.Contains(node.Capabilities, command.CapabilityRestorePoints) {
 			return node.Name
@@ -128,6 +129,9 @@ func (Points) Status(ctx context.Context, q extension.Queryer, id string) (statu
 	r := runs[0]
 	switch r.State {
 	case api.RunRunning:
+		if len(r.Plan) == 0 {
+			return restorepoint.Status{Progress: "writing a restore point"}, nil
+		}
 		return restorepoint.Status{Progress: r.Plan[max(0, r.currentStep())].String()}, nil
 	case api.RunFailed:
 		return restorepoint.Status{Done: true, Failure: r.Message}, nil
@@ -138,17 +142,24 @@ func (Points) Status(ctx context.Context, q extension.Queryer, id string) (statu
 	}
 	if i := slices.IndexFunc(points, func(point storedPoint) bool { return point.ID == id }); i >= 0 {
 		status.Undo, status.Inconsistency = points[i].Undo, points[i].Inconsistency()
-		status.Kept = fmt.Sprintf("a restore point of up to %s stays on %s until %s",
-			units.HumanSize(float64(totalBytes(r.Saved))), strings.Join(r.pointHosts(), ", "), points[i].Expires.Format(time.RFC3339))
-		status.Kept = strings.Join(append([]string{status.Kept}, r.Notes...), "; ")
+		status.Kept = strings.Join(append([]string{r.describeKept(points[i].Expires)}, r.Notes...), "; ")
 	}
 	for _, point := range points {
 		if point.directory() == id && point.ID != id {
-			status.Leftovers = append(status.Leftovers, "the unused "+describeWithNodes(point.Parts)+" has its own restore point: "+point.Undo)
+			status.Leftovers = append(status.Leftovers, "the unused "+survey.DescribeWithNodes(point.Parts)+" has its own restore point: "+point.Undo)
 		}
 	}
+	status.Gap = r.describeLargeFiles()
 	status.Done = true
 	return status, nil
+}
+
+func (r *run) describeKept(expires time.Time) string {
+	if len(r.Saved) == 0 {
+		return "a restore point with its version, config and secrets stays until " + expires.Format(time.RFC3339)
+	}
+	return fmt.Sprintf("a restore point of up to %s stays on %s until %s",
+		units.HumanSize(float64(totalBytes(r.Saved))), strings.Join(r.pointHosts(), ", "), expires.Format(time.RFC3339))
 }
 
 func totalBytes(parts []api.BackupPart) (total int64) {

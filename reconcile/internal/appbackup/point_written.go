@@ -3,6 +3,7 @@ package appbackup
 import (
 	"context"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 
@@ -11,14 +12,13 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/copies"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// listWrittenPoints follows the restore points that a host writes when it must remove a container with data.
+// listWrittenPoints follows the restore points that a host writes when it removes a container.
 func listWrittenPoints(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	var ids, added []string
 	points := slices.DeleteFunc(written.ReportOf(report).Points, func(p written.Point) bool { return p.ID == "" || len(p.Paths) == 0 })
@@ -51,16 +51,16 @@ SELECT ARRAY(SELECT id FROM added)`, report.Node, ids).Scan(&added)
 
 // addWrittenPoint lists the files as the volumes of kept paths, so an ordinary restore both returns and keeps them.
 func addWrittenPoint(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, saved written.Point) error {
-	mesh, err := inventory.MeshOf(ctx, tx, node)
+	isPreview, err := inventory.IsPreview(ctx, tx, saved.Module)
 	if err != nil {
 		return err
 	}
-	if mesh.Environments[saved.Module].Preview {
+	if isPreview {
 		return eraseOnNodes(ctx, c, tx, command.ErasePointIn{Module: saved.Module, Point: saved.ID}, []string{node}, "the controller")
 	}
 	point := api.RestorePoint{
-		DataBackup: api.DataBackup{ID: saved.ID, Time: saved.Time}, Reason: "files outside volumes", Expires: saved.Time.Add(command.RestorePointLifetime),
-		Undo: "mesh backup restore " + saved.Module + " " + saved.ID,
+		DataBackup: api.DataBackup{ID: saved.ID, Time: saved.Time}, Reason: saved.Reason(), Expires: saved.Time.Add(command.RestorePointLifetime),
+		Undo: "mesh backup restore " + saved.Module + " " + saved.ID, Ignored: saved.Ignored || saved.IsStartupFile(),
 	}
 	for i, p := range saved.Paths {
 		point.Parts = append(point.Parts, api.BackupPart{
@@ -76,28 +76,19 @@ func addWrittenPoint(ctx context.Context, c *extension.Context, tx pgx.Tx, node 
 	return nil
 }
 
-// discards reports whether a volume belongs to a path that is no longer kept.
-func (p *planner) discards(module, volume string) bool {
-	container, kept, ok := written.ParseVolumeName(volume)
-	return ok && slices.Contains(p.mesh.PathRules[module], api.PathRule{Container: container, Path: kept})
-}
-
-// checkCanKeep refuses to restore a kept path that the container would not get.
-func (p *planner) checkCanKeep(module, node string, part api.BackupPart) error {
-	container, kept, ok := written.ParseVolumeName(part.Name)
-	switch {
-	case !ok:
-	case slices.ContainsFunc(p.mesh.Nodes, func(n compose.Node) bool {
-		return n.Name == node && !slices.Contains(n.Capabilities, schema.CapabilityWrittenFiles)
-	}):
-		return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old to keep " + kept, Remedy: "upgrade it: " + compose.UpgradeHost(node)}
-	case p.discards(module, part.Name):
-		return &api.Error{
-			Code: api.CodeBlocked, Message: fmt.Sprintf("%s discards %s, so it would not see the restored files", module, kept),
-			Remedy: fmt.Sprintf("first run mesh volume add %s/%s %s", module, container, compose.QuoteGrant(kept)),
+// checkUnsavedFiles reports the containers that hosts retain, because their files did not fit in a restore point.
+func checkUnsavedFiles(ctx context.Context, q extension.Queryer) (findings []api.Finding, _ error) {
+	unsaved, err := inventory.UnsavedPoints(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	for _, node := range slices.Sorted(maps.Keys(unsaved)) {
+		for _, point := range unsaved[node] {
+			message, remedy := point.DescribeUnsaved(node)
+			findings = append(findings, api.Finding{Check: "backup.unsaved", Severity: extension.SeverityWarning, Message: message, Fix: remedy})
 		}
 	}
-	return nil
+	return findings, nil
 }
 
 // keepRestoredPaths adds the rules that a removed module, a copy or a point of written files lacks. Jobs and new replicas need them.

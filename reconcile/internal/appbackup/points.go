@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 )
@@ -59,8 +60,8 @@ func (s step) writesPoint() bool { return s.Action == command.BackupSave.Name &&
 // addRestorePoint makes a restore save the data that it replaces, once the module has stopped. Data that the module leaves on
 // another node needs no copy, and incomplete data deserves none.
 func (p *planner) addRestorePoint(r *run) {
-	parts := slices.DeleteFunc(p.presentData(r.Module), func(part api.BackupPart) bool {
-		return !r.replaces(part) || slices.Contains(p.incomplete[r.Module], dataKind(part))
+	parts := slices.DeleteFunc(p.PresentData(r.Module), func(part api.BackupPart) bool {
+		return !r.replaces(part) || slices.Contains(p.Incomplete[r.Module], survey.DataKind(part))
 	})
 	if len(parts) == 0 {
 		return
@@ -72,26 +73,14 @@ func (p *planner) addRestorePoint(r *run) {
 	swap := slices.IndexFunc(r.Plan, func(s step) bool { return s.Action == command.RestoreSwap.Name })
 	r.Plan = slices.Insert(r.Plan, swap, r.pointSteps(parts, false)...)
 	if stop := slices.IndexFunc(r.Plan, func(s step) bool { return s.Action == actionStop }); stop >= 0 {
-		files := slices.DeleteFunc(parts, func(part api.BackupPart) bool { return !isFile(part) })
+		files := slices.DeleteFunc(parts, func(part api.BackupPart) bool { return !survey.IsFile(part) })
 		r.Plan = slices.Insert(r.Plan, stop, r.pointSteps(files, true)...)
 	}
 }
 
-// presentData adds to a module's deployed data the volumes that it would mount on nodes where it is not deployed.
-func (p *planner) presentData(module string) []api.BackupPart {
-	parts := p.deployedData(module)
-	for _, v := range p.volumes[module] {
-		part := api.BackupPart{Kind: api.PartVolume, Name: v.Name, Node: v.Node}
-		if _, deployed := p.deployed[module][v.Node]; !deployed && p.checkMounted(module, v.Node, part) == nil {
-			parts = append(parts, part)
-		}
-	}
-	return parts
-}
-
 // replaces reports whether the run overwrites a part. All files of a node count together, because they are from one instant.
 func (r *run) replaces(part api.BackupPart) bool {
-	if isFile(part) {
+	if survey.IsFile(part) {
 		return r.replacesFilesOn(part.Node)
 	}
 	return slices.ContainsFunc(r.Plan, func(s step) bool {
@@ -150,6 +139,8 @@ INSERT INTO mesh.restore_points (id, module, point, member, expires_at) VALUES (
 	return nil
 }
 
+const withVersionFlag = " --with-version"
+
 // splitPoints returns a point with the data that the module used, and one for each leftover, which a restore must not mix with
 // that data. The first has the run's ID.
 func (r *run) splitPoints(in restorepoint.Request) (points []api.RestorePoint) {
@@ -163,18 +154,21 @@ func (r *run) splitPoints(in restorepoint.Request) (points []api.RestorePoint) {
 			Undo: "mesh backup restore " + r.Module + " " + id + flags,
 		})
 	}
-	isLeftover := func(part api.BackupPart) bool { return indexOfPart(in.Leftovers, part) >= 0 }
+	isLeftover := func(part api.BackupPart) bool { return survey.IndexOfPart(in.Leftovers, part) >= 0 }
 	switch used := slices.DeleteFunc(slices.Clone(r.Saved), isLeftover); {
+	case len(used) == 0 && in.HasVersion:
+		add([]api.BackupPart{}, false, "")
 	case len(used) == 0:
 	case in.WithVersion, r.Version.Whole:
-		add(used, false, " --with-version")
+		add(used, false, withVersionFlag)
+		points[0].WithVersion = true
 	default:
 		add(used, false, "")
 	}
 	for _, part := range r.Saved {
 		switch {
 		case !isLeftover(part):
-		case isFile(part):
+		case survey.IsFile(part):
 			add([]api.BackupPart{part}, true, "")
 		default: // a provider creates a database only for a module that uses it
 			add([]api.BackupPart{part}, true, " --provider "+dbcluster.Argument(part.Provider+"@"+part.Node))
@@ -183,14 +177,15 @@ func (r *run) splitPoints(in restorepoint.Request) (points []api.RestorePoint) {
 	return points
 }
 
-// readPoints returns a module's restore points, newest first.
+// readPoints returns a module's restore points, newest first, but with those of ignored files last.
 func readPoints(ctx context.Context, q extension.Queryer, module string) ([]storedPoint, error) {
 	return queryPoints(ctx, q, `module = $1`, module)
 }
 
 func queryPoints(ctx context.Context, q extension.Queryer, condition string, arg any) ([]storedPoint, error) {
 	rows, err := q.Query(ctx, `
-SELECT point, member, module FROM mesh.restore_points WHERE `+condition+` AND expires_at > mesh.mesh_now() ORDER BY expires_at DESC, id`, arg)
+SELECT point, member, module FROM mesh.restore_points WHERE `+condition+` AND expires_at > mesh.mesh_now()
+ORDER BY point->'ignored' IS NOT NULL, expires_at DESC, id`, arg)
 	if err != nil {
 		return nil, fmt.Errorf("list restore points: %w", err)
 	}
@@ -199,5 +194,7 @@ SELECT point, member, module FROM mesh.restore_points WHERE `+condition+` AND ex
 
 func scanPoint(row pgx.CollectableRow) (point storedPoint, err error) {
 	err = row.Scan(&point.RestorePoint, &point.Member, &point.Module)
+	// Earlier releases have stored only the command.
+	point.WithVersion = point.WithVersion || strings.HasSuffix(point.Undo, withVersionFlag)
 	return point, err
 }

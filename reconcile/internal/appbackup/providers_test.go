@@ -12,18 +12,19 @@ import (
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/schema"
 )
 
-var providerOf = map[string]string{postgresProvision: "postgres", "redis": "mesh-redis", "mysql": "mesh-mysql"}
+var providerOf = map[string]string{survey.PostgresProvision: "postgres", "redis": "mesh-redis", "mysql": "mesh-mysql"}
 
 // secondProvision is what each ledger writes to besides PostgreSQL.
 var secondProvision = map[string]string{"shop": "redis", "journal": "mysql"}
 
 // ledgerName names the writes to one database, as a part of a backup does.
 func ledgerName(database, provision string) string {
-	if provision == postgresProvision {
+	if provision == survey.PostgresProvision {
 		return database
 	}
 	return database + " in " + providerOf[provision]
@@ -114,9 +115,9 @@ func TestMoveTakesOnlyTheNamedProvidersDatabase(t *testing.T) {
 
 	m.broken = "n4 restore.swap"
 	m.wantEnd(do(m, api.BackupMove, move), api.RunFailed)
-	m.wantDatabaseNodes(map[string]string{postgresProvision: "n2", "redis": "n2"})
+	m.wantDatabaseNodes(map[string]string{survey.PostgresProvision: "n2", "redis": "n2"})
 	m.wantEnd(do(m, api.BackupMove, move), api.RunSucceeded)
-	m.wantDatabaseNodes(map[string]string{postgresProvision: "n2", "redis": "n4"})
+	m.wantDatabaseNodes(map[string]string{survey.PostgresProvision: "n2", "redis": "n4"})
 	m.wantNoLostWrites()
 }
 
@@ -126,7 +127,7 @@ func TestRestoreRelocatesAllDatabasesOfALostNode(t *testing.T) {
 	m.setFault("n2", poweredOff)
 	m.skip(time.Minute)
 	m.wantEnd(do(m, api.BackupRestore, restore("n4", "")), api.RunSucceeded)
-	m.wantDatabaseNodes(map[string]string{postgresProvision: "n4", "redis": "n4"})
+	m.wantDatabaseNodes(map[string]string{survey.PostgresProvision: "n4", "redis": "n4"})
 	if lost := m.lostWrites("shop", func(number int) bool { return number > slices.Max(backedUp) }); len(lost) > 0 {
 		t.Errorf("the restore lacks %q, want every write of the backup", lost)
 	}
@@ -142,13 +143,13 @@ func TestRestoreOmitsADatabaseThatIsNoLongerRequired(t *testing.T) {
 	m.release(api.ReleaseIn{Module: "shop"})
 	m.exec(`DELETE FROM mesh.databases WHERE provision = 'redis'`)
 	m.wantEnd(do(m, api.BackupRestore, restore("", "")), api.RunSucceeded)
-	m.wantDatabaseNodes(map[string]string{postgresProvision: "n2"})
+	m.wantDatabaseNodes(map[string]string{survey.PostgresProvision: "n2"})
 }
 
 func TestDeployFailsIfTheProviderCannotSaveTheNewLogin(t *testing.T) {
 	m := newReplicatedMesh(t)
 	m.setFault("n2", diskFull)
-	do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: postgresProvision})
+	do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: survey.PostgresProvision})
 	r := m.finishRelease(do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop"}))
 	i := slices.IndexFunc(r.Steps, func(s api.ReleaseStep) bool { return s.State == api.StepFailed })
 	if r.State != api.ReleaseRolledBack || i < 0 || r.Steps[i].Kind != api.StepProvider {

@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -86,7 +87,7 @@ func TestRecoveryReturnsDeployedVersionsWithTheirData(t *testing.T) {
 	m.record(application("site", "1", withoutDatabase))
 	m.record(application("unsaved", "1", withoutDatabase, withVolume))
 	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n2")
-	m.assignAndDeploy(api.AssignIn{Module: "worker", Shares: map[string]string{postgresProvision: "shop"}}, "n3")
+	m.assignAndDeploy(api.AssignIn{Module: "worker", Shares: map[string]string{survey.PostgresProvision: "shop"}}, "n3")
 	m.assignAndDeploy(api.AssignIn{Module: "site"}, "n2", "n3")
 	m.assignAndDeploy(api.AssignIn{Module: "unsaved"}, "n2")
 	m.record(application("idle", "1", withoutDatabase, withVolume))

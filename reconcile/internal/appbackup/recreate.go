@@ -12,6 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -44,13 +45,13 @@ func (p *planner) planRecreation(ctx context.Context, r *run, in request) ([]ste
 	nodes := slices.Sorted(maps.Keys(origins))
 	for _, node := range nodes {
 		for _, part := range in.Source.Parts {
-			if isFile(part) && part.Node == origins[node] {
+			if survey.IsFile(part) && part.Node == origins[node] {
 				c.transfers = append(c.transfers, transfer{part, node})
 			}
 		}
 	}
-	p.assigned = maps.Clone(p.assigned)
-	p.assigned[in.Module], r.Version.Origins = nodes, origins
+	p.Assigned = maps.Clone(p.Assigned)
+	p.Assigned[in.Module], r.Version.Origins = nodes, origins
 	steps, err := p.planChange(ctx, c)
 	if err != nil {
 		return nil, err
@@ -58,7 +59,7 @@ func (p *planner) planRecreation(ctx context.Context, r *run, in request) ([]ste
 	s := &steps[slices.IndexFunc(steps, func(s step) bool { return s.Action == actionRelocate })]
 	s.Recreate, s.Undo = &recreation{Backup: in.Source.ID, By: r.By, Origins: origins}, nil
 	s.Version = describeBuild(in.version.Manifest, in.version.Manifests[in.version.Manifest])
-	if slices.ContainsFunc(in.Source.Parts, isFile) {
+	if slices.ContainsFunc(in.Source.Parts, survey.IsFile) {
 		s.Missing = append(s.Missing, api.OnlyFiles)
 	}
 	return steps, nil
@@ -68,7 +69,7 @@ func (p *planner) planRecreation(ctx context.Context, r *run, in request) ([]ste
 func (p *planner) chooseOrigins(in request) (map[string]string, error) {
 	former := slices.Collect(maps.Keys(in.version.Replicas))
 	for _, part := range in.Source.Parts {
-		if isFile(part) {
+		if survey.IsFile(part) {
 			former = append(former, part.Node)
 		}
 	}
@@ -89,12 +90,12 @@ func (p *planner) chooseOrigins(in request) (map[string]string, error) {
 	origins := map[string]string{}
 	for _, origin := range former {
 		node := cmp.Or(in.To, origin)
-		if err := p.checkNodes(node); err != nil {
+		if err := p.CheckNodes(node); err != nil {
 			return nil, &api.Error{Code: api.CodeBlocked, Message: err.Error(), Remedy: "choose another node with --to NODE"}
 		}
 		origins[node] = origin
 	}
-	if others := without(p.assigned[in.Module], slices.Collect(maps.Keys(origins))); len(others) > 0 {
+	if others := without(p.Assigned[in.Module], slices.Collect(maps.Keys(origins))); len(others) > 0 {
 		return nil, invalid("%s is assigned to %s, where it would start without data; pass --to %[2]s, or first run mesh rm %[1]s", in.Module, others[0])
 	}
 	return origins, nil
@@ -103,8 +104,8 @@ func (p *planner) chooseOrigins(in request) (map[string]string, error) {
 // checkNothingLacking refuses to start a module from a restore point that has only some of its deleted data.
 func (p *planner) checkNothingLacking(in request) error {
 	for _, part := range in.version.Data {
-		exists := p.hasVolume(in.Module, part.Node, part) || (!isFile(part) && !p.hasLostDatabase(in.Module, part))
-		saved := indexOfPart(in.Source.Parts, part) >= 0
+		exists := p.HasVolume(in.Module, part.Node, part) || (!survey.IsFile(part) && !p.HasLostDatabase(in.Module, part))
+		saved := survey.IndexOfPart(in.Source.Parts, part) >= 0
 		if in.Point != nil && !exists && !saved {
 			return &api.Error{
 				Code: api.CodeBlocked, Message: fmt.Sprintf("restore point %s lacks the deleted %s of %s", in.Source.ID, part, in.Module),
@@ -117,21 +118,21 @@ func (p *planner) checkNothingLacking(in request) error {
 
 // recreateDatabases returns each dump to the module's surviving database, or else to a new one on its former server.
 func (p *planner) recreateDatabases(in request, c *change) error {
-	dumps := p.withoutAbandoned(in.Module, slices.DeleteFunc(slices.Clone(in.Source.Parts), isFile))
+	dumps := p.WithoutAbandoned(in.Module, slices.DeleteFunc(slices.Clone(in.Source.Parts), survey.IsFile))
 	if in.Provider != "" {
 		move, err := p.planDatabaseMove(in.Module, in.Provider)
 		if err != nil {
 			return err
 		}
-		if len(p.withProvision(dumps, move.Provision)) == 0 {
+		if len(p.WithProvision(dumps, move.Provision)) == 0 {
 			return invalid("backup %s has no %s database for %s", in.Source.ID, move.Provision, in.Provider)
 		}
 		c.move.addDatabase(move)
 	}
 	for _, dump := range dumps {
-		if p.hasLostDatabase(in.Module, dump) && c.move.databaseFor(p.provisionOf(dump.Provider, dump.Node)).Provider == "" {
+		if p.HasLostDatabase(in.Module, dump) && c.move.databaseFor(p.ProvisionOf(dump.Provider, dump.Node)).Provider == "" {
 			node := dump.Node
-			if p.isLost(node) {
+			if p.IsLost(node) {
 				node = cmp.Or(in.To, node)
 			}
 			move, err := p.planDatabaseMove(in.Module, dump.Provider+"@"+node)

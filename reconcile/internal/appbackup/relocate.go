@@ -11,8 +11,8 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/capacity"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
@@ -43,7 +43,7 @@ func (m relocation) databases() []databaseMove {
 	if m.Provider == "" {
 		return nil
 	}
-	m.Provision = cmp.Or(m.Provision, postgresProvision)
+	m.Provision = cmp.Or(m.Provision, survey.PostgresProvision)
 	return append([]databaseMove{m.databaseMove}, m.More...)
 }
 
@@ -90,7 +90,7 @@ func (m relocation) vacated() []string {
 
 // planRelocation resolves a request's nodes. origin is the node that a restored replica was on, or "".
 func (p *planner) planRelocation(in api.MoveIn, origin string) (m relocation, err error) {
-	assigned := p.assigned[in.Module]
+	assigned := p.Assigned[in.Module]
 	alreadyThere := slices.Contains(assigned, in.To) && in.From == ""
 	switch {
 	case in.To == "" || alreadyThere:
@@ -108,7 +108,7 @@ func (p *planner) planRelocation(in api.MoveIn, origin string) (m relocation, er
 		return m, invalid("%s has replicas on %s; choose one with --from", in.Module, strings.Join(assigned, " and "))
 	}
 	if m.To != "" {
-		if err := p.checkNodes(m.To); err != nil {
+		if err := p.CheckNodes(m.To); err != nil {
 			return m, err
 		}
 	}
@@ -123,18 +123,11 @@ func (p *planner) planRelocation(in api.MoveIn, origin string) (m relocation, er
 	return m, nil
 }
 
-func (p *planner) isLost(node string) bool {
-	if node == dbcluster.AllMembers {
-		return p.cluster.Contact("") == ""
-	}
-	return slices.Contains(p.unreachable, node) || !slices.ContainsFunc(p.mesh.Nodes, func(n compose.Node) bool { return n.Name == node })
-}
-
 // warnAboutLostNodes names the unreachable nodes that a plan moves data away from.
 func (p *planner) warnAboutLostNodes(plan []step) (warnings []string) {
 	for _, s := range plan {
 		for _, node := range s.Move.vacated() {
-			if slices.Contains(p.unreachable, node) {
+			if slices.Contains(p.Unreachable, node) {
 				warnings = append(warnings, describeLostNode(node))
 			}
 		}
@@ -150,23 +143,23 @@ func describeLostNode(node string) string {
 // to. Otherwise a failure leaves the module stopped, because it would start without data.
 func (p *planner) relocationStep(c change, modules []string, then ...step) []step {
 	m := c.move
-	s := step{Action: actionRelocate, Modules: modules, Move: m, Missing: slices.Clone(p.incomplete[m.Module])}
+	s := step{Action: actionRelocate, Modules: modules, Move: m, Missing: slices.Clone(p.Incomplete[m.Module])}
 	for _, t := range c.transfers {
-		if kind := dataKind(t.BackupPart); (kind == api.OnlyFiles && m.To != "") || (kind == api.OnlyDatabase && m.Provider != "") {
+		if kind := survey.DataKind(t.BackupPart); (kind == api.OnlyFiles && m.To != "") || (kind == api.OnlyDatabase && m.Provider != "") {
 			s.Missing = append(s.Missing, kind)
 		}
 		if t.Kind == api.PartVolume {
 			s.Volumes = append(s.Volumes, t.Name)
 		}
 	}
-	back, canReturn := relocation{Module: m.Module, From: m.To, To: m.From, Back: true}, m.To == "" || !p.isLost(m.From)
+	back, canReturn := relocation{Module: m.Module, From: m.To, To: m.From, Back: true}, m.To == "" || !p.IsLost(m.From)
 	for _, d := range m.databases() {
 		_, node, _ := strings.Cut(d.OldProvider, "@")
-		canReturn = canReturn && d.Provider != d.OldProvider && !p.isLost(node)
+		canReturn = canReturn && d.Provider != d.OldProvider && !p.IsLost(node)
 		back.addDatabase(databaseMove{Provision: d.Provision, Database: d.Database, Provider: d.OldProvider})
 	}
 	if canReturn {
-		s.Undo = append([]step{{Action: actionRelocate, Modules: modules, Move: back, Missing: p.incomplete[m.Module]}}, then...)
+		s.Undo = append([]step{{Action: actionRelocate, Modules: modules, Move: back, Missing: p.Incomplete[m.Module]}}, then...)
 	}
 	return []step{s}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -22,13 +23,13 @@ func (h *host) deleteData(c pendingCommand) string {
 	case command.PruneModule.Name:
 		return command.StateSucceeded
 	case command.DropDatabase.Name:
-		provision := postgresProvision
+		provision := survey.PostgresProvision
 		for other, provider := range providerOf {
 			if in.Grants == "/"+provider+"/grants" {
 				provision = other
 			}
 		}
-		if provision == postgresProvision && in.Grants != "/pg/grants" {
+		if provision == survey.PostgresProvision && in.Grants != "/pg/grants" {
 			server = h.hosts[dbcluster.AllMembers]
 		}
 		name = "database " + ledgerName(in.Owner, provision)

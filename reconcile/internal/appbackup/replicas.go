@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -37,7 +38,7 @@ func (r runner) startReleases(ctx context.Context, tx pgx.Tx, s *step) error {
 			return err
 		}
 		in := releases.Restore{ReleaseWorkflow: api.ReleaseWorkflow{
-			Module: module, Kind: api.ReleaseScale, By: r.By, Reason: s.Action + " for the " + r.Kind + " of " + r.Module, WithData: true,
+			Module: module, Kind: api.ReleaseScale, By: r.By, Reason: s.Action + " for the " + r.status().DescribeKind() + " of " + r.Module, WithData: true,
 		}}
 		if module == r.Module {
 			in.Versions = r.Version.Pinned
@@ -67,7 +68,7 @@ func (r runner) checkReleases(ctx context.Context, tx pgx.Tx, s *step) (err erro
 		case release.State != api.ReleaseSucceeded:
 			failed = failure(release.Message)
 		}
-		saved, err := releases.DescribeWrittenPoints(ctx, tx, release)
+		saved, err := releases.DescribeWrittenPoints(ctx, tx, release, r.restoredParts()...)
 		if err != nil {
 			return err
 		}
@@ -99,7 +100,7 @@ func (r runner) checkStop(s step, steps []api.ReleaseStep) error {
 		switch {
 		case deferred.State != api.StepDeferred, s.Move.Back:
 		case precedesDump && deferred.Kind != api.StepRemove, isReplica && r.replacesFilesOn(deferred.Node):
-			return unreachableError(deferred.Node)
+			return survey.UnreachableError(deferred.Node)
 		case r.Kind != api.RunRestore:
 		case isReplica:
 			r.Exposed = true
@@ -112,7 +113,7 @@ func (r runner) checkStop(s step, steps []api.ReleaseStep) error {
 
 func (r *run) replacesFilesOn(node string) bool {
 	return slices.ContainsFunc(r.Plan, func(s step) bool {
-		return s.Action == command.RestoreSwap.Name && s.Node == node && slices.ContainsFunc(s.Parts, isFile)
+		return s.Action == command.RestoreSwap.Name && s.Node == node && slices.ContainsFunc(s.Parts, survey.IsFile)
 	})
 }
 
@@ -143,7 +144,7 @@ func (r runner) checkStart(ctx context.Context, tx pgx.Tx, s *step, steps []api.
 	case failed != nil || deferred == "":
 		return failed
 	case !healthy:
-		return unreachableError(deferred)
+		return survey.UnreachableError(deferred)
 	}
 	r.Notes = append(r.Notes, "the replica on "+deferred+" starts when that node returns")
 	return nil

@@ -169,3 +169,17 @@ func TestRestoreKeepsThePreviousDataUnlessAReplicaIsHealthy(t *testing.T) {
 		t.Errorf("the hosts did %q, want the previous database to be kept", m.log)
 	}
 }
+
+func TestPartialRestoreFailsWithItsDataInPlace(t *testing.T) {
+	m := newRemovableMesh(t)
+	m.backUp()
+	in := restoreOf("")
+	in.Partial = true
+	run := m.finish(do(m, api.BackupRestore, in))
+	if want := "the data is restored, but parts of a dump failed: a view"; !run.PartlyFailed() || run.Message != want {
+		t.Errorf("run = %s: %q, want a partial failure with %q", run.State, run.Message, want)
+	}
+	m.wantRunningOn("shop", "n1")
+	in.Only = api.OnlyFiles
+	wantError(m, api.BackupRestore, in, "applies only to a PostgreSQL database")
+}

@@ -68,7 +68,7 @@ func hasOlderCopy(ctx context.Context, tx pgx.Tx, node string) (bool, error) {
 		return false, err
 	}
 	return slices.ContainsFunc(conflicts, func(c moduledata.Conflict) bool {
-		recorded := recordedPlace(p.mesh, c.Running.Module, len(c.Running.Nodes) > 0)
+		recorded := recordedPlace(p.Mesh, c.Running.Module, len(c.Running.Nodes) > 0)
 		left := datageneration.Record{Databases: without(recorded.Databases, c.Running.Databases), Nodes: without(recorded.Nodes, c.Running.Nodes)}
 		return slices.Contains(left.AllNodes(), node)
 	}), nil
@@ -180,7 +180,7 @@ func (p *planner) checkKeepsNewerCopies(ctx context.Context, c change) error {
 				return refuse(t, d.LaterUse, "mesh database drop "+d.Module+" --superseded")
 			}
 		}
-		for _, v := range p.volumes[c.module] {
+		for _, v := range p.Volumes[c.module] {
 			isTarget := t.Kind == api.PartVolume && v.Name == t.Name && v.Node == t.node
 			if isTarget && !v.Superseded.IsZero() && v.LaterUse != api.LaterUseNone {
 				return refuse(t, v.LaterUse, removeVolumeCommand(v))

@@ -39,6 +39,10 @@ type progress struct {
 	Exposed bool `json:"exposed,omitempty"`
 	// Notes tell the operator about data that may hold writes which the module no longer has.
 	Notes []string `json:"notes,omitempty"`
+	// LeftOut collects [command.BackupOut.LeftOut].
+	LeftOut []string `json:"leftOut,omitempty"`
+	// LocalTo is the node that has found a new target on its own disk.
+	LocalTo string `json:"localTo,omitempty"`
 	// Trial collects the problems of a trial restore.
 	Trial command.TrialOut `json:"trial,omitzero"`
 	// HasPoint is set once Saved is listed as a restore point, under the run's ID.
@@ -64,8 +68,9 @@ func newRun(c *extension.Context, module, kind, by string) *run {
 // status returns the run as the API shows it.
 func (r *run) status() api.BackupRun {
 	status := r.BackupRun
+	status.Import = r.Upload != nil
 	status.WithVersion = r.Version.Whole
-	status.PausedMillis, status.DataInPlace = r.LongestPause, r.State == api.RunFailed && r.Failure == "" && len(r.Warnings) > 0
+	status.PausedMillis, status.DataInPlace = r.LongestPause, r.State == api.RunFailed && r.Failure == "" && r.describeShortfall() != ""
 	if r.HasPoint {
 		status.RestorePoint = r.ID
 	}
@@ -78,6 +83,18 @@ func (r *run) status() api.BackupRun {
 		}
 	}
 	return status
+}
+
+// describeShortfall returns why a restore or move that has taken effect still counts as failed, or "".
+func (r *run) describeShortfall() string {
+	var causes []string
+	if r.Kind == api.RunRestore && len(r.LeftOut) > 0 {
+		causes = append(causes, "parts of a dump failed: "+strings.Join(r.LeftOut, "; "))
+	}
+	if len(r.Warnings) > 0 {
+		causes = append(causes, "a later step failed: "+strings.Join(r.Warnings, "; then "))
+	}
+	return strings.Join(causes, "; and ")
 }
 
 // currentStep returns the index of the step to start or wait for, or -1.

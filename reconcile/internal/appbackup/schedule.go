@@ -160,7 +160,7 @@ func advanceSchedule(ctx context.Context, c *extension.Context, tx pgx.Tx, polic
 
 // scheduledModules returns everything that the schedule covers.
 func (p *planner) scheduledModules() []string {
-	return append(slices.DeleteFunc(p.modulesWithData(), p.settings.excludes), api.MeshBackups)
+	return append(slices.DeleteFunc(p.ModulesWithData(), p.settings.excludes), api.MeshBackups)
 }
 
 // startScheduled plans and stores the backup of a module that the schedule covers.

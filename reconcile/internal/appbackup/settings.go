@@ -42,6 +42,7 @@ type settings struct {
 	Policy                    api.BackupPolicy
 	Next                      *time.Time
 	Awaited                   awaitedData
+	LocalTo                   string // see [api.BackupStatus.LocalTo]
 }
 
 var errNoTarget = &api.Error{
@@ -50,8 +51,9 @@ var errNoTarget = &api.Error{
 
 // readSettings returns errNoTarget if there are none.
 func readSettings(ctx context.Context, q extension.Queryer) (s settings, err error) {
-	err = q.QueryRow(ctx, `SELECT location, recipient, node, policy, next_at, awaited FROM mesh.backup_settings`).
-		Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy, &s.Next, &s.Awaited)
+	err = q.QueryRow(ctx, `
+SELECT location, recipient, node, policy, next_at, awaited, CASE WHEN allow_local THEN '' ELSE local_to END FROM mesh.backup_settings`).
+		Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy, &s.Next, &s.Awaited, &s.LocalTo)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return s, errNoTarget
@@ -143,7 +145,7 @@ func setTarget(ctx context.Context, c *extension.MethodContext, in api.BackupTar
 	if in.Node == "" {
 		in.Node, err = p.anyNode(api.MeshBackups)
 	} else {
-		err = p.checkNodes(in.Node)
+		err = p.CheckNodes(in.Node)
 	}
 	if err != nil {
 		return api.BackupRun{}, err

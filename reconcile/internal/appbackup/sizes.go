@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 )
 
 // sizeInterval is how often a node measures a module's data while a client keeps asking.
@@ -23,7 +24,7 @@ func showSizes(ctx context.Context, c *extension.MethodContext, in api.BackupMod
 	if err != nil {
 		return out, err
 	}
-	parts := p.deployedData(in.Module)
+	parts := p.DeployedData(in.Module)
 	var measured []api.BackupPart
 	for _, s := range stepPerNode(command.MeasureData, inPlace(parts)) {
 		node, unavailable := p.importingHost(s.Node)
@@ -40,11 +41,11 @@ func showSizes(ctx context.Context, c *extension.MethodContext, in api.BackupMod
 	out.Parts = make([]api.DataSize, len(parts))
 	for i, part := range parts {
 		size := api.DataSize{BackupPart: part}
-		if j := indexOfPart(measured, part); j >= 0 {
+		if j := survey.IndexOfPart(measured, part); j >= 0 {
 			size.Bytes, size.Extras, size.Measured = measured[j].Bytes, measured[j].Extras, true
 		}
-		if !isFile(part) {
-			size.Provision = p.provisionOf(part.Provider, part.Node)
+		if !survey.IsFile(part) {
+			size.Provision = p.ProvisionOf(part.Provider, part.Node)
 		}
 		out.Parts[i] = size
 	}

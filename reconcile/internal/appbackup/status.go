@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 )
 
@@ -42,6 +43,7 @@ func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	if err != nil {
 		return out, err
 	}
+	out.LocalTo = current.LocalTo
 	if out.Location, out.Policy = current.Location, current.Policy; current.Next != nil {
 		out.Next = *current.Next
 	}
@@ -56,7 +58,7 @@ func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 // summarise returns the modules that have data or backups, sorted, each with its last run of the given kinds.
 func (p *planner) summarise(ctx context.Context, kinds ...string) ([]api.ModuleBackups, error) {
 	byModule := map[string]api.ModuleBackups{}
-	for _, module := range append(p.modulesWithData(), api.MeshBackups) {
+	for _, module := range append(p.ModulesWithData(), api.MeshBackups) {
 		byModule[module] = api.ModuleBackups{Module: module, Scheduled: module == api.MeshBackups || !p.settings.excludes(module)}
 	}
 	rows, err := p.q.Query(ctx, `
@@ -99,7 +101,11 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	if err != nil {
 		return nil, err
 	}
-	findings = append(findings, unrecovered...)
+	unsaved, err := checkUnsavedFiles(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
+	findings = slices.Concat(findings, unrecovered, unsaved)
 	incomplete, incompleteErr := moduledata.ReadIncomplete(ctx, c.Store)
 	holds, err := moduledata.Holds(ctx, c.Store)
 	conflicts, conflictsErr := moduledata.ReadConflicts(ctx, c.Store)
@@ -112,7 +118,9 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 		}
 	}
 	for _, conflict := range conflicts {
-		findings = append(findings, api.Finding{Check: "backup.ahead", Severity: extension.SeverityError, Message: conflict.String(), Fix: conflict.Remedy()})
+		findings = append(findings, api.Finding{
+			Check: "backup.ahead", Event: "backup.ahead", Severity: extension.SeverityError, Message: conflict.String(), Fix: conflict.Remedy(),
+		})
 	}
 	superseded, err := checkSupersededVolumes(ctx, c.Store, func(module string) bool { return len(incomplete[module]) > 0 || conflicts.Of(module) != nil })
 	return append(findings, superseded...), err
@@ -154,7 +162,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	if err != nil {
 		return nil, err
 	}
-	findings = slices.Concat(findings, uncovered, emptied)
+	findings = slices.Concat(findings, checkLocalTarget(current), uncovered, emptied)
 	missed, err := readMissed(ctx, c.Store)
 	if err != nil {
 		return nil, err
@@ -167,7 +175,10 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 		case current.Awaited.includes(m.Module):
 			findings = append(findings, pausedFinding(m.Module))
 		case m.LastRun != nil && m.LastRun.State == api.RunFailed:
-			warn("backup.failed", fmt.Sprintf("the last backup of %s failed: %s", displayName(m.Module), m.LastRun.Message), "mesh backup run "+m.Module)
+			findings = append(findings, api.Finding{
+				Check: "backup.failed", Event: "backup.failed", Severity: extension.SeverityWarning,
+				Message: fmt.Sprintf("the last backup of %s failed: %s", displayName(m.Module), m.LastRun.Message), Fix: "mesh backup run " + m.Module,
+			})
 		case due != nil:
 			warn("backup.missed", fmt.Sprintf("%s has missed the backup that was due at %s", displayName(m.Module), due.UTC().Format(time.RFC3339)),
 				"mesh backup status; mesh backup run "+m.Module)
@@ -191,10 +202,10 @@ func (p *planner) checkCoverage(ctx context.Context) (findings []api.Finding, er
 	findings = append(findings, p.checkDirectoryShared(newest)...)
 	for _, module := range slices.Sorted(maps.Keys(newest)) {
 		findings = append(findings, p.checkConsistent(module, newest[module])...)
-		if uncovered := p.uncoveredData(module, newest[module]); len(uncovered) > 0 && len(p.deployed[module]) > 0 && !p.settings.excludes(module) {
+		if uncovered := p.UncoveredData(module, newest[module]); len(uncovered) > 0 && len(p.Deployed[module]) > 0 && !p.settings.excludes(module) {
 			findings = append(findings, api.Finding{
 				Check: "backup.uncovered", Severity: extension.SeverityWarning,
-				Message: fmt.Sprintf("the backups of %s no longer include %s", module, describeWithNodes(uncovered)),
+				Message: fmt.Sprintf("the backups of %s no longer include %s", module, survey.DescribeWithNodes(uncovered)),
 				Fix:     "see what changed with mesh history " + module + "; delete a volume that is not needed with mesh volume rm",
 			})
 		}

@@ -51,6 +51,8 @@ type step struct {
 	Deleted removal.Data `json:"deleted,omitzero"`
 	// Imports marks a download that reads the run's upload.
 	Imports bool `json:"imports,omitempty"`
+	// Partial marks a download that may leave out parts of a dump.
+	Partial bool `json:"partial,omitempty"`
 	// KeepAll marks an expiry that deletes only the remains of failed backups and of pre-copies.
 	KeepAll bool `json:"keepAll,omitempty"`
 	// Optional is set if the run continues when the step fails.

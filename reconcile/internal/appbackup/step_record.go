@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 )
 
 // recordStep makes the saved parts a backup.
@@ -40,7 +41,7 @@ func (r runner) checkNothingVanished(ctx context.Context, tx pgx.Tx) error {
 	}
 	for _, s := range r.Plan {
 		for _, part := range s.Parts {
-			if s.Action == command.BackupSave.Name && indexOfPart(r.Saved, part) < 0 && indexOfPart(earlier[0].Parts, part) >= 0 {
+			if s.Action == command.BackupSave.Name && survey.IndexOfPart(r.Saved, part) < 0 && survey.IndexOfPart(earlier[0].Parts, part) >= 0 {
 				return failure(fmt.Sprintf("%s on %s has disappeared since the last backup; restore or recreate it", part, part.Node))
 			}
 		}

@@ -36,8 +36,9 @@ func (saveStep) record(ctx context.Context, tx pgx.Tx, r runner, s step, out com
 	r.Saved = append(r.Saved, out.Parts...)
 	r.LongestPause = max(r.LongestPause, out.PausedMillis)
 	if !s.writesPoint() {
-		return nil
+		return updateLocalTarget(ctx, tx, s.host(), out.TargetIsLocal)
 	}
 	r.note(out.Notes...)
+	r.LeftOut = append(r.LeftOut, out.LeftOut...)
 	return r.recordPoint(ctx, tx, r.restoreReason())
 }

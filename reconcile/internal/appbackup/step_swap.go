@@ -21,3 +21,17 @@ func (swapStep) record(ctx context.Context, tx pgx.Tx, r runner, s step, _ comma
 	}
 	return r.markArrived(ctx, tx)
 }
+
+// restoredParts returns the data that a restore replaces, each part with the node that gets it.
+func (r *run) restoredParts() (parts []api.BackupPart) {
+	for _, s := range r.Plan {
+		if r.Kind != api.RunRestore || s.Action != command.RestoreSwap.Name {
+			continue
+		}
+		for _, part := range s.Parts {
+			part.Node = s.Node
+			parts = append(parts, part)
+		}
+	}
+	return parts
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -198,7 +199,7 @@ func TestLongTenantDeletionOfASharedDatabase(t *testing.T) {
 		t.Run(sharer, func(t *testing.T) {
 			m := newTenantMesh(t)
 			m.record(application("worker", "1"))
-			m.deployFor(sharer, "n3", api.PlaceIn{Module: "worker", Shares: map[string]string{postgresProvision: "shop"}})
+			m.deployFor(sharer, "n3", api.PlaceIn{Module: "worker", Shares: map[string]string{survey.PostgresProvision: "shop"}})
 			do(m, api.TenantRemove, deleteAcme)
 			m.finishTenant("acme")
 			m.wantRunningOn("shop")

@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -57,7 +57,7 @@ func startDueTrial(ctx context.Context, work *extension.Run, _ string) (string, 
 		}
 		scheduled := p.scheduledModules()
 		for _, module := range due {
-			if _, removing := p.removals[module]; !removing && slices.Contains(scheduled, module) {
+			if _, removing := p.Removals[module]; !removing && slices.Contains(scheduled, module) {
 				_, err := p.startTrial(ctx, work.Context, tx, module, scheduleCaller)
 				return err
 			}
@@ -125,22 +125,22 @@ func (p *planner) placeTrial(module string, part api.BackupPart) (transfer, erro
 		}
 		return transfer{part, node}, p.checkSupportsTrials(node)
 	}
-	if isFile(part) {
-		if assigned := p.assigned[module]; len(assigned) > 0 && !slices.Contains(assigned, part.Node) {
+	if survey.IsFile(part) {
+		if assigned := p.Assigned[module]; len(assigned) > 0 && !slices.Contains(assigned, part.Node) {
 			t.node = assigned[0]
 		}
 		return t, p.checkSupportsTrials(t.node)
 	}
-	current := p.withProvision(p.databases(module), p.provisionOf(part.Provider, part.Node))
+	current := p.WithProvision(p.Databases(module), p.ProvisionOf(part.Provider, part.Node))
 	if len(current) == 0 {
 		return t, failure(module + " no longer has a server to load it into")
 	}
-	database := current[max(0, indexOfPart(current, part))]
+	database := current[max(0, survey.IndexOfPart(current, part))]
 	t.Name, t.Provider, t.node = database.Name, database.Provider, database.Node
 	lacksTry := func(r schema.Resource) bool {
 		return r.Env[databasetool.Variable] != "" && r.Env[databasetool.TryVariable] == ""
 	}
-	if slices.ContainsFunc(p.manifestOn(t.Provider, t.node).Resources, lacksTry) {
+	if slices.ContainsFunc(p.ManifestOn(t.Provider, t.node).Resources, lacksTry) {
 		return t, failure(fmt.Sprintf("this version of %s cannot try a dump; upgrade it with mesh deploy %[1]s", t.Provider))
 	}
 	return t, p.checkSupportsTrials(t.node)
@@ -148,20 +148,13 @@ func (p *planner) placeTrial(module string, part api.BackupPart) (transfer, erro
 
 // checkSupportsTrials returns an error unless a step's node is reachable and has [command.CapabilityTrials].
 func (p *planner) checkSupportsTrials(name string) error {
-	if err := p.checkNodes(name); err != nil {
+	if err := p.CheckNodes(name); err != nil {
 		return err
 	}
 	if name == dbcluster.AllMembers {
-		name = p.cluster.Contact("")
+		name = p.Cluster.Contact("")
 	}
-	return p.checkCapability(name, command.CapabilityTrials, "for trial restores and --from-module")
-}
-
-func (p *planner) checkCapability(node, capability, purpose string) error {
-	if slices.ContainsFunc(p.mesh.Nodes, func(n compose.Node) bool { return n.Name == node && slices.Contains(n.Capabilities, capability) }) {
-		return nil
-	}
-	return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old " + purpose, Remedy: "upgrade it: " + compose.UpgradeHost(node)}
+	return p.CheckCapability(name, command.CapabilityTrials, "for trial restores and --from-module")
 }
 
 // concludeTrial sets the state and message. A step that has failed as a whole, as on a lost node, has not judged the backup.
@@ -223,18 +216,19 @@ WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = $1 AN
 // checkTrial reports a trial that has failed or was skipped.
 func (p *planner) checkTrial(m api.ModuleBackups) []api.Finding {
 	trial := m.LastTrial
-	hasData := m.Module == api.MeshBackups || len(p.deployedData(m.Module)) > 0
+	hasData := m.Module == api.MeshBackups || len(p.DeployedData(m.Module)) > 0
 	if trial == nil || trial.State != api.RunFailed || !hasData {
 		return nil
 	}
 	subject := fmt.Sprintf("the trial restore of backup %s of %s", trial.Backup, displayName(m.Module))
 	if trial.Skipped {
 		return []api.Finding{{
-			Check: "backup.untried", Severity: extension.SeverityWarning, Message: subject + " was skipped: " + trial.Message, Fix: "mesh backup trial " + m.Module,
+			Check: "backup.untried", Event: "backup.skipped", Severity: extension.SeverityWarning,
+			Message: subject + " was skipped: " + trial.Message, Fix: "mesh backup trial " + m.Module,
 		}}
 	}
 	return []api.Finding{{
-		Check: "backup.unrestorable", Severity: extension.SeverityWarning, Message: subject + " failed: " + trial.Message,
+		Check: "backup.unrestorable", Event: "backup.failed", Severity: extension.SeverityWarning, Message: subject + " failed: " + trial.Message,
 		Fix: fmt.Sprintf("repair the data or the target; mesh backup run %s; mesh backup trial %[1]s", m.Module),
 	}}
 }

@@ -34,7 +34,7 @@ type request struct {
 }
 
 func (p *planner) planRequest(ctx context.Context, r *run, in request) (err error) {
-	if conflict := p.conflicts.Of(r.Module); conflict != nil {
+	if conflict := p.Conflicts.Of(r.Module); conflict != nil {
 		return conflict.Refusal()
 	}
 	if r.Saving = nil; p.restoresUnusedVolume(in) {
@@ -56,6 +56,11 @@ func (p *planner) planRequest(ctx context.Context, r *run, in request) (err erro
 	}
 	if warning := in.Source.Inconsistency(); warning != "" && in.Only != api.OnlyDatabase {
 		r.Notes = append(r.Notes, warning)
+	}
+	if in.Partial {
+		if err := p.allowPartialLoads(r.Plan); err != nil {
+			return err
+		}
 	}
 	if !in.NoBackup {
 		p.addRestorePoint(r)
@@ -84,7 +89,7 @@ func (r *run) modules() []string {
 func (r *run) takeHold(ctx context.Context, tx pgx.Tx, p *planner) error {
 	modules := r.modules()
 	if slices.Contains(r.replacedKinds(), api.OnlyDatabase) {
-		modules = append(modules, p.sharers(r.Module)...)
+		modules = append(modules, p.Sharers(r.Module)...)
 	}
 	hold := moduledata.Hold{Run: r.ID, Kind: r.Kind, Owner: r.Module}
 	if err := tx.QueryRow(ctx, `SELECT coalesce(max(id), 0) FROM mesh.releases`).Scan(&hold.AfterRelease); err != nil {
@@ -194,14 +199,14 @@ func (r *run) nodesToCheck(p *planner) []string {
 	if r.Kind != api.RunRestore || r.Request.To+r.Request.Provider == "" {
 		return nil
 	}
-	involved := slices.Clone(p.assigned[r.Module])
-	for _, database := range p.databases(r.Module) {
+	involved := slices.Clone(p.Assigned[r.Module])
+	for _, database := range p.Databases(r.Module) {
 		involved = append(involved, database.Node)
 	}
 	for _, s := range r.Plan {
 		involved = append(involved, s.Node)
 	}
-	return slices.DeleteFunc(involved, p.isLost)
+	return slices.DeleteFunc(involved, p.IsLost)
 }
 
 // runningJob names a job that may still write to the data, or returns "". A restore does not wait for those on unreachable

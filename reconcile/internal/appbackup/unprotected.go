@@ -27,8 +27,8 @@ func listUnprotected(ctx context.Context, q extension.Queryer) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(p.modulesWithData(), func(module string) bool {
-		return p.settings.excludes(module) || p.mesh.Environments[module].Preview
+	return slices.DeleteFunc(p.ModulesWithData(), func(module string) bool {
+		return p.settings.excludes(module) || p.Mesh.Environments[module].Preview
 	}), nil
 }
 
@@ -63,11 +63,11 @@ func (p *planner) checkDirectoryShared(newest map[string]api.DataBackup) (findin
 			seen[part.Node] = true
 		}
 	}
-	for _, module := range p.modulesWithData() {
-		if p.settings.excludes(module) || p.mesh.Environments[module].Preview {
+	for _, module := range p.ModulesWithData() {
+		if p.settings.excludes(module) || p.Mesh.Environments[module].Preview {
 			continue
 		}
-		for _, part := range p.deployedData(module) {
+		for _, part := range p.DeployedData(module) {
 			if seen[part.Node] {
 				continue
 			}

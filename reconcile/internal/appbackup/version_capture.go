@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
@@ -115,18 +116,18 @@ func versionsToRecord(ctx context.Context, tx pgx.Tx, module string) (map[string
 		return nil, common, err
 	}
 	if len(deployed) == 0 {
-		common = splice.Version{Manifest: p.mesh.Manifests[module].Digest, Config: api.ConfigRevision{Own: p.mesh.Configs[module]}}
+		common = splice.Version{Manifest: p.Mesh.Manifests[module].Digest, Config: api.ConfigRevision{Own: p.Mesh.Configs[module]}}
 	}
 	if common.Manifest == "" {
 		return nil, common, nil
 	}
 	deployed = map[string]splice.Version{}
-	for _, v := range p.volumes[module] {
+	for _, v := range p.Volumes[module] {
 		if v.Superseded.IsZero() {
 			deployed[v.Node] = common
 		}
 	}
-	for _, a := range p.mesh.Assignments {
+	for _, a := range p.Mesh.Assignments {
 		if a.Module == module {
 			deployed[a.Node] = splice.Version{Manifest: common.Manifest, Settings: a.Settings, Bindings: a.Bindings}
 		}
@@ -171,9 +172,9 @@ func (s *service) addRemovalRecords(ctx context.Context, tx pgx.Tx, record *modu
 	if err != nil {
 		return err
 	}
-	record.Domains, record.Grants, record.Shares = p.mesh.Domains[module], p.mesh.Granted[module], p.mesh.Shares[module]
-	record.PathRules, record.Counts = p.mesh.PathRules[module], p.mesh.Counts[module]
-	record.Data = slices.DeleteFunc(p.deployedData(module), func(part api.BackupPart) bool { return isFile(part) && !p.hasVolume(module, part.Node, part) })
+	record.Domains, record.Grants, record.Shares = p.Mesh.Domains[module], p.Mesh.Granted[module], p.Mesh.Shares[module]
+	record.PathRules, record.Counts = p.Mesh.PathRules[module], p.Mesh.Counts[module]
+	record.Data = slices.DeleteFunc(p.DeployedData(module), func(part api.BackupPart) bool { return survey.IsFile(part) && !p.HasVolume(module, part.Node, part) })
 	if record.NumberedRedisURL, err = inventory.HasNumberedRedisURL(ctx, tx, module); err != nil {
 		return err
 	}
@@ -188,9 +189,4 @@ func (s *service) addRemovalRecords(ctx context.Context, tx pgx.Tx, record *modu
 	}
 	record.Passwords, err = routing.ExportPasswords(ctx, s.Secrets, tx, module)
 	return err
-}
-
-// hasVolume reports whether a part is a volume that exists on a node.
-func (p *planner) hasVolume(module, node string, part api.BackupPart) bool {
-	return part.Kind == api.PartVolume && slices.ContainsFunc(p.volumes[module], func(v api.Volume) bool { return v.Node == node && v.HasName(part.Name) })
 }

@@ -24,15 +24,15 @@ const registryTimeout = 20 * time.Second
 
 // canCopyVersions reports whether a node can run a command with a version now.
 func (p *planner) canCopyVersions(node string) bool {
-	return p.checkNodes(node) == nil && slices.ContainsFunc(p.mesh.Nodes, func(n compose.Node) bool {
+	return p.CheckNodes(node) == nil && slices.ContainsFunc(p.Mesh.Nodes, func(n compose.Node) bool {
 		return n.Name == node && slices.Contains(n.Capabilities, command.CapabilityBackupVersions)
 	})
 }
 
 // escrowSteps returns a step for each replica that has secrets of its own. A replica that cannot run it does not delay the backup.
 func (p *planner) escrowSteps(module string) (steps []step) {
-	for _, node := range slices.Sorted(maps.Keys(p.deployed[module])) {
-		if len(secrets.NodeSecretNames(p.deployed[module][node])) > 0 && p.canCopyVersions(node) {
+	for _, node := range slices.Sorted(maps.Keys(p.Deployed[module])) {
+		if len(secrets.NodeSecretNames(p.Deployed[module][node])) > 0 && p.canCopyVersions(node) {
 			steps = append(steps, step{Action: command.BackupEscrow.Name, Node: node})
 		}
 	}

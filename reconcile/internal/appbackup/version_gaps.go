@@ -60,7 +60,7 @@ WHERE id = backups->0->>'id' AND summary ? 'gaps'`).Scan(&gaps)
 		return nil, fmt.Errorf("list the backups with an incomplete version: %w", err)
 	}
 	for _, module := range slices.Sorted(maps.Keys(gaps)) {
-		if len(p.deployed[module]) > 0 {
+		if len(p.Deployed[module]) > 0 {
 			findings = append(findings, api.Finding{
 				Check: "backup.uncovered", Severity: extension.SeverityWarning,
 				Message: "the last backup of " + module + " is incomplete: " + gaps[module], Fix: "remove the cause, then run mesh backup run " + module,

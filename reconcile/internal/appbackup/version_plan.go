@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
@@ -57,7 +58,13 @@ func (s *service) planWithVersion(ctx context.Context, tx pgx.Tx, p *planner, r 
 		if in.WithVersion {
 			return noVersionError(r.Module, r.Backup)
 		}
-		return p.planRequest(ctx, r, in)
+		if err := p.planRequest(ctx, r, in); err != nil {
+			return err
+		}
+		if in.FromModule == "" {
+			return nil
+		}
+		return s.planCopiedSecrets(ctx, tx, p, r)
 	}
 	var record *moduleversion.Record
 	if in.Source != nil {
@@ -68,7 +75,7 @@ func (s *service) planWithVersion(ctx context.Context, tx pgx.Tx, p *planner, r 
 	if err != nil {
 		return err
 	}
-	_, exists := p.mesh.Manifests[r.Module]
+	_, exists := p.Mesh.Manifests[r.Module]
 	r.Version = versionChange{Whole: in.WithVersion, Local: in.Point != nil, Undoes: in.Point != nil && !in.Point.Routine}
 	switch {
 	case record == nil && in.Source != nil && (in.WithVersion || !exists):
@@ -99,18 +106,18 @@ func (s *service) planWithVersion(ctx context.Context, tx pgx.Tx, p *planner, r 
 // mustRecreate reports whether a restore is of a module that has been removed. One that has only lost its nodes keeps its
 // version, if the request says where it goes.
 func (p *planner) mustRecreate(ctx context.Context, in request) (bool, error) {
-	if in.Source == nil || len(p.deployed[in.Module]) > 0 {
+	if in.Source == nil || len(p.Deployed[in.Module]) > 0 {
 		return false, nil
 	}
 	last, _, err := releases.LastDeployed(ctx, p.q, in.Module)
 	if err != nil {
 		return false, err
 	}
-	if _, exists := p.mesh.Manifests[in.Module]; !exists || in.WithVersion || len(last) == 0 {
+	if _, exists := p.Mesh.Manifests[in.Module]; !exists || in.WithVersion || len(last) == 0 {
 		return true, nil
 	}
-	needsReplica := slices.ContainsFunc(in.Source.Parts, func(part api.BackupPart) bool { return isFile(part) || p.hasLostDatabase(in.Module, part) })
-	return needsReplica && len(p.assigned[in.Module]) == 0 && in.To+in.Provider+in.Only == "", nil
+	needsReplica := slices.ContainsFunc(in.Source.Parts, func(part api.BackupPart) bool { return survey.IsFile(part) || p.HasLostDatabase(in.Module, part) })
+	return needsReplica && len(p.Assigned[in.Module]) == 0 && in.To+in.Provider+in.Only == "", nil
 }
 
 // planRestoreOfVersion plans the steps for a restore's data, as the version that will run on it needs them.
@@ -120,8 +127,8 @@ func (p *planner) planRestoreOfVersion(ctx context.Context, r *run, in request) 
 	}
 	after := *p
 	after.restoresVersion = true
-	after.mesh.Manifests = maps.Clone(p.mesh.Manifests)
-	after.mesh.Manifests[in.Module] = compose.Manifest{Digest: in.version.Manifest, Document: in.version.Manifests[in.version.Manifest]}
+	after.Mesh.Manifests = maps.Clone(p.Mesh.Manifests)
+	after.Mesh.Manifests[in.Module] = compose.Manifest{Digest: in.version.Manifest, Document: in.version.Manifests[in.version.Manifest]}
 	if r.Version.Recreates {
 		return after.planRecreation(ctx, r, in)
 	}
@@ -131,7 +138,7 @@ func (p *planner) planRestoreOfVersion(ctx context.Context, r *run, in request) 
 // originsOf returns, for each node that has the module after a run, the node whose replica it continues.
 func (p *planner) originsOf(r *run) map[string]string {
 	origins := map[string]string{}
-	for _, node := range p.assigned[r.Module] {
+	for _, node := range p.Assigned[r.Module] {
 		origins[node] = node
 	}
 	for _, s := range r.Plan {
@@ -140,7 +147,7 @@ func (p *planner) originsOf(r *run) map[string]string {
 			origins[s.Move.To] = s.Move.From
 		}
 		for _, part := range s.Parts {
-			if s.Action == command.RestoreSwap.Name && isFile(part) {
+			if s.Action == command.RestoreSwap.Name && survey.IsFile(part) {
 				origins[s.Node] = part.Node
 			}
 		}
@@ -168,7 +175,7 @@ func (s *service) addVersionSteps(ctx context.Context, tx pgx.Tx, p *planner, r 
 			return s.Action == command.RestoreStage.Name
 		})
 		r.Plan = slices.Insert(r.Plan, slices.IndexFunc(r.Plan, func(s step) bool { return s.Action == command.RestoreSwap.Name }), inserted...)
-	} else if grants := without(record.Grants, p.mesh.Granted[r.Module]); len(grants) > 0 {
+	} else if grants := without(record.Grants, p.Mesh.Granted[r.Module]); len(grants) > 0 {
 		r.Version.permissions = append(r.Version.permissions, api.ModuleGrantChange.Action)
 		r.note(fmt.Sprintf("%s gets its grants %q again", r.Module, grants))
 	}
@@ -183,14 +190,14 @@ func (s *service) addVersionSteps(ctx context.Context, tx pgx.Tx, p *planner, r 
 // replacesUnsavedPath reports whether a restore overwrites a directory that its point cannot have, because only the restored
 // version or its settings name it.
 func (p *planner) replacesUnsavedPath(r *run) bool {
-	if r.Request.NoBackup || slices.Contains(p.incomplete[r.Module], api.OnlyFiles) {
+	if r.Request.NoBackup || slices.Contains(p.Incomplete[r.Module], api.OnlyFiles) {
 		return false
 	}
-	_, exists := p.mesh.Manifests[r.Module]
+	_, exists := p.Mesh.Manifests[r.Module]
 	return slices.ContainsFunc(r.Plan, func(s step) bool {
 		return s.Action == command.RestoreSwap.Name && slices.ContainsFunc(s.Parts, func(part api.BackupPart) bool {
 			part.Node = s.Node
-			saved := indexOfPart(p.deployedData(r.Module), part) >= 0 && !strings.Contains(part.Name, "${")
+			saved := survey.IndexOfPart(p.DeployedData(r.Module), part) >= 0 && !strings.Contains(part.Name, "${")
 			deleted := !exists && isProjectPath(r.Module, part.Name)
 			return part.Kind == api.PartPath && !saved && !deleted
 		})
@@ -221,7 +228,7 @@ func (p *planner) pointForUnmounted(r *run) []step {
 		}
 		for _, part := range s.Parts {
 			present := api.BackupPart{Kind: part.Kind, Name: part.Name, Node: s.Node}
-			if s.Action == command.RestoreSwap.Name && p.hasVolume(r.Module, s.Node, present) && indexOfPart(saved, present) < 0 && p.canCopyVersions(s.Node) {
+			if s.Action == command.RestoreSwap.Name && p.HasVolume(r.Module, s.Node, present) && survey.IndexOfPart(saved, present) < 0 && p.canCopyVersions(s.Node) {
 				unsaved = append(unsaved, present)
 			}
 		}

@@ -1,6 +1,7 @@
 package appbackup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -11,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
@@ -22,6 +24,8 @@ type secretChange struct {
 	Shared  []string        `json:"shared,omitempty"` // names in the backup's version
 	Carried []carriedSecret `json:"carried,omitempty"`
 	Applied bool            `json:"applied,omitempty"`
+	// FromModule is set if the backup is another module's.
+	FromModule string `json:"fromModule,omitempty"`
 }
 
 // carriedSecret is a value for one node, and the one that it replaces there, if any.
@@ -34,10 +38,10 @@ type carriedSecret struct {
 
 // nodeSecretNames returns the secrets of which a module's deployed versions, or else its newest, have a value for each node.
 func (p *planner) nodeSecretNames(module string) (names []string) {
-	if len(p.deployed[module]) == 0 {
-		return secrets.NodeSecretNames(p.mesh.Manifests[module].Document)
+	if len(p.Deployed[module]) == 0 {
+		return secrets.NodeSecretNames(p.Mesh.Manifests[module].Document)
 	}
-	for _, manifest := range p.deployed[module] {
+	for _, manifest := range p.Deployed[module] {
 		names = append(names, secrets.NodeSecretNames(manifest)...)
 	}
 	return names
@@ -47,12 +51,15 @@ func (p *planner) nodeSecretNames(module string) (names []string) {
 // a shared secret. A given secret belongs to the version. A generated one may encrypt any of the data that the node uses, so it
 // stays if some of that stays.
 func (p *planner) restoresSecret(r *run, node string, given bool) bool {
+	if r.Request.WithSecrets {
+		return true
+	}
 	if r.Version.Whole || given || r.Kind != api.RunRestore {
 		return r.Version.Whole
 	}
-	return !slices.ContainsFunc(p.deployedData(r.Module), func(part api.BackupPart) bool {
+	return !slices.ContainsFunc(p.DeployedData(r.Module), func(part api.BackupPart) bool {
 		_, keepsReplica := r.Version.Origins[part.Node]
-		unaffected := isFile(part) && (!keepsReplica || (node != "" && node != part.Node))
+		unaffected := survey.IsFile(part) && (!keepsReplica || (node != "" && node != part.Node))
 		return !unaffected && !p.hasReplacement(r, part)
 	})
 }
@@ -61,10 +68,10 @@ func (p *planner) restoresSecret(r *run, node string, given bool) bool {
 func (p *planner) hasReplacement(r *run, part api.BackupPart) bool {
 	return slices.ContainsFunc(r.Plan, func(s step) bool {
 		return s.Action == command.RestoreSwap.Name && slices.ContainsFunc(s.Parts, func(other api.BackupPart) bool {
-			if isFile(part) {
+			if survey.IsFile(part) {
 				return s.Node == part.Node && other.String() == part.String()
 			}
-			return !isFile(other) && p.provisionOf(other.Provider, s.Node) == p.provisionOf(part.Provider, part.Node)
+			return !survey.IsFile(other) && p.ProvisionOf(other.Provider, s.Node) == p.ProvisionOf(part.Provider, part.Node)
 		})
 	})
 }
@@ -134,7 +141,7 @@ func (s *service) planNodeSecret(ctx context.Context, tx pgx.Tx, p *planner, r *
 	hasValue, canOpen := c.Replaced.Sealed.Recipient == fingerprint, c.Value.Sealed.Recipient == fingerprint
 	sealedFor, _ := pki.ParseSealInfo(c.Value.Sealed.Info)
 	isNewMachine := sealedFor.Node == c.Node && !canOpen // its value is as new as that of another node
-	stays := slices.Contains(p.assigned[r.Module], c.Node) && (!isNewMachine || r.Kind == api.RunMove)
+	stays := slices.Contains(p.Assigned[r.Module], c.Node) && (!isNewMachine || r.Kind == api.RunMove)
 	resealed, isResealed := findSealed(in.Secrets, reseal.Info)
 	switch {
 	case hasValue && c.Replaced.ValueID() == c.Value.ValueID():
@@ -142,7 +149,7 @@ func (s *service) planNodeSecret(ctx context.Context, tx pgx.Tx, p *planner, r *
 	case hasValue && (stays || c.Value.Given) && !p.restoresSecret(r, c.Node, c.Value.Given):
 		r.noteKeptSecret(c.Name, c.Value.Given)
 		return nil
-	case canOpen:
+	case canOpen && in.FromModule == "": // a value is sealed for one module
 	case isResealed && resealed.Recipient == fingerprint:
 		c.Value.Sealed = resealed
 	case in.NewSecrets, c.Value.Given && (hasValue || len(reseal.Encrypted) == 0): // an operator can give it again
@@ -195,14 +202,16 @@ func (r runner) syncSecrets(ctx context.Context, tx pgx.Tx) error {
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return err
 	}
+	owner := r.Module
 	source := r.ID
 	if apply {
 		if err := r.captureOrWarn(ctx, tx); err != nil { // for the undo, if the run writes no restore point
 			return err
 		}
+		owner = cmp.Or(change.FromModule, r.Module)
 		source = r.Backup
 	}
-	if err := r.importShared(ctx, tx, source); err != nil {
+	if err := r.importShared(ctx, tx, owner, source); err != nil {
 		return err
 	}
 	for _, c := range change.Carried {
@@ -221,8 +230,8 @@ func (r runner) syncSecrets(ctx context.Context, tx pgx.Tx) error {
 }
 
 // importShared gives the run's shared secrets the values that they have in a backup.
-func (r runner) importShared(ctx context.Context, tx pgx.Tx, backup string) error {
-	record, err := r.readVersion(ctx, tx, r.Module, backup)
+func (r runner) importShared(ctx context.Context, tx pgx.Tx, owner, backup string) error {
+	record, err := r.readVersion(ctx, tx, owner, backup)
 	if err != nil {
 		return err
 	}

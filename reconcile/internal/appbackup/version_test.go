@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
@@ -46,8 +47,10 @@ func (m *mesh) setColour(colour string) {
 // shopVersion is what a replica runs with.
 type shopVersion struct{ build, colour, own, shared, domains string }
 
-func (m *mesh) shopOn(node string) (v shopVersion) {
-	resources := m.hosts[node].running.ResourcesOf("shop")
+func (m *mesh) shopOn(node string) shopVersion { return m.versionOn("shop", node) }
+
+func (m *mesh) versionOn(module, node string) (v shopVersion) {
+	resources := m.hosts[node].running.ResourcesOf(module)
 	if server := container(resources); server != nil {
 		v.build, v.colour = server.Env["VERSION"], server.Env["COLOUR"]
 	}
@@ -206,7 +209,7 @@ func TestRestoreWithVersionKeepsADirectoryThatItsPointLacks(t *testing.T) {
 	for deployed, want := range map[string]bool{"/srv/old": false, "/srv/new": true} {
 		manifest := application("shop", "2")
 		manifest.Resources[0].Mounts = []schema.Mount{{Source: deployed, Target: "/data"}}
-		p := planner{deployed: map[string]map[string]schema.Manifest{"shop": {"n1": manifest}}}
+		p := planner{Survey: survey.Survey{Deployed: map[string]map[string]schema.Manifest{"shop": {"n1": manifest}}}}
 		if got := p.replacesUnsavedPath(r); got != want {
 			t.Errorf("with %s deployed, replacesUnsavedPath = %t, want %t", deployed, got, want)
 		}

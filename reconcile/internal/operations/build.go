@@ -260,8 +260,8 @@ func (d *deploy) requestBuild(ctx context.Context, r *runner, module string) (ap
 	}), client, in)
 }
 
-// concludeBuilds keeps the next push from releasing the build of a deploy that was cancelled, or whose plan nobody confirmed. Deploys
-// can share a build, so the module's last one withdraws it.
+// concludeBuilds keeps the next push from releasing the build of a deploy that was cancelled, whose plan nobody confirmed, or whose
+// operator has lost access. Deploys can share a build, so the module's last one withdraws it.
 func (d *deploy) concludeBuilds(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation) error {
 	unfinished, err := lockUnfinished(ctx, tx, op.Module)
 	if err != nil {
@@ -280,7 +280,11 @@ func (d *deploy) concludeBuilds(ctx context.Context, c *extension.Context, tx pg
 	cancelled := op.State == api.OperationCancelled && !policyEnded
 	expired := op.State == api.OperationFailed && stored == api.OperationConfirming
 	setAside := op.SetAside != 0 // its build has the values that were undone
-	if !cancelled && !expired && !setAside {
+	revoked, err := op.lostAccess(ctx, c, tx)
+	if err != nil {
+		return err
+	}
+	if !cancelled && !expired && !setAside && !revoked {
 		manifest := d.Manifest
 		if op.Plan != nil {
 			manifest = cmp.Or(manifest, op.Plan.Manifest)

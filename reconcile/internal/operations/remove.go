@@ -51,7 +51,7 @@ func (t *removalTask) advance(ctx context.Context, r *runner) error {
 func (t *removalTask) runSteps(ctx context.Context, r *runner) error {
 	stages := []stage{
 		{api.RemoveWait, t.prepare}, {api.RemoveUndeploy, t.undeploy}, {api.RemoveData, t.deleteData},
-		{api.RemoveRecords, t.cancelBuild}, // cleanUp then deletes the records
+		{api.RemoveRecords, t.prepareToForget},
 	}
 	return r.resume(ctx, stages, func() { r.Applying = true })
 }
@@ -159,11 +159,19 @@ func (t *removalTask) updatePlan(ctx context.Context, r *runner) error {
 	return nil
 }
 
-// cancelBuild ends a build whose result would bring the module back.
-func (t *removalTask) cancelBuild(ctx context.Context, r *runner) error {
+// prepareToForget precedes cleanUp, which deletes the records.
+func (t *removalTask) prepareToForget(ctx context.Context, r *runner) error {
 	if t.Plan.KeepsRecords() {
 		return nil
 	}
+	if err := t.cancelBuild(ctx, r); err != nil {
+		return err
+	}
+	return t.recordTenant(ctx, r)
+}
+
+// cancelBuild ends a build whose result would bring the module back.
+func (t *removalTask) cancelBuild(ctx context.Context, r *runner) error {
 	id, err := builds.ActiveBuild(ctx, r.Store, r.Module)
 	if id == "" {
 		return err

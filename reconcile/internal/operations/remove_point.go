@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/internal/restorepoint"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -20,7 +22,7 @@ type removalPoint struct {
 
 // planPoint records the module's version while it is still deployed.
 func (t *removalTask) planPoint(ctx context.Context, r *runner) error {
-	if len(t.Plan.Deletions()) == 0 || t.Plan.NoBackup || t.Deleting || t.Point != nil {
+	if !t.Plan.NeedsPoint() || t.Deleting || t.Point != nil {
 		return nil
 	}
 	return r.commit(ctx, func(tx pgx.Tx) error {
@@ -57,6 +59,8 @@ func (t *removalTask) saveData(ctx context.Context, r *runner) error {
 		r.note("%s; mesh backup erase %s deletes it now", status.Kept, r.Module)
 		r.Notes = append(r.Notes, status.Leftovers...)
 		t.Plan.Undo, r.Removal.Undo = status.Undo, status.Undo
+		t.Plan.RestorePoint = t.Point.ID
+		r.Removal.RestorePoint = t.Point.ID
 	}
 	return nil
 }
@@ -84,6 +88,20 @@ func (t *removalTask) startPoint(ctx context.Context, r *runner) error {
 		return errWaiting
 	}
 	return nil
+}
+
+// recordTenant lets the deletion of the module's tenant find its restore points.
+func (t *removalTask) recordTenant(ctx context.Context, r *runner) error {
+	owners, err := capacity.Owners(ctx, r.Store, r.Module)
+	if err != nil {
+		return err
+	}
+	var tenant string
+	isShared := slices.ContainsFunc(owners, func(o capacity.Owner) bool { return o.Tenant != owners[0].Tenant })
+	if len(owners) > 0 && !isShared {
+		tenant = owners[0].Tenant
+	}
+	return r.Tx(ctx, func(tx pgx.Tx) error { return r.service.points.SetTenant(ctx, tx, r.Module, tenant) })
 }
 
 // cancelPoint stops the restore point of a removal that has ended.

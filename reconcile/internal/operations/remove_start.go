@@ -89,20 +89,25 @@ func findUnfinishedRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (str
 }
 
 func (s *service) planRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (plan *removal.Plan, unfinished string, err error) {
-	if in.NoBackup && !in.DeleteData {
-		return nil, "", &api.Error{Code: api.CodeInvalidInput, Message: "--no-backup requires --delete-data"}
-	}
 	if unfinished, err = findUnfinishedRemoval(ctx, tx, in); err != nil {
 		return nil, "", err
 	}
 	if plan, err = removal.NewPlan(ctx, tx, in.Module, in.DeleteData); err != nil {
 		return nil, "", err
 	}
+	if in.NoBackup && plan.KeepsRecords() {
+		return nil, "", &api.Error{Code: api.CodeInvalidInput, Message: in.Module + " has data, so --no-backup requires --delete-data"}
+	}
 	if plan.Points, err = s.points.Count(ctx, tx, in.Module); err != nil {
 		return nil, "", err
 	}
-	// The point of an unfinished removal has the complete data.
-	if plan.NoBackup = in.NoBackup; len(plan.Deletions()) > 0 && !in.NoBackup && unfinished == "" {
+	plan.NoBackup = in.NoBackup
+	switch {
+	case !plan.NeedsPoint():
+	case unfinished != "": // that removal's point has the complete data
+	case len(plan.Deletions()) == 0:
+		plan.Saves = plan.HasBuild()
+	default:
 		plan.Saves, err = s.points.CheckRemoval(ctx, tx, in.Module)
 	}
 	return plan, unfinished, restorepoint.OfferNoBackup(err)

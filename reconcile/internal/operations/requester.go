@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/requesters"
@@ -12,6 +14,7 @@ import (
 // delegator is implemented by [extension.Context.API]. It is not part of the contract with plugins.
 type delegator interface {
 	As(caller extension.Caller, idempotencyKey string) api.Caller
+	Within(tx pgx.Tx, caller extension.Caller, dryRun bool) (api.Caller, extension.IAM)
 }
 
 // requesterAPI calls the API with the requester's present permissions.
@@ -53,4 +56,20 @@ func (r *runner) authorize(ctx context.Context, action string) error {
 		return nil
 	}
 	return r.IAM.Decide(ctx, caller, action, r.subject())
+}
+
+// lostAccess reports whether a deploy was refused, and its requester may no longer deploy the module at all.
+func (op *operation) lostAccess(ctx context.Context, c *extension.Context, tx pgx.Tx) (bool, error) {
+	if op.Error == nil || op.Error.Code != api.CodeForbidden {
+		return false, nil
+	}
+	caller, err := op.requester.Current(ctx, tx)
+	if err == nil && !caller.Allows(api.OperationDeploy.Action) {
+		_, iam := c.API.(delegator).Within(tx, caller, true)
+		err = iam.Decide(ctx, caller, api.OperationDeploy.Action, op.subject())
+	}
+	if hasErrorCode(err, api.CodeForbidden) {
+		return true, nil
+	}
+	return false, err
 }

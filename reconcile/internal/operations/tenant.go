@@ -159,6 +159,11 @@ func (s *service) startTenantDeletion(ctx context.Context, tx pgx.Tx, d *tenantD
 			}
 		}
 	}
+	if deleteData {
+		if err := s.points.EraseTenant(ctx, s.ext, tx, d.tenant, d.name()); err != nil {
+			return err
+		}
+	}
 	if err := d.save(ctx, tx); err != nil {
 		return err
 	}

@@ -218,7 +218,7 @@ func (p *planner) describeCounts(ctx context.Context, q extension.Queryer, plan 
 	}
 	paths, err := inventory.ReadPaths(ctx, q, p.Module)
 	for _, found := range paths.Written {
-		if grows[path.Base(found.Resource)] {
+		if grows[path.Base(found.Resource)] && !found.Startup {
 			plan.Warnings = append(plan.Warnings, api.PlanWarning{
 				Module: p.Module, Message: fmt.Sprintf("%s has written to %s, which its other copies will not see", found.Resource, found.Path),
 				Remedy: "to share it: mesh volume add " + found.Resource + " " + compose.QuoteGrant(found.Path),

@@ -35,8 +35,8 @@
 // run for a rotated secret, an added replica or a rollback. The later waves of a push skip them, unless they switch
 // databases. --retry runs them again if no node kept the version.
 //
-// A restore point precedes the jobs, or else the first replica with a new outside image. A point that is late or impossible only
-// adds a warning, unless the request requires it. Any other failure stops the release, except in a push of whole nodes.
+// A restore point precedes the jobs, or else the first replica with a new build. The plan omits a point that is known to be impossible,
+// with a warning, unless it is required. A planned one is written or stops the release, except in a push of whole nodes.
 //
 // # Failures
 //

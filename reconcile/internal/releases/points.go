@@ -18,10 +18,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// planPoints inserts a restore point before the module's release jobs, or before its first replica with a new outside image.
+// planPoints inserts a restore point before the module's release jobs, or before its first replica with a new build.
 func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points restorepoint.Service) error {
 	if p.Kind == api.ReleaseRollback {
-		return p.namePointBeforeJobs(ctx, q, points)
+		return p.nameCrossedPoint(ctx, q, points)
 	}
 	if p.Kind == api.ReleaseScale || p.WithData || p.NoBackup {
 		return nil
@@ -30,7 +30,7 @@ func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points re
 	if err != nil {
 		return err
 	}
-	if len(deploy.Jobs) == 0 && !deploy.NewImage {
+	if !deploy.NeedsPoint() {
 		return nil
 	}
 	planned, err := points.PlanDeploy(ctx, q, deploy)
@@ -38,13 +38,21 @@ func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points re
 		return err
 	}
 	for _, point := range planned {
-		s := newStep(api.StepSave, point.Parts[0].Node, point.Module)
-		s.Save = &plannedPoint{Planned: point, Change: deploy.Change(), Shared: point.Module != p.Module}
-		if point.Obstacle != "" && !p.requiresPoint() {
-			p.noteMissingPoint(s.Save.describeLoss(point.Obstacle))
-		} else {
-			p.steps = slices.Insert(p.steps, first, s)
+		save := &plannedPoint{Planned: point, Change: deploy.Change(), Shared: point.Module != p.Module, Required: deploy.Required}
+		if point.Obstacle != "" && !deploy.Required {
+			p.noteMissingPoint(save.describeLoss(point.Obstacle))
+			continue
 		}
+		if point.Gap != "" {
+			p.noteMissingPoint(save.describeGap(point.Gap))
+		}
+		if len(point.Parts) == 0 {
+			continue
+		}
+		s := newStep(api.StepSave, point.Parts[0].Node, point.Module)
+		s.Save = save
+		s.MaxFileBytes = point.MaxFileBytes
+		p.steps = slices.Insert(p.steps, first, s)
 	}
 	return nil
 }
@@ -52,8 +60,13 @@ func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points re
 // plannedPoint is the input of a step that writes a restore point.
 type plannedPoint struct {
 	restorepoint.Planned
-	Change string `json:"change"`           // that it precedes, for display
-	Shared bool   `json:"shared,omitempty"` // the data belongs to another module, which the operator may not be allowed to read
+	Change   string `json:"change"`             // that it precedes, for display
+	Shared   bool   `json:"shared,omitempty"`   // the data belongs to another module, which the operator may not be allowed to read
+	Required bool   `json:"required,omitempty"` // see [restorepoint.Deploy.Required]
+}
+
+func (p plannedPoint) describeGap(cause string) string {
+	return fmt.Sprintf("changes to some files of %s cannot be undone: %s; %s", p.Module, cause, p.Fallback)
 }
 
 func (p plannedPoint) describeLoss(cause string) string {
@@ -74,7 +87,9 @@ func (r *release) requiresPoint() bool { return r.BackupSeconds > 0 }
 
 // mayLackPoint reports whether the release continues without a planned point. A push of whole nodes repairs a mesh, so it must not
 // depend on a working database.
-func (r *release) mayLackPoint() bool { return !r.requiresPoint() && (r.Part.Whole || r.isOlderPush()) }
+func (r *release) mayLackPoint(point *plannedPoint) bool {
+	return !r.requiresPoint() && !point.Required && (r.Part.Whole || r.isOlderPush())
+}
 
 // describeDeploy also returns the index of the first step that can change the module's data. It reads nothing for a stateless module.
 func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, module string) (deploy restorepoint.Deploy, first int, err error) {
@@ -109,6 +124,8 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 		return deploy, 0, err
 	}
 	deploy.Manifest = documents[next]
+	deploy.Required = p.requiresPoint() || deploy.Manifest.RestorePoints == schema.RestorePointsRequired
+	deploy.NewBuild = slices.ContainsFunc(previous, func(digest string) bool { return digest != "" && digest != next })
 	deploy.NewImage = slices.ContainsFunc(previous, func(digest string) bool {
 		return digest != "" && hasNewOutsideImage(documents[digest], deploy.Manifest)
 	})
@@ -147,7 +164,7 @@ func (r *runner) advancePoint(ctx context.Context, s *step) error {
 	if err != nil {
 		return err
 	}
-	hasLimit := r.requiresPoint() || r.mayLackPoint()
+	hasLimit := r.requiresPoint() || r.mayLackPoint(s.Save)
 	if !status.Done && hasLimit && r.now.After(s.Deadline) {
 		status.Failure = fmt.Sprintf("its restore point exceeded the --backup-timeout of %s", s.Save.Budget)
 		if err := r.points.Cancel(ctx, r.ext, r.tx, s.RestorePoint, restorepoint.TimedOut); err != nil {
@@ -155,13 +172,16 @@ func (r *runner) advancePoint(ctx context.Context, s *step) error {
 		}
 	}
 	switch {
-	case status.Failure != "" && !r.mayLackPoint():
+	case status.Failure != "" && !r.mayLackPoint(s.Save):
 		s.State, s.RestorePoint, s.Message = api.StepFailed, "", status.Failure+"; to deploy without a way back, run mesh deploy "+r.Module+" --no-backup"
 	case status.Failure != "":
 		s.State, s.RestorePoint, s.Message = api.StepSkipped, "", status.Failure
 		r.noteMissingPoint(s.Save.describeLoss(status.Failure))
 	case status.Done:
 		s.State, s.Undo, s.Message = api.StepDone, status.Undo, status.Inconsistency
+		if status.Gap != "" {
+			r.noteMissingPoint(s.Save.describeGap(status.Gap))
+		}
 	default:
 		s.Message = status.Progress
 	}
@@ -189,38 +209,4 @@ func (r *runner) pollPoint(ctx context.Context, s *step) (status restorepoint.St
 		return status, nil
 	}
 	return r.points.Status(ctx, r.tx, s.RestorePoint)
-}
-
-// namePointBeforeJobs names the restore point from before the first release job that a rollback crosses.
-func (p *planner) namePointBeforeJobs(ctx context.Context, q extension.Queryer, points restorepoint.Service) error {
-	var later []api.Release
-	err := q.QueryRow(ctx, `
-SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases WHERE $1 = ANY(locks) AND status->'steps' @> '[{"kind": "job"}]' AND id > (
-  SELECT coalesce(max(id), 0) FROM mesh.releases, jsonb_each(nullif(versions->'after', 'null')) AS deployed
-  WHERE module = $1 AND status->>'state' = 'succeeded' AND deployed.value = $2) ORDER BY id))`, p.Module, p.versions.After.pick()).Scan(&later)
-	if err != nil {
-		return fmt.Errorf("list the release jobs that the rollback of %s crosses: %w", p.Module, err)
-	}
-	for _, crossed := range later {
-		job := slices.IndexFunc(crossed.Steps, func(s api.ReleaseStep) bool { return s.Module == p.Module && s.Run != "" })
-		save := slices.IndexFunc(crossed.Steps, func(s api.ReleaseStep) bool { return s.Module == p.Module && s.Kind == api.StepSave })
-		if job < 0 {
-			continue
-		}
-		var status restorepoint.Status
-		if save >= 0 {
-			if status, err = points.Status(ctx, q, crossed.Steps[save].RestorePoint); err != nil {
-				return err
-			}
-		}
-		data := fmt.Sprintf("the data from before %s ran for %s", crossed.Steps[job].Job, crossed.Name())
-		savedShared := save < 0 && len(crossed.UndoCommands()) > 0
-		if status.Undo != "" {
-			p.Warnings = append(p.Warnings, "a rollback restores no data; to restore "+data+": "+status.Undo)
-		} else if !savedShared && p.mayHaveData(p.Module, crossed.Steps[job].Node) {
-			p.Warnings = append(p.Warnings, "no restore point has "+data+"; mesh backup ls "+p.Module+" lists the backups")
-		}
-		break
-	}
-	return nil
 }

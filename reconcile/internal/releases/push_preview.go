@@ -92,7 +92,7 @@ func (s *service) previewPart(ctx context.Context, q extension.Queryer, r *relea
 
 // warnOfWrittenFiles predicts the result of the release's scans from the nodes' reports, which can lack the latest files.
 func (p *planner) warnOfWrittenFiles(ctx context.Context, q extension.Queryer) error {
-	reported := func(s step) bool { return len(p.last[s.Node].Report.Inventory[written.InventoryKey]) > 0 }
+	reported := func(s step) bool { return len(written.ReportOf(p.last[s.Node].Report).Paths) > 0 }
 	if !p.stopsForData() || ownmodules.Has(p.Module) || !slices.ContainsFunc(p.steps, reported) {
 		return nil
 	}

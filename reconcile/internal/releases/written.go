@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -25,7 +26,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// scanTimeout is how long a release waits for a host to accept a scan. It then continues, because the host saves the data by itself.
+// scanTimeout is how long a release waits for a host to accept a scan. It then decides from the host's last report.
+// The host hands any newer data to the next container.
 const scanTimeout = 30 * time.Second
 
 // scans are the commands that ask for the data which the release's containers have written outside their mounts.
@@ -33,6 +35,8 @@ type scans struct {
 	Commands map[string]string `json:"commands,omitempty"` // by node
 	Deadline time.Time         `json:"deadline,omitzero"`
 	Done     bool              `json:"done,omitempty"`
+	// Reported has the [written.ScanIn.Containers] of the nodes that have reported data.
+	Reported map[string]map[string][]string `json:"reported,omitempty"`
 }
 
 // commandOutcomes is implemented by the built-in command queue.
@@ -51,16 +55,22 @@ func (r *runner) startScans(ctx context.Context, tx pgx.Tx, p *planner) error {
 	if !supported || ownmodules.Has(r.Module) || (!r.stopsForData() && !r.NoBackup) {
 		return nil
 	}
-	started := scans{Commands: map[string]string{}, Deadline: r.now.Add(scanTimeout)}
+	isPreview := sync.OnceValues(func() (bool, error) { return inventory.IsPreview(ctx, tx, r.Module) })
+	started := scans{Commands: map[string]string{}, Reported: map[string]map[string][]string{}, Deadline: r.now.Add(scanTimeout)}
 	for _, s := range p.steps {
 		last := p.last[s.Node]
 		if (s.Kind != api.StepReplica && s.Kind != api.StepRemove) || !p.reachable(s.Node) || !slices.Contains(last.Report.Capabilities, schema.CapabilityWrittenFiles) {
 			continue
 		}
-		in := written.ScanIn{Module: r.Module, Containers: p.replacedContainers(s.Node), NoPoint: r.NoBackup}
+		in := written.ScanIn{Module: r.Module, Containers: p.replacedContainers(s.Node)}
 		if len(in.Containers) == 0 {
 			continue
 		}
+		preview, err := isPreview()
+		if err != nil {
+			return err
+		}
+		in.NoPoint = r.NoBackup || preview
 		id, err := r.ext.Commands.Enqueue(ctx, tx, extension.Command{
 			Node: s.Node, Kind: command.ScanWritten.Name, Payload: in, By: r.By, NotAfter: started.Deadline,
 			Key: workKind + ":" + r.key() + ":" + rand.Text(), // a release's ID is reused after its module's removal
@@ -69,6 +79,9 @@ func (r *runner) startScans(ctx context.Context, tx pgx.Tx, p *planner) error {
 			return err
 		}
 		started.Commands[s.Node] = id
+		if len(written.ReportOf(last.Report).Paths) > 0 {
+			started.Reported[s.Node] = in.Containers
+		}
 	}
 	r.Scans = started
 	return nil
@@ -176,6 +189,9 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 		var paths []api.WrittenPath
 		if scan.State != command.StateSucceeded || json.Unmarshal(scan.Result, &paths) != nil {
 			warnings = append(warnings, fmt.Sprintf("%s was not checked for data outside volumes: %s", node, cmp.Or(scan.Message, "it has not responded")))
+			if paths, err = r.reportedData(ctx, node); err != nil {
+				return false, err
+			}
 		}
 		for _, p := range paths {
 			p.Node = node
@@ -187,6 +203,18 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 		return false, nil
 	}
 	return false, r.stopForData(ctx, found)
+}
+
+// reportedData replaces the result of a node's scan.
+func (r *runner) reportedData(ctx context.Context, node string) ([]api.WrittenPath, error) {
+	known, err := inventory.ReadPaths(ctx, r.tx, r.Module)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(known.Written, func(file api.WrittenPath) bool {
+		settled, replaced := r.Scans.Reported[node][file.Resource]
+		return file.Node != node || !replaced || written.Covers(settled, file.Path)
+	}), nil
 }
 
 func (r *runner) stopForData(ctx context.Context, found []api.WrittenPath) error {
@@ -217,21 +245,23 @@ func (r *release) undecidedData(ctx context.Context, q extension.Queryer, known 
 		return !stays && known.Covers(p) // no new container carries the rule; the files go into a restore point
 	})
 	hasDatabase := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return p.Database })
-	if len(found) == 0 || (known.Unchecked && !hasDatabase) {
+	hasData := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return !p.Startup })
+	if !hasData || (known.Unchecked && !hasDatabase) {
 		return nil, nil
 	}
-	mesh, err := inventory.MeshOf(ctx, q, found[0].Node)
+	isPreview, err := inventory.IsPreview(ctx, q, r.Module)
 	if err != nil {
 		return nil, err
 	}
-	if mesh.Environments[r.Module].Preview {
+	if isPreview {
 		return nil, nil
 	}
 	return found, nil
 }
 
-// DescribeWrittenPoints names the restore points that hosts have written during a release.
-func DescribeWrittenPoints(ctx context.Context, q extension.Queryer, r api.Release) (notes []string, _ error) {
+// DescribeWrittenPoints names the restore points that hosts have written during a release. It omits those that have only
+// data which a restore replaces with the given parts, because following their hint would undo that restore.
+func DescribeWrittenPoints(ctx context.Context, q extension.Queryer, r api.Release, restored ...api.BackupPart) (notes []string, _ error) {
 	since := map[string]int64{}
 	for _, s := range r.Steps {
 		if s.Generation > 0 && s.Module == r.Module {
@@ -244,12 +274,22 @@ func DescribeWrittenPoints(ctx context.Context, q extension.Queryer, r api.Relea
 	}
 	for _, node := range sortedKeys(points) {
 		for _, point := range points[node] {
-			if point.Module == r.Module {
+			if point.Module == r.Module && !isReplaced(point, node, restored) {
 				notes = append(notes, point.Describe(node))
 			}
 		}
 	}
 	return notes, nil
+}
+
+func isReplaced(point written.Point, node string, restored []api.BackupPart) bool {
+	for _, p := range point.Paths {
+		volume := written.VolumeName(path.Base(p.Resource), p.Path)
+		if !slices.ContainsFunc(restored, func(part api.BackupPart) bool { return part.Node == node && part.Name == volume }) {
+			return false
+		}
+	}
+	return len(point.Paths) > 0
 }
 
 // checkKeptVolumes holds back a deploy that would leave a kept path's data behind, because it renames the container or mounts

@@ -67,7 +67,11 @@ func (p *Plan) addFiles(ctx context.Context, q extension.Queryer, mesh compose.M
 	if err != nil {
 		return err
 	}
-	for _, v := range reported {
+	pending, err := inventory.PendingVolumes(ctx, q, p.Module)
+	if err != nil {
+		return err
+	}
+	for _, v := range slices.Concat(reported, pending) {
 		p.add(Data{Kind: Volume, Name: v.Name, Node: v.Node})
 	}
 	digests, err := deployedDigests(ctx, q, p.Module)

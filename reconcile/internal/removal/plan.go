@@ -38,11 +38,17 @@ type Plan struct {
 	Points  int      `json:"points,omitempty"`  // restore points, which stay like backups
 	Saves   bool     `json:"saves,omitempty"`   // a restore point precedes the deletions
 	Undo    string   `json:"undo,omitempty"`    // the command that restores it
+	// RestorePoint is the ID in that command.
+	RestorePoint string `json:"restorePoint,omitempty"`
 	// Extras has the short names of the extra databases that go with each main one, by provision.
 	Extras map[string][]string `json:"extras,omitempty"`
 
 	repository string // the URL of its source
+	built      bool
 }
+
+// HasBuild reports, for a new plan, whether the module has a version that a restore point can bring back.
+func (p *Plan) HasBuild() bool { return p.built }
 
 // NewPlan plans the removal of a module, or refuses it.
 func NewPlan(ctx context.Context, tx pgx.Tx, module string, deleteData bool) (*Plan, error) {
@@ -57,6 +63,7 @@ func NewPlan(ctx context.Context, tx pgx.Tx, module string, deleteData bool) (*P
 	if err := p.Update(ctx, tx, mesh); err != nil {
 		return nil, err
 	}
+	_, p.built = mesh.Manifests[module]
 	if err := p.listRunning(ctx, tx, mesh); err != nil {
 		return nil, err
 	}
@@ -101,6 +108,11 @@ func (p *Plan) hasData() bool { return len(p.Data)+len(p.HostPaths) > 0 }
 // passwords that it was written with, so they stay together.
 func (p *Plan) KeepsRecords() bool { return p.InEnvironment || (p.hasData() && !p.DeleteData) }
 
+// NeedsPoint reports whether the removal first writes a restore point. Config and secrets count as data.
+func (p *Plan) NeedsPoint() bool {
+	return !p.NoBackup && (len(p.Deletions()) > 0 || !p.KeepsRecords())
+}
+
 // Describe returns the plan for display.
 func (p *Plan) Describe() api.ModuleRemoval {
 	var withData []string
@@ -108,6 +120,7 @@ func (p *Plan) Describe() api.ModuleRemoval {
 		withData = append(withData, p.describeData(d)...)
 	}
 	out := api.ModuleRemoval{Removed: append([]string{}, p.Running...), Kept: []string{}, HasData: p.hasData(), Saves: p.Saves, Undo: p.Undo}
+	out.RestorePoint = p.RestorePoint
 	if p.DeleteData {
 		out.Removed = append(out.Removed, withData...)
 	} else {
@@ -119,8 +132,10 @@ func (p *Plan) Describe() api.ModuleRemoval {
 		out.Removed = append(out.Removed, p.Records...)
 	}
 	out.Kept = append(out.Kept, p.describeHostPaths()...)
-	if p.Saves {
+	if p.Saves && len(p.Deletions()) > 0 {
 		out.Kept = append(out.Kept, "a restore point of its data for seven days")
+	} else if p.Saves {
+		out.Kept = append(out.Kept, "a restore point of its version, config and secrets for seven days")
 	}
 	if p.Points > 0 {
 		out.Kept = append(out.Kept, "its restore points until they expire; mesh backup ls "+p.Module+" lists them")

@@ -49,6 +49,10 @@ type Service interface {
 	Count(ctx context.Context, q extension.Queryer, module string) (int, error)
 	// Erase deletes all points of a module.
 	Erase(ctx context.Context, c *extension.Context, tx pgx.Tx, module, by string) error
+	// SetTenant records whose the points of a module are, before its removal deletes that record.
+	SetTenant(ctx context.Context, tx pgx.Tx, module, tenant string) error
+	// EraseTenant deletes the points of a tenant's removed modules.
+	EraseTenant(ctx context.Context, c *extension.Context, tx pgx.Tx, tenant, by string) error
 	// PlanDeploy returns a point for each module whose data a deploy can change.
 	PlanDeploy(ctx context.Context, q extension.Queryer, in Deploy) ([]Planned, error)
 	// CheckRemoval reports whether a module has data to save, and returns an [api.Error] if its hosts or providers cannot.
@@ -72,12 +76,16 @@ type Request struct {
 	Leftovers []api.BackupPart `json:"leftovers,omitempty"`
 	// Budget marks the point of a deploy, which can be evicted. The plan omits a point that would clearly take longer.
 	Budget time.Duration `json:"budget,omitempty"`
+	// MaxFileBytes, unless it is 0, leaves out each larger volume or path. Only its node knows the size.
+	MaxFileBytes int64 `json:"maxFileBytes,omitempty"`
 	// BeforeJob marks the point of a deploy with a release job. Later points without one do not displace it.
 	BeforeJob bool `json:"beforeJob,omitempty"`
 	// WithVersion is set if undoing the step also needs the module's present version.
 	WithVersion bool `json:"withVersion,omitempty"`
 	// Removal selects all that a removal deletes, instead of Parts and Leftovers.
 	Removal bool `json:"removal,omitempty"`
+	// HasVersion is set if a removal has recorded the version, config and secrets. The point then exists even without data.
+	HasVersion bool `json:"hasVersion,omitempty"`
 	// WakeKind and WakeKey, if set, name the work to run when the point is done.
 	WakeKind string `json:"wakeKind,omitempty"`
 	WakeKey  string `json:"wakeKey,omitempty"`
@@ -96,15 +104,28 @@ type Status struct {
 	Kept string
 	// Inconsistency is the warning for files that are not from one instant.
 	Inconsistency string
+	// Gap describes the files that exceeded [Request.MaxFileBytes].
+	Gap string
 }
 
 // Deploy describes a module's next version.
 type Deploy struct {
 	Module   string
 	Manifest schema.Manifest
+	NewBuild bool
 	NewImage bool     // an outside image changes
 	Jobs     []string // the release jobs that will run, as MODULE/JOB
 	Budget   time.Duration
+	Required bool // the module or the operator requires a point at any size
+}
+
+// Migrates reports whether the deploy is likely to change data. Any other new build can do so as it starts.
+func (d Deploy) Migrates() bool { return len(d.Jobs) > 0 || d.NewImage }
+
+// NeedsPoint reports whether the deploy first saves the module's data.
+func (d Deploy) NeedsPoint() bool {
+	optedOut := d.Manifest.RestorePoints == schema.RestorePointsMigrations && !d.Required
+	return d.Migrates() || (d.NewBuild && !optedOut)
 }
 
 // Change names the step of the deploy that can change data.
@@ -112,12 +133,16 @@ func (d Deploy) Change() string {
 	if len(d.Jobs) > 0 {
 		return "the release job " + d.Jobs[0]
 	}
-	return "the change of an outside image of " + d.Module
+	if d.NewImage {
+		return "the change of an outside image of " + d.Module
+	}
+	return "any migration in the new build of " + d.Module
 }
 
 // Planned is a point that a deploy needs.
 type Planned struct {
 	Request
 	Obstacle string `json:"obstacle,omitempty"` // why it cannot be written
+	Gap      string `json:"gap,omitempty"`      // why it lacks some files
 	Fallback string `json:"fallback"`           // names the newest backup, for the case that it is not written
 }

@@ -1,4 +1,4 @@
-package appbackup
+package recovery
 
 import (
 	"context"
@@ -6,70 +6,33 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/recovery"
+	protocol "github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // recoverer advances the recovery within one transaction.
 type recoverer struct {
-	*service
-	*recoveryState
+	Controller
+	*Progress
 	c        *extension.Context
-	p        *planner
+	data     *survey.Survey
 	sections map[string]extension.Section
 	blocked  map[string]api.Blocked // by module: why a lost node cannot be sent it
 }
 
-// advanceRecovery runs every second while a step is in progress. The sweep wakes it while steps are deferred or have failed.
-func (s *service) advanceRecovery(ctx context.Context, work *extension.Run, _ string) (string, error) {
-	seen, err := readRecovery(ctx, work.Store)
-	if errors.Is(err, errNoRecovery) {
-		return extension.Done, nil
-	}
-	if err != nil {
-		return "", err
-	}
-	if !seen.isActive() {
-		return extension.Done, nil
-	}
-	r, outcome := recoverer{service: s, c: work.Context, blocked: map[string]api.Blocked{}}, extension.Done
-	if r.sections, err = seen.collectSections(ctx, work.Context); err != nil {
-		return "", err
-	}
-	err = work.Tx(ctx, func(tx pgx.Tx) (err error) {
-		if err := inventory.LockAssignments(ctx, tx); err != nil {
-			return err
-		}
-		if r.recoveryState, err = readRecovery(ctx, tx); err != nil {
-			return err
-		}
-		before := r.steps()
-		if err := r.advanceAll(ctx, tx); err != nil {
-			return fmt.Errorf("advance the recovery: %w", err)
-		}
-		if r.isWorking() || !slices.Equal(before, r.steps()) {
-			outcome = extension.SyncAgain
-		}
-		return r.save(ctx, tx)
-	})
-	if err != nil {
-		return "", err
-	}
-	return outcome, nil
-}
-
-// collectSections returns the extensions' additions to the declarations that remain to be sent.
-func (r *recoveryState) collectSections(ctx context.Context, c *extension.Context) (map[string]extension.Section, error) {
+// CollectSections returns the extensions' additions to the declarations that remain to be sent.
+func (r *Progress) CollectSections(ctx context.Context, c *extension.Context) (map[string]extension.Section, error) {
 	var labels map[string]map[string]string
 	err := c.Store.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(name, labels), '{}') FROM mesh.nodes`).Scan(&labels)
 	if err != nil {
@@ -89,14 +52,24 @@ func (r *recoveryState) collectSections(ctx context.Context, c *extension.Contex
 
 func (n *recoveredNode) isFinished() bool { return n.State == api.StepDone && len(n.Unsent) == 0 }
 
-func (r recoverer) advanceAll(ctx context.Context, tx pgx.Tx) error {
-	current, err := readOptionalSettings(ctx, tx)
+// Advance takes each step as far as it can go, and reports whether the caller should soon call it again. sections is the
+// result of [Progress.CollectSections].
+func (r *Progress) Advance(
+	ctx context.Context, c *extension.Context, tx pgx.Tx, controller Controller, sections map[string]extension.Section,
+) (again bool, _ error) {
+	data, err := survey.Take(ctx, tx)
 	if err != nil {
-		return err
+		return false, err
 	}
-	if r.p, err = newPlanner(ctx, tx, current); err != nil {
-		return err
+	before := r.steps()
+	pass := recoverer{Controller: controller, Progress: r, c: c, data: data, sections: sections, blocked: map[string]api.Blocked{}}
+	if err := pass.advanceAll(ctx, tx); err != nil {
+		return false, fmt.Errorf("advance the recovery: %w", err)
 	}
+	return r.IsWorking() || !slices.Equal(before, r.steps()), nil
+}
+
+func (r recoverer) advanceAll(ctx context.Context, tx pgx.Tx) error {
 	for _, name := range slices.Sorted(maps.Keys(r.Nodes)) {
 		if node := r.Nodes[name]; !node.isFinished() {
 			if err := node.attempt(ctx, tx, func(tx pgx.Tx) error { return r.advanceNode(ctx, tx, name, node) }); err != nil {
@@ -113,29 +86,28 @@ func (r recoverer) advanceAll(ctx context.Context, tx pgx.Tx) error {
 	}
 	for _, m := range r.Modules {
 		if r.mayStartAgain(m) {
-			m.recoveryStep, m.Release = recoveryStep{State: api.StepPending}, ""
+			m.step, m.Release = step{State: api.StepPending}, ""
 		}
 	}
-	if r.Scheduled || r.isWorking() {
+	if r.Scheduled || r.IsWorking() {
 		return nil
 	}
 	r.Scheduled = true // the schedule skips the modules whose data is still incomplete
-	_, err = tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = $1, changed_at = mesh.mesh_now()`, nextBackup(current.Policy, r.c.Clock.Now()))
-	return err
+	return r.Backups.ResumeSchedule(ctx, tx, r.c.Clock.Now())
 }
 
 // attempt runs fn in a savepoint. An [api.Error] fails the step.
-func (s *recoveryStep) attempt(ctx context.Context, tx pgx.Tx, fn func(pgx.Tx) error) error {
+func (s *step) attempt(ctx context.Context, tx pgx.Tx, fn func(pgx.Tx) error) error {
 	err := pgx.BeginFunc(ctx, tx, fn)
 	if refusal, refused := errors.AsType[*api.Error](err); refused {
-		s.set(api.StepFailed, describeRefusal(refusal))
+		s.set(api.StepFailed, strings.TrimSuffix(refusal.Message+"; "+refusal.Remedy, "; "))
 		return nil
 	}
 	return err
 }
 
 func (r recoverer) advanceNode(ctx context.Context, tx pgx.Tx, name string, node *recoveredNode) error {
-	if !slices.ContainsFunc(r.p.mesh.Nodes, func(n compose.Node) bool { return n.Name == name }) {
+	if !slices.ContainsFunc(r.data.Mesh.Nodes, func(n compose.Node) bool { return n.Name == name }) {
 		node.Unsent = nil
 		node.set(api.StepDone, "has been removed")
 		return nil
@@ -144,8 +116,8 @@ func (r recoverer) advanceNode(ctx context.Context, tx pgx.Tx, name string, node
 	if err != nil {
 		return err
 	}
-	if node.Lost && last.Restored && hasSurvived(last) { // the operator was mistaken, and no backup may replace its data
-		if err := r.withdrawLoss(ctx, r.c, tx, r.p, name); err != nil {
+	if node.Lost && last.Restored && HasSurvived(last) { // the operator was mistaken, and no backup may replace its data
+		if err := r.withdrawLoss(ctx, r.c, tx, r.data, name); err != nil {
 			return err
 		}
 	}
@@ -156,7 +128,7 @@ func (r recoverer) advanceNode(ctx context.Context, tx pgx.Tx, name string, node
 		node.set(api.StepDeferred, obstacle)
 	case node.Lost:
 		return r.reinstall(ctx, tx, node, last)
-	case last.Restored && !hasSurvived(last) && len(last.Resources) > 0:
+	case last.Restored && !HasSurvived(last) && len(last.Resources) > 0:
 		return failure("is a new machine; to restore its data, repeat mesh-genesis restore with --lost " + name)
 	default:
 		if last.Restored {
@@ -171,7 +143,7 @@ func (r recoverer) advanceNode(ctx context.Context, tx pgx.Tx, name string, node
 
 // nodeObstacle returns why a node cannot be sent a declaration, with the remedy, or "".
 func (r recoverer) nodeObstacle(name string, node *recoveredNode, last delivery.Pushed) string {
-	switch conflicts := r.p.conflicts.On(name); {
+	switch conflicts := r.data.Conflicts.On(name); {
 	case !hasReported(last) && name == r.FirstNode:
 		return "has not reported; see mesh-genesis status there"
 	case !hasReported(last) && node.Lost:
@@ -184,9 +156,9 @@ func (r recoverer) nodeObstacle(name string, node *recoveredNode, last delivery.
 	case last.Suspended != "":
 		return "is " + last.Suspended + "; mesh node resume " + name
 	case node.Lost:
-	case recovery.RunningGeneration(last.Report) == 0 && hasSurvived(last):
+	case protocol.RunningGeneration(last.Report) == 0 && HasSurvived(last):
 		return fmt.Sprintf("has a host that is too old to report changes after the backup; compare with mesh plan %s, and run mesh push %[1]s", name)
-	case recovery.RunningGeneration(last.Report) > last.Generation:
+	case protocol.RunningGeneration(last.Report) > last.Generation:
 		return fmt.Sprintf("keeps running changes that the backup lacks; repeat them, compare with mesh plan %s, and run mesh push %[1]s", name)
 	}
 	return ""
@@ -199,7 +171,7 @@ func (r recoverer) reinstall(ctx context.Context, tx pgx.Tx, node *recoveredNode
 		base = splice.Empty(last.Node)
 	}
 	unsent := slices.DeleteFunc(slices.Clone(node.Unsent), func(module string) bool {
-		return base.Has(module) || !slices.Contains(r.p.assigned[module], last.Node) // an operator has deployed or removed it
+		return base.Has(module) || !slices.Contains(r.data.Assigned[module], last.Node) // an operator has deployed or removed it
 	})
 	ready := slices.DeleteFunc(slices.Clone(unsent), func(module string) bool { return r.awaitedMember(module) != "" })
 	if len(ready) > 0 || node.State != api.StepDone {
@@ -220,7 +192,7 @@ func (r recoverer) awaitedMember(module string) string {
 	if module != dbcluster.Module && module != dbcluster.Proxy && !slices.ContainsFunc(r.usedDatabases(module), inCluster) {
 		return ""
 	}
-	for _, member := range r.p.assigned[dbcluster.Module] {
+	for _, member := range r.data.Assigned[dbcluster.Module] {
 		if node := r.Nodes[member]; node != nil && node.State != api.StepDone {
 			return member
 		}
@@ -229,9 +201,9 @@ func (r recoverer) awaitedMember(module string) string {
 }
 
 func (r recoverer) usedDatabases(module string) []api.BackupPart {
-	databases := r.p.databases(module)
-	for _, provision := range slices.Sorted(maps.Keys(r.p.mesh.Shares[module])) {
-		databases = append(databases, r.p.withProvision(r.p.databases(r.p.mesh.Shares[module][provision]), provision)...)
+	databases := r.data.Databases(module)
+	for _, provision := range slices.Sorted(maps.Keys(r.data.Mesh.Shares[module])) {
+		databases = append(databases, r.data.WithProvision(r.data.Databases(r.data.Mesh.Shares[module][provision]), provision)...)
 	}
 	return databases
 }
@@ -293,6 +265,6 @@ func (r recoverer) withValidGrants(next, base splice.State) splice.State {
 	}
 	return next.WithGrants(base, next.Grants(func(g schema.GrantID) bool {
 		isServed := func(d api.BackupPart) bool { return d.Provider == g.Provider }
-		return slices.ContainsFunc(r.lostParts(r.p, r.usedDatabases(g.Consumer)), isServed)
+		return slices.ContainsFunc(r.lostParts(r.data, r.usedDatabases(g.Consumer)), isServed)
 	}))
 }

@@ -1,4 +1,4 @@
-package appbackup
+package recovery
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -24,13 +25,13 @@ import (
 // data, so it also continues after an operator has restored or adopted that.
 func (r recoverer) advanceModule(ctx context.Context, tx pgx.Tx, module string, m *recoveredModule) error {
 	if m.Locked = nil; m.Run != "" {
-		return m.followRun(ctx, tx)
+		return r.followRun(ctx, tx, m)
 	}
 	if m.Release != "" && m.State != api.StepFailed {
-		return m.followRelease(ctx, tx)
+		return r.followRelease(ctx, tx, m)
 	}
-	lacksData := len(r.p.incomplete[module]) > 0
-	if len(r.p.assigned[module]) == 0 || !r.ran(module, func(digest string) bool { return digest != "" }) {
+	lacksData := len(r.data.Incomplete[module]) > 0
+	if len(r.data.Assigned[module]) == 0 || !r.ran(module, func(digest string) bool { return digest != "" }) {
 		if m.set(api.StepDone, "has no replica"); lacksData {
 			m.Message += ", so its lost data is not restored; mesh backup restore " + module + " --to NODE does that, with --provider for a database"
 		}
@@ -54,7 +55,7 @@ func (r recoverer) advanceModule(ctx context.Context, tx pgx.Tx, module string, 
 	case m.Scanned:
 		return r.restoreModule(ctx, tx, module, m)
 	}
-	scan, err := startScan(ctx, r.methodContext(tx), api.BackupModuleIn{Module: module})
+	scan, err := r.Backups.StartScan(ctx, r.methodContext(tx), module)
 	if err != nil {
 		return err
 	}
@@ -64,8 +65,8 @@ func (r recoverer) advanceModule(ctx context.Context, tx pgx.Tx, module string, 
 }
 
 // await shows an obstacle. One that outlasts [stallTimeout] is deferred, so that it keeps neither the installer nor the backups waiting.
-func (m *recoveredModule) await(obstacle recoveryStep, now time.Time) {
-	if m.recoveryStep = obstacle; m.Awaited != obstacle {
+func (m *recoveredModule) await(obstacle step, now time.Time) {
+	if m.step = obstacle; m.Awaited != obstacle {
 		m.Awaited, m.AwaitedSince = obstacle, now
 	}
 	if obstacle.State == api.StepRunning && now.Sub(m.AwaitedSince) > stallTimeout {
@@ -79,22 +80,22 @@ func (r recoverer) methodContext(tx pgx.Tx) *extension.MethodContext {
 
 // moduleObstacle returns the state in which a module must wait, or the zero value. A release needs all the nodes that have the
 // module or its databases, whereas a module that was only sent to the lost nodes needs no other.
-func (r recoverer) moduleObstacle(ctx context.Context, tx pgx.Tx, module string, needsRelease bool) (none recoveryStep, _ error) {
+func (r recoverer) moduleObstacle(ctx context.Context, tx pgx.Tx, module string, needsRelease bool) (none step, _ error) {
 	needed := map[string][]string{} // modules by node
-	for _, node := range r.p.assigned[module] {
+	for _, node := range r.data.Assigned[module] {
 		needed[node] = []string{module}
 	}
 	for _, d := range r.usedDatabases(module) {
-		for _, node := range r.p.mesh.ProviderNodes(d.Node) {
+		for _, node := range r.data.Mesh.ProviderNodes(d.Node) {
 			needed[node] = append(needed[node], d.Provider)
 		}
 	}
 	users := []string{module}
-	if slices.Contains(r.p.incomplete[module], api.OnlyDatabase) {
-		users = append(users, r.p.sharers(module)...)
+	if slices.Contains(r.data.Incomplete[module], api.OnlyDatabase) {
+		users = append(users, r.data.Sharers(module)...)
 	}
 	for _, user := range users[1:] {
-		for _, node := range r.p.assigned[user] {
+		for _, node := range r.data.Assigned[user] {
 			needed[node] = append(needed[node], user)
 		}
 	}
@@ -110,21 +111,21 @@ func (r recoverer) moduleObstacle(ctx context.Context, tx pgx.Tx, module string,
 			return obstacle, nil
 		}
 	}
-	for _, owner := range slices.Sorted(maps.Values(r.p.mesh.Shares[module])) {
-		if slices.Contains(r.p.incomplete[owner], api.OnlyDatabase) {
-			return recoveryStep{api.StepDeferred, "waiting for the database of " + owner}, nil
+	for _, owner := range slices.Sorted(maps.Values(r.data.Mesh.Shares[module])) {
+		if slices.Contains(r.data.Incomplete[owner], api.OnlyDatabase) {
+			return step{api.StepDeferred, "waiting for the database of " + owner}, nil
 		}
 	}
-	return awaitOtherRuns(ctx, tx, users)
+	return r.awaitOtherRuns(ctx, tx, users)
 }
 
 // awaitNode waits until a node has reported the outcome of each of the modules. A restore would otherwise race its provider's start.
-func (r recoverer) awaitNode(ctx context.Context, tx pgx.Tx, name string, modules []string) (none recoveryStep, _ error) {
-	if conflicts := r.p.conflicts.On(name); len(conflicts) > 0 {
-		return recoveryStep{api.StepDeferred, conflicts[0].String() + "; " + conflicts[0].Remedy()}, nil
+func (r recoverer) awaitNode(ctx context.Context, tx pgx.Tx, name string, modules []string) (none step, _ error) {
+	if conflicts := r.data.Conflicts.On(name); len(conflicts) > 0 {
+		return step{api.StepDeferred, conflicts[0].String() + "; " + conflicts[0].Remedy()}, nil
 	}
-	if r.Nodes[name].State != api.StepDone || slices.Contains(r.p.unreachable, name) {
-		return recoveryStep{api.StepDeferred, "waiting for node " + name}, nil
+	if r.Nodes[name].State != api.StepDone || slices.Contains(r.data.Unreachable, name) {
+		return step{api.StepDeferred, "waiting for node " + name}, nil
 	}
 	last, err := delivery.ReadPushed(ctx, tx, name)
 	if err != nil {
@@ -135,48 +136,47 @@ func (r recoverer) awaitNode(ctx context.Context, tx pgx.Tx, name string, module
 		unsent := slices.Contains(r.Nodes[name].Unsent, module)
 		switch outcome, _ := last.Outcome(module); {
 		case unsent && isBlocked:
-			return recoveryStep{api.StepDeferred, blocked.Message + "; " + blocked.Remedy}, nil
+			return step{api.StepDeferred, blocked.Message + "; " + blocked.Remedy}, nil
 		case unsent:
-			return recoveryStep{api.StepDeferred, "waiting for the other members of postgres-cluster"}, nil
+			return step{api.StepDeferred, "waiting for the other members of postgres-cluster"}, nil
 		case last.Has(module) && outcome == "":
-			return recoveryStep{api.StepRunning, "waiting for " + name + " to apply " + module}, nil
+			return step{api.StepRunning, "waiting for " + name + " to apply " + module}, nil
 		}
 	}
 	return none, nil
 }
 
-func awaitOtherRuns(ctx context.Context, tx pgx.Tx, modules []string) (none recoveryStep, _ error) {
+func (r recoverer) awaitOtherRuns(ctx context.Context, tx pgx.Tx, modules []string) (none step, _ error) {
 	holds, err := moduledata.Holds(ctx, tx)
 	if err != nil {
 		return none, err
 	}
 	for _, module := range modules {
 		if hold, held := holds[module]; held {
-			return recoveryStep{api.StepDeferred, "waiting for " + hold.String()}, nil
+			return step{api.StepDeferred, "waiting for " + hold.String()}, nil
 		}
 	}
-	active, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL AND (module = $1 OR kind = $2)`, modules[0], api.RunTarget)
+	active, err := r.Backups.FindActiveRun(ctx, tx, modules[0])
 	if err != nil {
 		return none, err
 	}
-	if len(active) > 0 {
-		return recoveryStep{api.StepRunning, "waiting for the " + active[0].Kind + " run " + active[0].ID}, nil
+	if active != nil {
+		return step{api.StepRunning, "waiting for the " + active.Kind + " run " + active.ID}, nil
 	}
 	return none, nil
 }
 
-func (m *recoveredModule) followRun(ctx context.Context, tx pgx.Tx) error {
-	runs, err := queryRuns(ctx, tx, `WHERE id = $1`, m.Run)
+func (r recoverer) followRun(ctx context.Context, tx pgx.Tx, m *recoveredModule) error {
+	run, err := r.Backups.FindRun(ctx, tx, m.Run)
 	if err != nil {
 		return err
 	}
-	if len(runs) == 0 {
+	if run == nil {
 		m.Run = ""
 		return nil
 	}
-	run := runs[0]
-	if i := run.currentStep(); i >= 0 {
-		m.set(api.StepRunning, run.Plan[i].String())
+	if run.CurrentStep != "" {
+		m.set(api.StepRunning, run.CurrentStep)
 		return nil
 	}
 	m.Run, m.Scanned = "", true
@@ -189,7 +189,7 @@ func (m *recoveredModule) followRun(ctx context.Context, tx pgx.Tx) error {
 	if run.Kind == api.RunRestore {
 		m.Backup = run.Backup
 	}
-	m.Notes = slices.Concat(m.Notes, run.Notes, run.Warnings)
+	m.Notes = append(m.Notes, run.Notes...)
 	return nil
 }
 
@@ -199,7 +199,7 @@ func adviseEmptyStart(module string) string {
 
 // restoreModule restores the missing parts of a module's newest backup to where they were.
 func (r recoverer) restoreModule(ctx context.Context, tx pgx.Tx, module string, m *recoveredModule) error {
-	backups, err := readBackups(ctx, tx, module)
+	backups, err := r.Backups.List(ctx, tx, module)
 	if err != nil {
 		return err
 	}
@@ -218,16 +218,16 @@ func (r recoverer) restoreModule(ctx context.Context, tx pgx.Tx, module string, 
 			return nil
 		}
 	}
-	source.Parts = slices.DeleteFunc(r.lostParts(r.p, source.Parts), func(part api.BackupPart) bool {
-		return !slices.Contains(r.p.incomplete[module], dataKind(part))
+	source.Parts = slices.DeleteFunc(r.lostParts(r.data, source.Parts), func(part api.BackupPart) bool {
+		return !slices.Contains(r.data.Incomplete[module], survey.DataKind(part))
 	})
 	if len(source.Parts) == 0 {
 		return failure(fmt.Sprintf("its newest backup has only %s; restore it with mesh backup restore %s, or %s",
-			describeWithNodes(backups[0].Parts), module, adviseEmptyStart(module)))
+			survey.DescribeWithNodes(backups[0].Parts), module, adviseEmptyStart(module)))
 	}
 	m.Notes = nil
-	for _, part := range r.lostParts(r.p, r.p.deployedData(module)) {
-		if indexOfPart(backups[0].Parts, part) < 0 {
+	for _, part := range r.lostParts(r.data, r.data.DeployedData(module)) {
+		if survey.IndexOfPart(backups[0].Parts, part) < 0 {
 			m.Notes = append(m.Notes, fmt.Sprintf("the backup lacks the %s of %s", part, part.Node))
 		}
 	}
@@ -240,12 +240,12 @@ func (r recoverer) restoreModule(ctx context.Context, tx pgx.Tx, module string, 
 	if in.WithVersion {
 		m.Notes = append(m.Notes, "its build, config and secrets are from that time too")
 	}
-	return r.startRun(ctx, tx, m, request{RestoreIn: in, Source: &source, NewServers: true})
+	return r.startRun(ctx, tx, m, in, source)
 }
 
 // needsVersion reports whether the mesh's backup may lack the version that wrote a module's backup, or its images.
 func (r recoverer) needsVersion(ctx context.Context, tx pgx.Tx, in api.RestoreIn, isNewer bool) (bool, error) {
-	record, err := r.readVersion(ctx, tx, in.Module, in.Backup)
+	record, err := r.Backups.ReadVersion(ctx, tx, in.Module, in.Backup)
 	if err != nil {
 		return false, err
 	}
@@ -255,7 +255,7 @@ func (r recoverer) needsVersion(ctx context.Context, tx pgx.Tx, in api.RestoreIn
 	if isNewer || !r.ran(in.Module, func(digest string) bool { return digest == record.Manifest }) {
 		return true, nil
 	}
-	missing, err := r.missingImages(ctx, tx, record)
+	missing, err := r.Backups.ListMissingImages(ctx, tx, record)
 	if err != nil {
 		return false, err
 	}
@@ -263,13 +263,10 @@ func (r recoverer) needsVersion(ctx context.Context, tx pgx.Tx, in api.RestoreIn
 }
 
 // startRun starts a module's restore, unless a dry run shows that it needs the recovery key.
-func (r recoverer) startRun(ctx context.Context, tx pgx.Tx, m *recoveredModule, in request) error {
-	start := func(in request, dryRun bool) (api.BackupRun, error) {
-		restore := newRun(r.c, in.Module, api.RunRestore, r.By)
-		restore.Backup, restore.Request, in.DryRun = in.Backup, &in, dryRun
-		return r.startChange(ctx, r.methodContext(tx), restore)
-	}
-	planned, err := start(in, true)
+func (r recoverer) startRun(ctx context.Context, tx pgx.Tx, m *recoveredModule, in api.RestoreIn, source api.DataBackup) error {
+	rehearsal := in
+	rehearsal.DryRun = true
+	planned, err := r.Backups.StartRestore(ctx, r.methodContext(tx), rehearsal, source)
 	if err != nil {
 		return err
 	}
@@ -277,7 +274,7 @@ func (r recoverer) startRun(ctx context.Context, tx pgx.Tx, m *recoveredModule, 
 		m.set(api.StepDeferred, "waiting for mesh-genesis restore to open its secrets with the recovery key")
 		return nil
 	}
-	started, err := start(in, false)
+	started, err := r.Backups.StartRestore(ctx, r.methodContext(tx), in, source)
 	if err != nil {
 		return err
 	}
@@ -287,12 +284,12 @@ func (r recoverer) startRun(ctx context.Context, tx pgx.Tx, m *recoveredModule, 
 }
 
 // ran reports whether a node ran a matching build of a module at the time of the mesh's backup.
-func (r *recoveryState) ran(module string, matches func(digest string) bool) bool {
+func (r *Progress) ran(module string, matches func(digest string) bool) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(r.Nodes)), func(n *recoveredNode) bool { return matches(n.Versions[module].Manifest) })
 }
 
 // silentSurvivor returns a node that is not known to be lost and has not reported, or "".
-func (r *recoveryState) silentSurvivor(ctx context.Context, q extension.Queryer) (string, error) {
+func (r *Progress) silentSurvivor(ctx context.Context, q extension.Queryer) (string, error) {
 	all, err := delivery.ReadPushedToAll(ctx, q, slices.Collect(maps.Keys(r.Nodes)))
 	if err != nil {
 		return "", err
@@ -305,19 +302,6 @@ func (r *recoveryState) silentSurvivor(ctx context.Context, q extension.Queryer)
 	return "", nil
 }
 
-// createOnNewServers makes a restore create the databases of its dumps again, on the new machines of their nodes.
-func (p *planner) createOnNewServers(module string, dumps []api.BackupPart, m *relocation) error {
-	for _, dump := range dumps {
-		move, err := p.planDatabaseMove(module, dump.Provider+"@"+dump.Node)
-		if err != nil {
-			return err
-		}
-		m.Module = module
-		m.addDatabase(move)
-	}
-	return nil
-}
-
 // startModule starts a module that has its data, unless it runs or an operator had stopped it.
 func (r recoverer) startModule(ctx context.Context, tx pgx.Tx, module string, m *recoveredModule) error {
 	unapplied, err := r.findUnapplied(ctx, tx, module)
@@ -325,7 +309,7 @@ func (r recoverer) startModule(ctx context.Context, tx pgx.Tx, module string, m 
 		return err
 	}
 	if !m.Start && len(unapplied) == 0 {
-		return m.finish(ctx, tx, module)
+		return r.finish(ctx, tx, m, module)
 	}
 	if m.Release != "" { // it has failed, and no operator has started the module since
 		return nil
@@ -351,14 +335,14 @@ func (r recoverer) findUnapplied(ctx context.Context, tx pgx.Tx, module string) 
 	if err != nil {
 		return nil, err
 	}
-	all, err := delivery.ReadPushedToAll(ctx, tx, r.p.assigned[module])
+	all, err := delivery.ReadPushedToAll(ctx, tx, r.data.Assigned[module])
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		last := all[name]
 		outcome, _ := last.Outcome(module)
-		idle := hasWorkloads(r.p.manifestOn(module, name).Resources) && !hasWorkloads(last.ResourcesOf(module)) && !slices.Contains(stopped, module)
+		idle := hasWorkloads(r.data.ManifestOn(module, name).Resources) && !hasWorkloads(last.ResourcesOf(module)) && !slices.Contains(stopped, module)
 		if last.Has(module) && !last.Restored && (idle || api.ApplyFailed(outcome)) {
 			nodes = append(nodes, name)
 		}
@@ -370,11 +354,11 @@ func hasWorkloads(resources []schema.Resource) bool {
 	return len(compose.WithoutWorkloads(resources)) < len(resources)
 }
 
-func (r *recoveryState) mayStartAgain(m *recoveredModule) bool {
+func (r *Progress) mayStartAgain(m *recoveredModule) bool {
 	return m.State == api.StepFailed && m.Release != "" && r.count(api.StepDone) > m.DoneBefore
 }
 
-func (m *recoveredModule) followRelease(ctx context.Context, tx pgx.Tx) error {
+func (r recoverer) followRelease(ctx context.Context, tx pgx.Tx, m *recoveredModule) error {
 	var release *api.Release
 	if err := tx.QueryRow(ctx, `SELECT (SELECT status FROM mesh.releases WHERE id = $1::text::bigint)`, m.Release).Scan(&release); err != nil {
 		return fmt.Errorf("read release %s: %w", m.Release, err)
@@ -383,16 +367,16 @@ func (m *recoveredModule) followRelease(ctx context.Context, tx pgx.Tx) error {
 	case release == nil: // the module has been removed
 		m.Release = ""
 	case release.State == api.ReleaseSucceeded:
-		return m.finish(ctx, tx, release.Module)
+		return r.finish(ctx, tx, m, release.Module)
 	case release.Done():
 		return failure(release.Message)
 	}
 	return nil
 }
 
-func (m *recoveredModule) finish(ctx context.Context, tx pgx.Tx, module string) error {
+func (r recoverer) finish(ctx context.Context, tx pgx.Tx, m *recoveredModule, module string) error {
 	stopped, stoppedErr := inventory.Stopped(ctx, tx)
-	backups, err := readBackups(ctx, tx, module)
+	backups, err := r.Backups.List(ctx, tx, module)
 	if err := errors.Join(stoppedErr, err); err != nil {
 		return err
 	}
