@@ -48,6 +48,11 @@
 // could also cost seconds per commit. The controller compares it with the current state; a commit alone applies
 // nothing.
 //
+// # Reading another ref
+//
+// For mesh plan --ref, the controller adds a row to catalogue.ref_reads. The leader fetches and parses that ref as a poll would, and
+// stores the outcome in the row instead of recording the commit.
+//
 // # Failures
 //
 // A failure affects only its repository, which gets a reason and a message and is retried with

@@ -182,16 +182,16 @@ type commitDiff struct {
 }
 
 // diffCommit finds the modules that a new commit changes, and parses their module.json files. It compares the
-// commit with the catalogue.sources table.
+// commit with the catalogue.sources table. It also parses the modules in the directories reread.
 //
 // The diff becomes stale if another commit is recorded first. lockRepository detects this before the diff is
 // stored.
-func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *source.Snapshot) (commitDiff, error) {
+func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *source.Snapshot, reread ...string) (commitDiff, error) {
 	trees, err := s.loadModuleTreeHashes(ctx, repo.ID)
 	if err != nil {
 		return commitDiff{}, err
 	}
-	inputUsers, err := s.loadDirsWithExternalInputs(ctx, repo.ID)
+	inputUsers, err := s.loadDirsWithExternalInputs(ctx, repo.ID, reread...)
 	if err != nil {
 		return commitDiff{}, err
 	}
@@ -226,7 +226,7 @@ func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *sou
 			c.modules++
 		}
 	}
-	if c.meshFile, err = readMeshFile(repo, snapshot); err != nil {
+	if c.meshFile, err = s.readMeshFile(ctx, repo, snapshot); err != nil {
 		return c, err
 	}
 	gone := removedModuleDirs(slices.Collect(maps.Keys(trees)), c.files)
@@ -275,6 +275,7 @@ func parseModuleFile(ctx context.Context, snapshot *source.Snapshot, f source.Fi
 			return r
 		}
 		module = expansion.Module
+		r.Compose = expansion.Built
 	}
 	document, err := json.Marshal(module)
 	if err == nil {

@@ -197,6 +197,8 @@ func (s *Service) runAsLeader(ctx context.Context) error {
 	pollers := &pollerSet{service: s, loops: &loops, byID: map[int64]*poller{}}
 	pollers.watcher = newWatcher(s.log, pollers.wakePoller)
 	loops.Go(func() { pollers.watcher.run(ctx) })
+	refs := refReader{service: s, wake: make(chan struct{}, 1)}
+	loops.Go(func() { refs.run(ctx) })
 	var lastHeartbeat, lastSync time.Time
 	for {
 		// Reload the repository list periodically, in case a PostgreSQL notification was lost.
@@ -204,6 +206,7 @@ func (s *Service) runAsLeader(ctx context.Context) error {
 			if err := errors.Join(pollers.syncPollers(ctx), s.shareSecretsWithNewRecipients(ctx)); err != nil {
 				return err
 			}
+			refs.trigger()
 			lastSync = time.Now()
 		}
 		if time.Since(lastHeartbeat) >= s.config.Poll/2 {
@@ -218,6 +221,8 @@ func (s *Service) runAsLeader(ctx context.Context) error {
 		}
 		if id, ok := strings.CutPrefix(payload, "refresh "); ok {
 			err = pollers.refreshRepository(ctx, id)
+		} else if payload == "read" {
+			refs.trigger()
 		} else if payload != "" {
 			lastSync = time.Time{}
 		}

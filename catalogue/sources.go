@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue/source"
 	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // sourceRow is a row of catalogue.sources. ID is 0 until it is stored.
@@ -41,6 +42,7 @@ type moduleFile struct {
 	Same     bool // true if module.json was read but the module turned out to be unchanged; does not cover nested modules
 	Module   string
 	Document json.RawMessage
+	Compose  *schema.BuiltCompose
 	Error    string
 }
 

@@ -59,6 +59,8 @@ type BackupTargetIn struct {
 	Secret    string `json:"secret"`
 	Recipient string `json:"recipient"`      // public key of that recovery key
 	Node      string `json:"node,omitempty"` // stores the mesh's own backups; the default is a controller's node
+	// AllowLocal accepts a directory on the disk of a node's data, about which Mesh would otherwise warn.
+	AllowLocal bool `json:"allowLocal,omitzero"`
 }
 
 // BackupPolicy specifies when backups are written, and how long they are retained.
@@ -91,6 +93,8 @@ type BackupStatus struct {
 	Modules  []ModuleBackups `json:"modules"`
 	// Unprotected lists the modules that have data and are not excluded, while there is no target.
 	Unprotected []string `json:"unprotected,omitempty"`
+	// LocalTo names a node whose disk has both its data and the target, unless the operator has accepted that.
+	LocalTo string `json:"localTo,omitempty"`
 	// Running lists the unfinished runs of every kind, including imports without a target.
 	Running []BackupRun `json:"running,omitempty"`
 }
@@ -129,10 +133,14 @@ type RestorePoint struct {
 	Expires time.Time `json:"expires"` // when it can no longer be restored
 	// Undo is the command that restores the point.
 	Undo string `json:"undo,omitempty"`
+	// WithVersion is set if undoing that step also returns to the point's version; see [RestoreIn.WithVersion].
+	WithVersion bool `json:"withVersion,omitempty"`
 	// Routine marks the point of a deploy, which a node deletes early if it needs the space.
 	Routine bool `json:"routine,omitzero"`
 	// Leftover marks a point with one volume or database that the module did not use.
 	Leftover bool `json:"leftover,omitzero"`
+	// Ignored marks a point with files of a replaced container that do not count as data. Such points are listed last.
+	Ignored bool `json:"ignored,omitzero"`
 }
 
 // DataBackup is a complete backup of one module.
@@ -225,10 +233,15 @@ type RestoreIn struct {
 	Only   string `json:"only,omitempty"`   // "files" or "database"; empty restores both
 	// FromModule restores a backup of this other module, without its config and secrets. The caller needs the permission on both.
 	FromModule string `json:"fromModule,omitempty"`
+	// WithSecrets also copies the generated secrets of FromModule. The caller must be allowed to reveal both modules' config.
+	WithSecrets bool `json:"withSecrets,omitempty"`
 	// WithVersion also returns to the backup's build, settings, config, secrets and domains. A removed module always does.
 	WithVersion bool `json:"withVersion,omitzero"`
 	// NoBackup skips the restore point, so the restore cannot be undone.
 	NoBackup bool `json:"noBackup,omitzero"`
+	// Partial restores the rows of a PostgreSQL dump that does not load whole. The run then fails with its data in place, and names
+	// what it has left out.
+	Partial bool `json:"partial,omitzero"`
 }
 
 // AdoptIn chooses the copy of its data that a module is to use. No data is copied or deleted.
@@ -285,6 +298,8 @@ type BackupRun struct {
 	Skipped bool `json:"skipped,omitzero"`
 	// WithVersion marks a restore that also changes the module's version, as its undo must.
 	WithVersion bool `json:"withVersion,omitzero"`
+	// Import marks a restore that loads an uploaded dump.
+	Import bool `json:"import,omitempty"`
 	// Secrets lists, in a dry run, those that a client must seal again; see [MoveIn.Secrets].
 	Secrets []EscrowedSecret `json:"secrets,omitempty"`
 	// PausedMillis is the longest time for which a backup has paused a replica.
@@ -295,6 +310,14 @@ type BackupRun struct {
 func (r BackupRun) PartlyFailed() bool {
 	hasFailedStep := slices.ContainsFunc(r.Steps, func(s BackupStep) bool { return s.State == StepFailed })
 	return r.DataInPlace || (r.State == RunSucceeded && hasFailedStep) // earlier releases report a success
+}
+
+// DescribeKind returns the run's kind for display.
+func (r BackupRun) DescribeKind() string {
+	if r.Import {
+		return "import"
+	}
+	return r.Kind
 }
 
 // DescribeState returns the run's state for display.

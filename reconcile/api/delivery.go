@@ -27,6 +27,8 @@ type PlanOut struct {
 	Modules []ReleasePlan `json:"modules,omitempty"`
 	// Staged is set by controllers that give each changed module a release. Older ones always send whole nodes, and refuse [PushIn.Whole].
 	Staged bool `json:"staged,omitempty"`
+	// Hash identifies the whole plan: its nodes, their declarations, and what changes or is held back on each.
+	Hash string `json:"hash,omitempty"`
 }
 
 // PlanWithRetry plans a push that tries rolled-back modules again, and returns the value for [PushIn.Retry]. It sends
@@ -104,6 +106,8 @@ type PushIn struct {
 	// Wave is the number or percentage of nodes to push at a time; empty for all. A failure stops the later waves.
 	Wave  string   `json:"wave,omitempty"`
 	First []string `json:"first,omitempty"` // nodes for the first waves
+	// Exact refuses the whole push if any node cannot be sent its plan. Otherwise only that node is skipped.
+	Exact bool `json:"exact,omitempty"`
 }
 
 // PushOut holds the push result for each node.

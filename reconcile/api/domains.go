@@ -23,6 +23,7 @@ type Domain struct {
 	Module    string `json:"module"`
 	Container string `json:"container,omitempty"` // whose routes it gets; empty for that of the module's first route
 	Default   bool   `json:"default,omitempty"`   // in responses: Mesh chose it for a route without a host
+	Redirect  string `json:"redirect,omitempty"`  // the URL to which it redirects, instead of serving the module
 }
 
 // Domains lists host names by module.

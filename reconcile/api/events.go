@@ -39,7 +39,7 @@ type Event struct {
 // Webhook is a URL that events are posted to.
 type Webhook struct {
 	ID      string    `json:"id"`
-	URL     string    `json:"url"`              // for [WebhookSlack] and [WebhookNtfy], only the scheme and host
+	URL     string    `json:"url"`              // for a chat, a topic or a heartbeat, only the scheme and host
 	Format  string    `json:"format,omitempty"` // see [WebhookAddIn.Format]
 	Types   []string  `json:"types"`            // patterns of the event types that it receives; empty selects the format's default
 	Created time.Time `json:"created"`
@@ -59,7 +59,8 @@ type WebhookAddIn struct {
 	URL string `json:"url"`
 	// Types holds patterns as in [EventListIn.Types]. Without any, slack, ntfy and smtp receive alerts, and standard every event.
 	Types []string `json:"types,omitempty"`
-	// Format is standard, slack, ntfy, smtp, github, gitlab or gitea. The default is smtp for a mail server, and otherwise standard.
+	// Format is standard, slack, ntfy, smtp, github, gitlab, gitea or heartbeat. The default is smtp for a mail server, the format
+	// of a well-known service such as hooks.slack.com, and otherwise standard.
 	Format string   `json:"format,omitempty"`
 	Token  string   `json:"token,omitempty"` // access token for ntfy or a forge, or the mail server's password; never returned
 	User   string   `json:"user,omitempty"`  // login at the mail server; the default is From
@@ -67,6 +68,8 @@ type WebhookAddIn struct {
 	To     []string `json:"to,omitempty"`    // recipients of mail
 	// Repository is the address from which the mesh fetches a forge's repository, if its host or path differs from URL's.
 	Repository string `json:"repository,omitempty"`
+	ID         string `json:"id,omitempty"`     // up to 63 lower-case letters, digits and dashes; the default is random
+	Secret     string `json:"secret,omitempty"` // signing secret: whsec_ and 24 to 64 bytes in base64; the default is random
 }
 
 // The formats in which a webhook posts events.
@@ -78,11 +81,13 @@ const (
 	WebhookGitHub   = "github"   // a commit status
 	WebhookGitLab   = "gitlab"   // a commit status
 	WebhookGitea    = "gitea"    // a commit status for Gitea or Forgejo
+	// WebhookHeartbeat gets no events, but a GET request every minute. Its receiver alerts when they stop.
+	WebhookHeartbeat = "heartbeat"
 )
 
 // WebhookFormats returns the values of [WebhookAddIn.Format].
 func WebhookFormats() []string {
-	return []string{WebhookStandard, WebhookSlack, WebhookNtfy, WebhookSMTP, WebhookGitHub, WebhookGitLab, WebhookGitea}
+	return []string{WebhookStandard, WebhookSlack, WebhookNtfy, WebhookSMTP, WebhookGitHub, WebhookGitLab, WebhookGitea, WebhookHeartbeat}
 }
 
 // WebhookTestOut reports a test message that the receiver has accepted.

@@ -10,14 +10,15 @@ import (
 var (
 	// RepositoryInspect has a builder read a git repository, and propose a module for it.
 	RepositoryInspect = Call[InspectIn, Inspection]{"repositories", "inspect", RepositoryAdd.Action, Query}
-	// SnapshotInspect has a builder propose a module for an image, or for the text of a Compose file.
+	// SnapshotInspect has a builder propose a module for an image, or for the text of a Compose file. It also reports a
+	// toolchain's version.
 	SnapshotInspect = Call[InspectIn, Inspection]{"snapshots", "inspect", SnapshotPut.Action, Query}
 	// LaunchCompare compares a proposed module with the one that has its name. It needs the permission to read each thing
 	// that it compares.
 	LaunchCompare = Call[LaunchCompareIn, LaunchComparison]{"modules", "compare", ModuleList.Action, Query}
 )
 
-// InspectIn is a request to read a project. Set one of Repository, Image and Compose.
+// InspectIn is a request to read a project. Set one of Repository, Image, Compose and Toolchain.
 type InspectIn struct {
 	Repository string                       `json:"repository,omitempty"`
 	Ref        string                       `json:"ref,omitempty"`        // the default is the watched ref, or the remote's HEAD
@@ -29,9 +30,11 @@ type InspectIn struct {
 	Compose     string               `json:"compose,omitempty"` // the text of a Compose file
 	Options     schema.LaunchOptions `json:"options,omitzero"`  // the operator's choices
 	Resume      string               `json:"resume,omitempty"`  // the [Inspection.Pending] of the previous response
+	// Toolchain is a language whose toolchain the builder reports, for a project that the caller reads itself.
+	Toolchain string `json:"toolchain,omitempty"`
 }
 
-// Inspection is what a builder found in a project. One of Pending, Proposal and Refusal is set.
+// Inspection is what a builder found in a project. One of Pending, Proposal, Refusal and Toolchain is set.
 type Inspection struct {
 	// Pending is set if the builder has not finished within 10 s. Repeat the request with it as [InspectIn.Resume].
 	Pending    string              `json:"pending,omitempty"`
@@ -41,6 +44,8 @@ type Inspection struct {
 	Repository string              `json:"repository,omitempty"` // in the spelling under which it is watched
 	Ref        string              `json:"ref,omitempty"`        // that was read; empty for the remote's HEAD
 	Origin     string              `json:"origin,omitempty"`     // under which to upload the proposal's snapshot
+	// Toolchain is the version of the builder's own toolchain for the requested language, or "" if it uses the official images.
+	Toolchain *string `json:"toolchain,omitzero"`
 }
 
 // Await calls [RepositoryInspect] or [SnapshotInspect] until the builder has finished. It calls onPending before each repetition.

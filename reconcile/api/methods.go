@@ -282,7 +282,11 @@ var (
 	// `mesh registry import`.
 	BackupWriteImages = Call[None, File]{"backups", "writeImages", "mesh:backups:write", Mutation}
 
-	// StateExport returns the mesh's configuration as a mesh.json.
+	// StateExportAll returns the mesh's configuration as a mesh.json.
+	StateExportAll = Call[None, StateExportOut]{"state", "exportAll", "mesh:state:read", Query}
+	// StateDifferences compares the mesh with the watched mesh.json. It returns only changes, and does not check that they can be applied.
+	StateDifferences = Call[None, StateOut]{"state", "differences", "mesh:state:read", Query}
+	// StateExport is like [StateExportAll], but omits the fields that earlier CLIs cannot parse.
 	StateExport = Call[None, StateExportOut]{"state", "export", "mesh:state:read", Query}
 	// StatePlan returns what applying a mesh.json would change.
 	StatePlan = Call[StateIn, StateOut]{"state", "plan", "mesh:state:read", Mutation}

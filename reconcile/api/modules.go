@@ -68,6 +68,7 @@ type BehindOut struct {
 	State     *StateWatched  `json:"state,omitempty"`     // set if a repository's mesh.json is selected
 	Broken    []ModuleStatus `json:"broken,omitempty"`    // modules that cannot be built because their source is invalid or conflicting
 	Updatable []ModuleStatus `json:"updatable,omitempty"` // modules with newer images that are updated only on request
+	Contested []ModuleStatus `json:"contested,omitempty"` // modules that can be built, but whose name an ignored module.json has too
 }
 
 // BehindNode lists the reasons a node is behind.

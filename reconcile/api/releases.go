@@ -68,7 +68,7 @@ type ReleaseIn struct {
 	// Hash is the hash of the reviewed plan. If it is set and outdated, the start fails with a conflict.
 	Hash   string `json:"hash,omitempty"`
 	Reason string `json:"reason,omitempty"` // shown in the history, such as "drain n2"; at most 500 bytes
-	// NoBackup skips the restore point, so a release job or a new outside image cannot be undone.
+	// NoBackup skips the restore point, so the release's changes to data cannot be undone.
 	NoBackup bool `json:"noBackup,omitzero"`
 	// BackupSeconds requires that restore point at any size, and limits its time. By default, the release waits for a point that its
 	// plan lists, however long it takes.
@@ -158,6 +158,8 @@ type ReleaseStep struct {
 	RestorePoint string `json:"restorePoint,omitempty"`
 	// Undo is the command that returns to that point.
 	Undo string `json:"undo,omitempty"`
+	// MaxFileBytes is set if that point leaves out each larger volume or directory.
+	MaxFileBytes int64 `json:"maxFileBytes,omitzero"`
 }
 
 // String describes the step for display.
@@ -167,6 +169,9 @@ func (s ReleaseStep) String() string {
 	case StepProvider:
 		return "prepare " + s.Module + " on " + s.Node
 	case StepSave:
+		if s.MaxFileBytes > 0 {
+			return fmt.Sprintf("save the data of %s to a restore point, except any volume or directory over %dMB", s.Module, s.MaxFileBytes/1e6)
+		}
 		return "save the data of " + s.Module + " to a restore point"
 	case StepJob:
 		return "run " + s.Job + " on " + s.Node
@@ -317,6 +322,22 @@ func LabelSteps(steps []ReleaseStep, kind, reason string) []ReleaseStep {
 		}
 	}
 	return steps
+}
+
+// MergeBatches returns steps for display, with one for each batch. Its Node is the result of joinNodes.
+func MergeBatches(steps []ReleaseStep, joinNodes func([]string) string) (merged []ReleaseStep) {
+	var nodes []string
+	for i, step := range steps {
+		nodes = append(nodes, step.Node)
+		if i+1 < len(steps) && step.Batch > 0 && step.Batch == steps[i+1].Batch {
+			continue
+		}
+		step.Node = joinNodes(nodes)
+		step.Batch = 0
+		merged = append(merged, step)
+		nodes = nil
+	}
+	return merged
 }
 
 // UnplacedReplicas returns the plan's replicas that fit on no node.

@@ -25,4 +25,6 @@ type ModuleRemoval struct {
 	Saves bool `json:"saves,omitzero"`
 	// Undo is the command that brings the module back, once its data has been saved.
 	Undo string `json:"undo,omitempty"`
+	// RestorePoint is the ID of the point that this command restores.
+	RestorePoint string `json:"restorePoint,omitempty"`
 }

@@ -3,6 +3,8 @@ package api
 // StateExportOut holds the mesh's configuration as a mesh.json in canonical order.
 type StateExportOut struct {
 	Document []byte `json:"document"` // content of the mesh.json
+	// Omitted has, for each kind of entry that the caller may not read, the permission that it lacks.
+	Omitted map[string]string `json:"omitted,omitempty"`
 }
 
 // StateIn supplies a mesh.json to plan or apply.
@@ -14,6 +16,8 @@ type StateIn struct {
 	// RelocateStateful allows moving a stateful module to another node, even though its data is not moved
 	// with it.
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
+	// Encrypted holds the SOPS files that Document names, by path.
+	Encrypted map[string][]byte `json:"encrypted,omitempty"`
 }
 
 // StateWatched is the status of the mesh.json file that the operator selected with `mesh repo state`.
@@ -29,6 +33,8 @@ type StateWatched struct {
 type StateApplyIn struct {
 	StateIn
 	Hash string `json:"hash"` // hash of the reviewed plan; an outdated one results in a conflict
+	// Values holds the plaintext of each value in [StateOut.Needed]. No method returns it.
+	Values map[string]string `json:"values,omitempty"`
 }
 
 // StateOut lists the planned or applied changes for a mesh.json.
@@ -37,6 +43,18 @@ type StateOut struct {
 	Changes []StateChange  `json:"changes"`
 	Missing []StateMissing `json:"missing,omitempty"` // nothing is applied unless this is empty
 	Notes   []string       `json:"notes,omitempty"`   // side effects, such as modules added as dependencies
+
+	Commit string `json:"commit,omitempty"` // where the watched file's content was first seen
+	// Kept lists the entries that the file omits, but that pruning does not remove.
+	Kept []StateChange `json:"kept,omitempty"`
+	// Waiting lists the entries that cannot be applied yet. The others are applied without them.
+	Waiting []StateChange `json:"waiting,omitempty"`
+	// Needed lists the values that the caller must decrypt to apply the changes, as FILE#KEY.
+	Needed []string `json:"needed,omitempty"`
+	// Encrypted holds the SOPS files with those values, by path. Only a plan has it, for a caller who may apply.
+	Encrypted map[string][]byte `json:"encrypted,omitempty"`
+	// Unrecorded is set in a plan if the caller should apply even without changes, so that Mesh records what the file states.
+	Unrecorded bool `json:"unrecorded,omitempty"`
 }
 
 // The actions of a [StateChange].
@@ -54,6 +72,9 @@ type StateChange struct {
 	// assignment, or a module name for a suspension.
 	Name   string `json:"name"`
 	Detail string `json:"detail,omitempty"` // what differs, for display
+	Module string `json:"module,omitempty"` // the module that the object belongs to, if any
+	// Reverts is set if a command has changed the object since the last apply.
+	Reverts bool `json:"reverts,omitempty"`
 }
 
 // StateMissing describes a node or module that a mesh.json refers to but that does not exist.

@@ -35,6 +35,8 @@ type Finding struct {
 	Message  string `json:"message"`
 	Fix      string `json:"fix"`             // suggested fix, often a command
 	Count    int    `json:"count,omitempty"` // number of affected items, if the check counts them
+	// Event is the type of the event that alerts about this problem. Without one, a lasting warning or error publishes check.failing.
+	Event string `json:"event,omitempty"`
 }
 
 // VersionInfo identifies the controller's version and mesh.

@@ -35,6 +35,8 @@ type ContextFile struct {
 	Addresses string `json:"addresses,omitempty"`
 	// Ingress is set if URL is that of an ingress, which passes the connection to a controller. A browser cannot use it.
 	Ingress bool `json:"ingress,omitempty"`
+	// IngressAddress is that ingress's IP address and port, in case the name in URL moves to a CDN. No response replaces it.
+	IngressAddress string `json:"ingressAddress,omitempty"`
 	// SSH is a destination for ssh. If no address responds, the CLI connects to ControllerPort on that machine's loopback interface.
 	SSH            string `json:"ssh,omitempty"`
 	ControllerPort int    `json:"controllerPort,omitempty"`
@@ -74,6 +76,7 @@ type Client struct {
 	contextPath string // see [Client.WithContextPath]
 
 	viaIngress      bool
+	ingressAddress  string
 	fallbackAddress atomic.Value // the last result of Fallback
 
 	// Fallback, if set, returns the host:port of a tunnel to the controller. It is called when no other address responds.
@@ -105,6 +108,7 @@ func New(file ContextFile) *Client {
 	}
 	return &Client{
 		url: file.URL, token: file.Token, http: &http.Client{Transport: transport}, controllers: controllers{addresses: file.Addresses}, viaIngress: file.Ingress,
+		ingressAddress: file.IngressAddress,
 	}
 }
 

@@ -38,7 +38,7 @@ func (c *Client) candidates() (urls []string, selected string) {
 	c.controllers.mu.Lock()
 	defer c.controllers.mu.Unlock()
 	urls = []string{c.url}
-	for address := range strings.FieldsSeq(c.controllers.addresses) {
+	for address := range strings.FieldsSeq(c.ingressAddress + " " + c.controllers.addresses) {
 		if url := "https://" + address; !slices.Contains(urls, url) {
 			urls = append(urls, url)
 		}

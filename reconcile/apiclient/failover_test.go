@@ -145,3 +145,16 @@ func TestLearnedControllersAreSavedInTheContextFile(t *testing.T) {
 		}
 	}
 }
+
+func TestIngressAddressIsUsedWhenTheNameLeadsElsewhere(t *testing.T) {
+	t.Parallel()
+	cdn := httptest.NewTLSServer(http.NotFoundHandler())
+	defer cdn.Close()
+	file := startControllers(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") })
+	file.URL = cdn.URL
+	file.IngressAddress = strings.Fields(file.Addresses)[0]
+	file.Addresses = ""
+	if _, err := api.NodeList.Do(t.Context(), newPatientClient(t, file), api.None{}); err != nil {
+		t.Error(err)
+	}
+}

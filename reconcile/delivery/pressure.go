@@ -30,7 +30,7 @@ func (f nodeStatus) pressureFindings() (findings []api.Finding) {
 
 func diskFinding(node string, disk pressure.Disk) api.Finding {
 	finding := api.Finding{
-		Check: "node.disk", Severity: extension.SeverityWarning, Message: "node " + node + ": " + disk.String(),
+		Check: "node.disk", Event: "disk.low", Severity: extension.SeverityWarning, Message: "node " + node + ": " + disk.String(),
 		Fix: "mesh node prune " + node + " and mesh registry retain --grace 0; then delete files with mesh exec, or enlarge the disk",
 	}
 	if disk.Level == pressure.Full || len(disk.Suspended) > 0 {

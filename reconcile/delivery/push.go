@@ -72,6 +72,7 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in 
 	if err := secrets.WarnAboutOtherNodes(ctx, c.Store, out.Nodes); err != nil {
 		return out, err
 	}
+	out.Hash = hashPlan(out.Nodes)
 	if !planner.reviews {
 		return out, nil
 	}
@@ -110,6 +111,11 @@ func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in
 	}
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil { // releases take this lock too
 		return out, err
+	}
+	if in.Exact {
+		if err := d.requireExactPlans(ctx, c.Tx, in); err != nil {
+			return out, err
+		}
 	}
 	var err error
 	if d.releaser == nil {

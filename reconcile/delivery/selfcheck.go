@@ -48,12 +48,18 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 		state := f.overallState(c.Clock.Now())
 		switch state {
 		case api.NodeCloned:
-			findings = append(findings, api.Finding{Check: "node.cloned", Severity: extension.SeverityError, Message: f.duplicateNodeIdentityMessage(), Fix: f.remedyForClonedNode()})
-		case api.NodeSilent, api.NodeNeverHeard:
 			findings = append(findings, api.Finding{
+				Check: "node.cloned", Event: "node.cloned", Severity: extension.SeverityError, Message: f.duplicateNodeIdentityMessage(), Fix: f.remedyForClonedNode(),
+			})
+		case api.NodeSilent, api.NodeNeverHeard:
+			silent := api.Finding{
 				Check: "delivery.silent", Severity: extension.SeverityWarning, Message: "node " + f.Name + " does not report",
 				Fix: reasons.Nodes.Remedy(Silent),
-			})
+			}
+			if state == api.NodeSilent {
+				silent.Event = "node.silent"
+			}
+			findings = append(findings, silent)
 		case api.NodeFailed, api.NodeRefused, api.NodeRolledBack:
 			fix := "mesh node show " + f.Name
 			if module := f.failures.Module(); f.PushedModules[module] != "" && !f.cannotSave(f.Pushed) {
@@ -61,7 +67,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 			}
 			outcome, cause := f.generationOutcome(f.Pushed)
 			findings = append(findings, api.Finding{
-				Check: "delivery.outcome", Severity: extension.SeverityError, Fix: fix,
+				Check: "delivery.outcome", Event: "release.failed", Severity: extension.SeverityError, Fix: fix,
 				Message: "node " + f.Name + ": last apply " + outcome + ": " + cause,
 			})
 		default:
@@ -99,7 +105,7 @@ func (f nodeStatus) failingResourceFindings() []api.Finding {
 			continue
 		}
 		findings = append(findings, api.Finding{
-			Check: "delivery.failing", Severity: extension.SeverityError, Fix: "mesh node show " + f.Name,
+			Check: "delivery.failing", Event: "module.failing", Severity: extension.SeverityError, Fix: "mesh node show " + f.Name,
 			Message: "node " + f.Name + ": " + resource.ID + " is failing: " + resource.Message,
 		})
 	}

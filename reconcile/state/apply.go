@@ -22,6 +22,7 @@ const (
 	NodeNotJoined   = "NodeNotJoined"
 	ModuleUnknown   = "ModuleUnknown"
 	ManifestUnknown = "ManifestUnknown"
+	passwordMissing = "PasswordMissing"
 )
 
 // findMissingReferences lists the unknown nodes, manifests and modules named in a mesh.json. It skips the
@@ -29,7 +30,7 @@ const (
 func findMissingReferences(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, current snapshot, desired schema.Mesh, changes changeSet,
 ) ([]api.StateMissing, error) {
-	var out []api.StateMissing
+	out := findMissingPasswords(changes.managed.waiting)
 	seen := map[string]bool{}
 	for _, n := range current.nodes {
 		seen["node "+n.Name] = true

@@ -29,6 +29,7 @@ type changeSet struct {
 	removals, puts []operation
 	modules        []string // modules that puts refer to
 	addsModules    bool     // a new repository, environment or ref may bring modules that are not known yet
+	managed        managedChanges
 }
 
 // repositoryChange adds or updates a watched repository. The add field is nil if the repository exists and keeps
@@ -41,14 +42,18 @@ type repositoryChange struct {
 }
 
 func (d *changeSet) addChangeToSummary(action, kind, name, detail string) {
-	d.summary = append(d.summary, api.StateChange{Action: action, Kind: kind, Name: name, Detail: detail})
+	d.addModuleChange("", action, kind, name, detail)
+}
+
+func (d *changeSet) addModuleChange(module, action, kind, name, detail string) {
+	d.summary = append(d.summary, api.StateChange{Action: action, Kind: kind, Name: name, Detail: detail, Module: module})
 }
 
 // computeChanges returns the changes that make the current state match a mesh.json. A top-level list that the
 // file omits, such as "assignments", causes no changes.
 func computeChanges(current snapshot, wanted schema.Mesh) changeSet {
-	d := changeSet{summary: []api.StateChange{}, replicaTakenOver: map[string]bool{}}
-	current = current.withoutTransient(wanted)
+	d := changeSet{summary: []api.StateChange{}, replicaTakenOver: map[string]bool{}, managed: managedChanges{needed: map[string]string{}}}
+	current = current.withoutTransient(wanted).withoutInstalled(wanted, slices.Concat(controlPlaneModules, sharedModules))
 	if wanted.Repositories != nil {
 		d.recordRepositoryChanges(current.repositories, wanted.Repositories)
 	}
@@ -191,17 +196,17 @@ func (d *changeSet) recordAssignmentChanges(current []api.Assignment, wanted []s
 		d.replicaTakenOver[w.Module] = d.replicaTakenOver[w.Module] || (known && a.Origin == inventory.OriginPlacer)
 		switch {
 		case !known:
-			d.addChangeToSummary(api.StateAdd, "assignment", name, detail)
+			d.addModuleChange(w.Module, api.StateAdd, "assignment", name, detail)
 		case isManualAssignment(a):
-			d.addChangeToSummary(api.StateUpdate, "assignment", name, detail)
+			d.addModuleChange(w.Module, api.StateUpdate, "assignment", name, detail)
 		default:
-			d.addChangeToSummary(api.StateUpdate, "assignment", name, joinNonEmpty(fmt.Sprintf("now assigned explicitly (was %s)", originDescriptions[a.Origin]), detail))
+			d.addModuleChange(w.Module, api.StateUpdate, "assignment", name, joinNonEmpty(fmt.Sprintf("now assigned explicitly (was %s)", originDescriptions[a.Origin]), detail))
 		}
 	}
 	for _, a := range current {
 		if _, left := existing[a.Module+"@"+a.Node]; left && isManualAssignment(a) {
 			d.unassign = append(d.unassign, api.UnassignIn{Module: a.Module, Node: a.Node})
-			d.addChangeToSummary(api.StateRemove, "assignment", a.Module+"@"+a.Node, "")
+			d.addModuleChange(a.Module, api.StateRemove, "assignment", a.Module+"@"+a.Node, "")
 		}
 	}
 }
@@ -223,13 +228,13 @@ func (d *changeSet) diffSuspendedModules(current, wanted []string) {
 	for _, module := range wanted {
 		if !slices.Contains(current, module) {
 			d.suspend = append(d.suspend, api.ModuleSuspendIn{Module: module, Suspended: true})
-			d.addChangeToSummary(api.StateAdd, "suspension", module, "")
+			d.addModuleChange(module, api.StateAdd, "suspension", module, "")
 		}
 	}
 	for _, module := range current {
 		if !slices.Contains(wanted, module) {
 			d.suspend = append(d.suspend, api.ModuleSuspendIn{Module: module})
-			d.addChangeToSummary(api.StateUpdate, "suspension", module, "builds resumed")
+			d.addModuleChange(module, api.StateUpdate, "suspension", module, "builds resumed")
 		}
 	}
 }

@@ -20,8 +20,9 @@ import (
 
 var containerCounts = list[schema.MeshCount]{
 	kind: "count", identity: []string{"module", "container"}, removal: "returns to the number that the module declares",
-	name: func(entry schema.MeshCount) string { return entry.Module + "/" + entry.Container },
-	put:  putCount, remove: removeCount,
+	module: func(e schema.MeshCount) string { return e.Module },
+	name:   func(entry schema.MeshCount) string { return entry.Module + "/" + entry.Container },
+	put:    putCount, remove: removeCount,
 }
 
 func putCount(ctx context.Context, c *extension.MethodContext, entry schema.MeshCount) error {

@@ -2,7 +2,7 @@
 // mesh.json to the mesh.
 //
 // The file holds only operator decisions, such as watched repositories, assignments, placements and policies.
-// Secrets, previews, automatically added dependencies and modules installed by genesis are not listed, and
+// Credentials, previews, automatically added dependencies and modules installed by genesis are not listed, and
 // their absence from the file does not remove them.
 //
 // Planning applies the file in a savepoint and rolls it back, so it fails for the same reasons that a real apply
@@ -20,6 +20,10 @@
 //     reservations without replicas are temporary and left out.
 //   - Overrides are compared by their effect on each replica, because several documents can describe the same
 //     replicas.
-//   - Lists that the first release lacks are exported only if they have entries, so that its strict parser still
-//     reads other exports.
+//   - Released CLIs parse strictly, so their export method omits the managed lists, and the empty lists that the first
+//     release lacks.
+//   - The managed lists, such as config and roles, are written by calling their own API methods within the apply's
+//     transaction. Their permissions, checks and audit records are therefore those of the commands.
+//   - Each apply records what it stated. That limits pruning, shows which entries a command has changed since, and ties a
+//     secret value to its ciphertext, so that comparing them needs no key.
 package state

@@ -15,9 +15,10 @@ import (
 // domains is keyed by host name and module, so that a name must be removed before another module gets it.
 var domains = list[schema.MeshDomain]{
 	kind: "domain", identity: []string{"host", "module"},
-	name: func(d schema.MeshDomain) string { return d.Host + " of " + d.Module },
+	module: func(e schema.MeshDomain) string { return e.Module },
+	name:   func(d schema.MeshDomain) string { return d.Host + " of " + d.Module },
 	put: func(ctx context.Context, c *extension.MethodContext, d schema.MeshDomain) error {
-		return inventory.AddDomain(ctx, c.Context, c.Tx, api.Domain{Host: d.Host, Module: d.Module, Container: d.Container})
+		return inventory.AddDomain(ctx, c.Context, c.Tx, api.Domain{Host: d.Host, Module: d.Module, Container: d.Container, Redirect: d.Redirect})
 	},
 	remove: func(ctx context.Context, c *extension.MethodContext, d schema.MeshDomain) error {
 		return inventory.RemoveDomain(ctx, c.Context, c.Tx, api.Domain{Host: d.Host, Module: d.Module})
@@ -32,7 +33,7 @@ func (s *snapshot) readDomains(ctx context.Context, tx pgx.Tx) error {
 	}
 	for _, d := range all.Domains {
 		if !d.Default {
-			s.domains = append(s.domains, schema.MeshDomain{Host: d.Host, Module: d.Module, Container: d.Container})
+			s.domains = append(s.domains, schema.MeshDomain{Host: d.Host, Module: d.Module, Container: d.Container, Redirect: d.Redirect})
 		}
 	}
 	return err

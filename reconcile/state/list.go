@@ -22,7 +22,8 @@ type list[E any] struct {
 	identity []string                                                             // the JSON fields that name covers
 	put      func(ctx context.Context, c *extension.MethodContext, entry E) error // creates or replaces
 	remove   func(ctx context.Context, c *extension.MethodContext, entry E) error
-	removal  string // the consequence of a removal, for the plan
+	module   func(E) string // nil if the entries belong to no module
+	removal  string         // the consequence of a removal, for the plan
 }
 
 // diff records the operations that turn current into wanted. A nil wanted list changes nothing.
@@ -42,28 +43,35 @@ func (l list[E]) diff(d *changeSet, current, wanted []E) {
 			action, before = api.StateUpdate, flatten(previous, l.identity...)
 		}
 		if detail := describeFieldChanges(before, flatten(entry, l.identity...)); detail != "" || !known {
-			d.addChangeToSummary(action, l.kind, l.name(entry), detail)
+			d.addModuleChange(moduleOf(l.module, entry), action, l.kind, l.name(entry), detail)
 			d.puts = append(d.puts, func(ctx context.Context, c *extension.MethodContext) error {
-				return l.nameError(entry, l.put(ctx, c, entry))
+				return nameError(l.kind, l.name(entry), l.put(ctx, c, entry))
 			})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(unlisted)) {
-		d.addChangeToSummary(api.StateRemove, l.kind, name, l.removal)
+		d.addModuleChange(moduleOf(l.module, unlisted[name]), api.StateRemove, l.kind, name, l.removal)
 		d.removals = append(d.removals, func(ctx context.Context, c *extension.MethodContext) error {
-			return l.nameError(unlisted[name], l.remove(ctx, c, unlisted[name]))
+			return nameError(l.kind, name, l.remove(ctx, c, unlisted[name]))
 		})
 	}
 }
 
+func moduleOf[E any](module func(E) string, entry E) string {
+	if module == nil {
+		return ""
+	}
+	return module(entry)
+}
+
 // nameError tells the operator which entry was refused.
-func (l list[E]) nameError(entry E, err error) error {
+func nameError(kind, name string, err error) error {
 	var refusal *api.Error
 	if !errors.As(err, &refusal) {
 		return err
 	}
 	named := *refusal
-	named.Message = l.kind + " " + l.name(entry) + ": " + refusal.Message
+	named.Message = kind + " " + name + ": " + refusal.Message
 	return &named
 }
 
@@ -108,6 +116,6 @@ func reject[E any](entries []E, matches func(E) bool) (rest []E) {
 	return rest
 }
 
-func without(names, excluded []string) []string {
-	return reject(names, func(name string) bool { return slices.Contains(excluded, name) })
+func without[E comparable](entries, excluded []E) []E {
+	return reject(entries, func(entry E) bool { return slices.Contains(excluded, entry) })
 }

@@ -15,8 +15,9 @@ import (
 
 var shares = list[schema.MeshShare]{
 	kind: "share", identity: []string{"module", "provision"}, removal: "returns to its own database, which may be empty",
-	name: func(s schema.MeshShare) string { return s.Module + " " + s.Provision },
-	put:  putShare,
+	module: func(e schema.MeshShare) string { return e.Module },
+	name:   func(s schema.MeshShare) string { return s.Module + " " + s.Provision },
+	put:    putShare,
 	remove: func(ctx context.Context, c *extension.MethodContext, s schema.MeshShare) error {
 		return putShare(ctx, c, schema.MeshShare{Module: s.Module, Provision: s.Provision})
 	},
@@ -58,7 +59,7 @@ func (d *changeSet) diffStopped(current, wanted []string) {
 		return
 	}
 	set := func(module string, stopped bool, detail string) {
-		d.addChangeToSummary(api.StateUpdate, "module", module, detail)
+		d.addModuleChange(module, api.StateUpdate, "module", module, detail)
 		d.puts = append(d.puts, func(ctx context.Context, c *extension.MethodContext) error {
 			return inventory.SetStopped(ctx, c.Context, c.Tx, module, stopped)
 		})

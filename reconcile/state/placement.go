@@ -76,11 +76,11 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 		}
 		before, after := current.replicas[p.Name()].align(before, p)
 		if !known {
-			d.addChangeToSummary(api.StateAdd, "placement", p.Name(), describeFieldChanges(nil, flattenPlacement(p)))
+			d.addModuleChange(p.Module, api.StateAdd, "placement", p.Name(), describeFieldChanges(nil, flattenPlacement(p)))
 		} else if detail := describeFieldChanges(flattenPlacement(before), flattenPlacement(after)); detail != "" {
-			d.addChangeToSummary(api.StateUpdate, "placement", p.Name(), detail)
+			d.addModuleChange(p.Module, api.StateUpdate, "placement", p.Name(), detail)
 		} else if d.replicaTakenOver[p.Module] {
-			d.addChangeToSummary(api.StateUpdate, "placement", p.Name(), "replace the replica that is now assigned explicitly")
+			d.addModuleChange(p.Module, api.StateUpdate, "placement", p.Name(), "replace the replica that is now assigned explicitly")
 		} else {
 			continue
 		}
@@ -89,7 +89,7 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 	for _, p := range current.placements {
 		if _, left := existing[p.Name()]; left {
 			d.unplace = append(d.unplace, api.PlaceIn{Module: p.Module, Pool: p.Pool, Tenant: p.Tenant, Replicas: new(int)})
-			d.addChangeToSummary(api.StateRemove, "placement", p.Name(), "")
+			d.addModuleChange(p.Module, api.StateRemove, "placement", p.Name(), "")
 		}
 	}
 }

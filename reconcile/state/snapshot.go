@@ -22,6 +22,7 @@ import (
 type snapshot struct {
 	readAt        time.Time
 	repositories  []api.Repository // nil (unknown) if no catalogue has started yet
+	ownRepository string           // URL of Mesh's own source
 	nodes         []inventory.NodeRow
 	assignments   []api.Assignment // includes automatic assignments
 	placements    []schema.MeshPlacement
@@ -69,6 +70,9 @@ func readCurrentMeshConfig(ctx context.Context, c *extension.Context, tx pgx.Tx)
 			current.repositories = nil
 		}
 	}
+	if err := current.readOwnRepository(ctx, tx); err != nil {
+		return current, err
+	}
 	if current.nodes, err = inventory.Nodes(ctx, tx); err != nil {
 		return current, err
 	}
@@ -93,7 +97,7 @@ func readCurrentMeshConfig(ctx context.Context, c *extension.Context, tx pgx.Tx)
 // toMeshDocument returns the operator-managed part of the snapshot as a mesh.json. Lists that older
 // versions of Mesh cannot parse are omitted if they are empty.
 func (s snapshot) toMeshDocument() schema.Mesh {
-	s = s.withoutTransient(schema.Mesh{})
+	s = s.withoutTransient(schema.Mesh{}).withoutInstalled(schema.Mesh{}, controlPlaneModules)
 	m := schema.Mesh{
 		Schema: schema.Version, Nodes: []schema.MeshNode{},
 		Assignments: []schema.MeshAssignment{}, Placements: append([]schema.MeshPlacement{}, s.placements...), Suspended: append([]string{}, s.suspended...),

@@ -2,24 +2,31 @@ package state
 
 import (
 	"context"
+	"embed"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/mesh-control/mesh/internal/sopsfile"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
 
+//go:embed migrations/*.sql
+var migrations embed.FS
+
 // Extension returns the extension to register with the controller.
 func Extension() extension.Extension {
 	return extension.Extension{
-		Name:      "state",
-		Requires:  []string{"inventory", "builds", "capacity"},
-		Catalog:   extension.Catalog{Actions: []string{api.StateExport.Action, api.StateApply.Action}},
-		SelfCheck: checkWatchedMeshJSON,
+		Name:       "state",
+		Requires:   []string{"inventory", "builds", "capacity"},
+		Migrations: extension.Migrations(migrations, "state"),
+		Catalog:    extension.Catalog{Actions: []string{api.StateExport.Action, api.StateApply.Action}},
+		SelfCheck:  checkWatchedMeshJSON,
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
 				extension.Handle(api.StateExport, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.StateExportOut, error) {
@@ -27,9 +34,20 @@ func Extension() extension.Extension {
 					if err != nil {
 						return api.StateExportOut{}, err
 					}
+					for i := range current.domains {
+						current.domains[i].Redirect = "" // earlier CLIs cannot parse it
+					}
 					text, err := current.toMeshDocument().Text()
 					return api.StateExportOut{Document: text}, err
 				}),
+				extension.Handle(api.StateExportAll, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.StateExportOut, error) {
+					v, err := readView(ctx, c)
+					if err != nil {
+						return api.StateExportOut{}, err
+					}
+					return v.export(ctx)
+				}),
+				extension.Handle(api.StateDifferences, extension.Options{Filtered: true}, listDifferences),
 				extension.Handle(api.StatePlan, extension.Options{}, planMeshDocument),
 				extension.Handle(api.StateApply, extension.Options{}, handleStateApplyRequest),
 			}
@@ -40,16 +58,34 @@ func Extension() extension.Extension {
 // planMeshDocument previews the changes that a mesh.json would make, by applying it in a savepoint and
 // rolling back.
 func planMeshDocument(ctx context.Context, c *extension.MethodContext, in api.StateIn) (api.StateOut, error) {
+	desired, err := loadRequestedMeshJSON(ctx, c.Tx, in)
+	if err != nil {
+		return api.StateOut{}, err
+	}
 	tx, err := c.Tx.Begin(ctx)
 	if err != nil {
 		return api.StateOut{}, fmt.Errorf("open database savepoint for a dry run of mesh.json: %w", err)
 	}
-	out, err := applyMeshJSON(ctx, c, tx, in)
+	out, err := applyMeshJSON(ctx, &extension.MethodContext{Context: c.Context, Tx: tx, Caller: c.Caller}, desired, api.StateApplyIn{StateIn: in}, true)
 	return out, errors.Join(err, tx.Rollback(ctx))
 }
 
+// Rehearse is like the method [api.StatePlan], but leaves the changes in c.Tx, with random secret values. It checks no permission
+// to write, so the caller must roll the transaction back.
+func Rehearse(ctx context.Context, c *extension.MethodContext, file *builds.MeshFile, prune bool) (api.StateOut, error) {
+	desired, err := decodeMeshFile(file)
+	if err != nil {
+		return api.StateOut{}, err
+	}
+	return applyMeshJSON(ctx, c, desired, api.StateApplyIn{StateIn: api.StateIn{Prune: prune}}, true)
+}
+
 func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in api.StateApplyIn) (api.StateOut, error) {
-	out, err := applyMeshJSON(ctx, c, c.Tx, in.StateIn)
+	desired, err := loadRequestedMeshJSON(ctx, c.Tx, in.StateIn)
+	if err != nil {
+		return api.StateOut{}, err
+	}
+	out, err := applyMeshJSON(ctx, c, desired, in, false)
 	if err != nil {
 		return out, err
 	}
@@ -60,53 +96,74 @@ func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in
 		}
 		return out, &api.Error{Code: api.CodeBlocked, Message: strings.Join(names, "; "), Remedy: out.Missing[0].Remedy}
 	}
-	if out.Hash != in.Hash {
-		return out, &api.Error{
-			Code: api.CodeConflict, Message: "the mesh changed after the plan was shown; nothing was applied", Remedy: "review the new plan and apply again",
-		}
-	}
 	return out, nil
 }
 
-// applyMeshJSON updates the mesh to match a mesh.json. It changes nothing if the file refers to a node,
-// module or manifest that does not exist.
-func applyMeshJSON(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, in api.StateIn) (api.StateOut, error) {
-	desired, err := loadRequestedMeshJSON(ctx, tx, in)
-	if err != nil {
-		return api.StateOut{}, err
-	}
-	if err := lockAssignmentsAndNodes(ctx, tx); err != nil {
-		return api.StateOut{}, err
-	}
-	current, err := readCurrentMeshConfig(ctx, c.Context, tx)
-	if err != nil {
-		return api.StateOut{}, err
-	}
-	changes := computeChanges(current, *desired)
-	out := api.StateOut{Changes: changes.summary}
-	if out.Hash, err = hashPlan(changes.summary, in.Prune); err != nil {
-		return out, err
-	}
-	if out.Missing, err = findMissingReferences(ctx, c.Context, tx, current, *desired, changes); err != nil || len(out.Missing) > 0 {
-		return out, err
-	}
-	before, err := nodesByModule(ctx, tx)
-	if err != nil {
-		return out, err
-	}
-	for i := range changes.place {
-		changes.place[i].RelocateStateful = in.RelocateStateful
-	}
-	if out.Notes, err = changes.applyChanges(ctx, c, tx, in.Prune); err != nil || in.RelocateStateful {
-		return out, err
-	}
-	return out, refuseStatefulMoves(ctx, tx, before)
+var errPlanChanged = &api.Error{
+	Code: api.CodeConflict, Message: "the mesh changed after the plan was shown; nothing was applied", Remedy: "review the new plan and apply again",
 }
 
-func hashPlan(changes []api.StateChange, prune bool) (string, error) {
-	text, err := schema.Canonical(struct {
-		Changes []api.StateChange `json:"changes"`
-		Prune   bool              `json:"prune"`
-	}{changes, prune})
-	return schema.Digest(text), err
+// applyMeshJSON updates the mesh to match a mesh.json. It changes nothing if the file refers to a node, module or manifest that
+// does not exist. A dry run needs no hash, secret values or permission to write, and the caller must roll it back.
+func applyMeshJSON(ctx context.Context, c *extension.MethodContext, desired *document, in api.StateApplyIn, dryRun bool) (out api.StateOut, _ error) {
+	if err := lockAssignmentsAndNodes(ctx, c.Tx); err != nil {
+		return out, err
+	}
+	v, err := readView(ctx, c)
+	if err != nil {
+		return out, err
+	}
+	for _, config := range desired.Config { // a plan without changes would confirm a guessed value
+		if err := v.require(ctx, api.ConfigList.Action, config.Module); err != nil {
+			return out, err
+		}
+	}
+	changes, err := v.compare(ctx, desired)
+	if err != nil {
+		return out, err
+	}
+	if out, err = describePlan(ctx, v, desired, changes, in.Prune); err != nil {
+		return out, err
+	}
+	if len(out.Missing) > 0 {
+		return out, nil
+	}
+	if out.Notes, err = changes.applyWithoutMovingData(ctx, c, in.StateIn); err != nil {
+		return out, err
+	}
+	if !dryRun && out.Hash != in.Hash {
+		return out, errPlanChanged
+	}
+	w := newWriter(v, in.Values, dryRun)
+	if err := w.apply(ctx, changes.managed, in.Prune); err != nil {
+		return out, err
+	}
+	out.Notes = append(out.Notes, w.notes...)
+	recorded, err := v.applied.store(ctx, c.Tx, desired.Mesh)
+	out.Unrecorded = dryRun && recorded && v.mayApply
+	if !dryRun {
+		out.Encrypted = nil
+	}
+	return out, err
+}
+
+func describePlan(ctx context.Context, v *view, desired *document, changes changeSet, prune bool) (api.StateOut, error) {
+	out := api.StateOut{
+		Changes: changes.summary, Commit: desired.commit, Kept: changes.managed.kept, Waiting: changes.managed.waiting,
+		Needed: slices.Sorted(maps.Keys(changes.managed.needed)),
+	}
+	if v.mayApply {
+		out.Encrypted = map[string][]byte{}
+		for _, reference := range out.Needed {
+			file, _ := sopsfile.Split(reference)
+			out.Encrypted[file] = desired.files.Contents[file]
+		}
+	}
+	text, err := schema.Canonical([]any{changes.summary, changes.managed.needed, prune})
+	if err != nil {
+		return out, err
+	}
+	out.Hash = schema.Digest(text)
+	out.Missing, err = findMissingReferences(ctx, v.Context, v.Tx, v.current, desired.Mesh, changes)
+	return out, err
 }

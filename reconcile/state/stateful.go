@@ -7,9 +7,33 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
+
+// applyWithoutMovingData applies the changes, and fails if that moves a stateful module without the operator's consent.
+func (d changeSet) applyWithoutMovingData(ctx context.Context, c *extension.MethodContext, in api.StateIn) ([]string, error) {
+	if len(d.summary) == 0 {
+		return nil, nil
+	}
+	before, err := nodesByModule(ctx, c.Tx)
+	if err != nil {
+		return nil, err
+	}
+	for i := range d.place {
+		d.place[i].RelocateStateful = in.RelocateStateful
+	}
+	notes, err := d.applyChanges(ctx, c, c.Tx, in.Prune)
+	if err != nil {
+		return nil, err
+	}
+	if in.RelocateStateful {
+		return notes, nil
+	}
+	return notes, refuseStatefulMoves(ctx, c.Tx, before)
+}
 
 // nodesByModule returns the nodes that each module runs on. It includes modules that Mesh is about to assign
 // automatically as dependencies.

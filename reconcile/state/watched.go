@@ -3,6 +3,7 @@ package state
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -30,10 +31,32 @@ func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, erro
 		return nil, err
 	}
 	return out, c.Transact(ctx, func(tx pgx.Tx) error {
-		current, err := readCurrentMeshConfig(ctx, c, tx)
-		out.Differences = len(computeChanges(current, *desired).summary)
+		changes, err := compareWith(ctx, &extension.MethodContext{Context: c, Tx: tx, Caller: unrestricted("")}, desired)
+		out.Differences = len(changes.summary) + len(changes.managed.waiting)
 		return err
 	})
+}
+
+func compareWith(ctx context.Context, c *extension.MethodContext, desired *document) (changeSet, error) {
+	v, err := readView(ctx, c)
+	if err != nil {
+		return changeSet{}, err
+	}
+	return v.compare(ctx, desired)
+}
+
+func listDifferences(ctx context.Context, c *extension.MethodContext, _ api.None) (out api.StateOut, _ error) {
+	desired, err := loadRequestedMeshJSON(ctx, c.Tx, api.StateIn{Behind: true})
+	if _, refused := errors.AsType[*api.Error](err); refused { // the message can quote the entries of other modules
+		return out, &api.Error{Code: api.CodeNotFound, Message: "no valid mesh.json is watched", Remedy: "mesh behind"}
+	}
+	if err != nil {
+		return out, err
+	}
+	changes, err := compareWith(ctx, c, desired)
+	out.Commit = desired.commit
+	out.Changes = extension.KeepModules(c.Scope, changes.summary, func(change api.StateChange) string { return change.Module })
+	return out, err
 }
 
 // checkWatchedMeshJSON warns if the mesh.json in the repository selected by `mesh repo state` is unusable.
@@ -49,23 +72,28 @@ func checkWatchedMeshJSON(ctx context.Context, c *extension.Context) ([]api.Find
 }
 
 // decodeMeshFile decodes a mesh.json that the catalogue has already validated.
-func decodeMeshFile(file *builds.MeshFile) (*schema.Mesh, error) {
+func decodeMeshFile(file *builds.MeshFile) (*document, error) {
 	desired := &schema.Mesh{}
 	if err := json.Unmarshal(file.Document, desired); err != nil {
 		return nil, fmt.Errorf("decode mesh.json from repository %s: %w", file.Repository, err)
 	}
-	return desired, nil
+	d, err := newDocument(desired, file.Encrypted)
+	if err != nil {
+		return nil, err
+	}
+	d.commit = file.Commit
+	return d, nil
 }
 
 // loadRequestedMeshJSON returns the mesh.json included in the request. If in.Behind is set, it instead loads
 // mesh.json from the repository that the operator selected with `mesh repo state`.
-func loadRequestedMeshJSON(ctx context.Context, q inventory.Queryer, in api.StateIn) (*schema.Mesh, error) {
+func loadRequestedMeshJSON(ctx context.Context, q inventory.Queryer, in api.StateIn) (*document, error) {
 	if !in.Behind {
 		desired, err := schema.ParseMesh(in.File, in.Document)
 		if err != nil {
 			return nil, &api.Error{Code: api.CodeInvalidInput, Message: err.Error()}
 		}
-		return desired, nil
+		return newDocument(desired, in.Encrypted)
 	}
 	file, err := builds.ReadMeshFile(ctx, q)
 	switch {

@@ -1,0 +1,66 @@
+package delivery
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/work"
+)
+
+// maxRehearsalRounds ends the compositions of nodes that keep invalidating each other.
+const maxRehearsalRounds = 8
+
+// Rehearse composes the nodes that tx has invalidated, and returns the plan of a push, with the nodes of each changed module.
+// sections has an entry for each node. The caller must roll tx back.
+func (d *Delivery) Rehearse(
+	ctx context.Context, c *extension.Context, tx pgx.Tx, sections map[string]extension.Section,
+) (plans []api.NodePlan, changed map[string][]string, _ error) {
+	nodes := slices.Sorted(maps.Keys(sections))
+	stale, err := work.Pending(ctx, tx, work.Filter{Kinds: map[string][]string{extension.ComposeKind: nodes}})
+	if err != nil {
+		return nil, nil, err
+	}
+	for round := 0; len(stale) > 0 && round < maxRehearsalRounds; round++ {
+		if stale, err = d.composeNow(ctx, c, tx, sections, stale); err != nil {
+			return nil, nil, err
+		}
+	}
+	// Releases in progress will have ended by the time of the push, so they hold nothing back.
+	planner := &pushPlanner{q: tx, reviews: true}
+	changed = map[string][]string{}
+	for batch := range slices.Chunk(nodes, batchSize) {
+		planned, err := planner.planBatch(ctx, batch, true)
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, node := range planned {
+			plans = append(plans, node.plan)
+			for _, module := range node.reviewed.Changed {
+				changed[module] = append(changed[module], node.plan.Node)
+			}
+		}
+	}
+	return plans, changed, nil
+}
+
+// composeNow does the work of the node.compose reconciler in tx, and returns the nodes that this invalidates.
+func (d *Delivery) composeNow(ctx context.Context, c *extension.Context, tx pgx.Tx, sections map[string]extension.Section, nodes []string) (stale []string, _ error) {
+	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
+	inputs, err := readComposeInputs(ctx, tx, nodes)
+	if err != nil {
+		return nil, err
+	}
+	for _, node := range nodes {
+		others, err := composeFromInputs(ctx, tx, d.config.Secrets, c.Devices, sections[node], inputs, node)
+		if err != nil {
+			return nil, err
+		}
+		stale = append(stale, others...)
+	}
+	return stale, nil
+}
