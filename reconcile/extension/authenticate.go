@@ -119,7 +119,9 @@ func LockOperatorToken(ctx context.Context, tx pgx.Tx, name string, tokenHash []
 
 // SetOperatorToken replaces an operator's token and its expiry.
 func SetOperatorToken(ctx context.Context, tx pgx.Tx, name, token string, expires *time.Time) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.operators SET token_sha256 = $2, expires = $3 WHERE name = $1`, name, TokenHash(token), expires)
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.operators SET token_sha256 = $2, expires = $3, renewed = CASE WHEN expires = $3 THEN renewed ELSE mesh.mesh_now() END WHERE name = $1`,
+		name, TokenHash(token), expires)
 	if err != nil {
 		return fmt.Errorf("replace the token for operator %s: %w", name, err)
 	}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	_ "embed"
+	"embed"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -22,18 +22,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/work"
 )
 
-var (
-	//go:embed migrations/0010_outbox.sql
-	outboxMigration string
-	//go:embed migrations/0011_operators.sql
-	operatorsMigration string
-	//go:embed migrations/0012_tenants.sql
-	tenantsMigration string
-	//go:embed migrations/0013_audit.sql
-	auditMigration string
-	//go:embed migrations/0014_restores.sql
-	restoresMigration string
-)
+//go:embed migrations/*.sql
+var coreMigrationFiles embed.FS
 
 // Schema is the database schema that the controller owns.
 const Schema = "mesh"
@@ -184,13 +174,7 @@ func withDefaults(c Config) Config {
 }
 
 func coreMigrations() []store.Migration {
-	return append(work.Migrations(),
-		store.Migration{Name: "core/0010_outbox", SQL: outboxMigration},
-		store.Migration{Name: "core/0011_operators", SQL: operatorsMigration},
-		store.Migration{Name: "core/0012_tenants", SQL: tenantsMigration},
-		store.Migration{Name: "core/0013_audit", SQL: auditMigration},
-		store.Migration{Name: "core/0014_restores", SQL: restoresMigration},
-	)
+	return append(work.Migrations(), store.Embedded(coreMigrationFiles, "core")...)
 }
 
 func (h *Host) registerAPIMethods(r *registration, e Extension) {

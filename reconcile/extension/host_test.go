@@ -283,11 +283,11 @@ func TestReconcilerReceivesFencedContext(t *testing.T) {
 	e := extensionWithReconciler("worker", Reconciler{Name: "worker.kind", ShardBy: ShardNode, Run: func(ctx context.Context, r *Run, k string) (string, error) {
 		run, key = r, k
 		return Done, r.Transact(ctx, func(tx pgx.Tx) error {
-			// The reconciler's transaction must lock the lease row, so that no other worker can take the
+			// The reconciler's transaction must lock the lease, so that no other worker can take the
 			// lease over.
 			var locked int
 			err := tx.QueryRow(ctx,
-				`SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND relation = 'mesh.leases'::regclass AND mode = 'RowShareLock'`).Scan(&locked)
+				`SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'advisory' AND mode = 'ShareLock'`).Scan(&locked)
 			if locked != 1 {
 				t.Error("Transact did not fence")
 			}

@@ -77,6 +77,7 @@ type apiCall struct {
 	in        any
 	resources []Resource
 	scope     Scope // set only for a filtered method
+	iam       IAM   // replaces the host's, if set
 
 	awaitAuditNumber func() error // waits until auditNumber and auditTime are set
 	auditNumber      int64

@@ -1,6 +1,11 @@
 package extension
 
 import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 )
@@ -26,4 +31,30 @@ func FuzzParseRetryAfter(f *testing.F) {
 			t.Errorf("parseRetryAfter(%q) = %s, want no negative duration", header, got)
 		}
 	})
+}
+
+func TestPostShowsTheCauseOfARefusal(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ body, want string }{
+		"no body":            {"", ""},
+		"a cause":            {"no_text\n", ": no_text"},
+		"the path":           {"Cannot POST /hooks/path-secret?key=query-secret", ": Cannot POST /…?key=…"},
+		"credentials":        {"path-secret or header-secret is unknown", ": … or … is unknown"},
+		"control characters": {"a\x00\xff\r\n\x1bb", ": a b"},
+		"a long page":        {strings.Repeat("é", 1000), ": " + strings.Repeat("é", 200)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.WriteHeader(http.StatusBadRequest)
+				io.WriteString(w, c.body)
+			}))
+			defer server.Close()
+			request, _ := http.NewRequest(http.MethodPost, server.URL+"/hooks/path-secret?key=query-secret", nil)
+			request.Header.Set("Authorization", "Bearer header-secret")
+			err := Post(request)
+			if want := "server returned 400 Bad Request" + c.want; !errors.Is(err, Refused{Status: http.StatusBadRequest}) || err.Error() != want {
+				t.Errorf("error = %q, want %q", err, want)
+			}
+		})
+	}
 }

@@ -133,9 +133,13 @@ func (c *apiCall) authorize(ctx context.Context) error {
 	if options.Open || options.Own {
 		return nil
 	}
-	scoped, ok := c.host.context.IAM.(ScopedIAM)
+	iam := c.iam
+	if iam == nil {
+		iam = c.host.context.IAM
+	}
+	scoped, ok := iam.(ScopedIAM)
 	if !options.Filtered || !ok {
-		return decide(ctx, c.host.context.IAM, c.caller, action, c.resources...)
+		return decide(ctx, iam, c.caller, action, c.resources...)
 	}
 	scopes, err := scoped.Scopes(ctx, c.caller, action)
 	if err != nil {

@@ -9,7 +9,7 @@
 // commits once for many keys, and an idle one commits immediately.
 //
 // A lease has an epoch that increases with each takeover. Every reconciler transaction is fenced: it starts
-// by locking the lease's row FOR SHARE at the expected epoch ([Leases.Fence]). A takeover updates that row,
+// by taking a shared advisory lock and checking the epoch ([Leases.Fence]). A takeover needs that lock exclusively,
 // so it cannot happen until the transaction ends, and a former holder cannot commit no matter how long it was
 // paused. Only the database's clock (mesh_now) decides whether a lease has expired.
 //
@@ -18,6 +18,12 @@
 //
 // Workers are woken in-process and by NOTIFY, and poll as a fallback. A lost wake-up costs one poll interval,
 // and a lost row is restored by the periodic resync.
+//
+// # Periodic keys
+//
+// A periodic run that finds nothing to do writes nothing. The fence's lock is not in the WAL, and a serving worker times
+// frequent keys in memory. Their rows are due five minutes later, as a fallback for a controller of an earlier release.
+// A worker that takes over such a key runs it within one period. Requests and failures are always stored.
 //
 // # Use of PostgreSQL
 //

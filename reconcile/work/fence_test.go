@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/mesh-control/mesh/internal/store"
@@ -22,7 +23,7 @@ import (
 
 // The child process's lease TTL and idle transaction timeout. The timeout is much longer, so that the child's
 // transaction stays open after its lease expires. In that window, only the transaction's lock on the lease
-// row stops another worker from taking the lease.
+// stops another worker from taking the lease.
 const (
 	childTTL  = time.Second
 	childIdle = 6 * time.Second
@@ -79,7 +80,7 @@ func insertSideEffectRow(tx pgx.Tx, worker, key string, epoch int64) error {
 // second worker take over the expired lease, and resumes the first.
 //
 // The pause happens either before or during a transaction. An open transaction delays the takeover, because
-// it locks the lease row FOR SHARE.
+// it holds the lease's lock.
 func TestWorkerPausedPastLeaseCannotCommit(t *testing.T) {
 	t.Parallel()
 	for _, breakpoint := range []string{"within", "before"} {
@@ -380,5 +381,82 @@ func TestAfterCommitDoesNotRunOnRollback(t *testing.T) {
 	})
 	if !errors.Is(outer, failure) || inner != nil || ran != 0 {
 		t.Fatalf("hook ran %d times (%v, %v), want never", ran, outer, inner)
+	}
+}
+
+// newExpiredLease returns a lease "vault" that its holder can still fence on, and that another can take over.
+func (b *fixture) newExpiredLease() (holder *Leases, epoch int64) {
+	b.t.Helper()
+	holder = NewLeases(b.Pool, "one", time.Hour)
+	epoch, ok, err := holder.Acquire(b.t.Context(), "vault", time.Minute)
+	if err != nil || !ok {
+		b.t.Fatalf("Acquire() = %v, %v; want the lease", ok, err)
+	}
+	b.advanceClock(time.Hour)
+	return holder, epoch
+}
+
+func (b *fixture) begin(level pgx.TxIsoLevel) pgx.Tx {
+	b.t.Helper()
+	tx, err := b.BeginTx(b.t.Context(), pgx.TxOptions{IsoLevel: level})
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	b.t.Cleanup(func() { _ = tx.Rollback(context.Background()) })
+	return tx
+}
+
+func TestFenceBlocksTakeoverWithoutWriting(t *testing.T) {
+	t.Parallel()
+	b := newFixture(t)
+	holder, epoch := b.newExpiredLease()
+	tx := b.begin(pgx.ReadCommitted)
+	if err := holder.Fence(t.Context(), tx, "vault", epoch); err != nil {
+		t.Fatal(err)
+	}
+	var wrote bool
+	if err := tx.QueryRow(t.Context(), `SELECT pg_current_xact_id_if_assigned() IS NOT NULL`).Scan(&wrote); err != nil || wrote {
+		t.Errorf("the transaction has written = %v, %v; want false", wrote, err)
+	}
+	successor := NewLeases(b.Pool, "two", time.Hour)
+	if _, ok, err := successor.Acquire(t.Context(), "vault", time.Minute); err != nil || ok {
+		t.Fatalf("Acquire() during the transaction = %v, %v; want false", ok, err)
+	}
+	if err := tx.Commit(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if next, _, err := successor.Acquire(t.Context(), "vault", time.Minute); err != nil || next != epoch+1 {
+		t.Errorf("Acquire() after the transaction = epoch %d, %v; want %d", next, err, epoch+1)
+	}
+}
+
+func TestFenceFailsAfterWaitingForTakeover(t *testing.T) {
+	t.Parallel()
+	for level, isRefusal := range map[pgx.TxIsoLevel]func(error) bool{
+		pgx.ReadCommitted: func(err error) bool { return errors.Is(err, ErrFenced) },
+		pgx.RepeatableRead: func(err error) bool {
+			failure, ok := errors.AsType[*pgconn.PgError](err)
+			return ok && failure.Code == "40001" // serialization_failure
+		},
+	} {
+		t.Run(string(level), func(t *testing.T) {
+			b := newFixture(t)
+			holder, epoch := b.newExpiredLease()
+			takeover := b.begin(pgx.ReadCommitted)
+			if _, err := takeover.Exec(t.Context(), leaseTakeSQL, []string{"vault"}, "two", time.Minute, nil); err != nil {
+				t.Fatal(err)
+			}
+			tx := b.begin(level)
+			pid := tx.Conn().PgConn().PID()
+			result := make(chan error, 1)
+			go func() { result <- holder.Fence(t.Context(), tx, "vault", epoch) }()
+			eventually(t, "the fence waits", func() bool { return queryValue[bool](b, `SELECT pg_blocking_pids($1) <> '{}'`, pid) })
+			if err := takeover.Commit(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if err := <-result; !isRefusal(err) {
+				t.Errorf("Fence() = %v, want a refusal", err)
+			}
+		})
 	}
 }

@@ -2,7 +2,7 @@ package work
 
 import (
 	"context"
-	_ "embed"
+	"embed"
 	"fmt"
 	"hash/fnv"
 	"slices"
@@ -23,10 +23,8 @@ const Shards = 256
 const channel = "mesh_work"
 
 var (
-	//go:embed migrations/0001_work.sql
-	workMigration string
-	//go:embed migrations/0002_worker_leases.sql
-	workerLeasesMigration string
+	//go:embed migrations/*.sql
+	migrations embed.FS
 	//go:embed sql/enqueue.sql
 	enqueueSQL string
 	//go:embed sql/seed.sql
@@ -35,12 +33,7 @@ var (
 
 // Migrations returns the work queue's database migrations. Their names have the prefix "core/" because they
 // belong to no extension.
-func Migrations() []store.Migration {
-	return []store.Migration{
-		{Name: "core/0001_work", SQL: workMigration},
-		{Name: "core/0002_worker_leases", SQL: workerLeasesMigration},
-	}
-}
+func Migrations() []store.Migration { return store.Embedded(migrations, "core") }
 
 // ShardOf returns the shard of a key: its 32-bit FNV-1a hash modulo [Shards].
 func ShardOf(key string) int {

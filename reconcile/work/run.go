@@ -24,7 +24,8 @@ var (
 var errPanic = errors.New("panic")
 
 // reconcileItem runs the reconciler for one queue item. A finished, non-periodic item is sent to the toAck
-// channel, to be deleted from the queue in a batch. Any other outcome is recorded immediately.
+// channel, to be deleted from the queue in a batch. A timer's successful run leaves no record. Any other outcome
+// is recorded immediately.
 func (r *Runner) reconcileItem(ctx context.Context, l *reconcilerState, c queueItem, toAck chan<- queueItem) {
 	// The lease may have been lost while the item waited for a free concurrency slot.
 	if held, ok := r.member.activeLease(c.lease); !ok || held != c.held {
@@ -63,11 +64,16 @@ func (r *Runner) reconcileItem(ctx context.Context, l *reconcilerState, c queueI
 			"attempts", c.attempts+1, "error", err)
 	}
 	r.config.Observe(l.Name, outcome, time.Since(started))
-	if _, periodic := l.repeatInterval(c.key); outcome == Done && !periodic {
+	every, periodic := l.repeatInterval(c.key)
+	l.timers.reset(c.key, every)
+	switch {
+	case outcome == Done && !periodic:
 		toAck <- c
-		return
+	case outcome == Done && c.byTimer:
+		l.markNotRunning(c.key, false)
+	default:
+		r.recordOutcome(ctx, l, c, outcome, err)
 	}
-	r.recordOutcome(ctx, l, c, outcome, err)
 }
 
 // callReconciler calls l.Run and converts a panic into an error with a stack trace.
@@ -151,6 +157,8 @@ func (r *Runner) recordOutcome(ctx context.Context, l *reconcilerState, c queueI
 		message = &text
 	case outcome == SyncAgain:
 		delay = syncAgainDelay
+	case l.timers.has(c.key):
+		delay = every + timerFallback
 	case periodic:
 		delay = every
 	}

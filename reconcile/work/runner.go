@@ -16,8 +16,12 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-//go:embed sql/due.sql
-var dueSQL string
+var (
+	//go:embed sql/due.sql
+	dueSQL string
+	//go:embed sql/timed.sql
+	timedSQL string
+)
 
 // Config configures a [Runner]. Zero durations and counts select the defaults.
 type Config struct {
@@ -190,6 +194,7 @@ func (r *Runner) seedPeriodicKeys(ctx context.Context) error {
 // dispatchLoop polls one reconciler's work queue and processes up to Config.Concurrency keys at a time. To
 // avoid one query per key, it prefetches waiting keys and deletes finished keys in batches.
 func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
+	l.timers.start(l.Periodic)
 	ended := make(chan queueItem, r.pollBatchSize())
 	var runs, acks sync.WaitGroup
 	acks.Go(func() {
@@ -259,6 +264,7 @@ type queueItem struct {
 	lease      string
 	held       *heldLease
 	batch      *Batch
+	byTimer    bool // the row is not due, but the key's timer has expired
 }
 
 // takeDueItems reads the queue items that are due to run and marks them as running. It reads only the shards
@@ -295,6 +301,18 @@ func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState, only []in
 	}
 	if err := queryIndexed(ctx, r.config.Store, read, dueSQL, l.Name, shards, rows, r.pollBatchSize()+len(busy)); err != nil {
 		return nil, err
+	}
+	timed := slices.DeleteFunc(l.timers.expiredKeys(), func(key string) bool {
+		return busy[key] != nil || slices.ContainsFunc(items, func(c queueItem) bool { return c.key == key })
+	})
+	if len(timed) > 0 {
+		first := len(items)
+		if err := queryIndexed(ctx, r.config.Store, read, timedSQL, l.Name, shards, timed); err != nil {
+			return nil, err
+		}
+		for i := first; i < len(items); i++ {
+			items[i].byTimer = true
+		}
 	}
 	items = l.markRunning(items, busy)
 	groupIntoBatch(r.config.Store, l.Name, items)

@@ -11,6 +11,7 @@ type reconcilerState struct {
 	Reconciler
 	wake   chan struct{}
 	onIdle func()
+	timers periodicTimers
 
 	mu      sync.Mutex
 	running map[string]*runningKey // runs in progress, by work queue key

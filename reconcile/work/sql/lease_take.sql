@@ -1,7 +1,7 @@
 -- $1 names, $2 holder, $3 ttl, $4 worker (if null, the lease lasts for ttl instead of the life of a worker)
 -- A lease that already belongs to the worker is acquired again, because the response to the earlier
--- attempt was lost. Rows locked by a fenced transaction or a competitor are skipped until the next
--- heartbeat.
+-- attempt was lost. Leases locked by a competitor are skipped until the next heartbeat. The table's trigger
+-- also skips those of a fenced transaction.
 WITH free AS MATERIALIZED (
   SELECT l.name
   FROM mesh.leases AS l
