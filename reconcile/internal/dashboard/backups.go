@@ -147,9 +147,17 @@ func backupRunURL(run api.BackupRun) string {
 	return "/backups/" + url.PathEscape(run.Module) + "/" + url.PathEscape(run.ID)
 }
 
+var runTitles = map[string]string{
+	api.RunBackup: "Backup", api.RunScan: "Scan", api.RunRestore: "Restore", api.RunMove: "Move", "import": "Import",
+	api.RunPoint: "Restore point", api.RunDeletion: "Deletion of data", api.RunTrial: "Trial restore",
+}
+
 func backupRunPage(r *request) (page, error) {
 	run, err := call(r, api.BackupRunShow, api.BackupRunRef{Module: r.module(), ID: r.http.PathValue("backupRun")})
-	kind := map[string]string{api.RunBackup: "Backup", api.RunScan: "Scan", api.RunRestore: "Restore", api.RunMove: "Move"}[run.Kind]
+	if err != nil {
+		return page{}, err
+	}
+	kind := runTitles[run.DescribeKind()]
 	title, back := kind+" of "+run.Module, link{Label: run.Module, URL: moduleURL(run.Module) + "/data"}
 	if run.Module == api.MeshBackups {
 		title, back = kind+" of the mesh", backToBackups
@@ -160,5 +168,5 @@ func backupRunPage(r *request) (page, error) {
 	return page{template: "backup_run", Title: title, Data: struct {
 		api.BackupRun
 		Back link
-	}{run, back}}, err
+	}{run, back}}, nil
 }

@@ -163,7 +163,7 @@ func inspectRemainingPages(b *browser, m *runningMesh) {
 		"/modules/shop/releases", "/modules/shop/jobs", "/modules/shop/runs/run-shop", "/modules/shop/logs", "/modules/shop/settings",
 		"/modules/shop/scale", "/nodes", "/nodes/n2", "/builds", "/graph", "/events", "/audit", "/approvals",
 		"/modules/shop/domains", "/modules/shop/data", "/modules/shop/config/set", "/modules/shop/settings/change", "/domains", "/domains/acme",
-		"/backups", "/backups/target", "/people", "/invite-node", "/nodes/n2/drain", "/modules/shop/processes",
+		"/backups", "/backups/target", "/people", "/invite-node", "/nodes/n2/drain", "/modules/shop/domains/protect",
 	} {
 		b.visit(path)
 		b.inspect(strings.ReplaceAll(path[1:], "/", "-"))

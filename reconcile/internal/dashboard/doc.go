@@ -35,6 +35,7 @@
 // action.go ties each change to the plan that the operator saw. The form carries a hash of the plan's steps and of
 // what they depend on. Confirming plans again, and applies only if the hashes match. A release is identified by the
 // API's own plan hash instead of its steps, and that hash is checked again in the transaction that starts it.
+// A push likewise sends each node's hash, and is refused as a whole if one has changed.
 //
 // The form also carries a random token, and the controller remembers each token's result for an hour. API idempotency
 // keys do not suffice: starting a release accepts none. Another controller does
@@ -48,7 +49,7 @@
 // field is never filled in again.
 //
 // Every confirmation starts something that the controller stores: a build, a release, a push or an operation. The progress pages
-// (operation.go, progress.go) only read it, so they work on any controller and in any session.
+// (operation.go, progress.go, push.go) only read it, so they work on any controller and in any session.
 //
 // # Checking a change
 //

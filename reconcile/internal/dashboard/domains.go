@@ -17,6 +17,7 @@ type domainRow struct {
 	Host        string
 	URL         string // empty until it is deployed
 	Added       bool   // by an operator, rather than by module.json or as the default
+	Redirect    string // the target of an added name
 	DNS         string
 	Certificate certificateState
 }
@@ -40,6 +41,11 @@ func moduleDomainsPage(r *request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
+	routes, err := callIfAllowed(r, api.RouteList, api.None{})
+	if err != nil {
+		return page{}, err
+	}
+	passwords := slices.DeleteFunc(routes.Passwords, func(p api.RoutePassword) bool { return p.Previews || p.Target != header.Module })
 	rows, pages, err := paginate(r, domainRows(header, domains.Domains))
 	for i := range rows {
 		rows[i].DNS = r.dns.describe(rows[i].Host, domains.Ingresses)
@@ -47,9 +53,10 @@ func moduleDomainsPage(r *request) (page, error) {
 	}
 	return page{template: "module_domains", Title: "Domains of " + header.Module, Data: struct {
 		moduleHeader
-		Rows  []domainRow
-		Pager pager
-	}{header, rows, pages}}, err
+		Rows      []domainRow
+		Pager     pager
+		Passwords []api.RoutePassword
+	}{header, rows, pages, passwords}}, err
 }
 
 func domainRows(m moduleHeader, stored []api.Domain) (rows []domainRow) {
@@ -66,7 +73,9 @@ func domainRows(m moduleHeader, stored []api.Domain) (rows []domainRow) {
 	}
 	for _, domain := range stored {
 		if domain.Module == m.Module {
-			row(domain.Host).Added = !domain.Default
+			each := row(domain.Host)
+			each.Added = !domain.Default
+			each.Redirect = domain.Redirect
 		}
 	}
 	return rows

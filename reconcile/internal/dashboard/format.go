@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/termtext"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -37,10 +38,11 @@ var templateFuncs = template.FuncMap{
 	"operator":   operatorName,
 	"progress":   progressTone,
 	"parts":      api.DescribeParts,
-	"plain":      stripEscapes,
+	"plain":      termtext.Strip,
 	"resource":   resourceURL,
 	"retention":  describeRetention,
 	"routeURL":   routeURL,
+	"routes":     describeRoutes,
 	"short":      api.Short,
 	"withOutput": schema.JoinOutput,
 	"tone":       toneOf,
@@ -176,11 +178,6 @@ func operatorName(by string) string {
 	return by
 }
 
-var terminalEscape = regexp.MustCompile("\x1b\\[[0-9;?]*[A-Za-z]")
-
-// stripEscapes removes the colour and cursor sequences that programs write for terminals.
-func stripEscapes(text string) string { return terminalEscape.ReplaceAllString(text, "") }
-
 var longDigest = regexp.MustCompile(`(?:registry\.mesh/[^@\s]+@)?sha256:([0-9a-f]{12})[0-9a-f]{52}`)
 
 // shortDigests abbreviates the digests in a text, and omits the repository of an image that the mesh built.
@@ -213,7 +210,7 @@ const (
 
 // excerpt shortens an error. It keeps the first line, which names the failure, and the last lines of output.
 func excerpt(text string) string {
-	lines := strings.Split(strings.TrimSpace(stripEscapes(text)), "\n")
+	lines := strings.Split(strings.TrimSpace(termtext.Strip(text)), "\n")
 	if len(lines) > excerptLines {
 		lines = append([]string{lines[0], "…"}, lines[len(lines)-excerptLines+2:]...)
 	}

@@ -12,6 +12,7 @@ func TestFormatting(t *testing.T) {
 		{nextRun(time.Now().Add(20 * time.Second)), "within a minute"},
 		{nextRun(time.Now().Add(-time.Hour)), "within a minute"},
 		{nextRun(time.Now().Add(84 * time.Hour)), "in 3 days"},
+		{describeReadiness(api.ModuleReplicas{Ready: 1}), "1 to remove"},
 		{formatCoresUsed(0), "0.00 cores"},
 		{routeURL(api.Route{URL: "https://shop.example:8443/api/"}), "shop.example:8443/api"},
 	} {

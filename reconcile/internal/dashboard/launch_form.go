@@ -43,7 +43,7 @@ func repositoryLaunchForm(r *request) (*form, error) {
 		{Name: "url", Label: "Git URL", Required: true, Help: "Of a Compose file, a Dockerfile, a Go, Node, Python or Rust project, or a static site."},
 		launchNameField,
 		{Name: "ref", Label: "Branch or tag", Folded: true, Help: "The default is the repository's main branch."},
-		{Name: "app", Label: "Application", Folded: true, Help: "In a workspace with several, the directory of one, such as apps/web."},
+		{Name: "app", Label: "Application", Folded: true, Help: "In a workspace with several, the directory of one, such as apps/web. Or the file to build from, such as ops/Dockerfile."},
 	}
 	if r.Can(api.RepositoryCredential.Action) {
 		fields = append(fields,
@@ -112,7 +112,7 @@ var repeatableFields = []string{"url", "image", "ref", "app", "name", "port", "h
 
 // launchOptions reads the fields that all sources share.
 func (r *request) launchOptions() (o api.InspectIn, err error) {
-	o.Options = schema.LaunchOptions{Name: r.value("name"), Port: r.numberValue("port"), Host: strings.ToLower(r.value("host")), Labels: launchLabels}
+	o.Options = schema.LaunchOptions{Name: r.value("name"), Port: r.numberValue("port"), Host: hostName(r.value("host")), Labels: launchLabels}
 	for _, database := range launchDatabases {
 		if r.value(database.Value) != "" {
 			o.Options.With = append(o.Options.With, database.Value)

@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/protocol/logmerge"
+	"github.com/mesh-control/mesh/internal/termtext"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/copies"
 )
 
 const (
@@ -80,7 +82,7 @@ func logsPage(r *request) (page, error) {
 		return page{}, err
 	}
 	search := r.Query("q")
-	lines := slices.DeleteFunc(slices.Clone(r.logs.Lines), func(l logLine) bool { return !matchesSearch(search, l.Text) })
+	lines := slices.DeleteFunc(slices.Clone(r.logs.Lines), func(l logLine) bool { return !matchesSearch(search, termtext.Strip(l.Text)) })
 	return page{template: "logs", Title: "Logs of " + header.Module, Data: struct {
 		moduleHeader
 		AllNodes, ShownNodes []string
@@ -88,7 +90,42 @@ func logsPage(r *request) (page, error) {
 		Notes, Missing       map[string]string
 		Periods              []logPeriod
 		IsSearch, Cut        bool
-	}{header, all, nodes, lines, r.logs.Notes, r.logs.Missing, logPeriods, r.logs.query.IsSearch(), r.logs.numbered > maxLogLines}}, nil
+		ProcessNames         []string
+		IfEmpty              string
+	}{
+		header, all, nodes, lines, r.logs.Notes, r.logs.Missing, logPeriods, r.logs.query.IsSearch(), r.logs.numbered > maxLogLines,
+		processNames(header, r.Query("process")), r.logs.explainNoLines(nodes),
+	}}, nil
+}
+
+// processNames lists a module's containers and services without their copies. It includes selected, which an earlier release may have had.
+func processNames(m moduleHeader, selected string) []string {
+	names := map[string]bool{}
+	if selected != "" {
+		names[selected] = true
+	}
+	for _, process := range m.Processes {
+		names[process.Name] = true
+	}
+	for _, row := range processRows(m.Replicas.Nodes, m.Resources, nil) {
+		names[copies.Original(row.Name)] = true
+	}
+	return slices.Sorted(maps.Keys(names))
+}
+
+// explainNoLines claims that there are no lines only if every node has reported that.
+func (f *logFollower) explainNoLines(nodes []string) string {
+	unread := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return f.cursors[node] != nil })
+	awaited := slices.DeleteFunc(slices.Clone(unread), func(node string) bool { return !f.retryAt[node].IsZero() })
+	switch {
+	case len(awaited) > 0:
+		return "Waiting for " + listNodes(awaited) + "…"
+	case len(unread) > 0:
+		return "The log of " + listNodes(unread) + " could not be read."
+	case f.query.Grep != "":
+		return "No line matches."
+	}
+	return "No output yet."
 }
 
 type logPeriod struct{ Value, Label string }
@@ -111,6 +148,7 @@ func wordsPattern(search string) string {
 // logQuery reads the page's form.
 func (r *request) logQuery(module string) (api.ResourceLogsIn, error) {
 	in := api.ResourceLogsIn{Target: api.Target{Module: module, Within: logCommandSeconds}, Tail: logTailLines, Previous: r.Query("previous") != ""}
+	in.Resource = r.Query("process")
 	in.Grep = wordsPattern(r.Query("q"))
 	if since := r.Query("since"); since != "" {
 		period, err := time.ParseDuration(since)

@@ -17,6 +17,9 @@ type moduleHeader struct {
 
 func (r *request) loadModule(tab string) (moduleHeader, error) {
 	m, err := call(r, api.ModuleShow, api.ModuleRef{Module: r.module()})
+	if err != nil {
+		return moduleHeader{}, err
+	}
 	base, deployed := moduleURL(m.Module), m.Deployed != nil
 	buildable := m.Manifest != "" || r.Can(api.BuildRequest.Action)
 	header := moduleHeader{
@@ -38,7 +41,7 @@ func (r *request) loadModule(tab string) (moduleHeader, error) {
 			link{Label: "Start", URL: base + "/start", allowed: r.Can(api.ReleaseStart.Action) && m.Replicas.Stopped},
 			link{Label: "Stop", URL: base + "/stop", allowed: r.Can(api.ReleaseStart.Action) && deployed && !m.Replicas.Stopped},
 			link{Label: "Restart", URL: base + "/restart", allowed: r.Can(api.ResourceRestart.Action) && deployed && !m.Replicas.Stopped},
-			link{Label: "Scale", URL: base + "/scale", allowed: r.Can(api.ReleaseStart.Action) && m.Placed},
+			link{Label: "Scale", URL: base + "/scale", allowed: r.Can(api.ReleaseStart.Action) && isScalable(m)},
 			link{Label: "Roll back", URL: base + "/rollback", allowed: r.Can(api.ReleaseStart.Action) && deployed},
 			link{Label: "Build", URL: base + "/build", allowed: r.Can(api.BuildRequest.Action)},
 			link{Label: "Deploy", URL: base + "/deploy", allowed: r.Can(api.ReleaseStart.Action) && buildable, Current: true},
@@ -47,7 +50,27 @@ func (r *request) loadModule(tab string) (moduleHeader, error) {
 	for i := range header.Tabs {
 		header.Tabs[i].Current = header.Tabs[i].Label == tab
 	}
+	if m.HeldBy != nil {
+		err = header.showDataChange(r)
+	}
 	return header, err
+}
+
+// showDataChange names the import, restore or move that holds the module, instead of the releases with which it stops and starts it.
+// It withdraws the actions, which would be refused or have to wait.
+func (h *moduleHeader) showDataChange(r *request) error {
+	run, err := callIfAllowed(r, api.BackupRunShow, *h.HeldBy)
+	if err != nil {
+		return err
+	}
+	h.Health = api.HealthProgressing
+	h.Summary = "a change of its data is in progress"
+	h.Actions = nil
+	if run.ID != "" {
+		h.Summary = "the " + run.DescribeKind() + " of " + run.Module + " is in progress"
+		h.Actions = []link{{Label: "Show the " + run.DescribeKind(), URL: backupRunURL(run), Current: true}}
+	}
+	return nil
 }
 
 // backToTab returns a link to a tab of the module in the path.

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"cmp"
 	"net/http"
 	"net/url"
 	"slices"
@@ -103,41 +102,6 @@ func operationPage(r *request) (page, error) {
 		p.Again, p.Cancel = "", ""
 	}
 	return page{template: "operation", Title: title, Data: p}, nil
-}
-
-// pushPage shows a push like an operation of one step.
-func pushPage(r *request) (page, error) {
-	generation, err := r.pathNumber("generation")
-	if err != nil {
-		return page{}, err
-	}
-	node := r.backToNode()
-	out, err := call(r, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{node.Label: generation}, NoWait: true})
-	if len(out.Nodes) == 0 {
-		return page{}, cmp.Or[error](err, api.NoNode(node.Label))
-	}
-	p := operationProgress{Operation: api.Operation{State: api.OperationRunning, Step: api.DrainPush}, Back: node, Again: node.URL + "/push"}
-	if out.Done {
-		if p.State, p.Error = api.OperationSucceeded, pushError(out.Nodes[0]); p.Error != nil {
-			p.State = api.OperationFailed
-		}
-	}
-	p.addSteps(api.DrainPush)
-	return page{template: "operation", Title: "Push " + node.Label, Data: p}, nil
-}
-
-// pushError returns nil if the node has applied the push, and no module was held back.
-func pushError(push api.NodePush) *api.Error {
-	failure := &api.Error{Code: api.CodeBlocked, Remedy: cmp.Or(push.Message, api.Messages(push.Blocked))}
-	switch {
-	case push.State != api.NodeApplied:
-		failure.Message = "the push to " + push.Node + " ended as " + push.State
-	case len(push.Blocked) > 0:
-		failure.Message = "the push held back " + count(len(push.Blocked), "module") + " on " + push.Node
-	default:
-		return nil
-	}
-	return failure
 }
 
 // redirectTask serves the links to an earlier release's progress pages. Its tasks were in memory, and ended with that controller.

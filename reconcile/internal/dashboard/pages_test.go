@@ -135,7 +135,9 @@ func TestBadRequestsGetAnErrorPage(t *testing.T) {
 		{"/?q=" + strings.Repeat("x", 5000), 400, "at most 4096 bytes"},
 		{"/events?before=x", 400, "cursor"},
 		{module + "/scale?replicas=-1", 400, "replicas must be a whole number"},
-		{module + "/scale?replicas=2", 409, "assigned to its nodes directly"},
+		{module + "/scale?replicas=2", 200, "assigned to its nodes directly"},
+		{"/alerts/add?kind=x", 404, "no page"},
+		{"/pushes/1", 404, "no page"},
 		{"/?page=7", 200, "No module matches"},
 	} {
 		root.get(test.path).wantStatus(test.status).wantText(test.text)

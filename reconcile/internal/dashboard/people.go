@@ -126,7 +126,17 @@ func planRevoke(r *request) (*plan, error) {
 func planRemovePerson(r *request) (*plan, error) {
 	in := api.OperatorRef{Name: r.Query("name")}
 	step := planStep{Title: "remove the operator " + in.Name, Detail: "Their token and sessions stop working at once."}
-	return callPlan("Remove a person", "Remove", backToPeople, api.OperatorRemove, in, step).needing(in.Name, "an operator"), nil
+	p := callPlan("Remove a person", "Remove", backToPeople, api.OperatorRemove, in, step).needing(in.Name, "an operator")
+	if !p.Applicable() {
+		return p, nil
+	}
+	// The list is not among the steps, so the person cannot delay the removal by adding to it.
+	out, err := call(r, api.OperatorLeftovers, in)
+	if err != nil {
+		p.warn("cannot list what "+in.Name+" leaves behind", err.Error())
+	}
+	p.Leftovers = out.Leftovers
+	return p, nil
 }
 
 func roleForm(r *request) (*form, error) {

@@ -125,7 +125,7 @@ const maxReplicaMarks = 12
 
 func replicaStage(m api.ModuleSummary) stage {
 	replicas := m.Replicas
-	s := stage{Name: "Replicas", Tone: toneOK, Title: fmt.Sprintf("%d/%d ready", replicas.Ready, replicas.Wanted)}
+	s := stage{Name: "Replicas", Tone: toneOK, Title: describeReadiness(replicas)}
 	switch {
 	case replicas.Stopped:
 		s.Tone, s.Title = toneIdle, "Stopped"
@@ -133,6 +133,8 @@ func replicaStage(m api.ModuleSummary) stage {
 		s.Tone, s.Title = toneIdle, "No replicas"
 	case failsAt(m, api.StageReplicas):
 		s.Tone = toneBad
+	case replicas.Ready > replicas.Wanted:
+		s.Tone = toneWarning
 	case replicas.Ready < replicas.Wanted && m.Health == api.HealthProgressing:
 		s.Tone = toneBusy
 	case replicas.Ready < replicas.Wanted:
@@ -142,6 +144,14 @@ func replicaStage(m api.ModuleSummary) stage {
 		s.Replicas = append(s.Replicas, toneOf(replica.State))
 	}
 	return s
+}
+
+// describeReadiness avoids a fraction above one while replicas run on nodes to which the module is no longer assigned.
+func describeReadiness(replicas api.ModuleReplicas) string {
+	if replicas.Ready > replicas.Wanted {
+		return fmt.Sprintf("%d to remove", replicas.Ready-replicas.Wanted)
+	}
+	return fmt.Sprintf("%d/%d ready", replicas.Ready, replicas.Wanted)
 }
 
 func unreadyFirst(replicas []api.Replica) []api.Replica {

@@ -3,6 +3,7 @@ package dashboard
 import (
 	"encoding/json"
 	"net/url"
+	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -16,12 +17,13 @@ type plan struct {
 	Saved     string // reports the change that led to this plan
 	From, To  api.Version
 	ToLabel   string   // describes To, if it is not the exact version that the action uses
-	Replicas  *int     // the requested number, if the plan is to scale
 	Facts     []fact   // describe what the plan is about
 	Notes     []string // on those facts
 	Decisions []string // the notes that the operator may have to act on
 	Steps     []planStep
+	Parts     []planPart // replace Steps in a plan for several modules
 	Warnings  []api.PlanWarning
+	Leftovers []api.Leftover // of an operator who is removed
 	Blocked   []api.Blocked
 	Nothing   string // if set, why there is nothing to apply
 	Instead   []link // other actions that may help
@@ -38,23 +40,32 @@ type plan struct {
 	basisSuffices bool
 	// apply makes the change, and returns the page that shows its progress.
 	apply func(*request) (location string, err error)
-	// issue replaces apply in a plan that creates a credential.
+	// issue replaces apply in a plan that creates or reveals a credential.
 	issue func(*request) (*issued, error)
 }
 
 type fact struct{ Label, Text string }
+
+// planPart is one module's share of a plan.
+type planPart struct {
+	Title    string
+	Facts    []fact
+	Warnings []api.PlanWarning
+	Steps    []planStep
+}
 
 type planStep struct {
 	Title, Detail string
 	Changes       []api.Change
 }
 
-// issued is a new credential. It is shown in the response to the confirmation, and at no URL.
+// issued is a credential. It is shown in the response to the confirmation, and at no URL.
 type issued struct {
 	Title, Use string
 	Text       string
 	Notes      []string
 	Next       link
+	Stored     bool // the operator can request it again
 }
 
 // Applicable reports whether the plan can be confirmed.
@@ -88,7 +99,11 @@ func (p *plan) blaming(field string) *plan {
 	return p
 }
 
+// warn skips a repeated message, because every node may have the same problem.
 func (p *plan) warn(message, remedy string) {
+	if slices.ContainsFunc(p.Warnings, func(w api.PlanWarning) bool { return w.Message == message }) {
+		return
+	}
 	p.Warnings = append(p.Warnings, api.PlanWarning{Message: message, Remedy: remedy})
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/x509"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -67,43 +66,15 @@ func planScanBackups(r *request) (*plan, error) {
 	}, nil
 }
 
-func planRestore(r *request) (*plan, error) {
-	list, _, err := r.listBackups()
-	for _, point := range list.Points {
-		list.Backups = append(list.Backups, point.DataBackup)
-	}
-	p := &plan{Title: "Restore " + r.module(), Verb: "Restore", Back: r.backToTab("Data"), TypedName: r.module()}
-	i := slices.IndexFunc(list.Backups, func(b api.DataBackup) bool { return b.ID == r.Query("backup") })
-	if i < 0 {
-		p.Nothing = "choose one of the module's backups"
-		return p, err
-	}
-	backup := list.Backups[i]
-	in := api.RestoreIn{MoveIn: api.MoveIn{Module: r.module()}, Backup: backup.ID}
-	dryRun := in
-	dryRun.DryRun = true
-	preview, err := call(r, api.BackupRestore, dryRun)
-	p.warn("this replaces "+api.DescribeParts(backup.Parts),
-		"the module returns to "+backup.Time.UTC().Format(time.DateTime)+" UTC, and no longer has what it wrote since")
-	if preview.Message != "" {
-		p.warn(preview.Message, "")
-	}
-	for _, step := range preview.Steps {
-		p.Steps = append(p.Steps, planStep{Title: step.Description})
-	}
-	p.basis, p.apply = backup.ID, startsRun(api.BackupRestore, in)
-	return p, err
-}
-
 func planCancelBackupRun(r *request) (*plan, error) {
 	run, err := call(r, api.BackupRunShow, api.BackupRunRef{Module: r.module(), ID: r.http.PathValue("backupRun")})
 	p := &plan{
-		Title: "Cancel the " + run.Kind + " of " + run.Module, Verb: "Cancel the " + run.Kind, Back: r.backToTab("Data"),
-		Steps: []planStep{{Title: "stop the " + run.Kind + " that " + operatorName(run.By) + " started, and undo its changes"}},
+		Title: "Cancel the " + run.DescribeKind() + " of " + run.Module, Verb: "Cancel the " + run.DescribeKind(), Back: r.backToTab("Data"),
+		Steps: []planStep{{Title: "stop the " + run.DescribeKind() + " that " + operatorName(run.By) + " started, and undo its changes"}},
 		apply: startsRun(api.BackupCancel, api.BackupModuleIn{Module: run.Module}),
 	}
 	if run.State != api.RunRunning {
-		p.Nothing = "the " + run.Kind + " has ended"
+		p.Nothing = "the " + run.DescribeKind() + " has ended"
 	}
 	return p, err
 }

@@ -69,6 +69,25 @@ func planUnsetVariable(r *request) (*plan, error) {
 	return r.planConfig("", api.ConfigChangeIn{Unset: []string{r.Query("name")}})
 }
 
+// planRevealVariable reads the value only on confirmation, so that no URL shows it.
+func planRevealVariable(r *request) (*plan, error) {
+	in := api.ConfigGetIn{ConfigRef: api.ConfigRef{Module: r.module()}, Name: r.Query("name")}
+	back := r.backToTab("Settings")
+	p := &plan{
+		Title: "Reveal a variable of " + in.Module, Verb: "Reveal", Back: back,
+		Steps: []planStep{{Title: "show the value of " + in.Name, Detail: "The audit log records that you have read it."}},
+		issue: func(r *request) (*issued, error) {
+			out, err := call(r, api.ConfigGet, in)
+			if err != nil {
+				return nil, err
+			}
+			next := link{Label: "Back to " + in.Module, URL: back.URL}
+			return &issued{Title: in.Name, Use: "The next deploy of " + in.Module + " sets this value.", Text: out.Value, Stored: true, Next: next}, nil
+		},
+	}
+	return p.needing(in.Name, "one of the module's variables"), nil
+}
+
 // planConfig attributes a refusal to the field blamed.
 func (r *request) planConfig(blamed string, in api.ConfigChangeIn) (*plan, error) {
 	m, err := r.loadModule("")

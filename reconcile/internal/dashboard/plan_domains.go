@@ -24,13 +24,43 @@ func planAddDomain(r *request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	in := api.Domain{Module: m.Module, Host: strings.ToLower(r.value("host")), Container: r.value("container")}
+	in := api.Domain{Module: m.Module, Host: hostName(r.value("host")), Container: r.value("container")}
 	if err := schema.CheckHostName(in.Host); err != nil {
 		return nil, invalidField("host", "%v", err)
 	}
 	p := callPlan("Add a domain to "+m.Module, "Add", r.backToTab("Domains"), api.DomainAdd, in, planStep{Title: "give " + m.Module + " the name " + in.Host})
 	return p.blaming("host").thenDeploy(m), r.noteDNS(p, in.Host)
 }
+
+func redirectForm(r *request) (*form, error) {
+	return &form{Title: "Add a redirect to " + r.module(), Back: r.backToTab("Domains"), Fields: []field{
+		{Name: "host", Label: "Host name", Required: true, Help: "Such as www.example.org."},
+		{Name: "target", Label: "Redirects to", Required: true, Help: "Such as https://example.org. Each request's path and query are appended."},
+	}}, nil
+}
+
+func planRedirect(r *request) (*plan, error) {
+	m, err := r.loadModule("")
+	if err != nil {
+		return nil, err
+	}
+	in := api.Domain{Module: m.Module, Host: hostName(r.value("host")), Redirect: r.value("target")}
+	if err := schema.CheckHostName(in.Host); err != nil {
+		return nil, invalidField("host", "%v", err)
+	}
+	if target, err := url.Parse(in.Redirect); err == nil {
+		in.Redirect = strings.Replace(in.Redirect, target.Hostname(), hostName(target.Hostname()), 1)
+	}
+	if err := (schema.Route{Host: in.Host, Redirect: in.Redirect}).Check(); err != nil {
+		return nil, invalidField("target", "%v", err)
+	}
+	step := planStep{Title: "redirect " + in.Host + " to " + in.Redirect}
+	p := callPlan("Add a redirect to "+m.Module, "Add", r.backToTab("Domains"), api.DomainAdd, in, step)
+	return p.blaming("host").thenDeploy(m), r.noteDNS(p, in.Host)
+}
+
+// hostName returns a typed host name in the form that the controller stores.
+func hostName(typed string) string { return strings.ToLower(schema.ASCIIHostName(typed)) }
 
 // noteDNS adds where a host name points. It is not a step, so a change in DNS leaves the plan current.
 func (r *request) noteDNS(p *plan, host string) error {
@@ -57,7 +87,7 @@ func defaultDomainForm(r *request) (*form, error) {
 }
 
 func planDefaultDomain(r *request) (*plan, error) {
-	in := api.DomainDefaultIn{Domain: strings.ToLower(r.value("domain"))}
+	in := api.DomainDefaultIn{Domain: hostName(r.value("domain"))}
 	if err := schema.CheckHostName(in.Domain); err != nil {
 		return nil, invalidField("domain", "%v", err)
 	}
@@ -97,6 +127,9 @@ func planACME(r *request) (*plan, error) {
 	in := api.CertificateACMEIn{
 		ACME:     &api.ACME{Directory: directory, Email: r.value("email"), CA: strings.TrimSpace(r.value("ca")), Except: r.listValue("except")},
 		EABKeyID: r.value("eab-id"), EABKey: strings.TrimSpace(r.value("eab-key")),
+	}
+	for i, domain := range in.ACME.Except {
+		in.ACME.Except[i] = hostName(domain)
 	}
 	return callPlan("Order certificates by ACME", "Save", backToDomains, api.CertificateACME, in,
 		planStep{Title: "order certificates from " + directory, Detail: "A new directory replaces all ACME certificates."}), nil

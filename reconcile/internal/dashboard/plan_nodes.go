@@ -3,8 +3,6 @@ package dashboard
 import (
 	"cmp"
 	"net/url"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -81,51 +79,6 @@ func (r *request) planOfNode(name string) (api.NodePlan, error) {
 	return out.Nodes[0], nil
 }
 
-// addPush adds the step that pushes a node, with its warnings and obstacles.
-func (p *plan) addPush(pending api.NodePlan, title string) {
-	p.Steps = append(p.Steps, planStep{Title: title, Changes: pending.Changes})
-	p.Warnings = append(p.Warnings, pending.Warnings...)
-	for _, held := range pending.Blocked {
-		p.warn(held.Module+" is held back: "+held.Message, held.Remedy)
-	}
-	if pending.Suspended != "" {
-		p.Blocked = append(p.Blocked, api.Blocked{Message: "pushes are suspended: " + pending.Suspended, Remedy: "mesh node resume " + pending.Node})
-	}
-}
-
-func planPush(r *request) (*plan, error) {
-	node := r.backToNode()
-	pending, err := r.planOfNode(node.Label)
-	if err != nil {
-		return nil, err
-	}
-	p := &plan{Title: "Push " + node.Label, Verb: "Push", Back: node, basis: pending.Hash}
-	if p.addPush(pending, "push "+node.Label); !pending.Behind {
-		p.Nothing = "a push would change nothing on " + node.Label
-	}
-	rollouts, err := listIfAllowed(r, api.RolloutList, api.None{})
-	for _, rollout := range rollouts.Rollouts {
-		waits := slices.ContainsFunc(rollout.Nodes, func(n api.RolloutNode) bool { return n.Node == node.Label && n.State != api.NodeApplied })
-		if waits && (rollout.State == api.RolloutRunning || rollout.State == api.RolloutPaused) {
-			p.Blocked = append(p.Blocked, api.Blocked{Message: node.Label + " is part of unfinished rollout " + rollout.ID, Remedy: "mesh rollout ls"})
-		}
-	}
-	p.apply = func(r *request) (string, error) {
-		pushed, err := call(r, api.DeliveryPush, api.PushIn{Plans: map[string]string{pending.Node: pending.Hash}})
-		if err != nil {
-			return "", err
-		}
-		if generation := pushed.Nodes[0].Generation; generation > 0 {
-			return node.URL + "/pushes/" + strconv.FormatInt(generation, 10), nil
-		}
-		if failure := pushError(pushed.Nodes[0]); failure != nil {
-			return "", failure
-		}
-		return node.URL, nil
-	}
-	return p, err
-}
-
 func planDrain(r *request) (*plan, error) {
 	node := r.backToNode()
 	preview, err := call(r, api.NodeDrainPlan, api.NodeRef{Node: node.Label})
@@ -138,7 +91,8 @@ func planDrain(r *request) (*plan, error) {
 		effect, notes := m.Describe()
 		p.Steps = append(p.Steps, planStep{Title: "module " + m.Module + " " + effect, Detail: strings.Join(notes, "\n")})
 	}
-	p.addPush(pending, "push "+node.Label+", with any pending changes")
+	p.Steps = append(p.Steps, planStep{Title: "push " + node.Label + ", with any pending changes", Changes: pending.Changes})
+	p.addObstacles(pending)
 	p.apply = func(r *request) (string, error) {
 		return startOperation(r, api.OperationDrain, api.NodeDrainIn{Node: node.Label, Modules: preview.Off()})
 	}

@@ -4,14 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 )
-
-// maxReplicas limits the number in the scale form.
-const maxReplicas = 10_000
 
 // planDeploy builds first if the module needs it. The parameter build overrides that: yes for the head of the branch, or no.
 func planDeploy(r *request) (*plan, error) {
@@ -77,36 +73,6 @@ func planRollback(r *request) (*plan, error) {
 		p.Instead = []link{{Label: "Choose a release", URL: moduleURL(m.Module) + "/releases"}}
 	}
 	return p, err
-}
-
-func planScale(r *request) (*plan, error) {
-	m, err := r.loadModule("")
-	if err != nil {
-		return nil, err
-	}
-	if r.Query("replicas") == "" {
-		return &plan{
-			Title: "Scale " + m.Module, Back: backToModule(m), Replicas: &m.Replicas.Wanted,
-			Nothing: "choose the number of replicas; 0 stops the module",
-		}, nil
-	}
-	replicas, err := r.number("replicas", 0, maxReplicas)
-	if err != nil {
-		return nil, err
-	}
-	in := api.ReleaseIn{Module: m.Module, Kind: api.ReleaseScale, Stopped: new(replicas == 0), Reason: "scale to " + strconv.Itoa(replicas)}
-	if replicas > 0 {
-		if in.Place, err = r.currentPlacement(m); err != nil {
-			return nil, err
-		}
-		in.Place.Replicas = &replicas
-	}
-	p, err := r.planRelease(m, in, "Scale")
-	if err != nil {
-		return nil, err
-	}
-	p.Replicas, p.Verb = &replicas, "Scale to "+strconv.Itoa(replicas)
-	return p, nil
 }
 
 // currentPlacement returns a placement that retains the pool and tenant that the module already uses.

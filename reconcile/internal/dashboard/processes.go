@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"path"
-	"strconv"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -39,39 +38,4 @@ func processRows(replicas []api.Replica, resources []api.DeployedResource, usage
 		rows = append(rows, byNode[replica.Node]...)
 	}
 	return rows
-}
-
-// countField prefixes the fields of processes, whose names could be those of a plan's hidden fields.
-const countField = "count-"
-
-func processesForm(r *request) (*form, error) {
-	m, err := r.loadModule("")
-	f := &form{Title: "Scale the processes of " + m.Module, Help: "Each of the module's nodes runs this many copies.", Back: backToModule(m)}
-	for _, p := range m.Processes {
-		f.Fields = append(f.Fields, field{Name: countField + p.Name, Label: p.Name, Kind: fieldNumber, Value: strconv.Itoa(p.Count), Required: true})
-	}
-	f.Fields = append(f.Fields, field{
-		Name: "share-volumes", Label: "Let copies share writable volumes", Kind: fieldCheckbox,
-		Help: "Like --share-volumes. Choose it only if several processes may write there at once.",
-	})
-	return f, err
-}
-
-func planProcesses(r *request) (*plan, error) {
-	m, err := r.loadModule("")
-	if err != nil {
-		return nil, err
-	}
-	in := api.ReleaseIn{Module: m.Module, Kind: api.ReleaseScale, Counts: map[string]int{}, ShareVolumes: r.value("share-volumes") == checked, Reason: "scale to"}
-	for _, p := range m.Processes {
-		// A process that was deployed after the form was sent has no field.
-		if count := r.numberValue(countField + p.Name); count != p.Count && r.input.Has(countField+p.Name) {
-			in.Counts[p.Name] = count
-			in.Reason += " " + p.Name + "=" + strconv.Itoa(count)
-		}
-	}
-	if len(in.Counts) == 0 {
-		return &plan{Title: "Scale " + m.Module, Back: backToModule(m), Nothing: "no count has changed"}, nil
-	}
-	return r.planRelease(m, in, "Scale")
 }

@@ -159,13 +159,14 @@ func (r *request) Sections() []link {
 		link{Label: "Graph", URL: "/graph", Icon: "graph", allowed: r.CanAnywhere(api.ModuleGraph.Action)},
 		link{Label: "Domains", URL: "/domains", Icon: "domain", allowed: r.CanEverywhere(api.CertificateList.Action) && r.CanEverywhere(api.DomainList.Action)},
 		link{Label: "Backups", URL: "/backups", Icon: "backup", allowed: r.CanEverywhere(api.BackupStatusShow.Action)},
+		link{Label: "Alerts", URL: "/alerts", Icon: "alert", allowed: r.CanEverywhere(api.WebhookList.Action)},
 		link{Label: "People", URL: "/people", Icon: "people", allowed: r.CanEverywhere(api.OperatorList.Action)},
 		link{Label: "Approvals", URL: "/approvals", Icon: "approval", allowed: r.CanEverywhere(api.BatchList.Action)},
 		link{Label: "Events", URL: "/events", Icon: "event", allowed: r.CanAnywhere(api.EventList.Action)},
 		link{Label: "Audit", URL: "/audit", Icon: "audit", allowed: r.CanAnywhere(api.AuditList.Action)},
 	)
 	first, _, _ := strings.Cut(r.http.URL.Path[1:], "/")
-	parents := map[string]string{"modules": "/", "new": "/", "machines": "/nodes", "sandboxes": "/nodes", "invite-node": "/nodes"}
+	parents := map[string]string{"modules": "/", "new": "/", "push": "/", "pushes": "/", "machines": "/nodes", "sandboxes": "/nodes", "invite-node": "/nodes"}
 	for i, section := range sections {
 		sections[i].Current = section.URL == cmp.Or(parents[first], "/"+first)
 	}

@@ -10,22 +10,52 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/schema"
 )
+
+// scale returns the plan for another number of replicas of shop.
+func (c *client) scale(replicas string) response {
+	return c.fill("/modules/shop/scale", "count-run", "1", "replicas", replicas)
+}
+
+func withWorker(m *schema.Manifest) {
+	m.Resources = append(m.Resources, schema.Resource{ID: "worker", Type: schema.TypeContainer, Image: m.Resources[0].Image})
+}
+
+func TestScaleFormAndLogsKnowEachProcess(t *testing.T) {
+	m := newRunningMesh(t)
+	m.Hold(m.commit("shop", "Open the shop", 0, withWorker))
+	m.deploy("shop", 1)
+	root := signIn(m.Mesh, "root", admin)
+	root.scale("1").wantInvalid("count-worker")
+	root.fill("/modules/shop/scale", "count-run", "1", "count-worker", "1", "replicas", "10001").wantInvalid("replicas")
+	root.fill("/modules/shop/scale", "count-run", "1", "count-worker", "2", "replicas", "2").wantInvalid("replicas").wantText("leave this at 1")
+	root.finish(root.fill("/modules/shop/scale", "count-run", "1", "count-worker", "2", "replicas", "1"))
+	root.get("/modules/shop").wantText("worker × 2", "/logs?process=worker.2", "1/1 ready")
+
+	m.locked(func() { // the hosts cannot respond meanwhile
+		m.log = []string{"\x1b[31merror\x1b[0m: no mail"}
+		root.get("/modules/shop/logs?q=mail").wantText("Waiting for n", "<option>worker<").wantNoText("No line matches", "<option>worker.2")
+	})
+	root.open("/modules/shop/logs?process=worker&q=error:").await("page", "shop/worker</b> error: no mail")
+	root.open("/modules/shop/logs?q=absent").await("page", "No line matches")
+	root.get("/modules/shop/logs?process=absent").wantText("could not be read")
+}
 
 func TestLongActionsAndLogsReachTheReplicas(t *testing.T) {
 	m := newRunningMesh(t)
 	m.Hold(m.commit("shop", "Open the shop", 0))
 	root := signIn(m.Mesh, "root", admin)
-	release := func(path, wantReady string) {
+	release := func(plan response, wantReady string) {
 		t.Helper()
-		root.submit(root.get(path)).wantStatus(http.StatusSeeOther)
+		root.submit(plan).wantStatus(http.StatusSeeOther)
 		m.awaitRelease(reconciletest.Do(m.Mesh, api.ReleaseList, api.ReleaseListIn{Module: "shop"}).Releases[0])
 		root.open("/modules/shop").await("page", wantReady)
 	}
-	release("/modules/shop/deploy", "1/1 ready")
+	release(root.get("/modules/shop/deploy"), "1/1 ready")
 	root.get("/modules/shop/deploy").wantText("shop is up to date").wantNoText(`id="confirm"`)
-	root.get("/modules/shop/scale?replicas=4").wantText("no node for 1 of 4 replicas")
-	release("/modules/shop/scale?replicas=3", "3/3 ready")
+	root.scale("4").wantText("no node for 1 of 4 replicas")
+	release(root.scale("3"), "3/3 ready")
 
 	wantRestarts := func(want string) {
 		t.Helper()
@@ -68,7 +98,7 @@ func TestLongActionsAndLogsReachTheReplicas(t *testing.T) {
 	root.open("/modules/shop/logs?q=st+LA&node=n2").await("page", "</b> last")
 	root.get("/modules/shop/logs?since=x").wantText("since must be a period")
 
-	release("/modules/shop/scale?replicas=0", "Stopped")
+	release(root.scale("0"), "Stopped")
 	start := reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(false), Reason: "start"})
 	m.awaitRelease(start)
 	root.get("/modules/shop/releases/" + strconv.FormatInt(start.ID, 10)).wantText("<h3>start shop on n1")
@@ -104,15 +134,6 @@ func TestLongRestartContinuesOnTheNextController(t *testing.T) {
 	}
 }
 
-func TestPushShowsItsProgress(t *testing.T) {
-	m := newRunningMesh(t)
-	m.Hold(m.commit("shop", "Open the shop", 0))
-	reconciletest.Do(m.Mesh, api.AssignmentAdd, api.AssignIn{Module: "shop", Node: "n1"})
-	root := signIn(m.Mesh, "root", admin)
-	root.finish(root.get("/nodes/n1/push"))
-	root.get("/modules/shop").wantText("1/1 ready")
-}
-
 func TestDeployerMayScaleButNotPlace(t *testing.T) {
 	m := newRunningMesh(t)
 	m.Hold(m.commit("shop", "Open the shop", 0))
@@ -126,7 +147,7 @@ func TestDeployerMayScaleButNotPlace(t *testing.T) {
 	for i, c := range deployers {
 		replicas := strconv.Itoa(i + 2)
 		c.get("/modules/shop").wantText(`href="/modules/shop/scale"`)
-		c.submit(c.get("/modules/shop/scale?replicas=" + replicas)).wantStatus(http.StatusSeeOther)
+		c.submit(c.scale(replicas)).wantStatus(http.StatusSeeOther)
 		m.awaitRelease(reconciletest.Do(m.Mesh, api.ReleaseList, api.ReleaseListIn{Module: "shop"}).Releases[0])
 		c.open("/modules/shop").await("page", replicas+"/"+replicas+" ready")
 	}

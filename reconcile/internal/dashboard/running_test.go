@@ -1,6 +1,7 @@
 package dashboard_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/termtext"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -20,8 +22,9 @@ import (
 type runningMesh struct {
 	*reconciletest.Mesh
 	mu        sync.Mutex
-	log       []string          // what every container has written
-	restarted []string          // nodes, in order
+	log       []string // what every container has written
+	restarted []string // nodes, in order
+	database  simulatedDatabase
 	stuck     string            // a node on which restarts fail
 	onApply   func()            // if set, runs before a host applies a declaration
 	onRestart func(node string) // if set, runs before a host reports the result
@@ -48,6 +51,20 @@ func (m *runningMesh) locked(fn func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	fn()
+}
+
+// pauseHosts makes the hosts apply nothing until the caller resumes them.
+func (m *runningMesh) pauseHosts() (resume func()) {
+	paused, resume := context.WithCancel(m.T.Context())
+	m.locked(func() { m.onApply = func() { <-paused.Done() } })
+	return resume
+}
+
+func (m *runningMesh) wantDeployed(module, subject string) {
+	m.T.Helper()
+	if got := reconciletest.Do(m.Mesh, api.ModuleShow, api.ModuleRef{Module: module}).Deployed.Commit.Subject; got != subject {
+		m.T.Errorf("deployed commit of %s = %q, want %q", module, got, subject)
+	}
 }
 
 // commit adds a commit to the catalogue, and returns the result of building it.
@@ -141,7 +158,11 @@ func (h *simulatedHost) report() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.machine.Report(func(r *schema.Report) {
-		r.Capabilities = []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases}
+		r.Capabilities = []string{
+			schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, command.CapabilityBackups, command.CapabilityKeepNew,
+			command.CapabilityDatabaseTools, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityImports, schema.CapabilityCopies,
+			schema.CapabilityPasswords,
+		}
 		if h.running.Generation > 0 {
 			reconciletest.Applied(r, h.running)
 		}
@@ -192,13 +213,17 @@ func (h *simulatedHost) execute(order command.Order) command.Answer {
 		read, _ := strconv.Atoi(in.Cursors[in.Resources[0]])
 		log := command.Log{Resource: in.Resources[0], Cursor: strconv.Itoa(len(m.log))}
 		for i, line := range m.log[read:] {
-			if !regexp.MustCompile(in.Grep).MatchString(line) {
+			if !regexp.MustCompile(in.Grep).MatchString(termtext.Strip(line)) {
 				continue
 			}
 			log.Text += line + "\n"
 			log.Times = new(append(log.LineTimes(), time.Date(2026, 1, 1, 9, 41, 3*(read+i)+int(h.load), 0, time.UTC).UnixNano()))
 		}
 		answer.Result = encode(command.LogsOut{Resources: []command.Log{log}})
+	case command.StartJob.Name:
+		h.migrate(order)
+	case command.BackupSave.Name, command.RestoreStage.Name, command.RestoreSwap.Name, command.RestoreCommit.Name:
+		answer.Result = encode(h.copyDatabase(order))
 	case command.Restart.Name:
 		m.restarted = append(m.restarted, order.Node)
 		if m.onRestart != nil {

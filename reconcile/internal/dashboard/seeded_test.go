@@ -56,7 +56,7 @@ type request struct {
 func (m seededMesh) requests(module string) (all []request) {
 	m.T.Helper()
 	wildcards := strings.NewReplacer(
-		"{$}", "", "{operation}", "absent", "{generation}", "absent", "{backupRun}", "absent",
+		"{$}", "", "{operation}", "absent", "{push}", "absent", "{generation}", "absent", "{backupRun}", "absent",
 		"{module}", module, "{node}", reconciletest.SeededNode(0), "{batch}", m.batch, "{run}", "run-"+module,
 		"{build}", queryValue[string](m.Mesh, `SELECT id FROM mesh.builds WHERE module = $1 ORDER BY requested_at DESC LIMIT 1`, module),
 		"{release}", fmt.Sprint(queryValue[int64](m.Mesh, `SELECT max(id) FROM mesh.releases WHERE module = $1`, module)),

@@ -35,7 +35,7 @@ const submissionRetention = time.Hour
 // issuedRetention is how long a new credential stays in memory, for the second request of a double click.
 const issuedRetention = 10 * time.Second
 
-var errAlreadyIssued = &api.Error{Code: api.CodeUnsupported, Message: "this credential was already shown, and is not stored", Remedy: "create another one"}
+var errAlreadyIssued = &api.Error{Code: api.CodeUnsupported, Message: "this credential was already shown", Remedy: "repeat the action from its start"}
 
 func (s *submissions) once(key submissionKey, apply func() (outcome, error)) (outcome, error) {
 	stored, repeated := s.results.LoadOrStore(key, sync.OnceValues(apply))
