@@ -33,6 +33,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/appbackup"
 	"github.com/mesh-control/mesh/reconcile/internal/controlplane"
 	"github.com/mesh-control/mesh/reconcile/internal/dashboard"
+	"github.com/mesh-control/mesh/reconcile/internal/departure"
 	"github.com/mesh-control/mesh/reconcile/internal/endpoints"
 	"github.com/mesh-control/mesh/reconcile/internal/environments"
 	"github.com/mesh-control/mesh/reconcile/internal/exposure"
@@ -40,6 +41,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/machines"
 	"github.com/mesh-control/mesh/reconcile/internal/monitoring"
 	"github.com/mesh-control/mesh/reconcile/internal/operations"
+	"github.com/mesh-control/mesh/reconcile/internal/refplan"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
@@ -152,7 +154,8 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	// docs/development/plugins.md.
 	builtIn := []extension.Extension{
 		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.ExtensionWith(operations.DescribeTenant), quorum.Extension(config.Approvals),
-		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), statusExt,
+		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.ExtensionWith(departure.Revoker{}),
+		registriesExt.Extension(), statusExt,
 		certificatesExtension(config), c.endpoints.Extension(), inventory.NetworkExtension(), inventoryExt.PortsExtension(),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval, Automatic: config.AutomaticRetention}).Extension(),
 		dispatch.New(dispatch.Config{
@@ -160,7 +163,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		}).Extension(),
 		c.streams.Extension(), jobs.Extension(),
 		routing.Extension(config.Mesh, c.gateway), releasesExt, history.Extension(history.Default), state.Extension(),
-		backupExt.Extension(),
+		refplan.Extension(buildsExt, deliveryExt), backupExt.Extension(),
 		appbackup.Extension(c.backups),
 		controlplane.Extension(controlplane.Config{
 			Secrets: secretStore, Installation: backupExt.Installation, ReplaceInstallation: backupExt.ReplaceInstallation, SetEndpoints: c.endpoints.Set,
@@ -175,7 +178,8 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Extensions: slices.Concat(builtIn, []extension.Extension{
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(points), c.monitoring.Extension(),
 			sandboxes.Extension(), machines.Extension(), config.loadedPlugins().Extension(),
-			removal.Extension(), operations.Extension(points), exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
+			removal.Extension(), operations.Extension(points), exposure.Extension(), c.signIn.Extension(), departure.Extension(),
+			audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
 		Parts:   slices.Concat(config.Scheduler.pluginsAsExtensionParts(), config.Parts), Table: iamActionsByRoute(),

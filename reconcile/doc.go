@@ -29,7 +29,7 @@
 //
 //   - API: api, apiclient, command, internal/apidoc
 //   - Framework, work queue, transactions: extension, work
-//   - Nodes, joining, secrets, mesh.json: inventory, internal/cloudjoin, secrets, state
+//   - Nodes, joining, secrets, mesh.json: inventory, internal/cloudjoin, secrets, state, internal/refplan
 //   - Scheduling, healing: placement, capacity
 //   - Build queue, platforms: builds
 //   - Declarations, databases, pushes: compose, delivery, rollout, internal/releases, internal/splice, internal/removal

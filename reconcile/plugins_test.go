@@ -274,11 +274,15 @@ func TestBuiltInReconcilerIntervals(t *testing.T) {
 		"iam.reconcile": 5 * time.Minute, "inventory.hygiene": 5 * time.Minute,
 		"tenancy": 30 * time.Second, "quorum.batches": time.Minute, "audit.checkpoint": time.Hour,
 	} {
+		shortest := want*9/10 - 3*time.Second
+		if fallback := 5 * time.Minute; want < fallback { // a timer runs the key, and its row is due later
+			shortest += fallback
+			want += fallback
+		}
 		waitUntil(t, kind+" has run", func() bool {
 			var key string
 			var wait time.Duration
 			err := m.Pool.QueryRow(t.Context(), `SELECT key, due - mesh.mesh_now() FROM mesh.work WHERE kind = $1`, kind).Scan(&key, &wait)
-			shortest := want*9/10 - 3*time.Second
 			if err == nil && wait > 0 && wait <= shortest { // the last run is too long ago to show the interval
 				m.triggerReconciler(kind, key)
 			}

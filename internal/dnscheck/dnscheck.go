@@ -32,11 +32,14 @@ func Describe(ctx context.Context, resolver Resolver, host string, ingresses []s
 	if len(ingresses) > 0 {
 		wanted = shortlist.Join(ingresses, " or ", 3)
 	}
+	others := slices.DeleteFunc(slices.Clone(addresses), func(address string) bool { return slices.Contains(ingresses, address) })
 	switch {
 	case err != nil:
 		return "does not resolve; point it at " + wanted
-	case slices.ContainsFunc(addresses, func(address string) bool { return slices.Contains(ingresses, address) }):
+	case len(others) == 0:
 		return "points at an ingress"
+	case len(others) < len(addresses): // Mesh does not know its nodes' IPv6 addresses, which Let's Encrypt tries first
+		return "points at an ingress, and also at " + shortlist.Join(others, ", ", 3) + "; certificates can fail unless that leads to an ingress too"
 	case slices.ContainsFunc(addresses, cloudflare.Owns):
 		return describeCloudflare(host, wanted)
 	}

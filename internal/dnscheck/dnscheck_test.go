@@ -23,3 +23,10 @@ func TestDescribeRecognisesCloudflare(t *testing.T) {
 		}
 	}
 }
+
+func TestDescribeNamesAFurtherRecord(t *testing.T) {
+	got := Describe(t.Context(), fixedResolver{"192.0.2.1", "2001:db8::9"}, "shop.example.org", []string{"192.0.2.1"})
+	if want := "points at an ingress, and also at 2001:db8::9;"; !strings.HasPrefix(got, want) {
+		t.Errorf("description = %q, want it to start with %q", got, want)
+	}
+}

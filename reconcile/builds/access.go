@@ -28,6 +28,9 @@ func (b *Builds) sealBuildAccess(ctx context.Context, q inventory.Queryer, job s
 	if access.Variables, err = b.variablesForJob(ctx, q, job, module); err != nil {
 		return nil, err
 	}
+	if access.ConfigNames, err = configNamesForJob(ctx, q, job, module); err != nil {
+		return nil, err
+	}
 	// List the nodes' addresses, so that builders can stop builds from connecting to them. A builder always
 	// blocks its own machine, so a node is listed only if a builder is assigned to some other node.
 	err = q.QueryRow(ctx, `
@@ -52,7 +55,7 @@ WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module 
 			access.Nodes = append(access.Nodes, node.PublicAddress)
 		}
 	}
-	if len(access.Registries)+len(access.Mirrors)+len(access.Secrets)+len(access.Variables)+len(access.Nodes) == 0 {
+	if len(access.Registries)+len(access.Mirrors)+len(access.Secrets)+len(access.Variables)+len(access.ConfigNames)+len(access.Nodes) == 0 {
 		return nil, nil
 	}
 	return sealForEachBuilder(ctx, q, pki.BuildAccess, job.Repository, func(builder string) ([]byte, error) {

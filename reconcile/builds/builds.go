@@ -296,7 +296,7 @@ func (b *Builds) selfCheck(ctx context.Context, c *extension.Context) ([]api.Fin
 		})
 	}
 	for _, check := range []func(context.Context, inventory.Queryer) ([]api.Finding, error){
-		checkCatalogue, b.findUnbuildableModules, b.checkBuilders, findUnresolvableUpstreamTags, findMovingImagesWithData, checkReleaseAge,
+		checkCatalogue, b.checkModules, b.checkBuilders, findUnresolvableUpstreamTags, findMovingImagesWithData, checkReleaseAge,
 	} {
 		found, err := check(ctx, c.Store)
 		if err != nil {

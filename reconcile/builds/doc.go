@@ -12,7 +12,8 @@
 // are recomposed. Nothing is pushed. That of another ref is a candidate: it is stored, and changes nothing.
 //
 // A deploy's build becomes current at once, because the plan and the remedies of a refusal work on the current manifest.
-// If the deploy is cancelled, [Withdraw] restores the previous manifest, and the build becomes a candidate.
+// If the deploy is cancelled, or its operator loses access, [Withdraw] restores the previous manifest, and the build
+// becomes a candidate.
 //
 // Progress messages arrive on this process's reply queue and are buffered in memory only. Anything that must
 // persist is part of the result.

@@ -1,6 +1,7 @@
 package builds
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -37,11 +38,11 @@ func validateComparison(in api.LaunchCompareIn) error {
 
 func inspectedModule(in api.InspectIn) string {
 	module, _ := inspection.Request{LaunchOptions: in.Options, Image: in.Image, Compose: in.Compose}.Snapshot()
-	return module
+	return cmp.Or(module, in.Options.Name)
 }
 
 func validateRepositoryInspection(in api.InspectIn) error {
-	if in.Image+in.Compose != "" {
+	if in.Image+in.Compose+in.Toolchain != "" {
 		return errors.New("specify only a repository")
 	}
 	address, err := giturl.Parse(in.Repository)
@@ -55,8 +56,9 @@ func validateRepositoryInspection(in api.InspectIn) error {
 }
 
 func validateSnapshotInspection(in api.InspectIn) error {
-	if in.Repository+in.Ref != "" || in.Credential != nil || (in.Image == "") == (in.Compose == "") {
-		return errors.New("specify only an image, or only a Compose file")
+	given := slices.DeleteFunc([]string{in.Image, in.Compose, in.Toolchain}, func(field string) bool { return field == "" })
+	if in.Repository+in.Ref != "" || in.Credential != nil || len(given) != 1 {
+		return errors.New("specify only an image, only a Compose file, or only a toolchain")
 	}
 	return nil
 }
@@ -69,13 +71,13 @@ func (b *Builds) inspectProject(ctx context.Context, c *extension.MethodContext,
 		return b.awaitInspection(ctx, pending)
 	}
 	request := inspection.Request{
-		LaunchOptions: in.Options, Image: inspection.TaggedImage(in.Image), Compose: in.Compose,
+		LaunchOptions: in.Options, Image: inspection.TaggedImage(in.Image), Compose: in.Compose, Toolchain: in.Toolchain,
 		Repository: in.Repository, Ref: in.Ref, Credential: in.Credential, BuildLimits: in.BuildLimits,
 	}
 	var err error
 	if in.Repository != "" {
 		err = addWatchedRepository(ctx, c.Store, &request)
-	} else {
+	} else if in.Toolchain == "" {
 		err = addStoredSnapshot(ctx, asCaller(c), &request)
 	}
 	if refusal, ok := errors.AsType[*schema.LaunchError](err); ok {

@@ -188,9 +188,10 @@ func (p *pendingInspection) openAnswer(body []byte) (api.Inspection, error) {
 	if json.Unmarshal(data, &result) != nil {
 		return out, errors.New("its result is not valid JSON") // the parser's message could quote a secret
 	}
-	if hasModule := result.Proposal != nil && result.Proposal.Module != nil; !hasModule && result.Refusal == nil {
+	if hasModule := result.Proposal != nil && result.Proposal.Module != nil; !hasModule && result.Refusal == nil && result.Toolchain == nil {
 		return out, errors.New("its result has no module")
 	}
 	out.Proposal, out.Refusal, out.BuildArgs = result.Proposal, result.Refusal, result.BuildArgs
+	out.Toolchain = result.Toolchain
 	return out, nil
 }

@@ -21,7 +21,8 @@ type MeshFile struct {
 	Commit     string // commit at which the file's current content was first seen; empty until the repository is polled
 	Document   []byte // nil if the file is missing or invalid
 	Error      string
-	Others     []string // other watched repositories that contain a mesh.json; those files are ignored
+	Others     []string          // other watched repositories that contain a mesh.json; those files are ignored
+	Encrypted  map[string][]byte // the SOPS files that it names
 }
 
 // ReadMeshFile returns the mesh.json that the catalogue last read, or nil if no repository is configured to
@@ -33,10 +34,10 @@ func ReadMeshFile(ctx context.Context, q inventory.Queryer) (*MeshFile, error) {
 	}
 	var f MeshFile
 	err = q.QueryRow(ctx, `
-SELECT r.url, coalesce(f.commit, r.commit, ''), f.document, coalesce(f.error, ''),
+SELECT r.url, coalesce(f.commit, r.commit, ''), f.document, coalesce(f.error, ''), to_jsonb(f)->'encrypted', -- an older catalogue lacks the column
   ARRAY(SELECT o.url FROM catalogue.mesh_files m JOIN catalogue.repositories o ON o.id = m.repository_id WHERE NOT o.decides ORDER BY o.url)
 FROM catalogue.repositories r LEFT JOIN catalogue.mesh_files f ON f.repository_id = r.id WHERE r.decides`).
-		Scan(&f.Repository, &f.Commit, &f.Document, &f.Error, &f.Others)
+		Scan(&f.Repository, &f.Commit, &f.Document, &f.Error, &f.Encrypted, &f.Others)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil //nolint:nilnil // no state repository is set
 	}

@@ -13,17 +13,27 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// findUnbuildableModules returns findings for modules that cannot currently be built.
-func (b *Builds) findUnbuildableModules(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
+// checkModules reports the modules that cannot be built, and those with old images.
+func (b *Builds) checkModules(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
 	modules, err := b.Statuses(ctx, q)
 	if err != nil {
 		return nil, err
 	}
+	old, err := findOldImages(ctx, q, modules)
+	if err != nil {
+		return nil, err
+	}
+	return append(findUnbuildableModules(modules), old...), nil
+}
+
+func findUnbuildableModules(modules []api.ModuleStatus) []api.Finding {
 	var findings []api.Finding
 	warn := func(state string, m api.ModuleStatus, message, fix string) {
-		findings = append(findings, api.Finding{
-			Check: "module." + state, Severity: extension.SeverityWarning, Message: "module " + m.Module + ": " + message, Fix: fix,
-		})
+		finding := api.Finding{Check: "module." + state, Severity: extension.SeverityWarning, Message: "module " + m.Module + ": " + message, Fix: fix}
+		if state == catalogue.StateInvalid || state == catalogue.StateFailed {
+			finding.Event = "build.failed"
+		}
+		findings = append(findings, finding)
 	}
 	for _, m := range modules {
 		switch {
@@ -39,7 +49,7 @@ func (b *Builds) findUnbuildableModules(ctx context.Context, q inventory.Queryer
 			warn(m.State, m, m.Reasons[len(m.Reasons)-1].Message, "mesh why "+m.Module)
 		}
 	}
-	return findings, nil
+	return findings
 }
 
 // checkBuilders returns findings for builders that are outdated or disconnected.

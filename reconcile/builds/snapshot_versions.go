@@ -3,6 +3,7 @@ package builds
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -57,6 +58,28 @@ func showSnapshots(ctx context.Context, c *extension.MethodContext, in api.Modul
 	}
 	out.Deployed, err = querySnapshotVersions(ctx, c.Tx, out.Newest, `commit = ANY($3)`, commits)
 	return out, err
+}
+
+// UndeployedSnapshots returns the newest snapshots that an operator has uploaded, and that no node was sent.
+func UndeployedSnapshots(ctx context.Context, c *extension.MethodContext, operator string) (found []api.Snapshot, _ error) {
+	watched, err := listSnapshots(ctx, c.Tx, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, snapshot := range watched {
+		if snapshot.By != operator {
+			continue
+		}
+		shown, err := showSnapshots(ctx, c, api.ModuleRef{Module: snapshot.Module})
+		if err != nil {
+			return nil, err
+		}
+		deployed := slices.ContainsFunc(shown.Deployed, func(s api.Snapshot) bool { return s.Digest == snapshot.Digest })
+		if !deployed && shown.Newest.Commit != "" { // earlier releases stored no commit to compare
+			found = append(found, snapshot)
+		}
+	}
+	return found, nil
 }
 
 // newestSnapshot returns a module's watched snapshot with its commit and checkout, or the zero value.

@@ -68,6 +68,20 @@ func (b *Builds) variablesForJob(ctx context.Context, q inventory.Queryer, job s
 	return b.config.Secrets.OpenForBuild(selection)
 }
 
+// configNamesForJob returns [schema.BuildAccess.ConfigNames], which only the build of a Dockerfile uses.
+func configNamesForJob(ctx context.Context, q inventory.Queryer, job schema.Job, module *schema.Module) ([]string, error) {
+	isImage := func(a schema.Artifact) bool { return a.Kind == schema.KindImage }
+	if !slices.ContainsFunc(slices.Collect(maps.Values(module.Artifacts)), isImage) {
+		return nil, nil
+	}
+	mesh, err := inventory.MeshOf(ctx, q, "")
+	if err != nil {
+		return nil, err
+	}
+	all, err := secrets.SelectVariables(ctx, q, mesh, job.Module, func(string) bool { return true })
+	return slices.Sorted(maps.Keys(all)), err
+}
+
 // ChangedVariables returns the build variables whose values in the config differ from those that a manifest was built with, and
 // the manifest's commit.
 func ChangedVariables(ctx context.Context, q inventory.Queryer, digest string) (names []string, commit string, _ error) {

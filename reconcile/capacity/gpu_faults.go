@@ -94,7 +94,7 @@ func checkGPUFaults(ctx context.Context, q extension.Queryer) ([]api.Finding, er
 		var fault gpufault.Fault
 		err := row.Scan(&node, &gpu, &fault.Xid, &fault.Message)
 		return api.Finding{
-			Check: "gpu.fault", Severity: extension.SeverityWarning,
+			Check: "gpu.fault", Event: "gpu.withdrawn", Severity: extension.SeverityWarning,
 			Message: fmt.Sprintf("card %s of %s is withdrawn after Xid %d: %s", gpu, node, fault.Xid, fault.Message),
 			Fix:     fmt.Sprintf("reset or replace the card, then run mesh node clear-gpu %s %s", node, gpu),
 		}, err

@@ -120,7 +120,7 @@ func (c *Capacity) Update(ctx context.Context, m *extension.MethodContext, in ap
 }
 
 // Place creates or replaces a module's placement in a pool. Unlike putPlacement, it replaces the settings,
-// bindings and pin instead of merging them.
+// bindings and pin instead of merging them. It chooses the same nodes as its dry run did.
 func (c *Capacity) Place(ctx context.Context, tx pgx.Tx, by extension.Caller, in api.PlaceIn) (api.PlaceOut, error) {
 	if err := validatePlacement(in); err != nil {
 		return api.PlaceOut{}, &api.Error{Code: api.CodeInvalidInput, Message: in.Module + ": " + err.Error()}
@@ -128,7 +128,7 @@ func (c *Capacity) Place(ctx context.Context, tx pgx.Tx, by extension.Caller, in
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return api.PlaceOut{}, err
 	}
-	m, spec := &extension.MethodContext{Context: c.ext, Tx: tx, Caller: by}, replicaSpec{PlaceIn: in, replace: true}
+	m, spec := &extension.MethodContext{Context: c.ext, Tx: tx, Caller: by}, replicaSpec{PlaceIn: in, replace: true, predictable: true}
 	for _, a := range in.PerNode {
 		if a.At == "" {
 			continue

@@ -24,6 +24,12 @@ const CapabilityRestorePoints = "restore-points"
 // Other hosts refuse a command that sets them.
 const CapabilityRetention = "backup-retention"
 
+// CapabilityFileLimit is reported by a host that has restic, and supports [BackupIn.MaxFileBytes].
+const CapabilityFileLimit = "backup-file-limit"
+
+// CapabilityPartialRestores is reported by a host that supports [BackupIn.Partial].
+const CapabilityPartialRestores = "partial-restores"
+
 // RestorePointLifetime is how long a host retains a restore point, at least.
 const RestorePointLifetime = 7 * 24 * time.Hour
 
@@ -84,6 +90,10 @@ type BackupIn struct {
 	// KeepDatabases retains the PostgreSQL databases of the run's point on their server, in case a dump does not load. [BackupSave]
 	// then copies them, and [RestoreCommit] renames the replaced ones. It requires [CapabilityRetention].
 	KeepDatabases bool `json:"keepDatabases,omitzero"`
+	// MaxFileBytes makes [BackupSave] leave out each larger volume or path. It requires [CapabilityFileLimit].
+	MaxFileBytes int64 `json:"maxFileBytes,omitzero"`
+	// Partial lets [RestoreStage] leave out the parts of a PostgreSQL dump that fail. It requires [CapabilityPartialRestores].
+	Partial bool `json:"partial,omitzero"`
 }
 
 // BackupPart is a part of a module's data, and its place on the node that receives the command.
@@ -123,6 +133,10 @@ type BackupOut struct {
 	Escrowed map[string][]byte `json:"escrowed,omitempty"`
 	// Notes tell the operator what [RestoreStage] could not restore.
 	Notes []string `json:"notes,omitempty"`
+	// LeftOut describes the data that the command was allowed to leave out, and did.
+	LeftOut []string `json:"leftOut,omitempty"`
+	// TargetIsLocal is set if the target is a directory on the file system of the node's data.
+	TargetIsLocal bool `json:"targetIsLocal,omitzero"`
 	// Evicted lists the IDs of the routine restore points that [BackupSave] has deleted, of any module.
 	Evicted []string `json:"evicted,omitempty"`
 }

@@ -43,21 +43,30 @@ func (e referenceExpander) routeHost(container string, declared schema.Route) (s
 	return hosts[slices.IndexFunc(hosts, func(d api.Domain) bool { return d.Container == container })].Host, nil
 }
 
-// primaryHost returns the host name of the first route that forwards to a container, or to any if container is empty. It
-// is empty if there is no such route.
-func (e referenceExpander) primaryHost(container string) (string, *api.Blocked) {
+// primaryRoute returns the first route that forwards to a container, or to any if container is empty. id is that of the
+// route's container, and empty if there is no such route.
+func (e referenceExpander) primaryRoute(container string) (id string, _ schema.Route) {
 	for _, r := range e.document.Resources {
 		for _, route := range r.Routes {
 			if route.Port != 0 && cmp.Or(container, r.ID) == r.ID {
-				return e.routeHost(r.ID, route)
+				return r.ID, route
 			}
 		}
 	}
-	return "", nil
+	return "", schema.Route{}
+}
+
+// primaryHost returns the host name of the primaryRoute, or "".
+func (e referenceExpander) primaryHost(container string) (string, *api.Blocked) {
+	id, route := e.primaryRoute(container)
+	if id == "" {
+		return "", nil
+	}
+	return e.routeHost(id, route)
 }
 
 // nameRoutes sets the host names and passwords of a container's expanded routes, and repeats the routes for each name that an
-// operator has added.
+// operator has added. A name that redirects gets one route.
 func (e referenceExpander) nameRoutes(declared schema.Resource, routes []schema.Route) []schema.Route {
 	for i := range routes {
 		routes[i].Host, _ = e.routeHost(declared.ID, declared.Routes[i]) // expanding the route has reported any problem
@@ -65,10 +74,18 @@ func (e referenceExpander) nameRoutes(declared schema.Resource, routes []schema.
 	}
 	own := slices.Clip(routes)
 	for _, added := range e.input.Mesh.Domains[e.module] {
+		if added.Default || slices.ContainsFunc(own, func(r schema.Route) bool { return r.Host == added.Host }) {
+			continue
+		}
+		if added.Redirect != "" {
+			if container, _ := e.primaryRoute(added.Container); container == declared.ID {
+				routes = append(routes, schema.Route{Host: added.Host, Redirect: added.Redirect})
+			}
+			continue
+		}
 		primary, _ := e.primaryHost(added.Container)
 		for _, route := range own {
-			isDeclared := slices.ContainsFunc(own, func(r schema.Route) bool { return r.Host == added.Host })
-			if !added.Default && !isDeclared && route.Host == primary {
+			if route.Host == primary {
 				route.Host = added.Host
 				route.PasswordID = e.input.Mesh.PasswordID(e.module, route, primary)
 				routes = append(routes, route)
@@ -88,8 +105,8 @@ func (e referenceExpander) routeField(reference schema.Reference) (string, *api.
 		if !e.input.Mesh.IsIngress(a.Module, a.Node) {
 			continue
 		}
-		if settings, _ := e.input.Mesh.Settings(a); cmp.Or(settings["https-port"], "443") != "443" {
-			return "https://" + host + ":" + settings["https-port"], blocked
+		if settings, _ := e.input.Mesh.Settings(a); PublicIngressPort(settings) != "443" {
+			return "https://" + host + ":" + PublicIngressPort(settings), blocked
 		}
 	}
 	return "https://" + host, blocked

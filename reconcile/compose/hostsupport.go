@@ -15,6 +15,9 @@ func (n Node) unsupportedFields(resources []schema.Resource) []string {
 	if slices.ContainsFunc(resources, hasPassword) && !slices.Contains(n.Capabilities, schema.CapabilityPasswords) {
 		return []string{"routes with a password"}
 	}
+	if !slices.Contains(n.Capabilities, schema.CapabilityInternalNetworks) && slices.ContainsFunc(resources, joinsInternalNetwork) {
+		return []string{"internal networks"} // it would create an open one
+	}
 	if !slices.Contains(n.Capabilities, schema.CapabilityExtraDatabases) && slices.ContainsFunc(resources, usesDerivedReference) {
 		return []string{"references to extra databases, bare-url or jdbc-url"}
 	}
@@ -35,6 +38,10 @@ func (n Node) unsupportedFields(resources []schema.Resource) []string {
 	}
 	slices.Sort(fields)
 	return slices.Compact(fields)
+}
+
+func joinsInternalNetwork(r schema.Resource) bool {
+	return slices.ContainsFunc(r.Networks, schema.IsInternalNetwork)
 }
 
 // UpgradeHost returns the commands that upgrade a node's host, with those of the other nodes that have the module host.

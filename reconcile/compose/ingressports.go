@@ -10,6 +10,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// PublicIngressPort returns the port at which clients reach an ingress that has these settings.
+func PublicIngressPort(settings map[string]string) string {
+	if port := settings["public-port"]; port != "" && port != "0" {
+		return port
+	}
+	return cmp.Or(settings["https-port"], "443")
+}
+
 // findIngressPorts returns the ports of the ingress among a node's modules. It is a service, so no resource lists them.
 func (c *composer) findIngressPorts(modules []Placed) (ports []string) {
 	for _, placed := range modules {

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/docker/go-units"
 
@@ -50,26 +49,36 @@ func (c *composer) addPathRules(module string, resources []schema.Resource) *api
 	return nil
 }
 
-// DescribeWritten returns a line for each path, followed by the commands that keep and discard them all.
+// DescribeWritten returns a line for each path, followed by the commands that keep and discard each.
 func DescribeWritten(paths []api.WrittenPath) (lines []string) {
-	arguments := map[string][]string{}
+	var hints []string
 	for _, p := range paths {
-		content := fmt.Sprintf("%d files", p.Files)
-		if p.Database {
-			content = "a database"
-		} else if p.Files == 1 {
-			content = "1 file"
+		lines = append(lines, fmt.Sprintf("%s in %s on %s: %s, %s", p.Path, p.Resource, p.Node, describeContent(p), units.HumanSize(float64(p.Bytes))))
+		subject := "it"
+		if slices.ContainsFunc(paths, func(other api.WrittenPath) bool { return other.Path != p.Path }) {
+			subject = p.Path
 		}
-		lines = append(lines, fmt.Sprintf("%s in %s on %s: %s, %s", p.Path, p.Resource, p.Node, content, units.HumanSize(float64(p.Bytes))))
-		container := copies.Original(p.Resource)
-		arguments[container] = append(arguments[container], QuoteGrant(p.Path))
-	}
-	commands := func(verb string) string {
-		var all []string
-		for _, resource := range slices.Sorted(maps.Keys(arguments)) {
-			all = append(all, "mesh volume "+verb+" "+QuoteGrant(resource)+" "+strings.Join(sortedDistinct(slices.Clone(arguments[resource])), " "))
+		arguments := QuoteGrant(copies.Original(p.Resource)) + " " + QuoteGrant(p.Path)
+		keep := "to keep " + subject + ": mesh volume add " + arguments
+		if slices.Contains(hints, keep) { // for another replica or copy
+			continue
 		}
-		return strings.Join(all, " && ")
+		hints = append(hints, keep)
+		if !p.Startup {
+			hints = append(hints, "to discard it from now on: mesh volume discard "+arguments)
+		}
 	}
-	return append(lines, "to keep it: "+commands("add"), "to discard it from now on: "+commands("discard"))
+	return append(lines, hints...)
+}
+
+func describeContent(p api.WrittenPath) string {
+	switch {
+	case p.Startup:
+		return "possibly a key from the start-up"
+	case p.Database:
+		return "a database"
+	case p.Files == 1:
+		return "1 file"
+	}
+	return fmt.Sprintf("%d files", p.Files)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -66,12 +67,12 @@ func setPathRules(ctx context.Context, c *extension.MethodContext, in api.PathRu
 
 func checkPathRule(container schema.Resource, rule api.PathRule) error {
 	for _, m := range container.Mounts {
-		if written.Within(rule.Path, m.Target) {
+		if subpath.Within(rule.Path, m.Target) {
 			return fmt.Errorf("%s is in the mount at %s, which module.json or the Compose file specifies", rule.Path, m.Target)
 		}
 	}
 	for _, kept := range schema.PathRulesOf(container.Labels).Keep {
-		if kept != rule.Path && written.Within(rule.Path, kept) {
+		if kept != rule.Path && subpath.Within(rule.Path, kept) {
 			return fmt.Errorf("%s is in %s, which is kept as a whole", rule.Path, kept)
 		}
 	}
@@ -79,7 +80,7 @@ func checkPathRule(container schema.Resource, rule api.PathRule) error {
 		return written.CheckPath(rule.Path)
 	}
 	for _, entry := range container.Tmpfs {
-		if target, _, _ := strings.Cut(entry, ":"); written.Within(rule.Path, target) {
+		if target, _, _ := strings.Cut(entry, ":"); subpath.Within(rule.Path, target) {
 			return fmt.Errorf("%s is in the tmpfs at %s, whose files cannot be kept", rule.Path, target)
 		}
 	}
@@ -89,7 +90,7 @@ func checkPathRule(container schema.Resource, rule api.PathRule) error {
 	return written.CheckKeepable(rule.Path)
 }
 
-// findRuleContainer prefers a container that is deployed to one of the newest build.
+// findRuleContainer prefers a container that is deployed to one of the newest build. Before the first build, it uses the source.
 func findRuleContainer(ctx context.Context, q extension.Queryer, in api.PathRulesIn, keep bool) (none schema.Resource, _ error) {
 	assignments, err := inventory.AssignmentsTo(ctx, q, in.Module)
 	if err != nil {
@@ -111,6 +112,13 @@ func findRuleContainer(ctx context.Context, q extension.Queryer, in api.PathRule
 	manifests, err := inventory.Manifests(ctx, q)
 	if err != nil {
 		return none, err
+	}
+	if _, built := manifests[in.Module]; !built {
+		unbuilt, err := inventory.ReadSource(ctx, q, in.Module)
+		if err != nil {
+			return none, err
+		}
+		resources = append(resources, unbuilt.Resources...)
 	}
 	var names []string
 	containers := slices.DeleteFunc(append(resources, manifests[in.Module].Document.Resources...), func(r schema.Resource) bool {

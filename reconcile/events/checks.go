@@ -15,14 +15,11 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-const checkInterval = 5 * time.Minute
-
-// watchedChecks matches the checks of mesh doctor whose failures have no event, mostly because something did not happen.
-var watchedChecks = []string{
-	"auto.*", "backup.emptied", "backup.inconsistent", "backup.key", "backup.missed", "backup.old", "backup.paused", "backup.uncovered",
-	"broker.connection", "builds.no-builder", "catalogue.silent", "certificate.ends", "databases.cluster", "databases.connections",
-	"environment.source", "events.*", "jobs.overdue", "repository.*",
-}
+const (
+	checkInterval = 5 * time.Minute
+	// remindOfWarningsAfter is long, because an owner may leave a warning for weeks, and would learn to ignore a daily alert.
+	remindOfWarningsAfter = 30 * 24 * time.Hour
+)
 
 // checkState tracks a check by its weight, which grows with the number and severity of its findings. Their messages
 // cannot identify them, since many contain an age.
@@ -72,7 +69,7 @@ func (to receiver) wantsChecks() bool {
 
 // updateChecks applies a run's findings to states. It returns an event for each check that has passed again, or has been
 // worse in two consecutive runs; one run alone may have coincided with a restart. One finding can replace another
-// unnoticed, so it also repeats the event after remindAfter.
+// unnoticed, so it also repeats the event: after remindAfter for an error, and otherwise after remindOfWarningsAfter.
 func updateChecks(states map[string]checkState, findings []api.Finding, now time.Time) (changes []extension.Event) {
 	byCheck, incomplete := map[string][]api.Finding{}, false
 	for name := range states {
@@ -80,7 +77,7 @@ func updateChecks(states map[string]checkState, findings []api.Finding, now time
 	}
 	for _, f := range findings {
 		incomplete = incomplete || strings.HasPrefix(f.Check, "extension.")
-		if f.Severity != extension.SeverityInfo && matchesEventType(watchedChecks, f.Check) {
+		if f.Severity != extension.SeverityInfo && f.Event == "" {
 			if strings.HasPrefix(f.Check, "repository.") { // the rest is the cause, whose change is no recovery
 				f.Check = "repository"
 			}
@@ -99,13 +96,17 @@ func updateChecks(states map[string]checkState, findings []api.Finding, now time
 			continue
 		}
 		after := checkState{Weight: len(found), At: cmp.Or(before.At, now)}
+		reminder := remindOfWarningsAfter
 		for _, f := range found {
 			if f.Severity == extension.SeverityError {
 				after.Weight++
+				reminder = remindAfter
 			}
 		}
-		if after.Published = min(after.Weight, before.Weight); after.Published > before.Published || now.Sub(after.At) >= remindAfter {
-			after.At, changes = now, append(changes, extension.Event{Type: "check.failing", Subject: subject, Data: summarizeFindings(found)})
+		after.Published = min(after.Weight, before.Weight)
+		if after.Published > before.Published || now.Sub(after.At) >= reminder {
+			after.At = now
+			changes = append(changes, extension.Event{Type: "check.failing", Subject: subject, Data: summarizeFindings(found)})
 		}
 		states[name] = after
 	}

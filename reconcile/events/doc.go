@@ -22,6 +22,9 @@
 // transaction that queues their messages. So a failure that repeats is sent once, a success only if it ends a reported
 // problem, and a restart changes neither. checks.go turns the findings of mesh doctor that have no event into events.
 //
+// A heartbeat is a format too, but has no queue, since a late one would hide an outage. A reconciler sends it, so it stops with
+// the controllers, their workers or their database.
+//
 // Events carry their commit, so formatting reads no other extension's state and gives the same result on a retry.
 //
 // A chat message has at most 2,000 bytes and a value 600, and cannot mention anyone or form a link.

@@ -19,11 +19,12 @@ var migrations embed.FS
 // The work* constants name this extension's reconcilers. cursorName names the stored position of the last
 // event that was queued for webhook delivery.
 const (
-	workFanOut  = "events.fanout"
-	workDeliver = "events.deliver"
-	workPrune   = "events.prune"
-	workChecks  = "events.checks"
-	cursorName  = "webhooks"
+	workFanOut    = "events.fanout"
+	workDeliver   = "events.deliver"
+	workPrune     = "events.prune"
+	workChecks    = "events.checks"
+	workHeartbeat = "events.heartbeat"
+	cursorName    = "webhooks"
 )
 
 // Config configures the events extension.
@@ -70,7 +71,7 @@ func New(config Config) extension.Extension {
 		},
 		Reconcilers: []extension.Reconciler{
 			every(workFanOut, time.Second, fanOutEvents), every(workDeliver, 2*time.Second, e.deliverEvents),
-			every(workChecks, checkInterval, publishCheckChanges),
+			every(workChecks, checkInterval, publishCheckChanges), every(workHeartbeat, heartbeatInterval, sendHeartbeats),
 		},
 		Catalog:   extension.Catalog{Actions: []string{api.EventList.Action, api.WebhookAdd.Action}},
 		SelfCheck: checkWebhooks,
@@ -102,7 +103,7 @@ func initWebhookCursor(ctx context.Context, c *extension.Context) error {
 
 // checkWebhooks reports dead letters, and the forges' webhooks that no commit can match.
 func checkWebhooks(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
-	findings, err := checkUndeliveredEvents(ctx, c)
+	findings, err := checkDeliveries(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -127,9 +128,9 @@ func checkWebhooks(ctx context.Context, c *extension.Context) ([]api.Finding, er
 	return findings, nil
 }
 
-// checkUndeliveredEvents warns if any webhook has dead letters: undelivered events that are no longer
-// retried.
-func checkUndeliveredEvents(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
+// checkDeliveries warns if any webhook has dead letters: undelivered events that are no longer
+// retried. It also reports failed heartbeats.
+func checkDeliveries(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	err = c.Transact(ctx, func(tx pgx.Tx) error {
 		webhooks, err := readWebhooks(ctx, tx)
 		if err != nil {
@@ -137,6 +138,12 @@ func checkUndeliveredEvents(ctx context.Context, c *extension.Context) (findings
 		}
 		dead, worst := 0, ""
 		for _, w := range webhooks {
+			if w.Format == api.WebhookHeartbeat && w.Problem != "" {
+				findings = append(findings, api.Finding{
+					Check: "events.heartbeat", Severity: extension.SeverityWarning,
+					Message: "the last heartbeat to " + w.URL + " failed: " + w.Problem, Fix: "mesh webhook test " + w.ID,
+				})
+			}
 			if w.Dead > 0 {
 				dead, worst = dead+w.Dead, w.ID
 			}

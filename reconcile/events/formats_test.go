@@ -95,7 +95,7 @@ func TestValidateWebhookRefusesWhatItWouldIgnore(t *testing.T) {
 func TestUpdateChecksReportsWhatGetsWorse(t *testing.T) {
 	expiring := api.Finding{Check: "certificate.ends", Severity: extension.SeverityWarning}
 	expired := api.Finding{Check: expiring.Check, Severity: extension.SeverityError}
-	other, unknown := api.Finding{Check: "module.down"}, api.Finding{Check: "extension.routing"}
+	other, unknown := api.Finding{Check: "module.down", Event: "module.failing"}, api.Finding{Check: "extension.routing"}
 	states, got := map[string]checkState{}, ""
 	for run, finding := range []api.Finding{expiring, other, other, expiring, expiring, unknown, expiring,
 		expired, expired, expired, expired, expired, expired, expired, other} {
@@ -105,5 +105,30 @@ func TestUpdateChecksReportsWhatGetsWorse(t *testing.T) {
 	}
 	if want := "4 check.failing; 8 check.failing; 13 check.failing; 14 check.recovered; "; got != want {
 		t.Errorf("events = %q, want %q", got, want)
+	}
+}
+
+func TestUpdateChecksOverAWeek(t *testing.T) {
+	for name, c := range map[string]struct {
+		finding api.Finding
+		alerts  int
+	}{
+		"a warning":                    {api.Finding{Check: "release.old", Severity: extension.SeverityWarning}, 1},
+		"a plugin's warning":           {api.Finding{Check: "widgets.worn", Severity: extension.SeverityWarning}, 1},
+		"an error":                     {api.Finding{Check: "firewall.engine", Severity: extension.SeverityError}, 9},
+		"a check that cannot run":      {api.Finding{Check: "extension.builds", Severity: extension.SeverityError}, 9},
+		"a note":                       {api.Finding{Check: "batch.waits", Severity: extension.SeverityInfo}, 0},
+		"a problem with its own event": {api.Finding{Check: "jobs.failed", Severity: extension.SeverityWarning, Event: "job.failed"}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			states := map[string]checkState{}
+			var alerts int
+			for elapsed := time.Duration(0); elapsed < 7*24*time.Hour; elapsed += checkInterval {
+				alerts += len(updateChecks(states, []api.Finding{c.finding}, time.Unix(0, 0).Add(elapsed)))
+			}
+			if alerts != c.alerts {
+				t.Errorf("alerts = %d, want %d", alerts, c.alerts)
+			}
+		})
 	}
 }

@@ -3,9 +3,11 @@ package events
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"fmt"
 	"net/mail"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -75,11 +77,11 @@ func problemSequence(event api.Event) string {
 	return event.Subject + " " + cmp.Or(classify(event).problem, event.ID)
 }
 
-// display adds to w the configuration that callers may see. Anyone who knows the path of a chat or topic can post to it.
+// display adds to w the configuration that callers may see.
 func (to receiver) display(w api.Webhook) api.Webhook {
 	w.ID, w.URL, w.Format, w.Types = to.ID, to.URL, to.Format, to.Types
 	w.Alerts, w.To, w.Repository = to.wantsAlerts(), to.Options.To, to.Options.Repository
-	if to.Format == api.WebhookSlack || to.Format == api.WebhookNtfy {
+	if hasSecretPath(to.Format) || hasSecretPath(formatOfService(to.URL)) {
 		w.URL = "…"
 		if u, err := url.Parse(to.URL); err == nil {
 			w.URL = u.Scheme + "://" + u.Host + "/…"
@@ -88,16 +90,19 @@ func (to receiver) display(w api.Webhook) api.Webhook {
 	return w
 }
 
-// formatOf returns the requested format, or the default for the URL.
-func formatOf(in api.WebhookAddIn) string {
-	if strings.HasPrefix(in.URL, "smtp") {
-		return cmp.Or(in.Format, api.WebhookSMTP)
-	}
-	return cmp.Or(in.Format, api.WebhookStandard)
-}
-
 func invalidWebhook(message, remedy string) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: message, Remedy: remedy}
+}
+
+var webhookID = regexp.MustCompile(`^([a-z0-9][a-z0-9-]{0,62})?$`)
+
+func isSigningSecret(secret string) bool {
+	encoded, hasPrefix := strings.CutPrefix(secret, "whsec_")
+	key, err := base64.StdEncoding.DecodeString(encoded)
+	if err != nil {
+		return false
+	}
+	return hasPrefix && len(key) >= 24 && len(key) <= 64
 }
 
 // validateWebhook does not quote the URL in its errors, because its path can be a credential.
@@ -115,6 +120,12 @@ func validateWebhook(in api.WebhookAddIn) error {
 	switch {
 	case !slices.Contains(api.WebhookFormats(), format):
 		return invalidWebhook(fmt.Sprintf("unknown webhook format %.40q", format), "use one of "+strings.Join(api.WebhookFormats(), ", "))
+	case !webhookID.MatchString(in.ID):
+		return invalidWebhook("invalid webhook name", "use up to 63 lower-case letters, digits and dashes")
+	case in.ID == periodicKey:
+		return invalidWebhook("the name "+in.ID+" is reserved", "choose another")
+	case in.Secret != "" && !isSigningSecret(in.Secret):
+		return invalidWebhook("invalid signing secret", "use whsec_ and 24 to 64 bytes in base64")
 	case u.Hostname() == "" || !slices.Contains(schemes, u.Scheme):
 		return invalidURL
 	case u.User != nil:
@@ -133,6 +144,8 @@ func validateWebhook(in api.WebhookAddIn) error {
 		return validateMail(in, u)
 	case in.From != "" || in.User != "" || len(in.To) > 0:
 		return invalidWebhook("--from, --to and --user apply only to mail", "omit them, or use an smtp or smtps URL")
+	case format == api.WebhookHeartbeat && len(in.Types) > 0:
+		return invalidWebhook("a heartbeat receives no events", "omit --type")
 	case format == api.WebhookNtfy && projectPath(u) == "":
 		return invalidWebhook("the URL has no topic", "use https://SERVER/TOPIC")
 	case isForge(format) && (!strings.Contains(projectPath(u), "/") || u.RawQuery != ""):

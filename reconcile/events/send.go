@@ -110,7 +110,7 @@ func post(ctx context.Context, address string, body []byte, headers map[string]s
 
 func withoutURL(err error) error {
 	if failed := (*url.Error)(nil); errors.As(err, &failed) {
-		return fmt.Errorf("post the event: %w", failed.Err)
+		return fmt.Errorf("send the request: %w", failed.Err)
 	}
 	return err
 }
@@ -128,12 +128,15 @@ func testWebhook(ctx context.Context, c *extension.MethodContext, in api.Webhook
 	if err != nil {
 		return out, err
 	}
-	if isForge(s.Format) {
+	switch {
+	case s.Format == api.WebhookHeartbeat:
+		err = s.sendHeartbeat(ctx)
+	case isForge(s.Format):
 		if out.Commit, err = s.newestCommit(ctx, c.API); err != nil {
 			return out, err
 		}
 		err = s.postStatus(ctx, commitStatus{commit: out.Commit, name: "mesh/test", description: "Mesh can set commit statuses"})
-	} else {
+	default:
 		data, _ := json.Marshal(map[string]string{"by": c.Caller.Name}) // neither can fail
 		payload, _ := json.Marshal(webhookPayload(api.Event{Type: testMessageType, At: c.Clock.Now().UTC(), Subject: "webhook/" + in.ID, Data: data}))
 		err = s.send(ctx, "test_"+rand.Text(), payload)
@@ -141,7 +144,7 @@ func testWebhook(ctx context.Context, c *extension.MethodContext, in api.Webhook
 	if err != nil {
 		return out, &api.Error{
 			Code: api.CodeBlocked, Message: fmt.Sprintf("the test of webhook %s failed: %.500s", in.ID, plainText(err.Error())),
-			Remedy: "check the address and the credentials, and that the controller's machine can reach the server; " +
+			Remedy: "check the address, the format (" + s.Format + ") and the credentials, and that the controller's machine can reach the server; " +
 				"to change them, run mesh webhook rm " + in.ID + " and add it again",
 		}
 	}

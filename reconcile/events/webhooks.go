@@ -1,9 +1,11 @@
 package events
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -23,25 +25,30 @@ func signingSecretRef(id string) extension.Secret { return extension.Secret{Name
 func tokenRef(id string) extension.Secret { return extension.Secret{Name: "webhook-token/" + id} }
 
 func addWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookAddIn) (api.WebhookAddOut, error) {
-	to := receiver{ID: strings.ToLower(rand.Text()[:8]), URL: in.URL, Format: formatOf(in), Types: append([]string{}, in.Types...)}
+	to := receiver{ID: cmp.Or(in.ID, strings.ToLower(rand.Text()[:8])), URL: endpointOf(in), Format: formatOf(in), Types: append([]string{}, in.Types...)}
 	to.Options = webhookOptions{
-		Sentences: to.Format != api.WebhookStandard && !isForge(to.Format),
+		Sentences: to.Format != api.WebhookStandard && to.Format != api.WebhookHeartbeat && !isForge(to.Format),
 		HasToken:  in.Token != "", User: in.User, From: in.From, To: in.To, Repository: in.Repository,
 	}
 	key := make([]byte, 32)
 	_, _ = rand.Read(key) // never fails
-	out := api.WebhookAddOut{Webhook: to.display(api.Webhook{}), Secret: "whsec_" + base64.StdEncoding.EncodeToString(key)}
+	out := api.WebhookAddOut{Webhook: to.display(api.Webhook{}), Secret: cmp.Or(in.Secret, "whsec_"+base64.StdEncoding.EncodeToString(key))}
 	err := c.Tx.QueryRow(ctx, `
 INSERT INTO mesh.webhooks (id, url, format, types, options, created_by, after)
-SELECT $1, $2, $3, $4, $5, $6, coalesce(max(id), 0) FROM mesh.outbox RETURNING created`,
+SELECT $1, $2, $3, $4, $5, $6, coalesce(max(id), 0) FROM mesh.outbox ON CONFLICT DO NOTHING RETURNING created`,
 		to.ID, to.URL, to.Format, to.Types, to.Options, c.Caller.Name).Scan(&out.Webhook.Created)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return out, &api.Error{Code: api.CodeConflict, Message: "webhook " + to.ID + " already exists", Remedy: "choose another ID"}
+	}
 	if err != nil {
 		return out, fmt.Errorf("add a webhook: %w", err)
 	}
 	if to.Format != api.WebhookStandard && to.Format != api.WebhookSlack {
 		// After a downgrade, the controller would not know the format, and would post every event as JSON. It must select none.
-		_, err := c.Tx.Exec(ctx, `UPDATE mesh.webhooks SET options = options || jsonb_build_object('after', after), after = $2 WHERE id = $1`,
-			to.ID, int64(math.MaxInt64))
+		// A heartbeat selects none in any release.
+		_, err := c.Tx.Exec(ctx, `
+UPDATE mesh.webhooks SET options = options || jsonb_build_object('after', CASE format WHEN $3 THEN $2::bigint ELSE after END), after = $2 WHERE id = $1`,
+			to.ID, int64(math.MaxInt64), api.WebhookHeartbeat)
 		if err != nil {
 			return out, fmt.Errorf("add a webhook: %w", err)
 		}

@@ -15,13 +15,23 @@ import (
 var migrations embed.FS
 
 // Extension returns the extension to register with the controller.
-func Extension() extension.Extension {
-	i := &iam{}
+func Extension() extension.Extension { return ExtensionWith(nil) }
+
+// Revoker ends what an operator has started in other extensions. Its methods run in the transaction of the change.
+type Revoker interface {
+	TokenReplaced(ctx context.Context, c *extension.MethodContext, operator string) error
+	OperatorRemoved(ctx context.Context, c *extension.MethodContext, operator string) error
+}
+
+// ExtensionWith is like [Extension], and calls revoker unless it is nil.
+func ExtensionWith(revoker Revoker) extension.Extension {
+	i := &iam{revoker: revoker}
 	return extension.Extension{
 		Name:       "iam",
 		Migrations: extension.Migrations(migrations, "iam"),
 		API: func(c *extension.Context) []extension.Method {
 			i.host = c
+			i.store = c.Store
 			return append(i.apiMethods(), groupMethods()...)
 		},
 		Reconcilers: []extension.Reconciler{{
@@ -35,8 +45,9 @@ func Extension() extension.Extension {
 		Start: func(ctx context.Context, c *extension.Context) error {
 			return c.Transact(ctx, func(tx pgx.Tx) error { return c.Project(ctx, tx) })
 		},
-		Prune: pruneExpiredMembers,
-		Gives: extension.Ports{IAM: i},
+		SelfCheck: checkTokenExpiry,
+		Prune:     pruneExpiredMembers,
+		Gives:     extension.Ports{IAM: i},
 		Catalog: extension.Catalog{
 			Actions:       []string{api.OperatorList.Action, api.OperatorAdd.Action},
 			ResourceTypes: []string{"tenant", "label", "operator", "role", "group"},
@@ -44,7 +55,14 @@ func Extension() extension.Extension {
 	}
 }
 
-type iam struct{ host *extension.Context }
+type iam struct {
+	host    *extension.Context
+	store   extension.Queryer
+	revoker Revoker
+}
+
+// Within returns an IAM that reads from tx, and so needs no second connection.
+func (i *iam) Within(tx pgx.Tx) extension.IAM { return &iam{host: i.host, store: tx} }
 
 // operatorAuditResources returns the operator and the granted roles as a list for the audit log. It is used
 // by API calls that change an operator.

@@ -156,6 +156,11 @@ func (i *iam) renewToken(ctx context.Context, c *extension.MethodContext, in api
 	if err := extension.SetOperatorToken(ctx, c.Tx, in.Name, out.Token, tokenExpiry(out)); err != nil {
 		return out, err
 	}
+	if i.revoker != nil {
+		if err := i.revoker.TokenReplaced(ctx, c, in.Name); err != nil {
+			return out, err
+		}
+	}
 	return out, requireRemainingAdmin(ctx, c.Tx)
 }
 
@@ -165,6 +170,11 @@ func (i *iam) removeOperator(ctx context.Context, c *extension.MethodContext, in
 	}
 	if err := extension.RemoveOperator(ctx, c.Tx, in.Name); err != nil {
 		return api.None{}, err
+	}
+	if i.revoker != nil {
+		if err := i.revoker.OperatorRemoved(ctx, c, in.Name); err != nil {
+			return api.None{}, err
+		}
 	}
 	return api.None{}, requireRemainingAdmin(ctx, c.Tx)
 }

@@ -22,7 +22,7 @@ func (i *iam) Scopes(ctx context.Context, caller extension.Caller, actions ...st
 	if len(actions) == 0 {
 		return scopes, nil
 	}
-	permissions, err := loadPermissions(ctx, i.host.Store, caller.Name)
+	permissions, err := loadPermissions(ctx, i.store, caller.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (i *iam) listCovered(ctx context.Context, scope string) ([]extension.Resour
 		modules, err := i.listEnvironmentModules(ctx, value)
 		return append(modules, extension.Resource{Type: kind, ID: value}), err // a plugin may use this type too
 	case "tenant", "label":
-		return listTenantOrLabel(ctx, i.host.Store, kind, value)
+		return listTenantOrLabel(ctx, i.store, kind, value)
 	}
 	return []extension.Resource{{Type: kind, ID: value}}, nil
 }
@@ -76,7 +76,7 @@ func (i *iam) listEnvironmentModules(ctx context.Context, selector string) (modu
 	if i.host.Environments == nil {
 		return nil, nil
 	}
-	all, err := i.host.Environments.ListEnvironments(ctx, i.host.Store)
+	all, err := i.host.Environments.ListEnvironments(ctx, i.store)
 	name, url, oneRepository := strings.Cut(selector, "@")
 	for _, environment := range all {
 		if environment.Preview {
@@ -110,7 +110,7 @@ WHERE CASE $1 WHEN 'tenant' THEN r.tenant = $2 ELSE $4 <> '' AND r.labels->>$3::
 
 // Grants implements [extension.ScopedIAM].
 func (i *iam) Grants(ctx context.Context, operator string) ([]api.Grant, error) {
-	rows, err := i.host.Store.Query(ctx, `SELECT role, scope FROM mesh.grants WHERE operator = $1 ORDER BY role, scope`, operator)
+	rows, err := i.store.Query(ctx, `SELECT role, scope FROM mesh.grants WHERE operator = $1 ORDER BY role, scope`, operator)
 	if err != nil {
 		return nil, fmt.Errorf("list the roles granted to operator %s: %w", operator, err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/firewall"
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/admission"
@@ -40,7 +41,7 @@ type nodeAccess struct {
 	compose.Node
 	status     *admission.Status // nil for an older host
 	source     string
-	hasServers bool // one of admission.ServerModules is assigned to it
+	hasServers bool // a module with internal ports is assigned to it
 	resolved   []string
 	// brokerSource is the local address of the host's connection to the broker, which older hosts report too.
 	brokerSource        string
@@ -75,7 +76,7 @@ SELECT n.name, n.address, n.public_address, n.remote, r.body->'inventory'->$1, c
   coalesce(a.source, ''), a.resolved, coalesce(a.sent_digest, ''), coalesce(a.command, ''), (r.received_at > a.sent_at + interval '5 seconds') IS TRUE,
   n.name IN (SELECT node FROM mesh.assignments WHERE module = ANY($3)), n.number, `+privateRangeSQL+`
 FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name LEFT JOIN mesh.admissions a ON a.node = n.name ORDER BY n.name`,
-		admission.InventoryKey, schema.InventoryMachine, admission.ServerModules)
+		admission.InventoryKey, schema.InventoryMachine, ownmodules.InternalPorts.Modules())
 	s.nodes, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (n nodeAccess, err error) {
 		var status []byte
 		err = row.Scan(&n.Name, &n.Address, &n.PublicAddress, &n.Remote, &status, &n.brokerSource, &n.source, &n.resolved, &n.sentDigest, &n.command,

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // ChangeAssignments removes and adds assignments as one change, and returns notes for the operator. Only the
@@ -146,4 +147,16 @@ func Known(ctx context.Context, tx pgx.Tx, module string) (bool, error) {
 	}
 	state, _, err := readSourceState(ctx, tx, module)
 	return state != "" && state != catalogue.StateRemoved, err
+}
+
+// ReadSource returns the module.json that the catalogue has for a module. It is empty if there is no valid one.
+func ReadSource(ctx context.Context, q Queryer, module string) (document schema.Module, _ error) {
+	ready, err := hasCatalogue(ctx, q)
+	if ready {
+		err = q.QueryRow(ctx, `SELECT coalesce((SELECT document FROM catalogue.sources WHERE module = $1 AND holder AND state = 'ok'), '{}')`, module).Scan(&document)
+	}
+	if err != nil {
+		return document, fmt.Errorf("read the source of %s: %w", module, err)
+	}
+	return document, nil
 }

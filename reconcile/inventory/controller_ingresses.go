@@ -11,7 +11,7 @@ import (
 // ControllerIngressAddresses returns the host:port of the ingresses on controllers' nodes that pass connections to a controller.
 func ControllerIngressAddresses(ctx context.Context, q Queryer) (local, public []string, err error) {
 	rows, err := q.Query(ctx, `
-SELECT n.address, n.public_address, coalesce(i.settings->>'https-port', '443')
+SELECT n.address, n.public_address, coalesce(nullif(i.settings->>'public-port', '0'), i.settings->>'https-port', '443')
 FROM mesh.assignments i JOIN mesh.assignments c USING (node) JOIN mesh.nodes n ON n.name = i.node
 WHERE i.module = 'ingress' AND c.module = 'controller' AND i.settings->>'pass-controller' = 'true' ORDER BY n.name`)
 	if err != nil {

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -59,6 +61,9 @@ func domainMethods() []extension.Method {
 		}),
 		extension.Handle(api.DomainAdd, onModule, func(ctx context.Context, c *mc, in api.Domain) (api.Domains, error) {
 			if err := checkCanServeDomain(ctx, c.Tx, in); err != nil {
+				return api.Domains{}, err
+			}
+			if err := checkCanRedirect(ctx, c.Tx, in); err != nil {
 				return api.Domains{}, err
 			}
 			err := AddDomain(ctx, c.Context, c.Tx, in)
@@ -131,9 +136,55 @@ func checkCanServeDomain(ctx context.Context, q Queryer, in api.Domain) error {
 	}
 }
 
+// checkCanRedirect refuses a redirect that would have no effect, or that the module's other redirects lead back to.
+func checkCanRedirect(ctx context.Context, q Queryer, in api.Domain) error {
+	if in.Redirect == "" {
+		return nil
+	}
+	mesh, err := Mesh(ctx, q)
+	if err != nil {
+		return err
+	}
+	targets := map[string]string{}
+	for _, d := range mesh.Domains[in.Module] {
+		targets[d.Host] = d.Redirect
+	}
+	for _, r := range mesh.Manifests[in.Module].Document.Resources {
+		for _, route := range r.Routes {
+			if route.Host == "" {
+				continue
+			}
+			if route.Host == in.Host {
+				return invalidInputError(`%s has a route in module.json; set "redirect" there`, in.Host)
+			}
+			if route.Prefix() == "/" {
+				targets[route.Host] = route.Redirect
+			}
+		}
+	}
+	for next := in.Redirect; next != ""; {
+		host := hostOfURL(next)
+		if host == in.Host {
+			return invalidInputError("the redirect leads back to %s; choose a name that serves pages", in.Host)
+		}
+		next = targets[host]
+		delete(targets, host)
+	}
+	return nil
+}
+
+// hostOfURL returns a URL's host name in its stored form, or "" if the URL is invalid.
+func hostOfURL(text string) string {
+	parsed, err := url.Parse(text)
+	if err != nil {
+		return ""
+	}
+	return strings.ToLower(schema.ASCIIHostName(parsed.Hostname()))
+}
+
 // AddDomain gives a module a host name that no other module has.
 func AddDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.Domain) error {
-	if err := schema.CheckHostName(in.Host); err != nil {
+	if err := (schema.Route{Host: in.Host, Redirect: in.Redirect}).Check(); err != nil {
 		return invalidInputError("%v", err)
 	}
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('host name'), hashtext($1))`, in.Host); err != nil {
@@ -147,8 +198,8 @@ func AddDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.Doma
 		return routeError(*taken)
 	}
 	stored, err := tx.Exec(ctx, `
-INSERT INTO mesh.domains AS d (host, module, container, is_default) VALUES ($1, $2, $3, false)
-ON CONFLICT (host) DO UPDATE SET container = $3 WHERE d.module = $2 AND NOT d.is_default`, in.Host, in.Module, in.Container)
+INSERT INTO mesh.domains AS d (host, module, container, is_default, redirect) VALUES ($1, $2, $3, false, $4)
+ON CONFLICT (host) DO UPDATE SET container = $3, redirect = $4 WHERE d.module = $2 AND NOT d.is_default`, in.Host, in.Module, in.Container, in.Redirect)
 	if err != nil {
 		return fmt.Errorf("store host name %s: %w", in.Host, err)
 	}

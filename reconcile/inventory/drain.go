@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -106,7 +107,7 @@ func exemptEssentialModulesFromDrain(mesh compose.Mesh, node string, reasonsToSt
 	for _, a := range mesh.Assignments {
 		count[a.Module]++
 	}
-	for _, module := range controlPlane {
+	for _, module := range ownmodules.Essential.Modules() {
 		if count[module] == 1 {
 			reasonsToStay[module], required[module] = "the mesh has no other "+module, true
 		}
@@ -136,7 +137,3 @@ func exemptEssentialModulesFromDrain(mesh compose.Mesh, node string, reasonsToSt
 		}
 	}
 }
-
-// controlPlane lists the modules that Mesh needs in order to undo a drain. A drain never removes the last
-// instance of any of them.
-var controlPlane = []string{"controller", "catalogue"}

@@ -62,6 +62,12 @@ func EnvironmentsByModule(ctx context.Context, q Queryer) (map[string]api.Enviro
 	return byModule, err
 }
 
+// IsPreview reports whether a module belongs to a preview.
+func IsPreview(ctx context.Context, q Queryer, module string) (bool, error) {
+	environments, err := EnvironmentsByModule(ctx, q)
+	return environments[module].Preview, err
+}
+
 // addEnvironments fills mesh.Environments. A mesh without environments needs no query.
 func addEnvironments(ctx context.Context, q Queryer, mesh *compose.Mesh) (err error) {
 	for _, manifest := range mesh.Manifests {

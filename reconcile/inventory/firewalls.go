@@ -52,7 +52,11 @@ func (i *Inventory) findNeededPorts(mesh compose.Mesh, node compose.Node) (neede
 	runsElsewhere := func(module string) bool {
 		return slices.ContainsFunc(mesh.Assignments, func(a compose.Assignment) bool { return a.Module == module && a.Node != node.Name })
 	}
-	needed = append(needed, portOfModule(mesh, node, schema.IngressModule, "https-port", "tcp")...)
+	public := portOfModule(mesh, node, schema.IngressModule, "public-port", "tcp")
+	needed = append(needed, public...)
+	if len(public) == 0 || runsElsewhere(schema.IngressModule) {
+		needed = append(needed, portOfModule(mesh, node, schema.IngressModule, "https-port", "tcp")...)
+	}
 	if runsElsewhere("wireguard") {
 		needed = append(needed, portOfModule(mesh, node, "wireguard", "port", "udp")...)
 	}
@@ -86,7 +90,7 @@ func portOfModule(mesh compose.Mesh, node compose.Node, module, setting, protoco
 		return nil
 	}
 	settings, _ := mesh.Settings(mesh.Assignments[i]) // invalid settings are reported elsewhere
-	if number, err := strconv.Atoi(settings[setting]); err == nil {
+	if number, err := strconv.Atoi(settings[setting]); err == nil && number != 0 {
 		return []neededPort{{firewall.Port{Protocol: protocol, Number: number}, module}}
 	}
 	return nil
@@ -132,6 +136,12 @@ func (i *Inventory) checkFirewalls(ctx context.Context, c *extension.Context) (f
 	mesh = mesh.Indexed()
 	for _, node := range mesh.Nodes {
 		status := firewalls[node.Name]
+		if status.EngineRulesLost {
+			findings = append(findings, api.Finding{
+				Check: "firewall.engine", Severity: extension.SeverityError, Fix: "on " + node.Name + ", run: " + status.RestoreEngineRules(),
+				Message: "the containers of " + node.Name + " cannot reach other machines: the engine's firewall rules are gone, as after a reload of nftables",
+			})
+		}
 		var blocked []netip.AddrPort
 		for _, text := range status.Blocked {
 			if server, err := netip.ParseAddrPort(text); err == nil && server.Addr().Is4() { // an IPv6 zone can be any text

@@ -125,6 +125,14 @@ func (i *Inventory) newToken(ctx context.Context, tx pgx.Tx, node string, active
 	return token, err
 }
 
+// RevokeInvitations deletes an operator's unused invitations. A used one admits only the machine that has joined with it.
+func RevokeInvitations(ctx context.Context, tx pgx.Tx, operator string) error {
+	if _, err := tx.Exec(ctx, `DELETE FROM mesh.invitations WHERE invited_by = $1 AND broker IS NULL`, operator); err != nil {
+		return fmt.Errorf("revoke the node invitations of %s: %w", operator, err)
+	}
+	return nil
+}
+
 func nonceHash(nonce string) []byte {
 	sum := sha256.Sum256([]byte(nonce))
 	return sum[:]

@@ -104,9 +104,10 @@ WHERE node = $1 AND nonce_sha256 = $2 FOR UPDATE`, in.Node, nonceHash(in.Nonce))
 		Scan(&found.labels, &found.rejoin, &found.expires, &found.expired, &found.broker)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return found, &api.Error{
-			Code:    api.CodeForbidden,
-			Message: "invalid join token for node " + in.Node + ": it was not issued by this mesh, a newer one replaced it, or the node was forgotten",
-			Remedy:  "mesh node invite " + in.Node,
+			Code: api.CodeForbidden,
+			Message: "invalid join token for node " + in.Node + ": it was not issued by this mesh, a newer one replaced it, " +
+				"its operator has lost access, or the node was forgotten",
+			Remedy: "mesh node invite " + in.Node,
 		}
 	}
 	if err != nil {

@@ -2,7 +2,6 @@ package inventory
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"path"
@@ -11,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/copies"
@@ -32,12 +32,15 @@ type Paths struct {
 
 // Covers reports whether a rule keeps or discards a path of the module.
 func (p Paths) Covers(found api.WrittenPath) bool {
-	return slices.ContainsFunc(p.Rules, func(r api.PathRule) bool {
-		return r.Container == path.Base(copies.Original(found.Resource)) && written.Within(found.Path, r.Path)
-	})
+	return slices.ContainsFunc(p.Rules, func(r api.PathRule) bool { return ruleCovers(r, found) })
 }
 
-// WrittenPoints returns, by node, the restore points that each host has written by itself since a generation.
+func ruleCovers(r api.PathRule, found api.WrittenPath) bool {
+	return r.Container == path.Base(copies.Original(found.Resource)) && subpath.Within(found.Path, r.Path)
+}
+
+// WrittenPoints returns, by node, the restore points that each host has written by itself since a generation, and that an operator
+// should know of. Ignored files never matter, and a possible key only in a module with data.
 func WrittenPoints(ctx context.Context, q Queryer, since map[string]int64) (map[string][]written.Point, error) {
 	var reports []schema.Report
 	err := q.QueryRow(ctx, `
@@ -49,32 +52,56 @@ FROM mesh.reports, jsonb_extract_path(body, 'inventory', $2) section WHERE node 
 	}
 	points := map[string][]written.Point{}
 	for _, r := range reports {
-		points[r.Node] = slices.DeleteFunc(written.ReportOf(r).Points, func(p written.Point) bool { return p.Epoch != r.Epoch || p.Generation < since[r.Node] })
+		for _, p := range written.ReportOf(r).Points {
+			if p.Epoch != r.Epoch || p.Generation < since[r.Node] || p.Ignored {
+				continue
+			}
+			if p.IsStartupFile() && !p.HasData {
+				if p.HasData, err = storesData(ctx, q, p.Module, r.Node); err != nil {
+					return nil, err
+				}
+			}
+			if p.HasData || !p.IsStartupFile() {
+				points[r.Node] = append(points[r.Node], p)
+			}
+		}
 	}
 	return points, nil
 }
 
+// storesData reports whether a module uses a database, or has files on a node.
+func storesData(ctx context.Context, q Queryer, module, node string) (bool, error) {
+	mesh, err := MeshOf(ctx, q, node)
+	if err != nil {
+		return false, err
+	}
+	if len(mesh.Databases[module])+len(mesh.Shares[module]) > 0 {
+		return true, nil
+	}
+	local, err := LocalData(ctx, q, module, node)
+	return len(local) > 0, err
+}
+
 // ReadPaths returns a module's rules, and the data that they do not cover.
 func ReadPaths(ctx context.Context, q Queryer, module string) (p Paths, _ error) {
-	var reported map[string]json.RawMessage
-	err := q.QueryRow(ctx, `
-SELECT `+pathRulesSQL+`->$1::text, EXISTS (SELECT FROM mesh.unchecked_modules WHERE module = $1),
-  (SELECT jsonb_object_agg(node, body->'inventory'->$2::text) FROM mesh.reports JOIN mesh.assignments USING (node) WHERE module = $1)`,
-		module, written.InventoryKey).Scan(&p.Rules, &p.Unchecked, &reported)
+	err := q.QueryRow(ctx, `SELECT `+pathRulesSQL+`->$1::text, EXISTS (SELECT FROM mesh.unchecked_modules WHERE module = $1)`, module).Scan(&p.Rules, &p.Unchecked)
 	if err != nil {
 		return p, fmt.Errorf("read the kept and discarded paths of %s: %w", module, err)
 	}
-	for _, node := range slices.Sorted(maps.Keys(reported)) {
-		var section struct{ Paths []api.WrittenPath }
-		_ = json.Unmarshal(reported[node], &section) // one node's malformed list must not hide the others
-		for _, found := range section.Paths {
-			for i, r := range p.Rules {
-				p.Rules[i].Pending = r.Pending || (r.Keep && copies.Original(found.Resource) == module+"/"+r.Container && written.Within(found.Path, r.Path))
-			}
-			if found.Node = node; schema.ModuleOf(found.Resource) == module && !p.Covers(found) {
-				p.Written = append(p.Written, found)
-			}
+	reported, err := readReportedPaths(ctx, q, module)
+	if err != nil {
+		return p, err
+	}
+	for _, found := range reported {
+		for i, r := range p.Rules {
+			p.Rules[i].Pending = r.Pending || (r.Keep && ruleCovers(r, found))
 		}
+		if !p.Covers(found) {
+			p.Written = append(p.Written, found)
+		}
+	}
+	if !slices.ContainsFunc(p.Written, func(found api.WrittenPath) bool { return !found.Startup }) {
+		p.Written = nil
 	}
 	return p, nil
 }

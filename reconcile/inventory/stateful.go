@@ -19,7 +19,7 @@ import (
 
 // LocalData lists the volumes and directories that a module would leave behind if it moved off a node. It
 // starts with the storage declared in the module's manifest (see [compose.LocalData]). It then adds
-// undeclared volumes that the host reports in use, such as a Dockerfile VOLUME.
+// undeclared volumes that the host reports in use, such as a Dockerfile VOLUME, and the data outside volumes.
 func LocalData(ctx context.Context, q Queryer, module, node string) ([]string, error) {
 	var digest string
 	err := q.QueryRow(ctx, `
@@ -37,7 +37,19 @@ FROM mesh.nodes WHERE name = $2`,
 		return nil, err
 	}
 	volumes, err := Volumes(ctx, q, api.VolumeListIn{Module: module, Node: node})
+	if err != nil {
+		return nil, err
+	}
+	pending, err := PendingVolumes(ctx, q, module)
+	if err != nil {
+		return nil, err
+	}
 	data := compose.LocalData(documents[digest])
+	for _, volume := range pending {
+		if _, name, _ := written.ParseVolumeName(volume.Name); volume.Node == node {
+			data = append(data, name+" outside its volumes")
+		}
+	}
 	for _, volume := range volumes {
 		named := slices.ContainsFunc(documents[digest].Resources, func(r schema.Resource) bool {
 			return slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return m.Volume == volume.Name })
@@ -47,7 +59,7 @@ FROM mesh.nodes WHERE name = $2`,
 			data = append(data, "volume "+volume.Name)
 		}
 	}
-	return data, err
+	return data, nil
 }
 
 // RefuseRelocation returns an error if the module stores data on any of the nodes, because moving the module

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -70,7 +71,7 @@ func checkCanStop(ctx context.Context, q Queryer, module string) error {
 	if err != nil {
 		return err
 	}
-	if slices.Contains(controlPlane, module) || slices.ContainsFunc(mesh.InUse, func(u compose.InUse) bool { return u.Module == module }) {
+	if ownmodules.Essential.Includes(module) || slices.ContainsFunc(mesh.InUse, func(u compose.InUse) bool { return u.Module == module }) {
 		return &api.Error{
 			Code: api.CodeConflict, Message: "cannot stop " + module + ": the mesh itself needs it",
 			Remedy: "mesh restart " + module + " restarts it",

@@ -13,7 +13,6 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -105,12 +104,11 @@ func (q *quorum) Create(ctx context.Context, tx pgx.Tx, in extension.Batch) (api
 	if in.NotAfter.IsZero() {
 		in.NotAfter = q.host.Clock.Now().Add(defaultBatchTTL)
 	}
-	approvers, err := q.host.IAM.Who(ctx, tx, api.BatchApprove.Action)
+	others, err := countOtherApprovers(ctx, tx, q.host.IAM, in.By)
 	if err != nil {
 		return out, fmt.Errorf("list the operators who can approve a command batch: %w", err)
 	}
-	others := slices.DeleteFunc(approvers, func(name string) bool { return name == in.By })
-	out.Required = min(q.approvals, len(others))
+	out.Required = min(q.approvals, others)
 	out.Held = out.Required > 0
 	state := api.BatchApproved
 	if out.Held {

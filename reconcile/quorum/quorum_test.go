@@ -177,3 +177,44 @@ func TestApproveFailsWithoutQueueBatchSupport(t *testing.T) {
 		t.Errorf("error = %v, want UNSUPPORTED", err)
 	}
 }
+
+func TestServersOperatorCountsAsApproverOnlyIfSomeoneUsesIt(t *testing.T) {
+	type addition struct{ by, name, role string }
+	setup := addition{"operator", "anna", "admin"}
+	for name, c := range map[string]struct {
+		additions []addition
+		want      int
+	}{
+		"sole owner":                   {[]addition{setup}, 0},
+		"owner and colleague":          {[]addition{setup, {"anna", "max", "admin"}}, 1},
+		"someone works on the server":  {[]addition{setup, {"operator", "max", "viewer"}}, 1},
+		"the installer has run":        {[]addition{setup, {"installer@mesh-genesis", "max", "viewer"}}, 0},
+		"requester who cannot approve": {[]addition{{"operator", "anna", "viewer"}}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMesh(t, &batchQueue{}, 3, "operator")
+			err := m.Store.Tx(t.Context(), func(tx pgx.Tx) error {
+				if err := extension.PutOperator(t.Context(), tx, "installer@mesh-genesis", "token"); err != nil {
+					return err
+				}
+				return extension.SetOperatorExpiry(t.Context(), tx, "installer@mesh-genesis", m.Now().Add(24*time.Hour))
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			server := m.As(extension.Caller{Name: "operator", Actions: []string{"mesh:*:*"}})
+			if _, err := api.OperatorRemove.Do(t.Context(), server, api.OperatorRef{Name: "anna"}); err != nil { // the simulator's own
+				t.Fatal(err)
+			}
+			for _, a := range c.additions {
+				caller := m.As(extension.Caller{Name: a.by, Actions: []string{"mesh:*:*"}})
+				if _, err := api.OperatorAdd.Do(t.Context(), caller, api.OperatorAddIn{Name: a.name, Grants: []api.Grant{{Role: a.role}}}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if out, err := m.createBatch(twoNodeBatch); err != nil || out.Required != c.want {
+				t.Errorf("Create() = %+v, %v; want %d required approvals", out, err, c.want)
+			}
+		})
+	}
+}

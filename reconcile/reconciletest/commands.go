@@ -19,14 +19,21 @@ func (n *Machine) Execute(handler func(command.Order) command.Answer) {
 			n.m.T.Errorf("decode a command for node %s: %v", n.Name, err)
 			return
 		}
-		body, err := json.Marshal(handler(order))
-		if err != nil {
-			n.m.T.Errorf("encode a response of node %s: %v", n.Name, err)
-			return
-		}
-		n.m.Publish(n.conn, bus.Message{
-			Exchange: bus.Answers, Key: bus.KeyReport(n.Name) + "." + command.Topic,
-			Headers: map[string]any{command.SignatureHeader: command.Attest(n.Identity, n.Name, body)},
-		}, json.RawMessage(body))
+		n.publishAttested(command.Topic, handler(order))
 	})
+}
+
+// ReportJob sends the status of a job's run, as a host does.
+func (n *Machine) ReportJob(status command.JobStatus) { n.publishAttested(command.JobTopic, status) }
+
+func (n *Machine) publishAttested(topic string, document any) {
+	body, err := json.Marshal(document)
+	if err != nil {
+		n.m.T.Errorf("encode a response of node %s: %v", n.Name, err)
+		return
+	}
+	n.m.Publish(n.conn, bus.Message{
+		Exchange: bus.Answers, Key: bus.KeyReport(n.Name) + "." + topic,
+		Headers: map[string]any{command.SignatureHeader: command.Attest(n.Identity, n.Name, body)},
+	}, json.RawMessage(body))
 }

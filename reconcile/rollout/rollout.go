@@ -73,7 +73,8 @@ func Extension() extension.Extension {
 				paused, err := queryRollouts(ctx, tx, `WHERE state = 'paused' ORDER BY created`)
 				for _, r := range paused {
 					findings = append(findings, api.Finding{
-						Check: "rollout.paused", Severity: extension.SeverityWarning, Message: "rollout " + r.ID + " is paused: " + r.Message, Fix: "mesh rollout resume " + r.ID,
+						Check: "rollout.paused", Event: "rollout.paused", Severity: extension.SeverityWarning,
+						Message: "rollout " + r.ID + " is paused: " + r.Message, Fix: "mesh rollout resume " + r.ID,
 					})
 				}
 				return err

@@ -35,6 +35,7 @@ type storedVariable struct {
 	Encrypted []byte    `json:"encrypted"`
 	Plain     bool      `json:"plain,omitempty"`
 	Changed   time.Time `json:"changed"`
+	By        string    `json:"by,omitempty"` // empty if a restore or an earlier release has set it
 }
 
 // storedConfig holds the variables of one revision by name.
@@ -149,7 +150,7 @@ func (s *Secrets) changeConfig(ctx context.Context, c *extension.MethodContext, 
 	if err != nil {
 		return out, err
 	}
-	changed, err := s.editConfig(config, in, c.Clock.Now().UTC())
+	changed, err := s.editConfig(config, in, c.Caller.Name, c.Clock.Now().UTC())
 	if err == nil && changed {
 		err = storeConfig(ctx, c.Tx, compose.ConfigOwner(in.ConfigRef), config)
 	}
@@ -171,7 +172,7 @@ func (s *Secrets) changeConfig(ctx context.Context, c *extension.MethodContext, 
 }
 
 // editConfig applies a change in place. Setting a variable to its present value changes nothing, and so restarts nothing.
-func (s *Secrets) editConfig(config storedConfig, in api.ConfigChangeIn, now time.Time) (changed bool, err error) {
+func (s *Secrets) editConfig(config storedConfig, in api.ConfigChangeIn, by string, now time.Time) (changed bool, err error) {
 	owner := compose.ConfigOwner(in.ConfigRef)
 	for _, name := range in.Unset {
 		if _, exists := config[name]; !exists {
@@ -188,7 +189,7 @@ func (s *Secrets) editConfig(config storedConfig, in api.ConfigChangeIn, now tim
 			continue
 		}
 		encrypted := aead.Seal(nil, nil, []byte(value), configAssociatedData(owner, name)) //nolint:gosec // this cipher makes its own nonce
-		config[name], changed = storedVariable{ID: rand.Text(), Encrypted: encrypted, Plain: in.Plain, Changed: now}, true
+		config[name], changed = storedVariable{ID: rand.Text(), Encrypted: encrypted, Plain: in.Plain, Changed: now, By: by}, true
 	}
 	var size int
 	for _, v := range config {

@@ -58,3 +58,25 @@ func (s *Secrets) markPendingChanges(ctx context.Context, q extension.Queryer, m
 	slices.Sort(out.Removed)
 	return nil
 }
+
+// EachVariable calls visit for the variables of all current configs, with the values of the plain ones. id changes with the value.
+func (s *Secrets) EachVariable(ctx context.Context, q extension.Queryer, visit func(config api.ConfigRef, v api.ConfigVariable, id string)) error {
+	var configs map[string]storedConfig
+	err := q.QueryRow(ctx, `SELECT jsonb_object_agg(owner, variables) FROM mesh.configs JOIN mesh.current_configs USING (owner, revision)`).Scan(&configs)
+	if err != nil {
+		return fmt.Errorf("read the current configs: %w", err)
+	}
+	for owner, config := range configs {
+		module, _, previews := strings.Cut(owner, " ")
+		for name, stored := range config {
+			v := api.ConfigVariable{Name: name, Plain: stored.Plain}
+			if v.Plain {
+				if v.Value, err = s.openVariable(owner, name, stored); err != nil {
+					return err
+				}
+			}
+			visit(api.ConfigRef{Module: module, Previews: previews}, v, stored.ID)
+		}
+	}
+	return nil
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
 //go:embed migrations/*.sql
@@ -88,15 +89,11 @@ func (s *Secrets) setOperatorSecret(ctx context.Context, c *extension.Context, t
 	if in.Previews {
 		return s.giveToPreviews(ctx, c, tx, in)
 	}
-	mesh, err := inventory.MeshOf(ctx, tx, in.Node)
+	all, err := readDeclaredSecrets(ctx, tx, in.Module, in.Node)
 	if err != nil {
 		return err
 	}
-	manifest := mesh.On(in.Module, in.Node)
-	if manifest.Digest == "" {
-		return &api.Error{Code: api.CodeNotFound, Message: "no manifest has been built for module " + in.Module, Remedy: "mesh build " + in.Module}
-	}
-	declared, ok := manifest.Document.OwnSecrets[in.Name]
+	declared, ok := all[in.Name]
 	switch {
 	case !ok:
 		return &api.Error{
@@ -126,6 +123,25 @@ func (s *Secrets) setOperatorSecret(ctx context.Context, c *extension.Context, t
 		return err
 	}
 	return c.Desired.Invalidate(ctx, tx, in.Node)
+}
+
+// readDeclaredSecrets returns a module's own secrets from its manifest or, before its first build, from its source.
+func readDeclaredSecrets(ctx context.Context, tx pgx.Tx, module, node string) (map[string]schema.OwnSecret, error) {
+	mesh, err := inventory.MeshOf(ctx, tx, node)
+	if err != nil {
+		return nil, err
+	}
+	if manifest := mesh.On(module, node); manifest.Digest != "" {
+		return manifest.Document.OwnSecrets, nil
+	}
+	unbuilt, err := inventory.ReadSource(ctx, tx, module)
+	if err != nil {
+		return nil, err
+	}
+	if unbuilt.OwnSecrets == nil {
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "no manifest has been built for module " + module, Remedy: "mesh build " + module}
+	}
+	return unbuilt.OwnSecrets, nil
 }
 
 func listSecrets(ctx context.Context, q inventory.Queryer) (api.SecretListOut, error) {

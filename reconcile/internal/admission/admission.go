@@ -71,6 +71,3 @@ func Source(ctx context.Context) netip.Addr {
 	source, _ := ctx.Value(sourceKey{}).(netip.Addr)
 	return source
 }
-
-// ServerModules names those of Mesh's modules whose published ports are internal.
-var ServerModules = []string{"broker", "mesh-mysql", "mesh-redis", "postgres", "postgres-cluster", "postgres-cluster-proxy", "registry"}

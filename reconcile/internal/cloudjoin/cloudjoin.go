@@ -17,6 +17,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/prerequisites"
 	"github.com/mesh-control/mesh/internal/shellword"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -73,6 +74,7 @@ func UserData(in Invitation) (string, error) {
 	config := cloudConfig{MergeHow: "list(append)+dict(no_replace,recurse_list)+str()", Commands: [][]string{{"sh", Script}}}
 	for _, f := range [][2]string{
 		{"settings", settings.String()}, {"token", in.Token.String() + "\n"}, {"request.json", string(request) + "\n"}, {"ca.pem", in.CA}, {"join.sh", script},
+		{"packages.sh", prerequisites.PackagesScript},
 	} {
 		config.Files = append(config.Files, file{Path: directory + "/" + f[0], Permissions: "0600", Content: f[1]})
 	}

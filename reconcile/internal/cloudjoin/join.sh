@@ -3,29 +3,11 @@
 set -eu
 cd "$(dirname "$0")"
 . ./settings
+. ./packages.sh
 
 fail() {
   echo "mesh join: $*" >&2
   exit 1
-}
-
-has() { command -v "$1" >/dev/null; }
-
-# retry SECONDS COMMAND repeats a command with exponential backoff. It counts its pauses, because the clock may jump at boot.
-retry() {
-  left=$1 pause=2
-  shift
-  until "$@"; do
-    [ "$left" -gt 0 ] || return 1
-    echo "mesh join: $1 failed; retrying in $pause seconds" >&2
-    sleep "$pause"
-    left=$((left - pause)) pause=$((pause < 30 ? pause * 2 : 60))
-  done
-}
-
-apt_install() {
-  apt-get update || true # one broken repository need not stop the installation
-  DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-remove --no-install-recommends -o DPkg::Lock::Timeout=300 "$@"
 }
 
 verified() { [ -f host.tar ] && [ "$(sha256sum <host.tar)" = "$sha256  -" ]; }
@@ -52,21 +34,9 @@ aarch64) actual=arm64 ;;
 esac
 [ "$actual" = "$arch" ] || fail "this machine is $actual, but the invitation is for $arch; invite it again with --arch $actual"
 
-packages= service=docker socket=/var/run/docker.sock
-if ! has dockerd && [ ! -S $socket ]; then
-  if has podman; then
-    service=podman.socket socket=/run/podman/podman.sock
-  else
-    packages='docker.io apparmor' # Docker starts no container if the kernel has AppArmor and its tools are missing
-  fi
-fi
-has restic || packages="$packages restic sqlite3"
-has curl || packages="$packages curl"
-if [ -n "$packages" ]; then
-  has apt-get || fail "this machine has no apt-get; use an image of Debian or Ubuntu, or one that has: $packages"
-  # shellcheck disable=SC2086 # the names have no spaces
-  retry 600 apt_install $packages ca-certificates || fail "cannot install: $packages"
-fi
+install_dependencies 600 curl restic || fail "use an image of Debian or Ubuntu that reaches its mirrors, or one that has those packages"
+service=docker socket=$docker_socket
+has_docker || service=podman.socket socket=/run/podman/podman.sock
 [ -S $socket ] || systemctl enable --now $service || fail "cannot start $service"
 
 verified || retry "$seconds" download || fail "cannot download mesh-host from: $controllers"
@@ -74,5 +44,5 @@ mkdir -p unpacked /usr/local/bin
 tar -xf host.tar -C unpacked
 install -m 755 unpacked/mesh-host /usr/local/bin/mesh-host
 retry 600 /usr/local/bin/mesh-host join --token-file token --engine unix://$socket || fail "cannot join; to try again, run: sh $PWD/join.sh"
-rm -r token request.json ca.pem settings host.tar unpacked join.sh
+rm -r token request.json ca.pem settings host.tar unpacked packages.sh join.sh
 rmdir "$PWD" || true

@@ -84,7 +84,7 @@ func namedGrants(module string, r schema.Resource) (grants []string) {
 		r.Networks = []string{"bridge"}
 	}
 	for _, network := range r.Networks {
-		owner, _, _ := strings.Cut(network, ".")
+		owner, _, _ := strings.Cut(strings.TrimSuffix(network, schema.InternalNetworkSuffix), ".")
 		isOwn := owner == module && network != "bridge" && strings.Count(network, ".") <= 1 // an environment's have two dots
 		if !isOwn && network != "host" && network != "none" {
 			grants = append(grants, "network:"+network)

@@ -61,7 +61,7 @@ func checkSchedules(ctx context.Context, c *extension.Context) (findings []api.F
 		}
 		if s.Failed() {
 			findings = append(findings, api.Finding{
-				Check: "jobs.failed", Severity: extension.SeverityWarning,
+				Check: "jobs.failed", Event: "job.failed", Severity: extension.SeverityWarning,
 				Message: strings.TrimSuffix(s.DescribeFailure()+": "+s.Message, ": "), Fix: "mesh job logs " + s.Job,
 			})
 		}

@@ -67,6 +67,7 @@ func newMesh(t *testing.T, passing ...string) *mesh {
 	m.Hold(reconciletest.Result(reconciletest.Manifest(schema.IngressModule, "1", func(manifest *schema.Manifest) {
 		manifest.Settings = map[string]schema.Setting{"pass-controller": {Type: "boolean", Default: json.RawMessage("false")}, "https-port": {Type: "integer", Default: json.RawMessage("443")}}
 		manifest.Settings["listen-address"] = schema.Setting{Type: "string", Default: json.RawMessage(`""`)}
+		manifest.Settings["public-port"] = schema.Setting{Type: "integer", Default: json.RawMessage("0")}
 		manifest.Provides = []schema.Provision{{Name: schema.IngressProvision}}
 		manifest.Resources = []schema.Resource{{ID: "server", Type: schema.TypeService, Exec: "/mesh-ingress"}}
 	})))

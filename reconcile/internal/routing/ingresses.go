@@ -28,6 +28,7 @@ type ingress struct {
 	listenAddress                string // the node's address, unless the ingress listens only on another
 	remote                       bool
 	port                         int
+	publicPort                   int // differs from port behind a proxy on the node
 	sealingKey                   []byte
 	reportedVersion, sentVersion int64
 	sentDigest, command          string
@@ -36,11 +37,13 @@ type ingress struct {
 	reachable                    bool
 }
 
-func (i ingress) httpsAt(host string) string {
+func (i ingress) httpsAt(host string) string { return joinAddress(host, i.port) }
+
+func joinAddress(host string, port int) string {
 	if host == "" {
 		return ""
 	}
-	return net.JoinHostPort(host, strconv.Itoa(i.port))
+	return net.JoinHostPort(host, strconv.Itoa(port))
 }
 
 func (i ingress) addresses() compose.Node {
@@ -70,7 +73,7 @@ func (s *meshState) isStuck(i ingress) bool {
 
 func (s *meshState) readIngresses(ctx context.Context, q extension.Queryer) error {
 	rows, err := q.Query(ctx, `
-SELECT i.node, n.address, n.public_address, n.remote, i.port,
+SELECT i.node, n.address, n.public_address, n.remote, i.port, coalesce(nullif((a.settings->>'public-port')::int, 0), i.port),
   coalesce(nullif(nullif(a.settings->>'listen-address', ''), '0.0.0.0'), n.address),
   n.sealing_key, i.reported_version, i.sent_version, i.sent_digest, i.command, i.sent_at, i.confirmed_at,
   i.unanswered_since IS NULL,
@@ -83,7 +86,7 @@ ORDER BY i.node`,
 		return err
 	}
 	s.ingresses, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (i ingress, err error) {
-		err = row.Scan(&i.node, &i.address, &i.publicAddress, &i.remote, &i.port, &i.listenAddress,
+		err = row.Scan(&i.node, &i.address, &i.publicAddress, &i.remote, &i.port, &i.publicPort, &i.listenAddress,
 			&i.sealingKey, &i.reportedVersion, &i.sentVersion, &i.sentDigest, &i.command,
 			&i.sentAt, &i.confirmedAt, &i.answered, &i.reachable)
 		return i, err

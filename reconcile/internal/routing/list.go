@@ -20,7 +20,7 @@ func listRoutes(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	for _, i := range s.ingresses {
 		if c.Scope.Node(i.node) {
 			out.Ingresses = append(out.Ingresses, api.Ingress{
-				Node: i.node, Address: i.httpsAt(i.listenAddress), PublicAddress: i.httpsAt(i.publicAddress), Current: s.isCurrent(i),
+				Node: i.node, Address: joinAddress(i.listenAddress, i.publicPort), PublicAddress: joinAddress(i.publicAddress, i.publicPort), Current: s.isCurrent(i),
 			})
 		}
 	}

@@ -90,8 +90,8 @@ func (s *meshState) routeURL(route control.MeshRoute) string {
 	if i < 0 && len(s.ingresses) > 0 && (s.serviceOf(route) != "" || route.Stopped) {
 		i = 0 // a controller's node needs no ingress, and a stopped module may have no node
 	}
-	if i >= 0 && s.ingresses[i].port != 443 {
-		return fmt.Sprintf("https://%s:%d%s", route.Host, s.ingresses[i].port, route.Path)
+	if i >= 0 && s.ingresses[i].publicPort != 443 {
+		return fmt.Sprintf("https://%s:%d%s", route.Host, s.ingresses[i].publicPort, route.Path)
 	}
 	return "https://" + route.Host + route.Path
 }

@@ -89,7 +89,7 @@ func (s *meshState) failedOrders() []api.Finding {
 			severity = extension.SeverityWarning
 		}
 		findings = append(findings, api.Finding{
-			Check: "certificate.acme", Severity: severity, Message: s.describeFailedOrder(host),
+			Check: "certificate.acme", Event: "certificate.failed", Severity: severity, Message: s.describeFailedOrder(host),
 			Fix: fmt.Sprintf("%s; Mesh retries at %s, or now with: mesh cert renew %s", check, formatTime(s.orders[name].retryAt), host),
 		})
 	}

@@ -28,6 +28,9 @@ SELECT coalesce(jsonb_object_agg(module, backups->0->'time'), '{}') FROM mesh.ba
 	for _, module := range snap.modules {
 		summary := snap.summarize(module)
 		finding := api.Finding{Message: fmt.Sprintf("%s is %s: %s", module.Module, summary.State, verdict(summary).Explanation()), Fix: summary.Next}
+		if replicaFailure(summary) != "" {
+			finding.Event = "module.failing"
+		}
 		switch {
 		case isDown(summary):
 			finding.Check, finding.Severity = "module.down", extension.SeverityError

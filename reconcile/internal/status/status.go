@@ -165,8 +165,11 @@ func (s *statusService) listOutOfDateModulesAndNodes(ctx context.Context, c *ext
 		if len(module.NewerImages) > 0 {
 			out.Updatable = append(out.Updatable, module)
 		}
-		if module.State == catalogue.StateInvalid || module.State == catalogue.StateConflict {
+		switch {
+		case module.State == catalogue.StateInvalid, module.State == catalogue.StateConflict:
 			out.Broken = append(out.Broken, module)
+		case module.State != catalogue.StateRemoved && module.Error != "": // the error is that of the other module.json
+			out.Contested = append(out.Contested, module)
 		}
 	}
 	out.Nodes, err = s.listBehindNodes(ctx, c)

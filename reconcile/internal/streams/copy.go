@@ -44,13 +44,14 @@ func validateCopy(in api.TunnelCopyIn) error {
 }
 
 func (t *Streams) requestCopy(ctx context.Context, c *extension.MethodContext, in api.TunnelCopyIn) (none api.None, _ error) {
-	node, grant, hasData, err := t.planCopy(ctx, c, in)
+	planned, err := t.planCopy(ctx, c, in)
 	if err != nil {
 		return none, err
 	}
-	if hasData && in.Upload && in.Overwrite && !in.NoBackup {
+	grant := planned.grant
+	if planned.hasData && in.Upload && in.Overwrite && !in.NoBackup {
 		grant.Copy.RestorePoint, err = t.config.Points.Start(ctx, c.Context, c.Tx, restorepoint.Request{
-			Module: in.Module, By: c.Caller.Name, Reason: "before the copy to " + in.Path, Only: api.OnlyFiles, Node: node,
+			Module: in.Module, By: c.Caller.Name, Reason: "before the copy to " + in.Path, Parts: planned.data, Only: api.OnlyFiles, Node: planned.node,
 		})
 		if errors.Is(err, restorepoint.ErrBusy) {
 			return none, &api.Error{Code: api.CodeConflict, Message: "a backup of " + in.Module + " is in progress", Remedy: "wait for it; mesh backup status shows it"}
@@ -59,7 +60,7 @@ func (t *Streams) requestCopy(ctx context.Context, c *extension.MethodContext, i
 			return none, err
 		}
 	}
-	s, sealed, err := t.reserve(ctx, c, request{kind: command.TunnelCopy, action: api.TunnelCopy.Action, node: node, within: in.Within, grant: grant})
+	s, sealed, err := t.reserve(ctx, c, request{kind: command.TunnelCopy, action: api.TunnelCopy.Action, node: planned.node, within: in.Within, grant: grant})
 	if err != nil {
 		return none, err
 	}

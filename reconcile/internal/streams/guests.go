@@ -24,20 +24,28 @@ func needsAgent(config vm.Config, ports []int) bool {
 	return config.Agent && slices.ContainsFunc(ports, func(port int) bool { return port != vm.SSHPort && !slices.Contains(config.TCP, port) })
 }
 
-// planCopy locates the files of a copy. hasData is false if no backup can include them.
-func (t *Streams) planCopy(ctx context.Context, c *extension.MethodContext, in api.TunnelCopyIn) (node string, _ command.TunnelGrant, hasData bool, _ error) {
+// plannedCopy is the place of a copy's files.
+type plannedCopy struct {
+	node    string
+	grant   command.TunnelGrant
+	hasData bool             // a backup can include them
+	data    []api.BackupPart // the part that has them; nil for a guest, whose files are all saved
+}
+
+func (t *Streams) planCopy(ctx context.Context, c *extension.MethodContext, in api.TunnelCopyIn) (plannedCopy, error) {
 	if node, resource, err := dispatch.FindContainer(ctx, c.Tx, in.Target); err == nil { // PlanCopy accepts more targets, and explains the others
 		config, err := readVMConfig(ctx, c.Tx, node, resource)
 		if err != nil {
-			return "", command.TunnelGrant{}, false, err
+			return plannedCopy{}, err
 		}
 		if config.Agent {
 			files := &command.FileCopy{Path: in.Path, Upload: in.Upload, Overwrite: in.Overwrite}
-			return node, command.TunnelGrant{Resource: resource, Guest: true, Copy: files}, config.Persistent, nil
+			grant := command.TunnelGrant{Resource: resource, Guest: true, Copy: files}
+			return plannedCopy{node: node, grant: grant, hasData: config.Persistent}, nil
 		}
 	}
-	node, grant, err := t.config.PlanCopy(ctx, c.Tx, in)
-	return node, grant, true, err
+	part, grant, err := t.config.PlanCopy(ctx, c.Tx, in)
+	return plannedCopy{node: part.Node, grant: grant, hasData: true, data: []api.BackupPart{part}}, err
 }
 
 func (t *Streams) sandboxMethod() extension.Method {

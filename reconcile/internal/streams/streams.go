@@ -38,7 +38,7 @@ type Config struct {
 	// Key signs SSH certificates. It must be the key that signs declarations, which hosts tell their VMs to trust.
 	Key ed25519.PrivateKey
 	// PlanCopy locates the files of a `mesh cp`, and Points saves those that it may replace.
-	PlanCopy func(context.Context, pgx.Tx, api.TunnelCopyIn) (node string, _ command.TunnelGrant, _ error)
+	PlanCopy func(context.Context, pgx.Tx, api.TunnelCopyIn) (api.BackupPart, command.TunnelGrant, error)
 	Points   restorepoint.Service
 	// RecheckInterval is how often the token and permission of each stream are checked. 0 means 20 seconds.
 	RecheckInterval time.Duration
