@@ -133,11 +133,21 @@ func TestProgressBreaksASilenceAndKeepsAnUnfinishedLine(t *testing.T) {
 
 func TestTrialIsClosedToNeighboursAndCleanUndoesOnlyItsChanges(t *testing.T) {
 	t.Parallel()
+	runInNamespaces(t, "testdata/trial-network.sh")
+}
+
+func TestEngineRemovesOnlyTheInterfacesOfDeadContainers(t *testing.T) {
+	t.Parallel()
+	runInNamespaces(t, "testdata/engine-after-kill.sh")
+}
+
+func runInNamespaces(t *testing.T, file string) {
+	t.Helper()
 	if testing.Short() {
 		t.Skip("-short starts no servers; make test does")
 	}
 	testenv.RequirePrivileges(t)
-	script, err := os.ReadFile("testdata/trial-network.sh")
+	script, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -51,6 +51,9 @@ func (in *Installer) importShippedImagesAndGoModules(ctx context.Context) (strin
 		if err := importer.Import(ctx, client, all, airGapped); err != nil {
 			return err
 		}
+		if err := importer.ImportPrograms(ctx, client, in.carriedDirectory()); err != nil {
+			return err
+		}
 		if err := importer.ImportGoModules(ctx, in.carriedDirectory()); err != nil {
 			return fmt.Errorf("copy the Go modules shipped with the installer: %w", err)
 		}

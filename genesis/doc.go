@@ -27,7 +27,7 @@
 //
 // [Restorer.Restore] runs the same phases, but loads the keys, the built modules and the database
 // from a backup. From a backup target, it also loads all images and hosted repositories, and then watches the
-// controller recover the modules; see package reconcile/internal/appbackup.
+// controller recover the modules; see package reconcile/internal/appbackup/recovery.
 //
 // This package holds the options and connects the phases. The packages under internal do the work, and
 // none of them depends on [Installer].
@@ -67,7 +67,8 @@
 //     Nothing unpacked is run, so one machine builds both architectures without emulation, and the build machine's
 //     own CAs stay out of a release.
 //   - Go, its modules and the optional images are in the package mesh-genesis-complete. Without it, the mesh downloads them
-//     by digest on first use; see packages internal/split and registry.
+//     by digest on first use; see packages internal/split and registry. An uploaded release has no URL, so it adds
+//     mesh-genesis-databases, and its builders use the public image of the same Go.
 //   - A package does not imply --offline. On a connected machine, postgres:15 must mean the public image.
 //
 // # Upgrading

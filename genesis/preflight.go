@@ -112,7 +112,9 @@ func (in *Installer) preflightNewInstallation(ctx context.Context) error {
 // installation directory, along with whether the servers run as processes or containers.
 func (in *Installer) chooseAndSaveServerSettings() (err error) {
 	in.setDefaultAddress()
-	isTaken := func(port *int) bool { return *port != 0 && !ports.IsFree(in.Address, *port) }
+	isTaken := func(port *int) bool {
+		return *port != 0 && !ports.IsFreeFor(in.Foundation == FoundationContainers, in.Address, *port)
+	}
 	if recorded, err := ports.Read(in.layout()); err == nil && !in.layout().PortsAreFinal() && slices.ContainsFunc(recorded.All(), isTaken) {
 		if err := os.Remove(in.layout().PortsFile()); err != nil {
 			return err

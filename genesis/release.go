@@ -16,6 +16,11 @@ import (
 // releaseURLFile is the file in the carried directory in which install.sh records where it downloaded the release.
 const releaseURLFile = "release-url"
 
+// withoutGoFile marks a carried directory that omits only Go and its modules. Those are public, so it needs no URL.
+const withoutGoFile = "without-go"
+
+var errNoReleaseURL = errors.New("this package omits Go or the optional images, and their URL is not known")
+
 // importFromRelease calls load with the result of findRelease. A restore needs no optional file, so it continues without them.
 func (in *Installer) importFromRelease(load func(images.Release) error) (images.Release, error) {
 	release, err := in.findRelease()
@@ -47,15 +52,18 @@ func (in *Installer) findRelease() (release images.Release, _ error) {
 	if len(omitted) == 0 {
 		return release, nil
 	}
-	if release.URL, err = in.releaseURL(); err != nil {
-		return release, err
-	}
 	defers, err := images.DefersDownloads(in.layout())
 	if err != nil {
 		return release, err
 	}
 	isNew := !in.layout().HandedOver() && !in.restoring
-	release.Defer = !in.Offline && (defers || isNew)
+	mayDefer := !in.Offline && (defers || isNew)
+	release.URL, err = in.releaseURL()
+	usesPublicGo := errors.Is(err, errNoReleaseURL) && mayDefer && fsutil.Exists(filepath.Join(in.carriedDirectory(), withoutGoFile))
+	if err != nil && !usesPublicGo {
+		return release, err
+	}
+	release.Defer = mayDefer
 	return release, nil
 }
 
@@ -66,7 +74,7 @@ func (in *Installer) releaseURL() (string, error) {
 	if address == "" {
 		recorded, err := os.ReadFile(file)
 		if errors.Is(err, fs.ErrNotExist) {
-			return "", errors.New("this package omits Go and the optional images, and their URL is not known: " + remedy)
+			return "", fmt.Errorf("%w: %s", errNoReleaseURL, remedy)
 		}
 		if err != nil {
 			return "", err

@@ -18,24 +18,31 @@ func TestOnlyAMeshFromTheSmallPackageDefersDownloads(t *testing.T) {
 	for name, c := range map[string]struct {
 		in                            Installer
 		running, wasSmall, wantsDefer bool
+		withoutGo                     bool
 		failure                       string
 	}{
-		"installation":               {in: Installer{ReleaseURL: address}, wantsDefer: true},
-		"offline installation":       {in: Installer{ReleaseURL: address, Offline: true}},
-		"upgrade of a small mesh":    {in: Installer{ReleaseURL: address}, running: true, wasSmall: true, wantsDefer: true},
-		"upgrade of a complete mesh": {in: Installer{ReleaseURL: address}, running: true},
-		"restore of a small mesh":    {in: Installer{ReleaseURL: address, restoring: true}, wasSmall: true, wantsDefer: true},
-		"restore of a complete mesh": {in: Installer{ReleaseURL: address, restoring: true}},
-		"restore without a URL":      {in: Installer{restoring: true}, failure: "pass --release-url"},
-		"no URL":                     {failure: "pass --release-url"},
-		"URL with a token":           {in: Installer{ReleaseURL: "https://token@example.org"}, failure: "without a login"},
-		"directory":                  {in: Installer{ReleaseURL: "/media/usb"}, failure: "mesh-genesis-complete"},
+		"installation":                {in: Installer{ReleaseURL: address}, wantsDefer: true},
+		"offline installation":        {in: Installer{ReleaseURL: address, Offline: true}},
+		"upgrade of a small mesh":     {in: Installer{ReleaseURL: address}, running: true, wasSmall: true, wantsDefer: true},
+		"upgrade of a complete mesh":  {in: Installer{ReleaseURL: address}, running: true},
+		"restore of a small mesh":     {in: Installer{ReleaseURL: address, restoring: true}, wasSmall: true, wantsDefer: true},
+		"restore of a complete mesh":  {in: Installer{ReleaseURL: address, restoring: true}},
+		"restore without a URL":       {in: Installer{restoring: true}, failure: "pass --release-url"},
+		"no URL":                      {failure: "pass --release-url"},
+		"no URL, and only Go omitted": {withoutGo: true, wantsDefer: true},
+		"offline without Go":          {in: Installer{Offline: true}, withoutGo: true, failure: "mesh-genesis-complete"},
+		"a complete mesh without Go":  {running: true, withoutGo: true, failure: "mesh-genesis-complete"},
+		"URL with a token":            {in: Installer{ReleaseURL: "https://token@example.org"}, failure: "without a login"},
+		"directory":                   {in: Installer{ReleaseURL: "/media/usb"}, failure: "mesh-genesis-complete"},
 	} {
 		in := c.in
 		in.Dir = t.TempDir()
 		l := in.layout()
 		err := errors.Join(fsutil.WriteJSON(l.Path("carried", releaseFile), 1), fsutil.WriteJSON(l.Path("carried", "layer.link"), nil),
 			fsutil.WriteJSON(l.Path(layout.ImageRecordFile), map[string]bool{"deferred": c.wasSmall}))
+		if c.withoutGo {
+			err = errors.Join(err, fsutil.WriteJSON(l.Path("carried", withoutGoFile), 1))
+		}
 		if c.running {
 			err = errors.Join(err, fsutil.WriteJSON(l.HandOverFile(), nil))
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/prerequisites"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
@@ -173,6 +174,9 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 		}
 	}
 	for _, port := range r.portsRecordedInBackup() {
+		if port == prerequisites.PostgresPort { // published only on the node's address, which the preflight checks
+			continue
+		}
 		if !ports.IsFree("127.0.0.1", port) {
 			return fmt.Errorf("restore: port %d, which the restored mesh needs, is in use: "+
 				"stop the process that ss -ltnp 'sport = :%d' shows. Nothing was changed", port, port)

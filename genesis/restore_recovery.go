@@ -95,6 +95,7 @@ func (r *Restorer) recoverModules(ctx context.Context) error {
 		fmt.Fprintf(r.Out, "%-9s %s\n", s.State, s.Description)
 	}
 	fmt.Fprintf(r.Out, "\nthe mesh is as of %s; for a module that was launched later, run mesh backup restore MODULE\n", r.state.BackupTime.UTC().Format(time.RFC3339))
+	r.printOperators(ctx)
 	if run.State != api.RunSucceeded {
 		return fmt.Errorf("%s; deferred steps continue by themselves, and the same command repeats the failed ones", run.Message)
 	}

@@ -18,6 +18,7 @@ import (
 
 func (r *Restorer) printRemainingSteps(ctx context.Context) {
 	r.printRestoreSummary()
+	r.printOperators(ctx)
 	if err := r.printMissingArtifacts(ctx); err != nil {
 		fmt.Fprintf(r.Out, "warning: could not check for missing images (run mesh doctor): %v\n", err)
 	}
@@ -57,6 +58,28 @@ func (r *Restorer) printRestoreSummary() {
 	}
 	printf("secrets   repository credentials and incoming webhook secrets are not restored: set any that you use again")
 	printf("data      module data on %s is not part of a mesh backup", r.Node)
+}
+
+// printOperators warns that the restore has undone the revocations since the backup.
+func (r *Restorer) printOperators(ctx context.Context) {
+	client := r.apiClient()
+	defer client.Close()
+	list, err := api.OperatorList.Do(ctx, client, api.None{})
+	if err != nil {
+		fmt.Fprintf(r.Out, "access    could not list who can sign in (run mesh operator ls): %v\n", err)
+	} else {
+		fmt.Fprintf(r.Out, "access    these operators can sign in: %s\n", strings.Join(activeOperators(list.Operators, time.Now()), ", "))
+	}
+	fmt.Fprintln(r.Out, "          their tokens, passwords and roles are the backup's: repeat any later mesh operator rm, token or revoke")
+}
+
+func activeOperators(operators []api.Operator, now time.Time) (names []string) {
+	for _, o := range operators {
+		if o.Name != installerOperator && (o.Expires.IsZero() || o.Expires.After(now)) {
+			names = append(names, o.Name)
+		}
+	}
+	return names
 }
 
 // printMissingArtifacts prints the imported images and pinned manifests that the mesh had before the backup

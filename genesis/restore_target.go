@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/recovery"
@@ -171,7 +172,10 @@ func (r *Restorer) readPart(ctx context.Context, name string, read func(io.Reade
 	download.Go(func() {
 		writer.CloseWithError(r.target.store.Dump(ctx, part.Snapshot, backupstore.StreamName(part.Kind), writer))
 	})
-	err := read(&progressReader{Reader: reader, out: r.Out, part: part, printed: time.Now()})
+	meter := bytemeter.New(progressInterval, func(done int64) {
+		fmt.Fprintf(r.Out, "      %s: %d of %d MiB\n", part.Name, done>>20, part.Bytes>>20)
+	})
+	err := read(io.TeeReader(reader, meter))
 	if err == nil {
 		_, err = io.Copy(io.Discard, reader) // returns restic's error, if any
 	}
@@ -182,23 +186,6 @@ func (r *Restorer) readPart(ctx context.Context, name string, read func(io.Reade
 		return fmt.Errorf("restore the backup's %s: %w", name, err)
 	}
 	return nil
-}
-
-type progressReader struct {
-	io.Reader
-	out     io.Writer
-	part    backupstore.Part
-	read    int64
-	printed time.Time
-}
-
-func (p *progressReader) Read(buffer []byte) (int, error) {
-	n, err := p.Reader.Read(buffer)
-	if p.read += int64(n); time.Since(p.printed) > progressInterval {
-		p.printed = time.Now()
-		fmt.Fprintf(p.out, "      %s: %d of %d MiB\n", p.part.Name, p.read>>20, p.part.Bytes>>20)
-	}
-	return n, err
 }
 
 // restoreImages loads the images at the target, and adds the builds that thereby need no repetition to the backup's summary.

@@ -15,7 +15,7 @@ import (
 // TestInstallScript replaces the programs that describe or change the machine. Package e2e/release runs the script with real ones.
 func TestInstallScript(t *testing.T) {
 	const cli, installer = "mesh_1.0+2.gab_amd64.deb", "mesh-genesis_1.0+2.gab_amd64.deb"
-	const complete = "mesh-genesis-complete_1.0+2.gab_amd64.deb"
+	const complete, databases = "mesh-genesis-complete_1.0+2.gab_amd64.deb", "mesh-genesis-databases_1.0+2.gab_amd64.deb"
 	for name, c := range map[string]struct {
 		args      []string
 		machine   string
@@ -27,6 +27,7 @@ func TestInstallScript(t *testing.T) {
 		"first machine": {installed: cli + installer},
 		"host on arm64": {args: []string{"--host"}, machine: "aarch64", installed: "mesh-host_1.0+2.gab_arm64.deb"},
 		"CLI":           {args: []string{"--cli"}, installed: cli},
+		"no engine":     {args: []string{"--host", "--no-engine"}, installed: "mesh-host_1.0+2.gab_amd64.deb"},
 		"damaged file":  {change: func(r map[string]string) { r[installer] = r[installer][1:] }, failure: installer + " is damaged"},
 		"missing file":  {change: func(r map[string]string) { delete(r, installer) }, failure: "cannot download " + installer},
 		"no release":    {change: func(r map[string]string) { clear(r) }, failure: "cannot download SHA256SUMS"},
@@ -41,13 +42,17 @@ func TestInstallScript(t *testing.T) {
 		},
 		"air-gapped machine":       {args: []string{"--complete"}, installed: cli + installer + complete},
 		"upgrade stays complete":   {installer: true, installed: cli + installer + complete},
+		"without Go":               {args: []string{"--without-go"}, installed: cli + installer + databases},
+		"an installed Go stays":    {args: []string{"--without-go"}, installer: true, installed: cli + installer + complete},
 		"other platform":           {machine: "riscv64", failure: "no release for riscv64"},
 		"CLI beside the installer": {args: []string{"--cli"}, installer: true, failure: "omit --cli"},
 		"unknown option":           {args: []string{"--node"}, failure: "--node is neither an option nor a URL"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			release := map[string]string{}
-			for _, file := range []string{cli, installer, complete, "mesh-host_1.0+2.gab_amd64.deb", "mesh-host_1.0+2.gab_arm64.deb", "mesh_1.0+2.gab_arm64.deb"} {
+			for _, file := range []string{
+				cli, installer, complete, databases, "mesh-host_1.0+2.gab_amd64.deb", "mesh-host_1.0+2.gab_arm64.deb", "mesh_1.0+2.gab_arm64.deb",
+			} {
 				release[file] = file
 				release["SHA256SUMS"] += fmt.Sprintf("%x  %s\n", sha256.Sum256([]byte(file)), file)
 			}
@@ -80,7 +85,7 @@ func runInstallScript(t *testing.T, machine string, hasInstaller bool, args ...s
 	t.Helper()
 	bin, temp := t.TempDir(), t.TempDir()
 	for name, body := range map[string]string{
-		"id": "echo 0", "docker": "", "dpkg": "", "uname": `case $1 in -s) echo Linux ;; *) echo "${MACHINE:-x86_64}" ;; esac`,
+		"id": "echo 0", "dockerd": "", "dpkg": "", "uname": `case $1 in -s) echo Linux ;; *) echo "${MACHINE:-x86_64}" ;; esac`,
 		"dpkg-query": fmt.Sprint(hasInstaller, " && echo install ok installed"),
 		"apt-get":    `for a; do case $a in ./*) cat "$a" ;; esac; done >"${0%/*}/installed"`,
 	} {
@@ -88,7 +93,7 @@ func runInstallScript(t *testing.T, machine string, hasInstaller bool, args ...s
 			t.Fatal(err)
 		}
 	}
-	script, err := os.ReadFile("../scripts/install.sh")
+	script, err := exec.CommandContext(t.Context(), "../scripts/standalone-installer").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

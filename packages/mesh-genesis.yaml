@@ -15,7 +15,7 @@ description: |
 homepage: https://github.com/mesh-control/mesh
 license: Apache-2.0
 depends: ["mesh (= ${VERSION})", ca-certificates]
-recommends: [docker.io | docker-ce | podman, runc | crun | containerd.io, restic, sqlite3]
+recommends: [docker.io | docker-ce | podman, runc | crun | containerd.io, sqlite3]
 suggests: [mesh-genesis-complete]
 scripts:
   preremove: packages/mesh-genesis.prerm

@@ -13,9 +13,11 @@ description: |
   command that "mesh node invite" prints.
 homepage: https://github.com/mesh-control/mesh
 license: Apache-2.0
-recommends: [docker.io | docker-ce | podman, restic, sqlite3]
+recommends: [docker.io | docker-ce | podman, sqlite3]
 contents:
   - { src: mesh/mesh-host, dst: /usr/bin/mesh-host, file_info: { mode: 0755 } }
+  - { src: mesh/mesh-restic, dst: /usr/lib/mesh-host/mesh-restic, file_info: { mode: 0755 } }
+  - { src: mesh/LICENSE.restic, dst: /usr/share/doc/mesh-host/LICENSE.restic }
   - { src: packages/mesh-host.service, dst: /usr/lib/systemd/system/mesh-host.service }
   - { src: completions/mesh-host.bash, dst: /usr/share/bash-completion/completions/mesh-host }
   - { src: completions/mesh-host.zsh, dst: /usr/share/zsh/vendor-completions/_mesh-host }

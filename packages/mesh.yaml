@@ -12,9 +12,11 @@ description: |
   HTTPS access to the controller.
 homepage: https://github.com/mesh-control/mesh
 license: Apache-2.0
-suggests: [mesh-host, restic]
+suggests: [mesh-host]
 contents:
   - { src: mesh/mesh, dst: /usr/bin/mesh, file_info: { mode: 0755 } }
+  - { src: mesh/mesh-restic, dst: /usr/bin/mesh-restic, file_info: { mode: 0755 } }
+  - { src: mesh/LICENSE.restic, dst: /usr/share/doc/mesh/LICENSE.restic }
   - { src: completions/mesh.bash, dst: /usr/share/bash-completion/completions/mesh }
   - { src: completions/mesh.zsh, dst: /usr/share/zsh/vendor-completions/_mesh }
   - { src: completions/mesh.fish, dst: /usr/share/fish/vendor_completions.d/mesh.fish }

@@ -3,6 +3,7 @@
 package packages_test
 
 import (
+	"bytes"
 	"compress/gzip"
 	"context"
 	"crypto/ed25519"
@@ -127,11 +128,21 @@ func TestLongPackageUpgradeAndRemovalKeepHostRunning(t *testing.T) {
 	if _, err := exec.LookPath("dpkg"); err != nil {
 		t.Skip("dpkg is not installed")
 	}
+	const releaseURL = "https://forge.test/mesh/releases"
+	t.Setenv("RELEASE_URL", releaseURL)
 	s := newSystem(t)
 	packages := buildPackages(t, "v1.0.0")
 	s.dpkg(append([]string{"-i"}, packages...)...)
 	if output := s.runProgram("usr/bin/mesh", "version"); !strings.Contains(output, "v1.0.0") {
 		t.Errorf("mesh version = %s, want v1.0.0", output)
+	}
+	for _, program := range []string{"usr/bin/mesh-restic", "usr/lib/mesh-host/mesh-restic"} {
+		if output := s.runProgram(program, "version"); !strings.HasPrefix(output, "restic ") {
+			t.Errorf("%s version = %s, want restic's", program, output)
+		}
+	}
+	if program, err := os.ReadFile(s.pathInRoot("usr/bin/mesh")); !bytes.Contains(program, []byte(releaseURL)) {
+		t.Errorf("the CLI lacks RELEASE_URL, %s (read error: %v)", releaseURL, err)
 	}
 	for name, want := range map[string]string{
 		"usr/share/man/man1/mesh-node-drain.1.gz": "Cordon a node",

@@ -4,15 +4,18 @@ set -eu
 
 usage() {
   cat <<USAGE
-usage: install.sh [--complete | --host | --cli] BASE_URL
+usage: install.sh [--complete | --without-go | --host | --cli] [--no-engine] BASE_URL
 
 BASE_URL is the directory that has the release's SHA256SUMS, as https://, http:// or file://.
 
   (default)  the installer and the CLI, for a mesh's first machine
   --complete also Go and the optional images, which a mesh otherwise downloads
              from BASE_URL on first use; implied by file://
+  --without-go  with apt, also the optional images, but not Go; the mesh then
+             uses Go's public image, and downloads nothing from BASE_URL
   --host     the host, for a machine that joins a mesh
   --cli      only the CLI; the default on macOS
+  --no-engine  install neither a container engine nor sqlite3
 USAGE
 }
 
@@ -23,7 +26,7 @@ fail() {
 
 warn() { echo "install.sh: warning: $*" >&2; }
 
-has() { command -v "$1" >/dev/null; }
+. "$(dirname "$0")/../internal/prerequisites/packages.sh" # scripts/standalone-installer inserts the file here
 
 is_installed() { dpkg-query -W -f '${Status}' "$1" 2>/dev/null | grep -q ' installed$'; }
 
@@ -64,38 +67,34 @@ install_packages() {
   if [ "$role" = cli ] && is_installed mesh-genesis; then
     fail "this machine has the installer, which is upgraded together with the CLI; omit --cli"
   fi
-  if is_installed mesh-genesis-complete; then complete=yes; fi
-  if [ "$role/$complete" = genesis/yes ] && is_listed mesh-genesis-complete "$arch.deb"; then programs="$programs mesh-genesis-complete"; fi
+  if is_installed mesh-genesis-complete; then extras=complete; fi
+  if [ "$role" = genesis ] && is_listed "mesh-genesis-$extras" "$arch.deb"; then programs="$programs mesh-genesis-$extras"; fi
   for package in $programs; do fetch "$package" "$arch.deb"; done
-  if [ "$role" != cli ] && ! { has restic && { has docker || has podman; }; }; then
-    apt-get update </dev/null || warn "apt's lists were not updated"
+  if [ "$role" != cli ] && [ -n "$engine" ]; then
+    install_dependencies 120 || fail "Mesh was not installed. For a node that runs no containers, pass --no-engine"
   fi
-  if [ -n "$(ls /var/lib/dpkg/updates 2>/dev/null)" ]; then # apt refuses to run after an interrupted dpkg
-    DEBIAN_FRONTEND=noninteractive dpkg --configure -a </dev/null || warn "dpkg could not finish an earlier installation"
+  # apt_install removes nothing. A mesh has its own copy of this package's images.
+  if [ "$role" = genesis ] && [ "$extras" != databases ] && is_installed mesh-genesis-databases; then
+    apt-get remove --yes -o DPkg::Lock::Timeout=300 mesh-genesis-databases </dev/null
   fi
-  apt_install || {
-    warn "trying again without the recommended packages: a container engine, and restic for backups"
-    apt_install --no-install-recommends
-  }
+  # shellcheck disable=SC2086 # the names have no spaces
+  apt_install $files
   if [ "$role" = genesis ]; then record_url "$(dpkg-query -L mesh-genesis | grep '/mesh/carried$')"; fi
 }
 
 # record_url DIR tells the installer with that carried directory where the optional files are.
 record_url() {
-  if [ -z "$complete" ] && [ -d "$1" ]; then printf '%s\n' "$base" >"$1/release-url"; fi
-}
-
-apt_install() {
-  # shellcheck disable=SC2086 # the names have no spaces
-  DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-remove -o DPkg::Lock::Timeout=300 "$@" $files </dev/null
+  [ -d "$1" ] || return 0
+  rm -f "$1/release-url" # of an earlier release
+  if [ -z "$extras" ]; then printf '%s\n' "$base" >"$1/release-url"; fi
 }
 
 # install_tarball replaces an earlier release in /opt/mesh only after it has unpacked the new one.
 install_tarball() {
-  if [ -d /opt/mesh/carried ] && [ ! -e /opt/mesh/carried/release-url ]; then complete=yes; fi
+  if [ -d /opt/mesh/carried ] && [ ! -e /opt/mesh/carried/release-url ]; then extras=complete; fi
   if [ "$os" = darwin ]; then
     fetch mesh-cli "darwin_$arch.tar.gz"
-  elif [ -z "$complete" ] && is_listed mesh-genesis "linux_$arch.tar.gz"; then
+  elif [ -z "$extras" ] && is_listed mesh-genesis "linux_$arch.tar.gz"; then
     fetch mesh-genesis "linux_$arch.tar.gz"
   else
     fetch mesh "linux_$arch.tar.gz"
@@ -108,28 +107,30 @@ install_tarball() {
     mv /opt/mesh/.new/* /opt/mesh/
     rmdir /opt/mesh/.new
     record_url /opt/mesh/carried
-    for program in $programs; do ln -sf "/opt/mesh/$program" /usr/local/bin/; done
+    for program in $programs mesh-restic; do ln -sf "/opt/mesh/$program" /usr/local/bin/; done
   else
-    tar -xzf "${files# }" "mesh/$programs"
+    tar -xzf "${files# }" "mesh/$programs" mesh/mesh-restic
     mkdir -p /usr/local/bin
-    install -m 755 "mesh/$programs" /usr/local/bin/
+    install -m 755 "mesh/$programs" mesh/mesh-restic /usr/local/bin/
   fi
 }
 
 # Everything runs from this function, so that a truncated download of this script does nothing.
 main() {
-  role=genesis base='' files='' complete=''
+  role=genesis base='' files='' extras='' engine=yes
   for argument; do
     case $argument in
     --host | --cli) role=${argument#--} ;;
-    --complete) complete=yes ;;
+    --complete) extras=complete ;;
+    --without-go) extras=${extras:-databases} ;;
+    --no-engine) engine='' ;;
     -h | --help) usage && exit ;;
     https://?* | http://?* | file://?*) base=${argument%/} ;;
     *) usage >&2 && fail "$argument is neither an option nor a URL" ;;
     esac
   done
   [ -n "$base" ] || { usage >&2 && fail "BASE_URL is missing"; }
-  case $base in file://* | *://*@*) complete=yes ;; esac # builders cannot read such a URL
+  case $base in file://* | *://*@*) extras=${extras:-complete} ;; esac # builders cannot read such a URL
   case $(uname -m) in
   x86_64 | amd64) arch=amd64 ;;
   aarch64 | arm64) arch=arm64 ;;

@@ -27,7 +27,7 @@ func restoreCommand() *cobra.Command {
 			"must be empty.\n\n" +
 			"If the backup lacks a plugin's migrations, the command stops and asks for --plugin-migrations or\n" +
 			"--discard-plugin. The first reads the files NNNN_slug.sql from DIR. For a migration written in Go,\n" +
-			"supply its DDL as NNNN_slug.func.sql, which may be empty. The first release's backups cover only the\n" +
+			"supply its DDL as NNNN_slug.func.sql, which may be empty. Release 0.1's backups cover only the\n" +
 			"schemas mesh and catalogue, and have no migration checksums. A wrong file is therefore detected only\n" +
 			"when the controller starts: uninstall, then restore with the right one.",
 		Example: "  mesh-genesis restore --dir /srv/mesh --from /mnt/backups --key-file recovery.key --address 10.0.0.7\n" +

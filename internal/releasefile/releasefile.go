@@ -25,10 +25,14 @@ import (
 const LinkSuffix = ".link"
 
 // Remedy ends the message of a failed download.
-const Remedy = "on the first machine, run mesh-genesis upgrade --dir DIR, either with --release-url URL or after installing the package mesh-genesis-complete"
+const Remedy = "run mesh setup USER@HOST --upgrade --complete; or, on the first machine, mesh-genesis upgrade --dir DIR, " +
+	"either with --release-url URL or after installing the package mesh-genesis-complete"
 
 // ErrUnusable is wrapped by the errors that a retry would repeat.
 var ErrUnusable = errors.New("cannot use the release's file")
+
+// ErrNoURL is wrapped too if the release was installed from a directory.
+var ErrNoURL = errors.New("the release's URL is not known")
 
 // Link identifies one file of a release.
 type Link struct {
@@ -76,7 +80,7 @@ func Omitted(dir string) (map[string]Link, error) {
 // Open starts the download. If the content is wrong, the reader fails instead of returning the last bytes.
 func (l Link) Open(ctx context.Context, transport http.RoundTripper) (io.ReadCloser, error) {
 	if l.Release == "" {
-		return nil, fmt.Errorf("%w %s: the release's URL is not known", ErrUnusable, l.Name())
+		return nil, fmt.Errorf("%w %s: %w", ErrUnusable, l.Name(), ErrNoURL)
 	}
 	address := strings.TrimRight(l.Release, "/") + "/" + l.Name()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)

@@ -1,4 +1,4 @@
-// Package restic runs the program restic, version 0.14 or later.
+// Package restic runs the restic that Mesh's packages contain. A machine without those uses its own, of version 0.14 or later.
 package restic
 
 import (
@@ -16,7 +16,7 @@ import (
 
 // Causes of failure that have their own remedy.
 var (
-	ErrNotInstalled  = errors.New("restic is not installed on this machine; install version 0.14 or later, for example with: apt-get install restic")
+	ErrNotInstalled  = errors.New("restic is not installed on this machine")
 	ErrNoRepository  = errors.New("there is no repository")
 	ErrNoAccess      = errors.New("no access to the repository")
 	ErrWrongPassword = errors.New("wrong key: the repository was created with another one")
@@ -129,6 +129,10 @@ type call struct {
 }
 
 func (r Repository) run(ctx context.Context, c call) error {
+	program, err := findProgram()
+	if err != nil {
+		return err
+	}
 	if r.Probe != nil {
 		if err := r.Probe(ctx); errors.Is(err, ErrNoAccess) || (err != nil && c.failFast) {
 			return err
@@ -148,25 +152,27 @@ func (r Repository) run(ctx context.Context, c call) error {
 	}
 	problems := problemLog{filter: c.onError, onRetry: r.OnRetry}
 	stderr := &lineWriter{onLine: problems.add}
-	cmd := exec.CommandContext(ctx, "restic", append(options, c.args...)...)
+	cmd := exec.CommandContext(ctx, program, append(options, c.args...)...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = c.dir, r.environment(), c.stdout, stderr
 	if c.stdin != nil {
 		cmd.Stdin = c.stdin
 	}
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, interruptTimeout
-	err := cmd.Run()
+	err = cmd.Run()
 	stderr.flush()
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, exec.ErrNotFound):
-		return ErrNotInstalled
 	case ctx.Err() != nil && problems.lastRetry != "":
 		return fmt.Errorf("restic %s was interrupted: %w; its last warning was: %s", c.args[0], context.Cause(ctx), problems.lastRetry)
 	case ctx.Err() != nil:
 		return fmt.Errorf("restic %s was interrupted: %w", c.args[0], context.Cause(ctx))
 	}
-	return problems.explain(c.args[0], err)
+	err = problems.explain(c.args[0], err)
+	if _, unexplained := errors.AsType[*exec.ExitError](err); unexplained {
+		return blameOldVersion(ctx, program, err)
+	}
+	return err
 }
 
 // environment omits this process's RESTIC_ and AWS_ variables, which could select another repository or account.

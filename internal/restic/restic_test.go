@@ -10,24 +10,17 @@ import (
 	"testing"
 )
 
-func TestMissingProgramIsExplained(t *testing.T) {
-	t.Setenv("PATH", t.TempDir())
-	if err := (Repository{}).Ensure(t.Context()); !errors.Is(err, ErrNotInstalled) {
-		t.Errorf("error = %v, want %v", err, ErrNotInstalled)
-	}
-}
-
 // A script replays restic's output, because a test cannot time the deletion of a file.
 func TestBackUpPathToleratesOnlyVanishedFiles(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
 	for report, want := range map[string]string{
-		`{"message_type":"error","error":{},"during":"archival","item":"gone"}`:                                      "<nil>",
-		`{"message_type":"error","error":{"Op":"open","Path":"restic","Err":2},"during":"archival","item":"restic"}`: "<nil>",
-		`{"message_type":"error","error":{"Op":"read","Path":"restic","Err":5},"during":"archival","item":"restic"}`: "cannot read restic: input/output error",
+		`{"message_type":"error","error":{},"during":"archival","item":"gone"}`:                                                "<nil>",
+		`{"message_type":"error","error":{"Op":"open","Path":"mesh-restic","Err":2},"during":"archival","item":"mesh-restic"}`: "<nil>",
+		`{"message_type":"error","error":{"Op":"read","Path":"mesh-restic","Err":5},"during":"archival","item":"mesh-restic"}`: "cannot read mesh-restic: input/output error",
 	} {
 		script := fmt.Sprintf("#!/bin/sh\necho '%s' >&2\necho '{\"message_type\":\"summary\",\"snapshot_id\":\"345f81ce\"}'\nexit 3\n", report)
-		if err := os.WriteFile(filepath.Join(dir, "restic"), []byte(script), 0o700); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, packagedName), []byte(script), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := (Repository{}).BackUpPath(t.Context(), Labels{}, filepath.Join(dir, "data")); !strings.Contains(fmt.Sprint(err), want) {
@@ -40,7 +33,7 @@ func TestBackUpPathToleratesOnlyVanishedFiles(t *testing.T) {
 func replay(t *testing.T, script string) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	if err := os.WriteFile(filepath.Join(dir, "restic"), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, packagedName), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"os"
-	"os/exec"
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/internal/files"
@@ -29,8 +28,8 @@ const publicKeyFile = `{"kdf": "scrypt", "N": 1024, "r": 8, "p": 1, "salt": "` +
 // protect it. In return, restic opens it at once. With a key from restic init, each call takes half a second of CPU time, and restic
 // has no option to lower that.
 func EnsureUnprotected(dir string) error {
-	if _, err := exec.LookPath("restic"); err != nil {
-		return ErrNotInstalled
+	if _, err := findProgram(); err != nil {
+		return err
 	}
 	config := filepath.Join(dir, "config")
 	if _, err := os.Stat(config); err == nil {

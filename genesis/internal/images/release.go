@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/packaged"
 	"github.com/mesh-control/mesh/internal/releasefile"
 	"github.com/mesh-control/mesh/registry"
 )
@@ -39,6 +40,24 @@ func (im Importer) push(ctx context.Context, client *registry.Client, image carr
 	return client.PushReleaseLayout(ctx, registry.ReleaseLayout{Dir: image.Dir, URL: im.Release.URL, Defer: im.Release.Defer}, name)
 }
 
+// ImportPrograms gives the builders a carried directory's programs, if it has any.
+func (im Importer) ImportPrograms(ctx context.Context, client *registry.Client, carriedDir string) error {
+	programs := filepath.Join(carriedDir, packaged.Dir)
+	if !fsutil.Exists(filepath.Join(programs, packaged.IndexFile)) {
+		return nil
+	}
+	image, err := os.MkdirTemp(im.Layout.TempDir(), "programs-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(image)
+	if err := carried.WritePrograms(programs, image); err != nil {
+		return err
+	}
+	_, err = client.PushLayout(ctx, image, packaged.Image)
+	return err
+}
+
 // DefersDownloads reports whether a mesh was installed with [Release.Defer].
 func DefersDownloads(l layout.Layout) (bool, error) {
 	var record imageRecord
@@ -57,6 +76,9 @@ func (im Importer) ImportGoModules(ctx context.Context, carriedDir string) error
 	isLink := func(name string) bool { return strings.HasSuffix(name, releasefile.LinkSuffix) }
 	if err := fsutil.CopyChangedFilesExcept(from, to, isLink); err != nil {
 		return err
+	}
+	if im.Release.Defer && im.Release.URL == "" {
+		return nil // builds get the omitted modules from their next proxy
 	}
 	omitted, err := releasefile.Omitted(from)
 	if err != nil {

@@ -33,7 +33,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// release is the source of one module, app, and a carried directory with its program.
+// release is the source of one module, and a carried directory with its program.
 type release struct {
 	*testing.T
 	repo     *testenv.Repo
@@ -41,17 +41,19 @@ type release struct {
 	compiler toolchain.Host
 }
 
-func newRelease(t *testing.T) release {
+func newRelease(t *testing.T) release { return newReleaseOf(t, "app") }
+
+func newReleaseOf(t *testing.T, module string) release {
 	t.Helper()
 	compiler, err := LocalGoToolchain(t.Context())
 	must(t, err)
 	r := release{t, testenv.Git(t), t.TempDir(), compiler}
-	r.repo.Write("modules/app/module.json", `{"name": "app", "artifacts": {"server": {"kind": "bundle", "path": ".", "language": "go"}},
+	r.repo.Write("modules/"+module+"/module.json", `{"name": "`+module+`", "artifacts": {"server": {"kind": "bundle", "path": ".", "language": "go"}},
   "resources": [{"id": "server", "type": "container", "artifact": "server"}]}`)
-	r.repo.Write("modules/app/go.mod", "module example.org/app\n\ngo 1.24\n")
-	r.repo.Write("modules/app/main.go", "package main\n\nfunc main() { println(`honest`) }\n")
+	r.repo.Write("modules/"+module+"/go.mod", "module example.org/app\n\ngo 1.24\n")
+	r.repo.Write("modules/"+module+"/main.go", "package main\n\nfunc main() { println(`honest`) }\n")
 	r.repo.Commit("Add app")
-	must(t, prebuilt.Writer{CarriedDir: r.carried, Arch: runtime.GOARCH, Compiler: compiler, Out: io.Discard}.Write(t.Context(), r.repo.Bare, []string{"app"}))
+	must(t, prebuilt.Writer{CarriedDir: r.carried, Arch: runtime.GOARCH, Compiler: compiler, Out: io.Discard}.Write(t.Context(), r.repo.Bare, []string{module}))
 	return r
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/prerequisites"
 )
 
 // Set lists the ports that an installation's servers listen on. The installer chooses unprivileged ports and
@@ -108,6 +109,15 @@ func DefaultRouteAddress() (string, bool) {
 // IsFree reports whether port is free on both address and 127.0.0.1.
 func IsFree(address string, port int) bool {
 	return canListen("127.0.0.1", port) && canListen(address, port)
+}
+
+// IsFreeFor is like [IsFree], but if the servers run in containers, it tests a fixed port only on the address that publishes it.
+// The machine's own PostgreSQL can then keep 127.0.0.1:5432.
+func IsFreeFor(containers bool, address string, port int) bool {
+	if published, fixed := prerequisites.FixedPorts(address)[port]; fixed && containers {
+		return canListen(published, port)
+	}
+	return IsFree(address, port)
 }
 
 // IsLocalAddress reports whether address is one of this machine's IP addresses. Being able to listen on it is

@@ -24,7 +24,7 @@ func (t Target) checkEngine(ctx context.Context) Check {
 		return Check{Level: Fail, Message: "only a mesh that root has installed can add an engine", Fix: "install a new mesh as root"}
 	}
 	if err := engine.Answers(ctx, t.Engine); err != nil {
-		start := "apt-get install docker.io"
+		start := "apt-get install docker.io apparmor"
 		if _, err := exec.LookPath("dockerd"); err == nil {
 			start = "systemctl enable --now docker, or without systemd: dockerd &"
 		}

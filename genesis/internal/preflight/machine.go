@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/environment"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/prerequisites"
 )
 
 func checkRunningAsRoot(uid int) Check {
@@ -34,8 +35,8 @@ func checkRunningAsRoot(uid int) Check {
 
 // Disk and memory requirements in bytes. A new mesh uses 0.6 GB of disk, including build caches.
 const (
-	minDisk, recommendedDisk     = 2 << 30, 10 << 30
-	minMemory, recommendedMemory = 700 << 20, 2 << 30
+	minDisk, recommendedDisk     = prerequisites.MinDisk, 10 << 30
+	minMemory, recommendedMemory = prerequisites.MinMemory, 2 << 30
 )
 
 func (t Target) checkInstallDirSpaceAndAccess() Check {

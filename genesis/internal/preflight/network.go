@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/prerequisites"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -93,7 +94,7 @@ func (t Target) checkPorts(ctx context.Context) []Check {
 	var taken []Check
 	for _, name := range slices.Sorted(maps.Keys(recorded)) {
 		port := recorded[name]
-		if port == 0 || ports.IsFree(t.Address, port) {
+		if port == 0 || ports.IsFreeFor(t.Containers, t.Address, port) {
 			continue
 		}
 		pid, program := host.Listener(port)
@@ -111,12 +112,16 @@ func (t Target) checkPorts(ctx context.Context) []Check {
 	if len(recorded) > 0 {
 		return []Check{okCheck("ports from %d are free or used by this mesh", slices.Min(slices.Collect(maps.Values(recorded))))}
 	}
-	for _, port := range servers.FixedPorts(t.Containers, t.External).All() {
-		if *port != 0 && !ports.IsFree(t.Address, *port) {
+	fixed := servers.FixedPorts(t.Containers, t.External)
+	if t.Containers {
+		fixed.Registry = prerequisites.RegistryPort // the recorded port is that of the temporary registry
+	}
+	for _, port := range fixed.All() {
+		if *port != 0 && !ports.IsFreeFor(t.Containers, t.Address, *port) {
 			pid, program := host.Listener(*port)
 			taken = append(taken, Check{
 				Level: Fail, Message: fmt.Sprintf("port %d, which a Mesh server needs, is in use by %s", *port, describeProcess(pid, program)),
-				Fix: "stop that process, or pass --foundation processes, which can use any port",
+				Fix: "stop that process, or keep it from listening on " + prerequisites.FixedPorts(t.Address)[*port],
 			})
 		}
 	}
@@ -169,9 +174,10 @@ func (t Target) ownsListener(ctx context.Context, pid, port int) bool {
 	container, publishes := e.Publishing(ctx, port)
 	if !publishes {
 		groups, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
-		if container, err = e.Inspect(ctx, string(containerID.Find(groups))); err != nil {
-			return false
-		}
+		container.ID = string(containerID.Find(groups))
+	}
+	if container, err = e.Inspect(ctx, container.ID); err != nil { // Publishing returns no labels
+		return false
 	}
 	return container.Labels[engine.LabelNode] == t.Node
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/hint"
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -27,7 +28,7 @@ const (
 )
 
 var (
-	controlPlane = []string{controller, catalogue, builder, registry}
+	controlPlane = ownmodules.ControlPlane.Modules()
 	upgraded     = append(slices.Clone(controlPlane), host)
 )
 

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/prerequisites"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -37,16 +38,8 @@ func (f *Foundation) Modules() []string {
 	return modules
 }
 
-// Fixed ports claimed by the foundation modules.
-const (
-	registryPort         = 5000
-	postgresPort         = 5432
-	brokerPort           = 5671
-	brokerManagementPort = 15671
-)
-
 func (f containerFoundation) registryURL() string {
-	return fmt.Sprintf("https://%s:%d", f.Address, registryPort)
+	return fmt.Sprintf("https://%s:%d", f.Address, prerequisites.RegistryPort)
 }
 
 func (f containerFoundation) BrokerAdmin() bus.Admin {
@@ -55,8 +48,8 @@ func (f containerFoundation) BrokerAdmin() bus.Admin {
 	}
 	fingerprint, _ := f.Fingerprint(keys.BrokerServer) // cannot fail: the installer's "keys" phase already created the certificate
 	return bus.Admin{
-		URL:       fmt.Sprintf("https://127.0.0.1:%d", brokerManagementPort),
-		Addresses: fmt.Sprintf("%s:%d", f.Address, brokerManagementPort), // in case an operator moves the port there
+		URL:       fmt.Sprintf("https://127.0.0.1:%d", prerequisites.BrokerManagementPort),
+		Addresses: fmt.Sprintf("%s:%d", f.Address, prerequisites.BrokerManagementPort), // in case an operator moves the port there
 		User:      "admin", Password: f.Keys.BrokerAdmin, Fingerprints: []string{fingerprint},
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/prerequisites"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -75,10 +76,10 @@ type Records struct {
 func FixedPorts(containers bool, services external.Services) *ports.Set {
 	fixed := &ports.Set{}
 	if containers && !services.HasDatabase() {
-		fixed.Postgres = postgresPort
+		fixed.Postgres = prerequisites.PostgresPort
 	}
 	if containers && !services.HasBroker() {
-		fixed.Broker, fixed.Management = brokerPort, brokerManagementPort
+		fixed.Broker, fixed.Management = prerequisites.BrokerPort, prerequisites.BrokerManagementPort
 	}
 	return fixed
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/initbuild"
 	"github.com/mesh-control/mesh/genesis/internal/prebuilt"
 	"github.com/mesh-control/mesh/genesis/internal/source"
+	"github.com/mesh-control/mesh/internal/packaged"
 )
 
 func main() {
@@ -42,7 +43,7 @@ func writePrograms(ctx context.Context, carriedDir, arch string) error {
 	if err != nil {
 		return err
 	}
-	modules = append(modules, "mesh-mysql", "mesh-redis", "postgres-cluster", "postgres-cluster-proxy") // an upgrade builds them if they are in use
+	modules = append(modules, packaged.BuiltAtFirstUse...)
 	compiler, err := initbuild.LocalGoToolchain(ctx)
 	if err != nil {
 		return err
