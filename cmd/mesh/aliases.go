@@ -23,7 +23,13 @@ var synonyms = map[string][]string{
 	"top":    {"stats"},
 	"events": {"event"},
 	"module": {"app"},
+
+	"deny":     {"disallow"},
+	"disallow": {"deny"},
 }
+
+// removals lists the commands that are their group's rm under a more exact name.
+var removals = []string{"mesh backup erase", "mesh database drop", "mesh node forget", "mesh pool archive", "mesh reservation release"}
 
 // addAliases gives the commands below parent their synonyms, and gives each group that has an ls command its plural.
 // It skips names that a sibling already has. Call it after adding the plugins' commands, so that no alias hides one.
@@ -31,6 +37,11 @@ func addAliases(parent *cobra.Command) {
 	for _, cmd := range parent.Commands() {
 		for _, alias := range synonyms[cmd.Name()] {
 			addAlias(cmd, alias)
+		}
+		if slices.Contains(removals, cmd.CommandPath()) {
+			for _, alias := range []string{"rm", "remove", "delete"} {
+				addAlias(cmd, alias)
+			}
 		}
 		if list := findSubcommand(cmd, "ls"); list != nil {
 			for _, noun := range append([]string{cmd.Name()}, cmd.Aliases...) {

@@ -28,6 +28,8 @@ func TestGuessedCommandsWork(t *testing.T) {
 		"apps": "module", "apps list": "module ls", "app show web": "module show", "releases web": "history",
 		"destroy web": "rm", "remove web": "rm", "secrets unset web key": "secret rm", "secrets list": "secret ls", "certs list": "cert ls",
 		"volumes list": "volume ls", "logs --tail 5 web": "logs", "config rm web A": "config unset",
+		"nodes rm n1": "node forget", "database rm web": "database drop", "backup delete web": "backup erase", "pool rm a": "pool archive",
+		"reservation rm a": "reservation release", "network deny 192.0.2.7": "network disallow", "env disallow a claims": "env deny",
 	} {
 		cmd, rest, err := rootWithAliases().Find(strings.Fields(guess))
 		if err == nil {
@@ -52,7 +54,8 @@ func TestGuessedCommandsGetTheRightHint(t *testing.T) {
 		"init": "mesh module init", "drain n1 --reason x": "did you mean mesh node drain?", "restore": "mesh-genesis restore",
 		"unplace web": "mesh place MODULE --replicas 0", "rollout status web": "mesh status MODULE", "rollout undo web": "mesh rollback MODULE",
 		"build web --push": "mesh deploy MODULE", "push web": "mesh deploy web",
-		"nodes rm n1": "mesh node drain NODE", "psuh": "did you mean mesh push?", "statuz": "did you mean mesh status?",
+		"plugin rm a": "mesh-genesis plugin rm", "builds ls": "mesh builds lists", "builds shwo web": "did you mean mesh builds show?",
+		"deploy web --dry-run": "without -y", "psuh": "did you mean mesh push?", "statuz": "did you mean mesh status?",
 		"rollbcak": "did you mean mesh rollback?", "tail": "mesh logs MODULE -f", "frobnicate": "mesh help all",
 	} {
 		r := o.run(strings.Fields(guess)...)
@@ -74,6 +77,8 @@ func TestCommandsOfOtherToolsGetTheRightHint(t *testing.T) {
 		"scale count 1 shop": "did you mean mesh scale shop 1?", "scale web=1": "usage: mesh scale MODULE",
 		"rollback shop 3": "name the target with --to: mesh rollback shop --to v3", "config:set shop a=abcdef123": "did you mean mesh config set?",
 		"config shop": "for a module of that name, run mesh config ls shop", "domains shop": "for a module of that name, run mesh domain ls shop",
+		"maintenance on": "mesh stop MODULE", "maintenance:on": "mesh stop MODULE", "app maintenance": "mesh stop MODULE",
+		"rename shop store": "a module's data is stored", "apps:rename store": "a module's data is stored",
 		"job add": "declare the job in module.json", "backup download": "mesh backup --help",
 		"login": "mesh dashboard", "ssh console shop": "mesh exec -it", "inspect shop": "mesh module show", "up": "mesh deploy MODULE",
 		"secrets set shop api-key=abcdef123": "pass the value on standard input", "secrets set shop a=1 b=abcdef123": "pass the value",
@@ -144,4 +149,54 @@ func TestSecretListSelectsModule(t *testing.T) {
 		t.Errorf("secrets = %+v, want that of blog", got)
 	}
 	o.run("secret", "ls", "wiki").wantExit(exitDone).wantStdout("no secrets of wiki")
+}
+
+func TestListsSelectAModule(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t,
+		script(api.BuildList, func(_ context.Context, in api.BuildListIn) (api.BuildListOut, error) {
+			return api.BuildListOut{Builds: []api.Build{{Module: in.Module}}}, nil
+		}),
+		script(api.EventList, func(_ context.Context, in api.EventListIn) (api.EventListOut, error) {
+			return api.EventListOut{Events: []api.Event{{Subject: in.Module}}}, nil
+		}),
+		respond(api.RouteList, api.RouteListOut{
+			Routes:      []api.Route{{Module: "shop"}, {Module: "blog"}},
+			SharedHosts: []api.SharedHost{{Modules: []string{"blog", "wiki"}}},
+			Passwords:   []api.RoutePassword{{RouteSelector: api.RouteSelector{Target: "blog"}}},
+		}),
+		respond(api.DatabaseList, api.DatabaseListOut{
+			Databases:  []api.Database{{Module: "shop", Users: []string{"worker@n1"}}, {Module: "blog"}},
+			Superseded: []api.Database{{Module: "blog"}},
+		}))
+	for _, command := range []string{"builds shop", "builds --module shop", "events shop", "route ls shop", "database ls shop", "database ls worker"} {
+		for _, format := range []string{"table", "json"} {
+			r := o.run(strings.Fields(command + " -o " + format)...).wantExit(exitDone).wantStdout("shop")
+			if strings.Contains(r.stdout, "blog") {
+				t.Errorf("%s lists blog:\n%s", r.command, r.stdout)
+			}
+		}
+	}
+	o.run("builds", "shop", "--module", "blog").wantExit(exitUsage)
+	o.run("events", "node.*").wantExit(exitUsage).wantStderr("--type")
+}
+
+func TestUntilAndToSetTheSameTime(t *testing.T) {
+	t.Parallel()
+	const end = "2040-01-31T08:00:00Z"
+	for name, flags := range map[string]requirementFlags{"--until": {until: end}, "--to": {to: end}} {
+		if got, err := flags.parseRequirements(); err != nil || got.To.Year() != 2040 {
+			t.Errorf("end with %s = %v, %v, want %s", name, got.To, err, end)
+		}
+	}
+	scriptedController(t).run("deploy", "shop", "--until", "1h", "--to", "2h").wantExit(exitUsage).wantStderr("pass only one")
+}
+
+func TestOutputFileNamedLikeAFormatWarns(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t, respond(api.NodeList, api.NodeListOut{}))
+	o.run("export", "-o", "json").wantStderr("-o names a file")
+	if got := o.run("node", "ls", "-o", "json").wantExit(exitDone).stderr; got != "" {
+		t.Errorf("stderr with a format = %q, want none", got)
+	}
 }

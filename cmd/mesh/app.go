@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"golang.org/x/term"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
 	"github.com/mesh-control/mesh/internal/backoff"
@@ -36,6 +34,7 @@ type app struct {
 	timeout     time.Duration
 	yes         bool
 	commandName string // the command being run, for error messages
+	meshName    string // the mesh of the last client, for prompts
 
 	warnedOfSlowPoll bool
 }
@@ -61,7 +60,9 @@ func (a *app) rootCommand() *cobra.Command {
 		return a.checkOutputFormat(cmd)
 	}
 	root.AddGroup(
-		&cobra.Group{ID: "look", Title: "Inspect:"}, &cobra.Group{ID: "change", Title: "Change:"},
+		&cobra.Group{ID: "loop", Title: "The loop, and its short forms:"},
+		&cobra.Group{ID: "look", Title: "Inspect:"}, &cobra.Group{ID: "change", Title: "Change a module:"},
+		&cobra.Group{ID: "data", Title: "Data:"}, &cobra.Group{ID: "fleet", Title: "Fleet:"}, &cobra.Group{ID: "services", Title: "The mesh's services:"},
 		&cobra.Group{ID: "machines", Title: "Machines:"}, &cobra.Group{ID: "modules", Title: "Modules:"},
 		&cobra.Group{ID: "people", Title: "Access control:"})
 	add := func(group string, commands ...*cobra.Command) {
@@ -70,21 +71,22 @@ func (a *app) rootCommand() *cobra.Command {
 			root.AddCommand(command)
 		}
 	}
-	add("look", a.statusCommand(), a.psCommand(), a.dashboardCommand(), a.behindCommand(), a.planCommand(), a.whyCommand(), a.traceCommand(),
+	add("loop", a.repoCommand(), a.behindCommand(), a.buildCommand(), a.planCommand(), a.pushCommand(), a.launchCommand(), a.deployCommand())
+	add("look", a.statusCommand(), a.psCommand(), a.dashboardCommand(), a.whyCommand(), a.traceCommand(),
 		a.buildsCommand(), a.graphCommand(), a.doctorCommand(), a.logsCommand(), a.eventsCommand(),
-		a.auditCommand(), a.exportCommand(), a.capacityCommand(), a.topCommand(), a.monitoringCommand(), a.releaseHistoryCommand())
-	add("change", a.deployCommand(), a.cancelCommand(), a.scaleCommand(), a.stopCommand(), a.startCommand(),
-		a.buildCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(), a.pushCommand(), a.rollbackCommand(),
-		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.copyCommand(), a.portForwardCommand(),
-		a.volumeCommand(), a.moveCommand(), a.runJobCommand(), a.jobCommand(),
-		a.launchCommand(), a.configCommand(), a.domainCommand(), a.removeCommand(),
-		a.secretCommand(), a.routeCommand(), a.certCommand(), a.databaseCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
-		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.newCallAPIMethodCommand())
+		a.auditCommand(), a.topCommand(), a.monitoringCommand(), a.releaseHistoryCommand())
+	add("change", a.cancelCommand(), a.scaleCommand(), a.stopCommand(), a.startCommand(), a.rollbackCommand(),
+		a.restartCommand(), a.execCommand(), a.portForwardCommand(), a.runJobCommand(), a.jobCommand(),
+		a.configCommand(), a.domainCommand(), a.removeCommand(), a.secretCommand(), a.routeCommand())
+	add("data", a.backupCommand(), a.copyCommand(), a.databaseCommand(), a.moveCommand(), a.volumeCommand())
+	add("fleet", a.applyCommand(), a.exportCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(),
+		a.capacityCommand(), a.promoteCommand(), a.rolloutCommand(), a.batchCommand())
+	add("services", a.builderCommand(), a.certCommand(), a.registryCommand(), a.webhookCommand(), a.newCallAPIMethodCommand())
 	add("people", a.operatorCommand(), a.roleCommand(), a.sessionCommand(), a.oidcCommand(), a.tenantCommand(), a.quotaCommand())
 	add("machines", a.setupCommand(), a.nodeCommand(), a.controlPlaneCommand(), a.pluginCommand(), a.poolCommand(), a.networkCommand())
 	add("machines", a.vmCommands()...)
 	add("machines", a.bareMetalCommands()...)
-	add("modules", a.moduleCommand(), a.repoCommand(), a.envCommand(), a.schemaCommand())
+	add("modules", a.moduleCommand(), a.envCommand(), a.schemaCommand())
 	root.AddCommand(a.versionCommand())
 	root.InitDefaultCompletionCmd()
 	addShortHelp(root)
@@ -109,11 +111,19 @@ func (a *app) flagError(cmd *cobra.Command, err error) error {
 	}
 	message := err.Error()
 	if invalid := (*pflag.InvalidValueError)(nil); errors.As(err, &invalid) {
-		if words := flagTypeDescriptions[invalid.GetFlag().Value.Type()]; words != "" {
+		if words := describeFlagValues(invalid.GetFlag().Value); words != "" {
 			message = fmt.Sprintf("--%s %s: expected %s", invalid.GetFlag().Name, invalid.GetValue(), words)
 		}
 	}
 	return &exitError{code: exitUsage, message: message, hints: []string{suggestFlag(cmd, err)}}
+}
+
+// describeFlagValues prefers a flag's own description, because it may accept more than its type's name suggests.
+func describeFlagValues(value pflag.Value) string {
+	if custom, ok := value.(interface{ describeValues() string }); ok {
+		return custom.describeValues()
+	}
+	return flagTypeDescriptions[value.Type()]
 }
 
 // flagTypeDescriptions describes the valid values of each pflag type, for error messages.
@@ -128,6 +138,9 @@ const outputFormatsAnnotation = "outputs"
 
 func (a *app) checkOutputFormat(cmd *cobra.Command) error {
 	formats := []string{"table", "json"}
+	if flag := cmd.Flag("output"); flag != cmd.Root().Flag("output") && slices.Contains(formats, flag.Value.String()) {
+		fmt.Fprintf(a.stderr, "warning: for %s, -o names a file and not a format; it writes ./%s\n", cmd.CommandPath(), flag.Value)
+	}
 	if custom := cmd.Annotations[outputFormatsAnnotation]; custom != "" {
 		formats = strings.Fields(custom)
 		if !cmd.Flags().Changed("output") {
@@ -211,6 +224,7 @@ func (a *app) newClient(ctx context.Context) (*apiclient.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.meshName = contexts.UserStore().Describe(path, file)
 	client := apiclient.New(file).WithProxy(a.getenv).WithContextPath(path)
 	client.Patience, client.Fallback = reconnectTimeout, a.sshFallback(file)
 	client.Waiting = func(cause error) {
@@ -228,6 +242,9 @@ func (a *app) withClient(cmd *cobra.Command, fn func(ctx context.Context, client
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 	defer cancel()
+	if slices.Contains(statedCommands, a.commandName) {
+		return a.warnOfReversals(ctx, client, func() error { return fn(ctx, client) })
+	}
 	return fn(ctx, client)
 }
 
@@ -319,45 +336,4 @@ func readWithTimeout[T any](ctx context.Context, a *app, description string, rea
 		}
 		return none, ctx.Err()
 	}
-}
-
-// confirmPlan prints the plan, unless the output is JSON, and asks for confirmation.
-func (a *app) confirmPlan(ctx context.Context, printPlan func(), question string) error {
-	if a.output != "json" {
-		printPlan()
-	}
-	return a.confirm(ctx, question)
-}
-
-// isInteractive reports whether standard input is a terminal.
-func (a *app) isInteractive() bool {
-	file, ok := a.stdin.(*os.File)
-	return ok && term.IsTerminal(int(file.Fd()))
-}
-
-// confirm prompts the user for yes or no, unless -y is set. It fails if there is no terminal.
-func (a *app) confirm(ctx context.Context, question string) error {
-	if a.yes {
-		return nil
-	}
-	if !a.isInteractive() {
-		return &exitError{
-			code: exitUsage, message: "cannot ask for confirmation: no terminal",
-			hints: []string{"pass -y to skip the confirmation"}, declined: true,
-		}
-	}
-	fmt.Fprintf(a.stderr, "%s [y/N] ", question)
-	answer, err := readWithTimeout(ctx, a, "an answer", func() (string, error) { return bufio.NewReader(a.stdin).ReadString('\n') })
-	if err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	if !isYes(answer) {
-		return &exitError{code: exitFailed, message: "nothing was changed", declined: true}
-	}
-	return nil
-}
-
-func isYes(answer string) bool {
-	answer = strings.ToLower(strings.TrimSpace(answer))
-	return answer == "y" || answer == "yes"
 }

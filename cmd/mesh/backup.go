@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
@@ -70,6 +71,7 @@ func (a *app) backUp(ctx context.Context, client *apiclient.Client, to string, i
 	} else if len(backups.Rebuilt) > 0 {
 		fmt.Fprintf(a.stderr, "these modules must be rebuilt after a restore: %s\n", strings.Join(backups.Rebuilt, ", "))
 	}
+	fmt.Fprintln(a.stderr, "the file has no data of your modules; mesh backup status shows their backups")
 	return nil
 }
 
@@ -118,9 +120,10 @@ func (a *app) fetchBackup(ctx context.Context, client *apiclient.Client, to io.W
 		return 0, err
 	}
 	defer body.Close()
-	reader := &progressReader{Reader: body, last: time.Now(), report: func(n int64) {
+	meter := bytemeter.New(progressInterval, func(n int64) {
 		fmt.Fprintf(a.stderr, "  %s  %s so far\n", time.Now().Format(time.TimeOnly), formatBytes(n))
-	}}
+	})
+	reader := &errorRecorder{Reader: io.TeeReader(body, meter)}
 	written, err := io.Copy(to, reader)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return 0, &exitError{
@@ -143,24 +146,16 @@ func (a *app) fetchBackup(ctx context.Context, client *apiclient.Client, to io.W
 // progressInterval is the minimum time between progress messages.
 const progressInterval = 5 * time.Second
 
-// progressReader periodically reports the number of bytes read.
-type progressReader struct {
+// errorRecorder distinguishes a failed read from a failed write after an [io.Copy].
+type errorRecorder struct {
 	io.Reader
-	report  func(int64)
-	n       int64
-	last    time.Time
 	readErr error
 }
 
-func (t *progressReader) Read(p []byte) (int, error) {
-	n, err := t.Reader.Read(p)
-	t.n += int64(n)
-	if time.Since(t.last) > progressInterval {
-		t.report(t.n)
-		t.last = time.Now()
-	}
-	if err != nil && !errors.Is(err, io.EOF) {
-		t.readErr = err
+func (r *errorRecorder) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if !errors.Is(err, io.EOF) {
+		r.readErr = err
 	}
 	return n, err
 }

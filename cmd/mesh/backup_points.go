@@ -18,20 +18,21 @@ func addNoBackupFlag(command *cobra.Command, value *bool) {
 	command.Flags().BoolVar(value, "no-backup", false, "write no restore point, so the change to the data cannot be undone")
 }
 
-// deletionVerb starts the question before a deletion.
-func deletionVerb(permanent bool) string {
-	if permanent {
-		return "permanently delete "
-	}
-	return "delete "
-}
-
 var errNoRestorePoints = controllerTooOldError("restore points", "or pass --no-backup to delete the data permanently")
 
 func (a *app) printUndoCommands(commands ...string) {
 	for _, command := range commands {
 		fmt.Fprintln(a.stderr, "to undo: "+command)
 	}
+}
+
+// printReleaseUndo says when a restore is needed, because after a failure it could be taken for the next step.
+func (a *app) printReleaseUndo(release api.Release) {
+	commands := release.UndoCommands()
+	if len(commands) > 0 && release.Done() && release.State != api.ReleaseSucceeded {
+		fmt.Fprintln(a.stderr, "note: restore the data only if the release has damaged it, because that discards later writes")
+	}
+	a.printUndoCommands(commands...)
 }
 
 // awaitDeletion also prints the restore point of a run that has failed, because it may have deleted part of the data.
@@ -147,8 +148,11 @@ func (a *app) erasePoints(ctx context.Context, client *apiclient.Client, in api.
 	if err != nil {
 		return err
 	}
-	printPlan := func() { a.printDataBackups(api.DataBackups{Points: plan.Points}) }
-	if err := a.confirmPlan(ctx, printPlan, "permanently delete these restore points?"); err != nil {
+	if a.output != "json" {
+		a.printDataBackups(api.DataBackups{Points: plan.Points})
+	}
+	deletion := dataChange{action: "delete these restore points", name: in.Module, permanent: true}
+	if err := deletion.confirm(ctx, a); err != nil {
 		return err
 	}
 	return printCall(ctx, a, client, api.BackupErase, in, func(out api.BackupEraseOut) {

@@ -52,6 +52,8 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 	command.Flags().BoolVar(&in.WithVersion, "with-version", false, "also return to the backup's build, settings, config, secrets and domains")
 	command.Flags().StringVar(&in.Only, "only", "", "restore only the files or only the database")
 	command.Flags().StringVar(&in.FromModule, "from-module", "", "restore a backup of this other module, without its config and secrets")
+	command.Flags().BoolVar(&in.WithSecrets, "with-secrets", false, "with --from-module, also copy its generated secrets, which may encrypt its data")
+	command.Flags().BoolVar(&in.Partial, "partial", false, "if a PostgreSQL dump does not load whole, restore its rows and list what is left out")
 	command.Flags().BoolVar(&in.NoBackup, "no-backup", false, "write no restore point, so the restore cannot be undone")
 	return command
 }
@@ -67,7 +69,7 @@ func (a *app) restoreData(ctx context.Context, client *apiclient.Client, in api.
 	if err != nil {
 		return err
 	}
-	if err := a.resealSecrets(plan, keyFile, &in.MoveIn); err != nil {
+	if err := a.resealSecrets(plan, cmp.Or(in.FromModule, in.Module), keyFile, &in.MoveIn); err != nil {
 		return err
 	}
 	title := "restore " + in.Module
@@ -80,7 +82,8 @@ func (a *app) restoreData(ctx context.Context, client *apiclient.Client, in api.
 		title += ", with the data of " + in.FromModule
 	}
 	in.Backup, in.DryRun = plan.Backup, false
-	return a.confirmAndChangeData(ctx, client, plan, title, dryRun, func() (api.BackupRun, error) {
+	change := dataChange{action: title, name: in.Module, permanent: in.NoBackup}
+	return a.confirmAndChangeData(ctx, client, plan, change, dryRun, func() (api.BackupRun, error) {
 		return api.BackupRestore.Do(ctx, a.afterScheduledBackups(client), in)
 	})
 }
@@ -139,10 +142,10 @@ func (a *app) moveCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if err := a.resealSecrets(plan, keyFile, &in); err != nil {
+				if err := a.resealSecrets(plan, in.Module, keyFile, &in); err != nil {
 					return err
 				}
-				return a.confirmAndChangeData(ctx, client, plan, "move "+in.Module, in.DryRun, func() (api.BackupRun, error) {
+				return a.confirmAndChangeData(ctx, client, plan, dataChange{action: "move " + in.Module}, in.DryRun, func() (api.BackupRun, error) {
 					return api.BackupMove.Do(ctx, a.afterScheduledBackups(client), in)
 				})
 			})
@@ -155,10 +158,10 @@ func (a *app) moveCommand() *cobra.Command {
 
 // confirmAndChangeData prints the plan of a restore or move, asks for confirmation, starts it and prints its result.
 func (a *app) confirmAndChangeData(
-	ctx context.Context, client *apiclient.Client, plan api.BackupRun, title string, dryRun bool, start func() (api.BackupRun, error),
+	ctx context.Context, client *apiclient.Client, plan api.BackupRun, change dataChange, dryRun bool, start func() (api.BackupRun, error),
 ) error {
 	printPlan := func() {
-		fmt.Fprintln(a.stdout, title+":")
+		fmt.Fprintln(a.stdout, change.action+":")
 		for i, step := range plan.Steps {
 			fmt.Fprintf(a.stdout, "  %d. %s\n", i+1, step.Description)
 		}
@@ -169,7 +172,10 @@ func (a *app) confirmAndChangeData(
 	if dryRun {
 		return a.printResult(plan, printPlan)
 	}
-	if err := a.confirmPlan(ctx, printPlan, title+"?"); err != nil {
+	if a.output != "json" {
+		printPlan()
+	}
+	if err := change.confirm(ctx, a); err != nil {
 		return err
 	}
 	run, err := start()

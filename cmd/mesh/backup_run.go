@@ -177,6 +177,9 @@ func (a *app) printBackupStatus(status api.BackupStatus) {
 		return
 	}
 	fmt.Fprintf(a.stdout, "target:   %s\n", status.Location)
+	if status.LocalTo != "" {
+		fmt.Fprintf(a.stderr, "warning: the target is on the disk of %s, and would be lost with its data\n", status.LocalTo)
+	}
 	a.printBackupPolicy(status.Policy)
 	if !status.Next.IsZero() {
 		fmt.Fprintf(a.stdout, "next:     %s\n", status.Next.UTC().Format(time.RFC3339))

@@ -17,7 +17,8 @@ func addSecretFlags(command *cobra.Command, in *api.MoveIn, keyFile *string) {
 }
 
 // resealSecrets seals to their new nodes the secrets that a plan lists. It prints each node's key, which only the controller vouches for.
-func (a *app) resealSecrets(plan api.BackupRun, keyFile string, in *api.MoveIn) error {
+// owner is the module whose backup has the secrets.
+func (a *app) resealSecrets(plan api.BackupRun, owner, keyFile string, in *api.MoveIn) error {
 	if keyFile == "" && len(plan.Secrets) > 0 {
 		return plan.Secrets[0].Refusal(in.Module)
 	}
@@ -28,7 +29,7 @@ func (a *app) resealSecrets(plan api.BackupRun, keyFile string, in *api.MoveIn) 
 	if err != nil {
 		return err
 	}
-	if in.Secrets, err = key.Reseal(in.Module, plan.Secrets); err != nil {
+	if in.Secrets, err = key.Reseal(owner, plan.Secrets); err != nil {
 		return err
 	}
 	for _, secret := range plan.Secrets {

@@ -93,7 +93,7 @@ func (a *app) requireRecoveryKey(ctx context.Context, keyFile string) (archive.K
 func (a *app) backupTargetCommand() *cobra.Command {
 	var flags targetFlags
 	var node string
-	var remove bool
+	var remove, allowLocal bool
 	command := &cobra.Command{
 		Use:   "target [DIRECTORY|S3_URL] [--key-file KEY] [--remove]",
 		Short: "Set where scheduled backups are stored, and start them",
@@ -115,13 +115,15 @@ func (a *app) backupTargetCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			in := api.BackupTargetIn{Target: target, Secret: key.TargetSecret(), Recipient: key.Recipient(), Node: node}
+			in := api.BackupTargetIn{Target: target, Secret: key.TargetSecret(), Recipient: key.Recipient(), Node: node, AllowLocal: allowLocal}
 			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.setBackupTarget(ctx, client, in) })
 		},
 	}
 	flags.addTo(command)
 	addSingleNodeFlag(command, &node, "node that prepares the target and writes the mesh's own backups (default: a controller's)")
 	command.Flags().BoolVar(&remove, "remove", false, "stop all backups; nothing is deleted from the target")
+	command.Flags().BoolVar(&allowLocal, "allow-local", false, "do not warn if the directory is on the same disk as a node's data")
+	command.MarkFlagsMutuallyExclusive("allow-local", "remove")
 	return command
 }
 

@@ -150,6 +150,9 @@ func (a *app) buildAndWait(ctx context.Context, client *apiclient.Client, in api
 	if code == exitDone && len(unverifiable) > 0 {
 		return errors.Join(err, unverifiableError(unverifiable))
 	}
+	if code == exitDone && in.Behind {
+		return errors.Join(err, checkAssignedSources(ctx, client))
+	}
 	return errors.Join(err, silentExit(code))
 }
 
@@ -166,10 +169,17 @@ func (a *app) explainNothingToBuild(ctx context.Context, client *apiclient.Clien
 			fmt.Fprintf(a.stderr, "note: the last upload of %s was not deployed; to release it: mesh deploy %[1]s\n", m.Module)
 			continue
 		}
+		if m.Suspended != "" {
+			fmt.Fprintf(a.stderr, "note: %s is skipped: %s\n", m.Module, m.Suspended)
+			continue
+		}
 		names = append(names, m.Module)
 	}
 	if len(names) == 0 {
-		defer a.printBrokenModules(behind.Broken)
+		if err := invalidSourceError(behind.Broken); err != nil {
+			return errors.Join(a.printResult(api.BuildWatchOut{}, func() {}), err)
+		}
+		defer a.printSourceProblems(behind)
 		return a.printResult(api.BuildWatchOut{}, func() { fmt.Fprintln(a.stdout, "nothing is behind") })
 	}
 	return &exitError{

@@ -175,3 +175,18 @@ func TestVerifyReportsANetworkedDifferenceAndSucceeds(t *testing.T) {
 	})
 	m.run("build", "web", "--verify").wantExit(exitDone).wantStdout("possibly because the build has network access: layer 2")
 }
+
+func TestLongImageBuildGetsTheConfigsNamesWithoutValues(t *testing.T) {
+	m := newMesh(t)
+	m.Source("web", "1")
+	m.Hold(builtResult("web", "1", nil))
+	const module = `{"name": "web", "artifacts": {"server": {"kind": "image", "dockerfile": "Dockerfile"}}}`
+	if _, err := m.Pool.Exec(t.Context(), `UPDATE catalogue.sources SET document = $1 WHERE module = 'web'`, []byte(module)); err != nil {
+		t.Fatal(err)
+	}
+	m.run("config", "set", "web", "API_BASE=canary").wantExit(exitDone)
+	_, got := m.connectUpToDateBuilder("n1")(api.BuildRequestIn{Modules: []string{"web"}, NoCache: true})
+	if want := (schema.BuildAccess{ConfigNames: []string{"API_BASE"}}); !reflect.DeepEqual(got, want) {
+		t.Errorf("access = %+v, want %+v", got, want)
+	}
+}

@@ -67,6 +67,7 @@ func TestLongModulesFollowTheirBases(t *testing.T) {
 	step("a new base leaves a rollback", func(*testing.T) {
 		run("rollback api").wantExit(exitDone)
 		commit("lib2")
+		run("plan --ref main").wantExit(exitDone).wantStdout("build: api, lib\n")
 		run("build lib").wantExit(exitDone)
 		run("behind").wantStdout("registry.mesh/modules/lib/image is sha256:")
 		buildAndPush("sdk1 lib1 api1")

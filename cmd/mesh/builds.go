@@ -20,11 +20,19 @@ import (
 func (a *app) buildsCommand() *cobra.Command {
 	var in api.BuildListIn
 	command := &cobra.Command{
-		Use:     "builds",
+		Use:     "builds [MODULE]",
 		Short:   "List builds and their results",
-		Example: "  mesh builds --module shop --limit 10",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		Example: "  mesh builds\n  mesh builds shop --limit 10",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				if len(args) > 1 || guesses[cmd.CommandPath()+" "+args[0]] != "" {
+					return unknownCommandError(cmd, args[0])
+				}
+				if in.Module != "" {
+					return usageError("name the module either as an argument or with --module")
+				}
+				in.Module = args[0]
+			}
 			if in.Limit < 1 {
 				return usageError("--limit %d: must be at least 1", in.Limit)
 			}

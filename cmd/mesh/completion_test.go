@@ -38,7 +38,7 @@ func TestCompletion(t *testing.T) {
 		"logs web --node ": "n1 n2 :4", "builds --module=w": "web :4", "registry move --to ": "n1 n2 :4", "place web --exclude n1,": "n1,n1 n1,n2 :4",
 		"database use web --provider db@": "db@n1 db@n2 :4", "operator grant bob viewer --on module/w": "module/web :4",
 		"route share a.example db ": "db web :4", "node invite ": ":4", "repo auto URL ": "build deploy off :4", "module check ": ":0",
-		"rollback --module w": "web :4", "webhook add --format s": "standard slack ntfy smtp github gitlab gitea :4",
+		"rollback --module w": "web :4", "webhook add --format s": "standard slack ntfy smtp github gitlab gitea heartbeat :4",
 	} {
 		if got := o.complete(line); got != want {
 			t.Errorf("mesh %s<Tab> offers %q, want %q", line, got, want)

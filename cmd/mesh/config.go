@@ -42,7 +42,7 @@ func (a *app) configCommand() *cobra.Command {
 		Example: "  mesh config unset shop LOG_LEVEL", Args: cobra.MinimumNArgs(2),
 	}, func(_ context.Context, args []string, in *api.ConfigChangeIn) error { in.Unset = args; return nil })
 	fromFile := a.configChangeCommand(&cobra.Command{
-		Use: "import MODULE FILE", Short: "Set the variables of a .env file, read as Docker Compose does",
+		Use: "import MODULE FILE", Short: "Set the variables of a .env file, read as Docker Compose does, or of a JSON object",
 		Example: "  mesh config import shop .env", Args: cobra.ExactArgs(2),
 	}, func(_ context.Context, args []string, in *api.ConfigChangeIn) (err error) {
 		var warnings []string

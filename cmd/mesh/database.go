@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,28 +27,48 @@ func (a *app) databaseCommand() *cobra.Command {
 
 func (a *app) databaseListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:     "ls",
+		Use:     "ls [MODULE]",
 		Short:   "List databases with their providers and the replicas that use them",
-		Example: "  mesh database ls",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return callAndPrint(a, cmd, api.DatabaseList, api.None{}, func(out api.DatabaseListOut) {
-				rows := make([][]string, 0, len(out.Databases))
-				for _, d := range out.Databases {
-					users := cmp.Or(strings.Join(d.Users, ","), "-")
-					rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, users})
-					for _, extra := range d.Extras {
-						rows = append(rows, []string{d.Module, schema.ExtraDatabaseName(d.Name, extra), d.Provision, d.Provider, users})
-					}
+		Example: "  mesh database ls\n  mesh database ls shop",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				out, err := api.DatabaseList.Do(ctx, client, api.None{})
+				if err != nil {
+					return err
 				}
-				for _, d := range out.Superseded {
-					rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, "superseded " + timeAgo(d.Superseded) + d.LaterUse.Describe()})
+				if len(args) > 0 {
+					out.Databases = selectDatabases(out.Databases, args[0])
+					out.Superseded = selectDatabases(out.Superseded, args[0])
 				}
-				printTable(a.stdout, "no databases", []string{"MODULE", "DATABASE", "PROVISION", "PROVIDER", "USED BY"}, rows)
-				a.printClusterMembers(out.Cluster)
+				return a.printResult(out, func() {
+					printDatabases(a.stdout, out)
+					a.printClusterMembers(out.Cluster)
+				})
 			})
 		},
 	}
+}
+
+// selectDatabases returns the databases that a module owns or shares.
+func selectDatabases(all []api.Database, module string) []api.Database {
+	isReplica := func(user string) bool { return strings.HasPrefix(user, module+"@") }
+	return slices.DeleteFunc(all, func(d api.Database) bool { return d.Module != module && !slices.ContainsFunc(d.Users, isReplica) })
+}
+
+func printDatabases(w io.Writer, out api.DatabaseListOut) {
+	rows := make([][]string, 0, len(out.Databases))
+	for _, d := range out.Databases {
+		users := cmp.Or(strings.Join(d.Users, ","), "-")
+		rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, users})
+		for _, extra := range d.Extras {
+			rows = append(rows, []string{d.Module, schema.ExtraDatabaseName(d.Name, extra), d.Provision, d.Provider, users})
+		}
+	}
+	for _, d := range out.Superseded {
+		rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, "superseded " + timeAgo(d.Superseded) + d.LaterUse.Describe()})
+	}
+	printTable(w, "no databases", []string{"MODULE", "DATABASE", "PROVISION", "PROVIDER", "USED BY"}, rows)
 }
 
 func (a *app) printClusterMembers(members []api.ClusterMember) {
@@ -131,7 +153,8 @@ func (a *app) dropDatabases(ctx context.Context, client *apiclient.Client, in ap
 			}
 		}
 	}
-	if err := a.confirm(ctx, deletionVerb(noBackup)+"the "+kind+"s of "+in.Module+"?"); err != nil {
+	deletion := dataChange{action: "delete the " + kind + "s of " + in.Module, name: in.Module, permanent: noBackup}
+	if err := deletion.confirm(ctx, a); err != nil {
 		return err
 	}
 	out, err := a.saveAndDropDatabases(ctx, client, in, noBackup)

@@ -11,12 +11,12 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/internal/dbdump"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -28,13 +28,8 @@ const (
 	discardTimeout       = 30 * time.Second
 )
 
-// dumpMeter counts the bytes that are written to it.
-type dumpMeter struct{ atomic.Int64 }
-
-func (m *dumpMeter) Write(p []byte) (int, error) {
-	m.Add(int64(len(p)))
-	return len(p), nil
-}
+// dumpMeter also shows progress while a database sends nothing.
+type dumpMeter struct{ bytemeter.Meter }
 
 // report prints the count until stop is called. total is 0 if it is unknown.
 func (m *dumpMeter) report(ctx context.Context, to io.Writer, verb string, total int64) (stop func()) {
@@ -44,7 +39,7 @@ func (m *dumpMeter) report(ctx context.Context, to io.Writer, verb string, total
 	}
 	return inBackground(ctx, func(ctx context.Context) {
 		for backoff.Sleep(ctx, dumpProgressInterval) {
-			fmt.Fprintf(to, "  %s  %s %s%s\n", time.Now().Format(time.TimeOnly), verb, formatBytes(m.Load()), of)
+			fmt.Fprintf(to, "  %s  %s %s%s\n", time.Now().Format(time.TimeOnly), verb, formatBytes(m.Bytes()), of)
 		}
 	})
 }
@@ -121,9 +116,9 @@ func (a *app) exportDatabase(ctx context.Context, client *apiclient.Client, ref 
 	if stop(); err != nil {
 		return 0, streamError(err)
 	}
-	fmt.Fprintf(a.stderr, "exported the %s database of %s: %s\n", cmp.Or(ref.Provision, dbdump.Detect(head).Provision, "default"), ref.Module, formatBytes(meter.Load()))
+	fmt.Fprintf(a.stderr, "exported the %s database of %s: %s\n", cmp.Or(ref.Provision, dbdump.Detect(head).Provision, "default"), ref.Module, formatBytes(meter.Bytes()))
 	fmt.Fprint(a.stderr, &notes)
-	return meter.Load(), nil
+	return meter.Bytes(), nil
 }
 
 func (a *app) databaseImportCommand() *cobra.Command {
@@ -204,7 +199,8 @@ func (a *app) importDatabase(ctx context.Context, client *apiclient.Client, in a
 	in.Upload.Notes = nil // the run's message would repeat them
 	cleanUp := func() { a.discardUpload(ctx, client, in) }
 	defer func() { cleanUp() }()
-	return a.confirmAndChangeData(ctx, client, plan, title, in.DryRun, func() (api.BackupRun, error) {
+	change := dataChange{action: title, name: in.Module, permanent: in.NoBackup}
+	return a.confirmAndChangeData(ctx, client, plan, change, in.DryRun, func() (api.BackupRun, error) {
 		run, err := a.startImport(ctx, client, in, rehearsal)
 		if err == nil {
 			cleanUp = inBackground(ctx, func(ctx context.Context) { a.followImport(ctx, client, in) })

@@ -35,11 +35,11 @@ func (a *app) deployCommand() *cobra.Command {
 			"replicas to the previous release. Pending changes to other modules stay pending. A module that is\n" +
 			"not assigned to any node gets one replica.\n\n" +
 			"The controller runs the deploy, so it continues if this command is lost. Ctrl-C cancels it, unless\n" +
-			"the release has started. A later rollback or removal overrules it. The placement flags are those\n" +
-			"of 'mesh place'.\n\n" +
+			"the release has started. 'mesh cancel' stops it then too. A later rollback or removal overrules it.\n" +
+			"The command also takes the flags of 'mesh place'.\n\n" +
 			"Later deploys keep the placement, but a declined or refused deploy does not store it. If too few\n" +
 			"nodes fit, the command deploys as many replicas as it can, and warns. With -y, it prints the steps\n" +
-			"without the changed resources. --cancel also cancels a push that is waiting for the module.\n\n" + exitHelp,
+			"without the changed resources.\n\n" + exitHelp,
 		Example: "  mesh deploy shop --replicas 3 --heal\n  mesh deploy shop --batch 25% -y\n  mesh deploy shop --commit HEAD -y",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -80,7 +80,7 @@ func (a *app) deployCommand() *cobra.Command {
 	flags.BoolVar(&options.replace, "replace", false, "deploy this directory even if it lacks the deployed commit or edits")
 	flags.BoolVar(&options.logs, "logs", false, "print the full build log in addition to progress messages")
 	flags.BoolVar(&options.detach, "detach", false, "return as soon as the release has started")
-	flags.BoolVar(&options.cancel, "cancel", false, "cancel the module's unfinished deploys and releases, and restore the replicas that they changed")
+	flags.BoolVar(&options.cancel, "cancel", false, "cancel the module's unfinished deploys and releases, also a push that waits for it, and restore the replicas that they changed")
 	return command
 }
 

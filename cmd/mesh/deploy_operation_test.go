@@ -198,6 +198,11 @@ func TestLongDeployEndsWithoutItsRelease(t *testing.T) {
 			if op := m.wantResult(c.state, "1"); !strings.Contains(op.Error.Message, c.message) {
 				t.Errorf("error = %q, want %q", op.Error.Message, c.message)
 			}
+			if c.state == api.OperationFailed {
+				if out := m.run("plan", "n2"); strings.Contains(out.stdout, "shop/run") {
+					t.Errorf("plan = %s, want none with the revoked deploy's build", out.stdout)
+				}
+			}
 			m.run("operator", "rm", "ci", "-y").wantExit(exitDone)
 		})
 	}

@@ -49,6 +49,9 @@ func (a *app) watchDeploy(ctx context.Context, client *apiclient.Client, op api.
 	case op.State == api.OperationSucceeded && op.Plan != nil:
 		release.State, release.Manifest = api.ReleaseSucceeded, op.Plan.Manifest
 	}
+	if w.planned != nil {
+		release = withoutShownWarnings(a, release, *w.planned)
+	}
 	return op, release, err
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/dnscheck"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func (a *app) domainCommand() *cobra.Command {
@@ -45,7 +46,7 @@ func (a *app) domainChangeCommand(command *cobra.Command, call api.Call[api.Doma
 	command.Args = cobra.ExactArgs(2)
 	command.RunE = func(cmd *cobra.Command, args []string) error {
 		return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-			in := api.Domain{Module: args[0], Host: strings.ToLower(args[1])}
+			in := api.Domain{Module: args[0], Host: hostNameArgument(args[1])}
 			change := complete(&in)
 			if *deploy {
 				if all, err := api.DomainList.Do(ctx, client, api.None{}); err == nil { // the role may not allow it
@@ -69,6 +70,9 @@ func (a *app) domainChangeCommand(command *cobra.Command, call api.Call[api.Doma
 	return command
 }
 
+// hostNameArgument returns a host name in the form that the controller stores.
+func hostNameArgument(name string) string { return strings.ToLower(schema.ASCIIHostName(name)) }
+
 // checkAddedDomain prints whether DNS points a new host name at an ingress.
 func (a *app) checkAddedDomain(ctx context.Context, change api.DeployChange, all api.Domains) {
 	if added := change.AddDomain; added != nil {
@@ -83,7 +87,7 @@ func (a *app) domainDefaultCommand() *cobra.Command {
 		Example: "  mesh domain default apps.example.org",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return callAndPrint(a, cmd, api.DomainDefault, api.DomainDefaultIn{Domain: strings.ToLower(args[0])}, func(all api.Domains) {
+			return callAndPrint(a, cmd, api.DomainDefault, api.DomainDefaultIn{Domain: hostNameArgument(args[0])}, func(all api.Domains) {
 				fmt.Fprintf(a.stdout, "new modules get the name MODULE.%s\n", all.Default)
 				fmt.Fprintf(a.stderr, "*.%s: %s\n", all.Default, dnscheck.Describe(cmd.Context(), net.DefaultResolver, "any-module."+all.Default, all.Ingresses))
 				for _, d := range all.Domains {
@@ -123,6 +127,9 @@ func (a *app) printDomains(ctx context.Context, all api.Domains) {
 		kind := "added"
 		if d.Default {
 			kind = "default"
+		}
+		if d.Redirect != "" {
+			kind = "redirects to " + d.Redirect
 		}
 		lookups.Go(func() error {
 			rows[i] = []string{d.Host, strings.TrimSuffix(d.Module+"/"+d.Container, "/"), kind, dnscheck.Describe(ctx, net.DefaultResolver, d.Host, all.Ingresses)}

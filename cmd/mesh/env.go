@@ -74,10 +74,9 @@ func (a *app) envRemoveCommand() *cobra.Command {
 				data = "delete their data after the grace period"
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				if in.DeleteData && !a.yes && !savesEnvironment(ctx, client, in) {
-					data = "permanently " + data
-				}
-				if err := a.confirm(ctx, "remove the modules of "+in.Name+" from all nodes, and "+data+"?"); err != nil {
+				permanent := in.DeleteData && !a.yes && !savesEnvironment(ctx, client, in)
+				deletion := dataChange{action: "remove the modules of " + in.Name + " from all nodes, and " + data, name: in.Name, permanent: permanent}
+				if err := deletion.confirm(ctx, a); err != nil {
 					return err
 				}
 				return a.removeEnvironment(ctx, client, in)

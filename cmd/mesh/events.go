@@ -18,11 +18,17 @@ func (a *app) eventsCommand() *cobra.Command {
 	in := api.EventListIn{Limit: 50}
 	var follow bool
 	cmd := &cobra.Command{
-		Use:     "events [-f] [--type node.*]",
+		Use:     "events [MODULE] [-f] [--type node.*]",
 		Short:   "List recent events, or stream new ones",
-		Example: "  mesh events -f --type 'node.*'",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		Example: "  mesh events -f --type 'node.*'\n  mesh events shop",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				if !mayNameModule(args[0]) {
+					return usageError("%q is not a module; select types of events with --type", args[0])
+				}
+				in.Module = args[0]
+			}
 			client, err := a.newClient(cmd.Context())
 			if err != nil {
 				return err

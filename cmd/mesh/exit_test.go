@@ -33,6 +33,9 @@ func stubController(t *testing.T, responses map[string]func(call int) (status in
 		if !ok && r.URL.Path == api.ModuleBehind.Path() { // and the modules that are not built
 			respond, ok = func(int) (int, any) { return http.StatusOK, api.BehindOut{} }, true
 		}
+		if !ok && r.URL.Path == api.SystemAccess.Path() { // commands that change the configuration ask whether they may read the watched mesh.json
+			respond, ok = func(int) (int, any) { return http.StatusNotFound, api.Error{Code: api.CodeNotFound, Message: "none"} }, true
+		}
 		if !ok {
 			t.Errorf("unexpected request to %s", r.URL.Path)
 			respond = func(int) (int, any) { return http.StatusNotFound, nil }

@@ -32,7 +32,7 @@ func TestFirstHelpScreenFitsATerminal(t *testing.T) {
 func TestHelpIsShortAndHelpAllIsComplete(t *testing.T) {
 	t.Parallel()
 	o := scriptedController(t)
-	short := o.run("--help").wantExit(exitDone).wantStdout("Get started:", "\n  deploy ", "mesh help all").stdout
+	short := o.run("--help").wantExit(exitDone).wantStdout("\n  build ", "\n  plan ", "\n  push ", "\n  deploy ", "mesh help all").stdout
 	for _, args := range [][]string{{"-y"}, {"-h"}, {"help"}} {
 		if got := o.run(args...).wantExit(exitDone).stdout; got != short {
 			t.Errorf("mesh %v prints:\n%s\nwant:\n%s", args, got, short)
@@ -48,4 +48,21 @@ func TestHelpIsShortAndHelpAllIsComplete(t *testing.T) {
 		}
 	}
 	o.run("help", "deploy").wantExit(exitDone).wantStdout("--batch")
+}
+
+func TestOnlyHelpAllListsRareFlags(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t)
+	for path, names := range rareFlags {
+		command := strings.TrimPrefix(path, "mesh ")
+		short := o.run(strings.Fields(command + " --help")...).wantExit(exitDone).wantStdout("mesh help all " + command)
+		all := o.run(strings.Fields("help all " + command)...).wantExit(exitDone)
+		for _, name := range names {
+			entry := "\n      --" + name + " "
+			all.wantStdout(entry)
+			if strings.Contains(short.stdout, entry) {
+				t.Errorf("%s lists --%s", short.command, name)
+			}
+		}
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
+	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -27,7 +28,7 @@ type launchOptions struct {
 	dryRun          bool
 }
 
-const appFlagHelp = `directory of the workspace's application to run, or "." for the source beside a Compose file`
+const appFlagHelp = `what to build: a workspace member's directory, a Dockerfile, a file such as package.json, or "." for the source beside a Compose file`
 
 var errNoLaunch = controllerTooOldError("mesh launch", "or use mesh module init, mesh repo add and mesh deploy")
 
@@ -70,7 +71,8 @@ func (a *app) launchCommand() *cobra.Command {
 			"  mesh launch https://git.example.org/team/shop.git\n  mesh launch --image nginx:1.27 --name web",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o.Target, o.Host = cmp.Or(args...), strings.ToLower(o.Host)
+			o.Target = cmp.Or(args...)
+			o.Host = hostNameArgument(o.Host)
 			if err := cmp.Or(o.Check(), o.checkCredentialFlags()); err != nil {
 				return err
 			}
@@ -87,7 +89,7 @@ func (a *app) launchCommand() *cobra.Command {
 	flags.StringVar(&o.Ref, "ref", "", "branch or tag of a git URL (default: the remote's HEAD)")
 	flags.IntVar(&o.Port, "port", 0, "port on which the application serves HTTP (default: detected)")
 	flags.StringVar(&o.Host, "host", "", "host name to serve it under (default: MODULE.DOMAIN; see 'mesh domain')")
-	flags.StringVar(&o.EnvFile, "env-file", "", "file of variables to store as the config (default: those of the directory's .env that it lacks)")
+	flags.StringVar(&o.EnvFile, "env-file", "", ".env or JSON file to store as the config (default: those of the directory's .env that it lacks)")
 	flags.StringSliceVar(&o.With, "with", nil, "databases to provide: postgresql, mysql or redis")
 	flags.StringArrayVar(&o.Plain, "plain", nil, "write this Compose variable to module.json, as NAME=VALUE or as a NAME of .env; it is then not secret")
 	flags.StringArrayVar(&o.Grants, "grant", nil, "allow a Compose file this access to the node, which -y never does (see 'mesh module grant')")
@@ -183,6 +185,9 @@ func explainComposeNeeds(plan *launch.Plan, dryRun bool) error {
 	return nil
 }
 
+// maxPlanVariables limits the names in a printed plan. The JSON output has all.
+const maxPlanVariables = 5
+
 func (a *app) printLaunchPlan(plan *launch.Plan) {
 	fmt.Fprintln(a.stdout, "found "+plan.Found)
 	fmt.Fprintln(a.stdout, "the source is "+plan.Source.String())
@@ -191,7 +196,7 @@ func (a *app) printLaunchPlan(plan *launch.Plan) {
 	}
 	if len(plan.Config) > 0 {
 		fmt.Fprintf(a.stdout, "stores %s encrypted in the mesh, not in git: %s\n",
-			pluralize(len(plan.Config), "variable"), strings.Join(slices.Sorted(maps.Keys(plan.Config)), ", "))
+			pluralize(len(plan.Config), "variable"), shortlist.Join(slices.Sorted(maps.Keys(plan.Config)), ", ", maxPlanVariables))
 	}
 	for _, note := range plan.Decisions {
 		fmt.Fprintln(a.stderr, "check: "+note)

@@ -75,8 +75,8 @@ func (a *app) logsCommand() *cobra.Command {
 	}
 	addSingleNodeFlag(cmd, &node, "show only logs from this node")
 	cmd.Flags().IntVar(&in.Tail, "tail", 100, "number of recent lines to show per container or service; 0, the default for a search, shows as many as fit in a response")
-	cmd.Flags().Var(pastTime{&in.Since}, "since", "show only lines after this long ago, such as 10m or 7d, or after an RFC 3339 time")
-	cmd.Flags().Var(pastTime{&in.Until}, "until", "show only lines up to this long ago, or up to an RFC 3339 time")
+	cmd.Flags().Var(pastTime{&in.Since}, "since", "show only lines after this long ago, such as 10m or 7d, or after a date or an RFC 3339 time")
+	cmd.Flags().Var(pastTime{&in.Until}, "until", "show only lines up to this long ago, or up to a date or an RFC 3339 time")
 	cmd.Flags().StringVar(&in.Grep, "grep", "", "show only lines that match this regular expression; start it with (?i) to ignore case")
 	cmd.Flags().BoolVarP(&options.follow, "follow", "f", false, "stream new lines until interrupted")
 	cmd.Flags().BoolVarP(&in.Previous, "previous", "p", false, "show the run before the current one, which crashed, was replaced or was rolled back")

@@ -18,6 +18,6 @@ func TestLogSearchNamesReleasesAndMissingLines(t *testing.T) {
 	o.run("logs", "app", "--since", "7d").wantExit(exitDone).wantStdout("n1 app/web v3 | a\nn1 app/web v4 | b\nold app/web | c\n").
 		wantStderr("old: the lines of earlier releases are missing", "--until 1970-01-01T00:00:01Z")
 	o.run("logs", "app", "--until", "1970-01-01T00:00:01Z", "-f").wantExit(exitUsage).wantStderr("cannot be combined")
-	o.run("logs", "app", "--since", "yesterday").wantExit(exitUsage).wantStderr("expected a duration")
+	o.run("logs", "app", "--since", "yesterday").wantExit(exitUsage).wantStderr("expected a duration").wantStderr("a date such as")
 	o.run("logs", "app", "--since", "-1h").wantExit(exitUsage).wantStderr("expected a duration")
 }

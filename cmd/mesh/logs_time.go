@@ -10,6 +10,12 @@ import (
 // pastTime is a flag that takes a period before now, or a time. A period of zero sets no time.
 type pastTime struct{ at *time.Time }
 
+var pastTimeLayouts = []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly}
+
+func (pastTime) describeValues() string {
+	return "a duration before now such as 10m or 7d, a date such as 2026-03-01, or a time such as 2026-03-01T09:00:00Z"
+}
+
 func (pastTime) Type() string { return "duration" }
 
 func (p pastTime) String() string {
@@ -20,9 +26,11 @@ func (p pastTime) String() string {
 }
 
 func (p pastTime) Set(text string) error {
-	if at, err := time.Parse(time.RFC3339Nano, text); err == nil {
-		*p.at = at.UTC()
-		return nil
+	for _, layout := range pastTimeLayouts {
+		if at, err := time.ParseInLocation(layout, strings.Replace(text, " ", "T", 1), time.Local); err == nil {
+			*p.at = at.UTC()
+			return nil
+		}
 	}
 	if count, inDays := strings.CutSuffix(text, "d"); inDays {
 		if days, err := strconv.ParseUint(count, 10, 16); err == nil {
@@ -32,7 +40,7 @@ func (p pastTime) Set(text string) error {
 	ago, err := time.ParseDuration(text)
 	switch {
 	case err != nil:
-		return errors.New("use a period such as 10m, 2h or 7d, or a time such as 2026-03-01T09:00:00Z")
+		return err
 	case ago < 0:
 		return errors.New("the period must not be negative")
 	case ago > 0:

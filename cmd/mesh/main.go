@@ -8,15 +8,26 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"syscall"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
 )
 
-var version = "dev"
+// The build of a release sets these.
+var (
+	version    = "dev"
+	releaseURL string // of the published files
+)
 
 // errTerminated is the cause of the command's cancellation by SIGTERM. Unlike Ctrl-C, that leaves an operation running.
 var errTerminated = fmt.Errorf("terminated: %w", context.Canceled)
 
 func main() {
+	if info, ok := debug.ReadBuildInfo(); ok && version == "dev" && info.Main.Sum != "" { // built by go install
+		version = info.Main.Version
+		releaseURL = server.ReleaseOfModule(info.Main)
+	}
 	ctx, cancel := context.WithCancelCause(context.Background())
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)

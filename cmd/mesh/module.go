@@ -31,7 +31,8 @@ func (a *app) moduleCommand() *cobra.Command {
 			"In a Dockerfile, it finds syntax errors, refused flags, an unknown target, missing COPY sources and\n" +
 			"links that leave the module. It warns about steps that probably need a network, and does not read\n" +
 			"base images.\n\n" +
-			"Container options that cannot work, such as an unknown signal or a redirect loop, also fail a build.",
+			"Container options that cannot work, such as an unknown signal or a redirect loop, also fail a build.\n\n" +
+			"A FILE named mesh.json is checked with its encrypted files, against the modules in and below its directory.",
 		Example: "  mesh module check apps/shop",
 		RunE: func(command *cobra.Command, args []string) error {
 			return a.withLocalTimeout(command.Context(), func(ctx context.Context) error { return a.checkModules(ctx, args) })
@@ -61,7 +62,11 @@ func (a *app) checkModules(ctx context.Context, args []string) error {
 	bad := 0
 	checked := make([]project.CheckResult, 0, len(args))
 	for _, path := range args {
-		result := checkModuleFile(ctx, path)
+		check := checkModuleFile
+		if filepath.Base(path) == meshFile {
+			check = checkMeshFile
+		}
+		result := check(ctx, path)
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -81,7 +86,9 @@ func (a *app) checkModules(ctx context.Context, args []string) error {
 	}
 	err := a.printResult(map[string]any{"modules": checked}, func() {
 		for _, result := range checked {
-			if result.Error == "" {
+			if result.Error == "" && result.Module == "" {
+				fmt.Fprintln(a.stdout, result.File, "is valid")
+			} else if result.Error == "" {
 				fmt.Fprintf(a.stdout, "%s: module %s is valid\n", result.File, result.Module)
 			}
 		}

@@ -76,6 +76,11 @@ func (a *app) networkAccessCommands() []*cobra.Command {
 // setAccess fails unless every node with internal ports applies the change.
 func (a *app) setAccess(cmd *cobra.Command, in api.NetworkAccessIn) error {
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+		if in.Closed != nil && !*in.Closed {
+			if err := confirmOnTerminal(ctx, a, "open the database, broker, registry and providers to every machine that can reach them?"); err != nil {
+				return err
+			}
+		}
 		isPending := func(n api.NodeAccess) bool { return n.Pending && len(n.Ports) > 0 }
 		out, err := api.NetworkAccessSet.Do(ctx, client, in)
 		if slices.ContainsFunc(out.Nodes, isPending) {

@@ -56,11 +56,13 @@ func (a *app) nodeCommand() *cobra.Command {
 	forget := &cobra.Command{
 		Use:     "forget NODE",
 		Short:   "Remove a node from the mesh",
+		Long:    "Remove a node from the mesh, with everything assigned to it. If it still runs, empty it first with 'mesh node drain'.",
 		Example: "  mesh node forget n2",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				if err := a.confirm(ctx, "forget "+args[0]+" and everything assigned to it?"); err != nil {
+				deletion := dataChange{action: "forget " + args[0] + " and everything assigned to it", name: args[0], permanent: true}
+				if err := deletion.confirm(ctx, a); err != nil {
 					return err
 				}
 				call := api.NodeForget

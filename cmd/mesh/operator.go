@@ -46,19 +46,8 @@ To invite a person who signs in with a password, run 'mesh dashboard' and choose
 			})
 		},
 	}
-	remove := &cobra.Command{
-		Use:     "rm NAME",
-		Short:   "Remove an operator and revoke all its access",
-		Example: "  mesh operator rm oncall",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.applyChangeIfConfirmed(cmd, "revoke all access of "+args[0]+"?", func(ctx context.Context, client *apiclient.Client) error {
-				_, err := api.OperatorRemove.Do(ctx, client, api.OperatorRef{Name: args[0]})
-				return err
-			}, "removed operator %s", args[0])
-		},
-	}
-	root.AddCommand(list, a.operatorAddCommand(), a.operatorTokenCommand(), a.operatorGrantOrRevokeCommand(true), a.operatorGrantOrRevokeCommand(false), remove)
+	root.AddCommand(list, a.operatorAddCommand(), a.operatorTokenCommand(), a.operatorGrantOrRevokeCommand(true), a.operatorGrantOrRevokeCommand(false),
+		a.operatorRemoveCommand())
 	return root
 }
 

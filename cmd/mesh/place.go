@@ -22,10 +22,11 @@ import (
 // requirementFlags holds the flags that specify a reservation's requirements.
 type requirementFlags struct {
 	api.Wanted
-	where, devices   []string
-	cpu              float64
-	memory, disk     string
-	from, to, linked string
+	where, devices []string
+	cpu            float64
+	memory, disk   string
+	from, linked   string
+	until, to      string // two names of one flag
 }
 
 // anyFlagGiven reports whether the command line includes any flag that sets a placement requirement.
@@ -51,7 +52,8 @@ func (w *requirementFlags) addFlagsToCommand(command *cobra.Command, withSpreadF
 	f.IntVar(&w.Priority, "priority", 0, "scheduling priority; reservations with higher values are placed first and can evict those created with --spot")
 	f.BoolVar(&w.Spot, "spot", false, "allow the scheduler to evict this reservation when a higher-priority reservation fits nowhere else")
 	f.StringVar(&w.from, "from", "", "when the reservation starts, as a duration from now (2h) or a timestamp (2027-01-31T08:00:00Z)")
-	f.StringVar(&w.to, "to", "", "when the reservation ends, in the same format as --from; the first push after that time removes the module")
+	f.StringVar(&w.until, "until", "", "when the reservation ends, in the same format as --from; the first push after that time removes the module")
+	f.StringVar(&w.to, "to", "", "earlier name of --until")
 	if withSpreadFlag {
 		f.StringVar(&w.Apart, "spread", "", "spread replicas evenly across the values of this node label, such as zone")
 	}
@@ -80,10 +82,16 @@ func (w *requirementFlags) parseRequirements() (api.Wanted, error) {
 			return w.Wanted, usageError("%s %s: size is less than a megabyte; did you mean %sM?", flag, amount.text, amount.text)
 		}
 	}
+	if w.until != "" && w.to != "" {
+		return w.Wanted, usageError("--to is the earlier name of --until; pass only one")
+	}
 	for flag, at := range map[string]struct {
 		text string
 		into *time.Time
-	}{"--from": {w.from, &w.From}, "--to": {w.to, &w.To}} {
+	}{"--from": {w.from, &w.From}, "--until": {w.until, &w.To}, "--to": {w.to, &w.To}} {
+		if at.text == "" {
+			continue
+		}
 		if *at.into, err = parseTimeOrOffset(at.text); err != nil {
 			return w.Wanted, usageError("%s %s: expected a duration from now (2h) or a timestamp (2027-01-31T08:00:00Z)", flag, at.text)
 		}

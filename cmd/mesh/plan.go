@@ -14,12 +14,13 @@ import (
 func (a *app) planCommand() *cobra.Command {
 	var exitCode, retry bool
 	var module moduleFlag
+	var ref api.RefPlanIn
 	command := &cobra.Command{
-		Use:   "plan [NODE…] | plan MODULE",
+		Use:   "plan [NODE…] | plan MODULE | plan --ref REF",
 		Short: "Show what a push would change on nodes, or what deploying a module's last build would do",
 		Long: "Show what a push would change on nodes, or what deploying a module's last build would do.\n" +
 			"Each changed module is listed with its commit, settings, steps and resources. The plan ends with\n" +
-			"the commits that are not built or applied yet.\n\n" +
+			"the commits that are not built or applied yet, and with its hash for 'mesh push --expect'.\n\n" +
 			"    create, remove  the resource is added or removed\n" +
 			"    update          it changes in place; a service restarts unless only \"health\", \"after\" or\n" +
 			"                    \"restart-on\" changed\n" +
@@ -30,9 +31,22 @@ func (a *app) planCommand() *cobra.Command {
 			"changed file whose container will not restart, an empty volume whose data stays elsewhere, a release\n" +
 			"job, a switch to another database, and a retry. It compares a rolled-back module with the release\n" +
 			"that still runs. It cannot see changes to files that Mesh does not manage, such as an env file\n" +
-			"edited on the node.",
-		Example: "  mesh plan\n  mesh plan n1 --exit-code\n  mesh plan shop",
+			"edited on the node.\n\n" +
+			"With --ref, it shows what building, applying and pushing would do if the watched branch had that\n" +
+			"ref's files. It builds and changes nothing. -o markdown formats that plan for a pull request.",
+		Annotations: map[string]string{outputFormatsAnnotation: "table json markdown"},
+		Example:     "  mesh plan\n  mesh plan n1 --exit-code\n  mesh plan shop\n  mesh plan --ref my-branch -o markdown",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			switch hasRef := cmd.Flags().Changed("ref"); {
+			case hasRef && (len(args) > 0 || retry || cmd.Flags().Changed("module")):
+				return usageError("--ref plans the whole mesh, and cannot be combined with names, --module or --retry")
+			case hasRef:
+				return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+					return a.planRef(ctx, client, ref, exitCode)
+				})
+			case ref != api.RefPlanIn{} || a.output == "markdown":
+				return usageError("--repo, --prune and -o markdown require --ref")
+			}
 			if err := module.checkArgs(args); err != nil {
 				return err
 			}
@@ -48,6 +62,9 @@ func (a *app) planCommand() *cobra.Command {
 	module.addTo(command)
 	command.Flags().BoolVar(&exitCode, "exit-code", false, "exit with code 3 if a push would change anything")
 	command.Flags().BoolVar(&retry, "retry", false, "include versions that were rolled back")
+	command.Flags().StringVar(&ref.Ref, "ref", "", "plan the merge of this branch, tag or commit")
+	command.Flags().StringVar(&ref.Repository, "repo", "", "with --ref, the repository's URL (default: the one with the watched mesh.json, or the only one)")
+	command.Flags().BoolVar(&ref.Prune, "prune", false, "with --ref, plan to apply mesh.json with --prune")
 	return command
 }
 
@@ -60,6 +77,9 @@ func (a *app) planNodes(ctx context.Context, client *apiclient.Client, nodes []s
 	err = a.printResult(plan, func() {
 		a.printPlan(plan)
 		a.printNotInPlan(ctx, client)
+		if plan.Hash != "" {
+			fmt.Fprintln(a.stdout, "plan hash:", plan.Hash)
+		}
 	})
 	if err == nil && exitCode && pushWouldChangeNodes(plan, len(nodes) > 0) {
 		return silentExit(exitBehind)

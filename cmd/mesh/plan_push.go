@@ -96,19 +96,7 @@ func (a *app) capture(write func(*app)) string {
 
 // mergeSteps puts the nodes of each batch on one line.
 func mergeSteps(plan api.ReleasePlan) api.ReleasePlan {
-	var merged []api.ReleaseStep
-	var names []string
-	for i, step := range plan.Steps {
-		names = append(names, step.Node)
-		if i+1 < len(plan.Steps) && step.Batch > 0 && step.Batch == plan.Steps[i+1].Batch {
-			continue
-		}
-		step.Node = shortlist.Join(names, ", ", listedNodes)
-		step.Batch = 0
-		merged = append(merged, step)
-		names = nil
-	}
-	plan.Steps = merged
+	plan.Steps = api.MergeBatches(plan.Steps, func(nodes []string) string { return shortlist.Join(nodes, ", ", listedNodes) })
 	if len(plan.Nodes) > listedNodes {
 		plan.Nodes = []string{pluralize(len(plan.Nodes), "node")}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +17,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
 )
+
+var planHash = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
 func (a *app) pushCommand() *cobra.Command {
 	var behind bool
@@ -47,6 +50,8 @@ func (a *app) pushCommand() *cobra.Command {
 				return usageError("--behind cannot be combined with node names")
 			case !behind && len(args) == 0:
 				return usageError("specify the nodes to push to, or --behind")
+			case cmd.Flags().Changed("expect") && !planHash.MatchString(waves.expect):
+				return usageError("--expect %q: expected the 32 hex digits that mesh plan prints", waves.expect)
 			}
 			if _, err := waves.resolveWaveSize(1); err != nil {
 				return err
@@ -64,8 +69,9 @@ func (a *app) pushCommand() *cobra.Command {
 		"return immediately and let the controller run the push in the background (see 'mesh rollout ls')")
 	command.Flags().DurationVar(&waves.soak, "soak", 0, "with --detach, how long each wave of nodes must stay healthy before the next wave starts")
 	command.Flags().BoolVar(&waves.retry, "retry", false, "try versions again that were rolled back")
-	command.Flags().BoolVar(&waves.noBackup, "no-backup", false, "write no restore points before release jobs and new outside images")
+	command.Flags().BoolVar(&waves.noBackup, "no-backup", false, "write no restore points, so changes to data cannot be undone")
 	command.Flags().BoolVar(&waves.whole, "whole", false, "send all nodes their whole declarations at once, without trying one replica first")
+	command.Flags().StringVar(&waves.expect, "expect", "", "push only if the plan still has this hash from 'mesh plan'; otherwise exit with 5")
 	return command
 }
 
@@ -86,7 +92,19 @@ func (a *app) planAndPush(ctx context.Context, client *apiclient.Client, in api.
 	if err != nil {
 		return err
 	}
+	switch {
+	case waves.expect == "":
+	case plan.Hash == "":
+		return controllerTooOldError("a push with --expect", "")
+	case plan.Hash != waves.expect:
+		return errUnexpectedPlan
+	}
 	return a.confirmAndPush(ctx, client, plan, in.Behind, waves)
+}
+
+var errUnexpectedPlan = &exitError{
+	code: exitBlocked, message: "the plan is not the one that --expect names; nothing was pushed",
+	hints: []string{"review mesh plan again, with the same nodes and --retry as the push"},
 }
 
 // errAllHeldBack means that nothing was pushed, because every pending change is held back.
@@ -103,13 +121,16 @@ func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan
 		})
 	}
 	planned := len(plan.Nodes)
-	if plan, err = a.excludeUnpushableNodes(plan, a.pendingRolloutsByNode(ctx, client), allBehind); err != nil {
+	if waves.expect != "" && allBehind { // the reviewed plan shows that these are skipped
+		plan.Nodes = slices.DeleteFunc(plan.Nodes, func(node api.NodePlan) bool { return node.Suspended != "" })
+	}
+	if plan, err = a.excludeUnpushableNodes(plan, a.pendingRolloutsByNode(ctx, client), allBehind && waves.expect == ""); err != nil {
 		return err
 	}
 	if len(plan.Nodes) == 0 {
 		return a.printResult(nothing, func() { fmt.Fprintln(a.stdout, "nothing else is behind") })
 	}
-	if len(plan.Nodes) < planned && len(plan.Modules) > 0 { // their steps name the excluded nodes
+	if len(plan.Nodes) < planned && len(plan.Modules) > 0 && waves.expect == "" { // their steps name the excluded nodes
 		if plan, err = planPush(ctx, client, waves.planRequest(nodeNames(plan.Nodes))); err != nil {
 			return err
 		}

@@ -64,7 +64,7 @@ func (a *app) printPushProblems(ctx context.Context, client *apiclient.Client, p
 			printOutput(a.stderr, step.Fault.Output)
 		}
 	}
-	a.printUndoCommands(push.UndoCommands()...)
+	a.printReleaseUndo(push)
 }
 
 func (a *app) printPushParts(parts []api.PushPart) {

@@ -99,7 +99,11 @@ func TestBehindCommandsPollFirst(t *testing.T) {
 	p.repo.Commit("Add a setting, and use it")
 	p.run("apply", "--behind", "-y").wantStderr("no such setting", "build it first: mesh build blog")
 	p.run("build", "blog").wantExit(exitDone)
-	p.run("apply", "--behind", "-y").wantExit(exitDone).wantStdout("1 added")
+	p.run("apply", "--behind", "-y").wantExit(exitDone).wantStdout("1 added", "mesh.json at commit "+shortID(p.repo.Run("rev-parse", "HEAD")))
+
+	p.run("module", "suspend", "site").wantExit(exitDone)
+	p.commit("Change a suspended module")
+	p.run("build", "--behind").wantExit(exitDone).wantStderr("site is skipped")
 
 	down.Store(true)
 	for _, command := range []string{"behind", "build --behind", "apply --behind"} {

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/imagefile"
+	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -70,7 +70,7 @@ func (a *app) importImage(ctx context.Context, client *apiclient.Client, image *
 }
 
 func (a *app) uploadBlob(ctx context.Context, client *apiclient.Client, name string, blob imagefile.Blob) error {
-	content := &progressReader{Reader: blob.Content, last: time.Now(), report: a.printBytesSoFar}
+	content := io.TeeReader(blob.Content, bytemeter.New(progressInterval, a.printBytesSoFar))
 	left := blob.Content.Size()
 	buffer := make([]byte, min(left, api.ImageChunkSize))
 	for in := (api.ImageChunkIn{Name: name, Digest: blob.Digest}); !in.Last; left -= int64(len(in.Data)) {

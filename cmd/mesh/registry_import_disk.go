@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"syscall"
-	"time"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/imagefile"
+	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/internal/diskimage"
 )
 
@@ -40,7 +41,7 @@ func (a *app) packIfDisk(ctx context.Context, name string) (string, error) {
 	}
 	defer context.AfterFunc(ctx, func() { file.Close() })()
 	fmt.Fprintf(a.stderr, "  compressing the %s disk, %s\n", format, formatBytes(info.Size()))
-	content := &progressReader{Reader: file, last: time.Now(), report: a.printBytesSoFar}
+	content := io.TeeReader(file, bytemeter.New(progressInterval, a.printBytesSoFar))
 	if err = imagefile.PackDisk(dir, content, format, info.Size()); errors.Is(err, syscall.ENOSPC) {
 		err = fmt.Errorf("%w; set TMPDIR to a directory with more space", err)
 	}

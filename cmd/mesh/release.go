@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -57,7 +58,19 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 	if len(plan.Nodes) == 0 || (in.Stopped != nil && *in.Stopped) {
 		release.URLs = nil // an older controller reports them, although nothing serves them
 	}
-	return a.reportPlanned(plan, release)
+	return a.reportPlanned(plan, withoutShownWarnings(a, release, plan))
+}
+
+// withoutShownWarnings removes the warnings that a printed plan has put on the same terminal. A script still gets
+// them all on standard error.
+func withoutShownWarnings(a *app, release api.Release, plan api.ReleasePlan) api.Release {
+	if _, isTerminal := a.stdout.(sanitizingWriter); !isTerminal || a.output == "json" {
+		return release
+	}
+	release.Warnings = slices.DeleteFunc(slices.Clone(release.Warnings), func(message string) bool {
+		return slices.ContainsFunc(plan.Warnings, func(shown api.PlanWarning) bool { return shown.Message == message })
+	})
+	return release
 }
 
 // reportPlanned prints the result of a plan, and then the commit that serves. release has no ID if there was nothing to change.
@@ -151,6 +164,10 @@ func (a *app) printReleaseProgress(ctx context.Context, client *apiclient.Client
 				continue
 			}
 			printed[i], lastOutput = line, time.Now()
+			if line == "" { // it had started, and was then skipped
+				progress.drop(strconv.Itoa(i))
+				continue
+			}
 			progress.add(strconv.Itoa(i), line)
 			if step.State == api.StepFailed || step.Fault.Output != "" {
 				progress.flush()
@@ -202,7 +219,7 @@ func describeRelease(release api.Release) string {
 
 // reportRelease prints a release's result and returns an error that carries the exit code.
 func (a *app) reportRelease(release api.Release) error {
-	defer a.printUndoCommands(release.UndoCommands()...)
+	defer a.printReleaseUndo(release)
 	for _, warning := range release.Warnings {
 		fmt.Fprintln(a.stderr, "warning: "+warning)
 	}

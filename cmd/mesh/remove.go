@@ -1,12 +1,10 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -26,10 +24,10 @@ func (a *app) removeCommand() *cobra.Command {
 		Long: "Remove a module's replicas, routes, jobs, secrets, config, builds and releases, and its snapshot or a\n" +
 			"repository that has nothing else. A module with volumes or databases is only taken off its nodes,\n" +
 			"because that data may need its secrets. --delete-data deletes those too, once you type the module's\n" +
-			"name. It first saves any such data, and prints the command that undoes the removal.\n" +
+			"name. It first saves what it deletes, and prints the command that undoes the removal.\n" +
 			"Backups, events and the audit log stay.\n\n" +
 			"The controller finishes the removal even if this command ends, and refuses deploys meanwhile. Repeat\n" +
-			"the command to follow it.",
+			"the command to follow it, or stop it with 'mesh cancel'.",
 		Example: "  mesh rm shop\n  mesh rm shop --delete-data --confirm shop",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -66,9 +64,13 @@ func (a *app) removeModule(ctx context.Context, client *apiclient.Client, in api
 	}
 	a.withProgressOutput().printRemoval(plan)
 	if in.DeleteData {
-		err = a.confirmByName(ctx, in.Module, typed, deletionVerb(!plan.Saves)+in.Module+" and its data")
+		action := "delete " + in.Module + " and its data"
+		if !plan.Saves {
+			action = "permanently " + action
+		}
+		err = a.confirmByName(ctx, in.Module, typed, action)
 	} else if typed != in.Module {
-		err = a.confirm(ctx, "remove "+in.Module+"?")
+		err = dataChange{action: "remove " + in.Module, name: in.Module, permanent: in.NoBackup && !plan.HasData}.confirm(ctx, a)
 	}
 	if err != nil {
 		return err
@@ -105,39 +107,4 @@ func (a *app) printRemoval(plan api.ModuleRemoval) {
 	for _, item := range plan.Kept {
 		fmt.Fprintln(a.stdout, "  keeps "+item)
 	}
-}
-
-func addConfirmFlag(command *cobra.Command, typed *string) {
-	command.Flags().StringVar(typed, "confirm", "", "the module's name, instead of typing it when asked")
-}
-
-// confirmByName makes the user type a module's name, unless --confirm has it. -y does not replace that.
-func (a *app) confirmByName(ctx context.Context, module, typed, action string) (err error) {
-	if typed == "" && a.isInteractive() {
-		fmt.Fprintf(a.stderr, "to %s, type its name: ", action)
-		typed, err = readWithTimeout(ctx, a, "an answer", func() (string, error) { return bufio.NewReader(a.stdin).ReadString('\n') })
-		if err != nil && !errors.Is(err, io.EOF) {
-			return err
-		}
-	}
-	if strings.TrimSpace(typed) != module {
-		return &exitError{code: exitUsage, message: "nothing was changed", hints: []string{"to " + action + ", pass --confirm " + module}, declined: true}
-	}
-	return nil
-}
-
-// acceptConfirmFlag lets --confirm with the first argument answer a command's yes-or-no question, as it does for mesh rm.
-func (a *app) acceptConfirmFlag(command *cobra.Command) *cobra.Command {
-	typed := command.Flags().String("confirm", "", "repeat the name to skip the confirmation, like -y")
-	command.PreRunE = func(cmd *cobra.Command, args []string) error {
-		if !cmd.Flags().Changed("confirm") {
-			return nil
-		}
-		if *typed != args[0] {
-			return usageError("--confirm %q does not match %s; nothing was changed", *typed, args[0])
-		}
-		a.yes = true
-		return nil
-	}
-	return command
 }

@@ -49,7 +49,7 @@ func TestRemoveForgetsAModuleWithoutData(t *testing.T) {
 	m.change("config set shop VERSION=old --plain", "")
 	m.change("assign shop --node n2", "")
 	m.change("deploy shop --no-build", "n2=old")
-	m.change("rm shop", "").wantStdout("removed shop")
+	m.change("rm shop --no-backup", "").wantStdout("removed shop")
 	// These are logs, have the history of a node, or are left to retention.
 	kept := []string{"audit_records", "commands", "manifest_documents", "operations", "outbox", "declarations", "pushes", "work"}
 	for table, rows := range m.dumpTables() {

@@ -67,6 +67,9 @@ func (a *app) repoCommand() *cobra.Command {
 
 // addRepository adds a repository to the catalogue and prints the result of its first poll.
 func (a *app) addRepository(ctx context.Context, client *apiclient.Client, in api.RepositoryAddIn, typedName string) error {
+	if typedName != "" {
+		in = keepWatchedOptions(ctx, client, in)
+	}
 	if err := a.confirmRefChange(ctx, client, in); err != nil {
 		return err
 	}

@@ -25,13 +25,13 @@ func (a *app) reservationCommand() *cobra.Command {
 	var w requirementFlags
 	var in api.ReservationIn
 	create := &cobra.Command{
-		Use:   "create [MODULE] [--cpu CORES] [--memory SIZE] [--device CLASS=COUNT] [--gang N] [--from TIME] [--to TIME]",
+		Use:   "create [MODULE] [--cpu CORES] [--memory SIZE] [--device CLASS=COUNT] [--gang N] [--from TIME] [--until TIME]",
 		Short: "Reserve CPU, memory, disk or devices on nodes, now or for a future period",
 		Long: "Reserve capacity, now or for a future period. With MODULE, the module runs on the reserved nodes\n" +
 			"until the reservation ends. Otherwise the capacity is only set aside. A reservation that does\n" +
 			"not fit stays pending.\n\n" +
 			"Starting or stopping the module still takes a push.",
-		Example: "  mesh reservation create --cpu 2 --memory 4G --from 2h --to 10h\n" +
+		Example: "  mesh reservation create --cpu 2 --memory 4G --from 2h --until 10h\n" +
 			"  mesh reservation create trainer --device gpu=2 --gang 4 --same rack",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {

@@ -20,7 +20,7 @@ func (a *app) restartCommand() *cobra.Command {
 		Use:   "restart MODULE[/RESOURCE]",
 		Short: "Restart a module's containers and services",
 		Long: "Restart a module's containers and services one at a time, node by node. Each must be healthy\n" +
-			"before the next is restarted. The controller continues even if this command ends.\n\n" + exitHelp,
+			"before the next is restarted. The controller continues even if this command ends;\n'mesh cancel' stops it.\n\n" + exitHelp,
 		Example: "  mesh restart shop\n  mesh restart shop/server --node n1",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

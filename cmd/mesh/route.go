@@ -2,23 +2,36 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func (a *app) routeCommand() *cobra.Command {
 	command := &cobra.Command{Use: "route", Short: "List routes, set their passwords, share host names and expose the dashboard"}
 	command.AddCommand(a.routeProtectCommand(), a.routeUnprotectCommand(), a.routeExposeCommand(), a.routeUnexposeCommand(), &cobra.Command{
-		Use:     "ls",
+		Use:     "ls [MODULE]",
 		Short:   "List the deployed routes and the ingresses that serve them",
-		Example: "  mesh route ls",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return callAndPrint(a, cmd, api.RouteList, api.None{}, a.printRoutes)
+		Example: "  mesh route ls\n  mesh route ls shop",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				out, err := api.RouteList.Do(ctx, client, api.None{})
+				if err != nil {
+					return err
+				}
+				if len(args) > 0 {
+					out = selectRoutes(out, args[0])
+				}
+				return a.printResult(out, func() { a.printRoutes(out) })
+			})
 		},
 	}, &cobra.Command{
 		Use:     "share HOST MODULE...",
@@ -26,7 +39,7 @@ func (a *app) routeCommand() *cobra.Command {
 		Example: "  mesh route share example.org site api",
 		Args:    cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return callAndPrint(a, cmd, api.RouteShare, api.SharedHost{Host: args[0], Modules: args[1:]}, func(api.None) {
+			return callAndPrint(a, cmd, api.RouteShare, api.SharedHost{Host: schema.ASCIIHostName(args[0]), Modules: args[1:]}, func(api.None) {
 				fmt.Fprintf(a.stdout, "%s can be routed by %s\n", args[0], strings.Join(args[1:], ", "))
 			})
 		},
@@ -36,12 +49,20 @@ func (a *app) routeCommand() *cobra.Command {
 		Example: "  mesh route unshare example.org",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return callAndPrint(a, cmd, api.RouteShare, api.SharedHost{Host: args[0], Modules: []string{}}, func(api.None) {
+			return callAndPrint(a, cmd, api.RouteShare, api.SharedHost{Host: schema.ASCIIHostName(args[0]), Modules: []string{}}, func(api.None) {
 				fmt.Fprintf(a.stdout, "%s is not shared; its deployed routes keep working\n", args[0])
 			})
 		},
 	})
 	return command
+}
+
+// selectRoutes limits a list to one module. It keeps the ingresses, because each serves every route.
+func selectRoutes(out api.RouteListOut, module string) api.RouteListOut {
+	out.Routes = slices.DeleteFunc(out.Routes, func(r api.Route) bool { return r.Module != module })
+	out.SharedHosts = slices.DeleteFunc(out.SharedHosts, func(h api.SharedHost) bool { return !slices.Contains(h.Modules, module) })
+	out.Passwords = slices.DeleteFunc(out.Passwords, func(p api.RoutePassword) bool { return p.Target != module })
+	return out
 }
 
 func (a *app) printRoutes(out api.RouteListOut) {

@@ -131,7 +131,11 @@ func (a *app) secretRemoveCommand() *cobra.Command {
 			if in.Previews {
 				secret = "secret " + in.Name + " for future previews of " + in.Module
 			}
-			return a.applyChangeIfConfirmed(cmd, "permanently delete "+secret+"?", func(ctx context.Context, client *apiclient.Client) error {
+			return a.applyChangeIfConfirmed(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
+				deletion := dataChange{action: "delete " + secret, name: in.Module, permanent: true}
+				if err := deletion.confirm(ctx, a); err != nil {
+					return err
+				}
 				_, err := api.SecretRemove.Do(ctx, client, in)
 				if isMissingMethod(err, api.SecretRemove) {
 					return controllerTooOldError("mesh secret rm", "")

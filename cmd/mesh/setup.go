@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ type serverSetup struct {
 	domain, name, releaseLocation, dir string
 	address, publicAddress             string
 	join                               string
-	upgrade                            bool
+	upgrade, behindProxy, complete     bool
 	certificates                       acmeoffer.Offer
 	backup                             api.BackupTarget
 	backupFlags                        targetFlags
@@ -69,9 +70,11 @@ func (a *app) setupCommand() *cobra.Command {
 	flags.StringVar(&s.domain, "domain", "", "domain under which applications get their host names; point *.DOMAIN at the server")
 	flags.StringVar(&s.name, "name", "", "name of the stored context (default: the domain, or else the host)")
 	flags.StringVar(&s.releaseLocation, "release", "", "URL of a release, or a local directory to upload (default: the published release of this CLI)")
+	flags.BoolVar(&s.complete, "complete", false, "also install Go and its modules, for plugins or a server without internet access")
 	flags.StringVar(&s.dir, "dir", "/srv/mesh", "directory of the installation on the server")
 	flags.StringVar(&s.address, "address", "", "the server's own IPv4 address for other nodes (default: that of its default route)")
 	flags.StringVar(&s.publicAddress, "public-address", "", "address or name that NAT maps to the server (default: HOST's address, unless it is the server's own)")
+	flags.BoolVar(&s.behindProxy, "behind-proxy", false, "leave the ports 80 and 443 to the server's own web server, which must forward to 7480 and 7483")
 	flags.StringVar(&s.join, "join", "", "add the server to the current context's mesh, under the name `NODE`")
 	flags.BoolVar(&s.upgrade, "upgrade", false, "upgrade the mesh that is installed on the server, with its nodes' hosts, its ingress and its databases")
 	flags.StringVar(&s.backup.Location, "backup", "", "S3 URL, or directory on the server, for hourly backups; without --key-file, a recovery key is created")
@@ -85,7 +88,7 @@ func (s *serverSetup) checkFlags(cmd *cobra.Command, destination string) (err er
 	if err := errors.Join(remote.CheckDestination(destination), s.checkFlagsOfMode(cmd)); err != nil {
 		return err
 	}
-	s.domain = strings.ToLower(s.domain)
+	s.domain = hostNameArgument(s.domain)
 	address, _ := netip.ParseAddr(s.address)
 	switch {
 	case s.domain != "" && schema.CheckHostName(s.domain) != nil:
@@ -103,9 +106,10 @@ func (s *serverSetup) checkFlags(cmd *cobra.Command, destination string) (err er
 			return err
 		}
 	}
-	if s.release, err = server.FindRelease(s.releaseLocation, version); err != nil {
+	if s.release, err = server.FindRelease(cmp.Or(s.releaseLocation, releaseURL)); err != nil {
 		return fmt.Errorf("--release: %w", err)
 	}
+	s.release.Complete = s.complete
 	return s.certificates.Prepare(s.canAsk())
 }
 
@@ -119,7 +123,7 @@ func (s *serverSetup) checkFlagsOfMode(cmd *cobra.Command) (err error) {
 	case s.contextPath != "":
 		return errors.New("--context applies only to --join; --name names the context of a new mesh")
 	case s.upgrade:
-		allowed = []string{"upgrade", "release", "dir"}
+		allowed = []string{"upgrade", "release", "complete", "dir"}
 	default:
 		return nil
 	}

@@ -25,6 +25,10 @@ func (s *serverSetup) offerBackups(ctx context.Context, store contexts.Store, fi
 	if err != nil {
 		return "", err
 	}
+	// A later mesh with the same context name must neither reuse nor replace this key.
+	name := fmt.Sprintf("%s-%.8s.recovery.key", s.name, strings.TrimPrefix(schema.Digest([]byte(fingerprint)), "sha256:"))
+	keyFile := filepath.Join(string(store), name)
+	defer s.askToMoveRecoveryKey(keyFile)
 	unchanged := s.backup == api.BackupTarget{} || s.backup == api.BackupTarget{Location: status.Location}
 	if unchanged && status.Location != "" && s.backupFlags.keyFile == "" {
 		fmt.Fprintln(s.stderr, "backups go to", status.Location)
@@ -39,9 +43,7 @@ func (s *serverSetup) offerBackups(ctx context.Context, store contexts.Store, fi
 		fmt.Fprintln(s.stderr, "nothing is backed up until you repeat this command with --backup")
 		return "", nil
 	}
-	// A later mesh with the same context name must neither reuse nor replace this key.
-	name := fmt.Sprintf("%s-%.8s.recovery.key", s.name, strings.TrimPrefix(schema.Digest([]byte(fingerprint)), "sha256:"))
-	key, err := s.ensureRecoveryKey(ctx, filepath.Join(string(store), name))
+	key, err := s.ensureRecoveryKey(ctx, keyFile)
 	if err != nil {
 		return "", err
 	}
@@ -49,6 +51,14 @@ func (s *serverSetup) offerBackups(ctx context.Context, store contexts.Store, fi
 	defer cancel()
 	in := api.BackupTargetIn{Target: s.backup, Secret: key.TargetSecret(), Recipient: key.Recipient()}
 	return s.backup.Location, s.quietly().setBackupTarget(ctx, s.client, in)
+}
+
+// askToMoveRecoveryKey prints its request in each run, until the file is gone. Only the user knows that a copy is safe.
+func (s *serverSetup) askToMoveRecoveryKey(path string) {
+	if _, err := os.Stat(path); err == nil {
+		fmt.Fprintf(s.stderr, "the recovery key is in %s\nMove it to a password manager now: no backup opens without it.\n"+
+			"Then delete the file: with it, a thief of this workstation could read every key of the mesh.\n", path)
+	}
 }
 
 func (s *serverSetup) askForBackupTarget(ctx context.Context) error {
@@ -85,13 +95,10 @@ func (s *serverSetup) ensureRecoveryKey(ctx context.Context, path string) (key a
 	}
 	if s.backupFlags.keyFile != "" {
 		path = s.backupFlags.keyFile
-	} else {
-		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-			if err := createRecoveryKey(path, backups); err != nil {
-				return key, err
-			}
+	} else if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		if err := createRecoveryKey(path, backups); err != nil {
+			return key, err
 		}
-		fmt.Fprintf(s.stderr, "the recovery key is in %s\nCopy it to a password manager now: no backup opens without it.\n", path)
 	}
 	if key, err = s.readRecoveryKey(ctx, path); err != nil {
 		return key, err

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
@@ -18,14 +20,12 @@ import (
 	"github.com/mesh-control/mesh/internal/dnscheck"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/schema"
 )
 
-const (
-	passControllerSetting = "pass-controller"
-	// ingressStartTimeout allows a new ingress to receive its routing table.
-	ingressStartTimeout = 20 * time.Second
-)
+// ingressStartTimeout allows a new ingress to receive its routing table.
+const ingressStartTimeout = 20 * time.Second
 
 // setupResult is the JSON output of mesh setup.
 type setupResult struct {
@@ -53,7 +53,7 @@ func (s *serverSetup) setUpMesh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer s.client.Close()
+	defer func() { s.client.Close() }() // saveOwnContext replaces it
 	result := setupResult{Context: s.name, File: store.Path(s.name)}
 	if err := s.openIngress(ctx, store, file, &result); err != nil {
 		return err
@@ -81,12 +81,23 @@ func (s *serverSetup) installMesh(ctx context.Context) error {
 			return usageError("%s has no default route for IPv4: pass its address with --address", machine.Host.Destination)
 		}
 	}
+	if !machine.Started { // later, some of the listeners are the mesh's own
+		conflicts := append(machine.InstallerConflicts(address), ingressConflicts(machine.State, s.ingressSettings(nil))...)
+		if err := s.refuseConflicts("the server is not ready for a mesh; nothing was changed", conflicts); err != nil {
+			return err
+		}
+	} else if err := machine.InstallDependencies(ctx); err != nil {
+		return err
+	}
 	switch {
 	case machine.Installed && machine.HasInstaller:
 		s.announce("checking the installation in %s, which keeps its release; --upgrade changes that", s.dir)
+		if s.complete {
+			fmt.Fprintln(s.stderr, "note: on an installed mesh, --complete takes effect only with --upgrade")
+		}
 	case machine.Installed:
 		return fmt.Errorf("%s has a mesh, but not the program mesh-genesis: run mesh setup %[1]s --upgrade first", machine.Host.Destination)
-	case machine.Started && machine.HasInstaller && s.releaseLocation == "":
+	case machine.Started && machine.HasInstaller && s.releaseLocation == "" && !s.complete:
 		s.announce("resuming the installation in %s", s.dir)
 	default:
 		if err := s.installPrograms(ctx, server.FirstMachine); err != nil {
@@ -120,7 +131,7 @@ func (s *serverSetup) connectOrRepair(ctx context.Context, store contexts.Store)
 	return s.connectThroughSSH(ctx, store)
 }
 
-// connectThroughSSH sets s.client, and returns a context without a URL. It prefers the stored token, which may have replaced the server's.
+// connectThroughSSH sets s.client, and returns a context without a URL. It prefers the workstation's own token to the server's.
 func (s *serverSetup) connectThroughSSH(ctx context.Context, store contexts.Store) (apiclient.ContextFile, error) {
 	host, operator := s.server.Host, s.server.Operator
 	file := apiclient.ContextFile{Mesh: operator.Mesh, Fingerprint: operator.Fingerprint, Ingress: true, SSH: host.Destination}
@@ -168,20 +179,28 @@ func (s *serverSetup) openIngress(ctx context.Context, store contexts.Store, fil
 		return err
 	}
 	node := shown.Node
-	var settings map[string]string
+	var present map[string]string
 	if i := slices.IndexFunc(list.Assignments, func(a api.Assignment) bool { return a.Module == schema.IngressModule && a.Node == node.Name }); i >= 0 {
-		settings = list.Assignments[i].Settings
+		present = list.Assignments[i].Settings
 	}
-	httpPort, port := cmp.Or(settings["http-port"], "80"), cmp.Or(settings["https-port"], "443")
+	settings := s.ingressSettings(present)
+	httpPort, port := cmp.Or(settings["http-port"], "80"), compose.PublicIngressPort(settings)
+	behindProxy := port != cmp.Or(settings["https-port"], "443")
 	file.URL = "https://" + net.JoinHostPort(cmp.Or(s.server.Host.Address, node.PublicAddress, node.Address), port)
-	if err := store.Save(s.name, file); err != nil {
+	if _, err := netip.ParseAddr(s.server.Host.Address); err != nil && s.server.Host.Address != "" { // the name may later lead to a CDN
+		file.IngressAddress = net.JoinHostPort(cmp.Or(node.PublicAddress, node.Address), port)
+	}
+	if err := s.saveOwnContext(ctx, store, &file); err != nil {
 		return err
 	}
 	result.URL = file.URL
-	if err := s.ensureIngress(ctx, node, settings[passControllerSetting] == "true"); err != nil {
+	if err := s.ensureIngress(ctx, node, present, settings); err != nil {
 		return err
 	}
-	if err := s.offerToOpenPorts(ctx, httpPort, port); err != nil {
+	advice := fmt.Sprintf("Open them at your provider, and on the server, as with: ufw allow %s,%s/tcp", httpPort, port)
+	if behindProxy {
+		advice = "Have your web server forward them, as in " + proxyRecipe
+	} else if err := s.offerToOpenPorts(ctx, httpPort, port); err != nil {
 		return err
 	}
 	direct := apiclient.New(file).WithProxy(s.getenv)
@@ -189,8 +208,7 @@ func (s *serverSetup) openIngress(ctx context.Context, store contexts.Store, fil
 	direct.Patience = ingressStartTimeout
 	_, err = api.SystemVersion.Do(ctx, direct, api.None{})
 	if result.Reachable = err == nil; !result.Reachable {
-		fmt.Fprintf(s.stderr, "warning: %v\nCommands will use SSH, but visitors need the ports too. "+
-			"Open them at your provider, and on the server, as with: ufw allow %s,%s/tcp\n", err, httpPort, port)
+		fmt.Fprintf(s.stderr, "warning: %v\nCommands will use SSH, but visitors need the ports too. %s\n", err, advice)
 	}
 	return nil
 }
@@ -215,23 +233,28 @@ func (s *serverSetup) offerToOpenPorts(ctx context.Context, ports ...string) err
 	return s.server.AllowInUFW(ctx, closed)
 }
 
-// ensureIngress deploys the ingress with the setting, unless the node already runs it so. It asks before it replaces one that serves.
-func (s *serverSetup) ensureIngress(ctx context.Context, node api.Node, hasSetting bool) error {
+// ensureIngress deploys the ingress with the wanted settings, unless the node already runs it so. It asks before it replaces one that serves.
+func (s *serverSetup) ensureIngress(ctx context.Context, node api.Node, present, wanted map[string]string) error {
+	if err := s.refuseConflicts("the ingress cannot start", ingressConflicts(s.server.State, wanted)); err != nil {
+		return err
+	}
 	if i := slices.IndexFunc(node.Modules, func(m api.NodeModule) bool { return m.Module == schema.IngressModule && m.Running != "" }); i >= 0 {
-		if hasSetting {
+		if maps.Equal(present, wanted) {
 			if state := node.Modules[i].State; state != "running" {
 				fmt.Fprintf(s.stderr, "note: the ingress is %s; see mesh why ingress\n", state)
 			}
 			return nil
 		}
-		if err := s.confirm(ctx, "let the ingress lead to the controller? This also deploys its last build and its pending settings."); err != nil {
+		question := "let the ingress lead to the controller?"
+		if wanted["https-port"] != present["https-port"] {
+			question = "move the ingress to the ports " + wanted["http-port"] + " and " + wanted["https-port"] + ", and " + question
+		}
+		if err := s.confirm(ctx, question+" This also deploys its last build and its pending settings."); err != nil {
 			return err
 		}
 	}
 	s.announce("starting the ingress")
-	err := s.deployOwnModule(ctx, api.LastBuild, api.AssignIn{
-		Module: schema.IngressModule, Node: node.Name, Settings: map[string]string{passControllerSetting: "true"},
-	})
+	err := s.deployOwnModule(ctx, api.LastBuild, api.AssignIn{Module: schema.IngressModule, Node: node.Name, Settings: wanted})
 	if hasErrorCode(err, api.CodeInvalidInput) {
 		return &exitError{code: exitFailed, message: err.Error(), hints: []string{
 			"a mesh of an earlier release first needs: mesh setup " + s.server.Host.Destination + " --upgrade",

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -27,6 +29,15 @@ func TestSetupRefusesBadFlagsBeforeConnecting(t *testing.T) {
 		if code != exitUsage || !strings.Contains(out.String(), want) {
 			t.Errorf("%s: exit code %d with %q, want %d with %q", flags, code, &out, exitUsage, want)
 		}
+	}
+}
+
+func TestSetupConvertsAnInternationalDomain(t *testing.T) {
+	t.Parallel()
+	s := &serverSetup{app: &app{yes: true}, dir: "/srv/mesh", domain: "Bücher.Example"}
+	const want = "xn--bcher-kva.example"
+	if err := s.checkFlags(&cobra.Command{}, "root@server.test"); err != nil || s.domain != want {
+		t.Errorf("domain = %q, %v; want %q", s.domain, err, want)
 	}
 }
 

@@ -3,15 +3,15 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/schema"
 )
 
 func (a *app) exportCommand() *cobra.Command {
@@ -19,15 +19,22 @@ func (a *app) exportCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "export [-o FILE]",
 		Short: "Export the mesh's configuration as a mesh.json document",
-		Long: "Export repositories, environments, node labels, assignments, placements and policies as one document,\n" +
-			"suitable for git. It contains no derived state and no secrets. Apply it with 'mesh apply'.",
+		Long: "Export repositories, node labels, assignments, placements, config, access and policies as one document,\n" +
+			"suitable for git. It contains no derived state, and secrets only by name. Apply it with 'mesh apply'.",
 		Example: "  mesh export -o mesh.json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				out, err := api.StateExport.Do(ctx, client, api.None{})
+				out, err := api.StateExportAll.Do(ctx, client, api.None{})
+				if isMissingMethod(err, api.StateExportAll) {
+					fmt.Fprintln(a.stderr, "warning: the controller is too old to export config, access and the other managed lists")
+					out, err = api.StateExport.Do(ctx, client, api.None{})
+				}
 				if err != nil {
 					return err
+				}
+				for _, kind := range slices.Sorted(maps.Keys(out.Omitted)) {
+					fmt.Fprintf(a.stderr, "warning: %s entries are left out: they need the permission %s\n", kind, out.Omitted[kind])
 				}
 				if file == "" || file == "-" {
 					_, err = a.stdout.Write(out.Document)
@@ -54,7 +61,8 @@ func (a *app) applyCommand() *cobra.Command {
 			"are shown first and then applied atomically. Nodes change at the next push.\n\n" +
 			"Repositories, assignments and placements that are missing from the document are removed only with\n" +
 			"--prune; -y alone removes nothing. If the document omits a whole section, such as \"assignments\",\n" +
-			"that part of the configuration is left unchanged.\n\n" + exitHelp,
+			"that part of the configuration is left unchanged.\n\n" +
+			"If a value in one of the document's SOPS files has changed, the command runs your sops on that file.\n\n" + exitHelp,
 		Example: "  mesh apply -f mesh.json --dry-run\n  mesh apply --behind --prune",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -63,8 +71,7 @@ func (a *app) applyCommand() *cobra.Command {
 				return usageError("specify what to apply: -f FILE, -f - for standard input, or --behind")
 			}
 			if !behind {
-				var err error
-				if in.Document, err = a.readMeshJSON(cmd.Context(), file); err != nil {
+				if err := a.readMeshJSON(cmd.Context(), &in); err != nil {
 					return err
 				}
 			}
@@ -77,19 +84,23 @@ func (a *app) applyCommand() *cobra.Command {
 					a.printUnreadRepositories(unread)
 				}
 				plan, err := api.StatePlan.Do(ctx, client, in)
+				if isUnknownField(err, "encrypted") {
+					return controllerTooOldError("encrypted files", "")
+				}
 				if err != nil {
 					return err
 				}
 				if !dryRun {
 					return a.confirmAndApplyMeshJSON(ctx, client, in, plan)
 				}
+				plan.Encrypted = nil
 				if err := a.printResult(plan, func() { a.printMeshJSONChanges(plan, prune) }); err != nil {
 					return err
 				}
 				if err := a.reportMissingReferences(plan); err != nil {
 					return err
 				}
-				if exitCode && len(plan.Changes) > 0 {
+				if exitCode && len(plan.Changes)+len(plan.Waiting) > 0 {
 					return silentExit(exitBehind)
 				}
 				return nil
@@ -106,20 +117,6 @@ func (a *app) applyCommand() *cobra.Command {
 	return command
 }
 
-// readMeshJSON reads a mesh.json and validates it locally, before the controller is contacted.
-func (a *app) readMeshJSON(ctx context.Context, file string) ([]byte, error) {
-	text, err := readWithTimeout(ctx, a, file, func() ([]byte, error) {
-		if file == "-" {
-			return input.Read(a.stdin, "standard input", schema.MaxDocumentBytes)
-		}
-		return input.ReadFile(file, schema.MaxDocumentBytes)
-	})
-	if err == nil {
-		_, err = schema.ParseMesh(file, text)
-	}
-	return text, err
-}
-
 // confirmAndApplyMeshJSON prints the changes that a mesh.json would make, asks for confirmation and applies
 // exactly those changes.
 func (a *app) confirmAndApplyMeshJSON(ctx context.Context, client *apiclient.Client, in api.StateIn, plan api.StateOut) error {
@@ -134,6 +131,9 @@ func (a *app) confirmAndApplyMeshJSON(ctx context.Context, client *apiclient.Cli
 		removed = 0
 	}
 	if added+changed+removed == 0 {
+		if plan.Unrecorded {
+			return printCall(ctx, a, client, api.StateApply, api.StateApplyIn{StateIn: in, Hash: plan.Hash}, func(api.StateOut) {})
+		}
 		return a.printResult(plan, func() {})
 	}
 	question := "apply this?"
@@ -143,7 +143,11 @@ func (a *app) confirmAndApplyMeshJSON(ctx context.Context, client *apiclient.Cli
 	if err := a.confirm(ctx, question); err != nil {
 		return err
 	}
-	done, err := api.StateApply.Do(ctx, client, api.StateApplyIn{StateIn: in, Hash: plan.Hash})
+	values, err := decryptNeededValues(ctx, plan)
+	if err != nil {
+		return err
+	}
+	done, err := api.StateApply.Do(ctx, client, api.StateApplyIn{StateIn: in, Hash: plan.Hash, Values: values})
 	if err != nil {
 		return err
 	}
@@ -168,13 +172,34 @@ func countMeshJSONChanges(plan api.StateOut) (added, changed, removed int) {
 
 var stateMarks = map[string]string{api.StateAdd: "+", api.StateUpdate: "~", api.StateRemove: "-"}
 
+func (a *app) printStateChange(mark string, c api.StateChange) {
+	line := fmt.Sprintf("  %s %-10s  %s  %s", mark, c.Kind, c.Name, c.Detail)
+	fmt.Fprintln(a.stdout, strings.TrimRight(strings.ReplaceAll(line, "\n", `\n`), " "))
+}
+
 func (a *app) printMeshJSONChanges(plan api.StateOut, prune bool) {
-	if len(plan.Changes) == 0 {
-		fmt.Fprintln(a.stdout, "the mesh matches the document")
-		return
+	if plan.Commit != "" {
+		fmt.Fprintln(a.stdout, "mesh.json at commit", shortID(plan.Commit))
 	}
 	for _, c := range plan.Changes {
-		fmt.Fprintln(a.stdout, strings.TrimRight(fmt.Sprintf("  %s %-10s  %s  %s", stateMarks[c.Action], c.Kind, c.Name, c.Detail), " "))
+		if c.Reverts {
+			c.Detail = strings.TrimSpace(c.Detail + "  [reverts a change made outside the file]")
+		}
+		a.printStateChange(stateMarks[c.Action], c)
+	}
+	for _, c := range plan.Waiting {
+		c.Detail = "not applied: " + c.Detail
+		a.printStateChange("!", c)
+	}
+	if prune {
+		for _, c := range plan.Kept {
+			c.Detail = "not pruned: " + c.Detail
+			a.printStateChange("=", c)
+		}
+	}
+	if len(plan.Changes)+len(plan.Waiting) == 0 {
+		fmt.Fprintln(a.stdout, "the mesh matches the document")
+		return
 	}
 	for _, note := range plan.Notes {
 		fmt.Fprintln(a.stdout, "    "+note)
@@ -246,5 +271,5 @@ func (a *app) reportMissingReferences(plan api.StateOut) error {
 	for _, m := range plan.Missing {
 		fmt.Fprintf(a.stderr, "%s: %s\n", m.Message, m.Remedy)
 	}
-	return &exitError{code: exitBlocked, message: "the document references unknown nodes, modules or manifests; nothing was changed"}
+	return &exitError{code: exitBlocked, message: "the document references unknown nodes, modules, manifests or passwords; nothing was changed"}
 }

@@ -16,7 +16,8 @@ func (m *mesh) applyDocument(document string, flags ...string) result {
 // wantRoundTrip checks that the export contains the texts, and that applying it changes nothing.
 func (m *mesh) wantRoundTrip(texts ...string) (exported string) {
 	m.t.Helper()
-	exported = m.run("export").wantExit(exitDone).wantStdout(texts...).stdout
+	r := m.run("export").wantExit(exitDone)
+	exported = r.wantContains("stdout", withoutEmptyLists(r.stdout), texts).stdout
 	m.applyDocument(exported, "--prune").wantExit(exitDone).wantStdout("the mesh matches the document")
 	return exported
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -41,6 +42,15 @@ func newMeshForExport(t *testing.T) *mesh {
 // docs.
 func documentedExport() string { return readGuideCodeBlock("```json\n") }
 
+func withoutEmptyLists(document string) string {
+	return regexp.MustCompile(`,\n  "[a-z-]+": \[\]`).ReplaceAllString(document, "")
+}
+
+func (m *mesh) exportEntries() string {
+	m.t.Helper()
+	return withoutEmptyLists(m.run("export").wantExit(exitDone).stdout)
+}
+
 // readGuideCodeBlock returns the text of docs/guides/mesh-json.md between startMarker and the end of its code block.
 func readGuideCodeBlock(startMarker string) string {
 	text, err := os.ReadFile("../../docs/guides/mesh-json.md")
@@ -57,12 +67,12 @@ func TestExportApplyRoundTrip(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "mesh.json")
 	m.run("export", "-o", file).wantExit(exitDone)
 	text, err := os.ReadFile(file)
-	if err != nil || string(text) != documentedExport() {
+	if err != nil || withoutEmptyLists(string(text)) != documentedExport() {
 		t.Fatalf("export differs from docs/guides/mesh-json.md (error: %v):\n%s", err, text)
 	}
 	m.run("apply", "-f", file, "--prune", "--dry-run", "--exit-code").wantExit(exitDone).wantStdout("the mesh matches the document")
 	m.run("apply", "-f", file, "--prune").wantExit(exitDone).wantStdout("the mesh matches the document")
-	if again := m.run("export").wantExit(exitDone).stdout; again != documentedExport() {
+	if again := m.exportEntries(); again != documentedExport() {
 		t.Errorf("export changed after applying it:\n%s", again)
 	}
 }
@@ -78,7 +88,7 @@ func TestStateInGitDocExample(t *testing.T) {
 		t.Errorf("docs/guides/mesh-json.md does not show this output:\n%s", shown)
 	}
 	m.run("apply", "-f", file, "-y", "--prune").wantExit(exitDone)
-	if now := m.run("export").stdout; now != edited {
+	if now := m.exportEntries(); now != edited {
 		t.Errorf("export differs from the applied document:\n%s", now)
 	}
 	m.run("plan").wantExit(exitDone).wantStdout("n2 (", "web/run")
@@ -133,13 +143,13 @@ func TestApplyRemovesOnlyWithPrune(t *testing.T) {
 	}
 	m.run("apply", "-f", file, "--dry-run", "--exit-code").wantExit(exitBehind).wantStdout(shown...)
 	m.run("apply", "-f", file).wantExit(exitUsage).wantStdout(shown...).wantStderr("cannot ask for confirmation")
-	if now := m.run("export").stdout; now != documentedExport() {
+	if now := m.exportEntries(); now != documentedExport() {
 		t.Fatalf("a plan that was only shown changed the mesh:\n%s", now)
 	}
 	m.run("apply", "-f", file, "-y").wantExit(exitDone).wantStdout("applied: 4 added, 6 changed, 0 removed")
 	m.run("apply", "-f", file, "-y").wantExit(exitDone).wantStdout("0 to add, 0 to change, 1 to remove (only with --prune)")
 	m.run("apply", "-f", file, "-y", "--prune").wantExit(exitDone).wantStdout("applied: 0 added, 0 changed, 1 removed")
-	if now := m.run("export").stdout; now != changedDocument {
+	if now := m.exportEntries(); now != changedDocument {
 		t.Errorf("export differs from the applied document:\n%s", now)
 	}
 	if behind := decodeOutput[api.BehindOut](m.run("behind", "-o", "json")).Nodes; len(behind) != 2 {
@@ -152,7 +162,7 @@ func TestApplyRejectsMissingReferences(t *testing.T) {
 	const text = `{"schema": 1, "nodes": [{"name": "n1"}, {"name": "n3"}], "assignments": [{"module": "wbe", "node": "n1"}, {"module": "web", "node": "n4"}]}`
 	r := m.runWithInput(t.Context(), text, nil, "apply", "-f", "-", "-y", "--prune").wantExit(exitBlocked)
 	r.wantStderr("node n3 has not joined: mesh node invite n3\n", "node n4 has not joined", "there is no module wbe", "nothing was changed")
-	if now := m.run("export").stdout; now != documentedExport() {
+	if now := m.exportEntries(); now != documentedExport() {
 		t.Errorf("a rejected apply changed the mesh:\n%s", now)
 	}
 	// Unknown modules are allowed if the mesh.json also adds a repository that may contain them.
@@ -178,7 +188,7 @@ func TestApplyRejectsStalePlan(t *testing.T) {
 	if err == nil || err.(*api.Error).Code != api.CodeConflict { //nolint:errorlint // the error is not wrapped
 		t.Errorf("error = %v, want a conflict", err)
 	}
-	if now := m.run("export").stdout; len(now) == len(documentedExport()) {
+	if now := m.exportEntries(); len(now) == len(documentedExport()) {
 		t.Errorf("the stale plan was applied:\n%s", now)
 	}
 }
@@ -216,11 +226,11 @@ func TestApplyBehindUsesSelectedRepository(t *testing.T) {
 	m.run("repo", "show", other).wantExit(exitFailed) // the failed repo add must not have left the repository registered
 	m.run("status").wantExit(exitDone).wantStdout(line + "11 differences; mesh apply --behind")
 	m.run("behind", "--exit-code").wantExit(exitBehind).wantStdout(line + "11 differences")
-	if now := m.run("export").stdout; now != documentedExport() {
+	if now := m.exportEntries(); now != documentedExport() {
 		t.Fatalf("mesh.json was applied automatically:\n%s", now)
 	}
 	m.run("apply", "--behind", "-y", "--prune").wantExit(exitDone).wantStdout("applied: 4 added, 6 changed, 1 removed")
-	if now := m.run("export").stdout; now != changedDocument {
+	if now := m.exportEntries(); now != changedDocument {
 		t.Errorf("export differs from the applied document:\n%s", now)
 	}
 	m.run("status").wantExit(exitDone).wantStdout(line + "no differences")
@@ -246,4 +256,24 @@ func TestExportOmitsRepositoriesWithoutCatalogue(t *testing.T) {
 	if output := m.run("export").wantExit(exitDone).stdout; strings.Contains(output, "repositories") {
 		t.Errorf("export contains a repositories list, want none:\n%s", output)
 	}
+}
+
+func TestPruneKeepsWhatTheInstallerAssigned(t *testing.T) {
+	m := newMesh(t)
+	m.Join("n1")
+	m.Join("n2")
+	for _, module := range []string{"controller", "builder", "postgres", "banner"} {
+		m.Source(module, "1")
+		m.Hold(builtResult(module, "1", nil))
+		m.run("assign", module, "--node", "n1").wantExit(exitDone)
+	}
+	m.run("assign", "builder", "--node", "n2").wantExit(exitDone)
+	if exported := m.wantRoundTrip(`"builder", "node": "n2"`, "postgres"); strings.Contains(exported, `"builder", "node": "n1"`) || strings.Contains(exported, repository) {
+		t.Errorf("the export has the installer's builder or repository:\n%s", exported)
+	}
+	m.applyDocument(`{"schema": 1, "repositories": [], "assignments": [{"module": "banner", "node": "n1"}]}`, "--prune").
+		wantExit(exitDone).wantStdout("- assignment  builder@n2", "0 added, 0 changed, 1 removed")
+	// Earlier releases exported both.
+	m.applyDocument(`{"schema": 1, "repositories": [{"url": "`+repository+`"}],
+		"assignments": [{"module": "banner", "node": "n1"}, {"module": "builder", "node": "n1"}]}`, "--prune").wantStdout("the mesh matches")
 }

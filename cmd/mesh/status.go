@@ -229,7 +229,7 @@ func (a *app) behindCommand() *cobra.Command {
 
 func (a *app) printOutOfDateModulesAndNodes(behind api.BehindOut) {
 	defer a.printNewerImages(behind.Updatable)
-	defer a.printBrokenModules(behind.Broken)
+	defer a.printSourceProblems(behind)
 	defer a.printMeshJSONDifferences(behind.State)
 	a.warnIfCatalogueDown(behind.Catalogue)
 	a.printUnreadRepositories(behind.Unread)
@@ -273,10 +273,13 @@ func (a *app) warnIfCatalogueDown(c api.Catalogue) {
 	}
 }
 
-// printBrokenModules prints the modules that cannot be built, with their errors. They are printed separately
-// because the list of modules that need a build omits them.
-func (a *app) printBrokenModules(broken []api.ModuleStatus) {
-	for _, m := range broken {
+// printSourceProblems prints the errors of each module.json that is not built, because the list of modules that need a
+// build omits them.
+func (a *app) printSourceProblems(behind api.BehindOut) {
+	for _, m := range behind.Contested {
+		fmt.Fprintf(a.stderr, "warning: another module named %s is ignored: %s\n", m.Module, firstLine(m.Error))
+	}
+	for _, m := range behind.Broken {
 		fmt.Fprintf(a.stderr, "%s is %s: %s\n", m.Module, m.State, firstLine(m.Error))
 	}
 }

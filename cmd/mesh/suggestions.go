@@ -31,9 +31,8 @@ var guesses = map[string]string{
 	"mesh builds ls":      "mesh builds lists the builds",
 	"mesh builds list":    "mesh builds lists the builds",
 	"mesh node add":       "mesh node invite NODE prints the command with which a machine joins",
-	"mesh node rm":        "mesh node drain NODE empties a node, and mesh node forget NODE removes it",
-	"mesh node remove":    "mesh node drain NODE empties a node, and mesh node forget NODE removes it",
-	"mesh node delete":    "mesh node drain NODE empties a node, and mesh node forget NODE removes it",
+	"mesh plugin rm":      "mesh-genesis plugin rm removes a plugin, and mesh plugin forget NAME accepts that one is missing",
+	"mesh registry rm":    "mesh registry unmap removes an imported image's name, and mesh registry retain deletes old builds",
 	"mesh logs -a":        "name the module as an argument: mesh logs MODULE",
 	"mesh logs --app":     "name the module as an argument: mesh logs MODULE",
 	"mesh logs -n":        "mesh logs MODULE --tail N prints the last lines",
@@ -48,7 +47,19 @@ var guesses = map[string]string{
 	"mesh env unset":      "mesh env manages environments; mesh config unset MODULE NAME removes a variable",
 	"mesh job add":        "declare the job in module.json, and run mesh deploy MODULE",
 	"mesh build --push":   "mesh deploy MODULE builds a module and deploys it",
+
+	"mesh deploy --dry-run":   "without -y, a deploy shows its plan and asks; mesh plan MODULE shows that of the last build",
+	"mesh maintenance":        maintenanceHint,
+	"mesh module maintenance": maintenanceHint,
+	"mesh rename":             renameHint,
+	"mesh module rename":      renameHint,
 }
+
+const (
+	maintenanceHint = "mesh stop MODULE shows visitors a maintenance page until mesh start MODULE; mesh node drain NODE empties a node"
+	renameHint      = "a module's data is stored under its name: deploy it under the new one, and copy the data with " +
+		"mesh backup restore NEW --from-module OLD --with-secrets; for another address only, run mesh domain add MODULE HOST"
+)
 
 // commonVerb matches words that are more likely a guessed command than the name of a module.
 var commonVerb = regexp.MustCompile(`^(add|create|new|get|set|show|edit|update|delete|remove|rm|start|stop|download|upload|export|import)$`)

@@ -17,3 +17,14 @@ func TestLongTakeoverNeedsOneConfirmation(t *testing.T) {
 	shell("sed -i s/tiny:1/tiny:2/ compose.yaml; git commit -qam two; git push -q " + p.repo.Bare + " main")
 	p.run("deploy", "shop", "-y").wantExit(exitDone)
 }
+
+func TestLongPrintedTakeoverKeepsTheWatchedRef(t *testing.T) {
+	p := newSnapshotPipeline(t)
+	shell := initShopCheckout(t)
+	p.run("launch", "-y").wantExit(exitDone)
+	shell("git push -qf " + p.repo.Bare + " main:stable")
+	p.run("repo", "add", p.repo.URL(), "--ref", "stable").wantExit(exitDone).wantStderr("mesh repo add " + p.repo.URL() + " --confirm shop")
+	p.run("behind").wantStderr("--confirm shop")
+	p.run("repo", "add", p.repo.URL(), "--confirm", "shop").wantExit(exitDone).wantStderr("shop now comes from")
+	p.run("repo", "ls").wantStdout("stable")
+}

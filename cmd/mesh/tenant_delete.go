@@ -61,7 +61,7 @@ func (a *app) deleteTenant(ctx context.Context, client api.Caller, in api.Tenant
 	case typed != "":
 		err = a.confirmByName(ctx, in.Name, typed, "permanently delete tenant "+in.Name)
 	default:
-		err = a.confirm(ctx, "permanently delete tenant "+in.Name+"?")
+		err = dataChange{action: "delete tenant " + in.Name, name: in.Name, permanent: true}.confirm(ctx, a)
 	}
 	if err != nil {
 		return err

@@ -85,7 +85,8 @@ func (a *app) removeVolume(ctx context.Context, client *apiclient.Client, in api
 		}
 	}
 	volume := fmt.Sprintf("volume %s/%s on %s", in.Module, in.Name, in.Node)
-	if err := a.confirm(ctx, deletionVerb(noBackup)+volume+"?"); err != nil {
+	deletion := dataChange{action: "delete " + volume, name: in.Module, permanent: noBackup}
+	if err := deletion.confirm(ctx, a); err != nil {
 		return err
 	}
 	if !noBackup {

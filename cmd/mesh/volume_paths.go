@@ -1,13 +1,16 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/compose"
 )
 
@@ -42,9 +45,17 @@ func (a *app) setPathRules(method api.Call[api.PathRulesIn, api.PathRulesOut]) f
 		if in.Module, in.Container, _ = strings.Cut(args[0], "/"); in.Module == "" {
 			return usageError("%q is not a module; name the module before the paths", args[0])
 		}
-		return callAndPrint(a, cmd, method, in, func(out api.PathRulesOut) {
-			a.printPathRules("", in.Module, out.Rules)
-			fmt.Fprintf(a.stdout, "this applies from the next deploy; to apply it now: %s\n", hint.Apply(in.Module))
+		return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			if method == api.VolumeDiscard {
+				question := fmt.Sprintf("let deploys delete what %s writes at %s, without a restore point?", args[0], strings.Join(in.Paths, ", "))
+				if err := confirmOnTerminal(ctx, a, question); err != nil {
+					return err
+				}
+			}
+			return printCall(ctx, a, client, method, in, func(out api.PathRulesOut) {
+				a.printPathRules("", in.Module, out.Rules)
+				fmt.Fprintf(a.stdout, "this applies from the next deploy; to apply it now: %s\n", hint.Apply(in.Module))
+			})
 		})
 	}
 }
@@ -63,7 +74,12 @@ func (a *app) printPathRules(indent, module string, rules []api.PathRule) {
 
 // writtenDataError is a refusal, because the release has changed nothing.
 func writtenDataError(release api.Release) error {
-	lines, count := compose.DescribeWritten(release.Written), len(release.Written)
+	lines := compose.DescribeWritten(release.Written)
+	count := len(release.Written)
+	if len(lines) > count+2 { // an error prints only two hints
+		count = len(lines)
+		lines = append(lines, "run one of these commands for each path, and deploy again")
+	}
 	return &exitError{
 		code: exitBlocked, hints: lines[count:],
 		message: release.Module + " was not deployed, because that would delete data outside its volumes:\n  " + strings.Join(lines[:count], "\n  "),
@@ -71,7 +87,12 @@ func writtenDataError(release api.Release) error {
 }
 
 func (a *app) printWrittenPaths(paths []api.WrittenPath) {
-	if len(paths) > 0 {
-		fmt.Fprintln(a.stdout, "  data outside volumes, which no backup has:\n    "+strings.Join(compose.DescribeWritten(paths), "\n    "))
+	if len(paths) == 0 {
+		return
 	}
+	heading := "  data outside volumes:"
+	if slices.ContainsFunc(paths, func(p api.WrittenPath) bool { return !p.Storable && !p.Startup }) {
+		heading = "  data outside volumes, which no backup has:"
+	}
+	fmt.Fprintln(a.stdout, heading+"\n    "+strings.Join(compose.DescribeWritten(paths), "\n    "))
 }

@@ -2,6 +2,8 @@ package main
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,18 +15,23 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// startWritingHost plays a host on which the containers have written data at these paths.
-func (m *mesh) startWritingHost(node string, paths ...written.Path) {
+// startReportingHost plays a host that applies every declaration, and reports its written files.
+func (m *mesh) startReportingHost(node string, report written.Report) *reconciletest.Machine {
 	capabilities := []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, schema.CapabilityWrittenFiles}
 	n := m.Join(node, capabilities...)
-	section, _ := json.Marshal(written.Report{Paths: paths})
+	section, _ := json.Marshal(report)
 	n.Listen(func(d schema.Declaration) {
 		n.Report(func(r *schema.Report) {
 			reconciletest.Applied(r, d)
 			r.Capabilities, r.Inventory = capabilities, map[string]json.RawMessage{written.InventoryKey: section}
 		})
 	})
-	n.Execute(func(order command.Order) command.Answer {
+	return n
+}
+
+// startWritingHost plays a host on which the containers have written data at these paths.
+func (m *mesh) startWritingHost(node string, paths ...written.Path) {
+	m.startReportingHost(node, written.Report{Paths: paths}).Execute(func(order command.Order) command.Answer {
 		var in written.ScanIn
 		json.Unmarshal(order.Payload, &in)
 		result, _ := json.Marshal(slices.DeleteFunc(slices.Clone(paths), func(p written.Path) bool {
@@ -45,10 +52,10 @@ func TestDeployStopsForDataOutsideVolumes(t *testing.T) {
 		m.run("assign", module, "--node", "n1").wantExit(exitDone)
 		m.run("deploy", module, "--no-build", "-y").wantExit(exitDone)
 	}
-	const paths = " notes/run '/app/my uploads' /app/thumbnails"
+	const paths = " notes/run '/app/my uploads'\n"
 	m.run("status", "notes").wantStdout("/app/my uploads in notes/run on n1: 2 files, 12B", "mesh volume add"+paths)
 	before := m.Node("n1").Pushed
-	m.run("config", "set", "notes", "A=b", "--deploy", "-y").wantExit(exitBlocked).wantStderr("mesh volume add"+paths, "mesh volume discard"+paths)
+	m.run("config", "set", "notes", "A=b", "--deploy", "-y").wantExit(exitBlocked).wantStderr("mesh volume add"+paths, "mesh volume discard"+paths, "mesh volume discard notes/run /app/thumbnails\n")
 	m.run("config", "get", "notes", "A").wantExit(exitDone).wantStdout("b\n")
 	m.run("volume", "add", "notes", "/app/my uploads/").wantExit(exitDone).wantStdout("notes/run needs a deploy to keep /app/my uploads")
 	m.run("deploy", "notes", "--keep-build", "--no-backup", "-y").wantExit(exitBlocked).wantStderr("mesh volume add notes/run /app/thumbnails")
@@ -141,12 +148,24 @@ func TestLongWrittenFilesAreKeptOrSaved(t *testing.T) {
 	write("/db.json", "before the rollback")
 	c.run("config", "set", "notes", "A=c").wantExit(exitDone)
 	c.run(append(deploy, "--no-backup")...).wantExit(exitBlocked)
-	rollback := c.run("rollback", "notes", "-y").wantExit(exitDone).stderr
+	c.run("rollback", "notes", "-y").wantExit(exitDone)
 	want("/uploads/1.txt", "first note")
-	follow(rollback, "backup restore")
+	want("/db.json", "before the rollback")
+
+	blocker := filepath.Join(c.machine.root, "state", "staging") // fails the copy into the next container
+	if err := os.Remove(blocker); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(blocker, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	build("1b", "web")
+	saved := c.run("push", "n2", "--whole", "-y").wantExit(exitDone).wantStderr("(/db.json), which is now only in a restore point").stderr
+	os.Remove(blocker)
+	follow(saved, "backup restore")
 	want("/db.json", "before the rollback")
 	write("/db.json", "before the second restore")
-	follow(follow(rollback, "backup restore"), "backup restore")
+	follow(follow(saved, "backup restore"), "backup restore")
 	want("/db.json", "before the second restore")
 
 	write("/other.json", "before the push")
@@ -154,9 +173,10 @@ func TestLongWrittenFilesAreKeptOrSaved(t *testing.T) {
 	c.run("push", "n2", "-y").wantExit(exitPartly).wantStdout("mesh volume add notes/web /other.json")
 	want("/other.json", "before the push")
 	c.runUntil(func(r result) bool { return strings.Contains(r.stdout, "notes will be held back") }, "plan").wantStdout("/other.json")
-	c.run("push", "n2", "--whole", "-y").wantExit(exitDone).wantStderr("(/other.json), which is now only in a restore point")
+	c.run("push", "n2", "--whole", "-y").wantExit(exitDone)
+	want("/other.json", "before the push")
+	c.run("exec", "notes", "--", "/app", "remove", "/other.json").wantExit(exitDone)
 	c.run("backup", "ls", "notes").wantStdout("files outside volumes")
-	c.run("backup", "erase", "notes", "-y").wantExit(exitDone)
 
 	build("3", "server")
 	for range 2 {
@@ -174,6 +194,7 @@ func TestLongWrittenFilesAreKeptOrSaved(t *testing.T) {
 	c.run(deploy...).wantExit(exitDone)
 	want("/etc/app.conf", "user ada")
 
+	c.run("backup", "erase", "notes", "-y").wantExit(exitDone)
 	write("/other.json", "before the removal")
 	c.run("rm", "notes", "--delete-data", "--no-backup", "--confirm", "notes", "-y").wantExit(exitDone)
 	c.run("backup", "erase", "notes", "-y").wantStderr("notes has no restore point")

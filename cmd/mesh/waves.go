@@ -17,6 +17,7 @@ type waveOptions struct {
 
 	whole    bool // see [api.PushIn.Whole]
 	noBackup bool
+	expect   string // the only [api.PlanOut.Hash] to push
 }
 
 func (w waveOptions) resolveWaveSize(nodes int) (int, error) {
@@ -37,7 +38,7 @@ func (w waveOptions) planRequest(names []string) api.PlanIn {
 
 // request returns the push of a plan. It sets only the fields that matter, because older controllers refuse the newer ones.
 func (w waveOptions) request(plan api.PlanOut) (api.PushIn, error) {
-	in := api.PushIn{Plans: planHashesByNode(plan.Nodes), Retry: w.retry, Whole: w.whole && plan.Staged, NoBackup: w.noBackup}
+	in := api.PushIn{Plans: planHashesByNode(plan.Nodes), Retry: w.retry, Whole: w.whole && plan.Staged, NoBackup: w.noBackup, Exact: w.expect != ""}
 	size, err := w.resolveWaveSize(len(plan.Nodes))
 	if err != nil {
 		return in, err

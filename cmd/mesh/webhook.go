@@ -72,13 +72,15 @@ func (a *app) webhookAddCommand() *cobra.Command {
 		Short: "Send alerts to a chat, ntfy or mail, commit statuses to a forge, or signed events to a URL",
 		Long: "Add a webhook. Its format decides what it receives:\n\n" +
 			"  standard   every event as JSON, signed as in Standard Webhooks; the secret is shown only once\n" +
-			"  slack      alerts for Slack, Mattermost or Discord; for Discord, append /slack to the URL\n" +
+			"  slack      alerts for Slack, Mattermost or Discord\n" +
 			"  ntfy       alerts as plain text; the URL includes the topic\n" +
 			"  smtp       alerts by mail; implied by smtp://HOST (STARTTLS, port 587) and smtps://HOST (port 465)\n" +
 			"  github, gitlab, gitea\n" +
-			"             commit statuses; the URL is the repository's web address\n\n" +
+			"             commit statuses; the URL is the repository's web address\n" +
+			"  heartbeat  a GET request every minute, for an outside monitor that alerts when the mesh is down\n\n" +
+			"Slack, Discord, ntfy.sh, hc-ping.com, GitHub, GitLab and Codeberg are recognised by their URLs.\n" +
 			"Alerts are failures, recoveries and finished releases. --type selects other events instead. Mesh never\n" +
-			"shows a token, or the path of a chat or topic, again.",
+			"shows a token, or the path of a chat, topic or heartbeat, again.",
 		Example: "  mesh webhook add https://chat.example.org/hooks/TOKEN --format slack\n" +
 			"  mesh webhook add smtp://mail.example.org --from mesh@example.org --to ops@example.org --token-file password.txt\n" +
 			"  mesh webhook add https://git.example.org/acme/shop --format gitea --token-file token.txt\n" +
@@ -86,9 +88,6 @@ func (a *app) webhookAddCommand() *cobra.Command {
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			in.URL = args[0]
-			if in.Format == api.WebhookStandard {
-				in.Format = "" // older controllers reject the field
-			}
 			if tokenFile != "" {
 				if in.Token, err = a.readSecretLine(cmd.Context(), tokenFile); err != nil {
 					return err
@@ -98,6 +97,10 @@ func (a *app) webhookAddCommand() *cobra.Command {
 				}
 			}
 			err = callAndPrint(a, cmd, api.WebhookAdd, in, a.printNewWebhook)
+			if in.Format == api.WebhookStandard && isUnknownField(err, "format") { // that controller has no other format
+				in.Format = ""
+				err = callAndPrint(a, cmd, api.WebhookAdd, in, a.printNewWebhook)
+			}
 			if slices.ContainsFunc([]string{"format", "token", "user", "from", "to", "repository"}, func(f string) bool { return isUnknownField(err, f) }) {
 				return controllerTooOldError("--format "+cmp.Or(in.Format, api.WebhookSMTP), "")
 			}
@@ -105,7 +108,7 @@ func (a *app) webhookAddCommand() *cobra.Command {
 		},
 	}
 	flags := add.Flags()
-	flags.StringVar(&in.Format, "format", api.WebhookStandard, "what to send: "+strings.Join(api.WebhookFormats(), ", "))
+	flags.StringVar(&in.Format, "format", "", "what to send: "+strings.Join(api.WebhookFormats(), ", ")+" (default: that of a well-known URL, or standard)")
 	_ = add.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(api.WebhookFormats(), cobra.ShellCompDirectiveNoFileComp))
 	flags.StringSliceVar(&in.Types, "type", nil, "send only these event types; a trailing * matches a prefix, as in node.*")
 	flags.StringVar(&tokenFile, "token-file", "", "file with the token for ntfy or a forge, or the mail server's password; use - for standard input")
@@ -154,6 +157,8 @@ func formatEventTypes(w api.Webhook) string {
 	switch {
 	case len(w.Types) > 0:
 		return strings.Join(w.Types, ",")
+	case w.Format == api.WebhookHeartbeat:
+		return "-"
 	case w.Alerts:
 		return "alerts"
 	case slices.Contains([]string{api.WebhookGitHub, api.WebhookGitLab, api.WebhookGitea}, w.Format):

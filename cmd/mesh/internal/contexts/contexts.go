@@ -2,6 +2,7 @@
 package contexts
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -73,6 +74,15 @@ func (s Store) NameOf(fingerprint string) string {
 		}
 	}
 	return ""
+}
+
+// Describe names the mesh of the context at path. Without a stored name it adds the address, because most meshes have
+// the installer's default name.
+func (s Store) Describe(path string, file apiclient.ContextFile) string {
+	if name := strings.TrimSuffix(filepath.Base(path), ".json"); s.Path(name) == path {
+		return name
+	}
+	return cmp.Or(file.Mesh, "mesh") + " at " + strings.TrimPrefix(file.URL, "https://")
 }
 
 // CheckAvailable fails if a name belongs to another mesh, whose only token it may hold.

@@ -33,3 +33,13 @@ func TestSaveReplacesNeitherAnotherMeshNorTheDefault(t *testing.T) {
 		t.Errorf("default = %s, %v; want %s", store.Resolve(""), err, unnamed)
 	}
 }
+
+func TestDescribePrefersTheStoredName(t *testing.T) {
+	store := Store(t.TempDir())
+	file := apiclient.ContextFile{Mesh: "lab", URL: "https://192.0.2.1:7400"}
+	for path, want := range map[string]string{store.Path("example.org"): "example.org", "example.org.json": "lab at 192.0.2.1:7400"} {
+		if got := store.Describe(path, file); got != want {
+			t.Errorf("Describe(%q) = %q, want %q", path, got, want)
+		}
+	}
+}

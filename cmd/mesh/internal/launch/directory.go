@@ -53,6 +53,7 @@ func (c *Client) planDirectory(ctx context.Context, o Options) (*Plan, error) {
 	}
 	p, err := project.ProposeDirectory(ctx, project.Options{
 		LaunchOptions: o.LaunchOptions, Rules: inspect.Rules{Files: selected}, Dir: dir, ComposeFiles: composeFiles, AllowBuildArg: o.AllowBuildArg,
+		Toolchains: meshToolchains{c.API},
 	}, cmp.Or(scaffold.UnversionedName(dir), filepath.Base(origin)))
 	if err != nil {
 		return nil, err
@@ -68,6 +69,7 @@ func (c *Client) planDirectory(ctx context.Context, o Options) (*Plan, error) {
 		}}
 	}
 	plan := &Plan{Proposal: p, Source: Source{origin: origin, files: uploaded, checkout: snapshot.ReadCheckout(ctx, dir)}, LocalDir: dir}
+	plan.Source.generated = slices.DeleteFunc(slices.Collect(maps.Keys(p.Files)), func(name string) bool { return fileExists(filepath.Join(dir, name)) })
 	plan.AddDecisions(warnings...)
 	plan.Source.checkout.Clean = plan.Source.checkout.Clean && len(p.Files) == 0
 	return plan, c.prepareSnapshot(ctx, plan)

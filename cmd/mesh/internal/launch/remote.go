@@ -111,7 +111,7 @@ func (c *Client) inspectLocally(ctx context.Context, in api.InspectIn) (out api.
 		}
 		request.Stored = generated.Files
 	}
-	result := inspect.Inspector{Local: true}.Inspect(ctx, request)
+	result := inspect.Inspector{Local: true, Toolchains: meshToolchains{c.API}}.Inspect(ctx, request)
 	out = api.Inspection{Proposal: result.Proposal, Refusal: result.Refusal, BuildArgs: result.BuildArgs, Repository: request.Repository, Ref: request.Ref}
 	_, out.Origin = request.Snapshot()
 	return out, ctx.Err()

@@ -35,6 +35,7 @@ type Host struct {
 	controlDir string
 	sudo       string // precedes each script's shell
 	password   []byte // sudo's, with a newline
+	logins     loginLimiter
 }
 
 var destinationPattern = regexp.MustCompile(`^(ssh://(\w[\w.@-]*@)?(\w[\w.-]*|\[[\da-fA-F:]+\])(:\d+)?|(\w[\w.@-]*@)?(\w[\w.-]*|[\da-fA-F]*:[\da-fA-F]*:[\da-fA-F:]*))$`)
@@ -83,6 +84,8 @@ func (h *Host) command(ctx context.Context, options []string, remoteCommand ...s
 	sharing := []string{"-oControlPath=none"} // a forwarding would outlive the command in the user's own shared connection
 	if h.controlDir != "" {
 		sharing = []string{"-oControlMaster=auto", "-oControlPersist=60", "-oControlPath=" + h.controlDir + "/socket"}
+	} else {
+		h.logins.wait(ctx)
 	}
 	cmd := exec.CommandContext(ctx, "ssh", slices.Concat(h.options, sharing, options, []string{"--", h.Destination}, remoteCommand)...)
 	cmd.WaitDelay = time.Second // a ProxyCommand can keep the output open
@@ -154,7 +157,7 @@ func (h *Host) Run(ctx context.Context, stdin io.Reader, stdout, stderr io.Write
 }
 
 // Values runs a script, and returns what it passed to the shell function "value NAME TEXT", with spaces for newlines.
-// It ignores other output, such as that of the user's login scripts.
+// It logs other output only if the script fails: a server that refuses root, for example, prints which user to log in as.
 func (h *Host) Values(ctx context.Context, log io.Writer, script string, args ...string) (map[string]string, error) {
 	const define = `value() { echo; printf "mesh-value %s %s" "$1" "$2" | tr "\n" " "; echo; }; `
 	var out bytes.Buffer
@@ -164,6 +167,8 @@ func (h *Host) Values(ctx context.Context, log io.Writer, script string, args ..
 		if pair, ok := strings.CutPrefix(line, "mesh-value "); ok {
 			name, text, _ := strings.Cut(pair, " ")
 			values[name] = strings.TrimSpace(text)
+		} else if err != nil && strings.TrimSpace(line) != "" {
+			fmt.Fprintln(log, strings.TrimSpace(line))
 		}
 	}
 	return values, err

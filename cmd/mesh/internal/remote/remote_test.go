@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // imitateSSH replaces ssh with a script, for a user who has turned host key checking off. e2e/release uses a real server.
@@ -61,4 +63,27 @@ func TestCheckDestination(t *testing.T) {
 			t.Errorf("%q: error = %v, want valid: %v", destination, err, want)
 		}
 	}
+}
+
+func TestRefusedLoginShowsTheServersExplanation(t *testing.T) {
+	const explanation = `Please login as the user "admin" rather than the user "root".`
+	host := imitateSSH(t, "echo '"+explanation+"'; echo; echo mesh-value operator secret; exit 142")
+	defer host.Close()
+	var log strings.Builder
+	if err := host.LogIn(t.Context(), &log, nil); err == nil || log.String() != explanation+"\n" {
+		t.Errorf("output = %q with error %v, want only %q", &log, err, explanation)
+	}
+}
+
+func TestUnsharedLoginsStayBelowTheLimitOfUFW(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var host Host
+		start := time.Now()
+		for login := range 12 {
+			host.command(t.Context(), nil)
+			if got, want := time.Since(start), time.Duration(login/5)*loginWindow; got != want {
+				t.Errorf("login %d starts after %s, want %s", login, got, want)
+			}
+		}
+	})
 }

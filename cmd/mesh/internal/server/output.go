@@ -48,18 +48,3 @@ func (w *indenter) flush() {
 	}
 	w.line, w.returned = w.line[:0], false
 }
-
-// uploadProgress counts the bytes of an upload, and prints the percentage at intervals.
-type uploadProgress struct {
-	out        io.Writer
-	sent, size int64
-	printed    time.Time
-}
-
-func (u *uploadProgress) Write(p []byte) (int, error) {
-	if u.sent += int64(len(p)); time.Since(u.printed) >= progressInterval {
-		fmt.Fprintf(u.out, "  %d%%\n", 100*u.sent/max(u.size, 1))
-		u.printed = time.Now()
-	}
-	return len(p), nil
-}

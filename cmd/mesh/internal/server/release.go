@@ -8,16 +8,17 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/internal/input"
+	"github.com/mesh-control/mesh/internal/prerequisites"
 )
 
 const (
-	publishedReleases = "https://github.com/mesh-control/mesh/releases/download/"
-	checksumsFile     = "SHA256SUMS"
+	checksumsFile = "SHA256SUMS"
 	// uploadDir holds a release until it is installed. Only root can write to its parent.
 	uploadDir = "/var/cache/mesh-setup"
 )
@@ -33,6 +34,8 @@ const (
 
 // Release is a release at a URL or in a local directory. The zero value means that none is known.
 type Release struct {
+	Complete bool // install Go and all optional files, even if the machine does not need them
+
 	url, dir string
 	files    []releaseFile
 }
@@ -44,12 +47,17 @@ var (
 	checksumLine = regexp.MustCompile(`(?m)^([0-9a-f]{64}) [ *](\w[\w.+~-]*)$`)
 )
 
-// FindRelease returns the release at location, or without one the published release of the CLI's version.
-func FindRelease(location, version string) (Release, error) {
-	switch {
-	case location == "" && releaseTag.MatchString(version):
-		return Release{url: publishedReleases + version}, nil
-	case location == "", strings.HasPrefix(location, "https://"), strings.HasPrefix(location, "http://"):
+// ReleaseOfModule returns the URL of the release that go install has downloaded a program from, or "".
+func ReleaseOfModule(main debug.Module) string {
+	if main.Sum == "" || !releaseTag.MatchString(main.Version) { // a checkout's module path need not be a repository of its authors
+		return ""
+	}
+	return "https://" + main.Path + "/releases/download/" + main.Version
+}
+
+// FindRelease returns the release at a URL or in a directory. For an empty location, it returns the zero value.
+func FindRelease(location string) (Release, error) {
+	if location == "" || strings.HasPrefix(location, "https://") || strings.HasPrefix(location, "http://") {
 		return Release{url: strings.TrimSuffix(location, "/")}, nil
 	}
 	dir := strings.TrimPrefix(location, "file://")
@@ -67,6 +75,13 @@ func parseChecksums(text string) (files []releaseFile) {
 	return files
 }
 
+// omitsGo reports whether an upload to the first machine leaves out Go and its modules, which are half of a release.
+func (r Release) omitsGo(machine State) bool {
+	hasGo := slices.ContainsFunc(machine.Packages, func(name string) bool { return strings.HasPrefix(name, "mesh-genesis-complete_") })
+	offered := slices.ContainsFunc(r.files, func(f releaseFile) bool { return strings.HasPrefix(f.name, "mesh-genesis-databases_") })
+	return offered && machine.HasApt && !r.Complete && !hasGo && !machine.NeedsGo
+}
+
 // filesFor returns the files that install.sh reads from a local directory.
 func (r Release) filesFor(machine State, role Role) ([]releaseFile, error) {
 	pattern := `mesh(-genesis|-genesis-complete)?_.*_` + machine.Arch + `\.deb`
@@ -74,6 +89,8 @@ func (r Release) filesFor(machine State, role Role) ([]releaseFile, error) {
 		pattern = `mesh_.*_linux_` + machine.Arch + `\.tar\.gz`
 	} else if role == JoiningMachine {
 		pattern = `mesh-host_.*_` + machine.Arch + `\.deb`
+	} else if r.omitsGo(machine) {
+		pattern = `mesh(-genesis|-genesis-databases)?_.*_` + machine.Arch + `\.deb`
 	}
 	wanted := regexp.MustCompile(`^(install\.sh|` + pattern + `)$`)
 	var files []releaseFile
@@ -95,12 +112,27 @@ else echo "the server has neither curl nor wget"; false
 fi || { echo "cannot download $url/install.sh; --release DIRECTORY uploads a release instead"; exit 1; }
 sh "$script" "$@"`
 
+// InstallDependencies installs a container engine and sqlite3 if they are missing, and the machine has apt.
+func (s *Server) InstallDependencies(ctx context.Context) error {
+	installedWithoutEngine := s.Installed && s.FirstNode.Engine == ""
+	if !s.HasApt || installedWithoutEngine {
+		return nil
+	}
+	if err := s.run(ctx, nil, prerequisites.PackagesScript+"install_dependencies 120"); err != nil {
+		return fmt.Errorf("install a container engine: %w", err)
+	}
+	return nil
+}
+
 // InstallPrograms runs a release's install.sh on the machine.
 func (s *Server) InstallPrograms(ctx context.Context, release Release, role Role) error {
 	script, args := downloadScript, []string{release.url}
 	if release.dir != "" {
 		files, err := release.filesFor(s.State, role)
 		if err != nil {
+			return err
+		}
+		if err := s.InstallDependencies(ctx); err != nil { // install.sh would fail only after the upload
 			return err
 		}
 		missing := func(f releaseFile) bool {
@@ -117,8 +149,13 @@ func (s *Server) InstallPrograms(ctx context.Context, release Release, role Role
 	} else if release.url == "" {
 		return errors.New("this build of the CLI has no published release: pass --release with a URL, or a directory that make packages has filled")
 	}
-	if role == JoiningMachine {
+	switch {
+	case role == JoiningMachine:
 		args = append(args, "--host")
+	case release.Complete:
+		args = append(args, "--complete")
+	case release.omitsGo(s.State):
+		args = append(args, "--without-go")
 	}
 	if err := s.run(ctx, nil, script, args...); err != nil {
 		return fmt.Errorf("run install.sh: %w", err)
@@ -160,6 +197,6 @@ func (s *Server) uploadFile(ctx context.Context, dir string, file releaseFile) e
 	// This takes no lock, which a lost connection would hold for hours. Its writer keeps only the removed file.
 	const script = `rm -f "$1"; cat >"$1"
 [ -z "$2" ] || [ "$(sha256sum <"$1" | cut -c -64)" = "$2" ] || { echo "${1##*/} is damaged: it does not match SHA256SUMS"; exit 1; }`
-	progress := &uploadProgress{out: s.Log, size: info.Size(), printed: time.Now()}
+	progress := bytemeter.New(progressInterval, func(sent int64) { fmt.Fprintf(s.Log, "  %d%%\n", 100*sent/max(info.Size(), 1)) })
 	return s.Host.Run(ctx, io.TeeReader(content, progress), s.Log, s.Log, script, uploadDir+"/"+file.name, file.checksum)
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"testing"
 )
@@ -34,11 +35,39 @@ mesh_1_linux_amd64.tar.gz mesh-genesis_1_linux_amd64.tar.gz mesh-cli_1_darwin_ar
 	}
 }
 
+func TestGoIsUploadedOnlyWhereItIsNeeded(t *testing.T) {
+	const complete, databases = "mesh-genesis-complete_2_amd64.deb", "mesh-genesis-databases_2_amd64.deb"
+	for name, c := range map[string]struct {
+		requested, needed bool
+		installed, want   string
+	}{
+		"a blank server":       {want: databases},
+		"an upgrade":           {installed: "mesh-genesis-databases_1_amd64.deb", want: databases},
+		"--complete":           {requested: true, want: complete},
+		"a mesh that needs Go": {needed: true, want: complete},
+		"a server that has Go": {installed: "mesh-genesis-complete_1_amd64.deb", want: complete},
+	} {
+		t.Run(name, func(t *testing.T) {
+			release := Release{Complete: c.requested, files: []releaseFile{{name: "install.sh"}, {name: complete}, {name: databases}}}
+			files, err := release.filesFor(State{Arch: "amd64", HasApt: true, NeedsGo: c.needed, Packages: strings.Fields(c.installed)}, FirstMachine)
+			if err != nil || len(files) != 3 || files[1].name != c.want {
+				t.Errorf("files = %v, %v; want only the package %s", files, err, c.want)
+			}
+		})
+	}
+}
+
 func TestOnlyTaggedVersionsHaveAPublishedRelease(t *testing.T) {
-	for version, want := range map[string]string{"v1.2.3": publishedReleases + "v1.2.3", "v1.2.3-4-gabcdef0": "", "dev": ""} {
-		if got, err := FindRelease("", version); err != nil || got.url != want {
-			t.Errorf("release of %s = %q, %v; want %q", version, got.url, err, want)
-		}
+	for name, c := range map[string]struct{ version, sum, want string }{
+		"go install of a tag":    {"v1.2.3", "h1:x", "https://forge.test/mesh/releases/download/v1.2.3"},
+		"go install of a commit": {"v1.2.4-0.20260101000000-abcdef012345", "h1:x", ""},
+		"a tagged checkout":      {"v1.2.3", "", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if got := ReleaseOfModule(debug.Module{Path: "forge.test/mesh", Version: c.version, Sum: c.sum}); got != c.want {
+				t.Errorf("release = %q, want %q", got, c.want)
+			}
+		})
 	}
 }
 

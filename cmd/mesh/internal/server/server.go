@@ -32,9 +32,13 @@ type State struct {
 	Packages     []string // the file names of Mesh's installed Debian packages
 	Addresses    []string // IPv4
 	RouteAddress string   // the source address of the default route
+	Listeners    []Listener
+	// In bytes, or negative if unknown. FreeDisk is that of Dir's file system.
+	FreeDisk, FreeMemory int64
 
 	Started    bool                  // an installation has been started in Dir
 	Installed  bool                  // its controller has taken over
+	NeedsGo    bool                  // it has plugins, or was installed with all files and so may be air-gapped
 	Operator   apiclient.ContextFile // the installation's
 	FirstNode  Node                  // the installation's
 	JoinedNode Node                  // set if the machine has joined a mesh instead
@@ -44,6 +48,7 @@ type State struct {
 type Node struct {
 	Name    string `json:"node"`
 	Address string `json:"address"`
+	Engine  string `json:"engine"`
 	// Fingerprint identifies the node's mesh. It is empty unless that mesh has closed its internal ports.
 	Fingerprint string `json:"fingerprint"`
 }
@@ -62,8 +67,13 @@ value installer "$(command -v mesh-genesis)"
 value packages "$(dpkg-query -W -f '${db:Status-Status} ${Package}_${Version}_${Architecture}.deb\n' 'mesh*' 2>/dev/null | sed -n 's/^installed //p')"
 value addresses "$(ip -4 -o address | awk '{ sub("/.*", "", $4); print $4 }')"
 value route "$(ip -4 route get 192.0.2.1 2>/dev/null | sed -n 's/.* src \([^ ]*\).*/\1/p')"
+value listeners "$(ss -Hltnp 2>/dev/null | tr '\n' ';')"
+value memory "$(awk '/^MemAvailable:/ { print $2 }' /proc/meminfo)"
+existing=$1; while [ ! -e "$existing" ]; do existing=$(dirname "$existing"); done
+value disk "$(df -Pk "$existing" | awk 'NR == 2 { print $4 }')"
 [ ! -d "$1/genesis" ] || value started yes
 [ ! -e "$1/genesis/adopted.json" ] || value installed yes
+grep -qs '"deferred": *true' "$1/genesis/images.json" && [ ! -e "$1/genesis/plugins.json" ] || value go yes
 host=/var/lib/mesh/host
 for file in "operator $1/operator.json" "first $1/node/state/config.json" "joined $host/config.json" "policy $host/admission.json"; do
   [ ! -e "${file#* }" ] || value "${file%% *}" "$(cat "${file#* }")"
@@ -79,6 +89,8 @@ func (s *Server) Inspect(ctx context.Context) error {
 		Arch:   map[string]string{"Linux x86_64": "amd64", "Linux aarch64": "arm64"}[values["system"]],
 		HasApt: values["apt"] != "", HasInstaller: values["installer"] != "", Started: values["started"] != "", Installed: values["installed"] != "",
 		Addresses: strings.Fields(values["addresses"]), RouteAddress: values["route"], Packages: strings.Fields(values["packages"]),
+		NeedsGo:   values["installed"] != "" && values["go"] != "",
+		Listeners: parseListeners(values["listeners"]), FreeDisk: parseKiB(values["disk"]), FreeMemory: parseKiB(values["memory"]),
 	}
 	if s.Arch == "" {
 		return fmt.Errorf("%s runs %q, but a node needs Linux on amd64 or arm64", s.Host.Destination, values["system"])

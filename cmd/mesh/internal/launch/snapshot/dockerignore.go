@@ -8,6 +8,7 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/internal/worktree"
 	"github.com/mesh-control/mesh/schema"
@@ -37,7 +38,7 @@ func (s *Snapshot) omitDockerIgnored(module plan.Module, used map[string]bool) {
 	}
 	unused := slices.DeleteFunc(s.namesIn("."), func(name string) bool {
 		_, isUsed := mountdata.Outermost(name, func(dir string) bool { return used[dir] })
-		return isUsed || !slices.ContainsFunc(contexts, func(dir string) bool { return isWithin(name, dir) })
+		return isUsed || !slices.ContainsFunc(contexts, func(dir string) bool { return subpath.WithinRelative(name, dir) })
 	})
 	for _, name := range unused {
 		if !s.files[name].Tracked {
@@ -50,7 +51,7 @@ func (s *Snapshot) omitDockerIgnored(module plan.Module, used map[string]bool) {
 		}
 	}
 	for _, dir := range emptyDirs { // a commit needs an excluded file to hold such a directory
-		if i := slices.IndexFunc(unused, func(name string) bool { return isWithin(name, dir) }); i >= 0 && len(s.namesIn(dir)) == 0 {
+		if i := slices.IndexFunc(unused, func(name string) bool { return subpath.WithinRelative(name, dir) }); i >= 0 && len(s.namesIn(dir)) == 0 {
 			placeholder := worktree.Text("")
 			placeholder.Tracked = s.tree.Files[unused[i]].Tracked
 			s.files[unused[i]], s.notSource[unused[i]] = placeholder, true

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/mountdata"
 	"github.com/mesh-control/mesh/internal/project"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/internal/worktree"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -26,7 +27,7 @@ func (s *Snapshot) writableMounts(module *schema.Module) map[string][]string {
 		var inner []string
 		for _, r := range module.Resources {
 			for _, m := range r.Mounts {
-				if isWithin(m.Source, synced.SyncTo) {
+				if subpath.WithinRelative(m.Source, synced.SyncTo) {
 					inner = append(inner, strings.TrimPrefix(m.Source, path.Clean(synced.SyncTo)))
 				}
 			}
@@ -133,7 +134,7 @@ func (s *Snapshot) listData(module *schema.Module) {
 				source = append(source, mount)
 			}
 			for _, name := range s.namesIn(mount) {
-				dir, isData := mountdata.Outermost(name, func(dir string) bool { return isWithin(dir, mount) && contents[dir] == schema.MountData })
+				dir, isData := mountdata.Outermost(name, func(dir string) bool { return subpath.WithinRelative(dir, mount) && contents[dir] == schema.MountData })
 				switch database, isDatabase := s.databaseOf(name); {
 				case name == project.ModuleFile:
 					continue

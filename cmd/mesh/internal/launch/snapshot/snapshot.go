@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/internal/shortlist"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/internal/worktree"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -203,15 +203,10 @@ func (s *Snapshot) expandModule(ctx context.Context) (m plan.Module, err error) 
 // namesIn returns the sorted names of the files at or below a path.
 func (s *Snapshot) namesIn(dir string) (names []string) {
 	for name := range s.files {
-		if isWithin(name, dir) {
+		if subpath.WithinRelative(name, dir) {
 			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
 	return names
-}
-
-func isWithin(name, dir string) bool {
-	dir = path.Clean(dir)
-	return dir == "." || name == dir || strings.HasPrefix(name, dir+"/")
 }

@@ -1,0 +1,48 @@
+package main
+
+import (
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func TestSkippedStepLeavesNoEmptyProgress(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t, respond(api.ReleaseWatch, api.Release{State: api.ReleaseSucceeded, Steps: []api.ReleaseStep{
+		{State: api.StepSkipped}, {Kind: api.StepReplica, Module: "shop", Node: "n1", State: api.StepDone},
+	}}))
+	client := apiclient.New(o.file)
+	defer client.Close()
+	var out strings.Builder
+	running := api.Release{State: api.ReleaseRunning, Steps: []api.ReleaseStep{{State: api.StepRunning}}}
+	if _, err := (&app{stderr: &out}).printReleaseProgress(t.Context(), client, running); err != nil {
+		t.Fatal(err)
+	}
+	if want := "  deploy shop on n1: done\n"; !strings.HasSuffix(out.String(), want) {
+		t.Errorf("progress = %q, want it to end with %q", &out, want)
+	}
+}
+
+func TestPlanWarningIsNotRepeatedOnATerminal(t *testing.T) {
+	t.Parallel()
+	plan := api.ReleasePlan{Warnings: []api.PlanWarning{{Message: "planned"}}}
+	release := api.Release{Warnings: []string{"planned", "later"}}
+	for name, c := range map[string]struct {
+		app  *app
+		want []string
+	}{
+		"terminal": {&app{stdout: sanitizingWriter{io.Discard}}, []string{"later"}},
+		"JSON":     {&app{stdout: sanitizingWriter{io.Discard}, output: "json"}, release.Warnings},
+		"pipe":     {&app{stdout: io.Discard}, release.Warnings},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if got := withoutShownWarnings(c.app, release, plan).Warnings; !slices.Equal(got, c.want) {
+				t.Errorf("warnings = %q, want %q", got, c.want)
+			}
+		})
+	}
+}
