@@ -53,6 +53,9 @@ func (in *alertInbox) wantMessage(pattern string) {
 		for len(in.messages) > 0 {
 			got := in.messages[0]
 			in.messages = in.messages[1:]
+			if strings.Contains(got, "The check ") { // the findings of the shared mesh depend on earlier tests
+				continue
+			}
 			if regexp.MustCompile("(?s)" + pattern).MatchString(got) {
 				in.t.Log(got)
 				return true

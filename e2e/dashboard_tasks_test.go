@@ -183,8 +183,8 @@ func (d dailyTasks) operate() {
 	d.t.Log("scale, restart, read logs and run a job")
 	for _, replicas := range []string{"0", "1"} {
 		d.open("/journal/scale")
-		d.do(chromedp.SetValue(chromedp.ID("replicas"), replicas))
-		d.follow("form.row button")
+		d.do(chromedp.SetValue(chromedp.ID("field-replicas"), replicas))
+		d.follow("#review")
 		d.confirm()
 	}
 	d.open("/journal/restart")

@@ -71,7 +71,7 @@ func TestLongInvitedPersonScalesAndStopsAnApplication(t *testing.T) {
 	d.do(chromedp.Navigate(origin + "/modules/rota"))
 	d.fill("name", "robin", "password", password)
 	d.follow("#sign-in")
-	d.follow(`a[href$="/processes"]`)
+	d.follow(`a[href$="/scale"]`)
 	d.do(chromedp.SetValue(chromedp.ID("field-count-worker"), "2"))
 	d.review()
 	d.awaitSuccess()

@@ -67,8 +67,10 @@ func TestLongCopyFilesInAndOut(t *testing.T) {
 	undo := p.wantOutput("mesh cp in album:/data/photos --overwrite", 0, "to undo: (.*)")
 	const read = "mesh exec album -- cat /data/photos/a"
 	p.wantOutput(read, 0, "^first\n$")
+	p.run("mesh exec album -- sh -c 'echo later >/data/photos/sub/new'")
 	p.run("%s -y", undo)
 	p.wantOutput(read, 0, "edited")
+	p.wantOutput("mesh exec album -- cat /data/photos/sub/new", 0, "later")
 	p.wantOutput("mesh cp in/a album:/data/photos --overwrite --no-backup", 0, `replaced: 1\)\n$`)
 
 	outside := t.TempDir()
@@ -100,6 +102,12 @@ func TestLongCopyReachesAKeptFile(t *testing.T) {
 	p.wantOutput(upload, 1, "mesh stop tally")
 	p.run("mesh stop tally -y; %s; mesh start tally -y", upload)
 	p.wantOutput("mesh exec tally -- cat /usr/state", 0, "third")
+
+	p.run("mesh volume add tally /usr/uploads -y; mesh deploy tally -y")
+	p.run("touch -d 2020-01-01 state; mesh cp state tally:/usr/uploads/")
+	p.wantOutput("mesh exec tally -- cat /usr/uploads/state", 0, "third")
+	p.run("mesh config set tally ROUND=2 --deploy -y")
+	p.wantOutput("mesh exec tally -- cat /usr/uploads/state", 0, "third")
 }
 
 func TestLongTrialRestoreAndCopyToAnotherModule(t *testing.T) {

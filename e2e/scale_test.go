@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -114,8 +113,9 @@ func addLedgerVolume(t *testing.T, file string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	worker := slices.IndexFunc(module.Resources, func(r schema.Resource) bool { return r.ID == "worker" })
-	module.Resources[worker].Mounts = []schema.Mount{{Volume: "jobs", Target: "/tmp/jobs"}}
+	module.Resources = append(module.Resources, schema.Resource{
+		ID: "worker", Type: schema.TypeContainer, Artifact: "server", Mounts: []schema.Mount{{Volume: "jobs", Target: "/tmp/jobs"}},
+	})
 	if text, err = json.Marshal(module); err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 func BenchmarkRunners(b *testing.B) {
 	baseline, current := installRelease(b, testenv.Version4), installCurrent(b)
 	b.Run("EditedPage", func(b *testing.B) { benchmarkEditedPage(b, baseline, current, wholeCommand) })
+	b.Run("CachedFiles", func(b *testing.B) { benchmarkCachedFiles(b, baseline, current) })
 	for _, m := range []*mesh{baseline, current} {
 		if _, failures := m.runOnAllSites(b, "launch"); len(failures) > 0 {
 			b.Fatalf("%d launches of %s failed, the first with: %v", len(failures), m.version, failures[0])
@@ -39,6 +40,7 @@ func benchmarkBuiltModules(b *testing.B, baseline, current *mesh) {
 		}
 	}
 	before, now := slices.Min(t[baseline.version]), slices.Min(t[current.version])
+	b.Logf("rounds: %v", map[string][]time.Duration(t))
 	b.ReportMetric(before.Seconds(), "s-"+baseline.version)
 	b.ReportMetric(now.Seconds(), "s-"+current.version)
 	reportRatio(b, "time", baseline, now.Seconds()/before.Seconds(), target)
@@ -80,7 +82,8 @@ func benchmarkIdleHosts(b *testing.B, baseline, current *mesh) {
 	memory := map[*mesh]float64{}
 	for m := range cpu {
 		cpu[m] += m.hostSeconds(b)
-		memory[m] = m.hostResidentMiB(b)
+		memory[m] = m.hostMiB(b, "VmRSS")
+		b.Logf("%s: %.2f s of CPU time, %.1f MiB, of which %.1f MiB are pages of files", m.version, cpu[m], memory[m], m.hostMiB(b, "RssFile"))
 		b.ReportMetric(1000*cpu[m]/float64(b.N), "ms-CPU-per-minute-"+m.version)
 		b.ReportMetric(memory[m], "MiB-"+m.version)
 	}
@@ -115,8 +118,8 @@ func (m *mesh) hostSeconds(b *testing.B) (seconds float64) {
 	return seconds
 }
 
-func (m *mesh) hostResidentMiB(b *testing.B) float64 {
-	_, rest, _ := strings.Cut(m.readHostProcess(b, "status"), "VmRSS:")
+func (m *mesh) hostMiB(b *testing.B, field string) float64 {
+	_, rest, _ := strings.Cut(m.readHostProcess(b, "status"), field+":")
 	kib, err := strconv.ParseFloat(strings.Fields(rest)[0], 64)
 	must(b, err)
 	return kib / 1024

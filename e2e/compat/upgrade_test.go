@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
@@ -121,7 +123,15 @@ func keepOnlyApplicationAssignments(t *testing.T, export string) string {
 	state.Assignments = slices.DeleteFunc(state.Assignments, func(a schema.MeshAssignment) bool {
 		return !slices.Contains(applications, a.Module)
 	})
-	text, err := json.MarshalIndent(state, "", "  ")
+	state.Repositories = slices.DeleteFunc(state.Repositories, func(r schema.MeshRepository) bool {
+		return strings.HasSuffix(r.URL, "/mesh.git") // only earlier releases export Mesh's own source
+	})
+	// Earlier releases export only these fields, and omit some lists while they are empty.
+	text, err := schema.Mesh{
+		Repositories: state.Repositories, Nodes: state.Nodes, Assignments: state.Assignments, Placements: state.Placements, Suspended: state.Suspended,
+		Environments: state.Environments, Pools: state.Pools, Quotas: state.Quotas, Shares: state.Shares, SharedHosts: state.SharedHosts,
+		DefaultDomain: state.DefaultDomain, Domains: state.Domains, Stopped: state.Stopped, Counts: state.Counts, ACME: state.ACME,
+	}.Text()
 	must(t, err)
-	return string(text)
+	return regexp.MustCompile(`,\n  "[a-z-]+": \[\]`).ReplaceAllString(string(text), "")
 }

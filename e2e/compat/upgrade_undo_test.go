@@ -70,6 +70,16 @@ func TestUpgradeKeepsOperationsRestorePointsAndKeptPathsVersion4(t *testing.T) {
 	kept.runInContainer("echo unsaved >/srv/notes/first")
 	in.runMesh("backup", "restore", "kept", backup.id)
 	assertKept("after the restore")
+
+	t.Log("return to the release's host, beside containers that the current one has created")
+	containers = in.containerIDsAndStartTimes("kept", "deleted")
+	in.runMesh("unassign", "host", "--node", node)
+	in.runMesh("push", node)
+	in.awaitVersions(func(host, _ string) bool { return host == oldHost })
+	in.runMesh("push", node)
+	assertEqual(t, "containers after the host's rollback", in.containerIDsAndStartTimes("kept", "deleted"), containers)
+	kept.deployEdit("released host")
+	assertKept("after a deploy on the release's host")
 }
 
 // describeOperations returns a line for each of a module's operations, of which there must be some.

@@ -1,15 +1,12 @@
 package lab
 
 import (
-	"context"
-	"fmt"
 	"os"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/lab"
-	"github.com/mesh-control/mesh/internal/lab/labtest"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
@@ -40,13 +37,7 @@ func TestLongRentedMachines(t *testing.T) {
 }
 
 func rentMachines(t *testing.T) fleet {
-	labtest.SkipIfUnavailable(t)
-	l, err := lab.Up(t.Context(), lab.Config{Name: fmt.Sprintf("cloud-%d", os.Getpid()), Machines: 2, Checkout: "../..", Owned: true, Out: t.Output()})
-	f := fleet{TB: t, lab: l}
-	if l != nil {
-		t.Cleanup(func() { f.must(l.Down(context.Background())) })
-	}
-	f.must(err)
+	f := fleet{TB: t, lab: startOwnLab(t, "cloud", 2)}
 	f.m1, f.m2, f.git = f.machine("m1"), f.machine("m2"), f.machine("git")
 	f.operator = f.m1
 	for _, m := range []*lab.Machine{f.m1, f.m2} {

@@ -78,6 +78,18 @@ func setUpLab(ctx context.Context) (err error) {
 	return shared.Lab.InstallMesh(ctx)
 }
 
+// startOwnLab starts a lab without a mesh, and removes it after the test.
+func startOwnLab(t *testing.T, name string, machines int) *lab.Lab {
+	labtest.SkipIfUnavailable(t)
+	f := fleet{TB: t}
+	l, err := lab.Up(t.Context(), lab.Config{Name: fmt.Sprintf("%s-%d", name, os.Getpid()), Machines: machines, Checkout: "../..", Owned: true, Out: t.Output()})
+	if l != nil {
+		t.Cleanup(func() { f.must(l.Down(context.Background())) })
+	}
+	f.must(err)
+	return l
+}
+
 func (f fleet) machine(name string) *lab.Machine {
 	f.Helper()
 	m, err := f.lab.Machine(name)

@@ -27,7 +27,7 @@ const commandTimeout = 25 * time.Minute
 var shared labtest.Shared
 
 func TestMain(m *testing.M) {
-	labtest.Main(m, &shared, &recoveryLab, &repairLab, &setupLab, &serversLab, &pluginLab)
+	labtest.Main(m, &shared, &recoveryLab, &repairLab, &setupLab, &serversLab, &pluginLab, &firstUseLab)
 }
 
 // releaseURL is where the lab's git machine serves the release's files.
@@ -99,9 +99,26 @@ type machine struct {
 func labMachine(t testing.TB, name string) machine {
 	t.Helper()
 	shared.Require(t, commandTimeout, setUpLab)
-	m, err := shared.Lab.Machine(name)
+	return findMachine(t, shared.Lab, name)
+}
+
+func findMachine(t testing.TB, l *lab.Lab, name string) machine {
+	t.Helper()
+	m, err := l.Machine(name)
 	must(t, err)
 	return machine{m, t}
+}
+
+// startOwnLab starts a lab that ends with the test.
+func startOwnLab(t *testing.T, name string, machines int) *lab.Lab {
+	var own labtest.Shared
+	t.Cleanup(func() {
+		if own.Lab != nil {
+			must(t, own.Lab.Down(context.Background()))
+		}
+	})
+	own.Require(t, commandTimeout, func(ctx context.Context) error { return startLab(ctx, &own, name, machines) })
+	return own.Lab
 }
 
 func must(t testing.TB, err error) {

@@ -3,7 +3,6 @@
 package release
 
 import (
-	"context"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,7 +11,6 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/mesh-control/mesh/internal/lab"
-	"github.com/mesh-control/mesh/internal/lab/labtest"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
@@ -25,14 +23,7 @@ const (
 
 // TestSmallServerProtectsItself uses one machine with 2 GB of memory and 4 GB of free disk.
 func TestSmallServerProtectsItself(t *testing.T) {
-	var smallLab labtest.Shared
-	t.Cleanup(func() {
-		if smallLab.Lab != nil {
-			must(t, smallLab.Lab.Down(context.Background()))
-		}
-	})
-	smallLab.Require(t, commandTimeout, func(ctx context.Context) error { return startLab(ctx, &smallLab, "small", 1) })
-	server, err := smallLab.Lab.Machine("m1")
+	server, err := startOwnLab(t, "small", 1).Machine("m1")
 	must(t, err)
 	machine{server, t}.installSmallServer()
 	t.Run("Workers", func(t *testing.T) { machine{server, t}.startTooManyWorkers() })

@@ -23,18 +23,14 @@ type publicServers struct{ server, node, thirdNode, workstation, internet machin
 func setupMachines(t *testing.T) publicServers {
 	t.Helper()
 	setupLab.Require(t, commandTimeout, func(ctx context.Context) error { return startLab(ctx, &setupLab, "setup", 4) })
-	find := func(name string) machine {
-		m, err := setupLab.Lab.Machine(name)
-		must(t, err)
-		return machine{m, t}
-	}
+	find := func(name string) machine { return findMachine(t, setupLab.Lab, name) }
 	return publicServers{find("m1"), find("m2"), find("m4"), find("m3"), find("git")}
 }
 
-func (p publicServers) prepare(t *testing.T) {
+func (p publicServers) prepare(t *testing.T, servers ...machine) {
 	key := p.workstation.shell(`rm -rf /root/.ssh /root/.config/mesh /usr/local/bin/mesh-*
 mkdir -m 700 /root/.ssh; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519; cat /root/.ssh/id_ed25519.pub`)
-	for _, m := range []machine{p.server, p.node, p.thirdNode} {
+	for _, m := range servers {
 		must(t, m.EnableUFW(t.Context()))
 		m.installDebianPackages("openssh-server", "sudo")
 		m.shell(`umount /usr/src/mesh; rm /usr/local/bin/mesh /usr/local/bin/mesh-*
@@ -78,9 +74,10 @@ func (p publicServers) tutorial(page string) []string {
 }
 
 // setupCommand is the first tutorial's first command, with Pebble in place of Let's Encrypt.
-func (p publicServers) setupCommand() string {
-	return strings.TrimSpace(p.tutorial("tutorial.md")[0]) +
-		" --acme-directory https://" + p.internet.Address + ":14000/dir --acme-directory-ca /srv/pebble.pem"
+func (p publicServers) setupCommand() string { return p.withPebble(p.tutorial("tutorial.md")[0]) }
+
+func (p publicServers) withPebble(setup string) string {
+	return strings.TrimSpace(setup) + " --acme-directory https://" + p.internet.Address + ":14000/dir --acme-directory-ca /srv/pebble.pem"
 }
 
 // asUser prefixes a script of the workstation's user, who has no MESH_CONTEXT.

@@ -13,7 +13,8 @@ const throughSSH = "connecting through ssh"
 
 // TestSetUpPublicServer follows one user from three blank servers to a mesh. Each step builds on the earlier ones.
 func TestSetUpPublicServer(t *testing.T) {
-	setupMachines(t).prepare(t)
+	p := setupMachines(t)
+	p.prepare(t, p.server, p.node, p.thirdNode)
 	step := func(name string, test func(publicServers, *testing.T)) bool {
 		return t.Run(name, func(t *testing.T) { test(setupMachines(t), t) })
 	}
@@ -119,7 +120,8 @@ func (p publicServers) testGitOpsTutorial(t *testing.T) {
 }
 
 func (p publicServers) testLostToken(*testing.T) {
-	p.user("mesh operator token operator --out - | grep ssh", "your own token", "root@")
+	p.user("mesh operator token operator --out - >/dev/null")
+	p.user(`mesh operator token "$(mesh operator ls | grep -o '^root@[^ ]*')" --out - | grep ssh`, "your own token", "root@")
 	p.user("mesh setup root@"+p.server.Address+" --yes; mesh node ls", "has a valid token", "its context example.test")
 }
 
