@@ -109,10 +109,16 @@ func (s shop) transport(m *lab.Machine) *http.Transport {
 	}
 }
 
-// post sends one request. Its body cannot be rewound, so the transport never retries it.
+// post sends one request. The transport never repeats it.
 func post(transport *http.Transport, hostAndPath, body string) (string, error) {
 	client := http.Client{Transport: transport, Timeout: 30 * time.Second}
-	response, err := client.Post("https://"+hostAndPath, "text/plain", io.NopCloser(strings.NewReader(body)))
+	request, err := testenv.PostOnce(context.Background(), "https://"+hostAndPath, body)
+	if err != nil {
+		return "", err
+	}
+	request.Header.Set("Content-Type", "text/plain")
+	request.ContentLength = -1 // streams the body
+	response, err := client.Do(request)
 	if err != nil {
 		return "", err
 	}

@@ -163,9 +163,7 @@ func (n *node) client(http2 bool) *http.Transport {
 
 // post sends a request that the transport cannot repeat, and returns "STATUS BODY" or the error.
 func post(transport http.RoundTripper, body string) string {
-	request := must(http.NewRequest(http.MethodPost, shopURL, strings.NewReader(body)))
-	request.GetBody = nil
-	return summary(transport.RoundTrip(request))
+	return summary(transport.RoundTrip(must(testenv.PostOnce(context.Background(), shopURL, body))))
 }
 
 func summary(response *http.Response, err error) string {
