@@ -503,6 +503,20 @@ func TestJobForOtherRefIncludesCurrentManifest(t *testing.T) {
 	}
 }
 
+func TestRepositoryAddRejectsURLThatCannotBeFetched(t *testing.T) {
+	m := newMesh(t)
+	for url, problem := range map[string]string{
+		"git://git.example.org/shop.git":            "unsupported URL scheme",
+		"https://git.example.org/shop.git?ref=main": "query or fragment",
+		"https://token@git.example.org/shop.git":    "use https://git.example.org/shop.git",
+	} {
+		expectAPIError(m, api.RepositoryAdd, api.RepositoryAddIn{URL: url}, api.CodeInvalidInput, problem)
+	}
+	if all := mustCall(m, api.RepositoryList, api.None{}).Repositories; len(all) != 0 {
+		t.Errorf("repositories = %+v, want none", all)
+	}
+}
+
 // Watching one repository under two URLs would make each of its modules conflict with itself.
 func TestRepositoryAddRejectsEquivalentURL(t *testing.T) {
 	m := newMesh(t)

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -67,11 +66,18 @@ func (a *app) repoCommand() *cobra.Command {
 
 // addRepository adds a repository to the catalogue and prints the result of its first poll.
 func (a *app) addRepository(ctx context.Context, client *apiclient.Client, in api.RepositoryAddIn, typedName string) error {
-	if typedName != "" {
-		in = keepWatchedOptions(ctx, client, in)
-	}
-	if err := a.confirmRefChange(ctx, client, in); err != nil {
+	watched, err := a.findWatched(ctx, client, in.URL)
+	if err != nil {
 		return err
+	}
+	if watched != nil {
+		if typedName != "" { // a request that only confirms a takeover must not switch the repository to HEAD
+			in.Ref = cmp.Or(in.Ref, watched.Ref)
+			in.Watch = cmp.Or(in.Watch, watched.Watch)
+		}
+		if err := a.confirmRefChange(ctx, *watched, in); err != nil {
+			return err
+		}
 	}
 	added, err := api.RepositoryAdd.Do(ctx, client, in)
 	if err != nil {
@@ -99,18 +105,25 @@ func (a *app) addRepository(ctx context.Context, client *apiclient.Client, in ap
 	})
 }
 
-// confirmRefChange asks before a watched repository is switched to another ref.
-func (a *app) confirmRefChange(ctx context.Context, client *apiclient.Client, in api.RepositoryAddIn) error {
-	watched, err := launch.FindRepository(ctx, client, in.URL)
-	var problem *api.Error
+// findWatched returns nil if the repository is not watched, or if the operator may not see that.
+func (a *app) findWatched(ctx context.Context, client *apiclient.Client, url string) (*api.Repository, error) {
+	watched, err := launch.FindRepository(ctx, client, url)
 	switch {
-	case errors.As(err, &problem) && problem.Code == api.CodeNotFound:
+	case hasErrorCode(err, api.CodeNotFound):
+		return nil, nil
+	case hasErrorCode(err, api.CodeForbidden):
+		fmt.Fprintf(a.stderr, "warning: you lack permission to list repositories; if %s is already watched, this replaces its ref\n", url)
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	return &watched, nil
+}
+
+// confirmRefChange asks before a watched repository is switched to another ref.
+func (a *app) confirmRefChange(ctx context.Context, watched api.Repository, in api.RepositoryAddIn) error {
+	if watched.Ref == in.Ref {
 		return nil
-	case problem != nil && problem.Code == api.CodeForbidden:
-		fmt.Fprintf(a.stderr, "warning: you lack permission to list repositories; if %s is already watched, this replaces its ref\n", in.URL)
-		return nil
-	case err != nil || watched.Ref == in.Ref:
-		return err
 	}
 	const head = "the remote's HEAD"
 	from, to := cmp.Or(watched.Ref, head), cmp.Or(in.Ref, head)

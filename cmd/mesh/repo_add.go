@@ -124,10 +124,12 @@ func (a *app) ensureWatched(ctx context.Context, client *apiclient.Client, in ap
 		if in == (api.RepositoryAddIn{URL: in.URL}) {
 			return nil
 		}
-		in.Ref, in.Watch = cmp.Or(in.Ref, all.Repositories[i].Ref), cmp.Or(in.Watch, all.Repositories[i].Watch)
-	}
-	if err := a.confirmRefChange(ctx, client, in); err != nil {
-		return err
+		watched := all.Repositories[i]
+		in.Ref = cmp.Or(in.Ref, watched.Ref)
+		in.Watch = cmp.Or(in.Watch, watched.Watch)
+		if err := a.confirmRefChange(ctx, watched, in); err != nil {
+			return err
+		}
 	}
 	if _, err := api.RepositoryAdd.Do(ctx, client, in); err != nil {
 		return err

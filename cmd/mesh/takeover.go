@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -31,15 +30,4 @@ func (a *app) offerTakeovers(ctx context.Context, client *apiclient.Client, url,
 		fmt.Fprintf(a.stderr, "%s now comes from %s; deploy it with: mesh deploy %[1]s\n", m.Module, url)
 	}
 	return nil
-}
-
-// keepWatchedOptions completes a request that only confirms a takeover, so that it does not switch the repository to HEAD.
-func keepWatchedOptions(ctx context.Context, client *apiclient.Client, in api.RepositoryAddIn) api.RepositoryAddIn {
-	watched, err := launch.FindRepository(ctx, client, in.URL)
-	if err != nil {
-		return in // confirmRefChange reports it
-	}
-	in.Ref = cmp.Or(in.Ref, watched.Ref)
-	in.Watch = cmp.Or(in.Watch, watched.Watch)
-	return in
 }

@@ -29,6 +29,9 @@ func noCatalogueError() error {
 
 // AddRepository asks the catalogue to watch a repository, or changes the ref of one that is already watched.
 func AddRepository(ctx context.Context, tx pgx.Tx, in api.RepositoryAddIn) (api.Repository, error) {
+	if err := checkRepositoryURL(in.URL); err != nil {
+		return api.Repository{}, err
+	}
 	ready, err := hasTable(ctx, tx, sourcesTable)
 	if err != nil {
 		return api.Repository{}, err
@@ -60,6 +63,15 @@ func AddRepository(ctx context.Context, tx pgx.Tx, in api.RepositoryAddIn) (api.
 		return api.Repository{URL: in.URL, Ref: in.Ref, Watch: in.Watch, State: "new"}, err
 	}
 	return all[0], nil
+}
+
+// checkRepositoryURL refuses an address that the catalogue could store but never fetch, such as one with git://.
+func checkRepositoryURL(address string) error {
+	_, err := giturl.Parse(address)
+	if refusal, ok := errors.AsType[*giturl.Error](err); ok {
+		return &api.Error{Code: api.CodeInvalidInput, Message: refusal.Address + ": " + refusal.Problem, Remedy: refusal.Remedy}
+	}
+	return err
 }
 
 func repositoryURLs(known []api.Repository) []string {
