@@ -3,7 +3,6 @@ package appbackup
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -16,11 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-const (
-	actionDelete = "delete"
-	// deleteWithin is short, because a command that has been sent may still run after its run has ended.
-	deleteWithin = time.Minute
-)
+const actionDelete = "delete"
 
 func deletionMethods() []extension.Method {
 	onVolume := func(in api.VolumeRemoveIn) []extension.Resource {

@@ -40,10 +40,10 @@ func (r runner) sendDeletion(ctx context.Context, tx pgx.Tx, s *step) error {
 		s.State = api.StepSkipped
 		return s.Deleted.Forget(ctx, tx)
 	}
-	s.State, s.Node = api.StepRunning, order.Node
-	order.By, order.NotAfter, order.Key = r.By, r.c.Clock.Now().Add(deleteWithin), r.commandKey(*s)
-	if s.Command, err = r.c.Commands.Enqueue(ctx, tx, *order); err != nil {
-		return err
-	}
-	return s.Deleted.Announce(ctx, r.c, tx, r.By)
+	s.State = api.StepRunning
+	s.Node = order.Node
+	order.By = r.By
+	order.Key = r.commandKey(*s)
+	s.Command, err = s.Deleted.Send(ctx, r.c, tx, *order)
+	return err
 }

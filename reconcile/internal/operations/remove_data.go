@@ -22,8 +22,6 @@ import (
 )
 
 const (
-	// deleteWithin is short, because a command that has been sent may still run after a cancellation. An expired one is sent again.
-	deleteWithin   = time.Minute
 	deleteAttempts = 3 // that a host may fail
 	deletePause    = 3 * time.Second
 )
@@ -72,20 +70,20 @@ func (t *removalTask) sendDeletion(ctx context.Context, r *runner, d removal.Dat
 	if err != nil {
 		return err
 	}
-	if t.Deleting = true; order == nil {
+	t.Deleting = true
+	if order == nil {
 		r.note("skipped %s, whose node or provider has left the mesh", d)
 		return nil
 	}
-	if r.Message = "deleting " + d.String(); r.Clock.Now().Before(t.Current.RetryAt) {
+	r.Message = "deleting " + d.String()
+	if r.Clock.Now().Before(t.Current.RetryAt) {
 		return errWaiting
 	}
-	order.By, order.NotAfter = r.By, r.Clock.Now().Add(deleteWithin)
+	order.By = r.By
 	order.Key = fmt.Sprintf("%s:%d:%d.%d", workKind, r.ID, r.Created.UnixMicro(), r.Revision) // the result wakes the operation
 	err = r.commit(ctx, func(tx pgx.Tx) (err error) {
-		if t.Current.Command, err = r.Context.Commands.Enqueue(ctx, tx, *order); err != nil {
-			return err
-		}
-		return d.Announce(ctx, r.Context, tx, r.By)
+		t.Current.Command, err = d.Send(ctx, r.Context, tx, *order)
+		return err
 	})
 	return cmp.Or(err, errWaiting)
 }
@@ -137,7 +135,7 @@ func (t *removalTask) awaitDeletion(ctx context.Context, r *runner, d removal.Da
 		return r.wait(fmt.Sprintf("waiting for node %s to report its volume %s as deleted", d.Node, d.Name))
 	case sent.State == command.StateSucceeded, wasMissing:
 		return nil
-	case sent.State != command.StateFailed:
+	case sent.State != command.StateFailed: // it has expired, and is sent again
 		t.Current.Command = ""
 	case t.Current.Failures+1 < deleteAttempts:
 		t.Current = deletion{Failures: t.Current.Failures + 1, RetryAt: r.Clock.Now().Add(deletePause)}

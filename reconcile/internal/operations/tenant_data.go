@@ -135,7 +135,7 @@ func (r tenantRunner) sendCommands(ctx context.Context, tx pgx.Tx, m *tenantModu
 		}
 	}
 	for _, order := range orders {
-		order.By, order.NotAfter = by, r.Clock.Now().Add(deleteWithin)
+		order.By, order.NotAfter = by, r.Clock.Now().Add(removal.SendWithin)
 		if order.Kind == command.PruneModule.Name {
 			order.NotAfter = r.Clock.Now().Add(command.PruneModuleWindow)
 		}

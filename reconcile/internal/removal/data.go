@@ -3,6 +3,7 @@ package removal
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -74,6 +75,19 @@ func (d Data) DeleteCommand(ctx context.Context, q extension.Queryer, mesh compo
 		return &extension.Command{Node: d.Node, Kind: command.RemoveVolume.Name, Payload: command.RemoveVolumeIn{Module: d.Module, Name: d.Name}}, nil
 	}
 	return &extension.Command{Node: d.Node, Kind: command.RemoveProject.Name, Payload: command.ModuleIn{Module: d.Module}}, nil
+}
+
+// SendWithin is short, because a command that has been sent may still run after its operation was cancelled.
+const SendWithin = time.Minute
+
+// Send enqueues the result of [Data.DeleteCommand] with its deadline, announces it, and returns the command's ID.
+func (d Data) Send(ctx context.Context, c *extension.Context, tx pgx.Tx, order extension.Command) (string, error) {
+	order.NotAfter = c.Clock.Now().Add(SendWithin)
+	id, err := c.Commands.Enqueue(ctx, tx, order)
+	if err != nil {
+		return "", err
+	}
+	return id, d.Announce(ctx, c, tx, order.By)
 }
 
 // Announce publishes the event for a deletion that has been sent. Only volumes have one.
