@@ -131,7 +131,7 @@ func TestEveryViewShowsTheSameVerdict(t *testing.T) {
 	m.run("status", "web").wantStdout("web: ok, 1/1 ready")
 	m.run("doctor").wantExit(exitDone)
 
-	const killed = "ran out of memory (limits.memory is 16 MiB); restarted 9 times"
+	const killed = "ran out of memory (limits.memory is 16MiB); restarted 9 times"
 	const verdict = "1 of 1 replicas ready: failing on n1: web/run: " + killed
 	oom := schema.Fault{Reason: schema.FaultOutOfMemory, ExitCode: new(137), MemoryLimit: 16 << 20}
 	m.report(func(r *schema.Report, _ schema.Declaration) { setFault(r, "web", "running", killed, oom) })

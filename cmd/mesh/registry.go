@@ -88,7 +88,7 @@ func describeCopyStatus(r api.Registry) string {
 
 // formatBytes formats a size in decimal units.
 func formatBytes(bytes int64) string {
-	return units.CustomSize("%.4g %s", float64(bytes), 1000, []string{"B", "kB", "MB", "GB", "TB", "PB"})
+	return units.HumanSize(float64(bytes))
 }
 
 const targetRegistryHelp = "Set --to to the node that runs the target registry, or to \"foundation\" for the registry that\nmesh-genesis installed."

@@ -29,9 +29,9 @@ func TestRetainPlansConfirmsAndDeletes(t *testing.T) {
 	}
 	m.run("registry", "retain", "--keep", "0").wantExit(exitUsage).wantStderr("--keep 0: must be at least 1")
 	m.run("registry", "retain").wantExit(exitDone).
-		wantStdout("the registry has no unused content", "0 to delete (0 B), 0 in the grace period, 15 retained", "nothing to delete")
+		wantStdout("the registry has no unused content", "0 to delete (0B), 0 in the grace period, 15 retained", "nothing to delete")
 	m.run("registry", "retain", "--keep", "1").wantExit(exitDone).
-		wantStdout("modules/web ", "4 current, 8 young", "0 to delete (0 B), 10 in the grace period, 5 retained", "the next grace period ends on")
+		wantStdout("modules/web ", "4 current, 8 young", "0 to delete (0B), 10 in the grace period, 5 retained", "the next grace period ends on")
 
 	all := []string{"registry", "retain", "--keep", "1", "--grace", "0"}
 	m.run(all...).wantExit(exitUsage).wantStdout("10 to delete").wantStderr("cannot ask for confirmation")
@@ -40,8 +40,8 @@ func TestRetainPlansConfirmsAndDeletes(t *testing.T) {
 	if plan.State != api.RetentionPlanned || len(plan.Plan.Items) != 10 || plan.AskedBy != "anna" {
 		t.Errorf("plan = %+v, want 10 planned items requested by anna", plan)
 	}
-	m.run(append(all, "-y")...).wantExit(exitDone).wantStdout("10 to delete", "10 deleted, ", " kB freed")
-	m.run(append(all, "--plan", "--exit-code")...).wantExit(exitDone).wantStdout("0 to delete (0 B), 0 in the grace period, 5 retained")
+	m.run(append(all, "-y")...).wantExit(exitDone).wantStdout("10 to delete", "10 deleted, ", "kB freed")
+	m.run(append(all, "--plan", "--exit-code")...).wantExit(exitDone).wantStdout("0 to delete (0B), 0 in the grace period, 5 retained")
 	if err := reconciletest.Pull(t.Context(), client, "web", digests[2]); err != nil {
 		t.Error(err)
 	}
@@ -77,7 +77,7 @@ func TestRetainReportsResult(t *testing.T) {
 		}).run("registry", "retain", "-y")
 	}
 	runRetain(func(r *api.Retention) { r.State = api.RetentionDone }).wantExit(exitDone).
-		wantStdout("7 to delete (3.4 GB)", "7 deleted\n", "without -m").
+		wantStdout("7 to delete (3.4GB)", "7 deleted\n", "without -m").
 		wantStderr("reading the registry", "deleting  3 of 7", "waiting: reach registry: connection refused")
 	runRetain(func(r *api.Retention) {
 		r.State, r.Deleted, r.Failed, r.Trouble = api.RetentionDone, 6, 1, "403 Forbidden"
@@ -88,7 +88,7 @@ func TestRetainReportsResult(t *testing.T) {
 }
 
 func TestFormatBytes(t *testing.T) {
-	for bytes, want := range map[int64]string{0: "0 B", 999_600: "999.6 kB", 999_999: "1000 kB", 3_400_000_000: "3.4 GB"} {
+	for bytes, want := range map[int64]string{0: "0B", 999_600: "999.6kB", 999_999: "1000kB", 3_400_000_000: "3.4GB"} {
 		if got := formatBytes(bytes); got != want {
 			t.Errorf("formatBytes(%d) = %q, want %q", bytes, got, want)
 		}

@@ -42,7 +42,7 @@ func (v runState) exitFault() schema.Fault {
 func (v runState) describeExit() string {
 	switch {
 	case v.outOfMemory && v.memoryLimit > 0:
-		return "ran out of memory (limits.memory is " + units.CustomSize("%.4g %s", float64(v.memoryLimit), 1024, []string{"B", "KiB", "MiB", "GiB", "TiB"}) + ")"
+		return "ran out of memory (limits.memory is " + units.BytesSize(float64(v.memoryLimit)) + ")"
 	case v.outOfMemory:
 		return "ran out of memory (the node has too little, and limits.memory is not set)"
 	case v.exitCode != nil:

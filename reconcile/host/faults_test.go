@@ -17,7 +17,7 @@ import (
 
 const (
 	smallMemoryLimit = 32 << 20
-	outOfMemory      = "ran out of memory (limits.memory is 32 MiB)"
+	outOfMemory      = "ran out of memory (limits.memory is 32MiB)"
 )
 
 // awaitReport returns the first report that satisfies ok.

@@ -41,7 +41,7 @@ const (
 type chart struct {
 	Title       string
 	Now         *meter
-	Amount      string // such as "3.1 GiB of 8 GiB"
+	Amount      string // such as "3.1GiB of 8GiB"
 	Peak        int    // percent
 	Curve, Area string // SVG paths; empty without measurements
 	Start       string // label of the time axis

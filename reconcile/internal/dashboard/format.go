@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/docker/go-units"
+
 	"github.com/mesh-control/mesh/internal/termtext"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -133,16 +135,7 @@ func formatDuration(d time.Duration) string {
 	return strings.NewReplacer("h", "h ", "m", "m ").Replace(d.Round(time.Second).String())
 }
 
-func formatBytes(n int64) string {
-	value, units := float64(n), []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
-	for value >= 1024 && len(units) > 1 {
-		value, units = value/1024, units[1:]
-	}
-	if value >= 100 {
-		return fmt.Sprintf("%.0f %s", value, units[0])
-	}
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + units[0]
-}
+func formatBytes(n int64) string { return units.BytesSize(float64(n)) }
 
 func formatCores(thousandths int64) string {
 	if thousandths%1000 == 0 {
