@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
-	"strings"
 	"sync"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/langversion"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/schema"
@@ -137,12 +135,12 @@ func (all ownToolchains) OwnVersion(ctx context.Context, _, language string) (st
 	if own == nil {
 		return "", fmt.Errorf("this builder has no toolchain for %.40q", language)
 	}
-	c, contained := own.(*toolchain.Container)
-	if contained && strings.HasPrefix(c.Image, langversion.Image(language, "")) {
+	if isOfficialImage(own, language) {
 		return "", nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, toolchainLookupTimeout)
 	defer cancel()
+	c, contained := own.(*toolchain.Container)
 	if !contained {
 		return own.Version(ctx)
 	}

@@ -60,9 +60,7 @@ func (r *buildRun) chooseToolchain(ctx context.Context, name, language string, o
 	if err != nil {
 		return bundleToolchain{}, err
 	}
-	c, contained := r.builder.Toolchains[language].(*toolchain.Container)
-	isOfficial := contained && strings.HasPrefix(c.Image, langversion.Image(language, ""))
-	if !isOfficial || r.module.Artifacts[name].DefaultVersion == "" {
+	if !isOfficialImage(r.builder.Toolchains[language], language) || r.module.Artifacts[name].DefaultVersion == "" {
 		if own.version == "" {
 			if own, err = r.ownToolchain(ctx, language); err != nil {
 				return own, err
@@ -72,6 +70,7 @@ func (r *buildRun) chooseToolchain(ctx context.Context, name, language string, o
 			return own, nil
 		}
 	}
+	c, contained := r.builder.Toolchains[language].(*toolchain.Container)
 	if !contained {
 		return own, fault.Failed(ReasonNoToolchain, "install that version, or start the builder with --toolchain container",
 			"bundle %s needs a release of %s %s that this builder lacks: it has %s", name, language, tag, own.version)
@@ -81,6 +80,12 @@ func (r *buildRun) chooseToolchain(ctx context.Context, name, language string, o
 		return own, fault.Failed(ReasonNoToolchain, remedyImportToolchain+image, "bundle %s needs %s %s: %w", name, language, tag, err)
 	}
 	return bundleToolchain{c, recipe.ProjectToolchain(image)}, nil
+}
+
+// isOfficialImage reports whether a toolchain is some version of the language's official image.
+func isOfficialImage(t toolchain.Toolchain, language string) bool {
+	c, contained := t.(*toolchain.Container)
+	return contained && strings.HasPrefix(c.Image, langversion.Image(language, ""))
 }
 
 const remedyImportToolchain = "if the builder cannot pull that image, supply it with mesh registry import FILE "

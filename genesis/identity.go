@@ -14,13 +14,13 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
 const (
-	// installerOperator is the installer's own identity in a running mesh. It expires, so it never counts as the last administrator.
-	installerOperator = "installer@mesh-genesis"
+	// installerLifetime makes the installer's identity expire, so that it never counts as the last administrator.
 	installerLifetime = 24 * time.Hour
 	registerTimeout   = 20 * time.Second
 )
@@ -50,10 +50,10 @@ func (in *Installer) registerIdentity(ctx context.Context) error {
 	own := in.clientContext()
 	own.Token = cmp.Or(in.ownToken, rand.Text()+rand.Text())
 	err = pool.Tx(ctx, func(tx pgx.Tx) error {
-		if err := extension.PutOperator(ctx, tx, installerOperator, own.Token); err != nil {
+		if err := extension.PutOperator(ctx, tx, api.InstallerOperator, own.Token); err != nil {
 			return err
 		}
-		return extension.SetOperatorExpiry(ctx, tx, installerOperator, time.Now().Add(installerLifetime))
+		return extension.SetOperatorExpiry(ctx, tx, api.InstallerOperator, time.Now().Add(installerLifetime))
 	})
 	if err != nil {
 		return fmt.Errorf("register the installer as an operator: %w", err)

@@ -75,7 +75,7 @@ func (r *Restorer) printOperators(ctx context.Context) {
 
 func activeOperators(operators []api.Operator, now time.Time) (names []string) {
 	for _, o := range operators {
-		if o.Name != installerOperator && (o.Expires.IsZero() || o.Expires.After(now)) {
+		if o.Name != api.InstallerOperator && (o.Expires.IsZero() || o.Expires.After(now)) {
 			names = append(names, o.Name)
 		}
 	}

@@ -35,8 +35,8 @@ type workflowJob struct {
 }
 
 func TestLongPullRequestTutorialAndWorkflows(t *testing.T) {
-	requireSOPS(t)
-	requireGoProgram(t, "filippo.io/age/cmd/age-keygen", "v1.3.2")
+	testenv.RequireSOPS(t)
+	testenv.RequireGoProgram(t, "filippo.io/age/cmd/age-keygen", "v1.3.2")
 	m := newGitMesh(t)
 	m.writeApp("", "news", "", "") // the first tutorial's repository, with an image that needs no BuildKit
 	m.repo.Write("Dockerfile", "")

@@ -5,53 +5,16 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"os/exec"
-	"path"
 	"path/filepath"
 	"reflect"
 	"regexp"
 	"strings"
 	"testing"
 
-	"filippo.io/age"
-
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
-
-// requireGoProgram puts a program in PATH. If there is none, it builds the package, once for each user.
-func requireGoProgram(t *testing.T, pkg, version string) {
-	t.Helper()
-	if _, err := exec.LookPath(path.Base(pkg)); err == nil {
-		return
-	}
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := filepath.Join(cache, "mesh", path.Base(pkg)+"-"+version)
-	t.Setenv("PATH", os.Getenv("PATH")+string(os.PathListSeparator)+dir)
-	if _, err := exec.LookPath(path.Base(pkg)); err == nil {
-		return
-	}
-	install := exec.CommandContext(t.Context(), "go", "install", pkg+"@"+version)
-	install.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0")
-	if out, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", pkg, err, out)
-	}
-}
-
-func requireSOPS(t *testing.T) { requireGoProgram(t, "github.com/getsops/sops/v3/cmd/sops", "v3.13.1") }
-
-// useNewAgeKey gives sops a new key, in place of any earlier one.
-func useNewAgeKey(t *testing.T) {
-	key, err := age.GenerateX25519Identity()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("SOPS_AGE_KEY", key.String())
-	t.Setenv("SOPS_AGE_RECIPIENTS", key.Recipient().String())
-}
 
 func (m *gitMesh) writeEncrypted(name, plaintext string) string {
 	m.repo.Write(name, plaintext)
@@ -62,8 +25,8 @@ func (m *gitMesh) writeEncrypted(name, plaintext string) string {
 }
 
 func TestLongSOPSValuesArriveByteForByte(t *testing.T) {
-	requireSOPS(t)
-	useNewAgeKey(t)
+	testenv.RequireSOPS(t)
+	testenv.UseNewAgeKey(t)
 	m := newGitMesh(t)
 	const odd = ` "q" 'r' $HOME ${x} \t #=<ü>& ` + secretValue + " "
 	key := newPublicKey(t)
@@ -89,7 +52,7 @@ func TestLongSOPSValuesArriveByteForByte(t *testing.T) {
 		prepare func(*testing.T)
 		cause   string
 	}{
-		"wrong key":         {useNewAgeKey, "none of your keys can decrypt it"},
+		"wrong key":         {testenv.UseNewAgeKey, "none of your keys can decrypt it"},
 		"missing sops":      {func(t *testing.T) { t.Setenv("PATH", t.TempDir()) }, "sops is not in PATH"},
 		"edited ciphertext": {edit(`(ENV_ODD=.*?data:)`, "${1}AAAA"), "changed without sops"},
 		"deleted line":      {edit(`ENV_NUMBER=.*\n`, ""), "changed without sops"},
@@ -117,15 +80,15 @@ func TestLongSOPSValuesArriveByteForByte(t *testing.T) {
 	}
 
 	m.writeEncrypted("a.env", "ENV_KEY=rotated\n")
-	useNewAgeKey(t)
+	testenv.UseNewAgeKey(t)
 	m.mustRun("apply --behind -y").wantStdout("the mesh matches")
 	commit := m.repo.Commit("Change only an encrypted file")
 	m.mustRun("apply --behind --dry-run").wantStdout(shortID(commit), "0 to add, 1 to change, 2 to remove")
 }
 
 func TestLongRepositoryAndKeyRecreateTheMesh(t *testing.T) {
-	requireSOPS(t)
-	useNewAgeKey(t)
+	testenv.RequireSOPS(t)
+	testenv.UseNewAgeKey(t)
 	capabilities := []string{schema.CapabilityWrittenFiles, schema.CapabilityCopies, schema.CapabilityPasswords}
 	first := newGitMesh(t, capabilities...)
 	url := first.repo.URL()

@@ -2,6 +2,9 @@ package api
 
 import "time"
 
+// InstallerOperator is the identity with which mesh-genesis calls a running mesh. No person has its token.
+const InstallerOperator = "installer@mesh-genesis"
+
 // Operator is a person or program that may call the controller.
 type Operator struct {
 	Name    string    `json:"name"`    // name of the operator

@@ -10,9 +10,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// installerOperator is the identity with which mesh-genesis calls a running mesh. No person has its token.
-const installerOperator = "installer@mesh-genesis"
-
 // formerIdentitySQL selects the operator that was installed with the mesh, and so has permissions without a role, if its last action
 // was to create the operator $1. That is how mesh setup hands over to a workstation.
 const formerIdentitySQL = `
@@ -32,7 +29,7 @@ func countOtherApprovers(ctx context.Context, tx pgx.Tx, iam extension.IAM, requ
 			return 0, err
 		}
 	}
-	excluded = append(excluded, requester, installerOperator)
+	excluded = append(excluded, requester, api.InstallerOperator)
 	others := slices.DeleteFunc(approvers, func(name string) bool { return slices.Contains(excluded, name) })
 	return len(others), nil
 }
