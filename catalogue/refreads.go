@@ -158,5 +158,8 @@ func describeModule(files *git.Files, file moduleFile) (refread.Module, error) {
 			inlined.Data = data
 		}
 	}
-	return module, nil
+	if module.Document.Procfile == nil {
+		return module, nil
+	}
+	return expandProcfile(files, module)
 }

@@ -52,8 +52,12 @@ func summarizeRefPlan(plan api.RefPlan) string {
 	if len(plan.Problems) > 0 {
 		return pluralize(len(plan.Problems), "error")
 	}
-	return fmt.Sprintf("%s to build, %s in mesh.json, %s to release on %s", pluralize(len(plan.Builds), "module"),
+	summary := fmt.Sprintf("%s to build, %s in mesh.json, %s to release on %s", pluralize(len(plan.Builds), "module"),
 		pluralize(countStateChanges(plan), "difference"), pluralize(len(plan.Releases), "module"), pluralize(len(plan.Nodes), "node"))
+	if len(plan.Removals) > 0 {
+		summary += ", which removes " + pluralize(len(plan.Removals), "module") + " from nodes"
+	}
+	return summary
 }
 
 func (a *app) printRefPlan(plan api.RefPlan, prune bool) {
@@ -74,7 +78,14 @@ func (a *app) printRefPlan(plan api.RefPlan, prune bool) {
 		a.printMeshJSONChanges(*plan.State, prune)
 	}
 	for _, module := range slices.Sorted(maps.Keys(plan.Releases)) {
-		fmt.Fprintf(a.stdout, "release %s on %s\n", module, shortlist.Join(plan.Releases[module], ", ", listedNodes))
+		leaving := plan.Removals[module]
+		staying := slices.DeleteFunc(slices.Clone(plan.Releases[module]), func(node string) bool { return slices.Contains(leaving, node) })
+		if len(staying) > 0 {
+			fmt.Fprintf(a.stdout, "release %s on %s\n", module, shortlist.Join(staying, ", ", listedNodes))
+		}
+		if len(leaving) > 0 {
+			fmt.Fprintf(a.stdout, "remove %s from %s\n", module, shortlist.Join(leaving, ", ", listedNodes))
+		}
 	}
 	var groups nodeGroups
 	for _, node := range plan.Nodes {

@@ -56,7 +56,7 @@ func TestPlanRef(t *testing.T) {
 	shown := viewer.run("plan", "--ref", "pr", "--exit-code").wantExit(exitBehind).
 		wantStdout("build: blog\n", "+ assignment  blog@n2", "new value from a.env#KEY", "release blog on n2", "release shop on n1", "(new build)", "job blog/migrate")
 	t.Log(shown.stdout)
-	viewer.mustRun("plan --ref refs/heads/pr --prune").wantStdout("- remove    container shop/run")
+	viewer.mustRun("plan --ref refs/heads/pr --prune").wantStdout("- remove    container shop/run", "remove shop from n1\n", "removes 2 modules from nodes")
 	parts := strings.Split(viewer.mustRun("plan --ref pr -o markdown").stdout, "\n`````")
 	if len(parts) != 3 || !strings.Contains(parts[1], subject) || strings.Contains(parts[0]+parts[2], "@all") {
 		t.Errorf("Markdown, split at its fences = %q, want the subject only between them", parts)
@@ -87,6 +87,34 @@ func TestPlanRef(t *testing.T) {
 	}
 	if after := m.desiredState(); after != before {
 		t.Errorf("desired state after the plans:\n%swant:\n%s", after, before)
+	}
+}
+
+func TestPlanRefShowsTheChangesOfAModuleWithAProcfile(t *testing.T) {
+	m := newGitMesh(t)
+	write := func(env, lines string) {
+		m.repo.Write("shop/Procfile", lines)
+		m.repo.Write("shop/module.json", `{"name": "shop", "procfile": {"file": "Procfile"},
+			"artifacts": {"app": {"kind": "upstream", "reference": "`+m.host+`/app:1"}},
+			"resources": [{"id": "server", "type": "container", "artifact": "app", "env": {`+env+`}}]}`)
+	}
+	write("", "web: serve\nclock: tick\n")
+	m.repo.Commit("Add the shop")
+	m.mustRun("repo add "+m.repo.URL(), "build --behind", "assign shop --node n1", "push --behind -y")
+
+	write("", "web: serve\n\nnot a process\n")
+	m.propose("Break the Procfile")
+	m.run("plan", "--ref", "pr").wantExit(exitFailed).wantStdout("line 3 of the Procfile")
+
+	write(`"THEME": "dark"`, "web: serve\r\nworker: work\r\n")
+	m.propose("Replace the clock")
+	m.mustRun("plan --ref pr").wantStdout("THEME", "- remove    container shop/clock", "+ create    container shop/worker")
+	planned := decodeOutput[api.RefPlan](m.mustRun("plan --ref pr -o json"))
+	m.repo.Commit("Replace the clock")
+	m.mustRun("build --behind")
+	merged := decodeOutput[api.PlanOut](m.mustRun("plan n1 -o json"))
+	if got, want := planned.Nodes[0].Changes, merged.Nodes[0].Changes; !reflect.DeepEqual(got, want) || len(planned.Estimated) > 0 {
+		t.Errorf("planned changes = %+v, estimated for %q; want exactly %+v", got, planned.Estimated, want)
 	}
 }
 

@@ -21,9 +21,10 @@ type RefPlan struct {
 	Problems []string `json:"problems,omitempty"`
 	Builds   []string `json:"builds,omitempty"`  // modules to build
 	Removed  []string `json:"removed,omitempty"` // modules that lose their source, but keep running
-	// Estimated lists the modules whose resources only a build can determine, such as those with a Procfile or a VM.
+	// Estimated lists the modules whose resources only a build can determine, such as those with a VM.
 	Estimated []string            `json:"estimated,omitempty"`
 	State     *StateOut           `json:"state,omitempty"`    // the plan of the mesh.json, if the repository has the watched one
 	Releases  map[string][]string `json:"releases,omitempty"` // by module, the nodes on which a push would change it
+	Removals  map[string][]string `json:"removals,omitempty"` // the part of Releases in which the module leaves the node
 	Nodes     []NodePlan          `json:"nodes,omitempty"`    // without hashes, because they cannot be pushed
 }

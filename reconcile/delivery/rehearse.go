@@ -15,37 +15,39 @@ import (
 // maxRehearsalRounds ends the compositions of nodes that keep invalidating each other.
 const maxRehearsalRounds = 8
 
-// Rehearse composes the nodes that tx has invalidated, and returns the plan of a push, with the nodes of each changed module.
+// Rehearse composes the nodes that tx has invalidated, and adds the nodes, releases and removals of a push to plan.
 // sections has an entry for each node. The caller must roll tx back.
-func (d *Delivery) Rehearse(
-	ctx context.Context, c *extension.Context, tx pgx.Tx, sections map[string]extension.Section,
-) (plans []api.NodePlan, changed map[string][]string, _ error) {
+func (d *Delivery) Rehearse(ctx context.Context, c *extension.Context, tx pgx.Tx, sections map[string]extension.Section, plan *api.RefPlan) error {
 	nodes := slices.Sorted(maps.Keys(sections))
 	stale, err := work.Pending(ctx, tx, work.Filter{Kinds: map[string][]string{extension.ComposeKind: nodes}})
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	for round := 0; len(stale) > 0 && round < maxRehearsalRounds; round++ {
 		if stale, err = d.composeNow(ctx, c, tx, sections, stale); err != nil {
-			return nil, nil, err
+			return err
 		}
 	}
 	// Releases in progress will have ended by the time of the push, so they hold nothing back.
 	planner := &pushPlanner{q: tx, reviews: true}
-	changed = map[string][]string{}
+	plan.Releases = map[string][]string{}
+	plan.Removals = map[string][]string{}
 	for batch := range slices.Chunk(nodes, batchSize) {
 		planned, err := planner.planBatch(ctx, batch, true)
 		if err != nil {
-			return nil, nil, err
+			return err
 		}
 		for _, node := range planned {
-			plans = append(plans, node.plan)
+			plan.Nodes = append(plan.Nodes, node.plan)
 			for _, module := range node.reviewed.Changed {
-				changed[module] = append(changed[module], node.plan.Node)
+				plan.Releases[module] = append(plan.Releases[module], node.plan.Node)
+				if !node.reviewed.Next.Outline.Has(module) {
+					plan.Removals[module] = append(plan.Removals[module], node.plan.Node)
+				}
 			}
 		}
 	}
-	return plans, changed, nil
+	return nil
 }
 
 // composeNow does the work of the node.compose reconciler in tx, and returns the nodes that this invalidates.

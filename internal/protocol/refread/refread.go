@@ -26,10 +26,12 @@ type Result struct {
 	Encrypted map[string][]byte `json:"encrypted,omitempty"`
 }
 
-// Module is a valid module, with its Compose file expanded and the files of its containers inlined.
+// Module is a valid module, with its Compose file and Procfile expanded, and the files of its containers inlined.
 type Module struct {
 	Path     string               `json:"path"`
 	Tree     string               `json:"tree"`
 	Document schema.Module        `json:"document"`
 	Compose  *schema.BuiltCompose `json:"compose,omitempty"`
+	// Estimated is set if only a builder can tell what the Procfile adds to the resources.
+	Estimated bool `json:"estimated,omitempty"`
 }

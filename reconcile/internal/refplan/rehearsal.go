@@ -45,7 +45,9 @@ func (r *rehearsal) run(ctx context.Context, prune bool, sections map[string]ext
 		return err
 	}
 	slices.Sort(r.out.Builds)
-	r.out.Nodes, r.out.Releases, err = r.delivery.Rehearse(ctx, r.c.Context, r.c.Tx, sections)
+	if err := r.delivery.Rehearse(ctx, r.c.Context, r.c.Tx, sections, &r.out); err != nil {
+		return err
+	}
 	for i := range r.out.Nodes {
 		node := &r.out.Nodes[i]
 		node.Hash = ""
@@ -53,7 +55,7 @@ func (r *rehearsal) run(ctx context.Context, prune bool, sections map[string]ext
 			node.Changes[j].Detail = strings.ReplaceAll(change.Detail, unbuiltDigest, "(new build)")
 		}
 	}
-	return err
+	return nil
 }
 
 func findStatus(modules []api.ModuleStatus, name string) api.ModuleStatus {
