@@ -1,6 +1,9 @@
 package main
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // The repository has the same files as the snapshot, so the module is not behind when it changes its source.
 func TestLongTakeoverNeedsOneConfirmation(t *testing.T) {
@@ -27,4 +30,7 @@ func TestLongPrintedTakeoverKeepsTheWatchedRef(t *testing.T) {
 	p.run("behind").wantStderr("--confirm shop")
 	p.run("repo", "add", p.repo.URL(), "--confirm", "shop").wantExit(exitDone).wantStderr("shop now comes from")
 	p.run("repo", "ls").wantStdout("stable")
+	if history := p.run("history", "shop").wantStdout(shell("git log --format='%h %s' --abbrev=7")).stdout; strings.Contains(history, "Snapshot of") {
+		t.Errorf("history = %q, want the checkout's commit", history)
+	}
 }
