@@ -226,8 +226,11 @@ func (a *app) printMeshJSONDifferences(w *api.StateWatched) {
 	case w.Error != "":
 		fmt.Fprintf(a.stderr, "%s cannot be applied: %s\n", document, firstLine(w.Error))
 	case w.Differences > 0:
-		fmt.Fprintf(a.stdout, "%s at %s: %s; mesh apply --behind shows and applies them\n",
-			document, shortID(w.Commit), pluralize(w.Differences, "difference"))
+		advice := "mesh apply --behind shows and applies them"
+		if w.Removals > 0 {
+			advice += ", but needs --prune for " + pluralize(w.Removals, "removal")
+		}
+		fmt.Fprintf(a.stdout, "%s at %s: %s; %s\n", document, shortID(w.Commit), pluralize(w.Differences, "difference"), advice)
 	default:
 		fmt.Fprintf(a.stdout, "%s at %s: no differences\n", document, shortID(w.Commit))
 	}

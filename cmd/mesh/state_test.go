@@ -224,7 +224,7 @@ func TestApplyBehindUsesSelectedRepository(t *testing.T) {
 
 	line := "mesh.json of " + repository + " at " + commit[:12] + ": "
 	m.run("repo", "show", other).wantExit(exitFailed) // the failed repo add must not have left the repository registered
-	m.run("status").wantExit(exitDone).wantStdout(line + "11 differences; mesh apply --behind")
+	m.run("status").wantExit(exitDone).wantStdout(line+"11 differences; mesh apply --behind", "needs --prune for 1 removal\n")
 	m.run("behind", "--exit-code").wantExit(exitBehind).wantStdout(line + "11 differences")
 	if now := m.exportEntries(); now != documentedExport() {
 		t.Fatalf("mesh.json was applied automatically:\n%s", now)

@@ -23,10 +23,11 @@ type StateIn struct {
 // StateWatched is the status of the mesh.json file that the operator selected with `mesh repo state`.
 type StateWatched struct {
 	Repository  string   `json:"repository"`
-	Commit      string   `json:"commit,omitempty"` // where the file's current content was first seen
-	Differences int      `json:"differences"`      // number of changes that applying the file would make
-	Error       string   `json:"error,omitempty"`  // why the file cannot be applied, if so
-	Unused      []string `json:"unused,omitempty"` // other repositories whose mesh.json is ignored
+	Commit      string   `json:"commit,omitempty"`   // where the file's current content was first seen
+	Differences int      `json:"differences"`        // number of changes that applying the file would make
+	Removals    int      `json:"removals,omitempty"` // number of those that need [StateIn.Prune]
+	Error       string   `json:"error,omitempty"`    // why the file cannot be applied, if so
+	Unused      []string `json:"unused,omitempty"`   // other repositories whose mesh.json is ignored
 }
 
 // StateApplyIn is a request to apply a mesh.json.

@@ -33,6 +33,11 @@ func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, erro
 	return out, c.Transact(ctx, func(tx pgx.Tx) error {
 		changes, err := compareWith(ctx, &extension.MethodContext{Context: c, Tx: tx, Caller: unrestricted("")}, desired)
 		out.Differences = len(changes.summary) + len(changes.managed.waiting)
+		for _, change := range changes.summary {
+			if change.Action == api.StateRemove {
+				out.Removals++
+			}
+		}
 		return err
 	})
 }
