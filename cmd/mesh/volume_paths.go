@@ -55,6 +55,10 @@ func (a *app) setPathRules(method api.Call[api.PathRulesIn, api.PathRulesOut]) f
 			return printCall(ctx, a, client, method, in, func(out api.PathRulesOut) {
 				a.printPathRules("", in.Module, out.Rules)
 				fmt.Fprintf(a.stdout, "this applies from the next deploy; to apply it now: %s\n", hint.Apply(in.Module))
+				if len(out.Unshared) > 0 {
+					fmt.Fprintf(a.stderr, "warning: these files stay in one container, and do not reach %s\n", strings.Join(out.Unshared, ", "))
+					fmt.Fprintln(a.stderr, `hint: to share a directory between processes, add a volume to their "mounts" in module.json instead`)
+				}
 			})
 		})
 	}

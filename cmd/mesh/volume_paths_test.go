@@ -42,6 +42,19 @@ func (m *mesh) startWritingHost(node string, paths ...written.Path) {
 	})
 }
 
+func TestVolumeAddNamesTheProcessesThatDoNotGetThePath(t *testing.T) {
+	m := newMesh(t)
+	m.Hold(builtResult("notes", "1", func(manifest *schema.Manifest) {
+		worker := manifest.Resources[0]
+		worker.ID = "worker"
+		manifest.Resources = append(manifest.Resources, worker)
+	}))
+	m.run("volume", "add", "notes/run", "/app/data").wantExit(exitDone).wantStderr("do not reach worker\n", `"mounts"`)
+	if got := m.run("volume", "discard", "notes/run", "/app/tmp").wantExit(exitDone).stderr; got != "" {
+		t.Errorf("warnings of a discarded path = %q, want none", got)
+	}
+}
+
 func TestDeployStopsForDataOutsideVolumes(t *testing.T) {
 	m := newMesh(t)
 	m.startWritingHost("n1",

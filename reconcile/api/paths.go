@@ -18,6 +18,8 @@ type PathRulesIn struct {
 // PathRulesOut lists all rules of a module.
 type PathRulesOut struct {
 	Rules []PathRule `json:"rules"` // sorted by container and path
+	// Unshared lists the module's other containers with the same image, which do not get the kept files.
+	Unshared []string `json:"unshared,omitempty"`
 }
 
 // PathRule specifies what a release does with the files that a container has written at a path.

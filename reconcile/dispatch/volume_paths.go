@@ -40,7 +40,11 @@ func setPathRules(ctx context.Context, c *extension.MethodContext, in api.PathRu
 	if err := moduledata.CheckNotHeld(ctx, c.Tx, in.Module); err != nil {
 		return out, err
 	}
-	container, err := findRuleContainer(ctx, c.Tx, in, keep)
+	containers, err := listRuleContainers(ctx, c.Tx, in.Module, keep)
+	if err != nil {
+		return out, err
+	}
+	container, err := findRuleContainer(containers, in)
 	if err != nil {
 		return out, err
 	}
@@ -62,7 +66,22 @@ func setPathRules(ctx context.Context, c *extension.MethodContext, in api.PathRu
 			Code: api.CodeInvalidInput, Message: fmt.Sprintf("a module can keep or discard at most %d paths", maxPathRules), Remedy: "name their directory instead",
 		}
 	}
-	return api.PathRulesOut{Rules: paths.Rules}, nil
+	out.Rules = paths.Rules
+	if keep {
+		out.Unshared = containersWithSameImage(containers, container)
+	}
+	return out, nil
+}
+
+// containersWithSameImage returns the IDs of a container's sibling processes, such as its workers.
+func containersWithSameImage(containers []schema.Resource, own schema.Resource) []string {
+	var ids []string
+	for _, r := range containers {
+		if id := path.Base(r.ID); id != path.Base(own.ID) && r.Image == own.Image && r.Artifact == own.Artifact {
+			ids = append(ids, id)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(ids)))
 }
 
 func checkPathRule(container schema.Resource, rule api.PathRule) error {
@@ -90,40 +109,43 @@ func checkPathRule(container schema.Resource, rule api.PathRule) error {
 	return written.CheckKeepable(rule.Path)
 }
 
-// findRuleContainer prefers a container that is deployed to one of the newest build. Before the first build, it uses the source.
-func findRuleContainer(ctx context.Context, q extension.Queryer, in api.PathRulesIn, keep bool) (none schema.Resource, _ error) {
-	assignments, err := inventory.AssignmentsTo(ctx, q, in.Module)
+// listRuleContainers returns the deployed containers, followed by those of the newest build. Before the first build, it uses the source.
+func listRuleContainers(ctx context.Context, q extension.Queryer, module string, keep bool) ([]schema.Resource, error) {
+	assignments, err := inventory.AssignmentsTo(ctx, q, module)
 	if err != nil {
-		return none, err
+		return nil, err
 	}
 	var resources []schema.Resource
 	for _, a := range assignments {
 		last, err := delivery.ReadPushed(ctx, q, a.Node)
 		if err != nil {
-			return none, err
+			return nil, err
 		}
 		if keep && last.Report.Node != "" && !slices.Contains(last.Report.Capabilities, schema.CapabilityWrittenFiles) {
-			return none, &api.Error{
+			return nil, &api.Error{
 				Code: api.CodeUnsupported, Message: "mesh-host on " + a.Node + " is too old to keep paths", Remedy: "upgrade it: " + compose.UpgradeHost(a.Node),
 			}
 		}
-		resources = append(resources, last.ResourcesOf(in.Module)...)
+		resources = append(resources, last.ResourcesOf(module)...)
 	}
 	manifests, err := inventory.Manifests(ctx, q)
 	if err != nil {
-		return none, err
+		return nil, err
 	}
-	if _, built := manifests[in.Module]; !built {
-		unbuilt, err := inventory.ReadSource(ctx, q, in.Module)
+	if _, built := manifests[module]; !built {
+		unbuilt, err := inventory.ReadSource(ctx, q, module)
 		if err != nil {
-			return none, err
+			return nil, err
 		}
 		resources = append(resources, unbuilt.Resources...)
 	}
-	var names []string
-	containers := slices.DeleteFunc(append(resources, manifests[in.Module].Document.Resources...), func(r schema.Resource) bool {
+	return slices.DeleteFunc(append(resources, manifests[module].Document.Resources...), func(r schema.Resource) bool {
 		return r.Type != schema.TypeContainer || copies.IsAdded(r.ID)
-	})
+	}), nil
+}
+
+func findRuleContainer(containers []schema.Resource, in api.PathRulesIn) (none schema.Resource, _ error) {
+	var names []string
 	for _, r := range containers {
 		if path.Base(r.ID) == copies.Original(in.Container) {
 			return r, nil
