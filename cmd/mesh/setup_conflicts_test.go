@@ -44,6 +44,7 @@ func TestSetupListsEveryConflictBeforeUploading(t *testing.T) {
 			for name, text := range map[string]string{
 				"ssh":        "#!/bin/sh\nfor last; do :; done; [ \"$last\" = root@server.test ] || exec " + strings.Join(machine.CommandPrefix(), " ") + isolate,
 				"apt-get":    "#!/bin/sh",
+				"systemctl":  "#!/bin/sh",
 				"install.sh": installer, "mesh_1_amd64.deb": installer, "mesh_1_arm64.deb": installer,
 				"SHA256SUMS": sum + "  install.sh\n" + sum + "  mesh_1_amd64.deb\n" + sum + "  mesh_1_arm64.deb\n",
 			} {

@@ -2,6 +2,7 @@
 # Installs the packages that a node needs. It names each one, because many cloud images make apt skip recommendations.
 
 docker_socket=/var/run/docker.sock
+podman_socket=/run/podman/podman.sock
 
 has() { command -v "$1" >/dev/null; }
 
@@ -50,4 +51,15 @@ install_dependencies() {
     return 1
   fi
   [ -z "$optional" ] || echo "warning: backups and restore points need:$optional; apt-get could not install it" >&2
+}
+
+find_socket() { [ -S "$socket" ]; }
+
+# start_engine starts Docker, or Podman if only that is installed, and sets $socket. Without systemd, it can only wait.
+start_engine() {
+  service=docker socket=$docker_socket
+  has_docker || service=podman.socket socket=$podman_socket
+  if find_socket || systemctl enable --now $service || retry 14 find_socket; then return; fi
+  echo "the container engine has no socket at $socket; start $service, and try again" >&2
+  return 1
 }

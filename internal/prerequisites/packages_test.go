@@ -110,3 +110,27 @@ func TestInstallDependencies(t *testing.T) {
 		})
 	}
 }
+
+func TestStartEngine(t *testing.T) {
+	for name, c := range map[string]struct {
+		programs, systemctl, want string
+		fails                     bool
+	}{
+		"Docker":                 {programs: "dockerd podman", systemctl: `echo "$@"`, want: "enable --now docker"},
+		"only Podman":            {programs: "podman", systemctl: `echo "$@"`, want: "enable --now podman.socket"},
+		"no systemd":             {programs: "dockerd", systemctl: "exit 1", want: "no socket at docker.sock; start docker", fails: true},
+		"Podman without systemd": {programs: "podman", systemctl: "exit 1", want: "start podman.socket", fails: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newAptMachine(t, c.programs, "")
+			m.write("bin/systemctl", "#!/bin/sh\n"+c.systemctl)
+			cmd := exec.CommandContext(t.Context(), "sh", "-euc", PackagesScript+"docker_socket=docker.sock podman_socket=podman.sock; start_engine")
+			cmd.Dir = m.root
+			cmd.Env = []string{"PATH=" + m.root + "/bin"}
+			out, err := cmd.CombinedOutput()
+			if (err != nil) != c.fails || !strings.Contains(string(out), c.want) {
+				t.Errorf("output = %q with error %v, want %q", out, err, c.want)
+			}
+		})
+	}
+}

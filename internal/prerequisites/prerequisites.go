@@ -24,7 +24,7 @@ func FixedPorts(nodeAddress string) map[int]string {
 	return map[int]string{RegistryPort: nodeAddress, PostgresPort: nodeAddress, BrokerPort: nodeAddress, BrokerManagementPort: "127.0.0.1"}
 }
 
-// PackagesScript defines the shell function install_dependencies and its helpers.
+// PackagesScript defines the shell functions install_dependencies and start_engine, and their helpers.
 //
 //go:embed packages.sh
 var PackagesScript string

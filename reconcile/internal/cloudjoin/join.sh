@@ -35,9 +35,7 @@ esac
 [ "$actual" = "$arch" ] || fail "this machine is $actual, but the invitation is for $arch; invite it again with --arch $actual"
 
 install_dependencies 600 curl restic || fail "use an image of Debian or Ubuntu that reaches its mirrors, or one that has those packages"
-service=docker socket=$docker_socket
-has_docker || service=podman.socket socket=/run/podman/podman.sock
-[ -S $socket ] || systemctl enable --now $service || fail "cannot start $service"
+start_engine || fail "cannot start $service"
 
 verified || retry "$seconds" download || fail "cannot download mesh-host from: $controllers"
 mkdir -p unpacked /usr/local/bin

@@ -112,27 +112,35 @@ else echo "the server has neither curl nor wget"; false
 fi || { echo "cannot download $url/install.sh; --release DIRECTORY uploads a release instead"; exit 1; }
 sh "$script" "$@"`
 
-// InstallDependencies installs a container engine and sqlite3 if they are missing, and the machine has apt.
+// InstallDependencies installs a container engine and sqlite3 if they are missing, and the machine has apt. Before a first
+// installation, it also starts the engine: Podman's package leaves its socket off.
 func (s *Server) InstallDependencies(ctx context.Context) error {
 	installedWithoutEngine := s.Installed && s.FirstNode.Engine == ""
 	if !s.HasApt || installedWithoutEngine {
 		return nil
 	}
-	if err := s.run(ctx, nil, prerequisites.PackagesScript+"install_dependencies 120"); err != nil {
-		return fmt.Errorf("install a container engine: %w", err)
+	script := prerequisites.PackagesScript + "install_dependencies 120"
+	if !s.Installed {
+		script += " && start_engine"
+	}
+	if err := s.run(ctx, nil, script); err != nil {
+		return fmt.Errorf("prepare a container engine: %w", err)
 	}
 	return nil
 }
 
 // InstallPrograms runs a release's install.sh on the machine.
 func (s *Server) InstallPrograms(ctx context.Context, release Release, role Role) error {
+	if release.dir == "" && release.url == "" {
+		return errors.New("this build of the CLI has no published release: pass --release with a URL, or a directory that make packages has filled")
+	}
+	if err := s.InstallDependencies(ctx); err != nil { // install.sh would fail only after the transfer
+		return err
+	}
 	script, args := downloadScript, []string{release.url}
 	if release.dir != "" {
 		files, err := release.filesFor(s.State, role)
 		if err != nil {
-			return err
-		}
-		if err := s.InstallDependencies(ctx); err != nil { // install.sh would fail only after the upload
 			return err
 		}
 		missing := func(f releaseFile) bool {
@@ -146,8 +154,6 @@ func (s *Server) InstallPrograms(ctx context.Context, release Release, role Role
 			return err
 		}
 		script, args = `sh `+uploadDir+`/install.sh "$@"; rm -r `+uploadDir, []string{"file://" + uploadDir}
-	} else if release.url == "" {
-		return errors.New("this build of the CLI has no published release: pass --release with a URL, or a directory that make packages has filled")
 	}
 	switch {
 	case role == JoiningMachine:
