@@ -63,10 +63,15 @@ curl -fsS --retry 60 --retry-delay 1 --retry-connrefused --cacert /srv/pebble.pe
 func (p publicServers) tutorial(page string) []string {
 	blocks, err := testenv.CodeBlocks("../../docs/getting-started/" + page)
 	must(p.workstation.t, err)
-	toLab := strings.NewReplacer(
-		"203.0.113.5", p.server.Address, "203.0.113.6", p.node.Address, "203.0.113.7", p.thirdNode.Address,
-		"https://git.example.org/team", "http://"+p.internet.Address, "example.org", "example.test", "--release dist", "--release /srv/dist",
-	)
+	pairs := []string{
+		"https://git.example.org/team", "http://" + p.internet.Address, "example.org", "example.test", "--release dist", "--release /srv/dist",
+	}
+	for address, m := range map[string]machine{"203.0.113.5": p.server, "203.0.113.6": p.node, "203.0.113.7": p.thirdNode} {
+		if m.Machine != nil { // some labs have only the first server
+			pairs = append(pairs, address, m.Address)
+		}
+	}
+	toLab := strings.NewReplacer(pairs...)
 	for i, block := range blocks {
 		blocks[i] = toLab.Replace(block)
 	}

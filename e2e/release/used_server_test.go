@@ -26,7 +26,7 @@ func TestSetUpUsedServer(t *testing.T) {
 	recipe := p.tutorial("behind-nginx.md")
 	s.configureNginx(recipe[0], recipe[1], recipe[2])
 	stopWatching := s.watchOwnServices()
-	s.lockAptDuringInstall()
+	s.lockApt()
 	p.user(p.withPebble(recipe[3])+" --agree-tos", "Could not get lock", "the mesh is ready")
 	for _, block := range p.tutorial("tutorial.md")[1:3] {
 		p.user(block)
@@ -63,7 +63,7 @@ echo 'listen 443 ssl;' >/srv/listen.conf
 if [ -s /run/nginx.pid ]; then nginx -s reload; else nginx; fi`)
 }
 
-// moveDockerToMirror uninstalls Docker, and makes the lab's git machine the only source of packages.
+// moveDockerToMirror uninstalls the engines, and makes the lab's git machine the only source of packages.
 func (s usedServer) moveDockerToMirror() {
 	t := s.server.t
 	const publish = `cd "$1"; apt-get download -qq -o APT::Sandbox::User=root docker.io apparmor
@@ -74,7 +74,7 @@ done >Packages
 cp -r . "$0"`
 	must(t, run(exec.CommandContext(t.Context(), "sh", "-ec", publish, s.internet.Path("/srv/www/debian"), t.TempDir())))
 	s.server.shell(`engine=$(cat /run/docker.pid)
-dpkg --remove --force-depends docker.io
+dpkg --remove --force-depends docker.io podman
 while kill "$engine" 2>/dev/null; do sleep 2; done
 if command -v dockerd || [ -e /run/docker.sock ]; then exit 1; fi
 rm -rf /etc/apt/sources.list.d/* /var/lib/apt/lists/*
@@ -92,10 +92,10 @@ nginx -s reload
 for worker in $workers; do timeout 60 tail --pid="$worker" -f /dev/null; done`, stream, ownSite, meshSite)
 }
 
-// lockAptDuringInstall starts an apt that holds the lock on the lists until install.sh has run for a minute.
-func (s usedServer) lockAptDuringInstall() {
-	s.server.shell(`setsid apt-get update -o APT::Update::Pre-Invoke::="$1" >/dev/null 2>&1 &`,
-		"until ls -d /var/tmp/mesh-install.*; do sleep 1; done; sleep 60")
+// lockApt starts an apt that holds the lock on the lists for over a minute.
+func (s usedServer) lockApt() {
+	s.server.shell(`setsid apt-get update -o APT::Update::Pre-Invoke::="touch /run/locked; sleep 70" >/dev/null 2>&1 &
+until [ -e /run/locked ]; do sleep 0.1; done`)
 }
 
 // watchOwnServices queries the owner's site and database, until stop returns their distinct responses.
