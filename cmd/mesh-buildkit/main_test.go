@@ -57,7 +57,7 @@ func TestProcessLimitAppliesToSteps(t *testing.T) {
 }
 
 func TestAutomaticCacheSizeFollowsTheDisk(t *testing.T) {
-	for disk, want := range map[int64]int64{0: 10 << 30, 20 << 30: 2 << 30, 500 << 30: 10 << 30} {
+	for disk, want := range map[int64]int64{0: 10 << 30, 10 << 30: 1 << 30, 14 << 30: 2 << 30, 20e9: 4 << 30, 50 << 30: 5 << 30, 500 << 30: 10 << 30} {
 		if got, err := parseCacheSize("auto", disk); got != want {
 			t.Errorf("cache size on a disk of %d bytes = %d, %v, want %d", disk, got, err, want)
 		}

@@ -34,7 +34,7 @@ func parseOptions(args []string) options {
 	f.StringVar(&o.program, "buildkitd", "", "path of the buildkitd executable")
 	f.StringVar(&o.external, "builder-uses", managedAddress,
 		"BuildKit address that the builder connects to; a non-default address means an external daemon, so none is started here")
-	f.StringVar(&o.cacheSize, "cache-size", "auto", "size to which garbage collection reduces the build cache; auto is a tenth of the disk, up to 10GB")
+	f.StringVar(&o.cacheSize, "cache-size", "auto", "size to which garbage collection reduces the build cache; auto is 1GB on a disk of 10GB, 4GB from 18GB, and a tenth from 40GB, up to 10GB")
 	f.IntVar(&o.processes, "processes", 4096, "maximum number of processes across all running build steps; 0 means no limit")
 	// buildkitd collects its cache up to a minute after a build.
 	f.DurationVar(&o.idleTimeout, "idle-timeout", 90*time.Second, "time without a client after which buildkitd stops until the next build; 0 keeps it running")
@@ -53,14 +53,20 @@ func (o options) usesManagedDaemon() bool { return o.external == managedAddress 
 
 // parseCacheSize returns a size in bytes. diskSize is 0 if it is unknown.
 func parseCacheSize(text string, diskSize int64) (int64, error) {
-	const maxAutomatic = 10 * units.GiB
+	const (
+		maxAutomatic = 10 * units.GiB
+		// The cache holds a toolchain image twice, packed and unpacked. If that leaves no room, each edit installs the packages again.
+		forToolchain = 4 * units.GiB
+		smallestDisk = 10 * units.GiB // has nothing to spare
+	)
 	switch {
 	case text != "auto":
 		return units.RAMInBytes(text)
 	case diskSize == 0:
 		return maxAutomatic, nil
 	}
-	return min(maxAutomatic, max(units.MiB, diskSize/10)), nil
+	floor := min(forToolchain, (diskSize-smallestDisk)/2)
+	return min(maxAutomatic, max(units.MiB, floor, diskSize/10)), nil
 }
 
 func (o options) newDaemon() (buildkitd.Daemon, error) {
