@@ -2,13 +2,11 @@ package builder_test
 
 import (
 	"archive/tar"
-	"context"
 	"encoding/json"
 	"io"
 	"maps"
 	"net/http"
 	"os"
-	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
@@ -121,19 +119,9 @@ func TestLongStaticSiteServesTheOutputOfItsScript(t *testing.T) {
 		t.Errorf("the controller's recipe = %s, want %s", got, result.Manifest.Recipe)
 	}
 
-	docker := func(args ...string) string {
-		out, err := exec.Command("docker", append([]string{"--host", r.address}, args...)...).CombinedOutput()
-		if err != nil {
-			t.Fatalf("docker %q: %v: %s", args, err, out)
-		}
-		return strings.TrimSpace(string(out))
-	}
-	tag := r.Engine.Tag("site")
-	r.loadImage("modules/m/app@"+result.Manifest.Artifacts["app"].Image, tag)
-	t.Cleanup(func() { noError(t, r.Engine.Remove(context.Background(), tag)) })
-	id := docker("run", "--detach", "--read-only", "--user", "65532:65532", tag)
-	t.Cleanup(func() { docker("rm", "--force", id) })
-	address := docker("inspect", "--format", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", id)
+	tag := r.loadImageForTest("modules/m/app@" + result.Manifest.Artifacts["app"].Image)
+	id := r.startContainer("--read-only", "--user", "65532:65532", tag)
+	address := r.containerAddress(id)
 	var response *http.Response
 	testenv.Eventually(t, buildertest.Patience, "the site's server", func() bool {
 		response, _ = (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get("http://" + address + ":8080/")
@@ -143,7 +131,8 @@ func TestLongStaticSiteServesTheOutputOfItsScript(t *testing.T) {
 	if page, _ := io.ReadAll(response.Body); string(page) != "built" || response.Header.Get("ETag") == "" {
 		t.Errorf("page = %q, headers %v; want the built page with an ETag", page, response.Header)
 	}
-	if docker("stop", id); docker("wait", id) != "0" {
-		t.Errorf("the server did not stop cleanly: %s", docker("logs", id))
+	r.docker("stop", id)
+	if r.docker("wait", id) != "0" {
+		t.Errorf("the server did not stop cleanly: %s", r.docker("logs", id))
 	}
 }
