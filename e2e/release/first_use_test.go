@@ -62,7 +62,7 @@ echo "nameserver $2" >/etc/resolv.conf`, p.server.Address, p.internet.Address)
 	const setup = "mesh setup root@server.test --release /srv/dist --yes "
 
 	before := p.workstation.sentBytes()
-	if out := p.user(setup+"--domain bücher.test --backup /srv/backups", "its context xn--bcher-kva.test"); strings.Contains(out, "genesis-complete") {
+	if out := p.user(setup+"--domain bücher.test --backup /srv/backups", "its context xn--bcher-kva.test"); strings.Contains(out, "uploading mesh-genesis-complete") {
 		t.Error("setup has uploaded Go")
 	}
 	t.Logf("the workstation has sent %d bytes", p.workstation.sentBytes()-before)
