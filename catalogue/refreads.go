@@ -97,10 +97,10 @@ func (r refReader) read(ctx context.Context, repositoryID int64, ref string, dir
 	if err != nil {
 		return result, err
 	}
-	return describeRef(repo, snapshot, diff, rows), nil
+	return r.describeRef(repo, snapshot, diff, rows), nil
 }
 
-func describeRef(repo repository, snapshot *source.Snapshot, diff commitDiff, rows []*sourceRow) refread.Result {
+func (r refReader) describeRef(repo repository, snapshot *source.Snapshot, diff commitDiff, rows []*sourceRow) refread.Result {
 	head := describeCommit(snapshot.Commit)
 	planned := planSources(commit{Repository: repo.ID, URL: repo.URL, Hash: head.Commit}, rows, diff.files)
 	result := refread.Result{
@@ -120,7 +120,7 @@ func describeRef(repo repository, snapshot *source.Snapshot, diff commitDiff, ro
 		switch row := byPath[file.Path]; {
 		case row == nil || file.Known:
 		case row.State == StateOK && file.Document != nil:
-			module, err := describeModule(files, file)
+			module, err := r.describeModule(files, file)
 			if err != nil {
 				result.Problems = append(result.Problems, path.Join(file.Path, source.FileName)+": "+err.Error())
 				continue
@@ -133,7 +133,7 @@ func describeRef(repo repository, snapshot *source.Snapshot, diff commitDiff, ro
 	return result
 }
 
-func describeModule(files *git.Files, file moduleFile) (refread.Module, error) {
+func (r refReader) describeModule(files *git.Files, file moduleFile) (refread.Module, error) {
 	module := refread.Module{Path: file.Path, Tree: file.Tree, Compose: file.Compose}
 	if err := json.Unmarshal(file.Document, &module.Document); err != nil {
 		return module, err
@@ -161,5 +161,5 @@ func describeModule(files *git.Files, file moduleFile) (refread.Module, error) {
 	if module.Document.Procfile == nil {
 		return module, nil
 	}
-	return expandProcfile(files, module)
+	return r.expandProcfile(files, module)
 }

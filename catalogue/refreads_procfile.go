@@ -6,38 +6,29 @@ import (
 	"path"
 
 	"github.com/mesh-control/mesh/catalogue/source"
-	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/procfile"
 	"github.com/mesh-control/mesh/internal/protocol/refread"
 	"github.com/mesh-control/mesh/internal/textfile"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // expandProcfile adds the containers, jobs and commands of a module's Procfile, as its build will.
-func expandProcfile(files *git.Files, module refread.Module) (refread.Module, error) {
+func (r refReader) expandProcfile(files *git.Files, module refread.Module) (refread.Module, error) {
+	predict := r.service.config.PredictProcesses
 	name := path.Join(module.Path, module.Document.Procfile.File)
 	lines, hasLines := readOptionalText(files, name)
 	scripts, hasScripts := readOptionalText(files, path.Join(path.Dir(name), "package.json"))
-	if !hasLines || !hasScripts {
-		module.Estimated = true
+	module.Estimated = true
+	if predict == nil || !hasLines || !hasScripts {
 		return module, nil
 	}
-	input := procfile.Source{Procfile: lines, PackageJSON: scripts, Languages: map[string]string{}}
-	for name, artifact := range module.Document.Artifacts {
-		if artifact.Kind != schema.KindBundle {
-			continue
-		}
-		input.Languages[name] = artifact.Language
-		if artifact.Language == "" || artifact.Language == buildrules.Static { // the builder detects the toolchain
-			module.Estimated = true
-		}
-	}
-	resources, _, err := procfile.Apply(&module.Document, input)
+	resources, known, err := predict(&module.Document, lines, scripts)
 	if err != nil {
 		return module, err
 	}
-	module.Document.Resources = resources
+	if known {
+		module.Document.Resources = resources
+		module.Estimated = false
+	}
 	return module, nil
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Config configures a [Service]. Zero fields use their defaults.
@@ -38,8 +39,12 @@ type Config struct {
 	HooksURL string
 	// GitServer describes the git server that runs beside this instance, if any.
 	GitServer GitServer
-	Registry  prometheus.Registerer
-	Log       *slog.Logger
+	// PredictProcesses returns a module's resources with those of its Procfile, for the plan of a ref. It is a field because the
+	// controller links this package, and must not link the parsers of projects. If it is nil, plans leave Procfiles to the build.
+	PredictProcesses func(module *schema.Module, procfile, packageJSON string) (resources []schema.Resource, known bool, err error)
+
+	Registry prometheus.Registerer
+	Log      *slog.Logger
 }
 
 func (c Config) withDefaults() Config {

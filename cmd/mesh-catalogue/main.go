@@ -23,6 +23,7 @@ import (
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/idlememory"
 	"github.com/mesh-control/mesh/internal/listen"
+	"github.com/mesh-control/mesh/internal/procfile"
 	"github.com/mesh-control/mesh/internal/store"
 )
 
@@ -131,7 +132,7 @@ func run(ctx context.Context, o options) error {
 		defer pool.Close()
 		service, err := catalogue.New(pool, catalogue.Config{
 			Poll: o.poll, Key: key, HooksURL: hooksURL, GitServer: gitServer, Registry: metrics, Log: log,
-			Source: source.Config{Dir: o.directory, MemoryBytes: o.memory, MaxBytes: o.maximum},
+			Source: source.Config{Dir: o.directory, MemoryBytes: o.memory, MaxBytes: o.maximum}, PredictProcesses: procfile.Predict,
 		})
 		if err != nil {
 			return err

@@ -26,6 +26,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/procfile"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -103,6 +104,7 @@ func (p *pipelineFixture) startCatalogueWith(dir string, change func(*catalogue.
 		p.t.Fatal(err)
 	}
 	config := catalogue.Config{Poll: time.Second, Key: key, Source: source.Config{Dir: filepath.Join(dir, "work")}, Log: p.log()}
+	config.PredictProcesses = procfile.Predict
 	change(&config)
 	if service, err = catalogue.New(pool, config); err != nil {
 		p.t.Fatal(err)

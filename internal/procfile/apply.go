@@ -82,6 +82,22 @@ func Apply(module *schema.Module, source Source) (resources []schema.Resource, w
 	return resources, c.warnings, nil
 }
 
+// Predict is [Apply] for a caller that cannot inspect the bundles. known is false if a builder must detect one's language.
+func Predict(module *schema.Module, procfile, packageJSON string) (resources []schema.Resource, known bool, err error) {
+	source := Source{Procfile: procfile, PackageJSON: packageJSON, Languages: map[string]string{}}
+	for name, artifact := range module.Artifacts {
+		if artifact.Kind != schema.KindBundle {
+			continue
+		}
+		if artifact.Language == "" || artifact.Language == buildrules.Static { // a site with a build script counts as Node
+			return nil, false, nil
+		}
+		source.Languages[name] = artifact.Language
+	}
+	resources, _, err = Apply(module, source)
+	return resources, true, err
+}
+
 // isProcess reports whether r runs the main container's artifact, or a line of the Procfile.
 func (c *converter) isProcess(r schema.Resource) bool {
 	for name := range c.commands {

@@ -15,7 +15,7 @@ import (
 var unbuiltDigest = "sha256:" + strings.Repeat("0", 64)
 
 // predictManifest returns the manifest that a build would publish if every artifact changed, except for the upstream images that keep
-// their references. exact is false if only the builder knows some resources. A VM is then taken from the previous manifest.
+// their references. exact is false if the builder derives further resources, which are then taken from the previous manifest.
 func predictManifest(module refread.Module, previous schema.Manifest) (_ schema.Manifest, exact bool) {
 	m := module.Document
 	next := schema.Manifest{
@@ -33,7 +33,6 @@ func predictManifest(module refread.Module, previous schema.Manifest) (_ schema.
 	for _, resource := range m.Resources {
 		if resource.Type == schema.TypeVM {
 			exact = false
-			next.Resources = append(next.Resources, predictVM(previous, resource.ID)...)
 			continue
 		}
 		if digest := next.Artifacts[resource.Artifact].Digest; digest != "" && resource.RunsImage() {
@@ -45,12 +44,10 @@ func predictManifest(module refread.Module, previous schema.Manifest) (_ schema.
 		resource.Artifact = ""
 		next.Resources = append(next.Resources, resource)
 	}
+	if !exact && previous.Module != "" {
+		next.Resources = predictRebuild(previous).Resources
+	}
 	return next, exact
-}
-
-// predictVM returns the container or job that the previous build made of a VM, or nothing for a new VM.
-func predictVM(previous schema.Manifest, id string) []schema.Resource {
-	return slices.DeleteFunc(predictRebuild(previous).Resources, func(r schema.Resource) bool { return r.ID != id })
 }
 
 // predictRebuild returns a copy of a manifest in which every artifact has changed, except for the upstream images.
