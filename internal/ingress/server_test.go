@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // load sends numbered POSTs without retries, and fails the test unless each reaches the application exactly once.
@@ -103,6 +105,18 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 		stopPredecessor()
 	}
 	l.awaitTraffic()
+}
+
+// The client has chosen its connection to the predecessor, and opens the stream only after that has asked it to go away.
+func TestHandoverBeforeAStreamOpensFailsNoRequest(t *testing.T) {
+	n := startMesh(t, 1)[0]
+	n.deploy(reply("ok"))
+	client := n.client(true)
+	expect(t, "first response", post(client, "1"), "200 ok1")
+	stopPredecessor := sync.OnceFunc(n.shutdown)
+	n.start()
+	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { stopPredecessor() }})
+	expect(t, "response", summary(client.RoundTrip(must(testenv.PostOnce(ctx, shopURL, "2")))), "200 ok2")
 }
 
 func TestFailedSuccessorLeavesThePredecessorServing(t *testing.T) {
