@@ -214,6 +214,30 @@ func TestPublishDeliversOrReturnsError(t *testing.T) {
 	}
 }
 
+// A full queue is the simplest cause of a nack. In a cluster, the cause can be the channel itself.
+func TestPublishDiscardsAChannelAfterANack(t *testing.T) {
+	t.Parallel()
+	m := meshOnSharedBroker(t)
+	queue := bus.CommandQueue(uniqueName("full"))
+	must(t, bus.Declare(timeoutContext(t), m.controller, bus.Topology{Queues: []bus.Queue{{
+		Name: queue, Bindings: []bus.Binding{{Exchange: bus.Orders, Key: queue}},
+		Args: map[string]any{"x-max-length": int64(1), "x-overflow": "reject-publish"},
+	}}}))
+	conn := dial(t, m.BrokerInfo, accountURL(t, m.BrokerInfo, bus.ControllerName, "controller's"))
+	message := bus.Message{Exchange: bus.Orders, Key: queue}
+	eventually(t, func() error {
+		if err := conn.Publish(timeoutContext(t), message); !errors.Is(err, bus.ErrNacked) {
+			return fmt.Errorf("publish to a full queue: %w, want ErrNacked", err)
+		}
+		return nil
+	})
+	if count := conn.PublishingChannels(); count != 0 {
+		t.Errorf("channels in the pool after a nack = %d, want 0", count)
+	}
+	startConsumer(t, conn, queue)
+	eventually(t, func() error { return conn.Publish(timeoutContext(t), message) })
+}
+
 func TestDeclareQueueKeepsTheNewest(t *testing.T) {
 	t.Parallel()
 	m := meshOnSharedBroker(t)

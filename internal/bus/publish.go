@@ -94,8 +94,18 @@ func (s *session) publish(ctx context.Context, exchange, key string, message amq
 		if err == nil {
 			err = slot.send(exchange, key, message)
 		}
+		used := slot.publisher
+		nacked := errors.Is(err, ErrNacked)
+		if nacked {
+			// A channel keeps the leader that a quorum queue had at its first message. If that node was lost just then,
+			// RabbitMQ 3.10 rejects every message of the channel until it returns.
+			slot.publisher = nil
+		}
 		s.publishers.release(slot)
 		result <- err
+		if nacked {
+			_ = used.channel.Close() // a failure ends the connection, which the next call reports
+		}
 	})
 	select {
 	case err := <-result:
