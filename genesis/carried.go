@@ -23,16 +23,16 @@ const releaseFile = "release"
 // importShippedImagesAndGoModules imports the container images and Go modules shipped with the installer
 // (--carried). If no images were shipped, it assembles the required ones from this machine's installed
 // packages.
-func (in *Installer) importShippedImagesAndGoModules(ctx context.Context) (string, error) {
+func (in *installSteps) importShippedImagesAndGoModules(ctx context.Context) (string, error) {
 	in.machineGoProxy = environment.GoProxy(ctx)
 	in.builderGoProxy = in.omitURLWithCredentials(controlplane.BuilderModule, "go-proxy", in.machineGoProxy)
 	if in.Engine == noengine.Name {
-		if err := (images.Importer{Layout: in.layout(), Offline: in.Offline}).RecordNoImages(); err != nil {
+		if err := (images.Importer{Layout: in.Layout(), Offline: in.Offline}).RecordNoImages(); err != nil {
 			return "", err
 		}
-		return "no images; the builder uses this machine's Go", noengine.ShareGoCaches(ctx, in.layout())
+		return "no images; the builder uses this machine's Go", noengine.ShareGoCaches(ctx, in.Layout())
 	}
-	all, err := carried.ReadIndex(in.carriedDirectory())
+	all, err := carried.ReadIndex(in.CarriedDirectory())
 	fromBundle := len(all) > 0
 	if err == nil && !fromBundle {
 		all, err = in.assembleImages(ctx)
@@ -40,21 +40,21 @@ func (in *Installer) importShippedImagesAndGoModules(ctx context.Context) (strin
 	if err != nil {
 		return "", err
 	}
-	_, client, err := in.activeRegistry(ctx)
+	_, client, err := in.ActiveRegistry(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer client.Close()
-	airGapped := fromBundle && !fsutil.Exists(filepath.Join(in.carriedDirectory(), releaseFile))
+	airGapped := fromBundle && !fsutil.Exists(filepath.Join(in.CarriedDirectory(), releaseFile))
 	release, err := in.importFromRelease(func(release images.Release) error {
-		importer := images.Importer{Layout: in.layout(), Release: release, Offline: in.Offline, Out: in.Out}
+		importer := images.Importer{Layout: in.Layout(), Release: release, Offline: in.Offline, Out: in.Out}
 		if err := importer.Import(ctx, client, all, airGapped); err != nil {
 			return err
 		}
-		if err := importer.ImportPrograms(ctx, client, in.carriedDirectory()); err != nil {
+		if err := importer.ImportPrograms(ctx, client, in.CarriedDirectory()); err != nil {
 			return err
 		}
-		if err := importer.ImportGoModules(ctx, in.carriedDirectory()); err != nil {
+		if err := importer.ImportGoModules(ctx, in.CarriedDirectory()); err != nil {
 			return fmt.Errorf("copy the Go modules shipped with the installer: %w", err)
 		}
 		return nil
@@ -69,19 +69,15 @@ func (in *Installer) importShippedImagesAndGoModules(ctx context.Context) (strin
 	return fmt.Sprintf("%d images", len(all)), nil
 }
 
-func (in *Installer) carriedDirectory() string {
-	return cmp.Or(in.Carried, in.layout().Path("carried"))
-}
-
 // programFile returns the path of one of this release's programs, which by default are next to the running executable.
-func (in *Installer) programFile(name string) string {
+func (in *installSteps) programFile(name string) string {
 	self, _ := os.Executable() // without it, the caller finds no such file
 	return filepath.Join(cmp.Or(in.Programs, filepath.Dir(self)), name)
 }
 
 // assembleImages builds the base, toolchain and server container images from this machine's installed
 // packages.
-func (in *Installer) assembleImages(ctx context.Context) ([]carried.Image, error) {
+func (in *installSteps) assembleImages(ctx context.Context) ([]carried.Image, error) {
 	makers, err := carried.Toolchains(append([]string{"go"}, in.Toolchains...)...)
 	if err != nil {
 		return nil, err
@@ -92,12 +88,12 @@ func (in *Installer) assembleImages(ctx context.Context) ([]carried.Image, error
 		makers = append(makers, carried.Registry(registry))
 	}
 	// A running mesh needs no server images, but takes the patches in those packages that are still installed.
-	isNew := !in.layout().HandedOver()
+	isNew := !in.Layout().HandedOver()
 	if _, err := foundation.PostgresBin(); isNew || err == nil {
 		makers = append(makers, carried.Postgres)
 	}
-	if _, err := foundation.BrokerBin(); (isNew || err == nil) && in.Foundation == FoundationContainers && !in.services.HasBroker() {
+	if _, err := foundation.BrokerBin(); (isNew || err == nil) && in.Foundation == FoundationContainers && !in.Services.HasBroker() {
 		makers = append(makers, carried.Broker)
 	}
-	return carried.Make(ctx, in.carriedDirectory(), makers...)
+	return carried.Make(ctx, in.CarriedDirectory(), makers...)
 }

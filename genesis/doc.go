@@ -30,7 +30,8 @@
 // controller recover the modules; see package reconcile/internal/appbackup/recovery.
 //
 // This package holds the options and connects the phases. The packages under internal do the work, and
-// none of them depends on [Installer].
+// none of them depends on [Installer]. Package internal/installation has the state that all commands share, and
+// package internal/repair implements [Installer.Repair].
 //
 // # Resuming and uninstalling
 //

@@ -1,7 +1,6 @@
 package genesis
 
 import (
-	"errors"
 	"os"
 	"strings"
 
@@ -22,37 +21,13 @@ func findEngine() string {
 	return defaultEngine
 }
 
-// engineSocket returns the engine's address, or "" for a mesh without one.
-func (in *Installer) engineSocket() string {
-	if in.Engine == noengine.Name {
-		return ""
-	}
-	return in.Engine
-}
-
-// runsAsServices reports whether the control plane was installed without an engine, and has not moved into containers since.
-func (in *Installer) runsAsServices() bool { return fsutil.Exists(in.layout().ServicesFile()) }
-
-var errNoEngine = errors.New("this trial mesh has no container engine: add one with mesh-genesis install --engine, or install the mesh again")
-
-// checkHasEngine guards the commands that replace the control plane's containers.
-func (in *Installer) checkHasEngine() error {
-	if err := in.resolveInstallDir(); err != nil {
-		return err
-	}
-	if in.runsAsServices() {
-		return errNoEngine
-	}
-	return nil
-}
-
 // recordServices stores how a new installation runs its control plane.
-func (in *Installer) recordServices() error {
+func (in *installSteps) recordServices() error {
 	switch {
-	case in.layout().PortsAreFinal():
+	case in.Layout().PortsAreFinal():
 		return nil
 	case in.Engine == noengine.Name:
-		return fsutil.WriteFile(in.layout().ServicesFile(), nil, 0o600)
+		return fsutil.WriteFile(in.Layout().ServicesFile(), nil, 0o600)
 	}
-	return os.RemoveAll(in.layout().ServicesFile())
+	return os.RemoveAll(in.Layout().ServicesFile())
 }

@@ -16,7 +16,7 @@ import (
 
 // engineAdder gives a container engine to a mesh that was installed without one. The result equals an ordinary installation, and
 // the operator's modules keep running.
-type engineAdder struct{ in *Installer }
+type engineAdder struct{ in *installSteps }
 
 func (a engineAdder) phases() []journal.Phase {
 	return []journal.Phase{
@@ -33,12 +33,12 @@ func (a engineAdder) phases() []journal.Phase {
 }
 
 func (a engineAdder) restartHost(ctx context.Context) (string, error) {
-	return "the host uses " + a.in.Engine, a.in.localNodeHost().SetEngine(ctx, a.in.Engine)
+	return "the host uses " + a.in.Engine, a.in.LocalNodeHost().SetEngine(ctx, a.in.Engine)
 }
 
 // buildModules builds Mesh's modules in their usual form, and makes the results the current builds.
 func (a engineAdder) buildModules(ctx context.Context) (string, error) {
-	_, store, err := a.in.activeRegistry(ctx)
+	_, store, err := a.in.ActiveRegistry(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -55,7 +55,7 @@ func (a engineAdder) buildModules(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	config, err := a.in.controllerConfig()
+	config, err := a.in.ControllerConfig()
 	if err != nil {
 		return "", err
 	}
@@ -64,7 +64,7 @@ func (a engineAdder) buildModules(ctx context.Context) (string, error) {
 
 func (a engineAdder) replaceServices(ctx context.Context) (string, error) {
 	in := a.in
-	client := in.apiClient()
+	client := in.APIClient()
 	defer client.Close()
 	settings := map[string]string{"engine-socket": strings.TrimPrefix(in.Engine, "unix://")}
 	for language, image := range in.toolchains {
@@ -82,5 +82,5 @@ func (a engineAdder) replaceServices(ctx context.Context) (string, error) {
 	if _, err := controlplane.AwaitBuilderIfAssigned(ctx, client, in.Node); err != nil {
 		return "", err
 	}
-	return "the controller, the catalogue and the builder run in containers", os.Remove(in.layout().ServicesFile())
+	return "the controller, the catalogue and the builder run in containers", os.Remove(in.Layout().ServicesFile())
 }

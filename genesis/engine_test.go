@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/genesis/internal/noengine"
 	"github.com/mesh-control/mesh/reconcile/host"
 )
@@ -21,7 +22,7 @@ func TestPreflightRefusesOptionsThatConflictWithTheEngine(t *testing.T) {
 	}{
 		"containers":     {in: Installer{Engine: noengine.Name, Foundation: FoundationContainers}, want: "--foundation containers"},
 		"toolchains":     {in: Installer{Engine: noengine.Name, Toolchains: []string{"node"}}, want: "--toolchains"},
-		"restore":        {in: Installer{Engine: noengine.Name, restoring: true}, want: "a restore needs"},
+		"restore":        {in: Installer{Engine: noengine.Name, steps: restoringSteps}, want: "a restore needs"},
 		"no checkout":    {in: Installer{Engine: noengine.Name}, want: "must be a checkout"},
 		"removed engine": {in: Installer{Engine: noengine.Name}, saved: &host.Config{Engine: socket}, want: "uses the container engine"},
 		"added too soon": {in: Installer{Engine: socket}, saved: &host.Config{}, want: "is unfinished"},
@@ -58,8 +59,8 @@ func TestCommandsThatReplaceContainersRefuseAMeshWithoutAnEngine(t *testing.T) {
 			if err := fsutil.WriteFile(in.layout().ServicesFile(), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if err := run(in, t.Context()); !errors.Is(err, errNoEngine) {
-				t.Errorf("error = %v, want %v", err, errNoEngine)
+			if err := run(in, t.Context()); !errors.Is(err, installation.ErrNoEngine) {
+				t.Errorf("error = %v, want %v", err, installation.ErrNoEngine)
 			}
 		})
 	}

@@ -3,10 +3,8 @@ package genesis
 import (
 	"context"
 	"crypto/ed25519"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
@@ -16,7 +14,6 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/genesis/internal/source"
-	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -26,31 +23,31 @@ import (
 
 // handOverToController transfers control of the mesh from the installer to the controller. It stores the
 // initial state in the database, applies the first declaration, and waits for the controller to respond.
-func (in *Installer) handOverToController(ctx context.Context) (string, error) {
-	if !in.layout().HandedOver() {
+func (in *installSteps) handOverToController(ctx context.Context) (string, error) {
+	if !in.Layout().HandedOver() {
 		if err := in.seedDatabaseAndStartController(ctx); err != nil {
 			return "", err
 		}
 	} else {
-		in.authenticate(ctx) // the first token may have been replaced
+		in.Authenticate(ctx) // the first token may have been replaced
 	}
-	if err := in.storeInstallationFilesInDatabase(ctx); err != nil {
+	if err := in.StoreInstallationFilesInDatabase(ctx); err != nil {
 		return "", err
 	}
-	client := in.apiClient()
+	client := in.APIClient()
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
 	defer cancel()
 	info, err := retry.Do(ctx, func() (api.VersionInfo, error) { return api.SystemVersion.Do(ctx, client, api.None{}) })
 	if err != nil {
-		return "", in.localNodeHost().WithProblems(fmt.Errorf("controller at %s is not responding: %w", in.controllerURL(), err))
+		return "", in.LocalNodeHost().WithProblems(fmt.Errorf("controller at %s is not responding: %w", in.ControllerURL(), err))
 	}
-	err = errors.Join(in.openPortsForOlderController(ctx, client), in.setPrivateRange(ctx, client), in.setDomain(ctx, client), in.setPublicAddress(ctx, client))
-	return fmt.Sprintf("controller of mesh %s is running at %s", info.Mesh, in.controllerURL()), err
+	err = errors.Join(in.openPortsForOlderController(ctx, client), in.setPrivateRange(ctx, client), in.setDomain(ctx, client), in.SetPublicAddress(ctx, client))
+	return fmt.Sprintf("controller of mesh %s is running at %s", info.Mesh, in.ControllerURL()), err
 }
 
-func (in *Installer) seedDatabaseAndStartController(ctx context.Context) error {
-	databases, err := in.servers.Databases()
+func (in *installSteps) seedDatabaseAndStartController(ctx context.Context) error {
+	databases, err := in.Servers.Databases()
 	if err != nil {
 		return err
 	}
@@ -80,23 +77,23 @@ func (in *Installer) seedDatabaseAndStartController(ctx context.Context) error {
 
 // applyFirstDeclaration applies the controller's first declaration, and records on disk that the controller
 // has taken over from the installer.
-func (in *Installer) applyFirstDeclaration(ctx context.Context, first reconcile.AdoptOutput) error {
+func (in *installSteps) applyFirstDeclaration(ctx context.Context, first reconcile.AdoptOutput) error {
 	if err := servers.BlockedError(first.Blocked); err != nil {
 		return err
 	}
-	if err := in.localNodeHost().Apply(ctx, "first.json", first.Declaration); err != nil {
+	if err := in.LocalNodeHost().Apply(ctx, "first.json", first.Declaration); err != nil {
 		return err
 	}
-	return fsutil.WriteJSON(in.layout().HandOverFile(), map[string]any{"generation": first.Declaration.Generation, "hash": first.Declaration.Hash})
+	return fsutil.WriteJSON(in.Layout().HandOverFile(), map[string]any{"generation": first.Declaration.Generation, "hash": first.Declaration.Hash})
 }
 
-func (in *Installer) buildInitialControllerState(ctx context.Context) (reconcile.AdoptInput, error) {
+func (in *installSteps) buildInitialControllerState(ctx context.Context) (reconcile.AdoptInput, error) {
 	input := reconcile.AdoptInput{
-		Operator: "operator", Token: in.keys.Token, SigningKey: in.keys.InitBuilder.Public().(ed25519.PublicKey),
+		Operator: "operator", Token: in.Keys.Token, SigningKey: in.Keys.InitBuilder.Public().(ed25519.PublicKey),
 		Repository: in.sourceRepository(),
 	}
 	var err error
-	if input.Config, err = in.controllerConfig(); err != nil {
+	if input.Config, err = in.ControllerConfig(); err != nil {
 		return input, err
 	}
 	var report schema.Report
@@ -104,12 +101,12 @@ func (in *Installer) buildInitialControllerState(ctx context.Context) (reconcile
 		return input, err
 	}
 	input.Platform, input.Schema, input.Capabilities = report.Agent.Platform, report.Agent.Schema, report.Capabilities
-	modules, err := source.Modules(ctx, in.layout())
+	modules, err := source.Modules(ctx, in.Layout())
 	if err != nil {
 		return input, err
 	}
 	for _, module := range modules {
-		result, err := in.layout().ReadResult(module)
+		result, err := in.Layout().ReadResult(module)
 		if err != nil {
 			return input, err
 		}
@@ -121,10 +118,10 @@ func (in *Installer) buildInitialControllerState(ctx context.Context) (reconcile
 		{Module: "controller", Node: in.Node, Settings: in.initialSettings(ctx, "controller")},
 		{Module: "catalogue", Node: in.Node, Settings: catalogueSettings},
 	}
-	if input.Given, err = in.controlPlaneSecrets(input.Config); err != nil {
+	if input.Given, err = in.ControlPlaneSecrets(input.Config); err != nil {
 		return input, err
 	}
-	records, err := in.servers.Backend().DatabaseRecords(ctx)
+	records, err := in.Servers.Backend().DatabaseRecords(ctx)
 	if err != nil {
 		return input, err
 	}
@@ -135,79 +132,23 @@ func (in *Installer) buildInitialControllerState(ctx context.Context) (reconcile
 }
 
 // describeNode returns this machine's public keys and its host's status.
-func (in *Installer) describeNode(ctx context.Context) (api.NodeAddIn, schema.Report, error) {
-	identity, err := host.LoadIdentity(in.layout().Host())
+func (in *installSteps) describeNode(ctx context.Context) (api.NodeAddIn, schema.Report, error) {
+	identity, err := host.LoadIdentity(in.Layout().Host())
 	if err != nil {
 		return api.NodeAddIn{}, schema.Report{}, err
 	}
 	public := identity.Public(in.Node)
-	report, err := localnode.Report(ctx, in.layout().Host())
+	report, err := localnode.Report(ctx, in.Layout().Host())
 	return api.NodeAddIn{Name: in.Node, Address: in.Address, PublicAddress: in.PublicAddress, Identity: public.Identity, SealingKey: public.Sealing}, report, err
-}
-
-// controllerConfig returns the configuration for running controller code inside the installer.
-func (in *Installer) controllerConfig() (reconcile.Config, error) {
-	databases, err := in.servers.Databases()
-	if err != nil {
-		return reconcile.Config{}, err
-	}
-	broker, err := in.servers.ControllerBrokerConfig()
-	if err != nil {
-		return reconcile.Config{}, err
-	}
-	certificate, key, err := in.keys.EnsureCertificate("controller", append(in.servers.ListenIPs(), pki.ControllerName)...)
-	if err != nil {
-		return reconcile.Config{}, err
-	}
-	// Append the CA's key, so that the controller can renew its own certificate.
-	if key, err = in.keys.CA.AppendCAKey(key); err != nil {
-		return reconcile.Config{}, err
-	}
-	return reconcile.Config{
-		Mesh: in.Mesh, Database: databases.Controller, Broker: broker,
-		Admin: in.servers.Backend().BrokerAdmin(), BrokerAddress: in.servers.BrokerAddress(),
-		Certificate: certificate, Key: key, DeclarationKey: in.keys.Declaration, RegistryKey: in.keys.Registry,
-	}, nil
-}
-
-// controlPlaneSecrets returns the secrets of the controller and the catalogue. The installer supplies them
-// because they must match the database roles, broker accounts and CA that it created.
-func (in *Installer) controlPlaneSecrets(config reconcile.Config) ([]reconcile.GivenSecret, error) {
-	declarationKey, err := os.ReadFile(in.layout().KeyFile("signing-declaration.pem"))
-	if err != nil {
-		return nil, err
-	}
-	registryKey, err := os.ReadFile(in.layout().KeyFile("signing-registry.pem"))
-	if err != nil {
-		return nil, err
-	}
-	broker, err := in.servers.BrokerCredential(servers.ControllerAccount, in.keys.ControllerAccount)
-	problems := []error{err}
-	credential := func(c schema.Credential) []byte {
-		text, err := json.Marshal(c)
-		problems = append(problems, err)
-		return text
-	}
-	secrets := []reconcile.GivenSecret{
-		{Module: "controller", Name: "database", Value: credential(in.servers.ControllerDatabase())},
-		{Module: "controller", Name: "broker", Value: credential(broker)},
-		{Module: "controller", Name: "broker-admin", Value: credential(config.Admin.Credential())},
-		{Module: "controller", Name: "certificate", Value: config.Certificate},
-		{Module: "controller", Name: "certificate-key", Value: config.Key},
-		{Module: "controller", Name: "declaration-key", Value: declarationKey},
-		{Module: "controller", Name: "registry-key", Value: registryKey},
-		{Module: "catalogue", Name: "database", Value: credential(in.servers.CatalogueDatabase())},
-	}
-	return secrets, errors.Join(problems...)
 }
 
 // assignBuilder deploys the builder on this node: it creates the builder's account, assigns the module and
 // pushes. If an earlier installer run already did so, it only waits for the builder. Pushing again could
 // deploy changes that an operator has made but not yet pushed.
-func (in *Installer) assignBuilder(ctx context.Context) (string, error) {
-	client := in.apiClient()
+func (in *installSteps) assignBuilder(ctx context.Context) (string, error) {
+	client := in.APIClient()
 	defer client.Close()
-	if done, err := journal.Succeeded(in.layout(), "builder"); err != nil {
+	if done, err := journal.Succeeded(in.Layout(), "builder"); err != nil {
 		return "", err
 	} else if done {
 		return controlplane.AwaitBuilderIfAssigned(ctx, client, in.Node)
@@ -239,11 +180,11 @@ func (in *Installer) assignBuilder(ctx context.Context) (string, error) {
 	return controlplane.AwaitBuilderConnected(ctx, client, in.Node)
 }
 
-func (in *Installer) waitForCatalogueToReadSource(ctx context.Context) (string, error) {
-	client := in.apiClient()
+func (in *installSteps) waitForCatalogueToReadSource(ctx context.Context) (string, error) {
+	client := in.APIClient()
 	defer client.Close()
-	if err := controlplane.SetRepositoryToken(ctx, client, in.services.Source); err != nil {
+	if err := controlplane.SetRepositoryToken(ctx, client, in.Services.Source); err != nil {
 		return "", err
 	}
-	return controlplane.AwaitCatalogue(ctx, client, in.sourceURL())
+	return controlplane.AwaitCatalogue(ctx, client, in.SourceURL())
 }

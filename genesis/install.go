@@ -7,17 +7,12 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/noengine"
-	"github.com/mesh-control/mesh/genesis/internal/ports"
-	"github.com/mesh-control/mesh/genesis/internal/runlock"
-	"github.com/mesh-control/mesh/genesis/internal/servers"
-	"github.com/mesh-control/mesh/internal/external"
 )
 
 // Installer installs a mesh on this machine. If Dir already contains an installation, Mesh, Node, Address,
@@ -66,55 +61,44 @@ type Installer struct {
 	// UpgradePlugins lists directories of plugins that an upgrade adds or replaces, because they need the new release.
 	UpgradePlugins []string
 
-	environment []string // environment variables of the Mesh programs that the installer runs; nil inherits the installer's
-
-	services  external.Services // the saved external servers with External applied; set by resolveExternal
-	restoring bool
-	repairing bool
-	ownToken  string // of the installer's own operator; set by registerIdentity
-
-	ports   ports.Set
-	keys    *keys.Set
-	servers servers.Foundation // configuration of the registry, PostgreSQL and the broker; set by initFoundationConfig
-
-	toolchains     map[string]string // imported toolchain images, by language
-	machineGoProxy string            // this machine's GOPROXY, used for the installer's own builds
-	builderGoProxy string            // GOPROXY that the installed builder uses; same as machineGoProxy, but "" if that URL contains credentials
+	steps installSteps // retains its state from one command to the next
 }
-
-func (in *Installer) layout() layout.Layout { return layout.Layout{Dir: in.Dir} }
 
 // Install runs all installation phases. It is safe to run again after success, failure or interruption.
 func (in *Installer) Install(ctx context.Context) error {
-	if err := in.resolveInstallDir(); err != nil {
+	return in.run(func(s *installSteps) error { return s.install(ctx) })
+}
+
+func (in *installSteps) install(ctx context.Context) error {
+	if err := in.ResolveDir(); err != nil {
 		return err
 	}
-	if fsutil.Exists(in.layout().RestoreStateFile()) && !in.layout().HandedOver() {
+	if fsutil.Exists(in.Layout().RestoreStateFile()) && !in.Layout().HandedOver() {
 		return fmt.Errorf("a restore is unfinished in %s: run mesh-genesis restore again with the same file, "+
 			"or discard it with mesh-genesis uninstall", in.Dir)
 	}
-	if fsutil.Exists(in.layout().MoveStateFile()) {
+	if fsutil.Exists(in.Layout().MoveStateFile()) {
 		return fmt.Errorf("a move is unfinished in %s: run mesh-genesis move again", in.Dir)
 	}
-	if err := errors.Join(in.checkNoAddressChange(), in.applyDefaults(), in.chooseFoundation(), in.checkPrivateRange(), in.checkDomain()); err != nil {
+	if err := errors.Join(in.CheckNoAddressChange(), in.applyDefaults(), in.ChooseFoundation(), in.checkPrivateRange(), in.checkDomain()); err != nil {
 		return err
 	}
 	if err := in.preflightNewInstallation(ctx); err != nil {
 		return err
 	}
-	unlock, err := in.prepareAndLockDirectory(ctx)
+	unlock, err := in.PrepareAndLockDirectory(ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	defer in.servers.StopBootstrapRegistry()
-	if in.runsAsServices() && in.Engine != noengine.Name && in.layout().HandedOver() {
-		return journal.Run(ctx, in.layout(), in.Out, engineAdder{in}.phases())
+	defer in.Servers.StopBootstrapRegistry()
+	if in.RunsAsServices() && in.Engine != noengine.Name && in.Layout().HandedOver() {
+		return journal.Run(ctx, in.Layout(), in.Out, engineAdder{in}.phases())
 	}
-	return journal.Run(ctx, in.layout(), in.Out, in.installationPhases())
+	return journal.Run(ctx, in.Layout(), in.Out, in.installationPhases())
 }
 
-func (in *Installer) installationPhases() []journal.Phase {
+func (in *installSteps) installationPhases() []journal.Phase {
 	return []journal.Phase{
 		{Name: "preflight", Run: in.runPreflight},
 		{Name: "keys", Run: in.installKeysAndPrograms},
@@ -123,7 +107,7 @@ func (in *Installer) installationPhases() []journal.Phase {
 		{Name: "source", Run: in.fetchSource},
 		{Name: "init build", Run: in.buildInitialModules},
 		{Name: "foundation", Run: in.startFoundation},
-		{Name: "database", Run: in.servers.PrepareDatabase},
+		{Name: "database", Run: in.Servers.PrepareDatabase},
 		{Name: "hand-over", Run: in.handOverToController},
 		{Name: "watch", Run: in.waitForCatalogueToReadSource},
 		{Name: "builder", Run: in.assignBuilder},
@@ -131,19 +115,19 @@ func (in *Installer) installationPhases() []journal.Phase {
 	}
 }
 
-func (in *Installer) installKeysAndPrograms(context.Context) (string, error) {
-	l := in.layout()
+func (in *installSteps) installKeysAndPrograms(context.Context) (string, error) {
+	l := in.Layout()
 	k, err := keys.LoadOrCreate(l, in.Mesh)
 	if err != nil {
 		return "", err
 	}
-	in.initFoundationConfig(k)
+	in.InitFoundationConfig(k)
 	if in.Foundation == FoundationContainers {
-		if err := k.IssueModuleCertificates(in.Node, in.servers.ListenIPs()); err != nil {
+		if err := k.IssueModuleCertificates(in.Node, in.Servers.ListenIPs()); err != nil {
 			return "", err
 		}
 	}
-	if err := in.writeOperatorContext(); err != nil {
+	if err := in.WriteOperatorContext(); err != nil {
 		return "", err
 	}
 	for _, program := range layout.Programs {
@@ -154,14 +138,7 @@ func (in *Installer) installKeysAndPrograms(context.Context) (string, error) {
 	if err := os.MkdirAll(l.NodePath(layout.Repositories), 0o755); err != nil {
 		return "", err
 	}
-	return "CA, declaration key, operator credential (operator.json)", in.writeAddressesScript()
-}
-
-// writeAddressesScript writes the installation's addresses and ports to addresses.sh, for scripts to source.
-func (in *Installer) writeAddressesScript() error {
-	text := fmt.Sprintf("address=%s\ngit_url=%s\ngo_proxy=%s\nrepositories='%s'\ncontroller_port=%d\nproxy_port=%d\n",
-		in.Address, in.gitServerURL(), in.goProxyURL(), in.layout().NodePath(layout.Repositories), in.ports.Controller, in.ports.Proxy)
-	return fsutil.WriteFile(in.layout().Path("addresses.sh"), []byte(text), 0o644)
+	return "CA, declaration key, operator credential (operator.json)", in.WriteAddressesScript()
 }
 
 // installProgram copies a binary to dst. It replaces dst atomically, so a process that is running the old
@@ -174,41 +151,5 @@ func installProgram(src, dst string) error {
 	return fsutil.WriteFile(dst, text, 0o755)
 }
 
-func (in *Installer) controllerURL() string {
-	return fmt.Sprintf("https://%s:%d", in.Address, in.ports.Controller)
-}
-
 // Phases returns the names of the installation phases, in order.
-func Phases() []string { return journal.Names((&Installer{}).installationPhases()) }
-
-// prepareAndLockDirectory creates and locks the installation directory, and terminates processes left by an earlier run. The
-// caller must call unlock when it is done.
-func (in *Installer) prepareAndLockDirectory(ctx context.Context) (unlock func(), err error) {
-	l := in.layout()
-	created, err := fsutil.CreateDirectories(in.Dir)
-	if err != nil {
-		return nil, err
-	}
-	if !fsutil.Exists(l.JournalFile()) {
-		if err := journal.Append(l, journal.Entry{Phase: "preflight", Begun: true, At: time.Now().UTC(), Made: created}); err != nil {
-			return nil, err
-		}
-	}
-	lockFile, err := runlock.Acquire(ctx, l)
-	if err != nil {
-		return nil, err
-	}
-	unlock = func() { lockFile.Close() }
-	if err := errors.Join(os.RemoveAll(l.TempDir()), os.MkdirAll(l.TempDir(), 0o700)); err != nil {
-		unlock()
-		return nil, err
-	}
-	if in.Marks {
-		in.environment = os.Environ()
-		if err := errors.Join(runlock.OpenMarker(l), os.Setenv("TMPDIR", l.TempDir())); err != nil {
-			unlock()
-			return nil, err
-		}
-	}
-	return unlock, nil
-}
+func Phases() []string { return journal.Names((&installSteps{}).installationPhases()) }

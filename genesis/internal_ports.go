@@ -11,17 +11,17 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-func (in *Installer) startClosedFile() string {
-	return filepath.Join(in.layout().Host().State, firewall.StartClosedFile)
+func (in *installSteps) startClosedFile() string {
+	return filepath.Join(in.Layout().Host().State, firewall.StartClosedFile)
 }
 
 // closePortsUntilHandOver has the host close each server's port before the server first starts.
-func (in *Installer) closePortsUntilHandOver() error {
+func (in *installSteps) closePortsUntilHandOver() error {
 	return fsutil.WriteFile(in.startClosedFile(), nil, 0o600)
 }
 
 // openPortsForOlderController undoes that for the controller in an earlier release's backup, which could admit no node.
-func (in *Installer) openPortsForOlderController(ctx context.Context, client api.Caller) error {
+func (in *installSteps) openPortsForOlderController(ctx context.Context, client api.Caller) error {
 	if !fsutil.Exists(in.startClosedFile()) {
 		return nil
 	}

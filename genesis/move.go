@@ -21,9 +21,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// mover moves a running mesh to external servers. Its Installer describes the mesh as it will be.
+// mover moves a running mesh to external servers. Its Installation describes the mesh as it will be.
 type mover struct {
-	*Installer
+	*installSteps
 	old    servers.Foundation
 	state  moveState
 	client *apiclient.Client
@@ -67,12 +67,16 @@ func (s *moveState) untouched() external.Services {
 // Move moves the running mesh in Dir to the servers in External, with its data and its nodes. Applications keep
 // running; the control plane is unavailable while its database is copied. Run it again to resume.
 func (in *Installer) Move(ctx context.Context) error {
-	if err := in.checkHasEngine(); err != nil {
+	return in.run(func(s *installSteps) error { return s.move(ctx) })
+}
+
+func (in *installSteps) move(ctx context.Context) error {
+	if err := in.CheckHasEngine(); err != nil {
 		return err
 	}
 	options := in.External
 	in.External = ExternalOptions{} // first load the installation as it is
-	m := &mover{Installer: in}
+	m := &mover{installSteps: in}
 	beforeCopy := func(run func(context.Context) (string, error)) func(context.Context) (string, error) {
 		return func(ctx context.Context) (string, error) {
 			if m.state.Copied {
@@ -86,7 +90,7 @@ func (in *Installer) Move(ctx context.Context) error {
 			m.client.Close()
 		}
 	}()
-	return in.rerunPhases(ctx,
+	return in.RerunPhases(ctx,
 		journal.Phase{Name: "check", Run: func(ctx context.Context) (string, error) { return m.prepare(ctx, options) }},
 		journal.Phase{Name: "source", Run: beforeCopy(m.publishSource)},
 		journal.Phase{Name: "storage", Run: beforeCopy(m.moveRegistry)},
@@ -99,21 +103,21 @@ func (in *Installer) Move(ctx context.Context) error {
 
 // prepare checks the mesh and the new servers, and records that a move is in progress.
 func (m *mover) prepare(ctx context.Context, options ExternalOptions) (string, error) {
-	m.old, m.client = m.servers, m.apiClient()
-	m.state.Services = m.services
-	err := files.ReadJSON(m.layout().MoveStateFile(), &m.state)
+	m.old, m.client = m.Servers, m.APIClient()
+	m.state.Services = m.Services
+	err := files.ReadJSON(m.Layout().MoveStateFile(), &m.state)
 	resuming := err == nil
 	if !resuming && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	if m.services, err = options.Apply(m.state.Services); err != nil {
+	if m.Services, err = options.Apply(m.state.Services); err != nil {
 		return "", err
 	}
-	if missing := m.services.Missing(); len(missing) > 0 {
+	if missing := m.Services.Missing(); len(missing) > 0 {
 		return "", fmt.Errorf("all servers move together: pass %s", strings.Join(missing, ", "))
 	}
 	m.Foundation = FoundationContainers
-	m.initFoundationConfig(m.keys)
+	m.InitFoundationConfig(m.Keys)
 	if resuming {
 		err = m.resume(ctx)
 	} else if err = m.checkMove(ctx, false); err != nil {
@@ -122,13 +126,13 @@ func (m *mover) prepare(ctx context.Context, options ExternalOptions) (string, e
 	if err != nil {
 		return "", err
 	}
-	m.state.Services = m.services
+	m.state.Services = m.Services
 	return "the mesh and the external servers are ready", m.saveState()
 }
 
 // resume repeats the checks unless the database has been copied: the mesh and the servers may have changed since.
 func (m *mover) resume(ctx context.Context) error {
-	if err := m.state.redirect(m.services); err != nil || m.state.Copied {
+	if err := m.state.redirect(m.Services); err != nil || m.state.Copied {
 		return err
 	}
 	if !m.old.External.HasDatabase() {
@@ -198,6 +202,6 @@ func checkNodesCanFollow(nodes []api.Node) error {
 	return errors.Join(problems...)
 }
 
-func (m *mover) saveState() error { return fsutil.WriteJSON(m.layout().MoveStateFile(), m.state) }
+func (m *mover) saveState() error { return fsutil.WriteJSON(m.Layout().MoveStateFile(), m.state) }
 
-func (m *mover) removeState() error { return os.Remove(m.layout().MoveStateFile()) }
+func (m *mover) removeState() error { return os.Remove(m.Layout().MoveStateFile()) }

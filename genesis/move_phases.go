@@ -28,8 +28,8 @@ func (m *mover) publishSource(ctx context.Context) (string, error) {
 	if m.old.External.HasSource() {
 		return alreadyExternal, nil
 	}
-	commit, err := source.Publish(ctx, m.layout(), m.services.Source)
-	return fmt.Sprintf("commit %.12s in %s", commit, m.sourceURL()), err
+	commit, err := source.Publish(ctx, m.Layout(), m.Services.Source)
+	return fmt.Sprintf("commit %.12s in %s", commit, m.SourceURL()), err
 }
 
 // moveRegistry runs the registry module on S3 on this node, and makes it the mesh's registry.
@@ -37,12 +37,12 @@ func (m *mover) moveRegistry(ctx context.Context) (string, error) {
 	if m.old.External.HasS3() {
 		return alreadyExternal, nil
 	}
-	active, client, err := m.activeRegistry(ctx)
+	active, client, err := m.ActiveRegistry(ctx)
 	if err != nil {
 		return "", err
 	}
 	client.Close()
-	if err := m.old.GiveRegistryBucket(ctx, m.services.S3); err != nil {
+	if err := m.old.GiveRegistryBucket(ctx, m.Services.S3); err != nil {
 		return "", err
 	}
 	if active == m.Node {
@@ -50,23 +50,23 @@ func (m *mover) moveRegistry(ctx context.Context) (string, error) {
 	} else {
 		err = controlplane.ReplaceRegistry(ctx, m.client, m.Node, m.Out)
 	}
-	return "the registry stores its content in " + external.Address(m.services.S3), err
+	return "the registry stores its content in " + external.Address(m.Services.S3), err
 }
 
 // convertRegistry changes the storage of the registry module that is in use. The second copy picks up content
 // that was published during the first.
 func (m *mover) convertRegistry(ctx context.Context) error {
-	if err := m.servers.CopyRegistryToS3(ctx); err != nil {
+	if err := m.Servers.CopyRegistryToS3(ctx); err != nil {
 		return err
 	}
 	if err := controlplane.RunRegistryOnS3(ctx, m.client, m.Node); err != nil {
 		return err
 	}
-	return m.servers.CopyRegistryToS3(ctx)
+	return m.Servers.CopyRegistryToS3(ctx)
 }
 
 func (m *mover) newBroker() schema.Broker {
-	return schema.Broker{Addresses: strings.Join(external.Hosts(m.services.Broker), " "), CA: m.services.Broker.CA}
+	return schema.Broker{Addresses: strings.Join(external.Hosts(m.Services.Broker), " "), CA: m.Services.Broker.CA}
 }
 
 // announceBroker tells every machine about the new broker while the old one can still reach it. Machines move
@@ -84,7 +84,7 @@ func (m *mover) announceBroker(ctx context.Context) (string, error) {
 	if err := controlplane.SetBroker(ctx, m.client, both); err != nil {
 		return "", err
 	}
-	return "every node knows " + external.Address(m.services.Broker), nil
+	return "every node knows " + external.Address(m.Services.Broker), nil
 }
 
 func (m *mover) copyDatabase(ctx context.Context) (note string, err error) {
@@ -94,7 +94,7 @@ func (m *mover) copyDatabase(ctx context.Context) (note string, err error) {
 		if err := m.saveState(); err != nil {
 			return "", err
 		}
-		databases, err := m.servers.Databases()
+		databases, err := m.Servers.Databases()
 		if err == nil {
 			err = m.old.CopyDatabase(ctx, databases)
 		}
@@ -103,7 +103,7 @@ func (m *mover) copyDatabase(ctx context.Context) (note string, err error) {
 			defer cancel()
 			return "", errors.Join(err, m.old.UnlockDatabase(unlockCtx))
 		}
-		note = "copied to " + external.Address(m.services.Database)
+		note = "copied to " + external.Address(m.Services.Database)
 	}
 	m.state.Copied = true
 	return note, m.saveState()
@@ -114,15 +114,15 @@ func (m *mover) switchServers(ctx context.Context) (string, error) {
 	if m.state.Switched {
 		return "skipped: already done", nil
 	}
-	config, err := m.controllerConfig()
+	config, err := m.ControllerConfig()
 	if err != nil {
 		return "", err
 	}
-	given, err := m.controlPlaneSecrets(config)
+	given, err := m.ControlPlaneSecrets(config)
 	if err != nil {
 		return "", err
 	}
-	if err := errors.Join(m.servers.CreateBrokerAccounts(ctx), m.rewriteSourceURL(ctx, config.Database)); err != nil {
+	if err := errors.Join(m.Servers.CreateBrokerAccounts(ctx), m.rewriteSourceURL(ctx, config.Database)); err != nil {
 		return "", err
 	}
 	next, err := reconcile.Relocate(ctx, reconcile.RelocateInput{
@@ -132,7 +132,7 @@ func (m *mover) switchServers(ctx context.Context) (string, error) {
 		err = servers.BlockedError(next.Blocked)
 	}
 	if err == nil {
-		err = m.localNodeHost().Apply(ctx, "moved.json", next.Declaration)
+		err = m.LocalNodeHost().Apply(ctx, "moved.json", next.Declaration)
 	}
 	if err != nil {
 		return "", err
@@ -148,16 +148,16 @@ func (m *mover) rewriteSourceURL(ctx context.Context, database string) error {
 	}
 	defer pool.Close()
 	return pool.Tx(ctx, func(tx pgx.Tx) error {
-		return catalogue.RewriteRepositoryURLs(ctx, tx, m.localSourceURL(), m.sourceURL())
+		return catalogue.RewriteRepositoryURLs(ctx, tx, m.LocalSourceURL(), m.SourceURL())
 	})
 }
 
 // finish records the new servers in the installation, and makes the nodes forget the old broker.
 func (m *mover) finish(ctx context.Context) (string, error) {
-	if err := m.keys.ReplaceProcessCertificates(m.Node, m.servers.ListenIPs()); err != nil {
+	if err := m.Keys.ReplaceProcessCertificates(m.Node, m.Servers.ListenIPs()); err != nil {
 		return "", err
 	}
-	if err := errors.Join(fsutil.WriteFile(m.layout().FoundationFile(), []byte(m.Foundation), 0o600), m.saveExternal()); err != nil {
+	if err := errors.Join(fsutil.WriteFile(m.Layout().FoundationFile(), []byte(m.Foundation), 0o600), m.saveExternal()); err != nil {
 		return "", err
 	}
 	if _, err := m.startHost(ctx); err != nil { // rewrites its configuration
@@ -182,7 +182,7 @@ func (m *mover) finish(ctx context.Context) (string, error) {
 func (m *mover) printRemainingDependencies(ctx context.Context) error {
 	list, err := api.RepositoryList.Do(ctx, m.client, api.None{})
 	for _, repository := range list.Repositories {
-		if strings.HasPrefix(repository.URL, m.gitServerURL()+"/") {
+		if strings.HasPrefix(repository.URL, m.GitServerURL()+"/") {
 			fmt.Fprintf(m.Out, "        warning: only this machine serves %s: push it to your git host, then run mesh repo rm and mesh repo add\n", repository.URL)
 		}
 	}

@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
-	"os"
-	"strconv"
 
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
 	"github.com/mesh-control/mesh/internal/firewall"
@@ -17,7 +14,7 @@ import (
 )
 
 // checkPrivateRange validates in.PrivateRange before anything is installed.
-func (in *Installer) checkPrivateRange() error {
+func (in *installSteps) checkPrivateRange() error {
 	if in.PrivateRange == "" {
 		return nil
 	}
@@ -32,7 +29,7 @@ func (in *Installer) checkPrivateRange() error {
 }
 
 // setPrivateRange gives the running controller in.PrivateRange, if it is set.
-func (in *Installer) setPrivateRange(ctx context.Context, client api.Caller) error {
+func (in *installSteps) setPrivateRange(ctx context.Context, client api.Caller) error {
 	if in.PrivateRange == "" {
 		return nil
 	}
@@ -43,7 +40,7 @@ func (in *Installer) setPrivateRange(ctx context.Context, client api.Caller) err
 }
 
 // checkDomain validates in.Domain before anything is installed.
-func (in *Installer) checkDomain() error {
+func (in *installSteps) checkDomain() error {
 	if err := schema.CheckHostName(in.Domain); in.Domain != "" && err != nil {
 		return fmt.Errorf("--domain: %w", err)
 	}
@@ -51,7 +48,7 @@ func (in *Installer) checkDomain() error {
 }
 
 // setDomain gives the running controller in.Domain, if it is set.
-func (in *Installer) setDomain(ctx context.Context, client api.Caller) error {
+func (in *installSteps) setDomain(ctx context.Context, client api.Caller) error {
 	if in.Domain == "" {
 		return nil
 	}
@@ -61,46 +58,15 @@ func (in *Installer) setDomain(ctx context.Context, client api.Caller) error {
 	return nil
 }
 
-// publicController returns the controller's host:port for other networks, or "".
-func (in *Installer) publicController() string {
-	if in.PublicAddress == "" {
-		return ""
-	}
-	return net.JoinHostPort(in.PublicAddress, strconv.Itoa(in.ports.Controller))
-}
-
-// setPublicAddress gives the running controller in.PublicAddress, if it is set. A restored or existing mesh may lack it.
-func (in *Installer) setPublicAddress(ctx context.Context, client api.Caller) error {
-	if in.PublicAddress == "" {
-		in.warnOfRestoredPublicAddress(ctx, client)
-		return nil
-	}
-	if _, err := api.NetworkAddress.Do(ctx, client, api.NodeAddressIn{Node: in.Node, Public: &in.PublicAddress}); err != nil {
-		return fmt.Errorf("set the public address: %w", err)
-	}
-	return os.RemoveAll(in.layout().PublicAddressFile()) // a later run must not undo mesh node set-address
-}
-
-func (in *Installer) warnOfRestoredPublicAddress(ctx context.Context, client api.Caller) {
-	if !in.restoring {
-		return
-	}
-	// A backup of an earlier release has neither the method nor a public address.
-	if restored, err := api.NetworkAddress.Do(ctx, client, api.NodeAddressIn{Node: in.Node}); err == nil && restored.Public != "" {
-		fmt.Fprintf(in.Out, "      warning: %s keeps the public address %s. Point it at this machine, or run: mesh node set-address %[1]s --public ADDRESS\n",
-			in.Node, restored.Public)
-	}
-}
-
 // withGoProxyAllowed calls build while the firewall lets containers reach the installer's Go module proxy. No host maintains
 // that rule yet.
-func (in *Installer) withGoProxyAllowed(ctx context.Context, build func(context.Context) (string, error)) (string, error) {
+func (in *installSteps) withGoProxyAllowed(ctx context.Context, build func(context.Context) (string, error)) (string, error) {
 	address, err := netip.ParseAddr(in.Address)
 	if err != nil {
 		return "", err
 	}
-	chain := preflight.InstallerChain(in.layout())
-	if err := chain.Allow(ctx, []netfilter.Destination{{Address: address, Port: firewall.Port{Protocol: "tcp", Number: in.ports.Git}}}); err != nil {
+	chain := preflight.InstallerChain(in.Layout())
+	if err := chain.Allow(ctx, []netfilter.Destination{{Address: address, Port: firewall.Port{Protocol: "tcp", Number: in.Ports.Git}}}); err != nil {
 		fmt.Fprintf(in.Out, "      warning: %v\n", err) // the operator's own rules may suffice
 	}
 	note, err := build(ctx)

@@ -13,7 +13,7 @@ import (
 func TestRerunKeepsExistingOptions(t *testing.T) {
 	t.Parallel()
 	in := &Installer{Dir: t.TempDir()}
-	if err := in.applyDefaults(); err != nil || in.Mesh != defaultMesh || in.Node != defaultNode || in.Engine != findEngine() || in.Address != "" {
+	if err := in.run((*installSteps).applyDefaults); err != nil || in.Mesh != defaultMesh || in.Node != defaultNode || in.Engine != findEngine() || in.Address != "" {
 		t.Errorf("new installation = %+v, %v; want the defaults", in, err)
 	}
 	config := host.Config{Mesh: "lab", Node: "m1", Address: "127.0.0.2", Engine: "unix:///nonexistent.sock", DeclarationKey: make([]byte, 32)}
@@ -21,7 +21,7 @@ func TestRerunKeepsExistingOptions(t *testing.T) {
 		t.Fatal(err)
 	}
 	rerun := &Installer{Dir: in.Dir}
-	if err := rerun.applyDefaults(); err != nil || rerun.Mesh != "lab" || rerun.Node != "m1" || rerun.Engine != config.Engine || rerun.Address != config.Address {
+	if err := rerun.run((*installSteps).applyDefaults); err != nil || rerun.Mesh != "lab" || rerun.Node != "m1" || rerun.Engine != config.Engine || rerun.Address != config.Address {
 		t.Errorf("rerun = %+v, %v; want the saved options", rerun, err)
 	}
 

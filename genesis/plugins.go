@@ -19,43 +19,45 @@ import (
 // AddPlugin deploys a controller with the plugin whose Go package is in dir, and stores that source for upgrades and restores.
 // It replaces a plugin with the same ID. After a failure, the controller has its previous plugins. It is safe to repeat.
 func (in *Installer) AddPlugin(ctx context.Context, dir string) error {
-	return in.changePlugin(ctx, func(set plugins.Set) (string, error) { return set.Add(dir, in.Out) })
+	add := func(set plugins.Set) (string, error) { return set.Add(dir, in.Out) }
+	return in.run(func(s *installSteps) error { return s.changePlugin(ctx, add) })
 }
 
 // RemovePlugin undoes [Installer.AddPlugin]. The plugin's tables remain.
 func (in *Installer) RemovePlugin(ctx context.Context, id string) error {
-	return in.changePlugin(ctx, func(set plugins.Set) (string, error) {
+	remove := func(set plugins.Set) (string, error) {
 		if !set.Has(id) {
 			return "", fmt.Errorf("%q is not among the added plugins (%s); for another, run mesh plugin forget %[1]s, and upgrade from source without it",
 				id, cmp.Or(strings.Join(set.IDs(), ", "), "none"))
 		}
 		delete(set, id)
 		return id, nil
-	})
+	}
+	return in.run(func(s *installSteps) error { return s.changePlugin(ctx, remove) })
 }
 
 // pluginChange adds, replaces or removes one plugin. It stores the new set last, so an upgrade after an interruption uses only
 // plugins that have run.
 type pluginChange struct {
-	in             *Installer
+	in             *installSteps
 	mesh           *serverMesh
 	id             string
 	stored, wanted plugins.Set
 }
 
-func (in *Installer) changePlugin(ctx context.Context, edit func(plugins.Set) (id string, err error)) error {
-	if err := in.checkHasEngine(); err != nil {
+func (in *installSteps) changePlugin(ctx context.Context, edit func(plugins.Set) (id string, err error)) error {
+	if err := in.CheckHasEngine(); err != nil {
 		return err
 	}
 	if err := in.checkCLIIsInstalled(); err != nil {
 		return err
 	}
-	return in.rerunPhases(ctx, journal.Phase{Name: "plugin", Run: func(ctx context.Context) (string, error) {
-		stored, err := plugins.Load(in.layout())
+	return in.RerunPhases(ctx, journal.Phase{Name: "plugin", Run: func(ctx context.Context) (string, error) {
+		stored, err := plugins.Load(in.Layout())
 		if err != nil {
 			return "", err
 		}
-		client := in.apiClient()
+		client := in.APIClient()
 		defer client.Close()
 		c := pluginChange{in: in, mesh: &serverMesh{in: in, client: client}, stored: stored, wanted: maps.Clone(stored)}
 		if c.id, err = edit(c.wanted); err != nil {
@@ -114,7 +116,7 @@ func (c pluginChange) isUpgradePending(ctx context.Context) (bool, error) {
 	if interrupted {
 		return false, nil
 	}
-	if err := c.mesh.run(ctx, "repo", "refresh", c.in.sourceURL()); err != nil {
+	if err := c.mesh.run(ctx, "repo", "refresh", c.in.SourceURL()); err != nil {
 		return false, err
 	}
 	controller, err := c.mesh.module(ctx, "controller")
@@ -143,7 +145,7 @@ func (c pluginChange) deploy(ctx context.Context, set plugins.Set) error {
 	if _, err := c.loadedSource(ctx); err != nil { // waits for a controller that is being rolled back
 		return err
 	}
-	for _, command := range [][]string{{"repo", "refresh", c.in.sourceURL()}, {"build", "controller"}} {
+	for _, command := range [][]string{{"repo", "refresh", c.in.SourceURL()}, {"build", "controller"}} {
 		if err := c.mesh.run(ctx, command...); err != nil {
 			return err
 		}

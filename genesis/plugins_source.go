@@ -22,8 +22,8 @@ import (
 )
 
 // draftSource returns the source at location, or for "" the installation's, with a set of plugins. The caller must close it.
-func (in *Installer) draftSource(ctx context.Context, location string, set plugins.Set) (_ *source.Draft, differs bool, _ error) {
-	draft, err := source.NewDraft(ctx, in.layout())
+func (in *installSteps) draftSource(ctx context.Context, location string, set plugins.Set) (_ *source.Draft, differs bool, _ error) {
+	draft, err := source.NewDraft(ctx, in.Layout())
 	if err != nil {
 		return nil, false, err
 	}
@@ -41,12 +41,12 @@ func (in *Installer) draftSource(ctx context.Context, location string, set plugi
 
 // pluginUpgrade has the phases of an upgrade that carry the plugins over.
 type pluginUpgrade struct {
-	in  *Installer
+	in  *installSteps
 	set plugins.Set // the stored plugins with in.UpgradePlugins; set by check
 }
 
 func (u *pluginUpgrade) check(ctx context.Context) (_ string, err error) {
-	if u.set, err = plugins.Load(u.in.layout()); err != nil {
+	if u.set, err = plugins.Load(u.in.Layout()); err != nil {
 		return "", err
 	}
 	for _, dir := range u.in.UpgradePlugins {
@@ -70,8 +70,8 @@ func (u *pluginUpgrade) fetchSource(ctx context.Context) (string, error) {
 }
 
 // checkReleaseKeepsPlugins refuses a release that would lose a plugin, or cannot compile one.
-func (in *Installer) checkReleaseKeepsPlugins(ctx context.Context, set plugins.Set) (string, error) {
-	client := in.apiClient()
+func (in *installSteps) checkReleaseKeepsPlugins(ctx context.Context, set plugins.Set) (string, error) {
+	client := in.APIClient()
 	defer client.Close()
 	if _, err := (&serverMesh{in: in, client: client}).module(ctx, "controller"); err != nil { // waits for one that is restarting
 		return "", err
@@ -102,8 +102,8 @@ func (in *Installer) checkReleaseKeepsPlugins(ctx context.Context, set plugins.S
 }
 
 // checkForkIsKept refuses to replace source whose main.go has plugins by source without any.
-func (in *Installer) checkForkIsKept(ctx context.Context) error {
-	has, err := source.HasPlugins(ctx, in.layout().SourceDir())
+func (in *installSteps) checkForkIsKept(ctx context.Context) error {
+	has, err := source.HasPlugins(ctx, in.Layout().SourceDir())
 	if err != nil {
 		return err
 	}
@@ -146,20 +146,20 @@ func requiredPlugins(list api.Plugins) (ids []string) {
 }
 
 // tryPlugins checks that the controller of a draft compiles, and that it registers the set and the required plugins.
-func (in *Installer) tryPlugins(ctx context.Context, location string, set plugins.Set, required []string) error {
+func (in *installSteps) tryPlugins(ctx context.Context, location string, set plugins.Set, required []string) error {
 	draft, _, err := in.draftSource(ctx, location, set)
 	if err != nil {
 		return err
 	}
 	defer draft.Close()
-	_, store, err := in.activeRegistry(ctx)
+	_, store, err := in.ActiveRegistry(ctx)
 	if err != nil {
 		return err
 	}
 	defer store.Close()
 	fmt.Fprintln(in.Out, "      compiling the controller with its plugins; with an empty cache, this takes several minutes")
 	_, err = in.importFromRelease(func(release images.Release) error {
-		return images.Importer{Layout: in.layout(), Release: release, Out: in.Out}.ImportTrialGo(ctx, store, in.carriedDirectory())
+		return images.Importer{Layout: in.Layout(), Release: release, Out: in.Out}.ImportTrialGo(ctx, store, in.CarriedDirectory())
 	})
 	if err != nil {
 		return err
@@ -184,13 +184,13 @@ func (in *Installer) tryPlugins(ctx context.Context, location string, set plugin
 }
 
 // storePlugins writes the plugins to the database, for backups, and to the installation.
-func (in *Installer) storePlugins(ctx context.Context, set plugins.Set) error {
+func (in *installSteps) storePlugins(ctx context.Context, set plugins.Set) error {
 	text, err := json.Marshal(set)
 	if err != nil {
 		return err
 	}
-	err = in.inControllerDatabase(ctx, func(tx pgx.Tx) error {
-		backups := backup.New(backup.Config{Key: in.keys.Declaration})
+	err = in.InControllerDatabase(ctx, func(tx pgx.Tx) error {
+		backups := backup.New(backup.Config{Key: in.Keys.Declaration})
 		installation, err := backups.Installation(ctx, tx)
 		if err != nil {
 			return err
@@ -201,5 +201,5 @@ func (in *Installer) storePlugins(ctx context.Context, set plugins.Set) error {
 	if err != nil {
 		return fmt.Errorf("store the plugins for backups: %w", err)
 	}
-	return fsutil.WriteFile(in.layout().Path(plugins.File), text, 0o600)
+	return fsutil.WriteFile(in.Layout().Path(plugins.File), text, 0o600)
 }

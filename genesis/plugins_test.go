@@ -34,10 +34,10 @@ func Main() { for _, a := range added { os.Stdout.WriteString(a.id + "\n") } }`,
 	return repo.Bare
 }
 
-func installSmallRelease(t *testing.T, mainArguments string, set plugins.Set) *Installer {
-	in := &Installer{Dir: t.TempDir(), Source: smallRelease(t, mainArguments)}
-	in.keys = &keys.Set{}
-	if err := errors.Join(os.MkdirAll(in.layout().TempDir(), 0o700), fsutil.WriteJSON(in.layout().Path(plugins.File), set)); err != nil {
+func installSmallRelease(t *testing.T, mainArguments string, set plugins.Set) *installSteps {
+	in := (&Installer{Dir: t.TempDir(), Source: smallRelease(t, mainArguments)}).configureSteps()
+	in.Keys = &keys.Set{}
+	if err := errors.Join(os.MkdirAll(in.Layout().TempDir(), 0o700), fsutil.WriteJSON(in.Layout().Path(plugins.File), set)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := in.fetchSource(t.Context()); err != nil {
@@ -56,7 +56,7 @@ func TestImportedSourceHasTheStoredPlugins(t *testing.T) {
 			"id/id.go": []byte(`package id; const ID = "racks"`),
 		}},
 	})
-	installed := in.layout().SourceDir()
+	installed := in.Layout().SourceDir()
 	git := func(dir string, args ...string) string {
 		t.Helper()
 		out, err := exec.Command("git", append([]string{"--git-dir", dir}, args...)...).CombinedOutput()
@@ -74,7 +74,7 @@ func TestImportedSourceHasTheStoredPlugins(t *testing.T) {
 	if again, err := in.fetchSource(t.Context()); err != nil || again != first {
 		t.Errorf("a repeated import = %s, %v; want %s", again, err, first)
 	}
-	build := initbuild.Build{Layout: in.layout(), Carried: in.carriedDirectory(), GitAddress: "127.0.0.1:0", Out: io.Discard}
+	build := initbuild.Build{Layout: in.Layout(), Carried: in.CarriedDirectory(), GitAddress: "127.0.0.1:0", Out: io.Discard}
 	if ids, err := build.TryController(t.Context(), installed); err != nil || !slices.Equal(ids, []string{"no-module", "racks"}) {
 		t.Errorf("the controller's plugins = %q, %v; want no-module and racks", ids, err)
 	}

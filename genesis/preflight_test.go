@@ -59,8 +59,8 @@ func TestBusyPortIsReplacedBeforeHostIsConfigured(t *testing.T) {
 	if checks := preflightChecksNamed(t, in, "ports"); len(checks) != 1 || checks[0].Level != OK {
 		t.Errorf("checks = %+v, want one ok", checks)
 	}
-	if err := in.chooseAndSaveServerSettings(); err != nil || in.ports.Registry == port || in.ports.Registry == 0 {
-		t.Errorf("want a port other than %d, got %d, %v", port, in.ports.Registry, err)
+	if err := in.run((*installSteps).chooseAndSaveServerSettings); err != nil || in.steps.Ports.Registry == port || in.steps.Ports.Registry == 0 {
+		t.Errorf("want a port other than %d, got %d, %v", port, in.steps.Ports.Registry, err)
 	}
 }
 

@@ -22,12 +22,12 @@ const withoutGoFile = "without-go"
 var errNoReleaseURL = errors.New("this package omits Go or the optional images, and their URL is not known")
 
 // importFromRelease calls load with the result of findRelease. A restore needs no optional file, so it continues without them.
-func (in *Installer) importFromRelease(load func(images.Release) error) (images.Release, error) {
+func (in *installSteps) importFromRelease(load func(images.Release) error) (images.Release, error) {
 	release, err := in.findRelease()
 	if err == nil {
 		err = load(release)
 	}
-	if err == nil || !in.restoring {
+	if err == nil || !in.Restoring {
 		return release, err
 	}
 	release.Defer = true
@@ -41,25 +41,25 @@ func (in *Installer) importFromRelease(load func(images.Release) error) (images.
 // findRelease decides where and when the mesh gets the files that the package omits.
 //
 // A mesh that was installed with all files gets them at once: it may be air-gapped, or have a builder of an earlier release.
-func (in *Installer) findRelease() (release images.Release, _ error) {
-	if !fsutil.Exists(filepath.Join(in.carriedDirectory(), releaseFile)) {
+func (in *installSteps) findRelease() (release images.Release, _ error) {
+	if !fsutil.Exists(filepath.Join(in.CarriedDirectory(), releaseFile)) {
 		return release, nil
 	}
-	omitted, err := releasefile.Omitted(in.carriedDirectory())
+	omitted, err := releasefile.Omitted(in.CarriedDirectory())
 	if err != nil {
 		return release, err
 	}
 	if len(omitted) == 0 {
 		return release, nil
 	}
-	defers, err := images.DefersDownloads(in.layout())
+	defers, err := images.DefersDownloads(in.Layout())
 	if err != nil {
 		return release, err
 	}
-	isNew := !in.layout().HandedOver() && !in.restoring
+	isNew := !in.Layout().HandedOver() && !in.Restoring
 	mayDefer := !in.Offline && (defers || isNew)
 	release.URL, err = in.releaseURL()
-	usesPublicGo := errors.Is(err, errNoReleaseURL) && mayDefer && fsutil.Exists(filepath.Join(in.carriedDirectory(), withoutGoFile))
+	usesPublicGo := errors.Is(err, errNoReleaseURL) && mayDefer && fsutil.Exists(filepath.Join(in.CarriedDirectory(), withoutGoFile))
 	if err != nil && !usesPublicGo {
 		return release, err
 	}
@@ -68,9 +68,9 @@ func (in *Installer) findRelease() (release images.Release, _ error) {
 }
 
 // releaseURL returns in.ReleaseURL, which it records for later runs, or else the recorded URL.
-func (in *Installer) releaseURL() (string, error) {
+func (in *installSteps) releaseURL() (string, error) {
 	const remedy = "pass --release-url with the directory that has this release's SHA256SUMS, or install the package mesh-genesis-complete"
-	file, address := filepath.Join(in.carriedDirectory(), releaseURLFile), in.ReleaseURL
+	file, address := filepath.Join(in.CarriedDirectory(), releaseURLFile), in.ReleaseURL
 	if address == "" {
 		recorded, err := os.ReadFile(file)
 		if errors.Is(err, fs.ErrNotExist) {

@@ -25,9 +25,9 @@ func TestOnlyAMeshFromTheSmallPackageDefersDownloads(t *testing.T) {
 		"offline installation":        {in: Installer{ReleaseURL: address, Offline: true}},
 		"upgrade of a small mesh":     {in: Installer{ReleaseURL: address}, running: true, wasSmall: true, wantsDefer: true},
 		"upgrade of a complete mesh":  {in: Installer{ReleaseURL: address}, running: true},
-		"restore of a small mesh":     {in: Installer{ReleaseURL: address, restoring: true}, wasSmall: true, wantsDefer: true},
-		"restore of a complete mesh":  {in: Installer{ReleaseURL: address, restoring: true}},
-		"restore without a URL":       {in: Installer{restoring: true}, failure: "pass --release-url"},
+		"restore of a small mesh":     {in: Installer{ReleaseURL: address, steps: restoringSteps}, wasSmall: true, wantsDefer: true},
+		"restore of a complete mesh":  {in: Installer{ReleaseURL: address, steps: restoringSteps}},
+		"restore without a URL":       {in: Installer{steps: restoringSteps}, failure: "pass --release-url"},
 		"no URL":                      {failure: "pass --release-url"},
 		"no URL, and only Go omitted": {withoutGo: true, wantsDefer: true},
 		"offline without Go":          {in: Installer{Offline: true}, withoutGo: true, failure: "mesh-genesis-complete"},
@@ -35,9 +35,9 @@ func TestOnlyAMeshFromTheSmallPackageDefersDownloads(t *testing.T) {
 		"URL with a token":            {in: Installer{ReleaseURL: "https://token@example.org"}, failure: "without a login"},
 		"directory":                   {in: Installer{ReleaseURL: "/media/usb"}, failure: "mesh-genesis-complete"},
 	} {
-		in := c.in
+		in := c.in.configureSteps()
 		in.Dir = t.TempDir()
-		l := in.layout()
+		l := in.Layout()
 		err := errors.Join(fsutil.WriteJSON(l.Path("carried", releaseFile), 1), fsutil.WriteJSON(l.Path("carried", "layer.link"), nil),
 			fsutil.WriteJSON(l.Path(layout.ImageRecordFile), map[string]bool{"deferred": c.wasSmall}))
 		if c.withoutGo {
@@ -64,7 +64,7 @@ func TestOnlyAMeshFromTheSmallPackageDefersDownloads(t *testing.T) {
 			}
 			return errors.New("the release is unreachable")
 		})
-		if want := in.restoring || c.wantsDefer; (err == nil) != want {
+		if want := in.Restoring || c.wantsDefer; (err == nil) != want {
 			t.Errorf("%s: with an unreachable release, error = %v; want success: %v", name, err, want)
 		}
 	}

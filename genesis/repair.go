@@ -2,17 +2,8 @@ package genesis
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"os"
 
-	"github.com/mesh-control/mesh/genesis/internal/controlplane"
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
-	"github.com/mesh-control/mesh/genesis/internal/journal"
-	"github.com/mesh-control/mesh/genesis/internal/retry"
-	"github.com/mesh-control/mesh/internal/store"
-	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/genesis/internal/repair"
 )
 
 // RepairOptions holds the consents for [Installer.Repair].
@@ -20,120 +11,8 @@ type RepairOptions struct {
 	PushPending bool // a change of address may also deploy the node's pending changes
 }
 
-// repairer holds the options of a repair, which loading the installation would overwrite, and its progress.
-type repairer struct {
-	*Installer
-	RepairOptions
-	wantedAddress string
-	change        addressChange
-}
-
 // Repair restores access to the mesh in Dir after its disk has filled, its operator's token was lost or replaced, or its machine got
 // another address. Address and PublicAddress are optional. Repair changes only what is broken, and resumes when it is run again.
 func (in *Installer) Repair(ctx context.Context, options RepairOptions) error {
-	r := &repairer{Installer: in, RepairOptions: options, wantedAddress: in.Address}
-	if err := errors.Join(in.resolveInstallDir(), r.checkAddressOptions()); err != nil {
-		return err
-	}
-	switch _, err := os.Stat(in.layout().HandOverFile()); {
-	case errors.Is(err, os.ErrPermission):
-		return fmt.Errorf("%w: run the repair as root", err)
-	case err != nil:
-		return fmt.Errorf("no mesh is installed in %s: check --dir, or run mesh-genesis install", in.Dir)
-	}
-	note, err := in.repairDisk(ctx)
-	if err != nil {
-		return fmt.Errorf("disk: %w", err)
-	}
-	if note != "" {
-		fmt.Fprintf(in.Out, "%-7s %s\n", "disk", note)
-	}
-	if fsutil.Exists(in.layout().MoveStateFile()) {
-		return fmt.Errorf("a move is unfinished in %s: run mesh-genesis move again", in.Dir)
-	}
-	in.repairing = true
-	return in.rerunPhases(ctx,
-		journal.Phase{Name: "servers", Run: r.startServers},
-		journal.Phase{Name: "token", Run: r.repairToken}, // first, because the remedy for a refused change of address needs the CLI
-		journal.Phase{Name: "address", Run: r.repairAddress},
-	)
-}
-
-func (r *repairer) startServers(ctx context.Context) (string, error) {
-	if err := r.resumeAddressChange(ctx); err != nil {
-		return "", err
-	}
-	if err := r.localNodeHost().EnsureRunning(ctx); err != nil {
-		return "", err
-	}
-	return "the controller responds at " + r.controllerURL(), r.awaitController(ctx)
-}
-
-// awaitController waits until the controller accepts the installer.
-func (r *repairer) awaitController(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*controlplane.Timeout) // PostgreSQL may have to recover first
-	defer cancel()
-	announced := false
-	_, err := retry.Do(ctx, func() (info api.VersionInfo, err error) {
-		if err = r.registerIdentity(ctx); err == nil || store.LoginRefused(err) {
-			client := r.apiClient()
-			defer client.Close()
-			var callErr error
-			if info, callErr = api.SystemVersion.Do(ctx, client, api.None{}); callErr == nil {
-				return info, nil
-			}
-			err = errors.Join(err, callErr)
-		}
-		if !announced {
-			r.printStep("waiting for PostgreSQL and the controller")
-			announced = true
-		}
-		return info, err
-	})
-	if err != nil {
-		return r.localNodeHost().WithProblems(fmt.Errorf("connect to the controller at %s: %w", r.controllerURL(), err))
-	}
-	return nil
-}
-
-func (r *repairer) printStep(format string, args ...any) {
-	fmt.Fprintf(r.Out, "        "+format+"\n", args...)
-}
-
-// repairToken makes operator.json work. A new token is that of a separate operator, because replacing the first operator's would lock
-// out a workstation that has it.
-func (r *repairer) repairToken(ctx context.Context) (string, error) {
-	file, note := r.operatorContext(), r.layout().OperatorFile()+" works"
-	client := apiclient.New(file)
-	defer client.Close()
-	_, err := api.OperatorList.Do(ctx, client, api.None{})
-	if hasCode(err, api.CodeUnauthenticated) || hasCode(err, api.CodeForbidden) {
-		name := fmt.Sprintf("root@%.58s", r.Node)
-		file.Token, err = r.issueAdminToken(ctx, name)
-		note = r.layout().OperatorFile() + " has a new token, of the administrator " + name
-	}
-	if err != nil {
-		return "", err
-	}
-	return note, fsutil.WriteJSON(r.layout().OperatorFile(), file)
-}
-
-func (r *repairer) issueAdminToken(ctx context.Context, name string) (string, error) {
-	client, admin := r.apiClient(), api.Grant{Role: "admin"}
-	defer client.Close()
-	issued, err := api.OperatorAdd.Do(ctx, client, api.OperatorAddIn{Name: name, Grants: []api.Grant{admin}})
-	if hasCode(err, api.CodeConflict) {
-		if _, err = api.OperatorGrant.Do(ctx, client, api.OperatorGrantIn{Name: name, Grant: admin}); err == nil {
-			issued, err = api.OperatorRenew.Do(ctx, client, api.OperatorTokenIn{Name: name})
-		}
-	}
-	if err != nil {
-		return "", fmt.Errorf("issue a token for operator %s: %w", name, err)
-	}
-	return issued.Token, nil
-}
-
-func hasCode(err error, code string) bool {
-	refusal, refused := errors.AsType[*api.Error](err)
-	return refused && refusal.Code == code
+	return in.run(func(s *installSteps) error { return repair.Run(ctx, &s.Installation, repair.Options(options)) })
 }

@@ -3,7 +3,6 @@ package genesis
 import (
 	"errors"
 	"io"
-	"os"
 	"strings"
 	"testing"
 
@@ -12,7 +11,6 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/host"
 )
 
@@ -24,30 +22,11 @@ func stoppedInstallation(t *testing.T) *Installer {
 	_, err := keys.LoadOrCreate(l, "gen")
 	config := host.Config{Mesh: "gen", Node: "g1", Address: "127.0.0.2", DeclarationKey: make([]byte, 32)}
 	err = errors.Join(err, host.SaveConfig(l.Host().ConfigFile(), config), fsutil.WriteJSON(l.PortsFile(), ports.Set{}),
-		fsutil.WriteFile(l.HandOverFile(), nil, 0o600), in.loadInstallation())
+		fsutil.WriteFile(l.HandOverFile(), nil, 0o600), in.run((*installSteps).Load))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return in
-}
-
-func TestOperatorContextKeepsAReplacedToken(t *testing.T) {
-	t.Parallel()
-	in := stoppedInstallation(t)
-	file, replaced := in.layout().OperatorFile(), in.operatorContext()
-	replaced.Token = "replaced"
-	expect := func(change error, want string) {
-		t.Helper()
-		if err := errors.Join(change, in.writeOperatorContext()); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := apiclient.ReadContext(file); got.Token != want {
-			t.Errorf("token = %q, %v; want %q", got.Token, err, want)
-		}
-	}
-	expect(fsutil.WriteJSON(file, replaced), replaced.Token)
-	expect(os.WriteFile(file, []byte("{"), 0o600), in.keys.Token)
-	expect(os.Remove(file), in.keys.Token)
 }
 
 func TestRefusedTokenIsNotRetried(t *testing.T) {
@@ -67,7 +46,7 @@ func TestRefusedTokenIsNotRetried(t *testing.T) {
 func TestUnfinishedAddressChangeBlocksOtherCommands(t *testing.T) {
 	t.Parallel()
 	in := stoppedInstallation(t)
-	if err := fsutil.WriteJSON(in.layout().AddressChangeFile(), addressChange{}); err != nil {
+	if err := fsutil.WriteJSON(in.layout().AddressChangeFile(), struct{}{}); err != nil {
 		t.Fatal(err)
 	}
 	for command, err := range map[string]error{"install": in.Install(t.Context()), "move": in.Move(t.Context())} {
@@ -83,18 +62,6 @@ func TestRepairRefusesAnUnusableAddress(t *testing.T) {
 		in := &Installer{Dir: t.TempDir(), Address: address, Out: io.Discard}
 		if err := in.Repair(t.Context(), RepairOptions{}); err == nil || !strings.Contains(err.Error(), "--address "+address) {
 			t.Errorf("%s: err = %v, want it to name the flag", address, err)
-		}
-	}
-}
-
-func TestRepairChoosesOnlyAnAddressOfTheSameKind(t *testing.T) {
-	t.Parallel()
-	for change, want := range map[[2]string]bool{
-		{"203.0.113.5", "198.51.100.9"}: true, {"10.0.0.5", "10.0.3.9"}: true, {"10.0.0.5", "203.0.113.5"}: false,
-		{"100.90.0.1", "203.0.113.5"}: false, {"172.17.0.1", "192.168.1.2"}: false, {"203.0.113.5", ""}: false,
-	} {
-		if got := isLikelySuccessor(change[0], change[1]); got != want {
-			t.Errorf("from %s to %q = %t, want %t", change[0], change[1], got, want)
 		}
 	}
 }

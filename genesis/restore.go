@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
+	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/prerequisites"
 	"github.com/mesh-control/mesh/reconcile"
@@ -39,6 +40,18 @@ type Restorer struct {
 	From     string
 	BackupID string   // selects one of the mesh's backups at From; the default is the newest
 	Lost     []string // the nodes that were lost besides the first
+}
+
+// restorer holds the options of a restore, and its progress.
+type restorer struct {
+	*installSteps
+	File      string
+	Key       archive.Key
+	OtherKeys []archive.Key
+	Plugins   reconcile.PluginOptions
+	From      string
+	BackupID  string
+	Lost      []string
 
 	target       *backupTarget // nil without From
 	fileKey      archive.Key   // decrypts the backup file
@@ -63,7 +76,14 @@ type restoreState struct {
 // Restore verifies the whole backup before it changes anything, then runs the restore phases. It is safe to
 // run again with the same file after a failure or interruption.
 func (r *Restorer) Restore(ctx context.Context) error {
-	if err := r.resolveInstallDir(); err != nil {
+	return r.run(func(s *installSteps) error {
+		run := restorer{installSteps: s, File: r.File, Key: r.Key, OtherKeys: r.OtherKeys, Plugins: r.Plugins, From: r.From, BackupID: r.BackupID, Lost: r.Lost}
+		return run.restore(ctx)
+	})
+}
+
+func (r *restorer) restore(ctx context.Context) error {
+	if err := r.ResolveDir(); err != nil {
 		return err
 	}
 	switch {
@@ -82,14 +102,14 @@ func (r *Restorer) Restore(ctx context.Context) error {
 }
 
 // restoreMesh restores the control plane.
-func (r *Restorer) restoreMesh(ctx context.Context) error {
+func (r *restorer) restoreMesh(ctx context.Context) error {
 	started := time.Now()
 	if err := r.checkBackupAndTarget(ctx); err != nil {
 		return err
 	}
 	fmt.Fprintf(r.Out, "      backup      %7.1fs  verified: mesh %s as of %s\n",
 		time.Since(started).Seconds(), r.backup.Mesh, r.backup.Made.UTC().Format(time.RFC3339))
-	r.Mesh, r.Node, r.restoring = r.backup.Mesh, r.backup.Node, true
+	r.Mesh, r.Node, r.Restoring = r.backup.Mesh, r.backup.Node, true
 	r.Foundation = cmp.Or(string(r.installation.Files["genesis/foundation"]), FoundationProcesses)
 	if err := r.resolveExternalFromBackup(); err != nil {
 		return err
@@ -100,7 +120,7 @@ func (r *Restorer) restoreMesh(ctx context.Context) error {
 	if err := r.preflightNewInstallation(ctx); err != nil {
 		return err
 	}
-	unlock, err := r.prepareAndLockDirectory(ctx)
+	unlock, err := r.PrepareAndLockDirectory(ctx)
 	if err != nil {
 		return err
 	}
@@ -108,15 +128,17 @@ func (r *Restorer) restoreMesh(ctx context.Context) error {
 	if err := r.writeRestoreState(); err != nil {
 		return err
 	}
-	defer r.servers.StopBootstrapRegistry()
-	return journal.Run(ctx, r.layout(), r.Out, r.phases())
+	defer r.Servers.StopBootstrapRegistry()
+	return journal.Run(ctx, r.Layout(), r.Out, r.phases())
 }
 
 // RestorePhases returns the names of the restore phases, in order.
-func RestorePhases() []string { return journal.Names((&Restorer{}).phases()) }
+func RestorePhases() []string {
+	return journal.Names((&restorer{installSteps: &installSteps{}}).phases())
+}
 
 // phases returns the phases that follow verification of the backup.
-func (r *Restorer) phases() []journal.Phase {
+func (r *restorer) phases() []journal.Phase {
 	return []journal.Phase{
 		{Name: "preflight", Run: r.runPreflight},
 		{Name: "keys", Run: r.restoreKeys},
@@ -136,7 +158,7 @@ func (r *Restorer) phases() []journal.Phase {
 
 // checkBackupAndTarget verifies the backup file. It also checks that the target directory holds no other
 // installation and that the ports of the restored mesh are free.
-func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
+func (r *restorer) checkBackupAndTarget(ctx context.Context) error {
 	r.state = restoreState{}
 	err := r.verifyBackup(ctx)
 	if err == nil {
@@ -159,7 +181,7 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 			return fmt.Errorf("restore: --lost %s: the backup has only the nodes %s. Nothing was changed", node, strings.Join(r.backup.Nodes, ", "))
 		}
 	}
-	if err := files.ReadJSON(r.layout().RestoreStateFile(), &r.state); err == nil && r.state.Backup == r.backup.ID {
+	if err := files.ReadJSON(r.Layout().RestoreStateFile(), &r.state); err == nil && r.state.Backup == r.backup.ID {
 		if r.state.Recovers && r.target == nil {
 			return fmt.Errorf("restore: the restore in %s began with --from: repeat that command", r.Dir)
 		}
@@ -168,7 +190,7 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 	// Reject a directory that holds another installation. A journal file alone is allowed: it is left by a
 	// restore that was interrupted before it wrote restore.json.
 	for _, name := range append([]string{"genesis/restore.json", "genesis/ports.json", "genesis/keys", "programs"}, layout.DataPaths...) {
-		if fsutil.Exists(r.layout().Path(name)) {
+		if fsutil.Exists(r.Layout().Path(name)) {
 			return fmt.Errorf("restore: %s is not empty: it contains %s from another installation; "+
 				"choose another --dir, or run mesh-genesis uninstall. Nothing was changed", r.Dir, name)
 		}
@@ -186,10 +208,10 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 	return nil
 }
 
-func (r *Restorer) recoveryKeys() []archive.Key { return append([]archive.Key{r.Key}, r.OtherKeys...) }
+func (r *restorer) recoveryKeys() []archive.Key { return append([]archive.Key{r.Key}, r.OtherKeys...) }
 
 // verifyBackup finds the key of the backup file, and reads the whole file.
-func (r *Restorer) verifyBackup(ctx context.Context) (err error) {
+func (r *restorer) verifyBackup(ctx context.Context) (err error) {
 	for _, key := range r.recoveryKeys() {
 		err = r.withBackupFile(func(file *os.File) (err error) {
 			r.backup, err = archive.Verify(contextReader{ctx, file}, key)
@@ -209,7 +231,7 @@ func (r *Restorer) verifyBackup(ctx context.Context) (err error) {
 // resolveMigrations checks that every database migration listed in the backup is available. Before checking,
 // it drops the migrations of plugins that the user chose to discard, and loads any migration files that the
 // user supplied.
-func (r *Restorer) resolveMigrations() (err error) {
+func (r *restorer) resolveMigrations() (err error) {
 	if len(r.Plugins.Migrations) > 0 && len(r.backup.Checksums) == 0 {
 		fmt.Fprintln(r.Out, "      warning: this backup has no checksums, so the restored controller verifies the migration files when it starts.\n"+
 			"      The backup also omits plugin tables outside the database schema \"mesh\".")
@@ -221,7 +243,7 @@ func (r *Restorer) resolveMigrations() (err error) {
 }
 
 // portsRecordedInBackup returns the ports of the backed-up installation.
-func (r *Restorer) portsRecordedInBackup() []int {
+func (r *restorer) portsRecordedInBackup() []int {
 	byName := map[string]int{}
 	_ = json.Unmarshal(r.installation.Files["genesis/ports.json"], &byName)
 	var all []int
@@ -235,26 +257,26 @@ func (r *Restorer) portsRecordedInBackup() []int {
 // writeRestoreState saves the backup ID and the new epoch, so that an interrupted restore can resume. It also
 // restores two settings from the backup: the installation's ports, and whether the foundation servers run as
 // containers or processes.
-func (r *Restorer) writeRestoreState() error {
+func (r *restorer) writeRestoreState() error {
 	if r.state.Backup == "" {
 		r.state = r.newRestoreState()
-		if err := fsutil.WriteJSON(r.layout().RestoreStateFile(), r.state); err != nil {
+		if err := fsutil.WriteJSON(r.Layout().RestoreStateFile(), r.state); err != nil {
 			return err
 		}
 	}
-	if fsutil.Exists(r.layout().PortsFile()) {
+	if fsutil.Exists(r.Layout().PortsFile()) {
 		return nil
 	}
 	if foundation, ok := r.installation.Files["genesis/foundation"]; ok {
-		if err := fsutil.WriteFile(r.layout().FoundationFile(), foundation, 0o600); err != nil {
+		if err := fsutil.WriteFile(r.Layout().FoundationFile(), foundation, 0o600); err != nil {
 			return err
 		}
 	}
-	return fsutil.WriteFile(r.layout().PortsFile(), r.installation.Files["genesis/ports.json"], 0o600)
+	return fsutil.WriteFile(r.Layout().PortsFile(), r.installation.Files["genesis/ports.json"], 0o600)
 }
 
 // withBackupFile calls fn with the open backup file.
-func (r *Restorer) withBackupFile(fn func(*os.File) error) error {
+func (r *restorer) withBackupFile(fn func(*os.File) error) error {
 	if r.target != nil {
 		if _, err := r.target.state.Seek(0, io.SeekStart); err != nil {
 			return err
@@ -271,7 +293,7 @@ func (r *Restorer) withBackupFile(fn func(*os.File) error) error {
 
 // withArchive calls fn with a reader of the backup archive, positioned after the summary at the start of the
 // archive.
-func (r *Restorer) withArchive(fn func(*archive.Reader) error) error {
+func (r *restorer) withArchive(fn func(*archive.Reader) error) error {
 	return r.withBackupFile(func(file *os.File) error {
 		entries, err := archive.Open(file, r.fileKey)
 		if err != nil {
@@ -300,4 +322,25 @@ func (r contextReader) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	return r.Reader.Read(p)
+}
+
+// resolveExternalFromBackup sets r.Services. The options can replace a server that was external at the time
+// of the backup.
+func (r *restorer) resolveExternalFromBackup() error {
+	backedUp, err := external.Decode(r.installation.Files[external.File])
+	if err != nil {
+		return err
+	}
+	saved, err := r.Layout().ReadExternal() // set if an interrupted restore had other options
+	if err != nil {
+		return err
+	}
+	if r.Services, err = r.External.Apply(cmp.Or(saved, backedUp)); err != nil {
+		return err
+	}
+	if added := r.Services.Added(backedUp); len(added) > 0 {
+		return fmt.Errorf("the mesh in the backup was installed without %s: restore it as it was, then use mesh-genesis move. Nothing was changed",
+			strings.Join(added, ", "))
+	}
+	return nil
 }

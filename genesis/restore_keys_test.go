@@ -49,7 +49,7 @@ func TestLongRestoreOpensABackupThatNeedsBothKeys(t *testing.T) {
 	must(err)
 	newKey, err := archive.NewKey()
 	must(err)
-	r := &Restorer{Installer: Installer{Dir: t.TempDir(), Out: io.Discard}, From: t.TempDir(), Key: newKey, OtherKeys: []archive.Key{oldKey}}
+	r := &restorer{installSteps: (&Installer{Dir: t.TempDir(), Out: io.Discard}).configureSteps(), From: t.TempDir(), Key: newKey, OtherKeys: []archive.Key{oldKey}}
 	must(writeTargetBackup(t.Context(), r.From, oldKey, newKey))
 	must(r.openTarget())
 	must(r.downloadState(t.Context()))

@@ -14,18 +14,18 @@ import (
 
 // rebuildOwnModules builds those of Mesh's own modules that the backup omits, such as postgres. It uses the same
 // toolchain and caches as an installation, so it needs no network access that the installation did not need.
-func (r *Restorer) rebuildOwnModules(ctx context.Context) (string, error) {
-	client := r.apiClient()
+func (r *restorer) rebuildOwnModules(ctx context.Context) (string, error) {
+	client := r.APIClient()
 	defer client.Close()
 	list, err := api.ModuleList.Do(ctx, client, api.None{})
 	if err != nil {
 		return "", err
 	}
-	trees := lostModuleTrees(list.Modules, r.sourceURL())
+	trees := lostModuleTrees(list.Modules, r.SourceURL())
 	if len(trees) == 0 {
 		return "skipped: no unchanged module of Mesh is missing", nil
 	}
-	_, store, err := r.activeRegistry(ctx)
+	_, store, err := r.ActiveRegistry(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -36,7 +36,7 @@ func (r *Restorer) rebuildOwnModules(ctx context.Context) (string, error) {
 	}
 	// The list may have come from the backup, before the catalogue read the source again.
 	results = slices.DeleteFunc(results, func(result schema.Result) bool { return result.Tree != trees[result.Module] })
-	config, err := r.controllerConfig()
+	config, err := r.ControllerConfig()
 	if err != nil {
 		return "", err
 	}

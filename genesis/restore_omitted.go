@@ -15,8 +15,8 @@ import (
 )
 
 // restoreFoundation supplies the control-plane modules that the backup omits, and starts the servers.
-func (r *Restorer) restoreFoundation(ctx context.Context) (string, error) {
-	if !r.layout().HandedOver() {
+func (r *restorer) restoreFoundation(ctx context.Context) (string, error) {
+	if !r.Layout().HandedOver() {
 		if err := r.supplyOmittedModules(ctx); err != nil {
 			return "", err
 		}
@@ -26,12 +26,12 @@ func (r *Restorer) restoreFoundation(ctx context.Context) (string, error) {
 
 // supplyOmittedModules completes a backup of an earlier release, which treated a control-plane module as an application
 // once its settings had changed. It uses the module's images if they were restored, and otherwise builds it.
-func (r *Restorer) supplyOmittedModules(ctx context.Context) error {
+func (r *restorer) supplyOmittedModules(ctx context.Context) error {
 	required, err := r.installation.RequiredModules()
 	if err != nil {
 		return err
 	}
-	client, err := r.servers.RegistryClient()
+	client, err := r.Servers.RegistryClient()
 	if err != nil {
 		return err
 	}
@@ -63,15 +63,15 @@ func (r *Restorer) supplyOmittedModules(ctx context.Context) error {
 }
 
 // buildOmittedModules also builds the controller, because an older one may not understand this release's manifests.
-func (r *Restorer) buildOmittedModules(ctx context.Context, client *registry.Client, modules []string) error {
+func (r *restorer) buildOmittedModules(ctx context.Context, client *registry.Client, modules []string) error {
 	if !slices.Contains(modules, "controller") {
 		modules = append(modules, "controller")
-		if err := os.RemoveAll(r.layout().ResultFile("controller")); err != nil {
+		if err := os.RemoveAll(r.Layout().ResultFile("controller")); err != nil {
 			return err
 		}
 	}
 	build := r.installerBuild(client)
-	stop, err := source.Serve(ctx, r.layout(), build.GitAddress)
+	stop, err := source.Serve(ctx, r.Layout(), build.GitAddress)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (r *Restorer) buildOmittedModules(ctx context.Context, client *registry.Cli
 }
 
 // addToControlPlane makes the restore start this version of a module.
-func (r *Restorer) addToControlPlane(m archive.Module) {
+func (r *restorer) addToControlPlane(m archive.Module) {
 	for _, list := range []*[]archive.Module{&r.backup.Held, &r.backup.Included, &r.backup.Rebuilt} {
 		*list = slices.DeleteFunc(*list, func(other archive.Module) bool { return other.Module == m.Module })
 	}
@@ -97,10 +97,10 @@ func (r *Restorer) addToControlPlane(m archive.Module) {
 }
 
 // saveRestoredResult stores a restored manifest where the later phases look for the installer's builds.
-func (r *Restorer) saveRestoredResult(ctx context.Context, client *registry.Client, m archive.Module) error {
+func (r *restorer) saveRestoredResult(ctx context.Context, client *registry.Client, m archive.Module) error {
 	manifest, err := client.Manifest(ctx, m.Module, m.Digest)
 	if err != nil {
 		return err
 	}
-	return fsutil.WriteJSON(r.layout().ResultFile(m.Module), schema.Result{Module: m.Module, Digest: m.Digest, Manifest: &manifest})
+	return fsutil.WriteJSON(r.Layout().ResultFile(m.Module), schema.Result{Module: m.Module, Digest: m.Digest, Manifest: &manifest})
 }

@@ -12,20 +12,19 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/internal/recovery"
-	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-func (r *Restorer) restoreKeys(ctx context.Context) (string, error) {
-	if err := restoreInstallationFiles(r.layout(), r.installation); err != nil {
+func (r *restorer) restoreKeys(ctx context.Context) (string, error) {
+	if err := restoreInstallationFiles(r.Layout(), r.installation); err != nil {
 		return "", err
 	}
 	if _, err := r.installKeysAndPrograms(ctx); err != nil {
@@ -34,14 +33,14 @@ func (r *Restorer) restoreKeys(ctx context.Context) (string, error) {
 	return "CA, declaration key, identity of node " + r.Node + ", operator credential (operator.json)", nil
 }
 
-func (r *Restorer) restoreDatabase(ctx context.Context) (string, error) {
-	if r.layout().HandedOver() {
+func (r *restorer) restoreDatabase(ctx context.Context) (string, error) {
+	if r.Layout().HandedOver() {
 		return "skipped: already restored", nil
 	}
-	if _, err := r.servers.PrepareDatabase(ctx); err != nil {
+	if _, err := r.Servers.PrepareDatabase(ctx); err != nil {
 		return "", err
 	}
-	databases, err := r.servers.Databases()
+	databases, err := r.Servers.Databases()
 	if err != nil {
 		return "", err
 	}
@@ -59,7 +58,7 @@ func (r *Restorer) restoreDatabase(ctx context.Context) (string, error) {
 			if err := r.returnToTargetKey(ctx, tx); err != nil {
 				return err
 			}
-			return r.rewriteGitURLs(ctx, tx, r.backup.Address)
+			return r.RewriteGitURLs(ctx, tx, r.backup.Address)
 		})
 	})
 	return fmt.Sprintf("%d nodes, %d modules", len(r.backup.Nodes), len(r.backup.Held)+len(r.backup.Rebuilt)+len(r.backup.Included)), err
@@ -67,7 +66,7 @@ func (r *Restorer) restoreDatabase(ctx context.Context) (string, error) {
 
 // restoreDatabaseRows loads the backup's rows into the database. It skips the tables of the plugins in
 // r.Plugins.Discard, and prints their names.
-func (r *Restorer) restoreDatabaseRows(ctx context.Context, tx pgx.Tx, entries *archive.Reader) error {
+func (r *restorer) restoreDatabaseRows(ctx context.Context, tx pgx.Tx, entries *archive.Reader) error {
 	if len(r.Plugins.Discard) == 0 {
 		return backup.Load(ctx, tx, entries)
 	}
@@ -78,28 +77,15 @@ func (r *Restorer) restoreDatabaseRows(ctx context.Context, tx pgx.Tx, entries *
 	return err
 }
 
-// rewriteGitURLs moves the repositories on the built-in git server to its new address.
-func (in *Installer) rewriteGitURLs(ctx context.Context, tx pgx.Tx, oldAddress string) error {
-	from, to := in.gitServerURLAt(oldAddress), in.gitServerURL()
-	snapshots := func(server string) string {
-		return strings.Replace(server, "http://", "https://", 1) + upload.PathPrefix
-	}
-	err := errors.Join(catalogue.RewriteRepositoryURLs(ctx, tx, from+"/", to+"/"), catalogue.RewriteRepositoryURLs(ctx, tx, snapshots(from), snapshots(to)))
-	if err != nil {
-		return err
-	}
-	return inventory.RewritePasswordURLs(ctx, tx, from+"/", to+"/")
+func (r *restorer) gitURLAtBackupTime() string {
+	return r.GitServerURLAt(r.backup.Address)
 }
 
-func (r *Restorer) gitURLAtBackupTime() string {
-	return r.gitServerURLAt(r.backup.Address)
-}
-
-func (r *Restorer) restoreArtifacts(ctx context.Context) (string, error) {
-	if r.layout().HandedOver() {
+func (r *restorer) restoreArtifacts(ctx context.Context) (string, error) {
+	if r.Layout().HandedOver() {
 		return "skipped: already restored", nil
 	}
-	client, err := r.servers.RegistryClient()
+	client, err := r.Servers.RegistryClient()
 	if err != nil {
 		return "", err
 	}
@@ -134,10 +120,10 @@ func (r *Restorer) restoreArtifacts(ctx context.Context) (string, error) {
 	return strings.Join(moduleNames(r.backup.Held), ", "), nil
 }
 
-func (r *Restorer) blobTempPath() string { return filepath.Join(r.layout().TempDir(), "blob") }
+func (r *restorer) blobTempPath() string { return filepath.Join(r.Layout().TempDir(), "blob") }
 
 // spoolBlobToTempFile writes content to a temporary file, because an upload may have to read it twice.
-func (r *Restorer) spoolBlobToTempFile(content io.Reader) (func() (io.ReadCloser, error), error) {
+func (r *restorer) spoolBlobToTempFile(content io.Reader) (func() (io.ReadCloser, error), error) {
 	name := r.blobTempPath()
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -150,8 +136,8 @@ func (r *Restorer) spoolBlobToTempFile(content io.Reader) (func() (io.ReadCloser
 // resumeControlPlane starts the controller on the restored database and waits for it to respond. It first
 // records a new epoch, so that hosts reject the old controller. It then has the local mesh-host apply the
 // first declaration of that epoch.
-func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
-	if !r.layout().HandedOver() {
+func (r *restorer) resumeControlPlane(ctx context.Context) (string, error) {
+	if !r.Layout().HandedOver() {
 		input, err := r.collectRestoredControllerInput(ctx)
 		if err != nil {
 			return "", err
@@ -170,44 +156,44 @@ func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
 	return r.handOverToController(ctx)
 }
 
-func (r *Restorer) collectRestoredControllerInput(ctx context.Context) (reconcile.ResumeInput, error) {
+func (r *restorer) collectRestoredControllerInput(ctx context.Context) (reconcile.ResumeInput, error) {
 	input := reconcile.ResumeInput{Backup: r.backup, Epoch: r.state.Epoch, Address: r.Address, Built: r.built}
 	var err error
-	if input.Config, err = r.controllerConfig(); err != nil {
+	if input.Config, err = r.ControllerConfig(); err != nil {
 		return input, err
 	}
-	if len(r.services.Missing()) == 0 { // only then can the node have left the control plane
+	if len(r.Services.Missing()) == 0 { // only then can the node have left the control plane
 		input.Node = &api.NodeAddIn{}
 		if *input.Node, input.Host, err = r.describeNode(ctx); err != nil {
 			return input, err
 		}
 	}
-	records, err := r.servers.Backend().DatabaseRecords(ctx)
+	records, err := r.Servers.Backend().DatabaseRecords(ctx)
 	if err != nil {
 		return input, err
 	}
 	input.Foundation, input.Registry = records.Resources, records.Registry
 	input.Settings = r.machineSpecificModuleSettings()
-	input.Given, err = r.controlPlaneSecrets(input.Config)
+	input.Given, err = r.ControlPlaneSecrets(input.Config)
 	input.Given = append(input.Given, records.Secrets...)
 	return input, err
 }
 
 // awaitBuilder waits for the restored builder to connect. It returns immediately if the backed-up node had no
 // builder.
-func (r *Restorer) awaitBuilder(ctx context.Context) (string, error) {
+func (r *restorer) awaitBuilder(ctx context.Context) (string, error) {
 	if !slices.ContainsFunc(r.backup.Held, func(m archive.Module) bool { return m.Module == controlplane.BuilderModule }) {
 		return "skipped: no builder was assigned to " + r.Node, nil
 	}
-	client := r.apiClient()
+	client := r.APIClient()
 	defer client.Close()
 	return controlplane.AwaitBuilderIfAssigned(ctx, client, r.Node)
 }
 
 // verifyImagesAfterHostReport verifies the running images. It first waits for a report from the host, because
 // the restored database does not record which containers are running.
-func (r *Restorer) verifyImagesAfterHostReport(ctx context.Context) (string, error) {
-	client := r.apiClient()
+func (r *restorer) verifyImagesAfterHostReport(ctx context.Context) (string, error) {
+	client := r.APIClient()
 	defer client.Close()
 	waitCtx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
 	defer cancel()
@@ -222,4 +208,33 @@ func (r *Restorer) verifyImagesAfterHostReport(ctx context.Context) (string, err
 		return "", err
 	}
 	return r.verifyImages(ctx)
+}
+
+// restoreInstallationFiles writes the backed-up files into the installation directory. It does not overwrite
+// existing files.
+func restoreInstallationFiles(l layout.Layout, installation backup.Installation) error {
+	writeIfMissing := func(name string, text []byte) error {
+		if fsutil.Exists(name) {
+			return nil
+		}
+		return fsutil.WriteFile(name, text, 0o600)
+	}
+	for name, text := range installation.Files {
+		if !filepath.IsLocal(name) {
+			return fmt.Errorf("backup contains a path outside the installation directory: %s", name)
+		}
+		if err := writeIfMissing(l.Path(filepath.FromSlash(name)), text); err != nil {
+			return err
+		}
+	}
+	for _, name := range l.Host().IdentityFiles() {
+		text, ok := installation.Identity[filepath.Base(name)]
+		if !ok {
+			return fmt.Errorf("backup is missing identity file %s of node %s", filepath.Base(name), installation.Node)
+		}
+		if err := writeIfMissing(name, text); err != nil {
+			return err
+		}
+	}
+	return nil
 }

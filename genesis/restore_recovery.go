@@ -31,29 +31,29 @@ const (
 )
 
 // restoreFromTarget restores the mesh unless an earlier run has, and then has its controller recover the modules.
-func (r *Restorer) restoreFromTarget(ctx context.Context) error {
+func (r *restorer) restoreFromTarget(ctx context.Context) error {
 	if err := r.openTarget(); err != nil {
 		return err
 	}
-	if err := files.ReadJSON(r.layout().RestoreStateFile(), &r.state); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := files.ReadJSON(r.Layout().RestoreStateFile(), &r.state); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	restored := r.state.Recovers && cmp.Or(r.BackupID, r.state.AtTarget) == r.state.AtTarget
 	if restored {
 		var err error
-		if restored, err = journal.Succeeded(r.layout(), "proof"); err != nil {
+		if restored, err = journal.Succeeded(r.Layout(), "proof"); err != nil {
 			return err
 		}
 	}
 	if restored {
 		address := r.Address
-		if err := r.loadInstallation(); err != nil {
+		if err := r.Load(); err != nil {
 			return err
 		}
 		if address != "" && address != r.Address {
 			return fmt.Errorf("the mesh in %s is already restored at %s: omit --address, or first run mesh-genesis uninstall", r.Dir, r.Address)
 		}
-		r.authenticate(ctx)
+		r.Authenticate(ctx)
 		return r.recoverModules(ctx)
 	}
 	err := r.downloadState(ctx)
@@ -73,10 +73,10 @@ func (r *Restorer) restoreFromTarget(ctx context.Context) error {
 }
 
 // recoverModules starts the controller's recovery, and prints its progress.
-func (r *Restorer) recoverModules(ctx context.Context) error {
-	client := r.apiClient()
+func (r *restorer) recoverModules(ctx context.Context) error {
+	client := r.APIClient()
 	defer client.Close()
-	fmt.Fprintf(r.Out, "\nmesh %s is running at %s; recovering its modules\n", r.Mesh, r.controllerURL())
+	fmt.Fprintf(r.Out, "\nmesh %s is running at %s; recovering its modules\n", r.Mesh, r.ControllerURL())
 	if err := r.useTarget(ctx, client); err != nil {
 		return fmt.Errorf("make %s the backup target: %w", r.From, err)
 	}
@@ -102,12 +102,12 @@ func (r *Restorer) recoverModules(ctx context.Context) error {
 	if slices.ContainsFunc(run.Steps, func(s api.BackupStep) bool { return s.State == api.StepDeferred }) {
 		fmt.Fprintln(r.Out, "the deferred nodes still need the commands above")
 	}
-	fmt.Fprintf(r.Out, "the lost modules are recovered, and backups go to %s again\nexport MESH_CONTEXT=%s\n", r.From, r.layout().OperatorFile())
+	fmt.Fprintf(r.Out, "the lost modules are recovered, and backups go to %s again\nexport MESH_CONTEXT=%s\n", r.From, r.Layout().OperatorFile())
 	return nil
 }
 
 // useTarget gives the mesh the target's present location and credentials. A recovery that is in progress already has them.
-func (r *Restorer) useTarget(ctx context.Context, client *apiclient.Client) error {
+func (r *restorer) useTarget(ctx context.Context, client *apiclient.Client) error {
 	backups, keyErr := api.BackupShow.Do(ctx, client, api.None{})
 	status, err := api.BackupStatusShow.Do(ctx, client, api.None{})
 	if err := errors.Join(keyErr, err); err != nil {
@@ -153,7 +153,7 @@ func pollRun(ctx context.Context, client *apiclient.Client, run api.BackupRun) (
 }
 
 // inviteSilentNodes prints a join command for each node that cannot reconnect by itself.
-func (r *Restorer) inviteSilentNodes(ctx context.Context, client *apiclient.Client) error {
+func (r *restorer) inviteSilentNodes(ctx context.Context, client *apiclient.Client) error {
 	list, err := api.NodeList.Do(ctx, client, api.None{})
 	if err != nil {
 		return err
@@ -177,7 +177,7 @@ func (r *Restorer) inviteSilentNodes(ctx context.Context, client *apiclient.Clie
 }
 
 // followRecovery prints each change of a step, until the recovery has ended or only waits.
-func (r *Restorer) followRecovery(ctx context.Context, client *apiclient.Client, run api.BackupRun) (_ api.BackupRun, err error) {
+func (r *restorer) followRecovery(ctx context.Context, client *apiclient.Client, run api.BackupRun) (_ api.BackupRun, err error) {
 	for lastWork := time.Now(); run.State == api.RunRunning && time.Since(lastWork) < deferredTimeout; {
 		before := run.Steps
 		if run, err = pollRun(ctx, client, run); err != nil {
@@ -199,7 +199,7 @@ func (r *Restorer) followRecovery(ctx context.Context, client *apiclient.Client,
 }
 
 // resealSecrets gives the machine that replaces another lost node the secrets that belong to a module's data.
-func (r *Restorer) resealSecrets(ctx context.Context, client *apiclient.Client, run api.BackupRun) error {
+func (r *restorer) resealSecrets(ctx context.Context, client *apiclient.Client, run api.BackupRun) error {
 	if len(run.Secrets) == 0 {
 		return nil
 	}
@@ -215,13 +215,13 @@ func (r *Restorer) resealSecrets(ctx context.Context, client *apiclient.Client, 
 }
 
 // withoutGitHost lets a phase of a recovery fail if it needs an external git host, which may have been lost too.
-func (r *Restorer) withoutGitHost(run func(context.Context) (string, error)) func(context.Context) (string, error) {
+func (r *restorer) withoutGitHost(run func(context.Context) (string, error)) func(context.Context) (string, error) {
 	return func(ctx context.Context) (string, error) {
 		note, err := run(ctx)
 		if err == nil {
 			return note, nil
 		}
-		if !r.state.Recovers || !r.services.HasSource() || ctx.Err() != nil {
+		if !r.state.Recovers || !r.Services.HasSource() || ctx.Err() != nil {
 			return "", err
 		}
 		return fmt.Sprintf("skipped: %v; if the git host is down, run mesh-genesis install when it is back", err), nil
@@ -229,7 +229,7 @@ func (r *Restorer) withoutGitHost(run func(context.Context) (string, error)) fun
 }
 
 // newRestoreState returns the state of a restore that begins now.
-func (r *Restorer) newRestoreState() restoreState {
+func (r *restorer) newRestoreState() restoreState {
 	state := restoreState{
 		Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now()), BackupTime: r.backup.Made, Began: time.Now(), OldAddress: r.backup.Address,
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
-func (r *Restorer) printRemainingSteps(ctx context.Context) {
+func (r *restorer) printRemainingSteps(ctx context.Context) {
 	r.printRestoreSummary()
 	r.printOperators(ctx)
 	if err := r.printMissingArtifacts(ctx); err != nil {
@@ -25,11 +25,11 @@ func (r *Restorer) printRemainingSteps(ctx context.Context) {
 }
 
 // printRestoreSummary lists the restored data and the steps that remain for the operator.
-func (r *Restorer) printRestoreSummary() {
+func (r *restorer) printRestoreSummary() {
 	printf := func(format string, arguments ...any) { fmt.Fprintf(r.Out, format+"\n", arguments...) }
-	printf("\nmesh %s is running at %s, restored to %s", r.Mesh, r.controllerURL(), r.backup.Made.UTC().Format(time.RFC3339))
+	printf("\nmesh %s is running at %s, restored to %s", r.Mesh, r.ControllerURL(), r.backup.Made.UTC().Format(time.RFC3339))
 	printf("restored  database, keys, identity of %s; %s", r.Node, strings.Join(moduleNames(r.backup.Held), ", "))
-	builtByInstaller := func(module string) bool { return fsutil.Exists(r.layout().ResultFile(module)) }
+	builtByInstaller := func(module string) bool { return fsutil.Exists(r.Layout().ResultFile(module)) }
 	if rest := slices.DeleteFunc(moduleNames(r.backup.Rebuilt), builtByInstaller); len(rest) > 0 {
 		printf("rebuild   %s: mesh build --behind, then mesh push --behind", strings.Join(rest, ", "))
 	}
@@ -45,7 +45,7 @@ func (r *Restorer) printRestoreSummary() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(served)) {
 		printf("push      repository %s was hosted on the old machine: put a clone in %s (git clone --bare)",
-			name, r.layout().NodePath(layout.Repositories))
+			name, r.Layout().NodePath(layout.Repositories))
 	}
 	if others := slices.DeleteFunc(slices.Clone(r.backup.Nodes), func(name string) bool { return name == r.Node }); len(others) > 0 {
 		if r.Address == r.backup.Address {
@@ -61,8 +61,8 @@ func (r *Restorer) printRestoreSummary() {
 }
 
 // printOperators warns that the restore has undone the revocations since the backup.
-func (r *Restorer) printOperators(ctx context.Context) {
-	client := r.apiClient()
+func (r *restorer) printOperators(ctx context.Context) {
+	client := r.APIClient()
 	defer client.Close()
 	list, err := api.OperatorList.Do(ctx, client, api.None{})
 	if err != nil {
@@ -84,8 +84,8 @@ func activeOperators(operators []api.Operator, now time.Time) (names []string) {
 
 // printMissingArtifacts prints the imported images and pinned manifests that the mesh had before the backup
 // but that were not restored.
-func (r *Restorer) printMissingArtifacts(ctx context.Context) error {
-	client := r.apiClient()
+func (r *restorer) printMissingArtifacts(ctx context.Context) error {
+	client := r.APIClient()
 	defer client.Close()
 	if len(r.backup.Mappings) > 0 { // an older controller backs up no image mappings, and lacks the ImageMappings API
 		now, err := api.ImageMappings.Do(ctx, client, api.None{})

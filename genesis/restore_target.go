@@ -42,7 +42,7 @@ type backupTarget struct {
 }
 
 // openTarget validates r.From. The S3 options describe that bucket, and also the registry's if they name one.
-func (r *Restorer) openTarget() error {
+func (r *restorer) openTarget() error {
 	target, options := backupstore.Target{Location: r.From}, r.External
 	if !backupstore.IsDirectory(r.From) {
 		target.Region = options.S3Region
@@ -74,7 +74,7 @@ func (r *Restorer) openTarget() error {
 }
 
 // listBackups finds the key of the target, and returns the mesh's backups.
-func (r *Restorer) listBackups(ctx context.Context) (backups []backupstore.Backup, err error) {
+func (r *restorer) listBackups(ctx context.Context) (backups []backupstore.Backup, err error) {
 	t := r.target
 	for _, key := range r.recoveryKeys() {
 		t.key = key
@@ -90,7 +90,7 @@ func (r *Restorer) listBackups(ctx context.Context) (backups []backupstore.Backu
 
 // returnToTargetKey undoes a replacement of the recovery key that had not reached the target. Backups continue at that target,
 // and the restored controller may be one that would encrypt them to two keys.
-func (r *Restorer) returnToTargetKey(ctx context.Context, tx pgx.Tx) error {
+func (r *restorer) returnToTargetKey(ctx context.Context, tx pgx.Tx) error {
 	if r.target == nil {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (r *Restorer) returnToTargetKey(ctx context.Context, tx pgx.Tx) error {
 
 // downloadState chooses a backup, and downloads its state to a file that disappears with this process. An interrupted restore
 // keeps its backup, even if there is a newer one.
-func (r *Restorer) downloadState(ctx context.Context) error {
+func (r *restorer) downloadState(ctx context.Context) error {
 	t := r.target
 	backups, err := r.listBackups(ctx)
 	switch {
@@ -149,7 +149,7 @@ func (t *backupTarget) find(name string) (*backupstore.Backup, backupstore.Part)
 }
 
 // choosePart returns a part without a snapshot if the target has none. It warns unless the part is from the chosen backup.
-func (r *Restorer) choosePart(name string) backupstore.Part {
+func (r *restorer) choosePart(name string) backupstore.Part {
 	from, part := r.target.find(name)
 	switch {
 	case from == nil:
@@ -161,7 +161,7 @@ func (r *Restorer) choosePart(name string) backupstore.Part {
 }
 
 // readPart calls read with the content of a part, if the target has it.
-func (r *Restorer) readPart(ctx context.Context, name string, read func(io.Reader) error) error {
+func (r *restorer) readPart(ctx context.Context, name string, read func(io.Reader) error) error {
 	part := r.choosePart(name)
 	if part.Snapshot == "" {
 		return nil
@@ -189,7 +189,7 @@ func (r *Restorer) readPart(ctx context.Context, name string, read func(io.Reade
 }
 
 // restoreImages loads the images at the target, and adds the builds that thereby need no repetition to the backup's summary.
-func (r *Restorer) restoreImages(ctx context.Context, client *registry.Client) error {
+func (r *restorer) restoreImages(ctx context.Context, client *registry.Client) error {
 	err := r.readPart(ctx, recovery.PartImages, func(content io.Reader) error {
 		return client.LoadArchive(ctx, content, func(registry.Piece) bool { return true })
 	})
@@ -208,7 +208,7 @@ func (r *Restorer) restoreImages(ctx context.Context, client *registry.Client) e
 	return nil
 }
 
-func (r *Restorer) restoreCatalogueKey(ctx context.Context) error {
+func (r *restorer) restoreCatalogueKey(ctx context.Context) error {
 	return r.readPart(ctx, recovery.PartCredentials, func(content io.Reader) error {
 		entries, err := archive.Open(content, r.target.key)
 		if err != nil {
@@ -222,17 +222,17 @@ func (r *Restorer) restoreCatalogueKey(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return fsutil.WriteFile(r.layout().NodePath(recovery.CatalogueKey), key, 0o600)
+		return fsutil.WriteFile(r.Layout().NodePath(recovery.CatalogueKey), key, 0o600)
 	})
 }
 
 // restoreRepositories puts each hosted repository in place atomically, unless an earlier run has.
-func (r *Restorer) restoreRepositories(ctx context.Context) error {
+func (r *restorer) restoreRepositories(ctx context.Context) error {
 	part := r.choosePart(recovery.PartRepositories)
 	if part.Snapshot == "" {
 		return nil
 	}
-	dir := r.layout().NodePath(layout.Repositories)
+	dir := r.Layout().NodePath(layout.Repositories)
 	staging := dir + ".restore"
 	defer os.RemoveAll(staging)
 	if err := errors.Join(os.RemoveAll(staging), r.target.store.Restore(ctx, part.Snapshot, staging)); err != nil {

@@ -38,7 +38,7 @@ func TestRestoreRefusesAnUnusableSourceWithoutWriting(t *testing.T) {
 
 func TestRestoreTakesAMissingPartFromAnOlderBackup(t *testing.T) {
 	var out strings.Builder
-	r := Restorer{Installer: Installer{Out: &out}, target: &backupTarget{backups: []backupstore.Backup{
+	r := restorer{installSteps: (&Installer{Out: &out}).configureSteps(), target: &backupTarget{backups: []backupstore.Backup{
 		{ID: "new", Parts: []backupstore.Part{{Name: recovery.PartState, Snapshot: "new state"}}},
 		{ID: "old", Parts: []backupstore.Part{{Name: recovery.PartState, Snapshot: "old state"}, {Name: recovery.PartImages, Snapshot: "old images"}}},
 	}}}

@@ -18,9 +18,9 @@ import (
 )
 
 // initialSettings returns a module's settings for a new mesh: this machine's proxies and mirrors, plus
-// [Installer.machineSpecificModuleSettings]. Do not use it for a restore, where it would overwrite the
+// [installSteps.machineSpecificModuleSettings]. Do not use it for a restore, where it would overwrite the
 // operator's changes.
-func (in *Installer) initialSettings(ctx context.Context, module string) map[string]string {
+func (in *installSteps) initialSettings(ctx context.Context, module string) map[string]string {
 	settings := map[string]string{
 		"http-proxy": environment.Proxy(),
 		"no-proxy":   environment.NoProxy(),
@@ -46,13 +46,13 @@ func (in *Installer) initialSettings(ctx context.Context, module string) map[str
 
 // machineSpecificModuleSettings returns the settings that depend on this machine's addresses and paths. The
 // result is keyed by control-plane module, then by setting name.
-func (in *Installer) machineSpecificModuleSettings() map[string]map[string]string {
+func (in *installSteps) machineSpecificModuleSettings() map[string]map[string]string {
 	return map[string]map[string]string{
-		"controller": {"mesh": in.Mesh, "port": strconv.Itoa(in.ports.Controller), "broker-address": in.servers.BrokerAddress()},
-		"catalogue":  {"serve-port": strconv.Itoa(in.ports.Git), "metrics-port": strconv.Itoa(in.ports.Metrics)},
+		"controller": {"mesh": in.Mesh, "port": strconv.Itoa(in.Ports.Controller), "broker-address": in.Servers.BrokerAddress()},
+		"catalogue":  {"serve-port": strconv.Itoa(in.Ports.Git), "metrics-port": strconv.Itoa(in.Ports.Metrics)},
 		controlplane.BuilderModule: {
 			"engine-socket": strings.TrimPrefix(in.Engine, "unix://"), "toolchain-go": in.toolchains["go"], "go-proxy": in.goProxyForBuilds(in.builderGoProxy),
-			"metrics-port": strconv.Itoa(in.ports.Builder),
+			"metrics-port": strconv.Itoa(in.Ports.Builder),
 		},
 	}
 }
@@ -64,7 +64,7 @@ var urlCredentials = regexp.MustCompile(`(^|://|[,|])[^/]*@`)
 // omitURLWithCredentials keeps credentials out of module settings, which plans and exports display. If url
 // contains credentials, it returns "" and tells the operator how to set the value manually. Otherwise it
 // returns url.
-func (in *Installer) omitURLWithCredentials(module, setting, url string) string {
+func (in *installSteps) omitURLWithCredentials(module, setting, url string) string {
 	if !urlCredentials.MatchString(url) {
 		return url
 	}
@@ -76,9 +76,9 @@ func (in *Installer) omitURLWithCredentials(module, setting, url string) string 
 
 // goProxyForBuilds returns the GOPROXY value for builds, or "" for Go's default. If the installer shipped Go
 // modules, the catalogue acts as a Go module proxy for them, and its URL is listed before externalProxy.
-func (in *Installer) goProxyForBuilds(externalProxy string) string {
-	if !fsutil.Exists(in.layout().NodePath(layout.Repositories + "/" + gitserve.GoProxy)) {
+func (in *installSteps) goProxyForBuilds(externalProxy string) string {
+	if !fsutil.Exists(in.Layout().NodePath(layout.Repositories + "/" + gitserve.GoProxy)) {
 		return externalProxy
 	}
-	return in.goProxyURL() + "," + cmp.Or(externalProxy, environment.DefaultGoProxy)
+	return in.GoProxyURL() + "," + cmp.Or(externalProxy, environment.DefaultGoProxy)
 }

@@ -11,7 +11,7 @@ func TestNewBuilderGetsTheMachinesSettingsAndToolchains(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	t.Setenv("HTTPS_PROXY", "proxy.test:3128")
 	t.Setenv("npm_config_registry", "https://npm.test/")
-	in := &Installer{toolchains: map[string]string{"node": "local.mesh/node:18", "rust": "local.mesh/rust:1.63"}}
+	in := &installSteps{toolchains: map[string]string{"node": "local.mesh/node:18", "rust": "local.mesh/rust:1.63"}}
 	got := in.initialSettings(t.Context(), controlplane.BuilderModule)
 	for name, want := range map[string]string{
 		"network": "on", "http-proxy": "http://proxy.test:3128", "npm-registry": "https://npm.test/",
@@ -32,7 +32,7 @@ func TestURLsWithCredentialsAreNotAdopted(t *testing.T) {
 	t.Setenv("PIP_INDEX_URL", "https://hidden@pip.test/simple")
 	t.Setenv("npm_config_registry", "https://npm.test/@scope/")
 	var out strings.Builder
-	in := &Installer{Node: "n1", Out: &out}
+	in := (&Installer{Node: "n1", Out: &out}).configureSteps()
 	got := in.initialSettings(t.Context(), controlplane.BuilderModule)
 	got["go-proxy"] = in.omitURLWithCredentials(controlplane.BuilderModule, "go-proxy", "https://a.test/go,https://user:hidden@b.test")
 	for _, name := range []string{"http-proxy", "python-index", "go-proxy"} {

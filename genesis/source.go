@@ -7,7 +7,6 @@ import (
 	"net"
 	"strconv"
 
-	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/genesis/internal/initbuild"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/noengine"
@@ -35,37 +34,37 @@ func AssembleSource(ctx context.Context, checkout, bareRepo string, excludedModu
 }
 
 // fetchSource imports Mesh's source, with the installation's plugins, into the repository that the catalogue will watch.
-func (in *Installer) fetchSource(ctx context.Context) (string, error) {
-	set, err := plugins.Load(in.layout())
+func (in *installSteps) fetchSource(ctx context.Context) (string, error) {
+	set, err := plugins.Load(in.Layout())
 	if err != nil {
 		return "", err
 	}
 	return in.fetchSourceWith(ctx, set)
 }
 
-func (in *Installer) fetchSourceWith(ctx context.Context, set plugins.Set) (string, error) {
+func (in *installSteps) fetchSourceWith(ctx context.Context, set plugins.Set) (string, error) {
 	commit, err := in.installSource(ctx, cmp.Or(in.Source, "."), set)
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("commit %.12s in %s", commit, in.sourceURL()), nil
+	return fmt.Sprintf("commit %.12s in %s", commit, in.SourceURL()), nil
 }
 
 // installSource gives the mesh the source at location, or for "" its present source, with a set of plugins. It returns the commit.
-func (in *Installer) installSource(ctx context.Context, location string, set plugins.Set) (string, error) {
+func (in *installSteps) installSource(ctx context.Context, location string, set plugins.Set) (string, error) {
 	commit, err := in.writeLocalSource(ctx, location, set)
 	if err != nil {
 		return "", err
 	}
-	if in.services.HasSource() {
-		return source.Publish(ctx, in.layout(), in.services.Source)
+	if in.Services.HasSource() {
+		return source.Publish(ctx, in.Layout(), in.Services.Source)
 	}
 	return commit, nil
 }
 
-func (in *Installer) writeLocalSource(ctx context.Context, location string, set plugins.Set) (string, error) {
+func (in *installSteps) writeLocalSource(ctx context.Context, location string, set plugins.Set) (string, error) {
 	if location != "" && len(set) == 0 {
-		return source.Import(ctx, in.layout(), location, in.moduleEdit(ctx))
+		return source.Import(ctx, in.Layout(), location, in.moduleEdit(ctx))
 	}
 	draft, _, err := in.draftSource(ctx, location, set)
 	if err != nil {
@@ -76,54 +75,31 @@ func (in *Installer) writeLocalSource(ctx context.Context, location string, set 
 }
 
 // moduleEdit adapts a checkout's modules to this installation.
-func (in *Installer) moduleEdit(ctx context.Context) source.Edit {
+func (in *installSteps) moduleEdit(ctx context.Context) source.Edit {
 	switch {
 	case in.Engine == noengine.Name:
-		return noengine.Edit(ctx, in.layout())
-	case in.Foundation == FoundationProcesses || in.services.HasBroker():
+		return noengine.Edit(ctx, in.Layout())
+	case in.Foundation == FoundationProcesses || in.Services.HasBroker():
 		return source.Without("broker")
 	}
 	return source.Without()
 }
 
-func (in *Installer) gitServerURL() string { return in.gitServerURLAt(in.Address) }
-
-// gitServerURLAt keeps http in an older installation even if its server now requires TLS, because a repository is
-// identified by its URL.
-func (in *Installer) gitServerURLAt(address string) string {
-	scheme := "http://"
-	if in.keys.HasSafeDefaults() {
-		scheme = "https://"
-	}
-	return scheme + net.JoinHostPort(address, strconv.Itoa(in.ports.Git))
-}
-
-// goProxyURL is always plain HTTP, because build steps have no CA for the git server.
-func (in *Installer) goProxyURL() string {
-	return fmt.Sprintf("http://%s:%d/%s", in.Address, in.ports.Git, gitserve.GoProxy)
-}
-
-func (in *Installer) sourceURL() string {
-	return cmp.Or(in.services.Source.URL, in.localSourceURL())
-}
-
-func (in *Installer) localSourceURL() string { return in.gitServerURL() + "/mesh.git" }
-
 // sourceRepository returns the request that makes the catalogue watch Mesh's source.
-func (in *Installer) sourceRepository() *api.RepositoryAddIn {
-	repository := &api.RepositoryAddIn{URL: in.sourceURL(), Ref: "refs/heads/main"}
-	if !in.services.HasSource() {
+func (in *installSteps) sourceRepository() *api.RepositoryAddIn {
+	repository := &api.RepositoryAddIn{URL: in.SourceURL(), Ref: "refs/heads/main"}
+	if !in.Services.HasSource() {
 		repository.Watch = layout.Repositories + "/mesh.git"
 	}
 	return repository
 }
 
 // buildInitialModules builds and publishes Mesh's own modules, unless the mesh is already running.
-func (in *Installer) buildInitialModules(ctx context.Context) (string, error) {
-	if in.layout().HandedOver() {
+func (in *installSteps) buildInitialModules(ctx context.Context) (string, error) {
+	if in.Layout().HandedOver() {
 		return "skipped: the mesh now builds its own modules", nil
 	}
-	client, err := in.servers.RegistryClient()
+	client, err := in.Servers.RegistryClient()
 	if err != nil {
 		return "", err
 	}
@@ -131,11 +107,11 @@ func (in *Installer) buildInitialModules(ctx context.Context) (string, error) {
 	return in.withGoProxyAllowed(ctx, in.installerBuild(client).Run)
 }
 
-func (in *Installer) installerBuild(client *registry.Client) initbuild.Build {
+func (in *installSteps) installerBuild(client *registry.Client) initbuild.Build {
 	return initbuild.Build{
-		Layout: in.layout(), Node: in.Node, Carried: in.carriedDirectory(),
+		Layout: in.Layout(), Node: in.Node, Carried: in.CarriedDirectory(),
 		Engine: in.Engine, GoImage: in.toolchains["go"], GoProxy: in.goProxyForBuilds(in.machineGoProxy),
-		GitAddress: net.JoinHostPort(in.Address, strconv.Itoa(in.ports.Git)), SourceURL: in.sourceURL(),
-		Registry: client, SigningKey: in.keys.InitBuilder, Out: in.Out,
+		GitAddress: net.JoinHostPort(in.Address, strconv.Itoa(in.Ports.Git)), SourceURL: in.SourceURL(),
+		Registry: client, SigningKey: in.Keys.InitBuilder, Out: in.Out,
 	}
 }

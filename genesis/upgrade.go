@@ -3,7 +3,6 @@ package genesis
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"go/version"
 	"os/exec"
@@ -23,14 +22,18 @@ import (
 // Upgrade imports the images, Go modules and source code of a newer Mesh release into a running mesh. It
 // changes nothing on any node; [Installer.ApplyUpgrade] also builds and pushes. It is safe to repeat.
 func (in *Installer) Upgrade(ctx context.Context) error {
+	return in.run(func(s *installSteps) error { return s.upgrade(ctx) })
+}
+
+func (in *installSteps) upgrade(ctx context.Context) error {
 	if check := preflight.CheckSource(in.Source); check.Level == preflight.Fail {
 		return fmt.Errorf("%s; %s", check.Message, check.Fix)
 	}
-	if err := in.checkHasEngine(); err != nil {
+	if err := in.CheckHasEngine(); err != nil {
 		return err
 	}
 	plugins := &pluginUpgrade{in: in}
-	return in.rerunPhases(ctx,
+	return in.RerunPhases(ctx,
 		journal.Phase{Name: "plugins", Run: plugins.check},
 		journal.Phase{Name: "carry", Run: in.importShippedImagesAndGoModules},
 		journal.Phase{Name: "source", Run: plugins.fetchSource},
@@ -44,20 +47,24 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 //
 // It runs the program mesh from in.Programs, which reports the progress of builds and pushes.
 func (in *Installer) ApplyUpgrade(ctx context.Context) error {
+	return in.run(func(s *installSteps) error { return s.applyUpgrade(ctx) })
+}
+
+func (in *installSteps) applyUpgrade(ctx context.Context) error {
 	if err := in.checkCLIIsInstalled(); err != nil {
 		return err
 	}
-	if err := in.Upgrade(ctx); err != nil {
+	if err := in.upgrade(ctx); err != nil {
 		return err
 	}
 	_, goImage, err := in.builderGoVersion(ctx)
 	if err != nil {
 		return err
 	}
-	client := in.apiClient()
+	client := in.APIClient()
 	defer client.Close()
 	run := func(ctx context.Context, args ...string) error {
-		cmd := exec.CommandContext(ctx, in.programFile("mesh"), append(args, "--yes", "--context", in.installerContextFile())...)
+		cmd := exec.CommandContext(ctx, in.programFile("mesh"), append(args, "--yes", "--context", in.InstallerContextFile())...)
 		cmd.Stdout, cmd.Stderr = in.Out, in.Out
 		return cmd.Run()
 	}
@@ -70,7 +77,7 @@ func (in *Installer) ApplyUpgrade(ctx context.Context) error {
 	return in.upgradeUnusedServers(ctx, client)
 }
 
-func (in *Installer) checkCLIIsInstalled() error {
+func (in *installSteps) checkCLIIsInstalled() error {
 	if cli := in.programFile("mesh"); !fsutil.Exists(cli) {
 		return fmt.Errorf("%s is missing: install the package mesh of the same release, or run make build", cli)
 	}
@@ -80,50 +87,19 @@ func (in *Installer) checkCLIIsInstalled() error {
 // ImportImages imports the images and Go modules shipped with the installer into a running mesh. Unlike
 // [Installer.Upgrade], it does not import Mesh's source code.
 func (in *Installer) ImportImages(ctx context.Context) error {
-	return in.rerunPhases(ctx,
+	return in.run(func(s *installSteps) error { return s.importImages(ctx) })
+}
+
+func (in *installSteps) importImages(ctx context.Context) error {
+	return in.RerunPhases(ctx,
 		journal.Phase{Name: "carry", Run: in.importShippedImagesAndGoModules},
 		journal.Phase{Name: "go", Run: in.checkBuilderGoVersion},
 	)
 }
 
-// rerunPhases runs the given installation phases again in a running mesh. It does not record them in the
-// journal, which tracks only the progress of the installation.
-func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) error {
-	if err := in.resolveInstallDir(); err != nil {
-		return err
-	}
-	if !in.layout().HandedOver() {
-		return fmt.Errorf("no mesh is installed in %s: check --dir, or run mesh-genesis install", in.Dir)
-	}
-	unlock, err := in.prepareAndLockDirectory(ctx)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	if err := errors.Join(in.checkNoAddressChange(), in.loadInstallation()); err != nil {
-		return err
-	}
-	if err := in.servers.UpdateLaunchers(); err != nil {
-		return err
-	}
-	if !in.repairing { // a repair first makes sure that the database's address leads to this machine
-		in.authenticate(ctx)
-	}
-	for _, p := range phases {
-		note, err := p.Run(ctx)
-		if err != nil {
-			return fmt.Errorf("%s: %w", p.Name, err)
-		}
-		if note != "" {
-			fmt.Fprintf(in.Out, "%-7s %s\n", p.Name, note)
-		}
-	}
-	return nil
-}
-
 // checkBuilderGoVersion returns a message that says whether the builders' Go toolchain is new enough for this Mesh
 // version and, if not, how to upgrade it.
-func (in *Installer) checkBuilderGoVersion(ctx context.Context) (string, error) {
+func (in *installSteps) checkBuilderGoVersion(ctx context.Context) (string, error) {
 	if in.toolchains["go"] == "" {
 		return "no Go toolchain was carried; builders need " + runtime.Version(), nil
 	}
@@ -131,7 +107,7 @@ func (in *Installer) checkBuilderGoVersion(ctx context.Context) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	client := in.apiClient()
+	client := in.APIClient()
 	defer client.Close()
 	canDeploy, _ := rollout.CanDeploy(ctx, client) // an import needs no controller, and each accepts a push
 	return goUpgradeAdvice(current, runtime.Version(), in.Node, replacement, canDeploy), nil
@@ -139,8 +115,8 @@ func (in *Installer) checkBuilderGoVersion(ctx context.Context) (string, error) 
 
 // builderGoVersion returns the Go version that the mesh compiles with. If that is older than this release's, it also
 // returns the imported toolchain image by digest. A tag would not work: builders of earlier releases cache what a tag resolves to.
-func (in *Installer) builderGoVersion(ctx context.Context) (current, replacement string, err error) {
-	_, client, err := in.activeRegistry(ctx)
+func (in *installSteps) builderGoVersion(ctx context.Context) (current, replacement string, err error) {
+	_, client, err := in.ActiveRegistry(ctx)
 	if err != nil {
 		return "", "", err
 	}

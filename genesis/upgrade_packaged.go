@@ -15,8 +15,8 @@ import (
 
 // importPackagedBuilds publishes modules of Mesh from the release's programs, and makes them the current builds. It returns the
 // modules that the mesh's builder must build instead.
-func (in *Installer) importPackagedBuilds(ctx context.Context, modules []string) (remaining []string, _ error) {
-	client := in.apiClient()
+func (in *installSteps) importPackagedBuilds(ctx context.Context, modules []string) (remaining []string, _ error) {
+	client := in.APIClient()
 	defer client.Close()
 	list, err := api.ModuleList.Do(ctx, client, api.None{})
 	if err != nil {
@@ -24,7 +24,7 @@ func (in *Installer) importPackagedBuilds(ctx context.Context, modules []string)
 	}
 	current := map[string]string{}
 	for _, m := range list.Modules {
-		if !slices.Contains(modules, m.Module) || m.Repository != in.sourceURL() || m.Suspended != "" {
+		if !slices.Contains(modules, m.Module) || m.Repository != in.SourceURL() || m.Suspended != "" {
 			continue
 		}
 		native, err := haveThisPlatform(ctx, client, m.Nodes)
@@ -35,7 +35,7 @@ func (in *Installer) importPackagedBuilds(ctx context.Context, modules []string)
 			current[m.Module] = m.Digest
 		}
 	}
-	_, store, err := in.activeRegistry(ctx)
+	_, store, err := in.ActiveRegistry(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (in *Installer) importPackagedBuilds(ctx context.Context, modules []string)
 	}
 	build := in.installerBuild(store)
 	build.Builder, build.SigningKey = reconcile.UpgradeBuilder, private
-	if fsutil.Exists(in.layout().Path(plugins.File)) {
+	if fsutil.Exists(in.Layout().Path(plugins.File)) {
 		release, _, err := in.draftSource(ctx, "", nil)
 		if err != nil {
 			return nil, err
@@ -64,7 +64,7 @@ func (in *Installer) importPackagedBuilds(ctx context.Context, modules []string)
 	if len(results) == 0 {
 		return remaining, nil
 	}
-	config, err := in.controllerConfig()
+	config, err := in.ControllerConfig()
 	if err != nil {
 		return nil, err
 	}

@@ -48,25 +48,29 @@ func (o ServerOptions) check(modules []string) error {
 // UpgradeServers takes modules such as postgres, by default all, to the major versions of the release that [Installer.ApplyUpgrade] has
 // rolled out. It is safe to interrupt and to repeat.
 func (in *Installer) UpgradeServers(ctx context.Context, options ServerOptions, modules ...string) error {
+	return in.run(func(s *installSteps) error { return s.upgradeServers(ctx, options, modules...) })
+}
+
+func (in *installSteps) upgradeServers(ctx context.Context, options ServerOptions, modules ...string) error {
 	if err := options.check(modules); err != nil {
 		return err
 	}
-	if err := in.checkHasEngine(); err != nil {
+	if err := in.CheckHasEngine(); err != nil {
 		return err
 	}
-	return in.rerunPhases(ctx, journal.Phase{Name: "servers", Run: func(ctx context.Context) (string, error) {
-		client := in.apiClient()
+	return in.RerunPhases(ctx, journal.Phase{Name: "servers", Run: func(ctx context.Context) (string, error) {
+		client := in.APIClient()
 		defer client.Close()
 		mesh := &serverMesh{in: in, client: client}
 		if err := mesh.checkRolledOut(ctx); err != nil {
 			return "", err
 		}
-		_, store, err := in.activeRegistry(ctx)
+		_, store, err := in.ActiveRegistry(ctx)
 		if err != nil {
 			return "", err
 		}
 		defer store.Close()
-		u := serverupgrade.Upgrader{Mesh: mesh, Registry: store, Layout: in.layout(), Program: in.programFile("mesh-genesis"), Out: in.Out}
+		u := serverupgrade.Upgrader{Mesh: mesh, Registry: store, Layout: in.Layout(), Program: in.programFile("mesh-genesis"), Out: in.Out}
 		summary, err := in.changeServers(ctx, u, options, modules)
 		if mesh.deployed && ctx.Err() == nil {
 			err = errors.Join(err, mesh.backUp(ctx))
@@ -76,9 +80,9 @@ func (in *Installer) UpgradeServers(ctx context.Context, options ServerOptions, 
 }
 
 // upgradeUnusedServers makes the servers that the mesh has never built start at the release's versions.
-func (in *Installer) upgradeUnusedServers(ctx context.Context, client api.Caller) error {
+func (in *installSteps) upgradeUnusedServers(ctx context.Context, client api.Caller) error {
 	for _, name := range ownmodules.Servers {
-		server, err := images.ReadServer(in.layout(), ownmodules.ServerImage(name, ownmodules.InstalledTag))
+		server, err := images.ReadServer(in.Layout(), ownmodules.ServerImage(name, ownmodules.InstalledTag))
 		if err != nil {
 			return err
 		}
@@ -91,14 +95,14 @@ func (in *Installer) upgradeUnusedServers(ctx context.Context, client api.Caller
 		}
 		if module.Digest != "" || len(module.Nodes) > 0 {
 			fmt.Fprintf(in.Out, "server    %s stays at version %s; run mesh-genesis upgrade-servers --dir %s %[1]s\n", name, ownmodules.Series(server.Current), in.Dir)
-		} else if err := in.UpgradeServers(ctx, ServerOptions{}, name); err != nil && !errors.Is(err, serverupgrade.ErrManual) {
+		} else if err := in.upgradeServers(ctx, ServerOptions{}, name); err != nil && !errors.Is(err, serverupgrade.ErrManual) {
 			return err
 		}
 	}
 	return nil
 }
 
-func (in *Installer) changeServers(ctx context.Context, u serverupgrade.Upgrader, options ServerOptions, modules []string) (summary string, err error) {
+func (in *installSteps) changeServers(ctx context.Context, u serverupgrade.Upgrader, options ServerOptions, modules []string) (summary string, err error) {
 	var skipped []string
 	for _, module := range ownmodules.Servers {
 		switch {
@@ -117,7 +121,7 @@ func (in *Installer) changeServers(ctx context.Context, u serverupgrade.Upgrader
 		} else if err != nil {
 			return "", fmt.Errorf("%s: %w", module, err)
 		}
-		if err := in.storeInstallationFilesInDatabase(ctx); err != nil { // a backup records the servers' versions
+		if err := in.StoreInstallationFilesInDatabase(ctx); err != nil { // a backup records the servers' versions
 			return "", err
 		}
 	}
@@ -140,7 +144,7 @@ func ConvertData(ctx context.Context, args []string, out io.Writer) error {
 
 // serverMesh implements [serverupgrade.Mesh].
 type serverMesh struct {
-	in       *Installer
+	in       *installSteps
 	client   api.Caller
 	deployed bool
 }
@@ -177,7 +181,7 @@ func (m *serverMesh) Nodes(ctx context.Context, name string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if module.Repository != m.in.sourceURL() {
+	if module.Repository != m.in.SourceURL() {
 		return nil, fmt.Errorf("%w: this mesh does not have Mesh's module of that name", serverupgrade.ErrManual)
 	}
 	if len(module.Nodes) == 0 {
@@ -268,7 +272,7 @@ func (m *serverMesh) backUp(ctx context.Context) error {
 }
 
 func (m *serverMesh) command(ctx context.Context, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, m.in.programFile("mesh"), append([]string{"--context", m.in.installerContextFile()}, args...)...)
+	return exec.CommandContext(ctx, m.in.programFile("mesh"), append([]string{"--context", m.in.InstallerContextFile()}, args...)...)
 }
 
 func (m *serverMesh) run(ctx context.Context, args ...string) error {

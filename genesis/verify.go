@@ -23,7 +23,7 @@ type component struct{ module, artifact, node string }
 // controlPlaneComponents lists the control plane's components, split into containers and plain processes.
 // registryNode names the node that runs the registry's container, and is "" if the registry runs as a
 // process.
-func (in *Installer) controlPlaneComponents(registryNode string) (containers []component, processes []string) {
+func (in *installSteps) controlPlaneComponents(registryNode string) (containers []component, processes []string) {
 	containers = []component{{"controller", "server", in.Node}, {"catalogue", "server", in.Node}, {controlplane.BuilderModule, "program", in.Node}}
 	if registryNode != "" {
 		containers = append(containers, component{"registry", "server", registryNode})
@@ -33,7 +33,7 @@ func (in *Installer) controlPlaneComponents(registryNode string) (containers []c
 	if in.Foundation != FoundationContainers {
 		return containers, append(processes, "postgres", "broker")
 	}
-	for _, module := range in.servers.Modules() {
+	for _, module := range in.Servers.Modules() {
 		if module != "registry" {
 			containers = append(containers, component{module, "server", in.Node})
 		}
@@ -44,14 +44,14 @@ func (in *Installer) controlPlaneComponents(registryNode string) (containers []c
 // Verify checks that the control plane installed in dir runs images from the mesh's own registry. The
 // installer runs the same check as its last phase. Verify changes nothing.
 func Verify(ctx context.Context, dir string, out io.Writer) error {
-	in := &Installer{Dir: dir, Out: out}
-	if err := in.resolveInstallDir(); err != nil {
+	in := (&Installer{Dir: dir, Out: out}).configureSteps()
+	if err := in.ResolveDir(); err != nil {
 		return err
 	}
-	if !in.layout().HandedOver() {
+	if !in.Layout().HandedOver() {
 		return fmt.Errorf("verify: there is no mesh in %s yet; check progress with mesh-genesis status", in.Dir)
 	}
-	if err := in.loadInstallation(); err != nil {
+	if err := in.Load(); err != nil {
 		return fmt.Errorf("verify: %w", err)
 	}
 	_, err := in.verifyImages(ctx)
@@ -64,10 +64,10 @@ const reportTimeout = 30 * time.Second
 
 // verifyImages checks that every running control plane container uses an image from the mesh's registry. It
 // looks up each digest there, because the ID of a local-only image has the same format as a digest.
-func (in *Installer) verifyImages(ctx context.Context) (string, error) {
-	client := in.apiClient()
+func (in *installSteps) verifyImages(ctx context.Context) (string, error) {
+	client := in.APIClient()
 	defer client.Close()
-	registryNode, store, err := in.activeRegistry(ctx)
+	registryNode, store, err := in.ActiveRegistry(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -83,7 +83,7 @@ func (in *Installer) verifyImages(ctx context.Context) (string, error) {
 	waitCtx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	kind := imageArtifact
-	if in.runsAsServices() {
+	if in.RunsAsServices() {
 		kind = archiveArtifact
 	}
 	verified, err := retry.Do(waitCtx, func() ([]string, error) { return kind.findRunningInRegistry(ctx, client, store, containers) })

@@ -18,7 +18,7 @@ import (
 
 func TestComponentsIncludesRegistryModule(t *testing.T) {
 	t.Parallel()
-	in := &Installer{Node: "n1"}
+	in := (&Installer{Node: "n1"}).configureSteps()
 	containers, processes := in.controlPlaneComponents("")
 	if len(containers) != 3 || !slices.Equal(processes, []string{"registry", "postgres", "broker"}) {
 		t.Errorf("containers = %v, processes = %v; want three of each, with the registry as a process", containers, processes)

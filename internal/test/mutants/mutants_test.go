@@ -85,8 +85,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "the installer overwrites a working token",
-		file: "genesis/identity.go", check: "cmp.Or(file.Token, in.keys.Token)", without: "in.keys.Token",
-		pkg: "genesis/", test: "TestOperatorContextKeepsAReplacedToken",
+		file: "genesis/internal/installation/identity.go", check: "cmp.Or(file.Token, in.Keys.Token)", without: "in.Keys.Token",
+		pkg: "genesis/internal/installation/", test: "TestOperatorContextKeepsAReplacedToken",
 	},
 	{
 		name: "a mail server gets the password without TLS",

@@ -1,4 +1,4 @@
-package genesis
+package repair
 
 import (
 	"bytes"
@@ -37,13 +37,6 @@ type addressChange struct {
 	Switched bool   `json:"switched,omitempty"` // the servers and the control plane use To
 }
 
-func (in *Installer) checkNoAddressChange() error {
-	if !in.repairing && fsutil.Exists(in.layout().AddressChangeFile()) {
-		return fmt.Errorf("a change of address is unfinished: run mesh-genesis repair --dir %s", in.Dir)
-	}
-	return nil
-}
-
 func (r *repairer) checkAddressOptions() error {
 	if ip, _ := netip.ParseAddr(r.wantedAddress); r.wantedAddress != "" && (!ip.Is4() || ip.IsLoopback() || lostaddress.IsLost(r.wantedAddress)) {
 		return fmt.Errorf("--address %s is not an IPv4 address of this machine's network: choose one from ip address, "+
@@ -57,7 +50,7 @@ func (r *repairer) resumeAddressChange(ctx context.Context) error {
 	if err := r.checkEngineIfAddressIsLost(ctx); err != nil {
 		return err
 	}
-	err := files.ReadJSON(r.layout().AddressChangeFile(), &r.change)
+	err := files.ReadJSON(r.Layout().AddressChangeFile(), &r.change)
 	if errors.Is(err, fs.ErrNotExist) {
 		return lostaddress.Keep(r.Address) // the host may be stopped, or of an earlier release
 	}
@@ -88,9 +81,9 @@ func (r *repairer) repairAddress(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	client := r.apiClient()
+	client := r.APIClient()
 	defer client.Close()
-	if err := r.setPublicAddress(ctx, client); err != nil {
+	if err := r.SetPublicAddress(ctx, client); err != nil {
 		return "", err
 	}
 	if before == r.Address && r.PublicAddress == "" {
@@ -101,7 +94,7 @@ func (r *repairer) repairAddress(ctx context.Context) (string, error) {
 
 // checkEngineIfAddressIsLost keeps a repair from taking over the address of a stopped engine's bridge.
 func (r *repairer) checkEngineIfAddressIsLost(ctx context.Context) error {
-	if !lostaddress.IsLost(r.Address) || r.engineSocket() == "" {
+	if !lostaddress.IsLost(r.Address) || r.EngineSocket() == "" {
 		return nil
 	}
 	e, err := engine.Open(r.Engine)
@@ -131,7 +124,7 @@ func (r *repairer) changeAddress(ctx context.Context, to string) error {
 		return fmt.Errorf("the mesh stays at %s, and does not move to %s: %w", r.Address, to, err)
 	}
 	r.change = addressChange{From: r.Address, To: to}
-	if err := fsutil.WriteJSON(r.layout().AddressChangeFile(), r.change); err != nil {
+	if err := fsutil.WriteJSON(r.Layout().AddressChangeFile(), r.change); err != nil {
 		return err
 	}
 	for _, step := range []func(context.Context) error{r.switchAddress, r.awaitController} {
@@ -143,7 +136,7 @@ func (r *repairer) changeAddress(ctx context.Context, to string) error {
 }
 
 func (r *repairer) checkAddressCanChange(ctx context.Context) error {
-	client := r.apiClient()
+	client := r.APIClient()
 	defer client.Close()
 	list, err := api.AssignmentList.Do(ctx, client, api.None{})
 	if err != nil {
@@ -153,22 +146,22 @@ func (r *repairer) checkAddressCanChange(ctx context.Context) error {
 		return errors.New("other nodes run controllers too: replace this machine as in docs/operations/high-availability.md")
 	}
 	r.printStep("checking that the mesh can move")
-	if err := r.servers.WaitReady(ctx); err != nil {
+	if err := r.Servers.WaitReady(ctx); err != nil {
 		return err
 	}
-	return rollout.CheckCanPush(ctx, client, r.Node, r.PushPending)
+	return rollout.CheckCanPush(ctx, client, r.Node, r.options.PushPending)
 }
 
 // switchAddress restarts the host, the servers and then the control plane on the new address.
 func (r *repairer) switchAddress(ctx context.Context) error {
 	r.printStep("moving the servers from %s to %s", r.change.From, r.change.To)
 	r.Address = r.change.To
-	r.initFoundationConfig(r.keys)
-	config, err := r.controllerConfig()
+	r.InitFoundationConfig(r.Keys)
+	config, err := r.ControllerConfig()
 	if err != nil {
 		return err
 	}
-	if err := r.localNodeHost().Readdress(ctx, r.change.From, r.change.To); err != nil {
+	if err := r.LocalNodeHost().Readdress(ctx, r.change.From, r.change.To); err != nil {
 		return err
 	}
 	change := reconcile.AddressChange{Config: config, Node: r.Node, From: r.change.From, To: r.change.To}
@@ -179,15 +172,15 @@ func (r *repairer) switchAddress(ctx context.Context) error {
 	if err := r.moveControlPlane(ctx, change); err != nil {
 		return err
 	}
-	if err := errors.Join(r.writeOperatorContext(), r.writeAddressesScript(), r.storeInstallationFilesInDatabase(ctx)); err != nil {
+	if err := errors.Join(r.WriteOperatorContext(), r.WriteAddressesScript(), r.StoreInstallationFilesInDatabase(ctx)); err != nil {
 		return err
 	}
 	r.change.Switched = true
-	return fsutil.WriteJSON(r.layout().AddressChangeFile(), r.change)
+	return fsutil.WriteJSON(r.Layout().AddressChangeFile(), r.change)
 }
 
 func (r *repairer) moveServers(ctx context.Context, change reconcile.AddressChange) error {
-	records, err := r.servers.Backend().DatabaseRecords(ctx)
+	records, err := r.Servers.Backend().DatabaseRecords(ctx)
 	if err != nil {
 		return err
 	}
@@ -195,23 +188,23 @@ func (r *repairer) moveServers(ctx context.Context, change reconcile.AddressChan
 		service.Env["LISTEN_ADDRESS"] = r.Address // restarts a process, which reads the address from its own configuration file
 	}
 	if change.Config.Database, err = r.findDatabase(ctx); err != nil {
-		return r.localNodeHost().WithProblems(err)
+		return r.LocalNodeHost().WithProblems(err)
 	}
 	next, err := change.MoveServers(ctx, records.Resources)
 	if err != nil {
 		return err
 	}
-	if err := r.applyDeclaration(ctx, next, append(r.servers.Modules(), compose.FoundationModule)...); err != nil {
+	if err := r.applyDeclaration(ctx, next, append(r.Servers.Modules(), compose.FoundationModule)...); err != nil {
 		return err
 	}
-	return r.servers.WaitReady(ctx)
+	return r.Servers.WaitReady(ctx)
 }
 
 // findDatabase returns the URL at which PostgreSQL responds. An interrupted run may have moved it already.
 func (r *repairer) findDatabase(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
 	defer cancel()
-	at, other := r.servers, r.change.From
+	at, other := r.Servers, r.change.From
 	return retry.Do(ctx, func() (string, error) {
 		at.Address, other = other, at.Address
 		databases, err := at.Databases()
@@ -227,7 +220,7 @@ func (r *repairer) findDatabase(ctx context.Context) (string, error) {
 }
 
 func (r *repairer) moveControlPlane(ctx context.Context, change reconcile.AddressChange) error {
-	databases, err := r.servers.Databases()
+	databases, err := r.Servers.Databases()
 	if err != nil {
 		return err
 	}
@@ -236,10 +229,10 @@ func (r *repairer) moveControlPlane(ctx context.Context, change reconcile.Addres
 		return err
 	}
 	defer pool.Close()
-	if err := pool.Tx(ctx, func(tx pgx.Tx) error { return r.rewriteGitURLs(ctx, tx, r.change.From) }); err != nil {
+	if err := pool.Tx(ctx, func(tx pgx.Tx) error { return r.RewriteGitURLs(ctx, tx, r.change.From) }); err != nil {
 		return err
 	}
-	given, err := r.controlPlaneSecrets(change.Config)
+	given, err := r.ControlPlaneSecrets(change.Config)
 	if err != nil {
 		return err
 	}
@@ -256,20 +249,20 @@ func (r *repairer) applyDeclaration(ctx context.Context, next reconcile.AdoptOut
 	if err := servers.BlockedError(next.Blocked); err != nil {
 		return err
 	}
-	return r.localNodeHost().ApplyModules(ctx, next.Declaration, modules)
+	return r.LocalNodeHost().ApplyModules(ctx, next.Declaration, modules)
 }
 
 // finishAddressChange gives the node's other modules the new address.
 func (r *repairer) finishAddressChange(ctx context.Context) error {
 	r.printStep("restarting the modules that use the address")
-	client := r.apiClient()
+	client := r.APIClient()
 	defer client.Close()
 	failure := controlplane.PushUnblocked(ctx, client, r.Node)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	// From here on the CLI can finish the work, so an application that fails must not block the other commands.
-	if err := errors.Join(lostaddress.Release(r.change.From), os.Remove(r.layout().AddressChangeFile())); err != nil {
+	if err := errors.Join(lostaddress.Release(r.change.From), os.Remove(r.Layout().AddressChangeFile())); err != nil {
 		return err
 	}
 	if failure != nil {

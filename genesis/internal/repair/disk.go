@@ -1,4 +1,4 @@
-package genesis
+package repair
 
 import (
 	"context"
@@ -7,6 +7,6 @@ import (
 )
 
 // repairDisk makes room on a full disk. It must precede every write. The note is empty if the disk had room.
-func (in *Installer) repairDisk(ctx context.Context) (note string, err error) {
-	return host.FreeDisk(ctx, in.layout().Host())
+func (r *repairer) repairDisk(ctx context.Context) (note string, err error) {
+	return host.FreeDisk(ctx, r.Layout().Host())
 }

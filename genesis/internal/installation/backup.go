@@ -1,4 +1,4 @@
-package genesis
+package installation
 
 import (
 	"context"
@@ -17,19 +17,19 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup"
 )
 
-// storeInstallationFilesInDatabase copies this machine's keys and configuration into the database, so that a controller on
+// StoreInstallationFilesInDatabase copies this machine's keys and configuration into the database, so that a controller on
 // any node can write a complete backup.
-func (in *Installer) storeInstallationFilesInDatabase(ctx context.Context) error {
+func (in *Installation) StoreInstallationFilesInDatabase(ctx context.Context) error {
 	installation, err := in.readInstallationFiles()
 	if err != nil {
 		return fmt.Errorf("read this machine's keys and configuration to include in backups: %w", err)
 	}
-	return in.inControllerDatabase(ctx, func(tx pgx.Tx) error { return backup.KeepInstallation(ctx, tx, in.keys.Declaration, installation) })
+	return in.InControllerDatabase(ctx, func(tx pgx.Tx) error { return backup.KeepInstallation(ctx, tx, in.Keys.Declaration, installation) })
 }
 
-// inControllerDatabase runs fn in a transaction of the controller's role.
-func (in *Installer) inControllerDatabase(ctx context.Context, fn func(pgx.Tx) error) error {
-	databases, err := in.servers.Databases()
+// InControllerDatabase runs fn in a transaction of the controller's role.
+func (in *Installation) InControllerDatabase(ctx context.Context, fn func(pgx.Tx) error) error {
+	databases, err := in.Servers.Databases()
 	if err != nil {
 		return err
 	}
@@ -44,8 +44,8 @@ func (in *Installer) inControllerDatabase(ctx context.Context, fn func(pgx.Tx) e
 // readInstallationFiles reads the files that a backup must include because a restore cannot recreate them.
 // These are the mesh's keys, the node's keys, and the installer's saved choices: the ports, the server
 // images, the plugins, and whether the servers run as containers.
-func (in *Installer) readInstallationFiles() (backup.Installation, error) {
-	l := in.layout()
+func (in *Installation) readInstallationFiles() (backup.Installation, error) {
+	l := in.Layout()
 	installation := backup.Installation{Node: in.Node, Address: in.Address, Files: map[string][]byte{}, Identity: map[string][]byte{}}
 	read := func(name string, into map[string][]byte, as string) error {
 		text, err := os.ReadFile(name)
@@ -75,33 +75,4 @@ func (in *Installer) readInstallationFiles() (backup.Installation, error) {
 		problems = append(problems, read(name, installation.Identity, filepath.Base(name)))
 	}
 	return installation, errors.Join(problems...)
-}
-
-// restoreInstallationFiles writes the backed-up files into the installation directory. It does not overwrite
-// existing files.
-func restoreInstallationFiles(l layout.Layout, installation backup.Installation) error {
-	writeIfMissing := func(name string, text []byte) error {
-		if fsutil.Exists(name) {
-			return nil
-		}
-		return fsutil.WriteFile(name, text, 0o600)
-	}
-	for name, text := range installation.Files {
-		if !filepath.IsLocal(name) {
-			return fmt.Errorf("backup contains a path outside the installation directory: %s", name)
-		}
-		if err := writeIfMissing(l.Path(filepath.FromSlash(name)), text); err != nil {
-			return err
-		}
-	}
-	for _, name := range l.Host().IdentityFiles() {
-		text, ok := installation.Identity[filepath.Base(name)]
-		if !ok {
-			return fmt.Errorf("backup is missing identity file %s of node %s", filepath.Base(name), installation.Node)
-		}
-		if err := writeIfMissing(name, text); err != nil {
-			return err
-		}
-	}
-	return nil
 }
