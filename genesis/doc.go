@@ -31,7 +31,8 @@
 //
 // This package holds the options and connects the phases. The packages under internal do the work, and
 // none of them depends on [Installer]. Package internal/installation has the state that all commands share, and
-// package internal/repair implements [Installer.Repair].
+// packages internal/repair and internal/restore implement those commands. A restore receives the installation
+// phases that it repeats as functions.
 //
 // # Resuming and uninstalling
 //

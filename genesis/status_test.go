@@ -13,7 +13,7 @@ import (
 func interruptedRestore(t *testing.T, phase string) *Installer {
 	t.Helper()
 	in := &Installer{Dir: t.TempDir(), Mesh: "gen", Node: "g1"}
-	if err := fsutil.WriteJSON(in.layout().RestoreStateFile(), restoreState{Backup: "a"}); err != nil {
+	if err := fsutil.WriteJSON(in.layout().RestoreStateFile(), map[string]string{"backup": "a"}); err != nil {
 		t.Fatal(err)
 	}
 	if err := journal.Append(in.layout(), journal.Entry{Phase: phase, Begun: true, At: time.Now()}); err != nil {

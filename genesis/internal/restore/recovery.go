@@ -1,4 +1,4 @@
-package genesis
+package restore
 
 import (
 	"cmp"
@@ -38,7 +38,7 @@ func (r *restorer) restoreFromTarget(ctx context.Context) error {
 	if err := files.ReadJSON(r.Layout().RestoreStateFile(), &r.state); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	restored := r.state.Recovers && cmp.Or(r.BackupID, r.state.AtTarget) == r.state.AtTarget
+	restored := r.state.Recovers && cmp.Or(r.options.BackupID, r.state.AtTarget) == r.state.AtTarget
 	if restored {
 		var err error
 		if restored, err = journal.Succeeded(r.Layout(), "proof"); err != nil {
@@ -59,7 +59,7 @@ func (r *restorer) restoreFromTarget(ctx context.Context) error {
 	err := r.downloadState(ctx)
 	defer r.target.state.Close()
 	if err != nil {
-		return fmt.Errorf("%s: %w; nothing was changed", r.From, err)
+		return fmt.Errorf("%s: %w; nothing was changed", r.options.From, err)
 	}
 	if err := r.restoreMesh(ctx); err != nil {
 		return err
@@ -78,9 +78,9 @@ func (r *restorer) recoverModules(ctx context.Context) error {
 	defer client.Close()
 	fmt.Fprintf(r.Out, "\nmesh %s is running at %s; recovering its modules\n", r.Mesh, r.ControllerURL())
 	if err := r.useTarget(ctx, client); err != nil {
-		return fmt.Errorf("make %s the backup target: %w", r.From, err)
+		return fmt.Errorf("make %s the backup target: %w", r.options.From, err)
 	}
-	run, err := api.BackupRestore.Do(ctx, client, api.RestoreIn{MoveIn: api.MoveIn{Module: api.MeshBackups, From: strings.Join(append([]string{r.Node}, r.Lost...), ",")}})
+	run, err := api.BackupRestore.Do(ctx, client, api.RestoreIn{MoveIn: api.MoveIn{Module: api.MeshBackups, From: strings.Join(append([]string{r.Node}, r.options.Lost...), ",")}})
 	if err != nil {
 		return fmt.Errorf("start the recovery: %w", err)
 	}
@@ -102,7 +102,7 @@ func (r *restorer) recoverModules(ctx context.Context) error {
 	if slices.ContainsFunc(run.Steps, func(s api.BackupStep) bool { return s.State == api.StepDeferred }) {
 		fmt.Fprintln(r.Out, "the deferred nodes still need the commands above")
 	}
-	fmt.Fprintf(r.Out, "the lost modules are recovered, and backups go to %s again\nexport MESH_CONTEXT=%s\n", r.From, r.Layout().OperatorFile())
+	fmt.Fprintf(r.Out, "the lost modules are recovered, and backups go to %s again\nexport MESH_CONTEXT=%s\n", r.options.From, r.Layout().OperatorFile())
 	return nil
 }
 
@@ -122,7 +122,7 @@ func (r *restorer) useTarget(ctx context.Context, client *apiclient.Client) erro
 	run, err := api.BackupTargetSet.Do(ctx, client, api.BackupTargetIn{
 		Target: api.BackupTarget(r.target.Target), Secret: r.target.key.TargetSecret(), Recipient: r.target.key.Recipient(), Node: r.Node,
 	})
-	if refusal, refused := errors.AsType[*api.Error](err); refused && refusal.Code == api.CodeConflict && status.Location == r.From {
+	if refusal, refused := errors.AsType[*api.Error](err); refused && refusal.Code == api.CodeConflict && status.Location == r.options.From {
 		fmt.Fprintln(r.Out, "      the target keeps its earlier credentials, because "+refusal.Message)
 		return nil
 	}
@@ -159,7 +159,7 @@ func (r *restorer) inviteSilentNodes(ctx context.Context, client *apiclient.Clie
 		return err
 	}
 	for _, node := range list.Nodes {
-		lost := slices.Contains(r.Lost, node.Name)
+		lost := slices.Contains(r.options.Lost, node.Name)
 		if node.Name == r.Node || node.LastReport.After(r.state.Began) || (!lost && r.Address == r.state.OldAddress) {
 			continue
 		}

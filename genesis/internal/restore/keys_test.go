@@ -1,4 +1,4 @@
-package genesis
+package restore
 
 import (
 	"context"
@@ -8,11 +8,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/recovery"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
+
+func TestMain(m *testing.M) { testenv.Run(m) }
 
 // writeTargetBackup writes a mesh's backup whose repository belongs to targetKey, and whose state is encrypted to fileKey.
 func writeTargetBackup(ctx context.Context, dir string, targetKey, fileKey archive.Key) error {
@@ -49,8 +53,9 @@ func TestLongRestoreOpensABackupThatNeedsBothKeys(t *testing.T) {
 	must(err)
 	newKey, err := archive.NewKey()
 	must(err)
-	r := &restorer{installSteps: (&Installer{Dir: t.TempDir(), Out: io.Discard}).configureSteps(), From: t.TempDir(), Key: newKey, OtherKeys: []archive.Key{oldKey}}
-	must(writeTargetBackup(t.Context(), r.From, oldKey, newKey))
+	in := &installation.Installation{Options: installation.Options{Dir: t.TempDir(), Out: io.Discard}}
+	r := &restorer{Installation: in, options: Options{From: t.TempDir(), Key: newKey, OtherKeys: []archive.Key{oldKey}}}
+	must(writeTargetBackup(t.Context(), r.options.From, oldKey, newKey))
 	must(r.openTarget())
 	must(r.downloadState(t.Context()))
 	defer r.target.state.Close()
@@ -58,12 +63,12 @@ func TestLongRestoreOpensABackupThatNeedsBothKeys(t *testing.T) {
 		t.Errorf("key of the target = %s, want %s", got, want)
 	}
 
-	r.Key = oldKey
-	r.OtherKeys = nil
+	r.options.Key = oldKey
+	r.options.OtherKeys = nil
 	if err := r.verifyBackup(t.Context()); !errors.Is(err, archive.ErrKey) || !strings.Contains(err.Error(), "each of the two") {
 		t.Errorf("error with one key = %v, want a request for both", err)
 	}
-	r.OtherKeys = []archive.Key{newKey}
+	r.options.OtherKeys = []archive.Key{newKey}
 	must(r.verifyBackup(t.Context()))
 	must(r.withArchive(func(*archive.Reader) error { return nil }))
 	if r.backup.Mesh != "lab" {

@@ -1,4 +1,4 @@
-package genesis
+package restore
 
 import (
 	"cmp"
@@ -41,10 +41,10 @@ type backupTarget struct {
 	state   *os.File // the downloaded [recovery.PartState]
 }
 
-// openTarget validates r.From. The S3 options describe that bucket, and also the registry's if they name one.
+// openTarget validates r.options.From. The S3 options describe that bucket, and also the registry's if they name one.
 func (r *restorer) openTarget() error {
-	target, options := backupstore.Target{Location: r.From}, r.External
-	if !backupstore.IsDirectory(r.From) {
+	target, options := backupstore.Target{Location: r.options.From}, r.External
+	if !backupstore.IsDirectory(r.options.From) {
 		target.Region = options.S3Region
 		if options.S3CredentialsFile != "" {
 			text, err := os.ReadFile(options.S3CredentialsFile)
@@ -120,7 +120,7 @@ func (r *restorer) downloadState(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
-	id := cmp.Or(r.BackupID, r.state.AtTarget)
+	id := cmp.Or(r.options.BackupID, r.state.AtTarget)
 	i := slices.IndexFunc(backups, func(b backupstore.Backup) bool { return len(b.Parts) > 0 && b.ID == cmp.Or(id, b.ID) })
 	if i < 0 {
 		return fmt.Errorf("the target has no backup %s; mesh backup fetch lists them", cmp.Or(id, "of the mesh"))

@@ -1,4 +1,4 @@
-package genesis
+package restore
 
 import (
 	"context"
@@ -30,7 +30,7 @@ func (r *restorer) rebuildOwnModules(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer store.Close()
-	results, err := r.installerBuild(store).Rebuild(ctx, slices.Sorted(maps.Keys(trees)))
+	results, err := r.steps.NewBuild(store).Rebuild(ctx, slices.Sorted(maps.Keys(trees)))
 	if err != nil {
 		return "", err
 	}

@@ -1,4 +1,4 @@
-package genesis
+package restore
 
 import (
 	"context"
@@ -24,10 +24,10 @@ import (
 )
 
 func (r *restorer) restoreKeys(ctx context.Context) (string, error) {
-	if err := restoreInstallationFiles(r.Layout(), r.installation); err != nil {
+	if err := restoreInstallationFiles(r.Layout(), r.oldInstallation); err != nil {
 		return "", err
 	}
-	if _, err := r.installKeysAndPrograms(ctx); err != nil {
+	if _, err := r.steps.InstallKeysAndPrograms(ctx); err != nil {
 		return "", err
 	}
 	return "CA, declaration key, identity of node " + r.Node + ", operator credential (operator.json)", nil
@@ -65,9 +65,9 @@ func (r *restorer) restoreDatabase(ctx context.Context) (string, error) {
 }
 
 // restoreDatabaseRows loads the backup's rows into the database. It skips the tables of the plugins in
-// r.Plugins.Discard, and prints their names.
+// r.options.Plugins.Discard, and prints their names.
 func (r *restorer) restoreDatabaseRows(ctx context.Context, tx pgx.Tx, entries *archive.Reader) error {
-	if len(r.Plugins.Discard) == 0 {
+	if len(r.options.Plugins.Discard) == 0 {
 		return backup.Load(ctx, tx, entries)
 	}
 	skipped, err := backup.LoadExisting(ctx, tx, entries)
@@ -149,11 +149,11 @@ func (r *restorer) resumeControlPlane(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if err := r.applyFirstDeclaration(ctx, first); err != nil {
+		if err := r.steps.ApplyFirstDeclaration(ctx, first); err != nil {
 			return "", err
 		}
 	}
-	return r.handOverToController(ctx)
+	return r.steps.HandOver(ctx)
 }
 
 func (r *restorer) collectRestoredControllerInput(ctx context.Context) (reconcile.ResumeInput, error) {
@@ -164,7 +164,7 @@ func (r *restorer) collectRestoredControllerInput(ctx context.Context) (reconcil
 	}
 	if len(r.Services.Missing()) == 0 { // only then can the node have left the control plane
 		input.Node = &api.NodeAddIn{}
-		if *input.Node, input.Host, err = r.describeNode(ctx); err != nil {
+		if *input.Node, input.Host, err = r.steps.DescribeNode(ctx); err != nil {
 			return input, err
 		}
 	}
@@ -173,7 +173,7 @@ func (r *restorer) collectRestoredControllerInput(ctx context.Context) (reconcil
 		return input, err
 	}
 	input.Foundation, input.Registry = records.Resources, records.Registry
-	input.Settings = r.machineSpecificModuleSettings()
+	input.Settings = r.steps.MachineSettings()
 	input.Given, err = r.ControlPlaneSecrets(input.Config)
 	input.Given = append(input.Given, records.Secrets...)
 	return input, err
@@ -207,19 +207,19 @@ func (r *restorer) verifyImagesAfterHostReport(ctx context.Context) (string, err
 	if err != nil {
 		return "", err
 	}
-	return r.verifyImages(ctx)
+	return r.steps.VerifyImages(ctx)
 }
 
 // restoreInstallationFiles writes the backed-up files into the installation directory. It does not overwrite
 // existing files.
-func restoreInstallationFiles(l layout.Layout, installation backup.Installation) error {
+func restoreInstallationFiles(l layout.Layout, backedUp backup.Installation) error {
 	writeIfMissing := func(name string, text []byte) error {
 		if fsutil.Exists(name) {
 			return nil
 		}
 		return fsutil.WriteFile(name, text, 0o600)
 	}
-	for name, text := range installation.Files {
+	for name, text := range backedUp.Files {
 		if !filepath.IsLocal(name) {
 			return fmt.Errorf("backup contains a path outside the installation directory: %s", name)
 		}
@@ -228,9 +228,9 @@ func restoreInstallationFiles(l layout.Layout, installation backup.Installation)
 		}
 	}
 	for _, name := range l.Host().IdentityFiles() {
-		text, ok := installation.Identity[filepath.Base(name)]
+		text, ok := backedUp.Identity[filepath.Base(name)]
 		if !ok {
-			return fmt.Errorf("backup is missing identity file %s of node %s", filepath.Base(name), installation.Node)
+			return fmt.Errorf("backup is missing identity file %s of node %s", filepath.Base(name), backedUp.Node)
 		}
 		if err := writeIfMissing(name, text); err != nil {
 			return err

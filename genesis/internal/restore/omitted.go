@@ -1,4 +1,4 @@
-package genesis
+package restore
 
 import (
 	"context"
@@ -21,13 +21,13 @@ func (r *restorer) restoreFoundation(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	return r.startFoundation(ctx)
+	return r.steps.StartFoundation(ctx)
 }
 
 // supplyOmittedModules completes a backup of an earlier release, which treated a control-plane module as an application
 // once its settings had changed. It uses the module's images if they were restored, and otherwise builds it.
 func (r *restorer) supplyOmittedModules(ctx context.Context) error {
-	required, err := r.installation.RequiredModules()
+	required, err := r.oldInstallation.RequiredModules()
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (r *restorer) supplyOmittedModules(ctx context.Context) error {
 		return nil
 	}
 	fmt.Fprintf(r.Out, "      the backup lacks the images of %s: building them from this release\n", strings.Join(toBuild, ", "))
-	_, err = r.withGoProxyAllowed(ctx, func(ctx context.Context) (string, error) { return "", r.buildOmittedModules(ctx, client, toBuild) })
+	_, err = r.steps.WithGoProxyAllowed(ctx, func(ctx context.Context) (string, error) { return "", r.buildOmittedModules(ctx, client, toBuild) })
 	return err
 }
 
@@ -70,7 +70,7 @@ func (r *restorer) buildOmittedModules(ctx context.Context, client *registry.Cli
 			return err
 		}
 	}
-	build := r.installerBuild(client)
+	build := r.steps.NewBuild(client)
 	stop, err := source.Serve(ctx, r.Layout(), build.GitAddress)
 	if err != nil {
 		return err
