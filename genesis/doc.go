@@ -31,8 +31,8 @@
 //
 // This package holds the options and connects the phases. The packages under internal do the work, and
 // none of them depends on [Installer]. Package internal/installation has the state that all commands share, and
-// packages internal/repair and internal/restore implement those commands. A restore receives the installation
-// phases that it repeats as functions.
+// packages internal/repair, internal/restore and internal/upgrade implement those commands. A restore or an upgrade
+// receives the installation phases that it repeats as functions.
 //
 // # Resuming and uninstalling
 //

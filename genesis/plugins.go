@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/plugins"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
+	"github.com/mesh-control/mesh/genesis/internal/upgrade"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -40,7 +41,8 @@ func (in *Installer) RemovePlugin(ctx context.Context, id string) error {
 // plugins that have run.
 type pluginChange struct {
 	in             *installSteps
-	mesh           *serverMesh
+	client         api.Caller
+	mesh           *upgrade.Mesh
 	id             string
 	stored, wanted plugins.Set
 }
@@ -49,7 +51,8 @@ func (in *installSteps) changePlugin(ctx context.Context, edit func(plugins.Set)
 	if err := in.CheckHasEngine(); err != nil {
 		return err
 	}
-	if err := in.checkCLIIsInstalled(); err != nil {
+	upgrader := in.upgrader()
+	if err := upgrader.CheckCLIIsInstalled(); err != nil {
 		return err
 	}
 	return in.RerunPhases(ctx, journal.Phase{Name: "plugin", Run: func(ctx context.Context) (string, error) {
@@ -59,7 +62,7 @@ func (in *installSteps) changePlugin(ctx context.Context, edit func(plugins.Set)
 		}
 		client := in.APIClient()
 		defer client.Close()
-		c := pluginChange{in: in, mesh: &serverMesh{in: in, client: client}, stored: stored, wanted: maps.Clone(stored)}
+		c := pluginChange{in: in, client: client, mesh: upgrader.Mesh(client), stored: stored, wanted: maps.Clone(stored)}
 		if c.id, err = edit(c.wanted); err != nil {
 			return "", err
 		}
@@ -68,7 +71,7 @@ func (in *installSteps) changePlugin(ctx context.Context, edit func(plugins.Set)
 }
 
 func (c pluginChange) run(ctx context.Context) (string, error) {
-	before, err := api.PluginList.Do(ctx, c.mesh.client, api.None{})
+	before, err := api.PluginList.Do(ctx, c.client, api.None{})
 	if err != nil {
 		return "", fmt.Errorf("list the plugins: %w; if the controller is of an earlier release, first run %s", err, c.upgradeCommand())
 	}
@@ -116,14 +119,14 @@ func (c pluginChange) isUpgradePending(ctx context.Context) (bool, error) {
 	if interrupted {
 		return false, nil
 	}
-	if err := c.mesh.run(ctx, "repo", "refresh", c.in.SourceURL()); err != nil {
+	if err := c.mesh.Run(ctx, "repo", "refresh", c.in.SourceURL()); err != nil {
 		return false, err
 	}
-	controller, err := c.mesh.module(ctx, "controller")
+	controller, err := c.mesh.Module(ctx, "controller")
 	if err != nil {
 		return false, err
 	}
-	running, err := api.SystemVersion.Do(ctx, c.mesh.client, api.None{})
+	running, err := api.SystemVersion.Do(ctx, c.client, api.None{})
 	return controller.State == "behind" || !strings.HasPrefix(controller.BuiltFrom, running.Version), err
 }
 
@@ -146,7 +149,7 @@ func (c pluginChange) deploy(ctx context.Context, set plugins.Set) error {
 		return err
 	}
 	for _, command := range [][]string{{"repo", "refresh", c.in.SourceURL()}, {"build", "controller"}} {
-		if err := c.mesh.run(ctx, command...); err != nil {
+		if err := c.mesh.Run(ctx, command...); err != nil {
 			return err
 		}
 	}
@@ -185,7 +188,7 @@ func (c pluginChange) undo(ctx context.Context, cause error) error {
 func (c pluginChange) loadedSource(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
 	defer cancel()
-	list, err := retry.Do(ctx, func() (api.Plugins, error) { return api.PluginList.Do(ctx, c.mesh.client, api.None{}) })
+	list, err := retry.Do(ctx, func() (api.Plugins, error) { return api.PluginList.Do(ctx, c.client, api.None{}) })
 	if err != nil {
 		return "", fmt.Errorf("list the plugins: %w", err)
 	}
@@ -196,7 +199,7 @@ func (c pluginChange) loadedSource(ctx context.Context) (string, error) {
 }
 
 func (c pluginChange) forget(ctx context.Context) error {
-	_, err := api.PluginForget.Do(ctx, c.mesh.client, api.PluginRef{ID: c.id})
+	_, err := api.PluginForget.Do(ctx, c.client, api.PluginRef{ID: c.id})
 	if isNotFound(err) {
 		return nil
 	}

@@ -73,7 +73,7 @@ func (u *pluginUpgrade) fetchSource(ctx context.Context) (string, error) {
 func (in *installSteps) checkReleaseKeepsPlugins(ctx context.Context, set plugins.Set) (string, error) {
 	client := in.APIClient()
 	defer client.Close()
-	if _, err := (&serverMesh{in: in, client: client}).module(ctx, "controller"); err != nil { // waits for one that is restarting
+	if _, err := in.upgrader().Mesh(client).Module(ctx, "controller"); err != nil { // waits for one that is restarting
 		return "", err
 	}
 	list, err := api.PluginList.Do(ctx, client, api.None{})

@@ -1,4 +1,4 @@
-package genesis
+package upgrade
 
 import (
 	"context"
@@ -15,8 +15,8 @@ import (
 
 // importPackagedBuilds publishes modules of Mesh from the release's programs, and makes them the current builds. It returns the
 // modules that the mesh's builder must build instead.
-func (in *installSteps) importPackagedBuilds(ctx context.Context, modules []string) (remaining []string, _ error) {
-	client := in.APIClient()
+func (u *Upgrader) importPackagedBuilds(ctx context.Context, modules []string) (remaining []string, _ error) {
+	client := u.in.APIClient()
 	defer client.Close()
 	list, err := api.ModuleList.Do(ctx, client, api.None{})
 	if err != nil {
@@ -24,7 +24,7 @@ func (in *installSteps) importPackagedBuilds(ctx context.Context, modules []stri
 	}
 	current := map[string]string{}
 	for _, m := range list.Modules {
-		if !slices.Contains(modules, m.Module) || m.Repository != in.SourceURL() || m.Suspended != "" {
+		if !slices.Contains(modules, m.Module) || m.Repository != u.in.SourceURL() || m.Suspended != "" {
 			continue
 		}
 		native, err := haveThisPlatform(ctx, client, m.Nodes)
@@ -35,7 +35,7 @@ func (in *installSteps) importPackagedBuilds(ctx context.Context, modules []stri
 			current[m.Module] = m.Digest
 		}
 	}
-	_, store, err := in.ActiveRegistry(ctx)
+	_, store, err := u.in.ActiveRegistry(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -45,10 +45,10 @@ func (in *installSteps) importPackagedBuilds(ctx context.Context, modules []stri
 	if err != nil {
 		return nil, err
 	}
-	build := in.installerBuild(store)
+	build := u.release.NewBuild(store)
 	build.Builder, build.SigningKey = reconcile.UpgradeBuilder, private
-	if fsutil.Exists(in.Layout().Path(plugins.File)) {
-		release, _, err := in.draftSource(ctx, "", nil)
+	if fsutil.Exists(u.in.Layout().Path(plugins.File)) {
+		release, err := u.release.DraftWithoutPlugins(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -64,7 +64,7 @@ func (in *installSteps) importPackagedBuilds(ctx context.Context, modules []stri
 	if len(results) == 0 {
 		return remaining, nil
 	}
-	config, err := in.ControllerConfig()
+	config, err := u.in.ControllerConfig()
 	if err != nil {
 		return nil, err
 	}
