@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -18,9 +17,9 @@ import (
 // artifactStore gives access to the mesh's registry, as configured by the latest declaration. The host
 // fetches blobs with a client, and the engine pulls images through a loopback proxy.
 type artifactStore struct {
-	sealingKey []byte
-	proxy      *registry.Proxy // nil when there is no engine
-	log        *slog.Logger
+	identity Identity
+	proxy    *registry.Proxy // nil when there is no engine
+	log      *slog.Logger
 
 	mu        sync.Mutex
 	client    *registry.Client
@@ -32,8 +31,8 @@ var errNoStore = errors.New("this node's declaration does not configure a regist
 // openArtifactStore creates an artifactStore and, if the node has a container engine, opens the registry
 // proxy's listener. The proxy can serve images only after [artifactStore.configure] has set the registry's
 // address.
-func openArtifactStore(proxy string, withEngine bool, sealingKey []byte, log *slog.Logger) (*artifactStore, error) {
-	s := &artifactStore{sealingKey: sealingKey, log: log}
+func openArtifactStore(proxy string, withEngine bool, identity Identity, log *slog.Logger) (*artifactStore, error) {
+	s := &artifactStore{identity: identity, log: log}
 	if !withEngine {
 		return s, nil
 	}
@@ -59,7 +58,7 @@ func (s *artifactStore) configure(d schema.Declaration) error {
 	}
 	config := registry.Config{URL: settings.URL, Addresses: settings.Addresses, CA: settings.CA, Fingerprint: settings.Fingerprint, Log: s.log, Attempts: 4}
 	if settings.Token != nil {
-		token, err := pki.Open(s.sealingKey, *settings.Token)
+		token, err := s.identity.openDeclared(*settings.Token)
 		if err != nil {
 			return fmt.Errorf("decrypt the registry token in the declaration: %w", err)
 		}

@@ -139,14 +139,22 @@ func (rr *resourceResolver) hashResourceSpec(w *DesiredResource, p pathResolver,
 		if w.unsealed, err = rr.unsealContainerSecrets(w.Resource); err != nil {
 			return "", err
 		}
-		if released := rr.releases.findResource(w.ID); vm.SameGuest(released.Resource, w.Resource) {
-			return released.Spec, nil // a new domain must not reboot the guest; syncBackends applies the routes
+		if _, isVM := vm.ConfigOf(w.Resource); isVM {
+			return rr.hashVMSpec(w.Resource, p, files)
 		}
 		return hashDefinition(w.Resource, p, files)
 	case schema.TypeService:
 		return hashDefinition(w.Resource, p, files)
 	}
 	return "", fmt.Errorf("unknown resource type %q", w.Type)
+}
+
+func (rr *resourceResolver) hashVMSpec(r schema.Resource, p pathResolver, files map[string][]byte) (string, error) {
+	if released := rr.releases.findResource(r.ID); vm.SameGuest(released.Resource, r) {
+		return rr.trust.vmSpec(released.Spec), nil // a new domain must not reboot the guest; syncBackends applies the routes
+	}
+	spec, err := hashDefinition(r, p, files)
+	return rr.trust.vmSpec(spec), err
 }
 
 func hashFileSpec(w DesiredResource) string {

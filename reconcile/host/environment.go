@@ -4,7 +4,6 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 	"github.com/mesh-control/mesh/schema"
@@ -17,6 +16,7 @@ type environment struct {
 	waits     *timing.Waits
 	log       *slog.Logger
 	identity  Identity
+	trust     trustRecord
 	engine    *engine.Engine // nil if no engine is configured
 	reportDue chan struct{}  // requests a report
 	resultDue chan struct{}  // requests a report at once, because a release may be waiting for it
@@ -25,7 +25,7 @@ type environment struct {
 // ownerLabels returns the labels that identify the containers, networks and volumes that this host created.
 func (e *environment) ownerLabels() map[string]string {
 	return map[string]string{
-		engine.LabelMesh: e.cfg.Mesh, engine.LabelKey: pki.KeyFingerprint(e.cfg.DeclarationKey), engine.LabelNode: e.cfg.Node,
+		engine.LabelMesh: e.cfg.Mesh, engine.LabelKey: e.trust.First, engine.LabelNode: e.cfg.Node,
 	}
 }
 

@@ -19,6 +19,7 @@ type Identity struct {
 	Signing ed25519.PrivateKey
 	Sealing []byte // X25519 private key
 	public  []byte
+	retired [][]byte // earlier sealing keys; see [ReplaceIdentity]
 }
 
 // PublicIdentity holds the public keys that a node presents when it joins.
@@ -71,7 +72,11 @@ func LoadIdentity(layout Layout) (Identity, error) {
 	if err != nil {
 		return Identity{}, fmt.Errorf("parse this node's sealing key: %w", err)
 	}
-	return Identity{Signing: ed25519.NewKeyFromSeed(seed), Sealing: sealing, public: key.PublicKey().Bytes()}, nil
+	retired, err := loadRetiredKeys(layout)
+	if err != nil {
+		return Identity{}, err
+	}
+	return Identity{Signing: ed25519.NewKeyFromSeed(seed), Sealing: sealing, public: key.PublicKey().Bytes(), retired: retired}, nil
 }
 
 // checkNodeKeysExist returns an error if one of the node's private keys is missing. Generating a new key
@@ -99,15 +104,22 @@ func (l Layout) IdentityFiles() []string {
 }
 
 func loadOrGenerateKey(name string, generate func() ([]byte, error)) ([]byte, error) {
-	text, err := os.ReadFile(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		key, err := generate()
-		if err != nil {
-			return nil, fmt.Errorf("generate node key file %s: %w", name, err)
-		}
-		text = pem.EncodeToMemory(&pem.Block{Type: pemType, Bytes: key})
-		return key, files.Write(name, text, 0o600, files.KeepOwner)
+	key, err := readKey(name)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return key, err
 	}
+	if key, err = generate(); err != nil {
+		return nil, fmt.Errorf("generate node key file %s: %w", name, err)
+	}
+	return key, writeKey(name, key)
+}
+
+func writeKey(name string, key []byte) error {
+	return files.Write(name, pem.EncodeToMemory(&pem.Block{Type: pemType, Bytes: key}), 0o600, files.KeepOwner)
+}
+
+func readKey(name string) ([]byte, error) {
+	text, err := os.ReadFile(name)
 	if err != nil {
 		return nil, fmt.Errorf("read node key file: %w", err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/protocol/newkeys"
 	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
@@ -45,6 +46,7 @@ func (ir *inventoryReader) detectCapabilities(ctx context.Context) []string {
 		command.CapabilityLogArchive, command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
 		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, schema.CapabilityWrittenFiles, command.CapabilityTrials, command.CapabilityCopy,
 		command.CapabilityGuestAgent, command.CapabilityRetention, command.CapabilityPartialRestores, schema.CapabilityInternalNetworks,
+		newkeys.Capability,
 	}
 	if ir.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, ir.waits.ProbeTimeout)

@@ -33,7 +33,7 @@ func (rr *resourceResolver) unseal(resource string, sealed schema.Sealed) ([]byt
 	if info.Module != schema.ModuleOf(resource) {
 		return nil, fmt.Errorf("%w: it was sealed for module %q", pki.ErrOpen, info.Module)
 	}
-	value, err := pki.Open(rr.identity.Sealing, sealed)
+	value, err := rr.identity.openDeclared(sealed)
 	if err == nil && !isPublicConfig(info.Secret, value) {
 		rr.secrets.addSecret(resource, value)
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 
+	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/drift"
@@ -19,9 +20,11 @@ import (
 
 // newHost returns a host with the parts whose creation cannot fail. The caller opens the others, and then calls wire again.
 func newHost(cfg Config, layout Layout, log *slog.Logger) *Host {
+	fingerprint := pki.KeyFingerprint(cfg.DeclarationKey)
 	h := &Host{
 		environment: environment{
 			cfg: cfg, layout: layout, waits: &timing.Default, log: log, reportDue: make(chan struct{}, 1), resultDue: make(chan struct{}, 1),
+			trust: trustRecord{First: fingerprint, Present: fingerprint},
 		},
 		owned:       openOwnedResourceStore(layout),
 		locks:       newNodeLocks(),
@@ -270,6 +273,9 @@ func (h *Host) loadStateAndOpenSubsystems() error {
 	if h.identity, err = LoadIdentity(h.layout); err != nil {
 		return err
 	}
+	if h.trust, err = recordTrust(h.layout, h.cfg.DeclarationKey); err != nil {
+		return err
+	}
 	if err := os.RemoveAll(h.layout.statePath(stagingDirectory)); err != nil {
 		return err
 	}
@@ -306,7 +312,7 @@ func (h *Host) loadStateAndOpenSubsystems() error {
 	}); err != nil {
 		return err
 	}
-	if h.store, err = openArtifactStore(h.cfg.ProxyAddress(), h.engine != nil, h.identity.Sealing, h.log); err != nil {
+	if h.store, err = openArtifactStore(h.cfg.ProxyAddress(), h.engine != nil, h.identity, h.log); err != nil {
 		h.supervisor.Close()
 		return err
 	}

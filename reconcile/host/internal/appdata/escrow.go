@@ -71,3 +71,11 @@ func (r *Runner) pinRecipient(recipient string) error {
 	}
 	return nil
 }
+
+// UnpinRecipient lets the host accept another recovery key once.
+func UnpinRecipient(stateDir string) error {
+	if err := os.RemoveAll(filepath.Join(stateDir, recipientFile)); err != nil {
+		return fmt.Errorf("release the pinned recovery key: %w", err)
+	}
+	return nil
+}
