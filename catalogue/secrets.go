@@ -52,6 +52,19 @@ type pendingSeal struct {
 	Public     []byte
 }
 
+func scanPendingSeal(row pgx.CollectableRow) (m pendingSeal, err error) {
+	err = row.Scan(&m.Repository, &m.URL, &m.Purpose, &m.Version, &m.Mine.Recipient, &m.Mine.Info, &m.Mine.Data, &m.Public)
+	return m, err
+}
+
+func (m pendingSeal) seal(own Key) (schema.Sealed, error) {
+	plaintext, err := pki.OpenRepository(own.private, m.Purpose, m.URL, m.Mine)
+	if err != nil {
+		return schema.Sealed{}, err
+	}
+	return pki.SealRepository(m.Public, m.Purpose, m.URL, m.Version, plaintext)
+}
+
 // shareSecretsWithNewRecipients re-encrypts repository secrets for the catalogue instances and builders that
 // cannot read them yet. Builders get only Git credentials; catalogue instances also get webhook secrets.
 // Secrets that this instance cannot decrypt are skipped.
@@ -69,11 +82,7 @@ ORDER BY r.id, c.purpose`, s.config.Key.Fingerprint, pki.RepositoryCredential)
 	if err != nil {
 		return fmt.Errorf("list repository secrets to share with new builders and catalogue instances: %w", err)
 	}
-	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (pendingSeal, error) {
-		var m pendingSeal
-		err := row.Scan(&m.Repository, &m.URL, &m.Purpose, &m.Version, &m.Mine.Recipient, &m.Mine.Info, &m.Mine.Data, &m.Public)
-		return m, err
-	})
+	list, err := pgx.CollectRows(rows, scanPendingSeal)
 	if err != nil {
 		return fmt.Errorf("list repository secrets to share with new builders and catalogue instances: %w", err)
 	}
@@ -86,11 +95,7 @@ ORDER BY r.id, c.purpose`, s.config.Key.Fingerprint, pki.RepositoryCredential)
 }
 
 func (s *Service) reencryptRepositorySecret(ctx context.Context, m pendingSeal) error {
-	plaintext, err := pki.OpenRepository(s.config.Key.private, m.Purpose, m.URL, m.Mine)
-	var sealed schema.Sealed
-	if err == nil {
-		sealed, err = pki.SealRepository(m.Public, m.Purpose, m.URL, m.Version, plaintext)
-	}
+	sealed, err := m.seal(s.config.Key)
 	if err != nil {
 		s.log.Warn("failed to seal repository secret to a new recipient", "repository", m.URL, "purpose", m.Purpose, "error", err)
 		return nil

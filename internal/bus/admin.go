@@ -58,22 +58,16 @@ const vhost = "%2F"
 // It creates the user, then the topic permissions, then the resource permissions, so the account never has
 // more access than intended. The password is sent as a salted hash.
 func (a Admin) PutAccount(ctx context.Context, account Account) error {
-	user := url.PathEscape(account.Name)
-	hash := account.PasswordHash
-	if hash == "" {
-		var err error
-		if hash, err = HashPassword(account.Password); err != nil {
-			return fmt.Errorf("create broker account %s: %w", account.Name, err)
-		}
+	if err := a.putUser(ctx, account); err != nil {
+		return fmt.Errorf("create broker account %s: %w", account.Name, err)
 	}
+	user := url.PathEscape(account.Name)
 	type object = map[string]string
 	type request struct {
 		path string
 		body object
 	}
-	requests := []request{{"/api/users/" + user, object{
-		"password_hash": hash, "hashing_algorithm": "rabbit_password_hashing_sha256", "tags": account.Tags,
-	}}}
+	var requests []request
 	for _, t := range account.Topics {
 		requests = append(requests, request{"/api/topic-permissions/" + vhost + "/" + user, object{
 			"exchange": t.Exchange, "write": t.Write, "read": t.Read,
@@ -83,15 +77,35 @@ func (a Admin) PutAccount(ctx context.Context, account Account) error {
 		"configure": account.Configure, "write": account.Write, "read": account.Read,
 	}})
 	for _, r := range requests {
-		err := a.doRequest(ctx, http.MethodPut, r.path, r.body, nil)
-		if errors.Is(err, errUserExists) { // another request created the user first; repeat the PUT to update that user
-			err = a.doRequest(ctx, http.MethodPut, r.path, r.body, nil)
-		}
-		if err != nil {
+		if err := a.doRequest(ctx, http.MethodPut, r.path, r.body, nil); err != nil {
 			return fmt.Errorf("create broker account %s: %w", account.Name, err)
 		}
 	}
 	return nil
+}
+
+// SetOwnPassword replaces the administrator's password. Its permissions stay.
+func (a Admin) SetOwnPassword(ctx context.Context, password string) error {
+	if err := a.putUser(ctx, Account{Name: a.User, Password: password, Tags: "administrator"}); err != nil {
+		return fmt.Errorf("replace the password of broker account %s: %w", a.User, err)
+	}
+	return nil
+}
+
+func (a Admin) putUser(ctx context.Context, account Account) (err error) {
+	hash := account.PasswordHash
+	if hash == "" {
+		if hash, err = HashPassword(account.Password); err != nil {
+			return err
+		}
+	}
+	path := "/api/users/" + url.PathEscape(account.Name)
+	body := map[string]string{"password_hash": hash, "hashing_algorithm": "rabbit_password_hashing_sha256", "tags": account.Tags}
+	err = a.doRequest(ctx, http.MethodPut, path, body, nil)
+	if errors.Is(err, errUserExists) { // another request created the user first; repeat the PUT to update that user
+		return a.doRequest(ctx, http.MethodPut, path, body, nil)
+	}
+	return err
 }
 
 // DeleteAccount deletes an account, which closes its connections. A missing account is not an error.

@@ -91,15 +91,37 @@ func (b *Builds) generateSealedBrokerCredential(ctx context.Context, tx pgx.Tx, 
 // Readdress issues a new broker credential to the node's builder, if the node has a builder. A restore must
 // call it, because the restored credential points to the old broker, which may still be running.
 func (b *Builds) Readdress(ctx context.Context, tx pgx.Tx, node string) error {
-	var issued bool
-	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.builders WHERE node = $1)`, node).Scan(&issued); err != nil || !issued {
+	issued, err := hasBuilder(ctx, tx, node)
+	if err != nil {
 		return err
+	}
+	if !issued {
+		return nil
 	}
 	account, err := b.generateSealedBrokerCredential(ctx, tx, node)
 	if err != nil {
 		return err
 	}
 	return inventory.PutAccount(ctx, tx, b.config.Admin, node, account)
+}
+
+// ReissueBuilder replaces the key and the broker account of the node's builder, if it has one.
+func (b *Builds) ReissueBuilder(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
+	issued, err := hasBuilder(ctx, tx, node)
+	if err != nil {
+		return err
+	}
+	if !issued {
+		return nil
+	}
+	return b.IssueBuilder(ctx, c, tx, node)
+}
+
+func hasBuilder(ctx context.Context, tx pgx.Tx, node string) (issued bool, _ error) {
+	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.builders WHERE node = $1)`, node).Scan(&issued); err != nil {
+		return false, fmt.Errorf("look up the builder on node %s: %w", node, err)
+	}
+	return issued, nil
 }
 
 // Builders lists the builders that have been issued credentials, with their connection state.

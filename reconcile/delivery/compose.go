@@ -245,9 +245,9 @@ func Composed(ctx context.Context, q inventory.Queryer, node string) (schema.Dec
 	return c.declaration, c.blocked, nil
 }
 
-// collectExtensionSections asks the extensions what they add to a node's declaration, and returns the
+// SectionsOfNode asks the extensions what they add to a node's declaration, and returns the
 // combined additions.
-func collectExtensionSections(ctx context.Context, c *extension.Context, node string) (extension.Section, error) {
+func SectionsOfNode(ctx context.Context, c *extension.Context, node string) (extension.Section, error) {
 	labels := map[string]string{}
 	err := c.Store.QueryRow(ctx, `SELECT labels FROM mesh.nodes WHERE name = $1`, node).Scan(&labels)
 	if err != nil {

@@ -3,7 +3,9 @@ package delivery
 import (
 	"context"
 	"fmt"
+	"slices"
 
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -23,4 +25,19 @@ SELECT coalesce(
 		return "", fmt.Errorf("look up the deployed manifest of module %s: %w", module, err)
 	}
 	return digest, nil
+}
+
+// PushedVersions returns the version of each module in a node's last push, for [Delivery.ComposeDraft]. The first release did not
+// record settings, so a module that it pushed has its present ones.
+func PushedVersions(ctx context.Context, q inventory.Queryer, last splice.State) (map[string]splice.Version, error) {
+	present, err := inventory.AssignmentsOf(ctx, q, last.Node)
+	if err != nil {
+		return nil, err
+	}
+	last.Assignments = slices.Concat(present, last.Assignments) // the last one of a module counts
+	versions := map[string]splice.Version{}
+	for module := range last.Modules {
+		versions[module] = last.Version(module)
+	}
+	return versions, nil
 }

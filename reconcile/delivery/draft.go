@@ -41,7 +41,7 @@ func SectionsOf(ctx context.Context, c *extension.Context, module string) (map[s
 	}
 	sections := map[string]extension.Section{}
 	for _, a := range assignments {
-		if sections[a.Node], err = collectExtensionSections(ctx, c, a.Node); err != nil {
+		if sections[a.Node], err = SectionsOfNode(ctx, c, a.Node); err != nil {
 			return nil, err
 		}
 	}

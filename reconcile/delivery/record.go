@@ -30,6 +30,11 @@ func Record(ctx context.Context, tx pgx.Tx, signed schema.Declaration, pushedBy 
 	if err := tx.QueryRow(ctx, `SELECT assignments FROM mesh.node_state WHERE node = $1`, signed.Node).Scan(&assignments); err != nil {
 		return fmt.Errorf("read the assignments to store with the declaration for node %s: %w", signed.Node, err)
 	}
+	return RecordWith(ctx, tx, signed, assignments, pushedBy)
+}
+
+// RecordWith is like [Record], for a declaration that was composed from other assignments than the node's present ones.
+func RecordWith(ctx context.Context, tx pgx.Tx, signed schema.Declaration, assignments []api.Assignment, pushedBy string) error {
 	record, err := newPushRecord(signed, assignments)
 	if err != nil {
 		return err

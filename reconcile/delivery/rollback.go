@@ -116,7 +116,7 @@ func (d *Delivery) withRolledBackAssignments(
 	if suspension != "" {
 		return &api.Error{Code: api.CodeBlocked, Message: in.Node + " is " + suspension, Remedy: "mesh node resume " + in.Node}
 	}
-	sections, err := collectExtensionSections(ctx, c.Context, in.Node)
+	sections, err := SectionsOfNode(ctx, c.Context, in.Node)
 	if err != nil {
 		return err
 	}

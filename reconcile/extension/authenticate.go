@@ -144,3 +144,11 @@ func SetOperatorExpiry(ctx context.Context, tx pgx.Tx, name string, expires time
 	}
 	return nil
 }
+
+// RevokeAllTokens gives every operator a token that nobody knows. That also ends their passwords, sign-ins and links.
+func RevokeAllTokens(ctx context.Context, tx pgx.Tx) error {
+	if _, err := tx.Exec(ctx, `UPDATE mesh.operators SET token_sha256 = sha256(uuid_send(gen_random_uuid()))`); err != nil {
+		return fmt.Errorf("revoke the operators' tokens: %w", err)
+	}
+	return nil
+}

@@ -98,7 +98,12 @@ UPDATE mesh.assignments SET pinned = NULL, rolled_back = NULL WHERE node = $1 AN
 // RestartForCredentials makes the next push restart a node's controller, catalogue or registry, if it is assigned.
 // They read their credentials only at startup, and a changed secret alone does not restart a container.
 func RestartForCredentials(ctx context.Context, tx pgx.Tx, node, module string) error {
-	return MergeSettings(ctx, tx, node, module, map[string]string{"credentials-changed": time.Now().UTC().Format(time.RFC3339Nano)})
+	return MergeSettings(ctx, tx, node, module, CredentialsChanged())
+}
+
+// CredentialsChanged returns the settings that [RestartForCredentials] stores.
+func CredentialsChanged() map[string]string {
+	return map[string]string{"credentials-changed": time.Now().UTC().Format(time.RFC3339Nano)}
 }
 
 // AssignmentsLocked reports whether another session of q's database has called [LockAssignments].

@@ -111,6 +111,9 @@ WHERE name = $1`,
 	if put.RowsAffected() == 0 {
 		return api.NoNode(in.Name)
 	}
+	if err := recordNewKeysTrusted(ctx, c, tx, in.Name); err != nil {
+		return err
+	}
 	// Delete the node's old report and host sessions. After a rejoin, report numbering starts over, so new
 	// reports would look older than the stored one.
 	for _, statement := range []string{`DELETE FROM mesh.reports WHERE node = $1`, `DELETE FROM mesh.speakers WHERE node = $1`} {

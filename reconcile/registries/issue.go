@@ -87,18 +87,51 @@ func (r *Registries) createRegistryCertificateAndSecrets(ctx context.Context, tx
 	} else if before != nil {
 		issued.Fingerprint += " " + strings.Fields(before.Fingerprint)[0]
 	}
-	der, err := x509.MarshalPKIXPublicKey(r.config.Key.Public().(ed25519.PublicKey))
-	if err != nil {
-		return issued, err
-	}
-	for name, value := range map[string][]byte{
-		certificateSecret: certificate, keySecret: key, tokenSecret: pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}),
-	} {
+	for name, value := range map[string][]byte{certificateSecret: certificate, keySecret: key} {
 		if err := r.config.Secrets.Give(ctx, tx, node, inventory.RegistryModule, name, value); err != nil {
 			return issued, err
 		}
 	}
-	return issued, nil
+	return issued, r.giveTokenKey(ctx, tx, node)
+}
+
+func (r *Registries) giveTokenKey(ctx context.Context, tx pgx.Tx, node string) error {
+	der, err := x509.MarshalPKIXPublicKey(r.config.Key.Public().(ed25519.PublicKey))
+	if err != nil {
+		return err
+	}
+	return r.config.Secrets.Give(ctx, tx, node, inventory.RegistryModule, tokenSecret, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
+}
+
+// ReplaceKeys gives every registry module the configured key for tokens. The one on the first node also gets a new certificate, and
+// its old one is no longer trusted. No backup has the private keys of the others.
+func (r *Registries) ReplaceKeys(ctx context.Context, tx pgx.Tx, firstNode string) error {
+	all, err := inventory.Registries(ctx, tx)
+	if err != nil {
+		return err
+	}
+	for _, each := range all {
+		switch each.Node {
+		case "": // the installer's process
+		case firstNode:
+			err = r.replaceCertificate(ctx, tx, each.Node)
+		default:
+			err = r.giveTokenKey(ctx, tx, each.Node)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Registries) replaceCertificate(ctx context.Context, tx pgx.Tx, node string) error {
+	issued, err := r.createRegistryCertificateAndSecrets(ctx, tx, node)
+	if err != nil {
+		return err
+	}
+	issued.Fingerprint = strings.Fields(issued.Fingerprint)[0]
+	return inventory.PutRegistry(ctx, tx, issued)
 }
 
 // registryAddress returns the host:port of the registry module on a node.

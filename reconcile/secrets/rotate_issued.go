@@ -55,7 +55,7 @@ func rotateIssuer(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.S
 		return nil, &api.Error{
 			Code:    api.CodeConflict,
 			Message: fmt.Sprintf("secret %q of %s cannot be rotated: the members of %s would stop trusting each other", in.Name, in.Module, dbcluster.Module),
-			Remedy:  "after a leak, restrict access to the module's port; see docs/guides/secrets.md",
+			Remedy:  "after a leak, replace all keys with mesh setup USER@HOST --new-keys; see docs/operations/new-keys.md",
 		}
 	}
 	_, err = tx.Exec(ctx, `INSERT INTO mesh.issued_generations AS g VALUES ($1, 1) ON CONFLICT (name) DO UPDATE SET generation = g.generation + 1`, in.Name)

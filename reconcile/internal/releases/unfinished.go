@@ -2,6 +2,7 @@ package releases
 
 import (
 	"context"
+	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -40,4 +41,17 @@ func (s *service) ReadUnfinished(ctx context.Context, q inventory.Queryer) (deli
 		}
 	}
 	return unfinished, nil
+}
+
+// UnfinishedModules returns the sorted names of the modules that have a queued or running release.
+func UnfinishedModules(ctx context.Context, q inventory.Queryer) (modules []string, _ error) {
+	all, err := loadUnfinished(ctx, q, `module <> $1`, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range all {
+		modules = append(modules, r.Module)
+	}
+	slices.Sort(modules)
+	return slices.Compact(modules), nil
 }

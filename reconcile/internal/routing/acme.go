@@ -105,8 +105,12 @@ func submitOrder(ctx context.Context, c *extension.Context, client acmez.Client,
 	if err != nil {
 		return nil, err
 	}
-	if a.url != "" {
-		order.Account = acme.Account{Status: acme.StatusValid, Location: a.url, PrivateKey: key}
+	order.Account = acme.Account{Status: acme.StatusValid, Location: a.url, PrivateKey: key}
+	usable, err := rollOverAccount(ctx, c, client.Client, order.Account)
+	if err != nil {
+		return nil, err
+	}
+	if usable && a.url != "" {
 		if chains, err := client.ObtainCertificate(ctx, order); problemType(err) != acme.ProblemTypeAccountDoesNotExist {
 			return chains, err
 		}
@@ -153,7 +157,7 @@ func register(ctx context.Context, c *extension.Context, client *acme.Client, se
 
 func bindExternalAccount(ctx context.Context, c *extension.Context, client *acme.Client, account *acme.Account) error {
 	encoded, err := c.Secrets.Resolve(ctx, bindingSecret(client.Directory))
-	if missing, ok := errors.AsType[*api.Error](err); ok && missing.Code == api.CodeNotFound {
+	if isMissing(err) {
 		return nil
 	}
 	if err != nil {

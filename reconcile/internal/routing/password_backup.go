@@ -16,7 +16,7 @@ import (
 
 // storedPassword is like passwordSecret, with the prefix that this extension's own context adds.
 func storedPassword(id string) extension.Secret {
-	return extension.Secret{Name: "ingress/" + passwordSecret(id).Name}
+	return unscoped(passwordSecret(id))
 }
 
 // ExportPasswords returns the passwords of a module's routes, for a backup.
