@@ -148,6 +148,9 @@ type DataBackup struct {
 	ID    string       `json:"id"`
 	Time  time.Time    `json:"time"` // when the backup was taken
 	Parts []BackupPart `json:"parts"`
+
+	Location    string    `json:"location,omitempty"`   // where it is, if that is from before the mesh's keys were replaced
+	ListedUntil time.Time `json:"listedUntil,omitzero"` // when such a backup expires; Mesh does not delete its files
 }
 
 // The kinds of [BackupPart].

@@ -110,6 +110,9 @@ func CheckMounted(target Target, prepared bool) error {
 	if !IsDirectory(target.Location) {
 		return nil
 	}
+	if isInPreparedTarget(target.Location) {
+		return nil // restic creates the directory for the new key
+	}
 	if _, err := os.Stat(target.Location); err != nil && !prepared {
 		return fmt.Errorf("open the backup target: %w; create or mount the directory on this node", err)
 	}

@@ -58,7 +58,11 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	if err := r.addRetention(ctx, tx, *s, &in); err != nil {
 		return err
 	}
-	access := command.BackupAccess{Target: r.target.Target, Password: backupstore.Password(r.target.Secret, cmp.Or(s.FromModule, r.Module))}
+	target, err := r.targetOf(ctx, tx, *s)
+	if err != nil {
+		return err
+	}
+	access := command.BackupAccess{Target: target.Target, Password: backupstore.Password(target.Secret, cmp.Or(s.FromModule, r.Module))}
 	if in.Version, err = r.versionPayload(ctx, tx, *s); err != nil {
 		return err
 	}

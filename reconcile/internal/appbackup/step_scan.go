@@ -19,5 +19,9 @@ func (scanStep) record(ctx context.Context, tx pgx.Tx, r runner, _ step, out com
 	for i := range out.Backups {
 		out.Backups[i].Parts = backupindex.Nest(out.Backups[i].Parts)
 	}
-	return storeBackups(ctx, tx, r.Module, out.Backups)
+	cached, err := readBackups(ctx, tx, r.Module)
+	if err != nil {
+		return err
+	}
+	return storeBackups(ctx, tx, r.Module, withRetired(out.Backups, cached, r.c.Clock.Now()))
 }

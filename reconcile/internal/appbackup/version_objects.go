@@ -161,8 +161,7 @@ func (o object) read(ctx context.Context, r io.Reader) error {
 
 // recordCipher has a key that no node can derive, so a node can neither read a record at the target nor forge one.
 func (o object) recordCipher(ctx context.Context) (cipher.AEAD, error) {
-	// The server's context does not add this extension's name to that of a secret.
-	value, err := o.Secrets.Resolve(ctx, extension.Secret{Name: "data-backups/" + currentTarget.Name})
+	value, err := o.Secrets.Resolve(ctx, unscoped(currentTarget))
 	if err != nil {
 		return nil, err
 	}
