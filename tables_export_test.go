@@ -49,7 +49,7 @@ var omittedTables = map[string]string{
 		registry_logins build_secrets ingress_certificates signin_links sessions signin_settings
 		oidc_identities signin_passwords invitations accounts token_revocations credentials
 		kept_secrets logins pushed_logins shared_secret_copies config_copies member_grants
-		issued_generations machines`,
+		issued_generations machines key_changes key_updates`,
 	"where data lives": `databases data_homes handovers data_generations superseded_databases vacated_nodes registries
 		backups backup_lists restore_points backup_versions backup_sources reported_points
 		environment_points`,

@@ -54,6 +54,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/quorum", "audit_records operators"},
 	{"reconcile/internal/departure", `audit_records build_secrets configs current_configs databases grants group_grants group_members invitations operators
 		recovery_key registry_logins route_passwords signin_passwords webhooks catalogue.repositories catalogue.secrets`},
+	{"reconcile/internal/keychange", "nodes"},
 	{"reconcile/internal/refplan", "catalogue.ref_reads"},
 	{"reconcile/internal/status", "assignments backup_lists declarations nodes reports"},
 	{"reconcile/internal/operations", "assignments backup_runs commands declarations manifest_documents releases catalogue.changes catalogue.repositories"},

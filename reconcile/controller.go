@@ -38,6 +38,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/environments"
 	"github.com/mesh-control/mesh/reconcile/internal/exposure"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/keychange"
 	"github.com/mesh-control/mesh/reconcile/internal/machines"
 	"github.com/mesh-control/mesh/reconcile/internal/monitoring"
 	"github.com/mesh-control/mesh/reconcile/internal/operations"
@@ -89,6 +90,10 @@ func New(ctx context.Context, config Config, log *slog.Logger) (*Controller, err
 		return nil, err
 	}
 	if config.Epoch, err = backup.Epoch(ctx, pool); err != nil {
+		pool.Close()
+		return nil, err
+	}
+	if err := keychange.CheckKey(ctx, pool, config.DeclarationKey); err != nil {
 		pool.Close()
 		return nil, err
 	}
@@ -179,6 +184,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(points), c.monitoring.Extension(),
 			sandboxes.Extension(), machines.Extension(), config.loadedPlugins().Extension(),
 			removal.Extension(), operations.Extension(points), exposure.Extension(), c.signIn.Extension(), departure.Extension(),
+			keychange.Extension(keychange.Config{Delivery: deliveryExt, ReissueBuilder: buildsExt.ReissueBuilder}),
 			audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),

@@ -17,6 +17,8 @@ var Findings = Group{
 			"check that mesh-host is running on the node and can reach the broker"},
 		{"node.address", "error: the first node's machine has lost the mesh's address", "mesh-genesis repair --dir DIR on that machine"},
 		{"node.cloned", "error: two machines share one identity", "mesh node invite NODE --rejoin"},
+		{"keys.rejoin", "error: a node still trusts the keys that the mesh has replaced", "mesh setup USER@HOST --join NODE"},
+		{"keys.update", "some of a node's modules have yet to get new credentials", "remove the cause in the message, if there is one"},
 		{"gpu.fault", "an NVIDIA card is withdrawn after a fatal error", "reset or replace it, then run mesh node clear-gpu NODE ADDRESS"},
 		{"pool.modules", "a pool's module cannot be assigned to a node, or unassigned from it", "remove the cause in the message, or change the pool"},
 		{"tenant.unfinished", "a deleted tenant's modules are not stopped or deleted yet", "follow the message"},

@@ -40,14 +40,16 @@ func silentFor(ctx context.Context, q extension.Queryer, duration time.Duration)
 }
 
 // Lost returns the unreachable nodes whose silence cannot be blamed on the broker or the controller. At least half
-// of all nodes must be reporting steadily, and must have reported after the lost node was overdue.
+// of all nodes must be reporting steadily, and must have reported after the lost node was overdue. Nodes that must rejoin
+// because the mesh has new keys do not count: they cannot report, but their modules still run.
 func Lost(ctx context.Context, q extension.Queryer) (names []string, err error) {
 	err = q.QueryRow(ctx, `
+WITH health AS (SELECT * FROM mesh.node_health WHERE node NOT IN (SELECT name FROM mesh.nodes WHERE awaits_rejoin))
 SELECT ARRAY(
-  SELECT node FROM mesh.node_health WHERE heard < mesh.mesh_now() - $1::interval AND heard + $2::interval < (
-    SELECT heard FROM mesh.node_health
+  SELECT node FROM health WHERE heard < mesh.mesh_now() - $1::interval AND heard + $2::interval < (
+    SELECT heard FROM health
     WHERE heard > mesh.mesh_now() - $2::interval AND (resumed_at IS NULL OR resumed_at < mesh.mesh_now() - $3::interval)
-    ORDER BY heard DESC LIMIT 1 OFFSET (SELECT (count(*) - 1) / 2 FROM mesh.node_health))
+    ORDER BY heard DESC LIMIT 1 OFFSET (SELECT (count(*) - 1) / 2 FROM health))
   ORDER BY node)`, api.UnreachableAfter, reportOverdue, reconnectGrace).Scan(&names)
 	if err != nil {
 		return nil, fmt.Errorf("list lost nodes: %w", err)
