@@ -80,7 +80,7 @@ func (in *installSteps) install(ctx context.Context) error {
 	if fsutil.Exists(in.Layout().MoveStateFile()) {
 		return fmt.Errorf("a move is unfinished in %s: run mesh-genesis move again", in.Dir)
 	}
-	if err := errors.Join(in.CheckNoAddressChange(), in.applyDefaults(), in.ChooseFoundation(), in.checkPrivateRange(), in.checkDomain()); err != nil {
+	if err := errors.Join(in.CheckNoUnfinishedRepair(), in.applyDefaults(), in.ChooseFoundation(), in.checkPrivateRange(), in.checkDomain()); err != nil {
 		return err
 	}
 	if err := in.preflightNewInstallation(ctx); err != nil {

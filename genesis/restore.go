@@ -2,7 +2,10 @@ package genesis
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
+	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/restore"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
@@ -23,11 +26,30 @@ type Restorer struct {
 	From     string
 	BackupID string   // selects one of the mesh's backups at From; the default is the newest
 	Lost     []string // the nodes that were lost besides the first
+	// NewKeys, if set, replaces the backup's keys after the restore.
+	NewKeys *NewKeysOptions
 }
 
 // Restore verifies the whole backup before it changes anything, then runs the restore phases. It is safe to
 // run again with the same file after a failure or interruption.
 func (r *Restorer) Restore(ctx context.Context) error {
+	err := r.restore(ctx)
+	if r.NewKeys == nil {
+		return err
+	}
+	if err != nil && !errors.Is(err, restore.ErrModulesNotRecovered) {
+		if (layout.Layout{Dir: r.Dir}).HandedOver() {
+			return fmt.Errorf("%w\nthe mesh runs with the backup's keys until this command has succeeded", err)
+		}
+		return err
+	}
+	if repairErr := r.Repair(ctx, RepairOptions{NewKeys: r.NewKeys}); repairErr != nil {
+		return errors.Join(err, fmt.Errorf("the mesh is restored; complete its new keys with mesh-genesis repair --new-keys: %w", repairErr))
+	}
+	return err
+}
+
+func (r *Restorer) restore(ctx context.Context) error {
 	return r.run(func(s *installSteps) error {
 		options := restore.Options{File: r.File, Key: r.Key, OtherKeys: r.OtherKeys, Plugins: r.Plugins, From: r.From, BackupID: r.BackupID, Lost: r.Lost}
 		return restore.Run(ctx, &s.Installation, s.restoreSteps(), options)

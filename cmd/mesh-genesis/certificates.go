@@ -50,18 +50,22 @@ func applyOffer(ctx context.Context, dir string, offer *acmeoffer.Offer) error {
 		if !isInteractive() {
 			return false, nil
 		}
-		fmt.Print(question, " [y/N] ")
-		answers := make(chan string, 1)
-		go func() {
-			line, _ := bufio.NewReader(os.Stdin).ReadString('\n') // no answer means no
-			answers <- strings.ToLower(strings.TrimSpace(line))
-		}()
-		select {
-		case answer := <-answers:
-			return answer == "y" || answer == "yes", nil
-		case <-ctx.Done():
-			return false, ctx.Err()
-		}
+		return askYesOrNo(ctx, question)
 	})
 	return err
+}
+
+func askYesOrNo(ctx context.Context, question string) (bool, error) {
+	fmt.Print(question, " [y/N] ")
+	answers := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(os.Stdin).ReadString('\n') // no answer means no
+		answers <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case answer := <-answers:
+		return answer == "y" || answer == "yes", nil
+	case <-ctx.Done():
+		return false, ctx.Err()
+	}
 }

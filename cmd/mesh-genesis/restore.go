@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 func restoreCommand() *cobra.Command {
 	r := &genesis.Restorer{Installer: genesis.Installer{Out: os.Stdout, Marks: true}}
 	var keyFiles []string
+	var newKeys newKeysFlags
 	cmd := &cobra.Command{
 		Use:   "restore --dir DIR (--from TARGET | --file BACKUP) --key-file KEY",
 		Short: "Restore a mesh from a backup onto a fresh machine",
@@ -33,7 +35,13 @@ func restoreCommand() *cobra.Command {
 		Example: "  mesh-genesis restore --dir /srv/mesh --from /mnt/backups --key-file recovery.key --address 10.0.0.7\n" +
 			"  mesh-genesis restore --dir /srv/mesh --file mesh.backup --key-file recovery.key",
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if r.NewKeys, err = newKeys.options(); err != nil {
+				return err
+			}
+			if r.NewKeys != nil && r.NewKeys.KeyFile == "" {
+				return errors.New("--new-keys also replaces the recovery key: name a file for the new one with --new-key-file")
+			}
 			var keys []archive.Key
 			for _, name := range keyFiles {
 				key, err := archive.ReadKeyFile(name, cmd.InOrStdin())
@@ -44,10 +52,17 @@ func restoreCommand() *cobra.Command {
 			}
 			r.Key = keys[0] // the flag is required
 			r.OtherKeys = keys[1:]
-			return r.Restore(cmd.Context())
+			if err := r.Restore(cmd.Context()); err != nil {
+				return err
+			}
+			if r.NewKeys == nil {
+				return nil
+			}
+			return awaitNewCredentials(cmd.Context(), r.Dir)
 		},
 	}
 	addInstallerFlags(cmd, &r.Installer)
+	newKeys.addTo(cmd)
 	for _, name := range []string{"mesh", "node"} { // hide these flags, because the mesh and node names come from the backup
 		_ = cmd.Flags().MarkHidden(name)
 	}

@@ -26,7 +26,7 @@ func (in *Installation) RerunPhases(ctx context.Context, phases ...journal.Phase
 		return err
 	}
 	defer unlock()
-	if err := errors.Join(in.CheckNoAddressChange(), in.Load()); err != nil {
+	if err := errors.Join(in.CheckNoUnfinishedRepair(), in.Load()); err != nil {
 		return err
 	}
 	if err := in.Servers.UpdateLaunchers(); err != nil {
@@ -69,7 +69,7 @@ func (in *Installation) PrepareAndLockDirectory(ctx context.Context) (unlock fun
 		unlock()
 		return nil, err
 	}
-	if in.Marks {
+	if in.Marks && in.environment == nil { // a later command of this process finds both in place
 		in.environment = os.Environ()
 		if err := errors.Join(runlock.OpenMarker(l), os.Setenv("TMPDIR", l.TempDir())); err != nil {
 			unlock()
@@ -79,10 +79,15 @@ func (in *Installation) PrepareAndLockDirectory(ctx context.Context) (unlock fun
 	return unlock, nil
 }
 
-// CheckNoAddressChange refuses every command but a repair while a change of address is unfinished.
-func (in *Installation) CheckNoAddressChange() error {
-	if !in.Repairing && fsutil.Exists(in.Layout().AddressChangeFile()) {
+// CheckNoUnfinishedRepair refuses every command but a repair while a change of the address or the keys is unfinished.
+func (in *Installation) CheckNoUnfinishedRepair() error {
+	switch {
+	case in.Repairing:
+		return nil
+	case fsutil.Exists(in.Layout().AddressChangeFile()):
 		return fmt.Errorf("a change of address is unfinished: run mesh-genesis repair --dir %s", in.Dir)
+	case fsutil.Exists(in.Layout().KeyChangeFile()):
+		return fmt.Errorf("a replacement of the keys is unfinished: run mesh-genesis repair --dir %s", in.Dir)
 	}
 	return nil
 }

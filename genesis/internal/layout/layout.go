@@ -82,6 +82,15 @@ func (l Layout) MoveStateFile() string { return l.Path("genesis", "move.json") }
 // AddressChangeFile returns the path of the file that exists while a repair is changing the mesh's address.
 func (l Layout) AddressChangeFile() string { return l.Path("genesis", "address-change.json") }
 
+// KeyChangeFile returns the path of the file that exists while a repair is replacing the mesh's keys.
+func (l Layout) KeyChangeFile() string { return l.Path("genesis", "key-change.json") }
+
+// StagedKeysDir returns the directory in which that repair creates the new keys.
+func (l Layout) StagedKeysDir() string { return l.Path("genesis", "new-keys") }
+
+// RetiredCAsFile returns the path of the file that lists the fingerprints of the mesh's replaced CAs.
+func (l Layout) RetiredCAsFile() string { return l.KeyFile("retired-cas") }
+
 // HandOverFile returns the path of the file that records that the controller has taken over from the
 // installer. Once it exists, the mesh builds and pushes its own modules and the installer no longer does.
 func (l Layout) HandOverFile() string { return l.Path("genesis", "adopted.json") }

@@ -2,11 +2,13 @@ package localnode
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // EnsureRunning starts the host with its present configuration, unless it runs.
@@ -45,8 +47,23 @@ func (h Host) SetEngine(ctx context.Context, engine string) error {
 	return h.restartWith(ctx, config)
 }
 
+// SetKeys restarts the host with another declaration key and broker account. Containers and services keep running.
+func (h Host) SetKeys(ctx context.Context, declarationKey ed25519.PublicKey, broker schema.Credential) error {
+	config, err := host.LoadConfig(h.Layout.Host().ConfigFile())
+	if err != nil {
+		return err
+	}
+	config.DeclarationKey = declarationKey
+	config.Broker = &broker
+	return h.restartWith(ctx, config)
+}
+
+func (h Host) stop(ctx context.Context) error {
+	return h.runProgram(ctx, "mesh-host", "stop", "--root", h.Layout.NodeRoot())
+}
+
 func (h Host) restartWith(ctx context.Context, config host.Config) error {
-	if err := h.runProgram(ctx, "mesh-host", "stop", "--root", h.Layout.NodeRoot()); err != nil {
+	if err := h.stop(ctx); err != nil {
 		return err
 	}
 	if err := host.SaveConfig(h.Layout.Host().ConfigFile(), config); err != nil {

@@ -88,6 +88,9 @@ func (t Target) checkConflictingContainers(ctx context.Context) []Check {
 		public, _ := key.Public().(ed25519.PublicKey)
 		fingerprint = pki.KeyFingerprint(public)
 	}
+	if label, _ := t.Layout.Host().MeshLabel(); label != "" { // the host reports a damaged record
+		fingerprint = label
+	}
 	var names []string
 	for _, c := range all {
 		if c.Labels[engine.LabelKey] != fingerprint || fingerprint == "" {

@@ -145,7 +145,7 @@ func (r *repairer) checkAddressCanChange(ctx context.Context) error {
 	if slices.ContainsFunc(list.Assignments, func(a api.Assignment) bool { return a.Module == "controller" && a.Node != r.Node }) {
 		return errors.New("other nodes run controllers too: replace this machine as in docs/operations/high-availability.md")
 	}
-	r.printStep("checking that the mesh can move")
+	printStep(r.Out, "checking that the mesh can move")
 	if err := r.Servers.WaitReady(ctx); err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (r *repairer) checkAddressCanChange(ctx context.Context) error {
 
 // switchAddress restarts the host, the servers and then the control plane on the new address.
 func (r *repairer) switchAddress(ctx context.Context) error {
-	r.printStep("moving the servers from %s to %s", r.change.From, r.change.To)
+	printStep(r.Out, "moving the servers from %s to %s", r.change.From, r.change.To)
 	r.Address = r.change.To
 	r.InitFoundationConfig(r.Keys)
 	config, err := r.ControllerConfig()
@@ -168,7 +168,7 @@ func (r *repairer) switchAddress(ctx context.Context) error {
 	if err := r.moveServers(ctx, change); err != nil {
 		return err
 	}
-	r.printStep("moving the controller and the catalogue")
+	printStep(r.Out, "moving the controller and the catalogue")
 	if err := r.moveControlPlane(ctx, change); err != nil {
 		return err
 	}
@@ -254,7 +254,7 @@ func (r *repairer) applyDeclaration(ctx context.Context, next reconcile.AdoptOut
 
 // finishAddressChange gives the node's other modules the new address.
 func (r *repairer) finishAddressChange(ctx context.Context) error {
-	r.printStep("restarting the modules that use the address")
+	printStep(r.Out, "restarting the modules that use the address")
 	client := r.APIClient()
 	defer client.Close()
 	failure := controlplane.PushUnblocked(ctx, client, r.Node)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
@@ -17,9 +18,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-// Options holds the consents for [Run]. It must have the same fields as genesis.RepairOptions, which is converted to it.
+// Options has the fields of genesis.RepairOptions, where they are documented.
 type Options struct {
-	PushPending bool // a change of address may also deploy the node's pending changes
+	PushPending bool
+	NewKeys     *NewKeysOptions
 }
 
 // repairer holds the options of a repair, which loading the installation would overwrite, and its progress.
@@ -28,12 +30,14 @@ type repairer struct {
 	options       Options
 	wantedAddress string
 	change        addressChange
+	keys          keyRepair
 }
 
 // Run repairs the mesh in in.Dir, which need not be loaded. It moves the mesh to in.Address, if that is set. It changes only what is
 // broken, and resumes when it is run again.
 func Run(ctx context.Context, in *installation.Installation, options Options) error {
 	r := &repairer{Installation: in, options: options, wantedAddress: in.Address}
+	r.keys = keyRepair{Installation: in, options: options.NewKeys, switcher: keySwitch{Installation: in}, reconnect: r.reconnect}
 	if err := errors.Join(in.ResolveDir(), r.checkAddressOptions()); err != nil {
 		return err
 	}
@@ -58,6 +62,7 @@ func Run(ctx context.Context, in *installation.Installation, options Options) er
 		journal.Phase{Name: "servers", Run: r.startServers},
 		journal.Phase{Name: "token", Run: r.repairToken}, // first, because the remedy for a refused change of address needs the CLI
 		journal.Phase{Name: "address", Run: r.repairAddress},
+		journal.Phase{Name: "keys", Run: r.keys.run},
 	)
 }
 
@@ -68,7 +73,22 @@ func (r *repairer) startServers(ctx context.Context) (string, error) {
 	if err := r.LocalNodeHost().EnsureRunning(ctx); err != nil {
 		return "", err
 	}
+	if err := r.keys.switcher.resume(ctx); err != nil {
+		return "", err
+	}
 	return "the controller responds at " + r.ControllerURL(), r.awaitController(ctx)
+}
+
+func (r *repairer) reconnect(ctx context.Context) error {
+	if err := r.awaitController(ctx); err != nil {
+		return err
+	}
+	note, err := r.repairToken(ctx)
+	if err != nil {
+		return err
+	}
+	printStep(r.Out, "%s", note)
+	return nil
 }
 
 // awaitController waits until the controller accepts the installer.
@@ -87,7 +107,7 @@ func (r *repairer) awaitController(ctx context.Context) error {
 			err = errors.Join(err, callErr)
 		}
 		if !announced {
-			r.printStep("waiting for PostgreSQL and the controller")
+			printStep(r.Out, "waiting for PostgreSQL and the controller")
 			announced = true
 		}
 		return info, err
@@ -98,8 +118,8 @@ func (r *repairer) awaitController(ctx context.Context) error {
 	return nil
 }
 
-func (r *repairer) printStep(format string, args ...any) {
-	fmt.Fprintf(r.Out, "        "+format+"\n", args...)
+func printStep(out io.Writer, format string, args ...any) {
+	fmt.Fprintf(out, "        "+format+"\n", args...)
 }
 
 // repairToken makes operator.json work. A new token is that of a separate operator, because replacing the first operator's would lock

@@ -23,6 +23,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
+// ErrModulesNotRecovered ends a restore from a target that has restored only the mesh itself.
+var ErrModulesNotRecovered = errors.New("the mesh is restored, but its modules are not: an earlier release wrote the backup, " +
+	"or the restore began with --file; continue as in docs/operations/backup.md#restore-the-mesh")
+
 const (
 	// deferredTimeout is how long the command waits while no step can proceed. A node reconnects within two minutes.
 	deferredTimeout = 3 * time.Minute
@@ -54,6 +58,7 @@ func (r *restorer) restoreFromTarget(ctx context.Context) error {
 			return fmt.Errorf("the mesh in %s is already restored at %s: omit --address, or first run mesh-genesis uninstall", r.Dir, r.Address)
 		}
 		r.Authenticate(ctx)
+		_, _ = r.listBackups(ctx) // finds the location for the key; useTarget reports a failure
 		return r.recoverModules(ctx)
 	}
 	err := r.downloadState(ctx)
@@ -66,8 +71,7 @@ func (r *restorer) restoreFromTarget(ctx context.Context) error {
 	}
 	if !r.state.Recovers {
 		r.printRemainingSteps(ctx)
-		return errors.New("the mesh is restored, but its modules are not: an earlier release wrote the backup, or the restore began with --file; " +
-			"continue as in docs/operations/backup.md#restore-the-mesh")
+		return ErrModulesNotRecovered
 	}
 	return r.recoverModules(ctx)
 }
@@ -122,7 +126,7 @@ func (r *restorer) useTarget(ctx context.Context, client *apiclient.Client) erro
 	run, err := api.BackupTargetSet.Do(ctx, client, api.BackupTargetIn{
 		Target: api.BackupTarget(r.target.Target), Secret: r.target.key.TargetSecret(), Recipient: r.target.key.Recipient(), Node: r.Node,
 	})
-	if refusal, refused := errors.AsType[*api.Error](err); refused && refusal.Code == api.CodeConflict && status.Location == r.options.From {
+	if refusal, refused := errors.AsType[*api.Error](err); refused && refusal.Code == api.CodeConflict && status.Location == r.target.Location {
 		fmt.Fprintln(r.Out, "      the target keeps its earlier credentials, because "+refusal.Message)
 		return nil
 	}

@@ -22,7 +22,6 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/internal/restic"
-	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/registry"
@@ -78,14 +77,17 @@ func (r *restorer) listBackups(ctx context.Context) (backups []backupstore.Backu
 	t := r.target
 	for _, key := range r.recoveryKeys() {
 		t.key = key
-		t.store = backupstore.Open(t.Target, api.MeshBackups, backupstore.Password(key.TargetSecret(), api.MeshBackups), "")
-		t.store.OnRetry = func(warning string) { fmt.Fprintln(r.Out, "      warning:", warning) }
-		backups, err = t.store.List(ctx)
+		var found backupstore.MeshBackups
+		found, err = backupstore.FindMeshBackups(ctx, t.Target, key.TargetSecret(), key.Recipient(), func(warning string) {
+			fmt.Fprintln(r.Out, "      warning:", warning)
+		})
 		if !errors.Is(err, restic.ErrWrongPassword) {
-			break
+			t.Target = found.Target
+			t.store = found.Store
+			return found.Backups, err
 		}
 	}
-	return backups, err
+	return nil, err
 }
 
 // returnToTargetKey undoes a replacement of the recovery key that had not reached the target. Backups continue at that target,

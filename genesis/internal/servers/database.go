@@ -55,12 +55,8 @@ GRANT CONNECT, CREATE, TEMPORARY ON DATABASE mesh TO mesh_controller, mesh_catal
 	return "database mesh, with roles for the controller and the catalogue", nil
 }
 
-// ensureRole creates a PostgreSQL role, or resets its password if it exists. CREATE ROLE accepts no bind
-// parameters, so the password is inlined; it is URL-safe base64 and needs no escaping.
+// ensureRole creates a PostgreSQL role, or resets its password if it exists.
 func ensureRole(ctx context.Context, pool *store.Pool, role, password string) error {
-	if strings.ContainsAny(password, `'\`) {
-		return errors.New("password must not contain a quote or a backslash")
-	}
 	var one int
 	err := pool.QueryRow(ctx, `SELECT 1 FROM pg_roles WHERE rolname = $1`, role).Scan(&one)
 	verb := "ALTER"
@@ -69,9 +65,20 @@ func ensureRole(ctx context.Context, pool *store.Pool, role, password string) er
 	} else if err != nil {
 		return err
 	}
+	return pool.Tx(ctx, func(tx pgx.Tx) error {
+		return setPassword(ctx, tx, verb+" ROLE "+role+" LOGIN NOSUPERUSER NOCREATEROLE NOCREATEDB", password)
+	})
+}
+
+// setPassword runs CREATE ROLE or ALTER ROLE with a password. Those accept no bind parameters, so the password is inlined; it is
+// URL-safe base64 and needs no escaping.
+func setPassword(ctx context.Context, tx pgx.Tx, statement, password string) error {
+	if strings.ContainsAny(password, `'\`) {
+		return errors.New("password must not contain a quote or a backslash")
+	}
 	// Disable PostgreSQL's logging of failed statements, because the role statement contains the password.
-	_, err = pool.Exec(ctx, fmt.Sprintf(`SET LOCAL log_min_error_statement = panic;
-%s ROLE %s LOGIN NOSUPERUSER NOCREATEROLE NOCREATEDB PASSWORD '%s'`, verb, role, password))
+	_, err := tx.Exec(ctx, fmt.Sprintf(`SET LOCAL log_min_error_statement = panic;
+%s PASSWORD '%s'`, statement, password))
 	return err
 }
 
