@@ -33,10 +33,13 @@ func (a *app) backupFetchCommand() *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 			defer cancel()
-			password := backupstore.Password(key.TargetSecret(), api.MeshBackups)
-			store := backupstore.Open(backupstore.Target(target), api.MeshBackups, password, "")
-			store.OnRetry = func(warning string) { fmt.Fprintln(a.stderr, "warning:", warning) }
-			switch err = a.fetchFromTarget(ctx, store, id, to); {
+			found, err := backupstore.FindMeshBackups(ctx, backupstore.Target(target), key.TargetSecret(), key.Recipient(), func(warning string) {
+				fmt.Fprintln(a.stderr, "warning:", warning)
+			})
+			if err == nil {
+				err = a.fetchFromTarget(ctx, found.Store, found.Backups, id, to)
+			}
+			switch {
 			case errors.Is(err, restic.ErrWrongPassword):
 				return &exitError{code: exitFailed, message: args[0] + ": " + err.Error(), hints: []string{"pass the key that mesh backup target was given"}}
 			case errors.Is(err, restic.ErrNoAccess):
@@ -53,11 +56,7 @@ func (a *app) backupFetchCommand() *cobra.Command {
 	return command
 }
 
-func (a *app) fetchFromTarget(ctx context.Context, store backupstore.Store, id, to string) error {
-	backups, err := store.List(ctx)
-	if err != nil {
-		return err
-	}
+func (a *app) fetchFromTarget(ctx context.Context, store backupstore.Store, backups []backupstore.Backup, id, to string) (err error) {
 	if to == "" {
 		a.printDataBackups(listedBackups(backups))
 		return nil

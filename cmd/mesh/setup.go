@@ -31,6 +31,7 @@ type serverSetup struct {
 	address, publicAddress             string
 	join                               string
 	upgrade, behindProxy, complete     bool
+	newKeys                            bool
 	certificates                       acmeoffer.Offer
 	backup                             api.BackupTarget
 	backupFlags                        targetFlags
@@ -43,7 +44,7 @@ type serverSetup struct {
 func (a *app) setupCommand() *cobra.Command {
 	s := &serverSetup{app: a}
 	command := &cobra.Command{
-		Use:   "setup USER@HOST [--domain DOMAIN | --join NODE | --upgrade]",
+		Use:   "setup USER@HOST [--domain DOMAIN | --join NODE | --upgrade | --new-keys]",
 		Short: "Install a mesh on a server, add a server to it, or upgrade it, through SSH",
 		Long: "Install a mesh on a server through your ssh, as root or with sudo. The command stores a context, starts\n" +
 			"the ingress, checks DNS, and offers Let's Encrypt and backups. The server needs only the ports 22, 80\n" +
@@ -51,7 +52,7 @@ func (a *app) setupCommand() *cobra.Command {
 			"It is safe to repeat: it resumes, and upgrades nothing without --upgrade. With -y or without a terminal,\n" +
 			"it declines the offers that no flag accepts. For another SSH port, write ssh://USER@HOST:PORT.",
 		Example: "  mesh setup root@203.0.113.5 --domain example.org\n  mesh setup root@203.0.113.6 --join n2\n" +
-			"  mesh setup root@203.0.113.5 --upgrade --release dist",
+			"  mesh setup root@203.0.113.5 --upgrade --release dist\n  mesh setup root@203.0.113.5 --new-keys",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := s.checkFlags(cmd, args[0]); err != nil {
@@ -77,6 +78,7 @@ func (a *app) setupCommand() *cobra.Command {
 	flags.BoolVar(&s.behindProxy, "behind-proxy", false, "leave the ports 80 and 443 to the server's own web server, which must forward to 7480 and 7483")
 	flags.StringVar(&s.join, "join", "", "add the server to the current context's mesh, under the name `NODE`")
 	flags.BoolVar(&s.upgrade, "upgrade", false, "upgrade the mesh that is installed on the server, with its nodes' hosts, its ingress and its databases")
+	flags.BoolVar(&s.newKeys, "new-keys", false, "replace every key and password of the mesh on the server, as after a theft, and rejoin its other nodes")
 	flags.StringVar(&s.backup.Location, "backup", "", "S3 URL, or directory on the server, for hourly backups; without --key-file, a recovery key is created")
 	s.backupFlags.addTo(command)
 	s.certificates.AddFlags(flags)
@@ -122,6 +124,8 @@ func (s *serverSetup) checkFlagsOfMode(cmd *cobra.Command) (err error) {
 		return errors.New("--join needs the new node's name, such as n2")
 	case s.contextPath != "":
 		return errors.New("--context applies only to --join; --name names the context of a new mesh")
+	case s.newKeys:
+		allowed = []string{"new-keys", "dir"}
 	case s.upgrade:
 		allowed = []string{"upgrade", "release", "complete", "dir"}
 	default:
@@ -158,17 +162,11 @@ func (s *serverSetup) run(ctx context.Context, destination string) error {
 	}
 	defer host.Close()
 	s.announce("connecting to %s", destination)
-	err = host.LogIn(ctx, s.stderr, func() ([]byte, error) {
-		if !s.isInteractive() {
-			return nil, usageError("sudo on %s needs a password, and there is no terminal: connect as root, or allow sudo without one", destination)
-		}
-		return s.promptSecret(ctx, "password for sudo")
-	})
-	if err != nil {
+	if err := s.logIn(ctx, host, s.stderr); err != nil {
 		return err
 	}
 	s.server = &server.Server{Host: host, Dir: s.dir, Log: s.stderr}
-	if err := s.server.Inspect(ctx); err != nil {
+	if err := s.inspect(ctx); err != nil {
 		return err
 	}
 	switch {
@@ -178,8 +176,30 @@ func (s *serverSetup) run(ctx context.Context, destination string) error {
 		return fmt.Errorf("%s has joined a mesh as the node %s: name that mesh's first server instead", destination, s.server.JoinedNode.Name)
 	case s.upgrade:
 		return s.upgradeMesh(ctx)
+	case s.newKeys:
+		return s.replaceKeys(ctx)
 	}
 	return s.setUpMesh(ctx)
+}
+
+func (s *serverSetup) logIn(ctx context.Context, host *remote.Host, log io.Writer) error {
+	return host.LogIn(ctx, log, func() ([]byte, error) {
+		if !s.isInteractive() {
+			return nil, usageError("sudo on %s needs a password, and there is no terminal: connect as root, or allow sudo without one", host.Destination)
+		}
+		return s.promptSecret(ctx, "password for sudo")
+	})
+}
+
+// inspect reads the server's state. If its mesh has new keys, the stored contexts for the old ones follow: SSH vouches for that.
+func (s *serverSetup) inspect(ctx context.Context) error {
+	if err := s.server.Inspect(ctx); err != nil {
+		return err
+	}
+	if s.server.ChangingKeys || s.server.Operator.Fingerprint == "" { // operator.json is not the present one
+		return nil
+	}
+	return contexts.UserStore().ReplaceFingerprints(s.server.RetiredCAs, s.server.Operator.Fingerprint, s.server.Host.Destination)
 }
 
 func (s *serverSetup) upgradeMesh(ctx context.Context) error {

@@ -25,9 +25,7 @@ func (s *serverSetup) offerBackups(ctx context.Context, store contexts.Store, fi
 	if err != nil {
 		return "", err
 	}
-	// A later mesh with the same context name must neither reuse nor replace this key.
-	name := fmt.Sprintf("%s-%.8s.recovery.key", s.name, strings.TrimPrefix(schema.Digest([]byte(fingerprint)), "sha256:"))
-	keyFile := filepath.Join(string(store), name)
+	keyFile := recoveryKeyFile(store, s.name, fingerprint)
 	defer s.askToMoveRecoveryKey(keyFile)
 	unchanged := s.backup == api.BackupTarget{} || s.backup == api.BackupTarget{Location: status.Location}
 	if unchanged && status.Location != "" && s.backupFlags.keyFile == "" {
@@ -51,6 +49,11 @@ func (s *serverSetup) offerBackups(ctx context.Context, store contexts.Store, fi
 	defer cancel()
 	in := api.BackupTargetIn{Target: s.backup, Secret: key.TargetSecret(), Recipient: key.Recipient()}
 	return s.backup.Location, s.quietly().setBackupTarget(ctx, s.client, in)
+}
+
+// recoveryKeyFile includes the fingerprint, because a later mesh with the same context name must neither reuse nor replace the key.
+func recoveryKeyFile(store contexts.Store, name, fingerprint string) string {
+	return filepath.Join(string(store), fmt.Sprintf("%s-%.8s.recovery.key", name, strings.TrimPrefix(schema.Digest([]byte(fingerprint)), "sha256:")))
 }
 
 // askToMoveRecoveryKey prints its request in each run, until the file is gone. Only the user knows that a copy is safe.
@@ -113,9 +116,16 @@ func createRecoveryKey(path string, backups api.Backups) error {
 	if backups.Key != nil {
 		return usageError("the mesh already has a recovery key: pass its file with --key-file, and the target with --backup")
 	}
+	return writeNewRecoveryKey(path, backups.Mesh)
+}
+
+func writeNewRecoveryKey(path, mesh string) error {
 	key, err := archive.NewKey()
 	if err != nil {
 		return err
 	}
-	return files.Write(path, []byte(key.Text(backups.Mesh, time.Now())), 0o600, files.KeepOwner)
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return files.Write(path, []byte(key.Text(mesh, time.Now())), 0o600, files.KeepOwner)
 }

@@ -31,16 +31,26 @@ func (s *serverSetup) addNode(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	keys, _ := api.KeysShow.Do(ctx, s.client, api.None{}) // an earlier controller lacks the method, and only administrators may call it
+	needsKeys := awaitsRejoin(keys, s.join)
+	if !keys.Replaced.IsZero() && known.Name != "" {
+		s.server.JoinedNode.Fingerprint = "" // it may be of the old CA
+	}
 	if err := checkJoinable(s.server.State, file.Fingerprint, s.join, known); err != nil {
 		return err
 	}
-	reporting := !known.LastReport.IsZero() && known.State != api.NodeSilent
+	reporting := !known.LastReport.IsZero() && known.State != api.NodeSilent && !needsKeys
 	sameAddresses := cmp.Or(s.address, known.Address) == known.Address && cmp.Or(s.publicAddress, known.PublicAddress) == known.PublicAddress
 	if !reporting || !sameAddresses {
 		if err := s.confirm(ctx, fmt.Sprintf("add %s to the mesh at %s, as %s?", s.server.Host.Destination, file.URL, s.join)); err != nil {
 			return err
 		}
 		if err := s.joinServer(ctx, known); err != nil {
+			return err
+		}
+	}
+	if slices.ContainsFunc(keys.Nodes, func(n api.NodeKeyStatus) bool { return n.Node == s.join }) {
+		if _, err := s.awaitCredentials(ctx); err != nil {
 			return err
 		}
 	}
@@ -111,7 +121,7 @@ func (s *serverSetup) joinServer(ctx context.Context, known api.Node) error {
 			return err
 		}
 	}
-	s.announce("joining the mesh at %s", s.client.URL())
+	s.announce("joining the mesh as %s", s.join)
 	invitation, err := api.NodeInvite.Do(ctx, s.client, api.NodeInviteIn{Node: s.join, Rejoin: known.Name != ""})
 	if err != nil {
 		return err

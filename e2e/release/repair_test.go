@@ -172,16 +172,22 @@ func checkNewAddress(m machine) {
 // killRepairAt runs the repair, and kills it when it prints the text.
 func (m machine) killRepairAt(text string) {
 	m.t.Helper()
-	cmd := m.Command(m.t.Context(), "sh", "-c", "echo $$ >/run/repair.pid; exec "+repairCommand+" --push-pending 2>&1")
+	m.interruptAt("echo $$ >/run/repair.pid; exec "+repairCommand+" --push-pending", text, func() { m.shell(`kill -9 "$(cat /run/repair.pid)"`) })
+}
+
+// interruptAt runs a script to its end, and calls interrupt when it prints the text.
+func (m machine) interruptAt(script, text string, interrupt func()) {
+	m.t.Helper()
+	cmd := m.Command(m.t.Context(), "sh", "-c", "exec 2>&1\n"+script)
 	out, err := cmd.StdoutPipe()
 	must(m.t, err)
 	must(m.t, cmd.Start())
 	defer cmd.Wait()
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if m.t.Log(lines.Text()); strings.Contains(lines.Text(), text) {
-			m.shell(`kill -9 "$(cat /run/repair.pid)"`)
+			interrupt()
 			return
 		}
 	}
-	m.t.Fatalf("the repair ended without printing %q", text)
+	m.t.Fatalf("the command ended without printing %q", text)
 }

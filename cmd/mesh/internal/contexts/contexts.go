@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/files"
@@ -66,14 +68,25 @@ func (s Store) Resolve(choice string) string {
 
 // NameOf returns the name of a context for the mesh with a fingerprint, or "".
 func (s Store) NameOf(fingerprint string) string {
-	entries, _ := os.ReadDir(filepath.Dir(s.Path(""))) // there may be none yet
-	for _, entry := range entries {
-		name := strings.TrimSuffix(entry.Name(), ".json")
-		if file, err := apiclient.ReadContext(s.Path(name)); err == nil && file.Fingerprint == fingerprint {
+	for name, file := range s.all() {
+		if file.Fingerprint == fingerprint {
 			return name
 		}
 	}
 	return ""
+}
+
+// all yields the readable contexts, sorted by name.
+func (s Store) all() iter.Seq2[string, apiclient.ContextFile] {
+	return func(yield func(string, apiclient.ContextFile) bool) {
+		entries, _ := os.ReadDir(filepath.Dir(s.Path(""))) // there may be none yet
+		for _, entry := range entries {
+			name := strings.TrimSuffix(entry.Name(), ".json")
+			if file, err := apiclient.ReadContext(s.Path(name)); err == nil && !yield(name, file) {
+				return
+			}
+		}
+	}
 }
 
 // Describe names the mesh of the context at path. Without a stored name it adds the address, because most meshes have
@@ -117,4 +130,19 @@ func (s Store) Save(name string, file apiclient.ContextFile) error {
 		return nil
 	}
 	return files.Write(s.defaultNameFile(), []byte(name+"\n"), 0o600, files.KeepOwner)
+}
+
+// ReplaceFingerprints gives another fingerprint to the contexts that have one of the retired ones, and were set up through the same
+// SSH destination. Any server could claim another mesh's fingerprint.
+func (s Store) ReplaceFingerprints(retired []string, fingerprint, destination string) error {
+	for name, file := range s.all() {
+		if !slices.Contains(retired, file.Fingerprint) || file.Fingerprint == fingerprint || file.SSH != destination {
+			continue
+		}
+		file.Fingerprint = fingerprint
+		if err := files.WriteJSON(s.Path(name), file); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -80,6 +80,22 @@ const batchMode = "-oBatchMode=yes"
 // DisablePrompts makes ssh fail instead of asking for a password, a passphrase or trust in an unknown host key.
 func (h *Host) DisablePrompts() { h.options = append(h.options, batchMode) }
 
+// RequireKnownHost makes ssh refuse a host whose key it does not know. The first value of an option counts.
+func (h *Host) RequireKnownHost() {
+	h.options = slices.Insert(h.options, 0, "-oStrictHostKeyChecking=yes")
+}
+
+var destinationHost = regexp.MustCompile(`^(ssh://)?(.*@)?(?:\[.*\]|[^:]*)(:\d+)?$`)
+
+// WithHost returns a destination with the same user and port, for another host name or IPv4 address.
+func WithHost(destination, host string) string {
+	parts := destinationHost.FindStringSubmatch(destination)
+	if parts == nil || parts[1] == "" { // only a URL has a port
+		return destination[:strings.LastIndex(destination, "@")+1] + host
+	}
+	return parts[1] + parts[2] + host + parts[3]
+}
+
 func (h *Host) command(ctx context.Context, options []string, remoteCommand ...string) *exec.Cmd {
 	sharing := []string{"-oControlPath=none"} // a forwarding would outlive the command in the user's own shared connection
 	if h.controlDir != "" {

@@ -42,6 +42,9 @@ type State struct {
 	Operator   apiclient.ContextFile // the installation's
 	FirstNode  Node                  // the installation's
 	JoinedNode Node                  // set if the machine has joined a mesh instead
+
+	ChangingKeys bool     // a replacement of the mesh's keys is unfinished
+	RetiredCAs   []string // the fingerprints that the mesh had before it got new keys
 }
 
 // Node is part of a host's configuration.
@@ -74,6 +77,8 @@ value disk "$(df -Pk "$existing" | awk 'NR == 2 { print $4 }')"
 [ ! -d "$1/genesis" ] || value started yes
 [ ! -e "$1/genesis/adopted.json" ] || value installed yes
 grep -qs '"deferred": *true' "$1/genesis/images.json" && [ ! -e "$1/genesis/plugins.json" ] || value go yes
+[ ! -e "$1/genesis/key-change.json" ] || value changing yes
+[ ! -e "$1/genesis/keys/retired-cas" ] || value retired "$(tr '\n' ' ' <"$1/genesis/keys/retired-cas")"
 host=/var/lib/mesh/host
 for file in "operator $1/operator.json" "first $1/node/state/config.json" "joined $host/config.json" "policy $host/admission.json"; do
   [ ! -e "${file#* }" ] || value "${file%% *}" "$(cat "${file#* }")"
@@ -89,7 +94,8 @@ func (s *Server) Inspect(ctx context.Context) error {
 		Arch:   map[string]string{"Linux x86_64": "amd64", "Linux aarch64": "arm64"}[values["system"]],
 		HasApt: values["apt"] != "", HasInstaller: values["installer"] != "", Started: values["started"] != "", Installed: values["installed"] != "",
 		Addresses: strings.Fields(values["addresses"]), RouteAddress: values["route"], Packages: strings.Fields(values["packages"]),
-		NeedsGo:   values["installed"] != "" && values["go"] != "",
+		NeedsGo:      values["installed"] != "" && values["go"] != "",
+		ChangingKeys: values["changing"] != "", RetiredCAs: strings.Fields(values["retired"]),
 		Listeners: parseListeners(values["listeners"]), FreeDisk: parseKiB(values["disk"]), FreeMemory: parseKiB(values["memory"]),
 	}
 	if s.Arch == "" {
@@ -129,7 +135,12 @@ func (s *Server) run(ctx context.Context, stdin io.Reader, script string, args .
 
 // Genesis runs a command of mesh-genesis for the installation.
 func (s *Server) Genesis(ctx context.Context, command string, flags ...string) error {
-	if err := s.run(ctx, nil, `mesh-genesis "$@"`, append([]string{command, "--dir", s.Dir}, flags...)...); err != nil {
+	return s.GenesisWithInput(ctx, nil, command, flags...)
+}
+
+// GenesisWithInput is like [Server.Genesis], with a standard input.
+func (s *Server) GenesisWithInput(ctx context.Context, stdin io.Reader, command string, flags ...string) error {
+	if err := s.run(ctx, stdin, `mesh-genesis "$@"`, append([]string{command, "--dir", s.Dir}, flags...)...); err != nil {
 		return fmt.Errorf("run mesh-genesis %s: %w", command, err)
 	}
 	return nil
