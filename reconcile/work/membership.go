@@ -177,27 +177,51 @@ func (m *workerLeases) activeLease(name string) (*heldLease, bool) {
 	return h, true
 }
 
-// activeLeases returns the held leases that have not expired.
-func (m *workerLeases) activeLeases() map[string]*heldLease {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	now := time.Now()
-	current := maps.Clone(m.held)
-	maps.DeleteFunc(current, func(_ string, h *heldLease) bool { return now.After(h.until) })
-	return current
-}
+// leasesByShard has the lease that covers each queue shard, or nil if the worker does not hold it.
+type leasesByShard [Shards]*heldLease
 
-// heldShards returns the shards that this worker holds, in order.
-func (m *workerLeases) heldShards() []int16 {
-	var shards []int16
-	held := m.activeLeases()
-	for shard := range Shards {
-		if held[shardLeaseName(m.role, shard)] != nil {
+// shards returns the shards that have a lease, in order.
+func (held *leasesByShard) shards() []int16 {
+	shards := make([]int16, 0, Shards)
+	for shard, h := range held {
+		if h != nil {
 			shards = append(shards, int16(shard))
 		}
 	}
 	return shards
 }
+
+// leasesFor returns the unexpired leases that let this worker run a reconciler. If the reconciler is not sharded, one
+// lease covers every shard. Each reconciler calls this for each poll, so it must allocate little.
+func (m *workerLeases) leasesFor(l *reconcilerState) *leasesByShard {
+	if l.ShardBy != ShardNone {
+		return m.activeShardLeases()
+	}
+	var held leasesByShard
+	if h, ok := m.activeLease(singletonLeaseName(l.Name)); ok {
+		for shard := range held {
+			held[shard] = h
+		}
+	}
+	return &held
+}
+
+// activeShardLeases returns the unexpired leases on queue shards.
+func (m *workerLeases) activeShardLeases() *leasesByShard {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	var held leasesByShard
+	for shard := range held {
+		if h := m.held[shardLeaseName(m.role, shard)]; h != nil && !now.After(h.until) {
+			held[shard] = h
+		}
+	}
+	return &held
+}
+
+// heldShards returns the shards that this worker holds, in order.
+func (m *workerLeases) heldShards() []int16 { return m.activeShardLeases().shards() }
 
 // dropLease removes a lease from this worker's in-memory set without waiting for the next heartbeat. Call it
 // on discovering that another worker holds the lease.

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -270,8 +271,8 @@ type queueItem struct {
 // takeDueItems reads the queue items that are due to run and marks them as running. It reads only the shards
 // for which this worker holds a lease, and of those only the given ones, unless that list is nil.
 func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState, only []int16) ([]queueItem, error) {
-	held := r.member.activeLeases()
-	shards := l.runnableShards(r.config.Role, held)
+	held := r.member.leasesFor(l)
+	shards := held.shards()
 	perShard := max(8, r.pollBatchSize()/max(1, len(shards)))
 	if only != nil {
 		shards = slices.DeleteFunc(shards, func(shard int16) bool { return !slices.Contains(only, shard) })
@@ -293,13 +294,14 @@ func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState, only []in
 		var c queueItem
 		_, err := pgx.ForEachRow(found, []any{&c.key, &c.shard, &c.generation, &c.due, &c.attempts}, func() error {
 			c.lease = l.leaseName(r.config.Role, c.shard)
-			c.held = held[c.lease]
+			c.held = held[c.shard]
 			items = append(items, c)
 			return nil
 		})
 		return err
 	}
-	if err := queryIndexed(ctx, r.config.Store, read, dueSQL, l.Name, shards, rows, r.pollBatchSize()+len(busy)); err != nil {
+	limit := r.pollBatchSize() + len(busy)
+	if err := queryIndexed(ctx, r.config.Store, read, dueSQL, l.Name, arrayLiteral(shards), arrayLiteral(rows), limit); err != nil {
 		return nil, err
 	}
 	timed := slices.DeleteFunc(l.timers.expiredKeys(), func(key string) bool {
@@ -319,6 +321,18 @@ func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState, only []in
 	return items, nil
 }
 
+// arrayLiteral formats a PostgreSQL array. pgx allocates several times as much memory for the binary form.
+func arrayLiteral[T int | int16](values []T) string {
+	text := append(make([]byte, 0, 4*Shards), '{')
+	for i, value := range values {
+		if i > 0 {
+			text = append(text, ',')
+		}
+		text = strconv.AppendInt(text, int64(value), 10)
+	}
+	return string(append(text, '}'))
+}
+
 // leaseName returns the name of the lease that a worker must hold to run this reconciler on a shard of the
 // work queue.
 func (l *reconcilerState) leaseName(role string, shard int) string {
@@ -326,18 +340,6 @@ func (l *reconcilerState) leaseName(role string, shard int) string {
 		return singletonLeaseName(l.Name)
 	}
 	return shardLeaseName(role, shard)
-}
-
-// runnableShards returns the work queue shards for which this process holds a lease. If the reconciler is not
-// sharded, one lease covers all shards.
-func (l *reconcilerState) runnableShards(role string, held map[string]*heldLease) []int16 {
-	var shards []int16
-	for shard := range Shards {
-		if held[l.leaseName(role, shard)] != nil {
-			shards = append(shards, int16(shard))
-		}
-	}
-	return shards
 }
 
 // Tick runs the named reconciler on one batch of due keys and returns the number of keys processed. It works
