@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/work"
 )
 
 //go:embed migrations/*.sql
@@ -62,7 +63,20 @@ func sweep(ctx context.Context, run *extension.Run, _ string) (string, error) {
 		if err := run.Work.EnqueueMany(ctx, tx, workAdvance, active); err != nil {
 			return err
 		}
-		minute := run.Clock.Now().UTC().Truncate(time.Minute).Add(time.Minute)
-		return run.Work.Enqueue(ctx, tx, workSchedule, minute.Format("20060102T1504"), minute)
+		return enqueueNextMinute(ctx, run, tx)
 	})
+}
+
+// enqueueNextMinute skips a key that is already queued, because enqueuing it again would write to the disk.
+func enqueueNextMinute(ctx context.Context, run *extension.Run, tx pgx.Tx) error {
+	minute := run.Clock.Now().UTC().Truncate(time.Minute).Add(time.Minute)
+	key := minute.Format("20060102T1504")
+	queued, err := work.Pending(ctx, tx, work.Filter{Kinds: map[string][]string{workSchedule: {key}}})
+	if err != nil {
+		return err
+	}
+	if len(queued) > 0 {
+		return nil
+	}
+	return run.Work.Enqueue(ctx, tx, workSchedule, key, minute)
 }

@@ -53,6 +53,16 @@ func TestScheduleRunsRepeatedTimeOnceWhenClocksGoBack(t *testing.T) {
 	m.wantRuns("10-27 00:30 n1 succeeded", "10-28 01:30 n1 pending")
 }
 
+func TestSweepEnqueuesEachMinuteOnce(t *testing.T) {
+	m := newMesh(t)
+	m.Advance(59 * time.Second)
+	var keys, enqueued int
+	m.check(m.Store.QueryRow(t.Context(), `SELECT count(*), sum(generation) FROM mesh.work WHERE kind = $1`, workSchedule).Scan(&keys, &enqueued))
+	if keys != 1 || enqueued != 1 {
+		t.Errorf("queue has %d keys, enqueued %d times; want one, enqueued once", keys, enqueued)
+	}
+}
+
 func TestRunsNeverOverlap(t *testing.T) {
 	m := newMesh(t)
 	m.deploy(reportJob("* * * * *"))
