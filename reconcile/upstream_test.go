@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/registry"
@@ -159,6 +160,35 @@ func TestLongUnreachableUpstreamKeepsLastDigest(t *testing.T) {
 	}
 	m.recordBuilds(newManifest("web", "2", nil))
 	reconciletest.Until(t, "the finding for the unused tag disappears", func() bool { return !finding() })
+}
+
+func TestOnlyThePollOfLocalTagsCommitsAsynchronously(t *testing.T) {
+	m, client := newUpstreamMesh(t)
+	_, err := m.Pool.Exec(t.Context(), `
+DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET synchronous_commit = on', current_database()); END $$;
+CREATE TABLE public.commits (synchronous text);
+CREATE FUNCTION public.record_commit() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN INSERT INTO public.commits VALUES (current_setting('synchronous_commit')); RETURN NULL; END $$;
+CREATE TRIGGER record_commit AFTER INSERT OR UPDATE ON mesh.upstreams FOR EACH ROW EXECUTE FUNCTION public.record_commit()`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Stop()
+	m.Config.UpstreamInterval = 0
+	m.Start()
+	m.Source("web", "1")
+	m.recordBuilds(upstreamManifest(pushRandomImageToTag(t, client)))
+	for _, poll := range []struct{ key, want string }{{extension.LocalTagsKey, "off"}, {"all", "on"}} {
+		_, err := m.Pool.Exec(t.Context(), `INSERT INTO mesh.work (kind, key, shard) VALUES ($1, $2, 0) ON CONFLICT DO NOTHING`,
+			extension.UpstreamsKind, poll.key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		reconciletest.Until(t, "the poll "+poll.key+" commits with synchronous_commit = "+poll.want, func() bool {
+			deleted, err := m.Pool.Exec(t.Context(), `DELETE FROM public.commits WHERE synchronous = $1`, poll.want)
+			return err == nil && deleted.RowsAffected() > 0
+		})
+	}
 }
 
 // A module whose base image comes from another module must be rebuilt when that module publishes a new image.

@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -110,10 +111,23 @@ func (b *Builds) pollUpstreams(ctx context.Context, run *extension.Run, key stri
 			if groupCtx.Err() != nil {
 				return groupCtx.Err()
 			}
-			return run.Tx(groupCtx, func(tx pgx.Tx) error { return recordUpstreamTagLookup(groupCtx, tx, reference, digest, now, err) })
+			return run.Tx(groupCtx, func(tx pgx.Tx) error {
+				if key == extension.LocalTagsKey {
+					if err := commitAsynchronously(groupCtx, tx); err != nil {
+						return err
+					}
+				}
+				return recordUpstreamTagLookup(groupCtx, tx, reference, digest, now, err)
+			})
 		})
 	}
 	return extension.Done, group.Wait()
+}
+
+// commitAsynchronously lets the lookups of local tags share one flush of the WAL. A poll whose results a crash loses is
+// repeated: a periodic one after localTagInterval, and a requested one because its key leaves the queue in a later commit.
+func commitAsynchronously(ctx context.Context, tx pgx.Tx) error {
+	return work.QueueExec(ctx, tx, "turn off synchronous commit", `SET LOCAL synchronous_commit = off`)
 }
 
 // recordUpstreamTagLookup stores the digest that an image tag resolved to. If the lookup failed, it stores
