@@ -169,6 +169,12 @@ func TestLongHostUnderSystemd(t *testing.T) {
 	if output := m.run("systemctl show --property Before " + scope); !strings.Contains(output, "mesh-host.service") {
 		t.Errorf("scope ordering = %s, want Before=mesh-host.service so that the host cannot restart it during shutdown", output)
 	}
+	for _, unit := range []string{scope, "mesh-host.service"} {
+		// The scopes of an older systemd have no policy.
+		if output := m.run("systemctl show --property OOMPolicy " + unit); output != "OOMPolicy=continue\n" && output != "" {
+			t.Errorf("%s has %s, want OOMPolicy=continue", unit, output)
+		}
+	}
 
 	for _, end := range []string{"systemctl restart mesh-host", "systemctl kill --kill-whom main --signal KILL mesh-host"} {
 		const pid = "$(systemctl show --value --property MainPID mesh-host)"

@@ -7,6 +7,7 @@
 //   - Each service gets a scope in mesh.slice, where it can be listed and limited and survives the host's unit. If
 //     systemd refuses, the host logs that, and KillMode=process still protects the service.
 //   - The scope's name includes the PID, because systemd may still know the previous scope after a restart.
+//   - A scope, like the host's unit, keeps running when the kernel kills one of its processes for lack of memory.
 //   - At shutdown the host stops first, so that it does not restart services.
 //   - A node under the temporary directory gets no unit, and ConditionPathExists skips a node whose directory is
 //     gone.

@@ -2,6 +2,7 @@ package systemd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"syscall"
 	"time"
@@ -13,6 +14,9 @@ import (
 // slice is the systemd slice that groups the scope units of all services, so that they can be monitored and
 // limited together.
 const slice = "mesh.slice"
+
+// unknownPropertyError is the D-Bus error with which systemd refuses a property that it does not know.
+const unknownPropertyError = "org.freedesktop.DBus.Error.PropertyReadOnly"
 
 // Scope describes a systemd scope unit for a service and its child processes. systemd only groups the
 // processes; mesh-host supervises them.
@@ -32,6 +36,17 @@ func (s Scope) unitName() string { return fmt.Sprintf("mesh-%s-%d.scope", s.Name
 
 // Begin creates the systemd scope unit and moves the process s.Pid into it.
 func (s Scope) Begin(ctx context.Context) error {
+	return withConnection(ctx, "start "+s.unitName(), func(ctx context.Context, conn *dbus.Conn) error {
+		return s.start(func(properties []dbus.Property) error {
+			return runJob(ctx, func(done chan<- string) (int, error) {
+				return conn.StartTransientUnitContext(ctx, s.unitName(), "fail", properties, done)
+			})
+		})
+	})
+}
+
+// start calls startUnit with the scope's properties.
+func (s Scope) start(startUnit func([]dbus.Property) error) error {
 	property := func(name string, value any) dbus.Property {
 		return dbus.Property{Name: name, Value: godbus.MakeVariant(value)}
 	}
@@ -45,9 +60,12 @@ func (s Scope) Begin(ctx context.Context) error {
 		property("KillSignal", int32(s.Signal)), //nolint:gosec // signal numbers fit in 32 bits
 		property("TimeoutStopUSec", uint64(s.Patience.Microseconds())),
 	}
-	return withConnection(ctx, "start "+s.unitName(), func(ctx context.Context, conn *dbus.Conn) error {
-		return runJob(ctx, func(done chan<- string) (int, error) {
-			return conn.StartTransientUnitContext(ctx, s.unitName(), "fail", properties, done)
-		})
-	})
+	// By default, systemd stops the whole scope when the kernel kills one of its processes for lack of memory, such
+	// as one backend of PostgreSQL. A systemd that does not know the property for scopes never does that.
+	err := startUnit(append(properties, property("OOMPolicy", "continue")))
+	var refusal godbus.Error
+	if errors.As(err, &refusal) && refusal.Name == unknownPropertyError {
+		return startUnit(properties)
+	}
+	return err
 }
