@@ -320,6 +320,27 @@ func TestNewKeysWaitForAProviderOnANodeThatHasNotRejoined(t *testing.T) {
 	}
 }
 
+func TestNewKeysKeepUpdatingANodeThatTheSwitchHasSilenced(t *testing.T) {
+	m := newKeyedMesh(t)
+	m.Transact(func(tx pgx.Tx) error {
+		_, err := tx.Exec(t.Context(), `UPDATE mesh.node_health SET heard = mesh.mesh_now() - interval '1 minute'`)
+		return err
+	})
+	if err := m.trySwitch(newkeys.BackupKey{}); err != nil {
+		t.Fatal(err)
+	}
+	waitUntil(t, "the update of n1 has started", func() (started bool) {
+		err := m.Pool.QueryRow(t.Context(), `SELECT progress ? 'started' FROM mesh.key_updates WHERE node = 'n1'`).Scan(&started)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return started
+	})
+	if got, want := m.states(), "n1 updating, n2 awaits-rejoin"; got != want {
+		t.Errorf("states = %q, want %q", got, want)
+	}
+}
+
 func TestNewKeysEndWhatTheOldOnesAllowed(t *testing.T) {
 	m := newKeyedMesh(t)
 	token := mustCall(m.mesh, api.OperatorAdd, api.OperatorAddIn{Name: "ada", Grants: []api.Grant{{Role: "admin"}}}).Token

@@ -72,6 +72,8 @@ func awaitNewCredentials(ctx context.Context, dir string) error {
 	for _, node := range left {
 		if node.State == api.KeysAwaitRejoin {
 			steps = append(steps, fmt.Sprintf("run on %s the line from: mesh node invite %[1]s --rejoin", node.Node))
+		} else {
+			fmt.Printf("warning: %s: %s\n", node.Node, node.Message)
 		}
 	}
 	steps = append(steps, "on each workstation, run: mesh setup USER@HOST", "if the mesh has a backup target, run: mesh backup run")

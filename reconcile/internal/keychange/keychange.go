@@ -32,10 +32,13 @@ var migrations embed.FS
 type Config struct {
 	Delivery       *delivery.Delivery
 	ReissueBuilder func(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error
+
+	started time.Time
 }
 
 // Extension returns the extension to register with the controller.
 func Extension(config Config) extension.Extension {
+	config.started = time.Now()
 	return extension.Extension{
 		Name:       "keys",
 		Requires:   []string{"iam", "releases", "commands", "data-backups"},

@@ -23,6 +23,10 @@ import (
 // stalledInterval is the time between passes while every node waits for something else.
 const stalledInterval = 15 * time.Second
 
+// reconnectTimeout is how long after the controller's start a silent node counts as updating. The switch stops the controller and
+// restarts the broker, so every node has been silent, and a client that stopped waiting then would leave modules with revoked logins.
+const reconnectTimeout = 2 * time.Minute
+
 // errPushedMeanwhile ends a pass whose drafts are of versions that a concurrent release has replaced.
 var errPushedMeanwhile = errors.New("a node was pushed during the update of its credentials")
 
@@ -75,8 +79,10 @@ func (p *pass) read(ctx context.Context, q extension.Queryer) (err error) {
 	if p.awaited, err = inventory.AwaitingRejoin(ctx, q); err != nil {
 		return err
 	}
-	if p.silent, err = nodes.Unreachable(ctx, q); err != nil {
-		return err
+	if time.Since(p.started) > reconnectTimeout {
+		if p.silent, err = nodes.Unreachable(ctx, q); err != nil {
+			return err
+		}
 	}
 	all, err := readNodes(ctx, q)
 	if err != nil {
