@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-// previousVariable is like releaseVariable, for the last release whose package had all files.
+// previousVariable is like testenv.ReleaseVariable, for the last release whose package had all files.
 const previousVariable = "MESH_TEST_PREVIOUS_RELEASE"
 
 var previousReleaseLock sync.Mutex
@@ -28,7 +28,7 @@ func (m machine) installPreviousRelease() {
 	checkout := testenv.ReleasedCheckout(m.t, testenv.Version3)
 	release := cmp.Or(os.Getenv(previousVariable), filepath.Join(checkout, "dist"))
 	if _, err := os.Stat(filepath.Join(release, "SHA256SUMS")); err != nil {
-		_, err = findOrBuildRelease(m.t.Context(), previousVariable, checkout, checkout)
+		_, err = testenv.FindOrBuildRelease(m.t.Context(), previousVariable, checkout, checkout)
 		must(m.t, err)
 	}
 	must(m.t, run(exec.CommandContext(m.t.Context(), "sh", "-ec", `cp "$0"/mesh_*_$1.deb "$0"/mesh-genesis_*_$1.deb "$2"`, release, runtime.GOARCH, m.Path("/srv"))))

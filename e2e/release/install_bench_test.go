@@ -11,13 +11,13 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-// baselineVariable is like releaseVariable, for the release that compiled its control plane during installation.
+// baselineVariable is like testenv.ReleaseVariable, for the release that compiled its control plane during installation.
 const baselineVariable = "MESH_TEST_BASELINE_RELEASE"
 
 // BenchmarkInstall times `mesh-genesis install` on machines that have the packages and Docker, but no Go and no build cache.
 func BenchmarkInstall(b *testing.B) {
 	current, baseline := labMachine(b, "m1"), labMachine(b, "m2")
-	release, err := findOrBuildRelease(b.Context(), baselineVariable, testenv.ReleasedCheckout(b, testenv.Version2), b.TempDir())
+	release, err := testenv.FindOrBuildRelease(b.Context(), baselineVariable, testenv.ReleasedCheckout(b, testenv.Version2), b.TempDir())
 	must(b, err)
 	must(b, run(exec.CommandContext(b.Context(), "sh", "-ec", `cp "$0"/*_$1.deb "$2"`, release, runtime.GOARCH, baseline.Path("/srv"))))
 	baseline.removeDevelopmentTools()

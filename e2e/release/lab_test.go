@@ -18,9 +18,6 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-// releaseVariable names a directory that `make packages` has filled. If it is unset, the tests build the packages.
-const releaseVariable = "MESH_TEST_RELEASE"
-
 // commandTimeout allows for compiling the control plane on a slow machine.
 const commandTimeout = 25 * time.Minute
 
@@ -42,7 +39,7 @@ func startLab(ctx context.Context, shared *labtest.Shared, name string, machines
 		return err
 	}
 	defer os.RemoveAll(work)
-	release, err := findOrBuildRelease(ctx, releaseVariable, "../..", work)
+	release, err := testenv.FindOrBuildRelease(ctx, testenv.ReleaseVariable, "../..", work)
 	if err != nil {
 		return err
 	}
@@ -72,15 +69,6 @@ func startLab(ctx context.Context, shared *labtest.Shared, name string, machines
 		return err
 	}
 	return shared.Lab.CutOutside(ctx)
-}
-
-// findOrBuildRelease returns the directory that an environment variable names, or else builds a checkout's release under work.
-func findOrBuildRelease(ctx context.Context, variable, checkout, work string) (string, error) {
-	if release := os.Getenv(variable); release != "" {
-		return release, nil
-	}
-	release := filepath.Join(work, "dist")
-	return release, run(exec.CommandContext(ctx, "make", "-C", checkout, "packages", "DIST="+release, "TARGETS=linux/"+runtime.GOARCH))
 }
 
 func run(cmd *exec.Cmd) error {
