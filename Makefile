@@ -106,7 +106,7 @@ test-packages: ## Install and upgrade a mesh from the packages, on lab machines
 
 .PHONY: test-platforms
 test-platforms: ## Test on Debian 13, under systemd in QEMU, an arm64 build under emulation, and the Windows CLI under Wine
-	@$(call stages,windows arm64 platforms)
+	@$(call stages,windows arm64 platforms systemd)
 
 .PHONY: test-machines
 test-machines: ## Test cloud-init joins, virtual machines and network installation with QEMU guests (ONLY=name selects tests)

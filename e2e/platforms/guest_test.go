@@ -34,10 +34,12 @@ func buildDisk(t *testing.T, system string, extra map[string]string) string {
 	for target, source := range extra {
 		run(t, exec.CommandContext(t.Context(), "cp", "-aT", source, root+target))
 	}
-	// RabbitMQ loads every installed plugin at startup, even the disabled ones.
-	run(t, exec.CommandContext(t.Context(), "find", root+"/usr/lib/rabbitmq/lib", "-maxdepth", "3", "-path", "*/plugins/rabbitmq_*",
-		"!", "-regex", `.*/rabbitmq_\(prelaunch\|management\|management_agent\|web_dispatch\)-[^/]*`, "-exec", "rm", "-r", "{}", "+"))
-	run(t, exec.CommandContext(t.Context(), "mkfs.ext4", "-q", "-E", "lazy_itable_init=0", "-d", root, disk, "8G"))
+	if _, err := os.Stat(root + "/usr/lib/rabbitmq"); err == nil {
+		// RabbitMQ loads every installed plugin at startup, even the disabled ones.
+		run(t, exec.CommandContext(t.Context(), "find", root+"/usr/lib/rabbitmq/lib", "-maxdepth", "3", "-path", "*/plugins/rabbitmq_*",
+			"!", "-regex", `.*/rabbitmq_\(prelaunch\|management\|management_agent\|web_dispatch\)-[^/]*`, "-exec", "rm", "-r", "{}", "+"))
+	}
+	run(t, exec.CommandContext(t.Context(), "mkfs.ext4", "-q", "-E", "lazy_itable_init=0", "-d", root, disk, "10G"))
 	return disk
 }
 
@@ -45,13 +47,19 @@ func buildDisk(t *testing.T, system string, extra map[string]string) string {
 // Guest 1 must be started first, because it creates the socket that links the two.
 func startGuest(t *testing.T, number int, system, disk string) *guest.Guest {
 	t.Helper()
-	name := fmt.Sprint("n", number)
-	return guest.Start(t, guest.Config{Name: name, Memory: "3G", Args: []string{
-		"-smp", "2", "-uuid", fmt.Sprintf("00000000-0000-4000-8000-%012d", number),
+	return guest.Start(t, guest.Config{Name: guestName(number), Memory: "3G", Args: append(machineArguments(number, system, disk), "-smp", "2")})
+}
+
+func guestName(number int) string { return fmt.Sprint("n", number) }
+
+// machineArguments returns QEMU's arguments for a guest's kernel, disk and network.
+func machineArguments(number int, system, disk string) []string {
+	return []string{
+		"-uuid", fmt.Sprintf("00000000-0000-4000-8000-%012d", number),
 		// The kernel has its NVMe driver built in, so it needs no initrd.
-		"-kernel", system + "/vmlinuz", "-append", kernelArguments + " systemd.hostname=" + name,
+		"-kernel", system + "/vmlinuz", "-append", kernelArguments + " systemd.hostname=" + guestName(number),
 		"-drive", "if=none,id=disk,format=raw,snapshot=on,file=" + disk, "-device", "nvme,serial=1,drive=disk",
 		"-netdev", fmt.Sprintf("stream,id=link,addr.type=unix,addr.path=%s.link,server=%t", disk, number == 1),
 		"-device", fmt.Sprintf("virtio-net-pci,netdev=link,romfile=,mac=52:54:00:00:00:%02d", number),
-	}})
+	}
 }

@@ -24,13 +24,13 @@ const (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-// debian13 returns the cached root file system of Debian 13, and builds it on first use.
-func debian13(t *testing.T) string {
+// debian13 returns the cached root file system of Debian 13, and builds it on first use. If packages are named, it has only those.
+func debian13(t *testing.T, packages ...string) string {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Fatal("the platform tests require root")
 	}
-	return run(t, exec.CommandContext(t.Context(), checkout+"/scripts/debian-root", "trixie"))
+	return run(t, exec.CommandContext(t.Context(), checkout+"/scripts/debian-root", append([]string{"trixie"}, packages...)...))
 }
 
 // run returns a command's standard output, and fails the test if the command fails. With -v, both outputs

@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// timeout limits a boot or one script. Emulated processors are about ten times slower than real ones.
-const timeout = 30 * time.Minute
+// defaultTimeout limits a boot or one script. Emulated processors are about ten times slower than real ones.
+const defaultTimeout = 30 * time.Minute
 
 // Lines by which a guest's shell reports that it has started, and that a script has exited.
 const (
@@ -34,6 +34,8 @@ type Config struct {
 	// By default, QEMU gets an empty one.
 	Network string
 	Args    []string // further arguments for QEMU, such as those from [Disk] and [Seed]
+	// Timeout limits a boot or one script. The default is 30 minutes.
+	Timeout time.Duration
 }
 
 // Guest is a running virtual machine. The test talks to a shell on a serial port, which the unit test-shell.service starts.
@@ -44,6 +46,7 @@ type Guest struct {
 	output  <-chan string
 	console string // file with the firmware's, the kernel's and systemd's messages
 	process *os.Process
+	timeout time.Duration
 }
 
 // Disk returns QEMU's arguments to boot from a qcow2 image. The guest's writes are discarded when QEMU exits.
@@ -63,7 +66,7 @@ func Seed(t testing.TB, userData string) []string {
 // Start powers on a guest, which runs until the test ends.
 func Start(t testing.TB, c Config) *Guest {
 	t.Helper()
-	g := &Guest{t: t, name: c.Name, console: filepath.Join(t.TempDir(), "console")}
+	g := &Guest{t: t, name: c.Name, console: filepath.Join(t.TempDir(), "console"), timeout: cmp.Or(c.Timeout, defaultTimeout)}
 	args := []string{"unshare", "--net"}
 	if c.Network != "" {
 		args = []string{"nsenter", "--net=" + c.Network}
@@ -99,6 +102,13 @@ func Start(t testing.TB, c Config) *Guest {
 	return g
 }
 
+// For returns a handle to the same guest that logs to a subtest, and fails that one.
+func (g *Guest) For(t testing.TB) *Guest {
+	handle := *g
+	handle.t = t
+	return &handle
+}
+
 // Kill cuts the guest's power.
 func (g *Guest) Kill() {
 	_ = g.process.Kill()
@@ -116,7 +126,7 @@ func (g *Guest) Console() string {
 func (g *Guest) readUntil(prefix string) (output, last string) {
 	g.t.Helper()
 	var text strings.Builder
-	for expired := time.After(timeout); ; {
+	for expired := time.After(g.timeout); ; {
 		select {
 		case line, running := <-g.output:
 			if running && strings.HasPrefix(line, prefix) {

@@ -74,7 +74,7 @@ func listCheckStages(clone string) ([]check.Stage, error) {
 			part := whole
 			part.Name += "/" + strings.TrimPrefix(test.name, "Test")
 			part.Script = fmt.Sprintf("PACKAGES=%s %s -run '^%s$'", test.dir, whole.Script, test.name)
-			if test.dir == "./e2e/release" {
+			if test.dir == "./e2e/release" || s.name == "systemd" {
 				part.Script = buildPackages + part.Script
 			}
 			list = append(list, part)

@@ -18,6 +18,8 @@ const (
 	recreateTests = "^TestLongRepositoryRecreates"
 	// loopTests build and push everything that is behind, so they share their lab with no others.
 	loopTests = "^TestLongLoop"
+	// systemdTests install the packages in an emulated machine, which takes much longer than the other platform tests.
+	systemdTests = "^TestSetUpAndProtectServerUnderSystemd$"
 )
 
 // stage is a row of make check-release. It either runs tests or has a script.
@@ -79,7 +81,10 @@ var stages = []stage{
 	{name: "windows", minutes: 10, kind: special, deps: "platforms", tests: selection{packages: in("./e2e"), tag: "platforms", run: "^TestWindowsCLI"}},
 	{name: "arm64", minutes: 5, kind: special, deps: "platforms", tests: selection{packages: in("./builder"), tag: "platforms", run: "^TestARM64"}},
 	{name: "platforms", minutes: 15, kind: special, deps: "platforms", perTest: true, tests: selection{
-		packages: in("./e2e/platforms"), tag: "platforms", flags: []string{"-timeout=2h"},
+		packages: in("./e2e/platforms"), tag: "platforms", skip: systemdTests, flags: []string{"-timeout=2h"},
+	}},
+	{name: "systemd", minutes: 70, kind: special, deps: "platforms", perTest: true, tests: selection{
+		packages: in("./e2e/platforms"), tag: "platforms", run: systemdTests, flags: []string{"-timeout=4h"},
 	}},
 	{name: "ha", minutes: 12, kind: special, deps: "ha", perTest: true, tests: selection{
 		packages: in("./e2e/lab"), tag: "ha", run: "^TestHA", skip: "^TestHADatabase",
