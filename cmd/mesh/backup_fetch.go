@@ -37,7 +37,7 @@ func (a *app) backupFetchCommand() *cobra.Command {
 				fmt.Fprintln(a.stderr, "warning:", warning)
 			})
 			if err == nil {
-				err = a.fetchFromTarget(ctx, found.Store, found.Backups, id, to)
+				err = a.fetchFromTarget(ctx, found, id, to)
 			}
 			switch {
 			case errors.Is(err, restic.ErrWrongPassword):
@@ -56,9 +56,10 @@ func (a *app) backupFetchCommand() *cobra.Command {
 	return command
 }
 
-func (a *app) fetchFromTarget(ctx context.Context, store backupstore.Store, backups []backupstore.Backup, id, to string) (err error) {
+func (a *app) fetchFromTarget(ctx context.Context, found backupstore.MeshBackups, id, to string) error {
+	backups := found.Backups
 	if to == "" {
-		a.printDataBackups(listedBackups(backups))
+		a.printDataBackups(listedBackups(found.Target.Location, backups))
 		return nil
 	}
 	i := slices.IndexFunc(backups, func(b backupstore.Backup) bool { return len(b.Parts) > 0 && (id == "" || b.ID == id) })
@@ -67,13 +68,15 @@ func (a *app) fetchFromTarget(ctx context.Context, store backupstore.Store, back
 	}
 	part := backups[i].Parts[0]
 	fmt.Fprintf(a.stderr, "downloading backup %s from %s, %s\n", backups[i].ID, backups[i].Time.UTC().Format(time.RFC3339), formatBytes(part.Bytes))
-	return a.writeBackup(ctx, to, func(w io.Writer) error { return store.Dump(ctx, part.Snapshot, backupstore.StreamName(part.Kind), w) })
+	return a.writeBackup(ctx, to, func(w io.Writer) error {
+		return found.Store.Dump(ctx, part.Snapshot, backupstore.StreamName(part.Kind), w)
+	})
 }
 
 // listedBackups converts the indexes at a target, so that they are printed like the controller's list.
-func listedBackups(stored []backupstore.Backup) (list api.DataBackups) {
+func listedBackups(location string, stored []backupstore.Backup) (list api.DataBackups) {
 	for _, index := range stored {
-		backup := api.DataBackup{ID: index.ID, Time: index.Time}
+		backup := api.DataBackup{ID: index.ID, Time: index.Time, Location: location}
 		for _, part := range index.Parts {
 			backup.Parts = append(backup.Parts, api.BackupPart{
 				Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,

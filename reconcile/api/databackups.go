@@ -148,9 +148,8 @@ type DataBackup struct {
 	ID    string       `json:"id"`
 	Time  time.Time    `json:"time"` // when the backup was taken
 	Parts []BackupPart `json:"parts"`
-
-	Location    string    `json:"location,omitempty"`   // where it is, if that is from before the mesh's keys were replaced
-	ListedUntil time.Time `json:"listedUntil,omitzero"` // when such a backup expires; Mesh does not delete its files
+	// Location is where it is. The controller omits it unless the backup is from before the mesh's keys were replaced.
+	Location string `json:"location,omitempty"`
 }
 
 // The kinds of [BackupPart].

@@ -14,11 +14,11 @@ type Retention struct {
 	IDs                    []string // of further backups
 }
 
-// retain applies a retention policy to backups that are sorted newest first. It always keeps the newest.
+// Retain applies a retention policy to backups that are sorted newest first. It always keeps the newest.
 //
 // The rules are those of restic forget, which cannot be used: it selects snapshots one by one, so the part of a failed
 // backup could displace that of a complete one.
-func retain(backups []Backup, keep Retention) (kept []Backup) {
+func Retain(backups []Backup, keep Retention) (kept []Backup) {
 	rules := []struct {
 		left   int
 		period func(time.Time) string

@@ -12,7 +12,7 @@ func TestBackupsAfterAMistakeKeepTheOneBeforeIt(t *testing.T) {
 	kept := []Backup{{ID: "good", Time: firstTime}}
 	for hour := 1; hour <= 48; hour++ {
 		later := Backup{ID: strconv.Itoa(hour), Time: firstTime.Add(time.Duration(hour) * time.Hour)}
-		kept = retain(slices.Insert(kept, 0, later), keep)
+		kept = Retain(slices.Insert(kept, 0, later), keep)
 		if got, want := kept[len(kept)-1].ID == "good", hour < 48; got != want {
 			t.Fatalf("after %d hours, the first backup is kept = %t, want %t", hour, got, want)
 		}
@@ -21,7 +21,7 @@ func TestBackupsAfterAMistakeKeepTheOneBeforeIt(t *testing.T) {
 
 func TestNamedBackupOutlastsTheOtherRules(t *testing.T) {
 	backups := []Backup{{ID: "newest"}, {ID: "empty"}, {ID: "full"}}
-	if kept := retain(backups, Retention{Last: 1, IDs: []string{"full"}}); len(kept) != 2 || kept[1].ID != "full" {
+	if kept := Retain(backups, Retention{Last: 1, IDs: []string{"full"}}); len(kept) != 2 || kept[1].ID != "full" {
 		t.Errorf("kept = %+v, want the newest and the named one", kept)
 	}
 }

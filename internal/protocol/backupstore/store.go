@@ -69,7 +69,7 @@ func (s Store) Expire(ctx context.Context, keep Retention) ([]Backup, error) {
 	if err != nil {
 		return nil, err
 	}
-	kept := retain(all, keep)
+	kept := Retain(all, keep)
 	versions := versionSnapshots(snapshots, kept)
 	var expired []string
 	for _, snapshot := range snapshots {

@@ -232,11 +232,11 @@ func TestRetain(t *testing.T) {
 		"03-10T15 03-09T15 02-28T15 01-31T15": {Last: 1, Daily: 2, Monthly: 9},
 	} {
 		var ids []string
-		for _, backup := range retain(backups, keep) {
+		for _, backup := range Retain(backups, keep) {
 			ids = append(ids, backup.ID)
 		}
 		if got := strings.Join(ids, " "); got != want {
-			t.Errorf("retain(%+v) = %s, want %s", keep, got, want)
+			t.Errorf("Retain(%+v) = %s, want %s", keep, got, want)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/backupindex"
 	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
@@ -67,7 +68,7 @@ func ResealVersions(ctx context.Context, tx pgx.Tx, store *secrets.Secrets, chan
 }
 
 // RetireTarget makes the backups continue with another recovery key, in new repositories at the same target. The modules' old
-// backups stay listed for as long as the policy would have kept them. Those of the mesh do not, because they have the old keys.
+// backups stay listed for as long as the policy keeps them. Those of the mesh do not, because they have the old keys.
 func RetireTarget(ctx context.Context, tx pgx.Tx, store *secrets.Secrets, key newkeys.BackupKey, now time.Time) error {
 	current, err := readSettings(ctx, tx)
 	if errors.Is(err, errNoTarget) {
@@ -99,7 +100,7 @@ func RetireTarget(ctx context.Context, tx pgx.Tx, store *secrets.Secrets, key ne
 	if err := store.Put(ctx, tx, unscoped(currentTarget), encoded); err != nil {
 		return err
 	}
-	retired := map[string]any{"location": current.Location, "listedUntil": now.Add(retentionSpan(current.Policy))}
+	retired := map[string]string{"location": current.Location}
 	_, err = tx.Exec(ctx, `
 WITH own AS (DELETE FROM mesh.backup_lists WHERE module = $3),
 lists AS (UPDATE mesh.backup_lists SET backups = (
@@ -116,17 +117,30 @@ UPDATE mesh.backup_settings SET location = $1, recipient = $2, next_at = CASE WH
 // newKeysBackupDelay lets the nodes rejoin before the modules' first backups for a new key.
 const newKeysBackupDelay = 15 * time.Minute
 
-// retentionSpan returns the age of the oldest backup that a policy keeps.
-func retentionSpan(policy api.BackupPolicy) time.Duration {
-	days := max(1, policy.Keep.Daily, 7*policy.Keep.Weekly, 31*policy.Keep.Monthly)
-	return time.Duration(max(24*days, *policy.KeepHours)) * time.Hour
-}
-
-// withRetired adds the backups at retired locations to a list from the target. They never expire while they are a module's only ones.
-func withRetired(listed, cached []api.DataBackup, now time.Time) []api.DataBackup {
-	return slices.Concat(listed, slices.DeleteFunc(cached, func(b api.DataBackup) bool {
-		return b.Location == "" || (len(listed) > 0 && now.After(b.ListedUntil))
-	}))
+// withRetired adds the backups at retired locations to a list from the target. A step that expires backups applies its rule to
+// them too, but only drops them from the list.
+func (r runner) withRetired(ctx context.Context, tx pgx.Tx, s step, listed []api.DataBackup) ([]api.DataBackup, error) {
+	cached, err := readBackups(ctx, tx, r.Module)
+	if err != nil {
+		return nil, err
+	}
+	retired := slices.DeleteFunc(cached, func(b api.DataBackup) bool { return b.Location == "" })
+	all := slices.Concat(listed, retired)
+	if len(retired) == 0 || s.Action != command.BackupExpire.Name {
+		return all, nil
+	}
+	var in command.BackupIn
+	if err := r.addRetention(ctx, tx, s, &in); err != nil {
+		return nil, err
+	}
+	indexes := make([]backupstore.Backup, len(all))
+	for i, backup := range all {
+		indexes[i] = backupstore.Backup{ID: backup.ID, Time: backup.Time}
+	}
+	kept := backupstore.Retain(indexes, backupindex.Retention(in))
+	return slices.DeleteFunc(all, func(b api.DataBackup) bool {
+		return b.Location != "" && !slices.ContainsFunc(kept, func(index backupstore.Backup) bool { return index.ID == b.ID })
+	}), nil
 }
 
 // targetOf returns the target of a step, which is a retired one if the step reads a backup from there.

@@ -66,16 +66,11 @@ func TestOldBackupsRestoreFromTheirOwnLocationAfterNewKeys(t *testing.T) {
 
 	m.skip(8 * 24 * time.Hour)
 	m.backUp()
-	if left := m.backupIDs("shop"); slices.Contains(left, ids[1]) || slices.Contains(left, ids[2]) || !slices.Contains(left, ids[0]) {
-		t.Errorf("after the policy's 7 days, the backups = %q, want only those for the present key", left)
+	if left := m.backupIDs("shop"); len(left) != 3 || !slices.Equal(left[1:], ids[:2]) {
+		t.Errorf("backups = %q, want the last three, of which %s is for an earlier key", left, ids[1])
 	}
-}
-
-func TestOnlyBackupOfAModuleDoesNotExpireWithItsKey(t *testing.T) {
-	t.Parallel()
-	now := time.Now()
-	old := api.DataBackup{ID: "old", Location: "/mnt/backups", ListedUntil: now.Add(-time.Hour)}
-	if got := withRetired(nil, []api.DataBackup{{ID: "deleted at the target"}, old}, now); len(got) != 1 || got[0].ID != old.ID {
-		t.Errorf("backups = %+v, want only the old one", got)
+	m.backUp()
+	if left := m.backupIDs("shop"); len(left) != 3 || left[2] != ids[0] {
+		t.Errorf("backups = %q, want only those for the present key", left)
 	}
 }

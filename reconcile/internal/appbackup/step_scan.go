@@ -14,14 +14,14 @@ type scanStep struct{ hostStep }
 
 func (scanStep) describe(s step) string { return "list the backups" + s.on() }
 
-func (scanStep) record(ctx context.Context, tx pgx.Tx, r runner, _ step, out command.BackupOut) error {
+func (scanStep) record(ctx context.Context, tx pgx.Tx, r runner, s step, out command.BackupOut) error {
 	r.note(out.Notes...)
 	for i := range out.Backups {
 		out.Backups[i].Parts = backupindex.Nest(out.Backups[i].Parts)
 	}
-	cached, err := readBackups(ctx, tx, r.Module)
+	backups, err := r.withRetired(ctx, tx, s, out.Backups)
 	if err != nil {
 		return err
 	}
-	return storeBackups(ctx, tx, r.Module, withRetired(out.Backups, cached, r.c.Clock.Now()))
+	return storeBackups(ctx, tx, r.Module, backups)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
+	"github.com/mesh-control/mesh/reconcile/internal/backupindex"
 )
 
 // Machine gives access to a node's data.
@@ -194,7 +195,7 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 		t.saveVersion(ctx)
 		err = t.store.Record(ctx, t.Node, storedBackup(t.BackupIn))
 	case command.BackupExpire.Name:
-		stored, err = t.store.Expire(ctx, retention(t.BackupIn))
+		stored, err = t.store.Expire(ctx, backupindex.Retention(t.BackupIn))
 	case command.BackupScan.Name:
 		if stored, err = t.store.List(ctx); errors.Is(err, restic.ErrNoRepository) {
 			err = fmt.Errorf("the target has no backup of %s, or is not mounted: %w", t.Module, err)

@@ -23,13 +23,6 @@ func storedBackup(in command.BackupIn) backupstore.Backup {
 	return backup
 }
 
-// retention returns the rule that a [command.BackupExpire] applies.
-func retention(in command.BackupIn) backupstore.Retention {
-	return backupstore.Retention{
-		Last: in.Keep.Last, Hours: in.KeepHours, Daily: in.Keep.Daily, Weekly: in.Keep.Weekly, Monthly: in.Keep.Monthly, IDs: in.KeepIDs,
-	}
-}
-
 // apiBackups converts the indexes at a target for a command's result.
 func apiBackups(stored []backupstore.Backup) (backups []api.DataBackup) {
 	for _, index := range stored {
