@@ -341,6 +341,19 @@ func TestNewKeysKeepUpdatingANodeThatTheSwitchHasSilenced(t *testing.T) {
 	}
 }
 
+func TestNewKeysStatusNamesModulesOnlyToAdministrators(t *testing.T) {
+	m := newKeyedMesh(t)
+	m.replaceKeys()
+	token := mustCall(m.mesh, api.OperatorAdd, api.OperatorAddIn{Name: "ada", Grants: []api.Grant{{Role: "viewer"}}}).Token
+	request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, api.KeysShow.Path(), strings.NewReader("{}"))
+	request.Header.Set("Authorization", "Bearer "+token)
+	response := httptest.NewRecorder()
+	m.Handler().ServeHTTP(response, request)
+	if body := response.Body.String(); response.Code != http.StatusOK || !strings.Contains(body, api.KeysUpdating) || strings.Contains(body, "shop") {
+		t.Errorf("a viewer got %d %s, want the nodes' states and no module", response.Code, body)
+	}
+}
+
 func TestNewKeysEndWhatTheOldOnesAllowed(t *testing.T) {
 	m := newKeyedMesh(t)
 	token := mustCall(m.mesh, api.OperatorAdd, api.OperatorAddIn{Name: "ada", Grants: []api.Grant{{Role: "admin"}}}).Token

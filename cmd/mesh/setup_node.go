@@ -31,7 +31,7 @@ func (s *serverSetup) addNode(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	keys, _ := api.KeysShow.Do(ctx, s.client, api.None{}) // an earlier controller lacks the method, and only administrators may call it
+	keys, _ := api.KeysShow.Do(ctx, s.client, api.None{}) // an earlier controller lacks the method
 	needsKeys := awaitsRejoin(keys, s.join)
 	if !keys.Replaced.IsZero() && known.Name != "" {
 		s.server.JoinedNode.Fingerprint = "" // it may be of the old CA

@@ -3,6 +3,7 @@ package keychange
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -52,10 +53,31 @@ func readNodes(ctx context.Context, q extension.Queryer) ([]nodeState, error) {
 	return nodes, nil
 }
 
+// showStatus names modules only to an administrator, because they belong to all tenants.
 func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (api.KeyStatus, error) {
-	if err := iam.RequireAdministrator(ctx, c); err != nil { // the lists span all tenants
-		return api.KeyStatus{}, err
+	status, err := readStatus(ctx, c)
+	if err != nil {
+		return status, err
 	}
+	err = iam.RequireAdministrator(ctx, c)
+	if refusal, refused := errors.AsType[*api.Error](err); refused && refusal.Code == api.CodeForbidden {
+		return withoutModules(status), nil
+	}
+	return status, err
+}
+
+func withoutModules(status api.KeyStatus) api.KeyStatus {
+	status.Busy = nil
+	status.Restarts = nil
+	for i, node := range status.Nodes {
+		if node.State != api.KeysAwaitRejoin {
+			status.Nodes[i].Message = "some modules need new credentials"
+		}
+	}
+	return status
+}
+
+func readStatus(ctx context.Context, c *extension.MethodContext) (api.KeyStatus, error) {
 	last, err := readLastChange(ctx, c.Tx)
 	if err != nil {
 		return api.KeyStatus{}, err
