@@ -127,7 +127,7 @@ func (k *keyRepair) checkRunsControlPlane(ctx context.Context, client api.Caller
 	}
 	for _, a := range list.Assignments {
 		if a.Module == "controller" && a.Node != k.Node {
-			return fmt.Errorf("the controller must run only on %s: run mesh control-plane add %[1]s, and mesh control-plane remove %s", k.Node, a.Node)
+			return fmt.Errorf("the controller must run only on %s: run mesh control-plane add %[1]s, and mesh control-plane rm %s", k.Node, a.Node)
 		}
 	}
 	return nil

@@ -110,7 +110,7 @@ func findObstacles(nodes []nodeState) (obstacles []string) {
 	}
 	if len(controlPlane) > 1 {
 		obstacles = append(obstacles, "the control plane runs on "+strings.Join(controlPlane, ", ")+
-			": run mesh control-plane remove for all but the first node, and add them again afterwards")
+			": run mesh control-plane rm for all but the first node, and add them again afterwards")
 	}
 	return obstacles
 }
