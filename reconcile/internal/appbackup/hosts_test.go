@@ -444,7 +444,8 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 	}
 	switch kind {
 	case command.BackupRecord.Name:
-		h.stored[in.Module] = slices.Insert(h.stored[in.Module], 0, api.DataBackup{ID: in.Run, Time: in.Time, Parts: out.Parts})
+		backup := api.DataBackup{ID: in.Run, Time: in.Time, Parts: out.Parts, Location: target.Target.Location}
+		h.stored[in.Module] = slices.Insert(h.stored[in.Module], 0, backup)
 	case command.RestoreTrial.Name:
 		out.Trial = h.trial
 	case command.BackupExpire.Name:

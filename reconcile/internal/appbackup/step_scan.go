@@ -18,6 +18,7 @@ func (scanStep) record(ctx context.Context, tx pgx.Tx, r runner, s step, out com
 	r.note(out.Notes...)
 	for i := range out.Backups {
 		out.Backups[i].Parts = backupindex.Nest(out.Backups[i].Parts)
+		out.Backups[i].Location = "" // the stored list names only retired locations
 	}
 	backups, err := r.withRetired(ctx, tx, s, out.Backups)
 	if err != nil {

@@ -209,7 +209,7 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 	default:
 		err = command.Refuse(command.UnknownKind, "unknown command %s", kind)
 	}
-	out.Backups = apiBackups(stored)
+	out.Backups = apiBackups(t.access.Target.Location, stored)
 	out.TargetIsLocal = t.isTargetLocal()
 	return out, err
 }

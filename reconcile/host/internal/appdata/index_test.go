@@ -16,7 +16,7 @@ func TestIndexConversionLosesNoField(t *testing.T) {
 		Roles: []string{"analyst"}, Live: api.LiveNoSpace, ICU: true,
 		Extras: []api.ExtraDatabase{{Name: "queue", Snapshot: "bb22", Bytes: 2, Extensions: []string{"citext"}, Roles: []string{"worker"}}},
 	}
-	want := api.DataBackup{ID: "run", Time: time.Unix(1, 2), Parts: []api.BackupPart{part, {Kind: api.PartVolume}}}
+	want := api.DataBackup{ID: "run", Time: time.Unix(1, 2), Parts: []api.BackupPart{part, {Kind: api.PartVolume}}, Location: "/mnt/backups"}
 	stored := storedBackup(command.BackupIn{
 		Run: want.ID, Time: want.Time, Parts: []command.BackupPart{{BackupPart: want.Parts[0]}, {BackupPart: want.Parts[1]}},
 	})
@@ -28,7 +28,7 @@ func TestIndexConversionLosesNoField(t *testing.T) {
 			}
 		}
 	}
-	if got := apiBackups([]backupstore.Backup{stored, stored}); !reflect.DeepEqual(got, []api.DataBackup{want, want}) {
+	if got := apiBackups(want.Location, []backupstore.Backup{stored, stored}); !reflect.DeepEqual(got, []api.DataBackup{want, want}) {
 		t.Errorf("backups = %+v, want twice %+v", got, want)
 	}
 }
