@@ -179,7 +179,12 @@ func (s server) testMemoryGuard() {
 	before := s.Shell(kernelKills)
 	checkServers := s.WatchServers()
 	stop := s.WriteNotes()
-	s.LeakMemory()
+	// Each second of the guest's takes many real ones, so the leak starts shortly before the shortage.
+	available, err := strconv.Atoi(s.Shell(`awk '/^MemAvailable/ { print int($2 / 1000) }' /proc/meminfo`))
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	s.LeakMemory(available - 350)
 	s.AwaitOutput("mesh doctor", "killed a process of hog")
 	s.Shell("mesh restart hog -y")
 	s.expect(kernelKills, before) // the host was first

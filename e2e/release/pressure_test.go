@@ -50,7 +50,7 @@ func (m machine) deployBesideLeaks() {
 	checkServers := s.WatchServers()
 	stop := s.WriteNotes()
 	s.StartInContainer("pool", `for i in $(seq 110); do (sleep 9999 | psql "$DATABASE_URL") & sleep 0.2; done; wait`)
-	s.LeakMemory()
+	s.LeakMemory(0)
 	for version := 1; version <= unattendedDeploys; version++ {
 		m.t.Log(m.shell(`cd site; echo "version $1." >version; mesh deploy -y >../deploy.log 2>&1 || { cat ../deploy.log; exit 1; }
 echo "$(date +%T) deploy $1: $(df -h --output=avail,pcent /srv | tail -1)"`, strconv.Itoa(version)))

@@ -93,9 +93,11 @@ func (s Server) StartTooManyWorkers(module string) {
 	checkServers()
 }
 
-// LeakMemory starts a process in hog that grows by 20 MB a second, and starts again when it is killed. A restart of hog ends it.
-func (s Server) LeakMemory() {
-	s.StartInContainer("hog", `while :; do (while head -c 20000000 /dev/zero; do sleep 1; done) | dd bs=1990M count=1 iflag=fullblock of=/dev/null; done`)
+// LeakMemory starts a process in hog that takes initialMB at once and then grows by 20 MB a second. It starts again when it is
+// killed, until hog is restarted.
+func (s Server) LeakMemory(initialMB int) {
+	leak := fmt.Sprintf("dd if=/dev/zero bs=1000000 count=%d; while head -c 20000000 /dev/zero; do sleep 1; done", initialMB)
+	s.StartInContainer("hog", "while :; do ("+leak+") | dd bs=1990M count=1 iflag=fullblock of=/dev/null; done")
 }
 
 // FillDisk has hog use most of the disk and then all of it. It checks the warning, and waits until hog is suspended.
