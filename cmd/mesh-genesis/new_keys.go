@@ -79,7 +79,11 @@ func awaitNewCredentials(ctx context.Context, dir string) error {
 	steps = append(steps, "on each workstation, run: mesh setup USER@HOST", "if the mesh has a backup target, run: mesh backup run")
 	fmt.Printf("\n%s\n\nnext: %s\n", keyprogress.LeftToReplace, strings.Join(steps, "\n      "))
 	if len(failures) > 0 {
-		return fmt.Errorf("the keys are replaced, but some modules have failed:\n  %s", strings.Join(failures, "\n  "))
+		message := "the keys are replaced, but some modules have failed:"
+		for _, failure := range failures {
+			message += "\n  " + failure.Message
+		}
+		return errors.New(message)
 	}
 	return nil
 }

@@ -276,7 +276,8 @@ func awaitsRejoin(status api.KeyStatus, node string) bool {
 	return slices.ContainsFunc(status.Nodes, func(n api.NodeKeyStatus) bool { return n.Node == node && n.State == api.KeysAwaitRejoin })
 }
 
-// awaitCredentials waits for the nodes that trust the new keys, and returns the others.
+// awaitCredentials waits for the nodes that trust the new keys, and returns the others. When one node joins, only its own
+// failure is an error.
 func (s *serverSetup) awaitCredentials(ctx context.Context) ([]api.NodeKeyStatus, error) {
 	s.announce("giving the modules new credentials")
 	ctx, cancel := context.WithTimeout(ctx, max(s.timeout, keyprogress.Timeout))
@@ -285,8 +286,16 @@ func (s *serverSetup) awaitCredentials(ctx context.Context) ([]api.NodeKeyStatus
 	if err != nil {
 		return nil, err
 	}
-	if len(failures) > 0 {
-		return left, &exitError{code: exitPartly, message: "the keys are replaced, but some modules have failed", hints: failures}
+	var hints []string
+	for _, failure := range failures {
+		if s.join != "" && failure.Node != s.join {
+			fmt.Fprintln(s.stderr, "warning:", failure.Message)
+			continue
+		}
+		hints = append(hints, failure.Message)
+	}
+	if len(hints) > 0 {
+		return left, &exitError{code: exitPartly, message: "the keys are replaced, but some modules have failed", hints: hints}
 	}
 	return left, nil
 }

@@ -31,7 +31,10 @@ func (s *serverSetup) addNode(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	keys, _ := api.KeysShow.Do(ctx, s.client, api.None{}) // an earlier controller lacks the method
+	keys, err := readKeyStatus(ctx, s.client)
+	if err != nil {
+		return err
+	}
 	needsKeys := awaitsRejoin(keys, s.join)
 	if !keys.Replaced.IsZero() && known.Name != "" {
 		s.server.JoinedNode.Fingerprint = "" // it may be of the old CA
@@ -61,6 +64,15 @@ func (s *serverSetup) addNode(ctx context.Context) (err error) {
 		}
 	}
 	return s.printDone("%s is the node %s", s.server.Host.Destination, s.join)
+}
+
+// readKeyStatus returns an empty status for a controller that is too old to replace its keys.
+func readKeyStatus(ctx context.Context, client api.Caller) (api.KeyStatus, error) {
+	status, err := api.KeysShow.Do(ctx, client, api.None{})
+	if isMissingMethod(err, api.KeysShow) {
+		return api.KeyStatus{}, nil
+	}
+	return status, err
 }
 
 // addHostModule gives the new node the build of host that the other nodes run.

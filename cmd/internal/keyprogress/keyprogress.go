@@ -33,13 +33,18 @@ const LeftToReplace = `A backup also contains secrets that Mesh cannot replace. 
   applications' secrets and config values, which may encrypt data.
 Other operators need new tokens: mesh operator ls, then mesh operator token NAME. Remove any that you do not know.`
 
-// Await prints the nodes' progress until none is updating. It returns those that wait for something else, and a line for each node
-// that has failed to apply its last declaration.
-func Await(ctx context.Context, client api.Caller, printLine func(string)) (left []api.NodeKeyStatus, failures []string, err error) {
+// Failure describes a node that has failed to apply its last declaration.
+type Failure struct {
+	Node    string
+	Message string
+}
+
+// Await prints the nodes' progress until none is updating. It returns those that wait for something else, and the failures.
+func Await(ctx context.Context, client api.Caller, printLine func(string)) (left []api.NodeKeyStatus, failures []Failure, err error) {
 	if left, err = awaitUpdates(ctx, client, printLine); err != nil {
 		return nil, nil, err
 	}
-	failures, err = describeFailures(ctx, client)
+	failures, err = listFailures(ctx, client)
 	return left, failures, err
 }
 
@@ -71,15 +76,16 @@ func awaitUpdates(ctx context.Context, client api.Caller, printLine func(string)
 	}
 }
 
-func describeFailures(ctx context.Context, client api.Caller) (lines []string, _ error) {
+func listFailures(ctx context.Context, client api.Caller) (failures []Failure, _ error) {
 	list, err := api.NodeList.Do(ctx, client, api.None{})
 	if err != nil {
 		return nil, err
 	}
 	for _, node := range list.Nodes {
 		if api.ApplyFailed(node.Outcome) {
-			lines = append(lines, fmt.Sprintf("%s: %s: %s; see mesh node show %[1]s", node.Name, node.Outcome, node.Cause))
+			message := fmt.Sprintf("%s: %s: %s; see mesh node show %[1]s", node.Name, node.Outcome, node.Cause)
+			failures = append(failures, Failure{Node: node.Name, Message: message})
 		}
 	}
-	return lines, nil
+	return failures, nil
 }
