@@ -2,11 +2,11 @@ package genesis
 
 import (
 	"context"
-	"errors"
 	"os"
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/firewall"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -26,7 +26,7 @@ func (in *installSteps) openPortsForOlderController(ctx context.Context, client 
 		return nil
 	}
 	_, err := api.NetworkAccessShow.Do(ctx, client, api.None{})
-	if refusal, found := errors.AsType[*api.Error](err); found && refusal.Code == api.CodeNotFound {
+	if apierr.HasCode(err, api.CodeNotFound) {
 		return os.RemoveAll(in.startClosedFile())
 	}
 	return err

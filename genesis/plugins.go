@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/plugins"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/upgrade"
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -207,6 +208,5 @@ func (c pluginChange) forget(ctx context.Context) error {
 }
 
 func isNotFound(err error) bool {
-	refused, ok := errors.AsType[*api.Error](err)
-	return ok && refused.Code == api.CodeNotFound
+	return apierr.HasCode(err, api.CodeNotFound)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -11,7 +12,7 @@ import (
 // checkAssignedSources fails a build --behind that has left out an assigned module, so that a pipeline does not pass.
 func checkAssignedSources(ctx context.Context, client *apiclient.Client) error {
 	listed, err := api.ModuleList.Do(ctx, client, api.None{})
-	if hasErrorCode(err, api.CodeForbidden) {
+	if apierr.HasCode(err, api.CodeForbidden) {
 		return nil
 	}
 	if err != nil {

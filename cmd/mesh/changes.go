@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -37,7 +38,7 @@ func listChanges(ctx context.Context, client api.Caller, module string, heldBy *
 		return changes, nil
 	}
 	run, err := api.BackupRunShow.Do(ctx, client, *heldBy)
-	if hasErrorCode(err, api.CodeForbidden) || hasErrorCode(err, api.CodeNotFound) {
+	if apierr.HasCode(err, api.CodeForbidden) || apierr.HasCode(err, api.CodeNotFound) {
 		return changes, nil
 	}
 	changes.Run = &run

@@ -50,12 +50,6 @@ func silentExit(code int) error {
 	return &exitError{code: code}
 }
 
-// hasErrorCode reports whether the controller returned an error with the given code.
-func hasErrorCode(err error, code string) bool {
-	var problem *api.Error
-	return errors.As(err, &problem) && problem.Code == code
-}
-
 // reportError prints err, if any, and returns the process exit code.
 func (a *app) reportError(ctx context.Context, err error) int {
 	if err == nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -94,7 +95,7 @@ func (a *app) printOperation(ctx context.Context, client *apiclient.Client, op a
 			release, err = a.printReleaseProgress(ctx, client, release)
 		}
 		// A removal deletes the module's releases, and its requester need not be allowed to read them.
-		if err != nil && !hasErrorCode(err, api.CodeNotFound) && !hasErrorCode(err, api.CodeForbidden) {
+		if err != nil && !apierr.HasCode(err, api.CodeNotFound) && !apierr.HasCode(err, api.CodeForbidden) {
 			return err
 		}
 		w.releases = append(w.releases, release)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -28,7 +29,7 @@ func (a *app) followPush(ctx context.Context, client *apiclient.Client, id int64
 	for !push.Done() {
 		var err error
 		push, err = a.awaitReleaseChange(ctx, client, push)
-		if hasErrorCode(err, api.CodeForbidden) {
+		if apierr.HasCode(err, api.CodeForbidden) {
 			return nil, nil
 		}
 		if err != nil {

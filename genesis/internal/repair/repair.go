@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -129,7 +130,7 @@ func (r *repairer) repairToken(ctx context.Context) (string, error) {
 	client := apiclient.New(file)
 	defer client.Close()
 	_, err := api.OperatorList.Do(ctx, client, api.None{})
-	if hasCode(err, api.CodeUnauthenticated) || hasCode(err, api.CodeForbidden) {
+	if apierr.HasCode(err, api.CodeUnauthenticated) || apierr.HasCode(err, api.CodeForbidden) {
 		name := fmt.Sprintf("root@%.58s", r.Node)
 		file.Token, err = r.issueAdminToken(ctx, name)
 		note = r.Layout().OperatorFile() + " has a new token, of the administrator " + name
@@ -144,7 +145,7 @@ func (r *repairer) issueAdminToken(ctx context.Context, name string) (string, er
 	client, admin := r.APIClient(), api.Grant{Role: "admin"}
 	defer client.Close()
 	issued, err := api.OperatorAdd.Do(ctx, client, api.OperatorAddIn{Name: name, Grants: []api.Grant{admin}})
-	if hasCode(err, api.CodeConflict) {
+	if apierr.HasCode(err, api.CodeConflict) {
 		if _, err = api.OperatorGrant.Do(ctx, client, api.OperatorGrantIn{Name: name, Grant: admin}); err == nil {
 			issued, err = api.OperatorRenew.Do(ctx, client, api.OperatorTokenIn{Name: name})
 		}
@@ -153,9 +154,4 @@ func (r *repairer) issueAdminToken(ctx context.Context, name string) (string, er
 		return "", fmt.Errorf("issue a token for operator %s: %w", name, err)
 	}
 	return issued.Token, nil
-}
-
-func hasCode(err error, code string) bool {
-	refusal, refused := errors.AsType[*api.Error](err)
-	return refused && refusal.Code == code
 }

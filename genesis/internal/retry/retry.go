@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -31,8 +32,7 @@ func retryIf[T any](ctx context.Context, retryable func(error) bool, attempt fun
 }
 
 func isTokenRefused(err error) bool {
-	refusal, refused := errors.AsType[*api.Error](err)
-	return refused && refusal.Code == api.CodeUnauthenticated
+	return apierr.HasCode(err, api.CodeUnauthenticated)
 }
 
 func isUnavailable(err error) bool {

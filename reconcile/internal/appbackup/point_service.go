@@ -12,6 +12,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -66,7 +67,7 @@ func (Points) Start(ctx context.Context, c *extension.Context, tx pgx.Tx, in res
 		return "", nil
 	}
 	err = r.insert(ctx, c, tx)
-	if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Code == api.CodeConflict {
+	if apierr.HasCode(err, api.CodeConflict) {
 		return "", restorepoint.ErrBusy
 	}
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -154,7 +155,7 @@ func inField(name string, err error) error {
 
 func isRefusedInput(err error) bool {
 	return slices.ContainsFunc([]string{api.CodeInvalidInput, api.CodeInvalidConfig, api.CodeConflict, api.CodeBlocked, api.CodeNotFound},
-		func(code string) bool { return hasCode(err, code) })
+		func(code string) bool { return apierr.HasCode(err, code) })
 }
 
 // value returns what the operator entered in a field.

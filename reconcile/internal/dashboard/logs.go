@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/protocol/logmerge"
 	"github.com/mesh-control/mesh/internal/termtext"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -196,7 +197,7 @@ func (f *logFollower) request(r *request, node string) error {
 		in.Wait, in.Cursors = followWaitSeconds, map[string]map[string]string{node: cursors}
 	}
 	out, err := call(r, api.ResourceLogs, in)
-	if hasCode(err, api.CodeNotFound) || hasCode(err, api.CodeUnsupported) || hasCode(err, api.CodeConflict) {
+	if apierr.HasCode(err, api.CodeNotFound) || apierr.HasCode(err, api.CodeUnsupported) || apierr.HasCode(err, api.CodeConflict) {
 		f.fail(node, err.Error())
 		return nil
 	}

@@ -3,7 +3,6 @@ package dashboard
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -14,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -127,7 +127,7 @@ func callIfAllowed[In, Out any](r *request, method api.Call[In, Out], in In) (ou
 	if !r.CanAnywhere(method.Action) || slices.Contains(r.refused, method.Path()) {
 		return out, nil
 	}
-	if out, err = call(r, method, in); hasCode(err, api.CodeForbidden) {
+	if out, err = call(r, method, in); apierr.HasCode(err, api.CodeForbidden) {
 		r.refused, err = append(r.refused, method.Path()), nil
 	}
 	return out, err
@@ -199,11 +199,6 @@ func (r *request) id(name string) (int64, error) {
 
 func invalidInput(format string, args ...any) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf(format, args...)}
-}
-
-func hasCode(err error, code string) bool {
-	var apiErr *api.Error
-	return errors.As(err, &apiErr) && apiErr.Code == code
 }
 
 // forbidden returns the error for an action that the operator lacks.

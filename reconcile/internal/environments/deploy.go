@@ -2,11 +2,11 @@ package environments
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
@@ -112,6 +112,5 @@ func cancelObsoleteDeploys(ctx context.Context, tried attempts, modes map[string
 }
 
 func isNotFound(err error) bool {
-	problem, ok := errors.AsType[*api.Error](err)
-	return ok && problem.Code == api.CodeNotFound
+	return apierr.HasCode(err, api.CodeNotFound)
 }

@@ -3,12 +3,12 @@ package keychange
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/protocol/newkeys"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
@@ -60,7 +60,7 @@ func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 		return status, err
 	}
 	err = iam.RequireAdministrator(ctx, c)
-	if refusal, refused := errors.AsType[*api.Error](err); refused && refusal.Code == api.CodeForbidden {
+	if apierr.HasCode(err, api.CodeForbidden) {
 		return withoutModules(status), nil
 	}
 	return status, err

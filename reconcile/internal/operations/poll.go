@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -32,7 +33,7 @@ func (p *poll) request(ctx context.Context, r *runner, client api.Caller, urls .
 		switch {
 		case err == nil:
 			p.URLs = append(p.URLs, url)
-		case !hasErrorCode(err, api.CodeNotFound) && !hasErrorCode(err, api.CodeForbidden):
+		case !apierr.HasCode(err, api.CodeNotFound) && !apierr.HasCode(err, api.CodeForbidden):
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/requesters"
@@ -68,7 +69,7 @@ func (op *operation) lostAccess(ctx context.Context, c *extension.Context, tx pg
 		_, iam := c.API.(delegator).Within(tx, caller, true)
 		err = iam.Decide(ctx, caller, api.OperationDeploy.Action, op.subject())
 	}
-	if hasErrorCode(err, api.CodeForbidden) {
+	if apierr.HasCode(err, api.CodeForbidden) {
 		return true, nil
 	}
 	return false, err

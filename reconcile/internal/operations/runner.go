@@ -155,8 +155,3 @@ func (r *runner) wakeAfter(ctx context.Context, name string, block func(context.
 		}
 	}()
 }
-
-func hasErrorCode(err error, code string) bool {
-	problem, ok := errors.AsType[*api.Error](err)
-	return ok && problem.Code == code
-}

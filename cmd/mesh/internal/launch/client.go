@@ -1,7 +1,6 @@
 package launch
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -27,11 +26,6 @@ type Error = schema.LaunchError
 
 func usageError(format string, args ...any) error {
 	return &Error{Usage: true, Message: fmt.Sprintf(format, args...)}
-}
-
-func hasErrorCode(err error, code string) bool {
-	problem, ok := errors.AsType[*api.Error](err)
-	return ok && problem.Code == code
 }
 
 func countFiles(n int) string {
