@@ -148,8 +148,8 @@ func TestNewKeys(t *testing.T) {
 			t.Errorf("the page of %s:\n%s\nwant %s with its record", app.name, page, version)
 		}
 	}
-	if findings := k.user("mesh doctor || true"); strings.Contains(findings, "keys") {
-		t.Error("doctor still reports the keys")
+	if findings := k.user("mesh doctor || true"); strings.Contains(findings, " keys.") {
+		t.Error("doctor still reports keys.rejoin or keys.update")
 	}
 	k.server.shell("mesh-genesis install --dir /srv/mesh; mesh-genesis verify --dir /srv/mesh")
 	k.node.mustFail("mesh-host apply --file /srv/old-declaration.json", "not signed by this mesh's declaration key")
@@ -190,7 +190,7 @@ func (k *keyLab) replaceKeysWithInterruptions(t *testing.T) {
 	must(t, k.server.Start(t.Context()))
 	k.server.startSSHD()
 	k.workstation.interruptAt(asUser+"exec "+command, "==> joining the mesh", func() { k.workstation.shell("kill -9 $(pidof mesh)") })
-	k.user(command, "the mesh has new keys", "n3 still trusts the old keys", "the recovery key is in")
+	k.user(command, "the mesh has new keys", "n3 still trusts the old keys", "the recovery key is in", "Then delete the file")
 }
 
 // TestNewKeysAfterRestore replaces the keys on the server itself, with a foundation of processes. It then restores that mesh on
