@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -80,13 +81,17 @@ const minReportInterval = 250 * time.Millisecond
 func (b *brokerClient) sendReports(ctx context.Context, conn *bus.Conn) {
 	ticker := time.NewTicker(b.cfg.reportInterval())
 	defer ticker.Stop()
+	failureLevel := slog.LevelWarn
 	for {
 		report := b.reporter.report(ctx)
 		b.inventory.addMachineDetailsToReport(&report, conn.State())
-		if err := b.sendReport(ctx, conn, report); err != nil && ctx.Err() == nil {
-			b.log.Debug("failed to publish report", "error", err)
-		} else if err == nil {
+		err := b.sendReport(ctx, conn, report)
+		if err == nil {
 			b.upgrader.markBinaryHealthy()
+			failureLevel = slog.LevelWarn
+		} else if ctx.Err() == nil {
+			b.log.Log(ctx, failureLevel, "failed to publish report", "error", err)
+			failureLevel = slog.LevelDebug // one warning for each outage
 		}
 		if !b.awaitNextReport(ctx, ticker.C) {
 			return
