@@ -73,6 +73,24 @@ func TestDoctorWarnsOfANodeThatHasNotReachedADirectoryTarget(t *testing.T) {
 	m.wantFindings()
 }
 
+func TestDoctorNamesANodeWithDataUntilItsHostIsUpgraded(t *testing.T) {
+	const warning = "backup.host: n2 has data, but lacks restic or has an older mesh-host, so its restore points are missing or incomplete"
+	m := newMesh(t)
+	setOld := func(node string, old bool) {
+		m.hosts[node].old = old
+		m.hosts[node].report()
+	}
+	setOld("n3", true) // has no data
+	m.wantFindings()
+	setOld("n2", true)
+	m.wantFindings(warning)
+	do(m, api.BackupTargetRemove, api.None{})
+	do(m, api.BackupPolicySet, api.BackupPolicy{Keep: api.BackupRetention{Last: 1}, Exclude: []string{"*"}})
+	m.wantFindings(warning)
+	setOld("n2", false)
+	m.wantFindings()
+}
+
 func TestDoctorWarnsOfATargetOnANodesOwnDisk(t *testing.T) {
 	const warning = "backup.local: the backups in /srv/backups are on the disk of n1, and would be lost with its data"
 	m := newMesh(t)

@@ -34,11 +34,13 @@ func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	}
 	current, err := readSettings(ctx, c.Tx)
 	if errors.Is(err, errNoTarget) {
-		if out.Unprotected, err = listUnprotected(ctx, c.Tx); err != nil {
+		p, err := newPlannerWithoutTarget(ctx, c.Tx)
+		if err != nil {
 			return out, err
 		}
-		out.Policy.Exclude, err = readExemptions(ctx, c.Tx)
-		return out, err
+		out.Unprotected = p.listUnprotected()
+		out.Policy.Exclude = p.settings.Policy.Exclude
+		return out, nil
 	}
 	if err != nil {
 		return out, err
@@ -130,7 +132,11 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	current, err := readSettings(ctx, c.Store)
 	if errors.Is(err, errNoTarget) {
-		return checkUnprotected(ctx, c.Store)
+		p, err := newPlannerWithoutTarget(ctx, c.Store)
+		if err != nil {
+			return nil, err
+		}
+		return append(p.checkUnprotected(), p.checkHosts()...), nil
 	}
 	if err != nil {
 		return nil, err
@@ -162,7 +168,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	if err != nil {
 		return nil, err
 	}
-	findings = slices.Concat(findings, checkLocalTarget(current), uncovered, emptied)
+	findings = slices.Concat(findings, checkLocalTarget(current), p.checkHosts(), uncovered, emptied)
 	missed, err := readMissed(ctx, c.Store)
 	if err != nil {
 		return nil, err

@@ -11,35 +11,35 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
 // maxNamedModules is how many modules a finding lists.
 const maxNamedModules = 10
 
-// listUnprotected returns the modules that need a backup, in a mesh without a target.
-func listUnprotected(ctx context.Context, q extension.Queryer) ([]string, error) {
+// newPlannerWithoutTarget returns a planner whose policy excludes the exempt modules.
+func newPlannerWithoutTarget(ctx context.Context, q extension.Queryer) (*planner, error) {
 	exempt, err := readExemptions(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	p, err := newPlanner(ctx, q, settings{Policy: api.BackupPolicy{Exclude: exempt}})
-	if err != nil {
-		return nil, err
-	}
+	return newPlanner(ctx, q, settings{Policy: api.BackupPolicy{Exclude: exempt}})
+}
+
+// listUnprotected returns the modules that need a backup, in a mesh without a target.
+func (p *planner) listUnprotected() []string {
 	return slices.DeleteFunc(p.ModulesWithData(), func(module string) bool {
 		return p.settings.excludes(module) || p.Mesh.Environments[module].Preview
-	}), nil
+	})
 }
 
 // checkUnprotected reports the modules that have data, in a mesh without a target.
-func checkUnprotected(ctx context.Context, q extension.Queryer) ([]api.Finding, error) {
-	modules, err := listUnprotected(ctx, q)
-	if err != nil {
-		return nil, err
-	}
+func (p *planner) checkUnprotected() []api.Finding {
+	modules := p.listUnprotected()
 	if len(modules) == 0 {
-		return nil, nil
+		return nil
 	}
 	names := strings.Join(modules[:min(len(modules), maxNamedModules)], ", ")
 	if more := len(modules) - maxNamedModules; more > 0 {
@@ -48,7 +48,27 @@ func checkUnprotected(ctx context.Context, q extension.Queryer) ([]api.Finding, 
 	return []api.Finding{{
 		Check: "backup.none", Severity: extension.SeverityWarning, Message: "the data of " + names + " has no backup off its machine",
 		Fix: "create a key with mesh backup key, and run " + errNoTarget.Remedy + "; or opt out with mesh backup schedule --exclude '*'",
-	}}, nil
+	}}
+}
+
+// checkHosts reports the nodes with data whose hosts cannot write a complete restore point.
+func (p *planner) checkHosts() (findings []api.Finding) {
+	reported := map[string]bool{}
+	for _, module := range p.ModulesWithData() {
+		for _, part := range p.DeployedData(module) {
+			i := slices.IndexFunc(p.Mesh.Nodes, func(n compose.Node) bool { return n.Name == part.Node })
+			if i < 0 || reported[part.Node] || slices.Contains(p.Mesh.Nodes[i].Capabilities, command.CapabilityFileLimit) {
+				continue
+			}
+			reported[part.Node] = true
+			findings = append(findings, api.Finding{
+				Check: "backup.host", Severity: extension.SeverityWarning,
+				Message: part.Node + " has data, but lacks restic or has an older mesh-host, so its restore points are missing or incomplete",
+				Fix:     "install this release's package mesh-host there, which contains both; or install restic, and run " + compose.UpgradeHost(part.Node),
+			})
+		}
+	}
+	return findings
 }
 
 // checkDirectoryShared reports the nodes with data that have not shown that they reach a directory target. newest holds each
