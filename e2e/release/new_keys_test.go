@@ -138,8 +138,11 @@ func TestNewKeys(t *testing.T) {
 	distant.wantPage(k.thirdNode, k.pages[distant])
 
 	t.Log("a backup from before the new keys restores, and releases keep the data")
-	k.user("mesh backup run diary; mesh backup restore diary " + backup + " --yes")
-	diary.wantPage(k.server, backedUp)
+	for _, first := range []string{"true", "mesh backup run diary"} { // before and after its first backup for the new key
+		k.user(first + "; mesh backup restore diary " + backup + " --yes")
+		diary.wantPage(k.server, backedUp)
+		diary.request(k.server, "later")
+	}
 	diary.write(k.server, "2")
 	k.server.shell("cd /srv/apps/diary; mesh deploy --yes")
 	k.user("mesh push --behind --yes; mesh audit verify")

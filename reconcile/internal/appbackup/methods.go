@@ -153,8 +153,15 @@ func startScan(ctx context.Context, c *extension.MethodContext, in api.BackupMod
 	if err != nil {
 		return api.BackupRun{}, err
 	}
+	known, err := readBackups(ctx, c.Tx, in.Module)
+	if err != nil {
+		return api.BackupRun{}, err
+	}
 	r := newRun(c.Context, in.Module, api.RunScan, c.Caller.Name)
-	r.Plan = []step{{Action: command.BackupScan.Name, Node: node}}
+	if areAllRetired(known) { // the module has no repository for the new key yet, and a scan would fail without one
+		r.Plan = append(r.Plan, step{Action: command.BackupPrepare.Name, Node: node})
+	}
+	r.Plan = append(r.Plan, step{Action: command.BackupScan.Name, Node: node})
 	return r.status(), r.insert(ctx, c.Context, c.Tx)
 }
 

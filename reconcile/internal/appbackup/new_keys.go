@@ -117,6 +117,11 @@ UPDATE mesh.backup_settings SET location = $1, recipient = $2, next_at = CASE WH
 // newKeysBackupDelay lets the nodes rejoin before the modules' first backups for a new key.
 const newKeysBackupDelay = 15 * time.Minute
 
+// areAllRetired reports whether a module has backups, but none for the present key.
+func areAllRetired(backups []api.DataBackup) bool {
+	return len(backups) > 0 && !slices.ContainsFunc(backups, func(b api.DataBackup) bool { return b.Location == "" })
+}
+
 // withRetired adds the backups at retired locations to a list from the target. A step that expires backups applies its rule to
 // them too, but only drops them from the list.
 func (r runner) withRetired(ctx context.Context, tx pgx.Tx, s step, listed []api.DataBackup) ([]api.DataBackup, error) {

@@ -74,3 +74,17 @@ func TestOldBackupsRestoreFromTheirOwnLocationAfterNewKeys(t *testing.T) {
 		t.Errorf("backups = %q, want only those for the present key", left)
 	}
 }
+
+func TestOldBackupsAreListedBeforeTheFirstOneForNewKeys(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	old := m.backupIDs("shop")
+	m.retireTarget("age1second")
+	shop := api.BackupModuleIn{Module: "shop"}
+	m.wantRun(do(m, api.BackupScan, shop), "", "n1 backup.prepare, n1 backup.scan")
+	if got := m.backupIDs("shop"); !slices.Equal(got, old) {
+		t.Errorf("backups = %q, want %q", got, old)
+	}
+	m.backUp()
+	m.wantRun(do(m, api.BackupScan, shop), "", "n1 backup.scan")
+}

@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// prepareStep creates the mesh's repository at a new target, or checks its password.
+// prepareStep creates a repository at a new target or for a new key, or checks its password.
 type prepareStep struct{ hostStep }
 
 func (prepareStep) describe(s step) string { return "open the target" + s.on() }
