@@ -56,6 +56,19 @@ func withRestorePoints(when string) func(*schema.Manifest) {
 	return func(m *schema.Manifest) { m.RestorePoints = when }
 }
 
+func TestRollbackThatKeepsTheConfigNamesThePointAfterItsBuild(t *testing.T) {
+	m := newRemovableMesh(t)
+	for _, version := range []string{"2", "3"} {
+		m.record(application("shop", version, withVolume))
+		m.release(deployShop)
+	}
+	points, err := readPoints(t.Context(), m.Store, "shop")
+	m.check(err)
+	do(m, api.ConfigChange, api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: "shop"}, Set: map[string]string{"TITLE": "new"}, Plain: true})
+	m.release(deployShop)
+	m.wantPlanWarning(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback, KeepConfig: true}, "before shop v3: "+points[0].Undo)
+}
+
 func TestNewBuildFollowsARestorePoint(t *testing.T) {
 	const all, database = "database shop of n2, volume files of n1", "database shop of n2"
 	m := newRemovableMesh(t)

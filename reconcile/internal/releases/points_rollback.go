@@ -36,14 +36,9 @@ func (r crossedRelease) findStep(matches func(api.ReleaseStep) bool) (api.Releas
 // nameCrossedPoint names the restore point from before the first release job that a rollback crosses, or else from before the
 // first new build.
 func (p *planner) nameCrossedPoint(ctx context.Context, q extension.Queryer, points restorepoint.Service) error {
-	var later []api.Release
-	err := q.QueryRow(ctx, `
-SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases
-WHERE $1 = ANY(locks) AND (status->'steps' @> '[{"kind": "job"}]' OR status->'steps' @> '[{"kind": "save"}]') AND id > (
-  SELECT coalesce(max(id), 0) FROM mesh.releases, jsonb_each(nullif(versions->'after', 'null')) AS deployed
-  WHERE module = $1 AND status->>'state' = 'succeeded' AND deployed.value = $2) ORDER BY id))`, p.Module, p.versions.After.pick()).Scan(&later)
+	later, err := p.listCrossed(ctx, q)
 	if err != nil {
-		return fmt.Errorf("list the releases that the rollback of %s crosses: %w", p.Module, err)
+		return err
 	}
 	crossed := chooseCrossed(later, p.Module)
 	var status restorepoint.Status
@@ -65,6 +60,23 @@ WHERE $1 = ANY(locks) AND (status->'steps' @> '[{"kind": "job"}]' OR status->'st
 		p.Warnings = append(p.Warnings, "no restore point has "+data+"; mesh backup ls "+p.Module+" lists the backups")
 	}
 	return nil
+}
+
+// listCrossed returns the releases with a job or a point, since the last one of the rollback's version. A rollback that keeps the
+// config, or the present bindings, may yield a version that has never run. The last release of its build then counts.
+func (p *planner) listCrossed(ctx context.Context, q extension.Queryer) (later []api.Release, _ error) {
+	keepsConfig := p.Rollback != nil && p.Rollback.KeepConfig
+	err := q.QueryRow(ctx, `
+SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases
+WHERE $1 = ANY(locks) AND (status->'steps' @> '[{"kind": "job"}]' OR status->'steps' @> '[{"kind": "save"}]') AND id > (
+  SELECT coalesce(max(id) FILTER (WHERE deployed.value = $2::jsonb AND NOT $3), max(id), 0)
+  FROM mesh.releases, jsonb_each(nullif(versions->'after', 'null')) AS deployed
+  WHERE module = $1 AND status->>'state' = 'succeeded' AND deployed.value->'manifest' = $2::jsonb->'manifest') ORDER BY id))`,
+		p.Module, p.versions.After.pick(), keepsConfig).Scan(&later)
+	if err != nil {
+		return nil, fmt.Errorf("list the releases that the rollback of %s crosses: %w", p.Module, err)
+	}
+	return later, nil
 }
 
 // chooseCrossed returns the first release that ran a job, or else the first with a point. It has no steps if there is neither.
