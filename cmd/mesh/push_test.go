@@ -103,3 +103,19 @@ func TestPlanReadsByModuleAndEndsWithWhatIsNotBuilt(t *testing.T) {
 	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("site v2: succeeded")
 	m.run("rollback", "site", "--to", "v1", "-y").wantExit(exitDone)
 }
+
+func TestPlanOfANewReplicaRemovesNoSettingOfAnotherNode(t *testing.T) {
+	m := newMesh(t)
+	m.Hold(siteModule("1"))
+	for _, name := range []string{"n1", "n2"} {
+		startFakeHost(m.Join(name), applySucceeds)
+	}
+	m.run("assign", "site", "--node", "n1", "--set", "v=2").wantExit(exitDone)
+	m.run("push", "--behind", "-y").wantExit(exitDone)
+	m.run("assign", "site", "--node", "n2").wantExit(exitDone)
+	if plan := m.run("plan").wantStdout("deploy site on n2").stdout; strings.Contains(plan, "setting v") {
+		t.Errorf("plan = %q, want no change of the setting, which n1 keeps", plan)
+	}
+	m.run("unassign", "site", "--node", "n1", "-y").wantExit(exitDone)
+	m.run("plan").wantStdout("setting v: removed")
+}

@@ -27,7 +27,7 @@ func (p *planner) describeInputs(ctx context.Context, q extension.Queryer, plan 
 	plan.Source = p.commits[p.Manifest]
 	described := map[[2]string]bool{}
 	for _, node := range sortedKeys(p.versions.After) {
-		before, after := p.versions.Before.pick(node), p.versions.After[node]
+		before, after := p.versions.baseline(node), p.versions.After[node]
 		if pair := [2]string{before.Key(), after.Key()}; !described[pair] {
 			described[pair] = true
 			changes, err := p.compareVersions(ctx, q, before, after)
@@ -45,6 +45,31 @@ func (p *planner) describeInputs(ctx context.Context, q extension.Queryer, plan 
 		return err
 	}
 	return p.warnAboutBuildVariables(ctx, q, plan)
+}
+
+// baseline returns the version with which a plan compares a node's new one. For a new replica that is another node's, without the
+// settings that only stay on other nodes.
+func (c versionChange) baseline(node string) splice.Version {
+	if version, existed := c.Before[node]; existed {
+		return version
+	}
+	version := c.Before.pick()
+	version.Settings = maps.Clone(version.Settings)
+	maps.DeleteFunc(version.Settings, func(name, _ string) bool {
+		_, isSet := c.After[node].Settings[name]
+		return !isSet && c.After.hasSetting(name)
+	})
+	return version
+}
+
+// hasSetting reports whether any node has a value for the setting.
+func (v versions) hasSetting(name string) bool {
+	for _, version := range v {
+		if _, isSet := version.Settings[name]; isSet {
+			return true
+		}
+	}
+	return false
 }
 
 func (p *planner) compareVersions(ctx context.Context, q extension.Queryer, before, after splice.Version) (changes []api.InputChange, _ error) {
