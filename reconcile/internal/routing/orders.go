@@ -88,7 +88,7 @@ func (s *meshState) namesToOrder() []string {
 	if s.account.thumbprint == "" {
 		return nil
 	}
-	ingressesReady := len(s.ingresses) > 0 && !slices.ContainsFunc(s.ingresses, s.isAwaited)
+	ingressesReady := slices.ContainsFunc(s.ingresses, s.isCurrent) && !slices.ContainsFunc(s.ingresses, s.isAwaited)
 	return slices.DeleteFunc(s.pendingOrders(), func(name string) bool {
 		canValidate := s.account.usesDNS(name) || (ingressesReady && !slices.Contains(s.starting, name))
 		return !canValidate || s.now.Before(s.orders[name].retryAt)
