@@ -91,7 +91,8 @@ func unmovableStatefulModules(
 		case a.Origin != OriginPlacer:
 			stays[a.Module] = "it is stateful, and modules that keep running use its data"
 		case !relocateStateful:
-			stays[a.Module] = "it is stateful (" + strings.Join(data, ", ") + "); --relocate-stateful moves it without its data"
+			stays[a.Module] = fmt.Sprintf("it is stateful (%s); mesh move %s --to NODE moves it with its data, and --relocate-stateful without",
+				strings.Join(data, ", "), a.Module)
 		}
 	}
 	return stays, nil
