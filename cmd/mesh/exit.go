@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
+	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -72,6 +73,13 @@ func (a *app) reportError(ctx context.Context, err error) int {
 	if ctx.Err() != nil {
 		a.printError("interrupted")
 		return exitInterrupted
+	}
+	if errors.Is(err, pki.ErrPin) {
+		a.printError(err.Error(), "if the mesh has new keys, you need a new context: run mesh setup USER@HOST, or ask for mesh operator token NAME --out FILE")
+		if errors.Is(err, apiclient.ErrUnreachable) {
+			return exitUnreachable
+		}
+		return exitFailed
 	}
 	if errors.Is(err, apiclient.ErrUnreachable) { // checked first, because a dial timeout also matches DeadlineExceeded
 		a.printError(err.Error(), "is the controller running? check with mesh-genesis status --dir DIR on the first node, or mesh-host status on another")

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -117,4 +118,13 @@ func TestPushWithHeldBackModuleExits4(t *testing.T) {
 	m.run("push", "n1", "n2", "-y").wantExit(exitPartly).
 		wantStdout("! web is held back: its secret key is not given", "n1    3           applied", "n2    0           conflict  it changed").
 		wantStderr("hint: mesh secret give web key --node n1")
+}
+
+func TestContextFromBeforeNewKeysGetsAHint(t *testing.T) {
+	endpoint := newControllerEndpoint(t, "127.0.0.1")
+	var err error
+	if endpoint.authority, err = pki.NewCA("lab"); err != nil { // the context trusts a CA that has not issued the certificate
+		t.Fatal(err)
+	}
+	endpoint.serve(http.NotFoundHandler()).run("status").wantExit(exitUnreachable).wantStderr("does not match the fingerprint", "if the mesh has new keys")
 }

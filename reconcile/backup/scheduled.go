@@ -88,9 +88,11 @@ func Recipient(ctx context.Context, q extension.Queryer) (string, error) {
 	return key.Recipient, nil
 }
 
-// ResetRecipient makes recipient the public recovery key of a restored database, and reports whether that had another.
+// ResetRecipient makes recipient the public recovery key of a restored database or of new keys, and reports whether the mesh
+// had another.
 func ResetRecipient(ctx context.Context, tx pgx.Tx, recipient string) (changed bool, _ error) {
-	updated, err := tx.Exec(ctx, `UPDATE mesh.recovery_key SET recipient = $1 WHERE recipient <> $1`, recipient)
+	updated, err := tx.Exec(ctx, `
+UPDATE mesh.recovery_key SET recipient = $1, made_by = 'mesh-genesis', made_at = mesh.mesh_now() WHERE recipient <> $1`, recipient)
 	if err != nil {
 		return false, fmt.Errorf("store public recovery key: %w", err)
 	}
