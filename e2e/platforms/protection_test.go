@@ -214,7 +214,7 @@ echo f >/proc/sysrq-trigger; wait $! || true; grep -x 'oom_kill 1' "$1/memory.ev
 func (s server) testDiskGuard() {
 	s.WriteNotes()
 	s.FillDisk()
-	s.guest.Send("echo b >/proc/sysrq-trigger") // resets the guest without writing its caches to the disk
+	s.guest.Send("sync /root/acknowledged; echo b >/proc/sysrq-trigger") // resets the guest without writing its other caches to the disk
 	s.guest.WaitBooted()
 	s.CheckFullDisk()
 	s.FreeDisk()

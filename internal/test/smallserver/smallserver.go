@@ -67,7 +67,8 @@ func (s Server) CheckNoNoteIsLost() {
 	s.T.Helper()
 	s.AwaitOutput("page notes cgi-bin/note", "row ")
 	s.AwaitOutput(`timeout 30 mesh exec notes -- sh -c 'psql "$DATABASE_URL" -Atc "TABLE notes"' >stored && echo "read all rows"`, "read all rows")
-	if lost := s.Shell(`sed 's/^row //' acknowledged | grep -vxFf stored || true`); lost != "" {
+	// A power cut turns a line that has not reached the disk into zero bytes.
+	if lost := s.Shell(`tr -d '\0' <acknowledged | sed 's/^row //' | grep -vxFf stored || true`); lost != "" {
 		s.T.Errorf("lost rows:\n%s", lost)
 	}
 	s.T.Log(s.Shell("wc -l acknowledged"))

@@ -83,7 +83,7 @@ var stages = []stage{
 	{name: "platforms", minutes: 15, kind: special, deps: "platforms", perTest: true, tests: selection{
 		packages: in("./e2e/platforms"), tag: "platforms", skip: systemdTests, flags: []string{"-timeout=2h"},
 	}},
-	{name: "systemd", minutes: 70, kind: special, deps: "platforms", perTest: true, tests: selection{
+	{name: "systemd", minutes: 80, kind: special, deps: "platforms", perTest: true, tests: selection{
 		packages: in("./e2e/platforms"), tag: "platforms", run: systemdTests, flags: []string{"-timeout=4h"},
 	}},
 	{name: "ha", minutes: 12, kind: special, deps: "ha", perTest: true, tests: selection{
