@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/firewall"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -26,7 +25,7 @@ func (in *installSteps) openPortsForOlderController(ctx context.Context, client 
 		return nil
 	}
 	_, err := api.NetworkAccessShow.Do(ctx, client, api.None{})
-	if apierr.HasCode(err, api.CodeNotFound) {
+	if api.HasCode(err, api.CodeNotFound) {
 		return os.RemoveAll(in.startClosedFile())
 	}
 	return err

@@ -14,7 +14,6 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/plugins"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/upgrade"
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -208,5 +207,5 @@ func (c pluginChange) forget(ctx context.Context) error {
 }
 
 func isNotFound(err error) bool {
-	return apierr.HasCode(err, api.CodeNotFound)
+	return api.HasCode(err, api.CodeNotFound)
 }

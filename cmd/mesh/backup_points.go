@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -63,7 +62,7 @@ func (a *app) saveAndDropDatabases(ctx context.Context, client *apiclient.Client
 // printDeletedPoints prints the restore points that a run has written before it deleted data.
 func (a *app) printDeletedPoints(ctx context.Context, client *apiclient.Client, run api.BackupRunRef) {
 	listed, err := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: run.Module})
-	if apierr.HasCode(err, api.CodeForbidden) { // it also fails if there are no points
+	if api.HasCode(err, api.CodeForbidden) { // it also fails if there are no points
 		a.printUndoCommands("mesh backup restore " + run.Module + " " + run.ID)
 	}
 	for _, point := range listed.Points {
@@ -97,7 +96,7 @@ func (a *app) awaitEnvironmentPoints(ctx context.Context, client *apiclient.Clie
 			listed, err = api.EnvironmentList.Do(ctx, client, api.None{})
 			return err
 		})
-		if apierr.HasCode(err, api.CodeForbidden) { // the removal has started nonetheless
+		if api.HasCode(err, api.CodeForbidden) { // the removal has started nonetheless
 			return nil, nil
 		}
 		if err != nil {

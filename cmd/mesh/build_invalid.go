@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -12,7 +11,7 @@ import (
 // checkAssignedSources fails a build --behind that has left out an assigned module, so that a pipeline does not pass.
 func checkAssignedSources(ctx context.Context, client *apiclient.Client) error {
 	listed, err := api.ModuleList.Do(ctx, client, api.None{})
-	if apierr.HasCode(err, api.CodeForbidden) {
+	if api.HasCode(err, api.CodeForbidden) {
 		return nil
 	}
 	if err != nil {

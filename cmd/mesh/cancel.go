@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -34,7 +33,7 @@ func (a *app) cancelModule(ctx context.Context, client *apiclient.Client, module
 		return usageError("name the module whose changes to cancel")
 	}
 	detail, err := api.ModuleShow.Do(ctx, client, api.ModuleRef{Module: module})
-	if err != nil && !apierr.HasCode(err, api.CodeNotFound) && !apierr.HasCode(err, api.CodeForbidden) { // a launch precedes its module
+	if err != nil && !api.HasCode(err, api.CodeNotFound) && !api.HasCode(err, api.CodeForbidden) { // a launch precedes its module
 		return err
 	}
 	changes, err := listChanges(ctx, client, module, detail.HeldBy)
@@ -94,7 +93,7 @@ func (c moduleChanges) cancel(ctx context.Context, client api.Caller) (first err
 	}
 	for _, release := range c.Releases {
 		_, err := api.ReleaseCancel.Do(ctx, client, api.ReleaseRef{ID: release.ID})
-		if isStepOfRun := c.Run != nil && apierr.HasCode(err, api.CodeConflict); !isStepOfRun {
+		if isStepOfRun := c.Run != nil && api.HasCode(err, api.CodeConflict); !isStepOfRun {
 			first = cmp.Or(first, err)
 		}
 	}

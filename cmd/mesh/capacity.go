@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -65,7 +64,7 @@ func (a *app) showCapacity(ctx context.Context, client api.Caller, in api.Capaci
 		return err
 	}
 	usage, err := api.UsageNodes.Do(ctx, client, api.NodeUsageIn{})
-	if apierr.HasCode(err, api.CodeNotFound) || apierr.HasCode(err, api.CodeForbidden) {
+	if api.HasCode(err, api.CodeNotFound) || api.HasCode(err, api.CodeForbidden) {
 		fmt.Fprintln(a.stderr, "unused amounts are not shown:", explainMissingMonitoring(err))
 	} else if err != nil {
 		return err

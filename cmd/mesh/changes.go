@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -38,7 +37,7 @@ func listChanges(ctx context.Context, client api.Caller, module string, heldBy *
 		return changes, nil
 	}
 	run, err := api.BackupRunShow.Do(ctx, client, *heldBy)
-	if apierr.HasCode(err, api.CodeForbidden) || apierr.HasCode(err, api.CodeNotFound) {
+	if api.HasCode(err, api.CodeForbidden) || api.HasCode(err, api.CodeNotFound) {
 		return changes, nil
 	}
 	changes.Run = &run

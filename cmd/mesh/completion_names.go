@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -32,7 +31,7 @@ func completeNodes(ctx context.Context, client api.Caller, prefix string) []stri
 	case isMissingMethod(err, api.NodeOverview):
 		old, _ := api.NodeList.Do(ctx, client, api.None{})
 		return collect(old.Nodes, func(n api.Node) string { return n.Name })
-	case apierr.HasCode(err, api.CodeForbidden), err == nil && len(out.Nodes) == 0:
+	case api.HasCode(err, api.CodeForbidden), err == nil && len(out.Nodes) == 0:
 		// A caller who may read no node can still name the nodes that run their modules.
 		running, _ := api.ResourceList.Do(ctx, client, api.ResourceListIn{})
 		return collect(running.Resources, func(r api.DeployedResource) string { return r.Node })

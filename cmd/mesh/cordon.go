@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -53,7 +52,7 @@ func (a *app) uncordonCommand() *cobra.Command {
 
 func (a *app) uncordonNode(ctx context.Context, client *apiclient.Client, node string) error {
 	waiting, err := api.ReservationList.Do(ctx, client, api.ReservationListIn{State: api.ReservationPending})
-	if err != nil && !apierr.HasCode(err, api.CodeForbidden) {
+	if err != nil && !api.HasCode(err, api.CodeForbidden) {
 		return err
 	}
 	out, err := api.NodeUncordon.Do(ctx, client, api.NodeRef{Node: node})

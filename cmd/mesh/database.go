@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/protocol/clusterstatus"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -145,7 +144,7 @@ func (a *app) dropDatabases(ctx context.Context, client *apiclient.Client, in ap
 	if in.Superseded {
 		kind = "superseded database"
 		listed, err := api.DatabaseList.Do(ctx, client, api.None{})
-		if err != nil && !apierr.HasCode(err, api.CodeForbidden) {
+		if err != nil && !api.HasCode(err, api.CodeForbidden) {
 			return err
 		}
 		for _, d := range listed.Superseded {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/internal/dbdump"
@@ -214,7 +213,7 @@ func (a *app) importDatabase(ctx context.Context, client *apiclient.Client, in a
 func (a *app) startImport(ctx context.Context, client *apiclient.Client, in, rehearsal api.DatabaseImportIn) (api.BackupRun, error) {
 	for {
 		run, err := api.BackupImport.Do(ctx, client, in)
-		if !apierr.HasCode(err, api.CodeConflict) {
+		if !api.HasCode(err, api.CodeConflict) {
 			return run, err
 		}
 		if _, err := api.BackupImport.Do(ctx, client, rehearsal); err != nil {

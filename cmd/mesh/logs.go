@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/protocol/logmerge"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -178,7 +177,7 @@ func (p *logPrinter) followNode(ctx context.Context, client *apiclient.Client, i
 			submitted, err = api.ResourceLogs.Do(ctx, client, in)
 			return err
 		})
-		if apierr.HasCode(err, api.CodeNotFound) && p.dropNode(err) {
+		if api.HasCode(err, api.CodeNotFound) && p.dropNode(err) {
 			return nil
 		}
 		if err != nil {

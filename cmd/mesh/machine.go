@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -119,7 +118,7 @@ func (a *app) machinePowerCommand() *cobra.Command {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				in := api.MachinePowerIn{Name: args[0], Action: args[1]}
 				sent, err := api.MachineSetPower.Do(ctx, client, in)
-				if apierr.HasCode(err, api.CodeConflict) {
+				if api.HasCode(err, api.CodeConflict) {
 					fmt.Fprintln(a.stderr, firstLine(err.Error()))
 					if err = a.confirm(ctx, "cut its power?"); err == nil {
 						in.Confirm = true

@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -31,7 +30,7 @@ func (a *app) machineInspectCommand() *cobra.Command {
 			all, err := a.runMachineOperations(cmd, func(ctx context.Context, client api.Caller) (api.MachineListOut, error) {
 				in := api.MachineInspectIn{Name: args[0]}
 				m, err := api.MachineInspect.Do(ctx, client, in)
-				if apierr.HasCode(err, api.CodeConflict) {
+				if api.HasCode(err, api.CodeConflict) {
 					fmt.Fprintln(a.stderr, firstLine(err.Error()))
 					if err = a.confirm(ctx, "restart it anyway?"); err == nil {
 						in.Confirm = true

@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/promconfig"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -102,7 +101,7 @@ func (a *app) monitoringInitCommand() *cobra.Command {
 func (a *app) issueScraperToken(cmd *cobra.Command, operator, path string) error {
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		issued, err := api.OperatorAdd.Do(ctx, client, api.OperatorAddIn{Name: operator, Grants: []api.Grant{{Role: api.RoleMetricsScraper}}})
-		if apierr.HasCode(err, api.CodeConflict) {
+		if api.HasCode(err, api.CodeConflict) {
 			return &exitError{
 				code: exitFailed, message: "operator " + operator + " already exists",
 				hints: []string{"choose another name with --operator, or revoke its token with mesh operator rm " + operator},

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -95,7 +94,7 @@ func (a *app) printOperation(ctx context.Context, client *apiclient.Client, op a
 			release, err = a.printReleaseProgress(ctx, client, release)
 		}
 		// A removal deletes the module's releases, and its requester need not be allowed to read them.
-		if err != nil && !apierr.HasCode(err, api.CodeNotFound) && !apierr.HasCode(err, api.CodeForbidden) {
+		if err != nil && !api.HasCode(err, api.CodeNotFound) && !api.HasCode(err, api.CodeForbidden) {
 			return err
 		}
 		w.releases = append(w.releases, release)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -181,7 +180,7 @@ func (a *app) issueContextFile(cmd *cobra.Command, path string, issue func(conte
 func (a *app) hasReplacedOwnToken(ctx context.Context, client *apiclient.Client) bool {
 	client.Patience = 0 // the new token is not on disk yet
 	_, err := api.NodeList.Do(ctx, client, api.None{})
-	replaced := apierr.HasCode(err, api.CodeUnauthenticated)
+	replaced := api.HasCode(err, api.CodeUnauthenticated)
 	if replaced {
 		fmt.Fprintf(a.stderr, "note: this was your own token; move the new file to %s\n", a.contextFile(a.contextPath))
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -137,7 +136,7 @@ func TestGrantAndRevokeSeveralScopes(t *testing.T) {
 		run("operator grant qa deployer --on " + scope).wantExit(exitUsage).wantStderr("invalid scope")
 	}
 	_, err := api.OperatorGrant.Do(t.Context(), m, api.OperatorGrantIn{Name: "qa", Grant: api.Grant{Role: "viewer", Scope: "label/a=1,label/b=2"}})
-	if !apierr.HasCode(err, api.CodeInvalidInput) {
+	if !api.HasCode(err, api.CodeInvalidInput) {
 		t.Errorf("grant of a list through the API = %v, want INVALID_INPUT", err)
 	}
 	run("operator add eve --role admin --on ,module/site --out -").wantExit(exitUsage).wantStderr("whole mesh")

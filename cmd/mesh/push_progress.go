@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -29,7 +28,7 @@ func (a *app) followPush(ctx context.Context, client *apiclient.Client, id int64
 	for !push.Done() {
 		var err error
 		push, err = a.awaitReleaseChange(ctx, client, push)
-		if apierr.HasCode(err, api.CodeForbidden) {
+		if api.HasCode(err, api.CodeForbidden) {
 			return nil, nil
 		}
 		if err != nil {

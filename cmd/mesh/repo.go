@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -110,9 +109,9 @@ func (a *app) addRepository(ctx context.Context, client *apiclient.Client, in ap
 func (a *app) findWatched(ctx context.Context, client *apiclient.Client, url string) (*api.Repository, error) {
 	watched, err := launch.FindRepository(ctx, client, url)
 	switch {
-	case apierr.HasCode(err, api.CodeNotFound):
+	case api.HasCode(err, api.CodeNotFound):
 		return nil, nil
-	case apierr.HasCode(err, api.CodeForbidden):
+	case api.HasCode(err, api.CodeForbidden):
 		fmt.Fprintf(a.stderr, "warning: you lack permission to list repositories; if %s is already watched, this replaces its ref\n", url)
 		return nil, nil
 	case err != nil:

@@ -17,7 +17,6 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/remote"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/dnscheck"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -159,7 +158,7 @@ func (s *serverSetup) connectThroughSSH(ctx context.Context, store contexts.Stor
 			return file, nil
 		}
 		s.client.Close()
-		if !apierr.HasCode(err, api.CodeUnauthenticated) {
+		if !api.HasCode(err, api.CodeUnauthenticated) {
 			return file, &exitError{code: exitUnreachable, message: "call the controller through SSH: " + err.Error(), hints: []string{
 				"the server's sshd must allow local forwarding: see AllowTcpForwarding and PermitOpen",
 			}}
@@ -256,7 +255,7 @@ func (s *serverSetup) ensureIngress(ctx context.Context, node api.Node, present,
 	}
 	s.announce("starting the ingress")
 	err := s.deployOwnModule(ctx, api.LastBuild, api.AssignIn{Module: schema.IngressModule, Node: node.Name, Settings: wanted})
-	if apierr.HasCode(err, api.CodeInvalidInput) {
+	if api.HasCode(err, api.CodeInvalidInput) {
 		return &exitError{code: exitFailed, message: err.Error(), hints: []string{
 			"a mesh of an earlier release first needs: mesh setup " + s.server.Host.Destination + " --upgrade",
 		}}

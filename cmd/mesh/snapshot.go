@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch/snapshot"
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -16,7 +15,7 @@ import (
 // a checkout of that commit.
 func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, module string, options deployOptions) (none api.Snapshot, _ error) {
 	stored, err := api.SnapshotShow.Do(ctx, client, api.ModuleRef{Module: module})
-	if isMissingMethod(err, api.SnapshotShow) || apierr.HasCode(err, api.CodeForbidden) {
+	if isMissingMethod(err, api.SnapshotShow) || api.HasCode(err, api.CodeForbidden) {
 		return none, nil // the deploy ends with unshippedNote
 	}
 	newest := stored.Newest
@@ -69,7 +68,7 @@ func (a *app) shipDirectory(ctx context.Context, client *apiclient.Client, modul
 	}
 	// The origin stays that of the launch, because earlier releases of this command upload only from there.
 	uploaded, err := launcher.PutSnapshot(ctx, module, newest.Origin, files)
-	if apierr.HasCode(err, api.CodeForbidden) && files.Digest() == newest.Digest {
+	if api.HasCode(err, api.CodeForbidden) && files.Digest() == newest.Digest {
 		return newest, nil
 	}
 	return uploaded, err

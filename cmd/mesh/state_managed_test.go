@@ -14,7 +14,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -117,7 +116,7 @@ func TestManagedListsNeedThePermissionsOfTheirCommands(t *testing.T) {
 	for _, field := range managedFields(t) {
 		before := m.mustRun(base, "export").stdout
 		document := documentOf(field, managedField{name: "nodes", entry: `{"name": "n1", "labels": {"last": "` + field.name + `"}}`})
-		if _, err := m.applyWithValues("ci", document, sealedEnv); !apierr.HasCode(err, api.CodeForbidden) {
+		if _, err := m.applyWithValues("ci", document, sealedEnv); !api.HasCode(err, api.CodeForbidden) {
 			t.Errorf("%s without %s: error = %v, want forbidden", field.name, field.action, err)
 		}
 		m.mustRun("export").wantStdout(before)
@@ -240,7 +239,7 @@ func TestApplyNeedsOnlyTheValuesThatChanged(t *testing.T) {
 	}
 	in := api.StateIn{Document: []byte(document), Encrypted: map[string][]byte{"a.env": []byte(sealedEnv)}}
 	_, err := api.StateApply.Do(t.Context(), m, api.StateApplyIn{StateIn: in, Hash: reconciletest.Do(m.Mesh, api.StatePlan, in).Hash})
-	if !apierr.HasCode(err, api.CodeInvalidInput) {
+	if !api.HasCode(err, api.CodeInvalidInput) {
 		t.Errorf("apply without values: error = %v, want invalid input", err)
 	}
 	apply(sealedEnv, 15, "a.env#KEY", "a.env#URL")

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -33,7 +32,7 @@ func openStream[In any](ctx context.Context, a *app, client *apiclient.Client, c
 // the host cannot reach the controller.
 func isStreamUnavailable(err error) bool {
 	reason := stream.ReasonOf(err)
-	return apierr.HasCode(err, api.CodeUnsupported) || reason == command.UnknownKind || reason == command.ControllerUnreachable
+	return api.HasCode(err, api.CodeUnsupported) || reason == command.UnknownKind || reason == command.ControllerUnreachable
 }
 
 // streamError gives a stream's failure its exit code.

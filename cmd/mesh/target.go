@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -32,7 +31,7 @@ func (f *moduleFlag) dispatch(ctx context.Context, client *apiclient.Client, nam
 		return forModule()
 	}
 	err := forNode()
-	forbidden := apierr.HasCode(err, api.CodeForbidden)
+	forbidden := api.HasCode(err, api.CodeForbidden)
 	if !forbidden && !hasErrorReason(err, api.ReasonUnknownNode, name) {
 		return err
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -77,7 +76,7 @@ func (a *app) deleteTenant(ctx context.Context, client api.Caller, in api.Tenant
 func (a *app) followTenantDeletion(ctx context.Context, client api.Caller, name string) error {
 	for shown := ""; ; backoff.Sleep(ctx, 500*time.Millisecond) {
 		listed, err := api.TenantList.Do(ctx, client, api.None{})
-		if apierr.HasCode(err, api.CodeForbidden) { // the operator's role has ended with the tenant
+		if api.HasCode(err, api.CodeForbidden) { // the operator's role has ended with the tenant
 			return a.printDone("%s is deleted; mesh tenant ls shows when its resources are released", name)
 		}
 		i := slices.IndexFunc(listed.Tenants, func(t api.Tenant) bool { return t.Name == name })

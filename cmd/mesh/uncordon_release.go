@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -46,5 +45,5 @@ func isReleaseRefusal(err error) bool {
 	if errors.As(err, &exit) {
 		return exit.declined || exit.code == exitBlocked || errors.Is(err, errNoReleases)
 	}
-	return apierr.HasCode(err, api.CodeBlocked) || apierr.HasCode(err, api.CodeForbidden)
+	return api.HasCode(err, api.CodeBlocked) || api.HasCode(err, api.CodeForbidden)
 }

@@ -6,6 +6,8 @@
 // Requests and responses are JSON. Errors are problem+json; see [Error].
 package api
 
+import "errors"
+
 // Values of [Call.Kind]: whether an API method only reads or also changes state.
 const (
 	Query    = "query"
@@ -39,6 +41,12 @@ type Error struct {
 
 // Error implements error.
 func (e *Error) Error() string { return e.Message }
+
+// HasCode reports whether err wraps an [Error] with the given code.
+func HasCode(err error, code string) bool {
+	problem, ok := errors.AsType[*Error](err)
+	return ok && problem.Code == code
+}
 
 // NoNode returns the error for an unknown node. Older CLIs match its message.
 func NoNode(name string) *Error {

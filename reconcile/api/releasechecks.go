@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -46,7 +45,7 @@ func (p ReleasePlan) CheckStartable(ctx context.Context, client Caller, in Relea
 		}
 	} else {
 		list, err := ReservationList.Do(ctx, client, ReservationListIn{Module: in.Module})
-		if err != nil && !isForbidden(err) {
+		if err != nil && !HasCode(err, CodeForbidden) {
 			return nil, err
 		}
 		replicas = list.Reservations
@@ -65,16 +64,11 @@ func (p ReleasePlan) CheckStartable(ctx context.Context, client Caller, in Relea
 	return nil, p.Refusal()
 }
 
-func isForbidden(err error) bool {
-	problem, ok := errors.AsType[*Error](err)
-	return ok && problem.Code == CodeForbidden
-}
-
 // CompletePlacement returns the placement change for a release, or nil if none is needed. A module that runs nowhere gets
 // the default placement. A requested change applies to the pool and tenant of the existing replicas.
 func CompletePlacement(ctx context.Context, client Caller, module string, place *PlaceIn) (*PlaceIn, error) {
 	assignments, err := AssignmentList.Do(ctx, client, None{})
-	if isForbidden(err) { // the operator's role is limited to some modules
+	if HasCode(err, CodeForbidden) { // the operator's role is limited to some modules
 		return place, nil
 	}
 	if err != nil {

@@ -105,7 +105,7 @@ const auditTimeout = 10 * time.Second
 func (h *Host) auditOutcome(ctx context.Context, c *apiCall, result error) {
 	var outcome string
 	switch {
-	case isForbidden(result) && !c.method.Options.Open: // anyone could fill the log through an open method
+	case api.HasCode(result, api.CodeForbidden) && !c.method.Options.Open: // anyone could fill the log through an open method
 		outcome = api.CodeForbidden
 	case !c.auditBegun:
 		return

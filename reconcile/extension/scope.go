@@ -2,7 +2,6 @@ package extension
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -82,7 +81,7 @@ func (c *MethodContext) Scopes(ctx context.Context, actions ...string) (map[stri
 	scopes := map[string]Scope{}
 	for _, action := range actions {
 		err := decide(ctx, iam, c.Caller, action)
-		if err != nil && !isForbidden(err) {
+		if err != nil && !api.HasCode(err, api.CodeForbidden) {
 			return nil, err
 		}
 		scopes[action] = Scope{Limited: err != nil}
@@ -120,11 +119,6 @@ func decide(ctx context.Context, iam IAM, caller Caller, action string, resource
 		return nil
 	}
 	return Forbidden(caller, action, resources...)
-}
-
-func isForbidden(err error) bool {
-	apiErr := (*api.Error)(nil)
-	return errors.As(err, &apiErr) && apiErr.Code == api.CodeForbidden
 }
 
 // authorize checks the caller's permission. For a filtered method, it also stores the caller's scope.

@@ -13,7 +13,6 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -130,7 +129,7 @@ func (r *repairer) repairToken(ctx context.Context) (string, error) {
 	client := apiclient.New(file)
 	defer client.Close()
 	_, err := api.OperatorList.Do(ctx, client, api.None{})
-	if apierr.HasCode(err, api.CodeUnauthenticated) || apierr.HasCode(err, api.CodeForbidden) {
+	if api.HasCode(err, api.CodeUnauthenticated) || api.HasCode(err, api.CodeForbidden) {
 		name := fmt.Sprintf("root@%.58s", r.Node)
 		file.Token, err = r.issueAdminToken(ctx, name)
 		note = r.Layout().OperatorFile() + " has a new token, of the administrator " + name
@@ -145,7 +144,7 @@ func (r *repairer) issueAdminToken(ctx context.Context, name string) (string, er
 	client, admin := r.APIClient(), api.Grant{Role: "admin"}
 	defer client.Close()
 	issued, err := api.OperatorAdd.Do(ctx, client, api.OperatorAddIn{Name: name, Grants: []api.Grant{admin}})
-	if apierr.HasCode(err, api.CodeConflict) {
+	if api.HasCode(err, api.CodeConflict) {
 		if _, err = api.OperatorGrant.Do(ctx, client, api.OperatorGrantIn{Name: name, Grant: admin}); err == nil {
 			issued, err = api.OperatorRenew.Do(ctx, client, api.OperatorTokenIn{Name: name})
 		}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -32,7 +31,7 @@ func retryIf[T any](ctx context.Context, retryable func(error) bool, attempt fun
 }
 
 func isTokenRefused(err error) bool {
-	return apierr.HasCode(err, api.CodeUnauthenticated)
+	return api.HasCode(err, api.CodeUnauthenticated)
 }
 
 func isUnavailable(err error) bool {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -74,7 +73,7 @@ func (s meshState) whyPushWholeNodes(ctx context.Context, caller api.Caller) (st
 
 // isMissingMethod is for calls that name no object. It ignores the error's reason, which the first releases lack.
 func isMissingMethod(err error) bool {
-	return apierr.HasCode(err, api.CodeNotFound)
+	return api.HasCode(err, api.CodeNotFound)
 }
 
 func canPush(node api.Node) bool {

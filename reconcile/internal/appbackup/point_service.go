@@ -12,7 +12,6 @@ import (
 	"github.com/docker/go-units"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -67,7 +66,7 @@ func (Points) Start(ctx context.Context, c *extension.Context, tx pgx.Tx, in res
 		return "", nil
 	}
 	err = r.insert(ctx, c, tx)
-	if apierr.HasCode(err, api.CodeConflict) {
+	if api.HasCode(err, api.CodeConflict) {
 		return "", restorepoint.ErrBusy
 	}
 	if err != nil {

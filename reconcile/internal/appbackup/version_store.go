@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -41,7 +40,7 @@ ON CONFLICT (module, id) DO UPDATE SET summary = $3, manifests = $4, source = $5
 // readVersion returns the version of a backup or restore point, or nil if it has none.
 func (s *service) readVersion(ctx context.Context, q extension.Queryer, module, id string) (record *moduleversion.Record, _ error) {
 	encoded, err := s.Secrets.ResolveIn(ctx, q, versionSecret(module, id))
-	if apierr.HasCode(err, api.CodeNotFound) {
+	if api.HasCode(err, api.CodeNotFound) {
 		return nil, nil
 	}
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -150,7 +149,7 @@ func (a action) confirm(r *request, w http.ResponseWriter) error {
 	case err == nil:
 		r.redirect(w, result.location)
 		return nil
-	case !apierr.HasCode(err, api.CodeConflict) && !isIncomplete(err):
+	case !api.HasCode(err, api.CodeConflict) && !isIncomplete(err):
 		return err
 	}
 	current, planErr := a.plan(r)

@@ -5,7 +5,6 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 	"github.com/mesh-control/mesh/schema"
@@ -111,7 +110,7 @@ func volumeRows(listed []api.Volume, sizes []api.DataSize) (rows []volumeRow) {
 // listBackups lists the backups of the module in the path.
 func (r *request) listBackups() (list api.DataBackups, hasTarget bool, err error) {
 	list, err = call(r, api.BackupList, api.BackupModuleIn{Module: r.module()})
-	if apierr.HasCode(err, api.CodeConflict) {
+	if api.HasCode(err, api.CodeConflict) {
 		return list, false, nil
 	}
 	return list, true, err

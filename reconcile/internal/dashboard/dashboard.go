@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/dnscheck"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -164,7 +163,7 @@ func (s *server) handle(route route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, httpRequest *http.Request) {
 		r := &request{server: s, http: httpRequest, ctx: httpRequest.Context()}
 		err := r.prepare(w, route)
-		if !route.public && apierr.HasCode(err, api.CodeUnauthenticated) {
+		if !route.public && api.HasCode(err, api.CodeUnauthenticated) {
 			r.sendToSignIn(w)
 			return
 		}

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -155,7 +154,7 @@ func inField(name string, err error) error {
 
 func isRefusedInput(err error) bool {
 	return slices.ContainsFunc([]string{api.CodeInvalidInput, api.CodeInvalidConfig, api.CodeConflict, api.CodeBlocked, api.CodeNotFound},
-		func(code string) bool { return apierr.HasCode(err, code) })
+		func(code string) bool { return api.HasCode(err, code) })
 }
 
 // value returns what the operator entered in a field.

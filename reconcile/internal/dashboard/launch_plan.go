@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
@@ -24,7 +23,7 @@ func (c launchCaller) Post(ctx context.Context, path string, body []byte) ([]byt
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 	defer cancel()
 	out, err := c.r.Post(ctx, path, body)
-	if apierr.HasCode(err, api.CodeForbidden) {
+	if api.HasCode(err, api.CodeForbidden) {
 		c.r.refused = append(slices.Clip(c.r.refused), path)
 	}
 	return out, err

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/protocol/logmerge"
 	"github.com/mesh-control/mesh/internal/termtext"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -197,7 +196,7 @@ func (f *logFollower) request(r *request, node string) error {
 		in.Wait, in.Cursors = followWaitSeconds, map[string]map[string]string{node: cursors}
 	}
 	out, err := call(r, api.ResourceLogs, in)
-	if apierr.HasCode(err, api.CodeNotFound) || apierr.HasCode(err, api.CodeUnsupported) || apierr.HasCode(err, api.CodeConflict) {
+	if api.HasCode(err, api.CodeNotFound) || api.HasCode(err, api.CodeUnsupported) || api.HasCode(err, api.CodeConflict) {
 		f.fail(node, err.Error())
 		return nil
 	}

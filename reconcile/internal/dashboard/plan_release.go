@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 )
@@ -29,7 +28,7 @@ func planDeploy(r *request) (*plan, error) {
 		return planBuildAndDeploy(r, m, in), nil
 	}
 	p, err := r.planRelease(m, in, "Deploy")
-	if in.Place != nil && apierr.HasCode(err, api.CodeForbidden) {
+	if in.Place != nil && api.HasCode(err, api.CodeForbidden) {
 		return refuseFirstDeploy(m), nil
 	}
 	if err != nil {
@@ -67,7 +66,7 @@ func planRollback(r *request) (*plan, error) {
 		return nil, err
 	}
 	p, err := r.planRelease(m, api.ReleaseIn{Module: m.Module, Kind: api.ReleaseRollback, To: to}, "Roll back")
-	if apierr.HasCode(err, api.CodeNotFound) || apierr.HasCode(err, api.CodeConflict) {
+	if api.HasCode(err, api.CodeNotFound) || api.HasCode(err, api.CodeConflict) {
 		p, err = &plan{Title: "Roll back " + m.Module, Back: backToModule(m), Nothing: err.Error()}, nil
 	}
 	if err == nil {

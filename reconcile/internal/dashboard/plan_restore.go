@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
 )
@@ -81,7 +80,7 @@ func (r *request) addRestore(p *plan, backup api.DataBackup, version *api.Backup
 	in.Module = r.module()
 	in.Backup = backup.ID
 	m, err := callIfAllowed(r, api.ModuleShow, api.ModuleRef{Module: in.Module})
-	if apierr.HasCode(err, api.CodeNotFound) { // the restore recreates a removed module
+	if api.HasCode(err, api.CodeNotFound) { // the restore recreates a removed module
 		p.Back = backToHome
 	} else if err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
@@ -75,7 +74,7 @@ func (r *request) loadDeployment() (p deploymentProgress, err error) {
 	if op == nil {
 		return p, err
 	}
-	if err != nil && !apierr.HasCode(err, api.CodeNotFound) { // a launch starts without a module, and a removal can overrule a deploy
+	if err != nil && !api.HasCode(err, api.CodeNotFound) { // a launch starts without a module, and a removal can overrule a deploy
 		return p, err
 	}
 	p.State, p.Error, p.Notes, p.finished = string(op.State), op.Error, op.Notes, op.Finished
@@ -132,7 +131,7 @@ func (r *request) againURL() string {
 
 func (r *request) loadDeploymentRelease(p *deploymentProgress, id int64) error {
 	release, err := callIfAllowed(r, api.ReleaseWatch, api.ReleaseWatchIn{ID: id, After: -1})
-	if err != nil && !apierr.HasCode(err, api.CodeNotFound) { // a removal deletes releases and builds
+	if err != nil && !api.HasCode(err, api.CodeNotFound) { // a removal deletes releases and builds
 		return err
 	}
 	if release.Module == p.Module {
@@ -147,7 +146,7 @@ func (r *request) loadDeploymentRelease(p *deploymentProgress, id int64) error {
 func (r *request) loadDeploymentBuild(p *deploymentProgress, ids []string) (err error) {
 	for _, id := range ids {
 		shown, err := callIfAllowed(r, api.BuildShow, api.BuildShowIn{ID: id})
-		if err != nil && !apierr.HasCode(err, api.CodeNotFound) {
+		if err != nil && !api.HasCode(err, api.CodeNotFound) {
 			return err
 		}
 		if shown.Build.ID == "" {
@@ -171,7 +170,7 @@ func isBuilt(b api.Build) bool {
 func (r *request) requestAnswer() (answer, error) {
 	probe, err := apiclient.NewProbe(r.ctx, launchCaller{r}, r.module(), r.Query("address"), false)
 	switch {
-	case apierr.HasCode(err, api.CodeForbidden):
+	case api.HasCode(err, api.CodeForbidden):
 		return answer{isFinal: true, Notes: []string{"Your role cannot read the routes, so the address was not checked."}}, nil
 	case err != nil:
 		return answer{}, err

@@ -13,7 +13,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -127,7 +126,7 @@ func callIfAllowed[In, Out any](r *request, method api.Call[In, Out], in In) (ou
 	if !r.CanAnywhere(method.Action) || slices.Contains(r.refused, method.Path()) {
 		return out, nil
 	}
-	if out, err = call(r, method, in); apierr.HasCode(err, api.CodeForbidden) {
+	if out, err = call(r, method, in); api.HasCode(err, api.CodeForbidden) {
 		r.refused, err = append(r.refused, method.Path()), nil
 	}
 	return out, err

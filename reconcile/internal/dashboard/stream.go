@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -77,7 +76,7 @@ func (r *request) stream(w http.ResponseWriter, load func(*request) (page, error
 	for {
 		started := time.Now()
 		p, err := load(r)
-		if ctx.Err() != nil || apierr.HasCode(err, api.CodeUnavailable) || apierr.HasCode(err, api.CodeInternal) {
+		if ctx.Err() != nil || api.HasCode(err, api.CodeUnavailable) || api.HasCode(err, api.CodeInternal) {
 			return
 		}
 		if err != nil {
@@ -100,7 +99,7 @@ func (r *request) stream(w http.ResponseWriter, load func(*request) (page, error
 		case <-time.After(min(max(renderCostFactor*time.Since(started), minRefreshInterval), maxRefreshInterval)):
 		}
 		if err := r.authenticate(); err != nil {
-			if apierr.HasCode(err, api.CodeUnauthenticated) {
+			if api.HasCode(err, api.CodeUnauthenticated) {
 				_ = events.send("signed-out", "")
 			}
 			return

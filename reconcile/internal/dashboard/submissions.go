@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -43,7 +42,7 @@ func (s *submissions) once(key submissionKey, apply func() (outcome, error)) (ou
 	result, err := stored.(func() (outcome, error))()
 	switch {
 	case repeated:
-	case errors.Is(err, errStalePlan) || apierr.HasCode(err, api.CodeForbidden) || apierr.HasCode(err, api.CodeNotFound) || apierr.HasCode(err, api.CodeInvalidInput):
+	case errors.Is(err, errStalePlan) || api.HasCode(err, api.CodeForbidden) || api.HasCode(err, api.CodeNotFound) || api.HasCode(err, api.CodeInvalidInput):
 		s.results.Delete(key) // nothing changed, and refused forms must not fill the memory
 	case result.issued != nil:
 		time.AfterFunc(issuedRetention, func() { s.results.Store(key, func() (outcome, error) { return outcome{}, errAlreadyIssued }) })

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/dashboard/screen"
 	"github.com/mesh-control/mesh/schema"
@@ -73,7 +72,7 @@ func (r *request) terminalChoices(reported []api.DeployedResource) (nodes []stri
 		return nil, nil, nil
 	}
 	running, err := call(r, api.ResourceRunning, api.Target{Module: r.module()})
-	if apierr.HasCode(err, api.CodeNotFound) {
+	if api.HasCode(err, api.CodeNotFound) {
 		return nil, nil, nil // the nodes have yet to report that the module was removed or stopped
 	}
 	for _, node := range running.Nodes {

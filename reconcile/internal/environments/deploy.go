@@ -6,7 +6,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
@@ -112,5 +111,5 @@ func cancelObsoleteDeploys(ctx context.Context, tried attempts, modes map[string
 }
 
 func isNotFound(err error) bool {
-	return apierr.HasCode(err, api.CodeNotFound)
+	return api.HasCode(err, api.CodeNotFound)
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/protocol/newkeys"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
@@ -60,7 +59,7 @@ func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 		return status, err
 	}
 	err = iam.RequireAdministrator(ctx, c)
-	if apierr.HasCode(err, api.CodeForbidden) {
+	if api.HasCode(err, api.CodeForbidden) {
 		return withoutModules(status), nil
 	}
 	return status, err

@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
@@ -170,7 +169,7 @@ SELECT EXISTS (SELECT FROM catalogue.repositories WHERE url = $1 AND commit = $2
 	if err != nil {
 		return err
 	}
-	if err := r.IAM.Decide(ctx, caller, api.BuildRequest.Action); !apierr.HasCode(err, api.CodeForbidden) {
+	if err := r.IAM.Decide(ctx, caller, api.BuildRequest.Action); !api.HasCode(err, api.CodeForbidden) {
 		return err
 	}
 	return &api.Error{
@@ -193,7 +192,7 @@ func cancelBuilds(ctx context.Context, r *runner) error {
 			continue
 		}
 		_, err = api.BuildCancel.Do(ctx, r.API, api.BuildCancelIn{ID: id})
-		if ended := apierr.HasCode(err, api.CodeConflict) || apierr.HasCode(err, api.CodeNotFound); err != nil && !ended {
+		if ended := api.HasCode(err, api.CodeConflict) || api.HasCode(err, api.CodeNotFound); err != nil && !ended {
 			return err
 		}
 	}
@@ -203,7 +202,7 @@ func cancelBuilds(ctx context.Context, r *runner) error {
 func (d *deploy) build(ctx context.Context, r *runner) error {
 	for ; len(d.Unbuilt) > 0; d.Unbuilt = d.Unbuilt[1:] {
 		requested, err := d.requestBuild(ctx, r, d.Unbuilt[0])
-		if d.Unbuilt[0] != r.Module && apierr.HasCode(err, api.CodeForbidden) {
+		if d.Unbuilt[0] != r.Module && api.HasCode(err, api.CodeForbidden) {
 			r.note("warning: a dependency needs a build, which only an administrator can request")
 		} else if err != nil {
 			return err

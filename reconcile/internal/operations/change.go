@@ -11,7 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -134,7 +133,7 @@ type preparer interface {
 // prepare authorises the change with the requester's present permissions.
 func (c *carriedChange) prepare(ctx context.Context, r *runner) (run, audit func(pgx.Tx) error, _ error) {
 	stored, err := r.Secrets.Resolve(ctx, changeSecret(r.Module, c.id(r.operation)))
-	if apierr.HasCode(err, api.CodeNotFound) {
+	if api.HasCode(err, api.CodeNotFound) {
 		return nil, nil, noChangeError(r.Module, c.id(r.operation))
 	}
 	if err != nil {
@@ -251,7 +250,7 @@ func (c *carriedChange) conclude(ctx context.Context, ext *extension.Context, tx
 	deployed := op.Error == nil
 	if !deployed && len(op.Releases) > 0 {
 		deployed, err = releases.TookEffect(ctx, tx, op.Releases[0])
-		if err != nil && !apierr.HasCode(err, api.CodeNotFound) { // its environment may have been removed
+		if err != nil && !api.HasCode(err, api.CodeNotFound) { // its environment may have been removed
 			return err
 		}
 	}

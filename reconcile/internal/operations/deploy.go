@@ -11,7 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -113,7 +112,7 @@ func (d *deploy) cleanUp(ctx context.Context, c *extension.Context, tx pgx.Tx, o
 func (d *deploy) runStages(ctx context.Context, r *runner, stages []stage) error {
 	if !r.Applying {
 		err := d.checkNotOverruled(ctx, r.Store, r.operation)
-		if apierr.HasCode(err, api.CodeConflict) && r.Step == api.DeployBuild {
+		if api.HasCode(err, api.CodeConflict) && r.Step == api.DeployBuild {
 			return cmp.Or(cancelBuilds(ctx, r), err)
 		}
 		if err != nil {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/removal"
@@ -111,7 +110,7 @@ func checkStillCordoned(ctx context.Context, q extension.Queryer, op *operation)
 //
 // It goes by what the node runs rather than by the plan, so that a new drain resumes a failed one.
 func (t *drainTask) moveReplicas(ctx context.Context, r *runner) error {
-	if err := r.awaitRelease(ctx); err != nil && !apierr.HasCode(err, api.CodeNotFound) { // the module may have been removed since
+	if err := r.awaitRelease(ctx); err != nil && !api.HasCode(err, api.CodeNotFound) { // the module may have been removed since
 		return err
 	}
 	shown, err := api.NodeShow.Do(ctx, r.asRequester(), api.NodeRef{Node: r.Node})

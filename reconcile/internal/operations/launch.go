@@ -11,7 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
@@ -298,7 +297,7 @@ func (l *launch) grant(ctx context.Context, r *runner) error {
 	if !l.Launch.TakeOver {
 		return nil
 	}
-	if _, err := api.ModuleAccept.Do(ctx, r.asRequester(), api.ModuleAcceptIn{Module: r.Module}); !apierr.HasCode(err, api.CodeConflict) {
+	if _, err := api.ModuleAccept.Do(ctx, r.asRequester(), api.ModuleAcceptIn{Module: r.Module}); !api.HasCode(err, api.CodeConflict) {
 		return err
 	}
 	return nil // it has no data to accept

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -33,7 +32,7 @@ func (p *poll) request(ctx context.Context, r *runner, client api.Caller, urls .
 		switch {
 		case err == nil:
 			p.URLs = append(p.URLs, url)
-		case !apierr.HasCode(err, api.CodeNotFound) && !apierr.HasCode(err, api.CodeForbidden):
+		case !api.HasCode(err, api.CodeNotFound) && !api.HasCode(err, api.CodeForbidden):
 			return err
 		}
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -178,7 +177,7 @@ func (t *removalTask) cancelBuild(ctx context.Context, r *runner) error {
 		return err
 	}
 	if id != t.CancelledBuild {
-		if _, err := api.BuildCancel.Do(ctx, r.API, api.BuildCancelIn{ID: id}); err != nil && !apierr.HasCode(err, api.CodeConflict) {
+		if _, err := api.BuildCancel.Do(ctx, r.API, api.BuildCancelIn{ID: id}); err != nil && !api.HasCode(err, api.CodeConflict) {
 			return err
 		}
 		t.CancelledBuild = id

@@ -6,7 +6,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/requesters"
@@ -69,7 +68,7 @@ func (op *operation) lostAccess(ctx context.Context, c *extension.Context, tx pg
 		_, iam := c.API.(delegator).Within(tx, caller, true)
 		err = iam.Decide(ctx, caller, api.OperationDeploy.Action, op.subject())
 	}
-	if apierr.HasCode(err, api.CodeForbidden) {
+	if api.HasCode(err, api.CodeForbidden) {
 		return true, nil
 	}
 	return false, err

@@ -8,7 +8,6 @@ import (
 
 	"github.com/mesh-control/mesh/builder/inspect"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch/snapshot"
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -87,7 +86,7 @@ func (c *Client) inspect(ctx context.Context, in api.InspectIn) (api.Inspection,
 		return c.inspectLocally(ctx, in)
 	}
 	found, err := in.Await(ctx, c.API, func() { fmt.Fprintln(c.Log, "waiting for the builder to read it") })
-	if apierr.HasCode(err, api.CodeForbidden) && in.Repository != "" { // the operator may still launch a watched repository
+	if api.HasCode(err, api.CodeForbidden) && in.Repository != "" { // the operator may still launch a watched repository
 		return c.inspectLocally(ctx, in)
 	}
 	return found, err

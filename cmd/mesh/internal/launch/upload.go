@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch/snapshot"
-	"github.com/mesh-control/mesh/internal/apierr"
 	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -49,7 +48,7 @@ func (c *Client) prepareSnapshot(ctx context.Context, p *Plan) error {
 		return ctx.Err()
 	}
 	stored, err := api.SnapshotShow.Do(ctx, c.API, api.ModuleRef{Module: p.Module.Name})
-	if apierr.HasCode(err, api.CodeNotFound) { // the next step reports that the controller is too old
+	if api.HasCode(err, api.CodeNotFound) { // the next step reports that the controller is too old
 		return nil
 	}
 	if stored.Newest.Digest == "" {
