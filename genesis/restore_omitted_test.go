@@ -21,8 +21,8 @@ func (s *shell) checkRestoreOfOmittedModules(dir, useMesh string) {
 	s.run("mesh-genesis uninstall --yes --dir " + dir)
 	s.run("echo '// A later release.' >>" + filepath.Join(s.source, "cmd/mesh-controller/main.go"))
 	output := s.run("mesh-genesis restore --file incomplete --key-file recovery.key --dir " + dir)
-	output += s.run(useMesh + "mesh export; mesh backup -o after")
-	for _, want := range []string{"lacks the images of controller:", "ok    controller", "ok    catalogue", "17s"} {
+	output += s.run(useMesh + "mesh module show catalogue; mesh backup -o after")
+	for _, want := range []string{"lacks the images of controller:", "ok    controller", "ok    catalogue", "17s on m1"} {
 		if !strings.Contains(output, want) {
 			s.t.Errorf("output does not contain %q:\n%s", want, output)
 		}
