@@ -7,16 +7,20 @@ import (
 )
 
 // CodeBlocks returns the code blocks of a Markdown file that are indented by four spaces, without the
-// indentation.
+// indentation. It leaves out the fenced blocks, which show output.
 func CodeBlocks(page string) ([]string, error) {
 	text, err := os.ReadFile(page)
 	if err != nil {
 		return nil, err
 	}
 	var blocks []string
-	inBlock := false
+	var inBlock, inFence bool
 	for line := range strings.Lines(string(text)) {
+		if strings.HasPrefix(line, "```") {
+			inFence = !inFence
+		}
 		code, indented := strings.CutPrefix(line, "    ")
+		indented = indented && !inFence
 		switch {
 		case indented && inBlock:
 			blocks[len(blocks)-1] += code

@@ -12,7 +12,7 @@ import (
 func TestExtractCodeBlocks(t *testing.T) {
 	t.Parallel()
 	page := filepath.Join(t.TempDir(), "page.md")
-	text := "# A page\n\n    one\n    two\n\nWords.\n\n    [three]\n      four\n"
+	text := "# A page\n\n    one\n    two\n\nWords.\n\n    [three]\n      four\n\n```text\n    output\n```\n"
 	if err := os.WriteFile(page, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
