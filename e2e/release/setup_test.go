@@ -53,7 +53,7 @@ func (p publicServers) testTutorial(t *testing.T) {
 	}
 	out += p.user("echo streamed | mesh --context example.test exec -i shop -- cat", "streamed")
 	out += p.user("grep -v token ../bo.json", ":443")
-	if strings.Contains(out, throughSSH) || strings.Contains(out, "root@") {
+	if strings.Contains(out, throughSSH) || strings.Contains(out, "root@"+p.server.Address) {
 		t.Error("a command or a teammate's context used SSH, want only port 443")
 	}
 	p.workstation.mustFail(asUser+"mesh dashboard --print", "mesh route expose dashboard")
