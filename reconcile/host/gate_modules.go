@@ -73,6 +73,11 @@ func writesToDisk(r schema.Resource, all []schema.Resource) bool {
 	return slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly })
 }
 
+// closedGateError says why a container with data cannot be created yet.
+type closedGateError string
+
+func (e closedGateError) Error() string { return string(e) }
+
 // withGateMount adds the gate's file to the mounts of a container that must wait after a boot. The engine cannot start the
 // container while that file is missing. It fails until the file has been created after a boot, which stops jobs and
 // `mesh-host apply` too.
@@ -85,7 +90,7 @@ func (f *containerFactory) withGateMount(p *modulePlan, w DesiredResource, mount
 	case !modulesWithData(resources, nil)[schema.ModuleOf(w.ID)]:
 		return mounts, nil
 	case !f.gate.gateFileExists():
-		return nil, errors.New(f.gate.describeClosedGate())
+		return nil, closedGateError(f.gate.describeClosedGate())
 	case w.run != "", slices.ContainsFunc(mounts, func(m schema.Mount) bool { return m.Target == "/dev" }):
 		return mounts, nil
 	}
@@ -104,6 +109,23 @@ func (t *moduleTurn) awaitGate() error {
 		}
 	}
 	return nil
+}
+
+// awaitUnchangedData reports whether the gate has opened with the declaration from before the boot. A job that was ordered
+// earlier must not run after a newer one, which may have moved its data away.
+func (dg *dataGate) awaitUnchangedData(ctx context.Context) bool {
+	for {
+		dg.mu.Lock()
+		open := dg.question == ""
+		changed := dg.updated || dg.verdict.superseded || dg.refused
+		dg.mu.Unlock()
+		if open || changed {
+			return !changed
+		}
+		if !backoff.Sleep(ctx, dg.waits.Debounce) {
+			return false
+		}
+	}
 }
 
 // stopGatedModules stops what the engine has started at boot: the containers that were created without the gate's mount.

@@ -4,10 +4,12 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/internal/datagate"
 	"github.com/mesh-control/mesh/schema"
@@ -62,19 +64,36 @@ func TestLongModulesWithDataWaitAfterABootOnEachEngine(t *testing.T) {
 			stop = n.runHost()
 		}
 		awaitAll := func() { eventually(t, "all modules run", func() bool { return len(running()) == 3 }) }
+		var jobEnded atomic.Bool
+		n.config.Fault = func(p host.Point) {
+			if p == "job-ended" {
+				jobEnded.Store(true)
+			}
+		}
+		startJob := func(run string) {
+			in := n.newJobRun(run, "append", "/data/jobs", run, "/app", "0")
+			in.Job.ID, in.Job.Mounts = "new/job", []schema.Mount{data}
+			c.sendCommand("job-"+run, command.StartJob, in)
+		}
 
 		created := n.inspectContainer("new/server").ID
 		boot(time.Hour)
+		startJob("stale")
 		awaitStatus("waits for a confirmation")
 		question := datagate.StatusOf(c.lastReport()).Question
 		c.sendCommand("earlier", datagate.Confirm, datagate.Answer{Question: "from an earlier boot"})
 		c.sendCommand("superseded", datagate.Confirm, datagate.Answer{Question: question, Superseded: true})
 		awaitStatus("the controller reports that data has moved")
+		eventually(t, "the job has been refused", jobEnded.Load)
 		c.sendCommand("current", datagate.Confirm, datagate.Answer{Question: question})
 		awaitAll()
 
-		boot(time.Second) // nobody answers
+		boot(5 * time.Second) // nobody answers
+		startJob("current")
 		awaitAll()
+		eventually(t, "only the job that waited for current data has run", func() bool {
+			return n.execApp("new/server", "cat", "/data/jobs") == "current\n"
+		})
 		if now := n.inspectContainer("new/server"); now.ID != created {
 			t.Errorf("container = %+v, want %s started again", now, created)
 		}

@@ -30,7 +30,14 @@ func (j *jobRun) resolve() []DesiredResource {
 func (j *jobRun) create(resources []DesiredResource) error {
 	ctx, cancel := context.WithTimeout(j.wanted, j.in.StartBy.Sub(clock.Now()))
 	defer cancel()
-	err := j.createContainer(ctx, &modulePlan{paths: newPathResolver(j.layout, j.in.Paths), resources: resources})
+	plan := &modulePlan{paths: newPathResolver(j.layout, j.in.Paths), resources: resources}
+	err := j.createContainer(ctx, plan)
+	if errors.As(err, new(closedGateError)) {
+		if !j.gate.awaitUnchangedData(ctx) {
+			return err
+		}
+		err = j.createContainer(ctx, plan)
+	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("node %s could not prepare the run by %s; check its connection and its clock", j.cfg.Node, j.in.StartBy.Format(time.RFC3339))
 	}

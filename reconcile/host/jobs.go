@@ -39,6 +39,7 @@ type jobService struct {
 	archives       *archiveStore
 	containerFiles *containerFileStore
 	factory        *containerFactory
+	gate           *dataGate
 	logKeeper      *logKeeper
 	node           *nodeState
 	pathWriter     *pathWriter

@@ -240,7 +240,7 @@ func (h *Host) wire() {
 		releases: h.releases, store: h.store, volumeStore: &h.volumeStore, written: &h.written,
 	}
 	h.jobService = jobService{
-		environment: env, archives: &h.archives, containerFiles: &h.containerFiles, factory: &h.factory,
+		environment: env, archives: &h.archives, containerFiles: &h.containerFiles, factory: &h.factory, gate: &h.gate,
 		logKeeper: &h.logKeeper, node: &h.node, pathWriter: &h.pathWriter, prefetcher: &h.prefetcher,
 		protection: &h.protection, resolver: &h.resolver, secrets: &h.secrets, store: h.store,
 	}
