@@ -200,12 +200,8 @@ func (c pluginChange) loadedSource(ctx context.Context) (string, error) {
 
 func (c pluginChange) forget(ctx context.Context) error {
 	_, err := api.PluginForget.Do(ctx, c.client, api.PluginRef{ID: c.id})
-	if isNotFound(err) {
+	if api.HasCode(err, api.CodeNotFound) {
 		return nil
 	}
 	return err
-}
-
-func isNotFound(err error) bool {
-	return api.HasCode(err, api.CodeNotFound)
 }

@@ -77,7 +77,7 @@ func (in *installSteps) checkReleaseKeepsPlugins(ctx context.Context, set plugin
 		return "", err
 	}
 	list, err := api.PluginList.Do(ctx, client, api.None{})
-	if isNotFound(err) { // the controller is of an earlier release
+	if api.HasCode(err, api.CodeNotFound) { // the controller is of an earlier release
 		if err := in.checkForkIsKept(ctx); err != nil {
 			return "", err
 		}

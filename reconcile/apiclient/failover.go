@@ -154,7 +154,7 @@ func (c *Client) Query(ctx context.Context, path string, body []byte) ([]byte, e
 // twice. A method that accepts no key refuses it before doing anything, and is then sent as one that cannot be repeated.
 func (c *Client) postOnce(ctx context.Context, path string, body []byte) ([]byte, error) {
 	response, err := c.post(ctx, call{path: path, body: salted(body), key: rand.Text(), repeatable: true})
-	if problem := (*api.Error)(nil); errors.As(err, &problem) && problem.Code == api.CodeUnsupported {
+	if api.HasCode(err, api.CodeUnsupported) {
 		return c.post(ctx, call{path: path, body: body})
 	}
 	return response, err

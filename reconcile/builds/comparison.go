@@ -2,7 +2,6 @@ package builds
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
@@ -80,7 +79,7 @@ func visibleSnapshot(ctx context.Context, caller api.Caller, module string) (api
 }
 
 func ignoreUnknownModule(err error) error {
-	if failure, ok := errors.AsType[*api.Error](err); ok && failure.Code == api.CodeNotFound {
+	if api.HasCode(err, api.CodeNotFound) {
 		return nil
 	}
 	return err

@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -46,8 +45,7 @@ func (d *Dispatch) requestLogsFromHosts(ctx context.Context, c *extension.Method
 		find = findEndedResources
 	}
 	declared, err := find(ctx, c.Tx, in.Target)
-	problem, _ := errors.AsType[*api.Error](err)
-	notFound := problem != nil && problem.Code == api.CodeNotFound
+	notFound := api.HasCode(err, api.CodeNotFound)
 	if d.config.Consoles != nil && (notFound || in.Sandbox != "") {
 		switch payloads, err := d.selectConsoles(ctx, c.Tx, in); {
 		case err != nil:

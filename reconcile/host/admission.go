@@ -3,7 +3,6 @@ package host
 import (
 	"context"
 	"crypto/ed25519"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -42,8 +41,7 @@ func (pg *portGuard) stayAdmitted(ctx context.Context, conn *bus.Conn) {
 			continue
 		}
 		err := pg.requestAdmission(ctx, *policy)
-		refusal, isRefusal := errors.AsType[*api.Error](err)
-		rejected := isRefusal && refusal.Code == api.CodeForbidden
+		rejected := api.HasCode(err, api.CodeForbidden)
 		pg.rejected.Store(rejected)
 		if admitted = err == nil; !admitted && delay == admissionRetry && ctx.Err() == nil {
 			pg.log.Warn("failed to confirm this node's address to the controller", "error", err)

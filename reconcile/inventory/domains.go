@@ -67,7 +67,7 @@ func domainMethods() []extension.Method {
 				return api.Domains{}, err
 			}
 			err := AddDomain(ctx, c.Context, c.Tx, in)
-			if taken := (*api.Error)(nil); c.Scope.Limited && errors.As(err, &taken) && taken.Code == api.CodeConflict { // it names the owner
+			if c.Scope.Limited && api.HasCode(err, api.CodeConflict) { // it names the owner
 				err = &api.Error{Code: api.CodeConflict, Message: "host name " + in.Host + " is already in use", Remedy: "use another host name"}
 			}
 			return listDomainsAfter(ctx, c, err)

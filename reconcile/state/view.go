@@ -2,7 +2,6 @@ package state
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -63,7 +62,7 @@ func (v *view) require(ctx context.Context, action, module string) error {
 
 func (v *view) allows(ctx context.Context, action, module string) (bool, error) {
 	err := v.require(ctx, action, module)
-	if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Code == api.CodeForbidden {
+	if api.HasCode(err, api.CodeForbidden) {
 		return false, nil
 	}
 	return err == nil, err

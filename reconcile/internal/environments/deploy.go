@@ -59,7 +59,7 @@ func recordResult(ctx context.Context, tried attempts, s source) error {
 	last, result := tried.last[t], attempt{revision: s.revision()}
 	op, err := api.OperationWatch.Do(ctx, tried.run.API, api.OperationWatchIn{ID: last.operation})
 	switch {
-	case isNotFound(err): // it has been pruned
+	case api.HasCode(err, api.CodeNotFound): // it has been pruned
 	case err != nil:
 		return err
 	case !op.Done():
@@ -103,13 +103,9 @@ func cancelObsoleteDeploys(ctx context.Context, tried attempts, modes map[string
 			continue
 		}
 		_, err := api.OperationCancel.Do(ctx, tried.run.API, api.OperationCancelIn{ID: last.operation, UnlessApplying: true})
-		if err != nil && !isNotFound(err) {
+		if err != nil && !api.HasCode(err, api.CodeNotFound) {
 			return err
 		}
 	}
 	return nil
-}
-
-func isNotFound(err error) bool {
-	return api.HasCode(err, api.CodeNotFound)
 }

@@ -52,7 +52,7 @@ func (s session) cordonFailedNode(ctx context.Context, m *machine) (cordoned boo
 		return false, nil
 	}
 	err := inventory.Cordon(ctx, s.tx, m.Operation.By, api.NodeCordonIn{Node: m.Name, Reason: "its installation failed"})
-	if refusal := asRefusal(err); refusal != nil && refusal.Code == api.CodeNotFound {
+	if api.HasCode(err, api.CodeNotFound) {
 		return false, nil
 	}
 	return err == nil, err

@@ -157,7 +157,7 @@ func register(ctx context.Context, c *extension.Context, client *acme.Client, se
 
 func bindExternalAccount(ctx context.Context, c *extension.Context, client *acme.Client, account *acme.Account) error {
 	encoded, err := c.Secrets.Resolve(ctx, bindingSecret(client.Directory))
-	if isMissing(err) {
+	if api.HasCode(err, api.CodeNotFound) {
 		return nil
 	}
 	if err != nil {

@@ -3,7 +3,6 @@ package routing
 import (
 	"context"
 	"crypto/x509"
-	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -46,11 +45,11 @@ SELECT ARRAY(SELECT id FROM deleted)`, api.CertificateFromACME, api.CertificateF
 
 // retireAccountKey keeps an already retired key, because that is the one which the CA knows.
 func retireAccountKey(ctx context.Context, tx pgx.Tx, store *secrets.Secrets) error {
-	if _, err := store.ResolveIn(ctx, tx, unscoped(retiredAccountKey)); !isMissing(err) {
+	if _, err := store.ResolveIn(ctx, tx, unscoped(retiredAccountKey)); !api.HasCode(err, api.CodeNotFound) {
 		return err
 	}
 	key, err := store.ResolveIn(ctx, tx, unscoped(accountKeySecret))
-	if isMissing(err) {
+	if api.HasCode(err, api.CodeNotFound) {
 		return nil
 	}
 	if err != nil {
@@ -59,17 +58,12 @@ func retireAccountKey(ctx context.Context, tx pgx.Tx, store *secrets.Secrets) er
 	return store.Put(ctx, tx, unscoped(retiredAccountKey), key)
 }
 
-func isMissing(err error) bool {
-	refusal, isRefusal := errors.AsType[*api.Error](err)
-	return isRefusal && refusal.Code == api.CodeNotFound
-}
-
 // rollOverAccount has the CA replace a retired key by that of account. The old key then loses the account's authorizations, and a
 // binding that the CA accepts only once stays valid. It reports false if the account's URL is no longer usable, because the CA has
 // refused the old key: a thief may have replaced it first.
 func rollOverAccount(ctx context.Context, c *extension.Context, client *acme.Client, account acme.Account) (usable bool, _ error) {
 	der, err := c.Secrets.Resolve(ctx, retiredAccountKey)
-	if isMissing(err) {
+	if api.HasCode(err, api.CodeNotFound) {
 		return true, nil
 	}
 	if err != nil {
