@@ -44,7 +44,30 @@ func gpuManifest(module string, gpus int) schema.Manifest {
 // wantBlockedMessage is set, it also expects a module to be blocked for lack of devices, with that message.
 func (m *mesh) pushAndExpectDevices(module, wantDevices, wantBlockedMessage string) {
 	m.t.Helper()
-	blocked := m.planAndPush("n1").Blocked
+	m.expectDevices(m.planAndPush("n1"), module, wantDevices, wantBlockedMessage)
+}
+
+// releaseAndExpectDevices also applies each declaration until the push has ended, because a release waits for the module's last one.
+func (n *fakeHost) releaseAndExpectDevices(module, wantDevices, wantBlockedMessage string) {
+	m := n.m
+	m.t.Helper()
+	push := m.planAndPush(n.Name)
+	waitUntil(m.t, "the push has ended", func() bool {
+		pushed, err := delivery.LastPushed(m.t.Context(), m.Pool, n.Name)
+		if err != nil {
+			m.t.Fatal(err)
+		}
+		if pushed != nil {
+			n.reportApplied(*pushed)
+		}
+		return mustCall(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{n.Name: push.Generation}, NoWait: true}).Done
+	})
+	m.expectDevices(push, module, wantDevices, wantBlockedMessage)
+}
+
+func (m *mesh) expectDevices(push api.NodePush, module, wantDevices, wantBlockedMessage string) {
+	m.t.Helper()
+	blocked := push.Blocked
 	if (len(blocked) > 0) != (wantBlockedMessage != "") || !strings.Contains(api.Messages(blocked), wantBlockedMessage) ||
 		(len(blocked) > 0 && blocked[0].Reason != compose.DeviceUnavailable) {
 		m.t.Errorf("blocked = %+v, want the shortage %q", blocked, wantBlockedMessage)
@@ -71,30 +94,28 @@ func TestLongContainerDevicesFollowTheClaim(t *testing.T) {
 			m.recordBuilds(gpuManifest("video", 1), gpuManifest("train", 2))
 			m.assign("video", "n1")
 			deploy(m)
-			m.pushAndExpectDevices("video", "/dev/gpu0", "")
-			m.pushAndExpectDevices("train", "/dev/gpu1 /dev/gpu2", "")
-			node.consumeDeclarations()
-			node.reportApplied(node.nextDeclaration())
+			node.releaseAndExpectDevices("video", "/dev/gpu0", "")
+			node.releaseAndExpectDevices("train", "/dev/gpu1 /dev/gpu2", "")
 
 			m.recordBuilds(gpuManifest("train", 1))
-			m.pushAndExpectDevices("train", "/dev/gpu1", "")
+			node.releaseAndExpectDevices("train", "/dev/gpu1", "")
 			rollback := api.RollbackIn{Node: "n1", To: 1}
 			rollback.Hash = mustCall(m, api.DeliveryRollbackPlan, rollback).Plan.Hash
 			mustCall(m, api.DeliveryRollback, rollback)
-			m.pushAndExpectDevices("train", "/dev/gpu1 /dev/gpu2", "")
+			node.releaseAndExpectDevices("train", "/dev/gpu1 /dev/gpu2", "")
 
 			m.recordBuilds(gpuManifest("train", 3))
-			m.pushAndExpectDevices("train", "/dev/gpu1 /dev/gpu2", "gpu held by video")
+			node.releaseAndExpectDevices("train", "/dev/gpu1 /dev/gpu2", "gpu held by video")
 			mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "video", Node: "n1"})
-			m.pushAndExpectDevices("train", "/dev/gpu0 /dev/gpu1 /dev/gpu2", "")
+			node.releaseAndExpectDevices("train", "/dev/gpu0 /dev/gpu1 /dev/gpu2", "")
 
 			node.reportGPUs(1, 2)
-			m.pushAndExpectDevices("train", "/dev/gpu0 /dev/gpu1 /dev/gpu2", "only 2 gpu")
+			node.releaseAndExpectDevices("train", "/dev/gpu0 /dev/gpu1 /dev/gpu2", "only 2 gpu")
 			node.reportGPUs(1, 2, 3)
-			m.pushAndExpectDevices("train", "/dev/gpu1 /dev/gpu2 /dev/gpu3", "")
+			node.releaseAndExpectDevices("train", "/dev/gpu1 /dev/gpu2 /dev/gpu3", "")
 
 			m.recordBuilds(gpuManifest("train", 0))
-			m.pushAndExpectDevices("train", "", "")
+			node.releaseAndExpectDevices("train", "", "")
 		})
 	}
 }
