@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/grace"
 )
 
 // ErrDigest is wrapped by every error about content that does not match its digest.
@@ -72,14 +74,7 @@ func isForbidden(err error) bool {
 
 // uploadBlob makes one attempt to start an upload session and send the blob in a single request.
 func (c *Client) uploadBlob(ctx context.Context, repository, digest string, size int64, open func() (io.ReadCloser, error)) error {
-	session, err := c.sendOnce(ctx, request{
-		method: http.MethodPost, path: "/v2/" + repository + "/blobs/uploads/", want: []int{http.StatusAccepted},
-	})
-	if err != nil {
-		return err
-	}
-	_ = session.Body.Close()
-	location, err := c.uploadLocation(session.Header)
+	location, err := c.startUpload(ctx, repository)
 	if err != nil {
 		return err
 	}
@@ -95,6 +90,20 @@ func (c *Client) uploadBlob(ctx context.Context, repository, digest string, size
 		return err
 	}
 	return done.Body.Close()
+}
+
+// startUpload starts an upload session and returns its URL. It briefly outlasts ctx, so that the caller can abort the session.
+func (c *Client) startUpload(ctx context.Context, repository string) (*url.URL, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	starting, cancel := grace.After(ctx, abortTimeout)
+	defer cancel()
+	header, err := c.fetchResponseHeader(starting, http.MethodPost, "/v2/"+repository+"/blobs/uploads/", http.StatusAccepted)
+	if err != nil {
+		return nil, cmp.Or(ctx.Err(), err)
+	}
+	return c.uploadLocation(header)
 }
 
 // uploadLocation returns the upload URL from a response header. It rejects URLs on other servers.
@@ -153,16 +162,18 @@ func (c *Client) fetchResponseHeader(ctx context.Context, method, path string, w
 // MountBlob links a blob from another repository of the same registry without copying it. It returns false if
 // the registry declines, in which case the caller must push the blob.
 func (c *Client) MountBlob(ctx context.Context, repository, digest, from string) (bool, error) {
-	if err := checkRepoAndDigest(repository, digest); err != nil {
+	if err := cmp.Or(checkRepoAndDigest(repository, digest), ctx.Err()); err != nil {
 		return false, fmt.Errorf("mount blob: %w", err)
 	}
+	mounting, cancel := grace.After(ctx, abortTimeout) // a registry that declines starts an upload session
+	defer cancel()
 	query := url.Values{"mount": {digest}, "from": {from}}
-	response, err := c.sendWithRetry(ctx, request{
+	response, err := c.sendWithRetry(mounting, request{
 		method: http.MethodPost, path: "/v2/" + repository + "/blobs/uploads/?" + query.Encode(),
 		want: []int{http.StatusCreated, http.StatusAccepted},
 	})
 	if err != nil {
-		return false, fmt.Errorf("mount blob %s from repository %s: %w", digest, from, err)
+		return false, fmt.Errorf("mount blob %s from repository %s: %w", digest, from, cmp.Or(ctx.Err(), err))
 	}
 	_ = response.Body.Close()
 	if response.StatusCode == http.StatusCreated {

@@ -322,6 +322,29 @@ func TestCancelledUploadLeavesNoSession(t *testing.T) {
 	}
 }
 
+func TestUploadCancelledWhileStartingLeavesNoSession(t *testing.T) {
+	t.Parallel()
+	store := registrytest.Start(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	front := registrytest.NewFront(t, store)
+	front.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
+		pass.ServeHTTP(w, r) // the response stays buffered until this function returns
+		if r.Method == http.MethodPost {
+			cancel()
+		}
+	}
+	err := registrytest.Client(t, front.Reach()).PushBlob(ctx, "modules/web", digestOf("x"), 1, func() (io.ReadCloser, error) {
+		return io.NopCloser(strings.NewReader("x")), nil
+	})
+	if !errors.Is(err, context.Canceled) {
+		t.Fatalf("error = %v, want context.Canceled", err)
+	}
+	if open := countUploads(t, store); open != 0 {
+		t.Errorf("got %d leftover upload sessions, want 0", open)
+	}
+}
+
 // A killed client cannot cancel its upload, so the server must clean up.
 func TestInterruptedUploadLeavesNoSession(t *testing.T) {
 	t.Parallel()

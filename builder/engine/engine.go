@@ -21,6 +21,7 @@ import (
 	"github.com/mesh-control/mesh/builder/lines"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/engineread"
+	"github.com/mesh-control/mesh/internal/grace"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -109,7 +110,7 @@ func (e *Engine) Save(ctx context.Context, image string, w io.Writer) error {
 // therefore waits briefly for the engine's response, so that the image does not appear after the caller has
 // cleaned up.
 func (e *Engine) Load(ctx context.Context, r io.Reader) error {
-	loadCtx, cancel := withDelayedCancel(ctx)
+	loadCtx, cancel := grace.After(ctx, cancelGrace)
 	defer cancel()
 	res, err := e.api.ImageLoad(loadCtx, &contextReader{ctx, r})
 	if err != nil {
@@ -305,17 +306,6 @@ func (e *Engine) removeContainer(ctx context.Context, id string) error {
 
 // cancelGrace is how long to wait for the engine's response after the caller has cancelled.
 const cancelGrace = 3 * time.Second
-
-// withDelayedCancel returns a context that is cancelled cancelGrace after ctx is. Calling release cancels it
-// immediately.
-func withDelayedCancel(ctx context.Context) (delayed context.Context, release func()) {
-	delayed, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(cancelGrace, cancel) })
-	return delayed, func() {
-		stop()
-		cancel()
-	}
-}
 
 // About returns the engine's name and version, such as "Podman 4.3.1".
 func (e *Engine) About(ctx context.Context) (string, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/client"
 
+	"github.com/mesh-control/mesh/internal/grace"
 	"github.com/mesh-control/mesh/internal/protocol/pressure"
 )
 
@@ -103,7 +104,7 @@ func (e *Engine) createContainer(ctx context.Context, spec RunSpec) (string, err
 		config.Entrypoint, config.Cmd = spec.Command[:1], spec.Command[1:]
 	}
 	// The engine creates the container even if the request is cancelled, so wait for the ID needed to remove it.
-	createCtx, cancel := withDelayedCancel(ctx)
+	createCtx, cancel := grace.After(ctx, cancelGrace)
 	defer cancel()
 	res, err := e.api.ContainerCreate(createCtx, client.ContainerCreateOptions{Config: config, HostConfig: host})
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/internal/engineread"
+	"github.com/mesh-control/mesh/internal/grace"
 )
 
 // MakeVolume creates a temporary volume. The caller must remove it with [Engine.RemoveVolume].
@@ -21,7 +22,7 @@ func (e *Engine) MakeVolume(ctx context.Context) (string, error) {
 	name := "mesh-work-" + e.owner + "-" + hex.EncodeToString(suffix[:])
 	// The container engine creates the volume even if the request is cancelled. Wait for the request to
 	// finish, so that the caller can then remove the volume.
-	createCtx, cancel := withDelayedCancel(ctx)
+	createCtx, cancel := grace.After(ctx, cancelGrace)
 	defer cancel()
 	_, err := e.api.VolumeCreate(createCtx, client.VolumeCreateOptions{Name: name, Labels: map[string]string{Label: e.owner}})
 	if err != nil {

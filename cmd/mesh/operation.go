@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/grace"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -20,9 +21,8 @@ func startOperation[In any](ctx context.Context, client api.Caller, call api.Cal
 	if err := ctx.Err(); err != nil {
 		return api.Operation{}, err
 	}
-	request, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	request, cancel := grace.After(ctx, interruptGrace)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })()
 	op, err := call.Do(request, client, in)
 	if isMissingMethod(err, call) {
 		return op, errNoOperations
