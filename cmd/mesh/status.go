@@ -76,10 +76,12 @@ func (a *app) printStatus(status api.Status, all bool) {
 			continue
 		}
 		ready := formatReady(replicasOf(part, m.Module))
-		if pin := commonPin(m, part.Nodes); pin != nil && pin.At != m.Digest {
-			m.Digest, m.BuiltFrom = pin.At, "" // the status has only the newest build's commit
-		}
 		commit := shortCommit(m.BuiltFrom, status.Commits[m.BuiltFrom])
+		if pin := commonPin(m, part.Nodes); pin != nil && pin.At != m.Digest {
+			pinned := status.PinnedCommits[pin.At]
+			m.Digest = pin.At
+			commit = shortCommit(pinned.Hash, pinned)
+		}
 		rows = append(rows, []string{m.Module, health.State, ready, shortID(m.Digest), commit, formatNodeNames(m.Nodes), healthNote(health)})
 	}
 	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "READY", "MANIFEST", "COMMIT", "NODES", "NOTE"}, rows)

@@ -45,7 +45,7 @@ func TestRollbackRestoresPreviousGeneration(t *testing.T) {
 	m.run("rollback", "n1", "-y").wantExit(exitDone).wantStdout("n1    3           applied").wantStderr("n1: generation 3 pushed")
 	pinNote := "rolled back from " + shortID(two.Digest) + " to " + shortID(one.Digest) + " until its source changes"
 	m.run("behind", "--exit-code").wantExit(exitDone) // also waits until the node is composed, which status does not
-	m.run("status").wantExit(exitDone).wantStdout("on n1 " + pinNote)
+	m.run("status").wantExit(exitDone).wantStdout("on n1 "+pinNote, shortID(one.Digest)+"  "+shortID(one.Manifest.Source.Commit))
 	m.run("node", "show", "n1").wantExit(exitDone).wantStdout(pinNote)
 	m.run("node", "history", "n1").wantExit(exitDone).wantStdout(
 		"web "+shortID(two.Digest)+" -> "+shortID(one.Digest)+"  back to generation 1\n", "applied  web "+shortID(one.Digest)+" added  ")

@@ -18,6 +18,8 @@ type Status struct {
 	Health []ModuleHealth `json:"health,omitempty"`
 	// Commits describes the commits of the modules' newest builds, keyed by hash.
 	Commits map[string]Commit `json:"commits,omitempty"`
+	// PinnedCommits describes the commits of the manifests that a rollback or an operator has pinned, keyed by digest.
+	PinnedCommits map[string]Commit `json:"pinnedCommits,omitempty"`
 	// Limited is set if the caller's role covers only part of the mesh. The lists omit the rest, and all builders.
 	Limited bool `json:"limited,omitempty"`
 }

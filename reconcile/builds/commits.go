@@ -13,6 +13,9 @@ import (
 // Commits returns the descriptions that the catalogue has of the given commits, keyed by hash.
 func Commits(ctx context.Context, q inventory.Queryer, hashes []string) (map[string]api.Commit, error) {
 	commits := map[string]api.Commit{}
+	if len(hashes) == 0 {
+		return commits, nil
+	}
 	if ready, err := hasTable(ctx, q, "catalogue.commits"); err != nil || !ready {
 		return commits, err
 	}

@@ -117,7 +117,23 @@ func (s *statusService) meshStatus(ctx context.Context, c *extension.MethodConte
 	}
 	var err error
 	status.Commits, err = builds.Commits(ctx, c.Store, distinctNonEmpty(built))
+	if err != nil {
+		return api.Status{}, err
+	}
+	status.PinnedCommits, err = builds.CommitsOfManifests(ctx, c.Store, pinnedManifests(status.Nodes))
 	return status, err
+}
+
+func pinnedManifests(nodes []api.Node) []string {
+	var digests []string
+	for _, node := range nodes {
+		for _, module := range node.Modules {
+			if module.Pin != nil {
+				digests = append(digests, module.Pin.At)
+			}
+		}
+	}
+	return distinctNonEmpty(digests)
 }
 
 // addSources fills in the parts of the status that describe repositories and builds.
