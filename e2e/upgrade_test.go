@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -80,7 +80,7 @@ func (l testMesh) modulesBehind() []string {
 // runMeshJSON runs the mesh CLI and decodes its JSON output.
 func (l testMesh) runMeshJSON(into any, args ...string) {
 	l.t.Helper()
-	if err := json.Unmarshal([]byte(l.mustRun("mesh", append(args, "-o", "json")...)), into); err != nil {
+	if err := testenv.DecodeJSON(l.mustRun("mesh", append(args, "-o", "json")...), into); err != nil {
 		l.t.Fatalf("%v: %v", args, err)
 	}
 }

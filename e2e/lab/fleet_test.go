@@ -3,7 +3,6 @@ package lab
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -134,7 +133,7 @@ func (f fleet) runMesh(args ...string) string {
 // runMeshJSON runs the mesh CLI and decodes its JSON output.
 func (f fleet) runMeshJSON(into any, args ...string) {
 	f.Helper()
-	f.must(json.Unmarshal([]byte(f.runMesh(append(args, "-o", "json")...)), into))
+	f.must(testenv.DecodeJSON(f.runMesh(append(args, "-o", "json")...), into))
 }
 
 func (f fleet) getNode(name string) api.Node {

@@ -106,7 +106,7 @@ func (l *ledgers) succeeds(args ...string) bool {
 // query decodes the JSON that a command prints, whatever its exit code.
 func (l *ledgers) query(into any, args ...string) bool {
 	out, _ := l.tryRun(l.m1, "mesh", append(args, "-o", "json", "--timeout", "10s")...)
-	return json.Unmarshal([]byte(out), into) == nil
+	return testenv.DecodeJSON(out, into) == nil
 }
 
 // database returns the node of a module's database.
