@@ -94,7 +94,7 @@ func TestBackupRestoreStartsOnlyTheConfirmedBackup(t *testing.T) {
 			}
 			return api.BackupRun{Module: in.Module, Kind: api.RunRestore, Backup: "newest", State: api.RunSucceeded}, nil
 		}))
-	o.run("backup", "restore", "shop").wantExit(exitUsage).wantStderr("no terminal")
+	o.run("backup", "restore", "shop").wantExit(exitUsage).wantStderr("no terminal", "restore shop from backup newest")
 	o.run("backup", "restore", "shop", "--dry-run", "-y").wantExit(exitDone).wantStdout("from backup newest of 1970-01-01T00:00:00Z")
 	o.run("backup", "restore", "shop", "-y").wantExit(exitDone).wantStdout("restore of shop succeeded")
 	if len(started) != 1 || <-started != "newest" {

@@ -64,7 +64,7 @@ func (a *app) confirm(ctx context.Context, question string) error {
 	}
 	if !a.isInteractive() {
 		return &exitError{
-			code: exitUsage, message: "cannot ask for confirmation without a terminal: " + question,
+			code: exitUsage, message: "cannot ask for confirmation: no terminal for the question: " + question,
 			hints: []string{"pass -y to skip the confirmation"}, declined: true,
 		}
 	}
