@@ -49,7 +49,7 @@ func PathOf(m engine.Mount) string {
 	return m.Target
 }
 
-// Carried returns the volumes whose files a container carries.
+// Carried returns the volumes whose files a container carries, sorted by path. Engines list mounts in any order.
 func Carried(c engine.Container) (volumes []Volume) {
 	for _, m := range c.Mounts {
 		v := Volume{Path: PathOf(m), Dir: m.Source}
@@ -57,6 +57,7 @@ func Carried(c engine.Container) (volumes []Volume) {
 			volumes = append(volumes, v)
 		}
 	}
+	slices.SortFunc(volumes, func(a, b Volume) int { return strings.Compare(a.Path, b.Path) })
 	return volumes
 }
 

@@ -177,3 +177,14 @@ func TestSelectionIsCopiedThroughTheEngineWithoutOverlayfs(t *testing.T) {
 		t.Errorf("error = %v, want %v", err, ErrTooLarge)
 	}
 }
+
+func TestCarriedSortsVolumesByPath(t *testing.T) {
+	want := []Volume{{Path: "/db.json", Dir: "/volumes/b"}, {Path: "/site", Dir: "/volumes/a"}}
+	var c engine.Container
+	for _, v := range slices.Backward(want) {
+		c.Mounts = append(c.Mounts, engine.Mount{Volume: path.Base(v.Dir), Source: v.Dir, Target: v.CarriedTarget()})
+	}
+	if got := Carried(c); !slices.Equal(got, want) {
+		t.Errorf("Carried = %v, want %v", got, want)
+	}
+}
