@@ -400,3 +400,15 @@ func TestFailedFetchDoesNotWaitForServer(t *testing.T) {
 		t.Errorf("error = %v, context error = %v, want TooLarge before the deadline", err, ctx.Err())
 	}
 }
+
+func TestChecksumIsNotReadAsAMissingObject(t *testing.T) {
+	t.Parallel()
+	commit, pack := buildRealPack(t)
+	pack[11]++ // the number of objects
+	const hugeBlobHeader = "\xbf\xff\xff\xff\xff\xff\x7f"
+	copy(pack[len(pack)-len(plumbing.ZeroHash):], hugeBlobHeader)
+	_, err := newClient(t, git.Config{Dir: t.TempDir()}).Fetch(t.Context(), servePack(t, commit, pack), "main", nil)
+	if got := fmt.Sprint(err); !strings.Contains(got, "is truncated") {
+		t.Errorf("error = %s, want a truncated pack", got)
+	}
+}

@@ -90,6 +90,11 @@ func (p *packReader) seek(offset int64) error {
 // nextEntry reads the next object's header. The caller must then read the object.
 func (p *packReader) nextEntry() (objectHeader, error) {
 	e := objectHeader{offset: p.bytesRead - int64(p.in.Buffered())}
+	// If the pack has fewer objects than it declares, its checksum must not be read as a header.
+	if rest, err := p.in.Peek(len(plumbing.ZeroHash) + 1); err != nil {
+		_, _ = p.in.Discard(len(rest))
+		return e, p.classifyError(err)
+	}
 	b, err := p.in.ReadByte()
 	e.kind, e.size = plumbing.ObjectType(b>>4&7), int64(b&15)
 	for shift := 4; err == nil && b&0x80 != 0; shift += 7 {
