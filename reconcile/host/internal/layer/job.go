@@ -39,8 +39,9 @@ func (v Volume) FindUnstored(l engine.Layer, job Opener, application Startup) (f
 		if err != nil {
 			return nil, err
 		}
-		for file, digest := range digests {
-			if digest != stored.digest(file) {
+		for file := range changed {
+			// The layer lists the file, so it is not known to be stored if the engine's archive lacks it.
+			if digest, wasRead := digests[file]; !wasRead || digest != stored.digest(file) {
 				files = append(files, file)
 			}
 		}
