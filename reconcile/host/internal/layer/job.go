@@ -2,7 +2,9 @@ package layer
 
 import (
 	"archive/tar"
+	"errors"
 	"io"
+	"path"
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/mountdata"
@@ -35,15 +37,8 @@ func (v Volume) FindUnstored(l engine.Layer, job Opener, application Startup) (f
 		}
 	}
 	if len(changed) > 0 {
-		digests, err := job.digests(v.Path, func(file string) bool { return changed[file] })
-		if err != nil {
+		if files, err = stored.findDifferent(changed, l, job); err != nil {
 			return nil, err
-		}
-		for file := range changed {
-			// The layer lists the file, so it is not known to be stored if the engine's archive lacks it.
-			if digest, wasRead := digests[file]; !wasRead || digest != stored.digest(file) {
-				files = append(files, file)
-			}
 		}
 	}
 	err = walk(stored.root, ".", func(name string, h *tar.Header, _ *io.SectionReader) error {
@@ -56,4 +51,26 @@ func (v Volume) FindUnstored(l engine.Layer, job Opener, application Startup) (f
 	})
 	slices.Sort(files)
 	return files, err
+}
+
+// findDifferent returns those of a container's files that differ from the stored ones, or that the engine does not return.
+func (c contents) findDifferent(files map[string]bool, l engine.Layer, container Opener) (different []string, _ error) {
+	digests := map[string]string{}
+	err := container.forEachEntryChecked(l, c.Path, func(name string, h *tar.Header, content io.Reader) (err error) {
+		if file := path.Join(c.Path, name); h.Typeflag == tar.TypeLink {
+			digests[file] = digests[path.Join(c.Path, h.Linkname)]
+		} else if files[file] {
+			digests[file], err = digestOf(content)
+		}
+		return err
+	})
+	if err != nil && !errors.Is(err, errIncomplete) {
+		return nil, err
+	}
+	for file := range files {
+		if digests[file] == "" || digests[file] != c.digest(file) {
+			different = append(different, file)
+		}
+	}
+	return different, nil
 }

@@ -1,9 +1,7 @@
 package layer
 
 import (
-	"io"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -12,8 +10,8 @@ import (
 
 func TestFindUnstoredReportsAChangeThatTheEngineDoesNotReturn(t *testing.T) {
 	for name, job := range map[string]Opener{
-		"not found":     func(string) (io.ReadCloser, error) { return nil, engine.ErrNotFound },
-		"empty archive": func(string) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("")), nil },
+		"not found":     tree{}.open,
+		"empty archive": openEmptyArchive,
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := Volume{Path: "/db.json", Dir: t.TempDir()}

@@ -85,7 +85,7 @@ func (s Selection) CopyTo(dir string, container Opener, limit int64) error {
 		}
 	}
 	for source := range s.archivePaths(pending) {
-		if err := w.copyArchive(container, source, pending); err != nil {
+		if err := w.copyArchive(container, s.layer, source, pending); err != nil {
 			return err
 		}
 	}
@@ -155,9 +155,9 @@ func (w *treeWriter) copyFile(dir, name, file string) error {
 	return walk(source, name, func(_ string, h *tar.Header, content *io.SectionReader) error { return w.write(file, h, content) })
 }
 
-func (w *treeWriter) copyArchive(container Opener, source string, selected map[string]bool) error {
+func (w *treeWriter) copyArchive(container Opener, l engine.Layer, source string, selected map[string]bool) error {
 	var unresolved []string // hard links to files that are not selected
-	err := container.forEachEntry(source, func(name string, h *tar.Header, content io.Reader) error {
+	err := container.forEachEntryChecked(l, source, func(name string, h *tar.Header, content io.Reader) error {
 		file := path.Join(source, name)
 		if !selected[file] {
 			return nil
@@ -176,7 +176,7 @@ func (w *treeWriter) copyArchive(container Opener, source string, selected map[s
 		return err
 	}
 	for _, file := range unresolved {
-		if err := w.copyArchive(container, file, selected); err != nil {
+		if err := w.copyArchive(container, l, file, selected); err != nil {
 			return err
 		}
 	}

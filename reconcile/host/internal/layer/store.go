@@ -77,38 +77,6 @@ func (v Volume) holdsFile() bool {
 	return err == nil
 }
 
-// Opener is [engine.Engine.OpenPath] for one container.
-type Opener func(name string) (io.ReadCloser, error)
-
-// forEachEntry calls do for the entries below name, with names relative to it. A missing path has none.
-func (open Opener) forEachEntry(name string, do func(relative string, h *tar.Header, content io.Reader) error) error {
-	stream, err := open(name)
-	if errors.Is(err, engine.ErrNotFound) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	defer stream.Close()
-	relative := func(name string) string {
-		_, rest, _ := strings.Cut(strings.TrimPrefix(name, "/"), "/")
-		return path.Clean(rest)
-	}
-	for archive := tar.NewReader(stream); ; {
-		h, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		} else if err != nil {
-			return fmt.Errorf("read %s: %w", name, err)
-		}
-		if h.Typeflag == tar.TypeLink {
-			h.Linkname = relative(h.Linkname)
-		}
-		if err := do(relative(h.Name), h, archive); err != nil {
-			return err
-		}
-	}
-}
-
 // Replace makes the volume hold exactly what a stopped or paused container has written at the path. It can be repeated.
 func (v Volume) Replace(l engine.Layer, open Opener) error { return v.store(l, open, true) }
 
@@ -159,7 +127,7 @@ func (s *storer) storeArchives(open Opener) error {
 		if lacksJournal || s.changes[source].Source != "" {
 			continue
 		}
-		err := open.forEachEntry(source, func(name string, h *tar.Header, content io.Reader) error {
+		err := open.forEachEntryChecked(s.layer, source, func(name string, h *tar.Header, content io.Reader) error {
 			if s.changes[path.Join(source, name)].Source != "" {
 				return nil
 			}
