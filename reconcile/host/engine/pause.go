@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/internal/backoff"
@@ -27,6 +28,7 @@ const (
 	exitPauseExpired = 3
 	// pauseCallTimeout bounds the pauser's attempts to pause or resume one container.
 	pauseCallTimeout = 30 * time.Second
+	maxPauseAttempts = 10
 	// lateEventTimeout bounds the wait for Docker to process the runtime's events of a pause that has ended.
 	lateEventTimeout = 2 * time.Second
 )
@@ -56,13 +58,11 @@ func runPauser(address, limit string, ids []string) (expired bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	deadline := time.After(duration)
+	deadline := time.Now().Add(duration)
 	defer func() { err = errors.Join(err, e.resumeAll(ids)) }()
 	for _, id := range ids {
-		ctx, cancel := context.WithTimeout(context.Background(), pauseCallTimeout)
-		_, err := e.cli.ContainerPause(ctx, id, client.ContainerPauseOptions{})
-		if cancel(); err != nil {
-			return false, wrapEngineError("pause container", id, err)
+		if err := e.pauseContainer(id, deadline); err != nil {
+			return false, err
 		}
 	}
 	fmt.Println()
@@ -74,9 +74,23 @@ func runPauser(address, limit string, ids []string) (expired bool, err error) {
 	select {
 	case <-released:
 		return false, nil
-	case <-deadline:
+	case <-time.After(time.Until(deadline)):
 		return true, nil
 	}
+}
+
+// pauseContainer starts no attempt after the deadline, since other containers may be paused already. Several attempts can be needed
+// because runc gives up if a process does not freeze quickly, as when it waits for a busy disk.
+func (e *Engine) pauseContainer(id string, deadline time.Time) error {
+	ctx, cancel := context.WithTimeout(context.Background(), pauseCallTimeout)
+	defer cancel()
+	policy := backoff.Policy{Delay: conflictRetryDelay, Attempts: maxPauseAttempts, Retryable: func(err error) bool {
+		return cerrdefs.IsInternal(err) && time.Until(deadline) > conflictRetryDelay
+	}}
+	return wrapEngineError("pause container", id, backoff.Retry(ctx, policy, func() error {
+		_, err := e.cli.ContainerPause(ctx, id, client.ContainerPauseOptions{})
+		return err
+	}))
 }
 
 func (e *Engine) resumeAll(ids []string) (err error) {
