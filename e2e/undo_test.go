@@ -162,7 +162,11 @@ func TestLongPrintedCommandUndoesARemoval(t *testing.T) {
 
 	a.run("mesh backup ls $APP; mesh backup erase $APP -y")
 	a.waitFor("the node has no restore point", func() bool {
-		return a.mustRun("find", nodePath("/state/restore-points"), "-maxdepth", "1", "-name", a.name+".*") == ""
+		points, err := os.ReadDir(nodePath("/state/restore-points"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return !slices.ContainsFunc(points, func(point os.DirEntry) bool { return strings.HasPrefix(point.Name(), a.name+".") })
 	})
 }
 
