@@ -62,8 +62,12 @@ func TestReadinessWaitsForConsumersUnlessTheBrokerIsDown(t *testing.T) {
 	waitUntil(t, "the controller is ready", ready)
 	m.AwaitReader(bus.Reports)
 
-	must(bus.Undeclare(t.Context(), admin, conflicting))
-	waitUntil(t, "the subscription is lost", func() bool { return strings.Contains(log.String(), "subscription ended") })
+	// The publishing connection declares the queue again when it reconnects. If that coincides with a deletion, the broker moves the
+	// consumer to the new queue and does not cancel it.
+	waitUntil(t, "the subscription is lost", func() bool {
+		must(bus.Undeclare(t.Context(), admin, conflicting))
+		return strings.Contains(log.String(), "subscription ended")
+	})
 	if got := probe(); got.Code != http.StatusOK {
 		t.Errorf("/readyz after a lost subscription = %d %q, want 200", got.Code, got.Body)
 	}
