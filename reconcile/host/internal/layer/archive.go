@@ -57,26 +57,29 @@ func (open Opener) forEachEntry(name string, do entryFunc) error {
 	}
 }
 
-// forEachEntryChecked is like forEachEntry, but fails if the archive lacks a file of the layer. Podman holds no mount during a
-// copy, so its clean-up after an exit can remove the files. An incomplete archive is requested again, so do may get an entry several times.
+// forEachEntryChecked is like forEachEntry, but returns errIncomplete if the archive lacks a file of the layer. Podman holds no
+// mount during a copy, so its clean-up after an exit can remove the files.
 func (open Opener) forEachEntryChecked(l engine.Layer, name string, do entryFunc) error {
-	policy := backoff.Policy{Delay: 100 * time.Millisecond, Attempts: 4, Retryable: func(err error) bool { return errors.Is(err, errIncomplete) }}
-	return backoff.Retry(context.Background(), policy, func() error {
-		received := map[string]bool{}
-		err := open.forEachEntry(name, func(relative string, h *tar.Header, content io.Reader) error {
-			received[path.Join(name, relative)] = true
-			return do(relative, h, content)
-		})
-		if err != nil {
-			return err
-		}
-		for _, c := range l.Changes {
-			if !received[c.Path] && belongsInArchive(l, c, name) {
-				return fmt.Errorf("%w: it lacks %s; check the engine's log, and try again", errIncomplete, c.Path)
-			}
-		}
-		return nil
+	received := map[string]bool{}
+	err := open.forEachEntry(name, func(relative string, h *tar.Header, content io.Reader) error {
+		received[path.Join(name, relative)] = true
+		return do(relative, h, content)
 	})
+	if err != nil {
+		return err
+	}
+	for _, c := range l.Changes {
+		if !received[c.Path] && belongsInArchive(l, c, name) {
+			return fmt.Errorf("%w: it lacks %s; check the engine's log, and try again", errIncomplete, c.Path)
+		}
+	}
+	return nil
+}
+
+// retryIncomplete repeats read while it returns errIncomplete. The files may change between two attempts.
+func retryIncomplete(read func() error) error {
+	policy := backoff.Policy{Delay: 100 * time.Millisecond, Attempts: 4, Retryable: func(err error) bool { return errors.Is(err, errIncomplete) }}
+	return backoff.Retry(context.Background(), policy, read)
 }
 
 // belongsInArchive reports whether the archive of root is known to need an entry for a change.

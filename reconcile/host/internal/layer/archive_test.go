@@ -95,3 +95,27 @@ func TestIncompleteArchiveFailsARestorePoint(t *testing.T) {
 		t.Errorf("error = %v, want %v", err, errIncomplete)
 	}
 }
+
+// inTurn serves each tree once, and then repeats the last.
+func inTurn(trees ...tree) Opener {
+	calls := 0
+	return func(name string) (io.ReadCloser, error) {
+		calls++
+		return trees[min(calls, len(trees))-1].open(name)
+	}
+}
+
+func TestJournalOfAnIncompleteArchiveIsNotStored(t *testing.T) {
+	v := Volume{Path: "/app", Dir: t.TempDir()}
+	l := overlay(t, "/app/db /app/db-journal /app/z")
+	if err := os.Remove(l.Upper + "/app/db-journal"); err != nil {
+		t.Fatal(err)
+	}
+	container := inTurn(tree{"/app": "/", "/app/db": "old", "/app/db-journal": "undo"}, tree{"/app": "/", "/app/db": "new", "/app/z": "1"})
+	if err := v.Replace(l, container); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(v.Dir + "/db-journal"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("stat of the journal = %v, want %v", err, fs.ErrNotExist)
+	}
+}

@@ -56,14 +56,15 @@ func (v Volume) FindUnstored(l engine.Layer, job Opener, application Startup) (f
 // findDifferent returns those of a container's files that differ from the stored ones, or that the engine does not return.
 func (c contents) findDifferent(files map[string]bool, l engine.Layer, container Opener) (different []string, _ error) {
 	digests := map[string]string{}
-	err := container.forEachEntryChecked(l, c.Path, func(name string, h *tar.Header, content io.Reader) (err error) {
+	record := func(name string, h *tar.Header, content io.Reader) (err error) {
 		if file := path.Join(c.Path, name); h.Typeflag == tar.TypeLink {
 			digests[file] = digests[path.Join(c.Path, h.Linkname)]
 		} else if files[file] {
 			digests[file], err = digestOf(content)
 		}
 		return err
-	})
+	}
+	err := retryIncomplete(func() error { return container.forEachEntryChecked(l, c.Path, record) })
 	if err != nil && !errors.Is(err, errIncomplete) {
 		return nil, err
 	}

@@ -85,7 +85,7 @@ func (s Selection) CopyTo(dir string, container Opener, limit int64) error {
 		}
 	}
 	for source := range s.archivePaths(pending) {
-		if err := w.copyArchive(container, s.layer, source, pending); err != nil {
+		if err := retryIncomplete(func() error { return w.copyArchive(container, s.layer, source, pending) }); err != nil {
 			return err
 		}
 	}

@@ -78,10 +78,14 @@ func (v Volume) holdsFile() bool {
 }
 
 // Replace makes the volume hold exactly what a stopped or paused container has written at the path. It can be repeated.
-func (v Volume) Replace(l engine.Layer, open Opener) error { return v.store(l, open, true) }
+func (v Volume) Replace(l engine.Layer, open Opener) error {
+	return retryIncomplete(func() error { return v.store(l, open, true) })
+}
 
 // Merge is like [Volume.Replace], but leaves the volume's other files alone.
-func (v Volume) Merge(l engine.Layer, open Opener) error { return v.store(l, open, false) }
+func (v Volume) Merge(l engine.Layer, open Opener) error {
+	return retryIncomplete(func() error { return v.store(l, open, false) })
+}
 
 // storer copies one container's files into a volume.
 type storer struct {
