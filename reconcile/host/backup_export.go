@@ -81,10 +81,13 @@ func (e *backupExport) exportContainer(ctx context.Context, c engine.Container) 
 	case len(layer.Carried(c))+len(undecided) == 0 || !c.Running():
 	case e.in.PauseSeconds <= 0:
 		e.out.Live = api.LivePauseOff
-	case e.files.engine.WhilePaused(ctx, []string{c.ID}, seconds(e.in.PauseSeconds), store) == nil:
-		return nil
 	default:
-		e.out.Live = api.LivePauseExpired
+		err := e.files.engine.WhilePaused(ctx, []string{c.ID}, seconds(e.in.PauseSeconds), store)
+		if err == nil {
+			return nil
+		}
+		e.files.log.Warn("failed to copy the container's files during a pause; copying them while it runs", "module", e.in.Module, "error", err)
+		e.out.Live = appdata.LiveCause(err)
 	}
 	return store(ctx)
 }

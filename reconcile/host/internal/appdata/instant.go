@@ -63,10 +63,11 @@ func (s *fileSet) save(ctx context.Context) error {
 	if s.Log != nil {
 		s.Log.Warn("failed to copy the files at one instant; backing them up in place", "module", s.Module, "error", err)
 	}
-	return s.saveLive(ctx, liveCause(err))
+	return s.saveLive(ctx, LiveCause(err))
 }
 
-func liveCause(err error) api.LiveCause {
+// LiveCause classifies the failure of a copy during a pause.
+func LiveCause(err error) api.LiveCause {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return api.LivePauseExpired
