@@ -71,7 +71,9 @@ var stages = []stage{
 	{name: "cli", minutes: 35, tests: selection{packages: in("./cmd/mesh"), run: testenv.SlowTests}},
 	{name: "slow", minutes: 12, tests: selection{packages: isOtherIntegration, run: testenv.SlowTests}},
 
-	{name: "mutants", minutes: 25, kind: special, deps: "test", tests: selection{packages: in("./internal/test/mutants"), tag: "mutants"}},
+	{name: "mutants", minutes: 40, kind: special, deps: "test", tests: selection{
+		packages: in("./internal/test/mutants"), tag: "mutants", flags: []string{"-timeout=3h"},
+	}},
 	{name: "packages", minutes: 15, kind: special, perTest: true, tests: selection{
 		packages: in("./e2e/release", "./genesis/internal/convert"), tag: "packages", flags: []string{"-timeout=4h"},
 	}},
