@@ -130,7 +130,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "an upgrade uses packaged programs for changed source",
-		file: "genesis/internal/prebuilt/prebuilt.go", check: "tree == m.Tree", without: `tree != ""`,
+		file: "genesis/internal/prebuilt/prebuilt.go", check: "tree == m.Tree", without: "len(tree) == len(m.Tree)",
 		pkg: "genesis/internal/initbuild/", test: "TestUpgradePublishesProgramsOnlyForTheirOwnSource",
 	},
 	{
