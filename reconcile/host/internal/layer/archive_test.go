@@ -1,7 +1,10 @@
 package layer
 
 import (
+	"archive/tar"
+	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -61,12 +64,8 @@ func TestIncompleteArchiveDeletesNothing(t *testing.T) {
 }
 
 func TestIncompleteArchiveIsRequestedAgain(t *testing.T) {
-	v, next := volumeOfTwoFiles(t), openEmptyArchive
-	err := v.Replace(overlay(t, "/app/b"), func(name string) (io.ReadCloser, error) {
-		defer func() { next = tree{"/app": "/", "/app/b": "new"}.open }()
-		return next(name)
-	})
-	if err != nil {
+	v := volumeOfTwoFiles(t)
+	if err := v.Replace(overlay(t, "/app/b"), inTurn(openEmptyArchive, tree{"/app": "/", "/app/b": "new"}.open)); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(v.Dir + "/b"); string(got) != "new" {
@@ -96,12 +95,43 @@ func TestIncompleteArchiveFailsARestorePoint(t *testing.T) {
 	}
 }
 
-// inTurn serves each tree once, and then repeats the last.
-func inTurn(trees ...tree) Opener {
+func TestRepeatedArchiveCountsOnceAgainstTheLimitOfARestorePoint(t *testing.T) {
+	var directory bytes.Buffer
+	archive := tar.NewWriter(&directory)
+	archive.WriteHeader(&tar.Header{Name: "app/", Typeflag: tar.TypeDir})
+	paths := "/app/ /app/link"
+	for i := range maxSingleFiles {
+		name := fmt.Sprint("app/", i)
+		paths += " /" + name
+		archive.WriteHeader(&tar.Header{Name: name, Size: 1, Uid: os.Getuid(), Gid: os.Getgid()})
+		io.WriteString(archive, "1")
+	}
+	archive.WriteHeader(&tar.Header{Name: "app/link", Typeflag: tar.TypeLink, Linkname: "app/unselected"})
+	archive.Close()
+	openLink := inTurn(openEmptyArchive, tree{"/app/link": "2"}.open)
+	container := func(name string) (io.ReadCloser, error) {
+		if name == "/app/link" {
+			return openLink(name)
+		}
+		return io.NopCloser(bytes.NewReader(directory.Bytes())), nil
+	}
+
+	dir := t.TempDir()
+	l := added(paths, longAgo)
+	if err := (Selection{Files: l.Changes[1:], layer: l}).CopyTo(dir, container, maxSingleFiles+1); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := os.ReadFile(dir + "/app/link"); string(got) != "2" {
+		t.Errorf("the copied link = %q, %v, want 2", got, err)
+	}
+}
+
+// inTurn calls each opener once, and then repeats the last.
+func inTurn(openers ...Opener) Opener {
 	calls := 0
 	return func(name string) (io.ReadCloser, error) {
 		calls++
-		return trees[min(calls, len(trees))-1].open(name)
+		return openers[min(calls, len(openers))-1](name)
 	}
 }
 
@@ -111,7 +141,7 @@ func TestJournalOfAnIncompleteArchiveIsNotStored(t *testing.T) {
 	if err := os.Remove(l.Upper + "/app/db-journal"); err != nil {
 		t.Fatal(err)
 	}
-	container := inTurn(tree{"/app": "/", "/app/db": "old", "/app/db-journal": "undo"}, tree{"/app": "/", "/app/db": "new", "/app/z": "1"})
+	container := inTurn(tree{"/app": "/", "/app/db": "old", "/app/db-journal": "undo"}.open, tree{"/app": "/", "/app/db": "new", "/app/z": "1"}.open)
 	if err := v.Replace(l, container); err != nil {
 		t.Fatal(err)
 	}

@@ -85,7 +85,7 @@ func (s Selection) CopyTo(dir string, container Opener, limit int64) error {
 		}
 	}
 	for source := range s.archivePaths(pending) {
-		if err := retryIncomplete(func() error { return w.copyArchive(container, s.layer, source, pending) }); err != nil {
+		if err := w.copyArchive(container, s.layer, source, pending); err != nil {
 			return err
 		}
 	}
@@ -157,7 +157,7 @@ func (w *treeWriter) copyFile(dir, name, file string) error {
 
 func (w *treeWriter) copyArchive(container Opener, l engine.Layer, source string, selected map[string]bool) error {
 	var unresolved []string // hard links to files that are not selected
-	err := container.forEachEntryChecked(l, source, func(name string, h *tar.Header, content io.Reader) error {
+	copyEntry := func(name string, h *tar.Header, content io.Reader) error {
 		file := path.Join(source, name)
 		if !selected[file] {
 			return nil
@@ -171,8 +171,9 @@ func (w *treeWriter) copyArchive(container Opener, l engine.Layer, source string
 			h.Linkname = "." + target
 		}
 		return w.write(file, h, content)
-	})
-	if err != nil {
+	}
+	// The layer has no upper directory, so an incomplete archive lacks its first entry, and a failed attempt has written nothing.
+	if err := retryIncomplete(func() error { return container.forEachEntryChecked(l, source, copyEntry) }); err != nil {
 		return err
 	}
 	for _, file := range unresolved {
