@@ -24,7 +24,7 @@ func TestEachMutantOfTheProductCompiles(t *testing.T) {
 	config := types.Config{Importer: importer.ForCompiler(fset, "gc", compileDependencies(t))}
 	for _, m := range mutants {
 		if strings.HasSuffix(m.file, "_test.go") {
-			continue
+			continue // go list provides no export data for the imports of tests
 		}
 		t.Run(m.name, func(t *testing.T) {
 			if _, err := config.Check(path.Dir(m.file), fset, m.parsePackage(t, fset), nil); err != nil {
