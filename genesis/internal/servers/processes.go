@@ -19,8 +19,8 @@ import (
 )
 
 // processStartTimeout limits the start of a server. RabbitMQ needs the most: about ten seconds of a fast
-// processor, and minutes of a small or emulated one.
-const processStartTimeout = 3 * time.Minute
+// processor, and three minutes of a slow, emulated one.
+const processStartTimeout = 6 * time.Minute
 
 // processFoundation runs the registry, PostgreSQL and the broker as processes, from this machine's packages.
 type processFoundation struct{ *Foundation }
