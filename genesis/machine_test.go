@@ -39,6 +39,8 @@ func newMachine(t *testing.T) *machine {
 		}
 	}
 	m := &machine{t: t, dir: traversableTempDir(t)}
+	// All engines and all hosts on a machine share these directories until the next boot. The first to need one creates it.
+	m.mustRun(exec.Command("mkdir", "-p", "/run/containerd", "/run/mesh-host"))
 	name := "gen" + strings.ToLower(rand.Text()[:8])
 	m.netns = "/run/netns/" + name
 	m.mustRun(exec.Command("ip", "netns", "add", name))
