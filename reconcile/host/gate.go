@@ -136,6 +136,9 @@ func (dg *dataGate) closeGateAfterBoot() {
 		dg.openGate()
 		return
 	}
+	if err := files.MakeParents(dg.layout.gateFile()); err != nil {
+		dg.log.Warn("failed to create the directory in which an operator can confirm this node's data", "error", err)
+	}
 	dg.mu.Lock()
 	defer dg.mu.Unlock()
 	dg.question, dg.modules, dg.deadline = rand.Text(), modulesWithData(d.Resources, nil), time.Now().Add(dg.waits.Confirmation)
