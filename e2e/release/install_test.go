@@ -54,6 +54,7 @@ func TestInstallAndUpgradeFromPackageWithoutGo(t *testing.T) {
 
 	m.shell("dpkg --purge mesh-genesis; mesh status") // the mesh runs its own copies of the programs
 	m.checkApplicationResponds()
+	m.releaseNewCommit()
 }
 
 func TestInstallAndRestoreFromGitURL(t *testing.T) {
@@ -73,6 +74,19 @@ mesh-genesis restore --dir /srv/mesh --source http://git/mesh.git --file mesh.ba
 	}
 	m.shell("mesh push --behind --yes")
 	m.checkApplicationResponds()
+	m.releaseNewCommit()
+}
+
+// releaseNewCommit takes a change of the application's page through the loop. Only the push may change what serves.
+func (m machine) releaseNewCommit() {
+	m.t.Helper()
+	git := labMachine(m.t, "git")
+	git.shell(`cd "/srv/$1"; sed -i 's/echo hello/echo changed/' Dockerfile
+git commit -qam 'Change the page'; git push -q "http://$2/$1.git" main`, m.Name, git.Address)
+	m.t.Log(m.shell("mesh repo refresh; mesh build --behind"))
+	m.checkApplicationResponds()
+	m.t.Log(m.shell("mesh push --behind --yes"))
+	m.checkPage("changed")
 }
 
 // removeDevelopmentTools hides the checkout, Go, git and the servers, and removes the programs that the lab installed.

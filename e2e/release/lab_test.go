@@ -179,7 +179,12 @@ git add -A; git commit -qm 'Add the application'; git push -q "$1" main`, url, m
 
 func (m machine) checkApplicationResponds() {
 	m.t.Helper()
-	if got := m.shell(`curl -fsS --max-time 60 "http://$1:8080/"`, m.Address); got != "hello" {
-		m.t.Errorf("the application's page = %q, want hello", got)
+	m.checkPage("hello")
+}
+
+func (m machine) checkPage(want string) {
+	m.t.Helper()
+	if got := m.shell(`curl -fsS --max-time 60 "http://$1:8080/"`, m.Address); got != want {
+		m.t.Errorf("the application's page = %q, want %q", got, want)
 	}
 }
