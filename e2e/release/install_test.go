@@ -80,9 +80,8 @@ mesh-genesis restore --dir /srv/mesh --source http://git/mesh.git --file mesh.ba
 // releaseNewCommit takes a change of the application's page through the loop. Only the push may change what serves.
 func (m machine) releaseNewCommit() {
 	m.t.Helper()
-	git := labMachine(m.t, "git")
-	git.shell(`cd "/srv/$1"; sed -i 's/echo hello/echo changed/' Dockerfile
-git commit -qam 'Change the page'; git push -q "http://$2/$1.git" main`, m.Name, git.Address)
+	labMachine(m.t, "git").shell(`cd "/srv/$1"; sed -i 's/echo hello/echo changed/' Dockerfile
+git commit -qam 'Change the page'; git push -q`, m.Name)
 	m.t.Log(m.shell("mesh repo refresh; mesh build --behind"))
 	m.checkApplicationResponds()
 	m.t.Log(m.shell("mesh push --behind --yes"))

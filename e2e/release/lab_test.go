@@ -173,7 +173,7 @@ func (m machine) addRepository(dir string) {
 	const prepare = `cp -r "../../$0" "$1"; cd "$1"; [ ! -e go.mod ] || go mod vendor`
 	must(m.t, run(exec.CommandContext(m.t.Context(), "sh", "-ec", prepare, dir, git.Path("/srv/"+m.Name))))
 	git.shell(`cd "/srv/$2"; git init -q --initial-branch=main
-git add -A; git commit -qm 'Add the application'; git push -q "$1" main`, url, m.Name)
+git add -A; git commit -qm 'Add the application'; git push -qu "$1" main`, url, m.Name)
 	m.shell(`mesh repo add "$1"`, url)
 }
 
