@@ -50,26 +50,26 @@ var stages = []stage{
 	{name: "race-short", minutes: 5, kind: always, script: "make race-short"},
 	{name: "api", minutes: 3, kind: always, deps: "test", tests: compatTests("^TestReleased")},
 
-	{name: "lab", minutes: 20, tests: selection{packages: in("./e2e/lab"), skip: ledgerTests + "|" + cloudTests + "|" + recreateTests + "|" + loopTests}},
+	{name: "lab", minutes: 30, tests: selection{packages: in("./e2e/lab"), skip: ledgerTests + "|" + cloudTests + "|" + recreateTests + "|" + loopTests}},
 	{name: "loop", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: loopTests}},
 	{name: "ledgers", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: ledgerTests}},
 	{name: "recreate", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: recreateTests}},
 	{name: "cloud", minutes: 8, tests: selection{packages: in("./e2e/lab"), run: cloudTests}},
 	{name: "air-gapped", minutes: 20, tests: selection{packages: in("./e2e/bare")}},
-	{name: "install", minutes: 12, tests: selection{packages: in("./genesis"), run: testenv.LongTests}},
-	{name: "upgrade", minutes: 70, tests: selection{packages: in("./e2e"), run: testenv.LongTests, flags: []string{"-timeout=3h"}}},
-	{name: "version1", minutes: 12, tests: compatTests("Version1$")},
-	{name: "version2", minutes: 12, tests: compatTests("Version2$")},
-	{name: "version3", minutes: 12, tests: compatTests("Version3$")},
-	{name: "version4", minutes: 12, tests: compatTests("Version4$")},
+	{name: "install", minutes: 19, tests: selection{packages: in("./genesis"), run: testenv.LongTests}},
+	{name: "upgrade", minutes: 130, tests: selection{packages: in("./e2e"), run: testenv.LongTests, flags: []string{"-timeout=3h"}}},
+	{name: "version1", minutes: 18, tests: compatTests("Version1$")},
+	{name: "version2", minutes: 24, tests: compatTests("Version2$")},
+	{name: "version3", minutes: 16, tests: compatTests("Version3$")},
+	{name: "version4", minutes: 18, tests: compatTests("Version4$")},
 	{name: "podman", minutes: 4, tests: selection{
 		packages: isIntegration, run: testenv.EachEngineTests, skip: testenv.LongTests + "|" + testenv.EngineSubtests("docker"),
 	}},
 	{name: "stress", minutes: 6, tests: selection{packages: isIntegration, run: testenv.SoakTests}},
-	{name: "builds", minutes: 12, tests: selection{packages: isBuilder, run: testenv.SlowTests}},
-	{name: "containers", minutes: 8, tests: selection{packages: isContainers, run: testenv.SlowTests}},
+	{name: "builds", minutes: 17, tests: selection{packages: isBuilder, run: testenv.SlowTests}},
+	{name: "containers", minutes: 18, tests: selection{packages: isContainers, run: testenv.SlowTests}},
 	{name: "cli", minutes: 35, tests: selection{packages: in("./cmd/mesh"), run: testenv.SlowTests}},
-	{name: "slow", minutes: 12, tests: selection{packages: isOtherIntegration, run: testenv.SlowTests}},
+	{name: "slow", minutes: 23, tests: selection{packages: isOtherIntegration, run: testenv.SlowTests}},
 
 	{name: "mutants", minutes: 40, kind: special, deps: "test", tests: selection{
 		packages: in("./internal/test/mutants"), tag: "mutants", flags: []string{"-timeout=3h"},
@@ -77,7 +77,7 @@ var stages = []stage{
 	{name: "packages", minutes: 15, kind: special, perTest: true, tests: selection{
 		packages: in("./e2e/release", "./genesis/internal/convert"), tag: "packages", flags: []string{"-timeout=4h"},
 	}},
-	{name: "machines", minutes: 31, kind: special, deps: "machines", tests: selection{
+	{name: "machines", minutes: 90, kind: special, deps: "machines", tests: selection{
 		packages: in("./e2e/machines"), tag: "machines", flags: []string{"-parallel=16", "-timeout=2h"},
 	}},
 	{name: "windows", minutes: 10, kind: special, deps: "platforms", tests: selection{packages: in("./e2e"), tag: "platforms", run: "^TestWindowsCLI"}},
