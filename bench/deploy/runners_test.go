@@ -95,7 +95,7 @@ func reportRatio(b *testing.B, name string, baseline *mesh, ratio, target float6
 	b.ReportMetric(ratio, name+"-of-"+baseline.version)
 	b.ReportMetric(0, "ns/op")
 	if ratio > target {
-		b.Errorf("%s is %.2f of that of %s, want at most %.2f", name, ratio, baseline.version, target)
+		b.Errorf("%s is %.3f of that of %s, want at most %.2f", name, ratio, baseline.version, target)
 	}
 }
 
