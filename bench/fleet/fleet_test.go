@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -121,11 +122,25 @@ func newFleet(c *controller, hosts *hosts) *fleet {
 	c.exec(`
 INSERT INTO mesh.nodes (name, address, identity, sealing_key, fingerprint, platform, schema)
 SELECT name, name || '.test', $2, $2, $3, 'linux/amd64', 1 FROM unnest($1::text[]) name`, f.nodes, key, pki.KeyFingerprint(key))
+	f.recordAccounts(hosts)
 	f.rebuildModules(1, len(f.nodes))
 	c.exec(`
 INSERT INTO mesh.assignments (node, module, origin)
 SELECT 'n' || i, 'm' || (i + j) % $1, 'hand' FROM generate_series(0, $1::int - 1) i, generate_series(1, $2::int) j`, len(f.nodes), modulesPerNode)
 	return f
+}
+
+// recordAccounts keeps the controller from deleting the hosts' broker accounts as orphans, once it has run for ten minutes.
+func (f *fleet) recordAccounts(hosts *hosts) {
+	onBroker, err := hosts.admin.PasswordHashes(f.b.Context())
+	must(f.b, err)
+	var names, hashes []string
+	for _, node := range f.nodes {
+		name := bus.NodeName(node)
+		names = append(names, name)
+		hashes = append(hashes, onBroker[name])
+	}
+	f.exec(`INSERT INTO mesh.accounts (name, node, password_hash) SELECT * FROM unnest($1::text[], $2::text[], $3::text[])`, names, f.nodes, hashes)
 }
 
 // install gives each node its first declaration.
