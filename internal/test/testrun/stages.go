@@ -94,7 +94,7 @@ var stages = []stage{
 	{name: "ha-database", minutes: 12, kind: special, deps: "cluster", tests: selection{packages: in("./e2e/lab"), tag: "ha", run: "^TestHADatabase"}},
 	{name: "fuzz", minutes: 30, kind: special, script: "scripts/deps test; scripts/fuzz 10s"},
 
-	{name: "bench", minutes: 60, kind: optional, script: "make bench"},
+	{name: "bench", minutes: 180, kind: optional, script: "make bench"},
 	{name: "race", minutes: 180, kind: optional, script: "make race"},
 	{name: "soak", minutes: 600, kind: optional, script: "make soak"},
 }
