@@ -270,7 +270,7 @@ func (ob *observer) inspectContainerState(ctx context.Context, id string) (runSt
 	if err != nil {
 		return runState{}, err
 	}
-	return containerRunState(c), nil
+	return containerRunState(ob.engine.WithExitCause(ctx, c)), nil
 }
 
 func containerRunState(c engine.Container) runState {

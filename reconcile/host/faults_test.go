@@ -1,7 +1,11 @@
 package host_test
 
 import (
+	"bytes"
 	"errors"
+	"io"
+	"net/http"
+	"net/http/httputil"
 	"os"
 	"path/filepath"
 	"strings"
@@ -84,6 +88,56 @@ func TestJobThatRunsOutOfMemorySaysSo(t *testing.T) {
 	run := n.newJobRun("hungry", "grow")
 	run.Job.Limits = &schema.Limits{Memory: smallMemoryLimit}
 	assertEqual(t, "message", n.runJob(run, api.JobFailed).Message, outOfMemory)
+}
+
+// hideOOMKilled leaves a container's state as Docker does if it processes the kill for memory after the exit.
+func hideOOMKilled(engine *httputil.ReverseProxy) http.Handler {
+	engine.ModifyResponse = func(r *http.Response) error {
+		if !strings.HasSuffix(r.Request.URL.Path, "/json") {
+			return nil
+		}
+		defer r.Body.Close()
+		body, err := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(bytes.ReplaceAll(body, []byte(`"OOMKilled":true`), []byte(`"OOMKilled":false`))))
+		r.Header.Del("Content-Length")
+		return err
+	}
+	return engine
+}
+
+func TestKillForMemoryIsReportedIfDockerProcessesItLate(t *testing.T) {
+	t.Parallel()
+	newLateNode := func(t *testing.T) *node {
+		t.Parallel()
+		return newNodeOn(t, testenv.StartEngineProxy(t, testenv.Engine(t), hideOOMKilled))
+	}
+	limits := &schema.Limits{Memory: smallMemoryLimit}
+	t.Run("job", func(t *testing.T) {
+		n := newLateNode(t)
+		run := n.newJobRun("hungry", "grow")
+		run.Job.Limits = limits
+		assertEqual(t, "message", n.runJob(run, api.JobFailed).Message, outOfMemory)
+	})
+	t.Run("job with another cause", func(t *testing.T) {
+		n := newLateNode(t)
+		run := n.newJobRun("killed", "exit", "137")
+		run.Job.Limits = limits
+		assertEqual(t, "message", n.runJob(run, api.JobFailed).Message, "exited with code 137")
+	})
+	t.Run("container", func(t *testing.T) {
+		n := newLateNode(t)
+		hungry := expectExit(n.appContainer("m/c", "grow"))
+		hungry.Limits = limits
+		hungry.Restart = "no"
+		n.applyExpecting(host.OutcomeFailed, "m/c: "+outOfMemory, hungry)
+	})
+	t.Run("run-once container", func(t *testing.T) {
+		n := newLateNode(t)
+		hungry := n.appContainer("m/c", "grow")
+		hungry.Limits = limits
+		hungry.RunOnce = true
+		n.applyExpecting(host.OutcomeFailed, "m/c: "+outOfMemory, hungry)
+	})
 }
 
 func TestServerThatExitsAtOnceFailsItsUpdate(t *testing.T) {

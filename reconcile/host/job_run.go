@@ -169,7 +169,8 @@ func (j *jobRun) exitStatus(ctx context.Context, c engine.Container) command.Job
 	case c.ExitCode < 0, c.ExitCode == 255 && j.unobserved: // the codes of Podman and Docker for a process that they lost
 		status = command.JobStatus{State: api.JobUnknown, Message: "the node or its container engine stopped during the run"}
 	case c.ExitCode != 0:
-		status.State, status.Message = api.JobFailed, containerRunState(c).describeExit()
+		status.State = api.JobFailed
+		status.Message = containerRunState(j.engine.WithExitCause(ctx, c)).describeExit()
 	default:
 		if err := j.factory.written.checkJobChanges(ctx, c); err != nil {
 			status.State = api.JobFailed

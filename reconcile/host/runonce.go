@@ -52,7 +52,7 @@ func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, 
 			return nil
 		case !time.Now().Before(retryUntil) || u.reason.Load() != nil:
 			u.node.updateState(func(s *state) { s.FailedRuns[w.ID] = u.node.isCurrent(u.turn) })
-			return containerRunState(c).exitError()
+			return containerRunState(u.engine.WithExitCause(ctx, c)).exitError()
 		case time.Since(c.Finished) >= delay:
 			u.log.Info("retrying a failed run-once container, because its provider may not have created its account yet", "resource", w.ID, "code", c.ExitCode)
 			delay = min(2*delay, u.waits.MaxRunOnceRetry)

@@ -250,8 +250,8 @@ func (e *Engine) inspect(ctx context.Context, id string) (Container, error) {
 		c.PID = in.State.Pid
 		c.Started, _ = time.Parse(time.RFC3339Nano, in.State.StartedAt)
 		c.Finished, _ = time.Parse(time.RFC3339Nano, in.State.FinishedAt)
-		if c.Status == "exited" || c.Status == "restarting" || c.Status == "dead" {
-			c.LastExit = newExit(c.ExitCode, in.State.OOMKilled)
+		if c.hasExited() {
+			c.LastExit = newExit(c.ExitCode, in.State.OOMKilled || e.exits.oomKilledAfter(c.ID, c.Started))
 		} else if c.Restarts > 0 {
 			c.LastExit = e.exits.last(c.ID)
 		}

@@ -2,11 +2,19 @@ package engine
 
 import (
 	"cmp"
+	"context"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/client"
+
+	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 )
+
+// exitKilled is the exit code of a process that SIGKILL has ended.
+const exitKilled = 137
 
 // Exit describes how a container's process ended.
 type Exit struct {
@@ -21,17 +29,44 @@ func newExit(code int, oomKilled bool) *Exit {
 	return &Exit{Code: code, OutOfMemory: oomKilled && code != 0}
 }
 
+// WithExitCause returns c with the final cause of its exit. A busy Docker can process a kill for memory after the exit, and
+// then reports it only as an event. After any other SIGKILL, the wait for that event takes two seconds.
+func (e *Engine) WithExitCause(ctx context.Context, c Container) Container {
+	unexplained := c.LastExit != nil && c.LastExit.Code == exitKilled && !c.LastExit.OutOfMemory
+	if !unexplained || !c.hasExited() || e.IsPodman(ctx) { // Podman has no such event
+		return c
+	}
+	ctx, cancel := context.WithTimeout(ctx, timing.Default.EventHistory)
+	defer cancel()
+	stream := e.cli.Events(ctx, client.EventsListOptions{
+		Filters: make(client.Filters).Add("type", "container").Add("container", c.ID).Add("event", "oom"),
+		Since:   c.Started.UTC().Format(time.RFC3339Nano),
+		Until:   time.Now().Add(lateEventTimeout).UTC().Format(time.RFC3339Nano),
+	})
+	select {
+	case <-stream.Messages:
+		c.LastExit = newExit(exitKilled, true)
+	case <-stream.Err: //nolint:errcheck // the end of the events or a failure; either way, only the code is known
+	}
+	return c
+}
+
+// hasExited reports whether the container's last run has ended, and no other has started.
+func (c Container) hasExited() bool {
+	return c.Status == "exited" || c.Status == "restarting" || c.Status == "dead"
+}
+
 // exitLog retains each container's last exit from the engine's events, because a restart erases it from the container's
-// state. The zero value is ready for use.
+// state, and that state omits a kill for memory whose event was late. The zero value is ready for use.
 type exitLog struct {
 	mu   sync.Mutex
 	runs map[string]containerRun // by container ID
 }
 
 type containerRun struct {
-	last      *Exit // replaced, never modified
-	exited    bool  // last is the end of the current run
-	oomKilled bool  // during the current run
+	last    *Exit     // replaced, never modified
+	exited  bool      // last is the end of the current run
+	oomKill time.Time // zero if there was none during the current run
 }
 
 func (l *exitLog) record(event events.Message) {
@@ -40,16 +75,18 @@ func (l *exitLog) record(event events.Message) {
 	run := l.runs[event.Actor.ID]
 	switch event.Action {
 	case events.ActionStart:
-		run.exited, run.oomKilled = false, false
+		run.exited = false
+		run.oomKill = time.Time{}
 	case events.ActionOOM:
-		if run.oomKilled = true; run.exited { // the two events can arrive in either order
+		run.oomKill = time.Unix(0, event.TimeNano)
+		if run.exited { // the two events can arrive in either order
 			run.last = newExit(run.last.Code, true)
 		}
 	case events.ActionDie, "died":
 		attributes := event.Actor.Attributes
 		code, err := strconv.Atoi(cmp.Or(attributes["exitCode"], attributes["containerExitCode"])) // the second is Podman's
 		if run.last, run.exited = nil, err == nil; run.exited {
-			run.last = newExit(code, run.oomKilled)
+			run.last = newExit(code, !run.oomKill.IsZero())
 		}
 	default:
 		delete(l.runs, event.Actor.ID)
@@ -65,4 +102,11 @@ func (l *exitLog) last(container string) *Exit {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.runs[container].last
+}
+
+// oomKilledAfter takes the start of a run, because the log may lack the events of the newest one.
+func (l *exitLog) oomKilledAfter(container string, started time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.runs[container].oomKill.After(started)
 }

@@ -29,7 +29,7 @@ const (
 	// pauseCallTimeout bounds the pauser's attempts to pause or resume one container.
 	pauseCallTimeout = 30 * time.Second
 	maxPauseAttempts = 10
-	// lateEventTimeout bounds the wait for Docker to process the runtime's events of a pause that has ended.
+	// lateEventTimeout bounds the wait for Docker to process the runtime's events of a pause or a run that has ended.
 	lateEventTimeout = 2 * time.Second
 )
 

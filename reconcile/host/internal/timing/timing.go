@@ -56,7 +56,7 @@ type Waits struct {
 	// RecoveredAfter is how long a container or service that kept crashing must run before the host stops reporting that.
 	RecoveredAfter time.Duration
 
-	// EventHistory limits the search for a container's exits in the engine's past events.
+	// EventHistory limits the search for a container's exits and their causes in the engine's past events.
 	EventHistory time.Duration
 }
 
