@@ -28,7 +28,7 @@ func benchmarkTwentyModules(b *testing.B, baseline, current *mesh) {
 				b.Fatalf("%d commands failed, the first with: %v", len(failures), failures[0])
 			}
 			if m == current && beside.Seconds() > tolerance*alone.Seconds() {
-				b.Errorf("the deploys took %s beside a hanging check, and %s without one", beside, alone)
+				b.Errorf("the deploys took %s beside a hanging check, want at most %g times the %s without one", beside, tolerance, alone)
 			}
 		}
 	}

@@ -77,7 +77,7 @@ func benchmarkIdleHosts(b *testing.B, baseline, current *mesh) {
 	time.Sleep(150 * time.Second)
 	cpu := map[*mesh]float64{baseline: -baseline.hostSeconds(b), current: -current.hostSeconds(b)}
 	for b.Loop() {
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // the interval being measured
 	}
 	memory := map[*mesh]float64{}
 	for m := range cpu {

@@ -19,7 +19,7 @@ func BenchmarkIdleServer(b *testing.B) {
 	testenv.RequirePrivileges(b)
 	baseline := installServer(b, startLab(b, testenv.Version4, testenv.ReleasedCheckout(b, testenv.Version4)))
 	current := installServer(b, startLab(b, "current", "../.."))
-	time.Sleep(2 * checkpointInterval)
+	time.Sleep(2 * checkpointInterval) // for the installation's writes to end
 	compareUsage(b, baseline, current)
 	compareFirstBuild(b, baseline, current)
 	b.ReportMetric(0, "ns/op")
@@ -35,7 +35,7 @@ func compareUsage(b *testing.B, baseline, current server) {
 	}
 	started := time.Now()
 	for range memorySamples {
-		time.Sleep(checkpointInterval / memorySamples)
+		time.Sleep(checkpointInterval / memorySamples) // the samples span one checkpoint
 		for s, u := range servers {
 			u.memory += s.memoryMiB("Pss") / memorySamples
 			u.unreclaimable += s.memoryMiB("Pss_Anon|Pss_Shmem") / memorySamples

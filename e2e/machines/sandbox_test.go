@@ -114,6 +114,6 @@ func BenchmarkWarmSandbox(b *testing.B) {
 	b.ReportMetric(median(repeated), "second-command-s")
 	b.ReportMetric(median(repeated)/median(logins), "second-command-of-ssh")
 	if median(ran) > 0.5 {
-		b.Errorf("the first commands ended after %v, of which creation took %v; want a median of at most 0.5 s", ran, created)
+		b.Errorf("the first commands ended after %v, of which creation took %v, want a median of at most 0.5 s", ran, created)
 	}
 }
