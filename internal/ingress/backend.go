@@ -18,6 +18,7 @@ type backend struct {
 	control.Backend
 	http1, http2 func() *http.Transport // created on first use
 	pools        map[int]*connPool      // by port
+	responses    *responseCounter       // shared with the earlier backends of the same container
 
 	mu          sync.Mutex
 	requests    int
@@ -26,7 +27,7 @@ type backend struct {
 }
 
 func newBackend(spec control.Backend, t timeouts) *backend {
-	b := &backend{Backend: spec, pools: map[int]*connPool{}}
+	b := &backend{Backend: spec, pools: map[int]*connPool{}, responses: &responseCounter{}}
 	for _, r := range spec.Routes {
 		b.pools[r.Port] = &connPool{address: net.JoinHostPort(b.Address, strconv.Itoa(r.Port)), dial: b.dial, timeout: t.response}
 	}

@@ -91,7 +91,11 @@ func (in *inputs) reloadBackends() error {
 		if b != nil && reflect.DeepEqual(b.Backend, spec) {
 			delete(replaced, spec.ID)
 		} else {
+			previous := b
 			b = newBackend(spec, in.timeouts)
+			if previous != nil && previous.Container == spec.Container {
+				b.responses = previous.responses
+			}
 		}
 		in.backends = append(in.backends, b)
 	}

@@ -146,6 +146,8 @@ func (s *Server) handleControl(request control.Request) control.Response {
 	var err error
 	switch request.Op {
 	case control.OpStatus:
+	case control.OpCounts:
+		response.Counts = s.inputs.readCounts()
 	case control.OpListeners:
 		response.FDs = s.duplicateListeners()
 	case control.OpReloadTable:

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -167,21 +168,25 @@ func (s *Server) tunnelTo(replica replica, w http.ResponseWriter, r *http.Reques
 	}()
 	if !upgrade {
 		_ = tcp.SetLinger(0) // with a connection per request, TIME_WAIT would use up the local ports
-	} else if relayStatus(out, tcp) == "HTTP/1.1 101" {
-		release()
 	}
-	if relay(out, tcp) != nil {
+	response := bufio.NewReader(tcp)
+	if upgrade || !replica.h2c { // HTTP/2 compresses the status
+		start := peekStatus(response)
+		replica.responses.countTunnelled(start, r.Context().Err() != nil)
+		if upgrade && start == "HTTP/1.1 101" {
+			release()
+		}
+	}
+	if relay(out, response) != nil {
 		panic(http.ErrAbortHandler) // resets the stream, so that a truncated response does not look complete
 	}
 	return true
 }
 
-// relayStatus copies the protocol version and status code of an HTTP/1 response, and returns them.
-func relayStatus(to io.Writer, from io.Reader) string {
-	status := make([]byte, len("HTTP/1.1 200"))
-	n, _ := io.ReadFull(from, status)
-	_, _ = to.Write(status[:n])
-	return string(status[:n])
+// peekStatus returns the protocol version and status code of an HTTP/1 response.
+func peekStatus(response *bufio.Reader) string {
+	start, _ := response.Peek(len("HTTP/1.1 200")) // shorter if the replica has sent no response
+	return string(start)
 }
 
 func relay(to io.Writer, from io.Reader) error {

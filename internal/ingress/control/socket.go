@@ -23,6 +23,7 @@ const (
 	socketDir     = "control"
 	socketNetwork = "unixpacket"
 	maxMessage    = 16 << 10
+	maxCounts     = 160 << 10 // the size of a response to OpCounts; the kernel allows little more
 	maxFiles      = 8
 	callTimeout   = DrainTimeout + 10*time.Second
 )
@@ -33,6 +34,7 @@ const (
 	OpReloadBackends = "reload-backends"
 	OpReloadTable    = "reload-table"
 	OpListeners      = "listeners"
+	OpCounts         = "counts"
 )
 
 // Request is a message to an ingress process.
@@ -47,8 +49,19 @@ type Response struct {
 	Accepting bool   `json:"accepting,omitempty"`
 	Balances  bool   `json:"balances,omitempty"` // the ingress honours [Backend.CopyOf]
 	Error     string `json:"error,omitempty"`
+	// Counts is the response to [OpCounts], by container. It omits those without requests.
+	Counts map[string]Counts `json:"counts,omitempty"`
 	// FDs are the sockets returned for [OpListeners]. The receiver must close them.
 	FDs []int `json:"-"`
+}
+
+// Counts counts a container's requests since an ingress process began to send it some.
+type Counts struct {
+	Requests int64 `json:"n"`
+	// Errors counts the responses with a status of 500 or more, and the requests that the container left without one.
+	Errors int64 `json:"e,omitempty"`
+	// Unavailable counts the errors with the status 503.
+	Unavailable int64 `json:"u,omitempty"`
 }
 
 // Broadcast sends a request to all running ingress processes at once, and returns the successful responses.
@@ -105,8 +118,12 @@ func call(ctx context.Context, socket string, request Request) (Response, error)
 	defer conn.Close()
 	context.AfterFunc(ctx, func() { conn.Close() })
 	var response Response
+	limit := maxMessage
+	if request.Op == OpCounts {
+		limit = maxCounts
+	}
 	if err = send(conn, request, nil); err == nil {
-		response.FDs, err = receive(conn, &response)
+		response.FDs, err = receive(conn, &response, limit)
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -133,8 +150,8 @@ func send(conn *net.UnixConn, message any, fds []int) error {
 	return err
 }
 
-func receive(conn *net.UnixConn, message any) (fds []int, err error) {
-	data, oob := make([]byte, maxMessage), make([]byte, syscall.CmsgSpace(4*maxFiles))
+func receive(conn *net.UnixConn, message any, limit int) (fds []int, err error) {
+	data, oob := make([]byte, limit), make([]byte, syscall.CmsgSpace(4*maxFiles))
 	n, oobn, _, _, err := conn.ReadMsgUnix(data, oob)
 	if err != nil {
 		return nil, err
@@ -185,7 +202,7 @@ func acceptRequests(listener *net.UnixListener, handle func(Request) Response) {
 func respond(conn *net.UnixConn, handle func(Request) Response) {
 	defer conn.Close()
 	var request Request
-	if _, err := receive(conn, &request); err != nil {
+	if _, err := receive(conn, &request, maxMessage); err != nil {
 		return
 	}
 	response := handle(request)
