@@ -93,6 +93,7 @@ func (r *buildRun) verifyArtifactsAndAssembleManifest(ctx context.Context) error
 	manifest.BuildVariables, manifest.VariableIDs = r.module.BuildVariables, r.variableIDs
 	manifest.Procfile = r.module.Procfile
 	manifest.RestorePoints = r.module.RestorePoints
+	manifest.Soak = r.module.Soak
 	data, err := schema.Canonical(manifest)
 	if err != nil {
 		return fmt.Errorf("encode manifest: %w", err)

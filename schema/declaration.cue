@@ -299,8 +299,8 @@ package schema
 	status?: [...#HTTPStatus]
 	// The minimum number of seconds between checks after startup. Default: 10.
 	interval?: #Count
-	// Seconds allowed for becoming healthy. Default: 30, or 60 if the module has a new credential; for a `HEALTHCHECK`, its
-	// start period + interval × retries.
+	// Seconds allowed for becoming healthy. Default: 120, or a `HEALTHCHECK`'s start period + interval × retries if that is
+	// longer.
 	window?: #Count
 	// Seconds allowed for one check. Default: 3.
 	timeout?: #Count

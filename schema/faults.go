@@ -23,14 +23,15 @@ type Fault struct {
 
 // The values of [Fault.Reason]. Hosts report the first four.
 const (
-	FaultOutOfMemory = "OutOfMemory" // the container engine reports that the kernel killed it
-	FaultExited      = "Exited"
-	FaultCheckFailed = "CheckFailed"
-	FaultDiskFull    = "DiskFull"
-	FaultJobFailed   = "JobFailed"
-	FaultNodeLost    = "NodeLost"
-	FaultNoNode      = "NoNode"
-	FaultOther       = "Other"
+	FaultOutOfMemory  = "OutOfMemory" // the container engine reports that the kernel killed it
+	FaultExited       = "Exited"
+	FaultCheckFailed  = "CheckFailed"
+	FaultServerErrors = "ServerErrors" // too many of its requests fail
+	FaultDiskFull     = "DiskFull"
+	FaultJobFailed    = "JobFailed"
+	FaultNodeLost     = "NodeLost"
+	FaultNoNode       = "NoNode"
+	FaultOther        = "Other"
 )
 
 // Faults returns the report's section on faults, keyed by resource ID.

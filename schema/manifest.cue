@@ -16,6 +16,7 @@ package schema
 	"build-variables"?: [...#BuildVariable]
 	procfile?:         #Procfile
 	"restore-points"?: #RestorePoints
+	soak?:             #Soak
 	variableIds?: [string]: #Text
 	compose?: #BuiltCompose
 	url?:     #Text

@@ -41,6 +41,8 @@ type Manifest struct {
 	Procfile *Procfile `json:"procfile,omitempty"`
 	// RestorePoints is from module.json.
 	RestorePoints string `json:"restore-points,omitempty"`
+	// Soak is from module.json.
+	Soak *int `json:"soak,omitempty"`
 	// VariableIDs holds the [BuildVariable.ID] of each variable that the build got.
 	VariableIDs map[string]string `json:"variableIds,omitempty"`
 }

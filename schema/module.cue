@@ -40,6 +40,9 @@ package schema
 	// `"required"` saves all of it before each new build, at any size, or stops the release. Default: before each new build,
 	// unless the data is large.
 	"restore-points"?: #RestorePoints
+	// Seconds for which a release's first replica must serve and stay ready before the others follow. `0` also ignores failed
+	// requests. Default: the controller's setting `soak`, which is 10 seconds.
+	soak?: #Soak
 	// A Docker Compose project whose services are added to `artifacts` and `resources` at every commit.
 	compose?: #Compose
 	// Systems to install on physical machines, with `mesh machine install --profile MODULE/NAME`.
@@ -574,5 +577,7 @@ package schema
 	// The processes whose commands do not come from the file.
 	skip?: [...string]
 }
+
+#Soak: int & >=0 & <=86400 @expect("a number of seconds from 0 to 86400")
 
 #RestorePoints: "migrations" | "required" @expect("\"migrations\" or \"required\"")

@@ -33,6 +33,8 @@ type Module struct {
 	Procfile *Procfile `json:"procfile,omitempty"`
 	// RestorePoints specifies when a release first saves the module's data. By default, each new build does.
 	RestorePoints string `json:"restore-points,omitempty"`
+	// Soak is the number of seconds for which a release watches its first replica. Nil selects the controller's setting.
+	Soak *int `json:"soak,omitempty"`
 }
 
 // The values of [Module.RestorePoints].

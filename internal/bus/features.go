@@ -34,6 +34,9 @@ const FeatureTrust = "trust"
 // FeatureBases is advertised by builders that accept the fields "candidate" and "reportBase" in a job.
 const FeatureBases = "bases"
 
+// FeatureSoak is advertised by builders that accept the field "soak" in module.json.
+const FeatureSoak = "soak"
+
 // WithFeatures appends a client's supported features to its broker connection name, as in
 // "builder +applications". Use the result as [Config.Name].
 //

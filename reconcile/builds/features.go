@@ -35,10 +35,11 @@ func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.R
 		required = append(required, "trust rules")
 	}
 	forMachines, forImages, forProjects := module.MachineFields(), module.UpdateFields(), module.ProjectFields()
+	setsSoak := module.Soak != nil
 	job.ReportBase = mayHaveBases(module)
 	hasOptionalFields := job.Access != nil || len(job.Platforms) > 0 || job.Targets != nil || job.Images != nil || job.UpdateImages ||
 		job.Candidate || job.ReportBase
-	if len(required)+len(forLaunch)+len(forMachines)+len(forImages)+len(forProjects) == 0 && !hasOptionalFields {
+	if len(required)+len(forLaunch)+len(forMachines)+len(forImages)+len(forProjects) == 0 && !hasOptionalFields && !setsSoak {
 		return true, nil
 	}
 	builders, known, err := b.connectedBuilders(ctx)
@@ -54,6 +55,10 @@ func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.R
 	}
 	if lacking := builders.lacking(bus.FeatureProjects); len(lacking) > 0 && len(forProjects) > 0 {
 		outdated, required = lacking, forProjects
+	}
+	if lacking := builders.lacking(bus.FeatureSoak); len(lacking) > 0 && setsSoak {
+		outdated = lacking
+		required = []string{"soak"}
 	}
 	if lacking := builders.lacking(bus.FeatureImages); len(lacking) > 0 {
 		job.Images, job.UpdateImages = nil, false // such a builder always follows the tags

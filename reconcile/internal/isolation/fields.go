@@ -15,7 +15,7 @@ const free = ""
 var fieldRules = map[reflect.Type]map[string]string{
 	reflect.TypeFor[schema.Manifest](): {
 		free: "schema module description requires claims capabilities settings resources own-secrets inputs compose url source artifacts recipe profiles " +
-			"build-variables variableIds procfile restore-points",
+			"build-variables variableIds procfile restore-points soak",
 		Provides:  "provides",
 		HostPaths: "secrets",
 	},

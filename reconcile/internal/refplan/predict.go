@@ -21,7 +21,7 @@ func predictManifest(module refread.Module, previous schema.Manifest) (_ schema.
 	next := schema.Manifest{
 		Schema: schema.Version, Module: m.Name, Provides: m.Provides, Requires: m.Requires, Claims: m.Claims, Capabilities: m.Capabilities,
 		Settings: m.Settings, Secrets: m.Secrets, OwnSecrets: m.OwnSecrets, Compose: module.Compose, Procfile: m.Procfile,
-		BuildVariables: m.BuildVariables, RestorePoints: m.RestorePoints, Profiles: previous.Profiles, Artifacts: map[string]schema.Built{},
+		BuildVariables: m.BuildVariables, RestorePoints: m.RestorePoints, Soak: m.Soak, Profiles: previous.Profiles, Artifacts: map[string]schema.Built{},
 	}
 	for name, artifact := range m.Artifacts {
 		next.Artifacts[name] = schema.Built{Kind: artifact.Kind, Digest: unbuiltDigest, Platforms: artifact.Platforms}
