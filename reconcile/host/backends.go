@@ -21,6 +21,7 @@ func (e *environment) ingressClient() control.Client {
 // backendRouter tells the ingress which container gets each resource's requests.
 type backendRouter struct {
 	*environment
+	errorRates  *errorWatch
 	monitorsDue *dueModules
 	prober      *prober
 }
@@ -83,6 +84,7 @@ func (br *backendRouter) routeTo(ctx context.Context, r schema.Resource, contain
 	}
 	b := newBackend(r, container)
 	b.Address, b.PID = br.prober.findListeningAddress(ctx, c, routePorts(r.Routes), ""), c.PID
+	br.errorRates.expectSwitch(ctx)
 	defer br.monitorsDue.add(schema.ModuleOf(r.ID))
 	return br.ingressClient().Switch(ctx, b)
 }

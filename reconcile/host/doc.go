@@ -18,7 +18,7 @@
 //	route    switch the ingress to the module's new containers (traffic.go)
 //	commit   record the new version as working, or roll the whole module back to its previous one (rollback.go)
 //	upgrade  exit if the module specifies a different host binary (handover.go, package succession)
-//	report   publish the module's statuses and its outcome ([Host.Report])
+//	report   publish the module's statuses, its outcome, and whether more of its requests fail ([Host.Report], error_rates.go)
 //
 // A generation is applied when every module has applied its part (converge.go). [Host.Converge] gives each runner one turn, and
 // [Host.Run] another whenever its module changes. The host also runs one-off commands from the controller, such as restarting a
@@ -64,8 +64,8 @@
 // A crash loop normally fails an update at once. The host tolerates it for the health window when the application may
 // be waiting for its database:
 //
-//   - The module has a new credential, whose login the provider may not have created yet. The default window is then
-//     60 seconds.
+//   - The module has a new credential, whose login the provider may not have created yet. Without a declared window, that
+//     is 60 seconds.
 //   - The container comes after one that is also starting and declares no health check.
 //   - The module is being installed, and the container shares a network with another of its containers.
 //

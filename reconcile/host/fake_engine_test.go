@@ -197,7 +197,8 @@ func (e *fakeEngine) create(w http.ResponseWriter, r *http.Request) {
 	e.created++
 	id := fmt.Sprintf("%064x", e.created)
 	e.containers[id] = &container.InspectResponse{
-		ID: id, Name: r.FormValue("name"), Config: request.Config, HostConfig: request.HostConfig, State: &container.State{Status: container.StateCreated},
+		ID: id, Name: r.FormValue("name"), Path: request.Cmd[0], Config: request.Config, HostConfig: request.HostConfig,
+		State: &container.State{Status: container.StateCreated},
 	}
 	_ = json.NewEncoder(w).Encode(container.CreateResponse{ID: id})
 }

@@ -21,10 +21,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-const (
-	defaultWindow   = 30 * time.Second
-	defaultInterval = 10 * time.Second
-)
+const defaultInterval = 10 * time.Second
 
 // prober runs health checks.
 type prober struct {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -35,7 +36,9 @@ func hasProbe(h schema.Health) bool { return h.HTTP+h.TCP+h.Path != "" || len(h.
 
 func (c *healthCheck) interval() time.Duration { return cmp.Or(seconds(c.Interval), defaultInterval) }
 
-func (c *healthCheck) startupTimeout() time.Duration { return cmp.Or(seconds(c.Window), defaultWindow) }
+func (c *healthCheck) startupTimeout() time.Duration {
+	return cmp.Or(seconds(c.Window), timing.Default.HealthWindow)
+}
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
@@ -97,7 +100,7 @@ func healthCheckFromImage(timings schema.Health, image *engine.Healthcheck) *hea
 	check.Exec = image.Command()
 	check.Interval = cmp.Or(check.Interval, ceilSeconds(cmp.Or(image.Interval, imageCheckInterval)))
 	check.Timeout = cmp.Or(check.Timeout, ceilSeconds(cmp.Or(image.Timeout, imageCheckTimeout)))
-	check.Window = cmp.Or(check.Window, ceilSeconds(image.StartPeriod)+check.retries*check.Interval)
+	check.Window = cmp.Or(check.Window, max(ceilSeconds(image.StartPeriod)+check.retries*check.Interval, ceilSeconds(timing.Default.HealthWindow)))
 	return check
 }
 
@@ -153,6 +156,9 @@ func (u *moduleUpdate) forgetHealthProgress() {
 func (u *moduleUpdate) awaitHealth(w DesiredResource, wait healthWait) error {
 	since, _ := u.healthLog.waitingSince.LoadOrStore(w.ID, wait.since)
 	wait.since, wait.grace = since.(time.Time), u.startupGrace(w)
+	if u.restoring || u.release.returnsTo(w) {
+		wait.minWindow = u.waits.ReturnWindow
+	}
 	progress, _ := u.healthLog.healthProgress.LoadOrStore(w.ID, &uptime{})
 	wait.progress = progress.(*uptime)
 	err := u.prober.waitHealthy(u.active, wait)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/staticsite"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/reconcile/host/streams"
@@ -50,6 +51,7 @@ type healthWait struct {
 	inspect   func(context.Context) (runState, error)
 	since     time.Time     // when the host began waiting
 	grace     time.Duration // how long crashes are tolerated
+	minWindow time.Duration // extends the check's window
 	uptime    time.Duration // how long the process must run without interruption
 	// mustStayUp counts the required uptime from the passed check, and tolerates no crash after it. It is for a
 	// process that takes over from one that still works.
@@ -70,9 +72,13 @@ func (ob *observer) newHealthWait(p *modulePlan, w DesiredResource, c engine.Con
 		}
 		return ob.inspectContainerState(ctx, c.ID)
 	}
+	uptime := ob.waits.Uptime(w.Resource)
+	if c.Program == "/"+staticsite.Program { // Mesh's own server does not crash once it listens
+		uptime = 0
+	}
 	return healthWait{
 		check: p.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect, cloudInit: reportsCloudInit(w.Resource),
-		since: time.Now(), uptime: ob.waits.Uptime(w.Resource), mustStayUp: w.Handover, mustServe: mustServe(w.Resource),
+		since: time.Now(), uptime: uptime, mustStayUp: w.Handover, mustServe: mustServe(w.Resource),
 	}
 }
 
@@ -143,7 +149,7 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 		pause := min(sampleInterval, wait.uptime/(requiredSamples-1))
 		if wait.check != nil && !up.healthy {
 			inAgentGrace := errors.Is(probeErr, vm.ErrNoAgent) // the check itself has passed
-			if limit := max(wait.check.startupTimeout(), wait.grace); time.Since(wait.since) > limit && !inAgentGrace {
+			if limit := max(wait.check.startupTimeout(), wait.grace, wait.minWindow); time.Since(wait.since) > limit && !inAgentGrace {
 				return notHealthyError(now, limit, probeErr, wait.check.routes)
 			}
 			pause = startupPollInterval(time.Since(wait.since))
@@ -166,7 +172,7 @@ func notHealthyError(v runState, limit time.Duration, probeErr error, routes []s
 	if cause != "" {
 		probeErr = fmt.Errorf("%s: %w", cause, probeErr)
 	}
-	return faultError{fmt.Errorf("not healthy within %s: %w", limit, probeErr), schema.Fault{Reason: schema.FaultCheckFailed, OtherPort: otherPort}}
+	return faultError{fmt.Errorf("not healthy within %s (health.window): %w", limit, probeErr), schema.Fault{Reason: schema.FaultCheckFailed, OtherPort: otherPort}}
 }
 
 // probeStartingProcess runs the health check once, and records a success in up.

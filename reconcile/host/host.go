@@ -42,6 +42,7 @@ type Host struct {
 	resolver       resourceResolver
 	archives       archiveStore
 	routes         backendRouter
+	errorRates     errorWatch
 	ingressTable   ingressTable
 	containerFiles containerFileStore
 	volumeStore    volumeStore
@@ -151,6 +152,7 @@ func (h *Host) Run(ctx context.Context) error {
 	wg.Go(func() { h.store.serveProxy(ctx) })
 	wg.Go(func() { h.notifier.watchEngineEvents(ctx) })
 	wg.Go(func() { h.monitors.monitorContainers(ctx) })
+	wg.Go(func() { h.errorRates.watchErrors(ctx) })
 	wg.Go(func() { h.acceptor.retryUnsaved(ctx) })
 	wg.Go(func() { h.address.watchAddress(ctx) })
 	wg.Go(func() { h.firewall.watchFirewall(ctx) })

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -125,6 +126,20 @@ func TestModulesSwapPorts(t *testing.T) {
 	n.mustApply(n.publishing("a/x", 4), n.publishing("a/y", 3), n.publishing("b/x", 2), n.publishing("b/y", 1))
 	assertEqual(t, "containers of a", fake.commandsOf("a"), "3, 4")
 	assertEqual(t, "containers of b", fake.commandsOf("b"), "1, 2")
+}
+
+func TestFailedPortSwapDoesNotBlameThePreviousRelease(t *testing.T) {
+	t.Parallel()
+	n, fake := newNodeOnFakeEngine(t, 0)
+	first := []schema.Resource{n.publishing("a/x", 1), n.publishing("b/x", 2)}
+	n.mustApply(first...)
+	broken := n.publishing("a/x", 2)
+	broken.Command = []string{commandCrash}
+	if _, cause := n.apply(broken, n.publishing("b/x", 1)); cause == "" || strings.Contains(cause, "the previous release also fails") {
+		t.Errorf("cause = %q, want only the crash of the new version", cause)
+	}
+	n.mustApply(first...)
+	assertEqual(t, "containers of a", fake.commandsOf("a"), "1")
 }
 
 func TestFilePassesToAnotherModule(t *testing.T) {

@@ -20,6 +20,31 @@ import (
 type lastGoodRelease struct {
 	Manifest  string             `json:"manifest,omitempty"` // digest of the module's manifest; "" if unknown
 	Resources []lastGoodResource `json:"resources"`
+	// Earlier holds the specs of the containers and services of earlier working versions, newest first.
+	Earlier []string `json:"earlier,omitempty"`
+}
+
+// maxEarlierSpecs bounds [lastGoodRelease.Earlier].
+const maxEarlierSpecs = 64
+
+// succeed records in r what has worked before it. previous may be nil.
+func (r *lastGoodRelease) succeed(previous *lastGoodRelease) {
+	if previous == nil {
+		return
+	}
+	for _, old := range previous.Resources {
+		isReplaced := r.findResource(old.Resource.ID).Spec != old.Spec
+		if isContainerOrService(old.Resource.Type) && isReplaced && !slices.Contains(previous.Earlier, old.Spec) {
+			r.Earlier = append(r.Earlier, old.Spec)
+		}
+	}
+	r.Earlier = append(r.Earlier, previous.Earlier...)
+	r.Earlier = r.Earlier[:min(len(r.Earlier), maxEarlierSpecs)]
+}
+
+// returnsTo reports whether w has worked before r, as after a rollback or the stop of a restore.
+func (r *lastGoodRelease) returnsTo(w DesiredResource) bool {
+	return r != nil && slices.Contains(r.Earlier, w.Spec)
 }
 
 // lastGoodResource is one resource of a module's last working version. It is stored as declared, so its
@@ -116,6 +141,7 @@ func (s *lastGoodStore) allResources() []schema.Resource {
 func (s *lastGoodStore) saveRelease(module string, r *lastGoodRelease) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	r.succeed(s.byModule[module])
 	if reflect.DeepEqual(s.byModule[module], r) {
 		return nil
 	}

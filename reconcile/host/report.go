@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/clock"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/errorrate"
 	"github.com/mesh-control/mesh/internal/recovery"
 	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/schema"
@@ -31,6 +32,7 @@ type reporter struct {
 	*environment
 	address      *addressWatch
 	devices      *deviceInventory
+	errorRates   *errorWatch
 	firewall     *firewallState
 	gate         *dataGate
 	ingressTable *ingressTable
@@ -56,6 +58,7 @@ func (rp *reporter) report(ctx context.Context) schema.Report {
 	}
 	capacity, diskFree := readCapacity("", rp.layout.State), files.FreeSpace(rp.layout.State)
 	used := rp.inventory.measureUsage(capacity, diskFree)
+	errorRates := rp.errorRates.currentStatuses(ctx)
 	rp.node.mu.Lock()
 	defer rp.node.mu.Unlock()
 	statuses := rp.node.modules.allStatuses(rp.node.declaration)
@@ -80,6 +83,9 @@ func (rp *reporter) report(ctx context.Context) schema.Report {
 		setInventory(&r, schema.InventoryReleases, manifests)
 	}
 	setInventory(&r, schema.InventoryModules, rp.node.moduleStatuses())
+	if len(errorRates) > 0 {
+		setInventory(&r, errorrate.InventoryKey, errorRates)
+	}
 	if waits := rp.runners.Waits(); len(waits) > 0 {
 		setInventory(&r, schema.InventoryWaits, waits)
 	}

@@ -144,6 +144,12 @@ func (u *moduleUpdate) recordRollbackFailures(reason rollbackReason, restoreFail
 	}
 	failures[reason.Resource] = resourceFailure{cause: reason.Cause, fault: reason.Fault, rolledBack: true}
 	for id, f := range restoreFailures {
+		if u.hasLostItsPort(id) { // it starts once the controller has rolled the other module back too
+			if id != reason.Resource {
+				failures[id] = resourceFailure{cause: reason.Resource + " failed", rolledBack: true, secondary: true}
+			}
+			continue
+		}
 		f.cause, f.secondary = "the previous release also fails: "+f.cause, id != reason.Resource
 		if id == reason.Resource {
 			f.cause = reason.Cause + "\n" + f.cause
@@ -153,4 +159,15 @@ func (u *moduleUpdate) recordRollbackFailures(reason rollbackReason, restoreFail
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.failures = failures
+}
+
+// hasLostItsPort reports whether another module now declares a port that a resource of the last working version needs.
+func (u *moduleUpdate) hasLostItsPort(id string) bool {
+	needed := u.release.findResource(id).Resource.Ports
+	isNeeded := func(port schema.Port) bool {
+		return slices.ContainsFunc(needed, func(own schema.Port) bool { return own.Published() == port.Published() })
+	}
+	return slices.ContainsFunc(u.declaration.Resources, func(other schema.Resource) bool {
+		return schema.ModuleOf(other.ID) != u.module && slices.ContainsFunc(other.Ports, isNeeded)
+	})
 }

@@ -71,6 +71,9 @@ func (t *moduleTurn) update(ctx context.Context) (*moduleUpdate, error) {
 	}
 	u.adoptUnrecordedResources()
 	u.apply(ctx, t.Turn)
+	if t.Current.Err() == nil && !u.retry.Load() {
+		u.routes.errorRates.setVersion(t.Module, u.releases.get(t.Module), u.declaration.Generation, u.routes.backends())
+	}
 	u.recordEarlierRollback()
 	u.removeUnusedNetworks(ctx)
 	return u, nil

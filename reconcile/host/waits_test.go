@@ -13,6 +13,8 @@ func extendTimeouts() {
 	waits := &timing.Default
 	waits.ProbeTimeout, waits.LoginWindow, waits.EventHistory = 20*time.Second, 2*time.Minute, time.Minute
 	waits.Uptime = uptimeUnlessExiting(waits.Uptime(schema.Resource{}))
+	waits.HealthWindow = 30 * time.Second // some tests wait for its end
+	waits.ReturnWindow = 0
 }
 
 // exitMarker is the environment variable that [expectExit] sets.

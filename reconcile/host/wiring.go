@@ -64,7 +64,10 @@ func (h *Host) wire() {
 	h.archives.releases = h.releases
 	h.archives.store = h.store
 
+	h.errorRates.environment = &h.environment
+	h.errorRates.wake = make(chan struct{}, 1)
 	h.routes.environment = &h.environment
+	h.routes.errorRates = &h.errorRates
 	h.routes.monitorsDue = &h.monitorsDue
 	h.routes.prober = h.prober
 
@@ -184,7 +187,7 @@ func (h *Host) wire() {
 		environment: env, broker: &h.broker, gate: &h.gate, node: &h.node, resolver: &h.resolver, store: h.store,
 	}
 	h.reporter = reporter{
-		environment: env, address: &h.address, devices: &h.devices, firewall: &h.firewall, gate: &h.gate,
+		environment: env, address: &h.address, devices: &h.devices, errorRates: &h.errorRates, firewall: &h.firewall, gate: &h.gate,
 		ingressTable: &h.ingressTable, inventory: &h.inventory, node: &h.node, prefetcher: &h.prefetcher,
 		protection: &h.protection, releases: h.releases, runners: h.runners, site: &h.site, written: &h.written,
 	}

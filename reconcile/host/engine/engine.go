@@ -94,6 +94,7 @@ type Container struct {
 	Networks  []string  // attached networks, listed even if the container is stopped
 	Next      bool      // created under a temporary name, and has not yet replaced the current container
 
+	Program     string // the path of its main process
 	User        string // as configured or taken from the image; "" is root
 	Address     string // the container's IP address as seen from the node; "" if it has no network or is not running
 	PID         int    // the main process; 0 if the container is not running
@@ -219,7 +220,7 @@ func (e *Engine) inspect(ctx context.Context, id string) (Container, error) {
 	}
 	in := found.Container
 	c := Container{
-		ID: in.ID, Name: strings.TrimPrefix(in.Name, "/"), Image: in.Image, Restarts: in.RestartCount,
+		ID: in.ID, Name: strings.TrimPrefix(in.Name, "/"), Image: in.Image, Restarts: in.RestartCount, Program: in.Path,
 	}
 	if in.Config != nil {
 		c.Labels = in.Config.Labels

@@ -33,6 +33,10 @@ type Waits struct {
 
 	// Uptime returns how long a new container or service must run without a crash to count as started.
 	Uptime func(schema.Resource) time.Duration
+	// HealthWindow is how long a new process may take to pass its health check, unless the module declares that. A crash fails at once.
+	HealthWindow time.Duration
+	// ReturnWindow is the least such time for a version that has worked before, because a rollback has nothing to return to.
+	ReturnWindow time.Duration
 	// ProbeTimeout limits a health check that declares no timeout, and the engine requests that a report needs.
 	ProbeTimeout time.Duration
 	// Recheck is the time between the checks of a container whose last check failed.
@@ -75,6 +79,8 @@ var Default = Waits{
 	Confirmation:    time.Minute,
 
 	Uptime:            func(schema.Resource) time.Duration { return 1200 * time.Millisecond },
+	HealthWindow:      2 * time.Minute,
+	ReturnWindow:      2 * time.Minute,
 	ProbeTimeout:      3 * time.Second,
 	Recheck:           time.Second,
 	LoginWindow:       time.Minute,

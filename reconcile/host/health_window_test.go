@@ -1,0 +1,50 @@
+package host_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/staticsite"
+	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func TestVersionThatHasWorkedGetsALongerWindow(t *testing.T) {
+	n := newNode(t)
+	n.waits.ReturnWindow = 2 * time.Second
+	n.waits.Uptime = uptimeUnlessExiting(0)
+	gate := filepath.Join(t.TempDir(), "healthy")
+	version := func(name string) schema.Resource {
+		return schema.Resource{
+			ID: "m/run", Type: schema.TypeService, Exec: "/bin/sleep", Args: []string{"999"}, Env: map[string]string{"VERSION": name},
+			Health: &schema.Health{Exec: []string{"/bin/sh", "-c", "test -e " + gate}, Window: 1},
+		}
+	}
+	if err := os.WriteFile(gate, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n.mustApply(version("1"))
+	n.mustApply(version("2"))
+	if err := os.Remove(gate); err != nil {
+		t.Fatal(err)
+	}
+	n.applyExpecting(host.OutcomeRolledBack, "not healthy within 2s (health.window)", version("1"))
+	_, cause := n.apply(version("3"))
+	own, previous, _ := strings.Cut(cause, "the previous release also fails")
+	if !strings.Contains(own, "not healthy within 1s") || !strings.Contains(previous, "not healthy within 2s") {
+		t.Errorf("cause = %q, want the declared window for the new version, and the longer one for the rollback", cause)
+	}
+}
+
+func TestStaticServerNeedsNoUptime(t *testing.T) {
+	t.Parallel()
+	n, _ := newNodeOnFakeEngine(t, 0)
+	n.waits.Uptime = uptimeUnlessExiting(time.Hour)
+	n.restartHost()
+	n.deploy(n.appContainer("site/run", "/"+staticsite.Program))
+	n.convergeInBackground()
+	n.awaitModuleOutcome("site", host.OutcomeApplied)
+}
