@@ -23,11 +23,12 @@
 // of each changed module. Each step signs and stores a node's next generation, and a reconciler
 // publishes it until the host acknowledges it. "mesh deploy" starts an operation, in which the
 // controller polls, builds and releases one module. Every release has the same order: providers,
-// release jobs, one replica, and then the others.
+// release jobs, one replica, its soak, and then the others.
 //
 // Applied. The host verifies the signature, node, epoch and generation, and saves the declaration
 // to disk. It fetches the artifacts, updates each module's resources in order, and rolls back a
-// module that fails its health checks. Its report describes the state it observed.
+// module that fails its health checks. Its report describes the state it observed, and says whether
+// more requests fail than before. The controller then rolls the release back.
 //
 // # Table ownership
 //

@@ -21,6 +21,7 @@ import (
 	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/auditsinks"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
@@ -58,6 +59,8 @@ type File struct {
 	// UpstreamInterval is how often upstream image tags are polled. The default is "1h"; "0" disables
 	// polling.
 	UpstreamInterval string `json:"upstreamInterval,omitempty"`
+	// Soak sets [Config.Soak]. The default is "10s".
+	Soak string `json:"soak,omitempty"`
 	// AuditSinks are file paths or HTTP(S) URLs that receive every audit record.
 	AuditSinks []string `json:"auditSinks,omitempty"`
 	// Approvals is how many operators besides the requester must approve a batch of commands. The default is
@@ -103,6 +106,9 @@ type Config struct {
 	Toolchains     map[string]string
 	// UpstreamInterval is how often upstream image tags are polled; 0 disables polling.
 	UpstreamInterval time.Duration
+	// Soak is how long a release watches its first replica, unless the module or the request specifies it. 0 also ignores
+	// failed requests.
+	Soak time.Duration
 	// Epoch is included in every signed declaration. It increases with each restore from a backup, so [New]
 	// reads it from the database.
 	Epoch int64
@@ -129,6 +135,23 @@ const defaultRetentionInterval = 24 * time.Hour
 // defaultUpstreamInterval is how often upstream image tags are polled: often enough to notice updates, and
 // well below registry rate limits.
 const defaultUpstreamInterval = time.Hour
+
+// defaultSoak is long enough for a few requests and an early crash, and short enough to wait for at each release.
+const defaultSoak = 10 * time.Second
+
+func parseSoak(text string) (time.Duration, error) {
+	if text == "" {
+		return defaultSoak, nil
+	}
+	soak, err := time.ParseDuration(text)
+	if err != nil {
+		return 0, fmt.Errorf("configuration: soak: expected a duration such as 30s: %w", err)
+	}
+	if soak < 0 || soak > api.MaxSoak {
+		return 0, fmt.Errorf("configuration: soak: %q must be between 0 and 24h", text)
+	}
+	return soak, nil
+}
 
 // Load reads a configuration and the files it references. The argument is a file path or inline JSON.
 //
@@ -192,6 +215,9 @@ func Load(pathOrJSON string) (Config, error) {
 			return c, fmt.Errorf("configuration: upstreamInterval: %q must be a duration of at least 1s, such as 30m, or 0 to disable polling",
 				file.UpstreamInterval)
 		}
+	}
+	if c.Soak, err = parseSoak(file.Soak); err != nil {
+		return c, err
 	}
 	c.Approvals = 1
 	if file.Approvals != nil {

@@ -140,7 +140,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client,
 	})
 	points := appbackup.Points{Config: &c.backups}
-	releasesExt := releases.Extension(deliveryExt, points)
+	releasesExt := releases.Extension(deliveryExt, points, config.Soak)
 	c.signIn, c.gateway = signin.New(), routing.NewGateway()
 	c.endpoints = endpoints.New(endpoints.Config{Address: config.Address, Broker: config.ownBroker(), Admin: config.Admin, ReaddressBuilder: buildsExt.Readdress})
 	c.streams = streams.New(streams.Config{

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -29,6 +30,33 @@ type PlanOut struct {
 	Staged bool `json:"staged,omitempty"`
 	// Hash identifies the whole plan: its nodes, their declarations, and what changes or is held back on each.
 	Hash string `json:"hash,omitempty"`
+	// RolledBack lists the modules that a rollback keeps from their newest build, which the plan therefore lacks.
+	RolledBack []string `json:"rolledBack,omitempty"`
+	// Uncomposed lists the nodes that the plan leaves out, because their desired state is not known. If there are no other changes,
+	// or the request names such a node, the call fails instead.
+	Uncomposed []UncomposedNode `json:"uncomposed,omitempty"`
+}
+
+// UncomposedNode is a node whose declaration could not be computed.
+type UncomposedNode struct {
+	Node  string `json:"node"`            // the node's name
+	Error string `json:"error,omitempty"` // empty if the computation is still running
+}
+
+// UncomposedError describes [PlanOut.Uncomposed], or returns nil if that is empty.
+func (p PlanOut) UncomposedError() error {
+	if len(p.Uncomposed) == 0 {
+		return nil
+	}
+	first := p.Uncomposed[0]
+	message := "the declaration of " + first.Node + " is still being computed"
+	if first.Error != "" {
+		message = "cannot compute the declaration of " + first.Node + ": " + first.Error
+	}
+	if len(p.Uncomposed) > 1 {
+		message += "; " + strconv.Itoa(len(p.Uncomposed)) + " nodes are affected"
+	}
+	return &Error{Code: CodeBlocked, Message: message, Remedy: "try again; if it persists, see mesh doctor and mesh logs controller"}
 }
 
 // PlanWithRetry plans a push that tries rolled-back modules again, and returns the value for [PushIn.Retry]. It sends
@@ -108,6 +136,8 @@ type PushIn struct {
 	First []string `json:"first,omitempty"` // nodes for the first waves
 	// Exact refuses the whole push if any node cannot be sent its plan. Otherwise only that node is skipped.
 	Exact bool `json:"exact,omitempty"`
+
+	SoakSeconds *int `json:"soakSeconds,omitempty"` // see [ReleaseIn.SoakSeconds]
 }
 
 // PushOut holds the push result for each node.

@@ -15,6 +15,9 @@ type ModuleHealth struct {
 	Next    string   `json:"next,omitempty"`    // the suggested command
 	Problem *Problem `json:"problem,omitempty"` // see [ModuleSummary.Problem]
 	Unused  bool     `json:"unused,omitempty"`  // in a [Status], the module came with Mesh, is on no node and has no problem
+
+	Behind   bool     `json:"behind,omitempty"`   // see [ModuleSummary.Behind]
+	Deployed *Version `json:"deployed,omitempty"` // see [ModuleSummary.Deployed]; set only in a [Status]
 }
 
 // Explanation returns the summary and the cause of the problem as one line.

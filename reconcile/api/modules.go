@@ -75,4 +75,6 @@ type BehindOut struct {
 type BehindNode struct {
 	Node    string   `json:"node"`
 	Reasons []Reason `json:"reasons"`
+	// Modules lists those whose part of the node's declaration differs from the pushed one.
+	Modules []string `json:"modules,omitempty"`
 }

@@ -159,6 +159,7 @@ type DeployIn struct {
 
 	NoBackup      bool `json:"noBackup,omitzero"`      // see [ReleaseIn.NoBackup]
 	BackupSeconds int  `json:"backupSeconds,omitzero"` // see [ReleaseIn.BackupSeconds]
+	SoakSeconds   *int `json:"soakSeconds,omitempty"`  // see [ReleaseIn.SoakSeconds]
 
 	// Change is stored only once the plan is accepted or held back, and is undone if the deploy fails. It requires [DeployedBuild].
 	Change *DeployChange `json:"change,omitempty"`

@@ -102,9 +102,13 @@ type ModuleSummary struct {
 	// Deployed is the version on most replicas, or nil if none runs the module.
 	Deployed *Version `json:"deployed,omitempty"`
 	// Current reports whether every replica runs the newest manifest with the current settings.
-	Current  bool           `json:"current"`
-	Replicas ModuleReplicas `json:"replicas"`
-	Routes   []Route        `json:"routes,omitempty"`
+	Current bool `json:"current"`
+	// Behind reports whether the module's part of a node's declaration differs from the pushed one, as in a plan.
+	Behind bool `json:"behind,omitempty"`
+	// RolledBack reports whether a rollback keeps a replica from the newest build.
+	RolledBack bool           `json:"rolledBack,omitempty"`
+	Replicas   ModuleReplicas `json:"replicas"`
+	Routes     []Route        `json:"routes,omitempty"`
 	// Problem is set if Health is problem, and if replicas fail while a release is in progress.
 	Problem *Problem `json:"problem,omitempty"`
 }

@@ -27,6 +27,27 @@ var (
 // is the release's ID in decimal.
 const WorkflowRelease = "release"
 
+// WorkflowPush is the kind of workflow that pushes in waves. Its input is a [PushWorkflow] or a [PausePush], and its ID is the
+// push's ID in decimal.
+const WorkflowPush = "push"
+
+// PushWorkflow starts a push from inside the controller.
+type PushWorkflow struct {
+	// Waves holds the plan hashes of each wave's nodes.
+	Waves []map[string]string
+	// WaveSoak is how long the modules that a wave has changed must stay ready before the push continues.
+	WaveSoak time.Duration
+	// By names the operator, who must still have access when a wave starts.
+	By                     string
+	Retry, Whole, NoBackup bool // see [PushIn]
+}
+
+// PausePush ends a push after its current wave.
+type PausePush struct{ ID int64 }
+
+// MaxSoak limits [ReleaseIn.SoakSeconds].
+const MaxSoak = 24 * time.Hour
+
 // The kinds of release. Each except ReleasePush also removes the module from nodes that it is no longer
 // assigned to.
 const (
@@ -73,6 +94,9 @@ type ReleaseIn struct {
 	// BackupSeconds requires that restore point at any size, and limits its time. By default, the release waits for a point that its
 	// plan lists, however long it takes.
 	BackupSeconds int `json:"backupSeconds,omitzero"`
+	// SoakSeconds is how long the first replica of a deploy must stay ready before the release continues. 0 also ignores failed
+	// requests. The default is "soak" in module.json, or else the controller's setting.
+	SoakSeconds *int `json:"soakSeconds,omitempty"`
 }
 
 // BatchSize returns [ReleaseIn.Batch] as a number, for a module with the given number of replicas.
@@ -160,6 +184,27 @@ type ReleaseStep struct {
 	Undo string `json:"undo,omitempty"`
 	// MaxFileBytes is set if that point leaves out each larger volume or directory.
 	MaxFileBytes int64 `json:"maxFileBytes,omitzero"`
+	// SoakSeconds is how long the release watches this replica once it serves.
+	SoakSeconds float64 `json:"soakSeconds,omitzero"`
+	// Requests counts those that the replica has had since it began to serve. It is set only for a soak or a failure by errors, and
+	// only if the node counts them.
+	Requests *RequestCounts `json:"requests,omitempty"`
+	// Applied is when the nodes of this node's wave had all applied a push. Only a [PushWorkflow] waits for that in its last wave.
+	Applied time.Time `json:"applied,omitzero"`
+}
+
+// RequestCounts counts a replica's requests, and those that have failed with a status of 500 or more.
+type RequestCounts struct {
+	Total  int64 `json:"total"`  // all requests, including the failed ones
+	Errors int64 `json:"errors"` // the failed requests
+}
+
+// String describes the counts for display.
+func (c RequestCounts) String() string {
+	if c.Total == 0 {
+		return "no request was seen"
+	}
+	return fmt.Sprintf("%d of %d requests failed", c.Errors, c.Total)
 }
 
 // String describes the step for display.
@@ -218,8 +263,10 @@ type Release struct {
 	Finished time.Time     `json:"finished,omitzero"`
 	// CancelledBy names the operator who cancelled the release. It is empty if nobody did.
 	CancelledBy string `json:"cancelledBy,omitempty"`
-	// OverruledBy names the operator whose later rollback stops the release, once its running job has ended.
+	// OverruledBy names the operator whose later rollback or newer version stops the release, once its running job has ended.
 	OverruledBy string `json:"overruledBy,omitempty"`
+	// Successor is the ID of the newer version's release that has ended this one. State is then failed, although the version has not.
+	Successor int64 `json:"successor,omitempty"`
 	// Version counts the module's releases from 1, whereas ID counts those of the mesh. A push has none.
 	Version int64 `json:"version,omitempty"`
 	// Position is a queued release's place among those that wait for the same module. The first is 1.
@@ -241,11 +288,14 @@ type PushPart struct {
 	Version int64  `json:"version"` // see [Release.Version]
 	State   string `json:"state"`   // see [Release.State]
 	Message string `json:"message,omitempty"`
+
+	URLs      []string `json:"urls,omitempty"`      // see [Release.URLs]
+	Successor int64    `json:"successor,omitempty"` // see [Release.Successor]
 }
 
 // Release returns a release with only the summary's fields.
 func (p PushPart) Release() Release {
-	return Release{ID: p.ID, Module: p.Module, Version: p.Version, State: p.State, Message: p.Message}
+	return Release{ID: p.ID, Module: p.Module, Version: p.Version, State: p.State, Message: p.Message, URLs: p.URLs, Successor: p.Successor}
 }
 
 // Name returns the release's name for display, such as "shop v7". Without a version, it uses the ID.
@@ -258,6 +308,9 @@ func (r Release) Name() string {
 
 // DescribeState returns the release's state for display, with its place in the queue.
 func (r Release) DescribeState() string {
+	if r.Successor != 0 {
+		return "overruled"
+	}
 	if r.State != ReleaseQueued || r.Position == 0 {
 		return r.State
 	}

@@ -93,6 +93,23 @@ func recordRepositoryChange(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, n
 	return inventory.RecordHandover(ctx, tx, compose.Handover{Module: module, Previous: module, Repository: mesh.DataRepository(module), Data: data})
 }
 
+// RehearseRenames holds a predicted first build back, as recording the real one would if its commit removes modules that have data.
+func RehearseRenames(ctx context.Context, tx pgx.Tx, next schema.Manifest, removed []string) error {
+	if len(removed) == 0 {
+		return nil
+	}
+	mesh, err := inventory.Mesh(ctx, tx)
+	if err != nil {
+		return err
+	}
+	for _, previous := range removed {
+		if err := recordRename(ctx, tx, mesh, previous, next); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func recordRename(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, previous string, next schema.Manifest) error {
 	old, built := mesh.Manifests[previous]
 	if !built || mesh.Environments[previous].Preview { // a preview's data is disposable

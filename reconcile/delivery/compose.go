@@ -222,17 +222,6 @@ func LastPushed(ctx context.Context, q inventory.Queryer, node string) (*schema.
 	return &declaration, nil
 }
 
-// hasPendingComposition reports whether queued work may still change the nodes' declarations. Three kinds of
-// work can: recomputing a declaration, choosing nodes for a module, and copying a build to the active
-// registry. Work that has failed once counts too, because after a deadlock or lost connection the retry succeeds.
-func hasPendingComposition(ctx context.Context, q inventory.Queryer, nodes []string) (bool, error) {
-	keys, err := work.Pending(ctx, q, work.Filter{
-		Kinds: map[string][]string{extension.ComposeKind: nodes, extension.FollowKind: nil, extension.PlaceKind: nil},
-		Ready: true, Retries: 1, Limit: 1,
-	})
-	return len(keys) > 0, err
-}
-
 // Composed returns a node's most recently composed declaration and its blocked modules.
 func Composed(ctx context.Context, q inventory.Queryer, node string) (schema.Declaration, []api.Blocked, error) {
 	c, err := readComposedDeclaration(ctx, q, node, false)

@@ -49,7 +49,7 @@ func SectionsOf(ctx context.Context, c *extension.Context, module string) (map[s
 }
 
 // ComposeDraft composes a node's declaration from its assignments, except that the modules in versions have the
-// given version. It assigns missing dependencies and generates missing secrets.
+// given version, and providers the address at which they run. It assigns missing dependencies and generates missing secrets.
 func (d *Delivery) ComposeDraft(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, node string, sections extension.Section, versions map[string]splice.Version,
 ) (Draft, error) {
@@ -77,6 +77,9 @@ func (d *Delivery) ComposeDraft(
 			assignments[i].Pinned, assignments[i].Settings, assignments[i].Bindings = &manifest, version.Settings, version.Bindings
 			assignments[i].Config = &version.Config
 		}
+	}
+	if err := pinRunningAddresses(ctx, tx, mesh, assignments); err != nil {
+		return draft, err
 	}
 	foundation, err := inventory.Foundation(ctx, tx, node)
 	if err != nil {

@@ -26,7 +26,7 @@ type NodeFilter struct {
 type ObservedNode struct {
 	api.Node
 	Report schema.Report
-	// Reconfigured lists the modules whose settings or bindings have changed since the last push.
+	// Reconfigured lists the modules that are behind although their manifest was pushed, as after a change of their config.
 	Reconfigured []string
 }
 
@@ -41,7 +41,7 @@ func Observe(ctx context.Context, q inventory.Queryer, filter NodeFilter, now ti
 	}
 	all, err := queryNodeStatuses(ctx, q, filter.Names, modules, bulkyInventory)
 	if err == nil {
-		err = addRejections(ctx, q, all)
+		err = addPendingChanges(ctx, q, all)
 	}
 	if err != nil {
 		return nil, err

@@ -23,12 +23,12 @@ import (
 
 // pushPlanner computes the plan of each node for one API request.
 type pushPlanner struct {
-	q          inventory.Queryer
-	unfinished Unfinished
-	retry      bool // plan to try rolled-back modules again
-	skipsJobs  bool
-	reviews    bool // the modules' releases will be planned too
-	compactor  splice.Compactor
+	q         inventory.Queryer
+	scope     pushScope
+	retry     bool // plan to try rolled-back modules again
+	skipsJobs bool
+	reviews   bool // the modules' releases will be planned too
+	compactor splice.Compactor
 	// volumes and pastNodes are loaded on first use and shared by the plans of all nodes.
 	mu        sync.Mutex
 	volumes   []api.Volume
@@ -48,7 +48,9 @@ func (p *pushPlanner) planBatch(ctx context.Context, names []string, onlyBehind 
 		return nil, err
 	}
 	upToDate := func(f nodeStatus) bool { return onlyBehind && !f.isBehind() }
-	all = slices.DeleteFunc(all, func(f nodeStatus) bool { return upToDate(f) && len(f.Blocked)+len(p.unfinished.Targets[f.Name]) == 0 })
+	all = slices.DeleteFunc(all, func(f nodeStatus) bool {
+		return upToDate(f) && len(f.Blocked)+len(p.scope.unfinished.Targets[f.Name]) == 0
+	})
 	if len(all) == 0 {
 		return nil, nil
 	}
@@ -56,7 +58,7 @@ func (p *pushPlanner) planBatch(ctx context.Context, names []string, onlyBehind 
 	for i := range all {
 		names[i] = all[i].Name
 	}
-	in, err := readPushInputs(ctx, p.q, names, p.unfinished, false)
+	in, err := readPushInputs(ctx, p.q, names, p.scope, false)
 	if err != nil {
 		return nil, err
 	}
@@ -116,22 +118,19 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 	if now == nil || !exists {
 		return nil, nil
 	}
-	wanted, busy, err := withoutBusyModules(in.heldOn(f.Name), last.State, now.state())
+	c, err := in.choose(f.Name, p.retry)
 	if err != nil {
 		return nil, err
 	}
-	next, held, err := in.rejections.HoldBack(last, wanted)
-	if err != nil {
-		return nil, err
-	}
-	plan := &api.NodePlan{Node: f.Name, Hash: now.declaration.Hash, Pins: f.Pins, Suspended: last.Suspended}
+	next, held := c.next, c.rejected
+	plan := &api.NodePlan{Node: f.Name, Hash: c.hash(p.retry), Pins: f.Pins, Suspended: last.Suspended}
 	for _, blocked := range held {
 		plan.RolledBack = append(plan.RolledBack, blocked.Module)
 	}
 	if p.retry {
-		next, held = wanted, nil
+		held = nil
 	}
-	plan.Blocked = slices.Concat(describeConflicts(in.conflicts.On(f.Name)), now.blocked, busy, held)
+	plan.Blocked = slices.Concat(describeConflicts(in.conflicts.On(f.Name)), c.blocked)
 	f.Hash = next.Hash // a change that is held back needs no push
 	plan.Behind = f.isBehind()
 	if err := p.describeChanges(ctx, f, plan, last, &next.Declaration); err != nil {

@@ -29,12 +29,12 @@ func hashPlan(nodes []api.NodePlan) string {
 
 // requireExactPlans locks the nodes' declarations, and returns an error unless each node can be sent its plan.
 func (d *Delivery) requireExactPlans(ctx context.Context, tx pgx.Tx, push api.PushIn) error {
-	unfinished, err := d.readUnfinished(ctx, tx)
+	scope, err := d.readScope(ctx, tx, slices.Collect(maps.Keys(push.Plans)), push.Retry)
 	if err != nil {
 		return err
 	}
 	for nodes := range slices.Chunk(slices.Sorted(maps.Keys(push.Plans)), batchSize) {
-		in, err := readPushInputs(ctx, tx, nodes, unfinished, true)
+		in, err := readPushInputs(ctx, tx, nodes, scope, true)
 		if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -12,11 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
-	"github.com/mesh-control/mesh/reconcile/work"
 )
-
-// composeTimeout limits how long [Delivery.Await] waits for declarations to be recomputed.
-const composeTimeout = 10 * time.Second
 
 // batchSize is the number of nodes whose declarations a plan or a push decodes at a time.
 const batchSize = 50
@@ -43,15 +40,22 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in 
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
+	start := time.Now()
 	if err := d.Await(ctx, c.Context, names); err != nil {
 		return out, err
 	}
-	unfinished, err := d.readUnfinished(ctx, c.Store)
+	if out.Uncomposed, err = listUncomposed(ctx, c.Store, names, time.Since(start)); err != nil {
+		return out, err
+	}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return slices.ContainsFunc(out.Uncomposed, func(n api.UncomposedNode) bool { return n.Node == name })
+	})
+	scope, err := d.readScope(ctx, c.Store, names, in.Retry)
 	if err != nil {
 		return out, err
 	}
 	// A caller who may plan the whole mesh sees each job among its module's steps.
-	planner := &pushPlanner{q: c.Store, unfinished: unfinished, retry: in.Retry, skipsJobs: in.Modules && in.Behind, reviews: in.Modules && out.Staged}
+	planner := &pushPlanner{q: c.Store, scope: scope, retry: in.Retry, skipsJobs: in.Modules && in.Behind, reviews: in.Modules && out.Staged}
 	batches := slices.Collect(slices.Chunk(names, batchSize))
 	plans := make([][]plannedNode, len(batches))
 	// Use at most half of the database connections, so that a large plan does not stall the controller.
@@ -69,8 +73,16 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in 
 			reviewed = append(reviewed, *node.reviewed)
 		}
 	}
+	if len(out.Uncomposed) > 0 && (!in.Behind || !slices.ContainsFunc(out.Nodes, func(n api.NodePlan) bool { return n.Behind })) {
+		return out, out.UncomposedError() // an older client would report that nothing is behind
+	}
 	if err := secrets.WarnAboutOtherNodes(ctx, c.Store, out.Nodes); err != nil {
 		return out, err
+	}
+	err = c.Store.QueryRow(ctx, `SELECT array_agg(DISTINCT module ORDER BY module) FROM mesh.assignments WHERE rolled_back IS NOT NULL AND node = ANY($1)`,
+		names).Scan(&out.RolledBack)
+	if err != nil {
+		return out, fmt.Errorf("list the modules that were rolled back: %w", err)
 	}
 	out.Hash = hashPlan(out.Nodes)
 	if !planner.reviews {
@@ -78,28 +90,6 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in 
 	}
 	out.Modules, err = d.releaser.PlanModules(ctx, c, api.PushIn{Retry: in.Retry, Whole: in.Whole, NoBackup: in.NoBackup}, reviewed)
 	return out, err
-}
-
-// Await waits until the named nodes' declarations have been recomputed, so that callers see their own recent
-// changes. A nil list means all nodes. After 10 seconds, Await stops waiting and returns nil.
-func (d *Delivery) Await(ctx context.Context, c *extension.Context, names []string) error {
-	deadline := time.Now().Add(composeTimeout)
-	for {
-		var idle <-chan struct{}
-		if queue, ok := c.Work.(*work.Queue); ok {
-			idle = queue.NextIdle()
-		}
-		busy, err := hasPendingComposition(ctx, c.Store, names)
-		if err != nil || !busy || time.Now().After(deadline) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-idle:
-		case <-time.After(50 * time.Millisecond): // another controller may do the work
-		}
-	}
 }
 
 // pushPlans pushes to the nodes in in.Plans. It skips any node whose declaration has changed since its plan
@@ -123,19 +113,22 @@ func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in
 	} else {
 		out.Nodes, err = d.releaser.StartPush(ctx, c, in)
 	}
-	return out, err
+	if err != nil {
+		return out, err
+	}
+	return out, publishHeldBack(ctx, c, out.Nodes)
 }
 
 // PushAtOnce locks the nodes in name order, and sends each its whole reviewed declaration, without releases.
 func (d *Delivery) PushAtOnce(ctx context.Context, c *extension.MethodContext, plans map[string]string, retry bool) ([]api.NodePush, error) {
-	unfinished, err := d.readUnfinished(ctx, c.Tx)
+	scope, err := d.readScope(ctx, c.Tx, slices.Collect(maps.Keys(plans)), retry)
 	if err != nil {
 		return nil, err
 	}
 	var results []api.NodePush
 	var retried []string
 	for nodes := range slices.Chunk(slices.Sorted(maps.Keys(plans)), batchSize) {
-		in, err := readPushInputs(ctx, c.Tx, nodes, unfinished, true)
+		in, err := readPushInputs(ctx, c.Tx, nodes, scope, true)
 		if err != nil {
 			return nil, err
 		}
@@ -170,25 +163,25 @@ func (d *Delivery) PushAtOnce(ctx context.Context, c *extension.MethodContext, p
 
 // pushInputs holds the stored state from which plans and pushes are computed.
 type pushInputs struct {
+	pushScope
 	composed    map[string]*composedState
 	last        map[string]Pushed
 	rejections  Rejections
-	unfinished  Unfinished
 	busy        map[string]api.Blocked
 	conflicts   moduledata.Conflicts
 	leftVolumes map[string]map[string]api.Blocked // by node and module
 	silent      []string                          // the nodes that have not reported since the mesh was restored; read only if it matters
 }
 
-func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, unfinished Unfinished, lock bool) (in pushInputs, err error) {
-	in.unfinished = unfinished
+func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, scope pushScope, lock bool) (in pushInputs, err error) {
+	in.pushScope = scope
 	if in.composed, err = readComposedStates(ctx, q, nodes, lock); err != nil {
 		return in, err
 	}
 	if in.last, err = ReadPushedBriefly(ctx, q, nodes); err != nil {
 		return in, err
 	}
-	if in.busy, err = readBusyModules(ctx, q, unfinished); err != nil {
+	if in.busy, err = readBusyModules(ctx, q, scope.unfinished); err != nil {
 		return in, err
 	}
 	if in.leftVolumes, err = in.findLeftVolumes(ctx, q); err != nil {
@@ -227,11 +220,16 @@ func (in pushInputs) checkPush(node, hash string, retry bool) (checkedPush, erro
 	refuse := func(state, message string) (checkedPush, error) {
 		return checkedPush{result: api.NodePush{Node: node, State: state, Message: message}}, nil
 	}
-	current, last, conflicts := in.composed[node], in.last[node], in.conflicts.On(node)
-	switch {
-	case current == nil:
+	last, conflicts := in.last[node], in.conflicts.On(node)
+	if in.composed[node] == nil {
 		return refuse(api.PushConflict, "there is no plan for this node")
-	case current.declaration.Hash != hash:
+	}
+	c, err := in.choose(node, retry)
+	if err != nil {
+		return checkedPush{}, err
+	}
+	switch {
+	case !c.matches(hash, retry):
 		return refuse(api.PushConflict, "the node's desired state changed after the plan was shown")
 	case last.Suspended != "":
 		return refuse(api.NodeSuspended, last.Suspended+"; mesh node resume "+node)
@@ -243,24 +241,11 @@ func (in pushInputs) checkPush(node, hash string, retry bool) (checkedPush, erro
 	if doubt := in.possibleMove(last); doubt != nil {
 		return refuse(api.PushConflict, doubt.Message+"; "+doubt.Remedy)
 	}
-	p := checkedPush{result: api.NodePush{Node: node, State: api.NodePushed, Blocked: current.blocked}, last: last, next: current.state()}
-	for _, blocked := range current.blocked {
-		if p.next.Has(blocked.Module) && len(last.Assignments) > 0 { // it keeps running with its old settings
-			p.next = p.next.WithAssignment(last.State, blocked.Module)
+	p := checkedPush{result: api.NodePush{Node: node, State: api.NodePushed, Blocked: c.blocked}, last: last, next: c.next}
+	for _, blocked := range c.rejected {
+		if retry {
+			p.retry = append(p.retry, blocked.Module)
 		}
-	}
-	next, busy, err := withoutBusyModules(in.heldOn(node), last.State, p.next)
-	if err != nil {
-		return p, err
-	}
-	p.next, p.result.Blocked = next, append(p.result.Blocked, busy...)
-	allowed, held, err := in.rejections.HoldBack(last, p.next)
-	if err != nil || !retry {
-		p.next, p.result.Blocked = allowed, append(p.result.Blocked, held...)
-		return p, err
-	}
-	for _, blocked := range held {
-		p.retry = append(p.retry, blocked.Module)
 	}
 	return p, nil
 }

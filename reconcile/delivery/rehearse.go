@@ -29,7 +29,11 @@ func (d *Delivery) Rehearse(ctx context.Context, c *extension.Context, tx pgx.Tx
 		}
 	}
 	// Releases in progress will have ended by the time of the push, so they hold nothing back.
-	planner := &pushPlanner{q: tx, reviews: true}
+	scope, err := readPushScope(ctx, tx, Unfinished{}, nil, false)
+	if err != nil {
+		return err
+	}
+	planner := &pushPlanner{q: tx, scope: scope, reviews: true}
 	plan.Releases = map[string][]string{}
 	plan.Removals = map[string][]string{}
 	for batch := range slices.Chunk(nodes, batchSize) {

@@ -40,6 +40,15 @@ func (d *Delivery) readUnfinished(ctx context.Context, q inventory.Queryer) (Unf
 	return d.releaser.ReadUnfinished(ctx, q)
 }
 
+// readScope is [readPushScope] with the unfinished releases.
+func (d *Delivery) readScope(ctx context.Context, q inventory.Queryer, nodes []string, retry bool) (pushScope, error) {
+	unfinished, err := d.readUnfinished(ctx, q)
+	if err != nil {
+		return pushScope{}, err
+	}
+	return readPushScope(ctx, q, unfinished, nodes, retry)
+}
+
 // unwanted returns the modules that are as desired in a node's last push, but to which a release is about to send another version.
 func (u Unfinished) unwanted(last, next splice.State, blocked []api.Blocked) (modules []string) {
 	for module, target := range u.Targets[next.Node] {
@@ -59,18 +68,19 @@ type Reviewed struct {
 	Next    splice.Compact // the reviewed declaration, without the changes that are held back
 	Changed []string       // the modules to add, update or remove
 	Retry   []string       // the modules whose version has failed before
+	Missed  []string       // the modules that would have changed, if the node has a conflict
 }
 
 // ReadReviewed checks that the nodes' composed declarations still have the hashes in plans. The result is sorted by node.
 func (d *Delivery) ReadReviewed(ctx context.Context, q inventory.Queryer, plans map[string]string, retry bool) ([]Reviewed, error) {
-	unfinished, err := d.readUnfinished(ctx, q)
+	scope, err := d.readScope(ctx, q, slices.Collect(maps.Keys(plans)), retry)
 	if err != nil {
 		return nil, err
 	}
 	var all []Reviewed
 	var compactor splice.Compactor
 	for nodes := range slices.Chunk(slices.Sorted(maps.Keys(plans)), batchSize) {
-		in, err := readPushInputs(ctx, q, nodes, unfinished, false)
+		in, err := readPushInputs(ctx, q, nodes, scope, false)
 		if err != nil {
 			return nil, err
 		}
@@ -91,6 +101,9 @@ func (in pushInputs) review(node, hash string, retry bool, compactor *splice.Com
 	p, err := in.checkPush(node, hash, retry)
 	if err != nil {
 		return Reviewed{}, err
+	}
+	if desired := in.composed[node]; desired != nil && p.result.State == api.PushConflict {
+		return Reviewed{Result: p.result, Missed: splice.ChangedModules(in.last[node].State, desired.state())}, nil
 	}
 	return Reviewed{
 		Result:  p.result,

@@ -51,7 +51,7 @@ func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext,
 		if err != nil {
 			return err
 		}
-		inputs, err := readPushInputs(ctx, c.Tx, []string{in.Node}, Unfinished{Scaled: unfinished.Scaled}, false)
+		inputs, err := readPushInputs(ctx, c.Tx, []string{in.Node}, pushScope{unfinished: Unfinished{Scaled: unfinished.Scaled}}, false)
 		if err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/protocol/errorrate"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -94,6 +95,9 @@ func (f nodeStatus) describeUnpushedChanges() string {
 		default:
 			parts = append(parts, change.String())
 		}
+	}
+	for _, module := range f.Reconfigured {
+		parts = append(parts, "the configuration of "+module+" changed")
 	}
 	if len(parts) == 0 {
 		return "its configuration changed since the last push"
@@ -210,6 +214,7 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 		}
 	}
 	slices.Sort(names)
+	errorRates := errorrate.ReportOf(f.report)
 	out := slices.Grow([]api.NodeModule(nil), len(names))
 	for _, name := range names {
 		module := api.NodeModule{
@@ -225,14 +230,17 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 		if pin, ok := f.Pins[name]; ok {
 			module.Pin = &pin
 		}
+		if outage := errorRates[name].Outage; outage.MostFail() && module.Cause == "" {
+			module.Cause = fmt.Sprintf("%d of %d requests have failed, for more than a minute", outage.Errors, outage.Requests)
+		}
 		switch {
-		case f.isModuleFailing(name):
+		case f.isModuleFailing(name), errorRates[name].Outage.MostFail():
 			module.State = api.NodeModuleFailing
 		case len(module.Blocked) > 0:
 			module.State = api.NodeModuleBlocked
 		case module.Running == "":
 			module.State = api.NodeModulePending
-		case module.Running != module.Declared || module.Outcome != "":
+		case module.Running != module.Declared || module.Outcome != "" || slices.Contains(f.Reconfigured, name):
 			module.State = api.NodeModuleBehind
 		default:
 			module.State = api.NodeModuleRunning

@@ -59,7 +59,7 @@ type statusRow struct {
 	Running      map[string]string // modules in the last applied declaration
 	Changed      []string          // IDs of the resources that differ between the last applied and last pushed generations
 	Unchanged    []string          // see [Unchanged]; set only if Changed may include changes that the node has applied
-	Reconfigured []string          // modules whose settings or bindings have changed since the last push
+	Reconfigured []string          // see [ObservedNode.Reconfigured]; it may have too many until [addPendingChanges]
 
 	SuspendedBy     string // empty if not suspended
 	SuspendedAt     *time.Time
@@ -108,16 +108,11 @@ SELECT n.name, n.address, n.public_address, n.remote, n.labels, n.capabilities, 
     FULL JOIN jsonb_array_elements(ran.body->'resources') running ON sent->>'id' = running->>'id'
     WHERE sent IS DISTINCT FROM running AND (sent ? 'id' OR running ? 'id')) END AS changed,
   CASE WHEN r.applied <> r.seen THEN `+unchangedSQL+` END AS unchanged,
-  CASE WHEN s.hash <> s.pushed_hash AND s.assignments <> t.assignments
-    AND jsonb_typeof(s.assignments) = 'array' AND jsonb_typeof(t.assignments) = 'array' THEN ARRAY(
-    SELECT module FROM jsonb_to_recordset(s.assignments) AS next (module text, settings jsonb, bindings jsonb)
-    JOIN jsonb_to_recordset(t.assignments) AS last (module text, settings jsonb, bindings jsonb) USING (module)
-    WHERE coalesce(next.settings, '{}') <> coalesce(last.settings, '{}') OR coalesce(next.bindings, '{}') <> coalesce(last.bindings, '{}'))
-  END AS reconfigured,
+  `+mayBeReconfiguredSQL+` AS reconfigured,
   coalesce(x.suspended_by, '') AS suspended_by, x.suspended_at, coalesce(x.reason, '') AS suspended_reason,
   coalesce(c.cordoned_by, '') AS cordoned_by, c.cordoned_at, coalesce(c.reason, '') AS cordoned_reason
 FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
-LEFT JOIN LATERAL (SELECT d.epoch, d.hash, d.body, d.assignments, d.body->'modules' AS modules FROM mesh.declarations d
+LEFT JOIN LATERAL (SELECT d.epoch, d.hash, d.body, d.body->'modules' AS modules FROM mesh.declarations d
   WHERE d.node = n.name ORDER BY d.epoch DESC, d.generation DESC LIMIT 1) t ON true
 LEFT JOIN mesh.declarations ran ON ran.node = n.name AND ran.epoch = r.epoch AND ran.generation = r.applied AND r.applied_hash IN ('', ran.hash)
 LEFT JOIN mesh.suspended_nodes x ON x.node = n.name LEFT JOIN mesh.cordoned_nodes c ON c.node = n.name
@@ -181,13 +176,16 @@ func (d *Delivery) Behind(ctx context.Context, q inventory.Queryer) ([]api.Behin
 	if err != nil {
 		return nil, err
 	}
+	if err := addPendingChanges(ctx, q, all); err != nil {
+		return nil, err
+	}
 	out := []api.BehindNode{}
 	for _, f := range all {
 		if reasons := f.behindReasons(); len(reasons) > 0 {
 			if f.suspended != "" {
 				reasons = append(reasons, api.Reason{Code: Suspended, Message: f.suspended})
 			}
-			out = append(out, api.BehindNode{Node: f.Name, Reasons: reasons})
+			out = append(out, api.BehindNode{Node: f.Name, Reasons: reasons, Modules: f.behindModules()})
 		}
 	}
 	return out, nil

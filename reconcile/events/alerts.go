@@ -42,6 +42,8 @@ func classify(event api.Event) alert {
 		if data["cancelledBy"] == "" {
 			return alert{alertStart, "release", ""}
 		}
+	case "release.held":
+		return alert{alertRepeat, "release", data["reason"]}
 	case "release.succeeded":
 		if data["kind"] == api.ReleaseDeploy || data["kind"] == api.ReleaseRollback {
 			return alert{alertAlways, "release", ""}

@@ -175,11 +175,13 @@ func TestForgesGetTheStatusesOfTheirRepository(t *testing.T) {
 		mustCall(m, api.WebhookAdd, api.WebhookAddIn{URL: url + "/acme/shop", Format: forge.format, Token: "t"})
 		request := forge.path + "/statuses/" + commit + " " + forge.credentials
 		want = append(want, request+` {"context":"mesh/shop/build","description":"The build failed; see log","state":"`+forge.failure+`"}`,
-			request+` {"context":"mesh/shop/deploy","description":"Deployed as v3","state":"success"}`)
+			request+` {"context":"mesh/shop/deploy","description":"Deployed as v3","state":"success"}`,
+			request+` {"context":"mesh/shop/deploy","description":"Rolled back by v4; see mesh history shop","state":"`+forge.failure+`"}`)
 	}
 	source := " module/shop repository=git@127.0.0.1:Acme/shop.git commit="
 	m.deliver("build.failed"+source+lost, "build.failed"+source+commit+" next=log message=private", "release.succeeded"+source+commit+" kind=deploy version=3",
 		"release.failed"+source+commit+" kind=deploy sameBuild=true", "release.failed"+source+commit+" kind=deploy cancelledBy=anna",
+		"release.succeeded"+source+lost+" kind=rollback version=4 undoneCommit="+commit,
 		"release.failed"+source+commit+" kind=scale", "build.failed"+source+"../../x", "build.failed module/blog repository="+url+"/acme/blog commit="+commit)
 	expect(want...)
 }

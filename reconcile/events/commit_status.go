@@ -27,9 +27,9 @@ type commitStatus struct {
 // commitStatusOf returns the status that an event gives a commit, if any.
 func commitStatusOf(event api.Event) (commitStatus, bool) {
 	var data struct {
-		Repository, Commit, Kind, Next, CancelledBy string
-		SameBuild                                   bool
-		Version                                     int64
+		Repository, Commit, Kind, Next, CancelledBy, UndoneCommit string
+		SameBuild                                                 bool
+		Version                                                   int64
 	}
 	if json.Unmarshal(event.Data, &data) != nil || !commitHash.MatchString(data.Commit) {
 		return commitStatus{}, false
@@ -44,6 +44,10 @@ func commitStatusOf(event api.Event) (commitStatus, bool) {
 	case "build.published", "build.recovered":
 		return status("build", "Built", false), true
 	case "release.succeeded":
+		if data.Kind == api.ReleaseRollback && commitHash.MatchString(data.UndoneCommit) {
+			data.Commit = data.UndoneCommit
+			return status("deploy", fmt.Sprintf("Rolled back by v%d; see mesh history %s", data.Version, module), true), true
+		}
 		return status("deploy", fmt.Sprintf("Deployed as v%d", data.Version), false), data.Kind == api.ReleaseDeploy
 	case "release.failed", "release.rolled-back":
 		blamesCommit := data.Kind == api.ReleaseDeploy && data.CancelledBy == "" && !data.SameBuild

@@ -23,6 +23,9 @@ func newMessage(event api.Event) message {
 	if classify(event).action == alertEnd {
 		m.icon = iconGood
 	}
+	if data["result"] == "warning" || data["result"] == "overruled" {
+		m.icon = iconWarning
+	}
 	commit := strings.TrimSpace(data["commit"] + " " + m.commitSubject)
 	if data["author"] != "" {
 		commit += " (" + data["author"] + ")"

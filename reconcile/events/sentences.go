@@ -86,10 +86,14 @@ var sentences = map[string]string{
 	"release.started":     "A {kind} of {@}[ {version}][ by {by}] started",
 	"release.succeeded":   "A {kind} of {@}[ {version}][ by {by}] succeeded",
 
-	"release.failed kind=push":      "A push[ by {by}] failed (release {@})",
-	"release.rolled-back kind=push": "A push[ by {by}] failed and was rolled back (release {@})",
-	"release.started kind=push":     "A push[ by {by}] started (release {@})",
-	"release.succeeded kind=push":   "A push[ by {by}] succeeded (release {@})",
+	"release.held":                     "A push[ by {by}] held {@} back",
+	"release.failed result=overruled":  "A {kind} of {@}[ {version}][ by {by}] was overruled by a newer version",
+	"release.succeeded result=warning": "A {kind} of {@}[ {version}][ by {by}] ended with a warning",
+	"release.succeeded result=removed": "Module {@} was removed from its nodes[ by {by}]",
+	"release.failed kind=push":         "A push[ by {by}] failed (release {@})",
+	"release.rolled-back kind=push":    "A push[ by {by}] failed and was rolled back (release {@})",
+	"release.started kind=push":        "A push[ by {by}] started (release {@})",
+	"release.succeeded kind=push":      "A push[ by {by}] succeeded (release {@})",
 
 	"replica.moved":         "A replica of {@} was reassigned[ from {from}][ to {to}]",
 	"reservation.booked":    "Reservation {@}[ for {module}] was booked[ on {nodes}]",

@@ -94,16 +94,17 @@ func eventTitle(eventType string) string {
 }
 
 const (
-	iconBad  = "🔴"
-	iconGood = "🟢"
+	iconBad     = "🔴"
+	iconWarning = "🟡"
+	iconGood    = "🟢"
 )
 
 func eventIcon(eventType string) string {
 	switch eventType[strings.LastIndexByte(eventType, '.')+1:] {
-	case "failed", "failing", "rolled-back", "silent", "cloned", "full":
+	case "failed", "failing", "rolled-back", "silent", "cloned", "full", "held":
 		return iconBad
 	case "drifted", "repaired", "skipped", "expired", "paused", "pending", "suspended", "low":
-		return "🟡"
+		return iconWarning
 	case "succeeded", "recovered", "heard", "settled", "done", "issued", "approved":
 		return iconGood
 	}

@@ -1,10 +1,8 @@
-// Package rollout is the extension that pushes to many nodes in waves, without a client having to stay
+// Package rollout is the extension that names a push in waves, so that an operator can list, pause, resume and cancel it without staying
 // connected.
 //
-// A wave starts once every node of the earlier waves has applied its declaration and stayed healthy for the
-// soak time. If a node fails, or its desired state no longer matches the reviewed plan, the rollout pauses
-// and records why. It undoes no wave: each push rolls back the modules that fail in it. Rollouts use the
-// same API methods as an operator.
+// The push does the work, including the soak after each wave. A rollout is paused when its push fails, and resuming it starts another
+// push for the remaining nodes. It undoes no wave: each push rolls back the modules that fail in it.
 package rollout
 
 import (
@@ -23,7 +21,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/schema"
 )
 
 //go:embed migrations/*.sql
@@ -63,11 +60,10 @@ func Extension() extension.Extension {
 			}
 		},
 		Reconcilers: []extension.Reconciler{{
-			Name: workKind, ShardBy: extension.ShardNone, Run: reconcileRollouts, Periodic: []extension.Periodic{{Key: periodicKey, Every: 30 * time.Second}},
+			Name: workKind, ShardBy: extension.ShardNone, Run: followPushes, Periodic: []extension.Periodic{{Key: periodicKey, Every: 30 * time.Second}},
 		}},
-		StatusHandlers: []extension.StatusHandler{enqueueRolloutCheckOnReport},
-		CommandKinds:   []command.Kind{command.Upgrade},
-		Catalog:        extension.Catalog{Actions: []string{api.RolloutList.Action, api.RolloutStart.Action}},
+		CommandKinds: []command.Kind{command.Upgrade},
+		Catalog:      extension.Catalog{Actions: []string{api.RolloutList.Action, api.RolloutStart.Action}},
 		SelfCheck: func(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 			err = c.Transact(ctx, func(tx pgx.Tx) error {
 				paused, err := queryRollouts(ctx, tx, `WHERE state = 'paused' ORDER BY created`)
@@ -82,17 +78,6 @@ func Extension() extension.Extension {
 			return findings, err
 		},
 	}
-}
-
-// enqueueRolloutCheckOnReport schedules a check of the rollout's progress when a report arrives from a node
-// in the current wave.
-func enqueueRolloutCheckOnReport(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
-	var inCurrentWave bool
-	err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.rollout_nodes WHERE node = $1 AND state = 'pushed')`, report.Node).Scan(&inCurrentWave)
-	if err != nil || !inCurrentWave {
-		return err
-	}
-	return c.Work.Enqueue(ctx, tx, workKind, periodicKey, time.Time{})
 }
 
 func rolloutEventSubject(id string) extension.Resource {
@@ -146,6 +131,9 @@ SELECT $1, n.node, (n.place - 1) / $4 + 1, n.hash, $5 FROM unnest($2::text[], $3
 	}); err != nil {
 		return api.Rollout{}, err
 	}
+	if err := continueRollout(ctx, c.Context, c.Tx, id, false); err != nil {
+		return api.Rollout{}, err
+	}
 	if err := c.Work.Enqueue(ctx, c.Tx, workKind, periodicKey, time.Time{}); err != nil {
 		return api.Rollout{}, err
 	}
@@ -153,15 +141,12 @@ SELECT $1, n.node, (n.place - 1) / $4 + 1, n.hash, $5 FROM unnest($2::text[], $3
 }
 
 func resumeRollout(ctx context.Context, c *extension.MethodContext, in api.RolloutResumeIn) (api.Rollout, error) {
-	// Push again to the nodes that were sent a declaration but have not applied it.
-	_, err := c.Tx.Exec(ctx, `
-WITH retried AS (UPDATE mesh.rollouts SET retry = true WHERE id = $1)
-UPDATE mesh.rollout_nodes SET state = 'waiting', since = mesh.mesh_now() WHERE rollout = $1 AND state = 'pushed'`, in.ID)
+	_, err := c.Tx.Exec(ctx, `UPDATE mesh.rollouts SET retry = true, resumed_by = $2 WHERE id = $1`, in.ID, c.Caller.Name)
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("resume rollout %s: %w", in.ID, err)
 	}
 	for node, hash := range in.Plans {
-		changed, err := c.Tx.Exec(ctx, `UPDATE mesh.rollout_nodes SET hash = $3 WHERE rollout = $1 AND node = $2 AND state = 'waiting'`, in.ID, node, hash)
+		changed, err := c.Tx.Exec(ctx, `UPDATE mesh.rollout_nodes SET hash = $3 WHERE rollout = $1 AND node = $2 AND state <> 'applied'`, in.ID, node, hash)
 		if err != nil {
 			return api.Rollout{}, fmt.Errorf("resume rollout %s: %w", in.ID, err)
 		}
@@ -185,6 +170,9 @@ func transitionRollout(ctx context.Context, c *extension.MethodContext, id strin
 	message := ""
 	if newState != api.RolloutRunning {
 		message = "by " + c.Caller.Name
+		if err := pausePush(ctx, c.Context, c.Tx, id); err != nil {
+			return current, err
+		}
 	}
 	if err := setRolloutState(ctx, c.Context, c.Tx, id, newState, message); err != nil {
 		return current, err

@@ -37,7 +37,9 @@ type managedList[E any] struct {
 	references func(*E) []*string        // the fields that name encrypted values
 	inherit    func(entry, previous E) E // fills in the fields that the file leaves as they are
 	// obstacle returns why an entry cannot be written yet, with the remedy, or "".
-	obstacle  func(v *view, entry E, previous *E) string
+	obstacle func(v *view, entry E, previous *E) string
+	// held is like obstacle, for an entry that the mesh has changed since it was applied, and that the file has not.
+	held      func(context.Context, *view, E) (string, error)
 	protected func(*view, E) bool // reports whether an entry must not be pruned
 }
 

@@ -21,10 +21,11 @@ type managedChanges struct {
 // listDiff compares one managed list with the mesh.
 type listDiff[E any] struct {
 	managedList[E]
-	view    *view
-	files   sopsfile.Set
-	changes *changeSet
-	stated  map[string]appliedEntry // the entries that will match the file
+	view     *view
+	files    sopsfile.Set
+	changes  *changeSet
+	stated   map[string]appliedEntry // the entries that will match the file
+	retained map[string]bool         // the entries whose record stays even if they do not exist; see [managedList.held]
 }
 
 // diff records the operations that make the list match the document. An absent list changes nothing.
@@ -37,7 +38,7 @@ func (l managedList[E]) diff(ctx context.Context, v *view, wanted *document, cha
 	if err != nil {
 		return err
 	}
-	d := listDiff[E]{managedList: l, view: v, files: wanted.files, changes: changes, stated: map[string]appliedEntry{}}
+	d := listDiff[E]{managedList: l, view: v, files: wanted.files, changes: changes, stated: map[string]appliedEntry{}, retained: map[string]bool{}}
 	for _, entry := range entries {
 		if err := d.addStated(ctx, entry, unlisted); err != nil {
 			return err
@@ -82,6 +83,12 @@ func (d listDiff[E]) addStated(ctx context.Context, entry E, current map[string]
 	if err != nil {
 		return err
 	}
+	if obstacle == "" && change.Reverts && d.held != nil && d.isAsApplied(entry, next, last) {
+		if obstacle, err = d.held(ctx, d.view, entry); err != nil {
+			return err
+		}
+		d.retained[change.Name] = obstacle != ""
+	}
 	if obstacle != "" {
 		change.Detail = obstacle
 		d.changes.managed.waiting = append(d.changes.managed.waiting, change)
@@ -103,6 +110,14 @@ func (d listDiff[E]) addStated(ctx context.Context, entry E, current map[string]
 		return nameError(d.kind, change.Name, d.put(ctx, w, entry, previous))
 	})
 	return nil
+}
+
+// isAsApplied reports whether the file states an entry as it did when it was last applied.
+func (d listDiff[E]) isAsApplied(entry E, next, last appliedEntry) bool {
+	if len(without(next.References, []string{""})) > 0 {
+		return next.Ciphertexts == last.Ciphertexts
+	}
+	return d.version(storedEntry[E]{Entry: entry}) == last.Version
 }
 
 func (d listDiff[E]) findObstacle(ctx context.Context, entry E, previous *E) (string, error) {
@@ -154,7 +169,7 @@ func (d listDiff[E]) record(ctx context.Context, w *writer) error {
 	}
 	records := map[string]appliedEntry{}
 	for name, record := range w.applied.Entries[d.kind] {
-		if _, exists := current[name]; exists {
+		if _, exists := current[name]; exists || d.retained[name] {
 			records[name] = record
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
@@ -26,6 +27,19 @@ var variables = managedList[variable]{
 			return waitsForBuild
 		}
 		return ""
+	},
+	held: func(ctx context.Context, v *view, e variable) (string, error) {
+		if e.Config.Previews {
+			return "", nil
+		}
+		held, err := releases.RollbackHoldsVariable(ctx, v.Tx, e.Config.Module, e.Name)
+		if err != nil {
+			return "", err
+		}
+		if !held {
+			return "", nil
+		}
+		return "a rollback has undone this value; it returns with the module's next build, or with mesh config set", nil
 	},
 	put: func(_ context.Context, w *writer, e variable, _ *variable) error {
 		if e.Value != nil {

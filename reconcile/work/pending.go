@@ -46,3 +46,23 @@ SELECT key FROM (
 	}
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
+
+// LastErrors returns those of a reconciler's keys that are due or await a retry, each with its last error, which may be empty.
+func LastErrors(ctx context.Context, q Queryer, kind string, keys []string) (map[string]string, error) {
+	rows, err := q.Query(ctx, `
+SELECT key, CASE WHEN attempts > 0 THEN coalesce(last_error, '') ELSE '' END FROM mesh.work
+WHERE kind = $1 AND key = ANY($2) AND (attempts > 0 OR due <= mesh.mesh_now())`, kind, keys)
+	if err != nil {
+		return nil, fmt.Errorf("list the unfinished work of kind %s: %w", kind, err)
+	}
+	causes := map[string]string{}
+	var key, cause string
+	_, err = pgx.ForEachRow(rows, []any{&key, &cause}, func() error {
+		causes[key] = cause
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the unfinished work of kind %s: %w", kind, err)
+	}
+	return causes, nil
+}

@@ -167,7 +167,7 @@ func (m *mesh) extensions() []extension.Extension {
 	m.check(err)
 	secretStore := secrets.New(secrets.Config{Mesh: "lab", Key: make([]byte, 32)})
 	deliveryExt := delivery.New(delivery.Config{Secrets: secretStore, Key: ed25519.NewKeyFromSeed(make([]byte, 32)), Epoch: m.epoch})
-	releasesExt := releases.Extension(deliveryExt, Points{&m.config})
+	releasesExt := releases.Extension(deliveryExt, Points{&m.config}, 0)
 	advanceRelease := releasesExt.Reconcilers[0].Run
 	releasesExt.Reconcilers[0].Run = func(ctx context.Context, run *extension.Run, key string) (string, error) {
 		m.compose() // the release would wait for a worker to do so

@@ -107,8 +107,10 @@ func releaseStage(m api.ModuleSummary) stage {
 		s.Tone, s.Title = toneBad, "Deploy failed"
 	case !m.Built || len(m.Replicas.Nodes) == 0:
 		s.Tone, s.Title, s.URL = toneIdle, "Not deployed", ""
-	case !m.Current && release.Kind == api.ReleaseRollback:
+	case m.RolledBack && !m.Behind:
 		s.Tone, s.Title = toneWarning, "Rolled back"
+	case !m.Current && m.Health == api.HealthLive:
+		s.Tone, s.Title = toneWarning, "Pinned"
 	case !m.Current:
 		s.Tone, s.Title, s.URL = toneWarning, "Not deployed", ""
 	default:
@@ -173,7 +175,7 @@ func nextAction(m api.ModuleSummary) string {
 		return ""
 	case !m.Built:
 		return "build"
-	case !m.Replicas.Stopped && !failsAt(m, api.StageRelease) && (!m.Current || len(m.Replicas.Nodes) == 0):
+	case !m.Replicas.Stopped && !failsAt(m, api.StageRelease) && (m.Behind || m.Health == api.HealthBehind || len(m.Replicas.Nodes) == 0):
 		return "deploy"
 	}
 	return ""

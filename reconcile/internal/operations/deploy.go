@@ -169,7 +169,7 @@ func (d *deploy) releaseRequest(ctx context.Context, r *runner) (api.ReleaseIn, 
 	in := api.ReleaseIn{
 		Module: r.Module, Manifest: d.Manifest, KeepBuild: d.Request.Build == api.DeployedBuild && d.Rebuilds == "",
 		Batch: d.Request.Batch, Retry: d.Request.Retry, Reason: d.Request.Reason,
-		NoBackup: d.Request.NoBackup, BackupSeconds: d.Request.BackupSeconds,
+		NoBackup: d.Request.NoBackup, BackupSeconds: d.Request.BackupSeconds, SoakSeconds: d.Request.SoakSeconds,
 	}
 	assignments, err := inventory.AssignmentsTo(ctx, r.Store, r.Module)
 	if err != nil {

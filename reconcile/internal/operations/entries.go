@@ -60,7 +60,29 @@ func decideDeploy(ctx context.Context, q extension.Queryer, op *operation) (queu
 	if err := addBuildTimes(ctx, q, op.Module, entries); err != nil {
 		return queue.Decision{}, err
 	}
+	if d, isDeploy := op.task.(*deploy); isDeploy && own.Phase == queue.Ready {
+		if err := d.markOutdated(ctx, q, entries); err != nil {
+			return queue.Decision{}, err
+		}
+	}
 	return queue.Decide(entries[0], entries[1:]), nil
+}
+
+// markOutdated sets [queue.Entry.Outdated], so that a fix does not wait for the version that it fixes. A deploy that keeps the build
+// needs to know which one that is.
+func (d *deploy) markOutdated(ctx context.Context, q extension.Queryer, entries []queue.Entry) (err error) {
+	if d.Request.Build == api.DeployedBuild {
+		return nil
+	}
+	for i, entry := range entries {
+		if entry.Kind != queue.Release || entry.Phase != queue.Running {
+			continue
+		}
+		if entries[i].Outdated, err = releases.IsOutdated(ctx, q, entry.Number.Release, d.Manifest); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // deployEntries returns the other deploys and the releases that can affect a deploy.

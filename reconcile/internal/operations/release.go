@@ -51,6 +51,8 @@ func (r *runner) awaitRelease(ctx context.Context) error {
 		return errWaiting
 	case release.State == api.ReleaseSucceeded:
 		return nil
+	case release.Successor != 0:
+		return overruledError(r.operation, "a newer version", release.OverruledBy)
 	case release.OverruledBy != "" && release.CancelledBy != "":
 		return overruledError(r.operation, "the rollback", release.OverruledBy)
 	}

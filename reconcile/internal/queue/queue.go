@@ -70,6 +70,8 @@ type Entry struct {
 	Built    time.Time // when Manifest was recorded
 	// Tentative is set for a Deploy that has stored a change, such as of the config, and undoes that if it fails.
 	Tentative bool
+	// Outdated is set for a running Release whose version a Deploy is about to replace. The Deploy's own release then ends it.
+	Outdated bool
 }
 
 // Action is what a change must do now.
@@ -136,7 +138,7 @@ func (e Entry) overrules(change Entry) bool {
 func (e Entry) blocks(change Entry) bool {
 	earlier := e.Number.Compare(change.Number) < 0
 	switch {
-	case e.Phase == Succeeded, e.Phase == Failed:
+	case e.Phase == Succeeded, e.Phase == Failed, e.Outdated && change.Kind == Deploy:
 		return false
 	case e.Kind == Deploy:
 		return change.Kind == Deploy && !change.Tentative && (e.Tentative || (earlier && e.Phase == Ready))

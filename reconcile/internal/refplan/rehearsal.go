@@ -81,6 +81,11 @@ func (r *rehearsal) buildSources(ctx context.Context, statuses []api.ModuleStatu
 		if !exact {
 			r.out.Estimated = append(r.out.Estimated, name)
 		}
+		if previous.Module == "" {
+			if err := builds.RehearseRenames(ctx, r.c.Tx, manifest, r.ref.Removed); err != nil {
+				return err
+			}
+		}
 		if err := r.record(ctx, manifest); err != nil {
 			return err
 		}

@@ -40,11 +40,11 @@ func (p *planner) formBatches() error {
 	return nil
 }
 
-// limitBatch takes the first step out of a batch that has not started, and returns only that step, unless a replica outside
-// the batch is serving. For an update it must have the new version: the first replica may have been deferred, or failed since.
-func (r *runner) limitBatch(ctx context.Context, steps []step) ([]step, error) {
+// narrowBatch takes the first step out of a batch that has not started, and returns only that step, unless a replica outside
+// the batch is serving. It is for the changes that no failing replica stops: a rollback, a scale, and the undoing of a deploy.
+func (r *runner) narrowBatch(ctx context.Context, steps []step) ([]step, error) {
 	mayStopServing := func(s step) bool { return s.State == api.StepPending && !s.Unconfirmed }
-	if len(steps) == 1 || steps[0].Batch == 0 || !slices.ContainsFunc(steps, mayStopServing) {
+	if len(steps) <= 1 || steps[0].Batch == 0 || !slices.ContainsFunc(steps, mayStopServing) {
 		return steps, nil
 	}
 	for _, s := range r.Plan {

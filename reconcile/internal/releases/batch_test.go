@@ -59,12 +59,14 @@ func TestBatchesFollowAHealthyReplicaAndAreRolledBack(t *testing.T) {
 	l.finish(id, api.ReleaseRolledBack)
 	l.wantVersions("shop", "n1=2 n2=2 n3=2 n4=2")
 
+	// No failing replica stops a rollback, but a batch waits until one outside it serves.
+	l.finish(deploy("6", "100%"), api.ReleaseSucceeded)
 	l.crashed = "n1"
-	id = deploy("6", "100%")
-	l.wantRunning(id, 2, "n2")
-	l.wantRunning(id, 3, "n3 n4")
+	id = l.start(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback, Batch: "100%"})
+	l.wantRunning(id, 1, "n2")
+	l.wantRunning(id, 2, "n3 n4")
 	l.finish(id, api.ReleaseSucceeded)
-	l.wantVersions("shop", "n1=6 n2=6 n3=6 n4=6")
+	l.wantVersions("shop", "n1=2 n2=2 n3=2 n4=2")
 }
 
 func TestBatchNeverHoldsAllRunningReplicas(t *testing.T) {

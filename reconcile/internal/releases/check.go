@@ -59,7 +59,11 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 	if err != nil {
 		return nil, err
 	}
-	blocked = append(blocked, p.checkMembers()...)
+	cutOff, err := p.checkNotCutOff(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	blocked = slices.Concat(blocked, p.checkMembers(), cutOff)
 	for _, node := range sortedKeys(p.Targets) {
 		for _, c := range p.conflicts.On(node) {
 			blocked = append(blocked, api.Blocked{Module: p.Module, Reason: nodeNotReady, Message: c.String(), Remedy: c.Remedy()})
@@ -210,6 +214,7 @@ func (p *planner) recordVersions(ctx context.Context, q extension.Queryer) error
 	if err != nil {
 		return err
 	}
+	p.lastSucceeded(before)
 	after := maps.Clone(before)
 	for node, t := range p.Targets {
 		if t.changes(p.Module) {
@@ -267,6 +272,8 @@ func (p *planner) checkStep(s step) []api.Blocked {
 	case last.Restored:
 		return block(nodeNotReady, s.Node+" has not been pushed to since the mesh was restored", "mesh push "+s.Node)
 	case s.cleansUp(), s.Spare > 0 && s.Optional:
+		return nil
+	case last.Suspended != "" && p.isPart() && s.Kind == api.StepReplica: // since the request; see [runner.skipIfDeparted]
 		return nil
 	case last.Suspended != "":
 		return block(nodeNotReady, s.Node+" is "+last.Suspended, "mesh node resume "+s.Node)

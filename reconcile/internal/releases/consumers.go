@@ -3,6 +3,7 @@ package releases
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -11,7 +12,7 @@ import (
 
 // findStrandedConsumers lists the modules that keep a provider's old address, because its release changes only the provider.
 func (p *planner) findStrandedConsumers(ctx context.Context, q extension.Queryer) error {
-	if p.isPart() || p.Previous == "" || p.Manifest == "" || p.Previous == p.Manifest {
+	if p.Previous == "" || p.Manifest == "" || p.Previous == p.Manifest {
 		return nil
 	}
 	manifests, err := inventory.Documents(ctx, q, []string{p.Previous, p.Manifest})
@@ -47,7 +48,7 @@ func (p *planner) findStrandedConsumers(ctx context.Context, q extension.Queryer
 			}
 		}
 	}
-	p.Consumers = sortedKeys(consumers)
+	p.Consumers = slices.DeleteFunc(sortedKeys(consumers), func(module string) bool { return slices.Contains(p.Part.Partners, module) })
 	return nil
 }
 

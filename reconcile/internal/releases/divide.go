@@ -24,6 +24,7 @@ type division struct {
 	parts   map[string]*release    // by module
 	// rewired names the server whose new address makes the push send whole nodes.
 	rewired string
+	moves   []delivery.AddressMove
 }
 
 // nodeChange is what a push means for one node.
@@ -45,8 +46,8 @@ func (n *nodeChange) getsSectionsFirst(module string, modules []string) bool {
 var servers = []string{"broker", "postgres", "registry"}
 
 // divide drafts the releases of a push. It changes nothing.
-func divide(ctx context.Context, q extension.Queryer, in api.PushIn, reviewed []delivery.Reviewed, by string) (*division, error) {
-	d := &division{in: in, nodes: map[string]*nodeChange{}, parts: map[string]*release{}}
+func divide(ctx context.Context, q extension.Queryer, in api.PushIn, reviewed []delivery.Reviewed, moves []delivery.AddressMove, by string) (*division, error) {
+	d := &division{in: in, moves: moves, nodes: map[string]*nodeChange{}, parts: map[string]*release{}}
 	for _, r := range reviewed {
 		d.results = append(d.results, r.Result)
 		if r.Result.State == api.NodePushed {
@@ -56,6 +57,13 @@ func divide(ctx context.Context, q extension.Queryer, in api.PushIn, reviewed []
 	d.chooseWholeNodes()
 	if len(d.parts) == 0 {
 		return d, nil
+	}
+	for _, r := range reviewed {
+		for _, module := range r.Missed {
+			if part := d.parts[module]; part != nil {
+				part.addCaveat(r.Result.Node, r.Result.Node+" was left out: "+r.Result.Message)
+			}
+		}
 	}
 	if err := d.draftTargets(ctx, q); err != nil {
 		return nil, err
@@ -68,7 +76,9 @@ func (d *division) addNode(r delivery.Reviewed, by string) {
 	d.nodes[r.Result.Node] = n
 	for _, module := range n.Changed {
 		if d.parts[module] == nil {
-			d.parts[module] = newRelease(api.ReleaseIn{Module: module, Reason: "push", Batch: pushBatch, Retry: d.in.Retry, NoBackup: d.in.NoBackup}, by)
+			d.parts[module] = newRelease(api.ReleaseIn{
+				Module: module, Reason: "push", Batch: pushBatch, Retry: d.in.Retry, NoBackup: d.in.NoBackup, SoakSeconds: d.in.SoakSeconds,
+			}, by)
 			d.parts[module].Targets = map[string]target{}
 		}
 		d.parts[module].Targets[r.Result.Node] = target{Modules: []string{module}}

@@ -26,8 +26,16 @@
 //     databases.
 //   - A plan runs in a transaction that is rolled back. Its hash covers the module's nodes, manifests, settings and
 //     bindings.
-//   - A batch starts only while a replica outside it serves, and never holds all those that ran before. Otherwise
-//     replicas go one at a time. A rollback uses the same batches, and waits for at least one replica of each.
+//   - A batch never holds all the replicas that ran before. A rollback uses the same batches, and waits for at least one replica of each.
+//
+// # Proving a version
+//
+// A replica that was sent the version uses up its batch until it is ready now, and the release fails if it is failing (progress.go).
+// The first one also soaks (soak.go). Its host compares its failed requests with the previous version's, and errors.go decides what
+// that means. Nothing of this stops a rollback, restore or scale.
+//
+// A newer version ends a release that waits for a replica, and inherits the steps that would undo it (successor.go). The overruled
+// version thus keeps serving until it is replaced, but is never the one that a failure or a rollback returns to.
 //
 // # Release jobs
 //
@@ -47,7 +55,9 @@
 //   - A job fails, or its node is lost. No replica changes. A job that has started on a lost node is reported as
 //     unknown.
 //   - A replica fails. The changed replicas are restored. A node that is stuck does not delay the others.
-//   - A replica's node is unreachable. It is not awaited, provided that another replica passes its health check.
+//   - A replica's node was unreachable before its step. It gets the version last, and is not awaited.
+//   - It falls silent afterwards. The changed replicas are restored, and the version waits for that node's report; see silence.go.
+//   - It is forgotten or suspended. Its step is skipped.
 //   - A removal or revocation fails. Nothing is undone: every remaining replica already has the new version.
 //   - An ingress lacks the routes after five minutes. A deploy is undone. A scale, heal or rollback fails, but keeps
 //     its replicas and removes none.
@@ -78,11 +88,14 @@
 //
 //   - A consumer starts after its providers, and is held back if one fails. A provider loses no replica before its former consumers
 //     have succeeded.
-//   - Partners exchange a port, path or claim. They change each such node in one declaration, and are rolled back together.
+//   - Partners exchange a port, path or claim, and change each such node in one declaration. A provider whose address changes is the
+//     partner of its consumers. Partners are rolled back together.
 //   - Providers get their logins also on nodes that the push does not name. One is started there only for a release job.
 //   - A node's own sections go first. The grants that no part has sent go last.
 //   - A node whose host may lack its last declaration is sent whole, once all parts have done everything else. A part that has only
 //     such nodes records their results, and undoes nothing.
+//
+// waves.go is the only engine for waves. Package rollout starts such a push, and follows it.
 //
 // A push can replace the controller by an older one. That ends the push's own row, and finishes each part as a deploy.
 //

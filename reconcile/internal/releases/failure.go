@@ -29,7 +29,8 @@ func (r *runner) fail(ctx context.Context, cause string) error {
 		return nil
 	}
 	blamesNode := func(s step) bool { // a job that may still be running must not be repeated unasked
-		return !s.JobStarted && (s.Fault.Reason == schema.FaultNodeLost || s.Fault.Reason == schema.FaultDiskFull)
+		wasRefused := s.State == api.StepFailed && s.refused != ""
+		return !s.JobStarted && (wasRefused || s.Fault.Reason == schema.FaultNodeLost || s.Fault.Reason == schema.FaultDiskFull)
 	}
 	if !slices.ContainsFunc(r.Plan, blamesNode) {
 		if err := r.reject(ctx); err != nil {
@@ -41,10 +42,22 @@ func (r *runner) fail(ctx context.Context, cause string) error {
 }
 
 func (r *release) planRestores() {
-	if restores := restoreSteps(r.Plan); len(restores) > 0 {
+	if restores := r.undoSteps(); len(restores) > 0 {
 		r.State = api.ReleaseRollingBack
 		r.Plan = append(r.Plan, restores...)
 	}
+	r.Inherited = nil
+}
+
+// restoreInherited plans the undoing of the overruled releases, if this one has failed before it changed a replica. It reports whether
+// there are new steps.
+func (r *release) restoreInherited() bool {
+	hasSent := func(s step) bool { return s.Kind == api.StepReplica && s.Generation > 0 }
+	if r.Failure == "" || len(r.Inherited) == 0 || slices.ContainsFunc(r.Plan, hasSent) {
+		return false
+	}
+	r.planRestores()
+	return true
 }
 
 // hostRolledBack reports whether a node that got its whole declaration has restored the module by itself.
@@ -112,6 +125,7 @@ func (r *release) skipExcept(cause string, continues func(step) bool) {
 	for i := range r.Plan {
 		if s := &r.Plan[i]; s.open() && !continues(*s) {
 			s.State = api.StepSkipped
+			s.Message = ""
 		}
 	}
 }
@@ -124,7 +138,8 @@ func restoreSteps(plan []step) []step {
 		s := newStep(api.StepRestore, done.Node, done.Module)
 		s.Before, s.Optional, s.Install = done.Before, true, done.Kind == api.StepReplica || done.Joint
 		s.Joint = done.Joint
-		s.Unconfirmed, s.Batch = done.State != api.StepDone, done.Batch
+		s.Batch = done.Batch
+		s.Unconfirmed = (done.State != api.StepDone && !done.Confirmed) || done.Fault.Reason == schema.FaultNodeLost
 		s.Grants = done.Before.Grants(func(schema.GrantID) bool { return true })
 		switch {
 		case done.Generation == 0, done.Member && !done.Install: // a member's grant is harmless, and another may have it already

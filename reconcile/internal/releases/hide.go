@@ -79,7 +79,9 @@ func mayNameSibling(r *api.Release) bool {
 }
 
 func failedInPlanning(r *api.Release) bool {
-	return r.State == api.ReleaseFailed && r.Kind != api.ReleasePush && len(r.Steps) == 0 && r.CancelledBy == ""
+	isOwn := func(s api.ReleaseStep) bool { return s.Kind != api.StepRestore } // it may have undone an overruled release
+	stopped := r.Failed() || r.State == api.ReleaseRollingBack
+	return stopped && r.Kind != api.ReleasePush && !slices.ContainsFunc(r.Steps, isOwn) && r.CancelledBy == ""
 }
 
 // describeFailuresWithin describes what stopped a release, and the first step that it then failed to undo, without the

@@ -27,9 +27,18 @@ func (d *division) linkParts(ctx context.Context, q extension.Queryer) error {
 	}
 	partners := d.findPartners(manifests, unreachable)
 	users := d.findUsers(manifests)
+	d.addReplacements(users, manifests)
 	waits := graph{}
 	for module, r := range d.parts {
 		waits[module] = slices.Concat(r.Part.Providers, partners[module])
+	}
+	for _, move := range d.moves {
+		for consumer := range move.Consumers {
+			if d.parts[move.Provider] != nil && d.parts[consumer] != nil {
+				partners.add(move.Provider, consumer)
+				partners.add(consumer, move.Provider)
+			}
+		}
 	}
 	for module, r := range d.parts {
 		r.Part.Partners = slices.DeleteFunc(partners.reachable(module), func(other string) bool { return other == module })
@@ -108,6 +117,31 @@ func (d *division) findUsers(manifests map[string]schema.Manifest) graph {
 		}
 	}
 	return users
+}
+
+// addReplacements links each module that loses a replica to the new one that has its place in the repository, as after a rename.
+func (d *division) addReplacements(users graph, manifests map[string]schema.Manifest) {
+	type place struct{ repository, environment, path string }
+	placeOf := func(digest string) place {
+		source := manifests[digest].Source
+		return place{source.Repository, source.Environment, source.Path}
+	}
+	added := map[place][]string{}
+	removed := map[string]place{}
+	for _, n := range d.nodes {
+		last, next := n.Last.State.Outline, n.Next.Outline
+		for _, module := range n.Changed {
+			switch {
+			case !last.Has(module):
+				added[placeOf(next.Modules[module])] = append(added[placeOf(next.Modules[module])], module)
+			case !next.Has(module):
+				removed[module] = placeOf(last.Modules[module])
+			}
+		}
+	}
+	for module, at := range removed {
+		users.add(module, slices.DeleteFunc(slices.Clone(added[at]), func(other string) bool { return other == module })...)
+	}
 }
 
 // changedConsumers returns the changed modules whose present version requires a provision.

@@ -69,7 +69,7 @@ func validateRequest(in api.ReleaseIn) error {
 		return errors.New(`"nodes" requires the kind scale`)
 	}
 	_, err := in.BatchSize(1)
-	return cmp.Or(err, validateCounts(in), inventory.CheckReason(in.Reason))
+	return cmp.Or(err, validateCounts(in), validateSoak(in.SoakSeconds), inventory.CheckReason(in.Reason))
 }
 
 func (s *service) preview(ctx context.Context, c *extension.MethodContext, in api.ReleaseIn) (plan api.ReleasePlan, err error) {

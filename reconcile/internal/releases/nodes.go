@@ -5,28 +5,33 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/protocol/errorrate"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // nodeCache reads each node's last push and report once in a transaction, however many releases concern the node.
 type nodeCache struct {
-	nodes     map[string]*cachedNode // nil for a node that has left the mesh
-	complete  map[string]bool        // the modules whose nodes have all been read
+	nodes    map[string]*cachedNode // nil for a node that has left the mesh
+	complete map[string]bool        // the modules whose nodes have all been read
+	// trouble holds what the nodes' reports show to be wrong; see [delivery.ReadTrouble]. It is never older than the entry in nodes.
+	trouble   map[string]schema.Report
 	compactor splice.Compactor
 }
 
 type cachedNode struct {
 	delivery.CompactPushed
 	// These are decoded from the report on first use.
-	outcomes map[int64]func(module string) (outcome, cause string) // by generation
-	ready    map[string]bool
+	outcomes   map[int64]func(module string) (outcome, cause string) // by generation
+	ready      map[string]bool
+	errorRates map[string]errorrate.Status
 }
 
 func newNodeCache() *nodeCache {
-	return &nodeCache{nodes: map[string]*cachedNode{}, complete: map[string]bool{}}
+	return &nodeCache{nodes: map[string]*cachedNode{}, complete: map[string]bool{}, trouble: map[string]schema.Report{}}
 }
 
 func (c *nodeCache) put(node string, last delivery.Pushed) {
@@ -38,6 +43,7 @@ func (c *nodeCache) load(ctx context.Context, q extension.Queryer, names []strin
 	for _, node := range names {
 		if _, read := c.nodes[node]; !read {
 			c.nodes[node] = nil
+			delete(c.trouble, node)
 			unread = append(unread, node)
 		}
 	}
@@ -49,6 +55,27 @@ func (c *nodeCache) load(ctx context.Context, q extension.Queryer, names []strin
 		for node, last := range found {
 			c.put(node, last)
 		}
+	}
+	return nil
+}
+
+// loadTrouble fills in c.trouble for the named nodes. The same query serves those in c.nodes, whose steps may need it next.
+func (c *nodeCache) loadTrouble(ctx context.Context, q extension.Queryer, names []string) error {
+	isRead := func(node string) bool {
+		_, read := c.trouble[node]
+		return read
+	}
+	unread := slices.DeleteFunc(slices.Clone(names), isRead)
+	if len(unread) == 0 {
+		return nil
+	}
+	unread = append(unread, slices.DeleteFunc(sortedKeys(c.nodes), isRead)...)
+	found, err := delivery.ReadTrouble(ctx, q, unread)
+	if err != nil {
+		return err
+	}
+	for _, node := range unread {
+		c.trouble[node] = found[node]
 	}
 	return nil
 }
@@ -112,6 +139,17 @@ func (n *cachedNode) serves(module string) bool {
 		n.ready = n.Report.ReadyModules()
 	}
 	return n.ready[module]
+}
+
+// errorRate returns what the node has reported about the requests of a module.
+func (n *cachedNode) errorRate(module string) errorrate.Status {
+	if n == nil || n.Report.Inventory[errorrate.InventoryKey] == nil {
+		return errorrate.Status{}
+	}
+	if n.errorRates == nil {
+		n.errorRates = errorrate.ReportOf(n.Report)
+	}
+	return n.errorRates[module]
 }
 
 // readPushedHashes returns the hash of each node's last pushed declaration.

@@ -20,12 +20,15 @@ type part struct {
 	Providers []string `json:"providers,omitempty"`
 	// Awaits lists those of them that go first. It omits the ones that would wait for this module in turn.
 	Awaits []string `json:"awaits,omitempty"`
-	// Users lists the changed modules that have required this one. It loses no replica before they have succeeded.
+	// Users lists the changed modules that have required this one, or replace it. It loses no replica before they have succeeded.
 	Users []string `json:"users,omitempty"`
-	// Partners lists the modules with which this one exchanges a port, path or claim. They succeed or fail together.
+	// Partners lists the modules with which this one exchanges a port, path or claim, or shares a changed address. They succeed or
+	// fail together.
 	Partners []string `json:"partners,omitempty"`
 	// Whole is set if all the changed replicas are on nodes that get their whole declarations.
 	Whole bool `json:"whole,omitempty"`
+	// Soaked is set if an earlier wave has released the module.
+	Soaked bool `json:"soaked,omitempty"`
 	// Large is set if the release affects many nodes, and is stored as a [packedProgress].
 	Large bool `json:"large,omitempty"`
 }
@@ -113,14 +116,9 @@ func (r *release) deferOpenSteps() {
 	}
 }
 
-// unconfirmed reports whether a push has sent replicas of which no node has confirmed one.
-func (r *release) unconfirmed() bool {
-	return r.isPart() && r.findStep(api.StepReplica, api.StepDeferred) != nil && r.findStep(api.StepReplica, api.StepDone) == nil
-}
-
 // isLastReachable reports whether removing a push's replica from a node would leave only replicas that no node has confirmed.
 func (r *runner) isLastReachable(node string) bool {
-	return r.unconfirmed() && len(r.targetVersions()) == len(r.versions.After) && !slices.Contains(r.unreachable, node)
+	return r.awaitsConfirmation() && len(r.targetVersions()) == len(r.versions.After) && !slices.Contains(r.unreachable, node)
 }
 
 // scatter sorts nodes in a fixed order that is unrelated to their names. Each node is then in about the same quarter of all its

@@ -133,6 +133,9 @@ func (p *planner) replicas(module string) []string {
 	if p.isPart() && len(updated) > manyNodes {
 		scatter(updated)
 	}
+	if p.provesVersion() && !p.isCluster(module) {
+		p.preferBusy(updated)
+	}
 	return slices.Concat(added, updated, unreachable)
 }
 

@@ -2,7 +2,6 @@ package releases
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -10,7 +9,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/requesters"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // pushProgress is the state of an unfinished push. Its plan only records results, so that an older controller has nothing to send.
@@ -19,8 +17,13 @@ type pushProgress struct {
 	// Requester must still have access when a later wave starts.
 	Requester requesters.Requester `json:"requester"`
 	// Wave counts from 1. Later holds the reviewed plans of the waves that have not started.
-	Wave  int                 `json:"wave"`
-	Later []map[string]string `json:"later,omitempty"`
+	Wave        int                 `json:"wave"`
+	Later       []map[string]string `json:"later,omitempty"`
+	SoakSeconds *int                `json:"soakSeconds,omitempty"` // see [api.PushIn.SoakSeconds]
+	// Detached is set for an [api.PushWorkflow], which waits for its last wave too. Paused ends it after the current one.
+	Detached bool          `json:"detached,omitempty"`
+	WaveSoak time.Duration `json:"waveSoak,omitempty"`
+	Paused   bool          `json:"paused,omitempty"`
 	// Nodes holds the current wave.
 	Nodes map[string]*pushedNode `json:"nodes"`
 	// Failures holds the nodes that have not received all their changes.
@@ -112,6 +115,9 @@ func (p *pushRunner) startWave(ctx context.Context, w *wave) error {
 	var parts []*release
 	for _, module := range sortedKeys(w.parts) {
 		w.parts[module].Push = own.ID
+		w.parts[module].Part.Soaked = slices.ContainsFunc(own.Parts, func(earlier api.PushPart) bool {
+			return earlier.Module == module && earlier.State == api.ReleaseSucceeded
+		})
 		parts = append(parts, w.parts[module])
 	}
 	if err := insertRows(ctx, own.tx, parts...); err != nil {
@@ -174,10 +180,11 @@ type milestone struct {
 	state, failure string
 	openStep       int
 	delivered      bool
+	soaking        bool
 }
 
 func (r *release) milestone() milestone {
-	return milestone{r.State, r.Failure, slices.IndexFunc(r.Plan, step.open), r.delivered()}
+	return milestone{r.State, r.Failure, slices.IndexFunc(r.Plan, step.open), r.delivered(), r.isSoaking()}
 }
 
 // preload reads in a few queries what the releases would each read for themselves.
@@ -293,82 +300,6 @@ func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool,
 		edit: func(state splice.State) splice.State { return state.WithRest(n.Rest, p.order.hasFailed) },
 	})
 	n.Retry = nil
-}
-
-// endWave starts the next wave once every node has applied this one, or else ends the push. It reports whether it started one.
-func (p *pushRunner) endWave(ctx context.Context) (bool, error) {
-	own := p.own
-	if len(p.Later) == 0 {
-		return false, p.finish(ctx)
-	}
-	stopped := fmt.Sprintf("stopped after wave %d", p.Wave)
-	if own.CancelledBy != "" || len(p.order.failed)+len(p.Failures) > 0 {
-		return false, p.stop(ctx, stopped)
-	}
-	waiting, failed, err := p.checkNodes(ctx, func(*pushedNode) bool { return true })
-	switch {
-	case err != nil:
-		return false, err
-	case len(waiting) > 0:
-		return false, nil
-	case len(failed) > 0:
-		return false, p.stop(ctx, stopped+", which "+failed[0]+" has not applied")
-	}
-	// The next wave's releases must find these ones finished.
-	if err := own.store(ctx, p.parts...); err != nil {
-		return false, err
-	}
-	p.parts = nil
-	next, err := p.prepareNextWave(ctx)
-	if refused := refusal(err); refused != "" {
-		return false, p.stop(ctx, stopped+": "+refused)
-	}
-	if err != nil {
-		return false, err
-	}
-	p.Later = p.Later[1:]
-	own.cache = newNodeCache()
-	return true, p.startWave(ctx, next)
-}
-
-func (p *pushRunner) prepareNextWave(ctx context.Context) (*wave, error) {
-	own := p.own
-	if _, err := p.Requester.Current(ctx, own.tx); err != nil {
-		return nil, err
-	}
-	return own.prepareWave(ctx, own.tx, api.PushIn{Plans: p.Later[0], Retry: own.Retry, Whole: p.Whole, NoBackup: own.NoBackup}, own.By)
-}
-
-// checkNodes returns the selected nodes that have yet to apply their complete declarations, and those that will not.
-func (p *pushRunner) checkNodes(ctx context.Context, selected func(*pushedNode) bool) (waiting, failed []string, _ error) {
-	own := p.own
-	if err := own.cache.load(ctx, own.tx, sortedKeys(p.Nodes)); err != nil {
-		return nil, nil, err
-	}
-	for _, node := range sortedKeys(p.Nodes) {
-		n := p.Nodes[node]
-		var report schema.Report
-		if last := own.cache.nodes[node]; last != nil {
-			report = last.Report
-		}
-		generation := own.Plan[n.Step].Generation
-		timeout := stepTimeout
-		if slices.Contains(own.unreachable, node) {
-			timeout = outageGrace
-		}
-		switch {
-		case !selected(n):
-		case n.Completed.IsZero():
-			waiting = append(waiting, node)
-		case report.Applied >= generation:
-		case report.Refused >= generation, report.Seen >= generation && api.ApplyFailed(report.Outcome),
-			report.Node == "", slices.Contains(own.lost, node), own.now.Sub(n.Completed) > timeout:
-			failed = append(failed, node)
-		default:
-			waiting = append(waiting, node)
-		}
-	}
-	return waiting, failed, nil
 }
 
 // cancel rolls back the unfinished releases. Those that have succeeded stay.

@@ -18,7 +18,9 @@ func TestPushOfARevertReachesTheNodesThatTheBadVersionHasNot(t *testing.T) {
 	l.build("blog", "1")
 	l.wantBehind("n1", "n2", "n3")
 	revert := l.push("n1", "n2", "n3").Release
-	l.finish(bad, api.ReleaseSucceeded)
+	if overruled := l.finish(bad, api.ReleaseFailed).Parts[0]; overruled.Successor == 0 {
+		t.Errorf("the bad version's release = %+v, want it overruled", overruled)
+	}
 	l.wantParts(l.finish(revert, api.ReleaseSucceeded), "blog succeeded")
 	l.wantVersions("blog", "n1=1 n2=1 n3=1")
 	l.wantBehind()

@@ -24,7 +24,11 @@ func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, i
 		return nil, err
 	}
 	scope := scopes[api.ReleasePreview.Action]
-	d, err := divide(ctx, c.Store, in, nodes, c.Caller.Name)
+	moves, err := delivery.ReadAddressMoves(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
+	d, err := divide(ctx, c.Store, in, nodes, moves, c.Caller.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -55,13 +59,16 @@ func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, i
 			r.Warnings = append(r.Warnings, "all replicas change at once, because the control plane's connection to "+d.rewired+" may change")
 		}
 		if len(r.Part.Partners) > 0 && !scope.Limited {
-			r.Warnings = append(r.Warnings, "it succeeds or fails together with "+strings.Join(r.Part.Partners, ", ")+", because a port, path or claim passes between them")
+			r.Warnings = append(r.Warnings, "it succeeds or fails together with "+strings.Join(r.Part.Partners, ", ")+", because an address, port, path or claim changes for both")
 		}
 		plan, err := s.previewPart(ctx, c.Store, r, cache, facts)
 		if refused := refusal(err); refused != "" {
 			plan = api.ReleasePlan{Module: module, Kind: r.Kind, Blocked: []api.Blocked{{Module: module, Reason: nodeNotReady, Message: refused}}}
 		} else if err != nil {
 			return nil, err
+		}
+		for _, warning := range describeStranded(scope, module, r.Consumers) {
+			plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: module, Message: warning})
 		}
 		limitPlan(scope, &plan)
 		plans = append(plans, plan)

@@ -16,7 +16,7 @@ import (
 const namedInProgress = 3
 
 func summarise(r api.Release) api.PushPart {
-	return api.PushPart{ID: r.ID, Module: r.Module, Version: r.Version, State: r.State, Message: r.Message}
+	return api.PushPart{ID: r.ID, Module: r.Module, Version: r.Version, State: r.State, Message: r.Message, URLs: r.URLs, Successor: r.Successor}
 }
 
 // readEndedParts notes which releases have failed. It also completes the summaries of those that an older controller has ended.
@@ -85,7 +85,7 @@ func (r *release) failureOn(node string) (failure api.NodePush, found bool) {
 
 // noteFailure retains a node's most serious result.
 func (p *pushRunner) noteFailure(failure api.NodePush) {
-	severity := []string{"", api.PushLeft, api.NodeRolledBack, api.NodeFailed}
+	severity := []string{"", api.NodeSuspended, api.PushLeft, api.NodeRolledBack, api.NodeFailed}
 	if slices.Index(severity, failure.State) > slices.Index(severity, p.Failures[failure.Node].State) {
 		p.Failures[failure.Node] = failure
 	}
@@ -99,10 +99,16 @@ func (p *pushRunner) noteSent(node string, changes []change) {
 	entry := &p.own.Plan[n.Step]
 	for _, c := range changes {
 		entry.Generation = max(entry.Generation, c.step.Generation)
-		if c.owner == p.own && c.step.refused != "" {
-			entry.Message = c.step.refused
-			p.noteFailure(api.NodePush{Node: node, State: api.PushLeft, Message: c.step.refused})
+		last := p.own.cache.nodes[node]
+		if c.owner != p.own || c.step.refused == "" || last == nil { // a node that has left the mesh is skipped
+			continue
 		}
+		entry.Message = c.step.refused
+		failure := api.NodePush{Node: node, State: api.PushLeft, Message: c.step.refused}
+		if last.Suspended != "" {
+			failure.State = api.NodeSuspended
+		}
+		p.noteFailure(failure)
 	}
 }
 
@@ -116,6 +122,11 @@ func (p *pushRunner) describeProgress() string {
 	message := "waiting for the nodes to apply the push"
 	if len(modules) > 0 {
 		message = "releasing " + shortlist.Join(modules, ", ", namedInProgress)
+	}
+	for _, n := range p.Nodes {
+		if !p.own.Plan[n.Step].Applied.IsZero() {
+			message = "soaking for " + p.WaveSoak.String()
+		}
 	}
 	if waves := p.Wave + len(p.Later); waves > 1 {
 		return fmt.Sprintf("wave %d of %d (%s): %s", p.Wave, waves, shortlist.Join(sortedKeys(p.Nodes), ", ", namedInProgress), message)
@@ -157,7 +168,7 @@ func (p *pushRunner) finish(ctx context.Context) error {
 		}
 	}
 	for _, node := range sortedKeys(p.Failures) {
-		if failure := p.Failures[node]; failure.State == api.PushConflict {
+		if failure := p.Failures[node]; failure.State == api.PushConflict || (failure.State == api.NodeSuspended && p.Nodes[node] == nil) {
 			causes = append(causes, node+": "+failure.Message)
 		}
 	}

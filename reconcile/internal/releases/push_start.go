@@ -20,66 +20,60 @@ func (s *service) StartPush(ctx context.Context, c *extension.MethodContext, in 
 	if err != nil {
 		return nil, err
 	}
+	if err := validateSoak(in.SoakSeconds); err != nil {
+		return nil, err
+	}
+	results, _, err := s.startPush(ctx, c, in, waves, &pushProgress{Whole: in.Whole, SoakSeconds: in.SoakSeconds})
+	return results, err
+}
+
+// startPush returns the nodes' results and the push's ID, which is 0 if it was sent at once. It completes progress.
+func (s *service) startPush(
+	ctx context.Context, c *extension.MethodContext, in api.PushIn, waves []map[string]string, progress *pushProgress,
+) (_ []api.NodePush, id int64, err error) {
+	if waves, err = s.arrangeWaves(ctx, c.Tx, waves, in.Retry); err != nil {
+		return nil, 0, err
+	}
 	in.Plans = waves[0]
 	d, err := s.prepareWave(ctx, c.Tx, in, c.Caller.Name)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	if len(waves) == 1 && len(d.parts) == 0 && !d.leavesGrants {
-		return s.delivery.PushAtOnce(ctx, c, in.Plans, in.Retry)
+	if len(waves) == 1 && len(d.parts) == 0 && !d.leavesGrants && !progress.Detached {
+		results, err := s.delivery.PushAtOnce(ctx, c, in.Plans, in.Retry)
+		return results, 0, err
 	}
-	requester, err := requesters.New(ctx, c.Tx, c.Caller)
-	if err != nil {
-		return nil, err
+	if progress.Requester, err = requesters.New(ctx, c.Tx, c.Caller); err != nil {
+		return nil, 0, err
 	}
+	progress.Later = waves[1:]
+	progress.Failures = map[string]api.NodePush{}
 	own := newRelease(api.ReleaseIn{Kind: api.ReleasePush, Retry: in.Retry, NoBackup: in.NoBackup}, c.Caller.Name)
 	own.State = api.ReleaseRunning
 	own.locks = []string{}
 	own.Targets = map[string]target{}
-	own.Pushing = &pushProgress{Whole: in.Whole, Requester: requester, Later: waves[1:], Failures: map[string]api.NodePush{}}
+	own.Pushing = progress
 	if err := s.insert(ctx, c.Tx, own); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	results, err := reserveGenerations(ctx, c.Tx, own, d.results)
-	if err != nil {
-		return nil, err
+	results := d.results
+	if !progress.Detached { // otherwise no client watches the nodes
+		if results, err = reserveGenerations(ctx, c.Tx, own, results); err != nil {
+			return nil, 0, err
+		}
 	}
 	p, err := s.newPass(ctx, c.Tx)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	push := newPushRunner(p.newRunner(own))
 	if err := push.startWave(ctx, d); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if len(d.nodes) > nodesPerQuery { // the client would wait too long for the response
-		return results, p.store(ctx, push.own)
+		return results, own.ID, p.store(ctx, push.own)
 	}
-	return results, push.run(ctx)
-}
-
-// splitWaves returns the plans of each wave.
-func splitWaves(in api.PushIn) (waves []map[string]string, _ error) {
-	size, err := api.WaveSize(in.Wave, len(in.Plans))
-	if err != nil {
-		return nil, err
-	}
-	var first, others []string
-	for _, node := range sortedKeys(in.Plans) {
-		if slices.Contains(in.First, node) {
-			first = append(first, node)
-		} else {
-			others = append(others, node)
-		}
-	}
-	for names := range slices.Chunk(slices.Concat(first, others), size) {
-		wave := map[string]string{}
-		for _, node := range names {
-			wave[node] = in.Plans[node]
-		}
-		waves = append(waves, wave)
-	}
-	return waves, nil
+	return results, own.ID, push.run(ctx)
 }
 
 // reserveGenerations completes the results of the first wave, and adds those of the later ones.
@@ -127,7 +121,11 @@ func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, by 
 	if err != nil {
 		return nil, err
 	}
-	d, err := divide(ctx, tx, in, reviewed, by)
+	moves, err := delivery.ReadAddressMoves(ctx, tx)
+	if err != nil {
+		return nil, err
+	}
+	d, err := divide(ctx, tx, in, reviewed, moves, by)
 	if err != nil {
 		return nil, err
 	}

@@ -55,6 +55,18 @@ type progress struct {
 	BackupSeconds int    `json:"backupSeconds,omitempty"` // see [api.ReleaseIn.BackupSeconds]
 	NoUndo        string `json:"noUndo,omitempty"`        // why it has no restore point, although it needs one
 
+	SoakSeconds *int     `json:"soakSeconds,omitempty"` // see [api.ReleaseIn.SoakSeconds]
+	Soak        soakRule `json:"soak,omitzero"`
+	Recheck     *recheck `json:"recheck,omitempty"`
+	// UnreadySince is when the release began to wait for a replica that it had sent earlier; zero if it is not waiting.
+	UnreadySince time.Time `json:"unreadySince,omitzero"`
+	// SentUnconfirmed is set if an earlier release has sent the version, and no node has confirmed it.
+	SentUnconfirmed bool `json:"sentUnconfirmed,omitempty"`
+	// Caveats holds, by node, why the release will not simply have succeeded.
+	Caveats map[string]string `json:"caveats,omitempty"`
+	// Inherited holds the steps that undo the releases which this one has overruled; see [runner.handOver].
+	Inherited []step `json:"inherited,omitempty"`
+
 	Part    part          `json:"part,omitzero"`
 	Pushing *pushProgress `json:"pushing,omitempty"` // only for a push itself
 }
@@ -126,6 +138,14 @@ type step struct {
 	// Unconfirmed is set if the step undoes a change that the node never confirmed. Such a node may be stuck, so the
 	// other replicas wait for it only briefly.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// Blind is set for the one replica that is sent although all nodes are unreachable.
+	Blind bool `json:"blind,omitempty"`
+	// Confirmed is set once a replica has passed its health check. Restarts is how often its processes had restarted by then.
+	Confirmed bool         `json:"confirmed,omitempty"`
+	Restarts  int          `json:"restarts,omitempty"`
+	Soak      *reportTimer `json:"soak,omitempty"`
+	// Undoes is set for an inherited step; see [release.contentToUndo].
+	Undoes string `json:"undoes,omitempty"`
 	// JobStarted is set if a job was running when its node became unreachable.
 	JobStarted bool `json:"jobStarted,omitempty"`
 	// Member is set if the step changes the grants of a member of postgres-cluster. Spare of the members' steps may fail.
@@ -149,7 +169,7 @@ type step struct {
 	// These last for one pass.
 	arrived  bool // the joint step waits only for its partners
 	justSent bool
-	refused  string // why it could not be sent
+	refused  string // why it could not be sent or checked
 }
 
 func (s *step) start() {
@@ -189,6 +209,7 @@ func newRelease(in api.ReleaseIn, by string) *release {
 		locks:    []string{in.Module},
 	}
 	r.NoBackup, r.BackupSeconds = in.NoBackup, in.BackupSeconds
+	r.SoakSeconds = in.SoakSeconds
 	if len(in.Counts) > 0 {
 		r.Counts = &countsChange{Copies: in.Counts, ShareVolumes: in.ShareVolumes}
 	}
@@ -239,7 +260,7 @@ func (r *release) apply(s step, state splice.State) splice.State {
 	case api.StepRemove:
 		return state.WithModule(splice.State{}, s.Module).WithDataGeneration(t.State, s.Module)
 	case api.StepRestore:
-		if s.Install && state.Content(s.Module) == t.State.Content(s.Module) { // otherwise the node was rolled back meanwhile
+		if s.Install && state.Content(s.Module) == r.contentToUndo(s) { // otherwise the node was rolled back meanwhile
 			state = state.WithModule(s.Before, s.Module)
 		}
 		return state.WithGrants(s.Before, s.Grants)

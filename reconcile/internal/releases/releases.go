@@ -25,18 +25,19 @@ var migrations embed.FS
 const workKind = "release"
 
 type service struct {
-	delivery *delivery.Delivery
-	points   restorepoint.Service
-	ext      *extension.Context
-	started  time.Time
+	delivery    *delivery.Delivery
+	points      restorepoint.Service
+	ext         *extension.Context
+	started     time.Time
+	defaultSoak time.Duration
 
 	mu      sync.Mutex
 	changed chan struct{} // closed when this controller changes a release
 }
 
 // Extension returns the extension to register with the controller.
-func Extension(d *delivery.Delivery, points restorepoint.Service) extension.Extension {
-	s := &service{delivery: d, points: points, started: time.Now(), changed: make(chan struct{})}
+func Extension(d *delivery.Delivery, points restorepoint.Service, defaultSoak time.Duration) extension.Extension {
+	s := &service{delivery: d, points: points, defaultSoak: defaultSoak, started: time.Now(), changed: make(chan struct{})}
 	if d != nil {
 		d.UseReleaser(s)
 	}
@@ -57,7 +58,7 @@ func Extension(d *delivery.Delivery, points restorepoint.Service) extension.Exte
 // AcceptsInput identifies the workflows of this extension, so that a plugin can implement [extension.Workflows] too.
 func (s *service) AcceptsInput(input any) bool {
 	switch input.(type) {
-	case api.ReleaseWorkflow, Restore:
+	case api.ReleaseWorkflow, Restore, api.PushWorkflow, api.PausePush:
 		return true
 	}
 	return false
@@ -67,6 +68,12 @@ func (s *service) AcceptsInput(input any) bool {
 func (s *service) Start(ctx context.Context, tx pgx.Tx, kind string, input any) (string, error) {
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return "", err
+	}
+	switch in := input.(type) {
+	case api.PushWorkflow:
+		return s.startDetached(ctx, tx, in)
+	case api.PausePush:
+		return strconv.FormatInt(in.ID, 10), s.pause(ctx, tx, in.ID)
 	}
 	in, ok := input.(Restore)
 	if !ok {

@@ -13,7 +13,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -119,35 +118,57 @@ func (r *runner) advance(ctx context.Context) error {
 		return nil
 	}
 	for {
-		if err := r.stopIfOverruled(ctx); err != nil {
+		if waiting, err := r.advanceOnce(ctx); err != nil {
 			return err
-		}
-		current := r.currentSteps()
-		removalIsNext := len(current) > 0 && current[0].Kind == api.StepRemove && current[0].State == api.StepPending && !current[0].Joint
-		if r.siblings.awaitsPartner(r) && r.delivered() {
-			r.Message = "waiting for " + anotherModule
+		} else if waiting || r.Done() {
 			return nil
 		}
-		if removalIsNext && r.isLastReachable(current[0].Node) {
-			r.skipRemaining("it stays on " + current[0].Node + ", because none of its other nodes is reachable")
-		}
-		if len(current) == 0 || removalIsNext {
-			if waiting, err := r.awaitRouting(ctx); err != nil || waiting {
-				return err
-			}
-			current = r.currentSteps() // a timeout replaces the remaining steps
-		}
-		if len(current) == 0 {
-			return r.finish(ctx)
-		}
-		current, err := r.limitBatch(ctx, current)
-		if err != nil {
-			return err
-		}
-		if waiting, err := r.advanceSteps(ctx, current); err != nil || waiting {
-			return err
+	}
+}
+
+// advanceOnce starts or checks the next steps, or ends the release. It reports whether the release must wait.
+func (r *runner) advanceOnce(ctx context.Context) (waiting bool, _ error) {
+	if err := r.stopIfOverruled(ctx); err != nil {
+		return false, err
+	}
+	if r.Failure == "" && r.reachedNoReplica() {
+		r.skipRemaining("no replica got the version: " + r.findStep(api.StepReplica, api.StepSkipped).Message)
+	}
+	failure := r.Failure
+	current, admitted, err := r.admitSteps(ctx, r.currentSteps())
+	if err != nil {
+		return false, err
+	}
+	if !admitted {
+		return r.Failure == failure, nil
+	}
+	if r.siblings.awaitsPartner(r) && r.delivered() {
+		r.Message = "waiting for " + anotherModule
+		return true, nil
+	}
+	removalIsNext := len(current) > 0 && current[0].Kind == api.StepRemove && current[0].State == api.StepPending && !current[0].Joint
+	if removalIsNext && r.isLastReachable(current[0].Node) {
+		r.skipRemaining("it stays on " + current[0].Node + ", because none of its other nodes is reachable")
+	}
+	if len(current) == 0 || removalIsNext {
+		if waiting, err := r.awaitRouting(ctx); err != nil {
+			return false, err
+		} else if waiting || r.Failure != failure { // a failure replaces the remaining steps
+			return waiting, nil
 		}
 	}
+	if len(current) > 0 {
+		return r.advanceSteps(ctx, current)
+	}
+	if r.restoreInherited() {
+		return false, nil
+	}
+	if waiting, err := r.awaitRecheck(ctx); err != nil {
+		return false, err
+	} else if waiting {
+		return true, nil
+	}
+	return false, r.finish(ctx)
 }
 
 // begin plans a queued release once the earlier releases, restores and moves of its modules have ended.
@@ -157,8 +178,16 @@ func (r *runner) begin(ctx context.Context) error {
 		return nil
 	}
 	waits, err := r.mustWait(ctx)
-	if err != nil || waits {
+	if err != nil {
 		return err
+	}
+	if waits {
+		if ended, err := r.endPredecessor(ctx); err != nil {
+			return err
+		} else if !ended {
+			return nil
+		}
+		return r.begin(ctx)
 	}
 	r.State = api.ReleaseRunning
 	r.Message = ""
@@ -198,7 +227,9 @@ func (r *runner) plan(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 	r.Plan = p.steps
-	return nil
+	r.SentUnconfirmed = p.hasUnconfirmedReplica()
+	r.Soak, err = r.chooseSoak(ctx, tx)
+	return err
 }
 
 // refusal returns the message and remedy of an [api.Error], or "" for any other error.
@@ -234,7 +265,7 @@ func (r *runner) advanceSteps(ctx context.Context, steps []step) (waiting bool, 
 // awaitRouting reports whether an ingress still lacks the module's current replicas or certificates. If that takes
 // too long, it fails the release.
 func (r *runner) awaitRouting(ctx context.Context) (waiting bool, err error) {
-	if r.Failure != "" || r.isOlderPush() || r.Part.Whole || r.unconfirmed() {
+	if r.Failure != "" || r.isOlderPush() || r.Part.Whole || r.awaitsConfirmation() {
 		return false, nil
 	}
 	readiness, err := routing.Progress(ctx, r.ext, r.tx, r.Module)
@@ -270,11 +301,12 @@ func (r *runner) finish(ctx context.Context) error {
 	r.Finished, r.Message = r.now, r.Failure
 	event := "release.failed"
 	switch unrestored := r.findStep(api.StepRestore, api.StepFailed); {
-	case r.Failure == "" && r.unconfirmed():
+	case r.Failure == "" && r.awaitsConfirmation():
 		r.State = api.ReleaseUnconfirmed
 		r.Message = r.findStep(api.StepReplica, api.StepDeferred).Message
 	case r.Failure == "":
 		r.State, event = api.ReleaseSucceeded, "release.succeeded"
+		r.Message = r.describeSuccess()
 	case unrestored != nil:
 		r.State, r.Message = api.ReleaseFailed, r.Failure+"\n"+describeFailure(unrestored.ReleaseStep)
 	case r.State == api.ReleaseRollingBack:
@@ -297,6 +329,9 @@ func (r *runner) finish(ctx context.Context) error {
 	}
 	r.Warnings = append(r.Warnings, saved...)
 	if r.Failure != "" {
+		r.URLs = nil
+	}
+	if r.Failure != "" && r.Successor == 0 { // a successor has the same settings
 		if err := r.undoRequest(ctx); err != nil {
 			return err
 		}
@@ -340,35 +375,4 @@ func (r *release) findStep(kind, state string) *step {
 		}
 	}
 	return nil
-}
-
-func (r *runner) publishEvent(ctx context.Context, event string) error {
-	subject := extension.Resource{Type: "module", ID: r.Module}
-	if r.Kind == api.ReleasePush {
-		subject = extension.Resource{Type: "release", ID: r.key()}
-	}
-	data := map[string]any{"release": r.ID, "kind": r.Kind, "manifest": r.Manifest, "by": r.By, "reason": r.Reason, "message": r.Failure}
-	if r.Version != 0 {
-		data["version"] = r.Version
-	}
-	if r.CancelledBy != "" {
-		data["cancelledBy"] = r.CancelledBy
-	}
-	if r.NoUndo != "" {
-		data["noUndo"] = r.NoUndo
-	}
-	if r.Manifest != "" {
-		if r.Manifest == r.Previous {
-			data["sameBuild"] = true
-		}
-		manifests, err := inventory.Documents(ctx, r.tx, []string{r.Manifest})
-		if err != nil {
-			return err
-		}
-		if err := r.commits.load(ctx, r.tx, r.Manifest); err != nil {
-			return err
-		}
-		builds.SetCommitFields(data, manifests[r.Manifest].Source.Repository, r.commits[r.Manifest])
-	}
-	return r.ext.Events.Publish(ctx, r.tx, extension.Event{Type: event, Subject: subject, Data: data})
 }

@@ -57,6 +57,12 @@ func (g *siblings) awaitsProvider(r *runner) bool {
 		if other == nil {
 			continue
 		}
+		if slices.Contains(r.Part.Partners, module) { // its old address is gone, so they soak together
+			if !other.delivered() && !other.isSoaking() {
+				return true
+			}
+			continue
+		}
 		waitsInTurn := len(other.Part.Users) > 0 || slices.ContainsFunc(other.Plan, func(s step) bool { return s.Whole || s.Late })
 		if !waitsInTurn || !other.delivered() {
 			return true

@@ -19,14 +19,21 @@ import (
 const (
 	// stepTimeout is how long a node may take to apply a step, in addition to the health windows and stop timeouts of its resources.
 	stepTimeout = 15 * time.Minute
-	// outageGrace is how long a step waits for an unreachable node when the fault may be the control plane's.
-	outageGrace = 2 * time.Minute
 	// unconfirmedTimeout replaces stepTimeout for a step that is [step.Unconfirmed].
 	unconfirmedTimeout = 20 * time.Second
 )
 
 // advanceStep starts a pending step, and checks whether a running one has ended.
 func (r *runner) advanceStep(ctx context.Context, s *step) (err error) {
+	if s.open() {
+		skipped, err := r.skipIfDeparted(ctx, s)
+		if err != nil {
+			return err
+		}
+		if skipped {
+			return nil
+		}
+	}
 	if s.State == api.StepPending {
 		if obstacle := r.siblings.obstacle(r, s); obstacle != "" {
 			s.Message = "waiting for " + obstacle
@@ -53,6 +60,7 @@ func (r *runner) advanceStep(ctx context.Context, s *step) (err error) {
 	if failure != "" {
 		s.State = api.StepFailed
 		s.Message = failure
+		s.refused = failure
 		return nil
 	}
 	if err != nil {
@@ -146,6 +154,9 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 		}
 		return nil
 	}
+	if s.Soak != nil {
+		return r.advanceSoak(ctx, s, last)
+	}
 	// A host attributes an unsaved grant to its consumer, so the provider's outcome does not show it.
 	needsGrants := s.Member || (s.Kind == api.StepProvider && !s.Optional)
 	if unsaved := last.Report.Unsaved(); needsGrants && last.Report.Seen < s.Generation && unsaved.Generation >= s.Generation {
@@ -167,10 +178,13 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	}
 	switch {
 	case !waiting:
-		s.State = api.StepDone
 		r.addHostWarnings(*s, last.CompactPushed)
+		if s.Kind == api.StepReplica && r.provesVersion() && !s.Whole {
+			return r.confirmReplica(ctx, s, last)
+		}
+		s.State = api.StepDone
 	case last.Report.Node == "":
-		r.giveUp(s)
+		r.endUnreachable(s)
 	case s.Unconfirmed && r.awaitsBatch(*s):
 	case r.now.After(s.Deadline) && s.Unconfirmed:
 		s.State, s.Message = api.StepDeferred, "the node has not responded, and applies this when it can; see mesh node show "+s.Node
@@ -203,60 +217,6 @@ func (r *release) awaitedModules(s step) []string {
 		return r.Targets[s.Node].Modules
 	}
 	return nil
-}
-
-// checkReachable ends a running step whose node is down.
-func (r *runner) checkReachable(ctx context.Context, s *step) error {
-	if !slices.Contains(r.unreachable, s.Node) {
-		s.UnreachableSince = time.Time{}
-		return nil
-	}
-	s.Message, s.UnreachableSince = "waiting for the node to report", cmp.Or(s.UnreachableSince, r.now)
-	needNotWait := s.justSent && s.Optional
-	if needNotWait || slices.Contains(r.lost, s.Node) || r.now.Sub(s.UnreachableSince) > outageGrace {
-		r.giveUp(s)
-		return r.abandonJob(ctx, s)
-	}
-	return nil
-}
-
-// abandonJob stops waiting for a run on an unreachable node. A run that has started may finish there, but one that
-// has not must not start after its release has failed.
-func (r *runner) abandonJob(ctx context.Context, s *step) error {
-	id := s.Run
-	if id == "" {
-		return nil
-	}
-	run, err := jobs.Get(ctx, r.tx, id)
-	s.JobStarted = run.State != api.JobPending
-	if err == nil && run.State == api.JobPending {
-		err = jobs.Cancel(ctx, r.ext, r.tx, id, "release "+r.key())
-	}
-	if err != nil {
-		return err
-	}
-	return jobs.Abandon(ctx, r.ext, r.tx, id)
-}
-
-// giveUp ends a step whose node is unreachable. A replica is deferred if another one can test the version, so that it
-// makes no difference whether the node was lost before the release or during it. A push always defers it.
-func (r *runner) giveUp(s *step) {
-	testsVersion := func(other step) bool {
-		isOtherReplica := other.Kind == api.StepReplica && other.Node != s.Node
-		isNext := other.State == api.StepPending && !slices.Contains(r.unreachable, other.Node)
-		return isOtherReplica && (other.State == api.StepDone || isNext)
-	}
-	switch {
-	case s.Optional, s.Kind == api.StepReplica && (r.WithData || r.isPart() || slices.ContainsFunc(r.Plan, testsVersion)):
-		s.State, s.Message = api.StepDeferred, "the node is unreachable, and applies this when it returns"
-		if s.Kind == api.StepReplica && !r.WithData {
-			r.keepLogins(s.Module, s.Node)
-		}
-	case s.Kind == api.StepJob:
-		s.State, s.Message, s.Fault.Reason = api.StepFailed, "its outcome is unknown: the node is unreachable", schema.FaultNodeLost
-	default:
-		s.State, s.Message, s.Fault.Reason = api.StepFailed, "the node is unreachable", schema.FaultNodeLost
-	}
 }
 
 // keepLogins cancels the revocation of the logins that a replica may still be using.

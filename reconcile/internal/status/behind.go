@@ -20,22 +20,24 @@ func (s *statusService) listBehindNodes(ctx context.Context, c *extension.Method
 	behind = slices.DeleteFunc(behind, func(n api.BehindNode) bool { return !c.Scope.Node(n.Node) })
 	observed, err := delivery.Observe(ctx, c.Store, delivery.NodeFilter{Scope: c.Scope}, c.Clock.Now())
 	for _, node := range observed {
-		if reasons := explainBehindModules(node); len(reasons) > 0 && !c.Scope.Node(node.Name) {
-			behind = append(behind, api.BehindNode{Node: node.Name, Reasons: reasons})
+		if limited := explainBehindModules(node); len(limited.Reasons) > 0 && !c.Scope.Node(node.Name) {
+			behind = append(behind, limited)
 		}
 	}
 	slices.SortFunc(behind, func(a, b api.BehindNode) int { return strings.Compare(a.Node, b.Node) })
 	return behind, err
 }
 
-func explainBehindModules(node delivery.ObservedNode) (reasons []api.Reason) {
+func explainBehindModules(node delivery.ObservedNode) api.BehindNode {
+	out := api.BehindNode{Node: node.Name}
 	for _, m := range node.Modules {
 		switch {
 		case m.Declared != m.Told || slices.Contains(node.Reconfigured, m.Module):
-			reasons = append(reasons, api.Reason{Code: delivery.DeclarationChanged, Message: m.Module + " has changes that were not pushed"})
+			out.Modules = append(out.Modules, m.Module)
+			out.Reasons = append(out.Reasons, api.Reason{Code: delivery.DeclarationChanged, Message: m.Module + " has changes that were not pushed"})
 		case node.Applied != node.Pushed && (m.Running != m.Told || m.Outcome != ""):
-			reasons = append(reasons, api.Reason{Code: delivery.NotApplied, Message: m.Module + " was pushed and is not applied"})
+			out.Reasons = append(out.Reasons, api.Reason{Code: delivery.NotApplied, Message: m.Module + " was pushed and is not applied"})
 		}
 	}
-	return reasons
+	return out
 }

@@ -47,6 +47,8 @@ func assess(summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delive
 	a.Current = len(a.deployments) > 0 && !slices.ContainsFunc(a.deployments, func(d deployment) bool {
 		return d.Running != source.Digest || d.Declared != source.Digest || d.Outcome != "" || d.reconfigured
 	})
+	a.Behind = slices.ContainsFunc(a.deployments, func(d deployment) bool { return d.Declared != d.Told || d.reconfigured })
+	a.RolledBack = slices.ContainsFunc(a.deployments, func(d deployment) bool { return d.Pin != nil && d.Pin.RolledBack != "" })
 	// The first check that applies sets the health. Work in progress may be the fix for an earlier failure.
 	for _, check := range []func() bool{
 		a.removing, a.releasing, a.replicasFail, a.building, a.sourceFails, a.deployFails, a.jobFails, a.sandboxFails,
@@ -61,7 +63,7 @@ func assess(summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delive
 
 // verdict returns the fields of a summary that assess has set.
 func verdict(m api.ModuleSummary) api.ModuleHealth {
-	return api.ModuleHealth{Module: m.Module, Health: m.Health, State: m.State, Summary: m.Summary, Next: m.Next, Problem: m.Problem}
+	return api.ModuleHealth{Module: m.Module, Health: m.Health, State: m.State, Summary: m.Summary, Next: m.Next, Problem: m.Problem, Behind: m.Behind}
 }
 
 // isDown reports whether an assessed module should serve and does not. One that is only assigned, or whose release is
@@ -196,7 +198,14 @@ func (a assessment) replicaFails(replica api.Replica) bool {
 			next = "mesh why " + a.Module + " " + replica.Node
 		}
 	}
+	if replica.Fault.Reason == schema.FaultServerErrors && canRollBack(a.Release) {
+		next += "; if its last release, " + a.Release.Name() + ", is the cause: mesh rollback " + a.Module
+	}
 	return problem(state, "failing on "+replica.Node, next)
+}
+
+func canRollBack(r *api.Release) bool {
+	return r != nil && r.State == api.ReleaseSucceeded && r.Kind == api.ReleaseDeploy && r.Previous != ""
 }
 
 func (a assessment) sourceFails() bool {
@@ -308,7 +317,7 @@ func (a assessment) resolved(r *api.Release) bool {
 	if r.Manifest != r.Previous {
 		return a.Current
 	}
-	// Current ignores secrets and whether the module is stopped. A secret that failed holds the module back.
+	// A secret that failed holds the module back.
 	return a.Current && r.Kind != api.ReleaseScale && !slices.ContainsFunc(a.deployments, func(d deployment) bool { return len(d.Blocked) > 0 })
 }
 
@@ -357,14 +366,14 @@ func (a assessment) behind() bool {
 	for _, d := range a.deployments {
 		switch {
 		case d.reconfigured && d.Running == d.Declared:
-			return a.set(api.HealthBehind, api.ModulePending, "its settings have changed, but are not deployed", deploy)
+			return a.set(api.HealthBehind, api.ModulePending, "its configuration has changed, but is not deployed", deploy)
 		case d.Declared == "":
 			return a.set(api.HealthBehind, api.ModulePending, "not removed from "+d.node.Name+" yet", removeReplicaCommand(a.source))
 		}
 		undeployed = undeployed || d.Running != d.Declared
 	}
 	if pins := a.describePins(); pins != "" && !undeployed {
-		return a.set(api.HealthBehind, api.ModuleOK, pins, "mesh why "+a.Module)
+		return a.set(api.HealthLive, api.ModuleOK, pins, "mesh why "+a.Module)
 	}
 	return (undeployed || !a.Current) && a.set(api.HealthBehind, api.ModulePending, "built, not deployed", deploy)
 }

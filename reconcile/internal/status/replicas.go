@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/protocol/errorrate"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -144,6 +145,9 @@ func (c *replicaCounter) observe(node *delivery.ObservedNode, on api.NodeModule,
 		replica.State, replica.Fault.Reason = api.ReplicaUnreachable, schema.FaultNodeLost
 	case stopped && !hasWorkloads:
 		replica.State = api.ReplicaStopped
+	case on.State == api.NodeModuleFailing && errorrate.ReportOf(node.Report)[on.Module].Outage.MostFail():
+		replica.State = api.ReplicaFailing
+		replica.Fault.Reason = schema.FaultServerErrors
 	case c.ready[node.Name][on.Module], !hasResources && on.Running != "" && on.Outcome == "":
 		replica.State, replica.Fault = api.ReplicaReady, faultWhileReady(node, on)
 	case on.State == api.NodeModuleFailing, api.ApplyFailed(on.Outcome):

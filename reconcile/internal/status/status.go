@@ -103,13 +103,17 @@ func (s *statusService) meshStatus(ctx context.Context, c *extension.MethodConte
 		return api.Status{}, err
 	}
 	status.Nodes, status.Modules = delivery.APINodes(snap.replicas.nodes), snap.modules
-	var built []string
+	var built, deployed []string
 	ownRepository := snap.ownRepository()
 	for _, module := range status.Modules {
 		built = append(built, module.BuiltFrom)
 		summary := snap.summarize(module)
 		health := verdict(summary)
 		health.Unused = isIncluded(module, ownRepository) && isUnused(summary)
+		health.Deployed = summary.Deployed
+		if health.Deployed != nil {
+			deployed = append(deployed, health.Deployed.Manifest)
+		}
 		status.Health = append(status.Health, health)
 		if len(summary.Replicas.Nodes) > 0 || summary.Replicas.Stopped {
 			status.Replicas = append(status.Replicas, summary.Replicas)
@@ -119,6 +123,15 @@ func (s *statusService) meshStatus(ctx context.Context, c *extension.MethodConte
 	status.Commits, err = builds.Commits(ctx, c.Store, distinctNonEmpty(built))
 	if err != nil {
 		return api.Status{}, err
+	}
+	serving, err := builds.CommitsOfManifests(ctx, c.Store, distinctNonEmpty(deployed))
+	if err != nil {
+		return api.Status{}, err
+	}
+	for _, health := range status.Health {
+		if health.Deployed != nil {
+			health.Deployed.Commit = serving[health.Deployed.Manifest]
+		}
 	}
 	status.PinnedCommits, err = builds.CommitsOfManifests(ctx, c.Store, pinnedManifests(status.Nodes))
 	return status, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/mesh-control/mesh/internal/protocol/errorrate"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -19,7 +20,7 @@ func suspectModules(ctx context.Context, c *extension.Context) ([]string, error)
 WITH suspect AS (
   SELECT n.name FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name
   WHERE r.node IS NULL OR r.received_at < $1 OR r.outcome NOT IN ('applied', '') OR `+inventory.ClonesColumn()+` IS NOT NULL
-    OR r.body @? '$ ? (@.refused > 0 || exists(@.inventory.unsaved)
+    OR r.body @? '$ ? (@.refused > 0 || exists(@.inventory.unsaved) || exists(@.inventory.`+errorrate.InventoryKey+`.*.outage)
       || exists(@.resources[*] ? (@.phase == "failing" || @.phase == "failed" || @.message != "")))')
 SELECT ARRAY(SELECT module FROM mesh.failing_modules UNION SELECT module FROM mesh.assignments JOIN suspect ON node = name),
   ARRAY(SELECT name FROM suspect)`,

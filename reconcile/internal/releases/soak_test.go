@@ -1,0 +1,136 @@
+package releases_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/protocol/errorrate"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func (l *lab) isSoaking(id int64) bool {
+	return slices.ContainsFunc(l.current(id).Steps, func(s api.ReleaseStep) bool { return strings.Contains(s.Message, "watching for") })
+}
+
+func failing(verdict errorrate.Verdict, errors int64) errorrate.Status {
+	seen := errorrate.Counts{Requests: 100, Errors: errors}
+	return errorrate.Status{Verdict: verdict, Seen: seen, Recent: seen, Previous: errorrate.Counts{Requests: 900}}
+}
+
+func TestErrorsDecideARelease(t *testing.T) {
+	withVolume := func(m *schema.Manifest) { m.Resources[0].Mounts = []schema.Mount{{Volume: "data", Target: "/data"}} }
+	for name, c := range map[string]struct {
+		old, next      errorrate.Status
+		edit           func(*schema.Manifest)
+		soak           int
+		state, message string
+		held           []string
+	}{
+		"worse, long before the end of the soak": {
+			next: failing(errorrate.Worse, 20), soak: 3600, state: api.ReleaseRolledBack, held: []string{"RolledBack"},
+			message: "could not deploy blog on n1: 20 of 100 requests failed, against 0 of 900 with the previous version",
+		},
+		"as bad as before": {next: failing("", 30), soak: 1, state: api.ReleaseSucceeded, message: "30 of 100 requests failed"},
+		"no traffic":       {soak: 1, state: api.ReleaseSucceeded, message: "no request was seen"},
+		"503 to the end": {
+			next: failing(errorrate.Unavailable, 100), soak: 1, state: api.ReleaseRolledBack, held: []string{"RolledBack"}, message: "100 of 100 requests failed",
+		},
+		"no soak": {next: failing(errorrate.Worse, 100), state: api.ReleaseSucceeded},
+		"the previous version fails too": {
+			old: failing("", 100), next: failing(errorrate.Worse, 100), soak: 1, state: api.ReleaseRolledBack, message: "the previous version fails too",
+		},
+		"some fail with a volume": {
+			next: failing(errorrate.Worse, 20), edit: withVolume, soak: 1, state: api.ReleaseSucceeded, message: "it may have converted its data",
+		},
+		"most fail with a volume": {
+			old: failing("", 100), next: failing(errorrate.Worse, 90), edit: withVolume, soak: 1, state: api.ReleaseRolledBack, message: "90 of 100",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newPushLab(t)
+			l.reportErrors(map[string]errorrate.Status{"1": c.old, "2": c.next})
+			if c.edit == nil {
+				c.edit = func(*schema.Manifest) {}
+			}
+			l.build("blog", "2", c.edit)
+			r := l.serve(l.firstPart(l.pushWith(api.PushIn{SoakSeconds: &c.soak}, "n1", "n2", "n3")[0]), c.state)
+			if _, event := l.lastEvent("blog"); !strings.Contains(r.Message, c.message) || event["message"] != r.Message {
+				t.Errorf("message = %q, event = %v, want both to contain %q", r.Message, event, c.message)
+			}
+			l.wantHeldBack("blog", c.held...)
+			if r.Failed() {
+				l.wantLog("n1 blog=2, n1 blog=1")
+				l.wantWarning(r, "mesh deploy blog --retry --soak 0")
+			}
+		})
+	}
+}
+
+func TestWarmUpWith503Succeeds(t *testing.T) {
+	l := newPushLab(t)
+	l.reportErrors(map[string]errorrate.Status{"2": failing(errorrate.Unavailable, 100)})
+	l.build("blog", "2", func(m *schema.Manifest) { m.Soak = new(1) })
+	id := l.deploy("blog")
+	l.serveUntil("the first replica soaks", func() bool { return l.isSoaking(id) })
+	l.reportErrors(map[string]errorrate.Status{"2": failing("", 50)})
+	l.serve(id, api.ReleaseSucceeded)
+}
+
+func TestOnlyALaterReportEndsTheSoakEvenAcrossARestart(t *testing.T) {
+	l := newPushLab(t)
+	l.build("blog", "2")
+	id := l.start(api.ReleaseIn{Module: "blog", SoakSeconds: new(1)})
+	l.serveUntil("the first replica soaks", func() bool { return l.isSoaking(id) })
+	written := time.Now()
+	l.Stop()
+	l.Start()
+	reconciletest.Until(t, "the controller asks for a report", func() bool { return strings.Contains(l.current(id).Steps[0].Message, "node's report") })
+	l.editReport = func(r *schema.Report) { r.Agent.Clock = written.Add(-time.Second) } // it has waited in the broker
+	l.apply(l.lastPushed("n1"))
+	l.editReport = nil
+	reconciletest.Do(l.Mesh, api.DeliveryPlan, api.PlanIn{Behind: true})
+	if sent := l.declaring("blog", "2"); len(sent) != 1 {
+		t.Errorf("the version was sent to %v, want only n1 until it has reported", sent)
+	}
+	l.apply(l.lastPushed("n1"))
+	l.serve(id, api.ReleaseSucceeded)
+}
+
+func TestSoakPrefersAReplicaWithRequests(t *testing.T) {
+	l := newPushLab(t)
+	l.reportErrors(map[string]errorrate.Status{"1": failing("", 0)})
+	l.apply(l.lastPushed("n3"))
+	l.editReport = nil
+	l.build("blog", "2")
+	l.finish(l.deploy("blog"), api.ReleaseSucceeded)
+	l.wantLog("n3 blog=2, n2 blog=2, n1 blog=2")
+}
+
+func TestSomeReleasesHaveNoSoak(t *testing.T) {
+	l := newPushLab(t)
+	long := func(m *schema.Manifest) { m.Soak = new(3600) }
+	l.build("wiki", "2", long, func(m *schema.Manifest) {
+		built := m.Artifacts["server"]
+		built.Server, built.Image = built.Digest, built.Digest
+		m.Artifacts["server"] = built
+	})
+	l.serve(l.deploy("wiki"), api.ReleaseSucceeded)
+
+	l.build("blog", "2", long)
+	l.serve(l.start(api.ReleaseIn{Module: "blog", SoakSeconds: new(0)}), api.ReleaseSucceeded)
+	l.build("blog", "3", func(m *schema.Manifest) {
+		m.Soak = new(3600)
+		m.Resources = []schema.Resource{{ID: "notes", Type: schema.TypeDirectory, Path: "/srv/blog"}}
+	})
+	l.serve(l.deploy("blog"), api.ReleaseSucceeded)
+
+	l.reportErrors(map[string]errorrate.Status{"2": failing(errorrate.Worse, 100)})
+	l.serve(l.start(api.ReleaseIn{Module: "blog", Kind: api.ReleaseRollback}), api.ReleaseSucceeded)
+	l.assign("blog", "n4")
+	l.serve(l.start(api.ReleaseIn{Module: "blog", Kind: api.ReleaseScale}), api.ReleaseSucceeded)
+	l.wantVersions("blog", "n1=2 n2=2 n3=2 n4=2")
+}
