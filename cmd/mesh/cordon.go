@@ -152,7 +152,7 @@ func (a *app) drainNode(ctx context.Context, client *apiclient.Client, in api.No
 	op, err = a.watchOperation(ctx, client, op, &operationWatcher{resume: "repeat the command to follow it, or run mesh node drain " + in.Node + " --cancel"})
 	if op.Push != nil {
 		pushed := api.PushOut{Nodes: []api.NodePush{*op.Push}}
-		if err := a.printResult(pushed, func() { a.printPushResults(pushed.Nodes) }); err != nil {
+		if err := a.printResult(pushed, func() { a.printPushResults(pushed, api.PlanOut{}) }); err != nil {
 			return err
 		}
 		if errors.Is(err, context.DeadlineExceeded) {

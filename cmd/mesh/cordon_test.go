@@ -23,7 +23,7 @@ func TestCordonBlocksNewAssignments(t *testing.T) {
 	m.run("assign", "api", "--node", "n1").wantExit(exitFailed).wantStderr("cannot accept new module", why, "hint: mesh node uncordon n1")
 	m.run("assign", "web", "--node", "n1").wantExit(exitDone) // allowed despite the cordon, because web is already assigned to n1
 	m.run("assign", "api", "--node", "n1", "--cordoned").wantExit(exitDone)
-	m.run("push", "n1", "-y").wantExit(exitDone).wantStdout("applied")
+	m.run("push", "n1", "-y").wantExit(exitDone).wantStdout(": succeeded")
 	m.run("node", "uncordon", "n1").wantExit(exitDone).wantStdout("is uncordoned")
 	m.run("node", "uncordon", "n1").wantExit(exitFailed).wantStderr("is not cordoned")
 	if strings.Contains(m.run("node", "ls").stdout, why) {
@@ -62,7 +62,7 @@ func TestLongDrainAndUncordonRestoreAssignments(t *testing.T) {
 	m.run("node", "suspend", "n1").wantExit(exitDone)
 	m.run("node", "drain", "n1", "-y").wantExit(exitBlocked).wantStderr("is suspended by anna", "hint: mesh node resume n1")
 	m.run("node", "resume", "n1").wantExit(exitDone)
-	m.run("node", "drain", "n1", "-y").wantExit(exitPartly).wantStdout("applied").wantStderr("1 module could not be removed from n1")
+	m.run("node", "drain", "n1", "-y").wantExit(exitPartly).wantStdout(": succeeded").wantStderr("1 module could not be removed from n1")
 	if left := m.Node("n1").Modules; len(left) != 1 || left[0].Module != "db" {
 		t.Errorf("modules after the drain = %+v, want only db", left)
 	}
@@ -70,7 +70,7 @@ func TestLongDrainAndUncordonRestoreAssignments(t *testing.T) {
 	m.run("node", "drain", "n1", "-y").wantExit(exitPartly) // a second drain has nothing to remove
 
 	m.run("node", "uncordon", "n1").wantExit(exitUsage).wantStderr("restored modules: proxy, web", "are not pushed yet", "hint: run mesh push n1")
-	m.run("push", "n1", "-y").wantExit(exitDone).wantStdout("applied")
+	m.run("push", "n1", "-y").wantExit(exitDone).wantStdout(": succeeded")
 	after := decodeOutput[api.NodeShowOut](m.run("node", "show", "n1", "-o", "json").wantExit(exitDone)).Node.Modules
 	if len(after) != len(before) {
 		t.Errorf("modules after uncordon = %+v, want %+v", after, before)

@@ -21,7 +21,7 @@ type deployOptions struct {
 	command                                                   string // repeats the request, for hints
 	request                                                   api.DeployIn
 	noBuild, keepBuild, logs, detach, follow, cancel, replace bool
-	backupTimeout                                             time.Duration
+	backupTimeout, soak                                       time.Duration
 }
 
 func (a *app) deployCommand() *cobra.Command {
@@ -69,6 +69,7 @@ func (a *app) deployCommand() *cobra.Command {
 	flags := command.Flags()
 	flags.BoolVar(&options.request.Retry, "retry", false, "try again although the same source and settings failed to deploy before")
 	flags.StringVar(&options.request.Batch, "batch", "", "replicas to replace at once after the first is healthy, as a number or a percentage (default 1)")
+	flags.DurationVar(&options.soak, "soak", 0, soakHelp)
 	flags.BoolVar(&options.noBuild, "no-build", false, "release the last build without checking the repository for new commits")
 	flags.BoolVar(&options.keepBuild, "keep-build", false, "release pending config, domains and settings with the build that is already deployed")
 	flags.Int64Var(&options.request.Reapply, "reapply", 0, "release the change that a failed --deploy has set aside under this `number`")
@@ -85,8 +86,11 @@ func (a *app) deployCommand() *cobra.Command {
 }
 
 // check refuses flags that contradict each other, and completes the request.
-func (o *deployOptions) check(cmd *cobra.Command) error {
+func (o *deployOptions) check(cmd *cobra.Command) (err error) {
 	in := &o.request
+	if in.SoakSeconds, err = soakSeconds(cmd, o.soak); err != nil {
+		return err
+	}
 	exclusive := slices.DeleteFunc([]string{"commit", "no-build", "keep-build", "reapply", "replace", "follow", "cancel"}, func(name string) bool {
 		if name == "replace" && cmd.Flags().Changed("commit") { // the commit may be uploaded from this directory
 			return true
@@ -99,6 +103,8 @@ func (o *deployOptions) check(cmd *cobra.Command) error {
 		return usageError("--%s cannot be combined with --%s", exclusive[0], exclusive[1])
 	case (o.cancel || o.follow) && (in.Place != nil || in.Retry || in.Batch != ""):
 		return usageError("--%s cannot be combined with --retry, --batch or placement flags", exclusive[0])
+	case (o.cancel || o.follow) && in.SoakSeconds != nil:
+		return usageError("--%s cannot be combined with --soak", exclusive[0])
 	case cmd.Flags().Changed("backup-timeout") && (in.BackupSeconds < 1 || in.NoBackup):
 		return usageError("--backup-timeout must be at least 1s, and cannot be combined with --no-backup")
 	case (o.cancel || o.follow) && (in.NoBackup || in.BackupSeconds > 0):
@@ -186,7 +192,7 @@ func (a *app) deploy(ctx context.Context, client *apiclient.Client, options depl
 		return controllerTooOldError("--reapply", "or repeat the original command")
 	}
 	if err != nil {
-		return err
+		return explainMissingSoak(err)
 	}
 	op, release, err := a.watchDeploy(ctx, client, op, &deployWatcher{operationWatcher: operationWatcher{detach: options.detach}, logs: options.logs})
 	if err != nil {

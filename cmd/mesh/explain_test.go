@@ -66,7 +66,7 @@ func TestHeldBackModuleCausesNoRepeatedPush(t *testing.T) {
 	}))
 	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
 	m.run("assign", "shop", "--node", "n1").wantExit(exitDone)
-	m.run("push", "--behind", "-y").wantExit(exitPartly).wantStdout("! shop is held back", "n1    1           applied")
+	m.run("push", "--behind", "-y").wantExit(exitPartly).wantStdout("! shop is held back", "web v1: succeeded", "shop: held back")
 
 	held := m.run("push", "--behind", "-y").wantExit(exitBlocked).wantStdout("! shop is held back").
 		wantStderr("hint: mesh secret give shop licence --node n1")

@@ -71,13 +71,13 @@ func TestLongJoinedHostFollowsChangedAddresses(t *testing.T) {
 	broker.Addresses, broker.Fingerprint = broker.Addresses+" "+j.Config.BrokerAddress, j.Broker.Fingerprint
 	reconciletest.Do(j.Mesh, api.EndpointsSet, api.EndpointsSetIn{Broker: &broker, Registries: &[]string{"foundation", "n2"}})
 	j.assignSiteModule("n2", "first")
-	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
+	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout(": succeeded")
 
 	host.run("stop").wantExit(0)
 	j.brokerRelay.Cut() // the address that the host joined with
 	host.run("join", token.String()).wantExit(0).wantStdout("the controller is receiving this node's reports")
 	j.assignSiteModule("n2", "second")
-	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
+	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout(": succeeded")
 	if text := host.readFile("srv/site/index.html"); text != "second" {
 		t.Errorf("index.html = %q, want second", text)
 	}

@@ -90,7 +90,7 @@ func (c *hostFixture) deployApp(version, script string, change ...func(*schema.M
 		}
 	}))
 	c.run("assign", "app", "--node", "n2").wantExit(exitDone)
-	c.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
+	c.run("push", "--behind", "-y").wantExit(exitDone).wantStdout(": succeeded")
 }
 
 // reconfigureHost edits the host's configuration, restarts the host and returns the file's path.

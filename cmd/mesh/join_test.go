@@ -36,7 +36,7 @@ func TestJoinAndDeploy(t *testing.T) {
 		t.Errorf("node = %+v, want the machine's address, rack=b and a report", node)
 	}
 	j.assignSiteModule("n2", "first")
-	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("n2    1           applied")
+	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("site v1: succeeded")
 	if text := two.readFile("srv/site/index.html"); text != "first" {
 		t.Errorf("index.html = %q, want first", text)
 	}
@@ -59,7 +59,7 @@ func TestJoinAndDeploy(t *testing.T) {
 	two.run(line...).wantExit(1).wantStderr("the node was forgotten", "hint: mesh node invite n2")
 	two.run(j.newJoinArgs("n2")...).wantExit(0)
 	j.assignSiteModule("n2", "second")
-	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
+	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout(": succeeded")
 	if text := two.readFile("srv/site/index.html"); text != "second" {
 		t.Errorf("index.html after rejoining = %q, want second", text)
 	}
@@ -77,11 +77,11 @@ func TestRejoinRotatesSecretsAndBrokerAccount(t *testing.T) {
 	one, other := j.newHostMachine(), j.newHostMachine()
 	one.run(j.newJoinArgs("n2", "--label", "rack=a", "--label", "disk=ssd")...).wantExit(0)
 	j.assignSiteModule("n2", "text")
-	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
+	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout(": succeeded")
 	value, former := one.readFile("etc/mesh/site/key"), account()
 
 	other.run(j.newJoinArgs("n2", "--rejoin", "--label", "rack=b")...).wantExit(0)
-	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
+	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout(": succeeded")
 	if fresh := other.readFile("etc/mesh/site/key"); fresh == "" || fresh == value {
 		t.Errorf("the secret was not regenerated (%d bytes)", len(fresh))
 	}
@@ -117,7 +117,7 @@ func TestGeneratedSecretsAreWrittenToTheirPaths(t *testing.T) {
 		secrets[name] = schema.OwnSecret{Path: fmt.Sprintf("/etc/mesh/keeper/%d/value", i)}
 	}
 	j, machine := joinNodeAndAssignModuleWithSecrets(t, secrets)
-	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
+	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout(": succeeded")
 	values := map[string]bool{}
 	for name, secret := range secrets {
 		value := machine.readFile(secret.Path)
@@ -139,7 +139,7 @@ func TestSuppliedSecretArrivesUnchanged(t *testing.T) {
 		t.Fatal(err)
 	}
 	j.run("secret", "give", "keeper", "copy", "--node", "n2", "--file", file).wantExit(exitDone)
-	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
+	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout(": succeeded")
 	for _, name := range []string{"licence", "copy"} {
 		if text := machine.readFile("etc/mesh/keeper/" + name); text != licence {
 			t.Errorf("%s on the node = %q, want %q", name, text, licence)

@@ -42,7 +42,7 @@ func (a *app) applyLaunch(ctx context.Context, client *apiclient.Client, plan *l
 	}
 	if err == nil {
 		progress.stdout = a.stderr
-		progress.printServing(*op.Plan)
+		progress.printServing(*op.Plan, release)
 	}
 	return err
 }

@@ -29,7 +29,7 @@ func TestPlaceSchedulesReplicas(t *testing.T) {
 	joinWithCapacity(m, "n1")
 	joinWithCapacity(m, "n2")
 	m.run("place", "web", "--replicas", "2").wantExit(exitDone).wantStdout("web is placed on n1, n2; mesh deploy web --keep-build deploys it")
-	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
+	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout(": succeeded")
 	m.run("place", "web", "--replicas", "3").wantExit(exitDone).
 		wantStdout("1 of 3 pending: no node fits (2 nodes): 2 × excluded: already has the module", "mesh place web --explain")
 	m.run("place", "web", "--set", "a").wantExit(exitUsage)
@@ -51,7 +51,7 @@ func TestPlaceSchedulesReplicas(t *testing.T) {
 	}
 	m.run("unassign", "web", "--node", from, "-y").wantExit(exitFailed).wantStderr("would be placed again", "mesh place web --replicas N")
 	m.run("push", "--behind", "-y").wantExit(exitDone)
-	m.run("node", "drain", from, "-y").wantExit(exitDone).wantStdout("web     moves to "+to, "applied")
+	m.run("node", "drain", from, "-y").wantExit(exitDone).wantStdout("web     moves to "+to, ": succeeded")
 	if modules := m.Node(to).Modules; len(modules) != 1 || modules[0].Module != "web" {
 		t.Errorf("modules on %s after the drain = %+v, want web", to, modules)
 	}

@@ -81,10 +81,15 @@ func (a *app) planNodes(ctx context.Context, client *apiclient.Client, nodes []s
 			fmt.Fprintln(a.stdout, "plan hash:", plan.Hash)
 		}
 	})
-	if err == nil && exitCode && pushWouldChangeNodes(plan, len(nodes) > 0) {
+	switch {
+	case err != nil:
+		return err
+	case len(plan.Uncomposed) > 0:
+		return plan.UncomposedError()
+	case exitCode && pushWouldChangeNodes(plan, len(nodes) > 0):
 		return silentExit(exitBehind)
 	}
-	return err
+	return nil
 }
 
 func (a *app) planModule(ctx context.Context, client *apiclient.Client, module string, exitCode, retry bool) error {

@@ -31,6 +31,7 @@ func planPush(ctx context.Context, client *apiclient.Client, in api.PlanIn) (api
 func (a *app) printPlan(plan api.PlanOut) {
 	if len(plan.Nodes) == 0 {
 		fmt.Fprintln(a.stdout, "nothing would change")
+		a.printRolledBack(plan)
 		return
 	}
 	changes := map[string]*nodeGroups{}
@@ -58,6 +59,14 @@ func (a *app) printPlan(plan api.PlanOut) {
 		changes[module.Module].print(a.stdout, "  on ")
 	}
 	rest.print(a.stdout, "")
+	a.printHeldBackModules(distinctHolds(plan.Nodes, nil))
+}
+
+// printRolledBack explains why an empty plan lacks a module's newest build.
+func (a *app) printRolledBack(plan api.PlanOut) {
+	for _, module := range plan.RolledBack {
+		fmt.Fprintf(a.stdout, "%s stays rolled back until its source changes; mesh deploy %[1]s --retry releases its newest build\n", module)
+	}
 }
 
 // printPlanSummary leaves out the changed resources. With --yes, it is shown instead of the full plan.
@@ -70,6 +79,7 @@ func (a *app) printPlanSummary(plan api.PlanOut) {
 		groups.add(labelNode(node), a.describeNode(node, nil, nil))
 	}
 	groups.print(a.stdout, "")
+	a.printHeldBackModules(distinctHolds(plan.Nodes, nil))
 }
 
 func labelNode(node api.NodePlan) string { return node.Node + " (" + shortID(node.Hash) + ")" }
@@ -81,7 +91,7 @@ func (a *app) describeNode(node api.NodePlan, changes []api.Change, pins map[str
 		for _, module := range slices.Sorted(maps.Keys(pins)) {
 			fmt.Fprintf(a.stdout, "  = %s is %s\n", module, pins[module])
 		}
-		a.printPlanWarnings(node)
+		a.printPlanWarnings(api.NodePlan{Changes: node.Changes, Warnings: node.Warnings})
 	})
 }
 

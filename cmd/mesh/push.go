@@ -1,13 +1,11 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,7 +13,6 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/schema"
 )
 
 var planHash = regexp.MustCompile(`^[0-9a-f]{32}$`)
@@ -28,13 +25,13 @@ func (a *app) pushCommand() *cobra.Command {
 		Short: "Deploy pending changes to nodes",
 		Long: "Release every module that has changed on the nodes. The plan is shown first, and exactly that plan\n" +
 			"is pushed. Each module gets a numbered release, as in a deploy: providers, a restore point, release\n" +
-			"jobs, one replica, and then a quarter of the replicas at a time. A module that fails is rolled\n" +
-			"back, the changed modules that require it are held back, and the others finish. A version that was\n" +
-			"rolled back is held back unless you pass --retry. The push continues if this command ends.\n\n" +
-			"With --wave, nodes are updated in groups, ordered by name. The push stops if any node in a wave\n" +
-			"does not apply its declaration.\n\n" +
-			"The result lists each release, and each node's state. Any but \"applied\" exits with 4.\n" +
-			"--timeout covers all waves together.\n\n" +
+			"jobs, one replica that must stay ready for the soak, and then a quarter of the replicas at a time. A\n" +
+			"module that fails is rolled back, the changed modules that require it are held back, and the others\n" +
+			"finish. A version that was rolled back is held back unless you pass --retry. The push continues if\n" +
+			"this command ends.\n\n" +
+			"With --wave, nodes are updated in groups, ordered by name. The push stops if a module fails in a wave.\n\n" +
+			"The result has a line for each module, and lists the nodes that need attention. A failure, or any\n" +
+			"state of a node but \"applied\", exits with 4. --timeout covers all waves together.\n\n" +
 			"    applied          every resource was applied, and the health checks passed\n" +
 			"    rolled-back      a module failed and was restored; other modules were applied\n" +
 			"    failed           a module failed and was not restored; 'mesh why' lists what remains\n" +
@@ -56,6 +53,15 @@ func (a *app) pushCommand() *cobra.Command {
 			if _, err := waves.resolveWaveSize(1); err != nil {
 				return err
 			}
+			if !waves.detach {
+				var err error
+				if waves.soakSeconds, err = soakSeconds(cmd, waves.soak); err != nil {
+					return err
+				}
+			}
+			if waves.whole && waves.soakSeconds != nil {
+				return usageError("--whole tries no replica first, so --soak would have no effect")
+			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				err := a.planAndPush(ctx, client, waves.planRequest(args), waves)
 				return explainPushOfModule(ctx, client, args, err)
@@ -67,7 +73,7 @@ func (a *app) pushCommand() *cobra.Command {
 		"update nodes in successive groups (waves) of this size, given as a count or a percentage (default: all nodes at once)")
 	command.Flags().BoolVar(&waves.detach, "detach", false,
 		"return immediately and let the controller run the push in the background (see 'mesh rollout ls')")
-	command.Flags().DurationVar(&waves.soak, "soak", 0, "with --detach, how long each wave of nodes must stay healthy before the next wave starts")
+	command.Flags().DurationVar(&waves.soak, "soak", 0, soakHelp+"; with --detach, how long each wave must stay healthy instead")
 	command.Flags().BoolVar(&waves.retry, "retry", false, "try versions again that were rolled back")
 	command.Flags().BoolVar(&waves.noBackup, "no-backup", false, "write no restore points, so changes to data cannot be undone")
 	command.Flags().BoolVar(&waves.whole, "whole", false, "send all nodes their whole declarations at once, without trying one replica first")
@@ -99,7 +105,10 @@ func (a *app) planAndPush(ctx context.Context, client *apiclient.Client, in api.
 	case plan.Hash != waves.expect:
 		return errUnexpectedPlan
 	}
-	return a.confirmAndPush(ctx, client, plan, in.Behind, waves)
+	if err := a.confirmAndPush(ctx, client, plan, in.Behind, waves); err != nil {
+		return errors.Join(err, plan.UncomposedError())
+	}
+	return plan.UncomposedError()
 }
 
 var errUnexpectedPlan = &exitError{
@@ -117,6 +126,7 @@ func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan
 	if len(plan.Nodes) == 0 {
 		return a.printResult(nothing, func() {
 			fmt.Fprintln(a.stdout, "nothing is behind")
+			a.printRolledBack(plan)
 			a.printNotInPlan(ctx, client)
 		})
 	}
@@ -135,16 +145,13 @@ func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan
 			return err
 		}
 	}
+	var heldElsewhere []api.NodePlan
 	if allBehind {
 		behind, held := splitHeldBackNodes(plan)
 		if len(behind.Nodes) == 0 {
-			return cmp.Or(a.printResult(held, func() { a.printPlanSummary(held) }), errAllHeldBack)
+			return a.reportAllHeldBack(ctx, client, held)
 		}
-		for _, node := range held.Nodes {
-			for _, b := range node.Blocked {
-				a.printError(b.Module+" is held back from "+node.Node+": "+b.Message, cmp.Or(b.Remedy, "mesh plan "+node.Node))
-			}
-		}
+		heldElsewhere = held.Nodes
 		plan = behind
 	}
 	in, err := waves.request(plan)
@@ -162,6 +169,7 @@ func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan
 		} else {
 			a.printPlan(plan)
 		}
+		a.printHeldBackModules(distinctHolds(heldElsewhere, plan.Nodes))
 		a.printNotInPlan(ctx, client)
 	}
 	if err := a.confirmPlan(ctx, show, "push this?"); err != nil {
@@ -171,7 +179,21 @@ func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan
 		return a.startRollout(ctx, client, in, waves.soak)
 	}
 	out, err := a.push(ctx, client, in)
-	return a.reportPushResult(out, plan, err)
+	return a.reportPushResult(out, plan, explainMissingSoak(err))
+}
+
+// reportAllHeldBack ends a push whose changes are all held back. Nobody may read the output of an unattended one, so it still makes its
+// request, which changes nothing and raises the alerts.
+func (a *app) reportAllHeldBack(ctx context.Context, client *apiclient.Client, held api.PlanOut) error {
+	if err := a.printResult(held, func() { a.printPlanSummary(held) }); err != nil {
+		return err
+	}
+	if a.yes {
+		if _, err := api.DeliveryPush.Do(ctx, client, api.PushIn{Plans: planHashesByNode(held.Nodes)}); err != nil {
+			a.printError("cannot raise the alerts for these modules: "+err.Error(), "")
+		}
+	}
+	return errAllHeldBack
 }
 
 // push starts a push and waits for the results. A repeated push changes nothing more, so it is retried while the controller is
@@ -292,20 +314,6 @@ func formatPendingNodeNames(nodes []api.NodePush) string {
 	return strings.Join(names, ", ")
 }
 
-func (a *app) printPushResults(nodes []api.NodePush) {
-	rows := make([][]string, 0, len(nodes))
-	for _, n := range nodes {
-		rows = append(rows, []string{n.Node, strconv.FormatInt(n.Generation, 10), n.State, orDash(firstLine(schema.JoinOutput(n.Message, n.Fault.Output)))})
-	}
-	printTable(a.stdout, "nothing was pushed", []string{"NODE", "GENERATION", "STATE", "NOTE"}, rows)
-	for _, n := range nodes {
-		a.printHeldBackModules(n.Blocked)
-		for _, warning := range n.Warnings {
-			fmt.Fprintln(a.stderr, "warning: "+warning.Message)
-		}
-	}
-}
-
 func pushExitCode(nodes []api.NodePush, plan api.PlanOut) int {
 	for _, node := range nodes {
 		if node.State != api.NodeApplied {
@@ -329,10 +337,7 @@ func (a *app) reportPushResult(out api.PushOut, plan api.PlanOut, err error) err
 	} else if err != nil {
 		return err
 	}
-	err = a.printResult(out, func() {
-		a.printPushParts(out.Parts)
-		a.printPushResults(states)
-	})
+	err = a.printResult(out, func() { a.printPushResults(out, plan) })
 	if err != nil {
 		return err
 	}

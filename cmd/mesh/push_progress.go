@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -43,6 +44,9 @@ func (a *app) followPush(ctx context.Context, client *apiclient.Client, id int64
 		}
 		for _, part := range push.Parts {
 			show(part.ID, firstLine(describeRelease(part.Release())))
+			if len(part.URLs) > 0 && !part.Release().Done() {
+				show(-part.ID, part.Module+" serves at "+strings.Join(part.URLs, ", "))
+			}
 		}
 	}
 	progress.flush()
@@ -65,10 +69,4 @@ func (a *app) printPushProblems(ctx context.Context, client *apiclient.Client, p
 		}
 	}
 	a.printReleaseUndo(push)
-}
-
-func (a *app) printPushParts(parts []api.PushPart) {
-	for _, part := range parts {
-		fmt.Fprintln(a.stdout, describeRelease(part.Release()))
-	}
 }

@@ -46,7 +46,7 @@ func TestPushReportsEachNodeResult(t *testing.T) {
 		}
 		return ""
 	})
-	m.run("push", "--behind", "-y").wantExit(exitPartly).wantStdout("n1    1           applied  -", "n2    1           failed   web/run: exit 1")
+	m.run("push", "--behind", "-y").wantExit(exitPartly).wantStdout("web v1: failed", "n2    1           failed  web/run: exit 1")
 	out := decodeOutput[api.PushOut](m.run("push", "--behind", "-y", "-o", "json").wantExit(exitDone)).Nodes
 	if len(out) != 1 || out[0].Node != "n2" || out[0].State != "applied" || out[0].Generation != 2 {
 		t.Errorf("second push = %+v, want only n2, applied at generation 2", out)

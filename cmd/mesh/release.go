@@ -81,18 +81,24 @@ func (a *app) reportPlanned(plan api.ReleasePlan, release api.Release) (err erro
 		err = a.reportRelease(release)
 	}
 	if release.State == api.ReleaseSucceeded {
-		a.withProgressOutput().printServing(plan)
+		a.withProgressOutput().printServing(plan, release)
 	}
 	return err
 }
 
-func (a *app) printServing(plan api.ReleasePlan) {
+func (a *app) printServing(plan api.ReleasePlan, release api.Release) {
+	var requests string
+	for _, step := range release.Steps {
+		if step.Requests != nil {
+			requests = "; " + step.Requests.String()
+		}
+	}
 	switch {
 	case plan.Source.Hash == "" || len(plan.Nodes) == 0:
 	case plan.Stopped:
 		fmt.Fprintf(a.stdout, "%s is stopped at %s\n", plan.Module, plan.Source)
 	default:
-		fmt.Fprintf(a.stdout, "%s serves %s\n", plan.Module, plan.Source)
+		fmt.Fprintf(a.stdout, "%s serves %s%s\n", plan.Module, plan.Source, requests)
 	}
 }
 
@@ -179,6 +185,10 @@ func (a *app) printReleaseProgress(ctx context.Context, client *apiclient.Client
 		}
 		if release.Done() {
 			return release, nil
+		}
+		if urls := strings.Join(release.URLs, ", "); urls != "" && urls != printed[-2] {
+			printed[-2] = urls
+			progress.add("urls", release.Module+" serves at "+urls)
 		}
 		line := describeRelease(release)
 		movedInQueue := release.State == api.ReleaseQueued && release.Message != "" && line != printed[-1]

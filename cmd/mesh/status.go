@@ -77,7 +77,10 @@ func (a *app) printStatus(status api.Status, all bool) {
 		}
 		ready := formatReady(replicasOf(part, m.Module))
 		commit := shortCommit(m.BuiltFrom, status.Commits[m.BuiltFrom])
-		if pin := commonPin(m, part.Nodes); pin != nil && pin.At != m.Digest {
+		if serving := health.Deployed; serving != nil && serving.Manifest != m.Digest {
+			m.Digest = serving.Manifest
+			commit = shortCommit(serving.Commit.Hash, serving.Commit)
+		} else if pin := commonPin(m, part.Nodes); serving == nil && pin != nil && pin.At != m.Digest {
 			pinned := status.PinnedCommits[pin.At]
 			m.Digest = pin.At
 			commit = shortCommit(pinned.Hash, pinned)

@@ -61,7 +61,7 @@ func newUpgradeFixture(t *testing.T) upgradeFixture {
 		}}
 	}))
 	s.run("assign", "app", "--node", "n2").wantExit(exitDone)
-	s.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
+	s.run("push", "--behind", "-y").wantExit(exitDone).wantStdout(": succeeded")
 	return s
 }
 

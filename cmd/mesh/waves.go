@@ -11,22 +11,20 @@ import (
 // waveOptions configures a push.
 type waveOptions struct {
 	size   string        // number or percentage of nodes, parsed by [api.WaveSize]
-	soak   time.Duration // how long a wave must stay healthy before the next starts
+	soak   time.Duration // with detach, how long a wave must stay healthy before the next starts
 	detach bool          // run as a rollout on the controller
 	retry  bool          // try rolled-back versions again
 
-	whole    bool // see [api.PushIn.Whole]
-	noBackup bool
-	expect   string // the only [api.PlanOut.Hash] to push
+	soakSeconds *int // without detach; see [api.PushIn.SoakSeconds]
+	whole       bool // see [api.PushIn.Whole]
+	noBackup    bool
+	expect      string // the only [api.PlanOut.Hash] to push
 }
 
 func (w waveOptions) resolveWaveSize(nodes int) (int, error) {
 	size, err := api.WaveSize(w.size, nodes)
 	if err != nil {
 		return 0, usageError("--wave: %v", err)
-	}
-	if w.soak != 0 && !w.detach {
-		return 0, usageError("--soak requires --detach")
 	}
 	return size, nil
 }
@@ -39,6 +37,7 @@ func (w waveOptions) planRequest(names []string) api.PlanIn {
 // request returns the push of a plan. It sets only the fields that matter, because older controllers refuse the newer ones.
 func (w waveOptions) request(plan api.PlanOut) (api.PushIn, error) {
 	in := api.PushIn{Plans: planHashesByNode(plan.Nodes), Retry: w.retry, Whole: w.whole && plan.Staged, NoBackup: w.noBackup, Exact: w.expect != ""}
+	in.SoakSeconds = w.soakSeconds
 	size, err := w.resolveWaveSize(len(plan.Nodes))
 	if err != nil {
 		return in, err

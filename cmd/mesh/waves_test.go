@@ -37,7 +37,7 @@ func TestPushStopsAfterFailedWave(t *testing.T) {
 	}
 	m.run("push", "--behind", "--wave", "none", "-y").wantExit(exitUsage)
 	failed := m.run("push", "--behind", "--wave", "25%", "-y").wantExit(exitPartly).
-		wantStdout("n1    1           applied", "n2    1           failed", "n3    0           not-pushed", "n4    0           not-pushed").
+		wantStdout("n2    1           failed", "not pushed to: n3, n4").
 		wantStdout("web v1: succeeded", "web v2: failed", "stopped after wave 2")
 	if strings.Contains(failed.stderr, "wave 3") || m.Node("n3").Pushed != 0 {
 		t.Errorf("the third wave was pushed:\n%s", failed.stderr)
@@ -58,7 +58,7 @@ func TestPushSkipsSuspendedNode(t *testing.T) {
 	}
 	m.run("node", "suspend", "n2", "--reason", "its disk is being changed").wantExit(exitDone)
 	const why = "suspended by anna on "
-	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("n1    1           applied").wantStderr("n2 is skipped: " + why)
+	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("web v1: succeeded").wantStderr("n2 is skipped: " + why)
 	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("nothing else is behind").wantStderr("n2 is skipped: " + why)
 	m.run("push", "n2", "-y").wantExit(exitBlocked).wantStderr("n2 is "+why, ": its disk is being changed", "hint: mesh node resume n2")
 	m.run("rollback", "n2", "-y").wantExit(exitBlocked).wantStderr("n2 is "+why, "hint: mesh node resume n2")
@@ -79,5 +79,5 @@ func TestPushSkipsSuspendedNode(t *testing.T) {
 	}
 	m.run("node", "resume", "n2").wantExit(exitDone)
 	m.run("node", "resume", "n2").wantExit(exitFailed).wantStderr("is not suspended")
-	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("n2    1           applied")
+	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("web v2: succeeded")
 }

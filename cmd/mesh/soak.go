@@ -1,0 +1,30 @@
+package main
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+const soakHelp = "how long the first replica must stay ready before the others follow; 0 also ignores failed requests (default: the module's, or 10s)"
+
+// soakSeconds returns the value of --soak for a request, rounded up, or nil if the flag was not passed.
+func soakSeconds(cmd *cobra.Command, soak time.Duration) (*int, error) {
+	if !cmd.Flags().Changed("soak") {
+		return nil, nil
+	}
+	if soak < 0 || soak > api.MaxSoak {
+		return nil, usageError("--soak %s: expected a duration between 0 and 24h", soak)
+	}
+	return new(int((soak + time.Second - 1) / time.Second)), nil
+}
+
+// explainMissingSoak replaces an older controller's refusal of --soak.
+func explainMissingSoak(err error) error {
+	if isUnknownField(err, "soakSeconds") {
+		return controllerTooOldError("--soak", "or leave it out")
+	}
+	return err
+}
