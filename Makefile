@@ -51,7 +51,7 @@ packages: ## Build a release into dist/ (TARGETS="linux/amd64 darwin/arm64" sele
 	@scripts/packages $(NFPM) $(VERSION) $(or $(DIST),dist) $(TARGETS)
 
 .PHONY: run
-run: ## Install a trial mesh here, release two commits, and deploy and update an application
+run: ## Install a trial mesh here, release two commits, update an application, and take a bad commit back
 	@scripts/run 2>&1 | scripts/progress
 
 .PHONY: carried
@@ -94,7 +94,7 @@ test-api: ## Check the Go API, commands, routes and migrations against each rele
 
 .PHONY: test-compat
 test-compat: ## Run test-api's checks, and upgrade a mesh of each release
-	@$(call stages,api version1 version2 version3 version4)
+	@$(call stages,api version1 version2 version3 version4 version5)
 
 .PHONY: test-ha
 test-ha: ## Power off each machine of a replicated control plane during builds and deploys, and a database's leader (ONLY=Database)

@@ -8,6 +8,8 @@ var releaseSteps = []journeyStep{
 	{"push pending config", func(j *journey, c *checkout) { j.deploy(c); c.run("%s", j.nextConfigCommand()); j.releaseNews(0) }},
 	{"push after a rollback", func(j *journey, c *checkout) { j.deploy(c); j.rollBack(c); j.releaseNews(0) }},
 	{"deploy config that fails", (*journey).deployFailingConfig},
+	{"push a version that fails its requests", func(j *journey, c *checkout) { j.pushBadKiosk(c, "500 Error", "sleep 9999") }},
+	{"push a version that crashes after five seconds", func(j *journey, c *checkout) { j.pushBadKiosk(c, "200 OK", "sleep 5; exit 1") }},
 	{"roll back with pending config", (*journey).rollBackWithPendingConfig},
 }
 

@@ -21,6 +21,7 @@ import (
 //  1. Exit code 0 means that the predicted commit, images and config serve. A refusal has changed nothing.
 //  2. Every acknowledged write is readable, unless the step asked to delete it.
 //  3. The hint of a refusal works, and keeps rule 2.
+//  4. Status, behind, plan and the dashboard agree on what is behind, and on the commit that serves.
 func TestJourney(t *testing.T) { newJourney(t).play(journeySteps, len(journeySteps)) }
 
 func TestLongJourneyUndoesMistakes(t *testing.T) { newJourney(t).play(dataSteps, len(dataSteps)) }
@@ -86,6 +87,7 @@ func (j *journey) play(kinds []journeyStep, steps int) {
 		j.t.Logf("step %d: %s", i+1, step.name)
 		step.take(j, choose(j, j.owner, j.teammate))
 		j.check()
+		j.checkAgreement()
 	}
 }
 

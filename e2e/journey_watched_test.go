@@ -19,13 +19,14 @@ type watchedRepository struct {
 	*checkout
 	url          string
 	news, orders string         // module names; orders has a migration, and exists from the first step that needs it
+	kiosk        string         // a web server, which exists from the first step that needs it
 	pages        map[string]int // the predicted page of each deployed module
 }
 
 func newWatchedRepository(owner *checkout, name string) *watchedRepository {
 	w := &watchedRepository{
 		checkout: &checkout{t: owner.t, operator: owner.operator, dir: owner.t.TempDir(), context: owner.context},
-		url:      shared.gitURL + "/beside-" + name + ".git", news: "news-" + name, orders: "orders-" + name, pages: map[string]int{},
+		url:      shared.gitURL + "/beside-" + name + ".git", news: "news-" + name, orders: "orders-" + name, kiosk: "kiosk-" + name, pages: map[string]int{},
 	}
 	w.run("git init -q --bare -b main %s/beside-%s.git; git init -q -b main; git remote add origin %[1]s/beside-%[2]s.git", shared.repositories, name)
 	w.commitNews(0)

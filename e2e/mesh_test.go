@@ -154,7 +154,20 @@ func installMesh(engine string) error {
 			shared.repositories = value
 		}
 	}
+	if err := turnOffSoak(ctx); err != nil {
+		return err
+	}
 	return commitPostgresPort(ctx)
+}
+
+// turnOffSoak saves ten seconds for each release. The tests of the soak set it in module.json.
+func turnOffSoak(ctx context.Context) error {
+	cmd := exec.CommandContext(ctx, "sh", "-ec", `mesh assign controller --node "$0" --set soak=0s; mesh push "$0" --whole -y`, node)
+	cmd.Env = commandEnvironment()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("turn off the soak: %w\n%s", err, out)
+	}
+	return nil
 }
 
 // commandEnvironment returns the environment for commands that the tests run.

@@ -17,7 +17,7 @@ import (
 
 func BenchmarkDeploy(b *testing.B) {
 	baseline, current := installRelease(b, testenv.Version3), installCurrent(b)
-	b.Run("EditedPage", func(b *testing.B) { benchmarkEditedPage(b, baseline, current, firstResponse) })
+	b.Run("EditedPage", func(b *testing.B) { benchmarkEditedPage(b, baseline, current, map[string]float64{firstResponse: 0.5}) })
 	b.Run("TwentyModules", func(b *testing.B) { benchmarkTwentyModules(b, baseline, current) })
 }
 
@@ -36,10 +36,10 @@ func (t timings) medianSeconds(phase string) float64 {
 	return slices.Sorted(slices.Values(t[phase]))[len(t[phase])/2].Seconds()
 }
 
-// benchmarkEditedPage alternates between the meshes, so that other load on the machine affects both alike. The target
-// applies to one phase.
-func benchmarkEditedPage(b *testing.B, baseline, current *mesh, compared string) {
-	const site, rounds, target = "page", 11, 0.5
+// benchmarkEditedPage alternates between the meshes, so that other load on the machine affects both alike. The targets
+// are ratios, by phase.
+func benchmarkEditedPage(b *testing.B, baseline, current *mesh, targets map[string]float64) {
+	const site, rounds = "page", 11
 	measured := map[*mesh]timings{baseline: {}, current: {}}
 	for m := range measured {
 		m.editPage(b, site)
@@ -57,7 +57,14 @@ func benchmarkEditedPage(b *testing.B, baseline, current *mesh, compared string)
 		}
 	}
 	b.Logf("%s: %s\n%s: %s", baseline.version, measured[baseline], current.version, measured[current])
-	reportRatio(b, compared, baseline, measured[current].medianSeconds(compared)/measured[baseline].medianSeconds(compared), target)
+	for phase, target := range targets {
+		reportRatio(b, phase, baseline, measured[current].medianSeconds(phase)/measured[baseline].medianSeconds(phase), target)
+	}
+}
+
+// BenchmarkEditedPage compares with the last release that waited for the static server's uptime.
+func BenchmarkEditedPage(b *testing.B) {
+	benchmarkEditedPage(b, installRelease(b, testenv.Version5), installCurrent(b), map[string]float64{firstResponse: 1, wholeCommand: 0.65})
 }
 
 func (t timings) String() string {

@@ -17,7 +17,6 @@ import (
 // BenchmarkRunners compares the host with the last one that applied its whole node in one pass.
 func BenchmarkRunners(b *testing.B) {
 	baseline, current := installRelease(b, testenv.Version4), installCurrent(b)
-	b.Run("EditedPage", func(b *testing.B) { benchmarkEditedPage(b, baseline, current, wholeCommand) })
 	b.Run("CachedFiles", func(b *testing.B) { benchmarkCachedFiles(b, baseline, current) })
 	for _, m := range []*mesh{baseline, current} {
 		if _, failures := m.runOnAllSites(b, "launch"); len(failures) > 0 {

@@ -3,6 +3,7 @@ package ingress_test
 
 import (
 	"cmp"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -40,6 +41,19 @@ func BenchmarkIngress(b *testing.B) {
 	}
 	front := site.startMesh(b, "forwarded", mesh)
 	b.Run("ThroughPeer", func(b *testing.B) { compare(b, site, post, []*proxy{front, mesh}) })
+}
+
+// BenchmarkIngressCounting compares with the last release that did not count each container's responses.
+func BenchmarkIngressCounting(b *testing.B) {
+	const target = 0.97
+	site := newSite(b, 1000)
+	released := filepath.Join(testenv.ReleasedCheckout(b, testenv.Version5, "mesh-ingress"), "bin", "mesh-ingress")
+	proxies := []*proxy{site.startMesh(b, "mesh", nil), site.startIngress(b, released, testenv.Version5, nil)}
+	var ratios map[string]float64
+	b.Run("HTTP1-GET", func(b *testing.B) { ratios = compare(b, site, workload{}, proxies) })
+	if ratio, measured := ratios[testenv.Version5]; measured && ratio < target {
+		b.Errorf("the ingress reaches %.3f of the throughput of %s, want at least %g", ratio, testenv.Version5, target)
+	}
 }
 
 // BenchmarkIngressOneRoute leaves out the cost of finding a route.

@@ -101,6 +101,10 @@ func (s *site) start(b *testing.B, name, address string, cmd *exec.Cmd) *proxy {
 // startMesh starts an ingress that has all the backends or, given a peer, none. It records metrics and writes an access
 // log to /dev/null. nginx and HAProxy log the same fields there; Caddy and Traefik log nothing.
 func (s *site) startMesh(b *testing.B, name string, peer *proxy) *proxy {
+	return s.startIngress(b, testenv.Program(b, "../../cmd/mesh-ingress"), name, peer)
+}
+
+func (s *site) startIngress(b *testing.B, program, name string, peer *proxy) *proxy {
 	client, address, table := control.Client{Dir: b.TempDir()}, testenv.FreeAddress(b), s.table
 	if peer != nil {
 		table.Peers = []control.Peer{{Node: peer.name, Address: peer.address}}
@@ -108,7 +112,6 @@ func (s *site) startMesh(b *testing.B, name string, peer *proxy) *proxy {
 		s.storeBackends(b, client)
 	}
 	check(b, client.SetTable(b.Context(), table))
-	program := testenv.Program(b, "../../cmd/mesh-ingress")
 	return s.start(b, name, address, exec.Command(program, "--dir", client.Dir, "--http", "127.0.0.1:0", "--https", address))
 }
 

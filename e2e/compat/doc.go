@@ -2,7 +2,7 @@
 // selected by name:
 //
 //   - TestReleased* compare the interfaces of each release with this checkout. They need no mesh, and compile no release.
-//   - *Version1 to *Version4 install a mesh of that release, and upgrade it.
+//   - *Version1 to *Version5 install a mesh of that release, and upgrade it.
 //
 // A test with any other name belongs to no stage.
 package compat

@@ -74,7 +74,19 @@ func setUpLab(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return shared.Lab.InstallMesh(ctx)
+	if err := shared.Lab.InstallMesh(ctx); err != nil {
+		return err
+	}
+	// This saves ten seconds for each release. The tests of the soak set it in module.json.
+	const turnOffSoak = "mesh assign controller --node m1 --set soak=0s; mesh push m1 --whole -y"
+	m1, err := shared.Lab.Machine("m1")
+	if err != nil {
+		return err
+	}
+	if out, err := m1.Command(ctx, "sh", "-ec", turnOffSoak).CombinedOutput(); err != nil {
+		return fmt.Errorf("turn off the soak: %w\n%s", err, out)
+	}
+	return nil
 }
 
 // startOwnLab starts a lab without a mesh, and removes it after the test.

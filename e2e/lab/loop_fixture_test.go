@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -51,6 +53,8 @@ type site struct {
 	secret     bool   // it needs a secret that nobody has given
 	provides   string // a provider has a host port instead of a route
 	requires   string
+	soak       int    // seconds; the lab's default is none
+	script     string // the shell commands behind /cgi-bin/page
 }
 
 type object = map[string]any
@@ -66,6 +70,9 @@ func (m site) manifest() object {
 		resources = append(resources, object{"id": "migrate", "type": "job", "when": "release", "artifact": "app", "command": []string{"sh", "-c", m.migration}})
 	}
 	manifest := object{"name": m.name, "artifacts": object{"app": object{"kind": "image", "dockerfile": "Dockerfile"}}, "resources": resources}
+	if m.soak > 0 {
+		manifest["soak"] = m.soak
+	}
 	if m.provides != "" {
 		manifest["provides"] = []object{{"name": m.provides, "scope": "mesh", "port": 9300}}
 		server["ports"] = []object{{"container": 8080, "host": 9300}}
@@ -91,7 +98,13 @@ func (s sites) writeSite(m site) {
 	manifest, err := json.Marshal(m.manifest())
 	s.must(err)
 	s.write(m.name+"/module.json", string(manifest))
-	s.write(m.name+"/Dockerfile", "FROM "+cmp.Or(m.from, "busybox:1.35")+"\nCOPY index.html /www/\n")
+	dockerfile := "FROM " + cmp.Or(m.from, "busybox:1.35") + "\nCOPY index.html /www/\n"
+	if m.script != "" {
+		dockerfile += "COPY page /www/cgi-bin/\n"
+		s.write(m.name+"/page", "#!/bin/sh\n"+m.script+"\n")
+		s.must(os.Chmod(filepath.Join(s.work, m.name, "page"), 0o755))
+	}
+	s.write(m.name+"/Dockerfile", dockerfile)
 	s.write(m.name+"/index.html", m.page)
 }
 

@@ -59,6 +59,7 @@ func (in *inbox) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	case "/alerts":
 		title, _, _ := strings.Cut(string(body), "\n")
 		in.add(alertsTopic, title)
+		in.add(title, string(body))
 	case "/events":
 		in.add(post.Subject, post.Type)
 	default:

@@ -15,10 +15,11 @@ const (
 	Version2 = "3d9fd597"
 	Version3 = "37aa4c8b"
 	Version4 = "83dabc0a"
+	Version5 = "f2a7af0c"
 )
 
 // Releases lists the commits of all releases, oldest first.
-var Releases = []string{Version1, Version2, Version3, Version4}
+var Releases = []string{Version1, Version2, Version3, Version4, Version5}
 
 // ReleasedCheckout returns a checkout of a release's commit with the named programs in bin/. The checkout and
 // the programs are cached in the user's cache directory. The test is skipped if the clone lacks the commit.

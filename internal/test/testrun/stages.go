@@ -51,7 +51,7 @@ var stages = []stage{
 	{name: "api", minutes: 3, kind: always, deps: "test", tests: compatTests("^TestReleased")},
 
 	{name: "lab", minutes: 30, tests: selection{packages: in("./e2e/lab"), skip: ledgerTests + "|" + cloudTests + "|" + recreateTests + "|" + loopTests}},
-	{name: "loop", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: loopTests}},
+	{name: "loop", minutes: 25, tests: selection{packages: in("./e2e/lab"), run: loopTests}},
 	{name: "ledgers", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: ledgerTests}},
 	{name: "recreate", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: recreateTests}},
 	{name: "cloud", minutes: 8, tests: selection{packages: in("./e2e/lab"), run: cloudTests}},
@@ -62,6 +62,7 @@ var stages = []stage{
 	{name: "version2", minutes: 24, tests: compatTests("Version2$")},
 	{name: "version3", minutes: 16, tests: compatTests("Version3$")},
 	{name: "version4", minutes: 18, tests: compatTests("Version4$")},
+	{name: "version5", minutes: 18, tests: compatTests("Version5$")},
 	{name: "podman", minutes: 4, tests: selection{
 		packages: isIntegration, run: testenv.EachEngineTests, skip: testenv.LongTests + "|" + testenv.EngineSubtests("docker"),
 	}},

@@ -1,0 +1,52 @@
+//go:build compat
+
+package compat
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+func TestUpgradeEndsARolloutAndKeepsOlderHostsWorkingVersion5(t *testing.T) {
+	in := installEmptyRelease(t, testenv.Version5)
+	t.Cleanup(func() { in.logStatusIfFailed("shop") })
+	front := in.assignIngress()
+	in.runMesh("deploy", "ingress")
+	front.roots.AppendCertsFromPEM([]byte(in.runMesh("cert", "ca")))
+	shop := front.newStack("shop")
+	shop.launch()
+	shop.writeData("saved")
+	oldHost, oldController := in.versions()
+	current := buildCurrentCheckout(t)
+
+	t.Log("replace only the controller, during the soak of a rollout, with the release's CLI")
+	mustRun(t, string(current), current.program("mesh-genesis"), "upgrade", "--dir", in.dir)
+	in.runMesh("repo", "refresh")
+	in.runMesh("config", "set", "shop", "GREETING=rollout", "--plain")
+	in.runMesh("build", "controller")
+	in.runMesh("push", node, "--detach", "--soak", "60s")
+	in.awaitVersions(func(host, controller string) bool { return host == oldHost && controller != oldController })
+	assertEqual(t, "rollout after the upgrade", in.rolloutState(), api.RolloutRunning)
+	testenv.Eventually(t, 5*testenv.Timeout, "the rollout has ended",
+		func() bool { return in.rolloutState() != api.RolloutRunning }, func() string { return in.runMesh("rollout", "ls") })
+	assertEqual(t, "rollout", in.rolloutState(), api.RolloutDone)
+	shop.deployEdit("released CLI and host")
+
+	t.Log("upgrade the rest")
+	containers := in.containerIDsAndStartTimes("shop")
+	in.tools = current
+	in.runDocumentedUpgrade()
+	in.awaitVersions(func(host, _ string) bool { return host != oldHost })
+	assertEqual(t, "containers after the upgrade", in.containerIDsAndStartTimes("shop"), containers)
+	shop.deployEdit("current CLI and host")
+	shop.assertData("after the upgrade", "saved")
+}
+
+func (in *installation) rolloutState() string {
+	var list api.RolloutListOut
+	must(in.t, json.Unmarshal([]byte(in.runMesh("rollout", "ls", "-o", "json")), &list))
+	return list.Rollouts[0].State
+}
