@@ -11,7 +11,7 @@ request() { curl -fsS --max-time 30 --noproxy '*' "$@"; }
 runs_in_containers() { [ -f "$dir/node/state/config.json" ] && [ ! -f "$dir/genesis/services" ]; }
 
 # This includes the user's own modules, so a partial failure (exit code 4) is not fatal.
-for_all_behind() { show mesh "$1" --behind || [ $? -eq 4 ]; }
+for_all_behind() { show mesh "$1" --behind "${@:2}" || [ $? -eq 4 ]; }
 
 # Runs git in the examples' clone, without the user's hooks or signing.
 examples_git() {

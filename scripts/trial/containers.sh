@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The steps of scripts/run that deploy the examples with containers, and update examples/uploads under requests.
+# The steps of scripts/run that deploy the examples with containers, update examples/uploads under requests, and break it.
 app=https://uploads.localhost:8443
 first_greeting="hello from the first commit of $stamp"
 second_greeting="hello from the second commit of $stamp"
@@ -11,8 +11,8 @@ app_serves() { [[ $(request_app $app) == *"$1"* ]]; }
 deploy_providers() {
   # Leave ports 80 and 443 to whatever else runs on this machine.
   mesh assign ingress --node $node --set listen-address=127.0.0.1 --set http-port=8480 --set https-port=8443
-  mesh deploy ingress
-  mesh deploy postgres
+  mesh deploy ingress --soak 0
+  mesh deploy postgres --soak 0
 }
 
 deploy_application() {
@@ -32,8 +32,8 @@ deploy_application() {
   for_all_behind build
   for module in site motd cache; do show mesh assign $module --node $node; done
   wait $providers || { cat "$dir/providers.log"; fail "cannot deploy the ingress and PostgreSQL"; }
-  show mesh deploy uploads
-  for_all_behind push
+  show mesh deploy uploads --soak 0
+  for_all_behind push --soak 0
   mesh cert ca >"$dir/routes-ca.pem"
   app_serves "$first_greeting" || { mesh node show $node; fail "$app does not serve the first greeting"; }
 }
@@ -50,7 +50,7 @@ update_application() {
   app_serves "$first_greeting" || fail "the application changed without a deploy"
 
   # Alternate reads and uploads, without retries, for as long as the deploy runs.
-  show mesh deploy uploads &
+  show mesh deploy uploads --soak 2s &
   deploy=$!
   while kill -0 $deploy 2>/dev/null; do
     request_app $app >/dev/null || failed=$((failed + 1))
@@ -67,4 +67,25 @@ update_application() {
   behind=$(mesh behind -o json)
   if grep -qE '"module": "(page|uploads|site|motd|cache)"' <<<"$behind"; then mesh behind; fail "an example is still behind"; fi
   echo "the second commit runs, and the earlier upload is intact"
+}
+
+release_bad_commit() {
+  local deploy status=0 failed=0
+  step "releasing a commit that passes its health check, but fails every upload"
+  echo 'ENV UPLOAD_DIR=/missing' >>"$work/uploads/Dockerfile"
+  commit "Store uploads in a directory that does not exist"
+  await_behind uploads
+  show mesh deploy uploads &
+  deploy=$!
+  while kill -0 $deploy 2>/dev/null; do
+    request_app --data "$stamp" $app/files &>/dev/null || failed=$((failed + 1))
+    sleep 0.1
+  done
+  wait $deploy || status=$?
+  [ $status -eq 4 ] || fail "the bad deploy exited with $status, instead of 4"
+  request_app --data "$stamp" $app/files >/dev/null || fail "uploads still fail after the rollback"
+  echo "Mesh took the commit back after $failed failed uploads, and the previous one serves again"
+  # The next push would otherwise report the module as held back.
+  examples_git revert --no-commit HEAD
+  commit "Store uploads in the volume again"
 }

@@ -22,7 +22,7 @@ show_loop() {
   for_all_behind build
   show mesh assign page --node $node
   show mesh plan
-  for_all_behind push
+  for_all_behind push --soak 0
   expect_page "$first" "$page does not serve the first commit"
 
   step "releasing a second commit, which changes nothing until the push"
@@ -32,6 +32,6 @@ show_loop() {
   for_all_behind build
   expect_page "$first" "the page changed without a push"
   show mesh plan
-  for_all_behind push
+  for_all_behind push --soak 0
   expect_page "$second" "$page does not serve the second commit"
 }
