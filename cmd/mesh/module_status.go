@@ -128,7 +128,7 @@ func healthOf(status api.Status, m api.ModuleStatus) api.ModuleHealth {
 // healthNote returns a verdict's explanation and next command for a table.
 func healthNote(health api.ModuleHealth) string {
 	switch {
-	case health.Health == api.HealthLive:
+	case needsNoExplanation(health):
 		return "-"
 	case health.Next == "" || health.State == api.ModuleOK:
 		return orDash(shortHashes(health.Explanation()))
@@ -136,9 +136,14 @@ func healthNote(health api.ModuleHealth) string {
 	return shortHashes(health.Explanation()) + "; " + health.Next
 }
 
+// needsNoExplanation reports whether a module is live, and is not kept from its newest build.
+func needsNoExplanation(health api.ModuleHealth) bool {
+	return health.Health == api.HealthLive && health.Next == ""
+}
+
 // printExplanation prints why a module is in its state, with the application's output if the caller may read it.
 func (a *app) printExplanation(health api.ModuleHealth) {
-	if text := health.Explanation(); health.Health != api.HealthLive && text != "" && text != health.State {
+	if text := health.Explanation(); !needsNoExplanation(health) && text != "" && text != health.State {
 		fmt.Fprintln(a.stdout, "  "+shortHashes(text))
 	}
 	if health.Problem != nil {

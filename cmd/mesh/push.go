@@ -145,13 +145,12 @@ func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan
 			return err
 		}
 	}
-	var heldElsewhere []api.NodePlan
 	if allBehind {
 		behind, held := splitHeldBackNodes(plan)
 		if len(behind.Nodes) == 0 {
 			return a.reportAllHeldBack(ctx, client, held)
 		}
-		heldElsewhere = held.Nodes
+		a.printHoldsElsewhere(held.Nodes, behind.Nodes)
 		plan = behind
 	}
 	in, err := waves.request(plan)
@@ -169,7 +168,6 @@ func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan
 		} else {
 			a.printPlan(plan)
 		}
-		a.printHeldBackModules(distinctHolds(heldElsewhere, plan.Nodes))
 		a.printNotInPlan(ctx, client)
 	}
 	if err := a.confirmPlan(ctx, show, "push this?"); err != nil {

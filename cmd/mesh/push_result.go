@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -49,6 +50,14 @@ func (a *app) printPushResults(out api.PushOut, plan api.PlanOut) {
 		for _, warning := range n.Warnings {
 			fmt.Fprintln(a.stderr, "warning: "+warning.Message)
 		}
+	}
+}
+
+// printHoldsElsewhere names the modules that are held back from nodes with no other change, unless the plan of the shown nodes does.
+func (a *app) printHoldsElsewhere(held, shown []api.NodePlan) {
+	for _, b := range distinctHolds(held, shown) {
+		node := held[slices.IndexFunc(held, func(n api.NodePlan) bool { return slices.Contains(n.Blocked, b) })].Node
+		a.printError(b.Module+" is held back from "+node+": "+b.Message, cmp.Or(b.Remedy, "mesh plan "+node))
 	}
 }
 

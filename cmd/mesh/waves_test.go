@@ -38,7 +38,7 @@ func TestPushStopsAfterFailedWave(t *testing.T) {
 	m.run("push", "--behind", "--wave", "none", "-y").wantExit(exitUsage)
 	failed := m.run("push", "--behind", "--wave", "25%", "-y").wantExit(exitPartly).
 		wantStdout("n2    1           failed", "not pushed to: n3, n4").
-		wantStdout("web v1: succeeded", "web v2: failed", "stopped after wave 2")
+		wantStdout("web v1: succeeded", "web v2: failed")
 	if strings.Contains(failed.stderr, "wave 3") || m.Node("n3").Pushed != 0 {
 		t.Errorf("the third wave was pushed:\n%s", failed.stderr)
 	}

@@ -73,7 +73,7 @@ const (
 	HealthProblem     = "problem"     // see [ModuleSummary.Problem]
 	HealthProgressing = "progressing" // a build or release is in progress, or replicas are starting
 	HealthBehind      = "behind"      // a commit, a build or a setting is waiting for an operator
-	HealthLive        = "live"        // the newest build runs on every replica
+	HealthLive        = "live"        // every replica runs the newest build, or the one that it is pinned to
 	HealthIdle        = "idle"        // stopped, or assigned to no node
 )
 
