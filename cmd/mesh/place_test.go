@@ -51,7 +51,7 @@ func TestPlaceSchedulesReplicas(t *testing.T) {
 	}
 	m.run("unassign", "web", "--node", from, "-y").wantExit(exitFailed).wantStderr("would be placed again", "mesh place web --replicas N")
 	m.run("push", "--behind", "-y").wantExit(exitDone)
-	m.run("node", "drain", from, "-y").wantExit(exitDone).wantStdout("web     moves to "+to, ": succeeded")
+	m.run("node", "drain", from, "-y").wantExit(exitDone).wantStdout("web     moves to "+to, "applied")
 	if modules := m.Node(to).Modules; len(modules) != 1 || modules[0].Module != "web" {
 		t.Errorf("modules on %s after the drain = %+v, want web", to, modules)
 	}

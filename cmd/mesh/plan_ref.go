@@ -92,6 +92,7 @@ func (a *app) printRefPlan(plan api.RefPlan, prune bool) {
 		groups.add(node.Node, a.describeNode(node, node.Changes, node.Pins))
 	}
 	groups.print(a.stdout, "")
+	a.printHeldBackModules(distinctHolds(plan.Nodes, nil))
 }
 
 var backticks = regexp.MustCompile("`+")

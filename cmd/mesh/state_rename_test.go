@@ -8,7 +8,7 @@ import (
 func TestRenamedModuleWithDataRunsUntilItsSuccessorDoes(t *testing.T) {
 	m := newGitMesh(t)
 	write := func(name string) {
-		m.writeApp("app", name, `"ownSecrets": {"key": {}},`, `"KEY": "${secret.key}"`)
+		m.writeApp("app", name, `"own-secrets": {"key": {}},`, `"KEY": "${secret.key}"`)
 		m.repo.Write("mesh.json", `{"schema": 1, "assignments": [{"module": "builder", "node": "b"}, {"module": "`+name+`", "node": "n1"}]}`)
 	}
 	write("billing")
@@ -17,7 +17,7 @@ func TestRenamedModuleWithDataRunsUntilItsSuccessorDoes(t *testing.T) {
 
 	write("invoices")
 	m.propose("Rename billing")
-	m.run("plan", "--ref", "pr", "--prune").wantStdout("invoices replaces the module billing")
+	m.run("plan", "--ref", "pr", "--prune").wantStdout("invoices is held back", "replaces the module billing", "billing is held back")
 	m.repo.Commit("Rename billing")
 	m.mustRun("apply --behind --prune -y", "build --behind")
 	pushed := m.run("push", "--behind", "-y").wantExit(exitBlocked)

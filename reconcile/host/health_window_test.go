@@ -31,7 +31,7 @@ func TestVersionThatHasWorkedGetsALongerWindow(t *testing.T) {
 	if err := os.Remove(gate); err != nil {
 		t.Fatal(err)
 	}
-	n.applyExpecting(host.OutcomeRolledBack, "not healthy within 2s (health.window)", version("1"))
+	n.applyExpecting(host.OutcomeFailed, "not healthy within 2s (health.window)", version("1"))
 	_, cause := n.apply(version("3"))
 	own, previous, _ := strings.Cut(cause, "the previous release also fails")
 	if !strings.Contains(own, "not healthy within 1s") || !strings.Contains(previous, "not healthy within 2s") {

@@ -221,20 +221,23 @@ func TestMoveHoldsModulesThatShareTheDatabaseWithoutAnAssignment(t *testing.T) {
 }
 
 func TestReplicaThatLosesTheBrokerDuringARotationKeepsItsLogin(t *testing.T) {
+	t.Parallel()
 	// The controller cannot tell a node that it has not missed yet from one that the version has cut off.
 	for silence, want := range map[time.Duration]string{0: api.ReleaseRolledBack, time.Minute: api.ReleaseSucceeded} {
-		m := newReplicatedMesh(t)
-		do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: survey.PostgresProvision})
-		m.setFault("n3", cutOff)
-		m.skip(silence)
-		if r := m.finishRelease(do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop"})); r.State != want {
-			t.Errorf("release after a silence of %s = %+v, want %s", silence, r, want)
-		}
-		for _, node := range []string{"n1", "n3"} {
-			if host := m.hosts[node]; !host.write(host.running.ResourcesOf("shop")) {
-				t.Errorf("after a silence of %s, the replica on %s cannot write", silence, node)
+		t.Run("silent for "+silence.String(), func(t *testing.T) {
+			m := newReplicatedMesh(t)
+			do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: survey.PostgresProvision})
+			m.setFault("n3", cutOff)
+			m.skip(silence)
+			if r := m.finishRelease(do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop"})); r.State != want {
+				t.Errorf("release = %+v, want %s", r, want)
 			}
-		}
+			for _, node := range []string{"n1", "n3"} {
+				if host := m.hosts[node]; !host.write(host.running.ResourcesOf("shop")) {
+					t.Errorf("the replica on %s cannot write", node)
+				}
+			}
+		})
 	}
 }
 

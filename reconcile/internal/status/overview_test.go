@@ -80,8 +80,8 @@ func TestModuleHealthFollowsChanges(t *testing.T) {
 			t.Errorf("health = %s (%s), want %s (%s)", got.Health, got.Summary, health, summary)
 		}
 	}
-	step(`UPDATE mesh.node_state SET hash = 'new', assignments = jsonb_build_array(jsonb_build_object('module', $1::text, 'settings', '{"a": "b"}'::jsonb))`,
-		api.HealthBehind, "its settings have changed")
+	step(`UPDATE mesh.node_state SET hash = 'new', document = jsonb_insert(document, '{resources,0}',
+  jsonb_build_object('id', $1::text || '/cache', 'type', 'directory', 'path', '/srv/cache'))`, api.HealthBehind, "its configuration has changed")
 	step(`UPDATE mesh.node_state SET document = jsonb_set(document, ARRAY['modules', $1], '"sha256:new"')`, api.HealthBehind, "built, not deployed")
 	step(`INSERT INTO mesh.stopped_modules VALUES ($1)`, api.HealthIdle, "stopped")
 	step(`UPDATE catalogue.sources SET state = 'invalid', error = 'module.json:1:1: bad' WHERE module = $1`, api.HealthProblem, "invalid")
