@@ -281,7 +281,7 @@ func (b *statusBoard) setRuntimePhase(status *observedStatus, w DesiredResource,
 		status.Phase = PhaseRunning
 	case !checked, check.retries > 0 && !result.passed && time.Since(status.Since) < check.startupTimeout():
 		status.Phase = PhaseStarting
-	case history.unstable(v): // the crashes explain the failed check
+	case history.unstable(v), history.crashes > 0 && time.Since(status.Since) < defaultInterval: // the crashes explain the failed check
 		status.Phase = PhaseFailing
 	default:
 		status.Phase, status.Message, status.fault = PhaseFailing, result.err.Error(), schema.Fault{Reason: schema.FaultCheckFailed}

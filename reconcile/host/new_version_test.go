@@ -48,3 +48,24 @@ func TestStaticServerNeedsNoUptime(t *testing.T) {
 	n.convergeInBackground()
 	n.awaitModuleOutcome("site", host.OutcomeApplied)
 }
+
+func TestCrashExplainsTheCheckThatFailsAfterIt(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	dir := t.TempDir()
+	check(t, os.WriteFile(dir+"/healthy", nil, 0o600))
+	const script = `cd "$0"; test -e crashed && exec sleep 999; while test -e healthy; do sleep 0.05; done; touch crashed; echo boom; exit 3`
+	n.mustApply(schema.Resource{
+		ID: "m/run", Type: schema.TypeService, Exec: "/bin/sh", Args: []string{"-c", script, dir},
+		Health: &schema.Health{Exec: []string{"/bin/sh", "-c", "test -e " + dir + "/healthy"}, Interval: 1},
+	})
+	check(t, os.Remove(dir+"/healthy"))
+	var status schema.ResourceStatus
+	eventually(t, "the restarted process fails its check", func() bool {
+		status = n.resourceStatus("m/run")
+		return status.Restarts == 1 && status.Failing()
+	})
+	if !strings.Contains(status.Message, "code 3") || !strings.Contains(status.Message, "boom") {
+		t.Errorf("message = %q, want the exit code and the output", status.Message)
+	}
+}
