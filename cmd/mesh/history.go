@@ -52,7 +52,7 @@ func (a *app) printReleases(out api.ReleaseListOut) {
 			id = strconv.FormatInt(r.ID, 10)
 		}
 		rows[i] = []string{
-			version, id, timeAgo(r.Created), startedBy(r), r.Kind, shortID(r.Manifest), r.State,
+			version, id, timeAgo(r.Created), startedBy(r), r.Kind, shortID(r.Manifest), r.DescribeState(),
 			orDash(fmt.Sprintf("%.64s", out.Commits[r.Manifest])), cmp.Or(firstLine(r.Message), r.Reason, "-"),
 		}
 	}

@@ -86,18 +86,24 @@ func (f nodeStatus) behindReasons() []api.Reason {
 // describeUnpushedChanges summarises the module changes since the last push.
 func (f nodeStatus) describeUnpushedChanges() string {
 	var parts []string
+	add := func(module, change string) {
+		if slices.ContainsFunc(f.Blocked, func(b api.Blocked) bool { return b.Module == module }) {
+			change += " (held back)"
+		}
+		parts = append(parts, change)
+	}
 	for _, change := range diffModules(f.PushedModules, f.Composed) {
 		switch {
 		case change.From == "":
-			parts = append(parts, change.Module+" was assigned")
+			add(change.Module, change.Module+" was assigned")
 		case change.To == "":
-			parts = append(parts, change.Module+" was unassigned")
+			add(change.Module, change.Module+" was unassigned")
 		default:
-			parts = append(parts, change.String())
+			add(change.Module, change.String())
 		}
 	}
 	for _, module := range f.Reconfigured {
-		parts = append(parts, "the configuration of "+module+" changed")
+		add(module, "the configuration of "+module+" changed")
 	}
 	if len(parts) == 0 {
 		return "its configuration changed since the last push"

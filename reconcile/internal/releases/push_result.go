@@ -123,6 +123,9 @@ func (p *pushRunner) describeProgress() string {
 	if len(modules) > 0 {
 		message = "releasing " + shortlist.Join(modules, ", ", namedInProgress)
 	}
+	if len(modules) > 0 && !slices.ContainsFunc(p.parts, func(r *runner) bool { return !r.Done() && !r.isSoaking() }) {
+		message = "watching " + shortlist.Join(modules, ", ", namedInProgress) + " for crashes and failed requests"
+	}
 	for _, n := range p.Nodes {
 		if !p.own.Plan[n.Step].Applied.IsZero() {
 			message = "soaking for " + p.WaveSoak.String()

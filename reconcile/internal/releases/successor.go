@@ -88,7 +88,7 @@ func (r *runner) handOver(ctx context.Context, successor *release) error {
 	r.Successor = successor.ID
 	r.OverruledBy = successor.By
 	r.CancelledBy = successor.By
-	r.skipRemaining(successor.Name() + " has a newer version")
+	r.skipRemaining("it gave way to " + successor.Name())
 	undo := r.undoSteps()
 	serves := func(s step) bool { return s.Module == r.Module && !s.Unconfirmed }
 	first := len(r.Plan)
