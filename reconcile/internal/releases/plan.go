@@ -134,7 +134,7 @@ func (p *planner) replicas(module string) []string {
 		scatter(updated)
 	}
 	if p.provesVersion() && !p.isCluster(module) {
-		p.preferBusy(updated)
+		p.preferBusy(module, updated)
 	}
 	return slices.Concat(added, updated, unreachable)
 }

@@ -69,14 +69,16 @@ func validateSoak(seconds *int) error {
 	return nil
 }
 
-// preferBusy moves a replica that gets requests to the front, so that the soak sees its errors.
-func (p *planner) preferBusy(nodes []string) {
-	if len(nodes) < 2 {
+// preferBusy moves a replica that gets requests to the front, so that the soak sees its errors. A release job runs on the first node,
+// so the order stays if it has a mount: its work must not move between the replicas' files.
+func (p *planner) preferBusy(module string, nodes []string) {
+	migratesFiles := func(r schema.Resource) bool { return r.When == schema.WhenRelease && len(r.Mounts) > 0 }
+	if len(nodes) < 2 || slices.ContainsFunc(p.Targets[nodes[0]].State.ResourcesOf(module), migratesFiles) {
 		return
 	}
 	requests := make([]int64, len(nodes))
 	for i, node := range nodes {
-		requests[i] = p.cache.nodes[node].errorRate(p.Module).Recent.Requests
+		requests[i] = p.cache.nodes[node].errorRate(module).Recent.Requests
 	}
 	most := slices.Max(requests)
 	i := slices.IndexFunc(requests, func(count int64) bool { return 2*count >= most })

@@ -100,7 +100,7 @@ func TestOnlyALaterReportEndsTheSoakEvenAcrossARestart(t *testing.T) {
 	l.serve(id, api.ReleaseSucceeded)
 }
 
-func TestSoakPrefersAReplicaWithRequests(t *testing.T) {
+func TestFirstReplicaIsOneWithRequests(t *testing.T) {
 	l := newPushLab(t)
 	l.reportErrors(map[string]errorrate.Status{"1": failing("", 0)})
 	l.apply(l.lastPushed("n3"))
@@ -108,6 +108,24 @@ func TestSoakPrefersAReplicaWithRequests(t *testing.T) {
 	l.build("blog", "2")
 	l.finish(l.deploy("blog"), api.ReleaseSucceeded)
 	l.wantLog("n3 blog=2, n2 blog=2, n1 blog=2")
+}
+
+func TestJobWithAVolumeStaysOnItsNodeDespiteRequestsElsewhere(t *testing.T) {
+	l := newPushLab(t)
+	l.reportErrors(map[string]errorrate.Status{"1": failing("", 0)})
+	l.apply(l.lastPushed("n3"))
+	l.editReport = nil
+	l.build("blog", "2", func(m *schema.Manifest) {
+		job := m.Resources[0]
+		job.ID, job.Type, job.When = "migrate", schema.TypeJob, schema.WhenRelease
+		job.Mounts = []schema.Mount{{Volume: "files", Target: "/files"}}
+		m.Resources = append(m.Resources, job)
+	})
+	r := l.start(api.ReleaseIn{Module: "blog", NoBackup: true})
+	l.serve(r, api.ReleaseSucceeded)
+	if node := l.runs()[0].Node; node != "n1" {
+		t.Errorf("the job ran on %s, want n1", node)
+	}
 }
 
 func TestSomeReleasesHaveNoSoak(t *testing.T) {
