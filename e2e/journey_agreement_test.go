@@ -33,7 +33,7 @@ func (j *journey) checkAgreement() {
 			j.t.Fatalf("%s serves %+v in the status, but %+v in the dashboard", module, health.Deployed, summary.Deployed)
 		}
 		if page, watched := j.watched.pages[module]; watched && summary.Deployed.Commit.Subject != fmt.Sprint("Page ", page) {
-			j.t.Fatalf("%s is said to serve the commit %q, but has the page %d", module, summary.Deployed.Commit.Subject, page)
+			j.t.Fatalf("%s reports the commit %q, but has the page %d", module, summary.Deployed.Commit.Subject, page)
 		}
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
-	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -183,17 +183,19 @@ func (r *runner) judgeReplica(s *step, soakEnded bool) (ready bool) {
 	return ready && s.State != api.StepFailed
 }
 
-// changedProcesses returns the report's statuses of the containers and services of a module that a step has changed. It omits a worker
-// that has only finished its work.
+// changedProcesses returns the report's statuses of the containers and services that a step has changed or restarted. It omits a worker
+// that has only finished its work. The others may be failing for a reason that the step repairs, such as a revoked password in a file.
 func (r *release) changedProcesses(s step, report schema.Report) (statuses []schema.ResourceStatus) {
+	if !slices.ContainsFunc(report.Resources, func(status schema.ResourceStatus) bool { return schema.ModuleOf(status.ID) == s.Module }) {
+		return nil
+	}
 	next := r.Targets[s.Node].State
+	changes := compose.Diff(&schema.Declaration{Resources: s.Before.ResourcesOf(s.Module)}, &schema.Declaration{Resources: next.ResourcesOf(s.Module)})
 	for _, status := range report.Resources {
-		if schema.ModuleOf(status.ID) != s.Module {
-			continue
-		}
 		resource, _ := next.Resource(status.ID)
+		hasChanged := slices.ContainsFunc(changes, func(change api.Change) bool { return change.Resource == status.ID })
 		hasFinished := status.LastExit != nil && *status.LastExit == 0 && len(resource.Routes) == 0 && status.Restarts > 0
-		if isProcess(resource) && !hasFinished && !splice.SameModule(s.Before, next, s.Module) {
+		if isProcess(resource) && hasChanged && !hasFinished {
 			statuses = append(statuses, status)
 		}
 	}

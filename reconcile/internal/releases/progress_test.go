@@ -75,6 +75,18 @@ func TestReplicaThatCrashesAfterItsCheckFailsTheRelease(t *testing.T) {
 	}
 }
 
+func TestFileThatRepairsAFailingProcessIsNotRolledBack(t *testing.T) {
+	eachWay(t, func(t *testing.T, l *lab, start func(string, int) int64) {
+		l.editReport = func(r *schema.Report) {
+			r.Resources = []schema.ResourceStatus{{ID: "blog/run", Type: schema.TypeContainer, Phase: "failing", Message: "the password is wrong"}}
+		}
+		l.build("blog", "1", func(m *schema.Manifest) {
+			m.Resources = append(m.Resources, schema.Resource{ID: "password", Type: schema.TypeFile, Path: "/etc/mesh/blog/password", Content: new("new")})
+		})
+		l.serve(start("blog", 0), api.ReleaseSucceeded)
+	})
+}
+
 func TestNodeThatLeavesDuringAPushIsSkipped(t *testing.T) {
 	for name, leave := range map[string]func(*lab){
 		"forgotten": func(l *lab) {
