@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -44,8 +43,8 @@ func (a *app) followPush(ctx context.Context, client *apiclient.Client, id int64
 		}
 		for _, part := range push.Parts {
 			show(part.ID, firstLine(describeRelease(part.Release())))
-			if len(part.URLs) > 0 && !part.Release().Done() {
-				show(-part.ID, part.Module+" serves at "+strings.Join(part.URLs, ", "))
+			if part.URL != "" && !part.Release().Done() {
+				show(-part.ID, part.Module+" serves at "+part.URL)
 			}
 		}
 	}

@@ -289,13 +289,13 @@ type PushPart struct {
 	State   string `json:"state"`   // see [Release.State]
 	Message string `json:"message,omitempty"`
 
-	URLs      []string `json:"urls,omitempty"`      // see [Release.URLs]
-	Successor int64    `json:"successor,omitempty"` // see [Release.Successor]
+	URL       string `json:"url,omitempty"`       // the first of [Release.URLs]
+	Successor int64  `json:"successor,omitempty"` // see [Release.Successor]
 }
 
 // Release returns a release with only the summary's fields.
 func (p PushPart) Release() Release {
-	return Release{ID: p.ID, Module: p.Module, Version: p.Version, State: p.State, Message: p.Message, URLs: p.URLs, Successor: p.Successor}
+	return Release{ID: p.ID, Module: p.Module, Version: p.Version, State: p.State, Message: p.Message, Successor: p.Successor}
 }
 
 // Name returns the release's name for display, such as "shop v7". Without a version, it uses the ID.

@@ -16,7 +16,11 @@ import (
 const namedInProgress = 3
 
 func summarise(r api.Release) api.PushPart {
-	return api.PushPart{ID: r.ID, Module: r.Module, Version: r.Version, State: r.State, Message: r.Message, URLs: r.URLs, Successor: r.Successor}
+	part := api.PushPart{ID: r.ID, Module: r.Module, Version: r.Version, State: r.State, Message: r.Message, Successor: r.Successor}
+	if len(r.URLs) > 0 {
+		part.URL = r.URLs[0]
+	}
+	return part
 }
 
 // readEndedParts notes which releases have failed. It also completes the summaries of those that an older controller has ended.
