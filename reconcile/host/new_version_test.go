@@ -54,7 +54,8 @@ func TestCrashExplainsTheCheckThatFailsAfterIt(t *testing.T) {
 	n := newNode(t)
 	dir := t.TempDir()
 	check(t, os.WriteFile(dir+"/healthy", nil, 0o600))
-	const script = `cd "$0"; test -e crashed && exec sleep 999; while test -e healthy; do sleep 0.05; done; touch crashed; echo boom; exit 3`
+	// A service's start is recorded in whole seconds, and must be later than its passed check.
+	const script = `cd "$0"; test -e crashed && exec sleep 999; while test -e healthy; do sleep 0.05; done; sleep 1; touch crashed; echo boom; exit 3`
 	n.mustApply(schema.Resource{
 		ID: "m/run", Type: schema.TypeService, Exec: "/bin/sh", Args: []string{"-c", script, dir},
 		Health: &schema.Health{Exec: []string{"/bin/sh", "-c", "test -e " + dir + "/healthy"}, Interval: 1},
