@@ -124,8 +124,7 @@ func (a *app) printChanges(indent string, changes []api.Change) {
 	}
 }
 
-// printPlanWarnings prints the resources that a push to the node would interrupt, followed by the plan's
-// warnings and held-back modules. They are shown even with --yes.
+// printPlanWarnings prints a plan's interruptions and warnings. They are shown even with --yes.
 func (a *app) printPlanWarnings(node api.NodePlan) {
 	var interrupted []string
 	for _, change := range node.Changes {
@@ -142,7 +141,6 @@ func (a *app) printPlanWarnings(node api.NodePlan) {
 			fmt.Fprintf(a.stdout, "           %s\n", warning.Remedy)
 		}
 	}
-	a.printHeldBackModules(node.Blocked)
 }
 
 func (a *app) printHeldBackModules(blocked []api.Blocked) {

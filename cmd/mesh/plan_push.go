@@ -91,7 +91,7 @@ func (a *app) describeNode(node api.NodePlan, changes []api.Change, pins map[str
 		for _, module := range slices.Sorted(maps.Keys(pins)) {
 			fmt.Fprintf(a.stdout, "  = %s is %s\n", module, pins[module])
 		}
-		a.printPlanWarnings(api.NodePlan{Changes: node.Changes, Warnings: node.Warnings})
+		a.printPlanWarnings(node)
 	})
 }
 

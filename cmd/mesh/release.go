@@ -148,7 +148,8 @@ func (a *app) printReleasePlan(plan api.ReleasePlan, details bool) {
 			Remedy:  "a node runs at most one replica of a module; deploy again when more nodes fit",
 		})
 	}
-	a.printPlanWarnings(api.NodePlan{Warnings: plan.Warnings, Blocked: plan.Blocked})
+	a.printPlanWarnings(api.NodePlan{Warnings: plan.Warnings})
+	a.printHeldBackModules(plan.Blocked)
 }
 
 // followRelease prints a release's progress until it is done.
