@@ -86,7 +86,7 @@ func (m *mesh) timeDeploy(b *testing.B, site string, t timings) {
 	page, start := m.editPage(b, site), time.Now()
 	done := m.start("deploy", site)
 	for len(done) == 0 && m.get(b, site) != page {
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(10 * time.Millisecond) // the resolution of the measurement
 	}
 	served := time.Now()
 	must(b, <-done)

@@ -137,6 +137,7 @@ func (e *fakeEngine) unlocked(wait func()) {
 }
 
 // delay simulates a slow engine.
+// delay simulates the time that a real engine needs for a call.
 func (e *fakeEngine) delay() { e.unlocked(func() { time.Sleep(e.latency) }) }
 
 func (e *fakeEngine) inspectImage(w http.ResponseWriter, r *http.Request) {
