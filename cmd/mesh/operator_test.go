@@ -67,7 +67,7 @@ func TestOperatorRolesAndScopes(t *testing.T) {
 	asMax("assign", "web", "--node", "n1").wantExit(exitDone)
 	asMax("assign", "api", "--node", "n1").wantExit(exitFailed).wantStderr("on module/api")
 	asMax("operator", "ls").wantExit(exitFailed).wantStderr("mesh:iam:read")
-	asMax("push", "n1", "-y").wantExit(exitDone).wantStdout(": succeeded")
+	asMax("push", "n1", "-y").wantExit(exitDone).wantStdout("n1    1           applied") // max may not read the releases of a push
 	asMax("push", "--behind", "-y").wantExit(exitFailed).wantStderr("max lacks permission mesh:delivery:read")
 	m.run("operator", "ls").wantExit(exitDone).wantStdout("anna", "mesh:*:*", "deployer on module/web, deployer on node/n1")
 	m.run("role", "ls").wantExit(exitDone).wantStdout("builder", "build modules")
