@@ -16,8 +16,8 @@
 // Shards are distributed over the live workers of a role by rendezvous hashing, so only a dead worker's
 // shards move. An unsharded reconciler runs under a single lease, singleton:<name>.
 //
-// Workers are woken in-process and by NOTIFY, and poll as a fallback. A lost wake-up costs one poll interval,
-// and a lost row is restored by the periodic resync.
+// Workers are woken in-process and by NOTIFY, and poll as a fallback, with one query for all their reconcilers. A lost wake-up
+// costs one poll interval, and a lost row is restored by the periodic resync.
 //
 // # Periodic keys
 //

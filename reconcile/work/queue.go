@@ -119,15 +119,6 @@ func (q *Queue) wakeWorkers(reconciler string) {
 	trySignal(q.notifyPending)
 }
 
-// wakeAllWorkers wakes every worker in this process.
-func (q *Queue) wakeAllWorkers() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, wake := range q.wakes {
-		trySignal(wake)
-	}
-}
-
 // registerWakeChannel returns a channel that is signalled when work becomes due for the named reconciler.
 func (q *Queue) registerWakeChannel(reconciler string) chan struct{} {
 	q.mu.Lock()

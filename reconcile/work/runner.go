@@ -51,6 +51,7 @@ type Runner struct {
 	member      *workerLeases
 	leases      *Leases
 	reconcilers map[string]*reconcilerState
+	pollDue     chan struct{}
 	created     bool
 	heartbeatMu sync.Mutex
 }
@@ -58,7 +59,7 @@ type Runner struct {
 // NewRunner returns a runner for the reconcilers that have config.Role.
 func NewRunner(config Config) *Runner {
 	config = withDefaults(config)
-	r := &Runner{config: config, reconcilers: map[string]*reconcilerState{}}
+	r := &Runner{config: config, reconcilers: map[string]*reconcilerState{}, pollDue: make(chan struct{}, 1)}
 	r.leases = NewLeases(config.Store, config.ID, config.FenceIdle)
 	worker := config.ID
 	if config.Role != RoleControllers {
@@ -124,6 +125,7 @@ func (r *Runner) Serve(ctx context.Context) {
 	}
 	var loops sync.WaitGroup
 	loops.Go(func() { r.heartbeatLoop(ctx) })
+	loops.Go(func() { r.pollLoop(ctx) })
 	loops.Go(func() { r.listenLoop(ctx) })
 	loops.Go(func() { r.notifyLoop(ctx) })
 	loops.Go(func() { r.resyncLoop(ctx) })
@@ -175,7 +177,7 @@ func (r *Runner) Beat(ctx context.Context) error {
 		return err
 	}
 	if len(r.member.epochsByLease()) > before {
-		r.config.Queue.wakeAllWorkers()
+		trySignal(r.pollDue)
 	}
 	return nil
 }
@@ -192,7 +194,7 @@ func (r *Runner) seedPeriodicKeys(ctx context.Context) error {
 	return nil
 }
 
-// dispatchLoop polls one reconciler's work queue and processes up to Config.Concurrency keys at a time. To
+// dispatchLoop reads one reconciler's due keys whenever it is woken, and processes up to Config.Concurrency keys at a time. To
 // avoid one query per key, it prefetches waiting keys and deletes finished keys in batches.
 func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
 	l.timers.start(l.Periodic)
@@ -216,8 +218,6 @@ func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
 	defer close(ended)
 	defer runs.Wait()
 	slots := make(chan struct{}, r.config.Concurrency)
-	poll := time.NewTicker(r.config.Poll)
-	defer poll.Stop()
 	for ctx.Err() == nil {
 		items, err := r.takeDueItems(ctx, l, nil)
 		if err != nil && ctx.Err() == nil {
@@ -241,7 +241,6 @@ func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
 		select {
 		case <-ctx.Done():
 		case <-l.wake:
-		case <-poll.C:
 		}
 	}
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// listenLoop wakes this process's workers on each PostgreSQL notification of new work. It uses a dedicated
+// listenLoop requests a poll on each PostgreSQL notification of new work. It uses a dedicated
 // LISTEN connection. Workers rely on it to learn of work enqueued by another process, or by a transaction
 // that this package did not open.
 //
-// Notifications are lost while the connection is down, so listenLoop also wakes the workers each time it
+// Notifications are lost while the connection is down, so listenLoop also requests one each time it
 // connects. It runs LISTEN first, so that no work is missed in between.
 func (r *Runner) listenLoop(ctx context.Context) {
 	for ctx.Err() == nil {
@@ -36,14 +36,14 @@ func (r *Runner) listenForWorkUntilError(ctx context.Context) error {
 	if _, err := conn.Exec(ctx, "LISTEN "+channel); err != nil {
 		return err
 	}
-	r.config.Queue.wakeAllWorkers()
+	trySignal(r.pollDue)
 	for {
 		n, err := conn.WaitForNotification(ctx)
 		if err != nil {
 			return err
 		}
 		if n.Payload != r.config.ID {
-			r.config.Queue.wakeAllWorkers()
+			trySignal(r.pollDue)
 		}
 	}
 }
