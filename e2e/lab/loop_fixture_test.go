@@ -51,6 +51,7 @@ type site struct {
 	window     int    // seconds to become healthy; the default allows for a busy machine
 	volume     bool   // the server and the job mount /www/data
 	secret     bool   // it needs a secret that nobody has given
+	slowStop   bool   // it ignores the stop signal
 	provides   string // a provider has a host port instead of a route
 	requires   string
 	soak       int    // seconds; the lab's default is none
@@ -64,6 +65,9 @@ func (m site) manifest() object {
 		"id": "server", "type": "container", "artifact": "app", "stop-signal": "SIGKILL",
 		"command": []string{"sh", "-c", cmp.Or(m.prelude, "true") + "; exec httpd -f -p 8080 -h /www"},
 		"health":  object{"path": "/", "port": 8080, "window": cmp.Or(m.window, 120)},
+	}
+	if m.slowStop {
+		server["stop-signal"] = "SIGWINCH"
 	}
 	resources := []object{server}
 	if m.migration != "" {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/lab"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -228,6 +229,22 @@ func (s sites) awaitStep(module, message string) api.Release {
 	return newest
 }
 
+// firstServes delivers the time at which one of a module's nodes first returns the page, or at which the wait has timed out.
+func (s sites) firstServes(module site, page string) <-chan time.Time {
+	ctx, cancel := context.WithTimeout(s.Context(), waitTimeout)
+	s.Cleanup(cancel)
+	served := make(chan time.Time, len(module.nodes))
+	for _, m := range module.nodes {
+		go func() {
+			for text := ""; text != page && backoff.Sleep(ctx, 100*time.Millisecond); {
+				text, _ = s.get(m, module.name, "/")
+			}
+			served <- time.Now()
+		}()
+	}
+	return served
+}
+
 func TestLongLoopLetsNothingDelayAFixOrSkipASoak(t *testing.T) {
 	s := newSites(t, "fixes")
 	good := site{name: "clinic", page: "first", nodes: s.nodes[1:], volume: true}
@@ -235,6 +252,7 @@ func TestLongLoopLetsNothingDelayAFixOrSkipASoak(t *testing.T) {
 	release := func(page, prelude string, soak int) {
 		next := good
 		next.page, next.prelude, next.soak = page, prelude, soak
+		next.slowStop = prelude != ""
 		s.writeSite(next)
 		s.commitAll(page)
 		s.runMesh("build", "--behind")
@@ -245,8 +263,9 @@ func TestLongLoopLetsNothingDelayAFixOrSkipASoak(t *testing.T) {
 		hanging := s.awaitStep(good.name, "")
 		release(command[0], "", 0)
 		start := time.Now()
+		served := s.firstServes(good, command[0])
 		s.runMesh(command...)
-		t.Logf("mesh %s replaced both replicas after %s", command[0], time.Since(start))
+		t.Logf("mesh %s: the fix served after %s, and had both replicas after %s", command[0], (<-served).Sub(start), time.Since(start))
 		history := s.awaitHistory(good.name)
 		if r := history[hanging.Version-1]; r.Successor == 0 || s.awaitFile(s.m2, good.name, "/") != command[0] {
 			t.Errorf("the release that hangs = %+v, want it overruled, and the fix to serve", r)

@@ -158,11 +158,20 @@ func (u *moduleUpdate) suspend(ctx context.Context, c engine.Container) error {
 	}
 	// Clear the old container's restart policy first, or an engine restart would start it alongside its
 	// replacement.
-	if err := errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.protection.stopContainer(ctx, c.ID)); err != nil {
+	if err := errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.stopContainer(ctx, c)); err != nil {
 		return err
 	}
 	u.suspended.Store(c.ID, true)
 	return nil
+}
+
+const quickStopSeconds = 2
+
+func (u *moduleUpdate) stopContainer(ctx context.Context, c engine.Container) error {
+	if u.mayStopQuickly(c) {
+		return u.engine.StopWithin(ctx, c.ID, quickStopSeconds)
+	}
+	return u.protection.stopContainer(ctx, c.ID)
 }
 
 // stopAndRemoveContainer drains, stops and removes a container. A container that was never healthy and
@@ -173,7 +182,7 @@ func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Cont
 	u.drainContainer(ctx, c)
 	unproven := u.snapshot.unproven[c.Resource()] == c.Labels[engine.LabelSpec] && c.Labels[engine.LabelRestart] != "no"
 	if c.Running() && (!unproven || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Writable })) {
-		_ = u.protection.stopContainer(ctx, c.ID) // if this fails, Remove kills the container
+		_ = u.stopContainer(ctx, c) // if this fails, Remove kills the container
 	}
 	return u.saveDataAndRemove(ctx, c)
 }

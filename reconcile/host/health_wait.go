@@ -9,7 +9,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
-	"github.com/mesh-control/mesh/internal/staticsite"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/reconcile/host/streams"
@@ -73,7 +72,7 @@ func (ob *observer) newHealthWait(p *modulePlan, w DesiredResource, c engine.Con
 		return ob.inspectContainerState(ctx, c.ID)
 	}
 	uptime := ob.waits.Uptime(w.Resource)
-	if c.Program == "/"+staticsite.Program { // Mesh's own server does not crash once it listens
+	if isStaticServer(c) { // Mesh's own server does not crash once it listens
 		uptime = 0
 	}
 	return healthWait{

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/staticsite"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -30,6 +32,29 @@ func (p *modulePlan) mayHaveChanged() bool {
 // canRollBack reports whether a failure of this update would restore the module's last working version.
 func (p *modulePlan) canRollBack() bool {
 	return p.release != nil && !p.restoring && len(p.resources) > 0
+}
+
+// replacesOnlyStaticServers reports whether each step replaces Mesh's own web server. The old one then has no data, login or new
+// request, so a release need not wait for its stop.
+func (p *modulePlan) replacesOnlyStaticServers() bool {
+	for _, step := range p.steps {
+		w, _ := findResourceByID(p.resources, step.ID)
+		if step.Action != Replace || len(w.Routes) == 0 || !isStaticServer(p.snapshot.containers[step.ID]) {
+			return false
+		}
+	}
+	return len(p.steps) > 0
+}
+
+func isStaticServer(c engine.Container) bool { return c.Program == "/"+staticsite.Program }
+
+// mayStopQuickly reports whether c is a new version of a server that has not passed its health check, and has no stop timeout of its
+// own. It has had no request, and its routes may be down until it has stopped.
+func (p *modulePlan) mayStopQuickly(c engine.Container) bool {
+	spec := c.Labels[engine.LabelSpec]
+	working := p.release.findResource(c.Resource())
+	neverWorked := p.snapshot.unproven[c.Resource()] == spec && spec != working.Spec
+	return neverWorked && len(working.Resource.Routes) > 0 && c.StopTimeout == 0
 }
 
 // hasWorkingVersion reports whether a working version of a resource existed when the update started.

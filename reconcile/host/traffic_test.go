@@ -1,17 +1,21 @@
 package host_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/staticsite"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -199,4 +203,30 @@ func TestLongServerOnOneOfTwoNetworksIsReachableAfterEachStart(t *testing.T) {
 		eventually(t, "the engine restarts the container", func() bool { return s.inspectContainer(siteServer).Restarts == restarts })
 		eventually(t, "the site responds", func() bool { return s.response() == "22" })
 	}
+}
+
+func TestLongReleaseDoesNotWaitForTheOldStaticServer(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.useImageWith("1", map[string]string{staticsite.Program + "*": appBinary(t)})
+	version := func(name string) []schema.Resource {
+		server := s.server(name, "healthy")
+		server.Entrypoint = []string{"/" + staticsite.Program}
+		server.StopSignal = "SIGWINCH" // which it ignores
+		server.StopTimeout = 3600
+		return s.with(server)
+	}
+	s.mustApply(version("1")...)
+	old := s.inspectContainer(siteServer)
+	s.deploy(version("2")...)
+	s.convergeInBackground()
+	s.awaitModuleOutcome("shop", host.OutcomeApplied)
+	assertEqual(t, "serving version", s.response(), "2")
+
+	check(t, syscall.Kill(old.PID, syscall.SIGTERM))
+	eventually(t, "the old container is removed", func() bool {
+		_, err := s.engine.Inspect(t.Context(), old.ID)
+		return errors.Is(err, engine.ErrNotFound)
+	})
+	check(t, s.engine.Remove(t.Context(), s.inspectContainer(siteServer).ID))
 }

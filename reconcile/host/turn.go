@@ -47,7 +47,21 @@ func (t *moduleTurn) take(ctx context.Context) runner.Result {
 	if u.mayHaveChanged() {
 		defer trySignal(t.loop.choresDue)
 	}
-	return t.report(u, err)
+	result := t.report(u, err)
+	if u.cleansUpLater {
+		t.removeOldVersion(ctx, u)
+	}
+	return result
+}
+
+func (t *moduleTurn) removeOldVersion(ctx context.Context, u *moduleUpdate) {
+	unlock, err := t.runners.Lock(t.Current, t.Module)
+	if err != nil { // the next turn does it
+		return
+	}
+	defer unlock()
+	u.removeUnusedResources(ctx, true)
+	u.removeUnusedNetworks(ctx)
 }
 
 // update plans and runs the module's update under its lock. The update is nil only if the turn was interrupted.

@@ -24,19 +24,20 @@ type moduleUpdate struct {
 	turn *runner.Turn
 	// current is cancelled when a newer part arrives. Use it only for waits, such as waiting for a
 	// health check. Do not use it for changes to the machine, which must not be interrupted halfway.
-	current      context.Context
-	active       context.Context // like current, but also cancelled when the update fails
-	abort        context.CancelFunc
-	touched      bool                           // the update has tried to start, replace or remove a container or service
-	warning      string                         // for the module's outcome
-	startSlot    func()                         // releases the slot of the last step; may be nil
-	reason       atomic.Pointer[rollbackReason] // the first failure that requires a rollback
-	retry        atomic.Bool                    // the engine or a login is unavailable, so retry instead of rolling back
-	healthChecks sync.WaitGroup
-	passed       passedWaits
-	suspended    sync.Map                 // has the IDs of the containers that the update has stopped
-	standby      sync.Map                 // maps a resource id to the new container that is to take over its routes
-	ready        map[string]*oneShotEvent // by resource id; fires when the resource is usable or has failed
+	current       context.Context
+	active        context.Context // like current, but also cancelled when the update fails
+	abort         context.CancelFunc
+	touched       bool                           // the update has tried to start, replace or remove a container or service
+	cleansUpLater bool                           // the turn removes the old version after its report
+	warning       string                         // for the module's outcome
+	startSlot     func()                         // releases the slot of the last step; may be nil
+	reason        atomic.Pointer[rollbackReason] // the first failure that requires a rollback
+	retry         atomic.Bool                    // the engine or a login is unavailable, so retry instead of rolling back
+	healthChecks  sync.WaitGroup
+	passed        passedWaits
+	suspended     sync.Map                 // has the IDs of the containers that the update has stopped
+	standby       sync.Map                 // maps a resource id to the new container that is to take over its routes
+	ready         map[string]*oneShotEvent // by resource id; fires when the resource is usable or has failed
 
 	mu       sync.Mutex
 	failures map[string]resourceFailure
@@ -210,7 +211,10 @@ func (u *moduleUpdate) commitOrRollBack(ctx context.Context) {
 		u.removeUnusedResources(ctx, false)
 	default:
 		u.saveLastGoodRelease()
-		u.removeUnusedResources(ctx, true)
+		u.cleansUpLater = u.replacesOnlyStaticServers()
+		if !u.cleansUpLater {
+			u.removeUnusedResources(ctx, true)
+		}
 	}
 }
 

@@ -95,6 +95,7 @@ type Container struct {
 	Next      bool      // created under a temporary name, and has not yet replaced the current container
 
 	Program     string // the path of its main process
+	StopTimeout int    // seconds; 0 for the engine's default
 	User        string // as configured or taken from the image; "" is root
 	Address     string // the container's IP address as seen from the node; "" if it has no network or is not running
 	PID         int    // the main process; 0 if the container is not running
@@ -213,6 +214,8 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	return c, err
 }
 
+const defaultStopTimeout = 10 // seconds
+
 func (e *Engine) inspect(ctx context.Context, id string) (Container, error) {
 	found, err := e.cli.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
 	if err != nil {
@@ -225,6 +228,9 @@ func (e *Engine) inspect(ctx context.Context, id string) (Container, error) {
 	if in.Config != nil {
 		c.Labels = in.Config.Labels
 		c.Reference = in.Config.Image
+		if timeout := in.Config.StopTimeout; timeout != nil && *timeout != defaultStopTimeout { // Podman reports the default too
+			c.StopTimeout = *timeout
+		}
 		c.User, c.Exposed, c.Healthcheck = in.Config.User, exposedPorts(in), containerHealthcheck(in.Config)
 	}
 	c.Address = containerIPAddress(in)
@@ -306,8 +312,17 @@ func (e *Engine) Start(ctx context.Context, id string) error {
 
 // Stop stops a container using its configured stop signal and timeout.
 func (e *Engine) Stop(ctx context.Context, id string) error {
+	return e.stop(ctx, id, client.ContainerStopOptions{})
+}
+
+// StopWithin is like [Engine.Stop], but overrides the container's stop timeout.
+func (e *Engine) StopWithin(ctx context.Context, id string, seconds int) error {
+	return e.stop(ctx, id, client.ContainerStopOptions{Timeout: &seconds})
+}
+
+func (e *Engine) stop(ctx context.Context, id string, options client.ContainerStopOptions) error {
 	return wrapEngineError("stop container", id, retryExitRace(ctx, isStateConflict, func() error {
-		_, err := e.cli.ContainerStop(ctx, id, client.ContainerStopOptions{})
+		_, err := e.cli.ContainerStop(ctx, id, options)
 		return err
 	}))
 }
