@@ -155,6 +155,7 @@ func (a *app) reportDeployResult(op api.Operation, release api.Release) error {
 	case release.Done() && release.State != api.ReleaseSucceeded && op.State != api.OperationOverruled:
 		return a.reportRelease(release)
 	case failure != nil && release.ID != 0:
+		printWarnings(a.stderr, release)
 		return errors.Join(a.printResult(release, func() {}), failure)
 	case failure != nil:
 		return failure

@@ -54,9 +54,7 @@ func (a *app) followPush(ctx context.Context, client *apiclient.Client, id int64
 }
 
 func (a *app) printPushProblems(ctx context.Context, client *apiclient.Client, push api.Release) {
-	for _, warning := range push.Warnings {
-		fmt.Fprintln(a.stderr, "warning:", warning)
-	}
+	printWarnings(a.stderr, push)
 	for _, step := range push.Steps {
 		if step.Run != "" && step.State == api.StepFailed {
 			fmt.Fprintf(a.stderr, "%s failed: %s\n", step.Job, step.Message)

@@ -77,7 +77,7 @@ func TestBehindAndPlanExitCodes(t *testing.T) {
 	m.run("plan", "--exit-code").wantExit(exitBehind).wantStdout("± recreate", "web/run")
 	m.run("plan", "n1", "--exit-code").wantExit(exitBehind)
 	m.run("plan").wantExit(exitDone)
-	m.run("behind", "--exit-code").wantExit(exitBehind).wantStdout("no module is behind", "n1    web ", " -> ")
+	m.run("behind", "--exit-code").wantExit(exitBehind).wantStdout("no module needs a build", "n1    web ", " -> ")
 	behind := decodeOutput[api.BehindOut](m.run("behind", "--exit-code", "-o", "json").wantExit(exitBehind))
 	if len(behind.Modules) != 0 || len(behind.Nodes) != 1 {
 		t.Errorf("behind = %+v, want one node and no modules", behind)

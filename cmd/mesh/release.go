@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -231,9 +232,7 @@ func describeRelease(release api.Release) string {
 // reportRelease prints a release's result and returns an error that carries the exit code.
 func (a *app) reportRelease(release api.Release) error {
 	defer a.printReleaseUndo(release)
-	for _, warning := range release.Warnings {
-		fmt.Fprintln(a.stderr, "warning: "+warning)
-	}
+	printWarnings(a.stderr, release)
 	if len(release.Written) > 0 {
 		return errors.Join(a.printResult(release, func() {}), writtenDataError(release))
 	}
@@ -249,6 +248,12 @@ func (a *app) reportRelease(release api.Release) error {
 			fmt.Fprintln(a.stdout, "  "+url)
 		}
 	})
+}
+
+func printWarnings(w io.Writer, release api.Release) {
+	for _, warning := range release.Warnings {
+		fmt.Fprintln(w, "warning: "+warning)
+	}
 }
 
 // withProgressOutput returns an app for an intermediate operation. With -o json it prints text to standard error, so that

@@ -253,7 +253,7 @@ func (a *app) printOutOfDateModulesAndNodes(behind api.BehindOut) {
 	for _, m := range behind.Modules {
 		rows = append(rows, []string{m.Module, shortID(m.Commit), shortID(m.BuiltFrom), joinReasons(m.Reasons)})
 	}
-	printTable(a.stdout, "no module is behind", []string{"MODULE", "SOURCE", "BUILT FROM", "WHY"}, rows)
+	printTable(a.stdout, "no module needs a build", []string{"MODULE", "SOURCE", "BUILT FROM", "WHY"}, rows)
 	fmt.Fprintln(a.stdout)
 	rows = make([][]string, 0, len(behind.Nodes))
 	for _, n := range behind.Nodes {

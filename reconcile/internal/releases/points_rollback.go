@@ -55,7 +55,7 @@ func (p *planner) nameCrossedPoint(ctx context.Context, q extension.Queryer, poi
 	}
 	savedShared := !saved && len(crossed.UndoCommands()) > 0
 	if status.Undo != "" {
-		p.Warnings = append(p.Warnings, "a rollback restores no data; to restore "+data+": "+status.Undo)
+		p.Warnings = append(p.Warnings, "a rollback restores no data, and a restore undoes all later writes; to restore "+data+": "+status.Undo)
 	} else if ranJob && !savedShared && p.mayHaveData(p.Module, job.Node) {
 		p.Warnings = append(p.Warnings, "no restore point has "+data+"; mesh backup ls "+p.Module+" lists the backups")
 	}
