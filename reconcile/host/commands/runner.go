@@ -73,6 +73,7 @@ func Open(config Config) (*Runner, error) {
 	for _, lane := range command.Lanes {
 		r.lanes[lane] = make(chan struct{}, workers)
 	}
+	delete(r.lanes, command.LaneBackup) // its handlers limit themselves, by the payload
 	var err error
 	r.journal, err = openCommandJournal(config.Dir, config.Log)
 	return r, err
@@ -221,12 +222,13 @@ func (r *Runner) saveCommandStateAndStopHost(ctx context.Context, handler Handle
 func (r *Runner) runWithLimits(ctx context.Context, handler Handler, e Entry) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, handler.Kind.Timeout)
 	defer cancel()
-	lane := r.lanes[handler.Kind.Lane]
-	select {
-	case lane <- struct{}{}:
-		defer func() { <-lane }()
-	case <-ctx.Done():
-		return nil, command.Refuse(command.TimedOut, "command not started: timed out after %s waiting for other commands", handler.Kind.Timeout)
+	if lane := r.lanes[handler.Kind.Lane]; lane != nil {
+		select {
+		case lane <- struct{}{}:
+			defer func() { <-lane }()
+		case <-ctx.Done():
+			return nil, command.Refuse(command.TimedOut, "command not started: timed out after %s waiting for other commands", handler.Kind.Timeout)
+		}
 	}
 	result, err := callHandler(ctx, handler, e)
 	if err != nil && ctx.Err() != nil {

@@ -69,6 +69,5 @@
 //
 //   - All the backup's databases are restored together, except one that the module no longer requires and has dropped.
 //   - A restore installs each PostgreSQL extension in its former schema, and as the superuser if one had installed it.
-//   - A restore can wait for scheduled backups, because a node runs four steps at a time.
 //   - The backup of a move expires no other, but counts like any other afterwards.
 package appbackup

@@ -55,6 +55,7 @@ type Runner struct {
 	// BeforeSave, if set, brings the files of a command's parts up to date. It may create dir, which the runner deletes.
 	BeforeSave func(ctx context.Context, in command.BackupIn, dir string) (Exported, error)
 
+	slots   classSlots
 	active  sync.Map // maps a commandSlot to its *activeCommand
 	evicted sync.Map // has the IDs of the evicted points that no result has reported yet
 }
@@ -122,6 +123,11 @@ func (r *Runner) Handle(ctx context.Context, order command.Order) (any, error) {
 	}
 	ctx, done := r.supersede(ctx, commandSlot(t.Module, t.Routine), t.Point)
 	defer done()
+	release, err := r.slots.take(ctx, classify(order.Kind, t.BackupIn)) // after supersede, so that a cancellation needs no free slot
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	out, err := t.run(ctx, order.Kind)
 	if err != nil {
 		return nil, addRemedy(err)
