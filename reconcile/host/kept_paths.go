@@ -35,6 +35,8 @@ type fileHandover struct {
 	outdated []string       // see [layer.Overlap]
 	hidden   []string
 	taken    []string // the predecessor's paths that have been copied
+
+	applicationCopies map[layer.Volume]*engine.Layer // see [layer.PackOptions.Application]
 }
 
 // stopFunc stops a container so that a rollback can start it again. A job has no predecessor, and passes nil.
@@ -44,6 +46,7 @@ type stopFunc func(context.Context, engine.Container) error
 // the mounts of the kept paths, and then call finish.
 func (f *containerFactory) startFileHandover(ctx context.Context, p *modulePlan, w DesiredResource, stop stopFunc) (*fileHandover, error) {
 	t := &fileHandover{containerFactory: f, plan: p, stop: stop, w: w, old: p.snapshot.containers[w.ID]}
+	t.applicationCopies = map[layer.Volume]*engine.Layer{}
 	if t.old.ID == "" {
 		t.old = p.snapshot.previous[w.ID]
 	}
@@ -180,9 +183,12 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 			return "", err
 		}
 	}
+	if t.applicationCopies[v], err = t.written.readApplicationCopies(ctx, t.w.Resource, v); err != nil {
+		return "", err
+	}
 	hasFile := slices.ContainsFunc(t.w.Files, func(f schema.ContainerFile) bool { return subpath.Within(f.Target, v.Path) })
 	isImageVolume := slices.ContainsFunc(t.declared, func(other schema.Mount) bool { return other.Target == v.Path })
-	if (mountable && !hasFile) || isImageVolume {
+	if (mountable && !hasFile && t.applicationCopies[v] == nil) || isImageVolume {
 		return v.Path, nil
 	}
 	if _, err := t.compareWithImage(v, t.written.opener(ctx, probe)); err != nil {
@@ -286,7 +292,7 @@ func (t *fileHandover) finish(ctx context.Context, id string) error {
 		}
 	}
 	for _, v := range t.carried {
-		if err := t.carryInto(ctx, id, v, layer.PackOptions{}); err != nil {
+		if err := t.carryInto(ctx, id, v, layer.PackOptions{Application: t.applicationCopies[v]}); err != nil {
 			return fmt.Errorf("copy the kept path %s into the new container: %w", v.Path, err)
 		}
 	}

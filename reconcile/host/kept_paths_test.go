@@ -84,3 +84,63 @@ func TestLongJobFailsIfItsChangeToAKeptFileIsDroppedOnEachEngine(t *testing.T) {
 		run("harmless", api.JobSucceeded, "write", "/site/page=+", "/site/job.log=done", "/elsewhere=1")
 	})
 }
+
+// keptDatabases has a file for each way of keeping one: beside code, in a directory that the image lacks, and by its own name.
+var (
+	keptDatabases     = []string{"/site/a.db", "/data/b.db", "/c.db"}
+	keptDatabasePaths = []string{"/site", "/data", "/c.db"}
+)
+
+// migrate runs a job that appends its name to the databases, and returns its message.
+func (n *node) migrate(name, wantState string) string {
+	n.t.Helper()
+	arguments := []string{"write"}
+	for _, file := range keptDatabases {
+		arguments = append(arguments, file+"="+name)
+	}
+	job := n.newJobRun(name, arguments...)
+	job.Job.Labels = map[string]string{schema.LabelPaths: schema.PathRules{Container: "web", Keep: keptDatabasePaths}.String()}
+	return n.runJob(job, wantState).Message
+}
+
+func (n *node) assertDatabases(want string) {
+	n.t.Helper()
+	for _, file := range keptDatabases {
+		assertEqual(n.t, file, n.execApp("m/web", "cat", file), want)
+	}
+}
+
+func TestLongFirstMigrationIsKeptOnEachEngine(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, n *node) {
+		n.useImageWith("1", map[string]string{"site/page": "1"})
+		n.migrate("first", api.JobSucceeded)
+		n.mustApply(n.writer("1", keptDatabasePaths...))
+		n.assertDatabases("first")
+	})
+}
+
+func TestLongMigrationOfADatabaseThatTheApplicationCreatedIsKeptOrFailsOnEachEngine(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, n *node) {
+		create := func(files ...string) {
+			for _, file := range files {
+				n.execApp("m/web", "replace", file, `SQLite format 3\0`)
+			}
+			check(t, n.host.CopyCarriedFiles(t.Context(), n.inspectContainer("m/web")))
+		}
+		n.useImageWith("1", map[string]string{"site/page": "1"})
+		n.mustApply(n.writer("1", keptDatabasePaths...))
+		create(keptDatabases...)
+		assertContains(t, "failure", n.migrate("early", api.JobFailed), "changes to /c.db, /data/b.db, /site/a.db were not kept")
+
+		t.Log("stop and start the module, as the failure advises")
+		n.mustApply()
+		n.mustApply(n.writer("1", keptDatabasePaths...))
+		n.migrate("shared", api.JobSucceeded)
+		n.mustApply(n.writer("2", keptDatabasePaths...))
+		n.assertDatabases("SQLite format 3\x00shared")
+
+		t.Log("replace a link by a rename, as after VACUUM INTO")
+		create("/site/a.db")
+		assertContains(t, "failure", n.migrate("renamed", api.JobFailed), "changes to /site/a.db were not kept")
+	})
+}

@@ -1,6 +1,10 @@
 package host
 
-import "context"
+import (
+	"context"
+
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+)
 
 // RetryUnsavedContainers does what the periodic scan does for them.
 func (h *Host) RetryUnsavedContainers(ctx context.Context) error {
@@ -10,4 +14,9 @@ func (h *Host) RetryUnsavedContainers(ctx context.Context) error {
 	}
 	h.written.unsaved.retry(ctx, all)
 	return nil
+}
+
+// CopyCarriedFiles does to a running container what a restore point does.
+func (h *Host) CopyCarriedFiles(ctx context.Context, c engine.Container) error {
+	return h.written.copyCarriedFiles(ctx, c)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -60,13 +61,26 @@ func (r Request) payload() (command.StartJobIn, error) {
 	if at < 0 {
 		return in, fmt.Errorf("start job %s: it is not among the resources composed for node %s", r.Job, r.Node)
 	}
-	in.Job = r.Resources[at]
+	in.Job = withKeptPaths(r.Resources[at], r.Resources)
 	for _, resource := range r.Resources {
 		if resource.Path != "" && schema.ModuleOf(resource.ID) == schema.ModuleOf(r.Job) {
 			in.Paths = append(in.Paths, resource)
 		}
 	}
 	return in, nil
+}
+
+// withKeptPaths gives a job the rules of its container, whose volumes do not exist before the first deploy.
+func withKeptPaths(job schema.Resource, resources []schema.Resource) schema.Resource {
+	rules := schema.PathRulesOf(job.Labels)
+	for _, r := range resources {
+		if r.ID == schema.ModuleOf(job.ID)+"/"+rules.Container {
+			rules.Keep = schema.PathRulesOf(r.Labels).Keep
+			job.Labels = maps.Clone(job.Labels)
+			job.Labels[schema.LabelPaths] = rules.String()
+		}
+	}
+	return job
 }
 
 // ReleaseJobs returns the IDs of a module's release jobs in the order in which they must run. The resources

@@ -66,6 +66,17 @@ type PackOptions struct {
 	Omit    []string // paths in the container
 	// Detached is set if the container does not mount the volume. It then gets copies of SQLite databases instead of links.
 	Detached bool
+	// Application is set for a job, if its application has copies of the files. Those will overwrite the volume, so the job gets only
+	// the links that the application has too.
+	Application *engine.Layer
+}
+
+func (o PackOptions) linksDatabase(target string) bool {
+	if o.Application == nil {
+		return !o.Detached
+	}
+	isLink := func(c engine.Change) bool { return c.Path == target && !c.Mode.IsRegular() && !c.Mode.IsDir() }
+	return slices.ContainsFunc(o.Application.Changes, isLink)
 }
 
 // Pack writes the archive that carries the volume's files into a container.
@@ -89,7 +100,7 @@ func (v Volume) Pack(w io.Writer, options PackOptions) error {
 			return nil
 		case options.Mounted[target] != "":
 			return overwrite(options.Mounted[target], content)
-		case mountdata.IsSQLite(header) && !options.Detached:
+		case mountdata.IsSQLite(header) && options.linksDatabase(target):
 			h.Typeflag, h.Size, h.Linkname, linked[name] = tar.TypeSymlink, 0, path.Join(v.CarriedTarget(), name), true
 		}
 		return writeEntry(archive, h, content)
