@@ -26,6 +26,9 @@ func planPush(r *request) (*plan, error) {
 		return nil, err
 	}
 	push := api.PushIn{Plans: map[string]string{}, Retry: in.Retry, Exact: true}
+	if uncomposed, ok := errors.AsType[*api.Error](preview.UncomposedError()); ok {
+		p.warn("not in this push: "+uncomposed.Message, uncomposed.Remedy)
+	}
 	var pushed []api.NodePlan
 	for _, node := range preview.Nodes {
 		if in.Behind && node.Suspended != "" {

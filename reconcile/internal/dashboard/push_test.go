@@ -49,6 +49,18 @@ func TestPushReportsAFailureAndOffersARetry(t *testing.T) {
 	root.get(retry).wantText("<h2>shop</h2>", `id="confirm"`)
 }
 
+func TestPushWarnsOfANodeWhoseDeclarationCannotBeComputed(t *testing.T) {
+	m := newRunningMesh(t)
+	m.Hold(m.commit("shop", "first", 0))
+	reconciletest.Do(m.Mesh, api.AssignmentAdd, api.AssignIn{Module: "shop", Node: "n1"})
+	_, err := m.Pool.Exec(t.Context(), `ALTER TABLE mesh.node_state ADD CHECK (node <> 'n2') NOT VALID`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	reconciletest.Do(m.Mesh, api.AssignmentAdd, api.AssignIn{Module: "shop", Node: "n2"})
+	signIn(m.Mesh, "root", admin).get("/push").wantText("not in this push: cannot compute the declaration of n2", `id="confirm"`)
+}
+
 func TestPushSkipsASuspendedNodeAndCanBeCancelled(t *testing.T) {
 	m, root := newShop(t, 3)
 	m.Hold(m.commit("shop", "second", 0))
