@@ -275,6 +275,17 @@ INSERT INTO t VALUES ('first', 'FIRST', 1, 0x00ff0a);`, "")
 	p.checkExtraDatabases(blog)
 }
 
+func TestLongMySQLRestoresALargeRow(t *testing.T) {
+	t.Parallel()
+	p := startProvider(t, "mysql")
+	shop := p.grant("shop", 1)
+	p.want(shop, "CREATE TABLE t (file longblob); INSERT INTO t VALUES (REPEAT(0xff, 40000000))", "")
+	p.tool(p.tool("", "dump", "shop"), "stage", "shop", "r1")
+	p.want(shop, "DROP TABLE t", "")
+	p.tool("", "swap", "shop", "r1")
+	p.want(shop, "SELECT file = REPEAT(0xff, 40000000) FROM t", "1")
+}
+
 func TestProviderIsUnhealthyWhileItCannotConnect(t *testing.T) {
 	t.Parallel()
 	for provision, flags := range map[string]func(port string) []string{

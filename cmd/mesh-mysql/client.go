@@ -11,6 +11,10 @@ import (
 	"strings"
 )
 
+// maxPacketOption is MariaDB's maximum. A dump has each row in one statement, with binary values at twice their size. Buffers grow
+// only as needed.
+const maxPacketOption = "--max-allowed-packet=1G"
+
 // client runs MariaDB's client programs against the server in a data directory.
 type client struct{ data string }
 
@@ -18,7 +22,7 @@ func (c client) serverDirectory() string { return filepath.Join(c.data, "server"
 func (c client) socket() string          { return filepath.Join(c.serverDirectory(), "mariadb.sock") }
 
 func (c client) run(ctx context.Context, stdin io.Reader, stdout io.Writer, program string, args ...string) error {
-	options := []string{"--no-defaults", "--socket=" + c.socket(), "--user=root", "--default-character-set=utf8mb4", "--max-allowed-packet=1G"}
+	options := []string{"--no-defaults", "--socket=" + c.socket(), "--user=root", "--default-character-set=utf8mb4", maxPacketOption}
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, append(options, args...)...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, &stderr

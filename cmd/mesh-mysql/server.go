@@ -71,7 +71,7 @@ func (s *server) Serve(ctx context.Context) error {
 		"--bind-address="+s.address, "--port="+strconv.Itoa(s.port),
 		"--max-connections="+strconv.Itoa(s.maxConnections), "--innodb-buffer-pool-size="+strconv.Itoa(s.bufferPool)+"M",
 		"--max-user-connections="+strconv.Itoa(cmp.Or(s.loginConnections, s.maxConnections*3/4)),
-		"--character-set-server=utf8mb4", "--max-allowed-packet=64M", "--innodb-flush-log-at-trx-commit=1",
+		"--character-set-server=utf8mb4", maxPacketOption, "--innodb-flush-log-at-trx-commit=1",
 		// MariaDB 11 changed these defaults. New tables could then not be joined with old ones, and concurrent updates would fail.
 		"--loose-character-set-collations=utf8mb4=utf8mb4_general_ci,utf8mb3=utf8mb3_general_ci", "--loose-innodb-snapshot-isolation=OFF",
 		"--log-warnings=1",                // omits the health check's connections

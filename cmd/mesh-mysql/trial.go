@@ -49,7 +49,7 @@ func (t tool) Try(ctx context.Context, r provider.Restore, from io.Reader) error
 func (s *server) startTemporary(ctx context.Context) (stop func(), _ error) {
 	ctx, cancel := context.WithCancel(ctx)
 	cmd := serverCommand(ctx, "mariadbd", s.serverDirectory(), "--socket="+s.socket(), "--pid-file=mariadb.pid", "--skip-networking",
-		"--character-set-server=utf8mb4", "--max-allowed-packet=64M", "--innodb-buffer-pool-size=64M",
+		"--character-set-server=utf8mb4", maxPacketOption, "--innodb-buffer-pool-size=64M",
 		"--innodb-flush-log-at-trx-commit=0")
 	var log bytes.Buffer
 	cmd.Stderr = &log
