@@ -32,8 +32,8 @@ func (j *journey) checkAgreement() {
 		if summary.Deployed != nil && (health.Deployed == nil || health.Deployed.Commit.Hash != summary.Deployed.Commit.Hash) {
 			j.t.Fatalf("%s serves %+v in the status, but %+v in the dashboard", module, health.Deployed, summary.Deployed)
 		}
-		if page, watched := j.watched.pages[module]; watched && summary.Deployed.Commit.Subject != fmt.Sprint("Page ", page) {
-			j.t.Fatalf("%s reports the commit %q, but has the page %d", module, summary.Deployed.Commit.Subject, page)
+		if page, watched := j.watched.builtAt[module]; watched && summary.Deployed.Commit.Subject != fmt.Sprint("Page ", page) {
+			j.t.Fatalf("%s reports the commit %q, want that of page %d", module, summary.Deployed.Commit.Subject, page)
 		}
 	}
 }

@@ -24,6 +24,7 @@ func (j *journey) releaseNews(wantExit int) {
 	w.check()
 	w.wantExit(wantExit, "mesh push --behind -y")
 	w.pages[w.news] = page
+	w.builtAt[w.news] = page
 	next := j.model.afterReconfiguring()
 	if j.workerImage() == j.model.tag { // the application is rebuilt if Mesh has polled the tag
 		next.workerImage = j.model.tag
@@ -62,6 +63,7 @@ func (j *journey) pushFailingMigration(c *checkout) {
 
 	w.commitOrders(w.pages[w.orders], "exit 0") // a revert
 	j.releaseNews(0)
+	w.builtAt[w.orders] = w.builtAt[w.news]
 }
 
 // deployFailingConfig expects the failed value to be set aside, so that the next deploy works.

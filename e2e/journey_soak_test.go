@@ -40,4 +40,5 @@ func (j *journey) pushBadKiosk(c *checkout, status, script string) {
 
 	w.commitKiosk(w.pages[w.kiosk], "200 OK", "sleep 9999")
 	j.releaseNews(0)
+	w.builtAt[w.kiosk] = w.builtAt[w.news]
 }

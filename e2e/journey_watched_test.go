@@ -21,12 +21,14 @@ type watchedRepository struct {
 	news, orders string         // module names; orders has a migration, and exists from the first step that needs it
 	kiosk        string         // a web server, which exists from the first step that needs it
 	pages        map[string]int // the predicted page of each deployed module
+	builtAt      map[string]int // the page of the commit that was the head when each serving version was built
 }
 
 func newWatchedRepository(owner *checkout, name string) *watchedRepository {
 	w := &watchedRepository{
 		checkout: &checkout{t: owner.t, operator: owner.operator, dir: owner.t.TempDir(), context: owner.context},
-		url:      shared.gitURL + "/beside-" + name + ".git", news: "news-" + name, orders: "orders-" + name, kiosk: "kiosk-" + name, pages: map[string]int{},
+		url:      shared.gitURL + "/beside-" + name + ".git", news: "news-" + name, orders: "orders-" + name, kiosk: "kiosk-" + name,
+		pages: map[string]int{}, builtAt: map[string]int{},
 	}
 	w.run("git init -q --bare -b main %s/beside-%s.git; git init -q -b main; git remote add origin %[1]s/beside-%[2]s.git", shared.repositories, name)
 	w.commitNews(0)
@@ -39,6 +41,7 @@ func newWatchedRepository(owner *checkout, name string) *watchedRepository {
 func (w *watchedRepository) deployFirst(module string) {
 	w.run("mesh repo refresh %s; mesh build %s; mesh assign %[2]s --node %[3]s; mesh deploy %[2]s --no-build -y", w.url, module, node)
 	w.pages[module] = 0
+	w.builtAt[module] = 0
 }
 
 func (w *watchedRepository) remove() {

@@ -33,6 +33,8 @@ func TestUpgradeEndsARolloutAndKeepsOlderHostsWorkingVersion5(t *testing.T) {
 	testenv.Eventually(t, 5*testenv.Timeout, "the rollout has ended",
 		func() bool { return in.rolloutState() != api.RolloutRunning }, func() string { return in.runMesh("rollout", "ls") })
 	assertEqual(t, "rollout", in.rolloutState(), api.RolloutDone)
+	assertEqual(t, "config of the rollout", shop.runInContainer(`echo "$GREETING"`), "rollout")
+	in.runMesh("config", "set", "shop", "GREETING=hello", "--plain")
 	shop.deployEdit("released CLI and host")
 
 	t.Log("upgrade the rest")
