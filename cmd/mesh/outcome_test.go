@@ -65,7 +65,7 @@ func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 	m.run("why", "site", "n1").wantStdout("with its previous configuration", "rolled back: unhealthy")
 	m.run("node", "show", "n1").wantStdout("rolled back: unhealthy")
 	m.run("status").wantStdout("the last push failed on n1: site/run: rolled back: unhealthy; mesh why site n1")
-	m.run("plan").wantStdout("0 changes", "site is held back: this version failed before")
+	m.run("plan").wantStdout("0 changes", "site is held back: its new version failed before")
 	m.run("push", "--behind", "-y").wantExit(exitPartly).wantStderr("generation 2 is current", "--retry")
 	m.run("push", "n1", "-y", "--retry").wantExit(exitPartly).wantStderr("generation 3 pushed")
 	m.run("plan", "--retry").wantStdout("1 change", "env: V changed", "interrupts: site/run", "retries the release of site")

@@ -52,7 +52,7 @@ func TestLongVolumeIsListedUntilRemoved(t *testing.T) {
 	}))
 	c.run("push", "n2", "--whole", "-y").wantExit(exitPartly).wantStdout("app/web loses its mount at /data", "rolled-back")
 	c.run("why", "app", "n2").wantStdout("n2 runs sha256:" + shortID(good))
-	c.run("plan").wantStdout("app is held back: this version failed before")
+	c.run("plan").wantStdout("app is held back: its new version failed before")
 	c.run("plan", "--retry").wantStdout("interrupts: app/web, app/daemon", "retries the release of app")
 
 	c.run("unassign", "app", "--node", "n2", "-y").wantExit(exitDone)

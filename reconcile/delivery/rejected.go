@@ -124,7 +124,7 @@ func failedBefore(module, cause string) *api.Blocked {
 	cause, _ = schema.CutOutput(cause) // older controllers stored it with the application's output
 	line, _, _ := strings.Cut(cause, "\n")
 	return &api.Blocked{
-		Module: module, Reason: RolledBack, Message: "this version failed before: " + line,
+		Module: module, Reason: RolledBack, Message: "its new version failed before: " + line,
 		Remedy: "change its source or settings, or try it again: mesh deploy " + module + " --retry",
 	}
 }
