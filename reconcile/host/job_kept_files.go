@@ -64,8 +64,9 @@ func (wf *writtenFiles) keepJobChanges(ctx context.Context, job engine.Container
 		return nil
 	}
 	return fmt.Errorf("its changes to %s were not kept, because the job got only copies of the application's files; "+
-		"a SQLite database, or a directory without code, is shared after mesh stop %[2]s and mesh start %[2]s; "+
-		"change other files in the start command or with mesh exec", shortlist.Join(dropped, ", ", 5), job.Labels[engine.LabelModule])
+		"if these are SQLite databases that the application already has, or their directory has no code, share them with "+
+		"mesh stop %[2]s, mesh start %[2]s and mesh deploy %[2]s --retry; "+
+		"otherwise make the changes in the start command, or keep the files in a directory of their own", shortlist.Join(dropped, ", ", 5), job.Labels[engine.LabelModule])
 }
 
 // storeJobFiles stores a job's files if there are no others, as in a first deploy. Otherwise it returns those that the job has changed.
