@@ -85,7 +85,9 @@ release_bad_commit() {
   [ $status -eq 4 ] || fail "the bad deploy exited with $status, instead of 4"
   request_app --data "$stamp" $app/files >/dev/null || fail "uploads still fail after the rollback"
   echo "Mesh took the commit back after $failed failed uploads, and the previous one serves again"
-  # The next push would otherwise report the module as held back.
+  step "reverting that commit"
   examples_git revert --no-commit HEAD
   commit "Store uploads in the volume again"
+  await_behind uploads
+  show mesh deploy uploads --soak 0
 }
