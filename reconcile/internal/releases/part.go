@@ -61,7 +61,8 @@ func (p *planner) arrangePart(steps []step) {
 	})
 }
 
-// goesAtOnce reports whether the module has no running process that a bad version could stop. Mesh's own modules act without one.
+// goesAtOnce reports whether all replicas follow the first together, because a bad version could stop no running process.
+// Mesh's own modules act without one.
 func (p *planner) goesAtOnce() bool {
 	if ownmodules.Has(p.Module) {
 		return false

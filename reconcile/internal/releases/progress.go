@@ -96,18 +96,16 @@ func (s *step) failUnready() {
 }
 
 // chooseFirstReplica returns the steps with which to try a version that no replica has confirmed: one alone, on a reachable node if
-// there is any. The steps that must go together stay together.
+// there is any.
 func (r *runner) chooseFirstReplica(steps []step) []step {
 	first := &steps[0]
-	if !first.Together {
-		first.Batch = 0
-		steps = steps[:1]
-	}
-	if slices.Contains(r.unreachable, first.Node) && !first.Together && !first.Joint {
+	first.Batch = 0
+	first.Together = false
+	if slices.Contains(r.unreachable, first.Node) && !first.Joint {
 		r.replaceUnreachable(first)
 	}
 	first.SoakSeconds = r.Soak.Duration.Seconds()
-	return steps
+	return steps[:1]
 }
 
 // replaceUnreachable exchanges a pending step's node for that of a later one. If all are unreachable, only one gets the version.

@@ -38,6 +38,20 @@ func TestVersionThatCutsOffItsNodeReachesOnlyThatNode(t *testing.T) {
 	})
 }
 
+func TestNewModuleThatCutsOffItsNodeReachesOnlyThatNode(t *testing.T) {
+	l := newPushLab(t)
+	l.build("firewall", "1")
+	l.assign("firewall", "n1", "n2", "n3")
+	id := l.firstPart(l.push("n1", "n2", "n3"))
+	reconciletest.Until(t, "n1 was sent the module", func() bool { return len(l.declaring("firewall", "1")) > 0 })
+	l.powerOff("n1")
+	l.serveUntil("the release has ended", func() bool { return l.current(id).Done() })
+	if r := l.current(id); !r.Failed() {
+		t.Errorf("release = %+v, want a failure", r)
+	}
+	l.wantLog("")
+}
+
 func TestPushSendsOneReplicaWhileNoNodeReports(t *testing.T) {
 	l := newPushLab(t)
 	l.build("blog", "2")
