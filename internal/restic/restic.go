@@ -3,6 +3,7 @@ package restic
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,7 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"time"
 )
 
 // Causes of failure that have their own remedy.
@@ -22,11 +22,9 @@ var (
 	ErrWrongPassword = errors.New("wrong key: the repository was created with another one")
 	ErrFull          = errors.New("no space left")
 	ErrUnreadable    = errors.New("a snapshot is unreadable")
+	ErrStalled       = errors.New("no data was transferred")
 	errLocked        = errors.New("the repository is locked")
 )
-
-// interruptTimeout is how long an interrupted restic may take to remove its lock.
-const interruptTimeout = 10 * time.Second
 
 // Repository is a restic repository. Its secrets reach restic through the environment.
 type Repository struct {
@@ -40,6 +38,8 @@ type Repository struct {
 	Probe func(context.Context) error
 	// OnRetry, if not nil, receives restic's warning whenever it repeats a request.
 	OnRetry func(warning string)
+	// Background runs restic at a low priority for the CPU and the disk.
+	Background bool
 }
 
 // Snapshot is an entry of [Repository.Snapshots].
@@ -88,7 +88,7 @@ func (r Repository) Restore(ctx context.Context, snapshot, dir string) error {
 
 // Dump writes one file of a snapshot to w.
 func (r Repository) Dump(ctx context.Context, snapshot, name string, w io.Writer) error {
-	return r.run(ctx, call{args: []string{"dump", "--no-lock", "--", snapshot, "/" + name}, stdout: w})
+	return r.run(ctx, call{args: []string{"dump", "--no-lock", "--", snapshot, "/" + name}, stdout: w, mayIdle: !r.Background})
 }
 
 // Check verifies the repository's structure, and reads a random part of its data.
@@ -126,6 +126,8 @@ type call struct {
 	onError func(line string) bool
 	// failFast makes any failure of the probe final. Without it, restic can outlast an outage, and save the work done so far.
 	failFast bool
+	// mayIdle is set if the reader of the output may pause for longer than [stallTimeout].
+	mayIdle bool
 }
 
 func (r Repository) run(ctx context.Context, c call) error {
@@ -152,13 +154,21 @@ func (r Repository) run(ctx context.Context, c call) error {
 	}
 	problems := problemLog{filter: c.onError, onRetry: r.OnRetry}
 	stderr := &lineWriter{onLine: problems.add}
-	cmd := exec.CommandContext(ctx, program, append(options, c.args...)...)
+	ctx, interrupt := context.WithCancelCause(ctx)
+	defer interrupt(nil)
+	cmd := r.command(ctx, program, append(options, c.args...))
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = c.dir, r.environment(), c.stdout, stderr
 	if c.stdin != nil {
 		cmd.Stdin = c.stdin
 	}
-	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, interruptTimeout
-	err = cmd.Run()
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("start restic: %w", cmp.Or(context.Cause(ctx), err))
+	}
+	raiseOOMScore(cmd.Process.Pid)
+	if !c.mayIdle {
+		go interruptIfStalled(ctx, cmd.Process.Pid, interrupt)
+	}
+	err = cmd.Wait()
 	stderr.flush()
 	switch {
 	case err == nil:
