@@ -30,6 +30,9 @@ const CapabilityFileLimit = "backup-file-limit"
 // CapabilityPartialRestores is reported by a host that supports [BackupIn.Partial].
 const CapabilityPartialRestores = "partial-restores"
 
+// CapabilityBackgroundBackups is reported by a host that supports [BackupIn.Background], [BackupIn.DumpOnly] and [BackupIn.FromDumps].
+const CapabilityBackgroundBackups = "background-backups"
+
 // RestorePointLifetime is how long a host retains a restore point, at least.
 const RestorePointLifetime = 7 * 24 * time.Hour
 
@@ -94,6 +97,12 @@ type BackupIn struct {
 	MaxFileBytes int64 `json:"maxFileBytes,omitzero"`
 	// Partial lets [RestoreStage] leave out the parts of a PostgreSQL dump that fail. It requires [CapabilityPartialRestores].
 	Partial bool `json:"partial,omitzero"`
+	// Background runs the command at a low priority.
+	Background bool `json:"background,omitzero"`
+	// DumpOnly makes [BackupSave] dump the databases to the node's disk. It returns no parts if they do not fit there.
+	DumpOnly bool `json:"dumpOnly,omitzero"`
+	// FromDumps makes [BackupSave] upload those dumps. Its databases are the parts that the earlier command has returned.
+	FromDumps bool `json:"fromDumps,omitzero"`
 }
 
 // BackupPart is a part of a module's data, and its place on the node that receives the command.

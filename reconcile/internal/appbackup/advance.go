@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -47,7 +48,7 @@ func (s *service) advance(ctx context.Context, work *extension.Run, module strin
 		if err := r.advanceSteps(moduledata.AsHolder(ctx, r.ID), tx); err != nil {
 			return fmt.Errorf("advance the %s of %s: %w", r.Kind, module, err)
 		}
-		if i := r.currentStep(); i >= 0 && (r.Request != nil || len(r.Plan[i].Releases) > 0 || r.Plan[i].Action == actionEnvironment) {
+		if i := r.currentStep(); i >= 0 && r.Plan[i].Command == "" {
 			outcome = extension.SyncAgain
 		}
 		return r.save(ctx, tx)
@@ -125,8 +126,16 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		}
 		r.Message = store.SanitizeText("the data is " + done + ", but " + shortfall)
 	}
+	if r.By == scheduleCaller { // the next one may be waiting for its nodes
+		if err := r.c.Work.Enqueue(ctx, tx, workSweep, "all", time.Time{}); err != nil {
+			return err
+		}
+	}
 	switch r.Kind {
 	case api.RunBackup:
+		if r.GaveWay {
+			return resumeDue(ctx, tx, r.Module)
+		}
 		if r.Failure == "" {
 			r.Message = api.DataBackup{ID: r.ID, Parts: r.Saved}.Inconsistency()
 			r.addToMessage(slices.Concat(r.Notes, r.meshGaps()))

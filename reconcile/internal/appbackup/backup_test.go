@@ -23,11 +23,10 @@ import (
 // finishAll finishes the last runs, and returns how many backups each module has, such as "shop=2".
 func (m *mesh) finishAll() string {
 	m.t.Helper()
-	for _, module := range do(m, api.BackupStatusShow, api.None{}).Modules {
-		if module.LastRun != nil {
-			m.finish(*module.LastRun)
-		}
-	}
+	m.until("all runs have ended", func() (ended bool) {
+		m.check(m.Store.QueryRow(m.t.Context(), `SELECT NOT EXISTS (SELECT FROM mesh.backup_runs WHERE ended_at IS NULL)`).Scan(&ended))
+		return ended
+	})
 	var counts []string
 	for _, module := range do(m, api.BackupStatusShow, api.None{}).Modules {
 		counts = append(counts, module.Module+"="+strconv.Itoa(module.Count))

@@ -47,6 +47,9 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	if err := r.allowPause(ctx, tx, *s, &in); err != nil {
 		return err
 	}
+	if err := r.addBackgroundFields(ctx, tx, s, &in); err != nil {
+		return err
+	}
 	if s.Action == command.RestoreRevert.Name && r.Exposed {
 		if in.KeepNew, err = hasCapability(ctx, tx, s.host(), command.CapabilityKeepNew); err != nil {
 			return err

@@ -29,7 +29,11 @@
 //
 // A time of the schedule only marks modules as due. A module stays due until it has a backup, so one that was busy or has failed is
 // tried again. Scheduled backups are frequent, so the refusal that one causes has a reason for which a client can wait. They are not
-// interrupted instead, because a host may be pruning the repository that the next run would read.
+// interrupted instead, because a host may be pruning the repository that the next run would read. Each node runs one at a time.
+//
+// A dump locks its tables until the target has accepted it. A migration would wait for those locks, and every query behind the
+// migration. So whichever comes second waits, except that a release stops a scheduled backup (give_way.go). After that has happened
+// twice, the backup dumps to the node's disk first (dump_first.go).
 //
 // # Restore points
 //

@@ -19,6 +19,9 @@ const (
 	maxRetryDelay   = time.Hour
 )
 
+// resumeDelay lets most releases end before the backup that they have stopped starts again, and occupies its nodes.
+const resumeDelay = time.Minute
+
 // startableSQL selects the due backups that can start. They wait for a module's other runs. They also wait for a trial, which would
 // otherwise have to end between two backups, but not for one that hangs.
 const startableSQL = `
@@ -56,20 +59,31 @@ WHERE module = $1`, module, firstRetryDelay, maxRetryDelay)
 	return nil
 }
 
+// resumeDue schedules another attempt for a backup that has given way to a release.
+func resumeDue(ctx context.Context, tx pgx.Tx, module string) error {
+	if _, err := tx.Exec(ctx, `UPDATE mesh.due_backups SET start_at = mesh.mesh_now() + $2::interval WHERE module = $1`, module, resumeDelay); err != nil {
+		return fmt.Errorf("schedule another backup of %s: %w", module, err)
+	}
+	return nil
+}
+
 // updateDue follows a backup that has ended. An operator who cancels one does not want it back in a few minutes.
 func (r *run) updateDue(ctx context.Context, tx pgx.Tx) error {
-	isRecorded := slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == command.BackupRecord.Name && s.State == api.StepDone })
-	if isRecorded || r.CancelledBy != "" {
+	if r.isRecorded() || r.CancelledBy != "" {
 		return clearDue(ctx, tx, r.Module)
 	}
 	return postponeDue(ctx, tx, r.Module)
+}
+
+func (r *run) isRecorded() bool {
+	return slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == command.BackupRecord.Name && s.State == api.StepDone })
 }
 
 // readMissed returns, by module, since when a backup has been due for too long.
 func readMissed(ctx context.Context, q extension.Queryer) (missed map[string]time.Time, _ error) {
 	err := q.QueryRow(ctx, `
 SELECT jsonb_object_agg(module, since) FROM mesh.due_backups due WHERE since <= mesh.mesh_now() - CASE
-  WHEN EXISTS (SELECT FROM mesh.backup_runs WHERE ended_at IS NULL AND module = due.module) THEN $2::interval ELSE $1::interval END`,
+  WHEN failures = 0 OR EXISTS (SELECT FROM mesh.backup_runs WHERE ended_at IS NULL AND module = due.module) THEN $2::interval ELSE $1::interval END`,
 		startGrace, finishGrace).Scan(&missed)
 	if err != nil {
 		return nil, fmt.Errorf("list the missed backups: %w", err)

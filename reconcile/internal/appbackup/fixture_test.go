@@ -69,6 +69,7 @@ type mesh struct {
 	log        []string                    // what the hosts did, such as "n1 backup.save" or "n1 stop shop"
 	broken     string                      // the log entry that fails, once
 	targetDown bool                        // every backup command fails
+	targetSlow bool                        // no upload ends
 	missing    string                      // the name of the part that does not exist
 	access     command.BackupAccess        // of the last command
 	keep       api.BackupRetention         // of the last expiry

@@ -118,6 +118,19 @@ type pendingCommand struct {
 	Payload             []byte
 }
 
+func (m *mesh) pendingCommands() []pendingCommand {
+	rows, err := m.Store.Query(m.t.Context(), `SELECT id, node, kind, coalesce(key, ''), payload FROM mesh.commands WHERE ended_at IS NULL ORDER BY node, key`)
+	m.check(err)
+	commands, err := pgx.CollectRows(rows, pgx.RowToStructByPos[pendingCommand])
+	m.check(err)
+	return commands
+}
+
+func (c pendingCommand) isUpload() bool {
+	var in command.BackupIn
+	return c.Kind == command.BackupSave.Name && json.Unmarshal(c.Payload, &in) == nil && in.Point == "" && !in.DumpOnly
+}
+
 // playHosts applies the declarations and runs the commands that are waiting, and then lets the replicas write.
 func (m *mesh) playHosts() {
 	seen := map[string][]int64{}
@@ -138,11 +151,10 @@ SELECT to_jsonb(ARRAY(SELECT DISTINCT ON (node) body FROM mesh.declarations
 			}, true
 		}
 	}
-	rows, err := m.Store.Query(m.t.Context(), `SELECT id, node, kind, coalesce(key, ''), payload FROM mesh.commands WHERE ended_at IS NULL ORDER BY node, key`)
-	m.check(err)
-	commands, err := pgx.CollectRows(rows, pgx.RowToStructByPos[pendingCommand])
-	m.check(err)
-	for _, c := range commands {
+	for _, c := range m.pendingCommands() {
+		if m.targetSlow && c.isUpload() {
+			continue
+		}
 		if h := m.hosts[c.Node]; h.fault == "" || (h.connected() && c.Kind == datagate.Confirm.Name) {
 			h.execute(c)
 		}
@@ -179,7 +191,7 @@ func (h *host) apply(d schema.Declaration) {
 		}
 	}
 	for _, module := range slices.Sorted(maps.Keys(d.Modules)) {
-		if h.statuses[module] = (schema.ModuleStatus{Outcome: api.NodeApplied, Ready: module == dbcluster.Module}); !h.becomesHealthy(module, next) {
+		if h.statuses[module] = (schema.ModuleStatus{Outcome: api.NodeApplied, Ready: module == dbcluster.Module || module == "postgres"}); !h.becomesHealthy(module, next) {
 			h.statuses[module], failed = schema.ModuleStatus{Outcome: api.NodeRolledBack, Cause: "it is broken"}, true
 			next = next.WithModule(h.running, module)
 		}
@@ -319,7 +331,7 @@ func (h *host) report() {
 	}
 	if !h.old {
 		r.Capabilities = append(r.Capabilities, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityImports, command.CapabilityTrials,
-			command.CapabilityRetention, command.CapabilityFileLimit, command.CapabilityPartialRestores)
+			command.CapabilityRetention, command.CapabilityFileLimit, command.CapabilityPartialRestores, command.CapabilityBackgroundBackups)
 	}
 	if r.Outcome = api.NodeApplied; r.Applied != r.Seen {
 		r.Outcome = api.NodeRolledBack
@@ -406,7 +418,7 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 	}
 	for _, part := range in.Parts {
 		part.Snapshot = cmp.Or(in.Upload, part.Snapshot)
-		if h.old && (in.Point != "" || in.PauseSeconds != 0 || part.Live != "") {
+		if h.old && (in.Point != "" || in.PauseSeconds != 0 || part.Live != "" || in.Background || in.DumpOnly) {
 			return out, errors.New("unknown field")
 		}
 		if kind == command.RestoreStage.Name && h.points[part.Snapshot] != in.Point {
@@ -424,7 +436,7 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 				return out, err
 			}
 		}
-		if kind == command.BackupSave.Name {
+		if kind == command.BackupSave.Name && (!in.FromDumps || part.Kind != api.PartDatabase) {
 			if part.Name == h.missing || (server.data[name] == nil && part.Kind != api.PartMesh) {
 				continue
 			}

@@ -286,5 +286,10 @@ func cancelRun(ctx context.Context, c *extension.MethodContext, in api.BackupMod
 	if r.Failure == "" { // a run that is cleaning up after a failure must still report that
 		r.CancelledBy = c.Caller.Name
 	}
+	if r.Kind == api.RunBackup {
+		if err := r.stopBackup(ctx, c.Context, c.Tx, "cancelled by "+c.Caller.Name); err != nil {
+			return api.BackupRun{}, err
+		}
+	}
 	return r.status(), errors.Join(r.save(ctx, c.Tx), c.Work.Enqueue(ctx, c.Tx, workAdvance, r.Module, time.Time{}))
 }

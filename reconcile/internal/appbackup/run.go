@@ -28,6 +28,9 @@ type progress struct {
 	Failure     string           `json:"failure,omitempty"`
 	Warnings    []string         `json:"warnings,omitempty"` // failures after a restore or move has taken effect
 	CancelledBy string           `json:"cancelledBy,omitempty"`
+	// GaveWay is set if a release has stopped the scheduled backup, which stays due. DumpsFirst is set if none may.
+	GaveWay    bool `json:"gaveWay,omitempty"`
+	DumpsFirst bool `json:"dumpsFirst,omitempty"`
 	// Request is set until a restore or move has its turn, and is then planned again.
 	Request *request `json:"request,omitempty"`
 	// Extra is set if an import replaces this extra database, instead of the main one.
@@ -99,7 +102,7 @@ func (r *run) describeShortfall() string {
 
 // currentStep returns the index of the step to start or wait for, or -1.
 func (r *run) currentStep() int {
-	return slices.IndexFunc(r.Plan, func(s step) bool { return s.State == "" || s.State == api.StepRunning })
+	return slices.IndexFunc(r.Plan, step.isOpen)
 }
 
 // fail records the failure of step i. Unless the step is optional, the remaining steps are skipped and those that have

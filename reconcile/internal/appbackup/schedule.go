@@ -48,10 +48,12 @@ SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
 				return err
 			}
 		}
-		if err := work.Work.EnqueueMany(ctx, tx, workAdvance, active); err != nil || !due {
-			return err
+		if due { // first, because a release locks the settings and then the work of a run
+			if err := startIfDue(ctx, work.Context, tx); err != nil {
+				return err
+			}
 		}
-		return startIfDue(ctx, work.Context, tx)
+		return work.Work.EnqueueMany(ctx, tx, workAdvance, active)
 	})
 }
 
@@ -126,11 +128,16 @@ func markFirstBackups(ctx context.Context, c *extension.Context, tx pgx.Tx) erro
 	return markDue(ctx, tx, p.scheduledModules(), c.Clock.Now().Add(firstBackupDelay))
 }
 
-// startDue starts the due backups that can start, and postpones those that are refused.
+// startDue starts the due backups whose nodes are idle, and postpones those that are refused. Those that have failed go last,
+// because each may hang again.
 func startDue(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) error {
 	var startable []string
-	if err := tx.QueryRow(ctx, `SELECT ARRAY(`+startableSQL+` ORDER BY module = $1, module)`, api.MeshBackups).Scan(&startable); err != nil {
+	if err := tx.QueryRow(ctx, `SELECT ARRAY(`+startableSQL+` ORDER BY failures, since, module = $1, module)`, api.MeshBackups).Scan(&startable); err != nil {
 		return fmt.Errorf("list the backups that are due: %w", err)
+	}
+	busy, err := readBusyNodes(ctx, tx, p, c.Clock.Now())
+	if err != nil {
+		return err
 	}
 	scheduled := p.scheduledModules()
 	for _, module := range startable {
@@ -140,7 +147,7 @@ func startDue(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) 
 			}
 			continue
 		}
-		err := newRun(c, module, api.RunBackup, scheduleCaller).startScheduled(ctx, c, tx, p)
+		err := newRun(c, module, api.RunBackup, scheduleCaller).startIfIdle(ctx, c, tx, p, busy)
 		if errors.As(err, new(*api.Error)) {
 			err = postponeDue(ctx, tx, module)
 		}
@@ -163,8 +170,22 @@ func (p *planner) scheduledModules() []string {
 	return append(slices.DeleteFunc(p.ModulesWithData(), p.settings.excludes), api.MeshBackups)
 }
 
-// startScheduled plans and stores the backup of a module that the schedule covers.
-func (r *run) startScheduled(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) (err error) {
+// startIfIdle plans and stores a scheduled backup, unless one of its nodes is busy.
+func (r *run) startIfIdle(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, busy busyNodes) (err error) {
+	if r.Plan, err = p.planBackup(r.Module); err != nil {
+		return err
+	}
+	if !busy.reserve(r.Plan) {
+		return nil
+	}
+	if err := r.dumpFirstIfOverdue(ctx, tx); err != nil {
+		return err
+	}
+	return r.insert(ctx, c, tx)
+}
+
+// startCovered plans and stores an operator's backup of a module that the schedule covers.
+func (r *run) startCovered(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) (err error) {
 	if p.settings.Awaited.includes(r.Module) {
 		paused := pausedFinding(r.Module)
 		return failure(paused.Message + "; " + paused.Fix)
@@ -180,7 +201,7 @@ func (r *run) startScheduled(ctx context.Context, c *extension.Context, tx pgx.T
 func startAll(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, by string) (runs []api.BackupRun, _ error) {
 	for _, module := range p.scheduledModules() {
 		r := newRun(c, module, api.RunBackup, by)
-		err := r.startScheduled(ctx, c, tx, p)
+		err := r.startCovered(ctx, c, tx, p)
 		var refusal *api.Error
 		switch {
 		case err == nil:

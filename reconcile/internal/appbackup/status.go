@@ -19,8 +19,8 @@ import (
 
 // Delays after its scheduled time at which a backup counts as missed.
 const (
-	startGrace  = 10 * time.Minute // if the module is idle
-	finishGrace = 6 * time.Hour    // if it or another run of the module is in progress
+	startGrace  = 10 * time.Minute // if an attempt has failed, and the module is idle
+	finishGrace = 6 * time.Hour    // if it is in progress, or waits for other runs
 )
 
 func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (api.BackupStatus, error) {
@@ -80,7 +80,8 @@ SELECT module, jsonb_array_length(backups), (backups->0->>'time')::timestamptz F
 	if err := addLastTrials(ctx, p.q, byModule); err != nil {
 		return nil, err
 	}
-	last, err := queryRuns(ctx, p.q, `WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = ANY($1) GROUP BY module)`, kinds)
+	last, err := queryRuns(ctx, p.q, `
+WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = ANY($1) AND NOT progress ? 'gaveWay' GROUP BY module)`, kinds)
 	for _, r := range last {
 		if m, ok := byModule[r.Module]; ok {
 			m.LastRun = new(r.status())

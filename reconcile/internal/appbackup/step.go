@@ -41,6 +41,11 @@ type step struct {
 	Objects []string `json:"objects,omitempty"`
 	// Precopy marks a save whose only purpose is to shorten the next one.
 	Precopy bool `json:"precopy,omitempty"`
+	// DumpOnly marks a pre-copy that dumps the databases to the node's disk, and FromDumps the save that uploads them.
+	DumpOnly  bool `json:"dumpOnly,omitempty"`
+	FromDumps bool `json:"fromDumps,omitempty"`
+	// Interrupts marks a commit without parts. A host stops the module's previous command before it runs the next.
+	Interrupts bool `json:"interrupts,omitempty"`
 	// Point is the restore point that a save writes or a download reads, instead of the target.
 	Point string `json:"point,omitempty"`
 	// FromModule is set if a download reads another module's backup.
@@ -123,6 +128,8 @@ func (s step) kind() stepKind {
 
 // String describes the step for display.
 func (s step) String() string { return s.kind().describe(s) }
+
+func (s step) isOpen() bool { return s.State == "" || s.State == api.StepRunning }
 
 // on names the step's node, for the end of its description.
 func (s step) on() string {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
 )
 
 // saveStep writes parts to the target, or to a restore point.
@@ -20,15 +21,37 @@ func (saveStep) describe(s step) string {
 	if s.Point != "" {
 		object += " to a restore point"
 	}
+	if s.DumpOnly {
+		return "dump " + object + " to the disk" + s.on()
+	}
 	if s.Precopy {
 		return "pre-copy " + object + s.on()
 	}
 	return "back up " + object + s.on()
 }
 
+func (k saveStep) advance(ctx context.Context, tx pgx.Tx, r runner, s *step) error {
+	if r.Kind == api.RunBackup && !r.hasStarted() {
+		waits, err := releases.MayChangeData(ctx, tx, r.Module)
+		if err != nil {
+			return err
+		}
+		if waits {
+			s.State = api.StepRunning
+			r.Message = "waiting for a release that may change the data"
+			return nil
+		}
+		r.Message = ""
+	}
+	return k.hostStep.advance(ctx, tx, r, s)
+}
+
 func (saveStep) record(ctx context.Context, tx pgx.Tx, r runner, s step, out command.BackupOut) error {
 	if err := r.forgetEvicted(ctx, tx, s.host(), out.Evicted); err != nil {
 		return err
+	}
+	if s.DumpOnly {
+		r.useDumps(s, out.Parts)
 	}
 	if s.Precopy {
 		return nil

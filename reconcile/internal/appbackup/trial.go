@@ -55,11 +55,21 @@ func startDueTrial(ctx context.Context, work *extension.Run, _ string) (string, 
 		if err != nil {
 			return err
 		}
+		busy, err := readBusyNodes(ctx, tx, p, work.Clock.Now())
+		if err != nil {
+			return err
+		}
 		scheduled := p.scheduledModules()
 		for _, module := range due {
-			if _, removing := p.Removals[module]; !removing && slices.Contains(scheduled, module) {
-				_, err := p.startTrial(ctx, work.Context, tx, module, scheduleCaller)
+			if _, removing := p.Removals[module]; removing || !slices.Contains(scheduled, module) {
+				continue
+			}
+			r := newRun(work.Context, module, api.RunTrial, scheduleCaller)
+			if err := p.planTrial(ctx, r); err != nil {
 				return err
+			}
+			if busy.reserve(r.Plan) {
+				return r.insert(ctx, work.Context, tx)
 			}
 		}
 		return nil
@@ -73,18 +83,22 @@ func requestTrial(ctx context.Context, c *extension.MethodContext, in api.Module
 	if err != nil {
 		return api.BackupRun{}, err
 	}
-	return p.startTrial(ctx, c.Context, c.Tx, in.Module, c.Caller.Name)
-}
-
-func (p *planner) startTrial(ctx context.Context, c *extension.Context, tx pgx.Tx, module, by string) (api.BackupRun, error) {
-	backups, err := readBackups(ctx, tx, module)
-	if err != nil {
+	r := newRun(c.Context, in.Module, api.RunTrial, c.Caller.Name)
+	if err := p.planTrial(ctx, r); err != nil {
 		return api.BackupRun{}, err
 	}
-	if len(backups) == 0 {
-		return api.BackupRun{}, &api.Error{Code: api.CodeNotFound, Message: module + " has no backup", Remedy: "mesh backup run " + module}
+	return r.status(), r.insert(ctx, c.Context, c.Tx)
+}
+
+func (p *planner) planTrial(ctx context.Context, r *run) error {
+	module := r.Module
+	backups, err := readBackups(ctx, p.q, module)
+	if err != nil {
+		return err
 	}
-	r := newRun(c, module, api.RunTrial, by)
+	if len(backups) == 0 {
+		return &api.Error{Code: api.CodeNotFound, Message: module + " has no backup", Remedy: "mesh backup run " + module}
+	}
 	r.Backup = backups[0].ID
 	switch doubt := backups[0].Inconsistency(); { // no check can rule it out
 	case doubt == "":
@@ -104,7 +118,7 @@ func (p *planner) startTrial(ctx context.Context, c *extension.Context, tx pgx.T
 			continue
 		}
 		if err != nil {
-			return api.BackupRun{}, err
+			return err
 		}
 		transfers = append(transfers, t)
 	}
@@ -112,7 +126,7 @@ func (p *planner) startTrial(ctx context.Context, c *extension.Context, tx pgx.T
 	for i, s := range r.Plan {
 		r.Plan[i].Undo = []step{{Action: s.Action, Node: s.Node, Optional: true}}
 	}
-	return r.status(), r.insert(ctx, c, tx)
+	return nil
 }
 
 // placeTrial chooses the node that tries a part. It is one that has the module's data, so a trial discloses nothing.
@@ -180,7 +194,7 @@ func endTrials(ctx context.Context, c *extension.Context, tx pgx.Tx, module stri
 					return err
 				}
 			}
-			if s.State == api.StepRunning || s.State == "" {
+			if s.isOpen() {
 				r.Plan[i].State = api.StepSkipped
 			}
 		}

@@ -46,6 +46,8 @@
 // A restore point precedes the jobs, or else the first replica with a new build. The plan omits a point that is known to be impossible,
 // with a warning, unless it is required. A planned one is written or stops the release, except in a push of whole nodes.
 //
+// Such a release first waits until no backup locks its tables. A provider's deploy waits for its consumers' jobs; see obstacles.go.
+//
 // # Failures
 //
 // Each failure has a fixed result:

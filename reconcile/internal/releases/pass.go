@@ -24,7 +24,8 @@ type pass struct {
 	now               time.Time
 	cache             *nodeCache
 	commits           commitCache
-	facts             *meshFacts // set while a push has releases to plan
+	facts             *meshFacts        // set while a push has releases to plan
+	usedByJobs        map[provider]bool // read on demand; see [readProvidersOfJobs]
 	unreachable, lost []string
 	outdated          map[string]bool // see [runner.outdateNodes]
 	unlocked          []string        // the modules of the releases that have ended

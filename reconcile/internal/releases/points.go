@@ -23,14 +23,17 @@ func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points re
 	if p.Kind == api.ReleaseRollback {
 		return p.nameCrossedPoint(ctx, q, points)
 	}
-	if p.Kind == api.ReleaseScale || p.WithData || p.NoBackup {
+	if p.Kind == api.ReleaseScale || p.WithData {
 		return nil
 	}
 	deploy, first, err := p.describeDeploy(ctx, q, p.Module)
 	if err != nil {
 		return err
 	}
-	if !deploy.NeedsPoint() {
+	if deploy.Migrates() || deploy.NewBuild {
+		p.DataAccess = accessNeeded
+	}
+	if p.NoBackup || !deploy.NeedsPoint() {
 		return nil
 	}
 	planned, err := points.PlanDeploy(ctx, q, deploy)

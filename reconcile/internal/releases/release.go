@@ -54,6 +54,10 @@ type progress struct {
 	NoBackup      bool   `json:"noBackup,omitempty"`      // see [api.ReleaseIn.NoBackup]
 	BackupSeconds int    `json:"backupSeconds,omitempty"` // see [api.ReleaseIn.BackupSeconds]
 	NoUndo        string `json:"noUndo,omitempty"`        // why it has no restore point, although it needs one
+	// DataAccess is set if the release has a job or a new build, and its module may have data.
+	DataAccess dataAccess `json:"dataAccess,omitempty"`
+	// JobsSince is when a provider's release began to wait for its consumers' jobs.
+	JobsSince time.Time `json:"jobsSince,omitzero"`
 
 	SoakSeconds *int     `json:"soakSeconds,omitempty"` // see [api.ReleaseIn.SoakSeconds]
 	Soak        soakRule `json:"soak,omitzero"`

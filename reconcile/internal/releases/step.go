@@ -35,7 +35,11 @@ func (r *runner) advanceStep(ctx context.Context, s *step) (err error) {
 		}
 	}
 	if s.State == api.StepPending {
-		if obstacle := r.siblings.obstacle(r, s); obstacle != "" {
+		obstacle, err := r.findObstacle(ctx, s)
+		if err != nil {
+			return err
+		}
+		if obstacle != "" {
 			s.Message = "waiting for " + obstacle
 			return nil
 		}

@@ -55,6 +55,9 @@ type Service interface {
 	EraseTenant(ctx context.Context, c *extension.Context, tx pgx.Tx, tenant, by string) error
 	// PlanDeploy returns a point for each module whose data a deploy can change.
 	PlanDeploy(ctx context.Context, q extension.Queryer, in Deploy) ([]Planned, error)
+	// MakeWay stops the scheduled backups of the data that a module's deploy can change. It returns what the deploy must still wait
+	// for, or "". No backup starts or resumes until the caller's transaction has ended.
+	MakeWay(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) (obstacle string, err error)
 	// CheckRemoval reports whether a module has data to save, and returns an [api.Error] if its hosts or providers cannot.
 	CheckRemoval(ctx context.Context, q extension.Queryer, module string) (saves bool, err error)
 	// PlanRemoval records a module's version, and returns the request that saves all its data. Call it before the module leaves

@@ -116,6 +116,7 @@ func (r *Runner) Handle(ctx context.Context, order command.Order) (any, error) {
 		return nil, command.Refuse(command.Malformed, "unseal the access to the backup target: %v", err)
 	}
 	t.store = backupstore.Open(backupstore.Target(t.access.Target), t.backupOwner(), t.access.Password, r.CacheDir)
+	t.store.Background = t.Background
 	if r.Log != nil {
 		t.store.OnRetry = func(warning string) {
 			r.Log.Warn("a request to the backup target failed", "module", t.Module, "error", warning)
@@ -128,6 +129,12 @@ func (r *Runner) Handle(ctx context.Context, order command.Order) (any, error) {
 		return nil, err
 	}
 	defer release()
+	if t.DumpOnly {
+		return t.stageDumps(ctx)
+	}
+	if !t.Routine {
+		defer os.RemoveAll(t.stagedDumpsDirectory())
+	}
 	out, err := t.run(ctx, order.Kind)
 	if err != nil {
 		return nil, addRemedy(err)
@@ -303,7 +310,7 @@ func (t *task) partID(index int) string { return fmt.Sprintf("%s_%d", t.Run, ind
 func (t *task) labels() restic.Labels { return backupstore.PartLabels(t.Node, t.Run) }
 
 func (t *task) saveStream(ctx context.Context, part api.BackupPart, write func(context.Context, io.Writer) error) (api.BackupPart, error) {
-	if t.Point != "" {
+	if t.Point != "" || t.DumpOnly {
 		return t.saveDumpFile(ctx, part, write)
 	}
 	summary, err := t.store.BackUpStream(ctx, t.labels(), backupstore.StreamName(part.Kind), write)

@@ -42,15 +42,20 @@ type node struct {
 
 func newNode(t *testing.T, target string, parts ...command.BackupPart) *node {
 	n := &node{T: t, root: t.TempDir()}
+	n.in = command.BackupIn{Run: "run", Module: api.MeshBackups, Parts: parts} // this module needs no second repository
+	n.runner = &Runner{Node: "n1", StateDir: n.Path("/var/lib/host"), StagingDir: n.Path("/var/lib/host/staging"), Machine: n}
+	n.setTarget(api.BackupTarget{Location: target})
+	return n
+}
+
+func (n *node) setTarget(target api.BackupTarget) {
 	private, public, err := pki.NewSealingKey()
 	n.must(err)
-	access, err := json.Marshal(command.BackupAccess{Target: api.BackupTarget{Location: target}, Password: "password"})
+	access, err := json.Marshal(command.BackupAccess{Target: target, Password: "password"})
 	n.must(err)
-	n.in = command.BackupIn{Run: "run", Module: api.MeshBackups, Parts: parts} // this module needs no second repository
 	n.in.Access, err = pki.Seal(public, "test", access)
 	n.must(err)
-	n.runner = &Runner{Node: "n1", SealingKey: private, StateDir: n.Path("/var/lib/host"), StagingDir: n.Path("/var/lib/host/staging"), Machine: n}
-	return n
+	n.runner.SealingKey = private
 }
 
 func (n *node) must(err error) {

@@ -69,6 +69,9 @@ func (r *Runner) listExtras(ctx context.Context, part command.BackupPart) ([]str
 }
 
 func (g groupCopier) save(ctx context.Context) (api.BackupPart, error) {
+	if g.FromDumps {
+		return g.uploadDumps(ctx, g.main.BackupPart)
+	}
 	g.main.Snapshot, g.main.Extras = "", nil
 	saved, err := g.copierFor(g.main, g.id).save(ctx)
 	if err != nil {

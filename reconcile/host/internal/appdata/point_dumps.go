@@ -33,8 +33,15 @@ func (f eagerFile) Write(data []byte) (int, error) {
 	return n, err
 }
 
+func (t *task) dumpDirectory() string {
+	if t.Point == "" {
+		return t.stagedDumpsDirectory()
+	}
+	return t.pointDirectory(t.backupOwner(), t.Point)
+}
+
 func (t *task) saveDumpFile(ctx context.Context, part api.BackupPart, write func(context.Context, io.Writer) error) (api.BackupPart, error) {
-	dir := t.pointDirectory(t.Module, t.Point)
+	dir := t.dumpDirectory()
 	file, err := os.CreateTemp(dir, "dump-")
 	if err != nil {
 		return part, err
@@ -61,7 +68,7 @@ func (t *task) copyDump(ctx context.Context, part api.BackupPart, w io.Writer) e
 	if match == nil {
 		return t.store.Dump(ctx, part.Snapshot, backupstore.StreamName(part.Kind), w)
 	}
-	file, err := os.Open(filepath.Join(t.pointDirectory(t.backupOwner(), t.Point), match[1]))
+	file, err := os.Open(filepath.Join(t.dumpDirectory(), match[1]))
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,8 @@ const (
 )
 
 func classify(kind string, in command.BackupIn) workClass {
-	if in.Point != "" || in.Upload != "" {
+	stopsTrial := kind == command.RestoreTrial.Name && len(in.Parts) == 0
+	if in.Point != "" || in.Upload != "" || in.DumpOnly || stopsTrial {
 		return localWork
 	}
 	switch kind {

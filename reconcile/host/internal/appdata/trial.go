@@ -37,7 +37,7 @@ func (t *task) tryParts(ctx context.Context) (out command.TrialOut, _ error) {
 		switch problem := fmt.Sprintf("%s on %s: %v", subject, t.Node, err); {
 		case err == nil, ctx.Err() != nil:
 		case errors.Is(err, mirror.ErrNoSpace), errors.Is(err, restic.ErrFull), errors.Is(err, restic.ErrNotInstalled), errors.Is(err, errNotChecked),
-			command.ReasonOf(err) == command.NotRunning, t.isTargetUnavailable(ctx):
+			errors.Is(err, restic.ErrStalled), command.ReasonOf(err) == command.NotRunning, t.isTargetUnavailable(ctx):
 			out.Skipped = append(out.Skipped, problem)
 		default:
 			out.Failed = append(out.Failed, problem)

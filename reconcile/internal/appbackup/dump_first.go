@@ -1,0 +1,63 @@
+package appbackup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// maxGiveWays is how often releases may stop the attempts at one scheduled backup.
+const maxGiveWays = 2
+
+// dumpFirstIfOverdue makes a backup that releases have stopped too often dump its databases to their nodes' disks. The next release
+// then waits for that, and not for the upload.
+func (r *run) dumpFirstIfOverdue(ctx context.Context, q extension.Queryer) error {
+	err := q.QueryRow(ctx, `
+SELECT count(*) >= $2 FROM mesh.backup_runs JOIN mesh.due_backups due USING (module)
+WHERE module = $1 AND ended_at >= due.since AND progress ? 'gaveWay'`, r.Module, maxGiveWays).Scan(&r.DumpsFirst)
+	if err != nil {
+		return fmt.Errorf("count the stopped backups of %s: %w", r.Module, err)
+	}
+	if !r.DumpsFirst {
+		return nil
+	}
+	var dumps []step
+	for _, s := range r.Plan {
+		databases := slices.DeleteFunc(slices.Clone(s.Parts), func(part api.BackupPart) bool { return !isDatabase(part) })
+		if s.Action == command.BackupSave.Name && len(databases) > 0 {
+			dumps = append(dumps, step{Action: s.Action, Node: s.Node, Parts: databases, Precopy: true, DumpOnly: true})
+		}
+	}
+	r.Plan = append(dumps, r.Plan...)
+	return nil
+}
+
+// useDumps makes the save that follows a dump upload its files. Without any, that save dumps the databases itself.
+func (r *run) useDumps(dump step, dumped []api.BackupPart) {
+	if len(dumped) == 0 {
+		return
+	}
+	upload := &r.Plan[slices.IndexFunc(r.Plan, func(s step) bool { return s.Action == dump.Action && s.Node == dump.Node && !s.Precopy })]
+	upload.FromDumps = true
+	upload.Parts = slices.Concat(dumped, slices.DeleteFunc(upload.Parts, isDatabase))
+}
+
+// addBackgroundFields sets the fields of a scheduled run's command that its host supports. An older host takes a dump for a pre-copy.
+func (r *run) addBackgroundFields(ctx context.Context, q extension.Queryer, s *step, in *command.BackupIn) error {
+	if r.By != scheduleCaller {
+		return nil
+	}
+	supported, err := hasCapability(ctx, q, s.host(), command.CapabilityBackgroundBackups)
+	if err != nil {
+		return err
+	}
+	s.DumpOnly = s.DumpOnly && supported
+	in.Background = supported
+	in.DumpOnly = s.DumpOnly
+	in.FromDumps = s.FromDumps
+	return nil
+}
