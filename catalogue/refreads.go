@@ -82,6 +82,14 @@ func (r refReader) read(ctx context.Context, repositoryID int64, ref string, dir
 		return result, err
 	}
 	defer snapshot.Close()
+	err = r.merge(ctx, repo, snapshot, auth)
+	if conflict, ok := errors.AsType[*git.MergeError](err); ok {
+		head := describeCommit(snapshot.Commit)
+		return refread.Result{Commit: head.Commit, Subject: head.subject, Problems: []string{ref + " cannot be merged: " + conflict.Error() + "; rebase it"}}, nil
+	}
+	if err != nil {
+		return result, err
+	}
 	if err := s.addGeneratedFiles(ctx, repo, snapshot); err != nil {
 		return result, err
 	}
@@ -98,6 +106,14 @@ func (r refReader) read(ctx context.Context, repositoryID int64, ref string, dir
 		return result, err
 	}
 	return r.describeRef(repo, snapshot, diff, rows), nil
+}
+
+// merge adds what the watched ref has gained since the other one left it. The plan would otherwise undo that.
+func (r refReader) merge(ctx context.Context, repo repository, snapshot *source.Snapshot, auth *git.Credential) error {
+	if repo.Commit == "" {
+		return nil
+	}
+	return r.service.git.MergeInto(ctx, repo.remote(), snapshot, repo.Commit, auth)
 }
 
 func (r refReader) describeRef(repo repository, snapshot *source.Snapshot, diff commitDiff, rows []*sourceRow) refread.Result {

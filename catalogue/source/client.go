@@ -69,3 +69,8 @@ func (c *Client) Fetch(ctx context.Context, address, ref string, credential *git
 	}
 	return &Snapshot{Commit: commit}, nil
 }
+
+// MergeInto gives a snapshot the files of its merge into the commit target; see [git.Client.MergeInto].
+func (c *Client) MergeInto(ctx context.Context, address string, snapshot *Snapshot, target string, credential *git.Credential) error {
+	return c.git.MergeInto(ctx, address, snapshot.Commit, target, credential)
+}

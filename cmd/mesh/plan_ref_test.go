@@ -90,6 +90,37 @@ func TestPlanRef(t *testing.T) {
 	}
 }
 
+func TestPlanRefShowsOnlyWhatTheMergeChanges(t *testing.T) {
+	m := newGitMesh(t)
+	writeMeshFile := func(assignments, theme string) {
+		m.repo.Write("mesh.json", `{"schema": 1, "assignments": [`+assignments+`
+			{"module": "builder", "node": "b"}, {"module": "shop", "node": "n1"}],
+			"config": [{"module": "shop", "plain": {"THEME": "`+theme+`"}}]}`)
+	}
+	m.writeApp("shop", "shop", "", "")
+	writeMeshFile("", "dark")
+	m.repo.Commit("Add the shop")
+	m.mustRun("repo add " + m.repo.URL() + " --state")
+	m.repo.Write("shop/page.html", "new")
+	writeMeshFile("", "light")
+	m.propose("Edit the shop")
+
+	m.repo.Run("reset", "--hard")
+	m.writeApp("blog", "blog", "", "")
+	writeMeshFile(`{"module": "blog", "node": "n2"},`, "dark")
+	m.repo.Commit("Add the blog")
+	m.mustRun("build --behind", "apply --behind -y", "push --behind -y")
+	plan := decodeOutput[api.RefPlan](m.mustRun("plan --ref pr --prune -o json"))
+	if got, want := fmt.Sprint(plan.Builds, plan.Removed, plan.Releases, len(plan.State.Changes)), "[shop] [] map[shop:[n1]] 1"; got != want {
+		t.Errorf("builds, removals, releases and changes of mesh.json = %s, want %s", got, want)
+	}
+
+	writeMeshFile(`{"module": "blog", "node": "n2"},`, "blue")
+	m.repo.Commit("Choose another theme")
+	m.mustRun("repo refresh")
+	m.run("plan", "--ref", "pr").wantExit(exitFailed).wantStdout(`"mesh.json" conflicts with the watched ref; rebase it`)
+}
+
 func TestPlanRefShowsTheChangesOfAModuleWithAProcfile(t *testing.T) {
 	m := newGitMesh(t)
 	write := func(env, lines string) {

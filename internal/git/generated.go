@@ -53,6 +53,11 @@ type overlay struct {
 	added map[plumbing.Hash]plumbing.EncodedObject
 }
 
+func (o overlay) SetEncodedObject(added plumbing.EncodedObject) (plumbing.Hash, error) {
+	o.added[added.Hash()] = added
+	return added.Hash(), nil
+}
+
 func (o overlay) EncodedObject(kind plumbing.ObjectType, hash plumbing.Hash) (plumbing.EncodedObject, error) {
 	if found, ok := o.added[hash]; ok {
 		return found, nil

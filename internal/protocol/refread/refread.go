@@ -11,7 +11,7 @@ import (
 // Timeout limits the wait for a result. The CLI waits a minute for the whole plan.
 const Timeout = 45 * time.Second
 
-// Result describes a commit as if the watched ref had its tree.
+// Result describes a commit as if it had been merged into the watched ref.
 type Result struct {
 	Error   string `json:"error,omitempty"` // why the ref could not be read
 	Commit  string `json:"commit,omitempty"`
