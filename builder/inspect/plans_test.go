@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -68,6 +69,9 @@ func TestPlans(t *testing.T) {
 	}
 }
 
+// needsModule matches the commands that refuse a module which the mesh does not have yet.
+var needsModule = regexp.MustCompile(`\bmesh (config|run|scale|secret|volume) `)
+
 // describePlan returns a project's plan as text. It also writes the generated files, and checks them as a build would.
 func describePlan(t *testing.T, dir, options string) string {
 	t.Helper()
@@ -94,6 +98,11 @@ func describePlan(t *testing.T, dir, options string) string {
 	list := func(prefix string, lines ...string) {
 		for _, line := range lines {
 			fmt.Fprintln(&plan, prefix, line)
+		}
+	}
+	for _, note := range p.Notes {
+		if needsModule.MatchString(note) && !strings.Contains(note, "after the launch") {
+			t.Errorf("the note %q advises a command that fails before the launch", note)
 		}
 	}
 	list("found", p.Found)

@@ -58,17 +58,12 @@ func TestDraftRoutesOnlyTheWebPort(t *testing.T) {
 
 func TestDraftKeepsData(t *testing.T) {
 	t.Parallel()
-	const opens = `require("better-sqlite3")("./data/app.db")`
 	draftCases{
 		"VOLUME": {files{"Dockerfile": "FROM a\nVOLUME /old\nFROM b AS base\nENV D=/srv/data\nVOLUME $D /tmp\nFROM base\nVOLUME [\"/var/data\"]\n"},
 			`{"volume":"data","target":"/srv/data"} {"volume":"data_2","target":"/var/data"} !/tmp !/old`},
 		"VOLUME with the program": {files{"Dockerfile": "FROM a\nWORKDIR /app\nCOPY . .\nVOLUME /app\n"}, "!mounts hide"},
-		"SQLite":                  {nodeServer(opens), `{"volume":"data","target":"/app/data"}`},
-		"SQLite beside the code":  {nodeServer(`require("sqlite3").open("app.db")`), "!mounts"},
-		"SQLite beside a schema":  {files{"app.py": `sqlite3.connect("db/app.sqlite3")`, "db/schema.sql": ""}, "!mounts"},
-		"SQLite in an image":      {files{"Dockerfile": "FROM a\nWORKDIR /srv\n", "package.json": "{}", "a.js": opens}, `"target":"/srv/data"`},
-		"SQLite without root":     {files{"Dockerfile": "FROM a\nWORKDIR /srv\nUSER app\n", "package.json": "{}", "a.js": opens}, "!mounts"},
-		"DATA_DIR":                {files{"app.py": `os.environ.get("DATA_DIR", "/data")`}, `"target":"/data"`},
+		"SQLite":                  {files{"app.py": "import sqlite3\nsqlite3.connect('db/app.sqlite3')"}, `"mounts":[{"volume":"data","target":"/data"}]`},
+		"paths in the source":     {nodeServer(`sqlite.open("./data/app.db"); process.env.DATA_DIR || "/srv"`), "!mounts"},
 	}.run(t, scaffold.Options{})
 }
 

@@ -29,15 +29,15 @@ func inheritVariables(r *schema.Resource, main schema.Resource) {
 		setEnv(r, name, main.Env[name])
 		for _, mount := range main.Mounts {
 			target := path.Clean(mount.Target)
-			if pointsInto(main.Env[name], target) && !r.HasMountAt(target) {
+			if PointsInto(main.Env[name], target) && !r.HasMountAt(target) {
 				r.Mounts = append(slices.Clip(r.Mounts), mount)
 			}
 		}
 	}
 }
 
-// pointsInto reports whether a value is a path in dir, with or without a scheme such as sqlite://.
-func pointsInto(value, dir string) bool {
+// PointsInto reports whether a value is a path in dir, with or without a scheme such as sqlite://.
+func PointsInto(value, dir string) bool {
 	if _, rest, hasScheme := strings.Cut(value, ":"); hasScheme {
 		value = strings.TrimPrefix(rest, "//")
 	}

@@ -212,7 +212,7 @@ func (p *proposal) addUncommittedFile(o Options, file composefile.ConfigFile) er
 		return nil
 	}
 	if file.IsEnv && file.Name != "" {
-		p.Notes = append(p.Notes, fmt.Sprintf("the variables of %s come from the config: mesh config set %s %sNAME=VALUE", file.Path, p.Module.Name, file.Name))
+		p.Notes = append(p.Notes, fmt.Sprintf("the variables of %s come from the config; after the launch: mesh config set %s %sNAME=VALUE", file.Path, p.Module.Name, file.Name))
 	}
 	// The project chose the path, so it must not lead to another file of this machine.
 	root, err := os.OpenRoot(o.Dir)
@@ -263,6 +263,6 @@ func (p *proposal) describeVariables(variables []composefile.Variable, o Options
 	}
 	p.Missing, empty = slices.Compact(slices.Sorted(slices.Values(p.Missing))), slices.Compact(slices.Sorted(slices.Values(empty)))
 	if empty = slices.DeleteFunc(empty, func(name string) bool { return slices.Contains(p.Missing, name) }); len(empty) > 0 {
-		p.Notes = append(p.Notes, "empty unless you set them with "+cmp.Or(o.Labels[schema.OptionVariables], "mesh config set")+": "+listVariables(empty))
+		p.Notes = append(p.Notes, "empty unless you set them with "+cmp.Or(o.Labels[schema.OptionVariables], "--env-file")+": "+listVariables(empty))
 	}
 }

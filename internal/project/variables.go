@@ -109,7 +109,7 @@ func (p *proposal) skipConflictingVariables(imageEnv map[string]map[string]strin
 	} else {
 		p.skipVariables(provided, "the mesh provides them")
 	}
-	p.skipVariables(replaced, "module.json or the Dockerfile has a value for production; mesh config set overrides that")
+	p.skipVariables(replaced, "module.json or the Dockerfile has a value for production; after the launch, mesh config set overrides that")
 	if overriding != nil {
 		p.addDecision("the env file overrides the Dockerfile's ENV for %s; for the image's value, remove the variable from the env file", listVariables(overriding))
 	}

@@ -48,7 +48,6 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 	if buildrules.NeedsBase(language) && len(p.Module.Inputs) > 0 {
 		p.workingDir = "" // depends on the layout of the workspace
 	}
-	p.mountDataDirectory(source, p.workingDir, func(string) bool { return true })
 	return err
 }
 

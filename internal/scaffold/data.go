@@ -1,13 +1,15 @@
 package scaffold
 
 import (
-	"cmp"
 	"fmt"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/procfile"
 	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -15,8 +17,6 @@ import (
 var (
 	// temporaryPath matches the volumes whose content need not survive a deploy.
 	temporaryPath = regexp.MustCompile(`^(/var)?/(tmp|run|log|cache)(/|$)|^/sys/|/node_modules$`)
-	sqliteFile    = regexp.MustCompile("[\"'`](?:sqlite3?(?:\\+\\w+)?:///|file:)?([\\w./-]*\\w\\.(?:db|sqlite3?))[\"'`?]")
-	dataVariable  = regexp.MustCompile(`\bDATA_(?:DIR|DIRECTORY|PATH)\b["'\])]*(?:, *| *(?:\|\||\?\?|or|:?=) *)["']([\w./-]*\w)/?["']`)
 	databaseFile  = regexp.MustCompile(`\.(db|sqlite3?)(-\w+)?$|(^|/)\.[^/]*$`)
 	volumeUnsafe  = regexp.MustCompile(`[^a-z0-9]+`)
 )
@@ -35,38 +35,30 @@ func (p *project) mountImageVolumes(storage Storage) {
 	}
 }
 
-// mountDataDirectory gives a volume to the directory of a SQLite database, or to the default of DATA_DIR. workingDir is
-// empty if unknown. isWritable reports whether the program could write to a new volume at a path.
-func (p *project) mountDataDirectory(source, workingDir string, isWritable func(dir string) bool) {
-	if p.framework.sqlite != nil && !p.ownImage { // the row moves the database
-		return
+// usesSQLite reports whether a project that has no driver for a database server depends on SQLite. Python's driver is built in, so
+// only an import declares it, or a library that has no other to use.
+func (p *project) usesSQLite() bool {
+	if slices.Contains(p.declaredDatabases(), "sqlite") || p.dependsOn("django", "flask-sqlalchemy", "sqlalchemy", "sqlmodel") {
+		return true
 	}
-	var dir string
-	if m := dataVariable.FindStringSubmatch(source); m != nil {
-		dir = path.Clean(m[1])
-	} else if m := sqliteFile.FindStringSubmatch(source); m != nil && strings.Contains(strings.ToLower(source), "sqlite") {
-		p.sqlitePath = m[1]
-		dir = path.Dir(m[1])
-	} else {
-		return
-	}
-	if !path.IsAbs(dir) {
-		dir = path.Join(workingDir, dir)
-	}
-	switch {
-	case temporaryPath.MatchString(dir) || p.isMounted(dir):
-	case !path.IsAbs(dir) && len(p.container.Mounts) > 0: // probably in one of the image's volumes
-	case !path.IsAbs(dir) || subpath.Within(workingDir, dir) || p.hasProjectFilesIn(dir, workingDir) || !isWritable(dir):
-		// No volume is safe here. configureDatabases reports a database, and the first deploy after a write names other data.
-	default:
-		p.mountVolume(dir)
-	}
+	_, language := p.detectLanguage()
+	return language == buildrules.Python && strings.Contains(p.concatenateSourceFiles(language), "import sqlite3")
 }
 
-// flagUnmountedSQLite explains how to give a volume to a database for whose own directory none is safe.
-func (p *project) flagUnmountedSQLite() {
-	p.addDecision("the project uses SQLite, but has no volume; make it store %s in %s, and run: mesh volume add %s/%s %[2]s",
-		cmp.Or(p.sqlitePath, "its file"), dataDirectory, p.Module.Name, server)
+// mountSQLiteVolume adds a volume for databases whose paths only the project's code knows. The jobs and workers get it too.
+func (p *project) mountSQLiteVolume() {
+	p.mountVolume(dataDirectory)
+	const requirement = "the project uses SQLite; every database file must be in " + dataDirectory
+	pointsIntoVolume := func(value string) bool { return procfile.PointsInto(value, dataDirectory) }
+	values := slices.AppendSeq(slices.Collect(maps.Values(p.options.Variables)), maps.Values(p.image.Env))
+	if slices.ContainsFunc(values, pointsIntoVolume) {
+		p.addWarning(requirement)
+	} else {
+		p.addDecision(requirement + ", so set its path in the env file or the code")
+	}
+	if p.ownImage && !rootUser.MatchString(p.imageUser) {
+		p.addDecision("%s runs as %s, who can write to the volume only if the image has %s with that owner", p.From, p.imageUser, dataDirectory)
+	}
 }
 
 // hasProjectFilesIn reports whether a volume at dir would hide later versions of committed files.

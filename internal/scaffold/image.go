@@ -64,6 +64,7 @@ func (p *project) configureImageFromText(dockerfile string, text []byte) error {
 	final := p.image.Base + "\n" + strings.Join(p.image.Instructions, "\n") + "\n"
 	p.finalStage = final
 	p.workingDir = storage.WorkingDir
+	p.imageUser = storage.User
 	var source string
 	if webServer.MatchString(final) { // the project's source does not run in the image, or is not what listens
 		if len(exposed) == 0 {
@@ -78,10 +79,6 @@ func (p *project) configureImageFromText(dockerfile string, text []byte) error {
 		p.framework.prepareImage(p, storage)
 	}
 	p.mountImageVolumes(storage)
-	p.mountDataDirectory(source, storage.WorkingDir, func(dir string) bool {
-		// A new volume belongs to root, unless the image has its directory.
-		return rootUser.MatchString(storage.User) || regexp.MustCompile(`\bmkdir\b.*\b`+regexp.QuoteMeta(path.Base(dir))+`\b`).MatchString(final)
-	})
 	return nil
 }
 

@@ -136,7 +136,7 @@ func (p *project) readAppJSON() {
 			each.manual = true
 			p.processes[name] = each
 		case *count > 1:
-			p.addDecision("app.json asks for %d of %s, but each node runs one; mesh scale adds nodes", *count, name)
+			p.addDecision("app.json asks for %d of %s, but each node runs one; after the launch, mesh scale adds more", *count, name)
 		}
 	}
 	if command := app.Scripts.Postdeploy; command != "" {

@@ -134,11 +134,6 @@ var (
 
 func (p *project) prepareFlask() error {
 	source := p.concatenateSourceFiles(buildrules.Python)
-	// Flask-SQLAlchemy resolves a relative SQLite URL in the instance directory.
-	storesInInstance := p.dependsOn("flask-sqlalchemy") || (strings.Contains(source, "sqlite3") && strings.Contains(source, ".instance_path"))
-	if storesInInstance && p.glob("instance/*.py") == nil && p.serverDatabase() == "" {
-		p.framework.data = []string{"instance"}
-	}
 	if literalSecretKey.MatchString(source) && !readsSecretKey.MatchString(source) {
 		p.addDecision(`the source has a fixed secret key, and Flask does not read the variable SECRET_KEY; set app.secret_key = os.environ["SECRET_KEY"]`)
 	}

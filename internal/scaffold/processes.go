@@ -122,7 +122,7 @@ func (p *project) addProcesses() error {
 		case name == releaseProcess:
 			p.addWarning("each release first runs: %s", declared.command)
 		case declared.manual:
-			p.addDecision("%s: %s runs only on request, with mesh run %s/%s", declared.file, name, p.Module.Name, r.ID)
+			p.addDecision("%s: %s runs only on request; after the launch, start it with mesh run %s/%s", declared.file, name, p.Module.Name, r.ID)
 		case p.image.HasHealthcheck: // which checks the web server
 			r.Health = &schema.Health{Disable: true}
 		}

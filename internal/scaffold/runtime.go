@@ -52,7 +52,7 @@ func (p *project) configureRuntime() error {
 		if path.IsAbs(dir) {
 			p.mountVolume(dir)
 		} else {
-			p.addDecision("%s has no WORKDIR, so %s gets no volume; add one with mesh volume add", p.From, dir)
+			p.addDecision("%s has no WORKDIR, so %s gets no volume; add a WORKDIR to it", p.From, dir)
 		}
 	}
 	p.moveMigrationOutOfBuild()
@@ -185,8 +185,8 @@ func (p *project) configureDatabases() {
 		p.addWarning("its SQLite database is in %s, and starts empty", dataDirectory)
 	case len(declared) > 0 && declared[0] != "sqlite":
 		p.Suggested = append(p.Suggested, declared[0])
-	case (slices.Contains(declared, "sqlite") || p.sqlitePath != "") && len(p.container.Mounts) == 0:
-		p.flagUnmountedSQLite()
+	case len(p.container.Mounts) == 0 && p.usesSQLite():
+		p.mountSQLiteVolume()
 	case p.migrationCommand() != "" && (p.framework.library || len(p.container.Mounts) == 0):
 		p.addDecision("the project has migrations, but no database server; provide one, or check that its SQLite file is in a volume")
 	}

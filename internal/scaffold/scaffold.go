@@ -2,7 +2,7 @@
 //
 // A draft takes each value from the first of these that has it: the user's options; the project's declarations, in its Dockerfile,
 // Procfile, fly.toml, app.json or package.json; its framework's row in frameworks.go; a search of its source. Only a program that
-// opens its own port is searched.
+// opens its own port is searched, and never for the place of its data: a wrong guess would point away from the records.
 package scaffold
 
 import (
@@ -122,7 +122,7 @@ type project struct {
 	image                   format.Image // of the Dockerfile
 	finalStage              string       // its base and instructions, as text
 	workingDir              string       // empty if unknown
-	sqlitePath              string       // a database that the source names
+	imageUser               string       // of the Dockerfile; empty if unknown
 	startCommand            string
 	preferredVersion        string // of the language, if the framework's release cannot run on the default
 	buildArgs               variables
