@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,9 +22,6 @@ func proposeCompose(o Options) (*proposal, error) {
 	p.Module = &schema.Module{Name: o.Name, Compose: &schema.Compose{Update: schema.UpdateOnRequestWithData, Strict: !o.lenient}}
 	for _, file := range o.ComposeFiles {
 		p.Module.Compose.Files = append(p.Module.Compose.Files, filepath.ToSlash(file))
-	}
-	if override := composefile.FindOverride(filepath.Join(o.Dir, o.ComposeFiles[0])); override != "" {
-		p.Notes = append(p.Notes, filepath.Base(override)+" is left out, as it is usually for development; to use it, add it to compose.files in module.json")
 	}
 	text, err := FormatModuleJSON(p.Module)
 	p.Files = map[string][]byte{ModuleFile: text}
@@ -58,7 +54,7 @@ func completeCompose(ctx context.Context, p *proposal, o Options) error {
 		if err != nil {
 			return err
 		}
-		hasNewRoutes := !schema.HasRoutes(expansion.Module.Resources) && p.copyRoutesOfOverride(ctx, source, module, expansion.Services, o)
+		hasNewRoutes := p.reviewOverride(ctx, source, module, expansion, o)
 		if hasNewSecrets || hasNewRoutes {
 			if err := propose(nil); err != nil {
 				return err
@@ -88,32 +84,6 @@ func completeCompose(ctx context.Context, p *proposal, o Options) error {
 		return &schema.LaunchError{Message: message, Hints: []string{problems[0].Remedy}}
 	}
 	return nil
-}
-
-// copyRoutesOfOverride gives the main service the routes that it would get with the override file, and reports whether it did.
-// That file often opens further services for debugging, which stay private.
-func (p *proposal) copyRoutesOfOverride(ctx context.Context, source Source, module *schema.Module, services []string, o Options) bool {
-	main := module.Compose.Files[0]
-	override := composefile.FindOverride(filepath.Join(o.Dir, main))
-	if override == "" {
-		return false
-	}
-	name := path.Join(path.Dir(main), filepath.Base(override))
-	merged := *module
-	merged.Compose = &schema.Compose{Files: []string{main, name}, Variables: module.Compose.Variables}
-	hints := composefile.Hints{GuessRoutes: true, Variables: o.Variables}
-	if _, err := composefile.Propose(ctx, source.Tree(), source.Path(), &merged, hints); err != nil {
-		return false // the plan asks for the port
-	}
-	for _, service := range slices.Sorted(maps.Keys(merged.Compose.Routes)) {
-		if routes := merged.Compose.Routes[service]; slices.Contains(services, composefile.ServiceID(service)) && cmp.Or(merged.Compose.Primary, service) == service {
-			module.Compose.Routes[service] = routes
-			p.addDecision("port %d of %s is taken from %s; if it listens on another in production, name that with %s",
-				routes[0].Port, service, name, o.Label(schema.OptionPort))
-			return true
-		}
-	}
-	return false
 }
 
 func (p *proposal) addComposeDatabases(module *schema.Module, o Options) {
