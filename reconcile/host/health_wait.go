@@ -149,7 +149,7 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 		if wait.check != nil && !up.healthy {
 			inAgentGrace := errors.Is(probeErr, vm.ErrNoAgent) // the check itself has passed
 			if limit := max(wait.check.startupTimeout(), wait.grace, wait.minWindow); time.Since(wait.since) > limit && !inAgentGrace {
-				return notHealthyError(now, limit, probeErr, wait.check.routes)
+				return notHealthyError(now, limit, probeErr, wait.check)
 			}
 			pause = startupPollInterval(time.Since(wait.since))
 		} else if up.stable(wait.uptime) {
@@ -163,11 +163,14 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 }
 
 // notHealthyError explains why a process has not passed its health check in time. probeErr is nil if it was never checked.
-func notHealthyError(v runState, limit time.Duration, probeErr error, routes []schema.Route) error {
+func notHealthyError(v runState, limit time.Duration, probeErr error, check *healthCheck) error {
 	if probeErr == nil || v.outOfMemory {
 		return v.crashError(fmt.Sprintf("not healthy within %s: process does not stay up", limit))
 	}
-	cause, otherPort := explainListening(streams.ListenAddresses(v.networkPID), routePorts(routes))
+	cause, otherPort := explainListening(streams.ListenAddresses(v.networkPID), check.containerPorts())
+	if len(check.routes) == 0 { // the hint for that port would change a route
+		otherPort = 0
+	}
 	if cause != "" {
 		probeErr = fmt.Errorf("%s: %w", cause, probeErr)
 	}
