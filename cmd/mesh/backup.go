@@ -283,7 +283,7 @@ func (a *app) readRecoveryKey(ctx context.Context, name string) (archive.Key, er
 }
 
 func (a *app) backupListCommand() *cobra.Command {
-	var refresh bool
+	var refresh, all bool
 	command := &cobra.Command{
 		Use:     "ls [MODULE]",
 		Short:   "List the past backups of the mesh, or a module's backups at the target",
@@ -291,7 +291,7 @@ func (a *app) backupListCommand() *cobra.Command {
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 || refresh {
-				return a.listDataBackups(cmd, append(args, api.MeshBackups)[0], refresh)
+				return a.listDataBackups(cmd, append(args, api.MeshBackups)[0], refresh, all)
 			}
 			return callAndPrint(a, cmd, api.BackupShow, api.None{}, func(out api.Backups) {
 				rows := make([][]string, 0, len(out.Backups))
@@ -304,5 +304,6 @@ func (a *app) backupListCommand() *cobra.Command {
 		},
 	}
 	command.Flags().BoolVar(&refresh, "refresh", false, "read the list from the target, instead of the controller's copy")
+	command.Flags().BoolVar(&all, "all", false, "also list the restore points of ignored files, as JSON output always does")
 	return command
 }

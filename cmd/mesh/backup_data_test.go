@@ -138,6 +138,18 @@ func TestRestoreOfAPointReadsNoTargetAndPrintsTheUndo(t *testing.T) {
 	o.run("backup", "restore", "shop", "first", "-y").wantExit(exitPartly).wantStderr("to undo: mesh backup restore shop second")
 }
 
+func TestBackupListShowsPointsOfIgnoredFilesOnRequest(t *testing.T) {
+	t.Parallel()
+	points := []api.RestorePoint{{DataBackup: api.DataBackup{ID: "uploads"}}, {DataBackup: api.DataBackup{ID: "npmlog"}, Ignored: true}}
+	o := scriptedController(t, respond(api.BackupList, api.DataBackups{Points: points}))
+	listed := o.run("backup", "ls", "shop").wantExit(exitDone).wantStdout("uploads", "ignored files: 1; --all lists them").stdout
+	if strings.Contains(listed, "npmlog") {
+		t.Errorf("output = %q, want no point of ignored files", listed)
+	}
+	o.run("backup", "ls", "shop", "--all").wantExit(exitDone).wantStdout("uploads", "npmlog")
+	o.run("backup", "ls", "shop", "-o", "json").wantExit(exitDone).wantStdout("uploads", "npmlog")
+}
+
 func TestReplacingTheKeyNamesTheTargetThatKeepsTheOldOne(t *testing.T) {
 	t.Parallel()
 	o := scriptedController(t, respond(api.BackupShow, api.Backups{Key: &api.RecoveryKey{}}), respond(api.BackupKey, api.RecoveryKey{}),

@@ -59,7 +59,7 @@ func (a *app) backupFetchCommand() *cobra.Command {
 func (a *app) fetchFromTarget(ctx context.Context, found backupstore.MeshBackups, id, to string) error {
 	backups := found.Backups
 	if to == "" {
-		a.printDataBackups(listedBackups(found.Target.Location, backups))
+		a.printDataBackups(listedBackups(found.Target.Location, backups), true)
 		return nil
 	}
 	i := slices.IndexFunc(backups, func(b backupstore.Backup) bool { return len(b.Parts) > 0 && (id == "" || b.ID == id) })

@@ -149,7 +149,7 @@ func (a *app) erasePoints(ctx context.Context, client *apiclient.Client, in api.
 		return err
 	}
 	if a.output != "json" {
-		a.printDataBackups(api.DataBackups{Points: plan.Points})
+		a.printDataBackups(api.DataBackups{Points: plan.Points}, true)
 	}
 	deletion := dataChange{action: "delete these restore points", name: in.Module, permanent: true}
 	if err := deletion.confirm(ctx, a); err != nil {

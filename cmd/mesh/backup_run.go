@@ -225,26 +225,34 @@ func (a *app) refreshBackups(ctx context.Context, client *apiclient.Client, modu
 	return err
 }
 
-func (a *app) listDataBackups(cmd *cobra.Command, module string, refresh bool) error {
+func (a *app) listDataBackups(cmd *cobra.Command, module string, refresh, all bool) error {
 	return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		if refresh {
 			if err := a.refreshBackups(ctx, client, module); err != nil {
 				return err
 			}
 		}
-		return printCall(ctx, a, client, api.BackupList, api.BackupModuleIn{Module: module}, a.printDataBackups)
+		return printCall(ctx, a, client, api.BackupList, api.BackupModuleIn{Module: module}, func(out api.DataBackups) { a.printDataBackups(out, all) })
 	})
 }
 
-func (a *app) printDataBackups(out api.DataBackups) {
+func (a *app) printDataBackups(out api.DataBackups, all bool) {
 	var rows [][]string
 	for _, backup := range out.Backups {
 		rows = append(rows, backupRow(backup, out.Versions[backup.ID], ""))
 	}
+	var hidden int
 	for _, point := range out.Points {
+		if point.Ignored && !all {
+			hidden++
+			continue
+		}
 		rows = append(rows, backupRow(point.DataBackup, out.Versions[point.ID], fmt.Sprintf(" (restore point %s, until %s)", point.Reason, point.Expires.UTC().Format(time.DateOnly))))
 	}
 	printTable(a.stdout, "no backups", []string{"BACKUP", "WRITTEN", "SIZE", "CONTENTS"}, rows)
+	if hidden > 0 {
+		fmt.Fprintf(a.stdout, "restore points of ignored files: %d; --all lists them\n", hidden)
+	}
 }
 
 func backupRow(backup api.DataBackup, version *api.BackupVersion, note string) []string {

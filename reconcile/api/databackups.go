@@ -139,7 +139,7 @@ type RestorePoint struct {
 	Routine bool `json:"routine,omitzero"`
 	// Leftover marks a point with one volume or database that the module did not use.
 	Leftover bool `json:"leftover,omitzero"`
-	// Ignored marks a point with files of a replaced container that do not count as data. Such points are listed last.
+	// Ignored marks a point with files of a replaced container that do not count as data. Such points come last, and are displayed only on request.
 	Ignored bool `json:"ignored,omitzero"`
 }
 

@@ -40,6 +40,7 @@ func dataPage(r *request) (page, error) {
 	if i := slices.IndexFunc(status.Modules, func(m api.ModuleBackups) bool { return m.Module == header.Module }); i >= 0 {
 		summary = status.Modules[i]
 	}
+	points := slices.DeleteFunc(slices.Clone(list.Points), func(p api.RestorePoint) bool { return p.Ignored && r.Query("all") == "" })
 	backups, pages, err := paginate(r, list.Backups)
 	owned := slices.DeleteFunc(append(databases.Databases, databases.Superseded...), func(d api.Database) bool { return d.Module != header.Module })
 	return page{template: "data", Title: "Data of " + header.Module, Data: struct {
@@ -47,11 +48,15 @@ func dataPage(r *request) (page, error) {
 		Databases []databaseRow
 		Volumes   []volumeRow
 		Points    []api.RestorePoint
+		Hidden    int // points of ignored files
 		NoTarget  bool
 		LastRun   *api.BackupRun
 		Backups   []api.DataBackup
 		Pager     pager
-	}{header, databaseRows(owned, sizes.Parts), volumeRows(volumes.Volumes, sizes.Parts), list.Points, !hasTarget, summary.LastRun, backups, pages}}, err
+	}{
+		header, databaseRows(owned, sizes.Parts), volumeRows(volumes.Volumes, sizes.Parts), points, len(list.Points) - len(points),
+		!hasTarget, summary.LastRun, backups, pages,
+	}}, err
 }
 
 // databaseRow and volumeRow have a Size if the module uses them.
