@@ -52,7 +52,7 @@ type ModuleOverviewIn struct {
 	Environment string `json:"environment,omitempty"` // only the modules of this environment
 	// IncludedLast sorts the modules that came with Mesh after all others, unless they have a problem.
 	IncludedLast bool `json:"includedLast,omitempty"`
-	// HideUnused omits the modules that came with Mesh, are on no node and have no problem.
+	// HideUnused omits the modules that are on no node and have no problem, if they came with Mesh or their source was removed.
 	HideUnused bool `json:"hideUnused,omitempty"`
 }
 

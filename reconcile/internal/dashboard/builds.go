@@ -35,7 +35,7 @@ func buildPage(r *request) (page, error) {
 		}
 	}
 	access, err := r.accessTo(build.Module)
-	return page{template: "build", Title: "Build of " + cmp.Or(build.Module, build.Path, build.Repository), Data: struct {
+	return page{template: "build", Title: "Build of " + cmp.Or(build.Module, build.Path, describeSource(build.Repository)), Data: struct {
 		api.BuildShowOut
 		Phase      schema.Phase // of a running build
 		Deployable bool

@@ -11,7 +11,9 @@ import (
 
 	"github.com/docker/go-units"
 
+	"github.com/mesh-control/mesh/internal/protocol/datageneration"
 	"github.com/mesh-control/mesh/internal/termtext"
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -45,7 +47,9 @@ var templateFuncs = template.FuncMap{
 	"retention":  describeRetention,
 	"routeURL":   routeURL,
 	"routes":     describeRoutes,
+	"section":    describeSection,
 	"short":      api.Short,
+	"source":     describeSource,
 	"withOutput": schema.JoinOutput,
 	"tone":       toneOf,
 	"words":      func(state string) string { return strings.ReplaceAll(strings.ToLower(state), "-", " ") },
@@ -175,6 +179,26 @@ var longDigest = regexp.MustCompile(`(?:registry\.mesh/[^@\s]+@)?sha256:([0-9a-f
 
 // shortDigests abbreviates the digests in a text, and omits the repository of an image that the mesh built.
 func shortDigests(text string) string { return longDigest.ReplaceAllString(text, "$1") }
+
+// describeSource replaces the address of a snapshot, which only the mesh can use.
+func describeSource(repository string) string {
+	if upload.ModuleOf(repository) != "" {
+		return "uploaded files"
+	}
+	return repository
+}
+
+// describeSection names the subject of a change to a declaration outside its resources. It returns "" for a resource's change.
+func describeSection(change api.Change) string {
+	if change.Type != "section" {
+		return ""
+	}
+	key, isHostConfig := strings.CutPrefix(change.Resource, "host.config.")
+	if module, isData := datageneration.ModuleOfKey(key); isHostConfig && isData {
+		return "the record of where the data of " + module + " is"
+	}
+	return "the node's settings (" + strings.TrimPrefix(key, "host.") + ")"
+}
 
 func moduleURL(module string) string { return "/modules/" + url.PathEscape(module) }
 

@@ -9,6 +9,9 @@ import (
 
 func TestFormatting(t *testing.T) {
 	for _, test := range []struct{ got, want string }{
+		{describeSection(api.Change{Type: "section", Resource: "host.config.data.shop"}), "the record of where the data of shop is"},
+		{describeSection(api.Change{Type: "section", Resource: "host.config.broker"}), "the node's settings (broker)"},
+		{describeSection(api.Change{Type: "container", Resource: "shop/web"}), ""},
 		{nextRun(time.Now().Add(20 * time.Second)), "within a minute"},
 		{nextRun(time.Now().Add(-time.Hour)), "within a minute"},
 		{nextRun(time.Now().Add(84 * time.Hour)), "in 3 days"},

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
@@ -81,6 +82,34 @@ func TestHomeListsMeshsOwnModulesLastAndHidesUnusedOnes(t *testing.T) {
 	in := api.ModuleOverviewIn{Page: api.Page{Limit: 1}, IncludedLast: true}
 	if first := reconciletest.Do(m, api.ModuleOverview, in).Modules[0].Module; first != "shop" {
 		t.Errorf("the first page has %s, want shop", first)
+	}
+}
+
+func TestHomeHidesAModuleWhoseSourceWasRemoved(t *testing.T) {
+	t.Parallel()
+	m := reconciletest.Seeded(t, 1, 0)
+	m.Source("shop", "1")
+	m.Hold(reconciletest.Result(reconciletest.Manifest("shop", "1", reconciletest.Current)))
+	root := signIn(m, "root", admin)
+	root.get("/?q=shop").wantText("/modules/shop/deploy")
+	m.SetSourceError("shop", "removed", "")
+	root.get("/?health=idle").wantText("Show the unused modules").wantNoText("module-shop")
+	root.get("/?all=1").wantText("module-shop").wantNoText("/modules/shop/deploy", "/modules/shop/build")
+}
+
+func TestPagesShowNoAddressOfASnapshot(t *testing.T) {
+	t.Parallel()
+	m := newSeededMesh(t, 3, 6)
+	address := upload.URL("10.0.0.5:7404", liveModule)
+	execSQL(m.Mesh, `UPDATE catalogue.repositories SET url = $1`, address)
+	execSQL(m.Mesh, `UPDATE catalogue.sources SET path = '' WHERE module = $1`, liveModule)
+	execSQL(m.Mesh, `UPDATE mesh.builds SET repository = $1`, address)
+	root := signIn(m.Mesh, "root", admin)
+	root.get("/modules/" + liveModule).wantText("uploaded files")
+	for _, page := range m.pages(liveModule) {
+		if !strings.Contains(page.path, "/logs") { // which waits for the nodes
+			root.get(page.path).wantNoText(upload.PathPrefix)
+		}
 	}
 }
 

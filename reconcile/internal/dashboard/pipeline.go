@@ -168,10 +168,13 @@ func unreadyFirst(replicas []api.Replica) []api.Replica {
 	return append(unready, ready...)
 }
 
+// sourceRemoved is the state of a module whose module.json is gone, or no longer watched.
+const sourceRemoved = "removed"
+
 // nextAction returns the action that would advance a module, "build" or "deploy", or "" if there is none.
 func nextAction(m api.ModuleSummary) string {
 	switch {
-	case isBuilding(m) || isReleasing(m) || failsAt(m, api.StageCommit) || failsAt(m, api.StageBuild):
+	case isBuilding(m) || isReleasing(m) || failsAt(m, api.StageCommit) || failsAt(m, api.StageBuild) || m.State == sourceRemoved:
 		return ""
 	case !m.Built:
 		return "build"

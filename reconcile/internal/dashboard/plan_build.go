@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -37,10 +38,11 @@ func planBuild(r *request) (*plan, error) {
 }
 
 func buildSteps(m moduleHeader) []planStep {
-	return []planStep{
-		{Title: "fetch the head of the branch, which may be newer", Detail: joinDetails(m.Repository, m.Path)},
-		{Title: "build " + m.Module + " and publish it to the registry"},
+	fetch := planStep{Title: "fetch the head of the branch, which may be newer", Detail: joinDetails(m.Repository, m.Path)}
+	if upload.ModuleOf(m.Repository) != "" {
+		fetch = planStep{Title: "fetch the files that were uploaded last", Detail: m.Path}
 	}
+	return []planStep{fetch, {Title: "build " + m.Module + " and publish it to the registry"}}
 }
 
 const releaseDetail = "Providers start first, then release jobs, then one replica at a time. A failure restores the previous release."

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -121,7 +122,7 @@ func describeChangesByModule(nodes []api.NodePlan) map[string][]fact {
 	byModule := map[string][]fact{}
 	for _, change := range distinct {
 		module := schema.ModuleOf(change.Resource)
-		text := change.Type + " " + change.Resource + " on " + listNodes(nodesOf[change])
+		text := cmp.Or(describeSection(change), change.Type+" "+change.Resource) + " on " + listNodes(nodesOf[change])
 		byModule[module] = append(byModule[module], fact{change.Action, joinDetails(text, shortDigests(change.Detail))})
 	}
 	return byModule

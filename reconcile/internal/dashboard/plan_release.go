@@ -23,7 +23,7 @@ func planDeploy(r *request) (*plan, error) {
 	if in.Place != nil && !r.CanAnywhere(api.PlacementPut.Action) {
 		return refuseFirstDeploy(m), nil
 	}
-	canBuild := r.Can(api.BuildRequest.Action) && !failsAt(m.ModuleSummary, api.StageCommit) && m.State != "suspended" && m.State != "removed"
+	canBuild := r.Can(api.BuildRequest.Action) && !failsAt(m.ModuleSummary, api.StageCommit) && m.State != "suspended" && m.State != sourceRemoved
 	if build := r.Query("build"); canBuild && (build == "yes" || (build == "" && !m.Built)) {
 		return planBuildAndDeploy(r, m, in), nil
 	}

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
@@ -195,7 +196,7 @@ func (s *statusService) moduleOverview(ctx context.Context, c *extension.MethodC
 		if (in.Environment != "" && in.Environment != module.Environment) || !search.matches(func() []string { return moduleSearchText(summary) }) {
 			continue
 		}
-		if in.HideUnused && summary.Included && isUnused(summary) {
+		if in.HideUnused && (summary.Included || module.State == catalogue.StateRemoved) && isUnused(summary) {
 			out.Hidden++
 			continue
 		}
