@@ -140,7 +140,7 @@ func (j *journey) lastRelease() api.Release {
 func (j *journey) expect(next inputs) {
 	j.t.Helper()
 	j.model.deployed = next
-	if last := j.lastRelease(); last.Kind != api.ReleaseScale && last.State == api.ReleaseSucceeded {
+	if last := j.lastRelease(); last.Kind != api.ReleaseScale && last.Run.ID == "" && last.State == api.ReleaseSucceeded {
 		j.model.releases[last.Version] = next
 	}
 	j.check()

@@ -37,6 +37,7 @@ func TestConfigIsDeployedAndRolledBack(t *testing.T) {
 		t.Errorf("config after a deploy = %q, want nothing pending", listed)
 	}
 	m.change("config set shop VERSION=b --plain --deploy", "n2=b n3=b")
+	m.run("history", "shop", "--limit", "1").wantStdout("config changed")
 	m.change("rollback shop", "n2=a n3=a")
 	m.run("config", "ls", "shop").wantStdout(`"a"`)
 

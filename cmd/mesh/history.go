@@ -53,10 +53,18 @@ func (a *app) printReleases(out api.ReleaseListOut) {
 		}
 		rows[i] = []string{
 			version, id, timeAgo(r.Created), startedBy(r), r.Kind, shortID(r.Manifest), r.DescribeState(),
-			orDash(fmt.Sprintf("%.64s", out.Commits[r.Manifest])), cmp.Or(firstLine(r.Message), r.Reason, "-"),
+			orDash(fmt.Sprintf("%.64s", out.Commits[r.Manifest])), releaseNote(r),
 		}
 	}
 	printTable(a.stdout, "this module has never been deployed", []string{"RELEASE", "ID", "STARTED", "BY", "KIND", "MANIFEST", "STATE", "COMMIT", "NOTE"}, rows)
+}
+
+func releaseNote(r api.Release) string {
+	note := cmp.Or(firstLine(r.Message), r.Reason)
+	if r.ConfigChanged {
+		note = strings.TrimSuffix("config changed; "+note, "; ")
+	}
+	return orDash(note)
 }
 
 // startedBy returns the operator who started a release, or "mesh" for an automatic one.

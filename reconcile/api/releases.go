@@ -17,7 +17,8 @@ var (
 	ReleaseStart = Call[ReleaseIn, Release]{"releases", "start", "mesh:delivery:push", Mutation}
 	// ReleaseWatch waits for progress of a release.
 	ReleaseWatch = Call[ReleaseWatchIn, Release]{"releases", "watch", "mesh:delivery:read", Query}
-	// ReleaseList lists releases, newest first.
+	// ReleaseList lists releases, newest first. A restore, import, move or deletion of data has one entry: its last release, with
+	// the run's kind and state. A list of only the unfinished releases shows them unchanged.
 	ReleaseList = Call[ReleaseListIn, ReleaseListOut]{"releases", "list", "mesh:delivery:read", Query}
 	// ReleaseCancel cancels an unfinished release.
 	ReleaseCancel = Call[ReleaseRef, Release]{"releases", "cancel", "mesh:delivery:push", Mutation}
@@ -279,6 +280,20 @@ type Release struct {
 	Consumers []string `json:"consumers,omitempty"`
 	// Parts lists the releases that a push has started.
 	Parts []PushPart `json:"parts,omitempty"`
+	// ConfigChanged is set if the release gives a replica another config.
+	ConfigChanged bool `json:"configChanged,omitempty"`
+	// Run is set if the release is a step of a restore, import, move or deletion of data.
+	Run ReleaseRun `json:"run,omitzero"`
+}
+
+// ReleaseRun describes the [BackupRun] for which a release stops or starts a module.
+type ReleaseRun struct {
+	ID      string `json:"id"`                // ID of the run
+	Module  string `json:"module"`            // the module whose data changes, which may be another
+	Kind    string `json:"kind"`              // restore, import, move or deletion
+	Backup  string `json:"backup,omitempty"`  // ID of the backup or restore point that a restore reads
+	State   string `json:"state"`             // running, succeeded or failed
+	Message string `json:"message,omitempty"` // why it has failed; only in the releases of its own module
 }
 
 // PushPart summarises a release that a push has started.

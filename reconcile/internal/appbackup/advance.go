@@ -126,6 +126,9 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		}
 		r.Message = store.SanitizeText("the data is " + done + ", but " + shortfall)
 	}
+	if err := r.recordResultInReleases(ctx, tx); err != nil {
+		return err
+	}
 	if r.By == scheduleCaller { // the next one may be waiting for its nodes
 		if err := r.c.Work.Enqueue(ctx, tx, workSweep, "all", time.Time{}); err != nil {
 			return err

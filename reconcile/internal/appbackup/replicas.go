@@ -39,7 +39,7 @@ func (r runner) startReleases(ctx context.Context, tx pgx.Tx, s *step) error {
 		}
 		in := releases.Restore{ReleaseWorkflow: api.ReleaseWorkflow{
 			Module: module, Kind: api.ReleaseScale, By: r.By, Reason: s.Action + " for the " + r.status().DescribeKind() + " of " + r.Module, WithData: true,
-		}}
+		}, Run: r.describeForReleases()}
 		if module == r.Module {
 			in.Versions = r.Version.Pinned
 		}
@@ -51,6 +51,23 @@ func (r runner) startReleases(ctx context.Context, tx pgx.Tx, s *step) error {
 	}
 	s.State = api.StepRunning
 	return nil
+}
+
+func (r *run) describeForReleases() api.ReleaseRun {
+	described := api.ReleaseRun{ID: r.ID, Module: r.Module, Kind: r.status().DescribeKind(), State: r.State, Message: r.Message}
+	if described.Kind == api.RunRestore {
+		described.Backup = r.Backup
+	}
+	return described
+}
+
+// recordResultInReleases gives the history the result of a run that has ended.
+func (r *run) recordResultInReleases(ctx context.Context, tx pgx.Tx) error {
+	var ids []string
+	for _, s := range r.Plan {
+		ids = append(ids, s.Releases...)
+	}
+	return releases.FinishRun(ctx, tx, ids, r.describeForReleases())
 }
 
 // checkReleases ends a step once its releases have ended.

@@ -146,7 +146,7 @@ func TestImportIsShownAsOneAndCanBeUndone(t *testing.T) {
 	node := queryValue[string](m.Mesh, `SELECT node FROM mesh.databases`)
 	reconciletest.Do(m.Mesh, api.BackupImport, api.DatabaseImportIn{DatabaseRef: api.DatabaseRef{Module: "shop"}, Upload: api.DumpUpload{ID: "dump", Node: node}})
 	root.open("/modules/shop/releases").await("page", "in progress: ")
-	root.get("/modules/shop/releases").wantText("stop for the import of shop")
+	root.get("/modules/shop/releases").wantText(">import</a>", ">running<")
 	run := root.get("/modules/shop").wantText("the import of shop is in progress").wantNoText("v2 is", "/start", "/rollback", "/deploy").linkWith("/backups/shop/")
 	root.get(run).wantText("Import of shop")
 	root.get(run + "/cancel").wantText("Cancel the import")
@@ -155,6 +155,17 @@ func TestImportIsShownAsOneAndCanBeUndone(t *testing.T) {
 	m.wantDatabase("dump")
 	root.undo(run)
 	m.wantDatabase("original")
+
+	m.Hold(m.commit("shop", "Paint the shop", 0, withDatabase, withWorker))
+	m.deploy("shop", 1)
+	history := root.get("/modules/shop/releases").wantText(">import</a>", ">restore</a>", "Roll back to v1").wantNoText("scale</td>").content()
+	if rows, offers := strings.Count(history, `<tr id="release-`), strings.Count(history, "Roll back to"); rows != 4 || offers != 1 {
+		t.Errorf("%d rows offer %d rollbacks, want 4 rows and one offer:\n%s", rows, offers, history)
+	}
+
+	execSQL(m.Mesh, `UPDATE mesh.restore_points SET point = point || '{"ignored": true}'`)
+	root.get("/modules/shop/data").wantText("Show the restore points of ignored files").wantNoText(`id="point-`)
+	root.get("/modules/shop/data?all=1").wantText(`id="point-`)
 }
 
 func TestLongUndoRecreatesARemovedModule(t *testing.T) {

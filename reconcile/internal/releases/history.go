@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -28,9 +29,11 @@ func list(ctx context.Context, c *extension.MethodContext, in api.ReleaseListIn)
 	var all []api.Release
 	// An older controller's push that was sent is listed from its declarations, which have its outcome.
 	err = c.Tx.QueryRow(ctx, `
-SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases
+SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases r
   WHERE ($1 IN ('', module) OR $1 = ANY(locks) AND status->>'state' <> 'succeeded') AND (finished_at IS NULL OR NOT $2)
     AND ($4::text[] IS NULL OR module = ANY($4))
+    AND ($2 OR NOT status ? 'run' OR NOT EXISTS (
+      SELECT FROM mesh.releases later WHERE later.module = r.module AND later.id > r.id AND later.status->'run'->'id' = r.status->'run'->'id'))
   ORDER BY id DESC LIMIT $3))`, in.Module, in.Active, end+1, c.Scope.IDs("module")).Scan(&all)
 	if err != nil {
 		return out, fmt.Errorf("list releases: %w", err)
@@ -47,14 +50,41 @@ SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases
 	out.Releases, out.More = all[min(len(all), in.Offset):min(len(all), end)], len(all) > end
 	var manifests []string
 	for i := range out.Releases {
-		if limitRelease(c.Scope, &out.Releases[i]); out.Releases[i].Manifest != "" {
-			manifests = append(manifests, out.Releases[i].Manifest)
+		r := &out.Releases[i]
+		limitRelease(c.Scope, r)
+		if r.Run.ID != "" && !in.Active {
+			showAsRun(r)
+		}
+		if r.Manifest != "" {
+			manifests = append(manifests, r.Manifest)
 		}
 	}
 	if manifests != nil {
 		out.Commits, err = builds.CommitsOfManifests(ctx, c.Tx, manifests)
 	}
 	return out, err
+}
+
+// showAsRun makes the last release of a run stand for the whole run. Its own state would mislead: the start that follows a failed
+// restore succeeds.
+func showAsRun(r *api.Release) {
+	r.Kind = r.Run.Kind
+	switch {
+	case r.Run.Module != r.Module:
+		r.Reason = "stopped for the " + r.Run.Kind + " of " + r.Run.Module
+	case r.Run.Backup != "":
+		r.Reason = "from backup " + r.Run.Backup
+	default:
+		r.Reason = ""
+	}
+	switch r.Run.State {
+	case api.RunRunning:
+		r.State = api.ReleaseRunning
+		r.Finished = time.Time{}
+	case api.RunFailed:
+		r.State = api.ReleaseFailed
+		r.Message = r.Run.Message
+	}
 }
 
 // Newest returns the last release of each module that has one, with only its failed steps.

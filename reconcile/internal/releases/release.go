@@ -232,6 +232,7 @@ func (r *release) key() string { return strconv.FormatInt(r.ID, 10) }
 func (r *release) status() api.Release {
 	status := r.Release
 	status.Parts = slices.Clone(r.Parts)
+	status.ConfigChanged = r.versions.changesConfig()
 	if status.State != api.ReleaseQueued {
 		status.Position = 0
 	}

@@ -88,6 +88,7 @@ func (s *service) Start(ctx context.Context, tx pgx.Tx, kind string, input any) 
 	}
 	r := newRelease(request, in.By)
 	r.WithData, r.Restored = in.WithData, in.Versions
+	r.Run = in.Run
 	if err := s.insert(ctx, tx, r); err != nil {
 		return "", err
 	}

@@ -2,12 +2,14 @@ package releases
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 // Restore is the input of an [api.WorkflowRelease] that stops or starts a module for a restore or move.
@@ -15,6 +17,24 @@ type Restore struct {
 	api.ReleaseWorkflow
 	// Versions replaces, by node, the versions that are deployed. Nil keeps those.
 	Versions map[string]splice.Version
+	Run      api.ReleaseRun // that the release is a step of
+}
+
+// FinishRun records a run's result in its releases, which the history lists as one entry.
+func FinishRun(ctx context.Context, tx pgx.Tx, ids []string, run api.ReleaseRun) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return err
+	}
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.releases SET status = jsonb_set(status, '{run}', CASE WHEN module = $3 THEN $2::jsonb ELSE $2::jsonb - 'message' END)
+WHERE id = ANY($1::text[]::bigint[])`, ids, run, run.Module)
+	if err != nil {
+		return fmt.Errorf("store the result of the %s of %s in its releases: %w", run.Kind, run.Module, err)
+	}
+	return nil
 }
 
 // LastDeployed returns the versions that a module has on its nodes, or had before it left them, and the most common one.

@@ -210,6 +210,10 @@ WHERE finished_at IS NULL`)
 	if err != nil {
 		return fmt.Errorf("end unfinished releases after the restore: %w", err)
 	}
+	_, err = tx.Exec(ctx, `UPDATE mesh.releases SET status = jsonb_set(status, '{run,state}', '"failed"') WHERE status->'run'->>'state' = 'running'`)
+	if err != nil {
+		return fmt.Errorf("end the runs of releases after the restore: %w", err)
+	}
 	return nil
 }
 

@@ -59,6 +59,16 @@ func (c versionChange) replacesVersion() bool {
 	return false
 }
 
+// changesConfig reports whether an existing replica gets another config.
+func (c versionChange) changesConfig() bool {
+	for node, after := range c.After {
+		if before, existed := c.Before[node]; existed && before.Config != after.Config {
+			return true
+		}
+	}
+	return false
+}
+
 // lastPushedSQL selects each node's last pushed declaration.
 const lastPushedSQL = `
 SELECT d.* FROM mesh.nodes n, LATERAL (
