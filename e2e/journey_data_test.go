@@ -67,7 +67,7 @@ func (j *journey) undoDeletion(c *checkout) {
 	j.check()
 	undo()
 	j.model.stopped = false
-	// The point has only the deployed version, and that version's name for the volume.
+	// The point has only the deployed version's name for the volume, which an earlier release may not use.
 	clear(j.model.releases)
 	j.model.volumes = []string{j.model.deployed.volume}
 }

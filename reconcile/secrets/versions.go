@@ -24,11 +24,11 @@ func (s *Secrets) ExportVersion(ctx context.Context, q extension.Queryer, record
 	if err != nil {
 		return err
 	}
-	if record.Config, err = s.exportConfig(ctx, q, record.Module, revision); err != nil {
+	if record.Config, err = s.ExportConfig(ctx, q, record.Module, revision); err != nil {
 		return err
 	}
 	if current != revision {
-		if record.Undeployed, err = s.exportConfig(ctx, q, record.Module, current); err != nil {
+		if record.Undeployed, err = s.ExportConfig(ctx, q, record.Module, current); err != nil {
 			return err
 		}
 	}
@@ -48,7 +48,8 @@ func (s *Secrets) ExportVersion(ctx context.Context, q extension.Queryer, record
 	return nil
 }
 
-func (s *Secrets) exportConfig(ctx context.Context, q extension.Queryer, module string, revision int) (map[string]moduleversion.Variable, error) {
+// ExportConfig returns the plaintext of a revision of a module's config.
+func (s *Secrets) ExportConfig(ctx context.Context, q extension.Queryer, module string, revision int) (map[string]moduleversion.Variable, error) {
 	config, err := readConfig(ctx, q, module, revision)
 	if err != nil {
 		return nil, err

@@ -42,7 +42,7 @@ func (r *run) slot() string {
 }
 
 // Start implements [restorepoint.Service].
-func (Points) Start(ctx context.Context, c *extension.Context, tx pgx.Tx, in restorepoint.Request) (string, error) {
+func (points Points) Start(ctx context.Context, c *extension.Context, tx pgx.Tx, in restorepoint.Request) (string, error) {
 	p, err := lockAndPlanLocally(ctx, &extension.MethodContext{Context: c, Tx: tx})
 	if err != nil {
 		return "", err
@@ -71,6 +71,12 @@ func (Points) Start(ctx context.Context, c *extension.Context, tx pgx.Tx, in res
 	}
 	if err != nil {
 		return "", err
+	}
+	if in.Removal { // the module has left its nodes, so its history is complete
+		s := service{Config: *points.Config}
+		if err := s.captureHistory(ctx, tx, in.Module, r.ID); err != nil {
+			return "", err
+		}
 	}
 	return r.ID, nil
 }

@@ -159,6 +159,9 @@ func (s *service) recreateRecords(ctx context.Context, c *extension.Context, tx 
 	if err := storeManifests(ctx, tx, record); err != nil {
 		return nil, err
 	}
+	if err := s.restoreHistory(ctx, c, tx, record); err != nil {
+		return nil, err
+	}
 	if err := inventory.RestoreGrants(ctx, tx, record.Module, record.Grants); err != nil {
 		return nil, err
 	}

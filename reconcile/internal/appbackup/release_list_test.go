@@ -48,3 +48,27 @@ func TestRestoreIsOneEntryOfTheHistory(t *testing.T) {
 		t.Errorf("third entry = %+v, want v1 and no more", page)
 	}
 }
+
+func TestUndoneRemovalKeepsItsHistory(t *testing.T) {
+	m := newEmptyMesh(t)
+	m.record(application("shop", "1", withVolume, withSecrets))
+	m.setColour("never deployed") // so that the revisions return under other numbers
+	m.setColour("red")
+	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1")
+	first := m.shopOn("n1")
+	m.record(application("shop", "2", withVolume, withSecrets))
+	m.setColour("blue")
+	m.release(api.ReleaseIn{Module: "shop"})
+	second := m.shopOn("n1")
+
+	removed := m.finishOperation(do(m, api.OperationRemove, removeWithData), api.OperationSucceeded)
+	m.wantReleases("shop")
+	m.wantEnd(do(m, api.BackupRestore, restoreOf(removed.Removal.RestorePoint)), api.RunSucceeded)
+	m.wantShop("after the undo", "n1", second)
+	listed := m.wantReleases("shop", "restore succeeded", "scale succeeded", "deploy succeeded", "deploy succeeded")
+	if listed[0].Version <= listed[1].Version || !listed[2].ConfigChanged || listed[3].ConfigChanged {
+		t.Errorf("history = %+v, want increasing versions, and a changed config only in v2", listed)
+	}
+	m.release(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback})
+	m.wantShop("after a rollback", "n1", first)
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // versionSecret holds a [moduleversion.Record] as JSON. No such name is a prefix of another.
@@ -28,9 +29,15 @@ func (s *service) storeVersion(ctx context.Context, tx pgx.Tx, id string, record
 		return err
 	}
 	summary := api.BackupVersion{Manifest: record.Manifest, Commit: record.Manifests[record.Manifest].Source.Commit, Gaps: record.Gaps}
+	retained := record.Manifests
+	if record.History != nil {
+		retained = map[string]schema.Manifest{}
+		maps.Copy(retained, record.History.Manifests)
+		maps.Copy(retained, record.Manifests)
+	}
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.backup_versions (module, id, summary, manifests, source) VALUES ($1, $2, $3, $4, $5)
-ON CONFLICT (module, id) DO UPDATE SET summary = $3, manifests = $4, source = $5`, record.Module, id, summary, record.Manifests, record.Source.Snapshot.Digest)
+ON CONFLICT (module, id) DO UPDATE SET summary = $3, manifests = $4, source = $5`, record.Module, id, summary, retained, record.Source.Snapshot.Digest)
 	if err != nil {
 		return fmt.Errorf("store the version of backup %s: %w", id, err)
 	}

@@ -40,6 +40,8 @@ type Record struct {
 	Environment *Environment        `json:"environment,omitempty"`
 	// NumberedRedisURL is set if its Redis URL ends in /0.
 	NumberedRedisURL bool `json:"numberedRedisURL,omitzero"`
+	// History is set only in the restore point of a removal, which is never stored at the target.
+	History *History `json:"history,omitempty"`
 }
 
 // Environment is the named environment that a module belongs to.
