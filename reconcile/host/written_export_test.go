@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 
+	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
@@ -19,4 +20,9 @@ func (h *Host) RetryUnsavedContainers(ctx context.Context) error {
 // CopyCarriedFiles does to a running container what a restore point does.
 func (h *Host) CopyCarriedFiles(ctx context.Context, c engine.Container) error {
 	return h.written.copyCarriedFiles(ctx, c)
+}
+
+// FindData returns the paths for which a deploy would stop.
+func (h *Host) FindData(ctx context.Context, c engine.Container) ([]written.Path, error) {
+	return h.written.findData(ctx, c, nil)
 }

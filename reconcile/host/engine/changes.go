@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -34,9 +33,6 @@ type Layer struct {
 	Upper      string // the directory on the node that has the changed files, if it is known
 }
 
-// maxStatCalls bounds the time that [Engine.ReadLayer] takes without overlayfs. Further paths count as just written.
-const maxStatCalls = 200
-
 // ReadLayer lists a container's changes, except the paths for which skip is true. It must then be true for all paths below too.
 //
 // The engine's own comparison reads the whole image, which takes seconds. On overlayfs, ReadLayer lists the upper directory instead.
@@ -55,43 +51,13 @@ func (e *Engine) WalkLayer(ctx context.Context, id string, skip func(name, worki
 		layer.WorkingDir = config.WorkingDir
 	}
 	skipName := func(name string, isDir bool) bool { return skip(name, layer.WorkingDir, isDir) }
-	if upper, lower := overlayDirectories(found.Container); upper != "" {
-		layer.Upper = upper
-		layer.Changes, err = walkUpperDirectory(ctx, upper, lower, skipName)
+	if dirs := e.findOverlay(ctx, found.Container); dirs.upper != "" {
+		layer.Upper = dirs.upper
+		layer.Changes, err = walkUpperDirectory(ctx, dirs.upper, dirs.lower, skipName)
 	} else {
 		layer.Changes, err = e.diff(ctx, id, skipName)
 	}
 	return layer, err
-}
-
-// overlayDirectories returns nothing unless this process can read all layers.
-func overlayDirectories(c container.InspectResponse) (upper string, lower []string) {
-	var lowerList string
-	if c.GraphDriver != nil {
-		upper, lowerList = c.GraphDriver.Data["UpperDir"], c.GraphDriver.Data["LowerDir"]
-	}
-	if upper == "" && c.State != nil && c.State.Pid > 0 { // Docker's containerd image store does not report them
-		mounts, _ := os.ReadFile(fmt.Sprintf("/proc/%d/mounts", c.State.Pid))
-		upper, lowerList = rootOverlayOption(string(mounts), "upperdir"), rootOverlayOption(string(mounts), "lowerdir")
-	}
-	lower = strings.Split(lowerList, ":")
-	for _, dir := range append([]string{upper}, lower...) {
-		if _, err := os.Stat(dir); err != nil || !filepath.IsAbs(dir) {
-			return "", nil
-		}
-	}
-	return upper, lower
-}
-
-func rootOverlayOption(mounts, name string) string {
-	for line := range strings.Lines(mounts) {
-		if fields := strings.Fields(line); len(fields) > 3 && fields[1] == "/" && fields[2] == "overlay" {
-			_, rest, _ := strings.Cut(fields[3], ","+name+"=")
-			value, _, _ := strings.Cut(rest, ",")
-			return value
-		}
-	}
-	return ""
 }
 
 func walkUpperDirectory(ctx context.Context, upper string, lower []string, skip func(string, bool) bool) (changes []Change, err error) {
@@ -132,35 +98,37 @@ func walkUpperDirectory(ctx context.Context, upper string, lower []string, skip 
 	return changes, err
 }
 
+// diff makes a call for each change. An archive would be quicker, but its times lack the fractions that tell a job's write from the
+// copy that the job was given.
 func (e *Engine) diff(ctx context.Context, id string, skip func(string, bool) bool) (changes []Change, _ error) {
 	found, err := e.cli.ContainerDiff(ctx, id, client.ContainerDiffOptions{})
 	if err != nil {
 		return nil, wrapEngineError("list the changes of container", id, err)
 	}
-	parents, calls := map[string]bool{}, 0
+	parents := map[string]bool{}
 	for _, item := range found.Changes {
 		parents[filepath.Dir(item.Path)] = true
 	}
 	for _, item := range found.Changes {
-		change := Change{Path: item.Path, Added: item.Kind == container.ChangeAdd, Size: 1, Modified: time.Now()}
-		switch {
-		case item.Kind == container.ChangeDelete || skip(item.Path, parents[item.Path]):
+		if item.Kind == container.ChangeDelete || skip(item.Path, parents[item.Path]) {
 			continue
-		case parents[item.Path]:
-			change.Mode = fs.ModeDir
-		case calls < maxStatCalls || !change.Added: // only the time tells a changed file of the image from one with a new owner
-			calls++
-			stat, err := e.cli.ContainerStatPath(ctx, id, client.ContainerStatPathOptions{Path: item.Path})
-			if err = wrapEngineError("inspect the container's", item.Path, err); errors.Is(err, ErrNotFound) {
-				stat.Stat.Mode = fs.ModeIrregular // just deleted, or a link that Podman cannot follow
-			} else if err != nil {
-				return nil, err
-			}
-			change.Mode, change.Size, change.Modified = stat.Stat.Mode, stat.Stat.Size, stat.Stat.Mtime
 		}
-		changes = append(changes, change)
+		stat, err := e.statPath(ctx, id, item.Path)
+		if err != nil {
+			return nil, err
+		}
+		changes = append(changes, Change{Path: item.Path, Added: item.Kind == container.ChangeAdd, Mode: stat.Mode, Size: stat.Size, Modified: stat.Mtime})
 	}
 	return changes, nil
+}
+
+func (e *Engine) statPath(ctx context.Context, id, name string) (container.PathStat, error) {
+	found, err := e.cli.ContainerStatPath(ctx, id, client.ContainerStatPathOptions{Path: name})
+	err = wrapEngineError("inspect the container's", name, err)
+	if errors.Is(err, ErrNotFound) { // just deleted, or a link that Podman cannot follow
+		return container.PathStat{Mode: fs.ModeIrregular}, nil
+	}
+	return found.Stat, err
 }
 
 // OpenPath returns a tar archive of a container's file or directory. The names in it start with the last element of name.

@@ -18,6 +18,5 @@ func (e *Engine) LayerDirectory(ctx context.Context, id string) (string, error) 
 	if err != nil {
 		return "", wrapEngineError("inspect container", id, err)
 	}
-	upper, _ := overlayDirectories(found.Container)
-	return upper, nil
+	return e.findOverlay(ctx, found.Container).upper, nil
 }

@@ -74,6 +74,8 @@ type Engine struct {
 	podman    atomic.Pointer[bool] // caches whether the engine is Podman; nil until the engine has responded
 	exits     *exitLog
 	pauses    *pauseLog
+
+	containerd atomic.Pointer[containerdEndpoint] // nil until a container in that image store has been read
 }
 
 // Container is the result of inspecting a container.

@@ -52,7 +52,7 @@ func (s Selection) without(first class) Selection {
 	return s
 }
 
-// Bytes returns the size of the files. It can be too low if the engine does not use overlayfs.
+// Bytes returns the size of the files.
 func (s Selection) Bytes() (total int64) {
 	for _, c := range s.Files {
 		if c.Mode.IsRegular() {

@@ -91,6 +91,13 @@ func main() {
 		}
 		time.Sleep(100 * time.Millisecond) // the host takes a file from just before the health check for data
 		must(os.WriteFile("/dev/shm/prepared", nil, 0o644))
+	case "chown": // chown DIR: gives its files to user 1000
+		entries, err := os.ReadDir(os.Args[2])
+		must(err)
+		for _, entry := range entries {
+			must(os.Chown(path.Join(os.Args[2], entry.Name()), 1000, 1000))
+		}
+		return
 	case "remove": // remove FILE
 		must(os.Remove(os.Args[2]))
 		return
