@@ -128,19 +128,19 @@ func TestLongUnsavedFilesDoNotFailAnUpdateOnEachEngine(t *testing.T) {
 	})
 }
 
-func TestLongFilesWithoutASuccessorReachAPoint(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	web := n.writer("1")
-	web.Labels[schema.LabelPaths] = schema.PathRules{Discard: []string{"/discarded"}}.String()
-	n.mustApply(web)
-	n.execApp("m/web", "write", "/talks/a.db=1", "/data/sessions/a.db=2", "/uploads/logs/dive.pdf=3", "/discarded/a=4")
-	n.mustApply(n.appContainer("m/other", "idle"))
-	var saved []string
-	for _, point := range n.writtenPoints() {
-		saved = append(saved, written.Names(point.Paths)...)
-	}
-	assertEqual(t, "saved paths", saved, []string{"/data", "/talks", "/uploads"})
+func TestLongFilesWithoutASuccessorReachAPointOnEachEngine(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, n *node) {
+		web := n.writer("1")
+		web.Labels[schema.LabelPaths] = schema.PathRules{Discard: []string{"/discarded"}}.String()
+		n.mustApply(web)
+		n.execApp("m/web", "write", "/talks/a.db=1", "/data/sessions/a.db=2", "/uploads/logs/dive.pdf=3", "/discarded/a=4")
+		n.mustApply(n.appContainer("m/other", "idle"))
+		var saved []string
+		for _, point := range n.writtenPoints() {
+			saved = append(saved, written.Names(point.Paths)...)
+		}
+		assertEqual(t, "saved paths", saved, []string{"/data", "/talks", "/uploads"})
+	})
 }
 
 func TestLongUnusedVolumeSurvivesPruningOnEachEngine(t *testing.T) {

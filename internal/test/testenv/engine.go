@@ -27,6 +27,9 @@ const EngineVariable = "MESH_TEST_DOCKER"
 // noEngine is the value of [EngineVariable] on a machine where dockerd fails although the tests have its capabilities.
 const noEngine = "none"
 
+// ContainerdStore is the value of [EngineVariable] that makes [Engine] return [RecentDocker] with that image store.
+const ContainerdStore = "containerd"
+
 // defaultEngine is the address of the machine's Docker daemon.
 const defaultEngine = "unix:///var/run/docker.sock"
 
@@ -37,6 +40,9 @@ func Engine(t testing.TB) string {
 	t.Helper()
 	skipShort(t)
 	RequirePrivileges(t)
+	if os.Getenv(EngineVariable) == ContainerdStore {
+		return RecentDocker(t, ContainerdStore)
+	}
 	// Under go test ./..., each package would start a daemon, and they would assign the same addresses on one bridge.
 	if !SelectedByName() && os.Getenv(EngineVariable) == "" && pingEngine(t.Context(), defaultEngine) != nil {
 		t.Skip("no container engine is running; make test and go test -run start one")

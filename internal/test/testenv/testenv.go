@@ -74,6 +74,7 @@ type serverPool struct {
 	leased          sync.Map // maps each testing.TB to the BrokerInfo that CleanBroker returned for it
 	engine          lazy[string]
 	podman          lazy[string]
+	recentDockers   sync.Map // maps an image store to a *lazy[string]
 	isolatedEngines sync.Map // maps a container engine's address to a PID in its network namespace
 	programs        sync.Map // maps a main package's directory to a function that compiles it once
 

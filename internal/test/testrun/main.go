@@ -166,7 +166,8 @@ func runInvocation(ctx context.Context, o options, s invocation, r *report, log 
 	// the programs that tests build. The caller's flags come last and override these.
 	args := slices.Concat([]string{"test", "-json", "-vet=off", "-count=1", "-timeout=60m", wrapper}, s.flags, s.packages, o.goFlags)
 	cmd := exec.CommandContext(ctx, "go", args...)
-	cmd.Dir, cmd.Env = o.dir, append(os.Environ(), testenv.BrokersVariable+"="+brokers)
+	cmd.Dir = o.dir
+	cmd.Env = slices.Concat(os.Environ(), s.env, []string{testenv.BrokersVariable + "=" + brokers})
 	// On cancellation, signal the whole process group, because go test does not forward signals to the test
 	// binaries.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

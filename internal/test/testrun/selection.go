@@ -14,12 +14,14 @@ type selection struct {
 	tag       string
 	run, skip string // patterns for go test
 	flags     []string
+	env       []string // added to the environment of the tests
 }
 
 // invocation is one go test command.
 type invocation struct {
 	name     string
 	flags    []string
+	env      []string
 	packages []string
 }
 
@@ -32,7 +34,7 @@ func (s selection) invocation(name string, packages []string) invocation {
 	if s.tag != "" {
 		flags = append(flags, "-tags="+s.tag)
 	}
-	command := invocation{name: name, flags: append(flags, s.flags...)}
+	command := invocation{name: name, flags: append(flags, s.flags...), env: s.env}
 	for _, importPath := range slices.SortedStableFunc(slices.Values(packages), comparePackagesSlowestFirst) {
 		if s.packages(relativePackagePath(importPath)) {
 			command.packages = append(command.packages, importPath)

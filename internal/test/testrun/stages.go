@@ -66,6 +66,10 @@ var stages = []stage{
 	{name: "podman", minutes: 4, tests: selection{
 		packages: isIntegration, run: testenv.EachEngineTests, skip: testenv.LongTests + "|" + testenv.EngineSubtests("docker"),
 	}},
+	{name: "containerd", minutes: 8, deps: "containerd", tests: selection{
+		packages: in("./reconcile/host", "./reconcile/host/engine"), run: testenv.EachEngineTests, skip: testenv.EngineSubtests("podman"),
+		env: []string{testenv.EngineVariable + "=" + testenv.ContainerdStore},
+	}},
 	{name: "stress", minutes: 6, tests: selection{packages: isIntegration, run: testenv.SoakTests}},
 	{name: "builds", minutes: 17, tests: selection{packages: isBuilder, run: testenv.SlowTests}},
 	{name: "containers", minutes: 18, tests: selection{packages: isContainers, run: testenv.SlowTests}},
