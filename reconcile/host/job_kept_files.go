@@ -2,14 +2,23 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"path"
 	"slices"
+	"strings"
 
 	"github.com/mesh-control/mesh/internal/shortlist"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
 	"github.com/mesh-control/mesh/schema"
 )
+
+// jobCopyPauseSeconds limits the pause of an application whose files are copied for a job.
+const jobCopyPauseSeconds = 2
 
 // findApplication returns the container whose kept paths a job gets, or the zero value.
 func (wf *writtenFiles) findApplication(ctx context.Context, module string, jobLabels map[string]string) (engine.Container, error) {
@@ -49,9 +58,56 @@ func (wf *writtenFiles) readApplicationCopies(ctx context.Context, job schema.Re
 	return &survey.Layer, nil
 }
 
+// exposeNewDatabases copies an application's files to their volume if that lacks one of its databases. A job that searches for
+// databases would otherwise succeed without having migrated it.
+func (wf *writtenFiles) exposeNewDatabases(ctx context.Context, module, volume string, v layer.Volume, application *engine.Layer) error {
+	if application == nil {
+		return nil
+	}
+	lacks, err := v.LacksDatabase(*application)
+	if err != nil {
+		return err
+	}
+	if !lacks {
+		return nil
+	}
+	parts := []command.BackupPart{{BackupPart: api.BackupPart{Name: volume}}}
+	_, err = wf.refreshCarriedFiles(ctx, command.BackupIn{Module: module, Parts: parts, PauseSeconds: jobCopyPauseSeconds})
+	return err
+}
+
+// checkImageVolumes returns an error if a release job has migrated a SQLite database in a volume that is removed with the run.
+func checkImageVolumes(job schema.Resource, c engine.Container) error {
+	if job.When != schema.WhenRelease {
+		return nil
+	}
+	for _, m := range c.Mounts {
+		isDeclared := slices.ContainsFunc(job.Mounts, func(declared schema.Mount) bool { return path.Clean(declared.Target) == m.Target })
+		if m.Volume == "" || isDeclared || strings.HasPrefix(m.Volume, volumePrefix) {
+			continue
+		}
+		databases, err := layer.Volume{Path: m.Target, Dir: m.Source}.FindWrittenSQLite(c.Started.Add(-fileClockLag))
+		if errors.Is(err, fs.ErrPermission) { // a host without root cannot read the engine's volumes
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("check the job's changes to %s: %w", m.Target, err)
+		}
+		if len(databases) > 0 {
+			return fmt.Errorf(`its changes to %s were not kept, because a job gets its own, temporary volume for an image's VOLUME; `+
+				`add the same volume at %s to the "mounts" of the job and of its container, or add that path to the job's "tmpfs" to discard them`,
+				shortlist.Join(databases, ", ", 5), m.Target)
+		}
+	}
+	return nil
+}
+
 // keepJobChanges returns an error if a job has changed copies of kept files that cannot be stored. The application has copies of its
 // own, which it may have changed too, so the job's cannot replace them.
-func (wf *writtenFiles) keepJobChanges(ctx context.Context, job engine.Container) error {
+func (wf *writtenFiles) keepJobChanges(ctx context.Context, declared schema.Resource, job engine.Container) error {
+	if err := checkImageVolumes(declared, job); err != nil {
+		return err
+	}
 	var dropped []string
 	for _, v := range layer.Carried(job) {
 		files, err := wf.storeJobFiles(ctx, job, v)

@@ -172,7 +172,7 @@ func (j *jobRun) exitStatus(ctx context.Context, c engine.Container) command.Job
 		status.State = api.JobFailed
 		status.Message = containerRunState(j.engine.WithExitCause(ctx, c)).describeExit()
 	default:
-		if err := j.factory.written.keepJobChanges(ctx, c); err != nil {
+		if err := j.factory.written.keepJobChanges(ctx, j.in.Job, c); err != nil {
 			status.State = api.JobFailed
 			status.Message = err.Error()
 		}

@@ -186,6 +186,9 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 	if t.applicationCopies[v], err = t.written.readApplicationCopies(ctx, t.w.Resource, v); err != nil {
 		return "", err
 	}
+	if err := t.written.exposeNewDatabases(ctx, schema.ModuleOf(t.w.ID), m.Volume, v, t.applicationCopies[v]); err != nil {
+		return "", err
+	}
 	hasFile := slices.ContainsFunc(t.w.Files, func(f schema.ContainerFile) bool { return subpath.Within(f.Target, v.Path) })
 	isImageVolume := slices.ContainsFunc(t.declared, func(other schema.Mount) bool { return other.Target == v.Path })
 	if (mountable && !hasFile && t.applicationCopies[v] == nil) || isImageVolume {

@@ -4,13 +4,52 @@ import (
 	"archive/tar"
 	"errors"
 	"io"
+	"os"
 	"path"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/mesh-control/mesh/internal/mountdata"
 	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
+
+// LacksDatabase reports whether a container has created a database at the path that has not been copied to the volume.
+func (v Volume) LacksDatabase(l engine.Layer) (bool, error) {
+	stored, err := v.openContents()
+	if err != nil {
+		return false, err
+	}
+	defer stored.root.Close()
+	return slices.ContainsFunc(l.Changes, func(c engine.Change) bool {
+		if !c.Mode.IsRegular() || !subpath.Within(c.Path, v.Path) || !isWritten(c, l) || stored.has(c.Path) {
+			return false
+		}
+		header, _ := ReadChangedHeader(l, c.Path) // without it, the name decides
+		return mountdata.IsDatabaseFile(c.Path, header)
+	}), nil
+}
+
+// FindWrittenSQLite returns the paths of the volume's SQLite databases that were written after a time.
+func (v Volume) FindWrittenSQLite(since time.Time) (files []string, _ error) {
+	root, err := os.OpenRoot(v.Dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	err = walk(root, ".", func(name string, h *tar.Header, _ *io.SectionReader) error {
+		if h.Typeflag != tar.TypeReg || !h.ModTime.After(since) || strings.HasSuffix(name, "-shm") || h.Size == 0 {
+			return nil
+		}
+		database := mountdata.WithoutJournalSuffix(name)
+		if header, _ := mountdata.ReadHeader(root, database); mountdata.IsSQLite(header) {
+			files = append(files, path.Join(v.Path, database))
+		}
+		return nil
+	})
+	return slices.Compact(files), err
+}
 
 // FindUnstored returns the carried files that a job has created, changed or deleted in its own container. It omits caches and
 // logs, and the files that the application's start-up writes too, since the job may have the same entrypoint.
