@@ -30,7 +30,8 @@ type localPoint struct {
 	module, id string
 	kind       pointKind
 	series     string // separates the points of one module and kind that must not displace each other
-	bytes      int64
+	bytes      int64  // without the shared files
+	shared     []sharedFile
 	time       time.Time
 }
 
@@ -43,31 +44,51 @@ type pointGroup struct {
 func (p localPoint) group() pointGroup { return pointGroup{p.module, p.series, p.kind} }
 
 // selectEvictions is the rule for deleting points before they expire. Spare points stay as far as they fit in share bytes.
-// Protected ones do not count, so a large point displaces nothing. The remaining points of ignored files and of deploys go only if the
-// disk is about to fill, and that relieves it. hasRoom reports whether the disk is safe once some bytes are freed.
+// Protected ones do not count, so a large point displaces nothing, and a shared file counts once. The remaining points of ignored files
+// and of deploys go only if the disk is about to fill, and that relieves it. hasRoom reports whether the disk is safe once some bytes
+// are freed.
 func selectEvictions(points []localPoint, share int64, hasRoom func(freed int64) bool) (evicted []localPoint) {
 	kept, spare := splitProtected(points)
+	held := newPointSet(kept)
 	older := map[pointGroup]int{}
 	for _, p := range spare {
 		older[p.group()]++
 		count := older[p.group()]
 		isTooMany := (p.kind == writtenPoint && count >= maxWrittenPoints) || (p.kind == ignoredPoint && count >= maxIgnoredPoints)
-		if isTooMany || p.bytes >= share {
+		size := held.extraBytes(p)
+		if isTooMany || size >= share {
 			evicted = append(evicted, p)
 			continue
 		}
-		share -= p.bytes
+		share -= size
+		held.add(p)
 		kept = append(kept, p)
 	}
-	freed := reclaimableBytes(evicted)
-	if !hasRoom(freed + reclaimableBytes(kept)) {
+	if !hasRoom(newPointSet(withoutWritten(points)).exclusive) {
 		return evicted
 	}
+	gone := newPointSet(withoutWritten(evicted))
 	slices.SortStableFunc(kept, func(a, b localPoint) int { return cmp.Compare(a.kind, b.kind) })
-	for _, p := range slices.Backward(kept) {
-		if p.kind != writtenPoint && !hasRoom(freed) {
+	for _, p := range slices.Backward(withoutWritten(kept)) {
+		if !hasRoom(gone.exclusive) {
 			evicted = append(evicted, p)
-			freed += p.bytes
+			gone.add(p)
+		}
+	}
+	return evicted
+}
+
+// selectForSpace returns the least valuable of the spare points, as many as it takes to free some bytes. Those with written files go
+// only if the disk is full, and that is enough.
+func selectForSpace(spare []localPoint, bytes int64, isFull bool) (evicted []localPoint) {
+	if !isFull || newPointSet(spare).exclusive < bytes {
+		spare = withoutWritten(spare)
+	}
+	gone := newPointSet(nil)
+	for _, p := range slices.Backward(spare) {
+		if gone.exclusive < bytes {
+			evicted = append(evicted, p)
+			gone.add(p)
 		}
 	}
 	return evicted
@@ -90,11 +111,6 @@ func splitProtected(points []localPoint) (protected, spare []localPoint) {
 	return protected, spare
 }
 
-func reclaimableBytes(points []localPoint) (total int64) {
-	for _, p := range points {
-		if p.kind != writtenPoint {
-			total += p.bytes
-		}
-	}
-	return total
+func withoutWritten(points []localPoint) []localPoint {
+	return slices.DeleteFunc(slices.Clone(points), func(p localPoint) bool { return p.kind == writtenPoint })
 }

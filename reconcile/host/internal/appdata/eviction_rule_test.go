@@ -7,6 +7,14 @@ import (
 	"time"
 )
 
+// sharing gives the points one common file.
+func sharing(bytes int64, points ...localPoint) []localPoint {
+	for i := range points {
+		points[i].shared = []sharedFile{{inode: 1, links: int64(len(points)), bytes: bytes}}
+	}
+	return points
+}
+
 func TestSelectEvictions(t *testing.T) {
 	deploy := func(module, id string, bytes int64) localPoint {
 		return localPoint{module: module, id: id, kind: routinePoint, bytes: bytes}
@@ -65,6 +73,24 @@ func TestSelectEvictions(t *testing.T) {
 			points:  []localPoint{deploy("shop", "older", 10), deploy("shop", "newest", 10), ignored("logs", 10)},
 			lacking: 5,
 			want:    []string{"logs"},
+		},
+		{
+			name:   "a file that the newest point has too costs nothing",
+			points: sharing(1000, deploy("shop", "a", 1), deploy("shop", "b", 1), deploy("shop", "newest", 1)),
+		},
+		{
+			name:   "a file of spare points counts once",
+			points: append(sharing(60, deploy("shop", "a", 1), deploy("shop", "b", 1)), deploy("shop", "newest", 1)),
+		},
+		{
+			name:   "a large file goes with all of its spare points",
+			points: append(sharing(1000, deploy("shop", "a", 1), deploy("shop", "b", 1)), deploy("shop", "newest", 1)),
+			want:   []string{"b", "a"},
+		},
+		{
+			name:    "a file that a removal's point has too cannot relieve the disk",
+			points:  sharing(1000, deploy("shop", "newest", 1), deploy("shop", "removal", 1))[:1],
+			lacking: 15,
 		},
 		{name: "the number of points with written files is limited", points: many, want: []string{"0"}},
 		{

@@ -20,10 +20,12 @@ import (
 // routineMarker is a file in each complete point of a deploy. It holds a [routineInfo], or nothing if an earlier release wrote it.
 const routineMarker = "routine"
 
-// routineInfo is what the eviction rule must know about the point of a deploy.
+// routineInfo is what the eviction rule and later points must know about the point of a deploy.
 type routineInfo struct {
 	BeforeJob bool `json:"beforeJob"` // it precedes a release job
 	Empty     bool `json:"empty"`     // its parts have no content
+	// Reusable names the parts whose files a later point can share.
+	Reusable []string `json:"reusable,omitempty"`
 }
 
 // PointsPath returns the directory of a node's restore points.
@@ -64,7 +66,7 @@ func (r *Runner) listEvictable() (points []localPoint) {
 			continue
 		}
 		if p.kind != ignoredPoint { // there are many of those, with many files
-			p.bytes = files.DirectorySize(dir)
+			p.bytes, p.shared = measurePoint(dir)
 		}
 		points = append(points, p)
 	}
@@ -106,7 +108,8 @@ func (t *task) saveAndEvict(ctx context.Context, dir string) (command.BackupOut,
 		return out, err
 	case t.Routine:
 		hasContent := slices.ContainsFunc(out.Parts, func(part api.BackupPart) bool { return part.Bytes > 0 })
-		if err := files.WriteJSON(filepath.Join(dir, routineMarker), routineInfo{BeforeJob: t.BeforeJob, Empty: !hasContent}); err != nil {
+		info := routineInfo{BeforeJob: t.BeforeJob, Empty: !hasContent, Reusable: listReusable(out.Parts)}
+		if err := files.WriteJSON(filepath.Join(dir, routineMarker), info); err != nil {
 			return out, err
 		}
 	}
@@ -115,12 +118,20 @@ func (t *task) saveAndEvict(ctx context.Context, dir string) (command.BackupOut,
 	return out, nil
 }
 
-func (r *Runner) takeEvicted() (ids []string) {
+// EvictedPoints returns the IDs of the points that were deleted early, and that no command's result has reported yet.
+func (r *Runner) EvictedPoints() (ids []string) {
 	for id := range r.evicted.Range {
-		r.evicted.Delete(id)
 		ids = append(ids, id.(string))
 	}
 	slices.Sort(ids)
+	return ids
+}
+
+func (r *Runner) takeEvicted() []string {
+	ids := r.EvictedPoints()
+	for _, id := range ids {
+		r.evicted.Delete(id)
+	}
 	return ids
 }
 
@@ -129,16 +140,37 @@ func (r *Runner) takeEvicted() (ids []string) {
 func (r *Runner) evictPoints(kind pointKind, share int64) (freed bool) {
 	hasRoom := func(freed int64) bool { return mirror.CheckSpace(r.StateDir, -freed) == nil }
 	for _, p := range selectEvictions(r.listEvictable(), share, hasRoom) {
-		if (p.kind != kind && p.kind != ignoredPoint) || r.commandOnPoint(p.id) != nil {
-			continue
+		if (p.kind == kind || p.kind == ignoredPoint) && r.evict(p) {
+			freed = true
 		}
-		if err := os.RemoveAll(r.pointDirectory(p.module, p.id)); err != nil {
-			continue // it expires
-		}
-		r.evicted.Store(p.id, nil)
-		freed = true
 	}
 	return freed
+}
+
+// DeleteSparePoints deletes the points that [selectForSpace] selects, and returns the bytes freed.
+func (r *Runner) DeleteSparePoints(ctx context.Context, bytes int64, isFull bool) (freed int64) {
+	_, spare := splitProtected(r.listEvictable())
+	spare = slices.DeleteFunc(spare, func(p localPoint) bool { return r.commandOnPoint(p.id) != nil })
+	gone := newPointSet(nil)
+	for _, p := range selectForSpace(spare, bytes, isFull) {
+		if ctx.Err() == nil && r.evict(p) {
+			gone.add(p)
+		}
+	}
+	_ = files.SyncDirectory(PointsPath(r.StateDir)) // otherwise ext4 frees the blocks a few seconds later
+	return gone.exclusive
+}
+
+// evict deletes a point unless it is in use. One that cannot be deleted expires.
+func (r *Runner) evict(p localPoint) (deleted bool) {
+	if r.commandOnPoint(p.id) != nil {
+		return false
+	}
+	if err := os.RemoveAll(r.pointDirectory(p.module, p.id)); err != nil {
+		return false
+	}
+	r.evicted.Store(p.id, nil)
+	return true
 }
 
 func (r *Runner) pointsLimit() int64 { return files.TotalSpace(r.StateDir) / 100 * pointsDiskPercent }

@@ -58,6 +58,53 @@ func TestFullDiskEvictsOnlyOlderPoints(t *testing.T) {
 	}
 }
 
+func TestDeleteSparePoints(t *testing.T) {
+	const size = 1000
+	// Each kind starts with its oldest point. The shop's "restore" is one that only expires.
+	points := []struct{ id, file, content string }{
+		{"restore", "", ""},
+		{"files-old", writtenIndex, `{}`}, {"files-new", writtenIndex, `{}`},
+		{"job", routineMarker, `{"beforeJob": true}`}, {"read", routineMarker, `{}`},
+		{"deploy-1", routineMarker, `{}`}, {"deploy-2", routineMarker, `{}`}, {"deploy-3", routineMarker, `{}`},
+	}
+	for _, c := range []struct {
+		name   string
+		bytes  int64
+		isFull bool
+		want   []string
+	}{
+		{"no more than needed", size, true, []string{"deploy-1"}},
+		{"written files stay on a disk that is only short", 3 * size, false, []string{"deploy-1", "deploy-2"}},
+		{"written files go last", 3 * size, true, []string{"deploy-1", "deploy-2", "files-old"}},
+		{"written files do not go in vain, and protected points never", 4 * size, true, []string{"deploy-1", "deploy-2"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			n := newNode(t, "")
+			for i, p := range points {
+				dir := n.runner.pointDirectory("shop", p.id)
+				n.must(os.MkdirAll(dir, 0o700))
+				n.must(os.WriteFile(filepath.Join(dir, "data"), make([]byte, size-len(p.content)), 0o600))
+				if p.file != "" {
+					n.must(os.WriteFile(filepath.Join(dir, p.file), []byte(p.content), 0o600))
+				}
+				n.must(os.Chtimes(dir, time.Time{}, time.Unix(int64(i+1), 0)))
+			}
+			_, done := n.runner.supersede(t.Context(), "shop", "read")
+			defer done()
+
+			freed := n.runner.DeleteSparePoints(t.Context(), c.bytes, c.isFull)
+			if got := n.runner.EvictedPoints(); !slices.Equal(got, c.want) || freed != int64(size*len(c.want)) {
+				t.Errorf("deleted %q with %d bytes, want %q", got, freed, c.want)
+			}
+			for _, p := range points {
+				if got, want := exists(n.runner.pointDirectory("shop", p.id)), !slices.Contains(c.want, p.id); got != want {
+					t.Errorf("point %s exists = %t, want %t", p.id, got, want)
+				}
+			}
+		})
+	}
+}
+
 func TestEraseInterruptsOnlyTheCommandOnItsPoint(t *testing.T) {
 	n := newNode(t, "")
 	erase := func(point string) error {

@@ -15,7 +15,7 @@ import (
 
 const (
 	// pointsDirectory, in the host's state, has a directory MODULE.ID for each restore point. Each is a backup target of its own,
-	// so deleting a point needs neither restic nor free space.
+	// so deleting a point needs neither restic nor free space. Points share unchanged files through hard links.
 	pointsDirectory = "restore-points"
 	// pointGrace lets a restore finish that has started just before its point expires.
 	pointGrace        = 6 * time.Hour
@@ -48,7 +48,7 @@ func (t *task) savePoint(ctx context.Context, dir string) (out command.BackupOut
 		return out, err
 	}
 	err = whileSpaceLasts(ctx, dir, 0, func(ctx context.Context) (err error) {
-		out, err = t.saveParts(ctx)
+		out, err = t.savePartsOnBase(ctx)
 		return err
 	})
 	if err != nil {
