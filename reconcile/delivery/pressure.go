@@ -43,6 +43,9 @@ func diskFinding(node string, disk pressure.Disk) api.Finding {
 		finding.Fix = fmt.Sprintf("delete files with mesh exec %[1]s -- rm FILE, or enlarge the disk; %[1]s then resumes, as it does with mesh restart %[1]s",
 			disk.Suspended[0])
 	}
+	if len(disk.Largest) > 0 && disk.Largest[0].Module == pressure.RestorePoints {
+		finding.Fix = "mesh backup erase MODULE deletes the restore points that mesh backup ls MODULE lists; or " + finding.Fix
+	}
 	return finding
 }
 

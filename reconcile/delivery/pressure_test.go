@@ -27,3 +27,13 @@ func TestPressureFindingsNameTheOffenders(t *testing.T) {
 		}
 	}
 }
+
+func TestDiskFindingNamesTheCommandForRestorePointsIfTheyAreLargest(t *testing.T) {
+	for largest, want := range map[string]bool{pressure.RestorePoints: true, "hog": false} {
+		disk := pressure.Disk{Level: pressure.Full, Largest: []pressure.Consumer{{Module: largest}}, Suspended: []string{"hog"}}
+		fix := diskFinding("n1", disk).Fix
+		if got := strings.HasPrefix(fix, "mesh backup erase"); got != want {
+			t.Errorf("fix for %s = %q, want mesh backup erase first: %t", largest, fix, want)
+		}
+	}
+}

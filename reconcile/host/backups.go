@@ -18,16 +18,19 @@ import (
 // maxErrorOutput is how much of a program's standard error is quoted when it fails.
 const maxErrorOutput = 2 << 10
 
-// backupHandlers returns the handlers of the commands that back up and restore modules' data.
-func (cr *commandRouter) backupHandlers() (handlers []commands.Handler) {
-	runner := &appdata.Runner{
+func (cr *commandRouter) newBackupRunner() *appdata.Runner {
+	return &appdata.Runner{
 		Node: cr.cfg.Node, SealingKey: cr.identity.Sealing, StateDir: cr.layout.State, CacheDir: cr.layout.statePath("restic-cache"),
 		StagingDir: cr.layout.statePath(stagingDirectory), Machine: cr.data, Log: cr.log, BeforeSave: cr.written.exportFiles,
 	}
+}
+
+// backupHandlers returns the handlers of the commands that back up and restore modules' data.
+func (cr *commandRouter) backupHandlers() (handlers []commands.Handler) {
 	for _, kind := range command.BackupKinds {
-		handlers = append(handlers, commands.Handler{Kind: kind, Do: runner.Handle})
+		handlers = append(handlers, commands.Handler{Kind: kind, Do: cr.backups.Handle})
 	}
-	return append(handlers, commands.Handler{Kind: command.ErasePoint, Do: runner.HandleErase})
+	return append(handlers, commands.Handler{Kind: command.ErasePoint, Do: cr.backups.HandleErase})
 }
 
 // dataMachine implements [appdata.Machine].

@@ -38,6 +38,18 @@ func (n *node) runBackupCommand(kind command.Kind, part api.BackupPart) command.
 	return out
 }
 
+// runOnDeployPoint is like runBackupCommand for the restore point of a numbered deploy.
+func (n *node) runOnDeployPoint(kind command.Kind, deploy int, part api.BackupPart) command.BackupOut {
+	n.t.Helper()
+	in := command.BackupIn{
+		Run: "run", Module: "shop", Point: strconv.Itoa(deploy), Routine: true, PauseSeconds: 60,
+		Access: *n.sealSecret("shop", "access", "{}"), Parts: []command.BackupPart{{BackupPart: part, Path: part.Name}},
+	}
+	out, err := n.host.RunBackupCommand(n.t.Context(), command.Order{Kind: kind.Name, Payload: encodeJSON(n.t, in)})
+	check(n.t, err)
+	return out
+}
+
 // runOpenHost runs the node's present host with its monitors.
 func (n *node) runOpenHost() (stop func()) {
 	n.stopServe()
@@ -61,11 +73,7 @@ func (n *node) banksContainer() schema.Resource {
 		"app*": "#!/bin/sh\n" + string(script), "etc/passwd": "root:x:0:0::/:\nnobody:x:65534:65534::/:\n", "node": n.name,
 	}))
 	r.Mounts, r.Tmpfs = []schema.Mount{dataMount}, []string{"/tmp:mode=1777"}
-	for _, dir := range []string{"/usr", "/bin", "/lib", "/lib64"} {
-		if _, err := os.Stat(dir); err == nil {
-			r.Mounts = append(r.Mounts, schema.Mount{Source: dir, Target: dir, ReadOnly: true})
-		}
-	}
+	r.Mounts = append(r.Mounts, machinePrograms()...)
 	r.User, r.Health = "0", &schema.Health{Exec: []string{"/app", "ready"}, Timeout: 30, Window: 120}
 	return r
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/commands"
+	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/reconcile/host/streams"
 	"github.com/mesh-control/mesh/reconcile/internal/admission"
@@ -20,6 +21,7 @@ import (
 // commandRouter passes each kind of command to the part that handles it.
 type commandRouter struct {
 	*environment
+	backups      *appdata.Runner
 	bundler      *supportBundler
 	data         *dataMachine
 	dataCommands *dataCommands

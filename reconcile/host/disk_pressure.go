@@ -35,6 +35,7 @@ const (
 // protection defends the host against a shortage of disk space or memory.
 type protection struct {
 	*environment
+	backups  *appdata.Runner
 	node     *nodeState
 	overlaps *overlaps
 
@@ -70,7 +71,9 @@ func (m *guardedMachine) startProtection(ctx context.Context, running *sync.Wait
 }
 
 func (m *guardedMachine) addStateDiskGuard() *diskguard.Guard {
-	return m.addDiskGuard(diskguard.Config{Dir: m.layout.State, ReserveFile: m.layout.statePath(reserveFile), StateFile: m.layout.statePath(diskStateFile)})
+	return m.addDiskGuard(diskguard.Config{
+		Dir: m.layout.State, ReserveFile: m.layout.statePath(reserveFile), StateFile: m.layout.statePath(diskStateFile), Points: m,
+	})
 }
 
 func (m *guardedMachine) addDiskGuard(config diskguard.Config) *diskguard.Guard {
@@ -101,7 +104,7 @@ func (pr *protection) reportPressure(r *schema.Report) {
 	if len(guards) == 0 {
 		return
 	}
-	status := pressure.Status{Kills: pr.recentKills()}
+	status := pressure.Status{Kills: pr.recentKills(), EvictedPoints: pr.backups.EvictedPoints()}
 	for i, guard := range guards {
 		if disk := guard.Status(); disk.Level != pressure.Normal || len(disk.Suspended) > 0 {
 			disk.EngineOnly = i > 0
@@ -163,8 +166,8 @@ func DescribeFullDisk(layout Layout, report schema.Report) (text string, full bo
 	return disk.String(), disk.Level == pressure.Full
 }
 
-// FreeDisk makes room on the disk of a host's state, whether or not the host runs, and describes the result. It deletes no data. If
-// the disk has room, it does nothing and returns "". It fails if Mesh's servers still cannot write.
+// FreeDisk makes room on the disk of a host's state, whether or not the host runs, and describes the result. It deletes only caches
+// and spare restore points. If the disk has room, it does nothing and returns "". It fails if Mesh's servers still cannot write.
 func FreeDisk(ctx context.Context, layout Layout) (string, error) {
 	if !diskguard.IsShort(layout.State) {
 		return "", nil
@@ -211,7 +214,7 @@ func (pr *protection) relieveStateDisk(ctx context.Context) pressure.Disk {
 	return guards[0].Status()
 }
 
-// guardedMachine starts the disk guards, and implements [diskguard.Machine] for them.
+// guardedMachine starts the disk guards, and implements [diskguard.Machine] and [diskguard.SparePoints] for them.
 type guardedMachine struct {
 	*environment
 	node        *nodeState
@@ -256,6 +259,15 @@ func (m *guardedMachine) DeleteBuildCache(ctx context.Context) error {
 	return pressure.DeleteBuildCache(ctx, m.layout.Path(pressure.BuilderDirectory))
 }
 
+func (m *guardedMachine) DeleteSparePoints(ctx context.Context, bytes int64, isFull bool) int64 {
+	freed := m.protection.backups.DeleteSparePoints(ctx, bytes, isFull)
+	if freed > 0 {
+		m.log.Warn("deleted spare restore points, because the disk is short of space", "bytes", freed)
+		m.StatusChanged()
+	}
+	return freed
+}
+
 func (m *guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, error) {
 	paths := map[string][]string{}
 	add := func(module, name string) {
@@ -264,7 +276,7 @@ func (m *guardedMachine) ModulePaths(ctx context.Context) (map[string][]string, 
 		}
 	}
 	add("stored logs", m.layout.statePath(logArchiveDirectory))
-	add("restore points", appdata.PointsPath(m.layout.State))
+	add(pressure.RestorePoints, appdata.PointsPath(m.layout.State))
 	if d := m.node.currentDeclaration(); d != nil {
 		for _, r := range d.Resources {
 			if r.Type == schema.TypeDirectory {

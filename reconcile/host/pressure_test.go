@@ -1,8 +1,10 @@
 package host_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -10,7 +12,10 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/protocol/pressure"
 	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
 	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -64,4 +69,31 @@ func TestLongHostSuspendsTheApplicationThatFillsItsDisk(t *testing.T) {
 	stop = n.runOpenHost()
 	check(t, os.Remove(n.localPath("/state/uploads/old")))
 	testenv.Eventually(t, testenv.Timeout, "the next host resumes hog", func() bool { return !isStopped("hog/c") })
+}
+
+func TestHostDeletesSpareRestorePointsOfAFullDiskAndReportsThem(t *testing.T) {
+	t.Parallel()
+	n := newNodeOn(t, "")
+	n.closeHost()
+	testenv.Disk(t, n.layout.State, "size=130m") // a point must leave 100 MB free
+	var err error
+	n.identity, err = host.LoadIdentity(n.layout)
+	check(t, err)
+	n.config.Protect = true
+	n.openHost()
+	n.mustApply(schema.Resource{ID: "shop/files", Type: schema.TypeDirectory, Path: "/srv/files"})
+	for deploy := range 2 {
+		content := make([]byte, 4<<20)
+		rand.Read(content)
+		check(t, os.WriteFile(n.localPath("/srv/files/changing"), content, 0o600))
+		n.runOnDeployPoint(command.BackupSave, deploy, api.BackupPart{Kind: api.PartPath, Name: "/srv/files"})
+	}
+
+	check(t, os.WriteFile(filepath.Join(n.layout.State, "filler"), make([]byte, files.FreeSpace(n.layout.State)-512<<10), 0o600))
+	defer n.runOpenHost()()
+	eventually(t, "the host reports that the older point is gone", func() bool {
+		status, _ := pressure.FromInventory(n.host.Report(t.Context()).Inventory)
+		return slices.Equal(status.EvictedPoints, []string{"0"})
+	})
+	assertEqual(t, "remaining points", listDirectory(t, appdata.PointsPath(n.layout.State)), "shop.1")
 }

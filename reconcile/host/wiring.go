@@ -202,6 +202,8 @@ func (h *Host) wire() {
 		pruner: &h.pruner, restarter: &h.restarter, site: &h.site, supervisor: h.supervisor, upgrader: &h.upgrader,
 		written: &h.written,
 	}
+	h.commandRouter.backups = h.commandRouter.newBackupRunner()
+	h.protection.backups = h.commandRouter.backups // which knows the restore points in use
 	h.dataCommands = dataCommands{
 		environment: env, node: &h.node, releases: h.releases, runners: h.runners, statuses: &h.statuses,
 		volumeStore: &h.volumeStore,

@@ -25,6 +25,8 @@ const InventoryKey = "pressure"
 type Status struct {
 	Disks []Disk `json:"disks,omitempty"` // only those that are low or full
 	Kills []Kill `json:"kills,omitempty"` // the last of each module, for a day
+	// EvictedPoints has the IDs of restore points that were deleted for space, until the result of a backup command reports them too.
+	EvictedPoints []string `json:"evictedPoints,omitempty"`
 }
 
 // FromInventory returns a report's status, and whether it has one.
@@ -56,6 +58,9 @@ type Disk struct {
 	// EngineOnly is set for a separate disk of the container engine.
 	EngineOnly bool `json:"engineOnly,omitempty"`
 }
+
+// RestorePoints is the [Consumer.Module] for all restore points on a disk.
+const RestorePoints = "restore points"
 
 // Consumer is a module's use of a disk or of memory.
 type Consumer struct {

@@ -70,7 +70,7 @@ func Extension(config Config) extension.Extension {
 			{Name: workTrials, ShardBy: extension.ShardNone, Run: startDueTrial, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Minute}}},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: sweep, Periodic: []extension.Periodic{{Key: "all", Every: 20 * time.Second}}},
 		},
-		StatusHandlers: []extension.StatusHandler{detectConflicts, handleReturn, listWrittenPoints, awaitReplacedNode},
+		StatusHandlers: []extension.StatusHandler{detectConflicts, handleReturn, listWrittenPoints, forgetReportedEvictions, awaitReplacedNode},
 		SelfCheck:      selfCheck, AfterRestore: abandonRuns, Prune: pruneRuns, References: listReferences,
 	}
 }

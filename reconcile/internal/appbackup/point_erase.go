@@ -7,11 +7,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/pressure"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
 	"github.com/mesh-control/mesh/reconcile/nodes"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func eraseByOperator(ctx context.Context, c *extension.MethodContext, in api.BackupEraseIn) (out api.BackupEraseOut, err error) {
@@ -146,9 +148,15 @@ func eraseOnNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, in comma
 	return nil
 }
 
+// forgetReportedEvictions unlists the points that a node's disk guard has deleted.
+func forgetReportedEvictions(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+	status, _ := pressure.FromInventory(report.Inventory)
+	return forgetEvicted(ctx, c, tx, report.Node, status.EvictedPoints)
+}
+
 // forgetEvicted unlists the points that a node has evicted, and deletes their parts on other nodes. A node can thus remove only
 // routine points of which it had a part.
-func (r runner) forgetEvicted(ctx context.Context, tx pgx.Tx, node string, ids []string) error {
+func forgetEvicted(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, ids []string) error {
 	if len(ids) == 0 {
 		return nil
 	}
@@ -160,7 +168,7 @@ func (r runner) forgetEvicted(ctx context.Context, tx pgx.Tx, node string, ids [
 		if !point.Routine || !slices.Contains(point.hosts(), node) {
 			continue
 		}
-		if err := deletePoints(ctx, r.c, tx, point.Module, []storedPoint{point}, "the controller"); err != nil {
+		if err := deletePoints(ctx, c, tx, point.Module, []storedPoint{point}, "the controller"); err != nil {
 			return err
 		}
 	}

@@ -23,13 +23,14 @@ const (
 type measurement struct {
 	at      time.Time
 	used    int64 // of the whole disk, without the reserve
+	evicted int64 // the bytes of restore points that the guard has deleted so far
 	modules map[string]int64
 }
 
 func (g *Guard) measure(ctx context.Context) (measurement, error) {
 	paths, err := g.Machine.ModulePaths(ctx)
 	space := ReadSpace(g.Dir)
-	m := measurement{at: time.Now(), used: space.Used - g.reserve().size(), modules: map[string]int64{}}
+	m := measurement{at: time.Now(), used: space.Used - g.reserve().size(), evicted: g.cleaner.freed.Load(), modules: map[string]int64{}}
 	var walking sync.WaitGroup // so that a module with many files does not hide the others
 	var mu sync.Mutex
 	for module, paths := range paths {
@@ -80,7 +81,8 @@ func (h history) culprits(now measurement, minimum int64) (modules []string) {
 	for module, size := range now.modules {
 		if slices.ContainsFunc(h, func(before measurement) bool {
 			earlier, known := before.modules[module] // a new module may have brought its data
-			return known && size-earlier >= max(minimum, (now.used-before.used)/3)
+			growth := now.used - before.used + now.evicted - before.evicted
+			return known && size-earlier >= max(minimum, growth/3)
 		}) {
 			modules = append(modules, module)
 		}

@@ -68,6 +68,7 @@ type Config struct {
 	ReserveFile string // on the same file system; "" for no reserve
 	StateFile   string
 	Machine     Machine
+	Points      SparePoints // nil if they are on another file system
 	Log         *slog.Logger
 }
 
@@ -87,7 +88,8 @@ type suspension struct {
 // Guard protects one file system. It is safe for concurrent use.
 type Guard struct {
 	Config
-	status atomic.Pointer[pressure.Disk]
+	status  atomic.Pointer[pressure.Disk]
+	cleaner pointCleaner
 
 	mu           sync.Mutex
 	state        state
@@ -100,6 +102,7 @@ type Guard struct {
 // New returns a guard with its stored state.
 func New(config Config) *Guard {
 	g := &Guard{Config: config, state: state{Suspended: map[string]suspension{}}}
+	g.cleaner = pointCleaner{dir: config.Dir, points: config.Points}
 	g.unsaved = files.ReadJSON(config.StateFile, &g.state) != nil // saveInPlace needs the file to exist before the disk fills
 	g.status.Store(new(g.describe()))
 	return g
@@ -194,11 +197,15 @@ func (g *Guard) check(ctx context.Context) {
 	if g.state.Level != pressure.Full { // on a full disk, slow growth counts too
 		g.history = g.history.since(time.Now().Add(-growthWindow))
 	}
-	g.state.Level = nextLevel(g.state.Level, space)
 	g.recordExhaustion(space)
+	if g.needsRelief(space) {
+		g.deleteSparePoints(ctx, space)
+		space = ReadSpace(g.Dir)
+	}
+	g.state.Level = nextLevel(g.state.Level, space)
 	complete := g.state.Level != pressure.Full && g.refillReserve(space)
 	g.reviewSuspensions(ctx, space, complete)
-	if space.IsFull() && (g.reserve().size() > 0 || time.Since(g.lastShortage) > 4*urgentTimeout) {
+	if g.needsRelief(space) {
 		g.lastShortage = time.Now()
 		g.suspendCulprits(ctx, space)
 		g.recordExhaustion(ReadSpace(g.Dir))
@@ -207,6 +214,17 @@ func (g *Guard) check(ctx context.Context) {
 		}
 	}
 	g.publish()
+}
+
+// needsRelief is true only from time to time once the reserve is used up, because relief reads every inode.
+func (g *Guard) needsRelief(space Space) bool {
+	return space.IsFull() && (g.reserve().size() > 0 || time.Since(g.lastShortage) > 4*urgentTimeout)
+}
+
+func (g *Guard) deleteSparePoints(ctx context.Context, space Space) {
+	ctx, cancel := context.WithTimeout(ctx, urgentTimeout)
+	defer cancel()
+	g.cleaner.makeRoom(ctx, 2*space.floor())
 }
 
 func nextLevel(before pressure.Level, space Space) pressure.Level {
@@ -358,6 +376,7 @@ func (g *Guard) cleanUpWhileLow(ctx context.Context) {
 		if err = errors.Join(err, g.Machine.DeleteImages(ctx)); err != nil && ctx.Err() == nil {
 			g.Log.Warn("failed to free disk space", "error", err)
 		}
+		g.cleaner.makeRoom(ctx, 4*space.floor()) // last, because they cannot be recreated
 		last, leastUsed = time.Now(), used
 	}
 }

@@ -33,7 +33,7 @@ func newNode(t *testing.T) *node {
 	dir := t.TempDir()
 	testenv.Disk(t, dir, "size=50m,nr_inodes=100")
 	n := &node{t: t, stopped: map[string]bool{}}
-	n.Guard = New(Config{Dir: dir, ReserveFile: dir + "/reserve", StateFile: dir + "/state", Machine: n, Log: slog.New(slog.DiscardHandler)})
+	n.Guard = New(Config{Dir: dir, ReserveFile: dir + "/reserve", StateFile: dir + "/state", Machine: n, Points: n, Log: slog.New(slog.DiscardHandler)})
 	return n
 }
 
@@ -58,6 +58,36 @@ func (n *node) RunsServers() bool                      { return true }
 func (n *node) StatusChanged()                         {}
 func (n *node) DeleteImages(context.Context) error     { return os.RemoveAll(n.Dir + "/images") }
 func (n *node) DeleteBuildCache(context.Context) error { return os.RemoveAll(n.Dir + "/cache") }
+
+// DeleteSparePoints deletes one point, as if root's blocks had taken the rest of the space.
+func (n *node) DeleteSparePoints(context.Context, int64, bool) int64 {
+	points := n.listPoints()
+	if len(points) == 0 {
+		return 0
+	}
+	os.Remove(points[0])
+	return pointMebibytes << 20
+}
+
+const pointMebibytes = 2
+
+func (n *node) listPoints() []string {
+	points, _ := filepath.Glob(n.Dir + "/point*")
+	return points
+}
+
+func (n *node) writePoints(count int) {
+	for i := range count {
+		n.write("point"+strconv.Itoa(i), pointMebibytes)
+	}
+}
+
+func (n *node) wantPoints(want int) {
+	n.t.Helper()
+	if got := len(n.listPoints()); got != want {
+		n.t.Errorf("spare points = %d, want %d", got, want)
+	}
+}
 
 // write replaces a file, as far as the disk allows, and lets the guard react.
 func (n *node) write(name string, mebibytes int) {
@@ -97,6 +127,48 @@ func TestGrowingModuleIsSuspendedUntilItShrinks(t *testing.T) {
 	if got := n.reserve().size(); got != 3*units.MiB {
 		t.Errorf("reserve = %d bytes, want 3 MiB again", got)
 	}
+}
+
+func TestSparePointsGoBeforeAModuleIsSuspended(t *testing.T) {
+	n := newNode(t)
+	n.writePoints(3)
+	n.write("logger", 38)
+	n.want(pressure.Low)
+	for left := 2; left >= 0; left-- {
+		n.write("logger", 50)
+		n.want(pressure.Low)
+		n.wantPoints(left)
+	}
+	n.write("logger", 50)
+	n.want(pressure.Full, "logger")
+}
+
+func TestDeletedPointsDoNotShiftTheBlame(t *testing.T) {
+	n := newNode(t)
+	n.writePoints(10)
+	n.write("photos", 20)
+	n.history = history{n.history.last()}
+	n.write("photos", 22)
+	for range 11 {
+		n.write("postgres", 50)
+	}
+	n.wantPoints(0)
+	n.want(pressure.Full)
+}
+
+func TestRunDeletesSparePointsOfAShortDiskAfterItsCaches(t *testing.T) {
+	n := newNode(t)
+	n.writePoints(3)
+	n.write("cache", 1)
+	n.write("photos", 38)
+	n.want(pressure.Low)
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { n.Run(ctx) })
+	testenv.Eventually(t, testenv.Timeout, "the disk has recovered", func() bool { return !IsShort(n.Dir) })
+	cancel()
+	running.Wait()
+	n.wantPoints(2)
 }
 
 func TestApplicationIsNotSuspendedForOthersWrites(t *testing.T) {
