@@ -7,11 +7,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
+	"path"
 	"strconv"
 	"strings"
 
 	"github.com/moby/moby/client"
+
+	"github.com/mesh-control/mesh/internal/subpath"
 )
+
+// maxTableBytes bounds /etc/passwd and /etc/group.
+const maxTableBytes = 1 << 20
 
 // LookupUser converts "user" or "user:group" to numeric IDs. Like the container engine, it reads the
 // container's /etc/passwd and /etc/group. The container need not be running. An empty user means root.
@@ -21,7 +29,14 @@ func (e *Engine) LookupUser(ctx context.Context, container, user string) (uid, g
 		if errors.Is(err, ErrNotFound) {
 			return "", nil
 		}
-		return text, err
+		if err == nil {
+			return text, nil
+		}
+		// Docker 28.5 cannot copy from a container that mounts a file inside a read-only mount, as a job does with its release's files.
+		if text, known := e.readFromLayers(ctx, container, file); known {
+			return text, nil
+		}
+		return "", err
 	})
 }
 
@@ -89,6 +104,48 @@ func (e *Engine) readFile(ctx context.Context, container, file string) (string, 
 	if _, err := archive.Next(); err != nil {
 		return "", wrapEngineError("read the container's", file, err)
 	}
-	text, err := io.ReadAll(io.LimitReader(archive, 1<<20))
+	text, err := io.ReadAll(io.LimitReader(archive, maxTableBytes))
 	return string(text), wrapEngineError("read the container's", file, err)
+}
+
+// readFromLayers returns a regular file of a container without the engine's help, or "" if there is none. known is false if only the
+// engine can tell, as for a link or a mounted file.
+func (e *Engine) readFromLayers(ctx context.Context, id, file string) (text string, known bool) {
+	found, err := e.cli.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+	if err != nil {
+		return "", false
+	}
+	for _, m := range found.Container.Mounts {
+		if subpath.Within(file, path.Clean(m.Destination)) {
+			return "", false
+		}
+	}
+	dirs := e.findOverlay(ctx, found.Container)
+	if dirs.upper == "" {
+		return "", false
+	}
+	for _, dir := range append([]string{dirs.upper}, dirs.lower...) {
+		text, err := readRegularFile(dir, "."+file)
+		if !errors.Is(err, fs.ErrNotExist) {
+			return text, err == nil
+		}
+	}
+	return "", true
+}
+
+func readRegularFile(dir, name string) (string, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return "", err
+	}
+	defer root.Close()
+	info, err := root.Lstat(name)
+	if err != nil {
+		return "", err
+	}
+	if !info.Mode().IsRegular() || info.Size() > maxTableBytes {
+		return "", fs.ErrInvalid
+	}
+	text, err := root.ReadFile(name)
+	return string(text), err
 }
