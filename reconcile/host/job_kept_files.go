@@ -77,7 +77,7 @@ func (wf *writtenFiles) exposeNewDatabases(ctx context.Context, module, volume s
 }
 
 // checkImageVolumes returns an error if a release job has migrated a SQLite database in a volume that is removed with the run.
-func checkImageVolumes(job schema.Resource, c engine.Container) error {
+func (wf *writtenFiles) checkImageVolumes(ctx context.Context, job schema.Resource, c engine.Container) error {
 	if job.When != schema.WhenRelease {
 		return nil
 	}
@@ -86,7 +86,12 @@ func checkImageVolumes(job schema.Resource, c engine.Container) error {
 		if m.Volume == "" || isDeclared || strings.HasPrefix(m.Volume, volumePrefix) {
 			continue
 		}
-		databases, err := layer.Volume{Path: m.Target, Dir: m.Source}.FindWrittenSQLite(c.Started.Add(-fileClockLag))
+		// The engine records a start only after the process is running, so the job's writes may be older than that.
+		own, err := wf.engine.ReadLayer(ctx, c.ID, func(string, string) bool { return true })
+		if err != nil {
+			return err
+		}
+		databases, err := layer.Volume{Path: m.Target, Dir: m.Source}.FindWrittenSQLite(own.Created)
 		if errors.Is(err, fs.ErrPermission) { // a host without root cannot read the engine's volumes
 			continue
 		}
@@ -105,7 +110,7 @@ func checkImageVolumes(job schema.Resource, c engine.Container) error {
 // keepJobChanges returns an error if a job has changed copies of kept files that cannot be stored. The application has copies of its
 // own, which it may have changed too, so the job's cannot replace them.
 func (wf *writtenFiles) keepJobChanges(ctx context.Context, declared schema.Resource, job engine.Container) error {
-	if err := checkImageVolumes(declared, job); err != nil {
+	if err := wf.checkImageVolumes(ctx, declared, job); err != nil {
 		return err
 	}
 	var dropped []string
