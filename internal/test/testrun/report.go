@@ -37,6 +37,7 @@ type result struct {
 	cpu     float64 // a package's CPU time in seconds
 	output  []byte
 	tags    []string // the -tags flag of a failure's stage
+	env     []string // the variables that it sets
 }
 
 // report is an io.Writer that collects results from the output of go test -json.
@@ -52,6 +53,7 @@ type report struct {
 	passed, failed, skipped []*result
 	packages                []*result
 	tags                    []string // the -tags flag of the current go test command
+	env                     []string // the variables that it sets
 	done, total             int      // finished and total packages of the current go test command
 }
 
@@ -61,6 +63,7 @@ func newReport(out io.Writer, verbose bool) *report {
 
 func (r *report) startInvocation(s invocation) {
 	r.tags = extractBuildTagFlags(s.flags)
+	r.env = s.env
 	r.done, r.total = 0, len(s.packages)
 	fmt.Fprintf(r.out, "== %s tests\n", s.name)
 }
@@ -136,6 +139,7 @@ func (r *report) recordTestResult(test *result, action string) {
 		r.skipped = append(r.skipped, test)
 	default:
 		test.tags = r.tags
+		test.env = r.env
 		r.failed = append(r.failed, test)
 		fmt.Fprintf(r.out, "--- FAIL: %s (%.1fs)\n", test, test.seconds)
 		r.printFailureOutput(test)

@@ -18,6 +18,8 @@ const (
 	recreateTests = "^TestLongRepositoryRecreates"
 	// loopTests build and push everything that is behind, so they share their lab with no others.
 	loopTests = "^TestLongLoop"
+	// nodeNetworkTests connect to containers, which they cannot do if the engine has a network namespace of its own.
+	nodeNetworkTests = "^TestInternalNetworkConnects"
 	// systemdTests install the packages in an emulated machine, which takes much longer than the other platform tests.
 	systemdTests = "^TestSetUpAndProtectServerUnderSystemd$"
 )
@@ -66,9 +68,10 @@ var stages = []stage{
 	{name: "podman", minutes: 4, tests: selection{
 		packages: isIntegration, run: testenv.EachEngineTests, skip: testenv.LongTests + "|" + testenv.EngineSubtests("docker"),
 	}},
-	{name: "containerd", minutes: 8, deps: "containerd", tests: selection{
-		packages: in("./reconcile/host", "./reconcile/host/engine"), run: testenv.EachEngineTests, skip: testenv.EngineSubtests("podman"),
-		env: []string{testenv.EngineVariable + "=" + testenv.ContainerdStore},
+	{name: "containerd", minutes: 6, deps: "containerd", tests: selection{
+		packages: in("./reconcile/host", "./reconcile/host/engine"), run: testenv.EachEngineTests,
+		skip: nodeNetworkTests + "|" + testenv.EngineSubtests("podman"),
+		env:  []string{testenv.EngineVariable + "=" + testenv.ContainerdStore},
 	}},
 	{name: "stress", minutes: 6, tests: selection{packages: isIntegration, run: testenv.SoakTests}},
 	{name: "builds", minutes: 17, tests: selection{packages: isBuilder, run: testenv.SlowTests}},

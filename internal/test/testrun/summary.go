@@ -88,7 +88,7 @@ func skipReason(output string) string {
 func (r *report) printRerunCommands(tags []string) {
 	commands := map[string]bool{}
 	for _, failure := range r.failed {
-		words := slices.Concat([]string{"PACKAGES=" + failure.dir, "scripts/test"}, failure.tags, tags)
+		words := slices.Concat(failure.env, []string{"PACKAGES=" + failure.dir, "scripts/test"}, failure.tags, tags)
 		if name, _, _ := strings.Cut(failure.test, "/"); name != "" {
 			words = append(words, "-run", "'^"+name+"$'")
 		}
