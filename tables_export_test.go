@@ -29,6 +29,7 @@ var exportedTables = map[string]string{
 	"counts":         `container_counts`,
 	"acme":           `acme_account`,
 	"config":         `configs current_configs`,
+	"env-files":      `applied_state`,
 	"secrets":        `secrets shared_secrets`,
 	"passwords":      `route_passwords`,
 	"paths":          `path_rules`,
@@ -62,7 +63,7 @@ var omittedTables = map[string]string{
 		catalogue.snapshot_parts catalogue.snapshot_versions catalogue.generated_files manifests
 		manifest_documents upstreams toolchain_images broken_modules`,
 	"derived from the rest": `atoms allocations bookings module_tenants node_state declarations authz_projection
-		group_members routes retained_routes admissions unneeded job_schedules applied_state`,
+		group_members routes retained_routes admissions unneeded job_schedules`,
 	"observations": `catalogue.instances catalogue.hooks node_capacity node_image_cache capacity_usage
 		usage_published gpu_faults webhook_problems failing_checks fleet_drift started_controllers
 		usage_history module_history module_history_progress disk_levels ingresses failing_modules

@@ -14,7 +14,7 @@ import (
 
 // readerVersion is the version of the rules for finding and validating module.json files. Increment it when
 // those rules change, so that every repository is read again.
-const readerVersion = 4
+const readerVersion = 5
 
 // changeRetention is how long the events in catalogue.changes are retained. A consumer that has missed older
 // events must read the current state from the other catalogue tables.

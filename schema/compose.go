@@ -53,6 +53,22 @@ type ConfigExpression struct {
 	Optional bool   // if the value is empty, omit the environment variable or argument
 }
 
+// encryptedIn starts the text of a required expression, which is otherwise unused, if the variable is in a SOPS file.
+const encryptedIn = "encrypted in "
+
+// RequireEncrypted returns the expression for a variable of a committed SOPS file, whose value the config must have.
+func RequireEncrypted(name, file string) ConfigExpression {
+	return ConfigExpression{Name: name, Operator: "?", Text: encryptedIn + file}
+}
+
+// EncryptedFile returns the file that was passed to [RequireEncrypted], or "".
+func (x ConfigExpression) EncryptedFile() string {
+	if file, found := strings.CutPrefix(x.Text, encryptedIn); found && x.Operator == "?" {
+		return file
+	}
+	return ""
+}
+
 // The text of an expression is inside a reference, which ends at the first closing brace.
 var (
 	configExpression = regexp.MustCompile(`(?s)^([A-Za-z_][\w.-]*)( optional)?(?: (:?[-+?])(.*))?$`)

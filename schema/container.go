@@ -13,6 +13,9 @@ const CapabilityReleases = "releases"
 // comments and interpolation.
 const EnvFileCompose = "compose"
 
+// EnvFileRaw is the [MeshEnvFile.Format] that takes each value literally.
+const EnvFileRaw = "raw"
+
 // MaxContainerFile is the size limit, in bytes, of the file that [ContainerFile.Source] names.
 const MaxContainerFile = 512 << 10
 

@@ -39,6 +39,8 @@ package schema
 	// Environment variables of modules. This list and those below need the permissions of their own commands, and
 	// `--prune` removes only the entries that an earlier `mesh apply` has stated.
 	config?: [...#MeshConfig]
+	// How the SOPS env files that other entries name are read. A file without an entry is read as `raw`, with a warning if that differs.
+	"env-files"?: [...#MeshEnvFile]
 	// Values for the secrets that modules declare with `"given": true`. They are never pruned.
 	secrets?: [...#MeshSecret]
 	// Passwords that routes require.
@@ -69,7 +71,7 @@ package schema
 #MeshRepository: {
 	// The Git URL. It must not contain a credential; use `mesh repo credential`.
 	url!: #Text
-	// The branch or tag to follow. Default: the remote's `HEAD`.
+	// The branch or tag to follow, or a pattern such as `v1.*` for the highest matching release tag. Default: the remote's `HEAD`.
 	ref?: string
 	// What to do with new commits, as set by `mesh repo auto`. Default: `off`.
 	auto?: #Auto
@@ -290,6 +292,14 @@ package schema
 	secret?: [...#Text]
 	// SOPS files, relative to mesh.json. Each of their keys is a secret variable.
 	files?: [...#Text]
+}
+
+// The format of an env file that is encrypted with SOPS.
+#MeshEnvFile: {
+	// The file, relative to mesh.json.
+	file!: #Text
+	// `compose` reads quotes, comments and references as `mesh config import` does. `raw` takes each value literally, as SOPS does.
+	format!: "compose" | "raw" @expect("\"compose\" or \"raw\"")
 }
 
 // A secret, as given by `mesh secret give`.

@@ -34,6 +34,7 @@ type Mesh struct {
 	ACME          *MeshACME         `json:"acme,omitzero"`
 
 	Config    []MeshConfig   `json:"config,omitzero"`
+	EnvFiles  []MeshEnvFile  `json:"env-files,omitzero"` // how the encrypted env files are read
 	Secrets   []MeshSecret   `json:"secrets,omitzero"`
 	Passwords []MeshPassword `json:"passwords,omitzero"`
 	Paths     []MeshPath     `json:"paths,omitzero"`
@@ -151,6 +152,7 @@ func (m Mesh) Text() ([]byte, error) {
 		writeSortedList(out, "shared-hosts", m.SharedHosts, func(a, b MeshSharedHost) int { return strings.Compare(a.Host, b.Host) }),
 		writeSortedList(out, "domains", m.Domains, func(a, b MeshDomain) int { return strings.Compare(a.Host, b.Host) }),
 		writeSortedList(out, "config", m.Config, compareIDs),
+		writeSortedList(out, "env-files", m.EnvFiles, compareIDs),
 		writeSortedList(out, "secrets", m.Secrets, compareIDs),
 		writeSortedList(out, "passwords", m.Passwords, compareIDs),
 		writeSortedList(out, "paths", m.Paths, compareIDs),

@@ -16,6 +16,15 @@ type MeshConfig struct {
 // ID identifies the entry in its list.
 func (e MeshConfig) ID() string { return e.Module + previewsSuffix(e.Previews) }
 
+// MeshEnvFile selects how an encrypted env file is read.
+type MeshEnvFile struct {
+	File   string `json:"file"`   // relative to mesh.json
+	Format string `json:"format"` // [EnvFileCompose] or [EnvFileRaw]
+}
+
+// ID identifies the entry in its list.
+func (e MeshEnvFile) ID() string { return e.File }
+
 // MeshSecret is a secret whose value an operator gives.
 type MeshSecret struct {
 	Module   string `json:"module"`

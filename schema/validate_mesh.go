@@ -17,6 +17,7 @@ func checkUniqueIDs[E identified](c *checker, field string, list []E) {
 
 func (c *checker) checkManagedLists(m *Mesh) {
 	checkUniqueIDs(c, "config", m.Config)
+	checkUniqueIDs(c, "env-files", m.EnvFiles)
 	checkUniqueIDs(c, "secrets", m.Secrets)
 	checkUniqueIDs(c, "passwords", m.Passwords)
 	checkUniqueIDs(c, "paths", m.Paths)
@@ -75,10 +76,11 @@ func (c *checker) checkSecretSource(at jsonPath, text string) {
 }
 
 func (c *checker) checkEncryptedFileName(at jsonPath, name string) {
+	hasKnownFormat := slices.Contains([]string{".env", ".json", ".yaml", ".yml"}, path.Ext(name)) || strings.HasPrefix(path.Base(name), ".env.")
 	if !fs.ValidPath(name) || strings.ContainsAny(name, `#\:`) {
 		c.addError(at, "must name a file below the directory of mesh.json, such as secrets/shop.env")
-	} else if !slices.Contains([]string{".env", ".json", ".yaml", ".yml"}, path.Ext(name)) {
-		c.addError(at, "must name a file that ends with .env, .json, .yaml or .yml")
+	} else if !hasKnownFormat {
+		c.addError(at, "must name a file that ends with .env, .json, .yaml or .yml, or starts with .env.")
 	}
 }
 

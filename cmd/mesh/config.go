@@ -43,10 +43,12 @@ func (a *app) configCommand() *cobra.Command {
 	}, func(_ context.Context, args []string, in *api.ConfigChangeIn) error { in.Unset = args; return nil })
 	fromFile := a.configChangeCommand(&cobra.Command{
 		Use: "import MODULE FILE", Short: "Set the variables of a .env file, read as Docker Compose does, or of a JSON object",
+		Long: "Set the variables of a .env file, read as Docker Compose does, or of a JSON object. If the file is\n" +
+			"encrypted with SOPS, the command runs your sops on it.",
 		Example: "  mesh config import shop .env", Args: cobra.ExactArgs(2),
-	}, func(_ context.Context, args []string, in *api.ConfigChangeIn) (err error) {
+	}, func(ctx context.Context, args []string, in *api.ConfigChangeIn) (err error) {
 		var warnings []string
-		if in.Set, warnings, err = composefile.ReadEnvFile(args[0]); err != nil {
+		if in.Set, warnings, err = composefile.DecryptEnvFile(ctx, args[0]); err != nil {
 			return usageError("%v", err)
 		}
 		for _, warning := range warnings {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/internal/hint"
+	"github.com/mesh-control/mesh/internal/sopsfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -46,6 +47,9 @@ func (a *app) secretCommand() *cobra.Command {
 					return err
 				}
 				warnTrailingNewline(a.stderr, value)
+				if sopsfile.HasCiphertext(value) {
+					fmt.Fprintln(a.stderr, "warning: the value is a SOPS file, and was not decrypted; to give its plaintext, pipe sops decrypt into this command")
+				}
 				if in.Previews {
 					return a.printDone("secret %s is set for the previews of %s; each gets it with its next deploy", in.Name, in.Module)
 				}

@@ -136,15 +136,15 @@ func (a *app) confirmAndApplyMeshJSON(ctx context.Context, client *apiclient.Cli
 		}
 		return a.printResult(plan, func() {})
 	}
+	values, err := a.decryptNeededValues(ctx, plan) // its warnings precede the question
+	if err != nil {
+		return err
+	}
 	question := "apply this?"
 	if removed > 0 {
 		question = fmt.Sprintf("apply this, with %s?", pluralize(removed, "removal"))
 	}
 	if err := a.confirm(ctx, question); err != nil {
-		return err
-	}
-	values, err := decryptNeededValues(ctx, plan)
-	if err != nil {
 		return err
 	}
 	done, err := api.StateApply.Do(ctx, client, api.StateApplyIn{StateIn: in, Hash: plan.Hash, Values: values})

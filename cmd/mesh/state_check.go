@@ -34,7 +34,7 @@ func findMeshFileMistakes(ctx context.Context, file string) (warnings []string, 
 	if err != nil {
 		return nil, err
 	}
-	document, _, err := parseMeshJSON(file, text)
+	document, encrypted, err := parseMeshJSON(file, text)
 	if err != nil {
 		return nil, err
 	}
@@ -42,6 +42,7 @@ func findMeshFileMistakes(ctx context.Context, file string) (warnings []string, 
 	if err != nil {
 		return nil, err
 	}
+	warnings = checkEnvFileFormats(ctx, encrypted)
 	var mistakes []error
 	check := func(place, module string, settings map[string]string, pin string) {
 		if modules[module] == nil {

@@ -7,7 +7,9 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/input"
+	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/internal/sopsfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -25,35 +27,94 @@ func (a *app) readMeshJSON(ctx context.Context, in *api.StateIn) (err error) {
 	if err != nil {
 		return err
 	}
-	_, in.Encrypted, err = parseMeshJSON(file, in.Document)
+	_, encrypted, err := parseMeshJSON(file, in.Document)
+	in.Encrypted = encrypted.Contents
 	return err
 }
 
 // parseMeshJSON also reads the encrypted files that the document names.
-func parseMeshJSON(file string, text []byte) (*schema.Mesh, map[string][]byte, error) {
+func parseMeshJSON(file string, text []byte) (*schema.Mesh, sopsfile.Set, error) {
 	document, err := schema.ParseMesh(file, text)
 	if err != nil {
-		return nil, nil, err
+		return nil, sopsfile.Set{}, err
 	}
 	encrypted, err := sopsfile.Load(document, func(name string) ([]byte, error) {
 		return input.ReadFile(filepath.Join(filepath.Dir(file), filepath.FromSlash(name)), sopsfile.MaxBytes)
 	})
-	return document, encrypted.Contents, err
+	return document, encrypted, err
 }
 
 // decryptNeededValues returns the values that a plan needs, and none of the others in their files.
-func decryptNeededValues(ctx context.Context, plan api.StateOut) (map[string]string, error) {
+func (a *app) decryptNeededValues(ctx context.Context, plan api.StateOut) (map[string]string, error) {
+	requested := map[string]bool{}
+	for _, request := range plan.Needed {
+		requested[request] = true
+	}
 	needed := map[string]string{}
 	for _, file := range slices.Sorted(maps.Keys(plan.Encrypted)) {
-		values, err := sopsfile.Decrypt(ctx, file, plan.Encrypted[file])
+		values, warnings, err := decryptRequested(ctx, file, plan.Encrypted[file], func(request string) bool { return requested[request] })
 		if err != nil {
 			return nil, &exitError{code: exitFailed, message: fmt.Sprintf("nothing was changed: decrypt %s: %v", file, err)}
 		}
-		for key, value := range values {
-			if reference := sopsfile.Reference(file, key); slices.Contains(plan.Needed, reference) {
-				needed[reference] = value
+		for _, warning := range warnings {
+			fmt.Fprintln(a.stderr, "warning: "+warning)
+		}
+		maps.Copy(needed, values)
+	}
+	return needed, nil
+}
+
+// decryptRequested returns the values of a file by [sopsfile.Request], in the format that each request names.
+func decryptRequested(ctx context.Context, file string, content []byte, isRequested func(string) bool) (map[string]string, []string, error) {
+	plaintext, err := sopsfile.Decrypt(ctx, file, content)
+	if err != nil {
+		return nil, nil, err
+	}
+	parsed, losses, parseErr := composefile.ParsePlaintext(file, plaintext)
+	values := map[string]string{}
+	var warnings, differing []string
+	for _, key := range slices.Sorted(maps.Keys(plaintext.Values)) {
+		literal := plaintext.Values[key]
+		asCompose := parsed[sopsfile.VariableOf(key)]
+		if request := sopsfile.Request(file, key, schema.EnvFileCompose); isRequested(request) {
+			if parseErr != nil {
+				return nil, nil, parseErr
+			}
+			values[request] = asCompose
+			warnings = losses
+		}
+		if request := sopsfile.Request(file, key, schema.EnvFileRaw); isRequested(request) {
+			values[request] = literal
+		}
+		if request := sopsfile.Request(file, key, ""); isRequested(request) {
+			values[request] = literal
+			if plaintext.Text != nil && literal != asCompose {
+				differing = append(differing, key)
 			}
 		}
 	}
-	return needed, nil
+	if len(differing) > 0 {
+		warnings = append(warnings, describeLiteralValues(file, differing))
+	}
+	return values, warnings, nil
+}
+
+func describeLiteralValues(file string, keys []string) string {
+	const shown = 20
+	return fmt.Sprintf(`%s is read literally, with any quotes, comments and $, so mesh config import would not store the same for %s; `+
+		`to read it that way, add {"file": %[1]q, "format": "compose"} to "env-files" in mesh.json, or "raw" to keep these values`,
+		file, shortlist.Join(keys, ", ", shown))
+}
+
+// checkEnvFileFormats returns the warnings that applying the document for the first time would print. It skips the files that
+// cannot be decrypted offline, because a check needs no key.
+func checkEnvFileFormats(ctx context.Context, files sopsfile.Set) (all []string) {
+	requested := files.Requests()
+	for _, file := range slices.Sorted(maps.Keys(files.Contents)) {
+		if sopsfile.IsOfflineEnvFile(file, files.Contents[file]) {
+			_, warnings, _ := decryptRequested(ctx, file, files.Contents[file], func(request string) bool { return requested[request] })
+			all = append(all, warnings...)
+		}
+	}
+	return all
 }

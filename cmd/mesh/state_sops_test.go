@@ -102,6 +102,7 @@ func TestLongRepositoryAndKeyRecreateTheMesh(t *testing.T) {
 	defer ca.Close()
 	document := documentOf(append(managedFields(t), []managedField{
 		{name: "environments", entry: `{"url": "` + url + `", "name": "previews", "ref": "preview/*"}`},
+		{name: "env-files", entry: `{"file": "a.env", "format": "compose"}`},
 		{name: "nodes", entry: `{"name": "n1", "labels": {"rack": "a"}}`},
 		{name: "pools", entry: `{"name": "spare"}`},
 		{name: "quotas", entry: `{"tenant": "sales", "limits": {"cpu": 4000}}`},

@@ -9,20 +9,25 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/mesh-control/mesh/internal/sopsfile"
 	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 // ReadEnvFile returns the variables of a .env file as Compose reads them, except that references do not see this process's
 // environment. The warnings name the variables that lose text that way. Neither they nor an error quote a value.
 //
-// The file may also be a JSON object, whose values are literal.
+// The file may also be a JSON object, whose values are literal. An encrypted file is refused; see [DecryptEnvFile].
 func ReadEnvFile(file string) (values map[string]string, warnings []string, _ error) {
 	text, err := readFileWithSizeLimit(file)
 	if err != nil {
 		return nil, nil, err
 	}
 	values, warnings, err = parseVariables(file, text)
-	return values, mapStrings(warnings, func(warning string) string { return displayPath(file) + ": " + warning }), err
+	return values, prefixWithFile(file, warnings), err
+}
+
+func prefixWithFile(file string, warnings []string) []string {
+	return mapStrings(warnings, func(warning string) string { return displayPath(file) + ": " + warning })
 }
 
 // ParseEnvFile is like [ReadEnvFile] for pasted text, which is easy to correct, so a warning is an error. Errors refer to
@@ -39,12 +44,19 @@ func ParseEnvFile(name string, text []byte) (map[string]string, error) {
 }
 
 // ParseEnvExample returns the variables of a file such as .env.example. Nothing runs an example, so it often has invalid lines,
-// which are skipped.
+// which are skipped. The variables of an encrypted file are empty.
 func ParseEnvExample(text string) map[string]string {
+	values := map[string]string{}
+	if sopsfile.HasCiphertext([]byte(text)) {
+		names, _ := sopsfile.ListVariables(".env", []byte(text)) // an invalid file has none
+		for _, name := range names {
+			values[name] = ""
+		}
+		return values
+	}
 	if parsed, err := parseEnvFile("", []byte(text), noVariables, noVariables); err == nil {
 		return parsed.values
 	}
-	values := map[string]string{}
 	for line := range strings.Lines(text) {
 		parsed, _ := parseEnvFile("", []byte(line), noVariables, noVariables)
 		maps.Copy(values, parsed.values)
@@ -54,6 +66,9 @@ func ParseEnvExample(text string) map[string]string {
 
 func parseVariables(file string, text []byte) (values map[string]string, warnings []string, err error) {
 	text = textfile.ToUTF8(text)
+	if err := refuseCiphertext(file, text); err != nil {
+		return nil, nil, err
+	}
 	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
 		values, err = parseJSONVariables(text)
 		if err != nil {

@@ -48,6 +48,9 @@ func parseEnvFile(file string, text []byte, outer, fallback dotenv.LookupFn) (f 
 	if textfile.HasCRLineEnds(text) { // the parser takes a lone CR for a space
 		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	}
+	if err := refuseCiphertext(file, text); err != nil {
+		return envFile{}, err
+	}
 	f = envFile{path: file, text: text, outer: outer, fallback: fallback}
 	f.values, err = f.parse()
 	return f, err

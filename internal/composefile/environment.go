@@ -49,6 +49,11 @@ func (c *containerConverter) importEnvFiles() {
 			c.addWarning(c.keyPath("env_file"), "%s is not imported: it is empty, or optional and missing", displayPath(file.Path))
 			continue
 		}
+		text, _ := readFileWithSizeLimit(file.Path) // a missing file is given later
+		if err := refuseCiphertext(file.Path, text); err != nil {
+			c.addError(c.keyPath("env_file"), "%v", err)
+			continue
+		}
 		name := c.declareGivenSecret(c.keyPath("env_file"), c.service.Name+"-env", secretSource{file: file.Path, env: true})
 		r.EnvFiles = append(r.EnvFiles, c.module.OwnSecrets[name].Path)
 		raw := file.Format == "raw"

@@ -51,7 +51,9 @@ type sourceProject struct {
 	supplied map[string]string // compose.env of module.json
 	marker   string            // starts each placeholder
 	deferred []deferredValue
-	result   Expansion
+	// encrypted holds the placeholders for the variables of each committed SOPS file, by its relative path.
+	encrypted map[string]map[string]string
+	result    Expansion
 }
 
 // Expand adds the services of module.Compose to a copy of module. dir is the module's directory in tree. An error lists
@@ -69,7 +71,8 @@ func expand(ctx context.Context, tree Tree, dir string, module *schema.Module, p
 	s := &sourceProject{
 		sourceFiles: sourceFiles{tree: tree, root: path.Join(treeRoot, dir)},
 		supplied:    module.Compose.Env, marker: "v" + strings.ToLower(rand.Text()[:12]),
-		result: Expansion{Built: &schema.BuiltCompose{EnvFiles: map[string][]string{}}},
+		encrypted: map[string]map[string]string{},
+		result:    Expansion{Built: &schema.BuiltCompose{EnvFiles: map[string][]string{}}},
 	}
 	s.inputs = mapStrings(module.Inputs, func(input string) string { return path.Join(treeRoot, input) })
 	files := mapStrings(module.Compose.Files, func(name string) string { return path.Join(s.root, name) })
@@ -108,6 +111,9 @@ func (p *project) loadSource(ctx context.Context, module *schema.Module, files [
 		return err
 	}
 	p.variables.values = in.values
+	if p.source.isEncrypted(in.values["COMPOSE_PROFILES"]) {
+		return errors.New(".env is encrypted, and " + howToFix("COMPOSE_PROFILES"))
+	}
 	if err := p.load(ctx, files, Options{Name: module.Name}); err != nil {
 		return err
 	}

@@ -143,7 +143,7 @@ func (p *project) withEnvFiles(in sourceScope, files []string) (sourceScope, err
 	}
 	own := types.Mapping{}
 	for _, file := range slices.DeleteFunc(files, func(file string) bool { return file == "/dev/null" }) {
-		env, err := p.readEnvFile(file, in.values.Resolve, own.Resolve)
+		env, err := p.readInterpolationFile(file, in.values.Resolve, own.Resolve)
 		if err = cmp.Or(err, p.budget.spend(nodeCost+len(env.text)+mappingSize(env.values), file)); err != nil {
 			return in, err
 		}

@@ -222,6 +222,8 @@ func (p *project) evaluate(x schema.ConfigExpression, f field, use Use) string {
 		return projectDirectory(f.values["COMPOSE_PROJECT_NAME"])
 	case x.Name == "PWD", x.Name == "COMPOSE_PROJECT_NAME":
 		return value
+	case s.isEncrypted(value):
+		return p.evaluateEncrypted(x, value, f, use)
 	case !set && s.isCoolify:
 		if placeholder, isMagic := p.evaluateCoolifyVariable(&x, f, use); isMagic {
 			return placeholder

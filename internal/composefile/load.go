@@ -71,6 +71,15 @@ func (p *project) readEnvFile(name string, outer, fallback dotenv.LookupFn) (env
 	return parseEnvFile(name, text, outer, fallback)
 }
 
+// readInterpolationFile is like readEnvFile, but an expansion also accepts an encrypted file.
+func (p *project) readInterpolationFile(name string, outer, fallback dotenv.LookupFn) (envFile, error) {
+	env, err := p.readEnvFile(name, outer, fallback)
+	if encrypted, ok := errors.AsType[*encryptedError](err); ok && p.source != nil {
+		env.values, err = p.encryptedVariables(name, encrypted.text)
+	}
+	return env, err
+}
+
 // load reads Compose files with the values in p.variables, and sets p.Project. Its error lists each mistake.
 func (p *project) load(ctx context.Context, files []string, options Options) (err error) {
 	defer func() { // compose-go panics on some values of the wrong type

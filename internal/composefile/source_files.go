@@ -11,6 +11,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/mesh-control/mesh/internal/sopsfile"
 	"github.com/mesh-control/mesh/internal/textfile"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -54,22 +55,50 @@ func (c *containerConverter) expandEnvironment() {
 }
 
 func (c *containerConverter) readCommittedEnvFile(file types.EnvFile) map[string]string {
-	text, err := c.source.read(file.Path)
-	text = textfile.ToUTF8(text)
-	env := envFile{values: map[string]string{}}
-	if err == nil && file.Format != "raw" {
-		env, err = parseEnvFile(file.Path, text, types.Mapping(c.variables.values).Resolve, noVariables)
-	}
-	for line := range strings.Lines(textfile.Decode(text)) {
-		if name, value, found := strings.Cut(strings.TrimSpace(line), "="); file.Format == "raw" && found && !strings.HasPrefix(name, "#") {
-			env.values[name] = value
-		}
-	}
-	if err = cmp.Or(err, c.budget.spend(len(text)+mappingSize(env.values)+nodeCost*len(env.values), file.Path)); err != nil {
+	values, err := c.parseCommittedEnvFile(file)
+	if err != nil {
 		c.addError(c.keyPath("env_file"), "%v", err)
 		return nil
 	}
-	return env.values
+	return values
+}
+
+func (c *containerConverter) parseCommittedEnvFile(file types.EnvFile) (values map[string]string, _ error) {
+	text, err := c.source.read(file.Path)
+	if err != nil {
+		return nil, err
+	}
+	text = textfile.ToUTF8(text)
+	switch {
+	case sopsfile.HasCiphertext(text):
+		values, err = c.encryptedVariables(file.Path, text)
+		for name := range sortedByKey(values) {
+			_, isSupplied := c.source.supplied[name]
+			if _, isOverridden := c.service.Environment[name]; !isOverridden && !isSupplied {
+				c.source.result.Variables = append(c.source.result.Variables, Variable{Name: name, Where: c.locate(c.keyPath("env_file")), Required: true})
+			}
+		}
+	case file.Format == "raw":
+		values = parseRawEnvFile(text)
+	default:
+		var env envFile
+		env, err = parseEnvFile(file.Path, text, types.Mapping(c.variables.values).Resolve, noVariables)
+		values = env.values
+	}
+	if err != nil {
+		return nil, err
+	}
+	return values, c.budget.spend(len(text)+mappingSize(values)+nodeCost*len(values), file.Path)
+}
+
+func parseRawEnvFile(text []byte) map[string]string {
+	values := map[string]string{}
+	for line := range strings.Lines(textfile.Decode(text)) {
+		if name, value, found := strings.Cut(strings.TrimSpace(line), "="); found && !strings.HasPrefix(name, "#") {
+			values[name] = value
+		}
+	}
+	return values
 }
 
 // requireVariable returns the placeholder for a variable without which the module is held back.
@@ -80,7 +109,8 @@ func (c *converter) requireVariable(keyPath, name string) *string {
 	if set {
 		x.Operator, x.Text = "-", value
 	}
-	s.result.Variables = append(s.result.Variables, Variable{Name: name, Where: s.locate(keyPath), Required: !set, HasDefault: set})
+	hasDefault := set && !s.isEncrypted(value)
+	s.result.Variables = append(s.result.Variables, Variable{Name: name, Where: s.locate(keyPath), Required: !hasDefault, HasDefault: hasDefault})
 	return new(s.deferValue(deferredValue{expression: x}))
 }
 

@@ -50,7 +50,8 @@ type StateOut struct {
 	Kept []StateChange `json:"kept,omitempty"`
 	// Waiting lists the entries that cannot be applied yet. The others are applied without them.
 	Waiting []StateChange `json:"waiting,omitempty"`
-	// Needed lists the values that the caller must decrypt to apply the changes, as FILE#KEY.
+	// Needed lists the values that the caller must decrypt to apply the changes, as FILE#KEY. If mesh.json selects the
+	// file's format, #compose or #raw follows.
 	Needed []string `json:"needed,omitempty"`
 	// Encrypted holds the SOPS files with those values, by path. Only a plan has it, for a caller who may apply.
 	Encrypted map[string][]byte `json:"encrypted,omitempty"`

@@ -20,8 +20,10 @@ type interpolator struct {
 	referenceExpander
 	config  map[string]Variable
 	missing []string // the required variables that have no value
-	size    int
-	problem *api.Blocked
+	// encrypted is a SOPS file that has one of the missing variables, if any.
+	encrypted string
+	size      int
+	problem   *api.Blocked
 }
 
 // interpolateConfig returns the module's unexpanded resources with its config applied as Compose would apply it.
@@ -47,10 +49,16 @@ func (e referenceExpander) interpolateConfig() ([]schema.Resource, *api.Blocked)
 	}
 	slices.Sort(p.missing)
 	missing := slices.Compact(p.missing)
-	return nil, &api.Blocked{
+	blocked := &api.Blocked{
 		Module: e.module, Reason: ConfigMissing, Remedy: SetConfigCommand(e.module, missing),
 		Message: "its Compose file requires a value for " + strings.Join(missing, ", "),
 	}
+	if p.encrypted != "" {
+		blocked.Message += "; " + p.encrypted + " is encrypted, so its values must come from the config"
+		blocked.Remedy = fmt.Sprintf(`add %s to "files" of the module's "config" in mesh.json and apply it, or run mesh config import %s %[1]s`,
+			p.encrypted, e.module)
+	}
+	return nil, blocked
 }
 
 // SetConfigCommand returns the command with which an operator sets variables.
@@ -174,6 +182,7 @@ func (p *interpolator) interpolate(text string) (result string, omit bool) {
 			return schema.Expand(x.Text, resolve)
 		case operator == "?" && !set:
 			p.missing = append(p.missing, x.Name)
+			p.encrypted = cmp.Or(p.encrypted, x.EncryptedFile())
 		case v.Sealed != nil:
 			p.sealedValues[v.reference().SecretKey()] = *v.Sealed
 			return resolve(v.reference())

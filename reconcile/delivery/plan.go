@@ -189,7 +189,7 @@ func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *a
 	}
 	databases, err := secrets.DatabaseChanges(ctx, p.q, before, after)
 	plan.Warnings = slices.Concat(plan.Warnings, empty, databases, syncedDataWarnings(last.Report, before, after),
-		uncheckedCloudInitWarnings(f.Capabilities, plan.Changes, after))
+		uncheckedCloudInitWarnings(f.Capabilities, plan.Changes, after), ciphertextWarnings(before, plan.Changes))
 	return err
 }
 

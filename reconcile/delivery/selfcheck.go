@@ -18,7 +18,10 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 	if err != nil {
 		return nil, err
 	}
-	var findings []api.Finding
+	findings, err := findCiphertext(ctx, c.Store, all)
+	if err != nil {
+		return nil, err
+	}
 	for _, f := range all {
 		for _, b := range f.Blocked {
 			findings = append(findings, api.Finding{

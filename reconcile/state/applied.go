@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/sopsfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -35,6 +37,11 @@ func readAppliedState(ctx context.Context, tx pgx.Tx) (appliedState, error) {
 
 // store adds the fields of an applied file, and reports whether the record has changed.
 func (a appliedState) store(ctx context.Context, tx pgx.Tx, file schema.Mesh) (bool, error) {
+	formats, err := a.updatedEnvFiles(&file)
+	if err != nil {
+		return false, err
+	}
+	file.EnvFiles = formats
 	if err := convertJSON(file, &a.Fields); err != nil {
 		return false, err
 	}
@@ -47,6 +54,38 @@ func (a appliedState) store(ctx context.Context, tx pgx.Tx, file schema.Mesh) (b
 		return false, fmt.Errorf("record the applied mesh.json: %w", err)
 	}
 	return stored.RowsAffected() > 0, nil
+}
+
+// envFilesOf returns the recorded formats of the files that mesh uses, or nil if there are none.
+func (a appliedState) envFilesOf(mesh *schema.Mesh) ([]schema.MeshEnvFile, error) {
+	used, _, err := a.splitEnvFiles(mesh)
+	return used, err
+}
+
+// updatedEnvFiles returns the formats to record after applying file. The files that it does not use keep theirs.
+func (a appliedState) updatedEnvFiles(file *schema.Mesh) ([]schema.MeshEnvFile, error) {
+	replaced, others, err := a.splitEnvFiles(file)
+	formats := slices.Concat(others, file.EnvFiles)
+	if len(replaced) > 0 {
+		formats = orEmpty(formats) // nil would leave the record as it is
+	}
+	return formats, err
+}
+
+func (a appliedState) splitEnvFiles(mesh *schema.Mesh) (used, others []schema.MeshEnvFile, _ error) {
+	var recorded []schema.MeshEnvFile
+	if err := convertJSON(a.Fields["env-files"], &recorded); err != nil {
+		return nil, nil, fmt.Errorf("decode the formats of the applied env files: %w", err)
+	}
+	names := sopsfile.ListFiles(mesh)
+	for _, entry := range recorded {
+		if names[entry.File] {
+			used = append(used, entry)
+		} else {
+			others = append(others, entry)
+		}
+	}
+	return used, others, nil
 }
 
 // markReversals marks the changes to those entries that no longer match the last applied file.

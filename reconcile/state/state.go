@@ -134,7 +134,7 @@ func applyMeshJSON(ctx context.Context, c *extension.MethodContext, desired *doc
 	if !dryRun && out.Hash != in.Hash {
 		return out, errPlanChanged
 	}
-	w := newWriter(v, in.Values, dryRun)
+	w := newWriter(v, desired.files, in.Values, dryRun)
 	if err := w.apply(ctx, changes.managed, in.Prune); err != nil {
 		return out, err
 	}
@@ -150,7 +150,9 @@ func applyMeshJSON(ctx context.Context, c *extension.MethodContext, desired *doc
 func describePlan(ctx context.Context, v *view, desired *document, changes changeSet, prune bool) (api.StateOut, error) {
 	out := api.StateOut{
 		Changes: changes.summary, Commit: desired.commit, Kept: changes.managed.kept, Waiting: changes.managed.waiting,
-		Needed: slices.Sorted(maps.Keys(changes.managed.needed)),
+	}
+	for _, reference := range slices.Sorted(maps.Keys(changes.managed.needed)) {
+		out.Needed = append(out.Needed, desired.files.RequestFor(reference))
 	}
 	if v.mayApply {
 		out.Encrypted = map[string][]byte{}

@@ -104,8 +104,12 @@ func (v *view) export(ctx context.Context) (api.StateExportOut, error) {
 			return out, err
 		}
 	}
+	mesh := d.toMesh()
 	var err error
-	out.Document, err = d.toMesh().Text()
+	if mesh.EnvFiles, err = v.applied.envFilesOf(&mesh); err != nil {
+		return out, err
+	}
+	out.Document, err = mesh.Text()
 	return out, err
 }
 

@@ -27,6 +27,10 @@ func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, erro
 		return out, nil
 	}
 	desired, err := decodeMeshFile(file)
+	if refusal, ok := errors.AsType[*api.Error](err); ok { // an older catalogue checks the encrypted files less strictly
+		out.Error = refusal.Message
+		return out, nil
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/sopsfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 )
@@ -14,7 +15,8 @@ type writer struct {
 	*view
 	calls   api.Caller
 	dryRun  bool
-	values  map[string]string // by reference
+	files   sopsfile.Set
+	values  map[string]string // by [sopsfile.Request]
 	configs map[api.ConfigRef]*configEdit
 	notes   []string
 }
@@ -27,13 +29,13 @@ type configEdit struct {
 
 type writeStep func(context.Context, *writer) error
 
-func newWriter(v *view, values map[string]string, dryRun bool) *writer {
+func newWriter(v *view, files sopsfile.Set, values map[string]string, dryRun bool) *writer {
 	caller := v.Caller
 	if dryRun { // planning needs no permission to write
 		caller = unrestricted(caller.Name)
 	}
 	calls, _ := v.API.(nester).Within(v.Tx, caller, dryRun)
-	return &writer{view: v, calls: calls, dryRun: dryRun, values: values, configs: map[api.ConfigRef]*configEdit{}}
+	return &writer{view: v, calls: calls, dryRun: dryRun, files: files, values: values, configs: map[api.ConfigRef]*configEdit{}}
 }
 
 func call[In, Out any](ctx context.Context, w *writer, method api.Call[In, Out], in In) error {
@@ -46,7 +48,7 @@ func (w *writer) value(reference string) string {
 	if w.dryRun && reference != "" {
 		return rand.Text()
 	}
-	return w.values[reference]
+	return w.values[w.files.RequestFor(reference)]
 }
 
 func (w *writer) editConfig(config api.ConfigRef) *configEdit {
@@ -72,7 +74,7 @@ func flushConfigs(ctx context.Context, w *writer) error {
 
 func (w *writer) apply(ctx context.Context, changes managedChanges, prune bool) error {
 	for reference := range changes.needed {
-		if _, sent := w.values[reference]; !sent && !w.dryRun {
+		if _, sent := w.values[w.files.RequestFor(reference)]; !sent && !w.dryRun {
 			return &api.Error{
 				Code: api.CodeInvalidInput, Message: "the request lacks the decrypted value of " + reference, Remedy: "apply with the mesh command of this release",
 			}

@@ -66,7 +66,7 @@ func (c *Client) readProject(ctx context.Context, o Options) (*Plan, error) {
 	var warnings []string
 	var err error
 	if o.EnvFile != "" {
-		if o.Variables, warnings, err = composefile.ReadEnvFile(o.EnvFile); err != nil {
+		if o.Variables, warnings, err = composefile.DecryptEnvFile(ctx, o.EnvFile); err != nil {
 			return nil, usageError("%v", err)
 		}
 	}
