@@ -60,7 +60,7 @@ var omittedTables = map[string]string{
 	"temporary measures, which no apply may end": `cordoned_nodes drained_assignments suspended_nodes mesh_tenant_states module_holds
 		rejected_versions sandboxes`,
 	"sources, and what was built from them": `catalogue.sources catalogue.mesh_files catalogue.commits catalogue.snapshots
-		catalogue.snapshot_parts catalogue.snapshot_versions catalogue.generated_files manifests
+		catalogue.snapshot_parts catalogue.snapshot_versions catalogue.generated_files catalogue.release_tags manifests
 		manifest_documents upstreams toolchain_images broken_modules`,
 	"derived from the rest": `atoms allocations bookings module_tenants node_state declarations authz_projection
 		group_members routes retained_routes admissions unneeded job_schedules`,

@@ -28,7 +28,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/internal/loadedplugins", ""},
 	{"reconcile/tenancy", ""},
 	{"reconcile/internal/moduledata", ""},
-	{"reconcile/inventory", "vacated_nodes catalogue.repositories catalogue.sources"},
+	{"reconcile/inventory", "vacated_nodes catalogue.release_tags catalogue.repositories catalogue.sources"},
 	{"reconcile/nodes", "nodes"},
 	{"reconcile/secrets", "assignments current_configs databases nodes"},
 	{"reconcile/capacity", "assignments cordoned_nodes manifest_documents manifests mesh_tenant_states node_health nodes reports"},

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/git"
+	"github.com/mesh-control/mesh/internal/gitref"
 )
 
 // commitRetention is how long a commit's description is retained once no module's source refers to it.
@@ -50,6 +51,18 @@ func displayLine(text string) string {
 func (c commitDescription) store(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `INSERT INTO catalogue.commits (hash, subject, author, committed_at) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
 		c.Commit, c.subject, c.author, c.committedAt)
+	return err
+}
+
+// storeReleaseTag records the commit's version if the repository follows a pattern of tags.
+func (c commitDescription) storeReleaseTag(ctx context.Context, tx pgx.Tx, repo repository) error {
+	version := gitref.Version(repo.Ref, c.Ref)
+	if version == nil {
+		return nil
+	}
+	_, err := tx.Exec(ctx, `
+INSERT INTO catalogue.release_tags (repository_id, commit, tag, version) VALUES ($1, $2, $3, $4)
+ON CONFLICT (repository_id, commit) DO UPDATE SET tag = $3, version = $4`, repo.ID, c.Commit, strings.TrimPrefix(c.Ref, "refs/tags/"), version)
 	return err
 }
 

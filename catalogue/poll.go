@@ -104,7 +104,7 @@ func (s *Service) lookUpRemoteHead(ctx context.Context, repo repository, auth *g
 	defer releaseSemaphore(limits.lsRemote)
 	ctx, cancel := context.WithTimeout(ctx, s.config.AskTimeout)
 	defer cancel()
-	return s.git.LsRemote(ctx, repo.remote(), repo.Ref, auth)
+	return s.git.LsRemote(ctx, repo.remote(), repo.polledRef(), auth)
 }
 
 // shouldUpdateLastChecked reports whether a poll that found no change should update the repository's
@@ -152,7 +152,7 @@ func (s *Service) fetchAndRecordCommit(ctx context.Context, repo repository, aut
 	defer releaseSemaphore(limits.fetch)
 	bounded, cancel := context.WithTimeout(ctx, s.config.FetchTimeout)
 	defer cancel()
-	snapshot, err := s.git.Fetch(bounded, repo.remote(), repo.Ref, auth)
+	snapshot, err := s.git.Fetch(bounded, repo.remote(), repo.polledRef(), auth)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/gitref"
 )
 
 // readerVersion is the version of the rules for finding and validating module.json files. Increment it when
@@ -43,6 +45,14 @@ type repository struct {
 	Decides     bool // this repository's mesh.json defines the desired state of the mesh
 	Environment string
 	Parent      int64 // ID of an environment's repository, or 0
+}
+
+// polledRef returns the ref to resolve. A repository that was removed and added again has no commit, and resolves its name again.
+func (r repository) polledRef() string {
+	if r.Commit == "" {
+		return r.Ref
+	}
+	return gitref.Pinned(r.Ref, r.HeadRef)
 }
 
 const repositoryColumns = `id, url, ref, watch, state, message, coalesce(head_ref, ''), coalesce(commit, ''), reader, catalogue.mesh_now(),
@@ -133,6 +143,9 @@ func (s *Service) recordCommit(ctx context.Context, repo repository, head commit
 			return err
 		}
 		if err := head.store(ctx, tx); err != nil {
+			return err
+		}
+		if err := head.storeReleaseTag(ctx, tx, repo); err != nil {
 			return err
 		}
 		if err := recordMeshFile(ctx, tx, c, diff.meshFile); err != nil {

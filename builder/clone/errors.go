@@ -16,6 +16,7 @@ const (
 	ReasonAuthentication = string(git.AuthenticationFailed)
 	ReasonHostKey        = string(git.HostKeyUnknown)
 	ReasonRef            = string(git.RefNotFound)
+	ReasonRefAmbiguous   = string(git.RefAmbiguous)
 	ReasonEmpty          = string(git.EmptyRepository)
 	ReasonTooLarge       = "RepositoryTooLarge"
 	ReasonPath           = "PathNotFound"

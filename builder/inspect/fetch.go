@@ -125,6 +125,9 @@ func fetchError(err error) error {
 			failure.Hints = []string{cause.Remedy}
 		case clone.ReasonRef:
 			failure.Option = schema.OptionRef
+		case clone.ReasonRefAmbiguous:
+			failure.Option = schema.OptionRef
+			failure.Hints = []string{cause.Remedy}
 		}
 	}
 	return failure

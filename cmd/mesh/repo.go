@@ -89,6 +89,9 @@ func (a *app) addRepository(ctx context.Context, client *apiclient.Client, in ap
 	if err := a.offerTakeovers(ctx, client, added.URL, typedName); err != nil {
 		return err
 	}
+	if added.State == stateRefAmbiguous {
+		return ambiguousRefError(added.Message)
+	}
 	return a.printResult(added, func() {
 		switch {
 		case added.Commit != "" && added.State == "ok":

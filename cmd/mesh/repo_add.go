@@ -51,7 +51,7 @@ func (a *app) repoAddCommand() *cobra.Command {
 		},
 	}
 	flags := command.Flags()
-	flags.StringVar(&o.Ref, "ref", "", "branch, tag or full git ref to watch (default: the remote's HEAD)")
+	flags.StringVar(&o.Ref, "ref", "", "branch, tag or full git ref to watch, or a pattern such as 'v1.*' for the highest release tag (default: the remote's HEAD)")
 	flags.StringVar(&o.Watch, "watch", "",
 		"path of this bare repository on the catalogue's machine; the catalogue watches its files to detect commits immediately")
 	flags.BoolVar(&o.Decides, "state", false, "use the repository's mesh.json as the mesh's desired configuration (see 'mesh repo state')")
@@ -110,8 +110,20 @@ func (a *app) addEnvironment(ctx context.Context, client *apiclient.Client, repo
 	if err != nil {
 		return err
 	}
+	for _, e := range out.Environments {
+		if e.URL == in.URL && e.Name == in.Name && e.State == stateRefAmbiguous {
+			return ambiguousRefError(e.Message)
+		}
+	}
 	out.Environments = slices.DeleteFunc(out.Environments, func(e api.Environment) bool { return e.URL != in.URL })
 	return a.printResult(out, func() { a.printEnvironments(out.Environments) })
+}
+
+// stateRefAmbiguous is the state of a repository whose short ref matches a branch and a tag. Unlike others, it needs another request.
+const stateRefAmbiguous = "RefAmbiguous"
+
+func ambiguousRefError(message string) error {
+	return &exitError{code: exitFailed, message: stateRefAmbiguous + ": " + message + "; no commit is read until you add it with one of those names"}
 }
 
 // ensureWatched adds the repository, unless it is watched and the request sets none of its options.

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
+	"github.com/mesh-control/mesh/internal/gitref"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -177,6 +178,9 @@ func (a *app) printRepositories(repositories []api.Repository) {
 		ref := r.Ref
 		if ref == "" {
 			ref = "HEAD"
+		}
+		if gitref.Version(r.Ref, r.HeadRef) != nil {
+			ref += " (" + strings.TrimPrefix(r.HeadRef, "refs/tags/") + ")"
 		}
 		message := shortHashes(launch.RepositoryMessage(r))
 		rows = append(rows, []string{r.URL, ref, r.State, shortID(r.Commit), strconv.Itoa(r.Modules), timeAgo(r.LastSuccess), message})

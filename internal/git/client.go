@@ -118,7 +118,7 @@ type Head struct {
 }
 
 // LsRemote resolves ref in the repository at address. An empty ref means HEAD, and 40 hex digits mean a
-// commit. A name without "refs/" is tried as a branch and then as a tag.
+// commit. A name without "refs/" must match exactly one ref. A pattern means the highest release tag; see [gitref.Highest].
 func (c *Client) LsRemote(ctx context.Context, address, ref string, credential *Credential) (Head, error) {
 	head, err := c.lsRemote(ctx, address, ref, credential)
 	return head, Classify(ctx, address, credential, err)

@@ -85,8 +85,8 @@ func TestRefResolution(t *testing.T) {
 			"":                {Ref: "refs/heads/main", Commit: second},
 			"main":            {Ref: "refs/heads/main", Commit: second},
 			"refs/heads/main": {Ref: "refs/heads/main", Commit: second},
-			"v1":              {Ref: "refs/heads/v1", Commit: second}, // a branch takes precedence over a tag
-			"refs/tags/v1":    {Ref: "refs/tags/v1", Commit: first},   // an annotated tag resolves to its commit, not to the tag object
+			"refs/heads/v1":   {Ref: "refs/heads/v1", Commit: second},
+			"refs/tags/v1":    {Ref: "refs/tags/v1", Commit: first}, // an annotated tag resolves to its commit, not to the tag object
 			"light":           {Ref: "refs/tags/light", Commit: first},
 		} {
 			head, err := c.LsRemote(t.Context(), address, ref, nil)

@@ -10,7 +10,7 @@
 // go-git reads ~/.ssh/config and connects without a context, so a silent server would block it
 // forever. The server's host key must be pinned in the credential; there is no trust on first use.
 //
-// A ref is a branch, a tag (resolved to its commit) or a 40-digit commit hash. A commit that no ref
+// A ref is a branch, a tag (resolved to its commit), a pattern of tags or a 40-digit commit hash. A commit that no ref
 // points to has no name to record, and not every server allows fetching it directly. In that case
 // all branches and tags are fetched in full, and the first that contains the commit names it.
 //

@@ -27,6 +27,7 @@ const (
 	AuthenticationFailed Reason = "AuthenticationFailed" // credentials are missing or were rejected
 	RepositoryNotFound   Reason = "RepositoryNotFound"   // the server has no such repository
 	RefNotFound          Reason = "RefNotFound"          // the repository has commits but not this ref
+	RefAmbiguous         Reason = "RefAmbiguous"         // a short name matches several refs
 	EmptyRepository      Reason = "EmptyRepository"      // the repository has no commits
 	HostKeyUnknown       Reason = "HostKeyUnknown"       // the SSH server's key is not pinned
 	TooLarge             Reason = "TooLarge"             // a size limit was exceeded
@@ -42,6 +43,7 @@ var remedies = map[Reason]string{
 	AuthenticationFailed: "set or renew the repository's credential",
 	RepositoryNotFound:   "check the address; some servers also report this for a private repository without a credential",
 	RefNotFound:          "run git ls-remote to list the available refs",
+	RefAmbiguous:         "use the full name, such as refs/tags/NAME",
 	EmptyRepository:      "push a commit to the repository",
 	HostKeyUnknown:       "pin the server's key with the repository's credential; ssh-keyscan shows it",
 	TooLarge:             "raise the limit or split the repository",

@@ -11,8 +11,11 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/cache"
 	"github.com/go-git/go-git/v5/plumbing/object"
 	"github.com/go-git/go-git/v5/plumbing/storer"
+	"github.com/go-git/go-git/v5/plumbing/transport"
 	"github.com/go-git/go-git/v5/storage/filesystem"
 	"github.com/go-git/go-git/v5/storage/filesystem/dotgit"
+
+	"github.com/mesh-control/mesh/internal/gitref"
 )
 
 // Directory returns the git directory of the repository at dir, normally dir/.git. For a bare repository, it
@@ -159,12 +162,7 @@ func resolveLocalCommit(repository *filesystem.Storage, address, commit string) 
 // expandLocalRefName returns the full name of ref. An empty ref means the branch that HEAD points to.
 func expandLocalRefName(repository *filesystem.Storage, address, ref string) (plumbing.ReferenceName, error) {
 	if ref != "" && ref != plumbing.HEAD.String() {
-		for _, name := range candidateRefNames(ref) {
-			if _, err := repository.Reference(plumbing.ReferenceName(name)); err == nil {
-				return plumbing.ReferenceName(name), nil
-			}
-		}
-		return "", missingRefError(repository, address, ref)
+		return selectLocalRefName(repository, address, ref)
 	}
 	head, err := repository.Reference(plumbing.HEAD)
 	if err != nil {
@@ -174,6 +172,26 @@ func expandLocalRefName(repository *filesystem.Storage, address, ref string) (pl
 		return head.Target(), nil
 	}
 	return plumbing.HEAD, nil
+}
+
+func selectLocalRefName(repository *filesystem.Storage, address, ref string) (plumbing.ReferenceName, error) {
+	refs := map[string]plumbing.Hash{}
+	for _, name := range gitref.Candidates(ref) { // listing all refs is slower, and omits symbolic ones
+		if found, _ := storer.ResolveReference(repository, plumbing.ReferenceName(name)); found != nil {
+			refs[name] = found.Hash()
+		}
+	}
+	if len(refs) == 0 {
+		var err error
+		if refs, err = localRefs(repository, address); err != nil {
+			return "", err
+		}
+	}
+	if len(refs) == 0 {
+		return "", transport.ErrEmptyRemoteRepository
+	}
+	name, err := selectRefName(refs, address, ref)
+	return plumbing.ReferenceName(name), err
 }
 
 // missingRefError returns EmptyRepository if the repository has no refs, and RefNotFound otherwise.

@@ -133,6 +133,35 @@ func TestFetchTagsAndCommitHashes(t *testing.T) {
 	}
 }
 
+func TestFetchRefusesAnAmbiguousName(t *testing.T) {
+	t.Parallel()
+	repo := testenv.Git(t)
+	repo.Write("file", "1")
+	commit := repo.Commit("first")
+	repo.Run("tag", "live")
+	repo.Run("branch", "live", "main")
+	s := newRefChecker(t, repo)
+	s.expectFailure("short name", "live", git.RefAmbiguous)
+	s.expectRef("tag", "refs/tags/live", "refs/tags/live", commit)
+	s.expectRef("branch", "heads/live", "refs/heads/live", commit)
+}
+
+func TestFetchFollowsTheHighestMatchingTag(t *testing.T) {
+	t.Parallel()
+	repo := testenv.Git(t)
+	s := newRefChecker(t, repo)
+	s.expectFailure("nothing pushed", "v1.*", git.EmptyRepository)
+	commits := map[string]string{}
+	for _, tag := range []string{"v1.10.0", "v1.9.0", "v1.11.0-rc1", "v2.0.0"} {
+		repo.Write("file", tag)
+		commits[tag] = repo.Commit(tag)
+		repo.Run("tag", "--annotate", "--message", tag, tag)
+	}
+	repo.Run("branch", "v1.12.0")
+	s.expectRef("releases", "v1.*", "refs/tags/v1.10.0", commits["v1.10.0"])
+	s.expectFailure("only a pre-release", "v1.11.*", git.RefNotFound)
+}
+
 // If a force push happens between the ref advertisement and the pack request, Fetch resolves the ref again.
 func TestFetchRetriesWhenRefMoves(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,7 @@
 package git
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -9,6 +10,8 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp"
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp/capability"
 	"github.com/go-git/go-git/v5/plumbing/transport"
+
+	"github.com/mesh-control/mesh/internal/gitref"
 )
 
 // resolvedRef holds a commit and want, the hash to request from the server when fetching that commit.
@@ -22,12 +25,22 @@ type resolvedRef struct {
 
 var commitHashPattern = regexp.MustCompile(`^[0-9a-f]{40}$`)
 
-// candidateRefNames returns the full names that ref may abbreviate, in order of precedence.
-func candidateRefNames(ref string) []string {
-	if strings.HasPrefix(ref, "refs/") {
-		return []string{ref}
+// selectRefName returns the full name that a name or a pattern stands for among the refs of a repository.
+func selectRefName(refs map[string]plumbing.Hash, address, ref string) (string, error) {
+	if gitref.IsPattern(ref) {
+		if name := gitref.Highest(ref, slices.Collect(maps.Keys(refs))); name != "" {
+			return name, nil
+		}
+		return "", Errorf(RefNotFound, "%s has no tag that matches %q and ends with a release's version, such as 1.2.3", address, ref)
 	}
-	return []string{"refs/heads/" + ref, "refs/tags/" + ref, "refs/" + ref}
+	found := slices.DeleteFunc(gitref.Candidates(ref), func(name string) bool { return refs[name].IsZero() })
+	switch len(found) {
+	case 0:
+		return "", Errorf(RefNotFound, "%s has no branch or tag %q", address, ref)
+	case 1:
+		return found[0], nil
+	}
+	return "", Errorf(RefAmbiguous, "%s: %q can mean %s", address, ref, strings.Join(found, " or "))
 }
 
 func resolveRef(advertised *packp.AdvRefs, address, ref string) (resolvedRef, error) {
@@ -40,12 +53,11 @@ func resolveRef(advertised *packp.AdvRefs, address, ref string) (resolvedRef, er
 	case commitHashPattern.MatchString(ref):
 		return findRefForCommit(advertised, ref), nil
 	}
-	for _, name := range candidateRefNames(ref) {
-		if tip, ok := advertised.References[name]; ok {
-			return resolveAdvertisedRefToCommit(advertised, name, tip), nil
-		}
+	name, err := selectRefName(advertised.References, address, ref)
+	if err != nil {
+		return resolvedRef{}, err
 	}
-	return resolvedRef{}, Errorf(RefNotFound, "%s has no branch or tag %q", address, ref)
+	return resolveAdvertisedRefToCommit(advertised, name, advertised.References[name]), nil
 }
 
 // resolveAdvertisedRefToCommit returns the commit for a ref that the git server listed. For an annotated tag,

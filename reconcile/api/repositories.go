@@ -56,6 +56,8 @@ type Repository struct {
 	Hook *RepositoryHookInfo `json:"hook,omitempty"`
 	// Auto is the policy for new commits: [AutoBuild], [AutoDeploy], or empty for none.
 	Auto string `json:"auto,omitempty"`
+	// HeadRef is the full name of the branch or tag at which Commit was read, such as refs/tags/v1.10.0.
+	HeadRef string `json:"headRef,omitempty"`
 }
 
 // RepositorySuspended is the state shown for a suspended repository, in place of its last polled state.

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/gitref"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/isolation"
@@ -58,6 +59,7 @@ func PutEnvironment(ctx context.Context, tx pgx.Tx, in api.EnvironmentIn) (none 
 }
 
 func checkEnvironment(in api.EnvironmentIn) error {
+	isBranchPattern := gitref.IsPattern(in.Ref) && strings.HasPrefix(in.Ref, "refs/") && !strings.HasPrefix(in.Ref, "refs/tags/")
 	switch {
 	case !environmentName.MatchString(in.Name) || len(in.Name) > catalogue.MaxEnvironmentName:
 		return invalidInputError("invalid environment name %q: use up to %d lower-case letters, digits and dashes, as in staging",
@@ -68,8 +70,8 @@ func checkEnvironment(in api.EnvironmentIn) error {
 		if _, err := path.Match(in.Ref, ""); err != nil || in.Ref == "" || invalidRef.MatchString(in.Ref) || strings.HasPrefix(in.Ref, "refs/") {
 			return invalidInputError("invalid branch pattern %q: use one such as 'preview/*'", in.Ref)
 		}
-	case invalidRef.MatchString(in.Ref) || strings.ContainsAny(in.Ref, "*?[^"):
-		return invalidInputError("invalid ref %q: name a branch, tag or commit", in.Ref)
+	case invalidRef.MatchString(in.Ref) || strings.ContainsAny(in.Ref, "?[^") || isBranchPattern:
+		return invalidInputError("invalid ref %q: name a branch, tag or commit, or a pattern of tags such as 'v1.*'", in.Ref)
 	case in.Limit != nil || in.Grace != nil:
 		return invalidInputError("a limit and a grace period apply only to previews")
 	}

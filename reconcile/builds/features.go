@@ -124,7 +124,7 @@ func readJobModule(ctx context.Context, q inventory.Queryer, job schema.Job) (mo
 	}
 	err := q.QueryRow(ctx, `
 SELECT s.document FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
-WHERE r.url = $1 AND (r.ref = $2 OR $2 ~ '^[0-9a-f]{40}$') AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`,
+WHERE r.url = $1 AND ($2 IN (r.ref, r.head_ref) OR $2 ~ '^[0-9a-f]{40}$') AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`,
 		catalogue.SourceKey(job.Repository, job.Environment), job.Ref, job.Path).Scan(&module)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return module, fmt.Errorf("read module.json from the catalogue for build %s: %w", job.ID, err)

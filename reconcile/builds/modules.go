@@ -13,6 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/catalogue/graph"
+	"github.com/mesh-control/mesh/internal/gitref"
 	"github.com/mesh-control/mesh/internal/recipe"
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -22,29 +23,30 @@ import (
 
 // moduleBuildState combines a module's source, current manifest, last build and assignments.
 type moduleBuildState struct {
-	name, repository, path, ref string
-	environment                 string
-	source                      catalogue.SourceFacts
-	problem                     string   // error that the catalogue found in the source
-	rivals                      []string // other repositories that define the name
-	seen                        time.Time
-	document                    *schema.Module
-	manifest                    *catalogue.ManifestFacts
-	artifacts                   map[string]schema.Built // artifacts of the current manifest
-	recorded                    time.Time
-	build                       string // ID of the build that produced the manifest
-	recipe                      string // hash of the build rules and toolchain versions that a rebuild would use; empty if never built
-	last                        *catalogue.BuildFacts
-	lastTargets                 []string // the platforms that the last build required, if it succeeded
-	nodes                       []string
-	newerImages                 []string        // see [api.ModuleStatus.NewerImages]
-	unneeded                    bool            // an optional provider that no module needs
-	targets                     *schema.Targets // nil if any builder's own platform is right
+	name, repository, path string
+	ref, currentRef        string // as it was added, and as [gitref.Current] returns it
+	environment            string
+	source                 catalogue.SourceFacts
+	problem                string   // error that the catalogue found in the source
+	rivals                 []string // other repositories that define the name
+	seen                   time.Time
+	document               *schema.Module
+	manifest               *catalogue.ManifestFacts
+	artifacts              map[string]schema.Built // artifacts of the current manifest
+	recorded               time.Time
+	build                  string // ID of the build that produced the manifest
+	recipe                 string // hash of the build rules and toolchain versions that a rebuild would use; empty if never built
+	last                   *catalogue.BuildFacts
+	lastTargets            []string // the platforms that the last build required, if it succeeded
+	nodes                  []string
+	newerImages            []string        // see [api.ModuleStatus.NewerImages]
+	unneeded               bool            // an optional provider that no module needs
+	targets                *schema.Targets // nil if any builder's own platform is right
 }
 
 type moduleIndex struct {
 	modules   map[string]*moduleBuildState
-	refs      map[string]string // watched ref by repository URL
+	refs      map[string]string // [gitref.Current] by repository URL
 	bases     baseGraph         // according to the current manifests
 	platforms []string          // of the mesh's nodes; the first is the default for a module that no node needs yet
 
@@ -178,23 +180,24 @@ func addCatalogueModulesToIndex(ctx context.Context, q inventory.Queryer, index 
 		return err
 	}
 	rows, err := q.Query(ctx, `
-SELECT s.module, s.holder, r.url, r.ref, r.suspended, s.path, s.commit, s.tree, CASE WHEN $1 THEN s.document END, s.error, s.state, s.seen_at
+SELECT s.module, s.holder, r.url, r.ref, CASE WHEN r.commit IS NULL THEN '' ELSE coalesce(r.head_ref, '') END,
+  r.suspended, s.path, s.commit, s.tree, CASE WHEN $1 THEN s.document END, s.error, s.state, s.seen_at
 FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
 WHERE s.module <> '' AND ($2::text[] IS NULL OR s.module = ANY($2)) ORDER BY s.module, s.holder DESC, r.url, s.path`, index.withDocuments, index.only)
 	if err != nil {
 		return fmt.Errorf("read module sources from the catalogue: %w", err)
 	}
-	var name, key, ref, path, problem string
+	var name, key, ref, headRef, path, problem string
 	var holder, suspended bool
 	var source catalogue.SourceFacts
 	var document []byte
 	var seen time.Time
 	_, err = pgx.ForEachRow(rows, []any{
-		&name, &holder, &key, &ref, &suspended, &path, &source.Commit, &source.Tree, &document, &problem, &source.State, &seen,
+		&name, &holder, &key, &ref, &headRef, &suspended, &path, &source.Commit, &source.Tree, &document, &problem, &source.State, &seen,
 	}, func() error {
 		url, environment := catalogue.SplitSourceKey(key)
 		if environment == "" {
-			index.refs[url] = ref
+			index.refs[url] = gitref.Current(ref, headRef)
 		}
 		m := index.getOrCreate(name)
 		if m.source.State != "" {
@@ -209,6 +212,7 @@ WHERE s.module <> '' AND ($2::text[] IS NULL OR s.module = ANY($2)) ORDER BY s.m
 			return nil
 		}
 		m.repository, m.path, m.ref, m.source, m.problem, m.seen = url, path, ref, source, problem, seen
+		m.currentRef = gitref.Current(ref, headRef)
 		m.environment = environment
 		m.source.Uploaded = upload.ModuleOf(url) == name
 		if suspended {

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/gitref"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -24,7 +25,7 @@ const (
 
 // choosePurpose returns the purpose of a job that no deploy has requested.
 func choosePurpose(ctx context.Context, q inventory.Queryer, job schema.Job, m *moduleBuildState) (purpose, error) {
-	if m == nil || m.source.State == "" || job.Ref == m.ref {
+	if m == nil || m.source.State == "" || job.Ref == m.currentRef {
 		return purposePush, nil
 	}
 	var fullRef, head string
@@ -36,11 +37,11 @@ func choosePurpose(ctx context.Context, q inventory.Queryer, job schema.Job, m *
 	if err != nil {
 		return "", fmt.Errorf("read the watched ref of module %s: %w", m.name, err)
 	}
-	watched := []string{fullRef, head, m.source.Commit}
+	watched := []string{head, m.source.Commit}
 	if m.ref == "" {
 		watched = append(watched, "HEAD")
 	}
-	if slices.Contains(watched, job.Ref) || "refs/heads/"+job.Ref == fullRef {
+	if slices.Contains(watched, job.Ref) || slices.Contains(gitref.Candidates(job.Ref), fullRef) {
 		return purposePush, nil
 	}
 	return purposeCandidate, nil

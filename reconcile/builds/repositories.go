@@ -184,7 +184,7 @@ func queryRepositories(ctx context.Context, q inventory.Queryer, url string) ([]
 	rows, err := q.Query(ctx, `
 SELECT url, ref, watch, CASE WHEN suspended THEN '`+api.RepositorySuspended+`' ELSE state END, message, coalesce(commit, ''),
   modules, last_checked, last_success, coalesce(to_jsonb(r)->>'auto', ''),
-  NOT suspended AND coalesce(refresh_requested > last_checked, last_checked IS NULL)
+  NOT suspended AND coalesce(refresh_requested > last_checked, last_checked IS NULL), CASE WHEN commit IS NULL THEN '' ELSE coalesce(head_ref, '') END
 FROM catalogue.repositories r WHERE NOT removed AND to_jsonb(r)->>'parent_id' IS NULL AND ($1 = '' OR url = $1) ORDER BY url`, url)
 	if err != nil {
 		return nil, fmt.Errorf("list watched repositories: %w", err)
@@ -192,7 +192,7 @@ FROM catalogue.repositories r WHERE NOT removed AND to_jsonb(r)->>'parent_id' IS
 	out, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (api.Repository, error) {
 		var r api.Repository
 		var checked, success *time.Time
-		err := row.Scan(&r.URL, &r.Ref, &r.Watch, &r.State, &r.Message, &r.Commit, &r.Modules, &checked, &success, &r.Auto, &r.Pending)
+		err := row.Scan(&r.URL, &r.Ref, &r.Watch, &r.State, &r.Message, &r.Commit, &r.Modules, &checked, &success, &r.Auto, &r.Pending, &r.HeadRef)
 		if checked != nil {
 			r.LastChecked = *checked
 		}

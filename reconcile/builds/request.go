@@ -182,7 +182,7 @@ func checkJob(job schema.Job) error {
 func (b *Builds) jobForModule(m *moduleBuildState, platforms []string) plannedJob {
 	job := plannedJob{
 		Job: schema.Job{
-			Schema: schema.Version, ID: newBuildID(), Repository: m.repository, Path: m.path, Ref: m.ref,
+			Schema: schema.Version, ID: newBuildID(), Repository: m.repository, Path: m.path, Ref: m.currentRef,
 			Module: m.name, Recipe: recipe.Version, Environment: m.environment, Targets: m.targets,
 		},
 		recipe: m.recipe, commit: m.source.Commit, tree: m.source.Tree, seen: m.seen,
@@ -206,7 +206,7 @@ func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn) pla
 			continue
 		}
 		job := b.jobForModule(module, facts.platforms)
-		if in.Ref != "" && in.Ref != module.ref {
+		if in.Ref != "" && in.Ref != module.ref && in.Ref != module.currentRef {
 			// The caller wants a different ref from the one that the catalogue watches. Clear the commit and
 			// tree, which describe the watched ref. Keep job.Current, the module's current manifest: the
 			// builder can reuse it if both refs have the same files.

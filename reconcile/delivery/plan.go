@@ -29,6 +29,7 @@ type pushPlanner struct {
 	skipsJobs bool
 	reviews   bool // the modules' releases will be planned too
 	compactor splice.Compactor
+	stepDowns stepDownFinder
 	// volumes and pastNodes are loaded on first use and shared by the plans of all nodes.
 	mu        sync.Mutex
 	volumes   []api.Volume
@@ -187,8 +188,12 @@ func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *a
 	if err != nil {
 		return err
 	}
+	stepDowns, err := p.stepDowns.warnings(ctx, p.q, before, after)
+	if err != nil {
+		return err
+	}
 	databases, err := secrets.DatabaseChanges(ctx, p.q, before, after)
-	plan.Warnings = slices.Concat(plan.Warnings, empty, databases, syncedDataWarnings(last.Report, before, after),
+	plan.Warnings = slices.Concat(plan.Warnings, stepDowns, empty, databases, syncedDataWarnings(last.Report, before, after),
 		uncheckedCloudInitWarnings(f.Capabilities, plan.Changes, after), ciphertextWarnings(before, plan.Changes))
 	return err
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // PushedManifests returns the digests of a module's manifests in the nodes' last declarations. If there are none, as after
-// a removal that kept the data, it returns the last one that ran. Package builds calls it through [extension.Ports.Declarations].
+// a removal that kept the data, it returns the last one that ran. Other packages call it through [extension.Ports.Declarations].
 func (*Delivery) PushedManifests(ctx context.Context, q extension.Queryer, module string) (digests []string, err error) {
 	err = q.QueryRow(ctx, `
 SELECT ARRAY(SELECT DISTINCT last.manifest FROM mesh.assignments a, LATERAL (

@@ -62,6 +62,9 @@ func applyPolicies(ctx context.Context, run *extension.Run, _ string) (string, e
 	if err != nil {
 		return "", err
 	}
+	if err := pauseStepDowns(ctx, run, sources); err != nil {
+		return "", err
+	}
 	tried, err := loadAttempts(ctx, run)
 	if err != nil {
 		return "", err

@@ -1,0 +1,72 @@
+package inventory
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// A step down is a change to a lower release tag than the one that a module runs, in a repository that follows a pattern of tags.
+
+// hasReleaseTags reports whether the catalogue is new enough to follow patterns.
+func hasReleaseTags(ctx context.Context, q Queryer) (exists bool, _ error) {
+	err := q.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+  WHERE (n.nspname, c.relname) = ('catalogue', 'release_tags') AND has_table_privilege(c.oid, 'SELECT'))`).Scan(&exists)
+	if err != nil {
+		return false, fmt.Errorf("look for the catalogue's release tags: %w", err)
+	}
+	return exists, nil
+}
+
+// DescribeStepDown returns a text such as "v1.10.1 to v1.10.0" if going from one source to the other is a step down, or else "".
+func DescribeStepDown(ctx context.Context, q Queryer, from, to schema.Source) (text string, _ error) {
+	supported, err := hasReleaseTags(ctx, q)
+	if err != nil {
+		return "", err
+	}
+	if !supported {
+		return "", nil
+	}
+	err = q.QueryRow(ctx, `
+SELECT coalesce(min(higher.tag || ' to ' || lower.tag), '') FROM catalogue.repositories r
+LEFT JOIN catalogue.repositories parent ON parent.id = r.parent_id
+JOIN catalogue.release_tags higher ON (higher.repository_id, higher.commit) = (r.id, $3)
+JOIN catalogue.release_tags lower ON (lower.repository_id, lower.commit) = (r.id, $4)
+WHERE coalesce(parent.url, r.url) = $1 AND r.environment = $2 AND higher.version > lower.version`,
+		to.Repository, to.Environment, from.Commit, to.Commit).Scan(&text)
+	if err != nil {
+		return "", fmt.Errorf("compare the release tags of %s: %w", to.Repository, err)
+	}
+	return text, nil
+}
+
+// CommitsAboveWatchedTag returns, by module, the commits of the higher tags that its repository has followed before.
+func CommitsAboveWatchedTag(ctx context.Context, q Queryer) (map[string][]string, error) {
+	supported, err := hasReleaseTags(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	commits := map[string][]string{}
+	if !supported {
+		return commits, nil
+	}
+	rows, err := q.Query(ctx, `
+SELECT s.module, higher.commit FROM catalogue.repositories r
+JOIN catalogue.release_tags watched ON (watched.repository_id, watched.commit) = (r.id, r.commit)
+JOIN catalogue.release_tags higher ON higher.repository_id = r.id AND higher.version > watched.version
+JOIN catalogue.sources s ON s.repository_id = r.id AND s.holder
+WHERE r.ref LIKE '%*%'`)
+	if err != nil {
+		return nil, fmt.Errorf("list the release tags above the watched ones: %w", err)
+	}
+	var module, commit string
+	_, err = pgx.ForEachRow(rows, []any{&module, &commit}, func() error {
+		commits[module] = append(commits[module], commit)
+		return nil
+	})
+	return commits, err
+}
