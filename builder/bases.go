@@ -38,6 +38,10 @@ func (b *baseImages) resolveBaseImage(ctx context.Context, reference, platform s
 	if base, ok := b.resolved[key]; ok {
 		return base, nil
 	}
+	reference, err := b.run.referenceInEnvironment(ctx, reference)
+	if err != nil {
+		return buildkit.Base{}, err
+	}
 	stored, err := b.copyBaseImageToRegistry(ctx, reference, platform)
 	if err != nil {
 		return buildkit.Base{}, err

@@ -68,8 +68,12 @@ func (r *buildRun) findChangedImage(ctx context.Context, m *schema.Manifest) (st
 		if strings.Contains(reference, "@") {
 			continue
 		}
+		next, err := r.referenceInEnvironment(ctx, reference)
+		if err != nil {
+			return "", err
+		}
 		lookupCtx, cancel := context.WithTimeout(ctx, tagLookupTimeout)
-		current, err := r.builder.Registry.ResolveUpstream(lookupCtx, reference)
+		current, err := r.builder.Registry.ResolveUpstream(lookupCtx, next)
 		cancel()
 		var missing *registry.UnpublishedError
 		switch {

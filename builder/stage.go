@@ -169,14 +169,18 @@ func (r *buildRun) resolveUpstream(ctx context.Context, s plan.Step) (*stagedArt
 		return nil, fault.Refused(ReasonUpstream, "start the builder with --store-credential",
 			"cannot copy the upstream image: this builder is not connected to the mesh's registry")
 	}
-	if err := r.checkImageCycle(ctx, "upstream", s.Artifact.Reference); err != nil {
+	reference, err := r.referenceInEnvironment(ctx, s.Artifact.Reference)
+	if err != nil {
 		return nil, err
 	}
-	found, err := r.builder.Registry.Inspect(ctx, s.Artifact.Reference, s.Artifact.Platforms)
+	if err := r.checkImageCycle(ctx, "upstream", reference); err != nil {
+		return nil, err
+	}
+	found, err := r.builder.Registry.Inspect(ctx, reference, s.Artifact.Platforms)
 	if err != nil {
 		return nil, classifyUpstreamError(err)
 	}
-	ref, err := registry.ParseReference(s.Artifact.Reference)
+	ref, err := registry.ParseReference(reference)
 	if err != nil {
 		return nil, fault.Failed(ReasonUpstream, "", "%w", err)
 	}
@@ -184,7 +188,7 @@ func (r *buildRun) resolveUpstream(ctx context.Context, s plan.Step) (*stagedArt
 		upstream: ref.Host + "/" + ref.Path + "@" + found.Upstream,
 		built: schema.Built{
 			Kind: s.Artifact.Kind, Digest: found.Digest, Size: found.Size, MediaType: found.MediaType, Platforms: found.Platforms,
-			Upstream: &schema.BuiltUpstream{Reference: s.Artifact.Reference, Digest: found.Upstream},
+			Upstream: &schema.BuiltUpstream{Reference: reference, Digest: found.Upstream},
 		},
 	}, nil
 }

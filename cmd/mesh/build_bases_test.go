@@ -93,9 +93,71 @@ func TestLongModulesFollowTheirBases(t *testing.T) {
 		commit("sdk3")
 		buildAndPush("sdk3 lib2 api4")
 	})
+	step("an environment has its own bases", func(t *testing.T) {
+		f.repo.Run("checkout", "--quiet", "-b", "staging")
+		commit("lib-staged")
+		f.repo.Run("checkout", "--quiet", "main")
+		run("repo add " + url + " --ref staging --env staging").wantExit(exitDone)
+		run("assign api-staging --node n2").wantExit(exitDone)
+		buildAndPush("sdk3 lib2 api4")
+		app, _ := container("api-staging/app")
+		if got, want := strings.Join(strings.Fields(f.patchLevel(app.Image)), " "), "sdk3 lib-staged api4"; got != want {
+			t.Errorf("api-staging serves %q, want %q", got, want)
+		}
+	})
 	step("repo auto follows a base", func(t *testing.T) {
 		reconciletest.Do(f.Mesh, api.RepositoryAuto, api.RepositoryAutoIn{URL: url, Mode: api.AutoDeploy})
 		commit("sdk4")
 		testenv.Eventually(t, 2*testenv.Timeout, "api serves the new base", func() bool { return served() == "sdk4 lib2 api4" }, served)
 	})
+}
+
+// The module shop runs the image of base, which copies an outside one.
+func TestEnvironmentIsBuiltOnItsOwnBase(t *testing.T) {
+	m := newGitMesh(t)
+	url := m.repo.URL()
+	commitBase := func(level string) {
+		m.push("base:"+level, level)
+		m.writeModule("base", `{"kind": "upstream", "reference": "`+m.host+`/base:`+level+`"}`)
+		m.repo.Commit(level)
+	}
+	wantLevel := func(module, want string) {
+		t.Helper()
+		m.mustRun("push n1 -y")
+		var got string
+		for _, r := range m.applied()["n1"].Resources {
+			if r.ID == module+"/app" {
+				got = m.patchLevel(r.Image)
+			}
+		}
+		if got != want {
+			t.Fatalf("%s is built on %q, want %q", module, got, want)
+		}
+	}
+	m.writeModule("shop", `{"kind": "upstream", "reference": "registry.mesh/modules/base/app:newest"}`)
+	commitBase("old")
+	m.repo.Run("branch", "production")
+	commitBase("new")
+	m.mustRun("repo add "+url+" --ref production", "repo add "+url+" --ref main --env staging", "build base", "build shop", "build shop-staging")
+	m.mustRun("assign shop --node n1", "assign shop-staging --node n1")
+	wantLevel("shop-staging", "old")
+
+	m.mustRun("build --behind")
+	wantLevel("shop-staging", "new")
+	m.mustRun("build --behind").wantStdout("nothing is behind")
+
+	m.repo.Write("shop/page", "two")
+	commitBase("newer")
+	m.mustRun("build --behind")
+	wantLevel("shop-staging", "newer")
+
+	// The first builds of an environment know no bases yet.
+	m.mustRun("repo add "+url+" --ref main --env qa", "assign shop-qa --node n1", "build --behind")
+	wantLevel("shop-qa", "newer")
+
+	m.mustRun("repo add "+url+" --ref main --env demo", "build shop-demo", "build base-demo")
+	if state := m.moduleStatus("shop-demo").State; state != "behind" {
+		t.Errorf("state of shop-demo after the first build of its base = %q, want behind", state)
+	}
+	wantLevel("shop", "old")
 }

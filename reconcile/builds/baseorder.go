@@ -104,7 +104,7 @@ func (o baseOrder) repeatIfEarly(ctx context.Context, c *extension.Context, tx p
 	if len(images) == 0 {
 		return false, nil
 	}
-	build := orderedBuild{bases: modulesOf(images)}
+	var build orderedBuild
 	err := tx.QueryRow(ctx, `
 SELECT module, behind, requested_at FROM mesh.builds
 WHERE id = $1 AND cancelled_at IS NULL AND purpose <> 'candidate' AND NOT job ? 'verify' AND repeats < $2`, result.ID, maxRepeats).
@@ -115,6 +115,10 @@ WHERE id = $1 AND cancelled_at IS NULL AND purpose <> 'candidate' AND NOT job ? 
 	if err != nil {
 		return false, fmt.Errorf("read build %s: %w", result.ID, err)
 	}
+	if images, err = withEnvironmentBases(ctx, tx, build.module, images); err != nil {
+		return false, err
+	}
+	build.bases = modulesOf(images)
 	waits, held, err := o.check(ctx, tx, build)
 	if err != nil {
 		return false, err

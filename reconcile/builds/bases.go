@@ -111,7 +111,7 @@ func MovedBases(ctx context.Context, q inventory.Queryer) (map[string][]string, 
 	}
 	moved := map[string][]string{}
 	for name, row := range manifests {
-		images := findBaseImages(baseImages(row).digests)
+		images := findBaseImages(baseImages(row, manifests).digests)
 		if !slices.ContainsFunc(images, func(image baseImage) bool { return image.isOutdated(manifests) }) {
 			continue
 		}

@@ -106,9 +106,16 @@ func markNewerImages(
 		seen, polled := tags[used.Reference]
 		return polled && seen.digest != used.Digest
 	}
+	listImages := func(m schema.Manifest, facts map[string]schema.ImageFacts) []schema.UsedImage {
+		images := listUsedImages(m, facts)
+		for i := range images {
+			images[i].Reference = referenceInEnvironment(images[i].Reference, &m, manifests)
+		}
+		return images
+	}
 	var digests []string
 	for _, row := range manifests {
-		if len(tags) > 0 && slices.ContainsFunc(listUsedImages(row.Document, nil), hasMoved) {
+		if len(tags) > 0 && slices.ContainsFunc(listImages(row.Document, nil), hasMoved) {
 			digests = append(digests, row.Digest)
 		}
 	}
@@ -118,7 +125,7 @@ func markNewerImages(
 			continue
 		}
 		m := index.modules[name]
-		for _, used := range listUsedImages(row.Document, facts[row.Digest]) {
+		for _, used := range listImages(row.Document, facts[row.Digest]) {
 			if used.OnRequest && hasMoved(used) && !slices.Contains(m.newerImages, used.Reference) {
 				m.newerImages = append(m.newerImages, used.Reference)
 			}

@@ -121,7 +121,7 @@ func (b *Builds) fillIndex(ctx context.Context, q inventory.Queryer, index *modu
 		m.recipe = recipe.ForRebuild(&row.Document, toolchains)
 		source := row.Document.Source
 		m.refuseTakenName(source)
-		used := baseImages(row)
+		used := baseImages(row, manifests)
 		bases := findBaseImages(used.digests, toolchainImages[name].digests)
 		index.bases[name] = modulesOf(bases)
 		updateBaseTags(upstreams, bases, manifests)
@@ -134,6 +134,7 @@ func (b *Builds) fillIndex(ctx context.Context, q inventory.Queryer, index *modu
 			m.repository, m.path = source.Repository, source.Path
 		}
 	}
+	index.addEnvironmentBases()
 	if err := markNewerImages(ctx, q, index, manifests, upstreams); err != nil {
 		return nil, err
 	}

@@ -41,8 +41,13 @@ type Upstreams interface {
 	Close()
 }
 
-func baseImages(row inventory.ManifestRow) usedImages {
-	return usedImages{digests: recipe.BaseImages(&row.Document), recorded: row.Recorded}
+// baseImages returns the digests that a manifest was built on, by the references that its next build will use.
+func baseImages(row inventory.ManifestRow, manifests map[string]inventory.ManifestRow) usedImages {
+	digests := map[string]string{}
+	for reference, digest := range recipe.BaseImages(&row.Document) {
+		digests[referenceInEnvironment(reference, &row.Document, manifests)] = digest
+	}
+	return usedImages{digests: digests, recorded: row.Recorded}
 }
 
 // tags returns the sorted references that have no digest, and can therefore move.
@@ -77,7 +82,7 @@ func (b *Builds) pollUpstreams(ctx context.Context, run *extension.Run, key stri
 	}
 	var references []string
 	for name, row := range manifests {
-		references = append(append(references, baseImages(row).tags()...), toolchains[name].tags()...)
+		references = append(append(references, baseImages(row, manifests).tags()...), toolchains[name].tags()...)
 	}
 	slices.Sort(references)
 	references = slices.Compact(references)
