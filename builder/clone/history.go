@@ -29,7 +29,8 @@ type history struct {
 }
 
 // ChangedAt returns the time of the last commit that changed a path, which can have the wildcards of [path.Match]. A
-// path in a submodule changes with the submodule. The first call fetches the recent history.
+// path in a submodule changes with the submodule. The first call fetches the recent history, if the server can send it
+// without the files. Otherwise the history is only the cloned commit.
 //
 // The result depends only on the cloned commit, and a later change always has a later time. An older change than the
 // history covers is dated like its oldest commit.
@@ -69,18 +70,28 @@ func (c *Clone) ensureHistory() error {
 	return nil
 }
 
-func (c *Clone) loadHistory() error {
-	before, depth := c.fetched, maxHistory
+// fetchHistory returns a store with the commits to compare, and their number.
+func (c *Clone) fetchHistory() (_ *git.Commit, depth int, _ error) {
+	if !c.top.commit.HasCheapHistory {
+		return c.top.commit, 1, nil
+	}
+	before := c.fetched
 	fetched, err := c.fetchWithinLimit(c.recordTopServer, maxHistory, func(client *git.Client) (*git.Commit, error) {
 		return client.FetchCommit(c.ctx, c.top.address, c.Commit, c.request.Credential)
 	})
 	c.fetched = before // the history must not leave later submodules and Git LFS objects without room
-	h := &history{fetched: fetched, changed: map[string]time.Time{}}
 	if failure, ok := errors.AsType[*fault.Error](err); ok && failure.Reason == ReasonTooLarge {
-		h.fetched, depth = c.top.commit, 1
-	} else if err != nil {
+		return c.top.commit, 1, nil
+	}
+	return fetched, maxHistory, err
+}
+
+func (c *Clone) loadHistory() error {
+	fetched, depth, err := c.fetchHistory()
+	if err != nil {
 		return err
 	}
+	h := &history{fetched: fetched, changed: map[string]time.Time{}}
 	for next := []plumbing.Hash{plumbing.NewHash(c.Commit)}; len(next) > 0 && len(h.trees) < depth; {
 		commit, err := object.GetCommit(h.fetched.Objects, next[0])
 		if errors.Is(err, plumbing.ErrObjectNotFound) && len(h.trees) > 0 { // the source is a shallow clone

@@ -2,14 +2,21 @@ package clone_test
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/rand"
+	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os/exec"
 	"path"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/mesh-control/mesh/builder/clone"
+	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
@@ -68,6 +75,82 @@ func TestChangedAtLimitsTheHistory(t *testing.T) {
 	// The large file would exceed this limit, so its content must not be fetched.
 	assertChangedAt(t, "long history", mustClone(t, clone.Request{Repository: repo.URL(), Limit: 1 << 20}), map[string]int64{"old": 102, "counter": 1099})
 	assertChangedAt(t, "history over the limit", mustClone(t, clone.Request{Repository: repo.URL(), Limit: 4 << 10}), map[string]int64{"old": 1101})
+}
+
+// meteredServer counts the bytes that a git server sends, and can hide its support for filters.
+type meteredServer struct {
+	http.ResponseWriter
+	sent        *atomic.Int64
+	hidesFilter bool
+}
+
+func (s meteredServer) Write(data []byte) (int, error) {
+	s.sent.Add(int64(len(data)))
+	if s.hidesFilter {
+		data = bytes.Replace(data, []byte(" filter"), []byte(" hidden"), 1)
+	}
+	return s.ResponseWriter.Write(data)
+}
+
+// serveDeletedFiles serves a repository with one small file, which once had so many files of 1 MiB. It returns a URL by kind of server.
+func serveDeletedFiles(t testing.TB, count int, sent *atomic.Int64) map[string]string {
+	repo := testenv.Git(t)
+	repo.Import(func(stream *bufio.Writer) {
+		commitAt(stream, 1, "kept", "1")
+		content := make([]byte, 1<<20)
+		for i := range count {
+			rand.Read(content)
+			commitAt(stream, 2+i, "asset", string(content))
+		}
+		commitAt(stream, 1000, "asset", "")
+	})
+	own := &gitserve.Handler{Root: filepath.Dir(repo.Bare)}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { own.ServeHTTP(meteredServer{w, sent, false}, r) }))
+	t.Cleanup(server.Close)
+	return map[string]string{
+		"built-in": server.URL + "/repo.git",
+		"filter":   repo.URLWithMiddleware(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter { return meteredServer{w, sent, false} }),
+		"no filter": repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+			return meteredServer{w, sent, r.Method == http.MethodGet}
+		}),
+	}
+}
+
+func TestChangedAtDownloadsNoDeletedFiles(t *testing.T) {
+	t.Parallel()
+	var sent atomic.Int64
+	urls := serveDeletedFiles(t, 1, &sent)
+	for server, want := range map[string]int64{"built-in": 1, "filter": 1, "no filter": 1000} {
+		sent.Store(0)
+		assertChangedAt(t, server, mustClone(t, clone.Request{Repository: urls[server]}), map[string]int64{"kept": want})
+		if got := sent.Load(); got > 20<<10 {
+			t.Errorf("%s: downloaded %d bytes, want at most 20 KiB", server, got)
+		}
+	}
+}
+
+// BenchmarkDownloadWithDeletedFiles measures what a build downloads from a repository that once had 240 MiB. The target is 1 MB.
+func BenchmarkDownloadWithDeletedFiles(b *testing.B) {
+	var sent atomic.Int64
+	for server, url := range serveDeletedFiles(b, 240, &sent) {
+		b.Run(server, func(b *testing.B) {
+			for b.Loop() {
+				sent.Store(0)
+				c, err := clone.Get(b.Context(), clone.Request{Repository: url, Directory: b.TempDir()})
+				if err != nil {
+					b.Fatal(err)
+				}
+				_, err = c.ChangedAt("kept")
+				if err := errors.Join(err, c.Close()); err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.ReportMetric(float64(sent.Load()), "bytes-downloaded")
+			if sent.Load() > 1e6 {
+				b.Errorf("downloaded %d bytes, want at most 1 MB", sent.Load())
+			}
+		})
+	}
 }
 
 func TestPartChangedAt(t *testing.T) {

@@ -26,7 +26,10 @@ type Commit struct {
 	Author      string        // name, without the address
 	Tree        plumbing.Hash // the root tree
 	Objects     storer.EncodedObjectStorer
-	close       func() error
+	// HasCheapHistory is set if [Config.History] would download no old files, because the server can omit them or the
+	// repository is local.
+	HasCheapHistory bool
+	close           func() error
 }
 
 // Close releases the commit's memory and temporary files.
@@ -122,10 +125,16 @@ func (c *Client) fetchRemote(ctx context.Context, timer *idleTimer, req fetchReq
 	if err != nil {
 		return nil, err
 	}
-	if req.byHash {
-		return openFetchedCommit(address, wanted, nil, objects, remove)
+	var tips map[string]plumbing.Hash
+	if !req.byHash {
+		tips = advertisedTips(advertised)
 	}
-	return openFetchedCommit(address, wanted, advertisedTips(advertised), objects, remove)
+	commit, err := openFetchedCommit(address, wanted, tips, objects, remove)
+	if err != nil {
+		return nil, err
+	}
+	commit.HasCheapHistory = advertised.Capabilities.Supports(capability.Filter)
+	return commit, nil
 }
 
 // download sends a request, stores the objects that the server returns, and closes the session.

@@ -104,7 +104,12 @@ func openLocalCommit(dir, address, ref string) (*Commit, error) {
 	if err != nil {
 		return nil, errors.Join(err, repository.Close())
 	}
-	return openFetchedCommit(address, wanted, tips, repository, repository.Close)
+	commit, err := openFetchedCommit(address, wanted, tips, repository, repository.Close)
+	if err != nil {
+		return nil, err
+	}
+	commit.HasCheapHistory = true
+	return commit, nil
 }
 
 // resolveLocalRef resolves ref in a local repository, using the same rules as [resolveRef].

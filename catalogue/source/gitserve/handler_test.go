@@ -99,6 +99,26 @@ func TestFullAndShallowClone(t *testing.T) {
 	}
 }
 
+func TestPartialCloneFetchesOnlyReachableFiles(t *testing.T) {
+	t.Parallel()
+	repo, url := serveRepository(t)
+	for filter, omits := range map[string]bool{"blob:none": true, "tree:0": false} {
+		dir := filepath.Join(t.TempDir(), "clone")
+		mustRunGit(t, "", "clone", "--quiet", "--filter="+filter, url, dir)
+		if objects := mustRunGit(t, dir, "rev-list", "--objects", "--missing=print", "HEAD"); strings.Contains(objects, "?") != omits {
+			t.Errorf("%s: old files are omitted = %t, want %t", filter, !omits, omits)
+		}
+		const old = "HEAD~2:deep/1/er/file"
+		if got, want := mustRunGit(t, dir, "show", old), repo.Run("show", old); got != want {
+			t.Errorf("%s: old file = %.20q, want %.20q", filter, got, want)
+		}
+		repo.Write("uncommitted", "secret")
+		if out, err := runGit(t, dir, "fetch", "origin", repo.Run("hash-object", "-w", filepath.Join(repo.Dir, "uncommitted"))); err == nil {
+			t.Errorf("%s: fetched a file that no commit has: %s", filter, out)
+		}
+	}
+}
+
 func TestIncrementalFetch(t *testing.T) {
 	t.Parallel()
 	repo, url := serveRepository(t)

@@ -102,7 +102,8 @@ func selectObjectsToSend(repository *filesystem.Storage, n *uploadPackRequest) (
 	if depth > 0 {
 		s.shallow = computeShallowUpdate(wanted, shallows)
 	}
-	w := &treeWalk{repository: repository, seen: map[plumbing.Hash]bool{}}
+	// A client accepts more objects than its filter selects, so the other filters are ignored.
+	w := &treeWalk{repository: repository, seen: map[plumbing.Hash]bool{}, omitsBlobs: n.Filter == packp.FilterBlobNone()}
 	for _, commit := range common.commits {
 		if slices.Contains(n.haves, commit.Hash) {
 			if err := w.walkTree(commit.TreeHash); err != nil {
@@ -146,6 +147,7 @@ type treeWalk struct {
 	repository *filesystem.Storage
 	seen       map[plumbing.Hash]bool
 	found      []plumbing.Hash
+	omitsBlobs bool
 }
 
 func (w *treeWalk) walkTree(hash plumbing.Hash) error {
@@ -165,7 +167,7 @@ func (w *treeWalk) walkTree(hash plumbing.Hash) error {
 			if err := w.walkTree(entry.Hash); err != nil {
 				return err
 			}
-		case !w.seen[entry.Hash]:
+		case !w.seen[entry.Hash] && !w.omitsBlobs:
 			w.seen[entry.Hash] = true
 			w.found = append(w.found, entry.Hash)
 		}

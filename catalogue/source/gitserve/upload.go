@@ -46,7 +46,9 @@ func writeErrorLine(w http.ResponseWriter, cause error) error {
 
 func advertisedRefs(repository *filesystem.Storage) (*packp.AdvRefs, error) {
 	refs := packp.NewAdvRefs()
-	for _, c := range []capability.Capability{capability.Shallow, capability.Sideband64k, capability.NoProgress, capability.OFSDelta} {
+	for _, c := range []capability.Capability{
+		capability.Shallow, capability.Sideband64k, capability.NoProgress, capability.OFSDelta, capability.Filter, capability.AllowReachableSHA1InWant,
+	} {
 		if err := refs.Capabilities.Set(c); err != nil {
 			return nil, err
 		}
@@ -111,7 +113,7 @@ var errProtocol = errors.New("invalid upload-pack request")
 
 func readUploadPackRequest(r io.Reader, repository *filesystem.Storage) (*uploadPackRequest, error) {
 	n := &uploadPackRequest{UploadRequest: *packp.NewUploadRequest()}
-	if err := n.Decode(r); err != nil {
+	if err := n.decodeWants(r); err != nil {
 		return nil, fmt.Errorf("%w: %w", errProtocol, err)
 	}
 	if depth, ok := n.Depth.(packp.DepthCommits); !ok || depth < 0 {
@@ -133,6 +135,27 @@ func readUploadPackRequest(r io.Reader, repository *filesystem.Storage) (*upload
 		}
 	}
 	return n, lines.Err()
+}
+
+// decodeWants reads the first section of a request. It takes out the filter, which go-git cannot decode.
+func (n *uploadPackRequest) decodeWants(r io.Reader) error {
+	var section bytes.Buffer
+	others := pktline.NewEncoder(&section)
+	lines := pktline.NewScanner(r)
+	for lines.Scan() && len(lines.Bytes()) > 0 {
+		if filter, found := bytes.CutPrefix(lines.Bytes(), []byte("filter ")); found {
+			n.Filter = packp.Filter(bytes.TrimSpace(filter))
+		} else if err := others.Encode(lines.Bytes()); err != nil {
+			return err
+		}
+	}
+	if err := lines.Err(); err != nil {
+		return err
+	}
+	if err := others.Flush(); err != nil {
+		return err
+	}
+	return n.Decode(&section)
 }
 
 // serveUploadPack handles a git fetch request. It acknowledges the client's "have" lines and, once the client
@@ -198,8 +221,8 @@ func (b packBand) Write(p []byte) (written int, err error) {
 // maxAncestorSearch limits the commits visited to check that a requested commit is reachable from a ref.
 const maxAncestorSearch = 10_000
 
-// checkWantsReachable checks that every commit the client requests (a git "want") is in the history of some
-// ref. This rejects commits that a force push removed. Ancestors of a ref's tip are allowed, because the ref
+// checkWantsReachable checks that every object the client requests (a git "want") is in the history of some
+// ref. This rejects objects that a force push removed. Ancestors of a ref's tip are allowed, because the ref
 // may have advanced since the client read it.
 func checkWantsReachable(repository *filesystem.Storage, wants []plumbing.Hash) error {
 	refs, err := advertisedRefs(repository)
@@ -225,6 +248,11 @@ func checkWantsReachable(repository *filesystem.Storage, wants []plumbing.Hash) 
 	if len(missing) == 0 {
 		return nil
 	}
+	wantsFiles := slices.ContainsFunc(wants, func(want plumbing.Hash) bool { // as a partial clone does
+		_, err := repository.EncodedObject(plumbing.BlobObject, want)
+		return err == nil
+	})
+	files := &treeWalk{repository: repository, seen: map[plumbing.Hash]bool{}}
 	seen := map[plumbing.Hash]bool{}
 	queue := make([]plumbing.Hash, 0, len(tips))
 	for tip := range tips {
@@ -240,9 +268,19 @@ func checkWantsReachable(repository *filesystem.Storage, wants []plumbing.Hash) 
 		}
 		seen[hash] = true
 		queue = append(queue, commit.ParentHashes...)
+		if !wantsFiles {
+			continue
+		}
+		files.found = nil
+		if err := files.walkTree(commit.TreeHash); err != nil {
+			return err
+		}
+		for _, found := range files.found {
+			delete(missing, found)
+		}
 	}
 	if len(missing) > 0 {
-		return fmt.Errorf("%w: requested commit is not reachable from any ref", errProtocol)
+		return fmt.Errorf("%w: requested object is not reachable from any ref", errProtocol)
 	}
 	return nil
 }
