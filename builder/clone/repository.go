@@ -1,6 +1,7 @@
 package clone
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -8,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/go-git/go-git/v5/config"
 	"github.com/go-git/go-git/v5/plumbing"
 	"github.com/go-git/go-git/v5/plumbing/filemode"
+	"github.com/go-git/go-git/v5/plumbing/format/config"
 	"github.com/go-git/go-git/v5/plumbing/object"
 
 	"github.com/mesh-control/mesh/builder/fault"
@@ -34,7 +35,14 @@ type repository struct {
 	nesting    int
 	commit     *git.Commit
 	root       *object.Tree
-	submodules map[string]string // URLs by path, from .gitmodules; nil until loaded
+	submodules map[string]gitmodule // by path; nil until loaded
+}
+
+// gitmodule is an entry of .gitmodules.
+type gitmodule struct {
+	url string
+	// isOptional is set by "update = none", with which git does not check the submodule out.
+	isOptional bool
 }
 
 // Submodule describes a fetched submodule.
@@ -71,19 +79,19 @@ func (r *repository) readTree(hash plumbing.Hash, dir string) (*object.Tree, err
 	return tree, nil
 }
 
-// submoduleURL returns the URL in .gitmodules for dir, which is relative to the top-level repository.
-func (r *repository) submoduleURL(dir string) (string, error) {
+// findGitmodule returns the entry in .gitmodules for dir, which is relative to the top-level repository.
+func (r *repository) findGitmodule(dir string) (gitmodule, error) {
 	if r.submodules == nil {
 		if err := r.loadGitmodules(); err != nil {
-			return "", err
+			return gitmodule{}, err
 		}
 	}
-	address := r.submodules[strings.TrimPrefix(strings.TrimPrefix(dir, r.dir), "/")]
-	if address == "" {
-		return "", fault.Failed(ReasonSubmodule, "add the submodule to "+modulesFile+", or commit its files directly",
+	entry := r.submodules[strings.TrimPrefix(strings.TrimPrefix(dir, r.dir), "/")]
+	if entry.url == "" {
+		return entry, fault.Failed(ReasonSubmodule, "add the submodule to "+modulesFile+", or commit its files directly",
 			"submodule %s is not listed in %s", dir, path.Join(r.dir, modulesFile))
 	}
-	return address, nil
+	return entry, nil
 }
 
 // readRootFile returns the content of a file in the repository's root, or nil if there is no such file.
@@ -100,17 +108,17 @@ func (r *repository) readRootFile(name string) ([]byte, error) {
 }
 
 func (r *repository) loadGitmodules() error {
-	r.submodules = map[string]string{}
+	r.submodules = map[string]gitmodule{}
 	data, err := r.readRootFile(modulesFile)
 	if err != nil {
 		return err
 	}
-	modules := config.NewModules()
-	if err := modules.Unmarshal(data); err != nil {
+	modules := config.New()
+	if err := config.NewDecoder(bytes.NewReader(data)).Decode(modules); err != nil {
 		return fault.Failed(ReasonSubmodule, "see git config --file "+modulesFile+" --list", "parse %s: %w", path.Join(r.dir, modulesFile), err)
 	}
-	for _, m := range modules.Submodules {
-		r.submodules[path.Clean(m.Path)] = m.URL
+	for _, m := range modules.Section("submodule").Subsections {
+		r.submodules[path.Clean(m.Option("path"))] = gitmodule{url: m.Option("url"), isOptional: m.Option("update") == "none"}
 	}
 	return nil
 }
@@ -125,17 +133,15 @@ func (c *Clone) fetchSubmodule(parent *repository, dir string, link object.TreeE
 		return nil, fault.Failed(ReasonSubmodule, "replace some submodules with ordinary files in the repository",
 			"%s: repository has more than %d submodules, or they are nested more than %d deep", dir, maxSubmodules, maxNesting)
 	}
-	rawURL, err := parent.submoduleURL(dir)
+	entry, err := parent.findGitmodule(dir)
 	if err != nil {
 		return nil, err
 	}
-	address, credential, err := c.resolveSubmoduleURL(parent, dir, rawURL)
+	addresses, err := c.resolveSubmoduleURLs(parent, dir, entry.url)
 	if err != nil {
 		return nil, err
 	}
-	commit, err := c.fetchWithinLimit(c.checkConnection, 0, func(client *git.Client) (*git.Commit, error) {
-		return client.FetchCommit(c.ctx, address, link.Hash.String(), credential)
-	})
+	commit, address, err := c.fetchFromFirstReadable(addresses, link.Hash.String())
 	if err != nil {
 		return nil, fmt.Errorf("fetch submodule %s: %w", dir, err)
 	}
@@ -148,24 +154,54 @@ func (c *Clone) fetchSubmodule(parent *repository, dir string, link object.TreeE
 	return submodule, nil
 }
 
-// resolveSubmoduleURL resolves a submodule's URL relative to the parent repository's URL, and checks that it
-// is allowed. It returns the job's credential only if the submodule is on the same server as the top-level
-// repository.
-func (c *Clone) resolveSubmoduleURL(parent *repository, dir, rawURL string) (string, *git.Credential, error) {
+const remedyUnreadableSubmodule = "if the build does not need the submodule, list it in .dockerignore or set update = none in " + modulesFile +
+	"; otherwise it must be public, or on the repository's server and readable with the repository's credential"
+
+// fetchFromFirstReadable fetches a submodule's commit, and returns the address that had it.
+func (c *Clone) fetchFromFirstReadable(addresses []giturl.URL, hash string) (*git.Commit, string, error) {
+	var denied error
+	for _, address := range addresses {
+		commit, err := c.fetchWithinLimit(c.checkConnection, 0, func(client *git.Client) (*git.Commit, error) {
+			return client.FetchCommit(c.ctx, address.String(), hash, c.credentialFor(address))
+		})
+		failure, ok := errors.AsType[*fault.Error](err)
+		if !ok || !slices.Contains([]string{ReasonAuthentication, ReasonHostKey, string(git.RepositoryNotFound)}, failure.Reason) {
+			return commit, address.String(), err
+		}
+		denied = fault.Failed(failure.Reason, remedyUnreadableSubmodule, "%w", failure.Err)
+	}
+	return nil, "", denied
+}
+
+// resolveSubmoduleURLs resolves a submodule's URL relative to the parent repository's URL, and checks that it is allowed. It
+// returns the addresses to try, because a submodule on the server of its parent may name another transport than the credential's.
+func (c *Clone) resolveSubmoduleURLs(parent *repository, dir, rawURL string) ([]giturl.URL, error) {
 	parentURL, err := giturl.Parse(parent.address)
 	if err != nil {
-		return "", nil, fault.Failed(ReasonSubmodule, "", "submodule %s: parse the parent repository's URL: %w", dir, err)
+		return nil, fault.Failed(ReasonSubmodule, "", "submodule %s: parse the parent repository's URL: %w", dir, err)
 	}
 	address, err := parentURL.Resolve(rawURL)
 	if err != nil {
-		return "", nil, fault.Failed(ReasonSubmodule, "use an https:// or ssh:// URL for the submodule",
+		return nil, fault.Failed(ReasonSubmodule, "use an https:// or ssh:// URL for the submodule",
 			"resolve URL for submodule %s: %w", dir, err)
 	}
 	if _, local := address.Local(); local && parentURL.Scheme != giturl.File {
-		return "", nil, fault.Failed(ReasonSubmodule, "use a remote URL for the submodule",
+		return nil, fault.Failed(ReasonSubmodule, "use a remote URL for the submodule",
 			"submodule %s is a path on the builder's machine, which a remote repository may not refer to", dir)
 	}
-	return address.String(), c.credentialFor(address), nil
+	isSSH := address.Scheme == giturl.SSH
+	if address.Host != parentURL.Host || isSSH == (parentURL.Scheme == giturl.SSH) {
+		return []giturl.URL{address}, nil
+	}
+	likeParent := parentURL
+	likeParent.Path = strings.TrimPrefix(address.Path, "/")
+	if strings.HasPrefix(parentURL.Path, "/") {
+		likeParent.Path = "/" + likeParent.Path
+	}
+	if isSSH { // the job has no key
+		return []giturl.URL{likeParent}, nil
+	}
+	return []giturl.URL{address, likeParent}, nil // a deploy key may not read a public repository
 }
 
 // credentialFor returns the job's credential if address is on the top-level repository's server, and otherwise nil.

@@ -1,17 +1,23 @@
 package clone_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/mesh-control/mesh/builder/clone"
+	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // addGitlink stages a submodule entry without checking that the commit exists.
@@ -167,5 +173,82 @@ func TestCredentialIsNotSentToOtherServers(t *testing.T) {
 	}
 	if !seen["own"] || seen["other"] {
 		t.Errorf("servers that received the token = %v, want only own", seen)
+	}
+}
+
+// listContext returns the names in the build context of a Dockerfile at the root.
+func listContext(c *clone.Clone) ([]string, error) {
+	image, err := plan.Module{Module: &schema.Module{}, Files: c}.Image(plan.Step{Dockerfile: "Dockerfile"})
+	if err != nil {
+		return nil, err
+	}
+	var names []string
+	for _, entry := range image.Context {
+		names = append(names, entry.Name)
+	}
+	return names, nil
+}
+
+func TestUnusedSubmoduleIsNotFetched(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		update, dockerignore string
+		isFetched            bool
+	}{
+		"update = none":          {update: "\tupdate = none\n"},
+		"ignored":                {dockerignore: "test/e2e"},
+		"ignored parent":         {dockerignore: "test"},
+		"exception elsewhere":    {dockerignore: "*\n!src\n!test/*.md"},
+		"used":                   {isFetched: true},
+		"exception inside":       {dockerignore: "test\n!test/*/data", isFetched: true},
+		"exception at any depth": {dockerignore: "test\n!**/*.md", isFetched: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			repo := testenv.Git(t)
+			repo.Write("Dockerfile", "FROM scratch\nCOPY . /src\n")
+			repo.Write("src/main", "x")
+			repo.Write(".dockerignore", c.dockerignore)
+			repo.Write(".gitmodules", formatGitmodules(map[string]string{"test/e2e": "../not-readable.git"})+c.update)
+			commitGitlinks(repo, map[string]string{"test/e2e": strings.Repeat("1", 40)})
+			names, err := listContext(mustClone(t, clone.Request{Repository: repo.URL()}))
+			if failure, failed := errors.AsType[*fault.Error](err); failed && c.isFetched {
+				if !strings.Contains(failure.Remedy, "update = none") {
+					t.Errorf("remedy = %q, want one for a submodule", failure.Remedy)
+				}
+				return
+			}
+			if err != nil || c.isFetched || !slices.Contains(names, "src/main") || slices.Contains(names, "test/e2e") {
+				t.Errorf("context = %q, error = %v; want a fetch of the submodule: %t", names, err, c.isFetched)
+			}
+		})
+	}
+}
+
+func TestSubmoduleOnTheSameServerUsesTheParentsTransport(t *testing.T) {
+	t.Parallel()
+	lib := testenv.Git(t)
+	lib.Write("file", "x")
+	commit := lib.Commit("lib")
+	repo := testenv.Git(t)
+	addSiblingRepo(t, repo, lib, "lib.git")
+	const token = "token"
+	web := repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+		if _, password, _ := r.BasicAuth(); password != token {
+			w.WriteHeader(http.StatusUnauthorized)
+			return httptest.NewRecorder()
+		}
+		return w
+	})
+	ssh := testenv.GitSSH(t, filepath.Dir(repo.Bare))
+	repo.Write(".gitmodules", formatGitmodules(map[string]string{
+		"ssh": ssh.URL("lib.git"), "scp": "git@127.0.0.1:lib.git", "web": strings.Replace(web, "repo.git", "lib.git", 1),
+	}))
+	commitGitlinks(repo, map[string]string{"ssh": commit, "scp": commit, "web": commit})
+	withToken := mustClone(t, clone.Request{Repository: web, Credential: &git.Credential{Password: token}})
+	withKey := mustClone(t, clone.Request{Repository: ssh.URL("repo.git"), Credential: ssh.Credential()})
+	for name, c := range map[string]*clone.Clone{"ssh/file": withToken, "scp/file": withToken, "web/file": withKey} {
+		if data, err := c.Read(name); err != nil || string(data) != "x" {
+			t.Errorf("Read(%q) = %q, %v; want x", name, data, err)
+		}
 	}
 }

@@ -157,13 +157,19 @@ func readEntry(file archive.Entry) ([]byte, error) {
 }
 
 // Entries recursively lists the files under dir, including those in submodules. Names are relative to dir.
-// It downloads those that are stored in Git LFS.
+// It downloads those that are stored in Git LFS. Like git, it does not enter a submodule that has "update = none".
 func (c *Clone) Entries(dir string) ([]archive.Entry, error) {
+	return c.EntriesWithoutSubmodules(dir, func(string) bool { return false })
+}
+
+// EntriesWithoutSubmodules is like [Clone.Entries], but lists a submodule as an empty directory if isUnused returns true for its
+// path in the commit.
+func (c *Clone) EntriesWithoutSubmodules(dir string, isUnused func(submodule string) bool) ([]archive.Entry, error) {
 	found, err := c.findDirectory(dir)
 	if err != nil {
 		return nil, err
 	}
-	l := &fileLister{clone: c, base: path.Clean(dir), lfs: c.newLFSFiles()}
+	l := &fileLister{clone: c, base: path.Clean(dir), lfs: c.newLFSFiles(), isUnused: isUnused}
 	if err := l.addDirectory(found, ""); err != nil {
 		return nil, err
 	}
@@ -172,11 +178,12 @@ func (c *Clone) Entries(dir string) ([]archive.Entry, error) {
 
 // fileLister holds the state of one call to [Clone.Entries].
 type fileLister struct {
-	clone   *Clone
-	base    string
-	budget  archive.Budget
-	entries []archive.Entry
-	lfs     *lfsFiles
+	clone    *Clone
+	base     string
+	budget   archive.Budget
+	entries  []archive.Entry
+	lfs      *lfsFiles
+	isUnused func(submodule string) bool
 }
 
 func (l *fileLister) addDirectory(dir treeNode, name string) error {
@@ -205,6 +212,19 @@ func (l *fileLister) addDirectory(dir treeNode, name string) error {
 
 func (l *fileLister) addEntry(r *repository, name string, entry object.TreeEntry) error {
 	full := path.Join(l.base, name)
+	if entry.Mode == filemode.Submodule {
+		if l.isUnused(full) {
+			l.entries = append(l.entries, archive.Entry{Name: name, Kind: archive.Directory})
+			return nil
+		}
+		listed, err := r.findGitmodule(full)
+		if err != nil {
+			return err
+		}
+		if listed.isOptional {
+			return nil
+		}
+	}
 	found, err := l.clone.resolveEntry(r, full, entry)
 	if err != nil {
 		return err

@@ -155,7 +155,7 @@ func (m Module) readFileFollowingSymlinks(name string) ([]byte, error) {
 
 // listFiles returns the files at or under the path name, omitting any that the module's build is not allowed
 // to read. The returned names are relative to the repository's root.
-func (m Module) listFiles(name string) (all []archive.Entry, err error) {
+func (m Module) listFiles(name string, isUnused func(submodule string) bool) (all []archive.Entry, err error) {
 	roots := []string{name}
 	if !m.isVisibleToBuild(name) {
 		roots = slices.DeleteFunc(m.sourceRoots(), func(root string) bool { return !subpath.WithinRelative(root, name) })
@@ -169,7 +169,7 @@ func (m Module) listFiles(name string) (all []archive.Entry, err error) {
 			all = append(all, entry)
 			continue
 		}
-		entries, err := m.Files.Entries(root)
+		entries, err := m.listDirectory(root, isUnused)
 		if err != nil {
 			return nil, err
 		}
@@ -179,6 +179,16 @@ func (m Module) listFiles(name string) (all []archive.Entry, err error) {
 		}
 	}
 	return all, nil
+}
+
+// listDirectory lists a directory's files. If they come from a clone, it does not fetch the unused submodules.
+func (m Module) listDirectory(dir string, isUnused func(submodule string) bool) ([]archive.Entry, error) {
+	if files, ok := m.Files.(interface {
+		EntriesWithoutSubmodules(dir string, isUnused func(string) bool) ([]archive.Entry, error)
+	}); ok {
+		return files.EntriesWithoutSubmodules(dir, isUnused)
+	}
+	return m.Files.Entries(dir)
 }
 
 // joinUncleaned joins two paths without path.Clean, so that archive validation still sees and rejects a
@@ -203,7 +213,9 @@ func (l *fileLister) addPathAs(repoPath, entryName string, depth int) error {
 	if depth > maxLinkDepth {
 		return linkLoopError(entryName)
 	}
-	entries, err := l.listFiles(repoPath)
+	entries, err := l.listFiles(repoPath, func(submodule string) bool {
+		return l.ignoresAllOf(joinUncleaned(entryName, strings.TrimPrefix(strings.TrimPrefix(submodule, repoPath), "/")))
+	})
 	if err != nil {
 		return err
 	}
@@ -259,6 +271,27 @@ func (l *fileLister) isIgnored(name string) (bool, error) {
 		return false, fault.Failed(ReasonDockerfile, "correct the pattern", "apply .dockerignore to %s: %w", name, err)
 	}
 	return ignored, nil
+}
+
+// ignoresAllOf reports whether .dockerignore excludes a directory, and has no exception that could match a path in it.
+func (l *fileLister) ignoresAllOf(dir string) bool {
+	if ignored, _ := l.isIgnored(dir); !ignored { // the listing reports an invalid pattern
+		return false
+	}
+	return !slices.ContainsFunc(l.ignore.Patterns(), func(p *patternmatcher.Pattern) bool { return p.Exclusion() && mayMatchInside(p.String(), dir) })
+}
+
+func mayMatchInside(pattern, dir string) bool {
+	parts := strings.Split(pattern, "/")
+	for i, name := range strings.Split(dir, "/") {
+		if i == len(parts) || strings.Contains(parts[i], "**") {
+			return true
+		}
+		if matches, _ := path.Match(parts[i], name); !matches { // readDockerignore has refused an invalid pattern
+			return false
+		}
+	}
+	return true
 }
 
 // addUnignoredParentDir is called for a file that .dockerignore excludes. It adds the nearest parent

@@ -96,6 +96,7 @@ func (a *app) addRepository(ctx context.Context, client *apiclient.Client, in ap
 		switch {
 		case added.Commit != "" && added.State == "ok":
 			fmt.Fprintf(a.stdout, "%s is watched: %s at commit %s\n", added.URL, pluralize(added.Modules, "module"), shortID(added.Commit))
+			a.hintAtMissingModules(added)
 		case added.Message != "":
 			fmt.Fprintf(a.stdout, "%s is watched, but could not be read yet\n", added.URL)
 			fmt.Fprintf(a.stderr, "%s: %s\n", added.State, shortHashes(launch.RepositoryMessage(added)))
@@ -106,6 +107,12 @@ func (a *app) addRepository(ctx context.Context, client *apiclient.Client, in ap
 			fmt.Fprintf(a.stdout, "%s is watched; mesh repo ls shows its state\n", added.URL)
 		}
 	})
+}
+
+func (a *app) hintAtMissingModules(r api.Repository) {
+	if r.State == "ok" && r.Modules == 0 {
+		fmt.Fprintln(a.stderr, "hint: a module is a directory with a module.json; the catalogue does not read submodules, so add their repositories")
+	}
 }
 
 // findWatched returns nil if the repository is not watched, or if the operator may not see that.
@@ -168,6 +175,7 @@ func (a *app) showRepository(cmd *cobra.Command, url string) error {
 			if repository.Remedy != "" {
 				fmt.Fprintln(a.stderr, "hint: "+repository.Remedy)
 			}
+			a.hintAtMissingModules(repository)
 			fmt.Fprintln(a.stdout)
 			rows := [][]string{}
 			for _, m := range from {

@@ -104,3 +104,20 @@ func TestPatternFollowsTheHighestReleaseAndNeverStepsDownByItself(t *testing.T) 
 	m.mustRun("repo refresh")
 	m.awaitVersion("shop", "v1.10.2")
 }
+
+func TestCatalogueSaysThatItDoesNotReadSubmodules(t *testing.T) {
+	m := newGitMesh(t)
+	commit := func() {
+		m.repo.Run("add", "--all")
+		m.repo.Run("update-index", "--add", "--cacheinfo", "160000,"+strings.Repeat("1", 40)+",app")
+		m.repo.Run("commit", "--quiet", "--message", "Add a submodule")
+	}
+	commit()
+	m.mustRun("repo add " + m.repo.URL()).wantStderr("does not read submodules")
+	m.repo.Write("module.json", `{"name": "shop", "compose": {"files": ["app/compose.yaml"]}}`)
+	commit()
+	m.run("repo", "refresh")
+	if got := m.moduleStatus("shop").Error; !strings.Contains(got, "app/compose.yaml is in a submodule") {
+		t.Errorf("error = %q, want one about the submodule", got)
+	}
+}

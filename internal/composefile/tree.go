@@ -143,12 +143,22 @@ func (s *sourceFiles) read(name string) ([]byte, error) {
 		return nil, outsideError(name)
 	}
 	switch mode, size, exists := s.lstat(resolved); {
+	case exists && mode.IsDir() && s.isInSubmodule(resolved):
+		return nil, fmt.Errorf("%s is in a submodule, which the catalogue does not read; commit the file itself, "+
+			"or move module.json into the submodule's repository and watch that", name)
 	case !exists || !mode.IsRegular():
 		return nil, fmt.Errorf("%s is not a committed file; commit it, or correct the path", name)
 	case size > maxSourceFile:
 		return nil, fmt.Errorf("%s is larger than %d KiB; split it", name, maxSourceFile>>10)
 	}
 	return s.tree.Read(nameInTree(resolved))
+}
+
+// isInSubmodule reports whether a path is in a submodule. The tree of a commit shows each such path as a directory with only .git.
+func (s *sourceFiles) isInSubmodule(name string) bool {
+	names, err := s.tree.List(nameInTree(name))
+	s.readErr = cmp.Or(s.readErr, err)
+	return slices.Equal(names, []string{".git"})
 }
 
 // home returns the home directory of root on the node.
