@@ -121,7 +121,7 @@ func fetchError(err error) error {
 			failure.Option, failure.Hints = schema.OptionCredential, []string{"use a credential that can read this repository and has not expired"}
 		case clone.ReasonHostKey:
 			failure.Option, failure.Hints = schema.OptionHostKeys, []string{cause.Remedy}
-		case string(git.RepositoryNotFound):
+		case string(git.RepositoryNotFound), clone.ReasonCertificate, clone.ReasonFormat:
 			failure.Hints = []string{cause.Remedy}
 		case clone.ReasonRef:
 			failure.Option = schema.OptionRef

@@ -15,6 +15,8 @@ import (
 
 const remedyInputs = `list the path under "inputs" in module.json, relative to the repository's root, or move it into the module`
 
+const remedyUnusedLink = "if the build does not need the link, remove it or, for a Dockerfile, list it in .dockerignore"
+
 // maxLinkDepth limits how many symbolic links are followed in a row.
 const maxLinkDepth = 8
 
@@ -128,7 +130,11 @@ func (m Module) followLink(name string) (string, error) {
 		}
 		target := joinRepoPath(path.Dir(name), entry.Target)
 		if path.IsAbs(entry.Target) || !m.isOrContainsBuildInput(target) {
-			return "", fault.Failed(ReasonArchive, remedyInputs, "%q: is a link to %q, which leads outside the module", name, entry.Target)
+			remedy := remedyUnusedLink + "; otherwise " + remedyInputs
+			if path.IsAbs(entry.Target) { // no input can be outside the repository
+				remedy = remedyUnusedLink + "; otherwise commit the files in its place"
+			}
+			return "", fault.Failed(ReasonArchive, remedy, "%q: is a link to %q, which leads outside the module", name, entry.Target)
 		}
 		if target != "" && !m.Files.Exists(target) {
 			if err := m.absentSubmoduleError(target); err != nil {

@@ -2,6 +2,7 @@ package git
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -30,6 +31,8 @@ const (
 	RefAmbiguous         Reason = "RefAmbiguous"         // a short name matches several refs
 	EmptyRepository      Reason = "EmptyRepository"      // the repository has no commits
 	HostKeyUnknown       Reason = "HostKeyUnknown"       // the SSH server's key is not pinned
+	CertificateUnknown   Reason = "CertificateUnknown"   // no trusted CA has signed the HTTPS server's certificate
+	UnsupportedFormat    Reason = "UnsupportedFormat"    // the objects are named by SHA-256
 	TooLarge             Reason = "TooLarge"             // a size limit was exceeded
 	Invalid              Reason = "Invalid"              // the URL is malformed or unsupported
 	Unreadable           Reason = "Unreadable"           // objects missing or damaged
@@ -46,6 +49,8 @@ var remedies = map[Reason]string{
 	RefAmbiguous:         "use the full name, such as refs/tags/NAME",
 	EmptyRepository:      "push a commit to the repository",
 	HostKeyUnknown:       "pin the server's key with the repository's credential; ssh-keyscan shows it",
+	CertificateUnknown:   "add the server's CA to the file in the setting ca-bundle, of both the catalogue and the builder",
+	UnsupportedFormat:    "push it to a repository created with git init --object-format=sha1",
 	TooLarge:             "raise the limit or split the repository",
 	Unreadable:           "run git fsck on the server",
 	DiskShort:            "free some disk space",
@@ -110,6 +115,8 @@ func Classify(ctx context.Context, address string, credential *Credential, err e
 		return Errorf(RepositoryNotFound, "%s: repository not found on the server", address)
 	case errors.Is(err, errHostKey), strings.Contains(message, errHostKey.Error()), strings.Contains(message, "no common algorithm for host key"):
 		return Errorf(HostKeyUnknown, "%s: %s", address, errHostKey)
+	case errors.As(err, new(x509.UnknownAuthorityError)) && (credential == nil || credential.CA == ""): // that CA replaces the bundle
+		return Errorf(CertificateUnknown, "%s: %s", address, message)
 	case isAuthError(err):
 		return Errorf(AuthenticationFailed, "%s: %s", address, message)
 	case errors.Is(err, plumbing.ErrObjectNotFound), errors.Is(err, errDamagedPack), errors.Is(err, packfile.ErrInvalidDelta):

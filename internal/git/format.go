@@ -17,9 +17,7 @@ func isSHA256Message(message string) bool {
 }
 
 func unsupportedSHA256Error(address string) *Error {
-	e := Errorf(Unreadable, "%s: %s", address, sha256Message)
-	e.Remedy = "push it to a repository created with git init --object-format=sha1"
-	return e
+	return Errorf(UnsupportedFormat, "%s: %s", address, sha256Message)
 }
 
 // CheckFormat returns an error if a local repository uses the unsupported SHA-256 object format.

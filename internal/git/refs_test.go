@@ -1,6 +1,7 @@
 package git_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -210,9 +211,19 @@ func TestSHA256RepositoryIsRejected(t *testing.T) {
 		_, lsErr := s.client.LsRemote(t.Context(), r.URL, "main", r.Credential)
 		_, fetchErr := s.client.Fetch(t.Context(), r.URL, "", r.Credential)
 		for _, err := range []error{lsErr, fetchErr} {
-			if git.ReasonOf(err) != git.Unreadable || !strings.Contains(err.Error(), "SHA-256") {
-				t.Errorf("%s: error = %v, want Unreadable mentioning SHA-256", r.Name, err)
+			if git.ReasonOf(err) != git.UnsupportedFormat || !strings.Contains(err.Error(), "SHA-256") {
+				t.Errorf("%s: error = %v, want UnsupportedFormat mentioning SHA-256", r.Name, err)
 			}
 		}
+	}
+}
+
+func TestServerWithAPrivateCAIsRejected(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewTLSServer(http.NotFoundHandler())
+	t.Cleanup(server.Close)
+	_, err := newClient(t, git.Config{}).LsRemote(t.Context(), server.URL+"/repo.git", "", nil)
+	if failure, ok := errors.AsType[*git.Error](err); !ok || failure.Reason != git.CertificateUnknown || !strings.Contains(failure.Remedy, "ca-bundle") {
+		t.Errorf("error = %#v, want CertificateUnknown with ca-bundle in its remedy", err)
 	}
 }

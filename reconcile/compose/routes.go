@@ -61,6 +61,8 @@ func (m Mesh) CheckRouteClaim(claim RouteClaim, pending []RouteClaim) *api.Block
 		case other.Host != claim.Host || other.Module == claim.Module:
 		case !shared && (m.Scope(claim.Module) == "" || m.Scope(claim.Module) != m.Scope(other.Module)):
 			blocked := taken(other.Module)
+			blocked.Remedy = fmt.Sprintf("if %s replaces %s, free the name: mesh stop %[2]s && mesh domain rm %[2]s %[3]s; otherwise %[4]s",
+				claim.Module, other.Module, claim.Host, blocked.Remedy)
 			if slices.Contains(m.Stopped, other.Module) {
 				blocked.Remedy = fmt.Sprintf("%s is stopped; if it no longer declares the name, run: mesh domain rm %[1]s %s", other.Module, claim.Host)
 			}

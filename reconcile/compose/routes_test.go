@@ -91,3 +91,11 @@ func TestStopFirstWarnings(t *testing.T) {
 		}
 	}
 }
+
+func TestTakenHostNameSaysHowToPassItOn(t *testing.T) {
+	mesh := Mesh{HostNames: map[string]HostName{"a.test": {Claims: []RouteClaim{{"old", "a.test", "/"}}}}}
+	const want = "if new replaces old, free the name: mesh stop old && mesh domain rm old a.test; otherwise use another"
+	if got := mesh.CheckRouteClaim(RouteClaim{"new", "a.test", "/"}, nil).Remedy; !strings.HasPrefix(got, want) {
+		t.Errorf("remedy = %q, want %q", got, want)
+	}
+}
