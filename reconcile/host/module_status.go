@@ -23,6 +23,9 @@ type moduleRecord struct {
 	surveyed   *containerListing // for the next turn; may be nil
 	containers containerListing  // the latest that succeeded
 
+	// isCleaningUp is set while an old container remains although its successor has passed its health check.
+	isCleaningUp bool
+
 	observedAt time.Time // when the observation of the following fields began
 	statuses   []observedStatus
 	ready      bool

@@ -200,8 +200,8 @@ func (b *statusBoard) withUpdateResult(status observedStatus, w DesiredResource,
 		f, failed = resourceFailure{cause: blocked.Cause, rolledBack: true}, true
 	}
 	pending := !b.node.state.hasOutcome(module)
+	unproven := item.Unproven && item.Spec == w.Spec && !b.node.modules.get(module).isCleaningUp
 	b.node.mu.Unlock()
-	unproven := item.Unproven && item.Spec == w.Spec
 	switch {
 	case failed && f.rolledBack:
 		// Older controllers recognise a rollback by this prefix.

@@ -222,6 +222,10 @@ func TestLongReleaseDoesNotWaitForTheOldStaticServer(t *testing.T) {
 	s.convergeInBackground()
 	s.awaitModuleOutcome("shop", host.OutcomeApplied)
 	assertEqual(t, "serving version", s.response(), "2")
+	assertEqual(t, "module is ready", s.host.Report(t.Context()).ReadyModules()["shop"], true)
+	for _, status := range s.host.Report(t.Context()).Resources {
+		assertEqual(t, status.ID+" is ready", status.Ready(), true)
+	}
 
 	check(t, syscall.Kill(old.PID, syscall.SIGTERM))
 	eventually(t, "the old container is removed", func() bool {

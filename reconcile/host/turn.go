@@ -47,11 +47,18 @@ func (t *moduleTurn) take(ctx context.Context) runner.Result {
 	if u.mayHaveChanged() {
 		defer trySignal(t.loop.choresDue)
 	}
-	result := t.report(u, err)
 	if u.cleansUpLater {
-		t.removeOldVersion(ctx, u)
+		t.setCleaningUp(true)
+		defer t.setCleaningUp(false)
+		defer t.removeOldVersion(ctx, u)
 	}
-	return result
+	return t.report(u, err)
+}
+
+func (t *moduleTurn) setCleaningUp(value bool) {
+	t.node.mu.Lock()
+	defer t.node.mu.Unlock()
+	t.node.modules.get(t.Module).isCleaningUp = value
 }
 
 func (t *moduleTurn) removeOldVersion(ctx context.Context, u *moduleUpdate) {

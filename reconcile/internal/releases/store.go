@@ -151,7 +151,7 @@ func readError(id int64, err error) error {
 // awaitedNodes returns the nodes whose reports wake the release, or nil for all. Any report wakes the releases of a push, so that an
 // older controller finds them.
 func (r *release) awaitedNodes() []string {
-	if !r.RoutingSince.IsZero() || r.isPart() || r.Pushing != nil {
+	if !r.RoutingSince.IsZero() || !r.UnreadySince.IsZero() || r.isPart() || r.Pushing != nil {
 		return nil
 	}
 	awaited := []string{}
