@@ -3,6 +3,7 @@ package appbackup
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 )
 
@@ -20,9 +22,12 @@ func (Points) MakeWay(ctx context.Context, c *extension.Context, tx pgx.Tx, modu
 	if err := lockSettings(ctx, tx); err != nil {
 		return "", err
 	}
-	backups, err := queryRuns(ctx, tx, `
-WHERE ended_at IS NULL AND kind = $2 AND (module = $1 OR module IN (SELECT owner FROM mesh.database_shares WHERE module = $1))
-ORDER BY module FOR UPDATE`, module, api.RunBackup)
+	shares, err := inventory.Shares(ctx, tx)
+	if err != nil {
+		return "", err
+	}
+	owners := slices.AppendSeq([]string{module}, maps.Values(shares[module]))
+	backups, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL AND kind = $1 AND module = ANY($2) ORDER BY module FOR UPDATE`, api.RunBackup, owners)
 	if err != nil {
 		return "", err
 	}

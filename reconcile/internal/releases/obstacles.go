@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -27,10 +28,18 @@ const (
 
 // MayChangeData reports whether a release in progress may migrate a module's data, also that of a module which shares its database.
 func MayChangeData(ctx context.Context, q extension.Queryer, owner string) (found bool, _ error) {
-	err := q.QueryRow(ctx, `
-SELECT EXISTS (SELECT FROM mesh.releases WHERE finished_at IS NULL
-  AND (module = $1 OR module IN (SELECT module FROM mesh.database_shares WHERE owner = $1)) AND progress->>'dataAccess' = $2)`,
-		owner, string(accessGranted)).Scan(&found)
+	shares, err := inventory.Shares(ctx, q)
+	if err != nil {
+		return false, err
+	}
+	users := []string{owner}
+	for module, owners := range shares {
+		if slices.Contains(slices.Collect(maps.Values(owners)), owner) {
+			users = append(users, module)
+		}
+	}
+	err = q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.releases WHERE finished_at IS NULL AND module = ANY($1) AND progress->>'dataAccess' = $2)`,
+		users, string(accessGranted)).Scan(&found)
 	if err != nil {
 		return false, fmt.Errorf("check for releases that change the data of %s: %w", owner, err)
 	}
