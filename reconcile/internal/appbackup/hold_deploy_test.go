@@ -20,3 +20,15 @@ func TestDeployWaitsWhileAMoveLoadsTheDatabase(t *testing.T) {
 	}
 	m.wantNoLostWrites()
 }
+
+func TestPushDoesNotOverruleAReleaseWhoseReplicaHasJustReported(t *testing.T) {
+	m := newRemovableMesh(t)
+	m.record(application("shop", "2", withVolume))
+	first := do(m, api.ReleaseStart, api.ReleaseIn{Module: "shop", NoBackup: true})
+	m.untilLogged("n1 start shop")
+	m.record(application("shop", "3", withVolume))
+	m.pushBehind()
+	if r := m.finishRelease(first); r.State != api.ReleaseSucceeded {
+		t.Errorf("first release = %s: %s, want a success", r.State, r.Message)
+	}
+}

@@ -52,10 +52,34 @@ func (r *runner) endPredecessor(ctx context.Context) (bool, error) {
 	if !stored.yieldsTo(r.release) {
 		return false, nil
 	}
+	reported, err := r.hasUnreadOutcome(ctx, stored)
+	if err != nil {
+		return false, err
+	}
+	if reported { // the handover would restore a replica that may have passed its health check
+		return false, nil
+	}
 	if r.push != nil {
 		delete(r.push.ahead, r.Module)
 	}
 	return true, r.newRunner(stored).handOver(ctx, r.release)
+}
+
+// hasUnreadOutcome reports whether a node has reported the result of a replica for which a release still waits.
+func (p *pass) hasUnreadOutcome(ctx context.Context, r *release) (bool, error) {
+	for _, s := range r.Plan {
+		if s.Kind != api.StepReplica || s.State != api.StepRunning || s.Confirmed || s.Generation == 0 {
+			continue
+		}
+		node, err := p.cache.get(ctx, p.tx, s.Node)
+		if err != nil {
+			return false, err
+		}
+		if outcome, _ := node.outcome(s.Module, s.Generation); outcome != "" {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // yieldsTo reports whether a later release may end r now. It must replace every replica that r has sent.
