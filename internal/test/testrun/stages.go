@@ -40,7 +40,7 @@ type stageKind int
 const (
 	long     stageKind = iota // run by make test-long without GROUP
 	always                    // run by CI for every change
-	special                   // has a target of its own
+	special                   // has a target of its own, or runs only by name
 	optional                  // not required for a release
 )
 
@@ -68,17 +68,18 @@ var stages = []stage{
 	{name: "podman", minutes: 4, tests: selection{
 		packages: isIntegration, run: testenv.EachEngineTests, skip: testenv.LongTests + "|" + testenv.EngineSubtests("docker"),
 	}},
-	{name: "containerd", minutes: 6, deps: "containerd", tests: selection{
-		packages: in("./reconcile/host", "./reconcile/host/engine"), run: testenv.EachEngineTests,
-		skip: nodeNetworkTests + "|" + testenv.EngineSubtests("podman"),
-		env:  []string{testenv.EngineVariable + "=" + testenv.ContainerdStore},
-	}},
 	{name: "stress", minutes: 6, tests: selection{packages: isIntegration, run: testenv.SoakTests}},
 	{name: "builds", minutes: 17, tests: selection{packages: isBuilder, run: testenv.SlowTests}},
 	{name: "containers", minutes: 18, tests: selection{packages: isContainers, run: testenv.SlowTests}},
 	{name: "cli", minutes: 35, tests: selection{packages: in("./cmd/mesh"), run: testenv.SlowTests}},
 	{name: "slow", minutes: 23, tests: selection{packages: isOtherIntegration, run: testenv.SlowTests}},
 
+	// Its Docker comes from Debian testing, which changes daily, so CI does not choose it.
+	{name: "containerd", minutes: 6, kind: special, deps: "containerd", tests: selection{
+		packages: in("./reconcile/host", "./reconcile/host/engine"), run: testenv.EachEngineTests,
+		skip: nodeNetworkTests + "|" + testenv.EngineSubtests("podman"),
+		env:  []string{testenv.EngineVariable + "=" + testenv.ContainerdStore},
+	}},
 	{name: "mutants", minutes: 40, kind: special, deps: "test", tests: selection{
 		packages: in("./internal/test/mutants"), tag: "mutants", flags: []string{"-timeout=3h"},
 	}},
