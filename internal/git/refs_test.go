@@ -220,6 +220,7 @@ func TestSHA256RepositoryIsRejected(t *testing.T) {
 
 func TestServerWithAPrivateCAIsRejected(t *testing.T) {
 	t.Parallel()
+	testenv.Git(t).Remotes() // adds the other tests' certificate to the system roots, which Go loads only once
 	server := httptest.NewTLSServer(http.NotFoundHandler())
 	t.Cleanup(server.Close)
 	_, err := newClient(t, git.Config{}).LsRemote(t.Context(), server.URL+"/repo.git", "", nil)
