@@ -235,7 +235,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "an application is suspended for the writes of others",
-		file: "reconcile/host/internal/diskguard/growth.go", check: "max(minimum, (now.used-before.used)/3)", without: "minimum",
+		file: "reconcile/host/internal/diskguard/growth.go", check: "growth/3", without: "growth*0",
 		pkg: "reconcile/host/internal/diskguard/", test: "TestApplicationIsNotSuspendedForOthersWrites",
 	},
 	{
