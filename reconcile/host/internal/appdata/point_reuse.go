@@ -28,7 +28,7 @@ func listReusable(parts []api.BackupPart) (names []string) {
 func findBasePoint(points []localPoint, module string, parts []command.BackupPart) (base localPoint, found bool) {
 	countCommon := func(p localPoint) (count int) {
 		for _, part := range parts {
-			if slices.Contains(p.Reusable, part.BackupPart.String()) {
+			if slices.Contains(p.Reusable, part.String()) {
 				count++
 			}
 		}
