@@ -12,7 +12,7 @@ GOBUILD  := go build -ldflags '-s -w -X main.version=$(VERSION)'
 GOLANGCI := v2.15.0
 NFPM     := v2.48.0
 CONCURRENT := ./internal/bus ./internal/ingress/... ./internal/protocol/stream ./reconcile/work ./reconcile/extension \
-	./reconcile/dispatch ./reconcile/internal/streams ./reconcile/host/commands ./reconcile/host/services \
+	./reconcile/dispatch ./reconcile/internal/network/streams ./reconcile/host/commands ./reconcile/host/services \
 	./reconcile/host/internal/runner
 
 .PHONY: help

@@ -69,9 +69,9 @@
 //   - builder/engine is the builder's Docker client, and host/engine is the host's.
 //   - quorum approves batches. It is unrelated to consensus and to RabbitMQ's quorum queues.
 //
-// Some extensions have a name other than their package's: glance is internal/status, node-controllers is nodes,
-// ingress is internal/routing, commands is dispatch, tunnels is internal/streams, and data-backups is
-// internal/appbackup.
+// Some extensions have a name other than their package's: glance is internal/observe/status, node-controllers is nodes,
+// ingress is internal/network/routing, commands is dispatch, tunnels is internal/network/streams, and data-backups is
+// internal/data/appbackup.
 package mesh
 
 import (

@@ -44,8 +44,8 @@ var onlyImportedBy = []struct {
 	{"github.com/stmcginnis/gofish", []string{"cmd/mesh-netboot/"}, "only a site calls BMCs"},
 	{"github.com/bougou/go-ipmi", []string{"cmd/mesh-netboot/"}, "only a site calls BMCs"},
 	{"github.com/diskfs/go-diskfs", []string{"cmd/mesh-netboot/"}, "only the ramdisk writes partitions"},
-	{"github.com/charmbracelet", []string{"reconcile/internal/dashboard/screen"}, "one package guards the terminal emulator against its input"},
-	{"github.com/coder/websocket", []string{"reconcile/internal/dashboard"}, "only the dashboard's terminal uses WebSockets"},
+	{"github.com/charmbracelet", []string{"reconcile/internal/observe/dashboard/screen"}, "one package guards the terminal emulator against its input"},
+	{"github.com/coder/websocket", []string{"reconcile/internal/observe/dashboard"}, "only the dashboard's terminal uses WebSockets"},
 }
 
 var terminalLibraries = []string{"github.com/charmbracelet", "github.com/coder/websocket"}

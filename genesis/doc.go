@@ -27,7 +27,7 @@
 //
 // [Restorer.Restore] runs the same phases, but loads the keys, the built modules and the database
 // from a backup. From a backup target, it also loads all images and hosted repositories, and then watches the
-// controller recover the modules; see package reconcile/internal/appbackup/recovery.
+// controller recover the modules; see package reconcile/internal/data/appbackup/recovery.
 //
 // This package holds the options and connects the phases. The packages under internal do the work, and
 // none of them depends on [Installer]. Package internal/installation has the state that all commands share, and

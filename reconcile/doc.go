@@ -13,7 +13,7 @@
 //   - iam, quorum, tenancy, audit: permissions, approvals, tenants and the audit log
 //   - nodes, fleet: node health
 //   - events: events and outgoing webhooks
-//   - internal/status: status, why, trace and graph, which span the other extensions
+//   - internal/observe/status: status, why, trace and graph, which span the other extensions
 //
 // [Controller.Serve] migrates the database, starts the extensions and serves HTTPS.
 //
@@ -29,20 +29,20 @@
 //
 //   - API: api, apiclient, command, internal/apidoc
 //   - Framework, work queue, transactions: extension, work
-//   - Nodes, joining, secrets, mesh.json: inventory, internal/cloudjoin, secrets, state, internal/refplan
+//   - Nodes, joining, secrets, mesh.json: inventory, internal/machines/cloudjoin, secrets, state, internal/release/refplan
 //   - Scheduling, healing: placement, capacity
 //   - Build queue, platforms: builds
-//   - Declarations, databases, pushes: compose, delivery, rollout, internal/releases, internal/splice, internal/removal
-//   - Deploys, launches, removals, drains, restarts: internal/operations
-//   - Commands, jobs, streams: dispatch, internal/jobs, internal/streams
-//   - Sandboxes, bare metal: internal/sandboxes, internal/machines
-//   - Routes, certificates: internal/routing, internal/dns01
-//   - Environments: internal/environments, internal/isolation
-//   - Observation: internal/dashboard, internal/status, internal/monitoring, nodes, fleet, events
-//   - Access, audit: iam, internal/signin, internal/exposure, internal/loadedplugins, tenancy, quorum, audit, auditsinks
-//   - High availability: internal/controlplane, internal/endpoints
+//   - Declarations, databases, pushes: compose, delivery, rollout, internal/release/releases, internal/release/splice, internal/release/removal
+//   - Deploys, launches, removals, drains, restarts: internal/release/operations
+//   - Commands, jobs, streams: dispatch, internal/release/jobs, internal/network/streams
+//   - Sandboxes, bare metal: internal/machines/sandboxes, internal/machines/baremetal
+//   - Routes, certificates: internal/network/routing, internal/network/dns01
+//   - Environments: internal/release/environments, internal/release/isolation
+//   - Observation: internal/observe/dashboard, internal/observe/status, internal/observe/monitoring, nodes, fleet, events
+//   - Access, audit: iam, internal/access/signin, internal/access/exposure, internal/access/loadedplugins, tenancy, quorum, audit, auditsinks
+//   - High availability: internal/machines/controlplane, internal/network/endpoints
 //   - Storage upkeep: registries, retention, history
-//   - Backups: backup (the mesh), internal/appbackup (modules' data), internal/moduledata (holds, generations)
+//   - Backups: backup (the mesh), internal/data/appbackup (modules' data), internal/data/moduledata (holds, generations)
 //   - Node agent: host and its services, systemd, succession, commands, streams, internal/appdata, internal/mig
 //   - Test support: reconciletest, simulator
 package reconcile

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/loadedplugins"
+	"github.com/mesh-control/mesh/reconcile/internal/access/loadedplugins"
 )
 
 // CheckPlugins returns the error with which [New] would refuse to register the plugins. It needs no database.

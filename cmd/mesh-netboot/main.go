@@ -1,5 +1,5 @@
 // Command mesh-netboot installs bare-metal machines. As "serve" it is the site, which boots machines from the network and
-// calls their BMCs. As "/init" it is the ramdisk that those machines run. Package reconcile/internal/machines has the design.
+// calls their BMCs. As "/init" it is the ramdisk that those machines run. Package reconcile/internal/machines/baremetal has the design.
 package main
 
 import (

@@ -3,7 +3,7 @@
 //
 // PostgreSQL, RabbitMQ and S3 replicate the mesh's state. Mesh only has to find a server that works, notice when it
 // stops, and repeat what was interrupted. docs/operations/high-availability.md has the procedure. Package
-// reconcile/internal/endpoints explains how clients learn addresses, reconcile/apiclient how calls are repeated, and
+// reconcile/internal/network/endpoints explains how clients learn addresses, reconcile/apiclient how calls are repeated, and
 // registry/server how registries share a bucket.
 //
 // # Finding a server

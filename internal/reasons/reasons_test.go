@@ -32,7 +32,7 @@ var declared = []struct {
 	}},
 	{HeldBack, []struct{ file, name string }{
 		{"reconcile/compose/reasons.go", "NotBuilt"}, {"reconcile/compose/routes.go", "HostNameTaken"},
-		{"reconcile/delivery/rejected.go", "RolledBack"}, {"reconcile/internal/releases/check.go", "nodeNotReady"},
+		{"reconcile/delivery/rejected.go", "RolledBack"}, {"reconcile/internal/release/releases/check.go", "nodeNotReady"},
 		{"reconcile/delivery/holds.go", "dataBusy"}, {"reconcile/delivery/linked.go", "awaitsProvider"},
 	}},
 	{Nodes, []struct{ file, name string }{{"reconcile/delivery/state.go", "NeverPushed"}}},

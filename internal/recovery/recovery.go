@@ -1,5 +1,5 @@
 // Package recovery defines what the installer, the controller and the hosts share to recover a mesh from its backup target.
-// Package reconcile/internal/appbackup has the sequence.
+// Package reconcile/internal/data/appbackup has the sequence.
 package recovery
 
 import (

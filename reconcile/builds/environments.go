@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/internal/gitref"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/isolation"
+	"github.com/mesh-control/mesh/reconcile/internal/release/isolation"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 

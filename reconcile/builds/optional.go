@@ -8,8 +8,8 @@ import (
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/catalogue/graph"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
-	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
-	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )

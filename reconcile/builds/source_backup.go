@@ -10,7 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 

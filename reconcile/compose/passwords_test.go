@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/protection"
+	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/copies"
+	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/ipscope"
+	"github.com/mesh-control/mesh/reconcile/internal/network/ipscope"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -17,5 +17,5 @@
 //
 // `mesh exec` exists because the alternative is SSH access everywhere. It is limited to containers, signed for one
 // node, expires, and emits an event. A host can be configured to refuse it. Its input and output travel in a stream;
-// see package reconcile/internal/streams.
+// see package reconcile/internal/network/streams.
 package dispatch

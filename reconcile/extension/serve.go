@@ -14,7 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
 )
 
 // Request body limits for authenticated and unauthenticated (open) methods.

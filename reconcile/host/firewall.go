@@ -20,7 +20,7 @@ import (
 	"github.com/mesh-control/mesh/internal/firewall/netfilter"
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
-	"github.com/mesh-control/mesh/reconcile/internal/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
 	"github.com/mesh-control/mesh/schema"
 )
 

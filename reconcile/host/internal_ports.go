@@ -23,7 +23,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/bootguard"
-	"github.com/mesh-control/mesh/reconcile/internal/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
-	"github.com/mesh-control/mesh/reconcile/internal/nodescan"
+	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
 	"github.com/mesh-control/mesh/schema"
 )
 

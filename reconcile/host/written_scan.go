@@ -9,7 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/internal/nodescan"
+	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
 )
 
 // concurrentScans keeps a module with very many files from using up the time of the others.

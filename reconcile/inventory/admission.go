@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/admission"
-	"github.com/mesh-control/mesh/reconcile/internal/ipscope"
+	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/network/ipscope"
 	"github.com/mesh-control/mesh/schema"
 )
 

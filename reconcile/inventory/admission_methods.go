@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
 )
 
 const maxAllowedSources = 1000

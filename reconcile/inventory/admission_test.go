@@ -7,7 +7,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/internal/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
 )
 
 func TestUpgradedMeshKeepsItsPortsOpen(t *testing.T) {

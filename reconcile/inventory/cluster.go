@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/clusterstatus"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 )
 
 // Cluster lists the members of the module postgres-cluster by node. It is empty if the mesh has none.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 )
 
 // Cordon blocks new assignments to a node. If the node is already cordoned, a non-empty reason replaces

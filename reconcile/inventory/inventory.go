@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/moduledata"
-	"github.com/mesh-control/mesh/reconcile/internal/routeconditions"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/network/routeconditions"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/foundation"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/cloudjoin"
+	"github.com/mesh-control/mesh/reconcile/internal/machines/cloudjoin"
 )
 
 // The default and the longest lifetime of a join token.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
-	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/routeconditions"
+	"github.com/mesh-control/mesh/reconcile/internal/network/routeconditions"
 )
 
 // passwordsSQL selects a list of [api.RoutePassword], the most specific first.

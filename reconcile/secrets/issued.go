@@ -7,8 +7,8 @@ import (
 
 	"github.com/mesh-control/mesh/internal/issuer"
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
-	"github.com/mesh-control/mesh/reconcile/internal/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/reconcile/internal/dbcluster"
-	"github.com/mesh-control/mesh/reconcile/internal/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -1,5 +1,5 @@
 // Package netboot defines the messages with which bare-metal machines are installed. They pass between the controller,
-// the host of a site, the site's mesh-netboot, and the ramdisk on the machine. Package reconcile/internal/machines
+// the host of a site, the site's mesh-netboot, and the ramdisk on the machine. Package reconcile/internal/machines/baremetal
 // describes the sequence.
 package netboot
 

@@ -29,7 +29,7 @@ var metricSections = []struct {
 	printed             []metric // metrics that a program prints without a descriptor
 }{
 	{
-		title: "Fleet", files: []string{"reconcile/internal/monitoring/metrics.go"},
+		title: "Fleet", files: []string{"reconcile/internal/observe/monitoring/metrics.go"},
 		introduction: "Every controller serves the same series at `/metrics/fleet`, to a token with `mesh:metrics:read` for the whole mesh.\n" +
 			"A workload is a container or service. An unknown value has no series: an unreachable node has no workload or `used`\n" +
 			"series, and a host that is too old to measure resource use has no `used` or `limit` series.",

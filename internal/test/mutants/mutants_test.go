@@ -15,7 +15,7 @@ import (
 
 const (
 	checkout  = "../../.."
-	appbackup = "reconcile/internal/appbackup/"
+	appbackup = "reconcile/internal/data/appbackup/"
 	appdata   = "reconcile/host/internal/appdata/"
 	mirror    = "reconcile/host/internal/mirror/"
 )
@@ -50,7 +50,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a tenant's deletion removes a module that another tenant runs",
-		file: "reconcile/internal/removal/tenant.go", check: `"another tenant has deployed it too"`, without: `""`,
+		file: "reconcile/internal/release/removal/tenant.go", check: `"another tenant has deployed it too"`, without: `""`,
 		pkg: appbackup, test: "TestTenantDeletionKeepsAnotherTenantsReplicaAndDatabase",
 	},
 	{
@@ -60,8 +60,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "a disk is erased before a plugin's step has finished",
-		file: "reconcile/internal/machines/plugin_steps.go", check: `case s.op.pendingPluginStep() != "":`, without: "case false:",
-		pkg: "reconcile/internal/machines/", test: "TestFailedPluginStepStopsTheInstallation",
+		file: "reconcile/internal/machines/baremetal/plugin_steps.go", check: `case s.op.pendingPluginStep() != "":`, without: "case false:",
+		pkg: "reconcile/internal/machines/baremetal/", test: "TestFailedPluginStepStopsTheInstallation",
 	},
 	{
 		name: "a pool unassigns an operator's module",
@@ -120,7 +120,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a new controller starts without a plugin",
-		file: "reconcile/internal/loadedplugins/loadedplugins.go", check: "&& !exempt", without: "&& false",
+		file: "reconcile/internal/access/loadedplugins/loadedplugins.go", check: "&& !exempt", without: "&& false",
 		pkg: "reconcile/", test: "TestOnlyARollbackOrRestoreStartsWithoutARequiredPlugin",
 	},
 	{
@@ -150,13 +150,13 @@ var mutants = []mutant{
 	},
 	{
 		name: "strangers lock a known browser out",
-		file: "reconcile/internal/signin/password_limits.go", check: "return id, h.hash != nil &&", without: "return id, false &&",
-		pkg: "reconcile/internal/signin/", test: "TestWrongPasswordsAreLimitedWithoutLockingOutTheOwner",
+		file: "reconcile/internal/access/signin/password_limits.go", check: "return id, h.hash != nil &&", without: "return id, false &&",
+		pkg: "reconcile/internal/access/signin/", test: "TestWrongPasswordsAreLimitedWithoutLockingOutTheOwner",
 	},
 	{
 		name: "a sign-in link sets a password",
-		file: "reconcile/internal/signin/invitations.go", check: "AND l.invitation AND", without: "AND",
-		pkg: "reconcile/internal/signin/", test: "TestOnlyTheNewestInvitationSetsAPasswordOnce",
+		file: "reconcile/internal/access/signin/invitations.go", check: "AND l.invitation AND", without: "AND",
+		pkg: "reconcile/internal/access/signin/", test: "TestOnlyTheNewestInvitationSetsAPasswordOnce",
 	},
 	{
 		name: "setup accepts a changed SSH host key",
@@ -190,7 +190,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a push sends the build of a cancelled deploy",
-		file: "reconcile/internal/operations/build.go", check: "!cancelled && !expired", without: "!cancelled || !expired",
+		file: "reconcile/internal/release/operations/build.go", check: "!cancelled && !expired", without: "!cancelled || !expired",
 		pkg: "cmd/mesh/", test: "TestPushSendsOnlyTheDesiredCommit",
 	},
 	{
@@ -210,8 +210,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "a push releases a consumer after its provider has failed",
-		file: "reconcile/internal/releases/run.go", check: "r.siblings.failure(r)", without: `""`,
-		pkg: "reconcile/internal/releases", test: "TestPushHoldsBackTheConsumersOfAFailedProvider",
+		file: "reconcile/internal/release/releases/run.go", check: "r.siblings.failure(r)", without: `""`,
+		pkg: "reconcile/internal/release/releases", test: "TestPushHoldsBackTheConsumersOfAFailedProvider",
 	},
 	{
 		name: "a host encrypts secrets to any key",
@@ -225,7 +225,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a deploy deletes data outside volumes",
-		file: "reconcile/internal/releases/written.go", check: "r.stopForData(ctx, found)", without: "nil",
+		file: "reconcile/internal/release/releases/written.go", check: "r.stopForData(ctx, found)", without: "nil",
 		pkg: "cmd/mesh/", test: "TestDeployStopsForDataOutsideVolumes",
 	},
 	{
@@ -250,7 +250,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a removal ignores the failure of its restore point",
-		file: "reconcile/internal/operations/remove_point.go", check: `case status.Failure != "":`, without: "case false:",
+		file: "reconcile/internal/release/operations/remove_point.go", check: `case status.Failure != "":`, without: "case false:",
 		pkg: appbackup, test: "TestRemovalDeletesOnlyWhatItHasSaved",
 	},
 	{
@@ -270,12 +270,12 @@ var mutants = []mutant{
 	},
 	{
 		name: "a failed change of config ships with the next deploy",
-		file: "reconcile/internal/operations/change.go", check: "c.Applied.undo(ctx, ext, tx, op.Module)", without: "error(nil)",
+		file: "reconcile/internal/release/operations/change.go", check: "c.Applied.undo(ctx, ext, tx, op.Module)", without: "error(nil)",
 		pkg: "cmd/mesh/", test: "TestDeployCarriesItsConfigChange",
 	},
 	{
 		name: "a deploy does not wait for a move",
-		file: "reconcile/internal/releases/hold.go", check: "others = append(others, hold.Entry())", without: "",
+		file: "reconcile/internal/release/releases/hold.go", check: "others = append(others, hold.Entry())", without: "",
 		pkg: appbackup, test: "TestMoveRefusesOrQueuesEveryOtherChange",
 	},
 	{

@@ -16,8 +16,8 @@ const module = "github.com/mesh-control/mesh"
 // the end.
 var slowest = []string{
 	"./e2e/lab", "./e2e", "./e2e/bare", "./genesis",
-	"./reconcile/host", "./cmd/mesh", "./reconcile", "./reconcile/internal/appbackup", "./reconcile/internal/releases",
-	"./reconcile/internal/dashboard", "./reconcile/internal/routing", "./builder", "./modules", "./cmd/mesh-builder", "./internal/bus",
+	"./reconcile/host", "./cmd/mesh", "./reconcile", "./reconcile/internal/data/appbackup", "./reconcile/internal/release/releases",
+	"./reconcile/internal/observe/dashboard", "./reconcile/internal/network/routing", "./builder", "./modules", "./cmd/mesh-builder", "./internal/bus",
 }
 
 // standardTests returns the tests of make test in some packages.

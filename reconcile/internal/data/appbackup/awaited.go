@@ -1,0 +1,96 @@
+package appbackup
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/recovery"
+	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// awaitedData maps modules to the kinds of data that they lack after the mesh was restored from a file. The schedule skips
+// them, because backups of empty data would make the good ones expire.
+//
+// The restore still pauses the whole schedule, since it may start a controller of an earlier release. A controller that knows
+// this record resumes the schedule.
+type awaitedData map[string][]string
+
+// awaitReplacedNode notices a further lost node, which joins the restored mesh as an empty machine.
+func awaitReplacedNode(ctx context.Context, _ *extension.Context, tx pgx.Tx, report schema.Report) error {
+	if recovery.HasSurvived(delivery.Pushed{Report: report}) {
+		return nil
+	}
+	var backedUp []string // a new node is empty too, but is in no backup
+	err := tx.QueryRow(ctx, `
+SELECT ARRAY(SELECT module FROM mesh.backup_lists, mesh.backup_settings
+  WHERE awaited IS NOT NULL AND backups->0->'parts' @> jsonb_build_array(jsonb_build_object('node', $1::text)))`, report.Node).Scan(&backedUp)
+	if err != nil {
+		return fmt.Errorf("list the backups of node %s: %w", report.Node, err)
+	}
+	if len(backedUp) == 0 {
+		return nil
+	}
+	return awaitDataOf(ctx, tx, report.Node, backedUp)
+}
+
+// awaitDataOf records the data that modules had on a lost node. nil selects all modules.
+func awaitDataOf(ctx context.Context, tx pgx.Tx, lostNode string, modules []string) error {
+	p, err := newPlanner(ctx, tx, settings{})
+	if err != nil {
+		return err
+	}
+	if modules == nil {
+		modules = p.ModulesWithData()
+	}
+	lost := awaitedData{}
+	for _, module := range modules {
+		for _, part := range recovery.LostWith(&p.Survey, lostNode, module) {
+			lost[module] = append(lost[module], survey.DataKind(part))
+		}
+	}
+	_, err = tx.Exec(ctx, `
+UPDATE mesh.backup_settings SET changed_at = mesh.mesh_now(), awaited = (
+  SELECT coalesce(jsonb_object_agg(key, kinds), '{}') FROM (
+    SELECT key, jsonb_agg(DISTINCT kind) AS kinds
+    FROM unnest(ARRAY[awaited, $1::jsonb]) data, jsonb_each(data) module, jsonb_array_elements(module.value) kind GROUP BY key) merged)`, lost)
+	if err != nil {
+		return fmt.Errorf("store the modules that wait for their data: %w", err)
+	}
+	return nil
+}
+
+// resumeSchedule follows a restore, or a backup by which the operator has accepted the module's present data.
+func (r runner) resumeSchedule(ctx context.Context, tx pgx.Tx) error {
+	kinds := r.replacedKinds()
+	switch {
+	case r.Failure != "":
+		return nil
+	case r.Kind == api.RunBackup && r.By != scheduleCaller:
+		kinds = []string{api.OnlyDatabase, api.OnlyFiles}
+	case r.Kind != api.RunRestore || r.replacesUnusedVolume():
+		return nil
+	}
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.backup_settings SET changed_at = mesh.mesh_now(), awaited = jsonb_set(awaited, ARRAY[$1::text], (awaited -> $1::text) - $2::text[])
+WHERE awaited -> $1::text ?| $2::text[]`, r.Module, kinds)
+	if err != nil {
+		return fmt.Errorf("resume the backups of %s: %w", r.Module, err)
+	}
+	return nil
+}
+
+func (a awaitedData) includes(module string) bool { return len(a[module]) > 0 }
+
+func pausedFinding(module string) api.Finding {
+	return api.Finding{
+		Check: "backup.paused", Severity: extension.SeverityWarning,
+		Message: "scheduled backups of " + module + " wait for the data that was lost with its machine",
+		Fix:     fmt.Sprintf("mesh backup restore %s; or, to continue with its present data: mesh backup run %[1]s", module),
+	}
+}

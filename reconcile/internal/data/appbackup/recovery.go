@@ -1,0 +1,182 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	protocol "github.com/mesh-control/mesh/internal/recovery"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/recovery"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+var errNoRecovery = &api.Error{
+	Code: api.CodeNotFound, Message: "the mesh was not restored from its backup target",
+	Remedy: "restore each module with mesh backup restore MODULE, or run mesh-genesis restore --from TARGET on a machine without a mesh",
+}
+
+// readRecovery returns errNoRecovery if there is none. To change it, the caller first locks the assignments.
+func readRecovery(ctx context.Context, q extension.Queryer) (*recovery.Progress, error) {
+	state := &recovery.Progress{}
+	err := q.QueryRow(ctx, `SELECT state FROM mesh.recovery`).Scan(state)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return state, errNoRecovery
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the progress of the recovery: %w", err)
+	}
+	return state, nil
+}
+
+func saveRecovery(ctx context.Context, tx pgx.Tx, r *recovery.Progress) error {
+	_, err := tx.Exec(ctx, `INSERT INTO mesh.recovery (active, state) VALUES ($1, $2) ON CONFLICT (one) DO UPDATE SET active = $1, state = $2`, r.IsActive(), r)
+	if err != nil {
+		return fmt.Errorf("store the progress of the recovery: %w", err)
+	}
+	return nil
+}
+
+// isRecovery reports whether a request is for the recovery of the mesh's modules. From then lists the lost nodes.
+func isRecovery(in api.RestoreIn) bool { return in.Module == api.MeshBackups && in.From != "" }
+
+func validateRecovery(in api.RestoreIn) error {
+	if in != (api.RestoreIn{MoveIn: api.MoveIn{Module: in.Module, From: in.From, Secrets: in.Secrets}}) {
+		return errors.New("a recovery takes only the lost nodes; use mesh-genesis restore --from TARGET")
+	}
+	return nil
+}
+
+// startRecovery starts the prepared recovery, adds lost nodes to it, and repeats its failed steps.
+func startRecovery(ctx context.Context, c *extension.MethodContext, in api.RestoreIn) (none api.BackupRun, _ error) {
+	if c.Scope.Limited {
+		return none, &api.Error{
+			Code: api.CodeForbidden, Message: c.Caller.Name + " lacks permission " + api.BackupRestore.Action + " on the whole mesh, which a recovery needs",
+			Remedy: "ask an administrator to run the command",
+		}
+	}
+	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
+		return none, err
+	}
+	state, err := readRecovery(ctx, c.Tx)
+	if err != nil {
+		return none, err
+	}
+	if err := state.Start(ctx, c, in); err != nil {
+		return none, err
+	}
+	if err := saveRecovery(ctx, c.Tx, state); err != nil {
+		return none, err
+	}
+	return state.Status(), c.Work.Enqueue(ctx, c.Tx, workRecover, "all", time.Time{})
+}
+
+func showRecovery(ctx context.Context, q extension.Queryer) (api.BackupRun, error) {
+	state, err := readRecovery(ctx, q)
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	return state.Status(), nil
+}
+
+// checkRecovery reports the steps of a recovery that need an operator.
+func checkRecovery(ctx context.Context, q extension.Queryer) ([]api.Finding, error) {
+	state, err := readRecovery(ctx, q)
+	if errors.Is(err, errNoRecovery) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return state.Findings(), nil
+}
+
+// PrepareRecovery records what each node ran, and stops the modules whose data was on the first one, if [protocol.IsRequested].
+// The installer calls it on a database that it has just loaded, which still has that node's last declaration and report. No
+// controller can therefore start a module without its data.
+func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from archive.Summary) error {
+	if !protocol.IsRequested(ctx) {
+		if _, err := tx.Exec(ctx, `DELETE FROM mesh.recovery`); err != nil {
+			return fmt.Errorf("delete the record of an earlier recovery: %w", err)
+		}
+		return awaitDataOf(ctx, tx, from.Node, nil)
+	}
+	holds, err := moduledata.Holds(ctx, tx)
+	if err != nil {
+		return err
+	}
+	if err := abandonRuns(ctx, c, tx, extension.Restore{}); err != nil { // their holds would prevent the stops
+		return err
+	}
+	earlier, err := readRecovery(ctx, tx)
+	if err != nil && !errors.Is(err, errNoRecovery) {
+		return err
+	}
+	state := &recovery.Progress{Changing: slices.Sorted(maps.Keys(holds))}
+	if err := state.Prepare(ctx, c, tx, from, earlier); err != nil {
+		return err
+	}
+	return saveRecovery(ctx, tx, state)
+}
+
+func reassessLoss(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
+	state, err := readRecovery(ctx, tx)
+	if errors.Is(err, errNoRecovery) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err := state.ReassessLoss(ctx, c, tx, module); err != nil {
+		return err
+	}
+	return saveRecovery(ctx, tx, state)
+}
+
+// advanceRecovery runs every second while a step is in progress. The sweep wakes it while steps are deferred or have failed.
+func (s *service) advanceRecovery(ctx context.Context, work *extension.Run, _ string) (string, error) {
+	seen, err := readRecovery(ctx, work.Store)
+	if errors.Is(err, errNoRecovery) {
+		return extension.Done, nil
+	}
+	if err != nil {
+		return "", err
+	}
+	if !seen.IsActive() {
+		return extension.Done, nil
+	}
+	sections, err := seen.CollectSections(ctx, work.Context)
+	if err != nil {
+		return "", err
+	}
+	controller := recovery.Controller{Backups: recoveryBackups{s}, Delivery: s.Delivery, Releases: s.Releases, ReaddressBuilder: s.ReaddressBuilder}
+	var again bool
+	err = work.Tx(ctx, func(tx pgx.Tx) error {
+		if err := inventory.LockAssignments(ctx, tx); err != nil {
+			return err
+		}
+		state, err := readRecovery(ctx, tx)
+		if err != nil {
+			return err
+		}
+		if again, err = state.Advance(ctx, work.Context, tx, controller, sections); err != nil {
+			return err
+		}
+		return saveRecovery(ctx, tx, state)
+	})
+	if err != nil {
+		return "", err
+	}
+	if again {
+		return extension.SyncAgain, nil
+	}
+	return extension.Done, nil
+}

@@ -1,0 +1,237 @@
+package appbackup
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/recovery"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
+	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// backUpForRecovery backs up the modules and the mesh. It returns a function that replaces the first node's machine with an empty
+// one, and does the installer's part of a recovery.
+func (m *mesh) backUpForRecovery(modules ...string) (lose func(first string)) {
+	m.serving = true
+	m.tick()
+	m.serving = false
+	for _, module := range modules {
+		m.wantSuccess(do(m, api.BackupStart, api.BackupModuleIn{Module: module}).Runs[0])
+	}
+	restoreMesh, made := m.backUpMesh(), m.Now()
+	m.skip(2 * time.Second)
+	return func(first string) {
+		restoreMesh()
+		m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+			return PrepareRecovery(recovery.Request(ctx), m.Context(), tx, archive.Summary{Node: first, Made: made})
+		})
+		m.wipe(first)
+		m.log = nil
+	}
+}
+
+func (m *mesh) wipe(node string) {
+	h := m.hosts[node]
+	h.declared, h.running, h.data, h.complete, h.statuses = schema.Declaration{Epoch: m.epoch}, splice.Empty(node), map[string][]int{}, 0, nil
+}
+
+func recoverLost(nodes string) api.RestoreIn {
+	return api.RestoreIn{MoveIn: api.MoveIn{Module: api.MeshBackups, From: nodes}}
+}
+
+// wantRecovery lets the recovery go as far as it can, and checks that it has a step with each of the prefixes.
+func (m *mesh) wantRecovery(state string, prefixes ...string) {
+	m.t.Helper()
+	m.tick()
+	m.skip(20 * time.Second) // the sweep wakes it
+	m.until("the recovery waits or has ended", func() (idle bool) {
+		m.check(m.Store.QueryRow(m.t.Context(), `SELECT NOT EXISTS (SELECT FROM mesh.work WHERE kind = $1)`, workRecover).Scan(&idle))
+		return idle
+	})
+	run, steps := do(m, api.BackupRunShow, api.BackupRunRef{Module: api.MeshBackups, ID: recovery.Run}), ""
+	for _, s := range run.Steps {
+		steps += fmt.Sprintf("\n%s %s", s.State, s.Description)
+	}
+	if run.State != state || slices.ContainsFunc(prefixes, func(prefix string) bool { return !strings.Contains(steps, "\n"+prefix) }) {
+		m.t.Fatalf("the recovery is %s with the steps%s\nwant %s with %q; the hosts did %q", run.State, steps, state, prefixes, m.log)
+	}
+}
+
+func (m *mesh) wantNotLogged(parts ...string) {
+	m.t.Helper()
+	for _, part := range parts {
+		if log := strings.Join(m.log, ", "); strings.Contains(log, part) {
+			m.t.Errorf("the hosts did %s; want no %q", log, part)
+		}
+	}
+}
+
+func withoutDatabase(m *schema.Manifest) { m.Requires, m.Secrets = nil, nil }
+
+func TestRecoveryReturnsDeployedVersionsWithTheirData(t *testing.T) {
+	m := newEmptyMesh(t)
+	m.record(application("shop", "1", withVolume, withJobs))
+	m.record(application("worker", "1"))
+	m.record(application("site", "1", withoutDatabase))
+	m.record(application("unsaved", "1", withoutDatabase, withVolume))
+	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n2")
+	m.assignAndDeploy(api.AssignIn{Module: "worker", Shares: map[string]string{survey.PostgresProvision: "shop"}}, "n3")
+	m.assignAndDeploy(api.AssignIn{Module: "site"}, "n2", "n3")
+	m.assignAndDeploy(api.AssignIn{Module: "unsaved"}, "n2")
+	m.record(application("idle", "1", withoutDatabase, withVolume))
+	m.assignAndDeploy(api.AssignIn{Module: "idle"}, "n2")
+	do(m, api.AssignmentRemove, api.UnassignIn{Module: "idle", Node: "n2"})
+	m.release(api.ReleaseIn{Module: "idle", Kind: api.ReleaseScale})
+	m.record(application("shop", "never deployed", withVolume, withJobs))
+	m.record(application("site", "never deployed", withoutDatabase))
+	wantError(m, api.BackupRestore, recoverLost("n2"), "was not restored from its backup target")
+	m.backUpForRecovery("shop")("n2")
+	wantError(m, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(false)}, "incomplete")
+
+	m.setFault("n3", cutOff)
+	do(m, api.BackupRestore, recoverLost("n2"))
+	m.wantRecovery(api.RunRunning, "done site: running", "deferred shop: waiting for node n3", "failed unsaved: it has no backup")
+	if do(m, api.BackupStatusShow, api.None{}).Next.IsZero() {
+		t.Error("the schedule is still paused")
+	}
+
+	m.restartController()
+	m.setFault("n3", "")
+	m.broken = "restore.stage"
+	m.wantRecovery(api.RunRunning, "done node n3", "failed shop: download", "deferred worker")
+	m.wantNotLogged("start shop", "start worker", "start unsaved")
+	wantError(m, api.BackupRestore, recoverLost("n2,n3"), "n3 has reported")
+
+	do(m, api.BackupAdopt, api.AdoptIn{Module: "unsaved"})
+	do(m, api.BackupRestore, recoverLost("n2"))
+	m.wantRecovery(api.RunSucceeded, "done shop: running, with its data", "done worker: running", "done unsaved: running")
+	m.wantNotLogged("migrate", "n3 stop site", "n3 start site")
+	for _, module := range []string{"shop", "site"} {
+		if got := container(m.hosts["n2"].running.ResourcesOf(module)).Env["VERSION"]; got != "1" {
+			t.Errorf("the version of %s = %q, want 1", module, got)
+		}
+	}
+	m.serving = true
+	m.wantNoLostWrites()
+	m.wantFindings("backup.incomplete: a restore or move has left the files of idle incomplete")
+}
+
+func TestRecoveryRestoresOnlyTheNodesThatAreLost(t *testing.T) {
+	for name, isLost := range map[string]bool{"lost": true, "named by mistake": false} {
+		t.Run(name, func(t *testing.T) {
+			m := newMesh(t)
+			m.backUpForRecovery("shop")("n1")
+			m.setFault("n2", cutOff)
+			do(m, api.BackupRestore, recoverLost("n1,n2"))
+			m.wantRecovery(api.RunRunning, "deferred node n2: is lost", "deferred shop")
+			if isLost {
+				m.wipe("n2")
+			}
+			m.setFault("n2", "")
+			m.wantRecovery(api.RunSucceeded, "done shop: running, with its data", "done worker: running")
+			if restored := slices.Contains(m.log, "n2 restore.swap"); restored != isLost {
+				t.Errorf("the database was restored: %v, want %v", restored, isLost)
+			}
+			m.serving = true
+			m.wantNoLostWrites()
+		})
+	}
+}
+
+func TestRecoveryKeepsDataThatMovedAfterTheBackup(t *testing.T) {
+	m := newMesh(t)
+	lose := m.backUpForRecovery("shop")
+	m.serving = true
+	m.wantSuccess(do(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n4"}))
+	lose("n1")
+	for _, node := range nodeNames[1:] { // as they do for a new address
+		m.hosts[node].joinedIn = m.epoch
+	}
+	m.setFault("n4", cutOff)
+	do(m, api.BackupRestore, recoverLost("n1"))
+	m.wantRecovery(api.RunRunning, "deferred shop")
+	m.setFault("n4", "")
+	m.wantRecovery(api.RunRunning, "deferred node n4")
+	do(m, api.BackupAdopt, api.AdoptIn{Module: "shop"})
+	m.wantRecovery(api.RunRunning, "deferred node n4: keeps running changes")
+	m.pushUntilApplied()
+	m.wantRecovery(api.RunSucceeded, "done shop: running")
+	m.wantNotLogged("restore.", "stop shop", "n1 start shop")
+	m.wantNoLostWrites()
+}
+
+func TestLongRecoveryReplacesAMemberOfTheCluster(t *testing.T) {
+	m := newClusterMesh(t)
+	m.backUpForRecovery()("n3")
+	m.setFault("n4", cutOff)
+	do(m, api.BackupRestore, recoverLost("n3"))
+	m.wantRecovery(api.RunRunning, "deferred postgres-cluster: waiting for the other members")
+	m.setFault("n4", "")
+	m.wantRecovery(api.RunSucceeded, "done postgres-cluster: running", "done shop: running")
+	m.wantNotLogged("restore.", "migrate", "stop shop")
+	m.serving = true
+	m.wantNoLostWrites()
+}
+
+func TestLongRecoveryGivesAReplacedNodeTheVersionAndSecretsOfItsData(t *testing.T) {
+	m, _ := newVersionedMesh(t)
+	lose := m.backUpForRecovery()
+	m.record(application("shop", "2", withVolume, withJobs, withSecrets))
+	m.setColour("blue")
+	m.release(api.ReleaseIn{Module: "shop"})
+	m.wantSuccess(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
+	want := m.shopOn("n1")
+	lose("n2")
+	do(m, api.BackupRestore, recoverLost("n2,n1"))
+
+	private, public, err := pki.NewSealingKey()
+	m.check(err)
+	m.wipe("n1")
+	m.hosts["n1"].sealingKey = private
+	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		return inventory.Rejoin(ctx, m.Context(), tx, api.NodeAddIn{Name: "n1", Address: "10.0.0.1", Identity: make([]byte, 32), SealingKey: public})
+	})
+	m.wantRecovery(api.RunRunning, "deferred shop: waiting for mesh-genesis restore to open its secrets")
+	run, in := do(m, api.BackupRunShow, api.BackupRunRef{Module: api.MeshBackups, ID: recovery.Run}), recoverLost("n2")
+	in.Secrets, err = recoveryKey.Reseal(run.Module, run.Secrets)
+	m.check(err)
+	do(m, api.BackupRestore, in)
+	m.wantRecovery(api.RunSucceeded, "done shop: running, with its data")
+	m.wantShop("after the recovery", "n1", want)
+	m.wantNotLogged("migrate")
+}
+
+func TestMeshBackupRecordsItsStateWhenTheImagesFail(t *testing.T) {
+	m := newEmptyMesh(t)
+	in := api.BackupModuleIn{Module: api.MeshBackups}
+	m.wantSuccess(do(m, api.BackupStart, in).Runs[0])
+	run := do(m, api.BackupStart, in).Runs[0]
+	m.tick()
+	m.broken = "backup.save"
+	m.wantEnd(run, api.RunFailed, "back up mesh images")
+	var got []string
+	for _, backup := range do(m, api.BackupList, in).Backups {
+		got = append(got, api.DescribeParts(backup.Parts))
+	}
+	if want := []string{"mesh state", "mesh state, mesh images"}; !slices.Equal(got, want) {
+		t.Errorf("backups = %q, want %q", got, want)
+	}
+	if m.keep.Last != math.MaxInt32 {
+		t.Errorf("retention = %+v, want every backup kept", m.keep)
+	}
+	m.hosts["n1"].old = true
+	m.hosts["n1"].report()
+	m.wantEnd(do(m, api.BackupStart, in).Runs[0], api.RunSucceeded, "it lacks the mesh images")
+}

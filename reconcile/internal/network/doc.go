@@ -1,0 +1,7 @@
+// Package network groups the controller's code for traffic to modules and between nodes. It has no code of its own.
+//
+//   - routing configures each ingress and obtains certificates, with dns01 for DNS challenges.
+//   - protection and routeconditions decide and store who may visit a route.
+//   - admission tells hosts which machines may reach their internal ports, and endpoints which servers to fail over to.
+//   - streams connects operators to nodes, for exec, port-forward, ssh and console.
+package network

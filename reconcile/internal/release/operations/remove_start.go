@@ -1,0 +1,191 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
+	"github.com/mesh-control/mesh/reconcile/internal/release/removal"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+func (s *service) startRemoval(ctx context.Context, c *extension.MethodContext, in api.RemoveIn) (api.Operation, error) {
+	op, err := s.startOrJoinRemoval(ctx, c, in, false)
+	if err != nil {
+		return api.Operation{}, err
+	}
+	return op.Operation, nil
+}
+
+func (s *service) startOrJoinRemoval(ctx context.Context, c *extension.MethodContext, in api.RemoveIn, polled bool) (*operation, error) {
+	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
+		return nil, err
+	}
+	last, err := lastRemoval(ctx, c.Tx, in)
+	if err != nil {
+		return nil, err
+	}
+	if last != nil && !last.Done() {
+		return last, nil
+	}
+	plan, unfinished, err := s.planRemoval(ctx, c.Tx, in)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkConfirmed(in.Module, plan.Describe().Removed, in.Confirmed); err != nil {
+		return nil, err
+	}
+	return s.storeRemoval(ctx, c, &removalTask{Plan: plan, Polled: polled}, unfinished)
+}
+
+// checkConfirmed refuses to remove more than the operator has seen. A nil list confirms anything.
+func checkConfirmed(subject string, removed, confirmed []string) error {
+	for _, item := range removed {
+		if confirmed != nil && !slices.Contains(confirmed, item) {
+			return &api.Error{
+				Code: api.CodeConflict, Message: subject + " changed after the plan was shown, which did not list " + item,
+				Remedy: "nothing was removed; run the command again to see the current plan",
+			}
+		}
+	}
+	return nil
+}
+
+// storeRemoval stores the plan, holds the module and overrules its deploys, all in c.Tx.
+func (s *service) storeRemoval(ctx context.Context, c *extension.MethodContext, t *removalTask, unfinished string) (*operation, error) {
+	t.Deleting = unfinished != ""
+	op, err := s.start(ctx, c, api.Operation{Kind: api.KindRemove, Module: t.Plan.Module, Step: api.RemoveWait, Removal: new(t.Plan.Describe())}, t)
+	if err != nil {
+		return nil, err
+	}
+	if err := moduledata.Release(ctx, c.Tx, unfinished); err != nil {
+		return nil, err
+	}
+	hold := moduledata.Hold{Run: op.holder(), Kind: moduledata.Removal, Owner: op.Module}
+	if err := hold.Take(ctx, c.Tx, []string{op.Module}); err != nil {
+		return nil, err
+	}
+	return op, s.overruleDeploys(ctx, c.Tx, op)
+}
+
+// findUnfinishedRemoval refuses a module that is held, unless the removal completes an unfinished one. It then returns that hold's run.
+func findUnfinishedRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (string, error) {
+	holds, err := moduledata.Holds(ctx, tx)
+	if err != nil {
+		return "", err
+	}
+	hold, held := holds[in.Module]
+	if completes := hold.Kind == moduledata.UnfinishedRemoval && in.DeleteData; held && !completes {
+		return "", hold.Refusal(in.Module)
+	}
+	return hold.Run, nil
+}
+
+func (s *service) planRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (plan *removal.Plan, unfinished string, err error) {
+	if unfinished, err = findUnfinishedRemoval(ctx, tx, in); err != nil {
+		return nil, "", err
+	}
+	if plan, err = removal.NewPlan(ctx, tx, in.Module, in.DeleteData); err != nil {
+		return nil, "", err
+	}
+	if in.NoBackup && plan.KeepsRecords() {
+		return nil, "", &api.Error{Code: api.CodeInvalidInput, Message: in.Module + " has data, so --no-backup requires --delete-data"}
+	}
+	if plan.Points, err = s.points.Count(ctx, tx, in.Module); err != nil {
+		return nil, "", err
+	}
+	plan.NoBackup = in.NoBackup
+	switch {
+	case !plan.NeedsPoint():
+	case unfinished != "": // that removal's point has the complete data
+	case len(plan.Deletions()) == 0:
+		plan.Saves = plan.HasBuild()
+	default:
+		plan.Saves, err = s.points.CheckRemoval(ctx, tx, in.Module)
+	}
+	return plan, unfinished, restorepoint.OfferNoBackup(err)
+}
+
+// lastRemoval returns a module's newest removal with the same choice about its data, or nil.
+func lastRemoval(ctx context.Context, q extension.Queryer, in api.RemoveIn) (*operation, error) {
+	found, err := query(ctx, q, `module = $1 AND status->>'kind' = $2 ORDER BY id DESC`, in.Module, api.KindRemove)
+	for _, op := range found {
+		if plan := op.task.(*removalTask).Plan; plan.DeleteData == in.DeleteData && plan.NoBackup == in.NoBackup {
+			return op, nil
+		}
+	}
+	return nil, err
+}
+
+// removeModule serves dry runs, and clients that poll instead of watching an operation.
+func (s *service) removeModule(ctx context.Context, c *extension.MethodContext, in api.ModuleRemoveIn) (out api.ModuleRemoval, err error) {
+	request := api.RemoveIn{Module: in.Module, DeleteData: in.DeleteData, NoBackup: in.NoBackup}
+	var op *operation
+	err = c.Transact(ctx, func(tx pgx.Tx) (err error) {
+		if op, err = lastRemoval(ctx, tx, request); err != nil {
+			return err
+		}
+		switch {
+		case op != nil && !op.Done():
+		case in.DryRun:
+			plan, _, err := s.planRemoval(ctx, tx, request)
+			if err != nil {
+				return err
+			}
+			op, out = nil, plan.Describe()
+		default:
+			op, err = s.pollRemoval(ctx, &extension.MethodContext{Context: c.Context, Caller: c.Caller, Tx: tx}, request, op, in.Continued)
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+		return out, err
+	case op == nil:
+		return out, nil
+	case op.Error != nil:
+		return out, op.Error
+	}
+	if out = *op.Removal; !op.Done() {
+		out.WaitingFor = cmp.Or(op.Message, op.Name()+" has not finished")
+	}
+	return out, nil
+}
+
+// pollWindow is how long the result of a removal waits for a client that polls without [api.ModuleRemoveIn.Continued].
+const pollWindow = time.Minute
+
+// pollRemoval returns the finished removal last if the request asks for its result, and otherwise starts one.
+func (s *service) pollRemoval(ctx context.Context, c *extension.MethodContext, in api.RemoveIn, last *operation, continued bool) (*operation, error) {
+	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
+		return nil, err
+	}
+	assignments, err := inventory.AssignmentsTo(ctx, c.Tx, in.Module)
+	if err != nil {
+		return nil, err
+	}
+	if last != nil {
+		t := last.task.(*removalTask)
+		deployedSince := last.Error == nil && len(assignments) > 0
+		if awaited := t.Polled && !deployedSince && c.Clock.Now().Sub(last.Finished) < pollWindow; awaited {
+			t.Polled = false
+			return last, s.save(ctx, c.Tx, last)
+		}
+		if continued {
+			return last, nil
+		}
+	}
+	if continued && len(assignments) > 0 { // an older controller answered the first request
+		return nil, &api.Error{
+			Code: api.CodeConflict, Message: in.Module + " was deployed or assigned again, so its removal has stopped", Remedy: "to remove it anyway, repeat the command",
+		}
+	}
+	return s.startOrJoinRemoval(ctx, c, in, true)
+}

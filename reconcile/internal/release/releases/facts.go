@@ -1,0 +1,61 @@
+package releases
+
+import (
+	"context"
+
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/nodes"
+)
+
+// meshFacts holds what a planner reads about the whole mesh. The releases that a push plans together share one read.
+type meshFacts struct {
+	holds       map[string]moduledata.Hold // by module
+	conflicts   moduledata.Conflicts
+	rejections  delivery.Rejections
+	stopped     []string
+	unreachable []string
+	runningJobs map[string][]string // by node: the modules with an unfinished job run
+	unchanged   delivery.Unchanged  // of the nodes that were given to readMeshFacts
+	commits     commitCache
+}
+
+func readMeshFacts(ctx context.Context, q extension.Queryer, targets []string) (_ *meshFacts, err error) {
+	f := &meshFacts{commits: commitCache{}}
+	if f.holds, err = moduledata.Holds(ctx, q); err != nil {
+		return nil, err
+	}
+	if f.conflicts, err = moduledata.ReadConflicts(ctx, q); err != nil {
+		return nil, err
+	}
+	if f.rejections, err = delivery.ReadRejections(ctx, q); err != nil {
+		return nil, err
+	}
+	if f.stopped, err = inventory.Stopped(ctx, q); err != nil {
+		return nil, err
+	}
+	if f.unreachable, err = nodes.Unreachable(ctx, q); err != nil {
+		return nil, err
+	}
+	if f.runningJobs, err = jobs.ActiveModules(ctx, q); err != nil {
+		return nil, err
+	}
+	if f.unchanged, err = delivery.ReadUnchanged(ctx, q, targets); err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// targetsOf returns the sorted nodes that any of the releases affects.
+func targetsOf(all ...*release) []string {
+	names := map[string]bool{}
+	for _, r := range all {
+		for node := range r.Targets {
+			names[node] = true
+		}
+	}
+	return sortedKeys(names)
+}

@@ -1,0 +1,97 @@
+package releases
+
+import (
+	"context"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/release/queue"
+)
+
+// holdOn returns the hold on a release's module that was taken before the release was requested, or nil.
+// No release waits for a removal; see [planner.checkNotRemoved].
+func holdOn(ctx context.Context, q extension.Queryer, r *release) (*moduledata.Hold, error) {
+	holds, err := moduledata.Holds(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	return r.findHold(holds), nil
+}
+
+// findHold is [holdOn] for the holds of all modules.
+func (r *release) findHold(holds map[string]moduledata.Hold) *moduledata.Hold {
+	hold, held := holds[r.Module]
+	if !held || queue.Decide(entryOf(r.Release), []queue.Entry{hold.Entry()}).Action != queue.Wait {
+		return nil
+	}
+	return &hold
+}
+
+// mustWait reports whether a queued release waits for an earlier change.
+func (r *runner) mustWait(ctx context.Context) (bool, error) {
+	if r.siblings == nil {
+		return r.checkQueue(ctx, r.tx)
+	}
+	return r.noteWait(r.findHold(r.facts.holds), r.push.ahead[r.Module]), nil
+}
+
+// checkQueue is like [release.noteWait], and reads the earlier changes itself.
+func (r *release) checkQueue(ctx context.Context, q extension.Queryer) (waits bool, _ error) {
+	hold, err := holdOn(ctx, q, r)
+	if err != nil {
+		return false, err
+	}
+	ahead, err := releasesAhead(ctx, q, r)
+	if err != nil {
+		return false, err
+	}
+	return r.noteWait(hold, ahead), nil
+}
+
+// noteWait records what the release waits for and its position, and reports whether it waits.
+func (r *release) noteWait(hold *moduledata.Hold, ahead []api.Release) bool {
+	others := entriesOf(ahead)
+	if hold != nil {
+		others = append(others, hold.Entry())
+	}
+	decision := queue.Decide(r.entry(), others)
+	if decision.Action == queue.Run {
+		return false
+	}
+	r.Message = "waiting for " + decision.Cause.Name
+	r.Position = 1
+	for _, earlier := range ahead {
+		if earlier.State == api.ReleaseQueued {
+			r.Position++
+		}
+	}
+	return true
+}
+
+// checkCancellable refuses to cancel a release that is a step of a restore or move.
+func checkCancellable(ctx context.Context, q extension.Queryer, id int64) error {
+	r, err := load(ctx, q, id)
+	if err != nil || !r.WithData {
+		return err
+	}
+	hold, err := holdOn(ctx, q, r)
+	if hold == nil {
+		return err
+	}
+	return &api.Error{Code: api.CodeConflict, Message: r.Name() + " is a step of " + hold.String(), Remedy: hold.Remedy()}
+}
+
+// checkNotRemoved refuses to deploy or start a module that is being removed, also as another module's provider.
+func (p *planner) checkNotRemoved() error {
+	if hold, held := p.holds[p.Module]; held && hold.IsRemoval() && p.Kind != api.ReleaseScale {
+		return hold.Refusal(p.Module)
+	}
+	for _, s := range p.steps {
+		starts := s.Kind == api.StepReplica || (s.Install && !s.cleansUp())
+		if hold, held := p.holds[s.Module]; held && hold.IsRemoval() && starts {
+			return hold.Refusal(s.Module)
+		}
+	}
+	return nil
+}

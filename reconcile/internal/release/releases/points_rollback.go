@@ -1,0 +1,94 @@
+package releases
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
+)
+
+// crossedRelease is one that a rollback of module undoes.
+type crossedRelease struct {
+	api.Release
+	module string
+}
+
+// findJob returns the first of the module's release jobs that ran.
+func (r crossedRelease) findJob() (api.ReleaseStep, bool) {
+	return r.findStep(func(s api.ReleaseStep) bool { return s.Run != "" })
+}
+
+func (r crossedRelease) findSave() (api.ReleaseStep, bool) {
+	return r.findStep(func(s api.ReleaseStep) bool { return s.Kind == api.StepSave })
+}
+
+func (r crossedRelease) findStep(matches func(api.ReleaseStep) bool) (api.ReleaseStep, bool) {
+	i := slices.IndexFunc(r.Steps, func(s api.ReleaseStep) bool { return s.Module == r.module && matches(s) })
+	if i < 0 {
+		return api.ReleaseStep{}, false
+	}
+	return r.Steps[i], true
+}
+
+// nameCrossedPoint names the restore point from before the first release job that a rollback crosses, or else from before the
+// first new build.
+func (p *planner) nameCrossedPoint(ctx context.Context, q extension.Queryer, points restorepoint.Service) error {
+	later, err := p.listCrossed(ctx, q)
+	if err != nil {
+		return err
+	}
+	crossed := chooseCrossed(later, p.Module)
+	var status restorepoint.Status
+	save, saved := crossed.findSave()
+	if saved {
+		if status, err = points.Status(ctx, q, save.RestorePoint); err != nil {
+			return err
+		}
+	}
+	data := "the data from before " + crossed.Name()
+	job, ranJob := crossed.findJob()
+	if ranJob {
+		data = fmt.Sprintf("the data from before %s ran for %s", job.Job, crossed.Name())
+	}
+	savedShared := !saved && len(crossed.UndoCommands()) > 0
+	if status.Undo != "" {
+		p.Warnings = append(p.Warnings, "a rollback restores no data, and a restore undoes all later writes; to restore "+data+": "+status.Undo)
+	} else if ranJob && !savedShared && p.mayHaveData(p.Module, job.Node) {
+		p.Warnings = append(p.Warnings, "no restore point has "+data+"; mesh backup ls "+p.Module+" lists the backups")
+	}
+	return nil
+}
+
+// listCrossed returns the releases with a job or a point, since the last one of the rollback's version. A rollback that keeps the
+// config, or the present bindings, may yield a version that has never run. The last release of its build then counts.
+func (p *planner) listCrossed(ctx context.Context, q extension.Queryer) (later []api.Release, _ error) {
+	keepsConfig := p.Rollback != nil && p.Rollback.KeepConfig
+	err := q.QueryRow(ctx, `
+SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases
+WHERE $1 = ANY(locks) AND (status->'steps' @> '[{"kind": "job"}]' OR status->'steps' @> '[{"kind": "save"}]') AND id > (
+  SELECT coalesce(max(id) FILTER (WHERE deployed.value = $2::jsonb AND NOT $3), max(id), 0)
+  FROM mesh.releases, jsonb_each(nullif(versions->'after', 'null')) AS deployed
+  WHERE module = $1 AND status->>'state' = 'succeeded' AND deployed.value->'manifest' = $2::jsonb->'manifest') ORDER BY id))`,
+		p.Module, p.versions.After.pick(), keepsConfig).Scan(&later)
+	if err != nil {
+		return nil, fmt.Errorf("list the releases that the rollback of %s crosses: %w", p.Module, err)
+	}
+	return later, nil
+}
+
+// chooseCrossed returns the first release that ran a job, or else the first with a point. It has no steps if there is neither.
+func chooseCrossed(later []api.Release, module string) (chosen crossedRelease) {
+	for _, release := range later {
+		crossed := crossedRelease{release, module}
+		if _, ranJob := crossed.findJob(); ranJob {
+			return crossed
+		}
+		if save, _ := crossed.findSave(); save.Undo != "" && chosen.Steps == nil {
+			chosen = crossed
+		}
+	}
+	return chosen
+}

@@ -1,0 +1,139 @@
+package releases
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
+	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// hash identifies the versions that a release deploys. It leaves out secrets, which a dry run generates and
+// discards, and the nodes' current states, which an earlier release may still be changing.
+func (r *release) hash() string {
+	text := r.Kind + " " + r.Module
+	for _, node := range sortedKeys(r.versions.After) {
+		text += " " + node
+		if r.Kind != api.ReleaseScale {
+			text += "=" + r.versions.After[node].Digest()
+		}
+		if r.Kind == api.ReleaseDeploy { // so that no route is opened after the review
+			text += protection.Fingerprint(r.Targets[node].State.ResourcesOf(r.Module))
+		}
+	}
+	return schema.Digest([]byte(text))
+}
+
+// describe returns the plan for an operator to review.
+func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []api.Blocked) (api.ReleasePlan, error) {
+	plan := api.ReleasePlan{
+		Module: p.Module, Kind: p.Kind, Manifest: p.Manifest, Previous: p.Previous,
+		Nodes: append([]string{}, sortedKeys(p.versions.After)...), Steps: []api.ReleaseStep{}, Blocked: blocked,
+	}
+	if !p.isPart() { // a push has a hash for each node
+		plan.Hash = p.hash()
+	}
+	if len(blocked) > 0 {
+		return plan, nil
+	}
+	if err := p.describeInputs(ctx, q, &plan); err != nil {
+		return plan, err
+	}
+	if err := p.describeCounts(ctx, q, &plan); err != nil {
+		return plan, err
+	}
+	if err := describeChangedVariables(ctx, q, &plan); err != nil {
+		return plan, err
+	}
+	for _, s := range p.steps {
+		if s.Kind != api.StepJob && s.Kind != api.StepSave && !p.isPart() { // a push's plan has the changes by node
+			update, err := delivery.DescribeUpdate(ctx, q, p.last[s.Node], p.apply(s, p.last[s.Node].State))
+			if err != nil {
+				return plan, err
+			}
+			s.Changes = slices.DeleteFunc(update.Changes, func(c api.Change) bool { return schema.ModuleOf(c.Resource) != s.Module })
+			own := slices.DeleteFunc(update.Warnings, func(w api.PlanWarning) bool { return w.Module != s.Module })
+			plan.Warnings = append(plan.Warnings, own...)
+		}
+		plan.Steps = append(plan.Steps, s.ReleaseStep)
+	}
+	plan.Warnings = distinct(slices.Concat(plan.Warnings, p.warnings(), p.warnOfUnscannedNodes()))
+	if hold := p.findHold(p.holds); hold != nil {
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: "the release waits for " + hold.String() + ", and is then planned again"})
+		return plan, nil
+	}
+	plan.Stopped = slices.Contains(p.stopped, p.Module)
+	if plan.Stopped {
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: p.Module + " stays stopped until mesh start " + p.Module})
+	}
+	return plan, nil
+}
+
+func describeChangedVariables(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) (err error) {
+	if plan.Kind != api.ReleaseDeploy || plan.Manifest == "" {
+		return nil
+	}
+	plan.ChangedVariables, _, err = builds.ChangedVariables(ctx, q, plan.Manifest)
+	if len(plan.ChangedVariables) > 0 && draftHook(ctx) == nil { // a deploy that carries a change builds again by itself
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{
+			Module: plan.Module, Message: "this build has other values of " + strings.Join(plan.ChangedVariables, ", ") + " than the config",
+			Remedy: "mesh deploy " + plan.Module + " --keep-build builds the deployed commit again",
+		})
+	}
+	return err
+}
+
+// warnOfMissingLimits explains a request for memory or CPU that the operator may take for a limit.
+func (p *planner) warnOfMissingLimits(place *api.PlaceIn) []api.PlanWarning {
+	if place == nil || place.Wanted == nil {
+		return nil
+	}
+	for _, node := range p.replicas(p.Module) {
+		for _, r := range p.Targets[node].State.ResourcesOf(p.Module) {
+			reserved, limits := place.Wanted.Resources, cmp.Or(r.Limits, &schema.Limits{})
+			unlimited := (reserved.Memory > 0 && limits.Memory == 0) || (reserved.CPU > 0 && limits.CPUs == 0)
+			if r.Type == schema.TypeContainer && unlimited {
+				return []api.PlanWarning{{
+					Module: p.Module, Message: "reserving memory or CPU limits nothing: " + r.ID + " can still use all of the node's",
+					Remedy: `to limit it, set "limits" in module.json, or mem_limit and cpus in a Compose file`,
+				}}
+			}
+		}
+	}
+	return nil
+}
+
+func (p *planner) warnings() []api.PlanWarning {
+	var all []api.PlanWarning
+	warn := func(message, remedy string) {
+		all = append(all, api.PlanWarning{Module: p.Module, Message: message, Remedy: remedy})
+	}
+	for _, message := range p.Warnings {
+		warn(message, "")
+	}
+	if p.Kind == api.ReleaseRollback && p.versions.Before.pick().Config.Own != p.versions.After.pick().Config.Own {
+		warn("the rollback also restores that release's config, which later deploys keep", "to keep the deployed config, add --keep-config")
+	}
+	for _, s := range p.steps {
+		if s.Kind != api.StepSave && !p.reachable(s.Node) {
+			warn(s.Node+" is unreachable, and applies its changes when it returns", "")
+		}
+	}
+	for _, node := range p.replicas(p.Module) {
+		state := p.Targets[node].State
+		if p.Kind == api.ReleaseRollback && len(jobs.ReleaseJobs(p.Module, slices.Concat(state.Resources, p.last[node].Resources))) > 0 {
+			warn("a rollback neither undoes nor reruns release jobs", "the earlier version must work with the data as it is now")
+		}
+		if pin := rollbackPin(state, p.Module); pin != nil && p.Kind == api.ReleaseDeploy && !p.KeepBuild {
+			warn(p.Module+" is "+pin.String(), "to deploy the newest build anyway: mesh deploy "+p.Module+" --retry")
+		}
+	}
+	return all
+}

@@ -1,0 +1,196 @@
+package releases
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+func assignVersions(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, earlier versions) error {
+	newest, err := inventory.Manifests(ctx, tx)
+	if err != nil {
+		return err
+	}
+	return editAssignments(ctx, tx, module, func(a *api.Assignment) error {
+		version := earlier.pick(a.Node)
+		switch pinnedByHand := a.At != "" && a.RolledBack == ""; {
+		case pinnedByHand:
+			a.At = version.Manifest
+		case version.Manifest == newest[module].Digest:
+			a.At, a.RolledBack = "", ""
+		default:
+			a.At, a.RolledBack = version.Manifest, newest[module].Digest
+		}
+		a.Settings = version.Settings
+		_, err := inventory.ResolvePin(ctx, c, tx, module, version.Manifest)
+		return err
+	})
+}
+
+// alignRollbackPins gives replicas that were added after a rollback the same pin as the others. With retry, it
+// removes those pins instead.
+func alignRollbackPins(ctx context.Context, tx pgx.Tx, module string, retry bool) error {
+	if retry {
+		return editAssignments(ctx, tx, module, func(a *api.Assignment) error {
+			if a.RolledBack != "" {
+				a.At, a.RolledBack = "", ""
+			}
+			return nil
+		})
+	}
+	declared, err := newNodeCache().declaredVersions(ctx, tx, module)
+	if err != nil || len(declared) == 0 {
+		return err
+	}
+	last, err := delivery.ReadPushed(ctx, tx, sortedKeys(declared)[0])
+	if err != nil {
+		return err
+	}
+	pin := rollbackPin(last.State, module)
+	if pin == nil || pin.At != declared.pick().Manifest {
+		return nil
+	}
+	holds, err := inventory.RollbackHolds(ctx, tx, module, pin.RolledBack)
+	if err != nil {
+		return err
+	}
+	if !holds {
+		return nil
+	}
+	return editAssignments(ctx, tx, module, func(a *api.Assignment) error {
+		if _, running := declared[a.Node]; !running && a.At == "" {
+			a.At, a.RolledBack = pin.At, pin.RolledBack
+		}
+		return nil
+	})
+}
+
+// rollbackPin returns the pin that a rollback left on the module, or nil.
+func rollbackPin(state splice.State, module string) *api.Pin {
+	for _, a := range state.Assignments {
+		if a.Module == module && a.RolledBack != "" {
+			return &api.Pin{At: a.At, RolledBack: a.RolledBack}
+		}
+	}
+	return nil
+}
+
+func editAssignments(ctx context.Context, tx pgx.Tx, module string, edit func(*api.Assignment) error) error {
+	assignments, err := inventory.AssignmentsTo(ctx, tx, module)
+	if err != nil {
+		return err
+	}
+	for _, a := range assignments {
+		if err := edit(&a); err != nil {
+			return err
+		}
+		if err := inventory.ReplaceAssignment(ctx, tx, a); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rollbackTarget returns the versions that release to deployed, or the module's previous versions if to is zero.
+func rollbackTarget(ctx context.Context, q extension.Queryer, module string, to int64, keepConfig bool) (versions, error) {
+	missing := &api.Error{Code: api.CodeNotFound, Message: module + " has no earlier version to roll back to", Remedy: "mesh history " + module}
+	if to == 0 {
+		previous, err := previousVersions(ctx, q, module, keepConfig)
+		if err == nil && len(previous) == 0 {
+			return nil, missing
+		}
+		return previous, err
+	}
+	r, err := load(ctx, q, to)
+	switch {
+	case err != nil:
+		return nil, err
+	case r.Module != module:
+		missing.Message = fmt.Sprintf("the release with the ID %d is not a successful deploy of %s; a version is written v%[1]d", to, module)
+	case !r.Done() || r.Failed() || len(r.versions.After) == 0:
+		missing.Message = r.Name() + " is not a successful deploy"
+	default:
+		return r.versions.After, nil
+	}
+	return nil, missing
+}
+
+// previousVersions returns the versions before the module's last change. With keepConfig, a change of only the config is none.
+func previousVersions(ctx context.Context, q extension.Queryer, module string, keepConfig bool) (versions, error) {
+	replaced, err := versionsBeingReplaced(ctx, q, module)
+	if err != nil {
+		return nil, err
+	}
+	if len(replaced) > 0 {
+		return replaced, nil
+	}
+	declared, err := newNodeCache().declaredVersions(ctx, q, module)
+	if err != nil || len(declared) == 0 {
+		return nil, err
+	}
+	changes, err := pastChanges(ctx, q, module)
+	if err != nil {
+		return nil, err
+	}
+	if keepConfig {
+		declared.clearConfig()
+		for _, change := range changes {
+			change.Before.clearConfig()
+			change.After.clearConfig()
+		}
+	}
+	i := slices.IndexFunc(changes, pastChange.replacesVersion)
+	if i < 0 || (versionChange{Before: changes[i].After, After: declared}).replacesVersion() {
+		return versionsBeforePush(ctx, q, module, declared, keepConfig)
+	}
+	if changes[i].Kind == api.ReleaseRollback {
+		return nil, &api.Error{
+			Code: api.CodeConflict, Message: module + " was already rolled back from its previous version, " + api.Short(changes[i].Before.pick().Manifest),
+			Remedy: fmt.Sprintf("choose a release from mesh history %s, then run mesh rollback %[1]s --to VERSION", module),
+		}
+	}
+	return beforeWaves(changes[i:]), nil
+}
+
+// versionsBeforePush undoes the module's last change by a push. Replicas that it did not reach keep their version.
+func versionsBeforePush(ctx context.Context, q extension.Queryer, module string, declared versions, keepConfig bool) (versions, error) {
+	pushes, err := listPushes(ctx, q, module, 1)
+	if err != nil {
+		return nil, err
+	}
+	previous := versions{}
+	for node, current := range declared {
+		applied, err := appliedVersions(ctx, q, module, node)
+		if err != nil {
+			return nil, err
+		}
+		i := slices.IndexFunc(applied, func(v splice.Version) bool {
+			if keepConfig {
+				v.Config = current.Config
+			}
+			return v.Digest() != current.Digest()
+		})
+		switch {
+		case len(pushes) > 0 && current.Manifest == pushes[0].Previous:
+			previous[node] = current
+		case i >= 0:
+			previous[node] = applied[i]
+		}
+	}
+	return previous, nil
+}
+
+func (v versions) clearConfig() {
+	for node, version := range v {
+		version.Config = api.ConfigRevision{}
+		v[node] = version
+	}
+}

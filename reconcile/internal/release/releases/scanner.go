@@ -1,0 +1,196 @@
+package releases
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
+)
+
+const (
+	// scanTimeout is how long a release waits for a host to accept a scan. It then decides from the host's last report.
+	// The host hands any newer data to the next container.
+	scanTimeout      = 30 * time.Second
+	scanPollInterval = 100 * time.Millisecond
+)
+
+// scans are the commands that ask for the data which the release's containers have written outside their mounts.
+type scans struct {
+	Commands map[string]string `json:"commands,omitempty"` // by node; the releases of a push share them
+	Deadline time.Time         `json:"deadline,omitzero"`
+	Done     bool              `json:"done,omitempty"`
+	// Reported has the [written.ScanIn.Containers] of the nodes that have reported data.
+	Reported map[string]map[string][]string `json:"reported,omitempty"`
+}
+
+// commandOutcomes is implemented by the built-in command queue.
+type commandOutcomes interface {
+	Status(ctx context.Context, q extension.Queryer, id, requester string) (api.Command, error)
+}
+
+// scanner sends the scans of one pass, with one command for each node, and reads each command's outcome once.
+type scanner struct {
+	ext      *extension.Context
+	outcomes commandOutcomes          // nil if a plugin has replaced the command queue
+	unsent   map[string][]scanRequest // by node
+	owners   map[*runner]bool         // of the unsent requests
+	known    map[string]*scanOutcome  // by command
+	awaited  map[string]string        // maps a command to its requester
+}
+
+type scanRequest struct {
+	owner           *runner
+	node            string
+	in              written.ScanIn
+	canShare        bool // the host accepts [nodescan.Kind]
+	hasReportedData bool
+}
+
+func newScanner(ext *extension.Context) *scanner {
+	outcomes, _ := ext.Commands.(commandOutcomes)
+	return &scanner{
+		ext: ext, outcomes: outcomes,
+		unsent: map[string][]scanRequest{}, owners: map[*runner]bool{}, known: map[string]*scanOutcome{}, awaited: map[string]string{},
+	}
+}
+
+// add collects a release's requests. Their nodes are recorded at once, so that the release counts as scanning.
+func (s *scanner) add(requests []scanRequest) {
+	for _, request := range requests {
+		scans := &request.owner.Scans
+		if !s.owners[request.owner] {
+			s.owners[request.owner] = true
+			scans.Commands = map[string]string{}
+			scans.Reported = map[string]map[string][]string{}
+		}
+		if _, added := scans.Commands[request.node]; added {
+			continue
+		}
+		scans.Commands[request.node] = ""
+		if request.hasReportedData {
+			scans.Reported[request.node] = request.in.Containers
+		}
+		s.unsent[request.node] = append(s.unsent[request.node], request)
+	}
+}
+
+func (s *scanner) isUnsent(r *runner) bool { return s.owners[r] }
+
+// send enqueues the commands for all collected requests.
+func (s *scanner) send(ctx context.Context, tx pgx.Tx) error {
+	for _, node := range sortedKeys(s.unsent) {
+		requests := s.unsent[node]
+		size := 1
+		if requests[0].canShare {
+			size = len(requests)
+		}
+		for shared := range slices.Chunk(requests, size) {
+			if err := s.enqueue(ctx, tx, shared); err != nil {
+				return err
+			}
+		}
+	}
+	clear(s.unsent)
+	clear(s.owners)
+	return nil
+}
+
+func (s *scanner) enqueue(ctx context.Context, tx pgx.Tx, requests []scanRequest) error {
+	first := requests[0]
+	woken := first.owner
+	if woken.push != nil {
+		woken = woken.push.own
+	}
+	order := extension.Command{
+		Node: first.node, Kind: command.ScanWritten.Name, Payload: first.in, By: first.owner.By, NotAfter: s.ext.Clock.Now().Add(scanTimeout),
+		Key: workKind + ":" + woken.key() + ":" + rand.Text(), // a release's ID is reused after its module's removal
+	}
+	if len(requests) > 1 {
+		var in nodescan.In
+		for _, request := range requests {
+			in.Modules = append(in.Modules, request.in)
+		}
+		order.Kind = nodescan.Kind.Name
+		order.Payload = in
+	}
+	id, err := s.ext.Commands.Enqueue(ctx, tx, order)
+	if err != nil {
+		return err
+	}
+	for _, request := range requests {
+		request.owner.Scans.Commands[request.node] = id
+		request.owner.Scans.Deadline = order.NotAfter
+	}
+	return nil
+}
+
+// scanOutcome is the state of a scan's command.
+type scanOutcome struct {
+	api.Command
+	shared nodescan.Out
+}
+
+func (s *scanner) read(ctx context.Context, q extension.Queryer, id, requester string) (*scanOutcome, error) {
+	if outcome, found := s.known[id]; found {
+		return outcome, nil
+	}
+	status, err := s.outcomes.Status(ctx, q, id, requester)
+	if err != nil {
+		return nil, err
+	}
+	outcome := &scanOutcome{Command: status}
+	if status.Kind == nodescan.Kind.Name {
+		_ = json.Unmarshal(status.Result, &outcome.shared) // resultOf reports a missing result
+	}
+	s.known[id] = outcome
+	return outcome, nil
+}
+
+// resultOf must be called only once the release has stopped waiting.
+func (o *scanOutcome) resultOf(module string) nodescan.Result {
+	if result, found := o.shared[module]; found {
+		return result
+	}
+	var paths []written.Path
+	if o.State == command.StateSucceeded && json.Unmarshal(o.Result, &paths) == nil {
+		return nodescan.Result{Paths: paths}
+	}
+	return nodescan.Result{Failure: cmp.Or(o.Message, "it has not responded"), TimedOut: o.State == command.StateTimedOut}
+}
+
+// await notes the commands for which a release is waiting.
+func (s *scanner) await(commands map[string]string, requester string) {
+	for _, id := range commands {
+		s.awaited[id] = requester
+	}
+}
+
+// pauseUntilEnded waits for the awaited commands, but no longer than limit.
+func (s *scanner) pauseUntilEnded(ctx context.Context, q extension.Queryer, limit time.Duration) {
+	end := time.Now().Add(limit)
+	for id, requester := range s.awaited {
+		for {
+			status, err := s.outcomes.Status(ctx, q, id, requester)
+			if err != nil {
+				return // the next pass reports it
+			}
+			if status.Ended {
+				break
+			}
+			if time.Now().After(end) || !backoff.Sleep(ctx, scanPollInterval) {
+				return
+			}
+		}
+	}
+}

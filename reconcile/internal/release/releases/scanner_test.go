@@ -1,0 +1,85 @@
+package releases_test
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// startScanningHost plays a host that applies every declaration, and returns how many scans it has received.
+func (l *lab) startScanningHost(node string, results nodescan.Out, capabilities ...string) *atomic.Int32 {
+	capabilities = append(capabilities, schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, schema.CapabilityWrittenFiles)
+	n := l.Join(node, capabilities...)
+	n.Listen(func(d schema.Declaration) {
+		n.Report(func(r *schema.Report) {
+			reconciletest.Applied(r, d)
+			r.Capabilities = capabilities
+		})
+	})
+	var received atomic.Int32
+	n.Execute(func(order command.Order) command.Answer {
+		received.Add(1)
+		answer := command.Answer{ID: order.ID, State: command.StateSucceeded}
+		if order.Kind == nodescan.Kind.Name {
+			answer.Result, _ = json.Marshal(results)
+			return answer
+		}
+		var in written.ScanIn
+		if err := json.Unmarshal(order.Payload, &in); err != nil {
+			l.T.Error(err)
+		}
+		answer.Result, _ = json.Marshal(results[in.Module].Paths)
+		return answer
+	})
+	return &received
+}
+
+func TestPushScansEachNodeOnceAndDecidesForEachModule(t *testing.T) {
+	l := &lab{Mesh: reconciletest.New(t)}
+	data := func(module string) nodescan.Result {
+		return nodescan.Result{Paths: []written.Path{{Resource: module + "/run", Path: "/app/" + module, Files: 1}}}
+	}
+	current := l.startScanningHost("n1", nodescan.Out{
+		"clean": {}, "older": {}, "slow": {Failure: "too slow", TimedOut: true}, "unread": {Failure: "the engine is down"}, "writer": data("writer"),
+	}, nodescan.Capability)
+	older := l.startScanningHost("n2", nodescan.Out{"older": data("older")})
+	modules := []string{"clean", "older", "slow", "unread", "writer"}
+	push := func(version string) (push api.Release) {
+		for _, module := range modules {
+			l.build(module, version)
+			l.assign(module, "n1", "n2")
+		}
+		id := l.pushWith(api.PushIn{}, "n1", "n2")[0].Release
+		reconciletest.Until(t, "the push has ended", func() bool {
+			push = l.current(id)
+			return push.Done()
+		})
+		return push
+	}
+	push("1")
+
+	second := push("2")
+	l.wantParts(second, "clean succeeded, older failed, slow failed, unread succeeded, writer failed")
+	for module, want := range map[string]string{
+		"older": "/app/older in older/run on n2", "slow": "n1 could not list the files", "writer": "/app/writer in writer/run on n1",
+		"unread": "n1 was not checked for data outside volumes: the engine is down",
+	} {
+		part := l.current(second.Parts[slices.Index(modules, module)].ID)
+		if got := part.Message + strings.Join(part.Warnings, "\n"); !strings.Contains(got, want) {
+			t.Errorf("message and warnings of %s = %q, want %q", module, got, want)
+		}
+	}
+	reconciletest.Until(t, "the older host has a scan of each module", func() bool { return int(older.Load()) >= len(modules) })
+	if got := current.Load(); got != 1 {
+		t.Errorf("scans on the current host = %d, want 1", got)
+	}
+}

@@ -1,0 +1,57 @@
+package releases
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// ReadUnfinished implements [delivery.Releaser].
+func (s *service) ReadUnfinished(ctx context.Context, q inventory.Queryer) (delivery.Unfinished, error) {
+	all, err := loadUnfinished(ctx, q, `module <> $1`, "")
+	if err != nil {
+		return delivery.Unfinished{}, err
+	}
+	last := map[string]*release{}
+	unfinished := delivery.Unfinished{Targets: map[string]map[string]splice.State{}}
+	for _, r := range all {
+		if r.Counts != nil {
+			unfinished.Scaled = append(unfinished.Scaled, r.Module)
+		}
+		if r.Kind != api.ReleaseScale {
+			last[r.Module] = r
+		}
+	}
+	for module, r := range last {
+		if r.Kind != api.ReleaseDeploy || r.WithData || r.Failure != "" {
+			continue
+		}
+		for node, t := range r.Targets {
+			if !t.changes(module) {
+				continue
+			}
+			if unfinished.Targets[node] == nil {
+				unfinished.Targets[node] = map[string]splice.State{}
+			}
+			unfinished.Targets[node][module] = t.State
+		}
+	}
+	return unfinished, nil
+}
+
+// UnfinishedModules returns the sorted names of the modules that have a queued or running release.
+func UnfinishedModules(ctx context.Context, q inventory.Queryer) (modules []string, _ error) {
+	all, err := loadUnfinished(ctx, q, `module <> $1`, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range all {
+		modules = append(modules, r.Module)
+	}
+	slices.Sort(modules)
+	return slices.Compact(modules), nil
+}

@@ -1,0 +1,336 @@
+package releases
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
+	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// stopsForData reports whether the release is refused if it would delete data outside volumes.
+func (r *release) stopsForData() bool {
+	return (r.Kind == api.ReleaseDeploy && !r.Part.Whole) || r.Counts != nil
+}
+
+// requestScans asks all nodes at once, before the first step. Their reports would miss the latest writes.
+func (r *runner) requestScans(ctx context.Context, tx pgx.Tx, p *planner) error {
+	if r.scanner.outcomes == nil || ownmodules.Has(r.Module) || (!r.stopsForData() && !r.NoBackup) {
+		return nil
+	}
+	isPreview := sync.OnceValues(func() (bool, error) { return inventory.IsPreview(ctx, tx, r.Module) })
+	var requests []scanRequest
+	for _, s := range p.steps {
+		report := p.last[s.Node].Report
+		if (s.Kind != api.StepReplica && s.Kind != api.StepRemove) || !p.reachable(s.Node) || !slices.Contains(report.Capabilities, schema.CapabilityWrittenFiles) {
+			continue
+		}
+		in := written.ScanIn{Module: r.Module, Containers: p.replacedContainers(s.Node)}
+		if len(in.Containers) == 0 {
+			continue
+		}
+		preview, err := isPreview()
+		if err != nil {
+			return err
+		}
+		in.NoPoint = r.NoBackup || preview
+		requests = append(requests, scanRequest{
+			owner: r, node: s.Node, in: in,
+			canShare: slices.Contains(report.Capabilities, nodescan.Capability), hasReportedData: len(written.ReportOf(report).Paths) > 0,
+		})
+	}
+	r.scanner.add(requests)
+	return nil
+}
+
+// warnOfUnscannedNodes names the hosts that would delete data outside volumes without noticing it.
+func (p *planner) warnOfUnscannedNodes() (warnings []api.PlanWarning) {
+	for _, node := range sortedKeys(p.Targets) {
+		report := p.last[node].Report
+		if report.Node != "" && !slices.Contains(report.Capabilities, schema.CapabilityWrittenFiles) && !ownmodules.Has(p.Module) && len(p.replacedContainers(node)) > 0 {
+			warnings = append(warnings, api.PlanWarning{
+				Module: p.Module, Message: fmt.Sprintf("mesh-host on %s is too old to save data outside volumes; %s upgrades it", node, compose.UpgradeHost(node)),
+			})
+		}
+	}
+	return warnings
+}
+
+// replacedContainers returns the value of [written.ScanIn.Containers].
+func (p *planner) replacedContainers(node string) map[string][]string {
+	last, next, module := p.last[node].State, p.Targets[node].State, p.Module
+	replaced := map[string][]string{}
+	for _, old := range last.ResourcesOf(module) {
+		envChanges := slices.ContainsFunc(next.ResourcesOf(module), func(file schema.Resource) bool {
+			return slices.Contains(old.EnvFiles, file.Path) && !splice.SameResource(last, next, file.ID)
+		})
+		if old.Type != schema.TypeContainer || (!envChanges && splice.SameResource(last, next, old.ID)) {
+			continue
+		}
+		successor, _ := next.Resource(old.ID)
+		rules := schema.PathRulesOf(successor.Labels)
+		replaced[old.ID] = slices.Concat(rules.Keep, rules.Discard)
+		for _, m := range successor.Mounts {
+			if m.Volume != "" && !m.ReadOnly && (m.Disposable || !p.migrates(node)) {
+				replaced[old.ID] = append(replaced[old.ID], path.Clean(m.Target))
+			}
+		}
+	}
+	return replaced
+}
+
+// migrates reports whether a release job of a new build precedes the replica on a node. It cannot see files that are still in
+// the old container.
+func (p *planner) migrates(node string) bool {
+	hasJob := slices.ContainsFunc(p.steps, func(s step) bool { return s.Kind == api.StepJob && s.Module == p.Module })
+	return hasJob && p.last[node].Modules[p.Module] != p.Targets[node].State.Modules[p.Module]
+}
+
+// checkKeptBeforeJobs holds back a migration until the kept paths are in their volumes.
+func (p *planner) checkKeptBeforeJobs(node string) *api.Blocked {
+	for _, next := range p.Targets[node].State.ResourcesOf(p.Module) {
+		for _, kept := range schema.PathRulesOf(next.Labels).Keep {
+			if old, runs := p.last[node].Resource(next.ID); runs && p.migrates(node) && !written.Covers(schema.PathRulesOf(old.Labels).Keep, kept) {
+				return &api.Blocked{
+					Module: p.Module, Reason: compose.DataElsewhere, Message: "its release job would not see " + kept + ", which is not in a volume yet",
+					Remedy: "first run mesh deploy " + p.Module + " --keep-build",
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// revokeNoPoint keeps the --no-backup of a failed release from applying to the next change.
+func (r *runner) revokeNoPoint(ctx context.Context) error {
+	if !r.NoBackup || r.Failure == "" {
+		return nil
+	}
+	existing, err := delivery.ReadPushedToAll(ctx, r.tx, sortedKeys(r.Scans.Commands))
+	if err != nil {
+		return err
+	}
+	for _, node := range sortedKeys(existing) {
+		_, err := r.ext.Commands.Enqueue(ctx, r.tx, extension.Command{
+			Node: node, Kind: command.ScanWritten.Name, Payload: written.ScanIn{Module: r.Module}, By: r.By, NotAfter: r.now.Add(stepTimeout),
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitScans reports whether a host has yet to respond. It fails a deploy that would delete data.
+func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
+	if r.scanner.isUnsent(r) {
+		if err := r.scanner.send(ctx, r.tx); err != nil {
+			return false, err
+		}
+	}
+	if r.scanner.outcomes == nil || r.Scans.Done || r.Failure != "" {
+		return false, nil
+	}
+	var found []api.WrittenPath
+	var warnings []string
+	for _, node := range sortedKeys(r.Scans.Commands) {
+		scan, err := r.scanner.read(ctx, r.tx, r.Scans.Commands[node], r.By)
+		if err != nil {
+			return false, err
+		}
+		if !scan.Ended && (scan.State == command.StateAccepted || r.now.Before(r.Scans.Deadline)) && !slices.Contains(r.unreachable, node) {
+			r.scanner.await(r.Scans.Commands, r.By)
+			return true, nil
+		}
+		result := scan.resultOf(r.Module)
+		if result.TimedOut && r.stopsForData() {
+			r.skipRemaining("nothing was changed, because " + node + " could not list the files outside volumes in time; " +
+				"name their directory in mesh volume add or mesh volume discard")
+			return false, nil
+		}
+		paths := onNode(node, result.Paths)
+		if result.Failure != "" {
+			warnings = append(warnings, fmt.Sprintf("%s was not checked for data outside volumes: %s", node, result.Failure))
+			if paths, err = r.reportedData(ctx, node); err != nil {
+				return false, err
+			}
+		}
+		found = append(found, paths...)
+	}
+	r.Scans.Done = true
+	r.Warnings = append(r.Warnings, warnings...)
+	if len(found) == 0 || !r.stopsForData() {
+		return false, nil
+	}
+	return false, r.stopForData(ctx, found)
+}
+
+func onNode(node string, paths []written.Path) (found []api.WrittenPath) {
+	for _, p := range paths {
+		found = append(found, api.WrittenPath{
+			Node: node, Resource: p.Resource, Path: p.Path, Files: p.Files, Bytes: p.Bytes, Database: p.Database, Startup: p.Startup, Storable: p.Storable,
+		})
+	}
+	return found
+}
+
+// reportedData replaces the result of a node's scan.
+func (r *runner) reportedData(ctx context.Context, node string) ([]api.WrittenPath, error) {
+	known, err := inventory.ReadPaths(ctx, r.tx, r.Module)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(known.Written, func(file api.WrittenPath) bool {
+		settled, replaced := r.Scans.Reported[node][file.Resource]
+		return file.Node != node || !replaced || written.Covers(settled, file.Path)
+	}), nil
+}
+
+func (r *runner) stopForData(ctx context.Context, found []api.WrittenPath) error {
+	if cause := r.describeUncollected(found); cause != "" {
+		r.skipRemaining(cause)
+		return nil
+	}
+	known, err := inventory.ReadPaths(ctx, r.tx, r.Module)
+	if err != nil {
+		return err
+	}
+	found, err = r.undecidedData(ctx, r.tx, known, found)
+	if err != nil {
+		return err
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	r.Written = found
+	r.skipRemaining("nothing was changed, because the deploy would delete data outside volumes\n  " + strings.Join(compose.DescribeWritten(found), "\n  "))
+	return nil
+}
+
+// undecidedData returns the files for which the release stops, among those that it would delete.
+func (r *release) undecidedData(ctx context.Context, q extension.Queryer, known inventory.Paths, found []api.WrittenPath) ([]api.WrittenPath, error) {
+	found = slices.DeleteFunc(found, func(p api.WrittenPath) bool {
+		_, stays := r.Targets[p.Node].State.Resource(p.Resource)
+		return !stays && known.Covers(p) // no new container carries the rule; the files go into a restore point
+	})
+	hasDatabase := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return p.Database })
+	hasData := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return !p.Startup })
+	if !hasData || (known.Unchecked && !hasDatabase) {
+		return nil, nil
+	}
+	isPreview, err := inventory.IsPreview(ctx, q, r.Module)
+	if err != nil {
+		return nil, err
+	}
+	if isPreview {
+		return nil, nil
+	}
+	return found, nil
+}
+
+// DescribeWrittenPoints names the restore points that hosts have written during a release. It omits those that have only
+// data which a restore replaces with the given parts, because following their hint would undo that restore.
+func DescribeWrittenPoints(ctx context.Context, q extension.Queryer, r api.Release, restored ...api.BackupPart) (notes []string, _ error) {
+	since := map[string]int64{}
+	for _, s := range r.Steps {
+		if s.Generation > 0 && s.Module == r.Module {
+			since[s.Node] = cmp.Or(since[s.Node], s.Generation)
+		}
+	}
+	points, err := inventory.WrittenPoints(ctx, q, since)
+	if err != nil {
+		return nil, err
+	}
+	for _, node := range sortedKeys(points) {
+		for _, point := range points[node] {
+			if point.Module == r.Module && !isReplaced(point, node, restored) {
+				notes = append(notes, point.Describe(node))
+			}
+		}
+	}
+	return notes, nil
+}
+
+func isReplaced(point written.Point, node string, restored []api.BackupPart) bool {
+	for _, p := range point.Paths {
+		volume := written.VolumeName(path.Base(p.Resource), p.Path)
+		if !slices.ContainsFunc(restored, func(part api.BackupPart) bool { return part.Node == node && part.Name == volume }) {
+			return false
+		}
+	}
+	return len(point.Paths) > 0
+}
+
+// checkKeptVolumes holds back a deploy that would leave a kept path's data behind, because it renames the container or mounts
+// something else there.
+func (p *planner) checkKeptVolumes(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
+	var volumes []schema.Volume
+	_ = json.Unmarshal(p.last[node].Report.Inventory[schema.InventoryVolumes], &volumes) // an old host reports none
+	volumes = slices.DeleteFunc(volumes, func(v schema.Volume) bool {
+		_, _, isKept := written.ParseVolumeName(v.Name)
+		return v.Module != p.Module || !isKept
+	})
+	before, after := p.last[node].Modules[p.Module], p.Targets[node].State.Modules[p.Module]
+	if len(volumes) == 0 || p.Kind != api.ReleaseDeploy || before == after {
+		return nil, nil
+	}
+	manifests, err := inventory.Documents(ctx, q, []string{before, after}) // a stopped module declares no containers
+	if err != nil {
+		return nil, err
+	}
+	known, err := inventory.ReadPaths(ctx, q, p.Module)
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range volumes {
+		container, kept, _ := written.ParseVolumeName(v.Name)
+		name, replaced := successorVolume(manifests[before], manifests[after], container, kept)
+		if !replaced || v.HasName(name) || slices.Contains(known.Rules, api.PathRule{Container: container, Path: kept}) {
+			continue
+		}
+		remedy := fmt.Sprintf("to start without it: mesh volume discard %s/%s %s", p.Module, container, compose.QuoteGrant(kept))
+		if name != "" {
+			remedy = fmt.Sprintf("to keep the data: mesh volume rename %s %s; %s", compose.QuoteGrant(p.Module+"/"+v.Name), compose.QuoteGrant(name), remedy)
+		}
+		return &api.Blocked{
+			Module: p.Module, Reason: compose.DataElsewhere, Volume: v.Name, Remedy: remedy,
+			Message: fmt.Sprintf("the new version would not get the data that %s keeps at %s", container, kept),
+		}, nil
+	}
+	return nil, nil
+}
+
+// successorVolume returns the volume that a new version would use in place of a kept path's. It is "" for a path on the node.
+func successorVolume(before, after schema.Manifest, container, kept string) (name string, replaced bool) {
+	has := func(m schema.Manifest, id string) bool {
+		return slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.ID == id })
+	}
+	for _, r := range after.Resources {
+		renamed := r.Type == schema.TypeContainer && has(before, container) && !has(after, container) && !has(before, r.ID)
+		if r.ID != container && !renamed {
+			continue
+		}
+		if i := slices.IndexFunc(r.Mounts, func(m schema.Mount) bool { return path.Clean(m.Target) == kept }); i >= 0 {
+			return r.Mounts[i].Volume, true
+		}
+		return written.VolumeName(r.ID, kept), renamed
+	}
+	return "", false
+}
