@@ -11,7 +11,7 @@ GOENV    := scripts/machine go; . scripts/goenv;
 GOBUILD  := go build -ldflags '-s -w -X main.version=$(VERSION)'
 GOLANGCI := v2.15.0
 NFPM     := v2.48.0
-CONCURRENT := ./internal/bus ./internal/ingress/... ./internal/protocol/stream ./reconcile/work ./reconcile/extension \
+CONCURRENT := ./internal/bus ./internal/network/ingress/... ./internal/protocol/stream ./reconcile/work ./reconcile/extension \
 	./reconcile/dispatch ./reconcile/internal/network/streams ./reconcile/host/commands ./reconcile/host/services \
 	./reconcile/host/internal/runner
 

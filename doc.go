@@ -61,7 +61,7 @@
 //   - registry is the OCI client. registries copies and moves registries, and extension.Registry looks up what
 //     extensions registered.
 //   - inventory stores nodes and assignments. nodes publishes health events, and fleet scans for drift.
-//   - compose computes declarations. internal/composefile reads Docker Compose files.
+//   - compose computes declarations. internal/project/composefile reads Docker Compose files.
 //   - builder is the build worker, and builds is the controller's side of its queue.
 //   - placement is the scheduling algorithm, and capacity books its results.
 //   - command is the protocol for logs, exec and restart. dispatch sends commands, and host/commands runs them.

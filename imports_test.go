@@ -26,16 +26,16 @@ var onlyImportedBy = []struct {
 	by       []string
 	why      string
 }{
-	{"github.com/compose-spec/compose-go/v2", []string{"internal/composefile", "reconcile/host"},
+	{"github.com/compose-spec/compose-go/v2", []string{"internal/project/composefile", "reconcile/host"},
 		"one package reads Compose files, and the host their env files"},
 	{"github.com/moby/buildkit/client", []string{"builder/internal/"}, "only the builder talks to buildkitd"},
 	{"github.com/jackc/pgx/v5", []string{"catalogue/", "reconcile/", "internal/store", "internal/test/testenv", "genesis/", "cmd/mesh-postgres"},
 		"the database belongs to catalogue and controller; genesis and the provisioner create roles"},
 	{"github.com/rabbitmq/amqp091-go", []string{"internal/bus"}, "one package speaks AMQP"},
-	{"github.com/google/go-containerregistry", []string{"registry/", "builder/internal/", "internal/carried"},
+	{"github.com/google/go-containerregistry", []string{"registry/", "builder/internal/", "internal/install/carried"},
 		"one package speaks OCI; carried images are written as layouts"},
 	{"github.com/distribution/distribution/v3", []string{"registry/server"}, "registry clients must not link the server"},
-	{"github.com/go-git/go-git/v5", []string{"internal/git", "catalogue/source/", "builder/clone", "internal/upload", "internal/worktree"},
+	{"github.com/go-git/go-git/v5", []string{"internal/git", "catalogue/source/", "builder/clone", "internal/git/upload", "internal/git/worktree"},
 		"one package speaks git; two read what it fetched, and two turn a directory into a commit"},
 	{"github.com/coreos/go-systemd/v22", []string{"reconcile/host/systemd"}, "one package speaks to systemd"},
 	{"github.com/moby/moby", []string{"builder/engine/", "reconcile/host/engine/", "builder/buildertest"}, "engines are used through one interface"},
@@ -57,7 +57,7 @@ var neverLinks = []struct {
 	why       string
 }{
 	{"schema", []string{module}, "every program imports schema"},
-	{"internal/giturl", []string{module, "github.com/go-git/go-git/v5"}, "formatting a URL must not link go-git"},
+	{"internal/git/giturl", []string{module, "github.com/go-git/go-git/v5"}, "formatting a URL must not link go-git"},
 	{"reconcile/compose", []string{"github.com/jackc/pgx/v5", "github.com/rabbitmq/amqp091-go", module + "internal/"}, "composition does no I/O"},
 	{"reconcile/host", []string{"github.com/jackc/pgx/v5"}, "a host has no database"},
 	{"reconcile/placement", []string{module, "github.com/jackc/pgx/v5", "net"}, "placement is a pure function"},
@@ -73,7 +73,8 @@ var neverLinks = []struct {
 	{"cmd/mesh-controller", []string{module + "builder/engine", module + "builder/internal", module + "reconcile/host", "github.com/moby/moby"},
 		"the controller neither builds nor uses a container engine"},
 	{"cmd/mesh-controller", []string{
-		module + "builder/clone", module + "builder/inspect", module + "builder/plan", module + "internal/project", module + "internal/scaffold",
+		module + "builder/clone", module + "builder/inspect", module + "builder/plan", module + "internal/project/scaffold", // package project links scaffold
+		module + "internal/project/format",
 	}, "the controller holds the mesh's keys, so a builder fetches and reads projects"},
 }
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/goflags"
+	"github.com/mesh-control/mesh/internal/build/goflags"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/plan"
-	"github.com/mesh-control/mesh/internal/cosign"
+	"github.com/mesh-control/mesh/internal/build/cosign"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/registry"

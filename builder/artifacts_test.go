@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/engine"
-	"github.com/mesh-control/mesh/internal/goflags"
+	"github.com/mesh-control/mesh/internal/build/goflags"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"

@@ -15,7 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/compile"
-	"github.com/mesh-control/mesh/internal/provenance"
+	"github.com/mesh-control/mesh/internal/build/provenance"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"

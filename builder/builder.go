@@ -16,9 +16,9 @@ import (
 	"github.com/mesh-control/mesh/builder/engine"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/toolchain"
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/build/recipe"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/internal/lock"
-	"github.com/mesh-control/mesh/internal/recipe"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/builder/toolchain"
-	"github.com/mesh-control/mesh/internal/provenance"
+	"github.com/mesh-control/mesh/internal/build/provenance"
 )
 
 // buildBundle compiles and packs a bundle for r.platform. If a container uses the bundle, it also creates an image.

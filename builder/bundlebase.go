@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/builder/internal/staticbase"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/builder/toolchain"
-	"github.com/mesh-control/mesh/internal/provenance"
+	"github.com/mesh-control/mesh/internal/build/provenance"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )

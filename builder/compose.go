@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/composefile"
+	"github.com/mesh-control/mesh/internal/project/composefile"
 )
 
 // expandCompose adds the services of the module's Compose project, if it has one.

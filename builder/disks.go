@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/diskimage"
+	"github.com/mesh-control/mesh/internal/machines/diskimage"
 	"github.com/mesh-control/mesh/registry"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/builder/buildertest"
 	"github.com/mesh-control/mesh/builder/inspect"
 	"github.com/mesh-control/mesh/builder/internal/carriedtest"
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/internal/test/guest"
 	"github.com/mesh-control/mesh/internal/test/testenv"

@@ -3,7 +3,7 @@ package builder
 import (
 	"context"
 
-	"github.com/mesh-control/mesh/internal/envbase"
+	"github.com/mesh-control/mesh/internal/build/envbase"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/internal/buildkit"
 	"github.com/mesh-control/mesh/builder/plan"
-	"github.com/mesh-control/mesh/internal/provenance"
-	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/build/provenance"
+	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )

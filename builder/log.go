@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/schema"
 )
 

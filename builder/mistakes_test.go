@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/builder"
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/toolchain"
-	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )

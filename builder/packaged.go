@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/toolchain"
-	"github.com/mesh-control/mesh/internal/packaged"
+	"github.com/mesh-control/mesh/internal/install/packaged"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )

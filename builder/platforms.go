@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/internal/buildkit"
 	"github.com/mesh-control/mesh/builder/plan"
-	"github.com/mesh-control/mesh/internal/giturl"
-	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/build/recipe"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/compile"
-	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"

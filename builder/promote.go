@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/provenance"
-	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/build/provenance"
+	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )

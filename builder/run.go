@@ -19,9 +19,9 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/builder/toolchain"
+	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/modulecheck"
-	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/project/modulecheck"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )

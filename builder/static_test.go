@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/buildertest"
 	"github.com/mesh-control/mesh/builder/compile"
-	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
@@ -29,9 +29,9 @@ func newStaticServerJob(t *testing.T) schema.Job {
 	t.Helper()
 	p := projectFiles{"go.mod": "module github.com/mesh-control/mesh\n\ngo 1.26\n"}
 	for _, name := range []string{"staticsite.go", "handler.go", "mesh-static/main.go"} {
-		text, err := os.ReadFile("../internal/staticsite/" + name)
+		text, err := os.ReadFile("../internal/build/staticsite/" + name)
 		noError(t, err)
-		p["internal/staticsite/"+name] = string(text)
+		p["internal/build/staticsite/"+name] = string(text)
 	}
 	text, err := os.ReadFile("../modules/ingress/module.json")
 	noError(t, err)

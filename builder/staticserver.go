@@ -6,7 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/provenance"
+	"github.com/mesh-control/mesh/internal/build/provenance"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/builder/engine"
 	"github.com/mesh-control/mesh/builder/internal/carriedtest"
 	"github.com/mesh-control/mesh/builder/toolchain"
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )

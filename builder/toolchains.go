@@ -11,10 +11,10 @@ import (
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/toolchain"
-	"github.com/mesh-control/mesh/internal/langversion"
-	"github.com/mesh-control/mesh/internal/packaged"
-	"github.com/mesh-control/mesh/internal/recipe"
-	"github.com/mesh-control/mesh/internal/releasefile"
+	"github.com/mesh-control/mesh/internal/build/recipe"
+	"github.com/mesh-control/mesh/internal/install/packaged"
+	"github.com/mesh-control/mesh/internal/install/releasefile"
+	"github.com/mesh-control/mesh/internal/project/langversion"
 	"github.com/mesh-control/mesh/registry"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"maps"
 
-	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/schema"
 )
 

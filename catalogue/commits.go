@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/gitref"
+	"github.com/mesh-control/mesh/internal/git/gitref"
 )
 
 // commitRetention is how long a commit's description is retained once no module's source refers to it.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/catalogue/source"
-	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/schema"
 )
 

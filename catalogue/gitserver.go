@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/issuer"
+	"github.com/mesh-control/mesh/internal/pki/issuer"
 )
 
 // GitServer describes the built-in git server of a catalogue instance.

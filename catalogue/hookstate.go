@@ -11,7 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue/notice"
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/schema"
 )

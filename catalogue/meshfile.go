@@ -9,7 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue/source"
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/sopsfile"
+	"github.com/mesh-control/mesh/internal/project/sopsfile"
 	"github.com/mesh-control/mesh/schema"
 )
 

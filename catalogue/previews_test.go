@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/gitref"
+	"github.com/mesh-control/mesh/internal/git/gitref"
 )
 
 // readerVersion is the version of the rules for finding and validating module.json files. Increment it when

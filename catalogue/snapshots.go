@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
-	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/internal/git/upload"
 )
 
 // ReadSnapshot returns a reader of a stored archive, which loads one part at a time. It ends at the first missing part.

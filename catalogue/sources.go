@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/catalogue/source"
-	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/schema"
 )
 

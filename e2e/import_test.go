@@ -21,7 +21,7 @@ type dataOwner struct {
 
 func newDataOwner(t *testing.T, module string) dataOwner {
 	o := dataOwner{sharedMesh(t).launchWithDatabases(module, "pg_trgm"), t.TempDir()}
-	mustSucceed(t, os.CopyFS(o.dir, os.DirFS("../internal/dbdump/testdata")))
+	mustSucceed(t, os.CopyFS(o.dir, os.DirFS("../internal/data/dbdump/testdata")))
 	o.mustRun("mesh", "operator", "add", module, "--role", "admin", "--on", "module/"+module, "--out", filepath.Join(o.dir, "owner.json"))
 	return o
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/images"
 	"github.com/mesh-control/mesh/genesis/internal/noengine"
-	"github.com/mesh-control/mesh/internal/carried"
-	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/install/carried"
+	"github.com/mesh-control/mesh/internal/install/foundation"
 )
 
 // releaseFile marks the carried directory of a released package, and contains its version. Unlike the output of `make

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
-	"github.com/mesh-control/mesh/internal/firewall"
+	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
+	"github.com/mesh-control/mesh/internal/build/buildkitd/pinned"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 

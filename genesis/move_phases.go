@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/genesis/internal/source"
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"

@@ -3,7 +3,7 @@ package genesis
 import (
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -7,8 +7,8 @@ import (
 	"net/netip"
 
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
-	"github.com/mesh-control/mesh/internal/firewall"
-	"github.com/mesh-control/mesh/internal/firewall/netfilter"
+	"github.com/mesh-control/mesh/internal/network/firewall"
+	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -5,7 +5,7 @@ import (
 	"os"
 
 	"github.com/mesh-control/mesh/genesis/internal/installation"
-	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/install/external"
 )
 
 // ExternalOptions selects an existing PostgreSQL cluster, RabbitMQ cluster, S3 bucket or git repository. The

@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
-	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/install/external"
 )
 
 // Level is the severity of a [Check].

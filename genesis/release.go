@@ -10,7 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/images"
-	"github.com/mesh-control/mesh/internal/releasefile"
+	"github.com/mesh-control/mesh/internal/install/releasefile"
 )
 
 // releaseURLFile is the file in the carried directory in which install.sh records where it downloaded the release.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/dbdump"
+	"github.com/mesh-control/mesh/internal/data/dbdump"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/protocol/connlimits"
 	"github.com/mesh-control/mesh/internal/provider/grants"

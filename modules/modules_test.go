@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/failover"
+	"github.com/mesh-control/mesh/internal/network/failover"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"

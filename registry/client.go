@@ -20,9 +20,9 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/failover"
+	"github.com/mesh-control/mesh/internal/install/releasefile"
+	"github.com/mesh-control/mesh/internal/network/failover"
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/internal/releasefile"
 )
 
 // Config specifies a registry's address, trust settings and credentials.

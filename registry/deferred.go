@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
-	"github.com/mesh-control/mesh/internal/releasefile"
+	"github.com/mesh-control/mesh/internal/install/releasefile"
 )
 
 // A placeholder is an OCI artifact whose two layers are a deferred image's manifest and config.

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/failover"
+	"github.com/mesh-control/mesh/internal/network/failover"
 )
 
 // maxResumes limits how often one download moves to another connection.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/ingress/access"
-	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/network/ingress/access"
+	"github.com/mesh-control/mesh/internal/network/ingress/control"
 )
 
 const emailHeader = "X-Auth-Request-Email"

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/network/ingress/control"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )

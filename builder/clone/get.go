@@ -12,7 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 )
 
 // Request specifies the commit to fetch. Directory is the build's working directory, and must exist. To read

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 )
 
 // AddressPolicy decides where a repository's submodules and Git LFS objects may be fetched from.

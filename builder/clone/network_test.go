@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/builder/clone"
-	"github.com/mesh-control/mesh/internal/buildkitd/relay"
+	"github.com/mesh-control/mesh/internal/build/buildkitd/relay"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 

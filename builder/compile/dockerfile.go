@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 )
 
 // toolsDirectory is the npm prefix, under the home directory, in which pnpm or Yarn is installed.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/internal/goflags"
+	"github.com/mesh-control/mesh/internal/build/goflags"
 )
 
 // goBuildCache is the name of the builder's cache directory for compiled Go packages (GOCACHE).

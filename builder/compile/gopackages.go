@@ -17,7 +17,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 )
 
 // ErrNeedsCGO is wrapped by the error for a Go program that does not compile without cgo.

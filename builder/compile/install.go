@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 )
 
 // Install describes the first steps of a job, which read only a few files. BuildKit reuses their result until one of those changes.

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 )
 
 const (

@@ -3,7 +3,7 @@ package compile
 import (
 	"regexp"
 
-	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 	"github.com/mesh-control/mesh/internal/project/format"
 	"github.com/mesh-control/mesh/internal/textfile"
 )

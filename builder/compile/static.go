@@ -10,7 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/staticsite"
+	"github.com/mesh-control/mesh/internal/build/staticsite"
 )
 
 // planSite plans a static site. Its language is [Node] if a script builds it, and otherwise [Static].

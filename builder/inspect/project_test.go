@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/project"
-	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/internal/project/scaffold"
 	"github.com/mesh-control/mesh/schema"
 )
 

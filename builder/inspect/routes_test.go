@@ -3,7 +3,7 @@ package inspect_test
 import (
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/internal/project/scaffold"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/machines/userdata"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
-	"github.com/mesh-control/mesh/internal/userdata"
 	"github.com/mesh-control/mesh/schema"
 )
 

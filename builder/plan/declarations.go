@@ -6,9 +6,9 @@ import (
 	"path"
 
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/buildrules"
-	"github.com/mesh-control/mesh/internal/langversion"
-	"github.com/mesh-control/mesh/internal/procfile"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
+	"github.com/mesh-control/mesh/internal/project/langversion"
+	"github.com/mesh-control/mesh/internal/project/procfile"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/git/worktree"
 	"github.com/mesh-control/mesh/internal/input"
-	"github.com/mesh-control/mesh/internal/worktree"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 )
 
 // directory implements [Files] for a directory on disk.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/internal/git/worktree"
 	"github.com/mesh-control/mesh/internal/shortlist"
-	"github.com/mesh-control/mesh/internal/worktree"
 )
 
 // LineEndWarnings names the scripts that Linux cannot start, because it takes a CR for part of the interpreter's name.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/compile"
-	"github.com/mesh-control/mesh/internal/buildrules"
-	"github.com/mesh-control/mesh/internal/procfile"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 	"github.com/mesh-control/mesh/internal/project/format"
+	"github.com/mesh-control/mesh/internal/project/procfile"
 	"github.com/mesh-control/mesh/schema"
 )
 

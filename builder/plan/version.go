@@ -3,7 +3,7 @@ package plan
 import (
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/langversion"
+	"github.com/mesh-control/mesh/internal/project/langversion"
 	"github.com/mesh-control/mesh/internal/textfile"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/builder/compile"
-	"github.com/mesh-control/mesh/internal/langversion"
+	"github.com/mesh-control/mesh/internal/project/langversion"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )

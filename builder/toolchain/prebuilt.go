@@ -7,7 +7,7 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
-	"github.com/mesh-control/mesh/internal/packaged"
+	"github.com/mesh-control/mesh/internal/install/packaged"
 )
 
 // Prebuilt returns a release's programs for one of Mesh's own modules, instead of compiling them. The caller must check that they

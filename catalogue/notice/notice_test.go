@@ -8,7 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue/notice"
 	"github.com/mesh-control/mesh/catalogue/notice/noticetest"
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 )
 
 var app = noticetest.Addresses{

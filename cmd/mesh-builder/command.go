@@ -19,7 +19,7 @@ import (
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/listen"
+	"github.com/mesh-control/mesh/internal/network/listen"
 	"github.com/mesh-control/mesh/internal/protocol/pressure"
 	"github.com/mesh-control/mesh/schema"
 )

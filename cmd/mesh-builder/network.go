@@ -11,7 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/compile"
-	"github.com/mesh-control/mesh/internal/buildkitd/relay"
+	"github.com/mesh-control/mesh/internal/build/buildkitd/relay"
 )
 
 // buildNetworkSettings returns the network settings for build steps.

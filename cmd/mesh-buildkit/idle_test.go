@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/buildkitd"
+	"github.com/mesh-control/mesh/internal/build/buildkitd"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 

@@ -13,7 +13,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/mesh-control/mesh/internal/buildkitd"
+	"github.com/mesh-control/mesh/internal/build/buildkitd"
 	"github.com/mesh-control/mesh/internal/idlememory"
 )
 

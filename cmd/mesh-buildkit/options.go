@@ -9,8 +9,8 @@ import (
 	"github.com/docker/go-units"
 	"github.com/spf13/pflag"
 
-	"github.com/mesh-control/mesh/internal/buildkitd"
-	"github.com/mesh-control/mesh/internal/buildkitd/relay"
+	"github.com/mesh-control/mesh/internal/build/buildkitd"
+	"github.com/mesh-control/mesh/internal/build/buildkitd/relay"
 	"github.com/mesh-control/mesh/internal/files"
 )
 

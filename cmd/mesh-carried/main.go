@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/build/buildkitd/pinned"
+	"github.com/mesh-control/mesh/internal/install/carried"
 )
 
 func main() {

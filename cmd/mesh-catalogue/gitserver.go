@@ -16,9 +16,9 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
-	"github.com/mesh-control/mesh/internal/issuer"
-	"github.com/mesh-control/mesh/internal/listen"
-	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/network/listen"
+	"github.com/mesh-control/mesh/internal/pki/issuer"
 )
 
 // serveRepositories starts the built-in git server on the --serve addresses.

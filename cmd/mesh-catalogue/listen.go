@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mesh-control/mesh/catalogue"
-	"github.com/mesh-control/mesh/internal/listen"
+	"github.com/mesh-control/mesh/internal/network/listen"
 )
 
 // health gives HTTP handlers access to the catalogue.Service, which is nil until the database is open.

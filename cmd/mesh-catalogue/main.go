@@ -22,8 +22,8 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/idlememory"
-	"github.com/mesh-control/mesh/internal/listen"
-	"github.com/mesh-control/mesh/internal/procfile"
+	"github.com/mesh-control/mesh/internal/network/listen"
+	"github.com/mesh-control/mesh/internal/project/procfile"
 	"github.com/mesh-control/mesh/internal/store"
 )
 

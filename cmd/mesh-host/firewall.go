@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/firewall/netfilter"
+	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 	"github.com/mesh-control/mesh/reconcile/host"
 )
 

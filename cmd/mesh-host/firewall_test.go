@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/firewall"
+	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/schema"

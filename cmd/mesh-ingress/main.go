@@ -18,10 +18,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/cloudflare"
-	"github.com/mesh-control/mesh/internal/ingress"
-	"github.com/mesh-control/mesh/internal/ingress/control"
-	"github.com/mesh-control/mesh/internal/listen"
+	"github.com/mesh-control/mesh/internal/network/cloudflare"
+	"github.com/mesh-control/mesh/internal/network/ingress"
+	"github.com/mesh-control/mesh/internal/network/ingress/control"
+	"github.com/mesh-control/mesh/internal/network/listen"
 )
 
 func main() {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/network/ingress/control"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 

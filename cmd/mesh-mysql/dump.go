@@ -11,7 +11,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/dbdump"
+	"github.com/mesh-control/mesh/internal/data/dbdump"
 	"github.com/mesh-control/mesh/internal/provider"
 )
 

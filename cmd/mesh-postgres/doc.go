@@ -51,7 +51,7 @@
 //     every existing mesh. It rejects plaintext only after a TLS connection has succeeded.
 //   - A consumer's URL has only sslmode=require. Drivers disagree on everything stricter, and a path in the URL would
 //     not work outside the container. The CA therefore arrives through environment variables.
-//   - The CA is derived from the controller's key (package internal/issuer). Its certificate changes only by rotation, because
+//   - The CA is derived from the controller's key (package internal/pki/issuer). Its certificate changes only by rotation, because
 //     it is part of the consumers' container definitions.
 //   - Enabling TLS issues new logins, like a rotation, so running replicas keep working until they are deployed.
 //

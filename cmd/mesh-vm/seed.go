@@ -11,8 +11,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/mesh-control/mesh/internal/machines/userdata"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
-	"github.com/mesh-control/mesh/internal/userdata"
 )
 
 //go:embed boothook.sh

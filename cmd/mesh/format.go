@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/clock"
-	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

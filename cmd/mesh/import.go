@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/project"
+	"github.com/mesh-control/mesh/internal/project/composefile"
 	"github.com/mesh-control/mesh/schema"
 )
 

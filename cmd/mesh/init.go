@@ -15,7 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/inspect"
 	"github.com/mesh-control/mesh/internal/project"
-	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/internal/project/scaffold"
 	"github.com/mesh-control/mesh/schema"
 )
 

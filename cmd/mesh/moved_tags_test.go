@@ -33,7 +33,7 @@ import (
 	"github.com/mesh-control/mesh/builder/engine"
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/catalogue"
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"

@@ -26,7 +26,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/internal/procfile"
+	"github.com/mesh-control/mesh/internal/project/procfile"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"

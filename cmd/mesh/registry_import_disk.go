@@ -10,7 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/imagefile"
 	"github.com/mesh-control/mesh/internal/bytemeter"
-	"github.com/mesh-control/mesh/internal/diskimage"
+	"github.com/mesh-control/mesh/internal/machines/diskimage"
 )
 
 // packIfDisk returns the path of a container image. If name is a raw or qcow2 disk, that is a temporary directory, which the

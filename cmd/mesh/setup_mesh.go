@@ -17,7 +17,7 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/remote"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
-	"github.com/mesh-control/mesh/internal/dnscheck"
+	"github.com/mesh-control/mesh/internal/network/dnscheck"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/compose"

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/input"
+	"github.com/mesh-control/mesh/internal/project/composefile"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"

@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/input"
+	"github.com/mesh-control/mesh/internal/project/composefile"
+	"github.com/mesh-control/mesh/internal/project/sopsfile"
 	"github.com/mesh-control/mesh/internal/shortlist"
-	"github.com/mesh-control/mesh/internal/sopsfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/layout"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/registry"
 )

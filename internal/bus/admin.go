@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/failover"
+	"github.com/mesh-control/mesh/internal/network/failover"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -49,4 +49,6 @@
 // .lfsconfig. Their size and SHA-256 are checked, and none is cached.
 //
 // The credential goes only to the repository's own scheme, host and port, and a link from HTTPS to HTTP is refused.
+//
+// The packages below it link less: giturl and gitref interpret URLs and refs, and worktree and upload turn a directory into a commit.
 package git

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 )
 
 // LFSUnavailable means that a Git LFS object cannot be downloaded, or is damaged. Only builds report it.

@@ -14,7 +14,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/internal/shellword"
 )
 

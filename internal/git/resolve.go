@@ -11,7 +11,7 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp/capability"
 	"github.com/go-git/go-git/v5/plumbing/transport"
 
-	"github.com/mesh-control/mesh/internal/gitref"
+	"github.com/mesh-control/mesh/internal/git/gitref"
 )
 
 // resolvedRef holds a commit and want, the hash to request from the server when fetching that commit.

@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
+	"github.com/mesh-control/mesh/internal/build/buildkitd/pinned"
+	"github.com/mesh-control/mesh/internal/build/goflags"
 	"github.com/mesh-control/mesh/internal/clock"
-	"github.com/mesh-control/mesh/internal/goflags"
 )
 
 // installedPrograms lists the binaries on every machine's PATH. It omits the controller, catalogue and

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/buildrules"
-	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/input"
-	"github.com/mesh-control/mesh/internal/modulecheck"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
+	"github.com/mesh-control/mesh/internal/project/composefile"
+	"github.com/mesh-control/mesh/internal/project/modulecheck"
 	"github.com/mesh-control/mesh/schema"
 )
 

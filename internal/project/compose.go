@@ -11,8 +11,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/input"
+	"github.com/mesh-control/mesh/internal/project/composefile"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"path"
 
-	"github.com/mesh-control/mesh/internal/composefile"
+	"github.com/mesh-control/mesh/internal/project/composefile"
 )
 
 // addDecision adds a note that the operator may have to act on.

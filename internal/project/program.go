@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/buildrules"
-	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
+	"github.com/mesh-control/mesh/internal/project/scaffold"
 	"github.com/mesh-control/mesh/schema"
 )
 

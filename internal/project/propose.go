@@ -12,12 +12,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/buildrules"
-	"github.com/mesh-control/mesh/internal/langversion"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
+	"github.com/mesh-control/mesh/internal/project/langversion"
+	"github.com/mesh-control/mesh/internal/project/scaffold"
 	"github.com/mesh-control/mesh/internal/protocol/configlimits"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
-	"github.com/mesh-control/mesh/internal/scaffold"
 	"github.com/mesh-control/mesh/schema"
 )
 

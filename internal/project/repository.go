@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/buildrules"
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/buildrules"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 	"github.com/mesh-control/mesh/internal/project/format"
 	"github.com/mesh-control/mesh/schema"
 )

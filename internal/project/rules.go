@@ -3,8 +3,8 @@ package project
 import (
 	"context"
 
-	"github.com/mesh-control/mesh/internal/composefile"
-	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/internal/project/composefile"
+	"github.com/mesh-control/mesh/internal/project/scaffold"
 	"github.com/mesh-control/mesh/schema"
 )
 

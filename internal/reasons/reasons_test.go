@@ -28,7 +28,7 @@ var declared = []struct {
 		{"builder/clone/errors.go", "ReasonLocal"}, {"builder/plan/plan.go", "ReasonInvalidModule"}, {"builder/compile/compile.go", "ReasonNotLocked"},
 		{"builder/failure.go", "ReasonMalformedJob"}, {"reconcile/builds/cancel.go", "reasonCancelled"}, {"schema/build.go", "ReasonBaseNotPublished"},
 		{"reconcile/builds/features.go", "reasonOutdated"}, {"reconcile/builds/isolation.go", "reasonNotAllowed"},
-		{"internal/buildrules/reasons.go", "ReasonNoModule"}, {"reconcile/builds/verify.go", "reasonProvenance"},
+		{"internal/project/buildrules/reasons.go", "ReasonNoModule"}, {"reconcile/builds/verify.go", "reasonProvenance"},
 	}},
 	{HeldBack, []struct{ file, name string }{
 		{"reconcile/compose/reasons.go", "NotBuilt"}, {"reconcile/compose/routes.go", "HostNameTaken"},

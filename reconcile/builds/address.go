@@ -3,7 +3,7 @@ package builds
 import (
 	"context"
 
-	"github.com/mesh-control/mesh/internal/modulecheck"
+	"github.com/mesh-control/mesh/internal/project/modulecheck"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/envbase"
+	"github.com/mesh-control/mesh/internal/build/envbase"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -13,9 +13,9 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/catalogue/graph"
-	"github.com/mesh-control/mesh/internal/gitref"
-	"github.com/mesh-control/mesh/internal/recipe"
-	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/internal/build/recipe"
+	"github.com/mesh-control/mesh/internal/git/gitref"
+	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"

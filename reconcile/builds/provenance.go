@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/build/provenance"
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/internal/provenance"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -15,8 +15,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
-	"github.com/mesh-control/mesh/internal/giturl"
-	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/build/recipe"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"

@@ -1,7 +1,7 @@
 package delivery
 
 import (
-	"github.com/mesh-control/mesh/internal/lostaddress"
+	"github.com/mesh-control/mesh/internal/network/lostaddress"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )

@@ -3,7 +3,7 @@ package delivery
 import (
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 	"github.com/mesh-control/mesh/schema"
 )
 

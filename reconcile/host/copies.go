@@ -7,7 +7,7 @@ import (
 	"path"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/network/ingress/control"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
 	"github.com/mesh-control/mesh/reconcile/internal/release/copies"

@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/lostaddress"
+	"github.com/mesh-control/mesh/internal/network/lostaddress"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"

@@ -15,7 +15,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/sirupsen/logrus"
 
-	"github.com/mesh-control/mesh/internal/sopsfile"
+	"github.com/mesh-control/mesh/internal/project/sopsfile"
 	"github.com/mesh-control/mesh/schema"
 )
 

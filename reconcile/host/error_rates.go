@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/network/ingress/control"
 	"github.com/mesh-control/mesh/internal/protocol/errorrate"
 	"github.com/mesh-control/mesh/schema"
 )

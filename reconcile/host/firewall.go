@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/firewall"
-	"github.com/mesh-control/mesh/internal/firewall/netfilter"
+	"github.com/mesh-control/mesh/internal/network/firewall"
+	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/internal/network/admission"

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/firewall/netfilter"
+	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/cloudinit"
+	"github.com/mesh-control/mesh/internal/machines/cloudinit"
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/firewall"
+	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/lostaddress"
+	"github.com/mesh-control/mesh/internal/network/lostaddress"
 	"github.com/mesh-control/mesh/schema"
 )
 

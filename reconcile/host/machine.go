@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/data/restic"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 	"github.com/mesh-control/mesh/internal/protocol/newkeys"
-	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
 	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/staticsite"
+	"github.com/mesh-control/mesh/internal/build/staticsite"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/diskimage"
+	"github.com/mesh-control/mesh/internal/machines/diskimage"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
 	"github.com/mesh-control/mesh/reconcile/command"

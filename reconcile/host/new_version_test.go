@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/staticsite"
+	"github.com/mesh-control/mesh/internal/build/staticsite"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/schema"
 )

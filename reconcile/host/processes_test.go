@@ -16,9 +16,9 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 	"github.com/moby/moby/client"
 
-	"github.com/mesh-control/mesh/internal/buildrules"
-	"github.com/mesh-control/mesh/internal/carried"
-	"github.com/mesh-control/mesh/internal/procfile"
+	"github.com/mesh-control/mesh/internal/install/carried"
+	"github.com/mesh-control/mesh/internal/project/buildrules"
+	"github.com/mesh-control/mesh/internal/project/procfile"
 	"github.com/mesh-control/mesh/internal/protocol/process"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/schema"

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/ingress/control"
-	"github.com/mesh-control/mesh/internal/staticsite"
+	"github.com/mesh-control/mesh/internal/build/staticsite"
+	"github.com/mesh-control/mesh/internal/network/ingress/control"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host"

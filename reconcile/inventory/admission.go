@@ -13,8 +13,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/failover"
-	"github.com/mesh-control/mesh/internal/firewall"
+	"github.com/mesh-control/mesh/internal/network/failover"
+	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/hint"
-	"github.com/mesh-control/mesh/internal/issuer"
+	"github.com/mesh-control/mesh/internal/pki/issuer"
 	"github.com/mesh-control/mesh/internal/protocol/revocation"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/distribution/distribution/v3/registry/storage/driver"
 
-	"github.com/mesh-control/mesh/internal/s3bucket"
+	"github.com/mesh-control/mesh/internal/data/s3bucket"
 	"github.com/mesh-control/mesh/schema"
 )
 

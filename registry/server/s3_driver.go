@@ -13,7 +13,7 @@ import (
 	"github.com/distribution/distribution/v3/registry/storage/driver"
 	"github.com/minio/minio-go/v7"
 
-	"github.com/mesh-control/mesh/internal/s3bucket"
+	"github.com/mesh-control/mesh/internal/data/s3bucket"
 )
 
 // s3Driver is Distribution's storage interface for an S3 bucket. It keeps no state, so registries can share a bucket.

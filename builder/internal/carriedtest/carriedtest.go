@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
 )

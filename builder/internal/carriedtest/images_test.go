@@ -18,8 +18,8 @@ import (
 
 	"github.com/mesh-control/mesh/builder/internal/carriedtest"
 	"github.com/mesh-control/mesh/builder/toolchain"
-	"github.com/mesh-control/mesh/internal/carried"
-	"github.com/mesh-control/mesh/internal/goflags"
+	"github.com/mesh-control/mesh/internal/build/goflags"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/carried"
-	"github.com/mesh-control/mesh/internal/releasefile"
+	"github.com/mesh-control/mesh/internal/install/carried"
+	"github.com/mesh-control/mesh/internal/install/releasefile"
 	"github.com/mesh-control/mesh/registry"
 )
 

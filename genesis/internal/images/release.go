@@ -14,10 +14,10 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
-	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/packaged"
-	"github.com/mesh-control/mesh/internal/releasefile"
+	"github.com/mesh-control/mesh/internal/install/carried"
+	"github.com/mesh-control/mesh/internal/install/packaged"
+	"github.com/mesh-control/mesh/internal/install/releasefile"
 	"github.com/mesh-control/mesh/registry"
 )
 

@@ -3,7 +3,7 @@ package images
 import (
 	"context"
 
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/registry"
 )
 

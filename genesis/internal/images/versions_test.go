@@ -3,7 +3,7 @@ package images
 import (
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"

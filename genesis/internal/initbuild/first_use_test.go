@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/genesis/internal/images"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"

@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/genesis/internal/environment"
 	"github.com/mesh-control/mesh/genesis/internal/prebuilt"
-	"github.com/mesh-control/mesh/internal/carried"
-	"github.com/mesh-control/mesh/internal/goflags"
+	"github.com/mesh-control/mesh/internal/build/goflags"
+	"github.com/mesh-control/mesh/internal/install/carried"
 )
 
 // toolchains provides the programs of each module.

@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
-	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/registry"
 )

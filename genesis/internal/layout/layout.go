@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
-	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/schema"
 )

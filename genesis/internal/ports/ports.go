@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/prerequisites"
+	"github.com/mesh-control/mesh/internal/install/prerequisites"
 )
 
 // Set lists the ports that an installation's servers listen on. The installer chooses unprivileged ports and

@@ -21,7 +21,7 @@ import (
 	"github.com/mesh-control/mesh/builder/clone"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/builder/toolchain"
-	"github.com/mesh-control/mesh/internal/packaged"
+	"github.com/mesh-control/mesh/internal/install/packaged"
 	"github.com/mesh-control/mesh/schema"
 )
 

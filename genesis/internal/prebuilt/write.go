@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/packaged"
+	"github.com/mesh-control/mesh/internal/install/packaged"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 )
 
 func TestCheckGoRefusesOnlyAnOldGoThatWouldBeUsed(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/registry/server"

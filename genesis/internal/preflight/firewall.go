@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
-	"github.com/mesh-control/mesh/internal/firewall"
-	"github.com/mesh-control/mesh/internal/firewall/netfilter"
+	"github.com/mesh-control/mesh/internal/network/firewall"
+	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 )
 
 // InstallerChain holds the firewall rules that an installer needs while it runs.

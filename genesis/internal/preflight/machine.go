@@ -20,7 +20,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/environment"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/prerequisites"
+	"github.com/mesh-control/mesh/internal/install/prerequisites"
 )
 
 func checkRunningAsRoot(uid int) Check {

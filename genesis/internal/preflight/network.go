@@ -13,8 +13,8 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
-	"github.com/mesh-control/mesh/internal/foundation"
-	"github.com/mesh-control/mesh/internal/prerequisites"
+	"github.com/mesh-control/mesh/internal/install/foundation"
+	"github.com/mesh-control/mesh/internal/install/prerequisites"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/inventory"

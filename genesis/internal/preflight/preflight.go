@@ -7,7 +7,7 @@ import (
 	"os"
 
 	"github.com/mesh-control/mesh/genesis/internal/layout"
-	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 

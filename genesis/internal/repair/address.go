@@ -21,7 +21,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/rollout"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/lostaddress"
+	"github.com/mesh-control/mesh/internal/network/lostaddress"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
-	"github.com/mesh-control/mesh/internal/recovery"
+	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
-	"github.com/mesh-control/mesh/internal/recovery"
+	"github.com/mesh-control/mesh/internal/protocol/recovery"
 )
 
 func TestRestoreTakesAMissingPartFromAnOlderBackup(t *testing.T) {

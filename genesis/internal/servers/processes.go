@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/install/foundation"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"

@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/output"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
-	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/install/foundation"
 	"github.com/mesh-control/mesh/registry"
 )
 

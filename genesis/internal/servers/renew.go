@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
-	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/install/foundation"
 	"github.com/mesh-control/mesh/internal/pki"
 )
 

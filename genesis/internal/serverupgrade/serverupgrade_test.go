@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/convert"
 	"github.com/mesh-control/mesh/genesis/internal/images"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"

@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
-	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/releasefile"
+	"github.com/mesh-control/mesh/internal/install/carried"
+	"github.com/mesh-control/mesh/internal/install/releasefile"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -3,7 +3,7 @@ package status
 import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
-	"github.com/mesh-control/mesh/internal/lostaddress"
+	"github.com/mesh-control/mesh/internal/network/lostaddress"
 )
 
 // repairAdvice names a fault that mesh-genesis repair removes, or returns "".

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/internal/data/restic"
 )
 
 // releasedIndex is releasedBackup as release 3d9fd597 writes it. Targets hold such indexes, so do not edit it.

@@ -10,7 +10,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/internal/data/restic"
 )
 
 var keyPrefix = regexp.MustCompile(`/keys-[0-9a-f]{12}/*$`)

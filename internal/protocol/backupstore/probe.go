@@ -9,8 +9,8 @@ import (
 	"net/url"
 	"os"
 
-	"github.com/mesh-control/mesh/internal/restic"
-	"github.com/mesh-control/mesh/internal/s3bucket"
+	"github.com/mesh-control/mesh/internal/data/restic"
+	"github.com/mesh-control/mesh/internal/data/s3bucket"
 	"github.com/mesh-control/mesh/schema"
 )
 

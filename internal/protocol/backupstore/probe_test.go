@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/internal/data/restic"
 )
 
 // failingS3 returns a store on a server that responds to every request with one of S3's errors.

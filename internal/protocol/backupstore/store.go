@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/internal/data/restic"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/internal/data/restic"
 )
 
 const maxLocationBytes = 1024

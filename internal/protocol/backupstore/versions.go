@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/internal/data/restic"
 )
 
 // ObjectsPath, followed by MODULE/OBJECT, is where a host gets and puts the objects of a version at the controller.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/internal/data/restic"
 )
 
 func TestVersionsUseOnlyTheSnapshotsThatARecordNames(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 	"strconv"
 
 	"github.com/mesh-control/mesh/internal/bytemeter"
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 )
 
 // The PAX records of the first entry, which is the copied file or directory itself, under the name ".".

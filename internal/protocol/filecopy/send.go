@@ -14,7 +14,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 	"github.com/mesh-control/mesh/internal/shortlist"
 )
 

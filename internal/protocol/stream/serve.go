@@ -13,7 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/mesh-control/mesh/internal/httpconn"
+	"github.com/mesh-control/mesh/internal/network/httpconn"
 )
 
 // Target is what a host offers through one tunnel: either a program or ports. The client cannot ask for anything else.

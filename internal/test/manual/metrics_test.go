@@ -38,7 +38,7 @@ var metricSections = []struct {
 	{title: "Catalogue", files: []string{"catalogue/metrics.go", "catalogue/source/metrics.go"}},
 	{title: "Builder", files: []string{"builder/metrics.go"}},
 	{
-		title: "Ingress", files: []string{"internal/ingress/metrics.go"},
+		title: "Ingress", files: []string{"internal/network/ingress/metrics.go"},
 		introduction: "A forwarded request is logged and counted by the node that the client reached. `module` is empty if no route matched.",
 	},
 	{title: "Host", printed: []metric{

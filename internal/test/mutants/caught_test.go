@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/goflags"
+	"github.com/mesh-control/mesh/internal/build/goflags"
 )
 
 func TestEachMutantIsCaught(t *testing.T) {

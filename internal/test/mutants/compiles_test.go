@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/goflags"
+	"github.com/mesh-control/mesh/internal/build/goflags"
 )
 
 // A mutant that leaves a variable unused would otherwise be found only by make test-mutants.

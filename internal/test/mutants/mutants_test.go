@@ -30,8 +30,8 @@ type mutant struct {
 var mutants = []mutant{
 	{
 		name: "an image passes with another image's signature",
-		file: "internal/cosign/cosign.go", check: "!slices.Contains(subjects, digest)", without: `slices.Contains(subjects, "")`,
-		pkg: "internal/cosign/", test: "TestVerifyRecordedSignatures",
+		file: "internal/build/cosign/cosign.go", check: "!slices.Contains(subjects, digest)", without: `slices.Contains(subjects, "")`,
+		pkg: "internal/build/cosign/", test: "TestVerifyRecordedSignatures",
 	},
 	{
 		name: "an unchanged module escapes a new trust rule",
@@ -115,7 +115,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a file from the release is not verified",
-		file: "internal/releasefile/releasefile.go", check: "if ended &&", without: "if false && ended &&",
+		file: "internal/install/releasefile/releasefile.go", check: "if ended &&", without: "if false && ended &&",
 		pkg: "genesis/internal/images/", test: "TestDamagedReleaseIsRefusedUntilTheCompletePackageIsImported",
 	},
 	{
@@ -175,7 +175,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a launch drops a Compose key that isolates a service",
-		file: "internal/composefile/strict.go", check: "if r.strict {", without: "if false {",
+		file: "internal/project/composefile/strict.go", check: "if r.strict {", without: "if false {",
 		pkg: "builder/inspect/", test: "TestPlans",
 	},
 	{
@@ -200,8 +200,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "an import accepts a truncated dump",
-		file: "internal/dbdump/postgres.go", check: "case c.marked && !c.complete:", without: "case false:",
-		pkg: "internal/dbdump/", test: "TestConvertRefusesADumpThatIsCutAtAnyLine",
+		file: "internal/data/dbdump/postgres.go", check: "case c.marked && !c.complete:", without: "case false:",
+		pkg: "internal/data/dbdump/", test: "TestConvertRefusesADumpThatIsCutAtAnyLine",
 	},
 	{
 		name: "an import runs as the superuser",

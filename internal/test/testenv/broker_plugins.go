@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/install/foundation"
 )
 
 // fastStartEnvironment returns environment variables that make a test broker start faster. dir holds the

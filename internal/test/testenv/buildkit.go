@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
-	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/build/buildkitd/pinned"
+	"github.com/mesh-control/mesh/internal/install/foundation"
 )
 
 // BuildKitOptions configure a private BuildKit daemon.

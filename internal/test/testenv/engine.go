@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/install/foundation"
 )
 
 // EngineVariable is the environment variable that selects a container engine for tests, as unix:///path.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/install/foundation"
 )
 
 // Knot is a name server on loopback. It has one zone, in which a TSIG key may update TXT records.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/install/foundation"
 )
 
 // Overlay2Store is the image store that Docker used by default before version 29.

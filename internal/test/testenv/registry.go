@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/install/foundation"
 )
 
 // RegistryConfig configures a [DockerRegistry]. All files are PEM.

@@ -120,7 +120,7 @@ func isBuilder(dir string) bool {
 }
 
 func isContainers(dir string) bool {
-	return strings.HasPrefix(dir, "./reconcile/host") || dir == "./modules" || dir == "./internal/composefile"
+	return strings.HasPrefix(dir, "./reconcile/host") || dir == "./modules" || dir == "./internal/project/composefile"
 }
 
 func isOtherIntegration(dir string) bool {

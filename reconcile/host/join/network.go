@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/failover"
-	"github.com/mesh-control/mesh/internal/firewall"
-	"github.com/mesh-control/mesh/internal/firewall/netfilter"
+	"github.com/mesh-control/mesh/internal/network/failover"
+	"github.com/mesh-control/mesh/internal/network/firewall"
+	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/host"
 )

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/cloudinit"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/machines/cloudinit"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 )

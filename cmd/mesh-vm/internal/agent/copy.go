@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 	"github.com/mesh-control/mesh/internal/protocol/filecopy"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/internal/protocol/vm"

@@ -13,12 +13,12 @@ import (
 
 	"github.com/mesh-control/mesh/builder/inspect"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch/snapshot"
-	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
+	"github.com/mesh-control/mesh/internal/git/worktree"
 	"github.com/mesh-control/mesh/internal/project"
-	"github.com/mesh-control/mesh/internal/scaffold"
-	"github.com/mesh-control/mesh/internal/worktree"
+	"github.com/mesh-control/mesh/internal/project/composefile"
+	"github.com/mesh-control/mesh/internal/project/scaffold"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

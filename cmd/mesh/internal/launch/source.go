@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch/snapshot"
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch/snapshot"
+	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/internal/project"
-	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/prerequisites"
+	"github.com/mesh-control/mesh/internal/install/prerequisites"
 )
 
 // Listener is a listening TCP socket.

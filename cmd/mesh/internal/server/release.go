@@ -14,7 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/internal/input"
-	"github.com/mesh-control/mesh/internal/prerequisites"
+	"github.com/mesh-control/mesh/internal/install/prerequisites"
 )
 
 const (

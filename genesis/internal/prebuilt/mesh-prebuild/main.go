@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/initbuild"
 	"github.com/mesh-control/mesh/genesis/internal/prebuilt"
 	"github.com/mesh-control/mesh/genesis/internal/source"
-	"github.com/mesh-control/mesh/internal/packaged"
+	"github.com/mesh-control/mesh/internal/install/packaged"
 )
 
 func main() {

@@ -14,9 +14,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/data/restic"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
-	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"

@@ -29,6 +29,6 @@
 //
 // # Imports
 //
-// A dump arrives on a stream before its restore starts, and is stored as package internal/dbdump has converted it. A slow or broken
+// A dump arrives on a stream before its restore starts, and is stored as package internal/data/dbdump has converted it. A slow or broken
 // upload therefore holds no module, and staging can be repeated without the client.
 package appdata

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/dbdump"
+	"github.com/mesh-control/mesh/internal/data/dbdump"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -84,7 +84,7 @@ SELECT note FROM notes ORDER BY id; SELECT sign_of(-2), extras.earth(), encode(l
 }
 
 func (n importNode) foreignDump() string {
-	dump, err := os.ReadFile("../../../../internal/dbdump/testdata/postgres17.sql")
+	dump, err := os.ReadFile("../../../../internal/data/dbdump/testdata/postgres17.sql")
 	n.must(err)
 	return string(dump)
 }

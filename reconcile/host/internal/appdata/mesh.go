@@ -14,7 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
-	"github.com/mesh-control/mesh/internal/recovery"
+	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
-	"github.com/mesh-control/mesh/internal/recovery"
+	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
 )

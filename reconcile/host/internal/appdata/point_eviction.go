@@ -9,9 +9,9 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/mesh-control/mesh/internal/data/restic"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/protocol/written"
-	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"

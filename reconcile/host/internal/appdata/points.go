@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/data/restic"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
-	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 )
 
 // dataRecord is what Sync stores about a directory's data. It has its own file, because hosts of earlier releases read

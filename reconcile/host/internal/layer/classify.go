@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"

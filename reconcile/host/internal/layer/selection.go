@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 

@@ -9,7 +9,7 @@ import (
 	"path"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )

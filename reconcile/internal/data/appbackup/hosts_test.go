@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/clusterstatus"
 	"github.com/mesh-control/mesh/internal/protocol/datageneration"
-	"github.com/mesh-control/mesh/internal/recovery"
+	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"

@@ -3,7 +3,7 @@ package baremetal
 import (
 	"fmt"
 
-	"github.com/mesh-control/mesh/internal/cloudinit"
+	"github.com/mesh-control/mesh/internal/machines/cloudinit"
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
 	"github.com/mesh-control/mesh/reconcile/internal/machines/cloudjoin"
 )

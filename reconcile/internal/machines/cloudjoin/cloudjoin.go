@@ -15,9 +15,9 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/mesh-control/mesh/internal/failover"
+	"github.com/mesh-control/mesh/internal/install/prerequisites"
+	"github.com/mesh-control/mesh/internal/network/failover"
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/internal/prerequisites"
 	"github.com/mesh-control/mesh/internal/shellword"
 	"github.com/mesh-control/mesh/reconcile/api"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/external"
-	"github.com/mesh-control/mesh/internal/s3bucket"
+	"github.com/mesh-control/mesh/internal/data/s3bucket"
+	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"

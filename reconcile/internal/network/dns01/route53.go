@@ -18,7 +18,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/install/external"
 )
 
 // route53 uses an access key that allows ListHostedZonesByName, ListResourceRecordSets, ChangeResourceRecordSets and GetChange.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/ingress/access"
+	"github.com/mesh-control/mesh/internal/network/ingress/access"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )

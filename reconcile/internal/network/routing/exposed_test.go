@@ -22,7 +22,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/catalogue/notice"
-	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/network/ingress/control"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/internal/test/testenv"

@@ -7,8 +7,8 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/mesh-control/mesh/internal/httpconn"
-	"github.com/mesh-control/mesh/internal/listen"
+	"github.com/mesh-control/mesh/internal/network/httpconn"
+	"github.com/mesh-control/mesh/internal/network/listen"
 )
 
 // serveTunnel accepts an ingress's tunnel, and serves the HTTP/1 connection inside it until either side closes it.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/dnscheck"
+	"github.com/mesh-control/mesh/internal/network/dnscheck"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"github.com/docker/go-units"
 
+	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/internal/protocol/datageneration"
 	"github.com/mesh-control/mesh/internal/termtext"
-	"github.com/mesh-control/mesh/internal/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )

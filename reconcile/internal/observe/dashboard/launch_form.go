@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/composefile"
-	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/internal/git/giturl"
+	"github.com/mesh-control/mesh/internal/project/composefile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -3,7 +3,7 @@ package dashboard
 import (
 	"cmp"
 
-	"github.com/mesh-control/mesh/internal/upload"
+	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

@@ -24,7 +24,7 @@ import (
 	"encoding/pem"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/issuer"
+	"github.com/mesh-control/mesh/internal/pki/issuer"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )

@@ -12,8 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/issuer"
-	"github.com/mesh-control/mesh/internal/listen"
+	"github.com/mesh-control/mesh/internal/network/listen"
+	"github.com/mesh-control/mesh/internal/pki/issuer"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/provenance"
+	"github.com/mesh-control/mesh/internal/build/provenance"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/inventory"

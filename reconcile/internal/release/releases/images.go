@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"

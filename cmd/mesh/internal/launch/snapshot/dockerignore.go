@@ -7,10 +7,10 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/plan"
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/git/worktree"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 	"github.com/mesh-control/mesh/internal/subpath"
-	"github.com/mesh-control/mesh/internal/upload"
-	"github.com/mesh-control/mesh/internal/worktree"
 	"github.com/mesh-control/mesh/schema"
 )
 

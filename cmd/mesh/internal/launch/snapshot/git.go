@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/worktree"
+	"github.com/mesh-control/mesh/internal/git/worktree"
 )
 
 // Checkout describes a directory in a git repository. It is zero for any other, and if git is not installed.

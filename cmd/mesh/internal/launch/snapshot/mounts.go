@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/mountdata"
+	"github.com/mesh-control/mesh/internal/git/worktree"
 	"github.com/mesh-control/mesh/internal/project"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 	"github.com/mesh-control/mesh/internal/subpath"
-	"github.com/mesh-control/mesh/internal/worktree"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"github.com/docker/go-units"
 
-	"github.com/mesh-control/mesh/internal/upload"
-	"github.com/mesh-control/mesh/internal/worktree"
+	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/git/worktree"
 )
 
 const limitRemedy = "list what the project does not need in .gitignore, or launch from a git URL"

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/worktree"
+	"github.com/mesh-control/mesh/internal/git/worktree"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

@@ -17,12 +17,12 @@ import (
 
 	"github.com/mesh-control/mesh/builder/inspect"
 	"github.com/mesh-control/mesh/builder/plan"
-	"github.com/mesh-control/mesh/internal/composefile"
+	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/git/worktree"
 	"github.com/mesh-control/mesh/internal/project"
+	"github.com/mesh-control/mesh/internal/project/composefile"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/internal/subpath"
-	"github.com/mesh-control/mesh/internal/upload"
-	"github.com/mesh-control/mesh/internal/worktree"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/upload"
-	"github.com/mesh-control/mesh/internal/worktree"
+	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/git/worktree"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )

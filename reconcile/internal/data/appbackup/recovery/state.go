@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	protocol "github.com/mesh-control/mesh/internal/recovery"
+	protocol "github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
