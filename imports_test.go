@@ -29,7 +29,7 @@ var onlyImportedBy = []struct {
 	{"github.com/compose-spec/compose-go/v2", []string{"internal/project/composefile", "reconcile/host"},
 		"one package reads Compose files, and the host their env files"},
 	{"github.com/moby/buildkit/client", []string{"builder/internal/"}, "only the builder talks to buildkitd"},
-	{"github.com/jackc/pgx/v5", []string{"catalogue/", "reconcile/", "internal/store", "internal/test/testenv", "genesis/", "cmd/mesh-postgres"},
+	{"github.com/jackc/pgx/v5", []string{"catalogue/", "reconcile/", "internal/store", "internal/test/testenv", "genesis/", "internal/programs/postgres"},
 		"the database belongs to catalogue and controller; genesis and the provisioner create roles"},
 	{"github.com/rabbitmq/amqp091-go", []string{"internal/bus"}, "one package speaks AMQP"},
 	{"github.com/google/go-containerregistry", []string{"registry/", "builder/internal/", "internal/install/carried"},
@@ -39,11 +39,11 @@ var onlyImportedBy = []struct {
 		"one package speaks git; two read what it fetched, and two turn a directory into a commit"},
 	{"github.com/coreos/go-systemd/v22", []string{"reconcile/host/systemd"}, "one package speaks to systemd"},
 	{"github.com/moby/moby", []string{"builder/engine/", "reconcile/host/engine/", "builder/buildertest"}, "engines are used through one interface"},
-	{"github.com/insomniacslk/dhcp", []string{"cmd/mesh-netboot/"}, "only a site speaks DHCP"},
-	{"github.com/pin/tftp/v3", []string{"cmd/mesh-netboot/"}, "only a site speaks TFTP"},
-	{"github.com/stmcginnis/gofish", []string{"cmd/mesh-netboot/"}, "only a site calls BMCs"},
-	{"github.com/bougou/go-ipmi", []string{"cmd/mesh-netboot/"}, "only a site calls BMCs"},
-	{"github.com/diskfs/go-diskfs", []string{"cmd/mesh-netboot/"}, "only the ramdisk writes partitions"},
+	{"github.com/insomniacslk/dhcp", []string{"internal/programs/netboot/"}, "only a site speaks DHCP"},
+	{"github.com/pin/tftp/v3", []string{"internal/programs/netboot/"}, "only a site speaks TFTP"},
+	{"github.com/stmcginnis/gofish", []string{"internal/programs/netboot/"}, "only a site calls BMCs"},
+	{"github.com/bougou/go-ipmi", []string{"internal/programs/netboot/"}, "only a site calls BMCs"},
+	{"github.com/diskfs/go-diskfs", []string{"internal/programs/netboot/"}, "only the ramdisk writes partitions"},
 	{"github.com/charmbracelet", []string{"reconcile/internal/observe/dashboard/screen"}, "one package guards the terminal emulator against its input"},
 	{"github.com/coder/websocket", []string{"reconcile/internal/observe/dashboard"}, "only the dashboard's terminal uses WebSockets"},
 }
@@ -162,11 +162,14 @@ func meshDependencies(p goPackage, patterns ...string) (found []string) {
 
 // The top-level internal directory is shared by all components, so it must not depend on any of them.
 func TestSharedPackagesLinkNoComponent(t *testing.T) {
+	// These programs are components themselves, and speak the controller's protocol for commands.
+	machinePrograms := []string{"internal/programs/netboot/", "internal/programs/vm/"}
+	components := append([]string{"reconcile/", "builder/", "registry/", "catalogue/", "genesis/", "controller/"}, machinePrograms...)
 	for name, p := range listPackages(t) {
-		if !matchesPattern(name, "internal/") || matchesPattern(name, "internal/test/") {
+		if !matchesPattern(name, "internal/") || matchesPattern(name, "internal/test/") || matchesAny(name, machinePrograms) {
 			continue
 		}
-		if found := meshDependencies(p, "reconcile/", "builder/", "registry/", "catalogue/", "genesis/", "controller/"); found != nil {
+		if found := meshDependencies(p, components...); found != nil {
 			t.Errorf("%s links %q; pass in what it needs, or move that into internal/", name, found)
 		}
 	}

@@ -71,7 +71,7 @@ var tableLayers = []tableLayer{
 var tableExceptions = map[string]string{
 	"internal/store/migrate.go computes a table name":                     "each schema has its own table of migrations",
 	"reconcile/host/internal/appdata/extensions.go computes a table name": "it names the tables of an application's database",
-	"cmd/mesh-mysql/client.go computes a table name":                      "it reads MariaDB's information_schema",
+	"internal/programs/mysql/client.go computes a table name":             "it reads MariaDB's information_schema",
 	"reconcile/backup/tables.go computes a table name":                    "a backup dumps every table without interpreting it",
 	"reconcile/backup/load.go computes a table name":                      "a restore loads every table without interpreting it",
 	"reconcile/load_plugins.go computes a table name":                     "a restore drops the tables left by an interrupted load",

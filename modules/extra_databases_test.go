@@ -12,8 +12,8 @@ import (
 
 	"github.com/mesh-control/mesh/internal/data/dbdump"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/programs/provider/grants"
 	"github.com/mesh-control/mesh/internal/protocol/connlimits"
-	"github.com/mesh-control/mesh/internal/provider/grants"
 	"github.com/mesh-control/mesh/schema"
 )
 

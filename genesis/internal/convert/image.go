@@ -14,7 +14,7 @@ import (
 	"runtime"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/provider"
+	"github.com/mesh-control/mesh/internal/programs/provider"
 	"github.com/mesh-control/mesh/registry"
 )
 

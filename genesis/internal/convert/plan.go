@@ -13,7 +13,7 @@ import (
 	"syscall"
 
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/provider"
+	"github.com/mesh-control/mesh/internal/programs/provider"
 )
 
 // Plan names a module and the two versions of its server, such as 15 and 17.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/provider"
+	"github.com/mesh-control/mesh/internal/programs/provider"
 )
 
 const (

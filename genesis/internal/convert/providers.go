@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/mesh-control/mesh/internal/provider"
+	"github.com/mesh-control/mesh/internal/programs/provider"
 )
 
 func (c converter) copyData(ctx context.Context, to string) error {

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/provider"
+	"github.com/mesh-control/mesh/internal/programs/provider"
 )
 
 const (

@@ -45,8 +45,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "a guest's endless report fills its supervisor's memory",
-		file: "cmd/mesh-vm/internal/agent/cloudinit.go", check: "io.LimitReader(output, MaxReport)", without: "output",
-		pkg: "cmd/mesh-vm/internal/agent/", test: "TestCloudInitReportIsLimited",
+		file: "internal/programs/vm/agent/cloudinit.go", check: "io.LimitReader(output, MaxReport)", without: "output",
+		pkg: "internal/programs/vm/agent/", test: "TestCloudInitReportIsLimited",
 	},
 	{
 		name: "a tenant's deletion removes a module that another tenant runs",

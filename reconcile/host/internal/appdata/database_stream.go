@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/programs/provider/grants"
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
-	"github.com/mesh-control/mesh/internal/provider/grants"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )

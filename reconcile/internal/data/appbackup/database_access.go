@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/data/dbdump"
-	"github.com/mesh-control/mesh/internal/provider/grants"
+	"github.com/mesh-control/mesh/internal/programs/provider/grants"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"

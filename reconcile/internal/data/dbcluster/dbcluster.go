@@ -1,5 +1,5 @@
 // Package dbcluster names the parts of the module postgres-cluster, a provider whose members share one copy of the data. The members
-// run the cluster without the controller; see cmd/mesh-postgres-cluster.
+// run the cluster without the controller; see internal/programs/postgrescluster.
 //
 // # One place
 //
@@ -12,7 +12,7 @@
 // A grant is sealed to a key that the controller derives, and a copy to each member, so that a new member gets the existing ones. A
 // copy that is sealed after its database exists forbids creating it. For an earlier copy, only the member's receipt does that.
 //
-// A member may have outdated grants, so a login works while a majority of the members have its grant; see cmd/mesh-postgres. A release
+// A member may have outdated grants, so a login works while a majority of the members have its grant; see internal/programs/postgres. A release
 // sends grants and revocations to all members, and continues once a majority has applied them.
 //
 // # Connections
