@@ -1,4 +1,4 @@
-package mesh_test
+package guards
 
 import (
 	"bytes"
@@ -210,7 +210,7 @@ func TestProductLinksNoTestSupport(t *testing.T) {
 // Once released, a package that other modules can import must stay compatible. The list is not generated, so that a
 // package becomes public only on purpose.
 func TestPublicPackagesAreListed(t *testing.T) {
-	const file = "testdata/public-packages.txt"
+	const file = "internal/test/guards/testdata/public-packages.txt"
 	listed := strings.Fields(golden.Read(t, file))
 	var public []string
 	for _, p := range listPackages(t) {

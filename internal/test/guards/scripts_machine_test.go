@@ -1,4 +1,4 @@
-package mesh_test
+package guards
 
 import (
 	"bufio"
@@ -133,12 +133,12 @@ func TestProgressBreaksASilenceAndKeepsAnUnfinishedLine(t *testing.T) {
 
 func TestTrialIsClosedToNeighboursAndCleanUndoesOnlyItsChanges(t *testing.T) {
 	t.Parallel()
-	runInNamespaces(t, "testdata/trial-network.sh")
+	runInNamespaces(t, "internal/test/guards/testdata/trial-network.sh")
 }
 
 func TestEngineRemovesOnlyTheInterfacesOfDeadContainers(t *testing.T) {
 	t.Parallel()
-	runInNamespaces(t, "testdata/engine-after-kill.sh")
+	runInNamespaces(t, "internal/test/guards/testdata/engine-after-kill.sh")
 }
 
 func runInNamespaces(t *testing.T, file string) {

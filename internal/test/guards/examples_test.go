@@ -1,4 +1,4 @@
-package mesh_test
+package guards
 
 import (
 	"encoding/json"
@@ -11,8 +11,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
-
-func TestMain(m *testing.M) { testenv.Run(m) }
 
 // runGo runs the go tool in a directory of the repository.
 func runGo(t *testing.T, dir string, args ...string) (string, error) {
