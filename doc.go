@@ -32,7 +32,7 @@
 //
 // # Table ownership
 //
-// A table, view or SQL function belongs to the package whose migration creates it. tables_test.go checks these rules:
+// A table, view or SQL function belongs to the package whose migration creates it. Package internal/test/guards checks these rules:
 //
 //   - Only the owner writes, alters or locks a table, adds a trigger to it, or calls its SQL functions. Other packages
 //     use a function of the owner that takes their transaction, such as inventory.SetAddress. The controller changes

@@ -110,7 +110,7 @@ func TestResolveRelativeURL(t *testing.T) {
 		{"git@example.org:app.git", "../../lib.git", ""},
 		{"/srv/app", "../lib", "file:///srv/lib"},
 		{"/srv/app", "./lib", "file:///srv/app/lib"},
-		{"https://example.org/app", "../../..", ""},
+		{"https://example.org/app", "../..", ""},
 		{"https://example.org/app", "git@example.com:x", "git@example.com:x"},
 		{"https://example.org/app", "-u./x", ""},
 	} {
