@@ -128,8 +128,8 @@ func (s pushScope) holdReplacedModules(ctx context.Context, q inventory.Queryer,
 	var successors []string
 	err := q.QueryRow(ctx, `
 SELECT ARRAY(SELECT b->>'module' FROM mesh.node_state, jsonb_array_elements(blocked) b WHERE blocked <> '[]' AND b->>'reason' = $1
-  UNION SELECT module FROM mesh.rejected_versions r WHERE NOT $2 AND NOT (
-    SELECT body->'modules' ? r.module FROM mesh.declarations WHERE node = r.node ORDER BY epoch DESC, generation DESC LIMIT 1))`,
+  UNION SELECT module FROM mesh.rejected_versions r JOIN mesh.node_state s USING (node)
+  WHERE NOT $2 AND s.pushed > 0 AND NOT EXISTS (SELECT FROM mesh.replicas WHERE (node, module) = (r.node, r.module)))`,
 		compose.DataElsewhere, retry).Scan(&successors)
 	if err != nil {
 		return fmt.Errorf("list the new modules that are held back: %w", err)

@@ -11,9 +11,7 @@ import (
 // a removal that kept the data, it returns the last one that ran. Other packages call it through [extension.Ports.Declarations].
 func (*Delivery) PushedManifests(ctx context.Context, q extension.Queryer, module string) (digests []string, err error) {
 	err = q.QueryRow(ctx, `
-SELECT ARRAY(SELECT DISTINCT last.manifest FROM mesh.assignments a, LATERAL (
-  SELECT body->'modules'->>$1 AS manifest FROM mesh.declarations WHERE node = a.node ORDER BY epoch DESC, generation DESC LIMIT 1) last
-WHERE a.module = $1 AND last.manifest IS NOT NULL)`, module).Scan(&digests)
+SELECT ARRAY(SELECT DISTINCT version->>'manifest' FROM mesh.replicas JOIN mesh.assignments USING (node, module) WHERE module = $1)`, module).Scan(&digests)
 	if err != nil {
 		return nil, fmt.Errorf("list the pushed manifests of %s: %w", module, err)
 	}

@@ -58,9 +58,9 @@ func (d *Delivery) Send(ctx context.Context, c *extension.Context, tx pgx.Tx, up
 	return sent[update.Node].Generation, err
 }
 
-// SendAll is like [Delivery.Send] for one release's updates of different nodes, and returns their new states. It does not read
-// a node again whose entry in known is current.
-func (d *Delivery) SendAll(ctx context.Context, c *extension.Context, tx pgx.Tx, updates []Update, known map[string]Pushed) (map[string]Pushed, error) {
+// SendAll is like [Delivery.Send] for one release's updates of different nodes, and returns their new states. It ignores
+// its last argument.
+func (d *Delivery) SendAll(ctx context.Context, c *extension.Context, tx pgx.Tx, updates []Update, _ map[string]Pushed) (map[string]Pushed, error) {
 	if len(updates) == 0 {
 		return nil, nil
 	}
@@ -72,7 +72,7 @@ func (d *Delivery) SendAll(ctx context.Context, c *extension.Context, tx pgx.Tx,
 	if err != nil {
 		return nil, err
 	}
-	current, err := rereadPushed(ctx, tx, nodes, known)
+	current, err := ReadPushedToAll(ctx, tx, nodes)
 	if err != nil {
 		return nil, err
 	}
@@ -101,32 +101,6 @@ func (d *Delivery) SendAll(ctx context.Context, c *extension.Context, tx pgx.Tx,
 		return nil, err
 	}
 	return d.signAndDeliver(ctx, c, tx, updates[0], all)
-}
-
-// rereadPushed is [ReadPushedToAll], but takes from known the nodes that have not been pushed to or suspended since.
-func rereadPushed(ctx context.Context, q inventory.Queryer, nodes []string, known map[string]Pushed) (map[string]Pushed, error) {
-	var generations map[string]int64
-	err := q.QueryRow(ctx, `
-SELECT jsonb_object_agg(node, pushed) FROM mesh.node_state WHERE node = ANY($1) AND node NOT IN (SELECT node FROM mesh.suspended_nodes)`,
-		nodes).Scan(&generations)
-	if err != nil {
-		return nil, fmt.Errorf("read the nodes' generations: %w", err)
-	}
-	current := map[string]Pushed{}
-	var outdated []string
-	for _, node := range nodes {
-		if last := known[node]; last.Generation > 0 && last.Generation == generations[node] {
-			current[node] = last
-		} else {
-			outdated = append(outdated, node)
-		}
-	}
-	if len(outdated) == 0 {
-		return current, nil
-	}
-	read, err := ReadPushedToAll(ctx, q, outdated)
-	maps.Copy(current, read)
-	return current, err
 }
 
 // signAndDeliver stores the new generations on behalf of update, schedules the delivery of all, and returns the nodes' states.

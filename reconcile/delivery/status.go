@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -147,27 +148,11 @@ func (r *statusRow) shareEqualMaps() {
 func (r statusRow) toStatus() nodeStatus {
 	f := nodeStatus{statusRow: r, suspended: inventory.FormatRestriction("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
 	if r.Report != nil {
-		f.hasReport, f.report, f.received = true, r.reportWithoutStaleResults(), timeOrZero(r.ReceivedAt)
+		f.hasReport, f.report, f.received = true, replicas.WithoutStaleResults(*r.Report, r.PushedEpoch, r.Pushed, r.PushedHash), timeOrZero(r.ReceivedAt)
 		f.failures, f.unsaved = f.report.Failures(), f.report.Unsaved()
 		normalizeRollbackMessages(f.report.Resources)
 	}
 	return f
-}
-
-// reportWithoutStaleResults returns a copy of the node's report. If the report predates a restore from
-// backup, the fields about applied declarations are cleared. Generation numbers can repeat after a restore,
-// so those fields could be mistaken for the result of a current push.
-func (r statusRow) reportWithoutStaleResults() schema.Report {
-	report := r.Report.SeparateOutput() // an older controller may have stored it
-	if report.Epoch < r.PushedEpoch {
-		report.Seen, report.Applied, report.AppliedHash, report.Refused, report.Outcome, report.Cause = 0, 0, "", 0, "", ""
-	}
-	// Count the generation as applied only if its hash matches. A machine that was removed from the mesh and
-	// rejoined may have applied a different declaration with the same generation number.
-	if report.Applied == r.Pushed && report.AppliedHash != "" && r.PushedHash != "" && report.AppliedHash != r.PushedHash {
-		report.Applied, report.AppliedHash = 0, ""
-	}
-	return report
 }
 
 // Behind lists the nodes that have not applied their latest desired state, with the reasons for each.

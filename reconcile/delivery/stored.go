@@ -12,6 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -116,16 +117,8 @@ func ReadPushedToAll(ctx context.Context, q inventory.Queryer, nodes []string) (
 
 // ReadPushedBriefly is like [ReadPushedToAll], but reads only the parts of a report that plans, pushes and releases need.
 func ReadPushedBriefly(ctx context.Context, q inventory.Queryer, nodes []string) (map[string]Pushed, error) {
-	return readPushed(ctx, q, nodes, briefReportSQL)
+	return readPushed(ctx, q, nodes, replicas.BriefReportSQL)
 }
-
-// briefReportSQL leaves out the resources' statuses if the node has simply applied its last push, and reports by module too.
-const briefReportSQL = `(
-  SELECT coalesce(jsonb_set(body, '{inventory}', nullif(body->'inventory', 'null') - '{` + unplannedInventory + `}'::text[]), body)
-  FROM (SELECT r.body - CASE WHEN (r.seen, r.applied, r.applied_hash, r.outcome) = (s.pushed, s.pushed, nullif(s.pushed_hash, ''), 'applied')
-    AND r.body->'inventory' ? '` + schema.InventoryModules + `' THEN 'resources' ELSE '' END OFFSET 0) brief (body))`
-
-const unplannedInventory = schema.InventoryUsage + "," + schema.InventoryImages + "," + schema.InventoryDevices + "," + schema.InventoryRepairs
 
 // readPushed is [ReadPushedToAll] with an SQL expression for the report.
 func readPushed(ctx context.Context, q inventory.Queryer, nodes []string, reportSQL string) (map[string]Pushed, error) {
@@ -158,11 +151,7 @@ func (r pushedRow) decode() (string, Pushed, error) {
 	if r.Declaration == nil {
 		p.State = splice.Empty(r.Node)
 	}
-	var status statusRow
-	err := errors.Join(decodeDeclaration(r.Declaration, &p.Declaration), decodeStored(r.Assignments, &p.Assignments), decodeStored(r.Report, &status.Report))
-	if status.Report != nil {
-		status.Pushed, status.PushedEpoch, status.PushedHash = p.Generation, p.Epoch, p.Hash
-		p.Report = status.reportWithoutStaleResults()
-	}
+	err := errors.Join(decodeDeclaration(r.Declaration, &p.Declaration), decodeStored(r.Assignments, &p.Assignments), decodeStored(r.Report, &p.Report))
+	p.Report = replicas.WithoutStaleResults(p.Report, p.Epoch, p.Generation, p.Hash)
 	return r.Node, p, err
 }

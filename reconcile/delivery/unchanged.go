@@ -9,18 +9,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// unchangedSQL selects the modules that no push has changed since the generation that the report r has seen. s is the
-// node's state. To bound the cost, it selects none if the node is far behind.
-const unchangedSQL = `CASE WHEN s.pushed - r.seen BETWEEN 1 AND 32 THEN ARRAY(
-  WITH pushes AS (
-    SELECT generation, body->'modules' AS modules, body->'retries' AS retries,
-      (SELECT jsonb_object_agg(module, resources) FROM (
-        SELECT split_part(e->>'id', '/', 1) AS module, jsonb_agg(e ORDER BY e->>'id') AS resources
-        FROM jsonb_array_elements(body->'resources') e WHERE e ? 'id' GROUP BY 1) grouped) AS resources
-    FROM mesh.declarations WHERE node = r.node AND epoch = r.epoch AND generation >= r.seen)
-  SELECT m FROM pushes seen, jsonb_object_keys(seen.modules) m WHERE seen.generation = r.seen AND NOT EXISTS (
-    SELECT FROM pushes later
-    WHERE (later.modules->m, later.retries->m, later.resources->m) IS DISTINCT FROM (seen.modules->m, seen.retries->m, seen.resources->m))) END`
+// unchangedSQL selects the modules that no push has changed since the generation that the report r has seen. s is the node's state.
+const unchangedSQL = `ARRAY(SELECT module FROM mesh.replicas WHERE node = r.node AND generation <= r.seen AND r.seen < s.pushed
+  AND EXISTS (SELECT FROM mesh.declarations WHERE (node, epoch, generation) = (r.node, r.epoch, r.seen)))`
 
 // Unchanged has, by node, the modules that the pushes since the node's last report have left alone.
 type Unchanged map[string][]string

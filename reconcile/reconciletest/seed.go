@@ -263,6 +263,10 @@ func (s *seed) addNodeState(node string, modules []*seededModule) {
 			"pushed_by": "anna", "pushed_at": at, "published_at": at, "acknowledged_at": at, "outcome": "applied", "release": 1,
 		})
 	}
+	for _, a := range assignments {
+		version := splice.State{Declaration: pushed, Assignments: assignments}.Version(a.Module)
+		s.add("mesh.replicas", row{"node": node, "module": a.Module, "version": version, "content": "", "generation": pushed.Generation})
+	}
 	wanted := s.declare(node, modules, func(*seededModule) int { return seededVersions - 1 })
 	s.add("mesh.node_state", row{
 		"node": node, "hash": wanted.Hash, "document": wanted, "assignments": assignments,

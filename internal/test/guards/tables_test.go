@@ -37,6 +37,7 @@ var tableLayers = []tableLayer{
 		catalogue.git_servers catalogue.recipients catalogue.repositories catalogue.sealed catalogue.secrets catalogue.snapshots
 		catalogue.snapshot_versions catalogue.sources`},
 	{"reconcile/delivery", "assignments cordoned_nodes manifest_documents manifests nodes placed_manifests reports restores"},
+	{"reconcile/internal/release/replicas", "declarations node_state nodes replicas reports suspended_nodes"},
 	{"reconcile/dispatch", "declarations nodes reports"},
 	{"reconcile/internal/machines/sandboxes", "allocations assignments commands cordoned_nodes declarations manifests nodes reports reservations stopped_modules"},
 	{"reconcile/internal/network/streams", "declarations nodes"},
@@ -44,7 +45,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/internal/release/jobs", "commands cordoned_nodes declarations node_state nodes reports"},
 	{"reconcile/internal/machines/baremetal", "assignments commands mesh_tenant_states nodes reports"},
 	{"reconcile/registries", "nodes registries"},
-	{"reconcile/internal/release/releases", "assignments declarations manifest_documents nodes"},
+	{"reconcile/internal/release/releases", "assignments declarations manifest_documents"},
 	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},
 	{"reconcile/internal/release/removal", "declarations nodes"},
 	{"reconcile/internal/data/appbackup/survey", "declarations nodes"},

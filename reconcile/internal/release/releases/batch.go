@@ -56,7 +56,7 @@ func (r *runner) narrowBatch(ctx context.Context, steps []step) ([]step, error) 
 		if err := r.cache.load(ctx, r.tx, []string{s.Node}); err != nil {
 			return nil, err
 		}
-		if r.cache.nodes[s.Node].serves(s.Module) {
+		if r.cache.nodes[s.Node].Serves(s.Module) {
 			return steps, nil
 		}
 	}

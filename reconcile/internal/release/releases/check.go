@@ -179,7 +179,7 @@ func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node st
 }
 
 func (p *planner) findRejection(node string) *api.Blocked {
-	outcome, cause := p.cache.nodes[node].lastOutcome(p.Module)
+	outcome, cause := p.cache.nodes[node].LastOutcome(p.Module)
 	return p.rejections.Find(p.last[node], p.Targets[node].State, p.Module, outcome, cause)
 }
 
@@ -281,10 +281,10 @@ func (p *planner) checkStep(s step) []api.Blocked {
 		return block(nodeNotReady, s.Node+" is unreachable", "mesh node show "+s.Node)
 	case s.Joint, s.Whole: // another module frees what it needs in the same declaration
 		return nil
-	case s.Install && !canConflict(p.Targets[s.Node].State, s.Module):
+	case s.Install && !claimsMore(last.State, p.Targets[s.Node].State.ResourcesOf(s.Module)):
 		return p.Targets[s.Node].blockedReasons(s.Module)
 	case s.Install:
-		return append(p.Targets[s.Node].blockedReasons(s.Module), findConflicts(p.apply(s, last.State), s.Module)...)
+		return append(p.Targets[s.Node].blockedReasons(s.Module), findConflicts(last.State, p.apply(s, last.State), s.Module)...)
 	}
 	for _, id := range s.Grants {
 		grant, _ := schema.ParseGrantID(id)
@@ -298,8 +298,8 @@ func (p *planner) checkStep(s step) []api.Blocked {
 }
 
 // findConflicts reports the paths and ports that a module needs and that only a pending change would free.
-func findConflicts(state splice.State, module string) []api.Blocked {
-	if !canConflict(state, module) {
+func findConflicts(last, state splice.State, module string) []api.Blocked {
+	if !claimsMore(last, state.ResourcesOf(module)) {
 		return nil
 	}
 	conflicts := compose.Conflicts(state.Resources, module)
@@ -309,17 +309,14 @@ func findConflicts(state splice.State, module string) []api.Blocked {
 	return conflicts
 }
 
-// canConflict is a cheap test for the modules that have no path or port on the node.
-func canConflict(state splice.State, module string) bool {
-	for i := range state.Resources {
-		if schema.ModuleOf(state.Resources[i].ID) == module && hasPathOrPort(state.Resources[i]) {
-			return true
-		}
-	}
-	return false
+// claimsMore reports whether resources need a path or port that they do not have in last. Only then can they cause a conflict.
+func claimsMore(last splice.State, resources []schema.Resource) bool {
+	return slices.ContainsFunc(resources, func(r schema.Resource) bool {
+		old, _ := last.Resource(r.ID)
+		hasPathOrPort := r.Path != "" || len(r.Ports) > 0
+		return hasPathOrPort && (old.Type != r.Type || old.Path != r.Path || !slices.Equal(old.Ports, r.Ports))
+	})
 }
-
-func hasPathOrPort(r schema.Resource) bool { return r.Path != "" || len(r.Ports) > 0 }
 
 func blockedError(blocked []api.Blocked) error {
 	if len(blocked) == 0 {

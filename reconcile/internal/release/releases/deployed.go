@@ -3,6 +3,7 @@ package releases
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -42,11 +43,9 @@ SELECT jsonb_agg(status ORDER BY id) FROM (SELECT id, status FROM mesh.releases 
 
 // DeployedConfigs returns the distinct revisions of a module's config in its nodes' last pushed declarations.
 func DeployedConfigs(ctx context.Context, q extension.Queryer, module string) (revisions []int, _ error) {
-	err := q.QueryRow(ctx, `
-SELECT jsonb_agg(DISTINCT coalesce(pushed->'config'->'own', '0')) FROM (`+lastPushedSQL+`) d,
-  jsonb_path_query(d.assignments, '$[*] ? (@.module == $m)', jsonb_build_object('m', $1::text)) pushed`, module).Scan(&revisions)
-	if err != nil {
-		return nil, fmt.Errorf("read the deployed config of %s: %w", module, err)
+	declared, err := declaredVersions(ctx, q, module)
+	for _, version := range declared {
+		revisions = append(revisions, version.Config.Own)
 	}
-	return revisions, nil
+	return slices.Compact(slices.Sorted(slices.Values(revisions))), err
 }

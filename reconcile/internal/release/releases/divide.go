@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -140,7 +141,7 @@ func (d *division) draftTargets(ctx context.Context, q extension.Queryer) error 
 	if err != nil {
 		return err
 	}
-	holders, err := grantHolders(ctx, q, sortedKeys(d.parts))
+	holders, err := replicas.GrantHolders(ctx, q, sortedKeys(d.parts))
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package releases
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -13,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -89,25 +89,13 @@ func (d *drafter) chooseNodes(ctx context.Context) ([]string, error) {
 	leaving := slices.DeleteFunc(sortedKeys(deployed), func(node string) bool { return slices.Contains(assigned, node) || excluded(node) })
 	assigned = slices.DeleteFunc(assigned, excluded)
 	if len(assignments)+len(deployed) == 0 {
-		return NodesWithLogins(ctx, d.tx, r.Module)
+		return replicas.NodesWithLogins(ctx, d.tx, r.Module)
 	}
 	if r.Kind == api.ReleaseScale && len(assigned) > 0 {
 		err = d.pinDeployedVersion(ctx, deployed, assigned, leaving)
 		assigned = sortedKeys(d.pinned)
 	}
 	return append(assigned, leaving...), err
-}
-
-// NodesWithLogins returns the nodes for which a provider has a login of a module. A failed first deploy leaves some.
-func NodesWithLogins(ctx context.Context, q extension.Queryer, module string) (nodes []string, err error) {
-	err = q.QueryRow(ctx, `
-SELECT ARRAY(SELECT name FROM mesh.nodes WHERE name IN (
-  SELECT split_part(login, '.', 3) FROM (`+lastPushedSQL+`) d, jsonb_array_elements(body->'resources') r, split_part(r->>'id', '/grant.', 2) login
-  WHERE split_part(login, '.', 2) = $1) ORDER BY 1)`, module).Scan(&nodes)
-	if err != nil {
-		return nil, fmt.Errorf("list the logins of %s: %w", module, err)
-	}
-	return nodes, nil
 }
 
 // pinDeployedVersion pins the module on the nodes where it must be added, resized, stopped or started. A new replica gets
@@ -217,7 +205,7 @@ func (r *release) addProviderNodes(ctx context.Context, q extension.Queryer, add
 			queue = append(queue, provider{Module: module, Node: node})
 		}
 	}
-	holders, err := grantHolders(ctx, q, r.locks)
+	holders, err := replicas.GrantHolders(ctx, q, r.locks)
 	if err != nil {
 		return err
 	}
@@ -236,18 +224,4 @@ func (r *release) addProviderNodes(ctx context.Context, q extension.Queryer, add
 		}
 	}
 	return nil
-}
-
-// grantHolders returns, by consumer, the nodes whose last declaration has one of its grants.
-func grantHolders(ctx context.Context, q extension.Queryer, consumers []string) (holders map[string][]string, err error) {
-	err = q.QueryRow(ctx, `
-SELECT jsonb_object_agg(consumer, names) FROM (
-  SELECT consumer, array_agg(DISTINCT node) AS names
-  FROM (`+lastPushedSQL+`) d, jsonb_path_query(body, '$.resources[*].id ? (@ like_regex "/grant[.]")') id,
-    split_part(split_part(id #>> '{}', '/grant.', 2), '.', 2) consumer
-  WHERE consumer = ANY($1) GROUP BY consumer) grouped`, consumers).Scan(&holders)
-	if err != nil {
-		return nil, fmt.Errorf("list the nodes that hold grants: %w", err)
-	}
-	return holders, nil
 }

@@ -70,7 +70,7 @@ func (r *runner) awaitRecheck(ctx context.Context) (waiting bool, _ error) {
 		return false, err
 	}
 	failsToo := slices.ContainsFunc(nodes, func(node string) bool {
-		recent := r.cache.nodes[node].errorRate(r.Module).Recent
+		recent := r.cache.nodes[node].ErrorRate(r.Module).Recent
 		return recent.Errors >= minRecheckErrors && recent.Share() >= r.Recheck.Share
 	})
 	if failsToo {

@@ -66,7 +66,7 @@ func (r *runner) hostRolledBack() bool {
 	if s == nil || !s.Whole {
 		return false
 	}
-	outcome, _ := r.cache.nodes[s.Node].outcome(s.Module, s.Generation)
+	outcome, _ := r.cache.nodes[s.Node].Outcome(s.Module, s.Generation)
 	return outcome == api.NodeRolledBack
 }
 

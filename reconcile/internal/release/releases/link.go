@@ -82,7 +82,7 @@ func holdersOf(module string, changed []string, last, next splice.State, manifes
 	claims := slices.DeleteFunc(slices.Clone(manifests[next.Modules[module]].Claims), func(c schema.Claim) bool {
 		return slices.Contains(manifests[last.Modules[module]].Claims, c)
 	})
-	conflicts := canConflict(next, module) && len(findConflicts(last.WithModule(next, module), module)) > 0
+	conflicts := claimsMore(last, next.ResourcesOf(module)) && len(findConflicts(last, last.WithModule(next, module), module)) > 0
 	if len(claims) == 0 && !conflicts {
 		return nil
 	}

@@ -87,7 +87,7 @@ func (r *runner) awaitsConsumerJobs(ctx context.Context, s *step) (bool, error) 
 	if err := r.cache.load(ctx, r.tx, []string{s.Node}); err != nil {
 		return false, err
 	}
-	if !r.cache.nodes[s.Node].serves(s.Module) {
+	if !r.cache.nodes[s.Node].Serves(s.Module) {
 		return false, nil
 	}
 	r.JobsSince = cmp.Or(r.JobsSince, r.now)

@@ -51,12 +51,15 @@ func newPlanner(ctx context.Context, q extension.Queryer, r *release, cache *nod
 	if err := cache.load(ctx, q, targets); err != nil {
 		return nil, err
 	}
-	if p.declared[r.Module], err = cache.declaredVersions(ctx, q, r.Module); err != nil {
+	if err := cache.loadDeclarations(ctx, q, targets); err != nil {
+		return nil, err
+	}
+	if p.declared[r.Module], err = declaredVersions(ctx, q, r.Module); err != nil {
 		return nil, err
 	}
 	for node, t := range r.Targets {
-		if last := cache.nodes[node]; last != nil {
-			p.last[node] = r.relevantPart(last.CompactPushed, t)
+		if last, exists := cache.declarations[node]; exists {
+			p.last[node] = r.relevantPart(last, t)
 		} else {
 			p.last[node] = delivery.Pushed{State: splice.Empty(node)}
 			delete(r.Targets, node)
@@ -71,18 +74,18 @@ func newPlanner(ctx context.Context, q extension.Queryer, r *release, cache *nod
 // relevantPart returns a node's last push. For a release of a push, which may be one of thousands, it leaves out the resources of
 // unrelated modules.
 func (r *release) relevantPart(last delivery.CompactPushed, t target) delivery.Pushed {
-	mayConflict := slices.ContainsFunc(t.State.Resources, hasPathOrPort)
-	if !r.isPart() || mayConflict {
+	part := last.Select(append(sortedKeys(t.State.Modules), r.Module, dbcluster.Module)...)
+	if !r.isPart() || claimsMore(part.State, t.State.Resources) {
 		return last.Expand()
 	}
-	return last.Select(append(sortedKeys(t.State.Modules), r.Module, dbcluster.Module)...)
+	return part
 }
 
 // readJobInputs reads the facts that decide whether a node's release jobs are due.
 func (p *planner) readJobInputs(ctx context.Context, q extension.Queryer, last, next splice.State) (err error) {
 	for _, resource := range next.Resources {
 		if module := schema.ModuleOf(resource.ID); resource.When == schema.WhenRelease && p.declared[module] == nil {
-			if p.declared[module], err = p.cache.declaredVersions(ctx, q, module); err != nil {
+			if p.declared[module], err = declaredVersions(ctx, q, module); err != nil {
 				return err
 			}
 		}
@@ -103,7 +106,7 @@ func (p *planner) outcome(module, node string) string {
 	if !p.WithData && p.unchanged.StillApplied(p.last[node], module) { // for a restore or move, a node confirms its whole declaration
 		return api.NodeApplied
 	}
-	outcome, _ := p.cache.nodes[node].lastOutcome(module)
+	outcome, _ := p.cache.nodes[node].LastOutcome(module)
 	return outcome
 }
 

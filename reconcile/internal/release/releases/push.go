@@ -235,13 +235,13 @@ func (p *pushRunner) preloadQueued(ctx context.Context, queued []*release) (err 
 	if p.ahead, err = releasesAheadOfPush(ctx, own.tx, own.ID); err != nil {
 		return err
 	}
-	var due []string
-	for _, r := range queued {
-		if len(p.ahead[r.Module]) == 0 && !p.order.awaitsProvider(p.order.active[r.Module]) {
-			due = append(due, r.Module)
-		}
+	due := targetsOf(slices.DeleteFunc(queued, func(r *release) bool {
+		return len(p.ahead[r.Module]) > 0 || p.order.awaitsProvider(p.order.active[r.Module])
+	})...)
+	if err := own.cache.load(ctx, own.tx, due); err != nil {
+		return err
 	}
-	return own.cache.loadModules(ctx, own.tx, due...)
+	return own.cache.loadDeclarations(ctx, own.tx, due)
 }
 
 // send sends the steps that have started, with the push's own changes that are due. It reports whether there were any.
@@ -256,15 +256,13 @@ func (p *pushRunner) send(ctx context.Context) (bool, error) {
 		}
 		out.addStarted(r)
 	}
-	var hashes map[string]string
 	if done {
-		var err error
-		if hashes, err = readPushedHashes(ctx, p.own.tx, sortedKeys(p.Nodes)); err != nil {
+		if err := p.own.cache.load(ctx, p.own.tx, sortedKeys(p.Nodes)); err != nil {
 			return false, err
 		}
 	}
-	for node, n := range p.Nodes {
-		p.addOwnChanges(out, n, done || (delivered && n.Whole), hashes[node])
+	for _, n := range p.Nodes {
+		p.addOwnChanges(out, n, done || (delivered && n.Whole))
 	}
 	if err := out.send(ctx); err != nil {
 		return false, err
@@ -276,7 +274,7 @@ func (p *pushRunner) send(ctx context.Context) (bool, error) {
 }
 
 // addOwnChanges adds a node's sections at the start, and the rest if the push completes the node now.
-func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool, pushedHash string) {
+func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool) {
 	if !n.Completed.IsZero() || p.own.CancelledBy != "" {
 		return
 	}
@@ -292,7 +290,8 @@ func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool,
 	}
 	n.Completed = p.own.now
 	entry.State = api.StepDone
-	if !n.Whole && entry.Generation > 0 && len(n.Retry) == 0 && pushedHash == n.Hash {
+	last := p.own.cache.nodes[entry.Node]
+	if !n.Whole && entry.Generation > 0 && len(n.Retry) == 0 && last != nil && last.Hash == n.Hash {
 		return
 	}
 	out.add(change{

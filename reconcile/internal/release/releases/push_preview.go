@@ -37,10 +37,10 @@ func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, i
 	cache := newNodeCache()
 	for node, n := range d.nodes {
 		if n.named {
-			cache.nodes[node] = &cachedNode{CompactPushed: n.Last}
+			cache.declarations[node] = n.Last
 		}
 	}
-	if err := cache.loadModules(ctx, c.Store, modules...); err != nil {
+	if err := cache.load(ctx, c.Store, sortedKeys(d.nodes)); err != nil {
 		return nil, err
 	}
 	facts, err := readMeshFacts(ctx, c.Store, sortedKeys(d.nodes))

@@ -46,7 +46,7 @@ func alignRollbackPins(ctx context.Context, tx pgx.Tx, module string, retry bool
 			return nil
 		})
 	}
-	declared, err := newNodeCache().declaredVersions(ctx, tx, module)
+	declared, err := declaredVersions(ctx, tx, module)
 	if err != nil || len(declared) == 0 {
 		return err
 	}
@@ -132,7 +132,7 @@ func previousVersions(ctx context.Context, q extension.Queryer, module string, k
 	if len(replaced) > 0 {
 		return replaced, nil
 	}
-	declared, err := newNodeCache().declaredVersions(ctx, q, module)
+	declared, err := declaredVersions(ctx, q, module)
 	if err != nil || len(declared) == 0 {
 		return nil, err
 	}

@@ -82,7 +82,7 @@ func (d *drafter) composeEarlierVersion(ctx context.Context) (err error) {
 
 // apply makes later deploys and pushes keep the earlier version.
 func (b *rollbackRequest) apply(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
-	declared, err := newNodeCache().declaredVersions(ctx, tx, module)
+	declared, err := declaredVersions(ctx, tx, module)
 	if err != nil {
 		return err
 	}

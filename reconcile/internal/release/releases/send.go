@@ -45,14 +45,15 @@ func (o *sendQueue) addStarted(r *runner) {
 // send gives each step its generation, or a refusal.
 func (o *sendQueue) send(ctx context.Context) error {
 	for names := range slices.Chunk(sortedKeys(o.byNode), nodesPerQuery) {
-		if err := o.sender.cache.load(ctx, o.sender.tx, names); err != nil {
-			return err
-		}
 		var declarations [][]change
 		for _, node := range names {
+			delete(o.sender.cache.declarations, node)
 			declarations = append(declarations, o.byNode[node])
 		}
 		if err := o.sendDeclarations(ctx, declarations...); err != nil {
+			return err
+		}
+		if err := o.sender.cache.reload(ctx, o.sender.tx, names); err != nil {
 			return err
 		}
 	}
@@ -63,28 +64,19 @@ func (o *sendQueue) send(ctx context.Context) error {
 // only the cause fails.
 func (o *sendQueue) sendDeclarations(ctx context.Context, declarations ...[]change) error {
 	r := o.sender
-	known := map[string]delivery.Pushed{}
-	for _, changes := range declarations {
-		if last := r.cache.nodes[changes[0].step.Node]; last != nil {
-			known[changes[0].step.Node] = last.Expand()
-		}
-	}
 	var sent map[string]delivery.Pushed
 	refused, err := r.attempt(ctx, func(tx pgx.Tx) (err error) {
 		updates := make([]delivery.Update, len(declarations))
 		for i, changes := range declarations {
 			updates[i] = o.update(ctx, tx, changes)
 		}
-		sent, err = r.delivery.SendAll(ctx, r.ext, tx, updates, known)
+		sent, err = r.delivery.SendAll(ctx, r.ext, tx, updates, nil)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	if refused == "" {
-		for node, last := range sent {
-			r.cache.put(node, last)
-		}
 		return noteSent(ctx, slices.Concat(declarations...), sent)
 	}
 	if len(declarations) == 1 {
@@ -136,7 +128,7 @@ func (o *sendQueue) update(ctx context.Context, tx pgx.Tx, changes []change) del
 		var conflicts []api.Blocked
 		for _, c := range changes {
 			if c.step.Install && !c.step.Whole {
-				conflicts = append(conflicts, findConflicts(next, c.step.Module)...)
+				conflicts = append(conflicts, findConflicts(last.State, next, c.step.Module)...)
 			}
 		}
 		return next, blockedError(conflicts)

@@ -153,7 +153,7 @@ func (p *planner) hasUnconfirmedReplica() (found bool) {
 		if version.Manifest != p.Manifest || !targets.contains(version) {
 			continue
 		}
-		if outcome, _ := p.cache.nodes[node].lastOutcome(p.Module); outcome == api.NodeApplied {
+		if outcome, _ := p.cache.nodes[node].LastOutcome(p.Module); outcome == api.NodeApplied {
 			return false
 		}
 		found = true

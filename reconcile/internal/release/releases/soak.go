@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -78,7 +79,7 @@ func (p *planner) preferBusy(module string, nodes []string) {
 	}
 	requests := make([]int64, len(nodes))
 	for i, node := range nodes {
-		requests[i] = p.cache.nodes[node].errorRate(module).Recent.Requests
+		requests[i] = p.cache.nodes[node].ErrorRate(module).Recent.Requests
 	}
 	most := slices.Max(requests)
 	i := slices.IndexFunc(requests, func(count int64) bool { return 2*count >= most })
@@ -109,7 +110,7 @@ func (r *runner) awaitReport(ctx context.Context, t *reportTimer, duration time.
 }
 
 // confirmReplica ends the step of a replica that has applied the version, or starts its soak.
-func (r *runner) confirmReplica(ctx context.Context, s *step, last *cachedNode) error {
+func (r *runner) confirmReplica(ctx context.Context, s *step, last *replicas.Node) error {
 	if err := r.cache.loadTrouble(ctx, r.tx, []string{s.Node}); err != nil {
 		return err
 	}
@@ -126,7 +127,7 @@ func (r *runner) confirmReplica(ctx context.Context, s *step, last *cachedNode) 
 }
 
 // advanceSoak watches the first replica, and ends its step once it has stayed ready for long enough.
-func (r *runner) advanceSoak(ctx context.Context, s *step, last *cachedNode) error {
+func (r *runner) advanceSoak(ctx context.Context, s *step, last *replicas.Node) error {
 	if err := r.cache.loadTrouble(ctx, r.tx, []string{s.Node}); err != nil {
 		return err
 	}
@@ -134,7 +135,7 @@ func (r *runner) advanceSoak(ctx context.Context, s *step, last *cachedNode) err
 	if err != nil {
 		return err
 	}
-	rate := last.errorRate(s.Module)
+	rate := last.ErrorRate(s.Module)
 	countsRequests := rate.Generation >= s.Generation
 	ready := r.judgeReplica(s, ended)
 	switch {

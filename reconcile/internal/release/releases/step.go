@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -150,9 +151,12 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	if err != nil {
 		return err
 	}
-	newest := last.State.Outline.Generation
-	if s.Kind == api.StepReplica && newest != s.Generation && !splice.SameModule(last.State.Select(s.Module), r.Targets[s.Node].State, s.Module) {
-		s.State, s.Message = api.StepFailed, fmt.Sprintf("generation %d replaced it", newest)
+	replaced, err := r.wasReplaced(ctx, *s, last)
+	if err != nil {
+		return err
+	}
+	if replaced {
+		s.State, s.Message = api.StepFailed, fmt.Sprintf("generation %d replaced it", last.Generation)
 		if r.Part.Whole {
 			s.State = api.StepDeferred
 		}
@@ -169,7 +173,7 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	}
 	waiting := false
 	for _, module := range r.awaitedModules(*s) {
-		outcome, cause := last.outcome(module, s.Generation)
+		outcome, cause := last.Outcome(module, s.Generation)
 		if api.ApplyFailed(outcome) {
 			s.State, s.Message, s.Fault = api.StepFailed, cmp.Or(cause, outcome), last.Report.ModuleFault(module)
 			return nil
@@ -182,7 +186,7 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	}
 	switch {
 	case !waiting:
-		r.addHostWarnings(*s, last.CompactPushed)
+		r.addHostWarnings(*s, last.Report)
 		if s.Kind == api.StepReplica && r.provesVersion() && !s.Whole {
 			return r.confirmReplica(ctx, s, last)
 		}
@@ -200,13 +204,26 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	return nil
 }
 
+// wasReplaced reports whether a later push has given a step's replica another version.
+func (r *runner) wasReplaced(ctx context.Context, s step, last *replicas.Node) (bool, error) {
+	changed, declared := last.ChangedIn[s.Module]
+	if s.Kind != api.StepReplica || last.Generation == s.Generation || (declared && changed <= s.Generation) {
+		return false, nil
+	}
+	if err := r.cache.loadDeclarations(ctx, r.tx, []string{s.Node}); err != nil { // it may only have got a grant
+		return false, err
+	}
+	return !splice.SameModule(r.cache.declarations[s.Node].State.Select(s.Module), r.Targets[s.Node].State, s.Module), nil
+}
+
 // addHostWarnings notes what a node has reported about a replica that it has applied.
-func (r *release) addHostWarnings(s step, last delivery.CompactPushed) {
+func (r *release) addHostWarnings(s step, report schema.Report) {
 	if s.Kind != api.StepReplica || s.Module != r.Module {
 		return
 	}
-	r.Warnings = append(r.Warnings, last.Select(s.Module).CloudInitWarnings(s.Module)...)
-	if warning := last.Report.ModuleWarning(s.Module); warning != "" {
+	applied := delivery.Pushed{State: r.Targets[s.Node].State, Report: report}
+	r.Warnings = append(r.Warnings, applied.CloudInitWarnings(s.Module)...)
+	if warning := report.ModuleWarning(s.Module); warning != "" {
 		r.Warnings = append(r.Warnings, s.Node+": "+warning)
 	}
 }

@@ -75,7 +75,7 @@ func (p *pass) hasUnreadOutcome(ctx context.Context, r *release) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if outcome, _ := node.outcome(s.Module, s.Generation); outcome != "" {
+		if outcome, _ := node.Outcome(s.Module, s.Generation); outcome != "" {
 			return true, nil
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 )
 
@@ -69,27 +70,13 @@ func (c versionChange) changesConfig() bool {
 	return false
 }
 
-// lastPushedSQL selects each node's last pushed declaration.
-const lastPushedSQL = `
-SELECT d.* FROM mesh.nodes n, LATERAL (
-  SELECT node, hash, body, assignments FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d`
-
 // versionSQL is the [splice.Version] of module $1 in the declaration d.
 const versionSQL = `jsonb_build_object('manifest', d.body->'modules'->$1::text) ||
   coalesce(jsonb_path_query_first(d.assignments, '$[*] ? (@.module == $m)', jsonb_build_object('m', $1::text)), '{}')`
 
 // declaredVersions returns the module's versions in the nodes' last pushed declarations.
-func (c *nodeCache) declaredVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
-	if err := c.loadModules(ctx, q, module); err != nil {
-		return nil, err
-	}
-	all := versions{}
-	for node, last := range c.nodes {
-		if last != nil && last.State.Outline.Modules[module] != "" {
-			all[node] = last.State.Outline.Version(module)
-		}
-	}
-	return all, nil
+func declaredVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
+	return replicas.Versions(ctx, q, module)
 }
 
 // deployedVersions is like declaredVersions, but returns the version that still runs where an update failed.
@@ -98,12 +85,15 @@ func deployedVersions(ctx context.Context, q extension.Queryer, module string) (
 }
 
 func (c *nodeCache) deployedVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
-	all, err := c.declaredVersions(ctx, q, module)
+	all, err := declaredVersions(ctx, q, module)
 	if err != nil {
 		return nil, err
 	}
+	if err := c.load(ctx, q, sortedKeys(all)); err != nil {
+		return nil, err
+	}
 	for node, declared := range all {
-		if outcome, _ := c.nodes[node].lastOutcome(module); !api.ApplyFailed(outcome) {
+		if outcome, _ := c.nodes[node].LastOutcome(module); !api.ApplyFailed(outcome) {
 			continue
 		}
 		applied, err := appliedVersions(ctx, q, module, node)

@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -271,7 +272,7 @@ func (p *pushRunner) checkNodes(ctx context.Context, selected func(*pushedNode) 
 }
 
 // failsElsewhere reports whether a node's failure is that of a module which the push has not changed.
-func (p *pushRunner) failsElsewhere(last *cachedNode) bool {
+func (p *pushRunner) failsElsewhere(last *replicas.Node) bool {
 	culprit := last.Report.Failures().Module()
-	return last.Report.Refused == 0 && last.State.Outline.Has(culprit) && !p.hasChanged(culprit)
+	return last.Report.Refused == 0 && last.ChangedIn[culprit] > 0 && !p.hasChanged(culprit)
 }

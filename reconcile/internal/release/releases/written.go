@@ -17,9 +17,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -123,7 +123,7 @@ func (r *runner) revokeNoPoint(ctx context.Context) error {
 	if !r.NoBackup || r.Failure == "" {
 		return nil
 	}
-	existing, err := delivery.ReadPushedToAll(ctx, r.tx, sortedKeys(r.Scans.Commands))
+	existing, err := replicas.ReadNodes(ctx, r.tx, sortedKeys(r.Scans.Commands))
 	if err != nil {
 		return err
 	}

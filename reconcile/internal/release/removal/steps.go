@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/release/queue"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -84,7 +85,7 @@ func (s Steps) needsRelease(ctx context.Context) (bool, error) {
 	if len(nodes) > 0 {
 		return true, nil
 	}
-	logins, err := releases.NodesWithLogins(ctx, s.Store, s.Module)
+	logins, err := replicas.NodesWithLogins(ctx, s.Store, s.Module)
 	if err != nil {
 		return false, err
 	}

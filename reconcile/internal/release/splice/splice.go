@@ -164,11 +164,12 @@ func (s State) Grants(match func(schema.GrantID) bool) []string {
 
 // Resource returns the resource with the given ID.
 func (s State) Resource(id string) (schema.Resource, bool) {
-	i := slices.IndexFunc(s.Resources, func(r schema.Resource) bool { return r.ID == id })
-	if i < 0 {
-		return schema.Resource{}, false
+	for i := range s.Resources {
+		if s.Resources[i].ID == id {
+			return s.Resources[i], true
+		}
 	}
-	return s.Resources[i], true
+	return schema.Resource{}, false
 }
 
 // WithGrants returns s with the listed grants as they are in from. It removes those that from lacks, and skips
