@@ -163,7 +163,7 @@ func (p *planner) describePrivileges(ctx context.Context, q extension.Queryer, n
 		return "the version's manifest is unknown", err
 	}
 	uses := defaultPortUses(manifest, version.Settings)
-	for _, resource := range p.Targets[node].State.ResourcesOf(p.Module) {
+	for _, resource := range p.Targets[node].state().ResourcesOf(p.Module) {
 		resource.ID = strings.TrimPrefix(resource.ID, p.Module+"/")
 		uses = append(uses, isolation.ExpandedUses(resource)...)
 	}

@@ -40,9 +40,9 @@ func (d *drafter) withChosenBuild(ctx context.Context, compose func() error) err
 		return err
 	}
 	for node, t := range d.release.Targets {
-		for i, a := range t.State.Assignments {
+		for i, a := range t.state().Assignments {
 			if a.Module == module {
-				t.State.Assignments[i].At = pins[node]
+				t.state().Assignments[i].At = pins[node]
 			}
 		}
 	}

@@ -135,7 +135,7 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 	if p.WithData {
 		return nil, nil
 	}
-	next := p.Targets[node].State
+	next := p.Targets[node].state()
 	leavesVolume, warnings, err := p.checkVolumes(ctx, q, node)
 	if err != nil {
 		return nil, err
@@ -175,12 +175,12 @@ func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node st
 	if !reportsVolume(p.last[node].Report, p.Module) { // saves a query for each replica
 		return nil, nil, nil
 	}
-	return delivery.CheckVolumes(ctx, q, p.last[node], p.Module, p.Targets[node].State.Modules[p.Module])
+	return delivery.CheckVolumes(ctx, q, p.last[node], p.Module, p.Targets[node].state().Modules[p.Module])
 }
 
 func (p *planner) findRejection(node string) *api.Blocked {
 	outcome, cause := p.cache.nodes[node].LastOutcome(p.Module)
-	return p.rejections.Find(p.last[node], p.Targets[node].State, p.Module, outcome, cause)
+	return p.rejections.Find(p.last[node], p.Targets[node].state(), p.Module, outcome, cause)
 }
 
 // checkNotRejected holds back a version that has failed while the release was waiting.
@@ -218,7 +218,7 @@ func (p *planner) recordVersions(ctx context.Context, q extension.Queryer) error
 	after := maps.Clone(before)
 	for node, t := range p.Targets {
 		if t.changes(p.Module) {
-			after[node] = t.State.Version(p.Module)
+			after[node] = t.state().Version(p.Module)
 		}
 	}
 	maps.DeleteFunc(after, func(_ string, v splice.Version) bool { return v.Manifest == "" })
@@ -236,8 +236,8 @@ func (p *planner) recordVersions(ctx context.Context, q extension.Queryer) error
 func (r *release) targetVersions() versions {
 	all := versions{}
 	for node, t := range r.Targets {
-		if t.changes(r.Module) && t.State.Has(r.Module) {
-			all[node] = t.State.Version(r.Module)
+		if t.changes(r.Module) && t.state().Has(r.Module) {
+			all[node] = t.state().Version(r.Module)
 		}
 	}
 	return all
@@ -253,7 +253,7 @@ func (p *planner) checkProviders(node string) []api.Blocked {
 	var blocked []api.Blocked
 	for _, used := range p.Targets[node].Providers[p.Module] {
 		t := p.Targets[used.Node]
-		grants := t.State.Grants(func(g schema.GrantID) bool {
+		grants := t.state().Grants(func(g schema.GrantID) bool {
 			return g.Provider == used.Module && g.Consumer == p.Module && g.Node == node
 		})
 		if used.Grants && len(grants) == 0 {
@@ -281,14 +281,14 @@ func (p *planner) checkStep(s step) []api.Blocked {
 		return block(nodeNotReady, s.Node+" is unreachable", "mesh node show "+s.Node)
 	case s.Joint, s.Whole: // another module frees what it needs in the same declaration
 		return nil
-	case s.Install && !claimsMore(last.State, p.Targets[s.Node].State.ResourcesOf(s.Module)):
+	case s.Install && !claimsMore(last.State, p.Targets[s.Node].state().ResourcesOf(s.Module)):
 		return p.Targets[s.Node].blockedReasons(s.Module)
 	case s.Install:
 		return append(p.Targets[s.Node].blockedReasons(s.Module), findConflicts(last.State, p.apply(s, last.State), s.Module)...)
 	}
 	for _, id := range s.Grants {
 		grant, _ := schema.ParseGrantID(id)
-		file, _ := p.Targets[s.Node].State.Resource(id)
+		file, _ := p.Targets[s.Node].state().Resource(id)
 		upgradedFirst := p.Push == previewedPush && slices.Contains(p.Part.Awaits, s.Module)
 		if grant.Serial > 0 && !upgradedFirst && !schema.AcceptsSharedGrants(last.Resources, path.Dir(file.Path)) {
 			return block(providerNotReady, "the "+s.Module+" that runs on "+s.Node+" is too old for shared databases", "mesh deploy "+s.Module)

@@ -24,7 +24,7 @@ func (p *planner) members() []string {
 
 func (p *planner) isCluster(module string) bool {
 	hasCluster := func(node string) bool {
-		return dbcluster.IsMember(p.Targets[node].State.Declaration) || dbcluster.IsMember(p.last[node].Declaration)
+		return dbcluster.IsMember(p.Targets[node].state().Declaration) || dbcluster.IsMember(p.last[node].Declaration)
 	}
 	return module == dbcluster.Module && slices.ContainsFunc(sortedKeys(p.Targets), hasCluster)
 }
@@ -138,7 +138,7 @@ func (p *planner) isWorkingMember(node string) bool {
 // grantsOfOtherMembers returns the grants of a new member that have been released to another.
 func (p *planner) grantsOfOtherMembers(node string) []string {
 	members := p.members()
-	return p.Targets[node].State.Grants(func(g schema.GrantID) bool {
+	return p.Targets[node].state().Grants(func(g schema.GrantID) bool {
 		return g.Provider == dbcluster.Module && slices.ContainsFunc(members, func(other string) bool {
 			_, granted := p.last[other].Resource(g.String())
 			return granted
@@ -172,9 +172,9 @@ func (p *planner) countMembers() (c census) {
 		}
 		if role := p.roleOf(node); role == clusterstatus.Leader || role == clusterstatus.Standby {
 			target, isTarget := p.Targets[node]
-			_, runs := target.State.Resource(server)
+			_, runs := target.state().Resource(server)
 			c.working++
-			c.restarts = c.restarts || (isTarget && runs && !splice.SameResource(p.last[node].State, target.State, server))
+			c.restarts = c.restarts || (isTarget && runs && !splice.SameResource(p.last[node].State, target.state(), server))
 		}
 	}
 	return c

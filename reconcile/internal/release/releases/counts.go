@@ -205,7 +205,7 @@ func containerOf(process string, resources []schema.Resource) string {
 func (p *planner) describeCounts(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) error {
 	grows := map[string]bool{}
 	for _, node := range p.replicas(p.Module) {
-		before, after := copies.Count(p.last[node].ResourcesOf(p.Module)), copies.Count(p.Targets[node].State.ResourcesOf(p.Module))
+		before, after := copies.Count(p.last[node].ResourcesOf(p.Module)), copies.Count(p.Targets[node].state().ResourcesOf(p.Module))
 		for _, name := range distinct(append(sortedKeys(before), sortedKeys(after)...)) {
 			if from, to := before[name], after[name]; from != to && (p.Counts != nil || min(from, to) > 0) {
 				plan.Inputs = distinct(append(plan.Inputs, api.InputChange{Input: api.InputCount, Name: name, From: strconv.Itoa(from), To: strconv.Itoa(to)}))

@@ -63,7 +63,7 @@ func (p *planner) warnOfLostCounts(counts api.ContainerCounts, declared map[stri
 // copies are replaced.
 func (r *release) describeUncollected(found []api.WrittenPath) string {
 	for _, p := range found {
-		state := r.Targets[p.Node].State
+		state := r.Targets[p.Node].state()
 		first, _ := state.Resource(copies.Original(p.Resource))
 		if _, stays := state.Resource(p.Resource); stays || r.Counts == nil || !written.Covers(schema.PathRulesOf(first.Labels).Keep, p.Path) {
 			continue

@@ -3,7 +3,6 @@ package releases
 import (
 	"context"
 	"maps"
-	"reflect"
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -202,19 +201,17 @@ func (d *division) fillTargets(r *release, modulesOn map[string][]string) {
 	r.Part.Providers = slices.DeleteFunc(sortedKeys(involved), func(module string) bool { return module == r.Module || d.parts[module] == nil })
 	r.Part.Whole = true
 	r.Part.Large = len(modulesOn) > manyNodes
-	var previous splice.State
 	for node, modules := range modulesOn {
 		n, t := d.nodes[node], r.Targets[node]
-		t.State = n.Next.Select(modules...).Only(modules, func(g schema.GrantID) bool { return involved[g.Consumer] || g.Provider == r.Module }).
-			WithDataGeneration(n.Next.Outline, r.Module)
-		if r.Part.Large && n.getsSectionsFirst(r.Module, modules) { // its token is sealed for the node, so no two targets would be equal
-			t.NoRegistry = true
-			t.State = t.State.WithRegistry(splice.State{})
-		}
-		if shared := previous.On(node); reflect.DeepEqual(&shared, &t.State) { // most replicas are equal
-			t.State = shared
-		}
-		previous = t.State
+		t.NoRegistry = r.Part.Large && n.getsSectionsFirst(r.Module, modules) // it would be half of each target
+		t.State = &lazyState{load: func() splice.State {
+			concerns := func(g schema.GrantID) bool { return involved[g.Consumer] || g.Provider == r.Module }
+			state := n.Next.Select(modules...).Only(modules, concerns).WithDataGeneration(n.Next.Outline, r.Module)
+			if t.NoRegistry {
+				return state.WithRegistry(splice.State{})
+			}
+			return state
+		}}
 		t.Whole = n.whole
 		t.Providers = map[string][]provider{}
 		for _, module := range modules {

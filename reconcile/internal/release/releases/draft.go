@@ -171,7 +171,9 @@ func (d *drafter) compose(ctx context.Context, node string) error {
 		return err
 	}
 	t := d.release.Targets[node]
-	t.State, t.Providers, t.Blocked = draft.State, providersOf(draft.Resolution), draft.Blocked
+	t.State = stateOf(draft.State)
+	t.Providers = providersOf(draft.Resolution)
+	t.Blocked = draft.Blocked
 	d.release.Targets[node] = t
 	for _, other := range draft.Stale {
 		d.stale[other] = true

@@ -140,7 +140,7 @@ func restoreSteps(plan []step) []step {
 		s.Joint = done.Joint
 		s.Batch = done.Batch
 		s.Unconfirmed = (done.State != api.StepDone && !done.Confirmed) || done.Fault.Reason == schema.FaultNodeLost
-		s.Grants = done.Before.Grants(func(schema.GrantID) bool { return true })
+		s.Grants = done.before().Grants(func(schema.GrantID) bool { return true })
 		switch {
 		case done.Generation == 0, done.Member && !done.Install: // a member's grant is harmless, and another may have it already
 		case s.Install:
@@ -167,8 +167,8 @@ func (r *runner) reject(ctx context.Context) error {
 	for module := range tried {
 		var states []splice.State
 		for _, t := range r.Targets {
-			if t.State.Has(module) {
-				states = append(states, t.State)
+			if t.state().Has(module) {
+				states = append(states, t.state())
 			}
 		}
 		if err := delivery.Reject(ctx, r.tx, module, r.Failure, states, r.versions.Before.contains); err != nil {

@@ -123,7 +123,7 @@ func (p *planner) compareDomains() []api.InputChange {
 	for _, s := range p.steps {
 		if s.Kind == api.StepReplica && p.last[s.Node].Has(p.Module) {
 			collect(before, p.last[s.Node].ResourcesOf(p.Module))
-			collect(after, p.Targets[s.Node].State.ResourcesOf(p.Module))
+			collect(after, p.Targets[s.Node].state().ResourcesOf(p.Module))
 		}
 	}
 	if p.StopsOrStarts { // a stopped module has no containers, and so no routes

@@ -11,6 +11,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// manyNodes is the size above which a push trades simplicity for less work.
+const manyNodes = 16
+
 // pushBatch is how many replicas a push replaces at a time, after the first.
 const pushBatch = "25%"
 
@@ -29,7 +32,7 @@ type part struct {
 	Whole bool `json:"whole,omitempty"`
 	// Soaked is set if an earlier wave has released the module.
 	Soaked bool `json:"soaked,omitempty"`
-	// Large is set if the release affects many nodes, and is stored as a [packedProgress].
+	// Large is set if the release affects many nodes, and is stored as a [largeProgress].
 	Large bool `json:"large,omitempty"`
 }
 
@@ -68,7 +71,7 @@ func (p *planner) goesAtOnce() bool {
 		return false
 	}
 	for node, t := range p.Targets {
-		resources := slices.Concat(p.last[node].ResourcesOf(p.Module), t.State.ResourcesOf(p.Module))
+		resources := slices.Concat(p.last[node].ResourcesOf(p.Module), t.state().ResourcesOf(p.Module))
 		if len(compose.WithoutWorkloads(resources)) < len(resources) {
 			return len(p.declared[p.Module]) == 0
 		}
@@ -79,7 +82,7 @@ func (p *planner) goesAtOnce() bool {
 // checkProvidersRun holds back a push's release if the push has held back a provider that runs nowhere yet.
 func (p *planner) checkProvidersRun(node string) (blocked []api.Blocked) {
 	for _, used := range p.Targets[node].Providers[p.Module] {
-		if p.isPart() && !p.last[used.Node].Has(used.Module) && !p.Targets[used.Node].State.Has(used.Module) {
+		if p.isPart() && !p.last[used.Node].Has(used.Module) && !p.Targets[used.Node].state().Has(used.Module) {
 			blocked = append(blocked, api.Blocked{
 				Module: p.Module, Reason: providerNotReady, Remedy: "mesh why " + used.Module,
 				Message: "it requires " + used.Module + ", which is held back from " + used.Node,

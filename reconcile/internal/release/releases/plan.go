@@ -64,7 +64,7 @@ func newPlanner(ctx context.Context, q extension.Queryer, r *release, cache *nod
 			p.last[node] = delivery.Pushed{State: splice.Empty(node)}
 			delete(r.Targets, node)
 		}
-		if err := p.readJobInputs(ctx, q, p.last[node].State, t.State); err != nil {
+		if err := p.readJobInputs(ctx, q, p.last[node].State, t.state()); err != nil {
 			return nil, err
 		}
 	}
@@ -74,8 +74,8 @@ func newPlanner(ctx context.Context, q extension.Queryer, r *release, cache *nod
 // relevantPart returns a node's last push. For a release of a push, which may be one of thousands, it leaves out the resources of
 // unrelated modules.
 func (r *release) relevantPart(last delivery.CompactPushed, t target) delivery.Pushed {
-	part := last.Select(append(sortedKeys(t.State.Modules), r.Module, dbcluster.Module)...)
-	if !r.isPart() || claimsMore(part.State, t.State.Resources) {
+	part := last.Select(append(sortedKeys(t.state().Modules), r.Module, dbcluster.Module)...)
+	if !r.isPart() || claimsMore(part.State, t.state().Resources) {
 		return last.Expand()
 	}
 	return part
@@ -124,7 +124,7 @@ func (p *planner) replicas(module string) []string {
 	var added, updated, unreachable []string
 	for _, node := range sortedKeys(p.Targets) {
 		switch t := p.Targets[node]; {
-		case !t.changes(module) || !t.State.Has(module):
+		case !t.changes(module) || !t.state().Has(module):
 		case !p.reachable(node):
 			unreachable = append(unreachable, node)
 		case p.last[node].Has(module):
@@ -143,7 +143,7 @@ func (p *planner) replicas(module string) []string {
 }
 
 func (p *planner) differs(module, node string) bool {
-	return !splice.SameModule(p.last[node].State, p.Targets[node].State, module)
+	return !splice.SameModule(p.last[node].State, p.Targets[node].state(), module)
 }
 
 func (p *planner) outdated(module string, replicas []string) []string {
@@ -191,7 +191,7 @@ func (p *planner) lacksLoginUntilPushed(module, node string) bool {
 // pushSkipsProvider reports whether a push leaves a provider on one of its nodes as it is.
 func (p *planner) pushSkipsProvider(module, node string, required bool) bool {
 	last := p.last[node]
-	if !p.Targets[node].State.Has(module) || (last.Restored && p.Part.Whole) {
+	if !p.Targets[node].state().Has(module) || (last.Restored && p.Part.Whole) {
 		return true
 	}
 	return !required && (last.Suspended != "" || !p.reachable(node))
@@ -222,7 +222,7 @@ func (p *planner) planProvider(module, consumer string, replicas map[string][]st
 		refused := last.Report.RefusedGrants(module)[consumer] != ""
 		awaitsOutcome := required && p.outcome(module, node) == ""
 		unsettled := (refused || awaitsOutcome) && p.reachable(node) && len(p.outdated(consumer, replicas[node])) > 0
-		s.Generations = consumer == p.Module && !t.changes(consumer) && !splice.SameDataGeneration(last.State, t.State, consumer)
+		s.Generations = consumer == p.Module && !t.changes(consumer) && !splice.SameDataGeneration(last.State, t.state(), consumer)
 		needsGrants := last.Has(module) && (len(s.Grants) > 0 || unsettled || s.Generations)
 		needed = needed || s.Install || needsGrants
 		if s.Install || needsGrants || (last.Has(module) && p.isCluster(module)) { // a majority of all members must confirm
@@ -253,7 +253,7 @@ func (p *planner) addOrMerge(s step) {
 
 // newGrants returns the grants for a consumer's replicas that a provider has not received.
 func (p *planner) newGrants(node, module, consumer string, replicas []string) []string {
-	state := p.Targets[node].State
+	state := p.Targets[node].state()
 	superseded := schema.SupersededGrants(state.Resources)
 	grants := state.Grants(func(g schema.GrantID) bool {
 		return g.Provider == module && g.Consumer == consumer && slices.Contains(replicas, g.Node)
@@ -277,7 +277,7 @@ func (p *planner) dueJobs(module string, replicas []string) []step {
 	// Prefer a node that runs the module, because the job may need its volumes.
 	node := replicas[max(0, slices.IndexFunc(replicas, func(node string) bool { return p.reachable(node) && p.last[node].Has(module) }))]
 	var steps []step
-	for _, job := range jobs.ReleaseJobs(module, p.Targets[node].State.Resources) {
+	for _, job := range jobs.ReleaseJobs(module, p.Targets[node].state().Resources) {
 		s := newStep(api.StepJob, node, module)
 		s.Job = job
 		steps = append(steps, s)
@@ -289,7 +289,7 @@ func (p *planner) dueJobs(module string, replicas []string) []step {
 // isNewVersion reports whether a node gets a manifest that no node has, or only new settings that no node has. The
 // later waves of a push get neither.
 func (p *planner) isNewVersion(module, node string) bool {
-	state := p.Targets[node].State
+	state := p.Targets[node].state()
 	version := state.Version(module)
 	onlySettings := p.last[node].Modules[module] == version.Manifest
 	for _, other := range p.declared[module] {
@@ -314,7 +314,7 @@ func (p *planner) planReplicas() {
 		}
 	}
 	for _, node := range sortedKeys(p.Targets) {
-		if t := p.Targets[node]; t.changes(p.Module) && !t.State.Has(p.Module) && p.last[node].Has(p.Module) {
+		if t := p.Targets[node]; t.changes(p.Module) && !t.state().Has(p.Module) && p.last[node].Has(p.Module) {
 			s := newStep(api.StepRemove, node, p.Module)
 			s.Optional = true
 			p.steps = append(p.steps, s)
@@ -353,7 +353,7 @@ func (p *planner) planRevocations() {
 
 // unusedGrants returns the grants on a node that no replica uses once the release is complete.
 func (p *planner) unusedGrants(node string) []string {
-	state := p.Targets[node].State
+	state := p.Targets[node].state()
 	superseded := schema.SupersededGrants(state.Resources)
 	return p.last[node].Grants(func(g schema.GrantID) bool {
 		t := p.Targets[g.Node]
@@ -362,7 +362,7 @@ func (p *planner) unusedGrants(node string) []string {
 			return true
 		}
 		updatesConsumer := t.changes(g.Consumer)
-		keepsLogin := t.State.Has(g.Consumer) && !p.reachable(g.Node) // an unreachable replica may still use its old one
+		keepsLogin := t.state().Has(g.Consumer) && !p.reachable(g.Node) // an unreachable replica may still use its old one
 		if !updatesConsumer || keepsLogin {
 			return false
 		}

@@ -102,11 +102,11 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 	for _, s := range p.steps {
 		t := p.Targets[s.Node]
 		isJob := s.Kind == api.StepJob && s.Module == module
-		replaces := s.Kind == api.StepReplica && t.changes(module) && t.State.Has(module)
+		replaces := s.Kind == api.StepReplica && t.changes(module) && t.state().Has(module)
 		if (!isJob && !replaces) || p.last[s.Node].Restored || !p.mayHaveData(module, s.Node) {
 			continue
 		}
-		if next = t.State.Modules[module]; isJob {
+		if next = t.state().Modules[module]; isJob {
 			deploy.Jobs = append(deploy.Jobs, s.Job)
 		} else if last := p.last[s.Node].Modules[module]; last != next && !slices.Contains(previous, last) {
 			previous = append(previous, last)
@@ -145,7 +145,7 @@ func (p *planner) mayHaveData(module, node string) bool {
 	hasFiles := func(r schema.Resource) bool {
 		return r.Type == schema.TypeDirectory || slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly && !m.Disposable })
 	}
-	return hasLogin || slices.ContainsFunc(t.State.ResourcesOf(module), hasFiles) || reportsVolume(p.last[node].Report, module)
+	return hasLogin || slices.ContainsFunc(t.state().ResourcesOf(module), hasFiles) || reportsVolume(p.last[node].Report, module)
 }
 
 // reportsVolume finds the volumes for an image's VOLUME, which no manifest lists.

@@ -18,7 +18,7 @@ func TestStatelessDeployReadsNothingForRestorePoints(t *testing.T) {
 		release: newRelease(api.ReleaseIn{Module: "site"}, ""),
 		steps:   []step{newStep(api.StepJob, "n1", "site"), newStep(api.StepReplica, "n1", "site")},
 	}
-	p.Targets = map[string]target{"n1": {State: state, Modules: []string{"site"}}}
+	p.Targets = map[string]target{"n1": {State: stateOf(state), Modules: []string{"site"}}}
 	if err := p.planPoints(t.Context(), nil, nil); err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ func (r *release) hash() string {
 			text += "=" + r.versions.After[node].Digest()
 		}
 		if r.Kind == api.ReleaseDeploy { // so that no route is opened after the review
-			text += protection.Fingerprint(r.Targets[node].State.ResourcesOf(r.Module))
+			text += protection.Fingerprint(r.Targets[node].state().ResourcesOf(r.Module))
 		}
 	}
 	return schema.Digest([]byte(text))
@@ -96,7 +96,7 @@ func (p *planner) warnOfMissingLimits(place *api.PlaceIn) []api.PlanWarning {
 		return nil
 	}
 	for _, node := range p.replicas(p.Module) {
-		for _, r := range p.Targets[node].State.ResourcesOf(p.Module) {
+		for _, r := range p.Targets[node].state().ResourcesOf(p.Module) {
 			reserved, limits := place.Wanted.Resources, cmp.Or(r.Limits, &schema.Limits{})
 			unlimited := (reserved.Memory > 0 && limits.Memory == 0) || (reserved.CPU > 0 && limits.CPUs == 0)
 			if r.Type == schema.TypeContainer && unlimited {
@@ -127,7 +127,7 @@ func (p *planner) warnings() []api.PlanWarning {
 		}
 	}
 	for _, node := range p.replicas(p.Module) {
-		state := p.Targets[node].State
+		state := p.Targets[node].state()
 		if p.Kind == api.ReleaseRollback && len(jobs.ReleaseJobs(p.Module, slices.Concat(state.Resources, p.last[node].Resources))) > 0 {
 			warn("a rollback neither undoes nor reruns release jobs", "the earlier version must work with the data as it is now")
 		}

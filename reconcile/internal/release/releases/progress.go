@@ -187,8 +187,8 @@ func (r *release) changedProcesses(s step, report schema.Report) (statuses []sch
 	if !slices.ContainsFunc(report.Resources, func(status schema.ResourceStatus) bool { return schema.ModuleOf(status.ID) == s.Module }) {
 		return nil
 	}
-	next := r.Targets[s.Node].State
-	changes := compose.Diff(&schema.Declaration{Resources: s.Before.ResourcesOf(s.Module)}, &schema.Declaration{Resources: next.ResourcesOf(s.Module)})
+	next := r.Targets[s.Node].state()
+	changes := compose.Diff(&schema.Declaration{Resources: s.before().ResourcesOf(s.Module)}, &schema.Declaration{Resources: next.ResourcesOf(s.Module)})
 	for _, status := range report.Resources {
 		resource, _ := next.Resource(status.ID)
 		hasChanged := slices.ContainsFunc(changes, func(change api.Change) bool { return change.Resource == status.ID })

@@ -196,9 +196,6 @@ func (p *pushRunner) preload(ctx context.Context) (err error) {
 	for _, r := range p.parts {
 		if r.State == api.ReleaseQueued {
 			queued = append(queued, r.release)
-			for _, t := range r.Targets {
-				manifests = append(manifests, t.State.Modules[r.Module])
-			}
 		}
 		manifests = append(manifests, r.Manifest)
 		for _, s := range r.currentSteps() {

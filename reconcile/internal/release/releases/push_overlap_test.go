@@ -91,13 +91,17 @@ func TestPushRollsBackAModuleWithManyReplicas(t *testing.T) {
 			l.assign("wiki", nodes...)
 		}
 		id := l.push(nodes...).Release
-		var targets int
-		l.check(l.Pool.QueryRow(t.Context(), `
-SELECT max(jsonb_array_length(progress->'packed'->'targets')) FROM mesh.releases WHERE push = $1`, id).Scan(&targets))
-		if targets != 1 {
-			t.Errorf("a release stores %d targets for equal replicas, want 1", targets)
+		wantStoredWith := func(column string, want int) {
+			var got int
+			l.check(l.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.releases WHERE (`+column+`)::text LIKE '%"resources"%'`).Scan(&got))
+			if got != want {
+				t.Errorf("%d releases have resources in the column %s, want %d", got, column, want)
+			}
 		}
+		wantStoredWith("states", 2)
+		wantStoredWith("progress->'large'->'targets'", 0)
 		l.wantParts(l.runUntil(id, -1), want)
+		wantStoredWith("states", 0)
 	}
 	push("1", "blog succeeded, wiki succeeded")
 	for _, plan := range reconciletest.Do(l.Mesh, api.DeliveryPlan, api.PlanIn{Nodes: nodes}).Nodes {

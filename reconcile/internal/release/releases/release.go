@@ -19,7 +19,8 @@ type release struct {
 	progress
 	locks    []string
 	versions versionChange
-	planned  *packedTargets // set if the targets and versions are final, and were stored in that form
+	planned  bool     // the versions are final, and have been stored
+	lines    [][]byte // the column states; see [lazyState]
 }
 
 // progress is the state that only an unfinished release needs.
@@ -79,7 +80,7 @@ type progress struct {
 
 // target is the state from which a release copies changes to a node.
 type target struct {
-	State splice.State `json:"state"`
+	State *lazyState `json:"state"`
 	// Modules lists the modules to add, update or remove here. It is empty on a node that only hosts a provider.
 	Modules []string `json:"modules,omitempty"`
 	// Whole is set if a push sends the node its whole declaration. Early lists the providers that change in it, which the release may
@@ -94,12 +95,14 @@ type target struct {
 	NoRegistry bool `json:"noRegistry,omitempty"`
 }
 
+func (t target) state() splice.State { return t.State.get() }
+
 // withRegistry returns a node's state with the target's access to the registry and the broker.
 func (t target) withRegistry(state splice.State) splice.State {
 	if t.NoRegistry {
 		return state
 	}
-	return state.WithRegistry(t.State)
+	return state.WithRegistry(t.state())
 }
 
 func (t target) changes(module string) bool { return slices.Contains(t.Modules, module) }
@@ -163,9 +166,9 @@ type step struct {
 	// Save is set if the step writes a restore point.
 	Save *plannedPoint `json:"save,omitempty"`
 	// Before holds the module and grants that the step replaced.
-	Before           splice.State `json:"before,omitzero"`
-	Deadline         time.Time    `json:"deadline,omitzero"`
-	UnreachableSince time.Time    `json:"unreachableSince,omitzero"`
+	Before           *lazyState `json:"before,omitzero"`
+	Deadline         time.Time  `json:"deadline,omitzero"`
+	UnreachableSince time.Time  `json:"unreachableSince,omitzero"`
 	// Whole is set if the push sends the step with the node's whole declaration. Late is set for a job that must follow that.
 	Whole bool `json:"whole,omitempty"`
 	Late  bool `json:"late,omitempty"`
@@ -177,6 +180,8 @@ type step struct {
 	justSent bool
 	refused  string // why it could not be sent or checked
 }
+
+func (s step) before() splice.State { return s.Before.get() }
 
 func (s *step) start() {
 	s.State = api.StepRunning
@@ -265,14 +270,14 @@ func (r *release) apply(s step, state splice.State) splice.State {
 	case api.StepRevoke:
 		return state.WithGrants(splice.State{}, s.Grants)
 	case api.StepRemove:
-		return state.WithModule(splice.State{}, s.Module).WithDataGeneration(t.State, s.Module)
+		return state.WithModule(splice.State{}, s.Module).WithDataGeneration(t.state(), s.Module)
 	case api.StepRestore:
 		if s.Install && state.Content(s.Module) == r.contentToUndo(s) { // otherwise the node was rolled back meanwhile
-			state = state.WithModule(s.Before, s.Module)
+			state = state.WithModule(s.before(), s.Module)
 		}
-		return state.WithGrants(s.Before, s.Grants)
+		return state.WithGrants(s.before(), s.Grants)
 	case api.StepPush: // see isOlderPush; a later step revokes s.Grants
-		next := t.State
+		next := t.state()
 		for _, module := range splice.Changed(state, next) {
 			if !t.changes(module) { // held back, or released since the push was requested
 				next = next.WithConsumer(state, module)
@@ -281,12 +286,12 @@ func (r *release) apply(s step, state splice.State) splice.State {
 		return next.WithGrants(state, s.Grants)
 	}
 	if s.Install && (t.updates(s.Module) || !state.Has(s.Module)) { // another release may have started a dependency meanwhile
-		state = t.withRegistry(state.WithModule(t.State, s.Module))
+		state = t.withRegistry(state.WithModule(t.state(), s.Module))
 	}
 	if s.Generations {
-		state = state.WithDataGeneration(t.State, r.Module)
+		state = state.WithDataGeneration(t.state(), r.Module)
 	}
-	return state.WithGrants(t.State, s.Grants)
+	return state.WithGrants(t.state(), s.Grants)
 }
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -203,6 +203,7 @@ func (r *runner) begin(ctx context.Context) error {
 	if r.Failure, err = r.attempt(ctx, func(tx pgx.Tx) error { return r.plan(ctx, tx) }); err != nil {
 		return err
 	}
+	r.attachStates() // planning has decoded all targets, and a push may have thousands
 	return r.publishEvent(ctx, "release.started")
 }
 

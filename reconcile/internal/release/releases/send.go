@@ -114,7 +114,7 @@ func separate(changes []change) (groups [][]change) {
 
 func (o *sendQueue) update(ctx context.Context, tx pgx.Tx, changes []change) delivery.Update {
 	r, node := o.sender, changes[0].step.Node
-	update := delivery.Update{Node: node, By: r.By, Order: r.Targets[node].State, Release: r.ID, Push: r.isOlderPush()}
+	update := delivery.Update{Node: node, By: r.By, Order: r.Targets[node].state(), Release: r.ID, Push: r.isOlderPush()}
 	for _, c := range changes {
 		update.Retry = append(update.Retry, c.retry...)
 	}
@@ -142,7 +142,7 @@ func applyChanges(state splice.State, changes []change) splice.State {
 	for ; len(changes) > 0 && changes[0].onlyUpdates(state); changes = changes[1:] {
 		s := changes[0].step
 		t := changes[0].owner.Targets[s.Node]
-		updates[s.Module] = t.State
+		updates[s.Module] = t.state()
 		state = t.withRegistry(state)
 	}
 	if len(updates) > 0 {
@@ -163,7 +163,7 @@ func (c change) onlyUpdates(state splice.State) bool {
 	s := c.step
 	t := c.owner.Targets[s.Node]
 	isPlain := s.Kind == api.StepReplica && s.Install && !s.Generations && len(s.Grants) == 0
-	return isPlain && t.updates(s.Module) && state.Has(s.Module) && t.State.Has(s.Module)
+	return isPlain && t.updates(s.Module) && state.Has(s.Module) && t.state().Has(s.Module)
 }
 
 func noteSent(ctx context.Context, changes []change, sent map[string]delivery.Pushed) error {

@@ -34,7 +34,7 @@ func (r *runner) chooseSoak(ctx context.Context, q extension.Queryer) (soakRule,
 	if !r.provesVersion() || first == nil {
 		return soakRule{}, nil
 	}
-	state := r.Targets[first.Node].State
+	state := r.Targets[first.Node].state()
 	manifests, err := inventory.Documents(ctx, q, []string{state.Modules[r.Module]})
 	if err != nil {
 		return soakRule{}, err
@@ -74,7 +74,7 @@ func validateSoak(seconds *int) error {
 // so the order stays if it has a mount: its work must not move between the replicas' files.
 func (p *planner) preferBusy(module string, nodes []string) {
 	migratesFiles := func(r schema.Resource) bool { return r.When == schema.WhenRelease && len(r.Mounts) > 0 }
-	if len(nodes) < 2 || slices.ContainsFunc(p.Targets[nodes[0]].State.ResourcesOf(module), migratesFiles) {
+	if len(nodes) < 2 || slices.ContainsFunc(p.Targets[nodes[0]].state().ResourcesOf(module), migratesFiles) {
 		return
 	}
 	requests := make([]int64, len(nodes))

@@ -83,7 +83,7 @@ func (r *runner) advanceJob(ctx context.Context, tx pgx.Tx, s *step) (err error)
 		run, err = jobs.Get(ctx, tx, s.Run)
 	} else {
 		run, err = jobs.Start(ctx, r.ext, tx, jobs.Request{
-			Job: s.Job, Node: s.Node, Resources: r.Targets[s.Node].State.Resources,
+			Job: s.Job, Node: s.Node, Resources: r.Targets[s.Node].state().Resources,
 			Trigger: api.TriggerRelease, By: r.By, WakeKind: workKind, WakeKey: r.key(),
 		})
 	}
@@ -106,7 +106,7 @@ func (r *runner) advanceJob(ctx context.Context, tx pgx.Tx, s *step) (err error)
 func (r *release) retriedModules(s step) []string {
 	switch {
 	case r.Retry && s.Kind == api.StepPush:
-		return sortedKeys(r.Targets[s.Node].State.Modules)
+		return sortedKeys(r.Targets[s.Node].state().Modules)
 	case (r.Retry || r.StopsOrStarts || r.WithData) && s.Kind == api.StepReplica:
 		return []string{s.Module}
 	}
@@ -125,7 +125,7 @@ func (r *runner) noteReplaced(ctx context.Context, tx pgx.Tx, s *step, last deli
 			return err
 		}
 	}
-	s.Before = splice.State{}.WithModule(running, s.Module).WithGrants(last.State, s.Grants)
+	s.Before = stateOf(splice.State{}.WithModule(running, s.Module).WithGrants(last.State, s.Grants))
 	return nil
 }
 
@@ -135,7 +135,7 @@ func (r *release) timeout(s step) time.Duration {
 		return unconfirmedTimeout + r.guestShutdownTime(s)
 	}
 	timeout := stepTimeout
-	for _, resource := range r.Targets[s.Node].State.Resources {
+	for _, resource := range r.Targets[s.Node].state().Resources {
 		if schema.ModuleOf(resource.ID) == s.Module { // containers stop one after another
 			timeout += time.Duration(resource.StopTimeout) * time.Second
 		}
@@ -213,7 +213,7 @@ func (r *runner) wasReplaced(ctx context.Context, s step, last *replicas.Node) (
 	if err := r.cache.loadDeclarations(ctx, r.tx, []string{s.Node}); err != nil { // it may only have got a grant
 		return false, err
 	}
-	return !splice.SameModule(r.cache.declarations[s.Node].State.Select(s.Module), r.Targets[s.Node].State, s.Module), nil
+	return !splice.SameModule(r.cache.declarations[s.Node].State.Select(s.Module), r.Targets[s.Node].state(), s.Module), nil
 }
 
 // addHostWarnings notes what a node has reported about a replica that it has applied.
@@ -221,7 +221,7 @@ func (r *release) addHostWarnings(s step, report schema.Report) {
 	if s.Kind != api.StepReplica || s.Module != r.Module {
 		return
 	}
-	applied := delivery.Pushed{State: r.Targets[s.Node].State, Report: report}
+	applied := delivery.Pushed{State: r.Targets[s.Node].state(), Report: report}
 	r.Warnings = append(r.Warnings, applied.CloudInitWarnings(s.Module)...)
 	if warning := report.ModuleWarning(s.Module); warning != "" {
 		r.Warnings = append(r.Warnings, s.Node+": "+warning)

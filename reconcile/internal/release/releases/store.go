@@ -1,9 +1,11 @@
 package releases
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -51,9 +53,14 @@ func insertRows(ctx context.Context, tx pgx.Tx, all ...*release) error {
 		r.ID = lastID + 1 + int64(i)
 		r.Created = now
 		r.Revision = 1
+		states, err := r.encodeStates()
+		if err != nil {
+			return err
+		}
 		batch.Queue(`
-INSERT INTO mesh.releases (id, module, locks, status, versions, progress, awaited, push) VALUES ($1, $2, $3, $4, $5, $6, $7, nullif($8::bigint, 0))
-RETURNING coalesce((status->>'version')::bigint, 0)`, r.ID, r.Module, r.locks, r.status(), r.versions, r.pack(), r.awaitedNodes(), r.Push).
+INSERT INTO mesh.releases (id, module, locks, status, versions, progress, states, awaited, push)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, nullif($9::bigint, 0)) RETURNING coalesce((status->>'version')::bigint, 0)`,
+			r.ID, r.Module, r.locks, r.status(), r.versions, r.storedProgress(), states, r.awaitedNodes(), r.Push).
 			QueryRow(func(row pgx.Row) error { return row.Scan(&r.Version) })
 	}
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
@@ -94,21 +101,66 @@ func load(ctx context.Context, q extension.Queryer, id int64) (*release, error) 
 }
 
 // releaseColumns selects the input of scanRelease. The steps of an unfinished release are in its plan.
-const releaseColumns = `CASE WHEN finished_at IS NULL THEN status - 'steps' ELSE status END, locks,
-  CASE WHEN progress ? 'packed' THEN '{}' ELSE versions END, coalesce(progress, '{}')`
+const releaseColumns = `CASE WHEN finished_at IS NULL THEN status - 'steps' ELSE status END, locks, versions, coalesce(progress, '{}'), states`
 
 func scanRelease(row pgx.Row) (*release, error) {
 	r := &release{}
-	var text []byte
-	if err := row.Scan(&r.Release, &r.locks, &r.versions, &text); err != nil {
+	var versions, progress, states []byte // decoding them here is much faster than scanning into the values
+	if err := row.Scan(&r.Release, &r.locks, &versions, &progress, &states); err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(versions, &r.versions); err != nil {
 		return nil, err
 	}
 	var stored storedProgress
-	if err := json.Unmarshal(text, &stored, jsonv1.FormatDurationAsNano(true)); err != nil { // much faster than scanning into it
+	if err := json.Unmarshal(progress, &stored, jsonv1.FormatDurationAsNano(true)); err != nil {
 		return nil, err
 	}
-	r.unpack(stored)
+	r.progress = stored.progress
+	r.planned = r.State != api.ReleaseQueued
+	if stored.Packed != nil {
+		stored.Large = stored.Packed.unpack()
+	}
+	if large := stored.Large; large != nil {
+		r.Requested = ""
+		r.Targets = large.Targets
+		r.Plan = large.Plan
+		r.Failure = large.Failure
+		r.Inherited = large.Inherited
+		r.lines = slices.Collect(bytes.Lines(states))
+		r.attachStates()
+	}
 	return r, nil
+}
+
+// storedProgress is the column progress.
+type storedProgress struct {
+	progress
+	Large  *largeProgress  `json:"large,omitempty"`
+	Packed *packedProgress `json:"packed,omitempty"`
+}
+
+// largeProgress holds the fields that an older controller must not see if they refer to lines; see [lazyState].
+type largeProgress struct {
+	Targets   map[string]target `json:"targets"`
+	Plan      []step            `json:"plan"`
+	Inherited []step            `json:"inherited,omitempty"`
+	Failure   string            `json:"failure,omitempty"`
+}
+
+func (r *release) storedProgress() *storedProgress {
+	stored := &storedProgress{progress: r.progress}
+	if !r.Part.Large {
+		return stored
+	}
+	stored.Large = &largeProgress{Targets: r.Targets, Plan: r.Plan, Inherited: r.Inherited, Failure: r.Failure}
+	// These make an older controller fail the release without changing a node, whether it is queued or running.
+	stored.Targets = map[string]target{}
+	stored.Plan = nil
+	stored.Inherited = nil
+	stored.Requested = "packed"
+	stored.Failure = "the controller was replaced by an older one; push again"
+	return stored
 }
 
 // loadUnfinished returns the unfinished releases that match an SQL condition, oldest first.
@@ -164,18 +216,22 @@ func (r *release) awaitedNodes() []string {
 // save stores a changed release and wakes its watchers.
 func (s *service) save(ctx context.Context, tx pgx.Tx, r *release) error {
 	r.Revision++
+	states, err := r.encodeStates()
+	if err != nil {
+		return err
+	}
 	var unfinished *storedProgress
 	if !r.Done() {
-		unfinished = new(r.pack())
+		unfinished = r.storedProgress()
 	}
 	var changedVersions *versionChange
-	if r.planned == nil {
+	if !r.planned {
 		changedVersions = &r.versions
 	}
-	err := work.QueueExec(ctx, tx, "store release "+r.key(), `
+	err = work.QueueExec(ctx, tx, "store release "+r.key(), `
 UPDATE mesh.releases SET status = $2, versions = coalesce($3, versions), awaited = $4,
-  progress = $5, finished_at = CASE WHEN $6 THEN mesh.mesh_now() END
-WHERE id = $1`, r.ID, r.status(), changedVersions, r.awaitedNodes(), unfinished, r.Done())
+  progress = $5, states = CASE WHEN NOT $6 THEN coalesce($7, states) END, finished_at = CASE WHEN $6 THEN mesh.mesh_now() END
+WHERE id = $1`, r.ID, r.status(), changedVersions, r.awaitedNodes(), unfinished, r.Done(), states)
 	if err != nil {
 		return err
 	}
@@ -196,7 +252,7 @@ WITH latest AS (
     AND (module IN (SELECT module FROM mesh.assignments) OR finished_at > mesh.mesh_now() - interval '30 days')
   ORDER BY module, status->>'kind' = 'scale', id DESC
 )
-SELECT '', progress::text, 'declared', 'used by an unfinished release' FROM mesh.releases WHERE finished_at IS NULL
+SELECT '', concat(progress, states), 'declared', 'used by an unfinished release' FROM mesh.releases WHERE finished_at IS NULL
 UNION ALL SELECT '', m.digest || m.document::text, 'declared', 'needed for rollback'
   FROM latest JOIN mesh.manifest_documents m ON m.module = latest.module AND strpos(latest.versions::text, m.digest) > 0`)
 }
@@ -204,7 +260,7 @@ UNION ALL SELECT '', m.digest || m.document::text, 'declared', 'needed for rollb
 // abandonUnfinished ends the releases that were in progress at the backup. Their jobs may have run since.
 func abandonUnfinished(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
 	_, err := tx.Exec(ctx, `
-UPDATE mesh.releases SET progress = NULL, finished_at = mesh.mesh_now(), status = status || jsonb_build_object(
+UPDATE mesh.releases SET progress = NULL, states = NULL, finished_at = mesh.mesh_now(), status = status || jsonb_build_object(
   'state', 'failed', 'message', 'the mesh was restored from a backup', 'finished', mesh.mesh_now())
 WHERE finished_at IS NULL`)
 	if err != nil {

@@ -29,7 +29,7 @@ func IsOutdated(ctx context.Context, q extension.Queryer, id int64, manifest str
 	if err != nil {
 		return false, err
 	}
-	return !splice.SameModule(desired, r.Targets[node].State, r.Module), nil
+	return !splice.SameModule(desired, r.Targets[node].state(), r.Module), nil
 }
 
 // endPredecessor ends the only release that r waits for, if r has a newer version and the other waits for a health check or a soak.
@@ -101,7 +101,7 @@ func (r *release) yieldsTo(later *release) bool {
 		if !next.changes(r.Module) {
 			return false
 		}
-		differs = differs || !splice.SameModule(r.Targets[s.Node].State, next.State, r.Module)
+		differs = differs || !splice.SameModule(r.Targets[s.Node].state(), next.state(), r.Module)
 	}
 	return differs
 }
@@ -119,6 +119,7 @@ func (r *runner) handOver(ctx context.Context, successor *release) error {
 	for _, s := range undo {
 		if serves(s) || (s.Module != r.Module && slices.ContainsFunc(undo, serves)) {
 			s.Undoes = r.contentToUndo(s)
+			s.Before = stateOf(s.before()) // its line is one of r's
 			successor.Inherited = append(successor.Inherited, s)
 			continue
 		}
@@ -145,7 +146,7 @@ func (r *release) contentToUndo(s step) string {
 	if s.Undoes != "" {
 		return s.Undoes
 	}
-	return r.Targets[s.Node].State.Content(s.Module)
+	return r.Targets[s.Node].state().Content(s.Module)
 }
 
 // undoSteps returns the steps that return to the last version that has succeeded: those for the release's own changes, and those
@@ -171,8 +172,8 @@ func (r *release) lastSucceeded(deployed versions) {
 	for _, s := range r.Inherited {
 		switch {
 		case s.Module != r.Module:
-		case s.Before.Has(r.Module):
-			deployed[s.Node] = s.Before.Version(r.Module)
+		case s.before().Has(r.Module):
+			deployed[s.Node] = s.before().Version(r.Module)
 		default:
 			delete(deployed, s.Node)
 		}

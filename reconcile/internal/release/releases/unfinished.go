@@ -37,7 +37,7 @@ func (s *service) ReadUnfinished(ctx context.Context, q inventory.Queryer) (deli
 			if unfinished.Targets[node] == nil {
 				unfinished.Targets[node] = map[string]splice.State{}
 			}
-			unfinished.Targets[node][module] = t.State
+			unfinished.Targets[node][module] = t.state()
 		}
 	}
 	return unfinished, nil

@@ -75,7 +75,7 @@ func (p *planner) warnOfUnscannedNodes() (warnings []api.PlanWarning) {
 
 // replacedContainers returns the value of [written.ScanIn.Containers].
 func (p *planner) replacedContainers(node string) map[string][]string {
-	last, next, module := p.last[node].State, p.Targets[node].State, p.Module
+	last, next, module := p.last[node].State, p.Targets[node].state(), p.Module
 	replaced := map[string][]string{}
 	for _, old := range last.ResourcesOf(module) {
 		envChanges := slices.ContainsFunc(next.ResourcesOf(module), func(file schema.Resource) bool {
@@ -100,12 +100,12 @@ func (p *planner) replacedContainers(node string) map[string][]string {
 // the old container.
 func (p *planner) migrates(node string) bool {
 	hasJob := slices.ContainsFunc(p.steps, func(s step) bool { return s.Kind == api.StepJob && s.Module == p.Module })
-	return hasJob && p.last[node].Modules[p.Module] != p.Targets[node].State.Modules[p.Module]
+	return hasJob && p.last[node].Modules[p.Module] != p.Targets[node].state().Modules[p.Module]
 }
 
 // checkKeptBeforeJobs holds back a migration until the kept paths are in their volumes.
 func (p *planner) checkKeptBeforeJobs(node string) *api.Blocked {
-	for _, next := range p.Targets[node].State.ResourcesOf(p.Module) {
+	for _, next := range p.Targets[node].state().ResourcesOf(p.Module) {
 		for _, kept := range schema.PathRulesOf(next.Labels).Keep {
 			if old, runs := p.last[node].Resource(next.ID); runs && p.migrates(node) && !written.Covers(schema.PathRulesOf(old.Labels).Keep, kept) {
 				return &api.Blocked{
@@ -227,7 +227,7 @@ func (r *runner) stopForData(ctx context.Context, found []api.WrittenPath) error
 // undecidedData returns the files for which the release stops, among those that it would delete.
 func (r *release) undecidedData(ctx context.Context, q extension.Queryer, known inventory.Paths, found []api.WrittenPath) ([]api.WrittenPath, error) {
 	found = slices.DeleteFunc(found, func(p api.WrittenPath) bool {
-		_, stays := r.Targets[p.Node].State.Resource(p.Resource)
+		_, stays := r.Targets[p.Node].state().Resource(p.Resource)
 		return !stays && known.Covers(p) // no new container carries the rule; the files go into a restore point
 	})
 	hasDatabase := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return p.Database })
@@ -287,7 +287,7 @@ func (p *planner) checkKeptVolumes(ctx context.Context, q extension.Queryer, nod
 		_, _, isKept := written.ParseVolumeName(v.Name)
 		return v.Module != p.Module || !isKept
 	})
-	before, after := p.last[node].Modules[p.Module], p.Targets[node].State.Modules[p.Module]
+	before, after := p.last[node].Modules[p.Module], p.Targets[node].state().Modules[p.Module]
 	if len(volumes) == 0 || p.Kind != api.ReleaseDeploy || before == after {
 		return nil, nil
 	}

@@ -1,0 +1,154 @@
+package releases
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// storedRow has the columns of releaseColumns that hold a release's progress.
+type storedRow struct{ progress, states []byte }
+
+func (row storedRow) Scan(into ...any) error {
+	*into[0].(*api.Release) = api.Release{Push: 1, State: api.ReleaseRunning}
+	*into[2].(*[]byte) = []byte("{}")
+	*into[3].(*[]byte) = row.progress
+	*into[4].(*[]byte) = row.states
+	return nil
+}
+
+func (row storedRow) load(t *testing.T) *release {
+	t.Helper()
+	r, err := scanRelease(row)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func (row *storedRow) save(t *testing.T, r *release) (wroteStates bool) {
+	t.Helper()
+	states, err := r.encodeStates()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if row.progress, err = json.Marshal(r.storedProgress()); err != nil {
+		t.Fatal(err)
+	}
+	if states != nil {
+		row.states = states
+	}
+	return states != nil
+}
+
+func stateWithImage(node, image string) *lazyState {
+	return stateOf(splice.State{
+		Declaration: schema.Declaration{Node: node, Modules: map[string]string{"web": image}, Resources: []schema.Resource{{ID: "web/run", Image: image}}},
+	})
+}
+
+// describeSteps returns the node, generation, replaced image and target of each step.
+func describeSteps(r *release) (steps []string) {
+	describe := func(state splice.State) string {
+		run, _ := state.Resource("web/run")
+		return run.Image + "@" + state.Node
+	}
+	for _, s := range r.Plan {
+		steps = append(steps, fmt.Sprint(s.Node, " ", s.Generation, " ", describe(s.before()), " ", describe(r.Targets[s.Node].state())))
+	}
+	return steps
+}
+
+func newLargeRelease() *release {
+	r := &release{progress: progress{Targets: map[string]target{}, Part: part{Large: true}}}
+	for _, node := range []string{"n1", "n2"} {
+		r.Targets[node] = target{State: stateWithImage(node, "new\nline"), Modules: []string{"web"}}
+		r.Plan = append(r.Plan, newStep(api.StepReplica, node, "web"))
+	}
+	return r
+}
+
+func TestLargeReleaseWritesItsStatesOnlyWhenItAddsOne(t *testing.T) {
+	var row storedRow
+	row.save(t, newLargeRelease())
+
+	r := row.load(t)
+	r.Plan[0].Generation = 7
+	r.Plan[0].Before = stateWithImage("n1", "old")
+	if !row.save(t, r) {
+		t.Error("the states were not written after a step had replaced one")
+	}
+
+	r = row.load(t)
+	r.Failure = "unhealthy"
+	r.planRestores()
+	if row.save(t, r) {
+		t.Error("the states were written, although the restore shares that of its step")
+	}
+	if r.Targets["n1"].State.value != nil {
+		t.Error("a target was decoded, although nothing needs it")
+	}
+
+	r = row.load(t)
+	want := []string{"n1 7 old@n1 new\nline@n1", "n2 0 @ new\nline@n2", "n1 0 old@n1 new\nline@n1"}
+	if got := describeSteps(r); !reflect.DeepEqual(got, want) || r.Failure != "unhealthy" {
+		t.Errorf("steps = %q and failure = %q, want %q and unhealthy", got, r.Failure, want)
+	}
+}
+
+func TestOlderControllerFailsALargeRelease(t *testing.T) {
+	var row storedRow
+	row.save(t, newLargeRelease())
+	var older progress
+	if err := json.Unmarshal(row.progress, &older); err != nil {
+		t.Fatal(err)
+	}
+	if len(older.Plan)+len(older.Targets) > 0 || older.Targets == nil || older.Failure == "" {
+		t.Errorf("an older controller reads %+v, want a drafted release with a failure and no steps", older)
+	}
+}
+
+func TestReleaseWithAnUnreadableStateIsNotSaved(t *testing.T) {
+	var row storedRow
+	row.save(t, newLargeRelease())
+	row.states = []byte("[]\n[]\n")
+	r := row.load(t)
+	r.Targets["n1"].state()
+	if _, err := r.encodeStates(); err == nil || !strings.Contains(err.Error(), "decode line") {
+		t.Errorf("error = %v, want one that names the line", err)
+	}
+}
+
+func TestPackedReleaseOfThePreviousControllerContinues(t *testing.T) {
+	state := func(image string) string {
+		return `{"node": "", "modules": {"web": "sha256:1"}, "resources": [{"id": "web/run", "type": "container", "image": "` + image + `"}],
+			"assignments": [{"module": "web", "node": "", "origin": "hand"}]}`
+	}
+	row := storedRow{progress: []byte(`{
+		"targets": {}, "plan": null, "requested": "packed", "failure": "the controller was replaced by an older one; push again", "part": {"large": true},
+		"packed": {
+			"targets": [{"value": {"state": ` + state("new") + `, "modules": ["web"]}, "nodes": ["n1", "n2", "n3"]}],
+			"before": [{"value": {"manifest": "sha256:0"}, "nodes": ["n1", "n2", "n3"]}], "after": null,
+			"plan": [
+				{"value": {"kind": "replica", "node": "", "state": "done", "before": ` + state("old") + `}, "nodes": ["n2", "n1"], "generations": [4, 9]},
+				{"value": {"kind": "replica", "node": "", "state": "pending"}, "nodes": ["n3"], "generations": [0]}]}}`)}
+	want := []string{"n2 4 old@n2 new@n2", "n1 9 old@n1 new@n1", "n3 0 @ new@n3"}
+	for _, name := range []string{"as packed", "stored again"} {
+		t.Run(name, func(t *testing.T) {
+			r := row.load(t)
+			if got := describeSteps(r); !reflect.DeepEqual(got, want) || r.Failure != "" || r.Requested != "" {
+				t.Errorf("steps = %q, failure = %q, requested = %q, want only the steps %q", got, r.Failure, r.Requested, want)
+			}
+			if got := r.Targets["n3"].state().Assignments[0].Node; got != "n3" {
+				t.Errorf("node of the assignment = %q, want n3", got)
+			}
+			row.save(t, r)
+		})
+	}
+}
