@@ -27,18 +27,31 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// controller is a mesh-controller process with its own database.
-type controller struct {
-	b      *testing.B
-	cmd    *exec.Cmd
-	log    testenv.Buffer
-	pool   *store.Pool
-	client *apiclient.Client
+// program is a mesh-controller, of this checkout or of a release.
+type program struct {
+	name        string
+	path        string // empty for the test binary, which writes profiles
+	soakSeconds *int   // nil for a release that has no soak, and refuses the field
 }
 
-// startController runs program, which may be of this checkout or of a release. The caller must call stop.
-func startController(b *testing.B, program string, hosts *hosts) *controller {
-	dir, database, address := b.TempDir(), testenv.Database(b), testenv.FreeAddress(b)
+// controller is a mesh-controller process with its own PostgreSQL server.
+type controller struct {
+	b        *testing.B
+	program  program
+	cmd      *exec.Cmd
+	log      testenv.Buffer
+	database testenv.PrivateDatabase
+	pool     *store.Pool
+	address  apiclient.ContextFile
+	client   *apiclient.Client
+	profiler *profiler // nil unless the program writes profiles
+}
+
+// startController returns once the program serves. The caller must call stop.
+func startController(b *testing.B, p program, hosts *hosts) *controller {
+	dir := b.TempDir()
+	address := testenv.FreeAddress(b)
+	database := testenv.NewPrivateDatabase(b, map[string]string{"shared_preload_libraries": "pg_stat_statements"})
 	write := func(name string, content []byte) string {
 		must(b, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 		return filepath.Join(dir, name)
@@ -58,20 +71,28 @@ func startController(b *testing.B, program string, hosts *hosts) *controller {
 	config := writeJSON("controller.json", map[string]any{
 		"mesh": "bench", "listen": []string{address}, "certificate": write("certificate.pem", certificate), "key": write("key.pem", key),
 		"declarationKey": signingKey, "registryKey": signingKey,
-		"database":    writeJSON("database.json", schema.Credential{URL: database}),
+		"database":    writeJSON("database.json", schema.Credential{URL: database.URL}),
 		"broker":      writeJSON("broker.json", schema.Credential{URL: hosts.broker.URL, Fingerprint: hosts.broker.Fingerprint}),
 		"brokerAdmin": writeJSON("admin.json", hosts.admin.Credential()),
 	})
 
-	c := &controller{b: b, cmd: exec.Command(program, "serve", "--config", config, "--log-level", "warn")}
-	c.pool, err = store.Open(b.Context(), database)
+	c := &controller{b: b, program: p, database: database}
+	c.pool, err = store.Open(b.Context(), database.URL+"&pg_stat_statements.track=none") // only the controller's queries count
 	must(b, err)
+	c.exec(`CREATE EXTENSION pg_stat_statements`)
 	must(b, catalogue.Migrate(b.Context(), c.pool))
-	c.cmd.Env = append(os.Environ(), "GOGC=", "GOMEMLIMIT=") // measure the program's own settings
+	args := []string{"serve", "--config", config, "--log-level", "warn"}
+	if p.path == "" {
+		c.cmd, c.profiler = newProfiledCommand(b, args)
+	} else {
+		c.cmd = exec.Command(p.path, args...)
+	}
+	c.cmd.Env = append(c.cmd.Environ(), "GOGC=", "GOMEMLIMIT=") // measure the program's own settings
 	c.cmd.Stderr, c.cmd.SysProcAttr = &c.log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(b, c.cmd.Start())
 	token := rand.Text()
-	c.client = apiclient.New(apiclient.ContextFile{Mesh: "bench", URL: "https://" + address, Fingerprint: pki.ChainFingerprint(certificate), Token: token})
+	c.address = apiclient.ContextFile{Mesh: "bench", URL: "https://" + address, Fingerprint: pki.ChainFingerprint(certificate), Token: token}
+	c.client = apiclient.New(c.address)
 	testenv.Eventually(b, time.Minute, "the controller serves its API", func() bool {
 		err = c.pool.Tx(b.Context(), func(tx pgx.Tx) error { return extension.PutOperator(b.Context(), tx, "anna", token) })
 		if err == nil {
@@ -93,21 +114,9 @@ func (c *controller) stop() {
 	c.pool.Close()
 	must(c.b, c.cmd.Process.Signal(syscall.SIGTERM))
 	if err := c.cmd.Wait(); err != nil || c.b.Failed() {
-		c.b.Errorf("%s: %v\n%s", c.cmd.Path, err, c.log.String())
+		c.b.Errorf("%s: %v\n%s", c.program.name, err, c.log.String())
 	}
-}
-
-func (c *controller) cost() testenv.Cost { return testenv.ProcessCost(c.b, c.cmd.Process.Pid) }
-
-// databaseCPU returns the CPU time of PostgreSQL's current connections to the controller's database. The pools keep theirs.
-func (c *controller) databaseCPU() (total time.Duration) {
-	var backends []int
-	must(c.b, c.pool.QueryRow(c.b.Context(), `
-SELECT ARRAY(SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend')`).Scan(&backends))
-	for _, pid := range backends {
-		total += testenv.ProcessCost(c.b, pid).Processor
-	}
-	return total
+	c.database.Stop()
 }
 
 func (c *controller) exec(sql string, args ...any) {

@@ -3,6 +3,7 @@ package testenv
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -124,7 +125,37 @@ func execSQL(ctx context.Context, server foundation.Postgres, sql string) error 
 	return nil
 }
 
+// PrivateDatabase is a database on a server of its own, whose work can therefore be measured.
+type PrivateDatabase struct {
+	URL  string // of the superuser
+	PID  int    // of the server's main process
+	Stop func() // also deletes the data; the end of the test calls it too
+}
+
+// NewPrivateDatabase starts a server that has settings in addition to those of the shared one.
+func NewPrivateDatabase(t testing.TB, settings map[string]string) PrivateDatabase {
+	t.Helper()
+	skipShort(t)
+	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
+	defer cancel()
+	config, server, err := startPostgresWith(ctx, settings)
+	if err != nil {
+		t.Fatalf("testenv: %v", err)
+	}
+	stop := sync.OnceFunc(func() {
+		server.kill()
+		must(t, os.RemoveAll(config.Dir))
+	})
+	t.Cleanup(stop)
+	return PrivateDatabase{URL: databaseURL(config, "postgres"), PID: server.cmd.Process.Pid, Stop: stop}
+}
+
 func startPostgres(ctx context.Context) (foundation.Postgres, error) {
+	config, _, err := startPostgresWith(ctx, nil)
+	return config, err
+}
+
+func startPostgresWith(ctx context.Context, settings map[string]string) (foundation.Postgres, *process, error) {
 	config := foundation.Postgres{
 		Password: databasePassword,
 		Settings: map[string]string{
@@ -132,28 +163,29 @@ func startPostgres(ctx context.Context) (foundation.Postgres, error) {
 			"max_connections": "300", "shared_buffers": "64MB", "autovacuum_naptime": "10s",
 		},
 	}
+	maps.Copy(config.Settings, settings)
 	if os.Geteuid() == 0 {
 		config.User = "postgres" // the server refuses to run as root
 	}
 	dir, err := servers.tempDirInMemory("postgres")
 	if err != nil {
-		return config, err
+		return config, nil, err
 	}
 	free, err := reservePorts(1)
 	if err != nil {
-		return config, err
+		return config, nil, err
 	}
 	config.Dir, config.Port = dir, free[0]
 	if err := config.Init(ctx); err != nil {
-		return config, err
+		return config, nil, err
 	}
 	command, err := config.Command()
 	if err != nil {
-		return config, err
+		return config, nil, err
 	}
 	server, err := servers.startProcess(command, syscall.SIGQUIT)
 	if err != nil {
-		return config, err
+		return config, nil, err
 	}
-	return config, server.waitReady(ctx, config.WaitReady)
+	return config, server, server.waitReady(ctx, config.WaitReady)
 }
