@@ -108,15 +108,24 @@ type resolver struct {
 	node         string
 	assignments  map[string]Assignment // the node's assignments, by module
 	dependencies map[string]bool       // modules added automatically to satisfy requirements
+	providers    []string              // the modules in assignments that provide anything, sorted
 }
 
 func newResolver(mesh Mesh, node string) *resolver {
 	r := &resolver{mesh: mesh.Indexed(), node: node, dependencies: map[string]bool{}}
 	r.assignments = make(map[string]Assignment, len(r.mesh.index.assigned[node]))
 	for _, assignment := range r.mesh.index.assigned[node] {
-		r.assignments[assignment.Module] = assignment
+		r.assign(assignment)
 	}
 	return r
+}
+
+func (r *resolver) assign(a Assignment) {
+	r.assignments[a.Module] = a
+	manifest, _ := r.mesh.Manifest(a)
+	if i, listed := slices.BinarySearch(r.providers, a.Module); !listed && len(manifest.Document.Provides) > 0 {
+		r.providers = slices.Insert(r.providers, i, a.Module)
+	}
 }
 
 func (r *resolver) requirementsOf(a Assignment) []schema.Requirement {
@@ -151,7 +160,7 @@ func (r *resolver) addDependencies() {
 			return
 		}
 		for module := range add {
-			r.assignments[module] = Assignment{Module: module, Node: r.node}
+			r.assign(Assignment{Module: module, Node: r.node})
 			r.dependencies[module] = true
 		}
 	}
@@ -196,7 +205,7 @@ func (r *resolver) candidateProviders(consumer, provision string) []Binding {
 	}
 	outOfScope := func(b Binding) bool { return !r.mesh.mayProvide(b.Module, consumer, provision) }
 	var local []Binding
-	for _, module := range slices.Sorted(maps.Keys(r.assignments)) {
+	for _, module := range r.providers {
 		if declared, ok := r.mesh.findProvision(module, r.node, provision); ok && declared.Scope != scopeMesh {
 			local = append(local, r.mesh.index.newBinding(module, r.node, declared))
 		}
