@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// ReadyTimeout is how long to wait for [Progress]. It allows for an ACME order that a controller restart interrupted.
+// ReadyTimeout is how long to wait for [Observer.Progress]. It allows for an ACME order that a controller restart interrupted.
 const ReadyTimeout = 5 * time.Minute
 
 // Readiness describes how far a module's routes have spread.
@@ -22,9 +22,15 @@ type Readiness struct {
 	URLs     []string
 }
 
+// Observer reads the routes of the whole mesh at most once, however many modules it is asked about. The caller must use a new one
+// for each transaction, and after it has sent a declaration. The zero value is ready to use.
+type Observer struct {
+	state *meshState
+}
+
 // Progress reports whether every reachable ingress serves the module's pushed routes over HTTPS, and knows all nodes
 // that they were pushed to. For a new host name, that includes the first attempt to order a certificate. It only reads.
-func Progress(ctx context.Context, _ *extension.Context, q extension.Queryer, module string) (Readiness, error) {
+func (o *Observer) Progress(ctx context.Context, q extension.Queryer, module string) (Readiness, error) {
 	// A host can report the module as applied just before it reports its new ingress.
 	var routed bool
 	var starting string
@@ -40,15 +46,25 @@ FROM mesh.routes LEFT JOIN mesh.reports USING (node) WHERE module = $1`, module,
 	case starting != "":
 		return Readiness{Waiting: "waiting for the ingress on " + starting}, nil
 	}
-	s, err := readState(ctx, q)
-	if err != nil || len(s.ingresses) == 0 {
-		return Readiness{}, err
+	if o.state == nil {
+		if o.state, err = readState(ctx, q); err != nil {
+			return Readiness{}, err
+		}
 	}
-	return s.readiness(module), nil
+	if len(o.state.ingresses) == 0 {
+		return Readiness{}, nil
+	}
+	return o.state.readiness(module), nil
 }
 
 func (s *meshState) readiness(module string) Readiness {
-	return s.readinessOf(slices.DeleteFunc(slices.Clone(s.routes), func(route control.MeshRoute) bool { return route.Module != module }))
+	var routes []control.MeshRoute
+	for _, route := range s.routes {
+		if route.Module == module {
+			routes = append(routes, route)
+		}
+	}
+	return s.readinessOf(routes)
 }
 
 func (s *meshState) readinessOf(routes []control.MeshRoute) Readiness {

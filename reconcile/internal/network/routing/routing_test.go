@@ -41,7 +41,7 @@ func TestLongReplicaStaysUntilReachableIngressesKnowItsReplacement(t *testing.T)
 		reconciletest.Do(m.Mesh, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: from.Name})
 		release := reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop"})
 		m.await("only n3 lacks the new replica", func() bool {
-			return to.runs("shop") && must(routing.Progress(t.Context(), nil, m.Pool, "shop")).Waiting == "waiting for the ingress on n3"
+			return to.runs("shop") && must(new(routing.Observer).Progress(t.Context(), m.Pool, "shop")).Waiting == "waiting for the ingress on n3"
 		})
 		return release
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 )
@@ -25,6 +26,7 @@ type pass struct {
 	cache             *nodeCache
 	commits           commitCache
 	scanner           *scanner
+	routes            routing.Observer
 	facts             *meshFacts        // set while a push has releases to plan
 	usedByJobs        map[provider]bool // read on demand; see [readProvidersOfJobs]
 	unreachable, lost []string

@@ -276,7 +276,7 @@ func (r *runner) awaitRouting(ctx context.Context) (waiting bool, err error) {
 	if r.Failure != "" || r.isOlderPush() || r.Part.Whole || r.awaitsConfirmation() {
 		return false, nil
 	}
-	readiness, err := routing.Progress(ctx, r.ext, r.tx, r.Module)
+	readiness, err := r.routes.Progress(ctx, r.tx, r.Module)
 	since := cmp.Or(r.RoutingSince, r.now)
 	r.RoutingSince = time.Time{}
 	switch {

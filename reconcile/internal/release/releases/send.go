@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 )
 
@@ -82,6 +83,7 @@ func (o *sendQueue) sendDeclarations(ctx context.Context, declarations ...[]chan
 		return err
 	}
 	if refused == "" {
+		r.routes = routing.Observer{}
 		for node, last := range sent {
 			r.cache.put(node, last)
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -164,7 +163,7 @@ func (r *runner) noteEarlyURLs(ctx context.Context) error {
 	if len(r.URLs) > 0 {
 		return nil
 	}
-	readiness, err := routing.Progress(ctx, r.ext, r.tx, r.Module)
+	readiness, err := r.routes.Progress(ctx, r.tx, r.Module)
 	if err != nil {
 		return err
 	}
