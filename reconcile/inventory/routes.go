@@ -105,8 +105,8 @@ func claimNewRoutes(ctx context.Context, tx pgx.Tx, node string, routes []declar
 		return nil
 	}
 	locked, err := tx.Exec(ctx, declaredRoutesSQL+`
-SELECT pg_advisory_xact_lock(hashtext('host name'), hashtext(host)) FROM declared
-WHERE (module, host, path) NOT IN (SELECT module, host, path FROM mesh.routes) ORDER BY host`, routes)
+SELECT pg_advisory_xact_lock(hashtext('host name'), hashtext(host)) FROM declared d
+WHERE NOT EXISTS (SELECT FROM mesh.routes r WHERE (r.module, r.host, r.path) = (d.module, d.host, d.path)) ORDER BY host`, routes)
 	if err != nil {
 		return fmt.Errorf("lock the host names of node %s: %w", node, err)
 	}
@@ -228,7 +228,7 @@ func addHostNamesAndPasswords(ctx context.Context, q Queryer, mesh *compose.Mesh
 SELECT (`+passwordsSQL+`), (`+protectionsSQL+`),
   jsonb_object_agg(host, jsonb_build_object('Claims', claims, 'SharedWith', modules)) FROM (
   SELECT host, jsonb_agg(DISTINCT jsonb_build_object('Module', module, 'Host', host, 'Path', path)) AS claims
-  FROM (SELECT module, host, path FROM mesh.routes UNION ALL SELECT module, host, path FROM mesh.retained_routes) claimed
+  FROM (SELECT module, host, path FROM mesh.routes UNION SELECT module, host, path FROM mesh.retained_routes) claimed
   GROUP BY host) pushed FULL JOIN mesh.shared_hosts USING (host)`).Scan(&mesh.Passwords, &mesh.Protections, &mesh.HostNames)
 	if err != nil {
 		return fmt.Errorf("list the owners and passwords of host names: %w", err)
