@@ -235,8 +235,8 @@ func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
 				<-slots
 			})
 		}
-		if len(items) > 0 {
-			continue // keep polling until nothing is due
+		if slices.ContainsFunc(items, func(c queueItem) bool { return !c.byTimer }) {
+			continue // keep polling until no row is due
 		}
 		select {
 		case <-ctx.Done():
