@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 )
 
@@ -77,6 +78,7 @@ func (o *sendQueue) sendDeclarations(ctx context.Context, declarations ...[]chan
 		return err
 	}
 	if refused == "" {
+		r.routes = routing.Observer{}
 		return noteSent(ctx, slices.Concat(declarations...), sent)
 	}
 	if len(declarations) == 1 {
