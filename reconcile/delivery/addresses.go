@@ -3,7 +3,6 @@ package delivery
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -43,24 +42,21 @@ func (m movedReplica) withRunningAddresses() (provisions []schema.Provision, mov
 	return provisions, moved
 }
 
-// readMovedReplicas reads the declarations only of the providers whose stored builds differ in an address, which is rare.
-func readMovedReplicas(ctx context.Context, q inventory.Queryer, providers []string) ([]movedReplica, error) {
-	if len(providers) == 0 {
-		return nil, nil
-	}
+// readMovedReplicas reads the replicas only of the providers whose stored builds differ in an address, which is rare.
+func readMovedReplicas(ctx context.Context, q inventory.Queryer) ([]movedReplica, error) {
 	rows, err := q.Query(ctx, `
 WITH candidates AS MATERIALIZED (
-  SELECT module FROM mesh.manifest_documents, jsonb_path_query(document, '$.provides[*]') p WHERE module = ANY($1)
+  SELECT module FROM mesh.manifest_documents, jsonb_path_query(document, '$.provides[*]') p
+  WHERE module = ANY(ARRAY(SELECT module FROM mesh.placed_manifests WHERE document->'provides' <> '[]'))
   GROUP BY module, p->'name' HAVING count(DISTINCT (p->'port', p->'host')) > 1)
 SELECT a.module, a.node, running.document->'provides', desired.document->'provides'
-FROM mesh.assignments a JOIN mesh.manifests newest USING (module) LEFT JOIN mesh.reports r USING (node),
-  LATERAL (SELECT body FROM mesh.declarations WHERE node = a.node ORDER BY epoch DESC, generation DESC LIMIT 1) d,
+FROM mesh.assignments a JOIN mesh.replicas sent USING (node, module) JOIN mesh.manifests newest USING (module) LEFT JOIN mesh.reports r USING (node),
   mesh.manifest_documents running, mesh.manifest_documents desired
 WHERE a.module IN (SELECT module FROM candidates) AND desired.digest = coalesce(a.pinned, newest.digest) AND running.digest = coalesce(
     CASE r.body->'inventory'->'modules'->a.module->>'outcome' WHEN 'rolled-back' THEN r.body->'inventory'->'releases'->>a.module END,
-    d.body->'modules'->>a.module)
+    sent.version->>'manifest')
   AND running.document->'provides' <> desired.document->'provides'
-ORDER BY 1, 2`, providers)
+ORDER BY 1, 2`)
 	if err != nil {
 		return nil, fmt.Errorf("compare the providers' addresses: %w", err)
 	}
@@ -76,12 +72,7 @@ ORDER BY 1, 2`, providers)
 
 // ReadAddressMoves returns the pending changes of providers' addresses, sorted by provider.
 func ReadAddressMoves(ctx context.Context, q inventory.Queryer) (moves []AddressMove, _ error) {
-	manifests, err := inventory.Manifests(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	maps.DeleteFunc(manifests, func(_ string, m inventory.ManifestRow) bool { return len(m.Document.Provides) == 0 })
-	replicas, err := readMovedReplicas(ctx, q, slices.Collect(maps.Keys(manifests)))
+	replicas, err := readMovedReplicas(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -129,13 +120,7 @@ func indexConsumers(mesh compose.Mesh) map[offer][]compose.Assignment {
 // pinRunningAddresses changes assignments so that consumers are bound to the providers as they run. The providers' own resources
 // stay as desired.
 func pinRunningAddresses(ctx context.Context, q inventory.Queryer, mesh compose.Mesh, assignments []compose.Assignment) error {
-	providers := map[string]bool{}
-	for _, a := range assignments {
-		if manifest, _ := mesh.Manifest(a); len(manifest.Document.Provides) > 0 {
-			providers[a.Module] = true
-		}
-	}
-	replicas, err := readMovedReplicas(ctx, q, slices.Collect(maps.Keys(providers)))
+	replicas, err := readMovedReplicas(ctx, q)
 	if err != nil {
 		return err
 	}

@@ -13,35 +13,19 @@ func inParallel(n int, fn func(i int) error) error {
 	return inParallelUpTo(runtime.GOMAXPROCS(0), n, fn)
 }
 
-// inParallelUpTo is like inParallel, with at most limit concurrent calls.
+// inParallelUpTo is like inParallel, with at most limit concurrent calls. It turns their panics into errors.
 func inParallelUpTo(limit, n int, fn func(i int) error) error {
-	w := newWorkers(limit)
+	var group errgroup.Group
+	group.SetLimit(limit)
 	for i := range n {
-		w.start(func() error { return fn(i) })
+		group.Go(func() (err error) {
+			defer func() { // the API's own recovery does not cover this goroutine
+				if p := recover(); p != nil {
+					err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+				}
+			}()
+			return fn(i)
+		})
 	}
-	return w.wait()
+	return group.Wait()
 }
-
-// workers runs a limited number of functions at a time, and turns their panics into errors.
-type workers struct{ group errgroup.Group }
-
-func newWorkers(limit int) *workers {
-	w := &workers{}
-	w.group.SetLimit(limit)
-	return w
-}
-
-// start runs fn in the background, as soon as a worker is free.
-func (w *workers) start(fn func() error) {
-	w.group.Go(func() (err error) {
-		defer func() { // the API's own recovery does not cover this goroutine
-			if p := recover(); p != nil {
-				err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
-			}
-		}()
-		return fn()
-	})
-}
-
-// wait returns the first error, once all functions have returned.
-func (w *workers) wait() error { return w.group.Wait() }

@@ -42,22 +42,32 @@ type plannedNode struct {
 	reviewed *Reviewed // see [pushPlanner.reviews]
 }
 
-// planBatch returns the plans of the named nodes that have been composed. If onlyBehind is set, it omits those that need no attention.
-func (p *pushPlanner) planBatch(ctx context.Context, names []string, onlyBehind bool) ([]plannedNode, error) {
-	all, err := readPlanStatuses(ctx, p.q, names)
+// plan returns the plans of the named nodes that have been composed. If onlyBehind is set, it omits those that need no attention, and
+// reads only their hashes and generations.
+func (p *pushPlanner) plan(ctx context.Context, names []string, onlyBehind bool, connections int) ([]plannedNode, error) {
+	all, err := readPushProgress(ctx, p.q, names)
 	if err != nil {
 		return nil, err
 	}
-	upToDate := func(f nodeStatus) bool { return onlyBehind && !f.isBehind() }
 	all = slices.DeleteFunc(all, func(f nodeStatus) bool {
-		return upToDate(f) && len(f.Blocked)+len(p.scope.unfinished.Targets[f.Name]) == 0
+		return onlyBehind && !f.isBehind() && len(f.Blocked)+len(p.scope.unfinished.Targets[f.Name]) == 0
 	})
-	if len(all) == 0 {
-		return nil, nil
-	}
-	names = make([]string, len(all))
+	batches := slices.Collect(slices.Chunk(all, batchSize))
+	plans := make([][]plannedNode, len(batches))
+	err = inParallelUpTo(connections, len(batches), func(i int) (err error) {
+		plans[i], err = p.planBatch(ctx, slices.Clone(batches[i]), onlyBehind)
+		return err
+	})
+	return slices.Concat(plans...), err
+}
+
+func (p *pushPlanner) planBatch(ctx context.Context, all []nodeStatus, onlyBehind bool) ([]plannedNode, error) {
+	names := make([]string, len(all))
 	for i := range all {
 		names[i] = all[i].Name
+	}
+	if err := completeStatuses(ctx, p.q, names, all); err != nil {
+		return nil, err
 	}
 	in, err := readPushInputs(ctx, p.q, names, p.scope, false)
 	if err != nil {
@@ -69,7 +79,7 @@ func (p *pushPlanner) planBatch(ctx context.Context, names []string, onlyBehind 
 		if err != nil {
 			return nil, err
 		}
-		if plan == nil || (upToDate(f) && !plan.Behind && len(plan.Blocked) == 0) {
+		if plan == nil || (onlyBehind && !f.isBehind() && !plan.Behind && len(plan.Blocked) == 0) {
 			continue
 		}
 		node := plannedNode{plan: *plan}
@@ -85,16 +95,12 @@ func (p *pushPlanner) planBatch(ctx context.Context, names []string, onlyBehind 
 	return planned, nil
 }
 
-// readPlanStatuses is like readNodeStatuses. For a node that has applied its last push, a plan needs no comparison of
-// what runs with what was pushed, so it reads only the progress and the pins.
-func readPlanStatuses(ctx context.Context, q inventory.Queryer, names []string) ([]nodeStatus, error) {
-	all, err := readPushProgress(ctx, q, names)
-	if err != nil {
-		return nil, err
-	}
+// completeStatuses adds to the result of readPushProgress what a plan needs. For a node that has applied its last push, those are only
+// the pins.
+func completeStatuses(ctx context.Context, q inventory.Queryer, names []string, all []nodeStatus) error {
 	var pins map[string]map[string]api.Pin
 	if err := q.QueryRow(ctx, `SELECT jsonb_object_agg(name, `+pinsSQL+`) FROM unnest($1::text[]) n (name)`, names).Scan(&pins); err != nil {
-		return nil, fmt.Errorf("read pinned modules: %w", err)
+		return fmt.Errorf("read pinned modules: %w", err)
 	}
 	unsettled := map[string]*nodeStatus{}
 	for i, f := range all {
@@ -103,13 +109,13 @@ func readPlanStatuses(ctx context.Context, q inventory.Queryer, names []string) 
 		}
 	}
 	if len(unsettled) == 0 {
-		return all, nil
+		return nil
 	}
 	complete, err := queryNodeStatuses(ctx, q, slices.Collect(maps.Keys(unsettled)), nil, bulkyInventory)
 	for _, f := range complete {
 		*unsettled[f.Name] = f
 	}
-	return all, err
+	return err
 }
 
 // planNode returns the changes that a push would make on a node, or nil if the node has not been composed or is not selected.

@@ -56,18 +56,13 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in 
 	}
 	// A caller who may plan the whole mesh sees each job among its module's steps.
 	planner := &pushPlanner{q: c.Store, scope: scope, retry: in.Retry, skipsJobs: in.Modules && in.Behind, reviews: in.Modules && out.Staged}
-	batches := slices.Collect(slices.Chunk(names, batchSize))
-	plans := make([][]plannedNode, len(batches))
 	// Use at most half of the database connections, so that a large plan does not stall the controller.
-	err = inParallelUpTo(max(1, int(c.Store.Stat().MaxConns())/2), len(batches), func(i int) (err error) {
-		plans[i], err = planner.planBatch(ctx, batches[i], in.Behind)
-		return err
-	})
+	planned, err := planner.plan(ctx, names, in.Behind, max(1, int(c.Store.Stat().MaxConns())/2))
 	if err != nil {
 		return out, err
 	}
 	var reviewed []Reviewed
-	for _, node := range slices.Concat(plans...) {
+	for _, node := range planned {
 		out.Nodes = append(out.Nodes, node.plan)
 		if node.reviewed != nil {
 			reviewed = append(reviewed, *node.reviewed)

@@ -36,18 +36,16 @@ func (d *Delivery) Rehearse(ctx context.Context, c *extension.Context, tx pgx.Tx
 	planner := &pushPlanner{q: tx, scope: scope, reviews: true}
 	plan.Releases = map[string][]string{}
 	plan.Removals = map[string][]string{}
-	for batch := range slices.Chunk(nodes, batchSize) {
-		planned, err := planner.planBatch(ctx, batch, true)
-		if err != nil {
-			return err
-		}
-		for _, node := range planned {
-			plan.Nodes = append(plan.Nodes, node.plan)
-			for _, module := range node.reviewed.Changed {
-				plan.Releases[module] = append(plan.Releases[module], node.plan.Node)
-				if !node.reviewed.Next.Outline.Has(module) {
-					plan.Removals[module] = append(plan.Removals[module], node.plan.Node)
-				}
+	planned, err := planner.plan(ctx, nodes, true, 1)
+	if err != nil {
+		return err
+	}
+	for _, node := range planned {
+		plan.Nodes = append(plan.Nodes, node.plan)
+		for _, module := range node.reviewed.Changed {
+			plan.Releases[module] = append(plan.Releases[module], node.plan.Node)
+			if !node.reviewed.Next.Outline.Has(module) {
+				plan.Removals[module] = append(plan.Removals[module], node.plan.Node)
 			}
 		}
 	}

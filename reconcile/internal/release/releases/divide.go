@@ -145,38 +145,17 @@ func (d *division) draftTargets(ctx context.Context, q extension.Queryer) error 
 		return err
 	}
 	for module, r := range d.parts {
-		var queue []replica
-		for node := range r.Targets {
-			queue = append(queue, replica{Module: module, Node: node})
-		}
-		modulesOn := map[string][]string{}
-		for _, node := range holders[module] {
-			if _, err := d.resolve(ctx, q, mesh, node); err != nil {
-				return err
-			}
-			modulesOn[node] = nil
-		}
-		for ; len(queue) > 0; queue = queue[1:] {
-			next := queue[0]
-			if slices.Contains(modulesOn[next.Node], next.Module) {
-				continue
-			}
-			modulesOn[next.Node] = append(modulesOn[next.Node], next.Module)
-			n, err := d.resolve(ctx, q, mesh, next.Node)
-			if err != nil {
-				return err
-			}
-			for _, used := range n.providers[next.Module] {
-				queue = append(queue, replica{Module: used.Module, Node: used.Node})
-			}
+		modulesOn, err := walkProviders(r, holders[module], func(node string) (map[string][]provider, error) { return d.resolve(ctx, q, mesh, node) })
+		if err != nil {
+			return err
 		}
 		d.fillTargets(r, modulesOn)
 	}
 	return nil
 }
 
-// resolve returns a node with its modules' providers. It reads the node if the push does not name it.
-func (d *division) resolve(ctx context.Context, q extension.Queryer, mesh compose.Mesh, node string) (*nodeChange, error) {
+// resolve returns the providers of a node's modules. It reads the node if the push does not name it.
+func (d *division) resolve(ctx context.Context, q extension.Queryer, mesh compose.Mesh, node string) (map[string][]provider, error) {
 	if d.nodes[node] == nil {
 		state, err := delivery.ReadComposed(ctx, q, node)
 		if err != nil {
@@ -188,7 +167,7 @@ func (d *division) resolve(ctx context.Context, q extension.Queryer, mesh compos
 	if n.providers == nil {
 		n.providers = providersOf(compose.Resolve(mesh, node))
 	}
-	return n, nil
+	return n.providers, nil
 }
 
 func (d *division) fillTargets(r *release, modulesOn map[string][]string) {

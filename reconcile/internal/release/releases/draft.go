@@ -185,7 +185,18 @@ func (d *drafter) compose(ctx context.Context, node string) error {
 // draftProviders composes the nodes of the module's past and future providers. Composing a consumer generates its
 // grants, so a provider that was composed before it is composed again.
 func (d *drafter) draftProviders(ctx context.Context) error {
-	if err := d.release.addProviderNodes(ctx, d.tx, d.compose); err != nil {
+	r := d.release
+	holders, err := replicas.GrantHolders(ctx, d.tx, r.locks)
+	if err != nil {
+		return err
+	}
+	_, err = walkProviders(r, holders[r.Module], func(node string) (_ map[string][]provider, err error) {
+		if _, drafted := r.Targets[node]; !drafted {
+			err = d.compose(ctx, node)
+		}
+		return r.Targets[node].Providers, err
+	})
+	if err != nil {
 		return err
 	}
 	for _, node := range sortedKeys(d.release.Targets) {
@@ -198,32 +209,31 @@ func (d *drafter) draftProviders(ctx context.Context) error {
 	return nil
 }
 
-// addProviderNodes calls add for each node that is not a target yet, and either hosts a direct or indirect provider
-// of the release's modules or holds one of their grants. add must make the node a target.
-func (r *release) addProviderNodes(ctx context.Context, q extension.Queryer, add func(context.Context, string) error) error {
+// walkProviders returns, by node, the module and the direct and indirect providers that a release of it concerns there. The nodes
+// that hold one of its grants have an entry too. providersOn returns a node's providers by consumer, and is called for each entry.
+func walkProviders(r *release, holders []string, providersOn func(node string) (map[string][]provider, error)) (map[string][]string, error) {
 	var queue []provider
 	for _, node := range sortedKeys(r.Targets) {
-		for _, module := range r.Targets[node].Modules {
-			queue = append(queue, provider{Module: module, Node: node})
+		queue = append(queue, provider{Module: r.Module, Node: node})
+	}
+	modulesOn := map[string][]string{}
+	for _, node := range holders {
+		modulesOn[node] = nil
+		if _, err := providersOn(node); err != nil {
+			return nil, err
 		}
 	}
-	holders, err := replicas.GrantHolders(ctx, q, r.locks)
-	if err != nil {
-		return err
-	}
-	for _, node := range holders[r.Module] {
-		queue = append(queue, provider{Node: node})
-	}
-	for seen := map[provider]bool{}; len(queue) > 0; queue = queue[1:] {
+	for ; len(queue) > 0; queue = queue[1:] {
 		next := queue[0]
-		if _, drafted := r.Targets[next.Node]; !drafted {
-			if err := add(ctx, next.Node); err != nil {
-				return err
-			}
+		if slices.Contains(modulesOn[next.Node], next.Module) {
+			continue
 		}
-		if !seen[next] {
-			seen[next], queue = true, append(queue, r.Targets[next.Node].Providers[next.Module]...)
+		modulesOn[next.Node] = append(modulesOn[next.Node], next.Module)
+		used, err := providersOn(next.Node)
+		if err != nil {
+			return nil, err
 		}
+		queue = append(queue, used[next.Module]...)
 	}
-	return nil
+	return modulesOn, nil
 }

@@ -2,6 +2,7 @@ package releases
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -45,13 +46,10 @@ func (s *service) ReadUnfinished(ctx context.Context, q inventory.Queryer) (deli
 
 // UnfinishedModules returns the sorted names of the modules that have a queued or running release.
 func UnfinishedModules(ctx context.Context, q inventory.Queryer) (modules []string, _ error) {
-	all, err := loadUnfinished(ctx, q, `module <> $1`, "")
+	err := q.QueryRow(ctx, `SELECT array_agg(DISTINCT module) FROM mesh.releases WHERE finished_at IS NULL AND module <> ''`).Scan(&modules)
 	if err != nil {
-		return nil, err
-	}
-	for _, r := range all {
-		modules = append(modules, r.Module)
+		return nil, fmt.Errorf("list the modules with unfinished releases: %w", err)
 	}
 	slices.Sort(modules)
-	return slices.Compact(modules), nil
+	return modules, nil
 }
