@@ -23,7 +23,8 @@
 // of each changed module. Each step signs and stores a node's next generation, and a reconciler
 // publishes it until the host acknowledges it. "mesh deploy" starts an operation, in which the
 // controller polls, builds and releases one module. Every release has the same order: providers,
-// release jobs, one replica, its soak, and then the others.
+// release jobs, one replica, its soak, and then the others. Package reconcile/internal/release/releases
+// lists the functions of a push in order.
 //
 // Applied. The host verifies the signature, node, epoch and generation, and saves the declaration
 // to disk. It fetches the artifacts, updates each module's resources in order, and rolls back a

@@ -8,7 +8,7 @@
 // conflict.
 //
 // A push that changes modules is handed to a [Releaser]. Releases change a node one module at a time, through
-// [Delivery.SendAll].
+// [Delivery.SendAll]. The comment of package releases follows a push through both packages.
 //
 // The node.deliver reconciler publishes the newest declaration to the broker. A periodic sweep resends it
 // until the node acknowledges it, which recovers from lost messages and purged queues.
@@ -25,8 +25,8 @@
 //     transaction, so batching adds no lock, and one node's failure affects no other. If the shared read fails, each
 //     node reads for itself.
 //   - The last push is read only if a module is blocked. It decides nothing else in a composition.
-//   - A plan reads 50 nodes at a time, on at most half of the database connections. It compares what runs with what
-//     was pushed only for a node that has not applied its last push.
+//   - A plan reads the declarations only of the nodes that need attention, 50 at a time, on at most half of the database connections.
+//     It compares what runs with what was pushed only for a node that has not applied its last push.
 //   - Declarations are signed for 50 nodes at a time, which are locked in name order. The writes are queued, so only
 //     nodes with routes or secrets need further round trips.
 //   - Watching a push reads no declaration until the end, and pauses between reads. Every report wakes the watcher,

@@ -11,6 +11,28 @@
 //
 // docs/guides/deploy.md describes the behaviour that operators see.
 //
+// # The path of a push
+//
+// Functions with the prefix "delivery" are in that package, and may be unexported.
+//
+//  1. Compose. After a build or another change, delivery.composeNode stores each affected node's desired declaration.
+//  2. Plan. delivery.planPush selects the nodes that are behind, and delivery.choose takes out the changes that are held back.
+//     [service.PlanModules] previews steps 3 and 4. The client gets a hash for each node.
+//  3. Start. delivery.pushPlans calls [service.StartPush]. [service.prepareWave] checks the hashes, [divide] drafts one release for
+//     each changed module, and [pushRunner.startWave] stores them.
+//  4. List the steps. [service.reconcile] runs a pass, [pushRunner.run], which calls [runner.advance] for each release. When its turn
+//     has come, [planner.planModule] lists its steps, and [runner.requestScans] asks the nodes for data outside volumes.
+//  5. Send. [runner.admitSteps] chooses the next batch, and [sendQueue.send] collects the steps for each node.
+//     [delivery.Delivery.SendAll] locks the node, applies them to its last declaration, and signs and stores the result. A trigger
+//     updates its rows; see package replicas. [pass.store] saves the releases, and delivery.publishDeclaration publishes.
+//  6. Check. The node's report reaches [wakeOnReport], and the next pass calls [runner.checkOutcome]. The release returns to step 5,
+//     also to undo its changes after [runner.fail].
+//  7. End. [runner.finish] ends a release, and [pushRunner.endWave] the wave or the push. delivery.watchPushes tells the client.
+//
+// A deploy has [service.preview] and [service.start] in place of steps 2 and 3, and [runner.runAlone] as its pass.
+//
+// Only steps 1 to 5 read declarations, and only those of the nodes that they plan for or send to.
+//
 // # Changing one module
 //
 //   - A step edits the node's last pushed declaration. It copies in one module or its grants under the node's lock, so
@@ -74,9 +96,9 @@
 //
 // # Pushes
 //
-// A push is a row without a module, and one ordinary release for each changed module, called a part. divide.go drafts the parts
-// from the reviewed declarations, and link.go finds their order. The response reserves a generation for each node, and watching that
-// generation follows the push, so older clients need not know about releases. A push that changes no module is sent at once.
+// A push is a row without a module, and one ordinary release for each changed module, called a part. link.go finds their order. The
+// response reserves a generation for each node, and watching that generation follows the push, so older clients need not know about
+// releases. A push that changes no module is sent at once.
 //
 // One transaction, a pass, advances all parts. They share one read of each node (nodeCache) and of the mesh (meshFacts), and the
 // steps that start for one node share a declaration (sendQueue). A later wave gets its parts when it starts, so it blocks no other
@@ -101,7 +123,8 @@
 //
 // waves.go is the only engine for waves. Package rollout starts such a push, and follows it.
 //
-// A push can replace the controller by an older one. That ends the push's own row, and finishes each part as a deploy.
+// A push can replace the controller by an older one. That ends the push's own row, and finishes each part as a deploy. It cannot read
+// a part with many nodes (lazyState), and fails that with an alert.
 //
 // A rollback waits 20 seconds for a node that never confirmed the new version, and then continues without it.
 package releases
