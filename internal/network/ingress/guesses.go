@@ -25,19 +25,32 @@ func newGuessLimiter(interval time.Duration) *guessLimiter {
 	}
 }
 
+// guess is a login that the ingress has compared with a password.
+type guess struct {
+	client  netip.Addr
+	salt    string // identifies the password's value
+	correct bool
+	// onOpenPath selects a limit of its own. Such a login may be the application's, and must not lock its user out of the protected path.
+	onOpenPath bool
+}
+
 // record counts a login, and returns how long the client must wait if it is over its limit. That also applies to a correct login,
-// or the response would confirm a guess, unless the same client has used it recently. salt identifies the password's value.
-func (l *guessLimiter) record(address netip.Addr, salt string, correct bool) (wait time.Duration) {
+// or the response would confirm a guess, unless the same client has used it recently.
+func (l *guessLimiter) record(g guess) (wait time.Duration) {
+	type limit struct {
+		client     [16]byte
+		onOpenPath bool
+	}
 	type login struct {
 		client [16]byte
 		salt   string
 	}
-	client := address.As16()
-	if address.Is6() {
+	client := g.client.As16()
+	if g.client.Is6() {
 		clear(client[8:]) // one subscriber has a whole /64
 	}
-	clientKey := maphash.Comparable(l.seed, client)
-	loginKey := maphash.Comparable(l.seed, login{client, salt})
+	clientKey := maphash.Comparable(l.seed, limit{client, g.onOpenPath})
+	loginKey := maphash.Comparable(l.seed, login{client, g.salt})
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -45,7 +58,7 @@ func (l *guessLimiter) record(address netip.Addr, salt string, correct bool) (wa
 	debt := max(l.wrong.get(clientKey)-now, 0)
 	wait = debt - (maxGuesses-1)*l.interval
 	switch {
-	case correct && (wait <= 0 || l.passed.get(loginKey) > now):
+	case g.correct && (wait <= 0 || l.passed.get(loginKey) > now):
 		l.passed.set(loginKey, now+loginMemory)
 	case wait > 0:
 		return wait

@@ -39,12 +39,34 @@ func (x *exchange) authenticate() bool {
 		return x.checkPassword(protected)
 	}
 	x.pass.clearance = screened
-	// Browsers also send the password to the host's other paths, which may belong to another module.
-	user, password, _ := x.request.BasicAuth()
-	if slices.ContainsFunc(siblings, func(r *route) bool { return x.snapshot.passwords[r.ids[access.Password]].Accepts(user, password) }) {
+	x.hidePassword(siblings)
+	return true
+}
+
+// hidePassword removes the login that browsers also send to a host's open paths, which may belong to another module. The
+// application's response can show whether it was removed, so a client that is over its limit of guesses gets no such check.
+func (x *exchange) hidePassword(siblings []*route) {
+	user, password, hasLogin := x.request.BasicAuth()
+	if !hasLogin {
+		return
+	}
+	var attempt *guess
+	for _, r := range siblings {
+		required := x.snapshot.passwords[r.ids[access.Password]]
+		if required.Hash == "" || required.User != user {
+			continue
+		}
+		attempt = &guess{client: parseHop(x.origin.client), salt: required.Salt, correct: required.Accepts(user, password), onOpenPath: true}
+		if attempt.correct {
+			break
+		}
+	}
+	if attempt == nil {
+		return
+	}
+	if wait := x.server.guesses.record(*attempt); wait == 0 && attempt.correct {
 		x.request.Header.Del("Authorization")
 	}
-	return true
 }
 
 func (x *exchange) checkPassword(protected *route) bool {
@@ -56,7 +78,7 @@ func (x *exchange) checkPassword(protected *route) bool {
 	user, password, hasLogin := x.request.BasicAuth()
 	correct := required.Accepts(user, password)
 	if hasLogin {
-		if wait := x.server.guesses.record(parseHop(x.origin.client), required.Salt, correct); wait > 0 {
+		if wait := x.server.guesses.record(guess{client: parseHop(x.origin.client), salt: required.Salt, correct: correct}); wait > 0 {
 			x.Header().Set("Retry-After", strconv.Itoa(int(wait/time.Second)+1))
 			http.Error(x, "Too many wrong passwords have come from your network address. Try again later.", http.StatusTooManyRequests)
 			return false
