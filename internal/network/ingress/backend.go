@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/network/ingress/control"
@@ -19,6 +20,8 @@ type backend struct {
 	control.Backend
 	endpoints map[endpointKey]*endpoint
 	responses *responseCounter // shared with the earlier backends of the same container
+	// wasListed is set once a table has had the protection of its routes. One that differs afterwards is newer than the container.
+	wasListed atomic.Bool
 
 	mu          sync.Mutex
 	requests    int

@@ -157,6 +157,39 @@ func TestReplicaRefusesWhatAStaleIngressHasNotChecked(t *testing.T) {
 	})
 }
 
+func TestRequestWaitsWhileADeployChangesTheProtection(t *testing.T) {
+	const otherAuth = "auth-other"
+	for _, c := range []struct{ name, old, next string }{
+		{"another sign-in", staffAuth, otherAuth},
+		{"no sign-in", staffAuth, ""},
+		{"no password", "p", ""},
+		{"a list that admits the client", emptyList, officeList},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			nodes := startMesh(t, 2, behindBalancer)
+			front, back := nodes[0], nodes[1]
+			back.deploySignIn(checkSession)
+			protect(front, back, reply("old"), protectedRoutes(c.old)...)
+			for _, n := range nodes {
+				n.sendRoutes(protectedRoutes(c.next)...)
+				n.table.Conditions = append(n.table.Conditions, access.Condition{ID: otherAuth, Auth: &access.ForwardAuth{Module: "login"}})
+				n.sendTable()
+			}
+			checked := &pass{module: "shop", path: "/admin", client: netip.MustParseAddr(officeClient), screened: []string{c.next}, signedIn: []string{c.next}}
+			peers := front.server.inputs.current.Load().peers
+			route := front.server.inputs.current.Load().routes.exact(shop, "/admin")
+			_, err := peers.openTunnel(t.Context(), peers.candidates(route.nodes)[0], route, checked, false, testenv.Timeout)
+			expect(t, "refusal of the old container's node", err, errHeld)
+
+			response := make(chan string, 1)
+			go func() { response <- front.visitFrom(officeClient, "/admin", session) }()
+			eventually(t, "the request to wait", func() bool { return front.server.waiting.Load() > 0 || len(response) > 0 })
+			back.deploy(reply("next"), protectedRoutes(c.next)...)
+			expect(t, "response", <-response, "200 next")
+		})
+	}
+}
+
 func TestConditionThatTheTableLacksClosesTheRoute(t *testing.T) {
 	n := startMesh(t, 1, behindBalancer)[0]
 	n.deploySignIn(checkSession)

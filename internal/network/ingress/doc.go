@@ -52,6 +52,8 @@
 //   - The ingress that the client called checks the address (conditions.go) and the password (passwords.go), and asks the sign-in
 //     module (forwardauth.go). The node with the replica refuses a request that was not checked as its container requires
 //     (pass.go). An ingress that is too old, or has a stale table, can therefore only fail to serve a protected route.
+//   - During a deploy that changes a route's protection, the table is ahead of the container. Its node then has other ingresses hold
+//     the requests that only the next container will accept.
 //   - A password covers the other modules' routes below its path too. A condition does not, so a sign-in module can serve its
 //     callback on the application's host name.
 //   - Each process limits wrong passwords by itself (guesses.go), so the limit needs neither the controller nor other nodes.

@@ -98,6 +98,7 @@ func (in *inputs) reloadBackends() error {
 			b = newBackend(spec, in.timeouts)
 			if previous != nil && previous.Container == spec.Container {
 				b.responses = previous.responses
+				b.wasListed.Store(previous.wasListed.Load())
 			}
 		}
 		in.backends = append(in.backends, b)

@@ -72,6 +72,21 @@ func newRequirement(module string, r control.Route, all []control.Route) *requir
 	return needs
 }
 
+// awaitsSuccessor reports whether a request meets what the table requires. If the table is newer than the replica that has refused it,
+// a deploy is changing the route's protection, and the next container will accept the request.
+func (s *snapshot) awaitsSuccessor(r *route, p *pass) bool {
+	if r.listed == nil {
+		return false
+	}
+	var listed []control.Route
+	for _, sibling := range s.routes[r.Host] {
+		if sibling.module == r.module && sibling.listed != nil {
+			listed = append(listed, *sibling.listed)
+		}
+	}
+	return newRequirement(r.module, *r.listed, listed).isMetBy(p, s.conditions)
+}
+
 // isMetBy checks the address again, because the replicas have different lists while a deploy changes one.
 func (r *requirement) isMetBy(p *pass, known conditions) bool {
 	if p.clearance < r.clearance || (p.module != "" && p.module != r.module) {

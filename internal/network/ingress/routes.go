@@ -23,8 +23,9 @@ type route struct {
 	ids    access.IDs // replaces PasswordID
 	screen *screen    // nil for most routes
 	nodes  []string
-	local  []replica // newest first; they belong to two containers while a route moves
-	copies int       // how many of the first share the requests
+	listed *control.Route // as in the table, which has a deploy's routes before its container does; nil if it lacks this one
+	local  []replica      // newest first; they belong to two containers while a route moves
+	copies int            // how many of the first share the requests
 
 	lastCopy atomic.Int32                  // index of the copy that got the previous request
 	stopped  bool                          // see [control.MeshRoute.Stopped]
@@ -56,15 +57,19 @@ type routes map[string][]*route
 func buildRoutes(mesh []control.MeshRoute, backends []*backend, known conditions) routes {
 	all := make(routes, len(mesh))
 	reserved := map[string]bool{} // the control plane's host names, which a removed module's container may still claim
-	for _, spec := range mesh {
+	for i, spec := range mesh {
 		r := all.put(spec.Route, spec.Module)
 		r.nodes, r.stopped = append(r.nodes, spec.Nodes...), spec.Stopped
+		r.listed = &mesh[i].Route
 		if slices.ContainsFunc(spec.Nodes, control.IsController) {
 			reserved[spec.Host] = true
 		}
 	}
 	for _, b := range backends {
 		module, _, _ := strings.Cut(b.ID, "/")
+		if all.listsProtection(b.Routes) {
+			b.wasListed.Store(true)
+		}
 		for _, spec := range b.Routes {
 			if reserved[spec.Host] {
 				continue
@@ -83,6 +88,14 @@ func buildRoutes(mesh []control.MeshRoute, backends []*backend, known conditions
 	}
 	all.addScreens(known)
 	return all
+}
+
+// listsProtection reports whether the table has a container's routes, with the same passwords and conditions.
+func (all routes) listsProtection(specs []control.Route) bool {
+	return !slices.ContainsFunc(specs, func(spec control.Route) bool {
+		r := all.exact(spec.Host, prefixOf(spec))
+		return r == nil || r.listed == nil || r.listed.PasswordID != spec.PasswordID
+	})
 }
 
 func prefixOf(r control.Route) string { return strings.TrimSuffix(path.Clean("/"+r.Path), "/") }

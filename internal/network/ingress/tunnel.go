@@ -137,6 +137,9 @@ func (s *Server) handleTunnel(w http.ResponseWriter, r *http.Request) {
 	for replica := range route.localReplicas() {
 		switch {
 		case !replica.needs.isMetBy(checked, current.conditions):
+			if replica.wasListed.Load() && current.awaitsSuccessor(route, checked) {
+				status = statusHeld
+			}
 		case replica.Held:
 			status = statusHeld
 		case s.tunnelTo(replica, w, r, query.Get("upgrade") == "true"):
