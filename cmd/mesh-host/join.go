@@ -69,7 +69,11 @@ func (o *options) joinMesh(cmd *cobra.Command, args []string) error {
 	for warning := range strings.Lines(joined.Warnings) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", strings.TrimSpace(warning))
 	}
-	if err := o.startJoinedHost(cmd, joined); err != nil {
+	err = o.startJoinedHost(cmd, joined)
+	if warning := joined.CheckServerPorts(cmd.Context()); warning != "" { // it may explain err
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+	}
+	if err != nil {
 		return err
 	}
 	fmt.Fprintln(out, "the controller is receiving this node's reports; use mesh assign MODULE --node "+token.Node+" to assign a module")

@@ -26,7 +26,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
@@ -105,12 +104,14 @@ type Joined struct {
 	Heard   time.Time // when the controller last received a report from the host; zero if never
 	// PublicAddress is the one that the machine has registered, if any.
 	PublicAddress string
-	// Warnings describes the connections that the node needs and cannot make, with remedies.
+	// Warnings describes the connections that the machine's own firewall blocks, with remedies. See also [Joined.CheckServerPorts].
 	Warnings string
 
 	lock    *os.File
 	client  *apiclient.Client
 	request api.NodeJoinIn
+	token   api.JoinToken
+	server  string // the address of the controller's machine, without a port
 }
 
 // Join enrols the machine as the token's node and writes the host's configuration. The caller must close the
@@ -127,14 +128,14 @@ func Join(ctx context.Context, token api.JoinToken, m Machine) (*Joined, error) 
 	if err != nil {
 		return nil, err
 	}
-	j := &Joined{lock: lockFile, client: apiclient.New(apiclient.ContextFile{
+	j := &Joined{lock: lockFile, token: token, server: failover.Host(via.controller), client: apiclient.New(apiclient.ContextFile{
 		URL: "https://" + via.controller, Addresses: token.Addresses, Fingerprint: token.Fingerprint,
 	})}
 	if err := j.registerNodeAndSaveConfig(ctx, token, m, via); err != nil {
 		j.Close()
 		return nil, err
 	}
-	j.Warnings = strings.Join(m.checkPaths(ctx, token, via, j.Config), "\n")
+	j.Warnings = m.checkContainerPath(ctx, j.Config)
 	return j, nil
 }
 

@@ -13,7 +13,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/network/failover"
 	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -90,32 +89,39 @@ func explainUnreachable(token api.JoinToken, controller string, err error) error
 		token.Expires.Format(time.RFC3339)+"\n"+remedy, "cannot reach the controller of mesh %s: %v", token.Mesh, err)
 }
 
-// admissionTimeout allows for the servers' host to admit a machine that has just joined.
-const admissionTimeout = 12 * time.Second
-
-// checkPaths returns warnings about connections that the node will need and cannot make. They are not errors, because a server may only
-// be restarting, and the node recovers by itself once the path is open.
-func (m Machine) checkPaths(ctx context.Context, token api.JoinToken, via route, config host.Config) (warnings []string) {
+// CheckServerPorts returns a warning if the machine cannot reach the broker or the registry, or else "". It is no error, because a server
+// may only be restarting. Call it after [Joined.WaitForFirstReport]: the ports are closed until their host has admitted the new node.
+func (j *Joined) CheckServerPorts(ctx context.Context) string {
 	var closed []string
-	timeout := admissionTimeout
-	for port := range strings.FieldsSeq(token.Ports) {
-		dialer := net.Dialer{Timeout: timeout}
-		timeout = connectTimeout
-		if conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(failover.Host(via.controller), port)); err == nil {
-			conn.Close()
-		} else {
+	dialer := net.Dialer{Timeout: connectTimeout}
+	for port := range strings.FieldsSeq(j.token.Ports) {
+		conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(j.server, port))
+		if err != nil {
 			closed = append(closed, port)
+			continue
 		}
+		conn.Close()
 	}
-	if closed != nil {
-		warnings = append(warnings, fmt.Sprintf("cannot reach the broker or registry at %s: %s", failover.Host(via.controller), firewallRemedy(token, closed...)))
+	if closed == nil || ctx.Err() != nil {
+		return ""
 	}
+	return fmt.Sprintf("cannot reach the broker or registry at %s: %s", j.server, firewallRemedy(j.token, closed...))
+}
+
+// checkContainerPath returns a warning if the machine's firewall keeps its containers from its own servers, or else "".
+func (m Machine) checkContainerPath(ctx context.Context, config host.Config) string {
 	address, err := netip.ParseAddr(config.Address)
-	if status := netfilter.Read(ctx); status != nil && err == nil && !address.IsLoopback() && config.Engine != "" {
-		planned := firewall.PlannedServers(address)
-		if err := netfilter.ChainOf(m.Layout.State+" join").CheckContainerPath(ctx, planned[0]); errors.Is(err, netfilter.ErrBlocked) {
-			warnings = append(warnings, fmt.Sprintf("%v, which databases and builds need; run: %s", netfilter.ErrBlocked, status.AllowContainers(planned...)))
-		}
+	if err != nil {
+		return ""
 	}
-	return warnings
+	status := netfilter.Read(ctx)
+	if status == nil || address.IsLoopback() || config.Engine == "" {
+		return ""
+	}
+	planned := firewall.PlannedServers(address)
+	err = netfilter.ChainOf(m.Layout.State+" join").CheckContainerPath(ctx, planned[0])
+	if !errors.Is(err, netfilter.ErrBlocked) {
+		return ""
+	}
+	return fmt.Sprintf("%v, which databases and builds need; run: %s", netfilter.ErrBlocked, status.AllowContainers(planned...))
 }

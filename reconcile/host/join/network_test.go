@@ -2,8 +2,11 @@ package join
 
 import (
 	"fmt"
+	"net"
+	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/host"
 )
@@ -28,5 +31,23 @@ func TestChooseAddresses(t *testing.T) {
 		if got := fmt.Sprintf("%s %s %t %t", in.Address, in.PublicAddress, in.Remote, err != nil); got != c.want {
 			t.Errorf("%s: got %q (%v), want %q", name, got, err, c.want)
 		}
+	}
+}
+
+func TestCheckServerPortsNamesOnlyTheClosedPort(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	_, open, _ := net.SplitHostPort(listener.Addr().String())
+	_, closed, _ := net.SplitHostPort(testenv.FreeAddress(t))
+	joined := &Joined{server: "127.0.0.1", token: api.JoinToken{Ports: open}}
+	if warning := joined.CheckServerPorts(t.Context()); warning != "" {
+		t.Errorf("warning = %q, want none", warning)
+	}
+	joined.token.Ports += " " + closed
+	if warning, want := joined.CheckServerPorts(t.Context()), "allow TCP port "+closed+" in"; !strings.Contains(warning, want) {
+		t.Errorf("warning = %q, want %q", warning, want)
 	}
 }
