@@ -28,6 +28,7 @@ func TestLongPrintedTakeoverKeepsTheWatchedRef(t *testing.T) {
 	shell("git push -qf " + p.repo.Bare + " main:stable")
 	p.run("repo", "add", p.repo.URL(), "--ref", "stable").wantExit(exitDone).wantStderr("mesh repo add " + p.repo.URL() + " --confirm shop")
 	p.run("behind").wantStderr("--confirm shop")
+	p.run("doctor").wantStdout("fix: mesh repo add " + p.repo.URL() + " --confirm shop")
 	p.run("repo", "add", p.repo.URL(), "--confirm", "shop").wantExit(exitDone).wantStderr("shop now comes from")
 	p.run("repo", "ls").wantStdout("stable")
 	if history := p.run("history", "shop").wantStdout(shell("git log --format='%h %s' --abbrev=7")).stdout; strings.Contains(history, "Snapshot of") {

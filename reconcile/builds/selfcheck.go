@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -44,7 +45,7 @@ func findUnbuildableModules(modules []api.ModuleStatus) []api.Finding {
 		case m.State == catalogue.StateInvalid:
 			warn(m.State, m, m.Error, reasons.Sources.Remedy(m.State))
 		case m.Error != "":
-			warn(catalogue.StateConflict, m, m.Error, reasons.Sources.Remedy(catalogue.StateConflict))
+			warn(catalogue.StateConflict, m, m.Error, reasons.ConflictRemedy(m.Module, upload.ModuleOf(m.Repository) == m.Module, m.Rivals))
 		case m.State == catalogue.StateFailed:
 			warn(m.State, m, m.Reasons[len(m.Reasons)-1].Message, "mesh why "+m.Module)
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -211,7 +212,7 @@ func (d moduleDetails) sourceRemedy() string {
 	m := d.module
 	switch {
 	case m.State != catalogue.StateRemoved && m.State != catalogue.StateInvalid:
-		return reasons.Sources.Remedy(catalogue.StateConflict)
+		return reasons.ConflictRemedy(m.Module, upload.ModuleOf(m.Repository) == m.Module, m.Rivals)
 	case m.State == catalogue.StateInvalid:
 		return reasons.Sources.Remedy(m.State)
 	case d.repository == nil:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/schema"
@@ -55,6 +56,14 @@ func TestWhyReasonsAndNextStep(t *testing.T) {
 		},
 		"name conflict": {
 			func(k *moduleDetails) { k.module.Error = "at two places" }, []string{"conflict"}, "rename one of the modules",
+		},
+		"name conflict with a snapshot": {
+			func(k *moduleDetails) {
+				k.module.Error = "at two places"
+				k.module.Repository = upload.URL("git.test", k.module.Module)
+				k.module.Rivals = []string{"https://git.test/web.git"}
+			},
+			[]string{"conflict"}, "mesh repo add https://git.test/web.git --confirm web",
 		},
 		"behind": {
 			func(k *moduleDetails) { markBehind(k, catalogue.SourceChanged) }, []string{"SourceChanged"}, "mesh build --behind",
