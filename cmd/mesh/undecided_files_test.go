@@ -108,13 +108,16 @@ func TestLongUndecidedFilesAreTheModulesData(t *testing.T) {
 	key := c.run("backup", "key").wantExit(exitDone).stdout
 	c.runWithInput(t.Context(), key, nil, "backup", "target", t.TempDir(), "--key-file", "-").wantExit(exitDone)
 	c.run("backup", "schedule", "off").wantExit(exitDone)
+	c.exec("write", "/invoices/new=4") // the host has not reported it
 	c.run("backup", "run", "notes").wantExit(exitDone)
+	c.exec("write", "/invoices/new=5")
 	c.exec("write", "/uploads/after=3", "/app.db=rows")
 	restored := c.run("backup", "restore", "notes", "-y").wantExit(exitDone)
 	if output := restored.stdout + restored.stderr; strings.Contains(output, "now only in a restore point") {
 		t.Errorf("the restore calls the data that it has replaced missing:\n%s", output)
 	}
 	c.wantFile("/uploads/after", "2")
+	c.wantFile("/invoices/new", "4")
 	c.wantFile("/app.db", "rows")
 	c.followHint(restored, "to undo")
 	c.wantFile("/uploads/after", "23")

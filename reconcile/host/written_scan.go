@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // concurrentScans keeps a module with very many files from using up the time of the others.
@@ -55,7 +56,7 @@ func scanEach(ctx context.Context, modules []written.ScanIn, scan func(context.C
 	return out
 }
 
-// scanModule lists the data that a release would delete, and records whether it wants a restore point of it.
+// scanModule lists the data that a release would delete or a backup must save, and records whether a release wants a restore point of it.
 func (wf *writtenFiles) scanModule(ctx context.Context, in written.ScanIn) ([]written.Path, error) {
 	containers, err := wf.currentContainers(ctx, in.Module)
 	if err != nil {
@@ -64,7 +65,12 @@ func (wf *writtenFiles) scanModule(ctx context.Context, in written.ScanIn) ([]wr
 	all := []written.Path{}
 	for _, c := range containers {
 		settled, affected := in.Containers[c.Resource()]
-		if wf.noPoint.Delete(c.ID); !affected {
+		if in.All {
+			settled = schema.PathRulesOf(c.Labels).Discard
+		} else {
+			wf.noPoint.Delete(c.ID)
+		}
+		if !affected && !in.All {
 			continue
 		}
 		if in.NoPoint {

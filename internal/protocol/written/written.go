@@ -106,6 +106,8 @@ type ScanIn struct {
 	Containers map[string][]string `json:"containers"`
 	// NoPoint makes the host write no [Point] for these containers until the module's next scan.
 	NoPoint bool `json:"noPoint,omitzero"`
+	// All selects every container, for a backup. Such a scan does not end NoPoint. Only hosts with the capability "node-scans" accept it.
+	All bool `json:"all,omitzero"`
 }
 
 // Point is a restore point that a host has written by itself, for a container that it has removed.

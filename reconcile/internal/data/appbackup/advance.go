@@ -62,6 +62,15 @@ func (r runner) advanceSteps(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
+	if len(r.Scan.Commands) > 0 {
+		waiting, err := r.planAfterScan(ctx, tx)
+		if err != nil {
+			return err
+		}
+		if waiting {
+			return nil
+		}
+	}
 	for i := r.currentStep(); i >= 0; i = r.currentStep() {
 		s := r.Plan[i] // a copy, so that a refusal leaves no trace of a rolled-back start
 		version := r.Version

@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/clusterstatus"
 	"github.com/mesh-control/mesh/internal/protocol/datageneration"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
+	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -24,6 +25,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/data/datagate"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -74,6 +76,7 @@ type host struct {
 	trial        command.TrialOut // the result of each trial
 	evicted      []string         // the points that it reports as evicted
 	pauseSeconds int              // of its last save
+	unreported   []written.Path   // the result of a scan for a backup; if nil, it lacks [nodescan.Capability]
 }
 
 type savedPart struct{ run, name string }
@@ -334,6 +337,9 @@ func (h *host) report() {
 		r.Capabilities = append(r.Capabilities, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityImports, command.CapabilityTrials,
 			command.CapabilityRetention, command.CapabilityFileLimit, command.CapabilityPartialRestores, command.CapabilityBackgroundBackups)
 	}
+	if h.unreported != nil {
+		r.Capabilities = append(r.Capabilities, nodescan.Capability)
+	}
 	if r.Outcome = api.NodeApplied; r.Applied != r.Seen {
 		r.Outcome = api.NodeRolledBack
 	}
@@ -386,6 +392,11 @@ func (h *host) execute(c pendingCommand) {
 		var in command.ErasePointIn
 		h.check(json.Unmarshal(c.Payload, &in))
 		maps.DeleteFunc(h.points, func(_, point string) bool { return point == in.Point })
+	case command.ScanWritten.Name:
+		result, _ = json.Marshal(h.unreported)
+		if !h.succeeds(c.Kind) {
+			state = command.StateFailed
+		}
 	case command.StopJob.Name:
 		var in command.StopJobIn
 		h.check(json.Unmarshal(c.Payload, &in))

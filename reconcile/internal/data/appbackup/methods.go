@@ -141,7 +141,7 @@ func startBackups(ctx context.Context, c *extension.MethodContext, in api.Backup
 			return out, err
 		}
 	}
-	return api.BackupRuns{Runs: []api.BackupRun{r.status()}}, r.insert(ctx, c.Context, c.Tx)
+	return api.BackupRuns{Runs: []api.BackupRun{r.status()}}, r.insertWithScan(ctx, c.Context, c.Tx, p)
 }
 
 func startScan(ctx context.Context, c *extension.MethodContext, in api.BackupModuleIn) (api.BackupRun, error) {

@@ -33,6 +33,8 @@ type progress struct {
 	DumpsFirst bool `json:"dumpsFirst,omitempty"`
 	// Request is set until a restore or move has its turn, and is then planned again.
 	Request *request `json:"request,omitempty"`
+	// Scan has commands until an operator's backup has their results, and is then planned again.
+	Scan fileScan `json:"scan,omitzero"`
 	// Extra is set if an import replaces this extra database, instead of the main one.
 	Extra string `json:"extra,omitempty"`
 	// Upload is set if the restore is an import.

@@ -193,7 +193,7 @@ func (r *run) startCovered(ctx context.Context, c *extension.Context, tx pgx.Tx,
 	if r.Plan, err = p.planBackup(r.Module); err != nil {
 		return err
 	}
-	return r.insert(ctx, c, tx)
+	return r.insertWithScan(ctx, c, tx, p)
 }
 
 // startAll starts an operator's backup of everything that the schedule covers. A module that is busy gets a failed run that is

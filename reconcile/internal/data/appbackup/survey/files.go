@@ -7,6 +7,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/schema"
@@ -25,6 +26,20 @@ func (s *Survey) Files(module, node string, manifest schema.Manifest) []api.Back
 		}
 	}
 	return parts
+}
+
+// AddWritten adds the data that a node has found in its containers since its last report, unless a rule discards it.
+func (s *Survey) AddWritten(node string, paths []written.Path) {
+	for _, found := range paths {
+		module, container, _ := strings.Cut(found.Resource, "/")
+		discards := func(r api.PathRule) bool {
+			return !r.Keep && r.Container == container && subpath.Within(found.Path, r.Path)
+		}
+		if found.Storable && !slices.ContainsFunc(s.Mesh.PathRules[module], discards) {
+			v := schema.Volume{Module: module, Name: written.VolumeName(container, found.Path), InUse: true}
+			s.pending = append(s.pending, api.Volume{Node: node, Volume: v})
+		}
+	}
 }
 
 // MountedFiles returns the volumes and paths of a version of a module on a node.

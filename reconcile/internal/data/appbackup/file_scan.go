@@ -1,0 +1,142 @@
+package appbackup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
+	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// scanAcceptTimeout is how long a backup waits for a host to start a scan.
+const scanAcceptTimeout = 30 * time.Second
+
+// fileScan asks a module's nodes for the data outside its volumes. Their reports can be a minute old or more, and an operator
+// expects a backup to have everything that was written before the command.
+type fileScan struct {
+	Commands map[string]string `json:"commands,omitempty"` // by node
+}
+
+// start skips the nodes that cannot respond. Their last reports then decide.
+func (f *fileScan) start(ctx context.Context, c *extension.Context, tx pgx.Tx, s *survey.Survey, r *run) error {
+	if ownmodules.Has(r.Module) {
+		return nil
+	}
+	isContainer := func(r schema.Resource) bool { return r.Type == schema.TypeContainer }
+	f.Commands = map[string]string{}
+	for _, node := range slices.Sorted(maps.Keys(s.Deployed[r.Module])) {
+		canScan := s.CheckNodes(node) == nil && s.CheckCapability(node, nodescan.Capability, "") == nil
+		if !canScan || !slices.ContainsFunc(s.Deployed[r.Module][node].Resources, isContainer) {
+			continue
+		}
+		id, err := c.Commands.Enqueue(ctx, tx, extension.Command{
+			Node: node, Kind: command.ScanWritten.Name, Payload: written.ScanIn{Module: r.Module, All: true}, By: r.By,
+			NotAfter: c.Clock.Now().Add(scanAcceptTimeout), Key: fmt.Sprintf("%s:%s:%s.scan", workAdvance, r.slot(), r.ID),
+		})
+		if err != nil {
+			return err
+		}
+		f.Commands[node] = id
+	}
+	return nil
+}
+
+// insertWithScan stores an operator's backup, and starts its scan.
+func (r *run) insertWithScan(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) error {
+	if err := r.insert(ctx, c, tx); err != nil {
+		return err
+	}
+	if err := r.Scan.start(ctx, c, tx, &p.Survey, r); err != nil {
+		return err
+	}
+	return r.save(ctx, tx)
+}
+
+// scanResult is the outcome of a [fileScan].
+type scanResult struct {
+	waiting  bool
+	found    map[string][]written.Path // by node
+	failures []string
+}
+
+func (f *fileScan) read(ctx context.Context, q extension.Queryer) (scanResult, error) {
+	out := scanResult{found: map[string][]written.Path{}}
+	for _, node := range slices.Sorted(maps.Keys(f.Commands)) {
+		var state, message string
+		var ended bool
+		var result []byte
+		err := q.QueryRow(ctx, `SELECT state, ended_at IS NOT NULL, message, result FROM mesh.commands WHERE id = $1`, f.Commands[node]).
+			Scan(&state, &ended, &message, &result)
+		if errors.Is(err, pgx.ErrNoRows) { // the node was removed
+			continue
+		}
+		if err != nil {
+			return out, fmt.Errorf("read the scan of node %s: %w", node, err)
+		}
+		var paths []written.Path
+		switch {
+		case !ended:
+			return scanResult{waiting: true}, nil
+		case state != command.StateSucceeded, json.Unmarshal(result, &paths) != nil:
+			out.failures = append(out.failures, fmt.Sprintf("%s was not checked for new data outside volumes: %s", node, cmp.Or(message, state)))
+		case len(paths) > 0:
+			out.found[node] = paths
+		}
+	}
+	return out, nil
+}
+
+// planAfterScan reports whether a backup must still wait for its scan. Afterwards, it plans the backup again with the data found.
+func (r runner) planAfterScan(ctx context.Context, tx pgx.Tx) (waiting bool, _ error) {
+	if r.CancelledBy != "" {
+		r.Scan = fileScan{}
+		return false, nil
+	}
+	result, err := r.Scan.read(ctx, tx)
+	if err != nil {
+		return false, err
+	}
+	if result.waiting {
+		return true, nil
+	}
+	r.Scan = fileScan{}
+	r.note(result.failures...)
+	if len(result.found) == 0 {
+		return false, nil
+	}
+	current, err := readOptionalSettings(ctx, tx)
+	if err != nil {
+		return false, err
+	}
+	p, err := newPlanner(ctx, tx, current)
+	if err != nil {
+		return false, err
+	}
+	for _, node := range slices.Sorted(maps.Keys(result.found)) {
+		p.AddWritten(node, result.found[node])
+	}
+	plan, err := p.planBackup(r.Module)
+	if refusal, isRefusal := errors.AsType[*api.Error](err); isRefusal {
+		r.abandon(describeRefusal(refusal))
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	r.Plan = plan
+	return false, nil
+}

@@ -1,0 +1,47 @@
+package appbackup
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// writeOutsideVolumes gives shop's container on a node data that no report has.
+func (m *mesh) writeOutsideVolumes(node, path string) (volume string) {
+	h := m.hosts[node]
+	container := container(h.running.ResourcesOf("shop")).ID
+	h.unreported = []written.Path{{Resource: container, Path: path, Files: 1, Storable: true}}
+	h.report()
+	volume = written.VolumeName(container[len("shop/"):], path)
+	h.data["volume shop/"+volume] = []int{}
+	return volume
+}
+
+func TestBackupIncludesDataThatNoReportHas(t *testing.T) {
+	for name, in := range map[string]api.BackupModuleIn{"one module": {Module: "shop"}, "everything": {}} {
+		t.Run(name, func(t *testing.T) {
+			m := newReplicatedMesh(t)
+			volume := m.writeOutsideVolumes("n3", "/uploads")
+			run := m.finish(do(m, api.BackupStart, in).Runs[0])
+			if run.State != api.RunSucceeded || run.Message != "" {
+				t.Fatalf("the run %s with the message %q, want success", run.State, run.Message)
+			}
+			parts := do(m, api.BackupList, api.BackupModuleIn{Module: "shop"}).Backups[0].Parts
+			if !slices.ContainsFunc(parts, func(p api.BackupPart) bool { return p.Name == volume && p.Node == "n3" }) {
+				t.Errorf("parts = %v, want %s of n3", parts, volume)
+			}
+		})
+	}
+}
+
+func TestBackupWarnsIfItsScanFails(t *testing.T) {
+	m := newReplicatedMesh(t)
+	m.writeOutsideVolumes("n3", "/uploads")
+	m.broken = "n3 volume.scan"
+	run := m.finish(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
+	if want := "n3 was not checked for new data outside volumes: it is broken"; run.State != api.RunSucceeded || run.Message != want {
+		t.Errorf("the run %s with the message %q, want success and %q", run.State, run.Message, want)
+	}
+}
