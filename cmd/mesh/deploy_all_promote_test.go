@@ -1,6 +1,9 @@
 package main
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestDeployAllKeepsAPromotionUntilTheSourceChanges(t *testing.T) {
 	m := newStagedMesh(t, "")
@@ -9,4 +12,20 @@ func TestDeployAllKeepsAPromotionUntilTheSourceChanges(t *testing.T) {
 	m.wantVersion("shop", "two")
 	m.mustRun("deploy --all -y --commit " + m.commitOn("main", "three"))
 	m.wantVersion("shop", "three")
+}
+
+func TestRolledBackPromotionIsNeitherPinnedNorPromoted(t *testing.T) {
+	m := newStagedMesh(t, "")
+	m.mustRun(promoteShop, "rollback shop -y")
+	for _, command := range []string{"status", "status shop", "behind", "plan", "deploy shop -y", "deploy --all -y --commit " + m.repo.Run("rev-parse", "main")} {
+		r := m.mustRun(command)
+		output := r.stdout + r.stderr
+		t.Log(command, "\n", output)
+		for _, claim := range []string{"pinned", "  promoted from", "keeps the commit that was promoted", "keeps its promoted"} {
+			if strings.Contains(output, claim) {
+				t.Errorf("mesh %s prints %q, although the promotion was rolled back:\n%s", command, claim, output)
+			}
+		}
+		m.wantVersion("shop", "one")
+	}
 }

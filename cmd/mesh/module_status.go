@@ -68,8 +68,8 @@ func (a *app) printModuleStatus(out moduleStatusOutput) {
 		fmt.Fprintln(a.stdout, "  deployed: "+describeCommit(out.Deployed.Commit))
 	}
 	if out.Source.PromotedFrom != "" {
-		fmt.Fprintf(a.stdout, "  promoted from %s: %s of commit %s\n",
-			out.Source.PromotedFrom, shortID(out.Source.Digest), shortCommit(out.Source.BuiltFrom, out.newestBuild))
+		fmt.Fprintf(a.stdout, "  newest build: %s from commit %s, promoted from %s\n",
+			shortID(out.Source.Digest), shortCommit(out.Source.BuiltFrom, out.newestBuild), out.Source.PromotedFrom)
 	} else if out.Source.Digest != "" {
 		fmt.Fprintf(a.stdout, "  newest build: %s from commit %s\n", shortID(out.Source.Digest), shortCommit(out.Source.BuiltFrom, out.newestBuild))
 	}

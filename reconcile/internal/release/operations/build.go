@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -107,12 +108,29 @@ func (d *deploy) chooseBuilds(ctx context.Context, r *runner, stale bool) error 
 	default:
 		d.Manifest = module.Digest
 	}
-	if module.PromotedFrom != "" && d.Commit == "" && module.BuiltFrom != module.Commit {
-		r.note("%s keeps the commit that was promoted from %s; to end that: mesh deploy %[1]s --commit %[3]s", r.Module, module.PromotedFrom, module.Commit)
+	if err := d.notePromotion(ctx, r, module); err != nil {
+		return err
 	}
 	graph, err := api.ModuleGraph.Do(ctx, r.API, api.GraphIn{})
 	d.Unbuilt = append(d.Unbuilt, unbuiltDependencies(r.Module, graph.Edges, modules)...)
 	return err
+}
+
+// notePromotion explains why a deploy does not build the ref's newest commit.
+func (d *deploy) notePromotion(ctx context.Context, r *runner, module api.ModuleStatus) error {
+	if module.PromotedFrom == "" || d.Commit != "" || module.BuiltFrom == module.Commit {
+		return nil
+	}
+	assignments, err := inventory.Assignments(ctx, r.Store)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(assignments, func(a api.Assignment) bool { return a.Module == r.Module && a.RolledBack != "" }) {
+		r.note("the promotion of %s from %s was rolled back; to deploy the newest commit: mesh deploy %[1]s --commit %[3]s", r.Module, module.PromotedFrom, module.Commit)
+		return nil
+	}
+	r.note("%s keeps the commit that was promoted from %s; to end that: mesh deploy %[1]s --commit %[3]s", r.Module, module.PromotedFrom, module.Commit)
+	return nil
 }
 
 // resolveCommit returns the commit that the request names, or "" for the newest.

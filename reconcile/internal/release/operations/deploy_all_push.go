@@ -172,6 +172,8 @@ func (p *commitPush) noteHolds(ctx context.Context, r commitRun, plan api.PlanOu
 	for _, a := range assignments {
 		_, isStated := r.Contents.Fingerprints[a.Module]
 		switch {
+		case isStated && a.RolledBack != "":
+			set(&p.Unserved, a.Module, hold{Message: "it stays rolled back to " + api.Short(a.At), Remedy: "mesh status " + a.Module, Deliberate: true})
 		case isStated && a.At != "" && a.At != manifests[a.Module].Digest:
 			set(&p.Unserved, a.Module, hold{Message: "it is pinned to " + api.Short(a.At), Remedy: "mesh status " + a.Module, Deliberate: true})
 		case slices.Contains(r.Builder.Exempt, a.Module):
