@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
 )
 
-const proxyRecipe = "docs/getting-started/behind-nginx.md"
+const proxyRecipe = "docs/getting-started/setup.md#share-a-server-with-nginx"
 
 // ingressSettings returns the ingress's present settings, with those that the setup needs.
 func (s *serverSetup) ingressSettings(present map[string]string) map[string]string {

@@ -40,7 +40,7 @@ cp "$file" copy; printf damaged | dd of=copy bs=1 seek=1000000 conv=notrunc stat
 	}
 	rule, _, _ = strings.Cut(rule, "\n")
 	first.shell("ufw " + rule)
-	second.runDocumented("getting-started/add-nodes.md", downloadCommand)
+	second.runDocumented(installPage, downloadCommand+" | sh -s -- --host")
 	t.Log(second.shell(first.shell("mesh node invite n2 2>/dev/null")))
 
 	first.addRepository("examples/web")

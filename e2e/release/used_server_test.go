@@ -4,6 +4,7 @@ package release
 
 import (
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -23,7 +24,8 @@ func TestSetUpUsedServer(t *testing.T) {
 		t.Error("setup uploaded a file before it reported the conflict")
 	}
 
-	recipe := p.tutorial("behind-nginx.md")
+	recipe := p.tutorial("setup.md")
+	recipe = recipe[slices.IndexFunc(recipe, func(block string) bool { return strings.HasPrefix(block, "stream {") }):]
 	s.configureNginx(recipe[0], recipe[1], recipe[2])
 	stopWatching := s.watchOwnServices()
 	s.lockApt()

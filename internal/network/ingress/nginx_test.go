@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,7 +41,8 @@ func startNginx(t *testing.T, n *node) map[string]string {
 	if _, err := os.Stat(nginxStreamModule); err != nil {
 		t.Skip("nginx is not installed; run make deps")
 	}
-	blocks := must(testenv.CodeBlocks("../../../docs/getting-started/behind-nginx.md"))
+	blocks := must(testenv.CodeBlocks("../../../docs/getting-started/setup.md"))
+	blocks = blocks[slices.IndexFunc(blocks, func(block string) bool { return strings.HasPrefix(block, "stream {") }):]
 	public := map[string]string{"80": testenv.FreeAddress(t), "443": testenv.FreeAddress(t)}
 	config := strings.NewReplacer(
 		"listen 80", "listen "+public["80"], "listen 443", "listen "+public["443"], "listen [::]", "#", "apps.example.org", "test",
