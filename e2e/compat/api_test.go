@@ -69,7 +69,8 @@ var (
 func TestReleasedHTTPRoutesRemain(t *testing.T) {
 	assertNothingRemoved(t, func(t *testing.T, dir string) (routes []string) {
 		for p, values := range loadSource(t, dir).constants {
-			owner, _, _ := strings.Cut(p.Path(), "/internal/")
+			path := strings.Replace(p.Path(), "/internal/programs/netboot/", "/cmd/mesh-netboot/internal/", 1) // as in the releases
+			owner, _, _ := strings.Cut(path, "/internal/")
 			for _, value := range values {
 				if routePattern.MatchString(value) {
 					routes = append(routes, wildcard.ReplaceAllString(value, "{name")+" in "+owner)
