@@ -20,8 +20,7 @@ func TestRolledBackPromotionIsNeitherPinnedNorPromoted(t *testing.T) {
 	for _, command := range []string{"status", "status shop", "behind", "plan", "deploy shop -y", "deploy --all -y --commit " + m.repo.Run("rev-parse", "main")} {
 		r := m.mustRun(command)
 		output := r.stdout + r.stderr
-		t.Log(command, "\n", output)
-		for _, claim := range []string{"pinned", "  promoted from", "keeps the commit that was promoted", "keeps its promoted"} {
+		for _, claim := range []string{"pinned", "  promoted from", "keeps the commit that was promoted", "keeps its promoted", "does not serve"} {
 			if strings.Contains(output, claim) {
 				t.Errorf("mesh %s prints %q, although the promotion was rolled back:\n%s", command, claim, output)
 			}

@@ -79,7 +79,7 @@ func (c buildChooser) chooseOwn(s refread.Source) {
 	case isBuilt && c.rolledBack[name] && c.order.Restated[name]:
 		holdBack(hold{Message: "it is rolled back, so its changes in mesh.json were not applied", Remedy: "commit a fix or a revert of its source"})
 	case isBuilt && c.rolledBack[name]:
-		holdBack(hold{Message: "it stays rolled back until its source changes", Remedy: "mesh deploy " + name + " --retry", Deliberate: true})
+		holdBack(rolledBackHold(name))
 	case isBuilt && (causes == "" || m.Suspended != ""):
 	case !isBuilt && c.ignoresSource(m):
 		c.builds.Exempt = append(c.builds.Exempt, name)
@@ -100,6 +100,10 @@ func (c buildChooser) chooseOwn(s refread.Source) {
 	case !isBuilt:
 		holdBack(hold{Message: "a build of another commit has replaced this one's", Remedy: "run the command again"})
 	}
+}
+
+func rolledBackHold(module string) hold {
+	return hold{Message: "it stays rolled back until its source changes", Remedy: "mesh deploy " + module + " --retry", Deliberate: true}
 }
 
 // ignoresSource reports whether a module is not behind its source although it has no build of it. It is then promoted, or a provider

@@ -158,9 +158,36 @@ func selectModules(r commitRun, manifests map[string]inventory.ManifestRow) *del
 	return s
 }
 
+// findRollbacksToCommit returns the digests to which modules were rolled back, and that were built from the commit's files.
+func findRollbacksToCommit(ctx context.Context, r commitRun, assignments []api.Assignment) (map[string]bool, error) {
+	var digests []string
+	for _, a := range assignments {
+		if a.RolledBack != "" {
+			digests = append(digests, a.At)
+		}
+	}
+	documents, err := inventory.Documents(ctx, r.Store, digests)
+	if err != nil {
+		return nil, err
+	}
+	found := map[string]bool{}
+	for digest, manifest := range documents {
+		for _, s := range r.Contents.Sources {
+			if sourceName(s) == manifest.Module && s.Tree == manifest.Source.Tree {
+				found[digest] = true
+			}
+		}
+	}
+	return found, nil
+}
+
 // noteHolds records the modules that will not serve the commit on all their nodes.
 func (p *commitPush) noteHolds(ctx context.Context, r commitRun, plan api.PlanOut, manifests map[string]inventory.ManifestRow) error {
 	assignments, err := inventory.Assignments(ctx, r.Store)
+	if err != nil {
+		return err
+	}
+	hasSource, err := findRollbacksToCommit(ctx, r, assignments)
 	if err != nil {
 		return err
 	}
@@ -172,8 +199,9 @@ func (p *commitPush) noteHolds(ctx context.Context, r commitRun, plan api.PlanOu
 	for _, a := range assignments {
 		_, isStated := r.Contents.Fingerprints[a.Module]
 		switch {
+		case a.RolledBack != "" && hasSource[a.At]: // as after the rollback of a promotion
 		case isStated && a.RolledBack != "":
-			set(&p.Unserved, a.Module, hold{Message: "it stays rolled back to " + api.Short(a.At), Remedy: "mesh status " + a.Module, Deliberate: true})
+			set(&p.Unserved, a.Module, rolledBackHold(a.Module))
 		case isStated && a.At != "" && a.At != manifests[a.Module].Digest:
 			set(&p.Unserved, a.Module, hold{Message: "it is pinned to " + api.Short(a.At), Remedy: "mesh status " + a.Module, Deliberate: true})
 		case slices.Contains(r.Builder.Exempt, a.Module):
