@@ -107,15 +107,12 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 func (d *Delivery) withRolledBackAssignments(
 	ctx context.Context, c *extension.MethodContext, in api.RollbackIn, fn func(*extension.MethodContext, restoredState) error,
 ) error {
-	if err := inventory.RequireNode(ctx, c.Store, in.Node); err != nil {
-		return err
-	}
-	suspension, err := describeSuspension(ctx, c.Store, in.Node)
+	last, err := ReadPushed(ctx, c.Store, in.Node)
 	if err != nil {
 		return err
 	}
-	if suspension != "" {
-		return &api.Error{Code: api.CodeBlocked, Message: in.Node + " is " + suspension, Remedy: "mesh node resume " + in.Node}
+	if last.Suspended != "" {
+		return &api.Error{Code: api.CodeBlocked, Message: in.Node + " is " + last.Suspended, Remedy: "mesh node resume " + in.Node}
 	}
 	sections, err := SectionsOfNode(ctx, c.Context, in.Node)
 	if err != nil {

@@ -2,9 +2,7 @@ package delivery
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -39,15 +37,4 @@ ON CONFLICT (node) DO UPDATE SET reason = excluded.reason, suspended_by = exclud
 		return fmt.Errorf("suspend pushes to node %s: %w", in.Node, err)
 	}
 	return nil
-}
-
-// describeSuspension returns who suspended a node, when and why, or "" if it is not suspended.
-func describeSuspension(ctx context.Context, q inventory.Queryer, node string) (string, error) {
-	var by, reason string
-	var at time.Time
-	err := q.QueryRow(ctx, `SELECT suspended_by, suspended_at, reason FROM mesh.suspended_nodes WHERE node = $1`, node).Scan(&by, &at, &reason)
-	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return "", fmt.Errorf("check whether pushes to node %s are suspended: %w", node, err)
-	}
-	return inventory.FormatRestriction("suspended", by, at, reason), nil
 }

@@ -67,12 +67,13 @@ func (r *runner) addCommitFields(ctx context.Context, data map[string]any) error
 	if err != nil {
 		return err
 	}
-	if err := r.commits.load(ctx, r.tx, digests...); err != nil {
+	commits, err := builds.CommitsOfManifests(ctx, r.tx, digests)
+	if err != nil {
 		return err
 	}
-	builds.SetCommitFields(data, manifests[r.Manifest].Source.Repository, r.commits[r.Manifest])
+	builds.SetCommitFields(data, manifests[r.Manifest].Source.Repository, commits[r.Manifest])
 	if undone := manifests[r.Previous].Source; undoesBuild && undone.Repository == manifests[r.Manifest].Source.Repository {
-		data["undoneCommit"] = r.commits[r.Previous].Hash
+		data["undoneCommit"] = commits[r.Previous].Hash
 	}
 	return nil
 }

@@ -20,11 +20,10 @@ type meshFacts struct {
 	unreachable []string
 	runningJobs map[string][]string // by node: the modules with an unfinished job run
 	unchanged   delivery.Unchanged  // of the nodes that were given to readMeshFacts
-	commits     commitCache
 }
 
 func readMeshFacts(ctx context.Context, q extension.Queryer, targets []string) (_ *meshFacts, err error) {
-	f := &meshFacts{commits: commitCache{}}
+	f := &meshFacts{}
 	if f.holds, err = moduledata.Holds(ctx, q); err != nil {
 		return nil, err
 	}

@@ -28,15 +28,7 @@ func (r *release) findHold(holds map[string]moduledata.Hold) *moduledata.Hold {
 	return &hold
 }
 
-// mustWait reports whether a queued release waits for an earlier change.
-func (r *runner) mustWait(ctx context.Context) (bool, error) {
-	if r.siblings == nil {
-		return r.checkQueue(ctx, r.tx)
-	}
-	return r.noteWait(r.findHold(r.facts.holds), r.push.ahead[r.Module]), nil
-}
-
-// checkQueue is like [release.noteWait], and reads the earlier changes itself.
+// checkQueue reports whether a queued release waits for an earlier change; see [release.noteWait].
 func (r *release) checkQueue(ctx context.Context, q extension.Queryer) (waits bool, _ error) {
 	hold, err := holdOn(ctx, q, r)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -21,16 +22,17 @@ func (p *planner) describeInputs(ctx context.Context, q extension.Queryer, plan 
 	for _, version := range slices.AppendSeq(slices.Collect(maps.Values(p.versions.Before)), maps.Values(p.versions.After)) {
 		digests = append(digests, version.Manifest)
 	}
-	if err := p.commits.load(ctx, q, digests...); err != nil {
+	commits, err := builds.CommitsOfManifests(ctx, q, distinct(digests))
+	if err != nil {
 		return err
 	}
-	plan.Source = p.commits[p.Manifest]
+	plan.Source = commits[p.Manifest]
 	described := map[[2]string]bool{}
 	for _, node := range sortedKeys(p.versions.After) {
 		before, after := p.versions.baseline(node), p.versions.After[node]
 		if pair := [2]string{before.Key(), after.Key()}; !described[pair] {
 			described[pair] = true
-			changes, err := p.compareVersions(ctx, q, before, after)
+			changes, err := p.compareVersions(ctx, q, commits, before, after)
 			if err != nil {
 				return err
 			}
@@ -72,8 +74,10 @@ func (v versions) hasSetting(name string) bool {
 	return false
 }
 
-func (p *planner) compareVersions(ctx context.Context, q extension.Queryer, before, after splice.Version) (changes []api.InputChange, _ error) {
-	switch from, to := p.commits[before.Manifest], p.commits[after.Manifest]; {
+func (p *planner) compareVersions(
+	ctx context.Context, q extension.Queryer, commits map[string]api.Commit, before, after splice.Version,
+) (changes []api.InputChange, _ error) {
+	switch from, to := commits[before.Manifest], commits[after.Manifest]; {
 	case before.Manifest == after.Manifest:
 	case from.Hash == to.Hash:
 		changes = append(changes, api.InputChange{Input: api.InputSource, To: "another build of " + to.String()})

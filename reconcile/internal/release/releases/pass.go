@@ -24,7 +24,6 @@ type pass struct {
 	tx                pgx.Tx
 	now               time.Time
 	cache             *nodeCache
-	commits           commitCache
 	scanner           *scanner
 	routes            routing.Observer
 	facts             *meshFacts        // set while a push has releases to plan
@@ -35,7 +34,7 @@ type pass struct {
 }
 
 func (s *service) newPass(ctx context.Context, tx pgx.Tx) (p *pass, err error) {
-	p = &pass{service: s, tx: tx, now: s.ext.Clock.Now(), cache: newNodeCache(), commits: commitCache{}, outdated: map[string]bool{}}
+	p = &pass{service: s, tx: tx, now: s.ext.Clock.Now(), cache: newNodeCache(), outdated: map[string]bool{}}
 	p.scanner = newScanner(s.ext)
 	if p.unreachable, err = nodes.Unreachable(ctx, tx); err != nil {
 		return nil, err

@@ -49,7 +49,6 @@ type pushRunner struct {
 	own   *runner
 	parts []*runner // those that were unfinished at some time in this pass
 	order *siblings
-	ahead map[string][]api.Release // by module: the unfinished releases that precede a queued part
 }
 
 func newPushRunner(own *runner) *pushRunner {
@@ -191,23 +190,21 @@ func (r *release) milestone() milestone {
 func (p *pushRunner) preload(ctx context.Context) (err error) {
 	own := p.own
 	var queued []*release
-	var awaited, manifests []string
+	var awaited []string
 	var late bool
 	for _, r := range p.parts {
 		if r.State == api.ReleaseQueued {
 			queued = append(queued, r.release)
 		}
-		manifests = append(manifests, r.Manifest)
 		for _, s := range r.currentSteps() {
 			awaited = append(awaited, s.Node)
 			late = late || s.Late
 		}
 	}
-	if err := own.commits.load(ctx, own.tx, manifests...); err != nil {
-		return err
-	}
-	if err := p.preloadQueued(ctx, queued); err != nil {
-		return err
+	if len(queued) > 0 {
+		if own.facts, err = readMeshFacts(ctx, own.tx, targetsOf(queued...)); err != nil {
+			return err
+		}
 	}
 	if err := own.cache.load(ctx, own.tx, awaited); err != nil {
 		return err
@@ -218,27 +215,6 @@ func (p *pushRunner) preload(ctx context.Context) (err error) {
 	waiting, _, err := p.checkNodes(ctx, func(n *pushedNode) bool { return n.Whole })
 	p.order.wholeApplied = len(waiting) == 0
 	return err
-}
-
-// preloadQueued reads what the queued releases need to find their turn, and the nodes of those that can be planned at once.
-func (p *pushRunner) preloadQueued(ctx context.Context, queued []*release) (err error) {
-	if len(queued) == 0 {
-		return nil
-	}
-	own := p.own
-	if own.facts, err = readMeshFacts(ctx, own.tx, targetsOf(queued...)); err != nil {
-		return err
-	}
-	if p.ahead, err = releasesAheadOfPush(ctx, own.tx, own.ID); err != nil {
-		return err
-	}
-	due := targetsOf(slices.DeleteFunc(queued, func(r *release) bool {
-		return len(p.ahead[r.Module]) > 0 || p.order.awaitsProvider(p.order.active[r.Module])
-	})...)
-	if err := own.cache.load(ctx, own.tx, due); err != nil {
-		return err
-	}
-	return own.cache.loadDeclarations(ctx, own.tx, due)
 }
 
 // send sends the steps that have started, with the push's own changes that are due. It reports whether there were any.

@@ -47,9 +47,6 @@ func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, i
 	if err != nil {
 		return nil, err
 	}
-	if err := facts.commits.load(ctx, c.Store, d.changedManifests()...); err != nil {
-		return nil, err
-	}
 	var plans []api.ReleasePlan
 	for _, module := range modules {
 		r := d.parts[module]

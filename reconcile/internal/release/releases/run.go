@@ -186,7 +186,7 @@ func (r *runner) begin(ctx context.Context) error {
 		r.Message = "waiting for a provider in the same push"
 		return nil
 	}
-	waits, err := r.mustWait(ctx)
+	waits, err := r.checkQueue(ctx, r.tx)
 	if err != nil {
 		return err
 	}

@@ -80,21 +80,6 @@ SELECT to_jsonb(ARRAY(SELECT status - 'steps' FROM mesh.releases WHERE finished_
 	return ahead, nil
 }
 
-// releasesAheadOfPush is [releasesAhead] for all unfinished releases of a push, by module.
-func releasesAheadOfPush(ctx context.Context, q extension.Queryer, push int64) (ahead map[string][]api.Release, err error) {
-	err = q.QueryRow(ctx, `
-WITH others AS MATERIALIZED (
-  SELECT id, status - 'steps' AS status, unnest(locks) AS module FROM mesh.releases WHERE finished_at IS NULL AND push IS DISTINCT FROM $1)
-SELECT jsonb_object_agg(module, statuses) FROM (
-  SELECT part.module, jsonb_agg(others.status ORDER BY others.id) AS statuses
-  FROM others JOIN mesh.releases part ON part.module = others.module AND part.id > others.id
-  WHERE part.push = $1 AND part.finished_at IS NULL GROUP BY part.module) grouped`, push).Scan(&ahead)
-	if err != nil {
-		return nil, fmt.Errorf("list the releases ahead of push %d: %w", push, err)
-	}
-	return ahead, nil
-}
-
 func load(ctx context.Context, q extension.Queryer, id int64) (*release, error) {
 	r, err := scanRelease(q.QueryRow(ctx, `SELECT `+releaseColumns+` FROM mesh.releases WHERE id = $1`, id))
 	return r, readError(id, err)

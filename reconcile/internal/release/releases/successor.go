@@ -59,9 +59,6 @@ func (r *runner) endPredecessor(ctx context.Context) (bool, error) {
 	if reported { // the handover would restore a replica that may have passed its health check
 		return false, nil
 	}
-	if r.push != nil {
-		delete(r.push.ahead, r.Module)
-	}
 	return true, r.newRunner(stored).handOver(ctx, r.release)
 }
 
