@@ -25,7 +25,7 @@ func TestPushReportsOnlyItsOwnGeneration(t *testing.T) {
 		"same number, another hash": {schema.Report{Seen: 2, Applied: 2, AppliedHash: "other", Outcome: "applied"}, "waiting"},
 	} {
 		r := statusRow{Pushed: 2, PushedHash: "h", Report: &test.report}
-		f := nodeStatus{statusRow: r, hasReport: true, report: r.reportWithoutStaleResults()}
+		f := nodeStatus{statusRow: r, hasReport: true, report: r.toStatus().report}
 		if push, done := f.pushStatus(2, f.received); push.State != test.want || done == (test.want == "waiting") {
 			t.Errorf("%s: state = %s, done = %t, want %s", name, push.State, done, test.want)
 		}

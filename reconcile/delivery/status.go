@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
+	"github.com/mesh-control/mesh/reconcile/internal/release/storedreport"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -148,7 +148,7 @@ func (r *statusRow) shareEqualMaps() {
 func (r statusRow) toStatus() nodeStatus {
 	f := nodeStatus{statusRow: r, suspended: inventory.FormatRestriction("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
 	if r.Report != nil {
-		f.hasReport, f.report, f.received = true, replicas.WithoutStaleResults(*r.Report, r.PushedEpoch, r.Pushed, r.PushedHash), timeOrZero(r.ReceivedAt)
+		f.hasReport, f.report, f.received = true, storedreport.WithoutStaleResults(*r.Report, r.PushedEpoch, r.Pushed, r.PushedHash), timeOrZero(r.ReceivedAt)
 		f.failures, f.unsaved = f.report.Failures(), f.report.Unsaved()
 		normalizeRollbackMessages(f.report.Resources)
 	}

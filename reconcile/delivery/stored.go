@@ -12,8 +12,8 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/release/storedreport"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -117,7 +117,7 @@ func ReadPushedToAll(ctx context.Context, q inventory.Queryer, nodes []string) (
 
 // ReadPushedBriefly is like [ReadPushedToAll], but reads only the parts of a report that plans, pushes and releases need.
 func ReadPushedBriefly(ctx context.Context, q inventory.Queryer, nodes []string) (map[string]Pushed, error) {
-	return readPushed(ctx, q, nodes, replicas.BriefReportSQL)
+	return readPushed(ctx, q, nodes, storedreport.BriefSQL)
 }
 
 // readPushed is [ReadPushedToAll] with an SQL expression for the report.
@@ -152,6 +152,6 @@ func (r pushedRow) decode() (string, Pushed, error) {
 		p.State = splice.Empty(r.Node)
 	}
 	err := errors.Join(decodeDeclaration(r.Declaration, &p.Declaration), decodeStored(r.Assignments, &p.Assignments), decodeStored(r.Report, &p.Report))
-	p.Report = replicas.WithoutStaleResults(p.Report, p.Epoch, p.Generation, p.Hash)
+	p.Report = storedreport.WithoutStaleResults(p.Report, p.Epoch, p.Generation, p.Hash)
 	return r.Node, p, err
 }

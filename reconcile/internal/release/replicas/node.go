@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/errorrate"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/storedreport"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -19,7 +20,7 @@ type Node struct {
 	Generation int64            // of the last push
 	Hash       string           // of the last push
 	ChangedIn  map[string]int64 // by declared module: the generation that last changed it
-	Report     schema.Report    // see [BriefReportSQL]; zero if the node has never reported
+	Report     schema.Report    // see [storedreport.BriefSQL]; zero if the node has never reported
 	Suspended  string           // who suspended pushes, when and why
 
 	// These are decoded from the report on first use.
@@ -28,20 +29,11 @@ type Node struct {
 	errorRates map[string]errorrate.Status
 }
 
-// BriefReportSQL selects the parts of the report r that plans, pushes and releases need. s is the node's state. It leaves out the
-// resources' statuses if the node has simply applied its last push, and reports by module too.
-const BriefReportSQL = `(
-  SELECT coalesce(jsonb_set(body, '{inventory}', nullif(body->'inventory', 'null') - '{` + unplannedInventory + `}'::text[]), body)
-  FROM (SELECT r.body - CASE WHEN (r.seen, r.applied, r.applied_hash, r.outcome) = (s.pushed, s.pushed, nullif(s.pushed_hash, ''), 'applied')
-    AND r.body->'inventory' ? '` + schema.InventoryModules + `' THEN 'resources' ELSE '' END OFFSET 0) brief (body))`
-
-const unplannedInventory = schema.InventoryUsage + "," + schema.InventoryImages + "," + schema.InventoryDevices + "," + schema.InventoryRepairs
-
 // ReadNodes omits unknown nodes.
 func ReadNodes(ctx context.Context, q extension.Queryer, names []string) (map[string]*Node, error) {
 	rows, err := q.Query(ctx, `
 SELECT n.name, coalesce(d.epoch, 0), coalesce(d.generation, 0), coalesce(d.hash, ''),
-  jsonb_build_object('Report', `+BriefReportSQL+`, 'ChangedIn', (SELECT jsonb_object_agg(module, generation) FROM mesh.replicas WHERE node = n.name)),
+  jsonb_build_object('Report', `+storedreport.BriefSQL+`, 'ChangedIn', (SELECT jsonb_object_agg(module, generation) FROM mesh.replicas WHERE node = n.name)),
   coalesce(x.suspended_by, ''), coalesce(x.suspended_at, 'epoch'), coalesce(x.reason, '')
 FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
 LEFT JOIN LATERAL (SELECT epoch, generation, hash FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d ON true
@@ -60,7 +52,7 @@ WHERE n.name = ANY($1)`, names)
 		if err := json.Unmarshal(text, n); err != nil {
 			return fmt.Errorf("node %s: %w", name, err)
 		}
-		n.Report = WithoutStaleResults(n.Report, epoch, generation, hash)
+		n.Report = storedreport.WithoutStaleResults(n.Report, epoch, generation, hash)
 		all[name] = n
 		return nil
 	})
@@ -68,20 +60,6 @@ WHERE n.name = ANY($1)`, names)
 		return nil, fmt.Errorf("read the nodes' reports: %w", err)
 	}
 	return all, nil
-}
-
-// WithoutStaleResults returns a stored report as it applies to the node's last push. Generation numbers can repeat after a restore
-// from backup, so the results in an earlier report could be mistaken for those of a current push.
-func WithoutStaleResults(report schema.Report, epoch, generation int64, hash string) schema.Report {
-	report = report.SeparateOutput() // an older controller may have stored it
-	if report.Epoch < epoch {
-		report.Seen, report.Applied, report.AppliedHash, report.Refused, report.Outcome, report.Cause = 0, 0, "", 0, "", ""
-	}
-	// A machine that was removed from the mesh and rejoined may have applied another declaration with the same generation number.
-	if report.Applied == generation && report.AppliedHash != "" && hash != "" && report.AppliedHash != hash {
-		report.Applied, report.AppliedHash = 0, ""
-	}
-	return report
 }
 
 // Outcome is [schema.Report.ModuleOutcome].
