@@ -64,7 +64,9 @@ func (c *controller) totalUsage() usage {
 func (c *controller) peakMiB() float64 { return testenv.ProcessCost(c.b, c.cmd.Process.Pid).MiB() }
 
 func (c *controller) allocatedBytes() (total float64) {
-	client := http.Client{Transport: &http.Transport{TLSClientConfig: pki.ClientConfig(c.address.Fingerprint), DisableKeepAlives: true, DisableCompression: true}}
+	config := pki.ClientConfig(c.address.Fingerprint)
+	config.ServerName = pki.ControllerName
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true, DisableCompression: true}}
 	response, err := client.Get(c.address.URL + "/metrics")
 	must(c.b, err)
 	defer response.Body.Close()
