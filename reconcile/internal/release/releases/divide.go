@@ -85,6 +85,17 @@ func (d *division) addNode(r delivery.Reviewed, by string) {
 	}
 }
 
+// newCache returns a cache of the nodes as they were reviewed.
+func (d *division) newCache() *nodeCache {
+	cache := newNodeCache()
+	for node, n := range d.nodes {
+		if n.named {
+			cache.putDeclaration(node, n.Last)
+		}
+	}
+	return cache
+}
+
 // changedManifests returns the digests of the changed modules, before and after the push.
 func (d *division) changedManifests() []string {
 	digests := map[string]bool{}
@@ -136,7 +147,7 @@ func (d *division) findRewiredServer() string {
 
 // draftTargets gives each release the parts of the declarations that concern its module and its providers.
 func (d *division) draftTargets(ctx context.Context, q extension.Queryer) error {
-	mesh, err := inventory.MeshOfDependencies(ctx, q)
+	snapshot, err := inventory.ReadSnapshot(ctx, q, sortedKeys(d.nodes))
 	if err != nil {
 		return err
 	}
@@ -145,7 +156,7 @@ func (d *division) draftTargets(ctx context.Context, q extension.Queryer) error 
 		return err
 	}
 	for module, r := range d.parts {
-		modulesOn, err := walkProviders(r, holders[module], func(node string) (map[string][]provider, error) { return d.resolve(ctx, q, mesh, node) })
+		modulesOn, err := walkProviders(r, holders[module], func(node string) (map[string][]provider, error) { return d.resolve(ctx, q, snapshot, node) })
 		if err != nil {
 			return err
 		}
@@ -155,17 +166,20 @@ func (d *division) draftTargets(ctx context.Context, q extension.Queryer) error 
 }
 
 // resolve returns the providers of a node's modules. It reads the node if the push does not name it.
-func (d *division) resolve(ctx context.Context, q extension.Queryer, mesh compose.Mesh, node string) (map[string][]provider, error) {
+func (d *division) resolve(ctx context.Context, q extension.Queryer, snapshot inventory.Snapshot, node string) (map[string][]provider, error) {
 	if d.nodes[node] == nil {
 		state, err := delivery.ReadComposed(ctx, q, node)
 		if err != nil {
+			return nil, err
+		}
+		if snapshot, err = inventory.ReadSnapshot(ctx, q, []string{node}); err != nil {
 			return nil, err
 		}
 		d.nodes[node] = &nodeChange{Reviewed: delivery.Reviewed{Next: new(splice.Compactor).Compact(state)}}
 	}
 	n := d.nodes[node]
 	if n.providers == nil {
-		n.providers = providersOf(compose.Resolve(mesh, node))
+		n.providers = providersOf(compose.Resolve(snapshot.Mesh, node))
 	}
 	return n.providers, nil
 }

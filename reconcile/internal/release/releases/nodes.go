@@ -39,15 +39,11 @@ func (c *nodeCache) load(ctx context.Context, q extension.Queryer, names []strin
 	if len(unread) == 0 {
 		return nil
 	}
-	return c.reload(ctx, q, unread)
-}
-
-func (c *nodeCache) reload(ctx context.Context, q extension.Queryer, names []string) error {
-	found, err := replicas.ReadNodes(ctx, q, names)
+	found, err := replicas.ReadNodes(ctx, q, unread)
 	if err != nil {
 		return err
 	}
-	for _, node := range names {
+	for _, node := range unread {
 		c.nodes[node] = found[node]
 		delete(c.trouble, node)
 	}
@@ -89,8 +85,17 @@ func (c *nodeCache) loadDeclarations(ctx context.Context, q extension.Queryer, n
 			return err
 		}
 		for node, last := range found {
-			c.declarations[node] = last.Compact(&c.compactor)
+			c.putDeclaration(node, last.Compact(&c.compactor))
 		}
 	}
 	return nil
+}
+
+func (c *nodeCache) putDeclaration(node string, last delivery.CompactPushed) {
+	c.declarations[node] = last
+	if c.nodes[node] == nil {
+		c.nodes[node] = &replicas.Node{Report: last.Report, Suspended: last.Suspended}
+		c.nodes[node].NotePush(last.State.Outline.Declaration)
+		delete(c.trouble, node)
+	}
 }

@@ -48,9 +48,6 @@ func newPlanner(ctx context.Context, q extension.Queryer, r *release, cache *nod
 	for _, module := range r.Part.Providers { // their own releases run their jobs
 		p.migrated[module] = true
 	}
-	if err := cache.load(ctx, q, targets); err != nil {
-		return nil, err
-	}
 	if err := cache.loadDeclarations(ctx, q, targets); err != nil {
 		return nil, err
 	}
@@ -219,7 +216,8 @@ func (p *planner) planProvider(module, consumer string, replicas map[string][]st
 		if key := (replica{Module: module, Node: node}); s.Install && !p.prepared[key] {
 			p.prepared[key], installed = true, append(installed, node)
 		}
-		refused := last.Report.RefusedGrants(module)[consumer] != ""
+		hasGrants := len(t.state().Grants(func(g schema.GrantID) bool { return g.Provider == module })) > 0 // saves decoding the report
+		refused := hasGrants && last.Report.RefusedGrants(module)[consumer] != ""
 		awaitsOutcome := required && p.outcome(module, node) == ""
 		unsettled := (refused || awaitsOutcome) && p.reachable(node) && len(p.outdated(consumer, replicas[node])) > 0
 		s.Generations = consumer == p.Module && !t.changes(consumer) && !splice.SameDataGeneration(last.State, t.state(), consumer)

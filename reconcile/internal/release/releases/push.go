@@ -97,6 +97,7 @@ func (p *pushRunner) startWave(ctx context.Context, w *wave) error {
 	own := p.own
 	p.Wave++
 	p.Nodes = w.nodes
+	own.cache = w.cache
 	var retried []string
 	for _, result := range w.results {
 		n := w.nodes[result.Node]

@@ -34,15 +34,7 @@ func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, i
 	}
 	modules := slices.DeleteFunc(sortedKeys(d.parts), func(module string) bool { return !scope.Module(module) })
 	slices.SortStableFunc(modules, func(a, b string) int { return len(d.parts[a].Part.Providers) - len(d.parts[b].Part.Providers) })
-	cache := newNodeCache()
-	for node, n := range d.nodes {
-		if n.named {
-			cache.declarations[node] = n.Last
-		}
-	}
-	if err := cache.load(ctx, c.Store, sortedKeys(d.nodes)); err != nil {
-		return nil, err
-	}
+	cache := d.newCache()
 	facts, err := readMeshFacts(ctx, c.Store, sortedKeys(d.nodes))
 	if err != nil {
 		return nil, err

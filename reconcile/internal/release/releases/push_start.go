@@ -114,6 +114,7 @@ type wave struct {
 	nodes   map[string]*pushedNode
 	// leavesGrants is set if some changed grants are left to their consumers' unfinished releases.
 	leavesGrants bool
+	cache        *nodeCache // is current
 }
 
 func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, by string) (*wave, error) {
@@ -129,11 +130,11 @@ func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, by 
 	if err != nil {
 		return nil, err
 	}
-	busy, err := s.makeWay(ctx, tx, d.parts)
+	w := &wave{results: d.results, parts: d.parts, nodes: map[string]*pushedNode{}, cache: d.newCache()}
+	busy, err := s.makeWay(ctx, tx, w)
 	if err != nil {
 		return nil, err
 	}
-	w := &wave{results: d.results, parts: d.parts, nodes: map[string]*pushedNode{}}
 	for node, n := range d.nodes {
 		if !n.named {
 			continue
@@ -155,9 +156,9 @@ func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, by 
 	return w, nil
 }
 
-// makeWay ends the earlier releases of the given modules that only wait for whole nodes, so that a corrected push can interrupt a
+// makeWay ends the earlier releases of a wave's modules that only wait for whole nodes, so that a corrected push can interrupt a
 // health check. It returns the modules that have other unfinished releases.
-func (s *service) makeWay(ctx context.Context, tx pgx.Tx, parts map[string]*release) (busy map[string]bool, _ error) {
+func (s *service) makeWay(ctx context.Context, tx pgx.Tx, w *wave) (busy map[string]bool, _ error) {
 	unfinished, err := loadUnfinished(ctx, tx, `module <> $1`, "")
 	if err != nil {
 		return nil, err
@@ -165,9 +166,9 @@ func (s *service) makeWay(ctx context.Context, tx pgx.Tx, parts map[string]*rele
 	busy = map[string]bool{}
 	observers := map[int64][]string{} // by push
 	for _, r := range unfinished {
-		switch changes := parts[r.Module] != nil; {
+		switch changes := w.parts[r.Module] != nil; {
 		case changes && r.Rollback != nil && !r.Rollback.Applied: // the reviewed plan still has the version that it rejects
-			parts[r.Module].OverruledBy = r.By
+			w.parts[r.Module].OverruledBy = r.By
 		case !r.onlyObserves():
 			busy[r.Module] = true
 		case changes:
@@ -175,6 +176,7 @@ func (s *service) makeWay(ctx context.Context, tx pgx.Tx, parts map[string]*rele
 		}
 	}
 	for id, modules := range observers {
+		w.cache = newNodeCache() // that push may send something
 		if _, err := s.update(ctx, tx, id, func(r *runner) error { return r.push.stopObserving(ctx, modules) }); err != nil {
 			return nil, err
 		}

@@ -252,6 +252,13 @@ func refusal(err error) string {
 
 // advanceSteps starts and checks steps that run together, and reports whether one of them is still running.
 func (r *runner) advanceSteps(ctx context.Context, steps []step) (waiting bool, err error) {
+	var names []string
+	for _, s := range steps {
+		names = append(names, s.Node)
+	}
+	if err := r.cache.load(ctx, r.tx, names); err != nil {
+		return false, err
+	}
 	for i := range steps {
 		if err := r.advanceStep(ctx, &steps[i]); err != nil {
 			return false, fmt.Errorf("release %d: %s: %w", r.ID, steps[i], err)

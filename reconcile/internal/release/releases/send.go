@@ -46,15 +46,15 @@ func (o *sendQueue) addStarted(r *runner) {
 // send gives each step its generation, or a refusal.
 func (o *sendQueue) send(ctx context.Context) error {
 	for names := range slices.Chunk(sortedKeys(o.byNode), nodesPerQuery) {
+		if err := o.sender.cache.load(ctx, o.sender.tx, names); err != nil {
+			return err
+		}
 		var declarations [][]change
 		for _, node := range names {
 			delete(o.sender.cache.declarations, node)
 			declarations = append(declarations, o.byNode[node])
 		}
 		if err := o.sendDeclarations(ctx, declarations...); err != nil {
-			return err
-		}
-		if err := o.sender.cache.reload(ctx, o.sender.tx, names); err != nil {
 			return err
 		}
 	}
@@ -174,6 +174,9 @@ func noteSent(ctx context.Context, changes []change, sent map[string]delivery.Pu
 		s.Generation = sent[s.Node].Generation
 		s.Deadline = r.now.Add(r.timeout(*s))
 		s.justSent = true
+		if node := r.cache.nodes[s.Node]; node != nil {
+			node.NotePush(sent[s.Node].Declaration, s.Module)
+		}
 		if r.Kind == api.ReleaseScale && s.Module == r.Module {
 			if err := delivery.WidenRejection(ctx, r.tx, s.Module, s.Node); err != nil {
 				return err

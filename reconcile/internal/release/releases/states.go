@@ -81,7 +81,7 @@ func (r *release) attachStates() {
 	}
 }
 
-// encodeStates gives a line to each state that needs one. It returns the column states, or nil if that has not changed.
+// encodeStates gives a line to each state that needs one. It returns the text to add to the column states.
 func (r *release) encodeStates() ([]byte, error) {
 	stored := len(r.lines)
 	for _, l := range r.states() {
@@ -102,5 +102,5 @@ func (r *release) encodeStates() ([]byte, error) {
 		return nil, nil
 	}
 	r.attachStates()
-	return bytes.Join(r.lines, nil), nil
+	return bytes.Join(r.lines[stored:], nil), nil
 }

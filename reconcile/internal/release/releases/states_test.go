@@ -34,16 +34,12 @@ func (row storedRow) load(t *testing.T) *release {
 
 func (row *storedRow) save(t *testing.T, r *release) (wroteStates bool) {
 	t.Helper()
-	states, err := r.encodeStates()
+	progress, states, err := r.encode()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if row.progress, err = json.Marshal(r.storedProgress()); err != nil {
-		t.Fatal(err)
-	}
-	if states != nil {
-		row.states = states
-	}
+	row.progress = progress
+	row.states = append(row.states, states...)
 	return states != nil
 }
 

@@ -53,14 +53,14 @@ func insertRows(ctx context.Context, tx pgx.Tx, all ...*release) error {
 		r.ID = lastID + 1 + int64(i)
 		r.Created = now
 		r.Revision = 1
-		states, err := r.encodeStates()
+		progress, states, err := r.encode()
 		if err != nil {
 			return err
 		}
 		batch.Queue(`
 INSERT INTO mesh.releases (id, module, locks, status, versions, progress, states, awaited, push)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, nullif($9::bigint, 0)) RETURNING coalesce((status->>'version')::bigint, 0)`,
-			r.ID, r.Module, r.locks, r.status(), r.versions, r.storedProgress(), states, r.awaitedNodes(), r.Push).
+			r.ID, r.Module, r.locks, r.status(), r.versions, progress, states, r.awaitedNodes(), r.Push).
 			QueryRow(func(row pgx.Row) error { return row.Scan(&r.Version) })
 	}
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
@@ -133,6 +133,18 @@ type largeProgress struct {
 	Failure   string            `json:"failure,omitempty"`
 }
 
+// encode returns the column progress, and the text to add to the column states. A finished release has neither.
+func (r *release) encode() (progress, states []byte, err error) {
+	if states, err = r.encodeStates(); err != nil {
+		return nil, nil, err
+	}
+	if r.Done() {
+		return nil, nil, nil
+	}
+	progress, err = jsonv1.Marshal(r.storedProgress()) // much faster than passing the value to pgx
+	return progress, states, err
+}
+
 func (r *release) storedProgress() *storedProgress {
 	stored := &storedProgress{progress: r.progress}
 	if !r.Part.Large {
@@ -201,13 +213,13 @@ func (r *release) awaitedNodes() []string {
 // save stores a changed release and wakes its watchers.
 func (s *service) save(ctx context.Context, tx pgx.Tx, r *release) error {
 	r.Revision++
-	states, err := r.encodeStates()
+	var kept int // another copy of the release may have added lines in this transaction
+	for _, line := range r.lines {
+		kept += len(line)
+	}
+	progress, added, err := r.encode()
 	if err != nil {
 		return err
-	}
-	var unfinished *storedProgress
-	if !r.Done() {
-		unfinished = r.storedProgress()
 	}
 	var changedVersions *versionChange
 	if !r.planned {
@@ -215,8 +227,9 @@ func (s *service) save(ctx context.Context, tx pgx.Tx, r *release) error {
 	}
 	err = work.QueueExec(ctx, tx, "store release "+r.key(), `
 UPDATE mesh.releases SET status = $2, versions = coalesce($3, versions), awaited = $4,
-  progress = $5, states = CASE WHEN NOT $6 THEN coalesce($7, states) END, finished_at = CASE WHEN $6 THEN mesh.mesh_now() END
-WHERE id = $1`, r.ID, r.status(), changedVersions, r.awaitedNodes(), unfinished, r.Done(), states)
+  progress = $5, finished_at = CASE WHEN $6 THEN mesh.mesh_now() END,
+  states = CASE WHEN $6 THEN NULL WHEN $7::bytea IS NULL THEN states ELSE substring(coalesce(states, '') FOR $8::int) || $7 END
+WHERE id = $1`, r.ID, r.status(), changedVersions, r.awaitedNodes(), progress, r.Done(), added, kept)
 	if err != nil {
 		return err
 	}
@@ -237,7 +250,7 @@ WITH latest AS (
     AND (module IN (SELECT module FROM mesh.assignments) OR finished_at > mesh.mesh_now() - interval '30 days')
   ORDER BY module, status->>'kind' = 'scale', id DESC
 )
-SELECT '', concat(progress, states), 'declared', 'used by an unfinished release' FROM mesh.releases WHERE finished_at IS NULL
+SELECT '', concat(progress, convert_from(states, 'UTF8')), 'declared', 'used by an unfinished release' FROM mesh.releases WHERE finished_at IS NULL
 UNION ALL SELECT '', m.digest || m.document::text, 'declared', 'needed for rollback'
   FROM latest JOIN mesh.manifest_documents m ON m.module = latest.module AND strpos(latest.versions::text, m.digest) > 0`)
 }

@@ -148,7 +148,6 @@ func (p *pushRunner) endWave(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	p.Later = p.Later[1:]
-	own.cache = newNodeCache()
 	return true, p.startWave(ctx, next)
 }
 

@@ -3,6 +3,7 @@ package replicas
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -19,7 +20,7 @@ import (
 type Node struct {
 	Generation int64            // of the last push
 	Hash       string           // of the last push
-	ChangedIn  map[string]int64 // by declared module: the generation that last changed it
+	ChangedIn  map[string]int64 // by declared module: the generation that last changed it, or a later one
 	Report     schema.Report    // see [storedreport.BriefSQL]; zero if the node has never reported
 	Suspended  string           // who suspended pushes, when and why
 
@@ -60,6 +61,20 @@ WHERE n.name = ANY($1)`, names)
 		return nil, fmt.Errorf("read the nodes' reports: %w", err)
 	}
 	return all, nil
+}
+
+// NotePush saves reading the node again after a push. changed lists the modules that it has updated.
+func (n *Node) NotePush(pushed schema.Declaration, changed ...string) {
+	changedIn := make(map[string]int64, len(pushed.Modules))
+	for module := range pushed.Modules {
+		changedIn[module] = n.ChangedIn[module]
+		if changedIn[module] == 0 || slices.Contains(changed, module) {
+			changedIn[module] = pushed.Generation
+		}
+	}
+	n.Generation = pushed.Generation
+	n.Hash = pushed.Hash
+	n.ChangedIn = changedIn
 }
 
 // Outcome is [schema.Report.ModuleOutcome].

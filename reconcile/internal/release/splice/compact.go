@@ -30,13 +30,11 @@ func (c Compact) Expand() State {
 
 // Select returns the state with only the resources of some modules, and all grants.
 func (c Compact) Select(modules ...string) State {
-	s := c.Outline
-	for _, r := range c.resources {
-		if _, isGrant := schema.ParseGrantID(r.ID); isGrant || slices.Contains(modules, schema.ModuleOf(r.ID)) {
-			s.Resources = append(s.Resources, *r)
-		}
-	}
-	return s
+	c.resources = filter(c.resources, func(r **schema.Resource) bool {
+		_, isGrant := schema.ParseGrantID((*r).ID)
+		return isGrant || slices.Contains(modules, schema.ModuleOf((*r).ID))
+	})
+	return c.Expand()
 }
 
 // Compactor stores equal resources once. Its zero value is ready for concurrent use.

@@ -40,7 +40,7 @@ func (s State) Version(module string) Version {
 
 // Content returns a digest of the module's manifest and resources, including its sealed secrets.
 func (s State) Content(module string) string {
-	resources := s.ResourcesOf(module)
+	resources := slices.Clone(s.ResourcesOf(module))
 	for i := range resources {
 		resources[i].After = nil // depends on which other modules are declared
 	}

@@ -14,16 +14,12 @@ import (
 // and the broker.
 func (s State) Only(modules []string, match func(schema.GrantID) bool) State {
 	part := State{Declaration: schema.Declaration{Node: s.Node, Modules: map[string]string{}}}.WithRegistry(s)
-	for i := range s.Resources {
-		id := s.Resources[i].ID
-		wanted := slices.Contains(modules, schema.ModuleOf(id))
-		if grant, isGrant := schema.ParseGrantID(id); isGrant {
-			wanted = match(grant)
+	part.Resources = filter(s.Resources, func(r *schema.Resource) bool {
+		if grant, isGrant := schema.ParseGrantID(r.ID); isGrant {
+			return match(grant)
 		}
-		if wanted {
-			part.Resources = append(part.Resources, s.Resources[i])
-		}
-	}
+		return slices.Contains(modules, schema.ModuleOf(r.ID))
+	})
 	for _, module := range modules {
 		if s.Has(module) {
 			part.Modules[module] = s.Modules[module]

@@ -28,11 +28,20 @@ type State struct {
 // Empty returns the state of a node that has never received a declaration.
 func Empty(node string) State { return State{Declaration: compose.Empty(node)} }
 
-// filter and replace pass pointers to their functions, because a resource is large.
+// filter and replace pass pointers to their functions, because a resource is large. For the same reason, filter copies nothing if the
+// elements are adjacent, as those of a module usually are.
 func filter[T any](all []T, keep func(*T) bool) []T {
 	kept := []T{}
+	first := 0
 	for i := range all {
-		if keep(&all[i]) {
+		switch {
+		case !keep(&all[i]):
+		case len(kept) == 0:
+			first = i
+			kept = all[i : i+1 : i+1]
+		case first+len(kept) == i:
+			kept = all[first : i+1 : i+1]
+		default:
 			kept = append(kept, all[i])
 		}
 	}
@@ -83,7 +92,7 @@ func deviceOwner(text json.RawMessage) string {
 // Has reports whether the module is declared.
 func (s State) Has(module string) bool { return s.Modules[module] != "" }
 
-// ResourcesOf returns a module's resources, without the grants that it holds for its consumers.
+// ResourcesOf returns a module's resources, without the grants that it holds for its consumers. The caller must not modify them.
 func (s State) ResourcesOf(module string) []schema.Resource {
 	return filter(s.Resources, ownedBy(module))
 }
@@ -195,8 +204,8 @@ func (s State) WithConsumer(from State, module string) State {
 func (s State) Arranged(references ...State) (State, error) {
 	var modules, devices []string
 	for _, state := range append(slices.Clip(references), s) {
-		modules = mergeOrder(modules, state.Resources, func(r schema.Resource) string { return schema.ModuleOf(r.ID) })
-		devices = mergeOrder(devices, state.Devices.Assignments, func(text json.RawMessage) string { return digest(text) })
+		modules = mergeOrder(modules, state.Resources, func(r *schema.Resource) string { return schema.ModuleOf(r.ID) })
+		devices = mergeOrder(devices, state.Devices.Assignments, func(text *json.RawMessage) string { return digest(*text) })
 	}
 	s.Resources = compose.Arrange(s.Resources, modules)
 	s.Devices.Assignments = slices.Clone(s.Devices.Assignments)
@@ -209,9 +218,10 @@ func (s State) Arranged(references ...State) (State, error) {
 }
 
 // mergeOrder inserts the missing keys of items into order, each after all that precede it in items.
-func mergeOrder[T any](order []string, items []T, key func(T) string) []string {
+func mergeOrder[T any](order []string, items []T, key func(*T) string) []string {
 	next := 0
-	for _, item := range items {
+	for i := range items {
+		item := &items[i]
 		at := slices.Index(order, key(item))
 		if at < 0 {
 			order, at = slices.Insert(order, next, key(item)), next

@@ -1,6 +1,6 @@
 -- The replicas' resources, for an unfinished release with many nodes: one JSON document on each line. Its progress refers to them
--- by line, so a pass rewrites them only when it adds some.
-ALTER TABLE mesh.releases ADD COLUMN states text;
+-- by line, so a pass need neither decode nor encode them.
+ALTER TABLE mesh.releases ADD COLUMN states bytea;
 
 DO $$
 BEGIN
