@@ -11,23 +11,28 @@ import (
 // Arrange sorts resources taken from several declarations as [Compose] would, and drops dependencies on
 // resources that are absent. modules must list the module of every resource once, in the wanted order.
 func Arrange(resources []schema.Resource, modules []string) []schema.Resource {
-	groups := map[string][]schema.Resource{}
-	for _, resource := range resources {
-		module := schema.ModuleOf(resource.ID)
-		groups[module] = append(groups[module], resource)
+	indexes := make(map[string][]int, len(modules)) // a resource is too large to copy more than once
+	for i := range resources {
+		module := schema.ModuleOf(resources[i].ID)
+		indexes[module] = append(indexes[module], i)
 	}
-	all, placed := []schema.Resource{}, map[string]bool{}
+	all := make([]schema.Resource, 0, len(resources))
+	placed := make(map[string]bool, len(resources))
 	for _, module := range modules {
-		group := groups[module]
+		first := len(all)
+		for _, i := range indexes[module] {
+			all = append(all, resources[i])
+		}
+		group := all[first:]
 		if slices.ContainsFunc(group, func(r schema.Resource) bool { return strings.Contains(r.ID, grantPrefix) }) {
 			if sorted, cyclic := sortResources(group); cyclic == nil {
-				group = sorted
+				copy(group, sorted)
 			}
 		}
-		for _, resource := range group {
-			absent := func(id string) bool { return schema.ModuleOf(id) != module && !placed[id] }
-			resource.After = slices.DeleteFunc(slices.Clone(resource.After), absent)
-			all, placed[resource.ID] = append(all, resource), true
+		absent := func(id string) bool { return schema.ModuleOf(id) != module && !placed[id] }
+		for i := range group {
+			group[i].After = slices.DeleteFunc(slices.Clone(group[i].After), absent)
+			placed[group[i].ID] = true
 		}
 	}
 	return all
