@@ -43,27 +43,62 @@ func RecordRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration) err
 			}
 		}
 	}
-	if err := claimNewRoutes(ctx, tx, pushed.Node, routes); err != nil {
+	idle := modulesWithoutContainers(pushed)
+	unchanged, err := servesExactly(ctx, tx, pushed.Node, routes)
+	if err != nil {
 		return err
+	}
+	if !unchanged {
+		if err := replaceRoutes(ctx, tx, pushed, routes, idle); err != nil {
+			return err
+		}
 	}
 	if err := recordProtections(ctx, tx, routes); err != nil {
 		return err
 	}
+	return work.QueueExec(ctx, tx, "keep the routes of the stopped modules on node "+pushed.Node, `
+WITH idle AS (`+routedModulesSQL+` AND module = ANY($2)),
+retained AS (UPDATE mesh.routes SET stopped = true WHERE node = $1 AND removed_in IS NULL AND NOT stopped AND module IN (SELECT module FROM idle))
+INSERT INTO mesh.routes (node, module, host, path, route, stopped) SELECT $1, module, host, path, route, true FROM (
+  SELECT module, host, path, route FROM mesh.routes WHERE node <> $1 AND stopped
+  UNION ALL SELECT module, host, path, route FROM mesh.retained_routes) elsewhere
+WHERE module IN (SELECT module FROM idle) ON CONFLICT DO NOTHING`, pushed.Node, idle)
+}
+
+// servesExactly reports whether a node has just these routes, and none that is stopped. That is so for most declarations.
+func servesExactly(ctx context.Context, tx pgx.Tx, node string, routes []declaredRoute) (bool, error) {
+	rows, err := tx.Query(ctx, `SELECT module, route, stopped FROM mesh.routes WHERE node = $1 AND removed_in IS NULL`, node)
+	if err != nil {
+		return false, fmt.Errorf("read the routes of node %s: %w", node, err)
+	}
+	type storedRoute struct {
+		Module  string
+		Route   schema.Route
+		Stopped bool
+	}
+	stored, err := pgx.CollectRows(rows, pgx.RowToStructByPos[storedRoute])
+	if err != nil {
+		return false, fmt.Errorf("read the routes of node %s: %w", node, err)
+	}
+	isNew := func(r declaredRoute) bool {
+		return !slices.Contains(stored, storedRoute{Module: r.Module, Route: r.Route})
+	}
+	return len(stored) == len(routes) && !slices.ContainsFunc(routes, isNew), nil
+}
+
+// replaceRoutes stores a node's declared routes, and marks the others as dropped unless their module is stopped.
+func replaceRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration, routes []declaredRoute, idle []string) error {
+	if err := claimNewRoutes(ctx, tx, pushed.Node, routes); err != nil {
+		return err
+	}
 	return work.QueueExec(ctx, tx, "store the routes of node "+pushed.Node, declaredRoutesSQL+`,
-idle AS (`+routedModulesSQL+` AND module = ANY($4)),
-retained AS (UPDATE mesh.routes SET stopped = true WHERE node = $2 AND removed_in IS NULL AND NOT stopped AND module IN (SELECT module FROM idle)),
-inherited AS (
-  INSERT INTO mesh.routes (node, module, host, path, route, stopped) SELECT $2, module, host, path, route, true FROM (
-    SELECT module, host, path, route FROM mesh.routes WHERE node <> $2 AND stopped
-    UNION ALL SELECT module, host, path, route FROM mesh.retained_routes) elsewhere
-  WHERE module IN (SELECT module FROM idle) ON CONFLICT DO NOTHING),
 removed AS (
   UPDATE mesh.routes SET removed_in = $3
   WHERE node = $2 AND removed_in IS NULL AND (module, host, path) NOT IN (SELECT module, host, path FROM declared)
-    AND module NOT IN (SELECT module FROM idle))
+    AND module NOT IN (`+routedModulesSQL+` AND module = ANY($4)))
 INSERT INTO mesh.routes AS r (node, module, host, path, route) SELECT $2, module, host, path, route FROM declared
 ON CONFLICT (node, module, host, path) DO UPDATE SET route = excluded.route, removed_in = NULL, stopped = false
-WHERE r.route <> excluded.route OR r.removed_in IS NOT NULL OR r.stopped`, routes, pushed.Node, pushed.Generation, modulesWithoutContainers(pushed))
+WHERE r.route <> excluded.route OR r.removed_in IS NOT NULL OR r.stopped`, routes, pushed.Node, pushed.Generation, idle)
 }
 
 // retainRoutes reserves the host names of a module that has just been stopped, until it starts.
