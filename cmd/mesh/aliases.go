@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cmdline"
 )
 
 // synonyms lists the other names of a command, wherever it is in the tree.
@@ -43,7 +45,7 @@ func addAliases(parent *cobra.Command) {
 				addAlias(cmd, alias)
 			}
 		}
-		if list := findSubcommand(cmd, "ls"); list != nil {
+		if list := cmdline.FindSubcommand(cmd, "ls"); list != nil {
 			for _, noun := range append([]string{cmd.Name()}, cmd.Aliases...) {
 				addPlural(cmd, list, pluralOf(noun))
 			}
@@ -56,7 +58,7 @@ func addAliases(parent *cobra.Command) {
 }
 
 func addAlias(cmd *cobra.Command, alias string) (added bool) {
-	if findSubcommand(cmd.Parent(), alias) != nil {
+	if cmdline.FindSubcommand(cmd.Parent(), alias) != nil {
 		return false
 	}
 	cmd.Aliases = append(cmd.Aliases, alias)
@@ -88,13 +90,4 @@ func pluralOf(noun string) string {
 		return strings.TrimSuffix(noun, "y") + "ies"
 	}
 	return strings.TrimSuffix(noun, "s") + "s"
-}
-
-// findSubcommand returns the child of parent that has the given name or alias, or nil.
-func findSubcommand(parent *cobra.Command, name string) *cobra.Command {
-	i := slices.IndexFunc(parent.Commands(), func(cmd *cobra.Command) bool { return cmd.Name() == name || cmd.HasAlias(name) })
-	if i < 0 {
-		return nil
-	}
-	return parent.Commands()[i]
 }

@@ -7,11 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cmdline"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
 func rootWithAliases() *cobra.Command {
-	root := (&app{}).rootCommand()
+	root := rootCommand(&cli.App{})
 	addAliases(root)
 	return root
 }
@@ -96,7 +98,7 @@ func TestEveryListAndRemoveCommandHasItsAliases(t *testing.T) {
 	visit = func(parent *cobra.Command) {
 		for _, cmd := range parent.Commands() {
 			for _, alias := range map[string][]string{"ls": {"list"}, "rm": {"remove", "delete"}}[cmd.Name()] {
-				if findSubcommand(parent, alias) != cmd {
+				if cmdline.FindSubcommand(parent, alias) != cmd {
 					t.Errorf("%s has no alias %s", cmd.CommandPath(), alias)
 				}
 			}
@@ -181,14 +183,8 @@ func TestListsSelectAModule(t *testing.T) {
 	o.run("events", "node.*").wantExit(exitUsage).wantStderr("--type")
 }
 
-func TestUntilAndToSetTheSameTime(t *testing.T) {
+func TestUntilAndToExcludeEachOther(t *testing.T) {
 	t.Parallel()
-	const end = "2040-01-31T08:00:00Z"
-	for name, flags := range map[string]requirementFlags{"--until": {until: end}, "--to": {to: end}} {
-		if got, err := flags.parseRequirements(); err != nil || got.To.Year() != 2040 {
-			t.Errorf("end with %s = %v, %v, want %s", name, got.To, err, end)
-		}
-	}
 	scriptedController(t).run("deploy", "shop", "--until", "1h", "--to", "2h").wantExit(exitUsage).wantStderr("pass only one")
 }
 

@@ -3,13 +3,11 @@ package main
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 )
 
 // createFIFOWithoutWriter creates a FIFO that has no writer until the test ends.
@@ -63,34 +61,5 @@ func TestBlockedFileReadsTimeOut(t *testing.T) {
 			o.runWithInput(interrupted, "", nil, words...).wantExit(exitInterrupted)
 		}
 		o.run(append(words, "--timeout", timeout)...).wantExit(c.code).wantStderr(c.want)
-	}
-}
-
-func TestConfirmCanBeInterrupted(t *testing.T) {
-	t.Parallel()
-	terminal, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
-	if err != nil {
-		t.Skip("pseudo-terminals are unavailable: ", err)
-	}
-	defer terminal.Close()
-	defer func() { _, _ = terminal.WriteString("n\n") }() // answer the prompt, so that the goroutine reading the terminal exits
-	ctx, interrupt := context.WithCancel(t.Context())
-	promptReader, promptWriter := io.Pipe()
-	go func() {
-		_, _ = promptReader.Read(make([]byte, 100))
-		interrupt()
-	}()
-	a := &app{stdin: terminal, stderr: promptWriter, timeout: time.Minute}
-	if err := a.confirm(ctx, "push this?"); !errors.Is(err, context.Canceled) {
-		t.Errorf("confirm = %v, want context.Canceled", err)
-	}
-}
-
-func TestConfirmAcceptsYAndYes(t *testing.T) {
-	t.Parallel()
-	for answer, want := range map[string]bool{"y\n": true, "yes\n": true, "YES\r\n": true, "\n": false, "no\n": false, "yet\n": false} {
-		if got := isYes(answer); got != want {
-			t.Errorf("isYes(%q) = %t, want %t", answer, got, want)
-		}
 	}
 }

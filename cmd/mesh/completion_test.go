@@ -9,6 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cmdline"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/completion"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -52,10 +55,10 @@ func TestEveryModuleAndNodeArgumentIsCompleted(t *testing.T) {
 	named := regexp.MustCompile(`MODULE|NODE`)
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
-		s := parseSynopsis(cmd)
+		s := cmdline.ParseSynopsis(cmd)
 		for position := range 4 {
-			for _, placeholder := range s.placeholdersAt(position) {
-				if named.MatchString(placeholder) && completers[placeholder] == nil {
+			for _, placeholder := range s.PlaceholdersAt(position) {
+				if named.MatchString(placeholder) && completion.Completers[placeholder] == nil {
 					t.Errorf("%s: no completion for %s", cmd.CommandPath(), placeholder)
 				}
 			}
@@ -64,7 +67,7 @@ func TestEveryModuleAndNodeArgumentIsCompleted(t *testing.T) {
 			visit(child)
 		}
 	}
-	visit((&app{}).rootCommand())
+	visit(rootCommand(&cli.App{}))
 }
 
 func TestCompletionWithAnOldController(t *testing.T) {
@@ -99,8 +102,8 @@ func TestCompletionIsSilentWithoutAController(t *testing.T) {
 func FuzzParseSynopsis(f *testing.F) {
 	f.Add("x [NODE…] | x -f FILE [--to A | --b] ] [ -")
 	f.Fuzz(func(t *testing.T, use string) {
-		s := parseSynopsis(&cobra.Command{Use: use})
-		for _, placeholder := range s.placeholdersAt(1) {
+		s := cmdline.ParseSynopsis(&cobra.Command{Use: use})
+		for _, placeholder := range s.PlaceholdersAt(1) {
 			if strings.ContainsAny(placeholder, "| ") {
 				t.Errorf("Use %q has the placeholder %q, want a single word", use, placeholder)
 			}

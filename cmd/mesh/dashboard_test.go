@@ -16,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/commands/inspect"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/internal/test/testidp"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -148,7 +149,7 @@ func TestSignInByLinkAndOIDCThroughTheDashboard(t *testing.T) {
 	t.Parallel()
 	m, idp := newMesh(t), testidp.New(t)
 	m.run("dashboard", "url", "https://mesh.test/").wantExit(0).wantStdout("https://mesh.test\n")
-	link := decodeOutput[dashboardLink](m.run("dashboard", "--valid", "1h", "-o", "json").wantExit(0))
+	link := decodeOutput[inspect.DashboardLink](m.run("dashboard", "--valid", "1h", "-o", "json").wantExit(0))
 	if !strings.HasPrefix(link.URL, "https://mesh.test/signin/link?token=") || link.Operator != "anna" {
 		t.Errorf("link = %+v, want one for anna at the public URL", link)
 	}

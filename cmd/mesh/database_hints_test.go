@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -20,8 +22,8 @@ func TestFailedReleaseNamesTheRemedyForADatabaseError(t *testing.T) {
 		"segmentation fault": "mesh status",
 	} {
 		release := api.Release{State: api.ReleaseFailed, Steps: []api.ReleaseStep{{Fault: schema.Fault{Reason: schema.FaultExited, Output: output}}}}
-		failure, ok := errors.AsType[*exitError]((&app{stdout: io.Discard, stderr: io.Discard}).reportRelease(release))
-		if !ok || !strings.Contains(failure.hints[0], want) {
+		failure, ok := errors.AsType[*cli.ExitError](releases.ReportRelease(&cli.App{Stdout: io.Discard, Stderr: io.Discard}, release))
+		if !ok || !strings.Contains(failure.Hints[0], want) {
 			t.Errorf("%s: error = %#v, want a hint with %s", output, failure, want)
 		}
 	}

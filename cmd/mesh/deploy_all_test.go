@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/builder"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -374,7 +375,7 @@ func (m *commitMesh) killAt(point string) (reached bool) {
 		m.must(m.Pool.QueryRow(m.t.Context(), `SELECT is_called FROM public.crashes`).Scan(&reached))
 		return reached || len(exited) > 0
 	})
-	kill(errTerminated)
+	kill(cli.ErrTerminated)
 	<-exited
 	m.Stop()
 	conn, err := pgx.Connect(m.t.Context(), m.Config.Database)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/operations"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -90,7 +91,7 @@ func TestDeployCarriesItsConfigChange(t *testing.T) {
 		version := m.deployNew()
 		resume := m.pauseAt(api.DeployPlan)
 		reconciletest.Do(m.Mesh, api.OperationDeploy, changeOfVersion("queued"))
-		m.awaitOperation("the deploy waits", isQueued)
+		m.awaitOperation("the deploy waits", operations.IsQueued)
 		if stored := m.dumpTables()["operations"]; !strings.Contains(stored, "deploy with a change") {
 			t.Error("the operation is stored as a plain deploy, which an older controller would run without its change")
 		}

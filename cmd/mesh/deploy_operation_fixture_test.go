@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/buildwatch"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -139,7 +140,7 @@ func (m *buildingMesh) wantResult(state api.OperationState, version string) api.
 	op := m.awaitOperation("the operation has ended", api.Operation.Done)
 	for _, id := range op.Builds {
 		reconciletest.Until(m.t, "the build has ended", func() bool {
-			return isBuildFinished(reconciletest.Do(m.Mesh, api.BuildShow, api.BuildShowIn{ID: id}).Build)
+			return buildwatch.IsBuildFinished(reconciletest.Do(m.Mesh, api.BuildShow, api.BuildShowIn{ID: id}).Build)
 		})
 	}
 	if got := m.versions(); op.State != state || got != "n2="+version {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/operations"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -118,7 +120,7 @@ func TestLongDeployOutlivesItsClientAndController(t *testing.T) {
 		m.scenario(t, "both are lost in the step "+string(step), func(*testing.T) {
 			version, resume := m.commit(), m.pauseAt(step)
 			stop, exited := m.startDeploy(step)
-			stop(errTerminated)
+			stop(cli.ErrTerminated)
 			(<-exited).wantExit(exitInterrupted).wantStderr("the deploy of shop continues")
 			m.restartController()
 			resume()
@@ -192,7 +194,7 @@ func TestLongDeployEndsWithoutItsRelease(t *testing.T) {
 			if _, err := api.OperationDeploy.Do(t.Context(), m.As("ci"), api.DeployIn{Module: "shop"}); err != nil {
 				t.Fatal(err)
 			}
-			m.awaitOperation("the deploy waits", isQueued)
+			m.awaitOperation("the deploy waits", operations.IsQueued)
 			c.interfere()
 			resume()
 			if op := m.wantResult(c.state, "1"); !strings.Contains(op.Error.Message, c.message) {

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/views"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
@@ -31,7 +33,7 @@ func TestLongDeployScaleStopAndRollBackOneModule(t *testing.T) {
 	m.change("deploy shop", "n1=2 n2=2 n3=2").wantStdout("shop is up to date")
 	m.change("rollback shop", "n1=1 n2=1 n3=1")
 	m.run("plan").wantExit(exitDone) // waits until the nodes are composed
-	m.run("status").wantExit(exitDone).wantStdout("3/3    "+shortID(shopBuild("1").Digest), "on n1, n2, n3 rolled back")
+	m.run("status").wantExit(exitDone).wantStdout("3/3    "+cli.ShortID(shopBuild("1").Digest), "on n1, n2, n3 rolled back")
 	m.run("rollback", "shop", "-y").wantExit(exitFailed).wantStderr("already rolled back", "--to")
 
 	m.Hold(shopBuild("3"))
@@ -150,7 +152,7 @@ func TestInvalidScheduleSettingIsRefused(t *testing.T) {
 func TestAutomaticReleaseIsStartedByMesh(t *testing.T) {
 	t.Parallel()
 	for by, want := range map[string]string{"extension environments": "mesh", "operator": "operator"} {
-		if got := startedBy(api.Release{By: by}); got != want {
+		if got := views.StartedBy(api.Release{By: by}); got != want {
 			t.Errorf("startedBy(%q) = %q, want %q", by, got, want)
 		}
 	}

@@ -9,6 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/buildwatch"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cmdline"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/commands/loop"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -58,12 +62,12 @@ func documentedCommands(t *testing.T, page string) (commands [][]string) {
 }
 
 func parseCommandLine(args []string) error {
-	command, rest, err := (&app{}).rootCommand().Find(args)
+	command, rest, err := rootCommand(&cli.App{}).Find(args)
 	if err != nil {
 		return err
 	}
 	if command.HasSubCommands() && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
-		return unknownCommandError(command, rest[0])
+		return cmdline.UnknownCommandError(command, rest[0])
 	}
 	return command.ParseFlags(rest)
 }
@@ -76,22 +80,22 @@ func TestQuickStartMatchesCLIOutput(t *testing.T) {
 	}
 	const first, second = "ea1469637022", "c95e3d3fe123"
 	now := time.Now()
-	for command, show := range map[string]func(a *app){
-		"behind": func(a *app) {
-			a.printOutOfDateModulesAndNodes(api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}, Modules: []api.ModuleStatus{{
+	for command, show := range map[string]func(a *cli.App){
+		"behind": func(a *cli.App) {
+			loop.PrintOutOfDateModulesAndNodes(a, api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}, Modules: []api.ModuleStatus{{
 				Module: "page", Commit: second, BuiltFrom: first,
 				Reasons: []api.Reason{{Message: "source changed from commit " + first + " to " + second}},
 			}}})
 		},
-		"build": func(a *app) {
-			a.printBuildResult(api.Build{
+		"build": func(a *cli.App) {
+			buildwatch.PrintBuildResult(a, api.Build{
 				Module: "page", State: "built", Digest: "sha256:17fea922b8f2" + strings.Repeat("0", 52),
 				Started: now, Ended: now.Add(2400 * time.Millisecond),
 			})
 		},
 	} {
 		var out bytes.Buffer
-		show(&app{stdout: &out, stderr: &out})
+		show(&cli.App{Stdout: &out, Stderr: &out})
 		if !strings.Contains(string(page), "```\n"+out.String()+"```") {
 			t.Errorf("the quick start does not show the output of mesh %s:\n%s", command, &out)
 		}

@@ -18,6 +18,8 @@ import (
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/workload"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -157,15 +159,17 @@ func (c *hostFixture) testDefaultTimeout(t *testing.T) {
 	stdin, input := io.Pipe()
 	defer input.Close()
 	var output testenv.Buffer
-	a := &app{stdin: stdin, stdout: &output, stderr: &output, getenv: c.getenv}
-	cmd, _, _ := a.rootCommand().Find([]string{"exec"})
+	a := &cli.App{Stdin: stdin, Stdout: &output, Stderr: &output, Getenv: c.getenv}
+	cmd, _, _ := rootCommand(a).Find([]string{"exec"})
 	cmd.SetContext(t.Context())
 	client := apiclient.New(c.file)
 	defer client.Close()
 	opening, expire := context.WithCancel(t.Context())
 	defer expire()
 	done := make(chan error, 1)
-	go func() { done <- a.exec(opening, cmd, client, execFlags{}, []string{"app", "/app", "copy", "0"}) }()
+	go func() {
+		done <- workload.Exec(opening, a, cmd, client, workload.ExecFlags{}, []string{"app", "/app", "copy", "0"})
+	}()
 	reconciletest.Until(t, "the program has started", func() bool { return strings.Contains(output.String(), "started") })
 	expire()
 	go func() {

@@ -2,25 +2,25 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-func TestHelpListsAllExitCodes(t *testing.T) {
-	for code, meaning := range map[int]string{
-		exitDone: "done", exitFailed: "failed", exitUsage: "usage error", exitBehind: "behind or would change", exitPartly: "partly failed",
-		exitBlocked: "blocked", exitTimeout: "timed out but still running", exitUnreachable: "unreachable", exitInterrupted: "interrupted",
-	} {
-		if line := fmt.Sprintf(" %d %s", code, meaning); !strings.Contains(strings.ReplaceAll(exitHelp, "\n", " "), line) {
-			t.Errorf("help does not contain %q", line)
-		}
-	}
-}
+// The tests have their own exit codes, because scripts depend on these values.
+const (
+	exitDone        = 0
+	exitFailed      = 1
+	exitUsage       = 2
+	exitBehind      = 3
+	exitPartly      = 4
+	exitBlocked     = 5
+	exitTimeout     = 6
+	exitUnreachable = 7
+	exitInterrupted = 130
+)
 
 // stubController serves scripted responses, for cases that are rare or slow with a real controller.
 func stubController(t *testing.T, responses map[string]func(call int) (status int, document any)) *operator {

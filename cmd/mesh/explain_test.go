@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -134,7 +135,7 @@ func TestRemediesUseExistingCommandsAndFlags(t *testing.T) {
 				if !ok || strings.HasSuffix(clause, "the mesh "+line) {
 					continue
 				}
-				root := (&app{}).rootCommand()
+				root := rootCommand(&cli.App{})
 				command, _, err := root.Find(strings.Fields(line))
 				if err != nil || command == root {
 					t.Errorf("%s: unknown command mesh %s: %v", reason.Code, line, err)

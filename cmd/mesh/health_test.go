@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/commands/inspect"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
@@ -141,7 +142,7 @@ func TestEveryViewShowsTheSameVerdict(t *testing.T) {
 	m.run("ps", "web").wantStdout(killed)
 	m.run("module", "show", "web").wantStdout("problem: 1 of 1 replicas ready: failing on n1", killed, "mesh logs web")
 	m.wantModuleFindings("warning web is failing: " + verdict + "; fix: mesh logs web")
-	if got := decodeOutput[moduleStatusOutput](m.run("status", "web", "-o", "json")).Health.Problem; got.Fault.Reason != oom.Reason || got.Fault.MemoryLimit != oom.MemoryLimit {
+	if got := decodeOutput[inspect.ModuleStatusOutput](m.run("status", "web", "-o", "json")).Health.Problem; got.Fault.Reason != oom.Reason || got.Fault.MemoryLimit != oom.MemoryLimit {
 		t.Errorf("problem = %+v, want the fault %+v", got, oom)
 	}
 	if data := string(m.awaitEvents(1, "module.failing", "module/web")[0].Data); !strings.Contains(data, verdict) || !strings.Contains(data, oom.Reason) {

@@ -5,6 +5,9 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cmdline"
 )
 
 // firstScreen lists the commands of `mesh --help`, in the order of use. A name without a command is left out.
@@ -68,11 +71,11 @@ func addShortHelp(root *cobra.Command) {
 		}
 		completeHelp(cmd, args)
 		if len(rare) > 0 {
-			fmt.Fprintf(cmd.OutOrStdout(), "\nmesh help all%s also lists %s.\n", strings.TrimPrefix(cmd.CommandPath(), root.Name()), pluralize(len(rare), "rare flag"))
+			fmt.Fprintf(cmd.OutOrStdout(), "\nmesh help all%s also lists %s.\n", strings.TrimPrefix(cmd.CommandPath(), root.Name()), cli.Pluralize(len(rare), "rare flag"))
 		}
 	})
 	root.InitDefaultHelpCmd()
-	help := findSubcommand(root, "help")
+	help := cmdline.FindSubcommand(root, "help")
 	helpOnCommand := help.Run
 	help.Run = func(cmd *cobra.Command, args []string) {
 		if len(args) == 0 || args[0] != "all" {
@@ -95,7 +98,7 @@ func printFirstScreen(root *cobra.Command) {
 	for _, group := range firstScreen {
 		fmt.Fprintln(w, group.title+":")
 		for _, command := range group.commands {
-			if findSubcommand(root, command[0]) != nil {
+			if cmdline.FindSubcommand(root, command[0]) != nil {
 				fmt.Fprintf(w, "  %-10s %s\n", command[0], command[1])
 			}
 		}

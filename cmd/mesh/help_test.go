@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 )
 
 func TestFirstHelpScreenFitsATerminal(t *testing.T) {
@@ -42,7 +44,7 @@ func TestHelpIsShortAndHelpAllIsComplete(t *testing.T) {
 		t.Errorf("the first screen lists audit:\n%s", short)
 	}
 	all := o.run("help", "all").wantExit(exitDone).wantStdout("Exit codes: 0 done", "--context", "--version")
-	for _, cmd := range (&app{}).rootCommand().Commands() {
+	for _, cmd := range rootCommand(&cli.App{}).Commands() {
 		if cmd.IsAvailableCommand() {
 			all.wantStdout("\n  " + cmd.Name() + " ")
 		}

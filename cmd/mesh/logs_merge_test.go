@@ -5,10 +5,9 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/commands/inspect"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/schema"
@@ -40,7 +39,7 @@ func TestLogsAreMergedByTime(t *testing.T) {
 	if plain := o.run("logs", "app").wantExit(exitDone); plain.stderr != "" {
 		t.Errorf("stderr = %q, want no complaint about the old host", plain.stderr)
 	}
-	if out := decodeOutput[logsOutput](o.run("logs", "app", "-o", "json")); len(out.Commands) != 3 || len(out.Lines) != 4 || out.Lines[2].Text != "b" {
+	if out := decodeOutput[inspect.LogsOutput](o.run("logs", "app", "-o", "json")); len(out.Commands) != 3 || len(out.Lines) != 4 || out.Lines[2].Text != "b" {
 		t.Errorf("JSON output = %+v, want three commands and four merged lines", out)
 	}
 }
@@ -50,50 +49,6 @@ func TestLogsDoNotWaitForADisconnectedNode(t *testing.T) {
 	dead := api.Command{ID: "n2", Node: "n2", State: command.StatePending, Note: "its host is not connected"}
 	o := scriptedController(t, respond(api.ResourceLogs, api.CommandsOut{Commands: []api.Command{logResponse("n1", "a\n", 1), dead}}))
 	o.run("logs", "app").wantExit(exitTimeout).wantStdout("n1 app/web | a\n").wantStderr("its host is not connected", "timed out waiting for n2")
-}
-
-func TestOnlyUnreachableRemain(t *testing.T) {
-	t.Parallel()
-	done, sent := logResponse("n1", ""), api.Command{State: command.StateSent}
-	for _, test := range []struct {
-		name     string
-		commands []api.Command
-		waited   time.Duration
-		want     bool
-	}{
-		{"a host that may still accept", []api.Command{done, sent}, time.Second, false},
-		{"a machine that lost power", []api.Command{done, sent}, acceptTimeout, true},
-		{"a slow read", []api.Command{done, {State: command.StateAccepted}}, time.Minute, false},
-		{"no response yet", []api.Command{sent}, time.Minute, false},
-	} {
-		if got := onlyUnreachableRemain(test.commands, test.waited); got != test.want {
-			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
-		}
-	}
-}
-
-func TestFollowedLogsAreMergedWhileANodeIsDead(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var out testenv.Buffer
-		printer := (&app{stdout: &out, output: "json"}).newLogPrinter(3, false)
-		printer.addFirstResponse(logResponse("n1", "a\n", 1))
-		printer.addFirstResponse(logResponse("n2", ""))
-		time.Sleep(firstResponseHold)
-		printer.addResponse(logResponse("n1", "c\n", 3), followHold)
-		time.Sleep(followHold / 2)
-		printer.addResponse(logResponse("n2", "b\nd\n", 2, 4), followHold)
-		time.Sleep(followHold)
-		synctest.Wait()
-		const want = `{"node":"n1","resource":"app/web","text":"a","time":"1970-01-01T00:00:01Z"}
-{"node":"n2","resource":"app/web","text":"b","time":"1970-01-01T00:00:02Z"}
-{"node":"n1","resource":"app/web","text":"c","time":"1970-01-01T00:00:03Z"}
-{"node":"n2","resource":"app/web","text":"d","time":"1970-01-01T00:00:04Z"}
-`
-		if got := out.String(); got != want {
-			t.Errorf("output = %s, want %s", got, want)
-		}
-	})
 }
 
 func TestFollowingEndsWhenTheModuleHasLeftEveryNode(t *testing.T) {

@@ -1,16 +1,20 @@
 // Command mesh is the operator's command-line client. It connects only to the controller, over HTTPS. The
 // commands that create and check module.json, and `mesh schema`, work offline.
+//
+// This package assembles the root command and its help, and has the tests that run whole commands. The commands are in
+// internal/commands, with one package for each group of `mesh help all`.
 package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"os"
 	"os/signal"
 	"runtime/debug"
 	"syscall"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/completion"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
 )
 
@@ -19,9 +23,6 @@ var (
 	version    = "dev"
 	releaseURL string // of the published files
 )
-
-// errTerminated is the cause of the command's cancellation by SIGTERM. Unlike Ctrl-C, that leaves an operation running.
-var errTerminated = fmt.Errorf("terminated: %w", context.Canceled)
 
 func main() {
 	if info, ok := debug.ReadBuildInfo(); ok && version == "dev" && info.Main.Sum != "" { // built by go install
@@ -34,7 +35,7 @@ func main() {
 	go func() {
 		var cause error
 		if <-signals == syscall.SIGTERM {
-			cause = errTerminated
+			cause = cli.ErrTerminated
 		}
 		signal.Stop(signals) // let a second signal kill the process
 		cancel(cause)
@@ -43,15 +44,15 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, getenv func(string) string) int {
-	stdout, stderr = sanitizeIfTerminal(stdout), sanitizeIfTerminal(stderr)
-	a := &app{stdin: stdin, stdout: stdout, stderr: stderr, getenv: getenv}
-	root := a.rootCommand()
-	a.addExtensionCommands(ctx, root, args)
+	stdout, stderr = cli.SanitizeIfTerminal(stdout), cli.SanitizeIfTerminal(stderr)
+	a := &cli.App{Stdin: stdin, Stdout: stdout, Stderr: stderr, Getenv: getenv, ReleaseURL: releaseURL}
+	root := rootCommand(a)
+	addExtensionCommands(ctx, a, root, args)
 	addAliases(root)
-	a.addCompletions(root)
+	completion.AddCompletions(a, root)
 	root.SetArgs(args)
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	return a.reportError(ctx, root.ExecuteContext(ctx))
+	return a.ReportError(ctx, root.ExecuteContext(ctx))
 }

@@ -15,6 +15,9 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cmdline"
 )
 
 var (
@@ -33,7 +36,7 @@ var (
 // TestDocsUseExistingCommandsAndFlags parse the complete examples.
 func TestPagesAndHintsMentionExistingCommandsAndFlags(t *testing.T) {
 	t.Parallel()
-	root := (&app{}).rootCommand()
+	root := rootCommand(&cli.App{})
 	checked := map[*regexp.Regexp]int{}
 	check := func(path, text string, pattern *regexp.Regexp) {
 		for _, match := range pattern.FindAllStringSubmatch(text, -1) {
@@ -77,7 +80,7 @@ func TestPagesAndHintsMentionExistingCommandsAndFlags(t *testing.T) {
 
 func TestCheckMentionRefusesUnknownNames(t *testing.T) {
 	t.Parallel()
-	root := (&app{}).rootCommand()
+	root := rootCommand(&cli.App{})
 	for _, mention := range []string{"depoly shop", "node lsit", "deploy %s --replcias 3", "exec -iz shop"} {
 		if checkMention(root, mention) == nil {
 			t.Errorf("mesh %s was accepted, want an error", mention)
@@ -95,7 +98,7 @@ func checkMention(root *cobra.Command, text string) error {
 	}
 	takesArguments := command != root && strings.Contains(command.Use, " ")
 	if command.HasSubCommands() && !takesArguments && len(rest) > 0 && commandWord.MatchString(rest[0]) {
-		return unknownCommandError(command, rest[0])
+		return cmdline.UnknownCommandError(command, rest[0])
 	}
 	command.InitDefaultHelpFlag() // also adds the inherited flags
 	unknownShorthand := func(letter rune) bool { return command.Flags().ShorthandLookup(string(letter)) == nil }

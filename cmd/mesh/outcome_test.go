@@ -2,13 +2,11 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -75,8 +73,8 @@ func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 	web := builtResult("web", "2", nil)
 	m.Hold(siteModule("2"), web)
 	m.run("push", "n1", "--whole", "-y").wantExit(exitPartly)
-	m.run("why", "site", "n1").wantStdout("n1 runs sha256:" + shortID(good))
-	m.run("why", "web", "n1").wantStdout("n1 runs sha256:" + shortID(web.Digest))
+	m.run("why", "site", "n1").wantStdout("n1 runs sha256:" + cli.ShortID(good))
+	m.run("why", "web", "n1").wantStdout("n1 runs sha256:" + cli.ShortID(web.Digest))
 	m.run("plan", "--retry").wantStdout("2 changes", "site/files changed", "interrupts: site/run\n")
 
 	stale := reconciletest.Do(m.Mesh, api.DeliveryPush, api.PushIn{Plans: map[string]string{"n1": good}}).Nodes[0]
@@ -96,41 +94,7 @@ func TestWhyNamesAnArchiveThatAnOldHostLeftInPlace(t *testing.T) {
 	web := builtResult("web", "2", nil)
 	m.Hold(siteModule("2"), web)
 	m.run("push", "n1", "--whole", "-y").wantExit(exitPartly)
-	m.run("why", "site", "n1").wantStdout("n1 runs part of sha256:" + shortID(siteModule("2").Digest) + " (site/files)")
-	m.run("why", "web", "n1").wantStdout("n1 runs sha256:" + shortID(web.Digest))
+	m.run("why", "site", "n1").wantStdout("n1 runs part of sha256:" + cli.ShortID(siteModule("2").Digest) + " (site/files)")
+	m.run("why", "web", "n1").wantStdout("n1 runs sha256:" + cli.ShortID(web.Digest))
 	m.run("plan").wantStdout("± retry", "site/run")
-}
-
-func TestStatusOfOlderControllerIsOKOnlyForModulesKnownToRun(t *testing.T) {
-	t.Parallel()
-	for _, test := range []struct {
-		node string
-		on   api.NodeModule
-		want string
-	}{
-		{api.NodeApplied, api.NodeModule{State: api.NodeModuleRunning}, "ok"},
-		{api.NodeSilent, api.NodeModule{State: api.NodeModuleRunning}, "unknown"},
-		{api.NodeApplied, api.NodeModule{State: api.NodeModuleFailing}, "failing"},
-		{api.NodeRolledBack, api.NodeModule{State: api.NodeModuleBehind}, "rolled-back"},
-		{api.NodeBehind, api.NodeModule{State: api.NodeModulePending}, "pending"},
-	} {
-		status := api.Status{Nodes: []api.Node{{Name: "n1", State: test.node, Modules: []api.NodeModule{test.on}}}}
-		if got := healthOf(status, api.ModuleStatus{State: "ok", Nodes: []string{"n1"}}).State; got != test.want {
-			t.Errorf("%+v on a %s node: state = %s, want %s", test.on, test.node, got, test.want)
-		}
-	}
-}
-
-func TestExecNeverExitsZeroWithLostOutput(t *testing.T) {
-	t.Parallel()
-	for _, output := range []string{"text", "json"} {
-		for result, want := range map[string]int{`{"exitCode":0,"cut":true}`: exitFailed, `{"exitCode":42,"cut":true}`: 42, "": exitFailed} {
-			a := &app{stdout: io.Discard, stderr: io.Discard}
-			a.output = output
-			err := a.printExecResult(api.Command{State: command.StateSucceeded, Result: []byte(result)})
-			if got := (*exitError)(nil); !errors.As(err, &got) || got.code != want {
-				t.Errorf("%s as %s: error = %v, want exit code %d", result, output, err, want)
-			}
-		}
-	}
 }

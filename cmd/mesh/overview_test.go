@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -26,16 +27,16 @@ func TestPsAndModuleCommands(t *testing.T) {
 		t.Fatalf("resources of %s = %+v, want three replicas", live, resources)
 	}
 	first := resources[0]
-	if ps := o.run("ps", "--node", first.Node).wantExit(exitDone); !ps.hasLine(first.ID, first.Node, first.Phase, shortID(first.Commit)) || ps.countLines(first.ID) != 1 {
+	if ps := o.run("ps", "--node", first.Node).wantExit(exitDone); !ps.hasLine(first.ID, first.Node, first.Phase, cli.ShortID(first.Commit)) || ps.countLines(first.ID) != 1 {
 		t.Errorf("ps --node %s does not list %s once:\n%s", first.Node, first.ID, ps.stdout)
 	}
 	o.run("ps", "typo").wantExit(exitFailed).wantStderr("typo")
 	o.run("ps", "--node", "typo").wantExit(exitFailed).wantStderr("typo")
-	if list := o.run("module", "ls").wantExit(exitDone); !list.hasLine(live, api.HealthLive, "3/3", shortID(first.Commit)) || list.countLines("app-") != 12 {
+	if list := o.run("module", "ls").wantExit(exitDone); !list.hasLine(live, api.HealthLive, "3/3", cli.ShortID(first.Commit)) || list.countLines("app-") != 12 {
 		t.Errorf("module ls does not list 12 modules with %s live:\n%s", live, list.stdout)
 	}
 	o.run("module", "ls", "--health", "fine").wantExit(exitUsage).wantStderr("problem, progressing")
-	o.run("module", "show", live).wantExit(exitDone).wantStdout("3/3 ready", first.ID, shortID(first.Commit), "SETTING")
+	o.run("module", "show", live).wantExit(exitDone).wantStdout("3/3 ready", first.ID, cli.ShortID(first.Commit), "SETTING")
 	o.run("module", "show", "typo").wantExit(exitFailed).wantStderr("typo")
 
 	limited := &operator{t: t, context: filepath.Join(t.TempDir(), "limited.json")}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/pushes"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -286,7 +287,7 @@ func TestLongPlanRefPredictsSeededMerges(t *testing.T) {
 		if after := r.desiredState(); after != before {
 			t.Fatalf("change %d: desired state after the plan:\n%swant:\n%s", step, after, before)
 		}
-		planned := fmt.Sprint(plan.Builds, nodeNames(plan.Nodes), plan.Releases)
+		planned := fmt.Sprint(plan.Builds, pushes.NodeNames(plan.Nodes), plan.Releases)
 		t.Log(planned)
 		if merged := fmt.Sprint(r.merge()); planned != merged {
 			t.Errorf("change %d: planned builds, nodes and releases = %s, want %s\n%s", step, planned, merged, r.repo.Run("show", "pr"))

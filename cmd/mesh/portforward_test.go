@@ -89,18 +89,3 @@ func TestPortForwardRejectsBadArguments(t *testing.T) {
 	o.run("port-forward", "app", "--address", "everywhere", "80").wantExit(exitUsage).wantStderr("expected an IP address")
 	o.run("port-forward", "app", fmt.Sprint(taken.Addr().(*net.TCPAddr).Port, ":80")).wantExit(exitFailed).wantStderr("already in use", "0:80 chooses")
 }
-
-func FuzzParsePortMapping(f *testing.F) {
-	for _, seed := range []string{"80", "8080:80", ":80", "0:65535", "65536", ":"} {
-		f.Add(seed)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		local, remote, err := parsePortMapping(text)
-		if err != nil {
-			return
-		}
-		if l, r, err := parsePortMapping(fmt.Sprint(local, ":", remote)); remote == 0 || l != local || r != remote || err != nil {
-			t.Errorf("%q parsed as %d:%d, and that as %d:%d, %v", text, local, remote, l, r, err)
-		}
-	})
-}

@@ -3,6 +3,7 @@ package main
 import (
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/pushes"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -24,7 +25,7 @@ func TestPushExpectSendsTheReviewedPlanOrNothing(t *testing.T) {
 		change()
 		m.run("push", "--behind", "-y", "--expect", reviewed.Hash).wantExit(exitBlocked).wantStderr("nothing was pushed")
 		// The change can also come between the command's own plan and its push.
-		_, err := api.DeliveryPush.Do(t.Context(), m.Mesh, api.PushIn{Plans: planHashesByNode(reviewed.Nodes), Exact: true})
+		_, err := api.DeliveryPush.Do(t.Context(), m.Mesh, api.PushIn{Plans: pushes.PlanHashesByNode(reviewed.Nodes), Exact: true})
 		if now := m.Node("n1").Pushed; !api.HasCode(err, api.CodeBlocked) || now != pushed {
 			t.Errorf("after %s: error = %v, generation = %d; want a refusal and %d", name, err, now, pushed)
 		}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
@@ -26,7 +27,7 @@ type doomedClient struct {
 // reach kills the client if this is its step, and waits until it has exited.
 func (c *doomedClient) reach(step string) {
 	if step == c.step && c.dead.CompareAndSwap(false, true) {
-		c.cancel(errTerminated)
+		c.cancel(cli.ErrTerminated)
 		<-c.exited
 	}
 }

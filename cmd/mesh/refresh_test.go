@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -99,7 +100,7 @@ func TestBehindCommandsPollFirst(t *testing.T) {
 	p.repo.Commit("Add a setting, and use it")
 	p.run("apply", "--behind", "-y").wantStderr("no such setting", "build it first: mesh build blog")
 	p.run("build", "blog").wantExit(exitDone)
-	p.run("apply", "--behind", "-y").wantExit(exitDone).wantStdout("1 added", "mesh.json at commit "+shortID(p.repo.Run("rev-parse", "HEAD")))
+	p.run("apply", "--behind", "-y").wantExit(exitDone).wantStdout("1 added", "mesh.json at commit "+cli.ShortID(p.repo.Run("rev-parse", "HEAD")))
 
 	p.run("module", "suspend", "site").wantExit(exitDone)
 	p.commit("Change a suspended module")

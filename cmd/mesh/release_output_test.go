@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -19,7 +21,7 @@ func TestSkippedStepLeavesNoEmptyProgress(t *testing.T) {
 	defer client.Close()
 	var out strings.Builder
 	running := api.Release{State: api.ReleaseRunning, Steps: []api.ReleaseStep{{State: api.StepRunning}}}
-	if _, err := (&app{stderr: &out}).printReleaseProgress(t.Context(), client, running); err != nil {
+	if _, err := releases.PrintReleaseProgress(t.Context(), &cli.App{Stderr: &out}, client, running); err != nil {
 		t.Fatal(err)
 	}
 	if want := "  deploy shop on n1: done\n"; !strings.HasSuffix(out.String(), want) {
@@ -32,15 +34,15 @@ func TestPlanWarningIsNotRepeatedOnATerminal(t *testing.T) {
 	plan := api.ReleasePlan{Warnings: []api.PlanWarning{{Message: "planned"}}}
 	release := api.Release{Warnings: []string{"planned", "later"}}
 	for name, c := range map[string]struct {
-		app  *app
+		app  *cli.App
 		want []string
 	}{
-		"terminal": {&app{stdout: sanitizingWriter{io.Discard}}, []string{"later"}},
-		"JSON":     {&app{stdout: sanitizingWriter{io.Discard}, output: "json"}, release.Warnings},
-		"pipe":     {&app{stdout: io.Discard}, release.Warnings},
+		"terminal": {&cli.App{Stdout: cli.SanitizingWriter{Writer: io.Discard}}, []string{"later"}},
+		"JSON":     {&cli.App{Stdout: cli.SanitizingWriter{Writer: io.Discard}, Output: "json"}, release.Warnings},
+		"pipe":     {&cli.App{Stdout: io.Discard}, release.Warnings},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := withoutShownWarnings(c.app, release, plan).Warnings; !slices.Equal(got, c.want) {
+			if got := releases.WithoutShownWarnings(c.app, release, plan).Warnings; !slices.Equal(got, c.want) {
 				t.Errorf("warnings = %q, want %q", got, c.want)
 			}
 		})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/catalogue/notice/noticetest"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/commands/loop"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
@@ -54,7 +55,7 @@ func TestRepoHookCreateRotateRemove(t *testing.T) {
 	// The secret must appear only in the output of the command that creates it.
 	createHook := func(args ...string) string {
 		t.Helper()
-		var out repoHookOutput
+		var out loop.RepoHookOutput
 		r := p.run(append([]string{"repo", "hook", url, "-o", "json"}, args...)...).wantExit(exitDone)
 		if err := json.Unmarshal([]byte(r.stdout), &out); err != nil || len(out.Addresses) != 1 || out.Addresses[0] != address {
 			t.Fatalf("output = %s, %v, want exactly the catalogue's address", r.stdout, err)

@@ -86,11 +86,3 @@ func TestRetainReportsResult(t *testing.T) {
 	runRetain(func(r *api.Retention) { r.State, r.Trouble = api.RetentionFailed, "registry error: corrupt blob" }).wantExit(exitFailed).
 		wantStderr("registry error: corrupt blob", "hint: run mesh registry retain")
 }
-
-func TestFormatBytes(t *testing.T) {
-	for bytes, want := range map[int64]string{0: "0B", 999_600: "999.6kB", 999_999: "1000kB", 3_400_000_000: "3.4GB"} {
-		if got := formatBytes(bytes); got != want {
-			t.Errorf("formatBytes(%d) = %q, want %q", bytes, got, want)
-		}
-	}
-}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
@@ -56,7 +57,7 @@ func (m *buildingMesh) request(args ...string) pendingRequest {
 	go wait()
 	m.t.Cleanup(func() { wait() })
 	return pendingRequest{result: wait, reconnect: func(meanwhile func()) pendingRequest {
-		stop(errTerminated)
+		stop(cli.ErrTerminated)
 		wait()
 		meanwhile()
 		return m.observe(m.awaitOperation("the operation continues", func(op api.Operation) bool { return !op.Done() }))

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/buildwatch"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -149,7 +150,7 @@ func TestLongEntryPointsGiveTheSameResults(t *testing.T) {
 				}
 				reconciletest.Until(t, "the builds have ended", func() bool {
 					builds := reconciletest.Do(m.Mesh, api.BuildList, api.BuildListIn{Limit: 1}).Builds
-					return len(builds) == 0 || isBuildFinished(builds[0])
+					return len(builds) == 0 || buildwatch.IsBuildFinished(builds[0])
 				})
 				if got := strings.TrimPrefix(m.versions(), "n2="); got != scenario.want.serves {
 					t.Errorf("serving version = %q, want %q", got, scenario.want.serves)

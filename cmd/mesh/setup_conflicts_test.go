@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -66,23 +65,5 @@ func TestSetupListsEveryConflictBeforeUploading(t *testing.T) {
 				t.Errorf("setup has started to install:\n%s", &out)
 			}
 		})
-	}
-}
-
-func TestSetupBehindAProxyKeepsTheOwnersSettings(t *testing.T) {
-	s := &serverSetup{behindProxy: true}
-	settings := s.ingressSettings(map[string]string{"trusted-proxies": "cloudflare"})
-	want := map[string]string{
-		"pass-controller": "true", "http-port": "7480", "https-port": "7483", "public-port": "443",
-		"trusted-proxies": "cloudflare,127.0.0.1", "proxy-protocol": "127.0.0.1",
-	}
-	if !maps.Equal(settings, want) {
-		t.Errorf("settings = %v, want %v", settings, want)
-	}
-	settings["http-port"] = "8080"
-	for _, s.behindProxy = range []bool{true, false} {
-		if again := s.ingressSettings(settings); !maps.Equal(again, settings) {
-			t.Errorf("settings of a repeated setup = %v, want %v", again, settings)
-		}
 	}
 }

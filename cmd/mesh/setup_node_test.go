@@ -1,13 +1,12 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/commands/machines"
 	"github.com/mesh-control/mesh/internal/test/testenv"
-	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -22,13 +21,13 @@ func TestJoinReleasesTheDeployedHostOnlyOnTheNewNode(t *testing.T) {
 	buildHost("2")
 	m.change("assign host --node n3", "")
 
-	setup := &serverSetup{app: &app{stderr: t.Output(), getenv: m.getenv, timeout: testenv.Timeout}, join: "n2"}
+	setup := &machines.ServerSetup{App: &cli.App{Stderr: t.Output(), Getenv: m.getenv, Timeout: testenv.Timeout}, Join: "n2"}
 	var err error
-	if setup.client, err = setup.newClient(t.Context()); err != nil {
+	if setup.Client, err = setup.NewClient(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	defer setup.client.Close()
-	if err := setup.addHostModule(t.Context()); err != nil {
+	defer setup.Client.Close()
+	if err := setup.AddHostModule(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	m.locked(func() {
@@ -49,34 +48,18 @@ func TestJoinAfterNewKeysFailsOnlyForItsOwnNode(t *testing.T) {
 	for join, wantFailure := range map[string]bool{"n2": true, "n3": false} {
 		t.Run(join, func(t *testing.T) {
 			var stderr strings.Builder
-			setup := &serverSetup{app: &app{stderr: &stderr, getenv: m.getenv, timeout: testenv.Timeout}, join: join}
+			setup := &machines.ServerSetup{App: &cli.App{Stderr: &stderr, Getenv: m.getenv, Timeout: testenv.Timeout}, Join: join}
 			var err error
-			if setup.client, err = setup.newClient(t.Context()); err != nil {
+			if setup.Client, err = setup.NewClient(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			defer setup.client.Close()
-			if _, err := setup.awaitCredentials(t.Context()); (err != nil) != wantFailure {
+			defer setup.Client.Close()
+			if _, err := setup.AwaitCredentials(t.Context()); (err != nil) != wantFailure {
 				t.Errorf("error = %v, want a failure: %t", err, wantFailure)
 			}
 			if warned := strings.Contains(stderr.String(), "warning: n2: "); warned == wantFailure {
 				t.Errorf("stderr = %q, want a warning about n2: %t", &stderr, !wantFailure)
 			}
 		})
-	}
-}
-
-// failingCaller returns one error for every call.
-type failingCaller struct{ err error }
-
-func (c failingCaller) Post(context.Context, string, []byte) ([]byte, error) { return nil, c.err }
-
-func TestReadKeyStatusIgnoresOnlyAMissingMethod(t *testing.T) {
-	missing := &api.Error{Code: api.CodeNotFound, Message: "unknown method " + api.KeysShow.Path()}
-	if _, err := readKeyStatus(t.Context(), failingCaller{missing}); err != nil {
-		t.Errorf("error from an old controller = %v, want nil", err)
-	}
-	refused := &api.Error{Code: api.CodeForbidden}
-	if _, err := readKeyStatus(t.Context(), failingCaller{refused}); !errors.Is(err, refused) {
-		t.Errorf("error = %v, want %v", err, refused)
 	}
 }

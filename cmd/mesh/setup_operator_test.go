@@ -2,9 +2,10 @@ package main
 
 import (
 	"io"
-	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/commands/machines"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -14,12 +15,12 @@ import (
 func TestSetupGivesEachWorkstationItsOwnOperator(t *testing.T) {
 	m := newMesh(t)
 	setUp := func(store contexts.Store, file apiclient.ContextFile) (operator string) {
-		s := &serverSetup{app: &app{stderr: io.Discard}, name: "lab", server: &server.Server{State: server.State{Operator: m.file}}, client: apiclient.New(file)}
-		if err := s.saveOwnContext(t.Context(), store, &file); err != nil {
+		s := &machines.ServerSetup{App: &cli.App{Stderr: io.Discard}, Name: "lab", Server: &server.Server{State: server.State{Operator: m.file}}, Client: apiclient.New(file)}
+		if err := s.SaveOwnContext(t.Context(), store, &file); err != nil {
 			t.Fatal(err)
 		}
-		defer s.client.Close()
-		access, err := api.SystemAccess.Do(t.Context(), s.client, api.AccessIn{})
+		defer s.Client.Close()
+		access, err := api.SystemAccess.Do(t.Context(), s.Client, api.AccessIn{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -40,20 +41,4 @@ func TestSetupGivesEachWorkstationItsOwnOperator(t *testing.T) {
 	m.run("--context", desktop.Path("lab"), "operator", "rm", first, "-y").wantExit(exitDone)
 	m.run("--context", laptop.Path("lab"), "node", "ls").wantExit(exitFailed).wantStderr("unknown or expired token")
 	m.run("--context", desktop.Path("lab"), "node", "ls").wantExit(exitDone)
-}
-
-func TestWorkstationName(t *testing.T) {
-	long := strings.Repeat("a", 99)
-	for name, c := range map[string]struct{ login, host, want string }{
-		"macOS":      {"ada", "Adas-MacBook.local", "ada@adas-macbook"},
-		"Windows":    {`CORP\Ada Lovelace`, "PC7", "ada-lovelace@pc7"},
-		"no letters": {"1000", "計算機", "admin@workstation"},
-		"long names": {long, long, long[:24] + "@" + long[:32]},
-	} {
-		t.Run(name, func(t *testing.T) {
-			if got := workstationName(c.login, c.host); got != c.want {
-				t.Errorf("name = %q, want %q", got, c.want)
-			}
-		})
-	}
 }

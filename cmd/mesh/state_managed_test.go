@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -280,8 +281,8 @@ func TestCommandsWarnOfReversals(t *testing.T) {
 }
 
 func TestStatedCommandsExist(t *testing.T) {
-	root := (&app{}).rootCommand()
-	for _, name := range statedCommands {
+	root := rootCommand(&cli.App{})
+	for _, name := range cli.StatedCommands {
 		if command, _, _ := root.Find(strings.Fields(name)); command.CommandPath() != "mesh "+name {
 			t.Errorf("there is no command %q", name)
 		}

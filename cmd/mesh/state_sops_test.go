@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -83,7 +84,7 @@ func TestLongSOPSValuesArriveByteForByte(t *testing.T) {
 	testenv.UseNewAgeKey(t)
 	m.mustRun("apply --behind -y").wantStdout("the mesh matches")
 	commit := m.repo.Commit("Change only an encrypted file")
-	m.mustRun("apply --behind --dry-run").wantStdout(shortID(commit), "0 to add, 1 to change, 2 to remove")
+	m.mustRun("apply --behind --dry-run").wantStdout(cli.ShortID(commit), "0 to add, 1 to change, 2 to remove")
 }
 
 func TestLongRepositoryAndKeyRecreateTheMesh(t *testing.T) {

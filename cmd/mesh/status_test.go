@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/commands/loop"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -39,7 +41,7 @@ func TestCommandsSupportJSONOutput(t *testing.T) {
 			t.Errorf("%s: stderr = %q, want none", command, r.stderr)
 		}
 	}
-	if shown := decodeOutput[repoShowOutput](shown); shown.Repository.URL != repository || len(shown.Modules) != 1 || shown.Modules[0].Module != "web" {
+	if shown := decodeOutput[loop.RepoShowOutput](shown); shown.Repository.URL != repository || len(shown.Modules) != 1 || shown.Modules[0].Module != "web" {
 		t.Errorf("repo show = %+v, want the repository with module web", shown)
 	}
 	check := m.run("doctor", "-o", "json")
@@ -101,7 +103,7 @@ func TestSecretValuesAreNeverPrinted(t *testing.T) {
 	const value = "the value 4711"
 	give := []string{"secret", "give", "web", "key", "--node", "n1"}
 	m.run(give...).wantExit(exitUsage).wantStderr("the secret value is empty")
-	m.runWithInput(t.Context(), strings.Repeat("x", maxSecretBytes+1), nil, give...).wantExit(exitUsage).wantStderr("larger than 64 KiB")
+	m.runWithInput(t.Context(), strings.Repeat("x", cli.MaxSecretBytes+1), nil, give...).wantExit(exitUsage).wantStderr("larger than 64 KiB")
 	m.run("secret", "give", "web", "other", "--node", "n1", "--file", m.context).wantExit(exitFailed).wantStderr("other")
 	path := filepath.Join(t.TempDir(), "value")
 	if err := os.WriteFile(path, []byte(value), 0o600); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -79,8 +80,8 @@ func TestRedrawClearsTerminalAndFitsItsHeight(t *testing.T) {
 	if err := unix.IoctlSetWinsize(int(tty.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 3, Col: 80}); err != nil {
 		t.Fatal(err)
 	}
-	a := &app{stdout: sanitizeIfTerminal(tty)}
-	if err := a.redraw(func(w io.Writer) { fmt.Fprint(w, "heading\nfirst\x07\nsecond\n") }); err != nil {
+	a := &cli.App{Stdout: cli.SanitizeIfTerminal(tty)}
+	if err := a.Redraw(func(w io.Writer) { fmt.Fprint(w, "heading\nfirst\x07\nsecond\n") }); err != nil {
 		t.Fatal(err)
 	}
 	tty.Close()

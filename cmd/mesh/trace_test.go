@@ -1,9 +1,7 @@
 package main
 
 import (
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -76,14 +74,4 @@ func TestTraceShowsProvenance(t *testing.T) {
 		t.Errorf("provenance = %+v, want missing", out.Chains[0].Check)
 	}
 	m.run("trace", "web", "--sbom").wantExit(exitFailed).wantStderr("no signed SBOM", "web: provenance missing")
-	at := time.Now()
-	verified := api.ProvenanceCheck{
-		State: api.ProvenanceVerified, Builder: "n1", Commit: hex40("web1"), Build: "b-1",
-		Started: at.Add(-2 * time.Second), Finished: at, Message: "its key was withdrawn later",
-	}
-	if got := describeProvenance(verified); !strings.HasPrefix(got,
-		"verified: builder n1 built it from commit "+hex40("web1")[:12]+" in build b-1") ||
-		!strings.HasSuffix(got, "took 2s; its key was withdrawn later") {
-		t.Errorf("describeProvenance = %q, want the builder, commit, build, duration and message", got)
-	}
 }

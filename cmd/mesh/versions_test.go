@@ -3,6 +3,7 @@ package main
 import (
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -43,12 +44,12 @@ func TestRollbackRestoresPreviousGeneration(t *testing.T) {
 		wantStdout("back to generation 1, which anna pushed", "± recreate", "= web is rolled back from ").wantStderr("cannot ask for confirmation")
 	m.run("rollback", "n1", "--to", "0").wantExit(exitUsage)
 	m.run("rollback", "n1", "-y").wantExit(exitDone).wantStdout("n1    3           applied").wantStderr("n1: generation 3 pushed")
-	pinNote := "rolled back from " + shortID(two.Digest) + " to " + shortID(one.Digest) + " until its source changes"
+	pinNote := "rolled back from " + cli.ShortID(two.Digest) + " to " + cli.ShortID(one.Digest) + " until its source changes"
 	m.run("behind", "--exit-code").wantExit(exitDone) // also waits until the node is composed, which status does not
-	m.run("status").wantExit(exitDone).wantStdout("on n1 "+pinNote, shortID(one.Digest)+"  "+shortID(one.Manifest.Source.Commit))
+	m.run("status").wantExit(exitDone).wantStdout("on n1 "+pinNote, cli.ShortID(one.Digest)+"  "+cli.ShortID(one.Manifest.Source.Commit))
 	m.run("node", "show", "n1").wantExit(exitDone).wantStdout(pinNote)
 	m.run("node", "history", "n1").wantExit(exitDone).wantStdout(
-		"web "+shortID(two.Digest)+" -> "+shortID(one.Digest)+"  back to generation 1\n", "applied  web "+shortID(one.Digest)+" added  ")
+		"web "+cli.ShortID(two.Digest)+" -> "+cli.ShortID(one.Digest)+"  back to generation 1\n", "applied  web "+cli.ShortID(one.Digest)+" added  ")
 	if out := decodeOutput[api.NodeHistoryOut](m.run("node", "history", "n1", "-o", "json").wantExit(exitDone)); len(out.Generations) != 3 {
 		t.Errorf("history = %+v, want 3 generations", out)
 	}
@@ -73,7 +74,7 @@ func TestPromotePinsTargetNodes(t *testing.T) {
 	m.run("push", "n1", "-y").wantExit(exitDone)
 	m.Hold(builtResult("web", "3", nil))
 
-	m.run(promote...).wantExit(exitUsage).wantStdout("web "+shortID(two.Digest)+", which runs on n1", "n3: ").wantStderr("cannot ask for confirmation")
+	m.run(promote...).wantExit(exitUsage).wantStdout("web "+cli.ShortID(two.Digest)+", which runs on n1", "n3: ").wantStderr("cannot ask for confirmation")
 	m.run(append(promote, "-y")...).wantExit(exitDone).
 		wantStdout("web is pinned on n3; mesh deploy web --no-build deploys it", "that also updates web on n1, n2; mesh push n3 does not")
 	m.run("push", "n3", "-y").wantExit(exitDone)
@@ -84,7 +85,7 @@ func TestPromotePinsTargetNodes(t *testing.T) {
 	}
 	m.run("node", "label", "n2", "stage=test").wantExit(exitDone)
 	m.run(append(promote, "-y")...).wantExit(exitBlocked).
-		wantStderr("n1 runs version " + shortID(two.Digest) + " of module web, but node n2 runs version " + shortID(one.Digest))
+		wantStderr("n1 runs version " + cli.ShortID(two.Digest) + " of module web, but node n2 runs version " + cli.ShortID(one.Digest))
 	m.run("promote", "web", "--from", "stage=none", "--to", "stage=live").wantExit(exitFailed).wantStderr("no node with label stage=none has module web")
 	m.run("promote", "web", "--from", "stage=test", "--to", "live").wantExit(exitUsage)
 }

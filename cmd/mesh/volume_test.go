@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -51,7 +52,7 @@ func TestLongVolumeIsListedUntilRemoved(t *testing.T) {
 		m.Resources = []schema.Resource{{ID: "web", Type: schema.TypeContainer, Image: c.image, Entrypoint: []string{"/none"}, Networks: []string{"host"}}}
 	}))
 	c.run("push", "n2", "--whole", "-y").wantExit(exitPartly).wantStdout("app/web loses its mount at /data", "rolled-back")
-	c.run("why", "app", "n2").wantStdout("n2 runs sha256:" + shortID(good))
+	c.run("why", "app", "n2").wantStdout("n2 runs sha256:" + cli.ShortID(good))
 	c.run("plan").wantStdout("app is held back: its new version failed before")
 	c.run("plan", "--retry").wantStdout("interrupts: app/web, app/daemon", "retries the release of app")
 

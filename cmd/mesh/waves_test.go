@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/mesh-control/mesh/cmd/mesh/internal/pushes"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -15,7 +16,7 @@ func TestWaveSize(t *testing.T) {
 		text        string
 		nodes, want int
 	}{{"", 7, 7}, {"", 0, 1}, {"3", 7, 3}, {"10%", 7, 1}, {"10%", 21, 3}, {"100%", 7, 7}, {"0", 7, 0}, {"101%", 7, 0}, {"many", 7, 0}, {"%", 7, 0}} {
-		if got, err := (waveOptions{size: c.text}).resolveWaveSize(c.nodes); got != c.want || (err != nil) != (c.want == 0) {
+		if got, err := (pushes.WaveOptions{Size: c.text}).ResolveWaveSize(c.nodes); got != c.want || (err != nil) != (c.want == 0) {
 			t.Errorf("--wave %s of %d nodes = %d, %v, want %d", c.text, c.nodes, got, err, c.want)
 		}
 	}
