@@ -97,7 +97,10 @@ func (a *App) ReadSecretFile(ctx context.Context, file string) ([]byte, error) {
 // ReadSecretLine reads a secret and trims trailing newlines.
 func (a *App) ReadSecretLine(ctx context.Context, file string) (string, error) {
 	value, err := a.ReadSecretFile(ctx, file)
-	return strings.TrimRight(string(value), "\r\n"), err
+	if err != nil {
+		return "", err
+	}
+	return strings.TrimRight(string(value), "\r\n"), nil
 }
 
 // ReadSmallFile reads a file of at most 64 KiB within --timeout.
@@ -110,9 +113,12 @@ func (a *App) ReadSmallFile(ctx context.Context, name string) ([]byte, error) {
 		}
 		defer file.Close()
 		text, err := io.ReadAll(io.LimitReader(file, limit+1))
+		if err != nil {
+			return nil, err
+		}
 		if len(text) > limit {
 			return nil, fmt.Errorf("%s is larger than %d KiB", name, limit>>10)
 		}
-		return text, err
+		return text, nil
 	})
 }

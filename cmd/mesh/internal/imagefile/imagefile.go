@@ -202,8 +202,11 @@ func (i *Image) readDockerArchive() error {
 		manifest.Layers = append(manifest.Layers, layer)
 	}
 	data, err := json.Marshal(manifest)
+	if err != nil {
+		return err
+	}
 	i.Documents = append(i.Documents, data)
-	return err
+	return nil
 }
 
 // addFile appends the named file to i.Blobs and returns an OCI layer descriptor for it.

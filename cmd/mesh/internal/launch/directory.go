@@ -95,6 +95,9 @@ func splitComposePath(ctx context.Context, file string) (dir string, files []str
 // existing module, if any.
 func (s *Source) preferRemote(ctx context.Context, client api.Caller, current string) error {
 	list, err := api.RepositoryList.Do(ctx, client, api.None{})
+	if err != nil {
+		return err
+	}
 	for _, r := range list.Repositories {
 		// On the first node, a clone's remote is a path, which the mesh knows under a URL.
 		if hasCommit := r.Commit == s.checkout.Commit; hasCommit && (current == "" || current == r.URL) {
@@ -110,7 +113,7 @@ func (s *Source) preferRemote(ctx context.Context, client api.Caller, current st
 	case strings.TrimPrefix(list.Repositories[watched].Ref, "refs/heads/") == s.checkout.Ref:
 		*s = Source{url: list.Repositories[watched].URL, ref: list.Repositories[watched].Ref}
 	}
-	return err
+	return nil
 }
 
 // writeFiles writes the generated files to the user's directory. module.json comes last, because a later launch takes it as

@@ -9,11 +9,14 @@ import (
 // ListModulesByName returns the modules that the operator may read.
 func ListModulesByName(ctx context.Context, client api.Caller) (map[string]api.ModuleStatus, error) {
 	list, err := api.ModuleList.Do(ctx, client, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	modules := map[string]api.ModuleStatus{}
 	for _, module := range list.Modules {
 		modules[module.Module] = module
 	}
-	return modules, err
+	return modules, nil
 }
 
 // NoModuleError returns the error for an unknown module.

@@ -19,7 +19,10 @@ const RefreshTimeout = 10 * time.Second
 func SelectRepositories(ctx context.Context, client api.Caller, urls []string) ([]api.Repository, error) {
 	if len(urls) == 0 {
 		all, err := api.RepositoryList.Do(ctx, client, api.None{})
-		return slices.DeleteFunc(all.Repositories, func(r api.Repository) bool { return r.State == api.RepositorySuspended }), err
+		if err != nil {
+			return nil, err
+		}
+		return slices.DeleteFunc(all.Repositories, func(r api.Repository) bool { return r.State == api.RepositorySuspended }), nil
 	}
 	named := make([]api.Repository, 0, len(urls))
 	for _, url := range urls {

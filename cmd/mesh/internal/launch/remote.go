@@ -16,9 +16,15 @@ import (
 
 // IsGitURL reports whether an argument names a repository on a server.
 func IsGitURL(arg string) bool {
+	if strings.Contains(arg, "://") {
+		return true
+	}
 	u, err := giturl.Parse(arg)
+	if err != nil {
+		return false
+	}
 	_, local := u.Local()
-	return (err == nil && !local) || strings.Contains(arg, "://")
+	return !local
 }
 
 func isSameRepository(a, b string) bool {
@@ -33,10 +39,13 @@ func findWatched(ctx context.Context, client api.Caller, url string) (api.Reposi
 		return api.Repository{}, nil
 	}
 	list, err := api.RepositoryList.Do(ctx, client, api.None{})
+	if err != nil {
+		return api.Repository{}, err
+	}
 	if i := slices.IndexFunc(list.Repositories, func(r api.Repository) bool { return isSameRepository(r.URL, url) }); i >= 0 {
 		return list.Repositories[i], nil
 	}
-	return api.Repository{}, err
+	return api.Repository{}, nil
 }
 
 // CredentialError reports that a git server refused the mesh.
@@ -61,6 +70,9 @@ func (c *Client) planRemote(ctx context.Context, o Options) (*Plan, error) {
 		fmt.Fprintln(c.Log, "reading "+giturl.Redact(o.Target))
 	}
 	found, err := c.inspect(ctx, in)
+	if err != nil {
+		return nil, err
+	}
 	if public := slices.DeleteFunc(found.BuildArgs, func(name string) bool { return o.AllowBuildArg == nil || !o.AllowBuildArg(name) }); len(public) > 0 {
 		in.Options.Plain = slices.Concat(o.Plain, public)
 		found, err = c.inspect(ctx, in)

@@ -34,8 +34,11 @@ func (c *Client) Prepare(ctx context.Context, p *Plan) (api.LaunchIn, error) {
 func (c *Client) WithSnapshot(ctx context.Context, p *Plan, in api.LaunchIn) (api.LaunchIn, error) {
 	in.Repository, in.Ref, in.Credential, in.Files, in.Tentative = "", "", nil, nil, false
 	stored, err := c.PutSnapshot(ctx, in.Module, p.Source.origin, p.Source.files)
+	if err != nil {
+		return in, err
+	}
 	in.Snapshot = stored.Digest
-	return in, err
+	return in, nil
 }
 
 // CheckUTF8 refuses the values whose invalid bytes JSON would replace.

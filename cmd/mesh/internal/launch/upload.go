@@ -96,8 +96,11 @@ func (c *Client) FindLoss(ctx context.Context, files *snapshot.Snapshot, stored 
 		}
 	}
 	active, err := api.OperationList.Do(ctx, c.API, api.OperationListIn{Module: stored.Newest.Module, Active: true})
+	if err != nil {
+		return none, err
+	}
 	if !slices.ContainsFunc(active.Operations, func(o api.Operation) bool { return o.Kind == api.KindDeploy || o.Kind == api.KindLaunch }) {
-		return none, err // an upload that was declined, or that failed, blocks nobody
+		return none, nil // an upload that was declined, or that failed, blocks nobody
 	}
 	return files.Compare(ctx, stored.Newest, stored.Caller)
 }
@@ -108,10 +111,13 @@ func FindSnapshot(ctx context.Context, client api.Caller, module string) (api.Sn
 		return api.Snapshot{}, nil
 	}
 	list, err := api.SnapshotList.Do(ctx, client, api.None{})
+	if err != nil {
+		return api.Snapshot{}, err
+	}
 	if i := slices.IndexFunc(list.Snapshots, func(s api.Snapshot) bool { return s.Module == module }); i >= 0 {
 		return list.Snapshots[i], nil
 	}
-	return api.Snapshot{}, err
+	return api.Snapshot{}, nil
 }
 
 // PutSnapshot makes files a module's newest snapshot. If it already has them, only their checkout is sent.

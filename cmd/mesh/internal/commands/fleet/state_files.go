@@ -23,6 +23,9 @@ func readMeshJSON(ctx context.Context, a *cli.App, in *api.StateIn) (err error) 
 		return err
 	}
 	_, encrypted, err := meshjson.ParseMeshJSON(file, in.Document)
+	if err != nil {
+		return err
+	}
 	in.Encrypted = encrypted.Contents
-	return err
+	return nil
 }

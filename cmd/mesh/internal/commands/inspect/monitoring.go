@@ -55,8 +55,11 @@ func prometheusConfig(a *cli.App) (string, error) {
 func controllerCA(a *cli.App, cmd *cobra.Command) (pem string, err error) {
 	err = a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		out, err := api.MonitoringCA.Do(ctx, client, api.None{})
+		if err != nil {
+			return views.ExplainMissingMonitoring(err)
+		}
 		pem = out.PEM
-		return views.ExplainMissingMonitoring(err)
+		return nil
 	})
 	return pem, err
 }

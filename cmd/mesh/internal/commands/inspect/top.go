@@ -122,6 +122,9 @@ func runTop(a *cli.App, cmd *cobra.Command, options topOptions, sorts []string, 
 func (o topOptions) nodesView(names []string) topView {
 	return func(ctx context.Context, client api.Caller) (any, func(io.Writer), error) {
 		out, err := api.UsageNodes.Do(ctx, client, api.NodeUsageIn{Nodes: names})
+		if err != nil {
+			return nil, nil, err
+		}
 		sortByUse(out.Nodes, func(n api.NodeUsage) float64 { return fraction(o.amount(n.Used), o.amount(n.Total)) })
 		return out, func(w io.Writer) {
 			var rows [][]string
@@ -133,13 +136,16 @@ func (o topOptions) nodesView(names []string) topView {
 			}
 			cli.PrintTable(w, "no nodes are visible to your role; mesh top modules shows the use of your modules",
 				[]string{"NODE", "CORES", "MEMORY", "DISK", "REPORTED"}, rows)
-		}, err
+		}, nil
 	}
 }
 
 func (o topOptions) containersView(filter api.WorkloadUsageIn) topView {
 	return func(ctx context.Context, client api.Caller) (any, func(io.Writer), error) {
 		out, err := api.UsageWorkloads.Do(ctx, client, filter)
+		if err != nil {
+			return nil, nil, err
+		}
 		sortByUse(out.Workloads, func(w api.WorkloadUsage) float64 { return orNegative(o.amount(w.Used)) })
 		return out, func(w io.Writer) {
 			var rows [][]string
@@ -150,7 +156,7 @@ func (o topOptions) containersView(filter api.WorkloadUsageIn) topView {
 				})
 			}
 			cli.PrintTable(w, noWorkloadsMessage(filter), []string{"RESOURCE", "NODE", "STATE", "CORES", "MEMORY", "RESTARTS"}, rows)
-		}, err
+		}, nil
 	}
 }
 
@@ -165,6 +171,9 @@ type moduleUsage struct {
 func (o topOptions) modulesView(filter api.WorkloadUsageIn) topView {
 	return func(ctx context.Context, client api.Caller) (any, func(io.Writer), error) {
 		out, err := api.UsageWorkloads.Do(ctx, client, filter)
+		if err != nil {
+			return nil, nil, err
+		}
 		modules := sumByModule(out.Workloads)
 		sortByUse(modules, func(m moduleUsage) float64 { return orNegative(o.amount(m.Used)) })
 		return map[string]any{"modules": modules}, func(w io.Writer) {
@@ -176,7 +185,7 @@ func (o topOptions) modulesView(filter api.WorkloadUsageIn) topView {
 				})
 			}
 			cli.PrintTable(w, noWorkloadsMessage(filter), []string{"MODULE", "NODES", "WORKLOADS", "CORES", "MEMORY"}, rows)
-		}, err
+		}, nil
 	}
 }
 

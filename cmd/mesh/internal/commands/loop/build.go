@@ -97,8 +97,11 @@ func buildAndWait(ctx context.Context, a *cli.App, client *apiclient.Client, in 
 	if in.Behind {
 		err := a.RetryWhileUnavailable(ctx, func() error {
 			unread, err := a.PollRepositories(ctx, client, a.Stderr)
+			if err != nil {
+				return err
+			}
 			views.PrintUnreadRepositories(a, unread)
-			return err
+			return nil
 		})
 		if err != nil {
 			return err

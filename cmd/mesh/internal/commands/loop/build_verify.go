@@ -16,6 +16,9 @@ func unverifiableModules(ctx context.Context, client api.Caller, in api.BuildReq
 		return nil, nil
 	}
 	behind, err := api.ModuleBehind.Do(ctx, client, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	for _, m := range behind.Modules {
 		has := func(code string) bool {
 			return slices.ContainsFunc(m.Reasons, func(r api.Reason) bool { return r.Code == code })
@@ -24,7 +27,7 @@ func unverifiableModules(ctx context.Context, client api.Caller, in api.BuildReq
 			names = append(names, m.Module)
 		}
 	}
-	return names, err
+	return names, nil
 }
 
 func unverifiableError(names []string) error {

@@ -22,8 +22,11 @@ import (
 // without a route.
 func awaitAnswer(ctx context.Context, a *cli.App, client *apiclient.Client, module *schema.Module) (string, error) {
 	probe, err := apiclient.NewProbe(ctx, client, module.Name, apiclient.ExpectedURL(ctx, client, module), true)
-	if probe == nil {
+	if err != nil {
 		return "", err
+	}
+	if probe == nil {
+		return "", nil
 	}
 	defer probe.Close()
 	ctx, cancel := context.WithTimeout(ctx, apiclient.AnswerTimeout)

@@ -155,6 +155,9 @@ func ensureWatched(ctx context.Context, a *cli.App, client *apiclient.Client, in
 // confirmEnvironmentChange asks before an environment is switched to another ref, or a rule to another pattern.
 func confirmEnvironmentChange(ctx context.Context, a *cli.App, client *apiclient.Client, in api.EnvironmentIn) error {
 	all, err := api.EnvironmentList.Do(ctx, client, api.None{})
+	if err != nil {
+		return err
+	}
 	for _, e := range all.Environments {
 		if e.URL != in.URL || e.Name != in.Name || e.Preview || e.Removed || e.Ref == in.Ref {
 			continue
@@ -166,5 +169,5 @@ func confirmEnvironmentChange(ctx context.Context, a *cli.App, client *apiclient
 		}
 		return a.Confirm(ctx, "switch to "+to+"?")
 	}
-	return err
+	return nil
 }

@@ -151,11 +151,14 @@ func isControlPlaneModule(module string) bool {
 
 func nodeStates(ctx context.Context, client *apiclient.Client) (map[string]string, error) {
 	list, err := api.NodeList.Do(ctx, client, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	states := map[string]string{}
 	for _, node := range list.Nodes {
 		states[node.Name] = node.State
 	}
-	return states, err
+	return states, nil
 }
 
 func listControlPlane(ctx context.Context, a *cli.App, client *apiclient.Client) error {

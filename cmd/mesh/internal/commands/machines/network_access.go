@@ -84,15 +84,18 @@ func setAccess(a *cli.App, cmd *cobra.Command, in api.NetworkAccessIn) error {
 		}
 		isPending := func(n api.NodeAccess) bool { return n.Pending && len(n.Ports) > 0 }
 		out, err := api.NetworkAccessSet.Do(ctx, client, in)
+		if err != nil {
+			return err
+		}
 		if slices.ContainsFunc(out.Nodes, isPending) {
 			fmt.Fprintln(a.Stderr, "waiting for the hosts to apply the change")
 		}
 		deadline := time.Now().Add(accessTimeout)
-		for err == nil && slices.ContainsFunc(out.Nodes, isPending) && time.Now().Before(deadline) && backoff.Sleep(ctx, 250*time.Millisecond) {
+		for slices.ContainsFunc(out.Nodes, isPending) && time.Now().Before(deadline) && backoff.Sleep(ctx, 250*time.Millisecond) {
 			out, err = api.NetworkAccessShow.Do(ctx, client, api.None{})
-		}
-		if err != nil {
-			return err
+			if err != nil {
+				return err
+			}
 		}
 		if err := printAccess(a, out); err != nil {
 			return err

@@ -285,7 +285,10 @@ func (s *ServerSetup) setUpDomain(ctx context.Context, result *setupResult) erro
 	}
 	result.ACME, err = s.certificates.Apply(ctx, s.Client, s.Stderr, func(question string) (bool, error) {
 		answer, err := s.ask(ctx, question+" [y/N]")
-		return cli.IsYes(answer), err
+		if err != nil {
+			return false, err
+		}
+		return cli.IsYes(answer), nil
 	})
 	return err
 }

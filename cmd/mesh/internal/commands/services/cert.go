@@ -159,6 +159,9 @@ func readKeyMaterial(name string, into *string) error {
 		return nil
 	}
 	data, err := input.ReadFile(name, 64<<10)
+	if err != nil {
+		return err
+	}
 	*into = strings.TrimSpace(string(data))
-	return err
+	return nil
 }

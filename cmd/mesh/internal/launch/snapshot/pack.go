@@ -98,8 +98,11 @@ func writeFile(archive *tar.Writer, name string, file worktree.File) error {
 	}
 	if file.Link {
 		target, err := file.Read(file.Size)
+		if err != nil {
+			return err
+		}
 		header.Typeflag, header.Linkname, header.Size = tar.TypeSymlink, string(target), 0
-		return cmp.Or(err, archive.WriteHeader(header))
+		return archive.WriteHeader(header)
 	}
 	if file.Executable {
 		header.Mode = 0o755

@@ -48,8 +48,11 @@ func (s *Snapshot) Compare(ctx context.Context, deployed api.Snapshot, caller st
 		return loss, nil
 	}
 	missing, err := s.tree.MissingEdits(ctx, other)
-	if len(missing) == 0 {
+	if err != nil {
 		return Loss{}, err
+	}
+	if len(missing) == 0 {
+		return Loss{}, nil
 	}
 	loss.Work += ", in " + listNames(missing)
 	return loss, nil
