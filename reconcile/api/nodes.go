@@ -47,6 +47,9 @@ type Node struct {
 
 	PublicAddress string `json:"publicAddress,omitempty"` // IPv4 address or host name that NAT maps to the node
 	Remote        bool   `json:"remote,omitempty"`        // the node is outside the control plane's network
+
+	// HostRelease is the release whose source the mesh built the host from. Host is then a commit.
+	HostRelease string `json:"hostRelease,omitempty"`
 }
 
 // SilentAfter is how old a node's last report may be before the node counts as silent.

@@ -116,8 +116,12 @@ func (d *Delivery) apiMethods() []extension.Method {
 			return d.listPushHistory(ctx, c.Tx, in)
 		}),
 		extension.Handle(api.NodeList, extension.Options{Filtered: true}, func(ctx context.Context, c *mc, _ api.None) (api.NodeListOut, error) {
-			nodes, err := Observe(ctx, c.Tx, NodeFilter{Scope: c.Scope}, c.Clock.Now())
-			return api.NodeListOut{Nodes: APINodes(nodes)}, err
+			observed, err := Observe(ctx, c.Tx, NodeFilter{Scope: c.Scope}, c.Clock.Now())
+			if err != nil {
+				return api.NodeListOut{}, err
+			}
+			nodes, err := withHostReleases(ctx, c.Tx, observed)
+			return api.NodeListOut{Nodes: nodes}, err
 		}),
 		extension.Handle(api.NodeShow, extension.Options{LongPoll: true, Filtered: true}, d.readNodeDetails),
 	}

@@ -202,7 +202,11 @@ func (d *Delivery) readNodeDetails(ctx context.Context, c *extension.MethodConte
 	if len(all) == 0 {
 		return api.NodeShowOut{}, api.NoNode(node)
 	}
-	out := api.NodeShowOut{Node: all[0].Node, Resources: all[0].Report.Resources, Agent: all[0].Report.Agent}
+	nodes, err := withHostReleases(ctx, c.Store, all)
+	if err != nil {
+		return api.NodeShowOut{}, err
+	}
+	out := api.NodeShowOut{Node: nodes[0], Resources: all[0].Report.Resources, Agent: all[0].Report.Agent}
 	for i, reason := range out.Node.Reasons {
 		if (reason.Code == Silent || reason.Code == NeverHeard) && c.Scope.Node(node) {
 			out.Node.Reasons[i].Message += d.describeHostBrokerConnection(ctx, node)

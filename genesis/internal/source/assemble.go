@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -65,7 +66,20 @@ func Assemble(ctx context.Context, checkout, bareRepo string, edits ...Edit) (st
 	if err != nil {
 		when = time.Now().Format(time.RFC3339) // not a Git checkout, such as an unpacked archive
 	}
-	return commitTree(ctx, work, bareRepo, when)
+	return commitTree(ctx, work, bareRepo, when, ownmodules.CommitSubject(releaseOf(ctx, checkout)))
+}
+
+// releaseOf returns the version that the Makefile links into a checkout's programs. It returns "" if the checkout has
+// uncommitted edits, which that version does not identify, or is not a Git checkout.
+func releaseOf(ctx context.Context, checkout string) string {
+	version, err := runGit(ctx, checkout, "describe", "--tags", "--always", "--dirty")
+	if err != nil {
+		return ""
+	}
+	if strings.HasSuffix(version, "-dirty") {
+		return ""
+	}
+	return version
 }
 
 // mainPackage is a main package, such as ./cmd/x, and the directory that its sources are copied to.

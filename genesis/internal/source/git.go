@@ -14,9 +14,9 @@ import (
 
 // commitTree commits the files in workTree to the main branch of bareRepo. A new repository is created under
 // a temporary name and then renamed, because git can neither use nor reinitialise a half-created repository.
-func commitTree(ctx context.Context, workTree, bareRepo, commitDate string) (string, error) {
+func commitTree(ctx context.Context, workTree, bareRepo, commitDate, subject string) (string, error) {
 	if fsutil.Exists(filepath.Join(bareRepo, "HEAD")) {
-		return commitToRepository(ctx, workTree, bareRepo, commitDate)
+		return commitToRepository(ctx, workTree, bareRepo, commitDate, subject)
 	}
 	part := bareRepo + ".part"
 	if err := os.RemoveAll(part); err != nil {
@@ -25,14 +25,14 @@ func commitTree(ctx context.Context, workTree, bareRepo, commitDate string) (str
 	if _, err := runGit(ctx, "", "init", "-q", "--bare", "--initial-branch=main", part); err != nil {
 		return "", err
 	}
-	commit, err := commitToRepository(ctx, workTree, part, commitDate)
+	commit, err := commitToRepository(ctx, workTree, part, commitDate, subject)
 	if err != nil {
 		return "", errors.Join(err, os.RemoveAll(part))
 	}
 	return commit, os.Rename(part, bareRepo)
 }
 
-func commitToRepository(ctx context.Context, workTree, bareRepo, commitDate string) (string, error) {
+func commitToRepository(ctx context.Context, workTree, bareRepo, commitDate, subject string) (string, error) {
 	index := filepath.Join(workTree, ".index")
 	git := func(args ...string) (string, error) {
 		env := []string{
@@ -54,7 +54,7 @@ func commitToRepository(ctx context.Context, workTree, bareRepo, commitDate stri
 			return head, nil
 		}
 	}
-	args := []string{"commit-tree", tree, "-m", "The mesh's own modules"}
+	args := []string{"commit-tree", tree, "-m", subject}
 	if headErr == nil {
 		args = append(args, "-p", head)
 	}

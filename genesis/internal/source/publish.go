@@ -56,7 +56,11 @@ func commitOnTop(git func(...string) (string, error), head, commit string) (stri
 	if _, err := git("cat-file", "-e", head+":modules/controller/module.json"); err != nil || top != "modules" {
 		return "", errors.New("its branch main has other content than Mesh's modules: pass an empty repository with --source-repository")
 	}
-	return git("commit-tree", commit+"^{tree}", "-p", head, "-m", "The mesh's own modules")
+	subject, err := git("log", "-1", "--format=%s", commit) // it names the release
+	if err != nil {
+		return "", err
+	}
+	return git("commit-tree", commit+"^{tree}", "-p", head, "-m", subject)
 }
 
 // RemoteHead returns the commit of an external repository's main branch, or "" if it has none.

@@ -38,6 +38,9 @@ func TestPublishOnlyAddsCommits(t *testing.T) {
 		if head != commit || commits != step.commits || manifest != step.manifest {
 			t.Errorf("main is %s with %s commits and manifest %q, want %s and %+v", head, commits, manifest, commit, step)
 		}
+		if subject, _ := runGit(t.Context(), remote.URL, "log", "-1", "--format=%s", "main"); subject != "Release" {
+			t.Errorf("subject = %q, want that of the release's commit", subject)
+		}
 	}
 }
 

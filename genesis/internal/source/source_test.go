@@ -77,7 +77,7 @@ func TestCommitTreeReplacesPartialRepository(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	commit, err := commitTree(t.Context(), work, bare, "2026-01-01T00:00:00Z")
+	commit, err := commitTree(t.Context(), work, bare, "2026-01-01T00:00:00Z", "Source")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestCommitTreeReplacesPartialRepository(t *testing.T) {
 	if err != nil || head != commit || fsutil.Exists(bare+".part") {
 		t.Errorf("head = %q, want %s; .part exists = %t, want false; err = %v", head, commit, fsutil.Exists(bare+".part"), err)
 	}
-	if again, err := commitTree(t.Context(), work, bare, "2026-01-02T00:00:00Z"); err != nil || again != commit {
+	if again, err := commitTree(t.Context(), work, bare, "2026-01-02T00:00:00Z", "Source"); err != nil || again != commit {
 		t.Errorf("unchanged tree: commit = %s, want %s; err = %v", again, commit, err)
 	}
 }

@@ -2,6 +2,7 @@
 package views
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -62,7 +63,7 @@ func PrintNodes(a *cli.App, nodes []api.Node, showHostVersion bool) {
 		row := []string{n.Name, DescribeAddress(n.Address, n.PublicAddress, n.Remote), n.State, strconv.FormatInt(n.Applied, 10), strconv.FormatInt(n.Pushed, 10),
 			strconv.Itoa(len(n.Modules)), cli.TimeAgo(n.LastReport), cli.FirstLine(note)}
 		if showHostVersion {
-			row = slices.Insert(row, len(row)-1, cli.OrDash(cli.ShortHashes(n.Host)))
+			row = slices.Insert(row, len(row)-1, cli.OrDash(cmp.Or(n.HostRelease, cli.ShortHashes(n.Host))))
 		}
 		rows = append(rows, row)
 	}
