@@ -72,8 +72,8 @@ func printModuleStatus(a *cli.App, out ModuleStatusOutput) {
 		fmt.Fprintln(a.Stdout, "  deployed: "+cli.DescribeCommit(out.Deployed.Commit))
 	}
 	if out.Source.PromotedFrom != "" {
-		fmt.Fprintf(a.Stdout, "  promoted from %s: %s of commit %s\n",
-			out.Source.PromotedFrom, cli.ShortID(out.Source.Digest), cli.ShortCommit(out.Source.BuiltFrom, out.newestBuild))
+		fmt.Fprintf(a.Stdout, "  newest build: %s from commit %s, promoted from %s\n",
+			cli.ShortID(out.Source.Digest), cli.ShortCommit(out.Source.BuiltFrom, out.newestBuild), out.Source.PromotedFrom)
 	} else if out.Source.Digest != "" {
 		fmt.Fprintf(a.Stdout, "  newest build: %s from commit %s\n", cli.ShortID(out.Source.Digest), cli.ShortCommit(out.Source.BuiltFrom, out.newestBuild))
 	}
