@@ -1,6 +1,5 @@
-// Package mesh is a guide to this repository; nothing imports it. It follows one commit from
-// git push until a node runs it. The functions on that path are listed below as Go code, so an
-// editor can jump to them and the compiler reports a stale entry.
+// Package mesh is a guide to this repository; nothing imports it. It follows one commit from git push until a node runs it.
+// Each stage lists its functions in order, with their directories. A test checks that they exist and are in use.
 //
 // # The life of a commit
 //
@@ -8,27 +7,63 @@
 // local, and fetches when the ref changes. One transaction stores every parsed module.json, the
 // tree hash of its directory and a notification for the controller, so a crash loses nothing.
 //
+//	catalogue  Service.pollRepository
+//	catalogue  Service.fetchAndRecordCommit
+//	schema     ParseModule
+//
 // Behind. A module is behind when its source tree or build recipe differs from the one that its
 // manifest was built from. This is computed on request and never stored.
+//
+//	reconcile/builds  Builds.loadModules
+//	catalogue         Behind
 //
 // Built. "mesh build --behind" stores one job per module, and a reconciler publishes the jobs to
 // the queue that all builders consume. A builder clones the commit, builds and verifies every
 // artifact, and then uploads blobs, images and finally the manifest. It publishes a result; the
 // controller records the first result for each job and updates the module's current manifest.
 //
+//	reconcile/builds  Builds.requestBuilds
+//	reconcile/builds  Builds.publishJob
+//	builder           Worker.runJob
+//	builder           buildRun.runPhases
+//	builder           Worker.publishResult
+//	reconcile/builds  Builds.Record
+//
 // Declared. The controller composes each node's declaration from its assignments. Composition is
 // a pure function, so plan and push compute the same result. Secrets stay sealed to their node.
+//
+//	reconcile/delivery  Delivery.composeNode
+//	reconcile/compose   Compose
 //
 // Pushed. "mesh push" checks that the declarations still match the plan shown, and starts a release
 // of each changed module. Each step signs and stores a node's next generation, and a reconciler
 // publishes it until the host acknowledges it. "mesh deploy" starts an operation, in which the
 // controller polls, builds and releases one module. Every release has the same order: providers,
-// release jobs, one replica, its soak, and then the others.
+// release jobs, one replica, its soak, and then the others. The doc.go of package releases has each step.
+//
+//	reconcile/delivery                   Delivery.planPush
+//	reconcile/delivery                   Delivery.pushPlans
+//	reconcile/internal/release/releases  service.StartPush
+//	reconcile/internal/release/releases  divide
+//	reconcile/internal/release/releases  runner.advance
+//	reconcile/delivery                   Delivery.SendAll
+//	reconcile/delivery                   Delivery.publishDeclaration
 //
 // Applied. The host verifies the signature, node, epoch and generation, and saves the declaration
 // to disk. It fetches the artifacts, updates each module's resources in order, and rolls back a
-// module that fails its health checks. Its report describes the state it observed, and says whether
-// more requests fail than before. The controller then rolls the release back.
+// module that fails its health checks.
+//
+//	reconcile/host  acceptor.acceptFromBroker
+//	reconcile/host  nodeLoop.run
+//	reconcile/host  moduleTurn.take
+//	reconcile/host  reporter.report
+//
+// Checked. The host's report describes the state it observed, and says whether more requests fail than before.
+// The release then takes its next step, or is rolled back.
+//
+//	reconcile/inventory                  Inventory.handleHostMessage
+//	reconcile/internal/release/releases  wakeOnReport
+//	reconcile/internal/release/releases  runner.checkOutcome
 //
 // # Table ownership
 //
@@ -73,58 +108,3 @@
 // ingress is internal/network/routing, commands is dispatch, tunnels is internal/network/streams, and data-backups is
 // internal/data/appbackup.
 package mesh
-
-import (
-	"github.com/mesh-control/mesh/builder"
-	"github.com/mesh-control/mesh/builder/clone"
-	"github.com/mesh-control/mesh/catalogue"
-	"github.com/mesh-control/mesh/catalogue/source"
-	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/builds"
-	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/delivery"
-	"github.com/mesh-control/mesh/reconcile/host"
-	"github.com/mesh-control/mesh/registry"
-	"github.com/mesh-control/mesh/schema"
-)
-
-// The functions that take a Git commit from its repository to a running node, in order.
-var _ = []any{
-	// Seen: the catalogue detects the commit and records its modules.
-	(*catalogue.Service).Run, // the elected catalogue instance watches every repository
-	(*source.Client).LsRemote,
-	(*source.Client).Fetch,
-	schema.ParseModule,
-
-	// Behind (out of date): the controller finds the modules that need a build.
-	(*builds.Builds).Statuses,
-	catalogue.Behind,
-
-	// Built: a builder builds each module, and the controller records the result.
-	api.BuildRequest.Path,    // called by "mesh build"
-	(*builder.Worker).Run,    // takes the build job from the broker's queue
-	(*builder.Builder).Build, // clones the commit, then builds, verifies and publishes the artifacts
-	clone.Get,
-	(*registry.Client).PublishManifest,
-	(*bus.Conn).Publish,     // sends the build result to the broker
-	(*builds.Builds).Record, // stores the first result of each build and ignores duplicates
-
-	// Declared: the controller composes each node's declaration.
-	delivery.Compose, // reads a node's inputs in one transaction
-	compose.Compose,  // computes the declaration
-
-	// Pushed: the controller signs the declaration and sends it to the node.
-	api.DeliveryPush.Path,    // called by "mesh push"
-	api.OperationDeploy.Path, // called by "mesh deploy"
-	api.ReleaseStart.Path,
-	delivery.Sign,
-	delivery.Record,
-
-	// Applied: the host verifies the declaration and updates the node.
-	(*host.Host).Accept,
-	host.Verifier.Verify,
-	(*host.Host).Converge,
-	host.Plan,
-	(*host.Host).Report,
-}
