@@ -153,6 +153,8 @@ type step struct {
 	Confirmed bool         `json:"confirmed,omitempty"`
 	Restarts  int          `json:"restarts,omitempty"`
 	Soak      *reportTimer `json:"soak,omitempty"`
+	// NoGuests is set once the step is known to have no VM. Checking it then does not decode its target.
+	NoGuests bool `json:"noGuests,omitempty"`
 	// Undoes is set for an inherited step; see [release.contentToUndo].
 	Undoes string `json:"undoes,omitempty"`
 	// JobStarted is set if a job was running when its node became unreachable.

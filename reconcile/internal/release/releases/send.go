@@ -174,6 +174,8 @@ func noteSent(ctx context.Context, changes []change, sent map[string]delivery.Pu
 		s.Generation = sent[s.Node].Generation
 		s.Deadline = r.now.Add(r.timeout(*s))
 		s.justSent = true
+		s.NoGuests = len(r.guests(*s)) == 0
+		r.Targets[s.Node].State.free()
 		if node := r.cache.nodes[s.Node]; node != nil {
 			node.NotePush(sent[s.Node].Declaration, s.Module)
 		}

@@ -49,12 +49,10 @@ func (l *lazyState) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, &l.line)
 }
 
-// readFrom frees the state's value, which is then decoded from its line again.
-func (l *lazyState) readFrom(lines [][]byte) {
-	l.value = nil
-	l.load = func() (state splice.State) {
-		l.err = json.Unmarshal(lines[l.line-1], &state)
-		return state
+// free drops the value of a state that can be decoded from its line again.
+func (l *lazyState) free() {
+	if l != nil && l.line > 0 {
+		l.value = nil
 	}
 }
 
@@ -72,11 +70,16 @@ func (r *release) states() (all []*lazyState) {
 	return slices.DeleteFunc(all, func(l *lazyState) bool { return l == nil })
 }
 
-// attachStates connects the states that are stored as lines to r.lines.
+// attachStates has the states that are stored as lines decoded from r.lines when they are next used.
 func (r *release) attachStates() {
 	for _, l := range r.states() {
-		if l.line > 0 {
-			l.readFrom(r.lines)
+		if l.line == 0 {
+			continue
+		}
+		l.free()
+		l.load = func() (state splice.State) {
+			l.err = json.Unmarshal(r.lines[l.line-1], &state)
+			return state
 		}
 	}
 }

@@ -221,7 +221,8 @@ func (r *release) addHostWarnings(s step, report schema.Report) {
 	if s.Kind != api.StepReplica || s.Module != r.Module {
 		return
 	}
-	applied := delivery.Pushed{State: r.Targets[s.Node].state(), Report: report}
+	applied := delivery.Pushed{State: splice.Empty(s.Node), Report: report}
+	applied.Resources = r.guests(s)
 	r.Warnings = append(r.Warnings, applied.CloudInitWarnings(s.Module)...)
 	if warning := report.ModuleWarning(s.Module); warning != "" {
 		r.Warnings = append(r.Warnings, s.Node+": "+warning)

@@ -48,7 +48,6 @@ func insertRows(ctx context.Context, tx pgx.Tx, all ...*release) error {
 	if err := tx.QueryRow(ctx, `SELECT coalesce(max(id), 0), mesh.mesh_now() FROM mesh.releases`).Scan(&lastID, &now); err != nil {
 		return fmt.Errorf("number the release: %w", err)
 	}
-	batch := &pgx.Batch{}
 	for i, r := range all {
 		r.ID = lastID + 1 + int64(i)
 		r.Created = now
@@ -57,14 +56,14 @@ func insertRows(ctx context.Context, tx pgx.Tx, all ...*release) error {
 		if err != nil {
 			return err
 		}
-		batch.Queue(`
+		err = tx.QueryRow(ctx, `
 INSERT INTO mesh.releases (id, module, locks, status, versions, progress, states, awaited, push)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, nullif($9::bigint, 0)) RETURNING coalesce((status->>'version')::bigint, 0)`,
 			r.ID, r.Module, r.locks, r.status(), r.versions, progress, states, r.awaitedNodes(), r.Push).
-			QueryRow(func(row pgx.Row) error { return row.Scan(&r.Version) })
-	}
-	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
-		return fmt.Errorf("store release %d: %w", lastID+1, err)
+			Scan(&r.Version)
+		if err != nil {
+			return fmt.Errorf("store release %d: %w", r.ID, err)
+		}
 	}
 	return nil
 }
