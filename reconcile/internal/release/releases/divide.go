@@ -24,7 +24,6 @@ type division struct {
 	parts   map[string]*release    // by module
 	// rewired names the server whose new address makes the push send whole nodes.
 	rewired string
-	moves   []delivery.AddressMove
 }
 
 // nodeChange is what a push means for one node.
@@ -46,8 +45,8 @@ func (n *nodeChange) getsSectionsFirst(module string, modules []string) bool {
 var servers = []string{"broker", "postgres", "registry"}
 
 // divide drafts the releases of a push. It changes nothing.
-func divide(ctx context.Context, q extension.Queryer, in api.PushIn, reviewed []delivery.Reviewed, moves []delivery.AddressMove, by string) (*division, error) {
-	d := &division{in: in, moves: moves, nodes: map[string]*nodeChange{}, parts: map[string]*release{}}
+func divide(ctx context.Context, q extension.Queryer, in api.PushIn, reviewed []delivery.Reviewed, by string) (*division, error) {
+	d := &division{in: in, nodes: map[string]*nodeChange{}, parts: map[string]*release{}}
 	for _, r := range reviewed {
 		d.results = append(d.results, r.Result)
 		if r.Result.State == api.NodePushed {

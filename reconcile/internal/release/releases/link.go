@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -32,7 +33,11 @@ func (d *division) linkParts(ctx context.Context, q extension.Queryer) error {
 	for module, r := range d.parts {
 		waits[module] = slices.Concat(r.Part.Providers, partners[module])
 	}
-	for _, move := range d.moves {
+	moves, err := delivery.ReadAddressMoves(ctx, q)
+	if err != nil {
+		return err
+	}
+	for _, move := range moves {
 		for consumer := range move.Consumers {
 			if d.parts[move.Provider] != nil && d.parts[consumer] != nil {
 				partners.add(move.Provider, consumer)

@@ -81,13 +81,7 @@ func (r *runner) awaitsConsumerJobs(ctx context.Context, s *step) (bool, error) 
 		}
 		r.usedByJobs = used
 	}
-	if !r.usedByJobs[provider{Module: s.Module, Node: s.Node}] {
-		return false, nil
-	}
-	if err := r.cache.load(ctx, r.tx, []string{s.Node}); err != nil {
-		return false, err
-	}
-	if !r.cache.nodes[s.Node].Serves(s.Module) {
+	if !r.usedByJobs[provider{Module: s.Module, Node: s.Node}] || !r.cache.nodes[s.Node].Serves(s.Module) {
 		return false, nil
 	}
 	r.JobsSince = cmp.Or(r.JobsSince, r.now)

@@ -132,15 +132,11 @@ func (r *release) skipReplica(s *step, cause string) {
 	r.addCaveat(s.Node, s.Node+" was skipped: "+cause)
 }
 
-// skipIfDeparted skips a step whose node has been forgotten or suspended since the plan, and reports whether it did. The steps on
-// which others depend fail instead.
-func (r *runner) skipIfDeparted(ctx context.Context, s *step) (bool, error) {
+// skipIfDeparted skips a step whose node has been forgotten or suspended since the plan. The steps on which others depend fail instead.
+func (r *runner) skipIfDeparted(s *step) {
 	skippable := s.Kind == api.StepRestore || s.cleansUp() || (s.Kind == api.StepReplica && r.Kind != api.ReleaseScale)
-	if !skippable || r.WithData || s.Joint || s.Module == dbcluster.Module {
-		return false, nil
-	}
-	if err := r.cache.load(ctx, r.tx, []string{s.Node}); err != nil {
-		return false, err
+	if !s.open() || !skippable || r.WithData || s.Joint || s.Module == dbcluster.Module {
+		return
 	}
 	switch last := r.cache.nodes[s.Node]; {
 	case last == nil:
@@ -149,7 +145,6 @@ func (r *runner) skipIfDeparted(ctx context.Context, s *step) (bool, error) {
 	case last.Suspended != "" && s.Generation == 0 && s.Kind == api.StepReplica:
 		r.skipReplica(s, "the node is "+last.Suspended)
 	}
-	return s.State == api.StepSkipped, nil
 }
 
 // reachedNoReplica reports whether all replica steps were skipped.

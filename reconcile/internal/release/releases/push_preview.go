@@ -24,11 +24,7 @@ func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, i
 		return nil, err
 	}
 	scope := scopes[api.ReleasePreview.Action]
-	moves, err := delivery.ReadAddressMoves(ctx, c.Store)
-	if err != nil {
-		return nil, err
-	}
-	d, err := divide(ctx, c.Store, in, nodes, moves, c.Caller.Name)
+	d, err := divide(ctx, c.Store, in, nodes, c.Caller.Name)
 	if err != nil {
 		return nil, err
 	}

@@ -122,11 +122,7 @@ func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, by 
 	if err != nil {
 		return nil, err
 	}
-	moves, err := delivery.ReadAddressMoves(ctx, tx)
-	if err != nil {
-		return nil, err
-	}
-	d, err := divide(ctx, tx, in, reviewed, moves, by)
+	d, err := divide(ctx, tx, in, reviewed, by)
 	if err != nil {
 		return nil, err
 	}

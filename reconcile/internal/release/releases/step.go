@@ -24,17 +24,9 @@ const (
 	unconfirmedTimeout = 20 * time.Second
 )
 
-// advanceStep starts a pending step, and checks whether a running one has ended.
+// advanceStep starts a pending step, and checks whether a running one has ended. Its node must be in the cache.
 func (r *runner) advanceStep(ctx context.Context, s *step) (err error) {
-	if s.open() {
-		skipped, err := r.skipIfDeparted(ctx, s)
-		if err != nil {
-			return err
-		}
-		if skipped {
-			return nil
-		}
-	}
+	r.skipIfDeparted(s)
 	if s.State == api.StepPending {
 		obstacle, err := r.findObstacle(ctx, s)
 		if err != nil {
