@@ -95,13 +95,13 @@ func TestPushRollsBackAModuleWithManyReplicas(t *testing.T) {
 			var got int
 			l.check(l.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.releases WHERE (`+column+`)::text LIKE '%"resources"%'`).Scan(&got))
 			if got != want {
-				t.Errorf("%d releases have resources in the column %s, want %d", got, column, want)
+				t.Errorf("%d releases have resources in %s, want %d", got, column, want)
 			}
 		}
-		wantStoredWith("states", 2)
+		wantStoredWith("convert_from(states, 'UTF8')", 2)
 		wantStoredWith("progress->'large'->'targets'", 0)
 		l.wantParts(l.runUntil(id, -1), want)
-		wantStoredWith("states", 0)
+		wantStoredWith("convert_from(states, 'UTF8')", 0)
 	}
 	push("1", "blog succeeded, wiki succeeded")
 	for _, plan := range reconciletest.Do(l.Mesh, api.DeliveryPlan, api.PlanIn{Nodes: nodes}).Nodes {
