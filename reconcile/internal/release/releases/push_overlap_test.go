@@ -126,3 +126,33 @@ func TestPushRollsBackAModuleWithManyReplicas(t *testing.T) {
 		t.Errorf("version of wiki after its rollback = %s, want 1", got)
 	}
 }
+
+// Each release numbers its own stored states, so the newer one must copy those that it inherits.
+func TestLargePushThatOverrulesAnotherReturnsToTheLastSuccess(t *testing.T) {
+	l := newLab(t)
+	l.perModule = true
+	var nodes []string
+	for i := range 18 {
+		nodes = append(nodes, fmt.Sprint("m", i))
+		l.addNode(nodes[i])
+	}
+	l.build("blog", "1")
+	l.assign("blog", nodes...)
+	l.serve(l.push(nodes...).Release, api.ReleaseSucceeded)
+
+	l.build("blog", "2")
+	soaking := l.firstPart(l.pushWith(api.PushIn{SoakSeconds: new(3600)}, nodes...)[0])
+	l.serveUntil("the first replica soaks", func() bool {
+		steps := l.current(soaking).Steps
+		return len(steps) > 0 && strings.Contains(steps[0].Message, "watching")
+	})
+
+	l.build("blog", "3")
+	l.broken = l.current(soaking).Steps[0].Node + " blog=3"
+	l.serve(l.firstPart(l.push(nodes...)), api.ReleaseRolledBack)
+	for _, node := range nodes {
+		if got := l.declared(node, "blog", "VERSION"); got != "1" {
+			t.Errorf("%s has version %q of blog, want 1", node, got)
+		}
+	}
+}
